@@ -150,7 +150,7 @@ func (a local) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff) 
 	}
 	t := store.Takeover{Publisher: publisher, From: h.FrozenID, Time: time.Now()}
 	var addrs []multiaddr.Multiaddr
-	if t.Providers, t.Mark, addrs, err = a.ix.offered(publisher, infos); err != nil {
+	if t.Providers, t.Mark, addrs, err = a.ix.convertProviders(publisher, infos); err != nil {
 		return err
 	}
 	return frozenKind(a.ix.takeOver([]store.Takeover{t}, []peer.AddrInfo{{ID: publisher, Addrs: addrs}})[0])

@@ -33,7 +33,7 @@ const catchUpEvery = 2 * time.Second
 
 // currentFor returns how long this indexer has owned a publisher, provided that the indexer's replica is up to date. It
 // returns 0 if the indexer does not ingest the chain, has ads left to apply, or is still catching up after a restore.
-func (r *restored) currentFor(id peer.ID) time.Duration {
+func (r *restoreTracker) currentFor(id peer.ID) time.Duration {
 	if waiting := r.waiting.Load(); waiting != nil {
 		if _, found := slices.BinarySearch(*waiting, id); found {
 			return 0
@@ -51,7 +51,7 @@ func (r *restored) currentFor(id peer.ID) time.Duration {
 
 // catchUp stops waiting for an unreachable publisher if another pool member has an up-to-date replica of its chain. If
 // that replica is ahead, catchUp replaces the local replica with a copy.
-func (r *restored) catchUp(ctx context.Context) {
+func (r *restoreTracker) catchUp(ctx context.Context) {
 	waiting := r.waiting.Load()
 	if waiting == nil {
 		return
@@ -59,7 +59,7 @@ func (r *restored) catchUp(ctx context.Context) {
 	ix := r.ix
 	var wanted []copies.Part
 	for _, id := range *waiting {
-		if _, done := r.replicated.Load(id); !done && ix.copier.away(id) {
+		if _, done := r.replicated.Load(id); !done && ix.copier.publisherUnavailable(id) {
 			wanted = append(wanted, copies.Part{Publisher: id, Since: ix.store.ProgressSummary(id).Mark})
 		}
 	}
@@ -67,7 +67,7 @@ func (r *restored) catchUp(ctx context.Context) {
 		return
 	}
 	restoredFor := time.Since(r.since)
-	sources, _ := ix.copier.ask(ctx, askWithin, wanted)
+	sources, _ := ix.copier.askMembers(ctx, askWithin, wanted)
 	var outdated []peer.ID
 	for _, source := range sources {
 		for _, part := range source.Parts {
@@ -111,7 +111,7 @@ func hasOffChainOf(part copies.Part, own store.RoleState) bool {
 
 // replace discards the replicas of some publishers and copies them from other members. If replace is interrupted, the
 // assigner notices the missing replicas and assigns the publishers again.
-func (r *restored) replace(ctx context.Context, publishers []peer.ID) {
+func (r *restoreTracker) replace(ctx context.Context, publishers []peer.ID) {
 	self := local{r.ix}
 	errs, err := self.releaseAll(ctx, publishers)
 	if err == nil {

@@ -38,8 +38,8 @@ const (
 	// gatherFor is how long backfill requests are collected before a copy starts. Batching saves work, because one scan
 	// of the source indexer serves all publishers in the copy. lookAgain is the interval at which unfulfilled requests
 	// are reconsidered.
-	gatherFor = 2 * time.Second
-	lookAgain = 30 * time.Second
+	batchDelay      = 2 * time.Second
+	recheckInterval = 30 * time.Second
 	// askWithin is the timeout for querying all members.
 	askWithin = 10 * time.Second
 	// openWithin is the shorter timeout for querying all members while the assigner is waiting for this indexer's
@@ -173,7 +173,7 @@ func (c *copier) offers() func(peer.ID) *admin.Offer {
 
 // fill requests a backfill of a publisher's content that is older than the ranges stored here. If the indexer already
 // has the whole chain, fill instead requests the content that the publisher no longer serves (off-chain content).
-func (c *copier) fill(publisher peer.ID) error {
+func (c *copier) requestBackfill(publisher peer.ID) error {
 	defer wait.Wake(c.wake)
 	if err := c.ix.store.Backfill(publisher); err != nil {
 		return err
@@ -193,11 +193,11 @@ func (c *copier) run(ctx context.Context) error {
 		if err := durable.ReadJSON(c.path, cp); err != nil {
 			c.ix.log.Warn("cannot read the state of an interrupted copy; it will start over", "err", err)
 		}
-		if len(cp.Parts) == 0 && wait.Or(ctx, lookAgain, c.wake) && wait.For(ctx, gatherFor) {
-			cp = c.choose(ctx)
+		if len(cp.Parts) == 0 && wait.Or(ctx, recheckInterval, c.wake) && wait.For(ctx, batchDelay) {
+			cp = c.planCopy(ctx)
 		}
 		if len(cp.Parts) > 0 {
-			c.carryOut(ctx, cp)
+			c.runCopy(ctx, cp)
 		}
 	}
 	return nil
@@ -205,7 +205,7 @@ func (c *copier) run(ctx context.Context) error {
 
 // wanted lists the pending backfill requests that should be fulfilled by copying from another indexer. A request is
 // listed if it is marked for copying, or if its publisher is unavailable.
-func (c *copier) wanted() (all []copies.Part) {
+func (c *copier) pendingBackfills() (all []copies.Part) {
 	st := c.ix.store
 	ids, err := st.Revisits()
 	if err != nil || st.Frozen() {
@@ -213,9 +213,9 @@ func (c *copier) wanted() (all []copies.Part) {
 	}
 	for _, id := range ids {
 		w, _, err := st.Revisit(id)
-		if a, ok := st.Assignment(id); err == nil && ok && a.Role == store.RoleOwner && w.Fill && (w.Copied || c.away(id)) {
+		if a, ok := st.Assignment(id); err == nil && ok && a.Role == store.RoleOwner && w.Fill && (w.Copied || c.publisherUnavailable(id)) {
 			mark := st.ProgressSummary(id).Mark
-			all = append(all, copies.Part{Publisher: id, Top: w.Top.Ad, Since: mark, Opened: a.Time, OnlyLeft: isWhole(a.Ranges)})
+			all = append(all, copies.Part{Publisher: id, Top: w.Top.Ad, Since: mark, Opened: a.Time, OnlyLeft: isCompleteChain(a.Ranges)})
 		}
 	}
 	return all
@@ -223,13 +223,13 @@ func (c *copier) wanted() (all []copies.Part) {
 
 // away reports whether a publisher cannot be relied on to serve its content, because it did not respond, failed to
 // serve a block, or has no known address.
-func (c *copier) away(publisher peer.ID) bool {
+func (c *copier) publisherUnavailable(publisher peer.ID) bool {
 	failure, _ := c.ix.store.PublisherError(publisher)
 	return failure != "" || liveness.Unanswered(c.ix.liveness.State(publisher)) || len(c.ix.store.PublisherAddrs(publisher)) == 0
 }
 
 // isWhole reports whether the ranges are contiguous from the first ad of the chain to the last range.
-func isWhole(ranges []store.Range) bool {
+func isCompleteChain(ranges []store.Range) bool {
 	for n, r := range slices.Backward(ranges) {
 		if !r.From.Defined() || n == 0 || !ranges[n-1].To.Equals(r.From) {
 			return !r.From.Defined()
@@ -247,7 +247,7 @@ type source struct {
 
 // ask concurrently asks all other pool members which of the wanted chain parts they store. It returns the members that
 // responded, sorted by descending number of parts. The result silent is true if any member failed to respond.
-func (c *copier) ask(ctx context.Context, within time.Duration, wanted []copies.Part) (all []source, silent bool) {
+func (c *copier) askMembers(ctx context.Context, within time.Duration, wanted []copies.Part) (all []source, anyFailed bool) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	find := c.members.Load().find
@@ -260,38 +260,38 @@ func (c *copier) ask(ctx context.Context, within time.Duration, wanted []copies.
 				level = slog.LevelDebug
 			}
 			c.ix.log.Log(ctx, level, "cannot ask an indexer what can be copied from it", "from", id, "err", errs[n])
-			silent = true
+			anyFailed = true
 			continue
 		}
 		c.unresponsive.Delete(id)
 		all = append(all, source{id, answers[n]})
 	}
 	slices.SortFunc(all, func(a, b source) int { return cmp.Or(cmp.Compare(len(b.Parts), len(a.Parts)), cmp.Compare(a.id, b.id)) })
-	return all, silent
+	return all, anyFailed
 }
 
 // choose plans a copy from the pool member that stores the most of the requested chain parts. If no member stores a
 // part, choose leaves it to the ingester, which fetches from the publisher. The result has no Parts if there is nothing
 // to copy.
-func (c *copier) choose(ctx context.Context) *copies.Copy {
+func (c *copier) planCopy(ctx context.Context) *copies.Copy {
 	cp := &copies.Copy{Number: rand.Uint64(), Since: time.Now()}
 	var failing []peer.ID // unavailable publishers, which may never have been fetched
 	for _, a := range c.ix.store.Assignments() {
-		if a.Role == store.RoleOwner && c.away(a.Publisher) {
+		if a.Role == store.RoleOwner && c.publisherUnavailable(a.Publisher) {
 			failing = append(failing, a.Publisher)
 		}
 	}
 	c.adopt(ctx, askWithin, failing)
-	wanted := c.wanted()
+	wanted := c.pendingBackfills()
 	if len(wanted) == 0 {
 		return cp
 	}
-	all, silent := c.ask(ctx, askWithin, wanted)
+	all, silent := c.askMembers(ctx, askWithin, wanted)
 	had := make(map[peer.ID]bool)
 	for n, from := range all {
-		slow := slower(from.Answer)
+		slow := slowerThanFetching(from.Answer)
 		for _, p := range from.Parts {
-			if slow && p.Left == 0 && !c.away(p.Publisher) {
+			if slow && p.Left == 0 && !c.publisherUnavailable(p.Publisher) {
 				continue // the publisher can serve all of it faster
 			}
 			if had[p.Publisher] = true; n == 0 {
@@ -326,7 +326,7 @@ func (c *copier) choose(ctx context.Context) *copies.Copy {
 
 // slower reports whether copying the chain parts in a member's answer would be slower than fetching them from their
 // publishers.
-func slower(a copies.Answer) bool {
+func slowerThanFetching(a copies.Answer) bool {
 	multihashes := uint64(0)
 	for _, p := range a.Parts {
 		multihashes += p.Multihashes
@@ -335,7 +335,7 @@ func slower(a copies.Answer) bool {
 }
 
 // carryOut runs a copy with retries, until it is complete or another source must be chosen.
-func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
+func (c *copier) runCopy(ctx context.Context, cp *copies.Copy) {
 	log := c.ix.log.With("from", cp.From)
 	p := copies.NewProgress(cp.From, c.ix.id, len(cp.Parts))
 	c.now.Store(p)
@@ -344,10 +344,10 @@ func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
 	had, moved := uint64(0), time.Now()
 	var failures wait.Streak
 	for tries := 1; ; tries++ {
-		for c.ix.store.Frozen() && wait.For(ctx, lookAgain) {
+		for c.ix.store.Frozen() && wait.For(ctx, recheckInterval) {
 			moved = time.Now()
 		}
-		cp.Parts = slices.DeleteFunc(cp.Parts, c.ended)
+		cp.Parts = slices.DeleteFunc(cp.Parts, c.requestEnded)
 		if len(cp.Parts) == 0 {
 			break
 		}
@@ -365,11 +365,11 @@ func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
 		if now := p.Now().Multihashes; now > had {
 			had, moved, tries = now, time.Now(), 1
 		}
-		if tries >= copyTries && (time.Since(moved) > min(copyPatience, moved.Sub(cp.Since)) || c.others(ctx, cp)) {
+		if tries >= copyTries && (time.Since(moved) > min(copyPatience, moved.Sub(cp.Since)) || c.hasOtherSource(ctx, cp)) {
 			log.Warn("copy abandoned; looking for another source")
 			break
 		}
-		wait.For(ctx, min(time.Duration(tries)*time.Second, lookAgain))
+		wait.For(ctx, min(time.Duration(tries)*time.Second, recheckInterval))
 	}
 	if err := errors.Join(c.client.End(), os.Remove(c.path)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		log.Error("cannot record the end of a copy", "err", err)
@@ -380,15 +380,15 @@ func (c *copier) carryOut(ctx context.Context, cp *copies.Copy) {
 // ended reports whether the backfill request for the chain part p no longer exists. If the publisher was closed or
 // released and then requested again, the original request has still ended: the running copy would miss the changes that
 // happened in between.
-func (c *copier) ended(p copies.Part) bool {
+func (c *copier) requestEnded(p copies.Part) bool {
 	w, _, err := c.ix.store.Revisit(p.Publisher)
 	a, _ := c.ix.store.Assignment(p.Publisher)
 	return err == nil && !(w.Fill && w.Copied && w.Top.Ad.Equals(p.Top) && (p.Opened.IsZero() || p.Opened.Equal(a.Time)))
 }
 
 // others reports whether a pool member other than the current source stores all chain parts that cp transfers.
-func (c *copier) others(ctx context.Context, cp *copies.Copy) bool {
-	all, _ := c.ask(ctx, askWithin, cp.Parts)
+func (c *copier) hasOtherSource(ctx context.Context, cp *copies.Copy) bool {
+	all, _ := c.askMembers(ctx, askWithin, cp.Parts)
 	return slices.ContainsFunc(all, func(s source) bool { return s.id != cp.From && len(s.Parts) == len(cp.Parts) })
 }
 
@@ -396,7 +396,7 @@ func (c *copier) others(ctx context.Context, cp *copies.Copy) bool {
 func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 	taken := make(map[peer.ID]uint64)
 	for _, p := range cp.Parts {
-		if c.ended(p) {
+		if c.requestEnded(p) {
 			continue
 		}
 		if err := bulk.Of(c.ix.store).Filled(p.Publisher, p.Top, p.ChainPart, p.Since.Ad, uint64(p.Since.Pos)); err != nil {
@@ -439,7 +439,7 @@ func (c *copier) adopt(ctx context.Context, within time.Duration, ids []peer.ID)
 		return nil
 	}
 	best, from := make(map[peer.ID]*admin.Offer), make(map[peer.ID]peer.ID)
-	all, _ := c.ask(ctx, within, wanted)
+	all, _ := c.askMembers(ctx, within, wanted)
 	for _, s := range all {
 		for _, p := range s.Parts {
 			if known := best[p.Publisher]; p.Offer != nil && (known == nil || p.Offer.Height > known.Height) {
@@ -450,13 +450,13 @@ func (c *copier) adopt(ctx context.Context, within time.Duration, ids []peer.ID)
 	var batch []store.Takeover
 	var infos []peer.AddrInfo
 	for id, o := range best {
-		if t, info, err := (local{c.ix}).takeover(from[id], *o); err == nil {
+		if t, info, err := (local{c.ix}).parseOffer(from[id], *o); err == nil {
 			batch, infos = append(batch, t), append(infos, info)
 		}
 	}
 	adopted := make(map[peer.ID]bool)
 	for n, err := range c.ix.takeOver(batch, infos) {
-		adopted[batch[n].Publisher] = err == nil && c.fill(batch[n].Publisher) == nil
+		adopted[batch[n].Publisher] = err == nil && c.requestBackfill(batch[n].Publisher) == nil
 	}
 	return adopted
 }

@@ -205,7 +205,7 @@ func (n *node) whole(ids ...peer.ID) {
 	n.eventually("it has the whole chains", func() bool {
 		return !slices.ContainsFunc(ids, func(id peer.ID) bool {
 			st, ok, err := n.ix.store.RoleState(id)
-			return err != nil || !ok || st.Filling || !isWhole(st.Ranges)
+			return err != nil || !ok || st.Filling || !isCompleteChain(st.Ranges)
 		})
 	})
 }
@@ -409,7 +409,7 @@ func TestHalfACopyCountsForNothing(t *testing.T) {
 	if st, known, err := nodes[1].ix.store.AdState(a.ads[0]); err != nil || known {
 		t.Errorf("state of an ad that was not copied whole: %+v, %v", st, err)
 	}
-	if st, _, err := nodes[1].ix.store.RoleState(a.info.ID); err != nil || !st.Filling || isWhole(st.Ranges) {
+	if st, _, err := nodes[1].ix.store.RoleState(a.info.ID); err != nil || !st.Filling || isCompleteChain(st.Ranges) {
 		t.Errorf("half a copy counts: %+v, %v", st, err)
 	}
 	a.away.Store(false) // and serves what the other node no longer does
@@ -438,7 +438,7 @@ func TestACopyLacksWhatCameWhileThePublisherWasClosed(t *testing.T) {
 	wantAll(t, out, err)
 	out, err = to.Backfill(t.Context(), id)
 	wantAll(t, out, err)
-	cp := &copies.Copy{Parts: nodes[1].ix.copier.wanted()}
+	cp := &copies.Copy{Parts: nodes[1].ix.copier.pendingBackfills()}
 	if _, err := to.Close(t.Context(), id); err != nil {
 		t.Fatal(err)
 	}
@@ -449,7 +449,7 @@ func TestACopyLacksWhatCameWhileThePublisherWasClosed(t *testing.T) {
 	if err := nodes[1].ix.copier.finish(t.Context(), cp); err != nil {
 		t.Fatal(err)
 	}
-	if st, _, err := nodes[1].ix.store.RoleState(a.info.ID); err != nil || !st.Filling || isWhole(st.Ranges) {
+	if st, _, err := nodes[1].ix.store.RoleState(a.info.ID); err != nil || !st.Filling || isCompleteChain(st.Ranges) {
 		t.Errorf("a copy of before counts: %+v, %v", st, err)
 	}
 }

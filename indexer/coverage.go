@@ -17,7 +17,7 @@ func (r local) Coverage(context.Context) (admin.Coverage, error) {
 	if err := r.assignerMode(); err != nil {
 		return admin.Coverage{}, err
 	}
-	said := r.ix.covered.Get(struct{}{}, func(time.Time) (is covered) {
+	said := r.ix.covered.Get(struct{}{}, func(time.Time) (is cachedCoverage) {
 		is.Coverage, is.err = r.coverage()
 		return is
 	})
@@ -25,7 +25,7 @@ func (r local) Coverage(context.Context) (admin.Coverage, error) {
 }
 
 // covered is a cached result of the coverage method. It must not be modified.
-type covered struct {
+type cachedCoverage struct {
 	admin.Coverage
 	err error
 }

@@ -16,11 +16,11 @@ const (
 // every calls f repeatedly until ctx ends. Between calls, it pauses for twenty times the duration of the last call,
 // which bounds the share of CPU that f uses. The argument least is the minimum pause. A slow call extends the pause to
 // at most maxPause, so that one stall does not suspend f for hours.
-func every(ctx context.Context, least time.Duration, f func()) error {
+func runPeriodically(ctx context.Context, minInterval time.Duration, f func()) error {
 	for {
 		start := time.Now()
 		f()
-		if !wait.For(ctx, max(least, min(20*time.Since(start), maxPause))) {
+		if !wait.For(ctx, max(minInterval, min(20*time.Since(start), maxPause))) {
 			return nil
 		}
 	}

@@ -12,7 +12,7 @@ func TestPeriodicWorkResumesSoonAfterAStall(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour+2*time.Minute)
 		defer cancel()
 		calls := 0
-		_ = every(ctx, time.Second, func() {
+		_ = runPeriodically(ctx, time.Second, func() {
 			calls++
 			if calls == 1 {
 				time.Sleep(time.Hour)

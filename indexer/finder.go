@@ -68,10 +68,10 @@ func (f localFinder) Select(
 		}
 	}
 	if errors.Is(err, store.ErrLost) {
-		err = undecided("postings lost to damage")
+		err = inconclusiveError("postings lost to damage")
 	}
 	if err == nil && !found && !f.forRelay {
-		err = f.ix.restored.miss()
+		err = f.ix.restored.missError()
 	}
 	return omitted, err
 }
@@ -105,7 +105,7 @@ func (f localFinder) yieldAll(values []store.Value, yield func(find.ProviderResu
 }
 
 // shown parses a provider's addresses, and returns those that clients can dial. The result may be empty.
-func (ix *Indexer) shown(texts []string) []multiaddr.Multiaddr {
+func (ix *Indexer) dialableAddrs(texts []string) []multiaddr.Multiaddr {
 	return slices.DeleteFunc(httpath.Parse(texts), func(a multiaddr.Multiaddr) bool {
 		if ip, err := manet.ToIP(a); err == nil && ip.To4() != nil {
 			a, _ = manet.FromIP(ip) // normalize an IPv4-mapped IPv6 address
@@ -136,11 +136,11 @@ func (f localFinder) Provider(_ context.Context, id peer.ID) (*find.ProviderInfo
 	if err != nil {
 		return nil, err
 	}
-	if !ok || !f.ix.listed(p) || f.ix.hidden(id, p.Publisher) {
+	if !ok || !f.ix.listed(p) || f.ix.isHidden(id, p.Publisher) {
 		if info, err := f.extended(id); info != nil || err != nil {
 			return info, err
 		}
-		return nil, cmp.Or(f.ix.restored.miss(), find.ErrNotFound)
+		return nil, cmp.Or(f.ix.restored.missError(), find.ErrNotFound)
 	}
 	return new(f.ix.withReplica(f.ix.providerInfo(p))), nil
 }
@@ -169,7 +169,7 @@ func (f localFinder) allExtended() extendedPeers {
 	all := make(map[peer.ID]find.ProviderInfo)
 	providers, err := f.ix.store.Providers()
 	for _, p := range providers {
-		if p.Extended == nil && len(p.Contextual) == 0 || !f.ix.listed(p) || f.ix.hidden(p.ID, p.Publisher) {
+		if p.Extended == nil && len(p.Contextual) == 0 || !f.ix.listed(p) || f.ix.isHidden(p.ID, p.Publisher) {
 			continue
 		}
 		info := f.ix.providerInfo(p)
@@ -199,7 +199,7 @@ func (f localFinder) Stats(context.Context) (find.Stats, error) {
 
 // hidden reports whether a provider is omitted from lookup results, because the policy does not allow it or its
 // publisher is inactive.
-func (ix *Indexer) hidden(provider, publisher peer.ID) bool {
+func (ix *Indexer) isHidden(provider, publisher peer.ID) bool {
 	return !ix.policy.Allowed(provider) || ix.liveness.IsInactive(publisher)
 }
 
@@ -211,7 +211,7 @@ func (ix *Indexer) listed(p store.Provider) bool {
 // advertisement and all older ones are applied and on disk.
 func (ix *Indexer) providerInfo(p store.Provider) find.ProviderInfo {
 	info := find.ProviderInfo{
-		AddrInfo:     peer.AddrInfo{ID: p.ID, Addrs: ix.shown(p.Addrs)},
+		AddrInfo:     peer.AddrInfo{ID: p.ID, Addrs: ix.dialableAddrs(p.Addrs)},
 		FrozenAt:     p.FrozenAt,
 		FrozenAtTime: p.FrozenAtTime,
 		LastError:    p.LastError, LastErrorTime: p.LastErrorTime,
@@ -272,7 +272,7 @@ func (ix *Indexer) extendedInfo(p store.Provider) *find.ExtendedProviders {
 // extendedLists returns the providers of a set and their metadata. Clients rely on both lists having the same length.
 func (ix *Indexer) extendedLists(set *store.ExtendedSet) (providers []peer.AddrInfo, metadatas [][]byte) {
 	for _, x := range set.Providers {
-		providers = append(providers, peer.AddrInfo{ID: x.ID, Addrs: ix.shown(x.Addrs)})
+		providers = append(providers, peer.AddrInfo{ID: x.ID, Addrs: ix.dialableAddrs(x.Addrs)})
 		metadatas = append(metadatas, x.Metadata)
 	}
 	return providers, metadatas

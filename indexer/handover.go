@@ -35,7 +35,7 @@ func (r local) Close(_ context.Context, publishers []peer.ID) ([]admin.Offer, er
 	offers := make([]admin.Offer, len(closed))
 	for n, c := range closed {
 		if c.Err != nil {
-			offers[n] = admin.Offer{Publisher: c.Publisher, Error: r.inWords(c.Publisher, c.Err)}
+			offers[n] = admin.Offer{Publisher: c.Publisher, Error: r.errorText(c.Publisher, c.Err)}
 			continue
 		}
 		if offers[n], err = r.offer(c, byPublisher[c.Publisher]); err != nil {
@@ -78,7 +78,7 @@ func (r local) TakeOver(_ context.Context, t admin.TakeOver) ([]admin.Outcome, e
 	var infos []peer.AddrInfo
 	for n, o := range t.Offers {
 		publishers[n] = o.Publisher
-		taken, info, err := r.takeover(t.From, o)
+		taken, info, err := r.parseOffer(t.From, o)
 		if errs[o.Publisher] = err; err == nil {
 			batch, infos = append(batch, taken), append(infos, info)
 		}
@@ -107,7 +107,7 @@ func (ix *Indexer) takeOver(batch []store.Takeover, infos []peer.AddrInfo) []err
 }
 
 // takeover validates an offer, and converts it to a store.Takeover and the publisher's addresses.
-func (r local) takeover(from peer.ID, o admin.Offer) (t store.Takeover, info peer.AddrInfo, err error) {
+func (r local) parseOffer(from peer.ID, o admin.Offer) (t store.Takeover, info peer.AddrInfo, err error) {
 	t = store.Takeover{Publisher: o.Publisher, From: from, Time: time.Now(), Height: o.Height}
 	info.ID = o.Publisher
 	switch {
@@ -136,7 +136,7 @@ func (r local) takeover(from peer.ID, o admin.Offer) (t store.Takeover, info pee
 		}
 	}
 	var addrs []multiaddr.Multiaddr
-	if t.Providers, _, addrs, err = r.ix.offered(o.Publisher, infos); err != nil {
+	if t.Providers, _, addrs, err = r.ix.convertProviders(o.Publisher, infos); err != nil {
 		return t, info, err
 	}
 	info.Addrs = append(httpath.Parse(o.Addrs), addrs...)
@@ -147,7 +147,7 @@ func (r local) takeover(from peer.ID, o admin.Offer) (t store.Takeover, info pee
 // offered converts another indexer's provider records for a publisher to store entries. It also returns the publisher's
 // addresses, and the checkpoint (mark) from which to resume the chain. The checkpoint is zero if the whole chain must
 // be ingested.
-func (ix *Indexer) offered(
+func (ix *Indexer) convertProviders(
 	publisher peer.ID, infos []find.ProviderInfo,
 ) (providers []store.Provider, mark store.AdRef, addrs []multiaddr.Multiaddr, err error) {
 	for _, info := range infos {

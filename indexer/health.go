@@ -14,7 +14,7 @@ const (
 	// durableLagLong is how long a commit may wait to be synced to disk before the store is reported as slow.
 	durableLagLong = 5 * time.Second
 	// lately is how long a health condition stays active after the last event that caused it.
-	lately = 10 * time.Minute
+	recentWindow = 10 * time.Minute
 	// unfetchedTries is the number of failures after which an announced publisher is reported as never fetched.
 	unfetchedTries = 4
 )
@@ -22,8 +22,8 @@ const (
 // newBoard returns a board with the indexer's health checks.
 func (ix *Indexer) newBoard() *health.Board {
 	checks := append(ix.disk.Checks(), []health.Check{
-		{Code: health.NoSpace, Look: func(time.Time) string { return said(ix.store.Condition().NoSpace) }},
-		{Code: health.StoreFailed, Look: func(time.Time) string { return said(ix.store.Condition().Failed) }},
+		{Code: health.NoSpace, Look: func(time.Time) string { return errorString(ix.store.Condition().NoSpace) }},
+		{Code: health.StoreFailed, Look: func(time.Time) string { return errorString(ix.store.Condition().Failed) }},
 		{Code: health.StoreDamaged, Look: ix.storeDamaged},
 		{Code: health.StoreSlow, Look: ix.storeSlow},
 	}...)
@@ -35,11 +35,11 @@ func (ix *Indexer) newBoard() *health.Board {
 		checks = append(checks, ix.follower.Checks()...)
 	}
 	if ix.mirror != nil || ix.mirrorFrom != nil {
-		grown := &health.Growth{Within: lately, Counters: ix.ingester.MirrorFailures()}
+		grown := &health.Growth{Within: recentWindow, Counters: ix.ingester.MirrorFailures()}
 		checks = append(checks, health.Check{Code: health.MirrorFailing, Look: grown.Said("advertisements or blocks: %.0f")})
 	}
 	if ix.gossip != nil {
-		grown := &health.Growth{Within: lately, Counters: []prometheus.Collector{ix.gossip.Dropped()}}
+		grown := &health.Growth{Within: recentWindow, Counters: []prometheus.Collector{ix.gossip.Dropped()}}
 		checks = append(checks,
 			health.Check{Code: health.GossipAlone, Look: func(time.Time) string { return health.Alone(ix.gossip.Peers()) }},
 			health.Check{Code: health.AnnouncesDropped, Look: grown.Said("gossip announces that arrived while the indexer was busy: %.0f")})
@@ -52,7 +52,7 @@ func (ix *Indexer) newBoard() *health.Board {
 	return health.New(health.Config{Checks: checks, Logger: ix.log, Registerer: ix.registry})
 }
 
-func said(err error) string {
+func errorString(err error) string {
 	if err == nil {
 		return ""
 	}

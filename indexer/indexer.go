@@ -225,7 +225,7 @@ type Indexer struct {
 	mapping   sync.Mutex // guards the pool map file
 	copier    *copier
 	inventory *inventory
-	covered   memo.Last[struct{}, covered]
+	covered   memo.Last[struct{}, cachedCoverage]
 	reported  checkpointHistory
 	// records finds the records of multihashes in the store.
 	records bulk.Lookups[store.Value]
@@ -236,7 +236,7 @@ type Indexer struct {
 	meter         *meter
 	checkpoints   *checkpoints
 	liveness      *liveness.Tracker
-	restored      *restored
+	restored      *restoreTracker
 	policy        *policy.Keeper
 	probes        chan struct{}                      // semaphore for running probes
 	tried         *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
@@ -255,7 +255,7 @@ type Indexer struct {
 
 	// reindexingFailures tracks failures to read the reindex progress, which the assigner requests in every poll.
 	reindexingFailures wait.Streak
-	thawFailures       wait.Streak // failures to unfreeze after a maintenance hold
+	unfreezeFailures   wait.Streak // failures to unfreeze after a maintenance hold
 }
 
 // Open opens the data directory and sets up the components. Nothing is served until Run is called. If Open succeeds,
@@ -287,7 +287,7 @@ func Open(cfg Config) (*Indexer, error) {
 		since:  time.Now().UTC(),
 	}
 	ix.closers = []func() error{streams.Close, func() error { ix.client.Close(); return nil }}
-	ix.close = sync.OnceValue(ix.end)
+	ix.close = sync.OnceValue(ix.closeComponents)
 	ix.lookups.From, ix.covered.Age, ix.extendedPeers.Age = ix.registry, coverageAge, extendedFor
 	ix.announces = newAnnounceMetrics(ix.registry)
 	ix.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -441,26 +441,26 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	g.Go(func() error { return ix.disk.Run(ctx) })
 	if ix.cfg.AssignedOnly {
 		g.Go(func() error { return ix.inventory.run(ctx) })
-		g.Go(func() error { return every(ctx, alignEvery, func() { ix.copier.alignHeights(ctx) }) })
-		g.Go(func() error { return every(ctx, catchUpEvery, func() { ix.restored.catchUp(ctx) }) })
+		g.Go(func() error { return runPeriodically(ctx, alignEvery, func() { ix.copier.alignHeights(ctx) }) })
+		g.Go(func() error { return runPeriodically(ctx, catchUpEvery, func() { ix.restored.catchUp(ctx) }) })
 	}
-	g.Go(func() error { return every(ctx, minPause, ix.thaw) })
+	g.Go(func() error { return runPeriodically(ctx, minPause, ix.unfreezeAfterHold) })
 	if ix.cfg.AwayFor > 0 {
-		g.Go(func() error { ix.leave(ctx); return nil })
+		g.Go(func() error { ix.prepareRestart(ctx); return nil })
 	}
 	g.Go(func() error { return ix.board.Run(ctx) })
 	g.Go(func() error { return ix.liveness.Run(ctx) })
-	g.Go(func() error { return every(ctx, minPause, ix.restored.look) })
+	g.Go(func() error { return runPeriodically(ctx, minPause, ix.restored.updateWaiting) })
 	g.Go(func() error {
 		var taken growth.Forecast
-		return every(ctx, lag.Interval, func() {
+		return runPeriodically(ctx, lag.Interval, func() {
 			ix.lag.Measure(ctx)
 			taken.Add(time.Now(), float64(ix.ingester.Multihashes()))
 			ix.taken.Store(math.Float64bits(taken.Rate()))
 		})
 	})
 	g.Go(func() error {
-		return every(ctx, growth.SampleInterval, func() { ix.rates.Update(time.Now(), ix.store.PutCounts()) })
+		return runPeriodically(ctx, growth.SampleInterval, func() { ix.rates.Update(time.Now(), ix.store.PutCounts()) })
 	})
 	if ix.gossip != nil {
 		g.Go(func() error { return ix.gossip.Run(ctx, ix.receiveAnnounce) })
@@ -504,7 +504,7 @@ func (ix *Indexer) SetFreezePercent(percent float64) { ix.disk.SetLimit(percent)
 // Close closes the store and the other components. It is idempotent, and may be called without Run.
 func (ix *Indexer) Close() error { return ix.close() }
 
-func (ix *Indexer) end() (err error) {
+func (ix *Indexer) closeComponents() (err error) {
 	start := time.Now()
 	for _, end := range slices.Backward(ix.closers) {
 		err = errors.Join(err, end())

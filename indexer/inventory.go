@@ -23,7 +23,7 @@ const (
 	inventoryRetry = 10 * time.Second
 	// unassignedRest is how long a report of unassigned content is cached, as a multiple of the time needed to compute
 	// the report. This limits the reports to 5 % of one CPU.
-	unassignedRest = 20
+	unassignedCacheFactor = 20
 )
 
 // inventory ensures that the pool knows about all content of an indexer that is a pool member. It has three tasks:
@@ -50,7 +50,7 @@ func openInventory(st *store.Store, cfg Config, allowed func(peer.ID) bool, log 
 		log:      log,
 		wake:     make(chan struct{}, 1),
 	}
-	v.report.Rest = unassignedRest
+	v.report.Rest = unassignedCacheFactor
 	if cfg.AssignedOnly && v.adopt(context.Background()) != nil {
 		v.adoptSoon()
 	}

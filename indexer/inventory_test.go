@@ -210,7 +210,7 @@ func TestARestoredIndexerDistrustsOutdatedReplicas(t *testing.T) {
 	meet(t, 2, restored, restores[1](), behind, frozen, late)
 	a.own(late) // copies the state of the snapshot
 	late.whole(a.info.ID)
-	restored.eventually("the publisher has failed", func() bool { return restored.ix.copier.away(a.info.ID) })
+	restored.eventually("the publisher has failed", func() bool { return restored.ix.copier.publisherUnavailable(a.info.ID) })
 	restored.ix.restored.catchUp(t.Context())
 	if _, ok := restored.ix.restored.replicated.Load(a.info.ID); ok || !slices.Contains(*restored.ix.restored.waiting.Load(), a.info.ID) {
 		t.Error("the indexer no longer waits for the publisher, although no replica has its last advertisement")

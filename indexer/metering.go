@@ -17,7 +17,7 @@ import (
 
 // meteringRest is how long the providers' multihash counts are cached, as a multiple of the time needed to compute
 // them. Counting thus uses at most 5 % of one CPU regardless of the index size, and no CPU while there are no requests.
-const meteringRest = 20
+const meteringCacheFactor = 20
 
 // meter counts the multihashes of each provider on demand. Like the provider list, the counts require no token, because
 // public statistics sites read them.
@@ -91,7 +91,7 @@ func (m *meter) count() error {
 	}
 	now.SortProviders()
 	m.last.Store(now)
-	m.fresh = time.Now().Add(meteringRest * time.Since(start))
+	m.fresh = time.Now().Add(meteringCacheFactor * time.Since(start))
 	return nil
 }
 

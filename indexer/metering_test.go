@@ -29,7 +29,7 @@ func TestAnybodyCanReadTheCounts(t *testing.T) {
 	await := func(what string, so func(metering.Report) bool) {
 		t.Helper()
 		for start := time.Now(); !so(counts()); <-time.After(5 * time.Millisecond) {
-			if within := testWait + meteringRest*longest; time.Since(start) > within {
+			if within := testWait + meteringCacheFactor*longest; time.Since(start) > within {
 				t.Fatalf("not within %v: %s", within, what)
 			}
 		}

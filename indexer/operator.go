@@ -80,7 +80,7 @@ func (o local) Reindex(context.Context) (done admin.Reindexed, err error) {
 
 // reindexing returns the progress of a reindex. The result left is the number of publishers whose ads still have to be
 // reapplied, and passedOver is how many of those publishers this indexer cannot reindex.
-func (ix *Indexer) reindexing() (left, passedOver int, err error) {
+func (ix *Indexer) reindexing() (remaining, passedOver int, err error) {
 	publishers, err := ix.store.ReapplyingOf()
 	for p, lost := range publishers {
 		if lost || ix.cannotReindex(p) != nil {
@@ -106,7 +106,7 @@ var errClosedHere = errors.New("this indexer only holds the publisher, and inges
 
 func (o local) MarkWhole(_ context.Context, force bool) error {
 	if !force {
-		if err := o.ix.mayBeWhole(); err != nil {
+		if err := o.ix.checkRestoreComplete(); err != nil {
 			return err
 		}
 	}
@@ -119,10 +119,10 @@ func (o local) MarkWhole(_ context.Context, force bool) error {
 }
 
 // mayBeWhole returns ErrBusy if lost content may not have been restored yet.
-func (ix *Indexer) mayBeWhole() error {
+func (ix *Indexer) checkRestoreComplete() error {
 	// Running syncs do not block the request if the indexer is only catching up after a restore from a snapshot. The
 	// operator then wants to stop waiting for publishers that are gone, whose syncs would never finish.
-	onlyRestored := ix.restored.miss() != nil && ix.store.Condition().LostShare == 0
+	onlyRestored := ix.restored.missError() != nil && ix.store.Condition().LostShare == 0
 	_, passedOver, err := ix.reindexing()
 	switch n := len(ix.ingester.Syncing()); {
 	case err != nil:

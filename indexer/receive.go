@@ -48,7 +48,7 @@ func (ix *Indexer) takeAnnounce(ctx context.Context, a message.Announce) (result
 	if err := ix.policy.Admit(a.Publisher.ID); err != nil {
 		return "", err
 	}
-	if ix.liveness.IsReachable(a.Publisher.ID) && ix.usesAddrs(a.Publisher) && ix.settled(a.Publisher.ID, a.Head) {
+	if ix.liveness.IsReachable(a.Publisher.ID) && ix.usesAddrs(a.Publisher) && ix.needsNoSync(a.Publisher.ID, a.Head) {
 		return "repeated", nil
 	}
 	ix.liveness.Announced(a.Publisher)
@@ -78,7 +78,7 @@ func (ix *Indexer) usesAddrs(announced peer.AddrInfo) bool {
 
 // settled reports whether an announce requires no work. That is the case if the announced head has already been
 // processed in this publisher's chain, and no other ad is pending.
-func (ix *Indexer) settled(publisher peer.ID, head cid.Cid) bool {
+func (ix *Indexer) needsNoSync(publisher peer.ID, head cid.Cid) bool {
 	st, ok, err := ix.store.AdState(head)
 	if err != nil || !ok || st.Publisher != publisher || st.Verdict == store.Pending {
 		return false

@@ -24,7 +24,7 @@ func (ix *Indexer) replicas() int { return ix.copier.members.Load().replicas }
 // indexer is still catching up after a restore from a snapshot. Such an indexer does not know what content it had
 // before the restore, so frontends must not rely on its coverage.
 func (ix *Indexer) reliableReplicas() int {
-	if n := ix.replicas(); n > 1 && ix.restored.miss() == nil {
+	if n := ix.replicas(); n > 1 && ix.restored.missError() == nil {
 		return n
 	}
 	return 0
@@ -90,7 +90,7 @@ func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
 			previous.Ad, previous.Height = mark.Prev, st.Height-1
 			info.Replica.Checkpoints = append(info.Replica.Checkpoints, previous)
 		}
-		info.Replica.Checkpoints = append(info.Replica.Checkpoints, ix.reported.earlier(st.Publisher, st.Height, time.Now())...)
+		info.Replica.Checkpoints = append(info.Replica.Checkpoints, ix.reported.earlierCheckpoints(st.Publisher, st.Height, time.Now())...)
 	}
 	return info
 }
@@ -135,7 +135,7 @@ func (h *checkpointHistory) record(states []store.RoleState, now time.Time) {
 // earlier returns up to two past checkpoints of a publisher that are lower than the given height. One is the highest
 // checkpoint that is at least holdings.ReportedAfter old. The other is the highest that is at least
 // holdings.RelayedAfter old. If both are the same checkpoint, it is returned once.
-func (h *checkpointHistory) earlier(publisher peer.ID, below uint64, now time.Time) []find.Checkpoint {
+func (h *checkpointHistory) earlierCheckpoints(publisher peer.ID, below uint64, now time.Time) []find.Checkpoint {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var found []find.Checkpoint

@@ -29,7 +29,7 @@ func TestEarlierCheckpointsOfABusyPublisher(t *testing.T) {
 	check := func(when string, current uint64, want ...uint64) {
 		t.Helper()
 		var got []uint64
-		for _, c := range history.earlier("p", current, now) {
+		for _, c := range history.earlierCheckpoints("p", current, now) {
 			got = append(got, c.Height)
 		}
 		if !slices.Equal(got, want) {

@@ -28,14 +28,14 @@ import (
 const (
 	// toldWithin is the time that frontends need to learn of a maintenance hold. They poll every three seconds, with a
 	// timeout of two seconds.
-	toldWithin = 6 * time.Second
+	holdNoticeDelay = 6 * time.Second
 	// catchUpWithin limits how long /health fails after a maintenance hold, while the indexer catches up.
 	catchUpWithin = 30 * time.Second
 )
 
 // leave waits for shutdown to start, and then starts a maintenance hold, during which the indexer stays frozen. It
 // calls Config.Left once frontends have had time to learn of the hold.
-func (ix *Indexer) leave(ctx context.Context) {
+func (ix *Indexer) prepareRestart(ctx context.Context) {
 	select {
 	case <-ctx.Done():
 		return
@@ -45,9 +45,9 @@ func (ix *Indexer) leave(ctx context.Context) {
 		ix.cfg.Left()
 		return
 	}
-	err, told := ix.disk.HoldFor(ix.cfg.AwayFor, "it is being restarted"), time.Now().Add(toldWithin)
+	err, told := ix.disk.HoldFor(ix.cfg.AwayFor, "it is being restarted"), time.Now().Add(holdNoticeDelay)
 	const lacking = "lookups that find nothing return 503 until this indexer is back"
-	if only := ix.onlyHere(ctx, ix.readPoolMap()); len(only) > 0 { // only a warning, because the map may be stale
+	if only := ix.unreplicatedPublishers(ctx, ix.readPoolMap()); len(only) > 0 { // only a warning, because the map may be stale
 		ix.log.Warn(lacking+", unless other indexers have all of its content",
 			"publishers", len(only), "such as", only[:min(len(only), 3)])
 	}
@@ -60,7 +60,7 @@ func (ix *Indexer) leave(ctx context.Context) {
 }
 
 // onlyHere lists the publishers with content that, according to the pool map, no other indexer has.
-func (ix *Indexer) onlyHere(ctx context.Context, m admin.PoolMap) (publishers []peer.ID) {
+func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) (publishers []peer.ID) {
 	if m.Summary != nil {
 		return nil // a summary does not list publishers
 	}
@@ -85,7 +85,7 @@ func (ix *Indexer) onlyHere(ctx context.Context, m admin.PoolMap) (publishers []
 }
 
 // thaw unfreezes the indexer if it was frozen for a maintenance hold that has expired.
-func (ix *Indexer) thaw() {
+func (ix *Indexer) unfreezeAfterHold() {
 	if s := ix.disk.Frozen(); s.By != admin.FrozenByMaintenance || s.Held > 0 {
 		return
 	}
@@ -93,9 +93,9 @@ func (ix *Indexer) thaw() {
 	err := local{ix}.Unfreeze(ctx)
 	switch {
 	case err == nil:
-		ix.thawFailures.End()
+		ix.unfreezeFailures.End()
 	case !errors.Is(err, admin.ErrHeld):
-		ix.log.Log(ctx, ix.thawFailures.Fail(slog.LevelWarn), "the indexer stays frozen after its restart", "err", err)
+		ix.log.Log(ctx, ix.unfreezeFailures.Fail(slog.LevelWarn), "the indexer stays frozen after its restart", "err", err)
 	}
 }
 

@@ -29,7 +29,7 @@ const restoredFile = "restored"
 // reported content as indexed after the snapshot was taken, and that content is now missing. A lookup that finds
 // nothing is therefore inconclusive until the indexer has caught up with all publishers. A restart resets the tracking,
 // because the indexer then fetches all heads again.
-type restored struct {
+type restoreTracker struct {
 	ix   *Indexer
 	path string
 	all  []peer.ID // the publishers in the store when it was opened
@@ -45,8 +45,8 @@ type restored struct {
 }
 
 // openRestored starts tracking the catch-up if the data directory was restored.
-func openRestored(ix *Indexer) *restored {
-	r := &restored{ix: ix, path: filepath.Join(ix.cfg.DataDir, restoredFile), heads: make(map[peer.ID]cid.Cid)}
+func openRestored(ix *Indexer) *restoreTracker {
+	r := &restoreTracker{ix: ix, path: filepath.Join(ix.cfg.DataDir, restoredFile), heads: make(map[peer.ID]cid.Cid)}
 	file, err := os.Stat(r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r
@@ -66,18 +66,18 @@ func openRestored(ix *Indexer) *restored {
 	slices.Sort(r.all)
 	r.all = slices.Compact(r.all)
 	r.waiting.Store(&r.all)
-	r.look()
+	r.updateWaiting()
 	return r
 }
 
 // look updates the list of publishers with which the indexer has not caught up.
-func (r *restored) look() {
+func (r *restoreTracker) updateWaiting() {
 	before := r.waiting.Load()
 	if before == nil {
 		return
 	}
 	states := r.ix.liveness.Snapshot()
-	left := slices.DeleteFunc(slices.Clone(r.all), func(id peer.ID) bool { return r.settled(id, states[id].Phase) })
+	left := slices.DeleteFunc(slices.Clone(r.all), func(id peer.ID) bool { return r.caughtUp(id, states[id].Phase) })
 	if len(left) == 0 {
 		r.end("it has caught up with all publishers")
 		return
@@ -86,7 +86,7 @@ func (r *restored) look() {
 }
 
 // settled reports whether the indexer has caught up with a publisher, or no longer needs to.
-func (r *restored) settled(id peer.ID, phase store.Phase) bool {
+func (r *restoreTracker) caughtUp(id peer.ID, phase store.Phase) bool {
 	if _, ok := r.replicated.Load(id); ok {
 		return true
 	}
@@ -115,7 +115,7 @@ func (r *restored) settled(id peer.ID, phase store.Phase) bool {
 
 // headOf returns the most recent head that was fetched since the indexer started. The result none is true if the
 // publisher responded that it has no head.
-func headOf(s ingest.SyncStatus) (head cid.Cid, none bool) {
+func headOf(s ingest.SyncStatus) (head cid.Cid, emptyChain bool) {
 	runs := s.ScanHistory
 	if s.Scan != nil {
 		runs = append([]ingest.ScanRun{*s.Scan}, runs...)
@@ -129,7 +129,7 @@ func headOf(s ingest.SyncStatus) (head cid.Cid, none bool) {
 }
 
 // end finishes the catch-up. Afterwards, a miss is reported as a plain "not found" again.
-func (r *restored) end(why string) {
+func (r *restoreTracker) end(why string) {
 	if r.waiting.Swap(nil) == nil {
 		return
 	}
@@ -140,16 +140,16 @@ func (r *restored) end(why string) {
 }
 
 // miss returns the error for a lookup that found nothing. It is nil unless the indexer is catching up.
-func (r *restored) miss() error {
+func (r *restoreTracker) missError() error {
 	if r.waiting.Load() == nil {
 		return nil
 	}
-	return undecided("publishers since the restored snapshot")
+	return inconclusiveError("publishers since the restored snapshot")
 }
 
 // undecided returns the error for a lookup that found nothing while content may be missing. Frontends treat it as a
 // partial result instead of a failure, and continue to query the indexer.
-func undecided(missing string) error {
+func inconclusiveError(missing string) error {
 	return &find.PartialError{Missing: []string{"(" + missing + ")"}}
 }
 
@@ -157,7 +157,7 @@ func undecided(missing string) error {
 const namedWaiting = 5
 
 // text returns the detail of the health condition, or "" if the indexer has caught up.
-func (r *restored) text() string {
+func (r *restoreTracker) text() string {
 	waiting := r.waiting.Load()
 	if waiting == nil {
 		return ""

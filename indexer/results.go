@@ -58,8 +58,8 @@ func (f localFinder) provider(id peer.ID) (*seenProvider, error) {
 		version:    version,
 		known:      view.Known,
 		publisher:  view.Publisher,
-		info:       &peer.AddrInfo{ID: id, Addrs: f.ix.shown(view.Addrs)},
-		chain:      parseExtended(view.Chain, f.ix.shown),
+		info:       &peer.AddrInfo{ID: id, Addrs: f.ix.dialableAddrs(view.Addrs)},
+		chain:      parseExtended(view.Chain, f.ix.dialableAddrs),
 		contextual: view.Contextual,
 	}
 	f.ix.seenProviders.Add(id, seen)
@@ -92,7 +92,7 @@ func (f localFinder) originOf(v *store.Value) (recordOrigin, error) {
 		return recordOrigin{visible: f.ix.policy.Allowed(v.Provider), info: p.info}, nil
 	}
 	return recordOrigin{
-		visible:     p.known && !f.ix.hidden(v.Provider, p.publisher),
+		visible:     p.known && !f.ix.isHidden(v.Provider, p.publisher),
 		unreachable: f.ix.liveness.IsFailing(p.publisher),
 		info:        p.info,
 		chain:       p.chain,
@@ -108,7 +108,7 @@ func (f localFinder) appendResults(dst []find.ProviderResult, v *store.Value, or
 		if err != nil {
 			return dst, err
 		}
-		contextual = parseExtended(set, f.ix.shown)
+		contextual = parseExtended(set, f.ix.dialableAddrs)
 	}
 	first := len(dst)
 	dst = expand(dst, v, origin.info, origin.chain, contextual, f.ix.store.PlaceOf)
@@ -140,7 +140,7 @@ func expand(dst []find.ProviderResult, v *store.Value, info *peer.AddrInfo, chai
 // appendResults appends a result for each extended provider of the record v. The set may list the record's main
 // provider too. That entry is skipped if its metadata equals the record's. If that entry has no addresses, its result
 // uses the main provider's addresses, from the argument own.
-func (set *parsedSet) appendResults(dst []find.ProviderResult, v *store.Value, own *peer.AddrInfo, at store.Place) []find.ProviderResult {
+func (set *parsedSet) appendResults(dst []find.ProviderResult, v *store.Value, mainProvider *peer.AddrInfo, at store.Place) []find.ProviderResult {
 	for i, x := range set.Providers {
 		r := find.ProviderResult{ContextID: v.ContextID, Metadata: x.Metadata, Position: positionOf(at, true), Provider: &set.infos[i]}
 		if len(x.Metadata) == 0 {
@@ -150,7 +150,7 @@ func (set *parsedSet) appendResults(dst []find.ProviderResult, v *store.Value, o
 			continue
 		}
 		if x.ID == v.Provider && len(x.Addrs) == 0 {
-			r.Provider = own
+			r.Provider = mainProvider
 		}
 		dst = append(dst, r)
 	}

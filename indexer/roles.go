@@ -144,7 +144,7 @@ func (r local) Backfill(_ context.Context, publishers []peer.ID) ([]admin.Outcom
 	}
 	errs := make(map[peer.ID]error, len(publishers))
 	for _, id := range publishers {
-		if errs[id] = r.ix.copier.fill(id); errs[id] == nil {
+		if errs[id] = r.ix.copier.requestBackfill(id); errs[id] == nil {
 			r.ix.log.Info("fetching older ads on request", "publisher", id)
 		}
 	}
@@ -210,12 +210,12 @@ func (r local) release(ctx context.Context, id peer.ID, candidates []peer.ID) er
 func (r local) outcomes(publishers []peer.ID, errs map[peer.ID]error) []admin.Outcome {
 	out := make([]admin.Outcome, len(publishers))
 	for n, id := range publishers {
-		out[n] = admin.Outcome{Publisher: id, Error: r.inWords(id, errs[id])}
+		out[n] = admin.Outcome{Publisher: id, Error: r.errorText(id, errs[id])}
 	}
 	return out
 }
 
-func (r local) inWords(id peer.ID, err error) string {
+func (r local) errorText(id peer.ID, err error) string {
 	switch {
 	case err == nil:
 		return ""

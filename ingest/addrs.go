@@ -122,9 +122,9 @@ func (s *session) fetchHead(ctx context.Context, stored, announced []multiaddr.M
 // firstSuccess returns the first result without an error, or nil if there is none. The parameter preferred is the
 // number of leading requests that take precedence. While such a request is in flight, firstSuccess ignores the results
 // after it.
-func firstSuccess(results []*headResult, preferred int) *headResult {
+func firstSuccess(results []*headResult, numPreferred int) *headResult {
 	for n, r := range results {
-		if r == nil && n < preferred {
+		if r == nil && n < numPreferred {
 			return nil
 		}
 		if r != nil && r.err == nil {

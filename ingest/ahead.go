@@ -29,42 +29,42 @@ const (
 //
 // The list is only a hint. The walk still follows the links in the ads, so a wrong list costs only time. Only the
 // session's scanner goroutine uses the prefetcher.
-type ahead struct {
+type prefetcher struct {
 	s      *session
 	ctx    context.Context // context of all prefetches
 	cancel context.CancelFunc
 
-	alone int                     // consecutive ads loaded without prefetching
-	none  bool                    // do not ask the publisher for lists
-	list  []cid.Cid               // ads still to be prefetched, in walk order
-	last  cid.Cid                 // where the next list request starts; undefined if none is needed
-	under map[cid.Cid]chan []byte // started prefetches; a nil block means that the walk must fetch it
+	unlistedAds int                     // consecutive ads loaded without prefetching
+	noLists     bool                    // do not ask the publisher for lists
+	list        []cid.Cid               // ads still to be prefetched, in walk order
+	last        cid.Cid                 // where the next list request starts; undefined if none is needed
+	started     map[cid.Cid]chan []byte // started prefetches; a nil block means that the walk must fetch it
 }
 
-func newAhead(ctx context.Context, s *session) *ahead {
+func newPrefetcher(ctx context.Context, s *session) *prefetcher {
 	ctx, cancel := context.WithCancel(ctx)
-	return &ahead{s: s, ctx: ctx, cancel: cancel, none: s.i.cfg.MirrorFrom != nil, under: make(map[cid.Cid]chan []byte)}
+	return &prefetcher{s: s, ctx: ctx, cancel: cancel, noLists: s.i.cfg.MirrorFrom != nil, started: make(map[cid.Cid]chan []byte)}
 }
 
 // ad returns an ad and its block like session.loadAd, but uses prefetched blocks and starts further prefetches. The
 // optional function known reports whether the walk will stop at a given ad.
-func (a *ahead) ad(ctx context.Context, c cid.Cid, known func(cid.Cid) (bool, error)) (*schema.Advertisement, []byte, error) {
+func (a *prefetcher) loadAd(ctx context.Context, c cid.Cid, stopsAt func(cid.Cid) (bool, error)) (*schema.Advertisement, []byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
 	}
-	came, listed := a.under[c]
-	delete(a.under, c)
+	came, listed := a.started[c]
+	delete(a.started, c)
 	if listed {
-		a.alone = 0
+		a.unlistedAds = 0
 	} else {
 		a.list, a.last = nil, cid.Undef
-		clear(a.under)
-		a.alone++
-		if a.alone == listAfter || a.alone%listEvery == 0 {
+		clear(a.started)
+		a.unlistedAds++
+		if a.unlistedAds == listAfter || a.unlistedAds%listEvery == 0 {
 			a.last = c
 		}
 	}
-	a.fetch(ctx, known)
+	a.fetch(ctx, stopsAt)
 	if listed {
 		select {
 		case block := <-came:
@@ -78,24 +78,24 @@ func (a *ahead) ad(ctx context.Context, c cid.Cid, known func(cid.Cid) (bool, er
 }
 
 // fetch starts prefetching the next ads of the list, in batches.
-func (a *ahead) fetch(ctx context.Context, known func(cid.Cid) (bool, error)) {
+func (a *prefetcher) fetch(ctx context.Context, stopsAt func(cid.Cid) (bool, error)) {
 	// Request at most one list per step of the walk, because a malicious list could be endless.
 	if len(a.list) < ipnihttp.MaxBlocks && a.last.Defined() {
-		a.more(ctx, known)
+		a.extendList(ctx, stopsAt)
 	}
-	for len(a.list) > 0 && len(a.under) <= maxAhead-ipnihttp.MaxBlocks {
+	for len(a.list) > 0 && len(a.started) <= maxAhead-ipnihttp.MaxBlocks {
 		next := a.list[:min(len(a.list), ipnihttp.MaxBlocks)]
 		a.list = a.list[len(next):]
-		a.begin(next)
+		a.startBatch(next)
 	}
 }
 
 // begin starts fetching ads, in one batch request if the publisher supports that, and otherwise in one request each.
-func (a *ahead) begin(ads []cid.Cid) {
+func (a *prefetcher) startBatch(ads []cid.Cid) {
 	came := make([]chan []byte, len(ads))
 	for n, ad := range ads {
 		came[n] = make(chan []byte, 1)
-		a.under[ad] = came[n]
+		a.started[ad] = came[n]
 	}
 	a.s.fetches.Go(func() {
 		blocks := a.s.fetchMany(a.ctx, ads, ipnihttp.HintAdvertisement)
@@ -117,26 +117,26 @@ func (a *ahead) begin(ads []cid.Cid) {
 
 // more requests the next part of the chain's CID list from the publisher. If the publisher serves no lists, it uses
 // Config.List instead.
-func (a *ahead) more(ctx context.Context, known func(cid.Cid) (bool, error)) {
+func (a *prefetcher) extendList(ctx context.Context, stopsAt func(cid.Cid) (bool, error)) {
 	source, before := a.s.pub.Load(), a.last
 	a.last = cid.Undef
 	if source == nil {
 		return
 	}
 	var ads []cid.Cid
-	l, ok := source.Publisher.(quick)
-	a.none = a.none || !ok
-	if !a.none {
+	l, ok := source.Publisher.(batchPublisher)
+	a.noLists = a.noLists || !ok
+	if !a.noLists {
 		var err error
 		ads, err = l.List(ctx, before)
-		a.none = err != nil
+		a.noLists = err != nil
 	}
-	if others := a.s.i.cfg.List; others != nil && a.none {
+	if others := a.s.i.cfg.List; others != nil && a.noLists {
 		ads, _ = others(ctx, a.s.publisher, before) // without a list, the walk loads ads one by one
 	}
 	end := len(ads)
-	if known != nil { // the ancestors of a known ad are usually known too, so binary search applies
-		end = sort.Search(len(ads), func(n int) bool { is, err := known(ads[n]); return is || err != nil })
+	if stopsAt != nil { // the ancestors of a known ad are usually known too, so binary search applies
+		end = sort.Search(len(ads), func(n int) bool { is, err := stopsAt(ads[n]); return is || err != nil })
 	}
 	if end > 0 && end == len(ads) {
 		a.last = ads[end-1]

@@ -16,7 +16,7 @@ const (
 	allowancesKept = 20_000
 	// leastHold is the minimum pause for a publisher that has exceeded its quota, so that it does not start a new
 	// session for every ad.
-	leastHold = 10 * time.Second
+	minQuotaPause = 10 * time.Second
 )
 
 // Allowance is the ingest quota of each publisher, as an hourly rate. Zero means no limit. A publisher may use one
@@ -36,25 +36,25 @@ func (o *overAllowance) Unwrap() error { return o.error }
 
 // allowances tracks the publishers' usage of their quotas. It is safe for concurrent use.
 type allowances struct {
-	limit Allowance
-	of    *memo.Memo[peer.ID, allowance]
+	limit       Allowance
+	byPublisher *memo.Memo[peer.ID, allowance]
 }
 
 // allowance holds the rate limiters of one publisher.
 type allowance struct{ ads, bytes *rate.Limiter }
 
 func newAllowances(limit Allowance) *allowances {
-	return &allowances{limit: limit, of: memo.New(allowancesKept, func(peer.ID) allowance {
-		return allowance{ads: hourly(limit.AdsAnHour, 1), bytes: hourly(limit.BytesAnHour, schema.MaxBlockBytes)}
+	return &allowances{limit: limit, byPublisher: memo.New(allowancesKept, func(peer.ID) allowance {
+		return allowance{ads: hourlyLimiter(limit.AdsAnHour, 1), bytes: hourlyLimiter(limit.BytesAnHour, schema.MaxBlockBytes)}
 	})}
 }
 
 // use charges ads and bytes to the publisher. It returns an *overAllowance if the publisher has to pause.
-func (a *allowances) use(publisher peer.ID, ads, bytes int64) error {
+func (a *allowances) charge(publisher peer.ID, ads, bytes int64) error {
 	if a.limit == (Allowance{}) {
 		return nil
 	}
-	p := a.of.Of(publisher)
+	p := a.byPublisher.Of(publisher)
 	now := time.Now()
 	for _, u := range []struct {
 		limiter  *rate.Limiter
@@ -66,7 +66,7 @@ func (a *allowances) use(publisher peer.ID, ads, bytes int64) error {
 		}
 		r := u.limiter.ReserveN(now, int(min(u.n, int64(u.limiter.Burst()))))
 		if d := r.DelayFrom(now); d > 0 {
-			until := now.Add(max(d, leastHold))
+			until := now.Add(max(d, minQuotaPause))
 			return &overAllowance{fmt.Errorf(
 				"%w of %d %s per hour; ingest resumes at %s", errOverBudget, u.limit, u.what, until.UTC().Format(time.RFC3339)), until}
 		}
@@ -77,10 +77,10 @@ func (a *allowances) use(publisher peer.ID, ads, bytes int64) error {
 // hourly returns a limiter that allows n tokens per hour, or an unlimited one if n is not positive. The burst size is
 // one minute's worth of tokens. The parameter one is the cost of the largest single item, and is the minimum burst
 // size.
-func hourly(n, one int64) *rate.Limiter {
+func hourlyLimiter(n, minBurst int64) *rate.Limiter {
 	limit := rate.Limit(float64(n) / time.Hour.Seconds())
 	if n <= 0 {
 		limit = rate.Inf
 	}
-	return rate.NewLimiter(limit, int(max(n/int64(time.Hour/time.Minute), one)))
+	return rate.NewLimiter(limit, int(max(n/int64(time.Hour/time.Minute), minBurst)))
 }

@@ -17,16 +17,16 @@ func TestAllowanceIsAnAverage(t *testing.T) {
 		a := newAllowances(Allowance{AdsAnHour: 3600})
 		start, ads := time.Now(), 0
 		for time.Since(start) < time.Hour {
-			err := a.use("greedy", 1, 1<<20)
+			err := a.charge("greedy", 1, 1<<20)
 			ads++
 			var over *overAllowance
 			if errors.As(err, &over) {
-				if d := time.Until(over.until); d < leastHold || d > 2*leastHold {
+				if d := time.Until(over.until); d < minQuotaPause || d > 2*minQuotaPause {
 					t.Fatalf("held for %v", d)
 				}
 				time.Sleep(time.Until(over.until))
 			}
-			if err := a.use("other", 1, 0); err != nil && ads < 60 {
+			if err := a.charge("other", 1, 0); err != nil && ads < 60 {
 				t.Fatalf("another publisher pays too: %v", err)
 			}
 		}
@@ -38,10 +38,10 @@ func TestAllowanceIsAnAverage(t *testing.T) {
 
 func TestAllowanceOfBytesLetsAWholeBlockIn(t *testing.T) {
 	a := newAllowances(Allowance{BytesAnHour: 1000})
-	if err := a.use("p", 0, 8<<20); err != nil {
+	if err := a.charge("p", 0, 8<<20); err != nil {
 		t.Errorf("one block: %v", err)
 	}
-	if err := a.use("p", 0, 100); !errors.Is(err, errOverBudget) || !strings.Contains(err.Error(), "1000 bytes per hour") {
+	if err := a.charge("p", 0, 100); !errors.Is(err, errOverBudget) || !strings.Contains(err.Error(), "1000 bytes per hour") {
 		t.Errorf("after it: %v, want over budget with the limit named", err)
 	}
 }

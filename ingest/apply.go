@@ -29,7 +29,7 @@ func reject(format string, args ...any) error {
 }
 
 // do makes one attempt to apply an ad. It returns the time of the next attempt, or the zero time if none is needed.
-func (l *lane) do(ctx context.Context, j job) (again time.Time) {
+func (l *lane) attempt(ctx context.Context, j job) (again time.Time) {
 	err := l.apply(ctx, j)
 	if err == nil {
 		return time.Time{}
@@ -40,22 +40,22 @@ func (l *lane) do(ctx context.Context, j job) (again time.Time) {
 	// A full disk is not recorded as a failed attempt for the ad. The session continues, because removals and updates
 	// still work.
 	if errors.Is(err, store.ErrNoSpace) {
-		return l.delayed(time.Now().Add(wait.Backoff(1, l.i.cfg.AdRetryMin, l.i.cfg.AdRetryMin)), err)
+		return l.recordDelay(time.Now().Add(wait.Backoff(1, l.i.cfg.AdRetryMin, l.i.cfg.AdRetryMin)), err)
 	}
 	k := kindOf(err)
-	if k == troubleOurs {
+	if k == kindLocal {
 		l.stop(err)
 		return time.Now()
 	}
 	l.failed(err, k)
-	return l.later(j, err, k)
+	return l.scheduleRetry(j, err, k)
 }
 
 // later records why an ad failed and returns the time of its retry. If the ad has been failing for Config.GiveUpAfter
 // although the publisher serves other blocks, the indexer gives up on the ad instead.
-func (l *lane) later(j job, err error, k kind) time.Time {
+func (l *lane) scheduleRetry(j job, err error, k errorKind) time.Time {
 	now := time.Now()
-	if hopeless(j.Trouble, k, now, l.i.cfg.GiveUpAfter) && l.hasServed() {
+	if shouldGiveUp(j.Trouble, k, now, l.i.cfg.GiveUpAfter) && l.hasServed() {
 		no := &rejection{fmt.Errorf("given up after %d attempts since %s: %w", j.Trouble.Attempts+1,
 			j.Trouble.Since.UTC().Format(time.RFC3339), err)}
 		if err := l.giveUp(j, no); err != nil {
@@ -76,18 +76,18 @@ func (l *lane) later(j job, err error, k kind) time.Time {
 	level := l.w.contentFailures.Fail(slog.LevelWarn)
 	l.i.log.Log(l.w.ctx, level, "ad will be retried", "publisher", l.publisher, "ad", j.Ad,
 		"in", time.Until(t.Next), "attempts", t.Attempts, "err", err)
-	return l.delayed(t.Next, err)
+	return l.recordDelay(t.Next, err)
 }
 
 // delayed counts a delayed ad in the metrics and stores err as the publisher's last error. It returns its argument
 // next, the time of the retry.
-func (l *lane) delayed(next time.Time, err error) time.Time {
+func (l *lane) recordDelay(retryAt time.Time, err error) time.Time {
 	l.i.metrics.adsDelayed.Inc()
 	l.st.failed()
 	if err := l.i.cfg.Store.SetError(l.publisher, err.Error(), time.Now()); err != nil {
 		l.stop(err)
 	}
-	return next
+	return retryAt
 }
 
 // apply commits the outcome of one ad and, unless the ad is rejected, its effect. If apply returns an error, the ad
@@ -96,7 +96,7 @@ func (l *lane) apply(ctx context.Context, j job) (err error) {
 	ctx, span := l.i.span(ctx, "apply ad", "ad", j.Ad)
 	defer func() { endSpan(span, err) }()
 	if j.ad == nil {
-		l.endTurn()
+		l.releaseCPU()
 		var block []byte
 		if j.ad, block, err = l.loadAd(ctx, j.Ad); err != nil {
 			return err
@@ -107,7 +107,7 @@ func (l *lane) apply(ctx context.Context, j job) (err error) {
 	l.st.current(j.Ad)
 	start := time.Now()
 	verdict, mhs, err := l.applyAd(ctx, j)
-	for l.beginsAgain(ctx, err) {
+	for l.shouldRestart(ctx, err) {
 		verdict, mhs, err = l.applyAd(ctx, j)
 	}
 	if no, ok := errors.AsType[*rejection](err); ok {
@@ -116,7 +116,7 @@ func (l *lane) apply(ctx context.Context, j job) (err error) {
 	if err != nil {
 		return err
 	}
-	l.hasVerdict(j.Ad, verdict)
+	l.recordOutcome(j.Ad, verdict)
 	span.SetAttributes(attribute.String("signpost.verdict", verdict.String()), attribute.Int("signpost.multihashes", mhs))
 	l.i.log.Debug("ad done", "publisher", l.publisher, "ad", j.Ad, "verdict", verdict, "mhs", mhs, "elapsed", time.Since(start))
 	return nil
@@ -130,9 +130,9 @@ const rolesWait = 10 * time.Millisecond
 // beginsAgain reports whether an ad that failed with err should be restarted immediately, because its store.Plan is out
 // of date. There are two causes: a removal has deleted the multihashes written so far, or the store has started or
 // stopped accepting content.
-func (l *lane) beginsAgain(ctx context.Context, err error) bool {
+func (l *lane) shouldRestart(ctx context.Context, err error) bool {
 	if err != nil {
-		l.endTurn()
+		l.releaseCPU()
 	}
 	switch {
 	case errors.Is(err, store.ErrConflict):
@@ -180,12 +180,12 @@ func (l *lane) reject(j job, no *rejection) error {
 	if err := l.commit(j, provider, store.Effect{Kind: store.EffectNone, Verdict: store.Rejected, Reason: no.Error()}); err != nil {
 		return err
 	}
-	l.hasVerdict(j.Ad, store.Rejected)
+	l.recordOutcome(j.Ad, store.Rejected)
 	return nil
 }
 
 // hasVerdict records the outcome of an ad in the metrics and the sync status.
-func (s *session) hasVerdict(ad cid.Cid, v store.Verdict) {
+func (s *session) recordOutcome(ad cid.Cid, v store.Verdict) {
 	s.i.metrics.applied(v)
 	s.st.applied()
 	if took := s.i.stages.indexed(ad, v); took > 0 {
@@ -196,12 +196,12 @@ func (s *session) hasVerdict(ad cid.Cid, v store.Verdict) {
 // applyAd verifies an ad, asks the store which work remains for it, and does that work.
 func (l *lane) applyAd(ctx context.Context, j job) (verdict store.Verdict, mhs int, err error) {
 	ad := j.ad
-	if err := l.takeTurn(ctx); err != nil {
+	if err := l.acquireCPU(ctx); err != nil {
 		return 0, 0, err
 	}
-	defer l.passTurn()
-	provider, err := l.judge(ad)
-	l.passTurn()
+	defer l.yieldCPU()
+	provider, err := l.validateAd(ad)
+	l.yieldCPU()
 	if err != nil {
 		return 0, 0, err
 	}
@@ -231,10 +231,10 @@ func (l *lane) applyAd(ctx context.Context, j job) (verdict store.Verdict, mhs i
 		_, err = w.Commit(plan.Effect)
 		return w.Verdict(), 0, err
 	}
-	file := l.mirrorOf(j, schema.NoEntries)
+	file := l.startMirrorFile(j, schema.NoEntries)
 	defer file.close()
 	if _, err = w.Commit(plan.Effect); err == nil {
-		file.keep(ctx)
+		file.commit(ctx)
 	}
 	return w.Verdict(), 0, err
 }
@@ -253,7 +253,7 @@ func effectOf(ad *schema.Advertisement) store.EffectKind {
 }
 
 // judge checks an ad's signature, its fields and the publishing policy. It returns the provider, or a *rejection.
-func (s *session) judge(ad *schema.Advertisement) (peer.ID, error) {
+func (s *session) validateAd(ad *schema.Advertisement) (peer.ID, error) {
 	signer, err := ad.Verify()
 	if err != nil {
 		return "", reject("verify: %w", err)
@@ -287,7 +287,7 @@ func (s *session) begin(j job, provider peer.ID) (*store.AdWriter, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.isCurrent(); err != nil {
+	if err := s.checkNotRecovered(); err != nil {
 		w.Abort()
 		return nil, err
 	}
@@ -316,9 +316,9 @@ func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan st
 		return 0, err
 	}
 	if from.chunks == 0 {
-		l.file = l.mirrorOf(j, j.ad.Entries)
+		l.file = l.startMirrorFile(j, j.ad.Entries)
 	} else {
-		l.file = &mirrored{l: l, ad: j.Ad} // a resumed ad can be read from the mirror, but not written to it
+		l.file = &mirrorFiles{l: l, ad: j.Ad} // a resumed ad can be read from the mirror, but not written to it
 	}
 	defer func() {
 		l.file.close()
@@ -342,7 +342,7 @@ func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan st
 	}
 	l.i.stages.fetched(j.Ad)
 	if _, err = w.Commit(plan.Effect); err == nil {
-		l.file.keep(ctx)
+		l.file.commit(ctx)
 		l.countRepeated(w, n)
 	}
 	return n, err

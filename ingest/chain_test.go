@@ -231,7 +231,7 @@ func openNodeOn(t testing.TB, cfg store.Config, mayPublish func(id, provider pee
 		t.Fatal(err)
 	}
 	n.i.cursorEvery = 20
-	n.i.lagsFor, n.i.tryUnverifiedFor = 20*time.Millisecond, 20*time.Millisecond
+	n.i.headLagTimeout, n.i.tryUnverifiedFor = 20*time.Millisecond, 20*time.Millisecond
 	n.i.limits = newTryLimits(rate.Inf, rate.Inf)
 	t.Cleanup(n.close)
 	return n

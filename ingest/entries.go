@@ -78,24 +78,24 @@ func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (b
 		block.Bytes = l.entries
 	} else {
 		l.entries = nil
-		l.endTurn()
+		l.releaseCPU()
 		if block, err = l.entryBlock(ctx, at.next); err != nil {
 			return behind, fmt.Errorf("entries: %w", err)
 		}
 	}
 	defer block.Release()
-	if err := l.takeTurn(ctx); err != nil {
+	if err := l.acquireCPU(ctx); err != nil {
 		return behind, err
 	}
-	defer l.passTurn()
+	defer l.yieldCPU()
 	b := l.i.buffers.Get().(*chunkBuffers)
 	if len(block.Bytes) < maxPooled { // larger buffers would stay in the pool, outside any memory budget
 		defer l.i.buffers.Put(b)
 	}
 	chunk, err := b.decoder.Decode(at.next, block.Bytes)
 	if err != nil && at.chunks == 0 && errors.Is(err, schema.ErrMalformed) {
-		l.endTurn() // the HAMT walk acquires its own turns
-		return behind, l.fetchOther(ctx, at.next, block, err, put)
+		l.releaseCPU() // the HAMT walk acquires its own turns
+		return behind, l.fetchHAMT(ctx, at.next, block, err, put)
 	}
 	if err != nil {
 		return behind, entryError(err)
@@ -104,9 +104,9 @@ func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (b
 	for mh := range chunk.All() {
 		b.mhs = append(b.mhs, mh)
 	}
-	l.file.wrote(at.next, block.Bytes)
+	l.file.appendBlock(at.next, block.Bytes)
 	l.i.metrics.multihashesSkipped.Add(float64(chunk.Skipped))
-	l.st.got(len(block.Bytes), len(b.mhs))
+	l.st.recordDownload(len(block.Bytes), len(b.mhs))
 	behind = entriesCursor{chunks: at.chunks + 1, next: chunk.Next}
 	defer block.Recycle()
 	return behind, put(b.mhs, &behind)
@@ -114,7 +114,7 @@ func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (b
 
 // fetchOther handles an ad whose first entries block is not an entry chunk. If the block is the root of a HAMT,
 // fetchOther reads the HAMT. Otherwise it returns notChunk, the error from decoding the block as a chunk.
-func (l *lane) fetchOther(ctx context.Context, root cid.Cid, first ipnihttp.Block, notChunk error, put putFunc) error {
+func (l *lane) fetchHAMT(ctx context.Context, root cid.Cid, first ipnihttp.Block, notChunk error, put putFunc) error {
 	kind, err := schema.Classify(root, first.Bytes)
 	if err != nil || kind != schema.KindHAMT {
 		return entryError(notChunk)
@@ -131,16 +131,16 @@ func (l *lane) fetchOther(ctx context.Context, root cid.Cid, first ipnihttp.Bloc
 			}
 		}
 		if l.i.cfg.Mirror != nil && schema.CheckBlock(c, last.Bytes) == nil { // WalkHAMT reports a hash mismatch
-			l.file.wrote(c, last.Bytes)
+			l.file.appendBlock(c, last.Bytes)
 		}
 		return last.Bytes, nil
 	}
 	counted := func(mhs []multihash.Multihash) error {
-		if err := l.takeTurn(ctx); err != nil {
+		if err := l.acquireCPU(ctx); err != nil {
 			return err
 		}
-		defer l.endTurn()
-		l.st.got(0, len(mhs))
+		defer l.releaseCPU()
+		l.st.recordDownload(0, len(mhs))
 		return put(mhs, nil)
 	}
 	err = schema.WalkHAMT(ctx, root, fetch, schema.DefaultHAMTLimits, schema.DefaultLimits, counted)

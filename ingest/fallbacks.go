@@ -54,7 +54,7 @@ func (f *fallbackChecks) covers(announced []multiaddr.Multiaddr) bool {
 //
 // checkFallbacks returns the result from the address that is primary afterwards. If it cannot complete the check now,
 // it sets t.unchecked.
-func (s *session) checkFallbacks(ctx context.Context, t *target, primary headResult) (headResult, error) {
+func (s *session) checkFallbacks(ctx context.Context, t *syncRequest, primary headResult) (headResult, error) {
 	t.unchecked = false
 	current := primary.pub.Addr()
 	stored := s.storedAddrs()
@@ -102,7 +102,7 @@ func (s *session) checkFallbacks(ctx context.Context, t *target, primary headRes
 }
 
 // needsCheck reports whether the sync target t gives a reason to request the head from the fallback addresses too.
-func (s *session) needsCheck(t *target, primary headResult, stored, announced []multiaddr.Multiaddr) bool {
+func (s *session) needsCheck(t *syncRequest, primary headResult, stored, announced []multiaddr.Multiaddr) bool {
 	isMissing := func(n notice) bool { return n.head != primary.head && s.isNews(n) }
 	switch {
 	case len(t.notices) == 0: // a poll: the primary address may have gone stale
@@ -118,8 +118,8 @@ func (s *session) needsCheck(t *target, primary headResult, stored, announced []
 // askFallbacks requests the head from all addrs concurrently. It stops early if an address serves a newer head than the
 // primary address, or if a new announce is waiting. In both cases, the result complete is false.
 func (s *session) askFallbacks(
-	ctx context.Context, t *target, primary headResult, addrs []multiaddr.Multiaddr,
-) (results []headResult, newer *headResult, complete bool) {
+	ctx context.Context, t *syncRequest, primary headResult, addrs []multiaddr.Multiaddr,
+) (results []headResult, newer *headResult, allResponded bool) {
 	var requests sync.WaitGroup
 	defer requests.Wait()
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
@@ -145,7 +145,7 @@ func (s *session) askFallbacks(
 				return results, &r.headResult, false
 			}
 		case <-yield.C:
-			if s.w.wantsTarget() {
+			if s.w.requestIsDue() {
 				return results, nil, false
 			}
 		}
@@ -158,7 +158,7 @@ func (s *session) askFallbacks(
 // head must also meet one of these conditions:
 //   - It descends from the head at the primary address.
 //   - It was announced, and the primary address does not have it.
-func (s *session) isNewer(ctx context.Context, t *target, other, primary headResult) bool {
+func (s *session) isNewer(ctx context.Context, t *syncRequest, other, primary headResult) bool {
 	if other.head == primary.head || !s.isNews(notice{head: other.head}) {
 		return false
 	}
@@ -205,7 +205,7 @@ func (r headResult) serves(head cid.Cid) bool {
 // rankFallbacks returns the addresses that are worth storing after a fallback check, best first. The slice asked lists
 // the addresses that were checked. If the check was not complete, stored addresses without a result are assumed to
 // work.
-func rankFallbacks(asked, stored []multiaddr.Multiaddr, results []headResult, head cid.Cid, complete bool) []multiaddr.Multiaddr {
+func rankFallbacks(checkedAddrs, stored []multiaddr.Multiaddr, results []headResult, head cid.Cid, complete bool) []multiaddr.Multiaddr {
 	const (
 		storedWorking = iota
 		announcedWorking
@@ -229,7 +229,7 @@ func rankFallbacks(asked, stored []multiaddr.Multiaddr, results []headResult, he
 		}
 		return announcedFailing
 	}
-	ranked := slices.DeleteFunc(slices.Clone(asked), func(addr multiaddr.Multiaddr) bool { return rank(addr) == announcedFailing })
+	ranked := slices.DeleteFunc(slices.Clone(checkedAddrs), func(addr multiaddr.Multiaddr) bool { return rank(addr) == announcedFailing })
 	slices.SortStableFunc(ranked, func(a, b multiaddr.Multiaddr) int { return cmp.Compare(rank(a), rank(b)) })
 	return ranked
 }

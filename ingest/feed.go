@@ -19,7 +19,7 @@ const (
 	maxFreshBytes = 16 << 20
 	// maxHurried is the maximum number of early retries that announces can trigger per Config.AdRetryMin. It is also
 	// the burst size.
-	maxHurried = 16
+	maxEarlyRetries = 16
 )
 
 // job is one ad to be applied.
@@ -51,8 +51,8 @@ const (
 //
 // A feed is safe for concurrent use by the session's scanner and lanes.
 type feed struct {
-	read func(again bool, after store.Position, limit int) ([]store.PendingAd, error)
-	over func() bool // reports whether the session's time slice has ended
+	read       func(again bool, after store.Position, limit int) ([]store.PendingAd, error)
+	sliceEnded func() bool // reports whether the session's time slice has ended
 
 	mu         sync.Mutex
 	changed    chan struct{} // closed and replaced to wake the waiting lanes
@@ -62,7 +62,7 @@ type feed struct {
 	writing    bool // true from feed.expect until feed.push; suspends backlog reads
 	fresh      []job
 	freshBytes int
-	pass       pass
+	pass       backlogPass
 	missed     bool // ads were written that the current pass may have missed
 	hurried    bool // the next pass ignores retry times
 	err        error
@@ -75,7 +75,7 @@ type busyAd struct {
 }
 
 // pass is one scan over the two backlogs on disk: first the ads that were never applied, then the ads to reprocess.
-type pass struct {
+type backlogPass struct {
 	page    []store.PendingAd // read but not yet examined, sorted by position
 	again   bool              // the pass is reading the backlog of ads to reprocess
 	after   store.Position    // position of the last ad read from the current backlog
@@ -85,14 +85,14 @@ type pass struct {
 }
 
 // stays records that an ad remains on disk, to be retried at the given time.
-func (p *pass) stays(due time.Time) {
+func (p *backlogPass) noteRetry(due time.Time) {
 	if p.next.IsZero() || due.Before(p.next) {
 		p.next = due
 	}
 }
 
 // drop removes an ad from the page if a lane finished it after the page was read.
-func (p *pass) drop(done store.PendingAd) {
+func (p *backlogPass) drop(done store.PendingAd) {
 	n, found := slices.BinarySearchFunc(p.page, done.Pos,
 		func(a store.PendingAd, pos store.Position) int { return cmp.Compare(a.Pos, pos) })
 	if found && p.page[n].Again == done.Again {
@@ -101,13 +101,13 @@ func (p *pass) drop(done store.PendingAd) {
 }
 
 func newFeed(read func(bool, store.Position, int) ([]store.PendingAd, error), over func() bool) *feed {
-	return &feed{read: read, over: over, changed: make(chan struct{}), drained: make(chan struct{}), busy: make(map[store.Position]*busyAd)}
+	return &feed{read: read, sliceEnded: over, changed: make(chan struct{}), drained: make(chan struct{}), busy: make(map[store.Position]*busyAd)}
 }
 
 // expect tells the feed that a walk is about to write ads to disk. The walk will then queue those ads with feed.push,
 // or apply them itself. Backlog reads are suspended until feed.push is called, so that the ads are not handed out
 // twice.
-func (f *feed) expect() {
+func (f *feed) beginWrite() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.writing = true
@@ -116,7 +116,7 @@ func (f *feed) expect() {
 // push queues the ads that a walk has written to disk since it called feed.expect. The jobs are in the order in which
 // they should be applied. If the parameter before is true, they go to the front of the queue. Ads that do not fit in
 // memory are read from the backlog later.
-func (f *feed) push(jobs []job, before bool) {
+func (f *feed) push(jobs []job, atFront bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.writing = false
@@ -125,7 +125,7 @@ func (f *feed) push(jobs []job, before bool) {
 		f.freshBytes += jobs[n].bytes
 	}
 	f.missed = f.missed || n < len(jobs)
-	if before {
+	if atFront {
 		f.fresh = append(jobs[:n:n], f.fresh...)
 	} else {
 		f.fresh = append(f.fresh, jobs[:n]...)
@@ -149,7 +149,7 @@ func (f *feed) noteOnDisk(again ...store.AdRef) {
 }
 
 // hurry makes the feed retry each delayed ad once, without waiting for its backoff.
-func (f *feed) hurry() {
+func (f *feed) skipBackoff() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.missed, f.hurried = true, true
@@ -176,14 +176,14 @@ func (f *feed) setState(s feedState) bool {
 //
 // If no ad is available, next returns a channel that is closed when the caller should try again. The channel is nil if
 // the feed is closed.
-func (f *feed) next(most int) (jobs []job, wait <-chan struct{}) {
+func (f *feed) next(maxBatch int) (jobs []job, wait <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.state == feedClosed || f.over() {
+	if f.state == feedClosed || f.sliceEnded() {
 		f.close()
 		return nil, nil
 	}
-	for len(f.fresh) > 0 && len(jobs) < most {
+	for len(f.fresh) > 0 && len(jobs) < maxBatch {
 		j := f.fresh[0]
 		f.fresh[0] = job{} // let the blocks be garbage collected
 		f.fresh = f.fresh[1:]
@@ -191,7 +191,7 @@ func (f *feed) next(most int) (jobs []job, wait <-chan struct{}) {
 		f.busy[j.Pos] = &busyAd{}
 		jobs = append(jobs, j)
 	}
-	for more := len(jobs) == 0; more && len(jobs) < most; {
+	for more := len(jobs) == 0; more && len(jobs) < maxBatch; {
 		var j job
 		j, more, f.err = f.fromBacklog()
 		if more {
@@ -209,7 +209,7 @@ func (f *feed) next(most int) (jobs []job, wait <-chan struct{}) {
 }
 
 // more reports whether an additional lane might find work immediately.
-func (f *feed) more() bool {
+func (f *feed) hasWork() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.state != feedClosed && (len(f.fresh) > 0 || len(f.pass.page) > 0 || !f.pass.ended)
@@ -234,7 +234,7 @@ func (f *feed) fromBacklog() (job, bool, error) {
 				continue
 			}
 			if a.Trouble.Next.After(time.Now()) && !f.pass.hurried {
-				f.pass.stays(a.Trouble.Next)
+				f.pass.noteRetry(a.Trouble.Next)
 				continue
 			}
 			f.busy[a.Pos] = &busyAd{again: a.Again}
@@ -244,7 +244,7 @@ func (f *feed) fromBacklog() (job, bool, error) {
 			return job{}, false, nil
 		}
 		if f.pass.ended {
-			f.pass = pass{hurried: f.hurried}
+			f.pass = backlogPass{hurried: f.hurried}
 			f.missed, f.hurried = false, false
 		}
 		if err := f.readPage(); err != nil {
@@ -270,15 +270,15 @@ func (f *feed) readPage() error {
 
 // done tells the feed that a lane has finished with an ad. The parameter again is the time of the ad's retry, or the
 // zero time if none is needed.
-func (f *feed) done(j job, again time.Time) {
+func (f *feed) done(j job, retryAt time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	noted := f.busy[j.Pos].noted
 	delete(f.busy, j.Pos)
 	f.pass.drop(j.PendingAd)
 	f.missed = f.missed || noted
-	if !again.IsZero() {
-		f.pass.stays(again)
+	if !retryAt.IsZero() {
+		f.pass.noteRetry(retryAt)
 		f.hurried = f.hurried || noted
 	}
 	if f.missed || len(f.busy) == 0 { // otherwise the waiting lanes would find nothing

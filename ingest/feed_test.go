@@ -23,7 +23,7 @@ func TestFeedOfAnEndlessWalkStaysSmall(t *testing.T) {
 	f := newFeed(read, func() bool { return false })
 	for n := range 100_000 {
 		j := job{PendingAd: store.PendingAd{AdRef: store.AdRef{Pos: store.Position(1<<40 - n)}}, bytes: 500}
-		f.expect()
+		f.beginWrite()
 		f.push([]job{j}, false)
 		got, ok, _ := f.one()
 		if !ok || got.Pos != j.Pos {
@@ -122,7 +122,7 @@ func TestFeedGivesNoAdThatAWalkIsWriting(t *testing.T) {
 		return disk, nil
 	}
 	f := newFeed(read, func() bool { return false })
-	f.expect()
+	f.beginWrite()
 	if j, ok, wait := f.one(); ok || wait == nil {
 		t.Fatalf("ad %d is given before it is pushed, or the lane ends", j.Pos)
 	}
@@ -174,12 +174,12 @@ func TestAnAnnounceDuringATryCausesAnother(t *testing.T) {
 		return []store.PendingAd{ad}, nil
 	}
 	f := newFeed(read, func() bool { return false })
-	f.hurry()
+	f.skipBackoff()
 	j, ok, _ := f.one()
 	if !ok {
 		t.Fatal("nothing is given")
 	}
-	f.hurry()
+	f.skipBackoff()
 	ad.Trouble.Next = time.Now().Add(time.Hour)
 	f.done(j, ad.Trouble.Next)
 	if j, ok, _ = f.one(); !ok {

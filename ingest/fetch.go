@@ -21,16 +21,16 @@ func (s *session) fetch(ctx context.Context, c cid.Cid, hint ipnihttp.Hint) (ipn
 	if err != nil {
 		return ipnihttp.Block{}, err
 	}
-	s.fetched(time.Since(start), hint, block.Bytes)
+	s.recordFetch(time.Since(start), hint, block.Bytes)
 	return block, nil
 }
 
 // fetched records a successfully fetched block in the metrics, the quota and the session's statistics.
-func (s *session) fetched(took time.Duration, hint ipnihttp.Hint, block []byte) {
+func (s *session) recordFetch(took time.Duration, hint ipnihttp.Hint, block []byte) {
 	s.i.metrics.fetchSeconds.Observe(took.Seconds())
 	s.i.metrics.blocksFetched.Inc()
 	s.i.metrics.bytesFetched.Add(float64(len(block)))
-	s.use(0, int64(len(block)))
+	s.chargeQuota(0, int64(len(block)))
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.failures, s.missing, s.served = 0, 0, true
@@ -41,19 +41,19 @@ func (s *session) fetched(took time.Duration, hint ipnihttp.Hint, block []byte) 
 
 // quick is implemented by a Publisher that may support two extensions: listing its chain (ipnihttp.ListPath), and
 // fetching many small blocks in one batch request.
-type quick interface {
+type batchPublisher interface {
 	List(ctx context.Context, before cid.Cid) ([]cid.Cid, error)
 	ServesBlocks(hint ipnihttp.Hint) bool
 	Blocks(ctx context.Context, cids []cid.Cid, hint ipnihttp.Hint, budget *ipnihttp.Budget) [][]byte
 }
 
 // bulk returns the publisher's client if it can fetch the given kind of block in batch requests, and nil otherwise.
-func (s *session) bulk(hint ipnihttp.Hint) quick {
+func (s *session) batchClient(hint ipnihttp.Hint) batchPublisher {
 	p := s.pub.Load()
 	if p == nil || s.i.cfg.MirrorFrom != nil {
 		return nil
 	}
-	if b, ok := p.Publisher.(quick); ok && b.ServesBlocks(hint) {
+	if b, ok := p.Publisher.(batchPublisher); ok && b.ServesBlocks(hint) {
 		return b
 	}
 	return nil
@@ -62,14 +62,14 @@ func (s *session) bulk(hint ipnihttp.Hint) quick {
 // fetchMany fetches several small blocks in one request, if the publisher supports batch requests. It returns the
 // blocks that it received, which may be none.
 func (s *session) fetchMany(ctx context.Context, cids []cid.Cid, hint ipnihttp.Hint) map[cid.Cid][]byte {
-	b := s.bulk(hint)
+	b := s.batchClient(hint)
 	if b == nil || len(cids) < 2 {
 		return nil
 	}
 	start, came := time.Now(), make(map[cid.Cid][]byte)
 	for n, block := range b.Blocks(ctx, cids, hint, s.i.memory) {
 		if block != nil {
-			s.fetched(time.Since(start), hint, block)
+			s.recordFetch(time.Since(start), hint, block)
 			came[cids[n]] = block
 		}
 	}
@@ -77,10 +77,10 @@ func (s *session) fetchMany(ctx context.Context, cids []cid.Cid, hint ipnihttp.H
 }
 
 // use charges ads and bytes to the publisher's quota, and ends the session if the quota is exceeded.
-func (s *session) use(ads, bytes int64) {
-	if err := s.i.allowances.use(s.publisher, ads, bytes); err != nil {
+func (s *session) chargeQuota(ads, bytes int64) {
+	if err := s.i.allowances.charge(s.publisher, ads, bytes); err != nil {
 		s.i.metrics.overAllowance.Inc()
-		s.stop(errAway{err})
+		s.stop(unreachableError{err})
 	}
 }
 
@@ -108,11 +108,11 @@ func (s *session) loadAd(ctx context.Context, c cid.Cid) (*schema.Advertisement,
 // A short walk queues few ads and needs no turn, so it does not wait for other publishers.
 func (s *session) decodeAd(ctx context.Context, c cid.Cid, block []byte) (*schema.Advertisement, error) {
 	if s.feed.hasMany() {
-		turn, err := s.i.turns.take(ctx, &s.used)
+		turn, err := s.i.cpuSlots.acquire(ctx, &s.used)
 		if err != nil {
 			return nil, err
 		}
-		defer turn.leave()
+		defer turn.release()
 	}
 	return schema.DecodeAdvertisement(c, block)
 }

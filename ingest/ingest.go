@@ -91,7 +91,7 @@ const (
 	// other publishers are waiting.
 	maxSessions           = 256
 	maxUnverifiedSessions = 64
-	slice                 = 5 * time.Second
+	sessionTimeSlice      = 5 * time.Second
 	// maxAllLanes limits the number of lanes (goroutines that apply ads) across all publishers. The first lane of each
 	// publisher is not counted.
 	maxAllLanes = 2048
@@ -178,7 +178,7 @@ type Ingester struct {
 	// unverifiedSlots are the session slots for publishers that have never served a valid head. They are separate
 	// because an attacker can announce any number of such publishers.
 	unverifiedSlots *slots
-	turns           *slots              // CPU turns, each for one block or several small ads
+	cpuSlots        *slots              // CPU turns, each for one block or several small ads
 	lanes           *semaphore.Weighted // see maxAllLanes
 	memory          *ipnihttp.Budget    // memory for the blocks being processed
 	buffers         sync.Pool           // of *chunkBuffers
@@ -190,8 +190,8 @@ type Ingester struct {
 	mirrorWrites, mirrorReads wait.Streak         // streaks of failures, so that an outage is not logged for every ad
 	syncShortly               func()              // Store.SyncShortly; replaced in tests
 
-	cursorEvery, maxLanes, maxWalk, maxUnverified int // copies of constants, so that tests can lower them
-	tryUnverifiedFor, lagsFor, olderFor           time.Duration
+	cursorEvery, maxLanes, maxWalk, maxUnverified       int // copies of constants, so that tests can lower them
+	tryUnverifiedFor, headLagTimeout, handoffLagTimeout time.Duration
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -236,9 +236,9 @@ func Open(cfg Config) (*Ingester, error) {
 		log:             cfg.Logger,
 		metrics:         m,
 		tracer:          cfg.Tracers.Tracer("github.com/signpost-index/signpost/ingest"),
-		slots:           newSlots(maxSessions, slice),
-		unverifiedSlots: newSlots(maxUnverifiedSessions, slice),
-		turns:           newSlots(max(cfg.Processors, 2)+spareTurns, turnLasts),
+		slots:           newSlots(maxSessions, sessionTimeSlice),
+		unverifiedSlots: newSlots(maxUnverifiedSessions, sessionTimeSlice),
+		cpuSlots:        newSlots(max(cfg.Processors, 2)+spareCPUSlots, cpuTimeSlice),
 		lanes:           semaphore.NewWeighted(maxAllLanes),
 		memory:          ipnihttp.NewBudget(cfg.MemoryBytes / 4),
 		stages:          newStageBook(m.stageSeconds),
@@ -256,7 +256,7 @@ func Open(cfg Config) (*Ingester, error) {
 		status: newStatusBook(),
 
 		cursorEvery: cursorEvery, maxLanes: maxLanes, maxWalk: maxScanAds, maxUnverified: maxUnverified,
-		tryUnverifiedFor: tryUnverifiedFor, lagsFor: lagsFor, olderFor: olderFor,
+		tryUnverifiedFor: tryUnverifiedFor, headLagTimeout: headLagTimeout, handoffLagTimeout: handoffLagTimeout,
 	}, nil
 }
 
@@ -288,7 +288,7 @@ func (i *Ingester) resume() {
 		}
 	}
 	for _, publisher := range i.cfg.Store.Publishers() {
-		err := i.enqueue(publisher, target{})
+		err := i.enqueue(publisher, syncRequest{})
 		if err != nil && !errors.Is(err, ErrUnknownPublisher) && !errors.Is(err, ErrBusy) {
 			i.log.Debug("cannot resume publisher", "publisher", publisher, "err", err)
 		}
@@ -312,7 +312,7 @@ func (i *Ingester) Notify(info peer.AddrInfo, head cid.Cid) error {
 }
 
 func (i *Ingester) notify(info peer.AddrInfo, head cid.Cid, at time.Time) error {
-	t := target{addrs: info.Addrs[:min(len(info.Addrs), maxAnnouncedAddrs)], asked: at}
+	t := syncRequest{addrs: info.Addrs[:min(len(info.Addrs), maxAnnouncedAddrs)], asked: at}
 	if head.Defined() {
 		t.notices = []notice{{info.Addrs, head, at}}
 	}
@@ -379,7 +379,7 @@ func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 	if len(o.Addrs) == 0 && len(i.cfg.Store.PublisherAddrs(publisher)) == 0 {
 		return ErrUnknownPublisher
 	}
-	t := target{addrs: o.Addrs, depth: max(o.Depth, 0), explicit: true}
+	t := syncRequest{addrs: o.Addrs, depth: max(o.Depth, 0), explicit: true}
 	if o.DepthFrom.Defined() {
 		t.limit = depthLimit{from: o.DepthFrom, depth: t.depth}
 		t.depth = 0
@@ -387,7 +387,7 @@ func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 	if !o.Resync {
 		return i.enqueue(publisher, t)
 	}
-	if i.explicit(publisher) {
+	if i.hasExplicitSync(publisher) {
 		return ErrBusy
 	}
 	if err := i.cfg.Allow(publisher); err != nil {
@@ -400,7 +400,7 @@ func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 }
 
 // explicit reports whether an explicit sync of a publisher is queued or running.
-func (i *Ingester) explicit(publisher peer.ID) bool {
+func (i *Ingester) hasExplicitSync(publisher peer.ID) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	w := i.workers[publisher]
@@ -436,7 +436,7 @@ func (i *Ingester) Forget(publisher peer.ID) {
 	}
 }
 
-func (i *Ingester) enqueue(publisher peer.ID, t target) error {
+func (i *Ingester) enqueue(publisher peer.ID, t syncRequest) error {
 	if err := i.cfg.Allow(publisher); err != nil {
 		return err
 	}
@@ -470,12 +470,12 @@ func (i *Ingester) enqueue(publisher peer.ID, t target) error {
 		}
 		w.explicit = true
 	}
-	i.failed(publisher, w.put(t))
+	i.reportFailed(publisher, w.put(t))
 	return nil
 }
 
 // failed calls Config.Failed for each of the given announces, which were dropped or could not be synced.
-func (i *Ingester) failed(publisher peer.ID, notices []notice) {
+func (i *Ingester) reportFailed(publisher peer.ID, notices []notice) {
 	if i.cfg.Failed == nil {
 		return
 	}

@@ -573,10 +573,10 @@ func (s silent) Head(context.Context) (*schema.SignedHead, error) {
 }
 
 func TestWaitingAnnouncesAreMergedWithinBounds(t *testing.T) {
-	var waiting target
+	var waiting syncRequest
 	for k := range 3 * maxNotices {
 		addr := httpath.Parse([]string{fmt.Sprintf("/ip4/127.0.0.1/tcp/%d/http", k+1)})
-		over := waiting.merge(target{addrs: addr, notices: []notice{{addr, testCID(t, fmt.Sprint(k)), time.Now()}}})
+		over := waiting.merge(syncRequest{addrs: addr, notices: []notice{{addr, testCID(t, fmt.Sprint(k)), time.Now()}}})
 		if want := k >= maxNotices; (len(over) == 1) != want {
 			t.Fatalf("announce %d: %d reported as failed", k, len(over))
 		}
@@ -584,8 +584,8 @@ func TestWaitingAnnouncesAreMergedWithinBounds(t *testing.T) {
 	if len(waiting.addrs) != maxAnnouncedAddrs || waiting.addrs[0].String() != fmt.Sprintf("/ip4/127.0.0.1/tcp/%d/http", 3*maxNotices) {
 		t.Errorf("%d addresses wait, the first %s", len(waiting.addrs), waiting.addrs[0])
 	}
-	waiting.merge(target{explicit: true, depth: 3})
-	waiting.merge(target{})
+	waiting.merge(syncRequest{explicit: true, depth: 3})
+	waiting.merge(syncRequest{})
 	if !waiting.explicit || waiting.depth != 3 {
 		t.Errorf("the explicit sync was lost: %+v", waiting)
 	}

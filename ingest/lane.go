@@ -16,19 +16,19 @@ import (
 // verification to commit.
 type lane struct {
 	*session
-	file    *mirrored  // mirror files of the current ad; may be nil
-	entries []byte     // first entries block of the current ad; nil if not fetched yet
-	turn    *slot      // the CPU turn; nil if the lane does not hold one
-	paced   store.Turn // acquired together with turn; makes the lane yield to lookups
+	file    *mirrorFiles // mirror files of the current ad; may be nil
+	entries []byte       // first entries block of the current ad; nil if not fetched yet
+	cpuSlot *slot        // the CPU turn; nil if the lane does not hold one
+	paced   store.Turn   // acquired together with turn; makes the lane yield to lookups
 }
 
 const (
 	// turnLasts is the time slice of a CPU turn. A lane keeps its turn across several small ads, because passing the
 	// turn to another lane costs more than applying a small ad.
-	turnLasts = time.Millisecond
+	cpuTimeSlice = time.Millisecond
 	// spareTurns is the number of CPU turns in addition to one per CPU. The extra turns keep the CPUs busy when a lane
 	// that has a turn is blocked in the store.
-	spareTurns = 2
+	spareCPUSlots = 2
 	// smallEntries is a threshold in bytes. A lane processes ads in batches only if the average entries block is no
 	// larger.
 	smallEntries = 4 << 10
@@ -36,22 +36,22 @@ const (
 
 // run applies ads until none remain or the session has too many lanes.
 func (l *lane) run(ctx context.Context) {
-	defer l.endTurn()
+	defer l.releaseCPU()
 	left := true
-	for n := l.goesOn(left); n > 0; n = l.goesOn(left && ctx.Err() == nil) {
+	for n := l.nextBatchSize(left); n > 0; n = l.nextBatchSize(left && ctx.Err() == nil) {
 		jobs, wait := l.feed.next(n)
 		switch {
 		case len(jobs) > 0:
 			l.load(ctx, jobs)
 			for _, j := range jobs {
-				l.feed.done(j, l.do(ctx, j))
+				l.feed.done(j, l.attempt(ctx, j))
 			}
 			l.i.flush()
-			l.grow(ctx)
+			l.addLanes(ctx)
 		case wait == nil:
 			left = false
 		default:
-			l.endTurn()
+			l.releaseCPU()
 			select {
 			case <-wait:
 			case <-ctx.Done():
@@ -67,7 +67,7 @@ func (l *lane) load(ctx context.Context, jobs []job) {
 	if len(jobs) == 1 {
 		return
 	}
-	l.endTurn()
+	l.releaseCPU()
 	var cids []cid.Cid
 	for _, j := range jobs {
 		if j.ad == nil {
@@ -97,9 +97,9 @@ func (l *lane) load(ctx context.Context, jobs []job) {
 }
 
 // takeTurn waits for a CPU turn, unless the lane already holds one.
-func (l *lane) takeTurn(ctx context.Context) (err error) {
-	if l.turn == nil {
-		if l.turn, err = l.i.turns.take(ctx, &l.used); err != nil {
+func (l *lane) acquireCPU(ctx context.Context) (err error) {
+	if l.cpuSlot == nil {
+		if l.cpuSlot, err = l.i.cpuSlots.acquire(ctx, &l.used); err != nil {
 			return err
 		}
 		l.paced = l.i.cfg.Store.Turn()
@@ -109,18 +109,18 @@ func (l *lane) takeTurn(ctx context.Context) (err error) {
 }
 
 // endTurn releases the CPU turn, if the lane holds one. It must be called before the lane blocks.
-func (l *lane) endTurn() {
-	if l.turn != nil {
+func (l *lane) releaseCPU() {
+	if l.cpuSlot != nil {
 		l.paced.End()
-		l.turn.leave()
-		l.turn = nil
+		l.cpuSlot.release()
+		l.cpuSlot = nil
 	}
 }
 
 // passTurn is called between the steps of applying an ad. The lane keeps its CPU turn if the ad's entries are in memory
 // and its time slice allows it to continue. Otherwise passTurn releases the turn.
-func (l *lane) passTurn() {
-	if l.turn != nil && (l.entries == nil || l.turn.over()) {
-		l.endTurn()
+func (l *lane) yieldCPU() {
+	if l.cpuSlot != nil && (l.entries == nil || l.cpuSlot.expired()) {
+		l.releaseCPU()
 	}
 }

@@ -22,7 +22,7 @@ const (
 // mirrored holds the mirror files of one ad: one to read from Config.MirrorFrom and one to write to Config.Mirror.
 // Both are optional, and mirror errors never fail the ad. After a read error, the lane fetches the block from the
 // publisher. After a write error, the ad is missing from the mirror.
-type mirrored struct {
+type mirrorFiles struct {
 	l     *lane
 	ad    cid.Cid
 	read  *mirror.Entries
@@ -32,22 +32,22 @@ type mirrored struct {
 
 // mirrorOf starts writing the mirror file for an ad, if a mirror is configured. The parameter entries is the root of
 // the ad's entries, or schema.NoEntries if the ad has no entries or they have no effect.
-func (l *lane) mirrorOf(j job, entries cid.Cid) *mirrored {
-	m := &mirrored{l: l, ad: j.Ad}
+func (l *lane) startMirrorFile(j job, entriesRoot cid.Cid) *mirrorFiles {
+	m := &mirrorFiles{l: l, ad: j.Ad}
 	if l.i.cfg.Mirror == nil || j.raw == nil {
 		return m
 	}
-	l.endTurn()
+	l.releaseCPU()
 	var err error
-	if m.write, err = l.i.cfg.Mirror.Create(j.Ad, entries); err != nil {
-		m.unwritten(err)
+	if m.write, err = l.i.cfg.Mirror.Create(j.Ad, entriesRoot); err != nil {
+		m.writeFailed(err)
 	}
-	m.wrote(j.Ad, j.raw)
+	m.appendBlock(j.Ad, j.raw)
 	return m
 }
 
 // fetch returns an entries block from the mirror, and reports whether it was found.
-func (m *mirrored) fetch(ctx context.Context, c cid.Cid) (ipnihttp.Block, bool) {
+func (m *mirrorFiles) fetch(ctx context.Context, c cid.Cid) (ipnihttp.Block, bool) {
 	if m == nil || m.l.i.cfg.MirrorFrom == nil {
 		return ipnihttp.Block{}, false
 	}
@@ -55,7 +55,7 @@ func (m *mirrored) fetch(ctx context.Context, c cid.Cid) (ipnihttp.Block, bool) 
 		m.tried = true
 		var err error
 		if m.read, err = m.l.i.cfg.MirrorFrom.Entries(ctx, m.ad); err != nil {
-			m.l.i.unread(m.ad, err)
+			m.l.i.mirrorReadFailed(m.ad, err)
 		}
 	}
 	if m.read == nil {
@@ -63,7 +63,7 @@ func (m *mirrored) fetch(ctx context.Context, c cid.Cid) (ipnihttp.Block, bool) 
 	}
 	b, err := m.read.Block(c)
 	if err != nil {
-		m.l.i.unread(c, err)
+		m.l.i.mirrorReadFailed(c, err)
 		return ipnihttp.Block{}, false
 	}
 	m.l.i.metrics.mirrorBlocks.Inc()
@@ -71,23 +71,23 @@ func (m *mirrored) fetch(ctx context.Context, c cid.Cid) (ipnihttp.Block, bool) 
 }
 
 // wrote appends a block to the mirror file. The caller must have verified the block.
-func (m *mirrored) wrote(c cid.Cid, block []byte) {
+func (m *mirrorFiles) appendBlock(c cid.Cid, block []byte) {
 	if m == nil || m.write == nil {
 		return
 	}
 	if err := m.write.Block(c, block); err != nil {
 		m.write.Abort()
 		m.write = nil
-		m.unwritten(err)
+		m.writeFailed(err)
 	}
 }
 
 // keep commits the mirror file in the background. It is called after the ad has been applied.
-func (m *mirrored) keep(ctx context.Context) {
+func (m *mirrorFiles) commit(ctx context.Context) {
 	if m.write == nil {
 		return
 	}
-	m.l.endTurn()
+	m.l.releaseCPU()
 	w, i := m.write, m.l.i
 	m.write = nil
 	if err := i.uploads.Acquire(ctx, 1); err != nil {
@@ -99,7 +99,7 @@ func (m *mirrored) keep(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(i.ctx, uploadTimeout)
 		defer cancel()
 		if err := w.Commit(ctx); err != nil {
-			m.unwritten(err)
+			m.writeFailed(err)
 			return
 		}
 		i.mirrorWrites.End()
@@ -108,7 +108,7 @@ func (m *mirrored) keep(ctx context.Context) {
 }
 
 // close closes the reader. It also discards the file being written, unless the keep method has been called.
-func (m *mirrored) close() {
+func (m *mirrorFiles) close() {
 	if m.write != nil {
 		m.write.Abort()
 	}
@@ -117,14 +117,14 @@ func (m *mirrored) close() {
 	}
 }
 
-func (m *mirrored) unwritten(err error) {
+func (m *mirrorFiles) writeFailed(err error) {
 	m.l.i.metrics.mirrorFailed.Inc()
 	level := m.l.i.mirrorWrites.Fail(slog.LevelWarn)
 	m.l.i.log.Log(m.l.i.ctx, level, "cannot write ad to the mirror", "publisher", m.l.publisher, "ad", m.ad, "err", err)
 }
 
 // unread records a failed read from the mirror. A missing file is not a failure.
-func (i *Ingester) unread(c cid.Cid, err error) {
+func (i *Ingester) mirrorReadFailed(c cid.Cid, err error) {
 	if errors.Is(err, context.Canceled) {
 		return
 	}
@@ -143,7 +143,7 @@ func (s *session) mirrorAd(ctx context.Context, c cid.Cid) ([]byte, bool) {
 	}
 	b, err := s.i.cfg.MirrorFrom.Ad(ctx, c)
 	if err != nil {
-		s.i.unread(c, err)
+		s.i.mirrorReadFailed(c, err)
 		return nil, false
 	}
 	s.i.mirrorReads.End()

@@ -26,7 +26,7 @@ func (i *Ingester) Requeue(ad cid.Cid) (peer.ID, error) {
 	if err := i.cfg.Store.AddRevisit(st.Publisher, store.Revisit{Ads: []cid.Cid{ad}}); err != nil {
 		return "", busyIfFull(err)
 	}
-	return st.Publisher, i.enqueue(st.Publisher, target{})
+	return st.Publisher, i.enqueue(st.Publisher, syncRequest{})
 }
 
 // busyIfFull wraps store.ErrFull in ErrBusy, and returns other errors unchanged.
@@ -42,7 +42,7 @@ func busyIfFull(err error) error {
 //
 // Skipping a gap also treats all older ads as done, except for ads that another walk has already found.
 func (i *Ingester) Skip(publisher peer.ID, ad cid.Cid, reason string) error {
-	ref, gap, err := i.waiting(publisher, ad)
+	ref, gap, err := i.findSkippable(publisher, ad)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (i *Ingester) Skip(publisher peer.ID, ad cid.Cid, reason string) error {
 }
 
 // waiting returns the reference of an ad that is pending or causes a gap, and reports whether it causes a gap.
-func (i *Ingester) waiting(publisher peer.ID, ad cid.Cid) (ref store.AdRef, gap bool, err error) {
+func (i *Ingester) findSkippable(publisher peer.ID, ad cid.Cid) (ref store.AdRef, gap bool, err error) {
 	scans, err := i.cfg.Store.Scans(publisher)
 	if err != nil {
 		return ref, false, err

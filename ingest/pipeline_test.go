@@ -423,8 +423,8 @@ func TestNewAdsAreRecordedWhileOthersHaveTheProcessor(t *testing.T) {
 	c, _ := longChain(t, 30)
 	n := openNode(t, vfs.NewMem(), c)
 	var taken []*slot
-	for range n.i.turns.free {
-		turn, err := n.i.turns.take(t.Context(), new(account))
+	for range n.i.cpuSlots.free {
+		turn, err := n.i.cpuSlots.acquire(t.Context(), new(account))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -433,7 +433,7 @@ func TestNewAdsAreRecordedWhileOthersHaveTheProcessor(t *testing.T) {
 	n.notify(c, c.head)
 	n.until("all ads are recorded", func() bool { return n.store.Progress(c.id()).Pending == 30 })
 	for _, turn := range taken {
-		turn.leave()
+		turn.release()
 	}
 	n.idle()
 }

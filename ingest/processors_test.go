@@ -18,7 +18,7 @@ func TestConcurrencyFollowsTheCPULimitNotTheHost(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := i.turns.free - spareTurns; got != want {
+		if got := i.cpuSlots.free - spareCPUSlots; got != want {
 			t.Errorf("Processors %d, GOMAXPROCS %d: sized for %d CPUs, want %d", configured, limit, got, want)
 		}
 		if err := i.Close(); err != nil {

@@ -50,19 +50,19 @@ func contextOf(ad *schema.Advertisement) (key [16]byte) {
 //
 // Only the worker's goroutine or its session's scanner uses a revisit.
 type revisit struct {
-	wish    store.Revisit  // the unfinished parts of the request; see revisit.more
-	pending bool           // queued ads are reported as pending until they are applied
-	whole   bool           // the walk covers the entire chain
-	last    cid.Cid        // the ad examined last
-	next    cid.Cid        // the ad to examine next
-	above   store.Position // position of the ad examined last
-	n       int            // number of ads examined
-	wanted  map[cid.Cid]bool
-	removed map[[16]byte]bool // contexts that newer ads have removed
-	again   []store.AdRef     // ads to reprocess that are not yet on disk
-	trouble store.Trouble     // retry state of the ad to examine next
-	began   cid.Cid           // the ad at which the walk started
-	missing cid.Cid           // the missing ad that restarted the walk; see session.hasOtherBranch
+	request     store.Revisit  // the unfinished parts of the request; see revisit.more
+	pending     bool           // queued ads are reported as pending until they are applied
+	entireChain bool           // the walk covers the entire chain
+	last        cid.Cid        // the ad examined last
+	next        cid.Cid        // the ad to examine next
+	above       store.Position // position of the ad examined last
+	n           int            // number of ads examined
+	wanted      map[cid.Cid]bool
+	removed     map[[16]byte]bool // contexts that newer ads have removed
+	again       []store.AdRef     // ads to reprocess that are not yet on disk
+	trouble     store.Trouble     // retry state of the ad to examine next
+	began       cid.Cid           // the ad at which the walk started
+	missing     cid.Cid           // the missing ad that restarted the walk; see session.hasOtherBranch
 }
 
 // dueRevisit returns the publisher's reprocessing walk if the walk can make progress now, and nil otherwise.
@@ -82,7 +82,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 		return nil, nil
 	}
 	rv := s.w.revisit
-	if rv == nil || rv.wish.Number != wish.Number {
+	if rv == nil || rv.request.Number != wish.Number {
 		missing := cid.Undef
 		if rv != nil {
 			missing = rv.missing
@@ -94,7 +94,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 		if !ok { // the indexer may not know any ad yet
 			newest.Pos = 0
 		}
-		rv = &revisit{wish: wish, pending: wish.Fill || wish.Skipped || wish.Follow, whole: wish.Fill || wish.All && wish.Depth == 0,
+		rv = &revisit{request: wish, pending: wish.Fill || wish.Skipped || wish.Follow, entireChain: wish.Fill || wish.All && wish.Depth == 0,
 			began: newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool),
 			removed: make(map[[16]byte]bool)}
 		for _, ad := range wish.Ads {
@@ -111,8 +111,8 @@ func (s *session) dueRevisit() (*revisit, error) {
 // run continues the walk until it is complete, the session's time slice ends, or a new sync request is due.
 func (rv *revisit) run(ctx context.Context, s *session) error {
 	for n := 0; ; n++ {
-		if n >= leastWalk && (s.feed.over() || s.w.wantsTarget()) {
-			return rv.writeAgain(s)
+		if n >= minWalkAds && (s.feed.sliceEnded() || s.w.requestIsDue()) {
+			return rv.flushQueued(s)
 		}
 		done, err := rv.step(ctx, s)
 		switch {
@@ -121,14 +121,14 @@ func (rv *revisit) run(ctx context.Context, s *session) error {
 		case err == nil, errors.Is(err, errTooLong), errors.Is(err, errOlder):
 			return rv.end(s, err)
 		default:
-			return rv.stuck(ctx, s, err)
+			return rv.handleLoadError(ctx, s, err)
 		}
 	}
 }
 
 // step examines the next ad. The result done is true if no ad was left to examine.
 func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) {
-	if !rv.more() || !rv.next.Defined() {
+	if !rv.maySelectOlder() || !rv.next.Defined() {
 		return true, nil
 	}
 	if rv.n == maxRevisitAds || len(rv.removed) > maxRevisitRemoved {
@@ -138,10 +138,10 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 	if err != nil {
 		return false, err
 	}
-	at := visited{ad: rv.next, state: st, known: ok}
-	if !ok && !rv.wish.Follow && !rv.wish.Fill {
+	at := visitedAd{ad: rv.next, state: st, known: ok}
+	if !ok && !rv.request.Follow && !rv.request.Fill {
 		role, _, err := s.i.cfg.Store.RoleState(s.publisher)
-		if err == nil && rv.whole && len(role.Ranges) > 1 && s.i.cfg.Store.Condition().LostShare > 0 {
+		if err == nil && rv.entireChain && len(role.Ranges) > 1 && s.i.cfg.Store.Condition().LostShare > 0 {
 			err = errOlder
 		}
 		return true, err
@@ -150,15 +150,15 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 	if at.pos == 0 {
 		return false, fmt.Errorf("%w: no lower positions are available", errTooLong)
 	}
-	ad, _, err := s.ahead.ad(ctx, rv.next, nil)
+	ad, _, err := s.prefetcher.loadAd(ctx, rv.next, nil)
 	if err != nil {
 		return false, err
 	}
 	at.bare = ad.IsRm || ad.Entries == schema.NoEntries
-	if err := rv.examine(s, store.AdRef{Ad: rv.next, Prev: ad.PreviousID, Pos: at.pos}, ad, rv.wants(at, s.publisher)); err != nil {
+	if err := rv.examine(s, store.AdRef{Ad: rv.next, Prev: ad.PreviousID, Pos: at.pos}, ad, rv.selects(at, s.publisher)); err != nil {
 		return false, err
 	}
-	if rv.whole && s.i.cfg.Walked != nil {
+	if rv.entireChain && s.i.cfg.Walked != nil {
 		s.i.cfg.Walked(s.publisher, rv.next, rv.last)
 	}
 	rv.last, rv.next, rv.above = rv.next, ad.PreviousID, at.pos
@@ -167,7 +167,7 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 }
 
 // visited is an ad that a reprocessing walk has reached.
-type visited struct {
+type visitedAd struct {
 	ad    cid.Cid
 	pos   store.Position // position in the publisher's chain
 	state store.AdState
@@ -177,8 +177,8 @@ type visited struct {
 
 // more reports whether the reprocessing request may still select older ads. It also clears each flag of the request
 // (All, Skipped, Follow) that cannot select any more ads.
-func (rv *revisit) more() bool {
-	w := &rv.wish
+func (rv *revisit) maySelectOlder() bool {
+	w := &rv.request
 	w.All = w.All && (w.Depth == 0 || rv.n < w.Depth)
 	w.Skipped = w.Skipped && rv.above > w.Floor.Pos+1
 	w.Follow = w.Follow && rv.next != w.Until.Ad
@@ -187,8 +187,8 @@ func (rv *revisit) more() bool {
 
 // wants reports whether the reprocessing request selects an ad. It ignores ads that were requested by CID, which are in
 // rv.wanted.
-func (rv *revisit) wants(at visited, publisher peer.ID) bool {
-	w, verdict := rv.wish, at.state.Verdict
+func (rv *revisit) selects(at visitedAd, publisher peer.ID) bool {
+	w, verdict := rv.request, at.state.Verdict
 	elsewhere := !at.known || at.state.Publisher != publisher
 	settled := verdict == store.Applied || verdict == store.Superseded || verdict == store.Rejected
 	return w.All ||
@@ -200,8 +200,8 @@ func (rv *revisit) wants(at visited, publisher peer.ID) bool {
 
 // position returns the position of an ad in the publisher's chain. The store may not know the ad, or may know it only
 // from another publisher's chain. Such an ad gets the position just below its successor's.
-func (rv *revisit) position(at visited, publisher peer.ID) store.Position {
-	switch w := rv.wish; {
+func (rv *revisit) position(at visitedAd, publisher peer.ID) store.Position {
+	switch w := rv.request; {
 	case w.Follow && at.ad == w.Since.Ad:
 		return w.Since.Pos
 	case w.Fill && at.ad == w.Top.Ad:
@@ -226,13 +226,13 @@ func (rv *revisit) examine(s *session, ref store.AdRef, ad *schema.Advertisement
 	case all && !superseded:
 		rv.again = append(rv.again, ref)
 		if len(rv.again) >= scanBatch {
-			if err := rv.writeAgain(s); err != nil {
+			if err := rv.flushQueued(s); err != nil {
 				return err
 			}
 		}
 	}
 	if ad.IsRm {
-		if _, err := s.judge(ad); err == nil {
+		if _, err := s.validateAd(ad); err == nil {
 			rv.removed[key] = true
 		}
 	}
@@ -240,8 +240,8 @@ func (rv *revisit) examine(s *session, ref store.AdRef, ad *schema.Advertisement
 }
 
 // writeAgain writes the queued ads to disk.
-func (rv *revisit) writeAgain(s *session) error {
-	if err := s.again(rv.again, rv.pending); err != nil {
+func (rv *revisit) flushQueued(s *session) error {
+	if err := s.queueReprocessing(rv.again, rv.pending); err != nil {
 		return err
 	}
 	rv.again = rv.again[:0]
@@ -252,7 +252,7 @@ func (rv *revisit) writeAgain(s *session) error {
 // superseded instead.
 func (rv *revisit) requeue(s *session, ref store.AdRef, ad *schema.Advertisement, superseded bool) error {
 	if !superseded {
-		return s.again([]store.AdRef{ref}, true)
+		return s.queueReprocessing([]store.AdRef{ref}, true)
 	}
 	provider, err := ad.ProviderID()
 	if err != nil {
@@ -265,7 +265,7 @@ func (rv *revisit) requeue(s *session, ref store.AdRef, ad *schema.Advertisement
 // end finishes the reprocessing request. If err is not nil or a requested ad was not found, it stores the problem as
 // the publisher's last error.
 func (rv *revisit) end(s *session, err error) error {
-	if nerr := rv.writeAgain(s); nerr != nil {
+	if nerr := rv.flushQueued(s); nerr != nil {
 		return nerr
 	}
 	givenUp := err != nil
@@ -276,7 +276,7 @@ func (rv *revisit) end(s *session, err error) error {
 	if givenUp {
 		ended = s.i.cfg.Store.RevisitGivenUp
 	}
-	if derr := ended(s.publisher, rv.wish.Number); derr != nil {
+	if derr := ended(s.publisher, rv.request.Number); derr != nil {
 		return derr
 	}
 	s.w.revisit = nil
@@ -291,19 +291,19 @@ func (rv *revisit) end(s *session, err error) error {
 
 // stuck handles an ad that could not be loaded. Depending on the error, it ends the session, restarts the walk, gives
 // up, or schedules a retry.
-func (rv *revisit) stuck(ctx context.Context, s *session, err error) error {
-	if nerr := rv.writeAgain(s); nerr != nil || ctx.Err() != nil {
+func (rv *revisit) handleLoadError(ctx context.Context, s *session, err error) error {
+	if nerr := rv.flushQueued(s); nerr != nil || ctx.Err() != nil {
 		return errors.Join(nerr, ctx.Err())
 	}
 	now, k := time.Now(), kindOf(err)
 	switch {
-	case k == troubleOurs:
+	case k == kindLocal:
 		return err
-	case k == troubleWay:
-		return errAway{err}
+	case k == kindTransport:
+		return unreachableError{err}
 	case rv.next != rv.missing && s.hasOtherBranch(rv):
 		return nil
-	case hopeless(rv.trouble, k, now, s.i.cfg.GiveUpAfter):
+	case shouldGiveUp(rv.trouble, k, now, s.i.cfg.GiveUpAfter):
 		return rv.end(s, fmt.Errorf("given up at %s: %w", rv.next, err))
 	}
 	rv.trouble = nextTrouble(rv.trouble, err, k, now, s.i.cfg.AdRetryMin, s.i.cfg.AdRetryMax)
@@ -323,7 +323,7 @@ func (s *session) hasOtherBranch(rv *revisit) bool {
 }
 
 // again adds ads to the reprocessing backlog on disk, and notifies the feed.
-func (s *session) again(refs []store.AdRef, pending bool) error {
+func (s *session) queueReprocessing(refs []store.AdRef, pending bool) error {
 	if len(refs) == 0 {
 		return nil
 	}

@@ -129,7 +129,7 @@ func TestTakeoverFetchesEverythingAboveTheMark(t *testing.T) {
 func TestAnAnnounceFromBeforeATakeoverIsGivenUpSoon(t *testing.T) {
 	c, ads := longChain(t, 6)
 	n := openNode(t, vfs.NewMem(), c)
-	n.i.lagsFor, n.i.olderFor = time.Hour, 20*time.Millisecond
+	n.i.headLagTimeout, n.i.handoffLagTimeout = time.Hour, 20*time.Millisecond
 	n.know(c)
 	o := store.Takeover{Publisher: c.id(), From: "source", Mark: store.AdRef{Ad: ads[4], Pos: positionStride}, Height: 5}
 	if err := n.store.TakeOver([]store.Takeover{o})[0]; err != nil {

@@ -19,9 +19,9 @@ import (
 // an error ends the session.
 func (s *session) scanner(ctx context.Context) error {
 	var err error
-	for err == nil && ctx.Err() == nil && !s.feed.over() {
-		if t, ok := s.w.takeTarget(); ok {
-			err = s.pursue(ctx, t)
+	for err == nil && ctx.Err() == nil && !s.feed.sliceEnded() {
+		if t, ok := s.w.takeRequest(); ok {
+			err = s.runSyncRequest(ctx, t)
 			continue
 		}
 		var walks []store.Scan
@@ -29,7 +29,7 @@ func (s *session) scanner(ctx context.Context) error {
 			break
 		}
 		if len(walks) > 0 {
-			s.hurried = min(s.hurried, walks[0].Pos)
+			s.skipBackoffBelow = min(s.skipBackoffBelow, walks[0].Pos)
 			err = s.resumeWalk(walks[0]).run(ctx)
 			continue
 		}
@@ -46,8 +46,8 @@ func (s *session) scanner(ctx context.Context) error {
 		}
 	}
 	s.feed.setState(feedDraining)
-	s.grow(ctx)
-	if err != nil && !errors.As(err, new(errAway)) {
+	s.addLanes(ctx)
+	if err != nil && !errors.As(err, new(unreachableError)) {
 		s.feed.stop()
 	}
 	return err
@@ -56,7 +56,7 @@ func (s *session) scanner(ctx context.Context) error {
 // waitForWork blocks the scanner while the session's lanes apply ads. It returns true if the scanner should check for
 // work again, and false if the session has ended.
 func (s *session) waitForWork(ctx context.Context) bool {
-	s.grow(ctx)
+	s.addLanes(ctx)
 	s.mu.Lock()
 	idle := s.lanes == 0
 	s.mu.Unlock()
@@ -67,12 +67,12 @@ func (s *session) waitForWork(ctx context.Context) bool {
 		case <-ctx.Done():
 			return true
 		case <-s.recovered:
-			return s.isCurrent() != nil
+			return s.checkNotRecovered() != nil
 		case <-time.After(growEvery): // blocked lanes cannot start additional lanes themselves
-			s.grow(ctx)
+			s.addLanes(ctx)
 		case <-s.w.wake:
 		}
-		if s.w.wantsTarget() { // a new sync request, or the retry of a failed one
+		if s.w.requestIsDue() { // a new sync request, or the retry of a failed one
 			return s.feed.setState(feedScanning)
 		}
 	}
@@ -82,7 +82,7 @@ func (s *session) waitForWork(ctx context.Context) bool {
 // recall fills s.known with the ads at which a walk must stop, even if the store has no state for their CIDs. These are
 // the checkpoint, the newest ad, and the ads at which unfinished walks resume. recall returns the unfinished walks,
 // newest first.
-func (s *session) recall() ([]store.Scan, error) {
+func (s *session) loadStopAds() ([]store.Scan, error) {
 	st := s.i.cfg.Store
 	clear(s.known)
 	if mark := st.ProgressSummary(s.publisher).Mark.Ad; mark.Defined() {
@@ -104,48 +104,48 @@ func (s *session) recall() ([]store.Scan, error) {
 
 // dueWalks returns the unfinished walks that can resume now, newest first.
 func (s *session) dueWalks() ([]store.Scan, error) {
-	scans, err := s.recall()
+	scans, err := s.loadStopAds()
 	now := time.Now()
-	return slices.DeleteFunc(scans, func(sc store.Scan) bool { return sc.Trouble.Next.After(now) && sc.Pos >= s.hurried }), err
+	return slices.DeleteFunc(scans, func(sc store.Scan) bool { return sc.Trouble.Next.After(now) && sc.Pos >= s.skipBackoffBelow }), err
 }
 
 // pursue carries out the sync request t, and schedules a retry if the sync fails. It returns only errors that end the
 // session.
-func (s *session) pursue(ctx context.Context, t target) error {
+func (s *session) runSyncRequest(ctx context.Context, t syncRequest) error {
 	announced := len(t.notices) > 0
-	err := s.reach(ctx, &t)
+	err := s.syncToHead(ctx, &t)
 	if errors.Is(err, errMoved) {
 		s.w.requeue(t, time.Now())
 		s.stop(nil)
 		return nil
 	}
-	if s.isCurrent() != nil || ctx.Err() != nil {
+	if s.checkNotRecovered() != nil || ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	if announced && (err == nil || errors.Is(err, ErrNotInChain) && !t.lagging) {
-		s.hurry()
+		s.skipBackoff()
 	}
 	if err == nil {
 		s.w.headServed()
 		s.w.laggingHeads.End()
-		s.w.targetDone(t)
+		s.w.requestDone(t)
 		if t.unchecked {
-			s.w.requeue(target{addrs: t.addrs}, time.Now().Add(checkInterval))
+			s.w.requeue(syncRequest{addrs: t.addrs}, time.Now().Add(checkInterval))
 		}
 		return nil
 	}
-	s.w.targetFailed(t, err)
+	s.w.requestFailed(t, err)
 	if ctx.Err() != nil {
 		return nil
 	}
-	if isOurs(err) {
+	if isLocalError(err) {
 		return err
 	}
 	return s.i.noteError(s.publisher, err)
 }
 
 // reach fetches the signed head and walks back from it to the first known advertisement.
-func (s *session) reach(ctx context.Context, t *target) error {
+func (s *session) syncToHead(ctx context.Context, t *syncRequest) error {
 	stored := s.storedAddrs()
 	hctx, span := s.i.span(ctx, "fetch head", "publisher", s.publisher)
 	r := s.fetchHead(hctx, stored, s.dialable(t.addrs))
@@ -167,7 +167,7 @@ func (s *session) reach(ctx context.Context, t *target) error {
 	if r.err != nil {
 		return r.err
 	}
-	if err := s.i.endLimits(ctx, s.publisher, r.pub.Addr()); err != nil {
+	if err := s.i.markVerified(ctx, s.publisher, r.pub.Addr()); err != nil {
 		return err
 	}
 	if len(stored) > 0 && !stored[0].Equal(r.addr) {
@@ -184,11 +184,11 @@ func (s *session) reach(ctx context.Context, t *target) error {
 }
 
 // follow switches the session to the address that served the head r, and walks back from that head.
-func (s *session) follow(ctx context.Context, r headResult, t *target) error {
+func (s *session) follow(ctx context.Context, r headResult, t *syncRequest) error {
 	if err := s.usePublisher(r); err != nil {
 		return err
 	}
-	s.grow(ctx)
+	s.addLanes(ctx)
 	s.i.stages.announced(r.head, t.since)
 	return s.walkFromHead(ctx, r.head, *t)
 }
@@ -196,11 +196,11 @@ func (s *session) follow(ctx context.Context, r headResult, t *target) error {
 // checkAnnounced removes two kinds of announces from the sync request t: announces whose ad is in the chain, and
 // announces that are too old to retry. If any announce remains, it returns ErrNotInChain. The publisher may be serving
 // an outdated head, so a retry may still find the ad.
-func (s *session) checkAnnounced(t *target, head cid.Cid) error {
+func (s *session) checkAnnounced(t *syncRequest, head cid.Cid) error {
 	var done, left []notice
-	lags := s.i.lagsFor
+	lags := s.i.headLagTimeout
 	if a, ok := s.i.cfg.Store.Assignment(s.publisher); ok && a.Continued != "" {
-		lags = min(lags, s.i.olderFor)
+		lags = min(lags, s.i.handoffLagTimeout)
 	}
 	for _, n := range t.notices {
 		known, err := s.isKnown(n.head)
@@ -214,7 +214,7 @@ func (s *session) checkAnnounced(t *target, head cid.Cid) error {
 			s.i.log.Warn(
 				"announced ad is not in the known part of the chain; giving up",
 				"publisher", s.publisher, "announced", n.head, "head", head)
-			s.i.failed(s.publisher, []notice{n})
+			s.i.reportFailed(s.publisher, []notice{n})
 			done = append(done, n)
 		default:
 			left = append(left, n)
@@ -230,12 +230,12 @@ func (s *session) checkAnnounced(t *target, head cid.Cid) error {
 
 // hurry retries delayed ads, gaps and reprocessing walks without waiting for their backoff. It is called when the
 // publisher announces again, and is rate-limited; see maxHurried.
-func (s *session) hurry() {
-	if !s.w.hurry.Allow() {
+func (s *session) skipBackoff() {
+	if !s.w.earlyRetries.Allow() {
 		return
 	}
-	s.feed.hurry()
-	s.hurried = math.MaxUint64
+	s.feed.skipBackoff()
+	s.skipBackoffBelow = math.MaxUint64
 	if s.w.revisit != nil {
 		s.w.revisit.trouble.Next = time.Time{}
 	}

@@ -36,9 +36,9 @@ const (
 	//
 	// The lower threshold crowdedSmall applies to lanes that fetch small ads in batches, because more lanes would
 	// mean smaller batches and more requests.
-	crowded      = 32
-	crowdedSmall = 8
-	firstLanes   = 4
+	contendedWaiters        = 32
+	contendedWaitersBatched = 8
+	firstLanes              = 4
 	// freshLanes is the number of extra lanes allowed after each new head, up to maxFreshLanes in total, so that new
 	// content does not wait for a slow backlog.
 	freshLanes    = 4
@@ -73,12 +73,12 @@ type session struct {
 	known map[cid.Cid]bool // ads at which walks stop (see session.recall); used only by the scanner
 	// hurried is a position in the chain. Gaps at lower positions are retried without waiting for their backoff, until
 	// a retry fails. Only the scanner uses this field.
-	hurried store.Position
+	skipBackoffBelow store.Position
 
 	gaveUp bool // see outcome.gaveUp; used only by the scanner
 
-	ahead   *ahead         // prefetches ads; used only by the scanner
-	fetches sync.WaitGroup // prefetches in flight
+	prefetcher *prefetcher    // prefetches ads; used only by the scanner
+	fetches    sync.WaitGroup // prefetches in flight
 
 	pub atomic.Pointer[source] // replaced when a head is fetched from another address
 
@@ -101,7 +101,7 @@ type outcome struct {
 	left        bool      // work remains on disk
 	interrupted bool      // some work is due immediately
 	gaveUp      bool      // reprocessing failed, so the publisher's last error must not be cleared
-	away        bool      // the publisher could not be reached
+	unreachable bool      // the publisher could not be reached
 	err         error
 }
 
@@ -110,7 +110,7 @@ var errRecovered = fmt.Errorf("the store has recovered since this session began:
 
 // isCurrent ends the session and returns errRecovered if the store has recovered from a failure since the session
 // started. The chain state that the session relies on may have been lost.
-func (s *session) isCurrent() error {
+func (s *session) checkNotRecovered() error {
 	select {
 	case <-s.recovered:
 		s.stop(errRecovered)
@@ -121,9 +121,9 @@ func (s *session) isCurrent() error {
 }
 
 // errAway is the error that ends a session when the publisher cannot be reached.
-type errAway struct{ error }
+type unreachableError struct{ error }
 
-func (e errAway) Unwrap() error { return e.error }
+func (e unreachableError) Unwrap() error { return e.error }
 
 func (i *Ingester) newSession(w *worker, slot *slot) *session {
 	s := &session{
@@ -134,7 +134,7 @@ func (i *Ingester) newSession(w *worker, slot *slot) *session {
 
 		recovered: i.cfg.Store.Recovered(), // must precede all reads of chain state
 	}
-	s.feed = newFeed(s.readBacklog, slot.over)
+	s.feed = newFeed(s.readBacklog, slot.expired)
 	return s
 }
 
@@ -169,8 +169,8 @@ func (s *session) longestBackoff() time.Duration {
 // run works until nothing is due, the time slice ends, or the publisher becomes unreachable.
 func (s *session) run(ctx context.Context) (out outcome) {
 	if err := s.i.cfg.Allow(s.publisher); err != nil {
-		if t, ok := s.w.takeTarget(); ok {
-			s.w.targetFailed(t, err)
+		if t, ok := s.w.takeRequest(); ok {
+			s.w.requestFailed(t, err)
 		}
 		return outcome{err: err} // pending ads stay on disk, and none of them is applied
 	}
@@ -184,14 +184,14 @@ func (s *session) run(ctx context.Context) (out outcome) {
 	if stored := s.dialStored(); stored != nil {
 		s.pub.Store(stored)
 	}
-	s.ahead = newAhead(ctx, s)
+	s.prefetcher = newPrefetcher(ctx, s)
 	// If a sync request is due, fetch the head before starting lanes. Otherwise the lanes could fail at an old address
 	// and end the session before the new address is found.
-	if !s.w.wantsTarget() {
-		s.grow(ctx)
+	if !s.w.requestIsDue() {
+		s.addLanes(ctx)
 	}
 	err := s.scanner(ctx)
-	s.ahead.cancel()
+	s.prefetcher.cancel()
 	s.wg.Wait()
 	s.fetches.Wait()
 	s.feed.stop()
@@ -228,7 +228,7 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 	if out.err == nil && out.left && s.pub.Load() == nil && !out.next.After(time.Now()) {
 		out.err = ErrUnknownPublisher
 	}
-	out.away = out.err != nil
+	out.unreachable = out.err != nil
 	if scans, err := s.readScans(); err == nil {
 		for _, sc := range scans {
 			due(sc.Trouble.Next)
@@ -250,30 +250,30 @@ func (s *session) anythingLeft() bool {
 
 // atOnce returns the number of ads that a lane processes in one batch. The number is greater than 1 if entries are
 // small and the publisher supports batch requests. The caller must hold mu.
-func (s *session) atOnce() int {
-	if s.weight <= smallEntries && s.bulk(ipnihttp.HintEntryChunk) != nil {
+func (s *session) batchSize() int {
+	if s.weight <= smallEntries && s.batchClient(ipnihttp.HintEntryChunk) != nil {
 		return ipnihttp.MaxBlocks
 	}
 	return 1
 }
 
 // most returns the current limit on the number of lanes. The caller must hold mu.
-func (s *session) most() int {
-	waiting := s.i.turns.waiting.Load()
-	if !s.served || s.failures > 0 || waiting >= crowded || waiting >= crowdedSmall && s.atOnce() > 1 {
+func (s *session) laneLimit() int {
+	waiting := s.i.cpuSlots.waiting.Load()
+	if !s.served || s.failures > 0 || waiting >= contendedWaiters || waiting >= contendedWaitersBatched && s.batchSize() > 1 {
 		return min(firstLanes, s.i.maxLanes)
 	}
-	return min(s.i.maxLanes, laneBytes/(s.atOnce()*max(s.weight, adBytes))) + s.fresh
+	return min(s.i.maxLanes, laneBytes/(s.batchSize()*max(s.weight, adBytes))) + s.fresh
 }
 
 // grow starts more lanes if there is work for them.
-func (s *session) grow(ctx context.Context) {
+func (s *session) addLanes(ctx context.Context) {
 	if s.pub.Load() == nil {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.lanes < s.most() && s.feed.more() && ctx.Err() == nil {
+	for s.lanes < s.laneLimit() && s.feed.hasWork() && ctx.Err() == nil {
 		extra := s.lanes > 0
 		if extra && !s.i.lanes.TryAcquire(1) {
 			return // the limit across all publishers is reached
@@ -290,18 +290,18 @@ func (s *session) grow(ctx context.Context) {
 
 // goesOn returns the size of a lane's next batch. It returns 0 if the lane must exit, because no work is left or
 // there are too many lanes.
-func (s *session) goesOn(left bool) (atOnce int) {
+func (s *session) nextBatchSize(left bool) (atOnce int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !left || s.lanes > s.most() {
+	if !left || s.lanes > s.laneLimit() {
 		s.lanes--
 		return 0
 	}
-	return s.atOnce()
+	return s.batchSize()
 }
 
 // hasNewHead raises the session's limit on lanes, so that the ads of a new head do not wait for the backlog.
-func (s *session) hasNewHead() {
+func (s *session) allowFreshLanes() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.i.maxLanes > 1 {
@@ -310,17 +310,17 @@ func (s *session) hasNewHead() {
 }
 
 // failed records a failed fetch, and ends the session after too many consecutive failures.
-func (s *session) failed(err error, k kind) {
+func (s *session) failed(err error, k errorKind) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch k {
-	case troubleWay:
+	case kindTransport:
 		s.failures++
-	case troubleBlock:
+	case kindBlock:
 		s.missing++
 	}
 	if s.failures >= maxFailures || s.missing >= maxMissing {
-		s.stop(errAway{err})
+		s.stop(unreachableError{err})
 	}
 }
 

@@ -4,8 +4,8 @@ import "testing"
 
 // TestLanesFollowTheSizeOfEntries: many small ads are applied at once, and few large ones.
 func TestLanesFollowTheSizeOfEntries(t *testing.T) {
-	s := &session{i: &Ingester{maxLanes: maxLanes, turns: newSlots(2, 0)}, weight: firstWeight}
-	if most := s.most(); most != firstLanes {
+	s := &session{i: &Ingester{maxLanes: maxLanes, cpuSlots: newSlots(2, 0)}, weight: firstWeight}
+	if most := s.laneLimit(); most != firstLanes {
 		t.Errorf("%d lanes before the publisher has served a block, want %d", most, firstLanes)
 	}
 	s.served = true
@@ -16,7 +16,7 @@ func TestLanesFollowTheSizeOfEntries(t *testing.T) {
 		{500, maxLanes},
 	} {
 		s.weight = step.bytes
-		if most := s.most(); most != step.most {
+		if most := s.laneLimit(); most != step.most {
 			t.Errorf("%d lanes with entries of %d bytes, want %d", most, step.bytes, step.most)
 		}
 	}

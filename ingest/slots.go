@@ -62,7 +62,7 @@ type slots struct {
 	arrivals uint64      // number of calls to take
 	// least is a virtual clock: the highest account.used that any account had when it was granted a slot. A new or idle
 	// account starts slightly below this value instead of at zero, so that it cannot monopolize the slots.
-	least time.Duration
+	virtualTime time.Duration
 }
 
 // account tracks the total time for which one client, such as a session with all its lanes, has held slots. The zero
@@ -108,18 +108,18 @@ func (h *accountHeap) Pop() any {
 
 // slot is one session's or lane's request for a slot of the semaphore. The request is either waiting or granted.
 type slot struct {
-	s       *slots
-	account *account
-	arrival uint64
-	queued  *list.Element // its element in account.waiters; nil unless it is waiting
-	since   time.Time
-	ready   chan struct{} // closed when the slot is granted
-	left    atomic.Bool   // the slot has been released
+	s        *slots
+	account  *account
+	arrival  uint64
+	queued   *list.Element // its element in account.waiters; nil unless it is waiting
+	since    time.Time
+	ready    chan struct{} // closed when the slot is granted
+	released atomic.Bool   // the slot has been released
 }
 
 // credit limits the scheduling advantage of a new or idle publisher. When the publisher asks for a slot, its recorded
 // slot time (account.used) is raised to at least slots.least minus credit.
-const credit = 100 * time.Millisecond
+const idleCredit = 100 * time.Millisecond
 
 // overtimePerSlot limits the number of sessions that may finish their requests after losing their slot. The limit is
 // this factor times the number of slots.
@@ -134,10 +134,10 @@ func newSlots(n int, slice time.Duration) *slots {
 }
 
 // take waits for a slot. The time for which the slot is held is charged to the given account.
-func (s *slots) take(ctx context.Context, a *account) (*slot, error) {
+func (s *slots) acquire(ctx context.Context, a *account) (*slot, error) {
 	t := &slot{s: s, account: a, ready: make(chan struct{})}
 	s.mu.Lock()
-	s.setUsed(a, max(a.used, s.least-credit))
+	s.setUsed(a, max(a.used, s.virtualTime-idleCredit))
 	if s.free > 0 { // there are no waiters, because a released slot is passed on immediately
 		s.grant(t)
 	} else {
@@ -156,7 +156,7 @@ func (s *slots) take(ctx context.Context, a *account) (*slot, error) {
 	}
 	s.mu.Unlock()
 	if granted {
-		t.leave()
+		t.release()
 	}
 	return nil, ctx.Err()
 }
@@ -207,20 +207,20 @@ func (s *slots) serve() {
 // grant gives a free slot to t. The caller must hold mu.
 func (s *slots) grant(t *slot) {
 	s.free--
-	s.least = max(s.least, t.account.used)
+	s.virtualTime = max(s.virtualTime, t.account.used)
 	t.since = time.Now()
 	close(t.ready)
 }
 
 // over reports whether the slot's user must not start more work. That is the case if the slot has been released, or if
 // its time slice has ended and others are waiting.
-func (s *slot) over() bool {
-	return s.left.Load() || s.s.waiting.Load() > 0 && time.Since(s.since) >= s.s.slice
+func (s *slot) expired() bool {
+	return s.released.Load() || s.s.waiting.Load() > 0 && time.Since(s.since) >= s.s.slice
 }
 
 // leave releases the slot. It is idempotent.
-func (s *slot) leave() {
-	if s.left.Swap(true) {
+func (s *slot) release() {
+	if s.released.Swap(true) {
 		return
 	}
 	s.s.mu.Lock()
@@ -235,12 +235,12 @@ func (s *slot) leave() {
 // the number of such sessions. At that limit, the returned context is canceled instead.
 //
 // The caller must call the returned function leave.
-func (s *slot) supervise(ctx context.Context) (_ context.Context, leave func()) {
+func (s *slot) supervise(ctx context.Context) (_ context.Context, cleanup func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var supervisor sync.WaitGroup
 	supervisor.Go(func() {
 		grace := s.s.slice / 5
-		for !s.over() {
+		for !s.expired() {
 			if !wait.For(ctx, grace) {
 				return
 			}
@@ -249,16 +249,16 @@ func (s *slot) supervise(ctx context.Context) (_ context.Context, leave func()) 
 			return
 		}
 		if !s.s.overtime.TryAcquire(1) {
-			cancel(errAway{errTooManySlow})
+			cancel(unreachableError{errTooManySlow})
 			return
 		}
 		defer s.s.overtime.Release(1)
-		s.leave()
+		s.release()
 		<-ctx.Done()
 	})
 	return ctx, func() {
 		cancel(nil)
 		supervisor.Wait()
-		s.leave()
+		s.release()
 	}
 }

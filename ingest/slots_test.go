@@ -15,40 +15,40 @@ import (
 func TestSlotIsGivenBackWhenOthersWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlots(1, time.Second)
-		first, err := s.take(t.Context(), new(account))
+		first, err := s.acquire(t.Context(), new(account))
 		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		if first.over() {
+		if first.expired() {
 			t.Error("the slice is over though nobody waits")
 		}
 		got := make(chan error)
 		go func() {
-			second, err := s.take(t.Context(), new(account))
+			second, err := s.acquire(t.Context(), new(account))
 			if err == nil {
-				second.leave()
+				second.release()
 			}
 			got <- err
 		}()
 		synctest.Wait()
-		if !first.over() {
+		if !first.expired() {
 			t.Error("the slice is not over though another waits")
 		}
-		first.leave()
+		first.release()
 		if err := <-got; err != nil {
 			t.Fatal(err)
 		}
 		ctx, cancel := context.WithCancel(context.Background())
 		cancel()
-		held, err := s.take(t.Context(), new(account))
+		held, err := s.acquire(t.Context(), new(account))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.take(ctx, new(account)); !errors.Is(err, context.Canceled) {
+		if _, err := s.acquire(ctx, new(account)); !errors.Is(err, context.Canceled) {
 			t.Errorf("take with an ended context: %v", err)
 		}
-		held.leave()
+		held.release()
 	})
 }
 
@@ -60,11 +60,11 @@ func TestASmallPublisherDoesNotWaitForAllBusyOnes(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		use := func(used *account, d time.Duration) (waited time.Duration) {
 			start := time.Now()
-			turn, err := s.take(ctx, used)
+			turn, err := s.acquire(ctx, used)
 			if err != nil {
 				return 0
 			}
-			defer turn.leave()
+			defer turn.release()
 			defer time.Sleep(d)
 			return time.Since(start)
 		}
@@ -95,19 +95,19 @@ func TestASmallPublisherDoesNotWaitForAllBusyOnes(t *testing.T) {
 func TestNewPublishersDoNotOvertakeEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlots(1, time.Millisecond)
-		s.least = time.Second // others have worked for long
+		s.virtualTime = time.Second // others have worked for long
 		var order []int
 		var all sync.WaitGroup
 		for n := range 20 {
 			all.Go(func() {
-				turn, err := s.take(t.Context(), new(account))
+				turn, err := s.acquire(t.Context(), new(account))
 				if err != nil {
 					t.Error(err)
 					return
 				}
 				order = append(order, n)
 				time.Sleep(2 * time.Millisecond)
-				turn.leave()
+				turn.release()
 			})
 			time.Sleep(time.Millisecond)
 		}
@@ -123,7 +123,7 @@ func TestSlotsGoToTheLeastUsedAccount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlots(1, time.Second)
 		accounts := make([]account, 3)
-		held, err := s.take(t.Context(), &accounts[0])
+		held, err := s.acquire(t.Context(), &accounts[0])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -136,17 +136,17 @@ func TestSlotsGoToTheLeastUsedAccount(t *testing.T) {
 				ctx = doomed
 			}
 			all.Go(func() {
-				if turn, err := s.take(ctx, &accounts[n/3]); err == nil {
+				if turn, err := s.acquire(ctx, &accounts[n/3]); err == nil {
 					order = append(order, n)
 					time.Sleep(time.Millisecond)
-					turn.leave()
+					turn.release()
 				}
 			})
 			synctest.Wait()
 		}
 		cancel()
 		time.Sleep(time.Millisecond)
-		held.leave()
+		held.release()
 		all.Wait()
 		if want := []int{4, 6, 0, 5, 8, 1, 2}; !slices.Equal(order, want) {
 			t.Errorf("got slots in the order %v, want %v", order, want)

@@ -41,7 +41,7 @@ func TestSlowPublishersDoNotStarveOthers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inNetwork(t, func(t *testing.T, n *testNetwork) {
-				n.i.slots = newSlots(sessions, slice)
+				n.i.slots = newSlots(sessions, sessionTimeSlice)
 				quick, quickServer := n.newPublisher()
 				var slow []*testServer
 				for range tc.publishers {
@@ -52,7 +52,7 @@ func TestSlowPublishersDoNotStarveOthers(t *testing.T) {
 					n.announce(s.chain.add("slow"), s.slowDown(150*time.Second, tc.match))
 				}
 				// At worst, every slow publisher is ahead in the queue and uses one time slice.
-				limit := time.Duration(tc.publishers/sessions) * slice * 3 / 2
+				limit := time.Duration(tc.publishers/sessions) * sessionTimeSlice * 3 / 2
 				for k := range 20 {
 					n.announce(quick.add(fmt.Sprint(k)), quickServer)
 					n.wantIndexedWithin(limit, quick, fmt.Sprint(k))
@@ -89,7 +89,7 @@ func TestAnnounceThatNeverComesTrueHasABoundedCost(t *testing.T) {
 	inNetwork(t, func(t *testing.T, n *testNetwork) {
 		_, server := n.newPublisher()
 		n.announce(testCID(t, "made up"), server)
-		time.Sleep(2 * lagsFor)
+		time.Sleep(2 * headLagTimeout)
 		n.idle()
 		if got := server.headRequests.Load(); got > 300 {
 			t.Errorf("got %d requests for the head, want at most 300", got)

@@ -30,10 +30,10 @@ type Stages struct {
 
 // stageBook keeps the Stages of recently processed ads. It is safe for concurrent use.
 type stageBook struct {
-	mu      sync.Mutex // guards the field took and the values in the cache ads
-	ads     *memo.Memo[cid.Cid, *Stages]
-	took    []time.Duration // recent latencies from announce to indexed, newest last
-	seconds *prometheus.HistogramVec
+	mu        sync.Mutex // guards the field took and the values in the cache ads
+	ads       *memo.Memo[cid.Cid, *Stages]
+	latencies []time.Duration // recent latencies from announce to indexed, newest last
+	seconds   *prometheus.HistogramVec
 }
 
 func newStageBook(seconds *prometheus.HistogramVec) *stageBook {
@@ -56,7 +56,7 @@ func (i *Ingester) Stages(ad cid.Cid) (Stages, bool) {
 func (i *Ingester) IndexTime() time.Duration {
 	b := i.stages
 	b.mu.Lock()
-	took := slices.Sorted(slices.Values(b.took))
+	took := slices.Sorted(slices.Values(b.latencies))
 	b.mu.Unlock()
 	if len(took) == 0 {
 		return 0
@@ -104,7 +104,7 @@ func (b *stageBook) indexed(ad cid.Cid, v store.Verdict) (took time.Duration) {
 		b.observe("announced to indexed", s.Announced, now)
 		if !s.Announced.IsZero() {
 			took = now.Sub(s.Announced)
-			b.took = append(b.took[max(0, len(b.took)-newestTimed+1):], took)
+			b.latencies = append(b.latencies[max(0, len(b.latencies)-newestTimed+1):], took)
 		}
 	})
 	return took

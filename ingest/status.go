@@ -272,14 +272,14 @@ func (e *statusEntry) failed() {
 
 // got adds one fetched chunk to the download statistics. The parameter bytes is the chunk's size, or 0 if the
 // multihashes come from a HAMT.
-func (e *statusEntry) got(bytes, mhs int) {
+func (e *statusEntry) recordDownload(chunkBytes, mhs int) {
 	e.with(func(s *SyncStatus) {
 		s.Download.MultihashCount += mhs
-		if bytes == 0 {
+		if chunkBytes == 0 {
 			s.Download.HamtMultihashCount += mhs
 			return
 		}
-		s.Download.BytesDownloaded += int64(bytes)
+		s.Download.BytesDownloaded += int64(chunkBytes)
 		s.Download.EntryChunkCount++
 		s.Download.ChunkMultihashCount += mhs
 	})

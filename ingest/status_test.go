@@ -56,7 +56,7 @@ func TestOnlyANewAdOfAPublisherThatIsOutOfReachIsAwaited(t *testing.T) {
 	old := c.put("old", testMultihashes(t, "old", 3))
 	n := openNode(t, vfs.NewMem(), c)
 	n.i.cfg.RetryMin, n.i.cfg.RetryMax = 100*time.Millisecond, 200*time.Millisecond // each try fills n.failed
-	n.i.lagsFor = time.Hour
+	n.i.headLagTimeout = time.Hour
 	var away atomic.Bool
 	dial := n.i.cfg.Dial
 	n.i.cfg.Dial = func(ai peer.AddrInfo) (Publisher, error) {

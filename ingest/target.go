@@ -24,7 +24,7 @@ func (n notice) String() string { return n.head.String() }
 
 // target is a request to sync a publisher up to its signed head. It comes from announces or from an operator. The
 // worker merges waiting targets and never replaces one, so that a forged announce cannot displace a real one.
-type target struct {
+type syncRequest struct {
 	addrs    []multiaddr.Multiaddr // from all announces, deduplicated, newest first
 	notices  []notice
 	since    time.Time // time of the oldest merged request
@@ -47,7 +47,7 @@ type depthLimit struct {
 
 // merge adds a newer target to t. If t then has more than maxNotices announces, merge removes the oldest ones and
 // returns them.
-func (t *target) merge(newer target) (over []notice) {
+func (t *syncRequest) merge(newer syncRequest) (over []notice) {
 	t.addrs = mergeAddrs(newer.addrs, t.addrs)
 	t.addrs = t.addrs[:min(len(t.addrs), maxAnnouncedAddrs)]
 	t.notices = slices.DeleteFunc(t.notices, func(old notice) bool {

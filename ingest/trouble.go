@@ -13,39 +13,39 @@ import (
 )
 
 // kind classifies an error by its cause.
-type kind int
+type errorKind int
 
 const (
 	// troubleOurs is a local error: the store has failed or the session was ended. Nothing is recorded against the
 	// publisher.
-	troubleOurs kind = iota
+	kindLocal errorKind = iota
 	// troubleWay is a transport error: the publisher is unreachable or responded with 429.
-	troubleWay
+	kindTransport
 	// troubleBlock means that the publisher responded, but not with a usable block. That may persist, so the indexer
 	// continues with other ads.
-	troubleBlock
+	kindBlock
 )
 
 // errOverBudget means that a publisher has exceeded its quota or the limit on the length of a walk.
 var errOverBudget = errors.New("publisher exceeded its quota")
 
 // kindOf classifies a fetch error.
-func kindOf(err error) kind {
+func kindOf(err error) errorKind {
 	var status *ipnihttp.StatusError
 	switch {
-	case isOurs(err), errors.Is(err, store.ErrInvalid):
-		return troubleOurs
+	case isLocalError(err), errors.Is(err, store.ErrInvalid):
+		return kindLocal
 	case errors.As(err, &status):
 		if status.Code == http.StatusTooManyRequests {
-			return troubleWay
+			return kindTransport
 		}
-		return troubleBlock
+		return kindBlock
 	case errors.Is(err, errOverBudget), errors.Is(err, ipnihttp.ErrNotFound), errors.Is(err, ipnihttp.ErrTooLarge),
 		errors.Is(err, schema.ErrHashMismatch), errors.Is(err, schema.ErrMalformed),
 		errors.Is(err, schema.ErrUnsupported), errors.Is(err, schema.ErrTooLarge):
-		return troubleBlock
+		return kindBlock
 	}
-	return troubleWay
+	return kindTransport
 }
 
 // retryWaitsLonger reports whether err is a timeout after which the client will use a longer timeout. The next attempt
@@ -63,9 +63,9 @@ const noAnswer = "no answer: "
 //
 // The state is reset when an unreachable publisher starts to respond, so that the outage does not count toward
 // Config.GiveUpAfter.
-func nextTrouble(t store.Trouble, err error, k kind, now time.Time, first, most time.Duration) store.Trouble {
+func nextTrouble(t store.Trouble, err error, k errorKind, now time.Time, minBackoff, maxBackoff time.Duration) store.Trouble {
 	reason := err.Error()
-	if k == troubleWay {
+	if k == kindTransport {
 		reason = noAnswer + reason
 	} else if strings.HasPrefix(t.Reason, noAnswer) {
 		t = store.Trouble{}
@@ -78,7 +78,7 @@ func nextTrouble(t store.Trouble, err error, k kind, now time.Time, first, most 
 		t.Since = now
 	}
 	t.Attempts++
-	t.Next = now.Add(wait.Backoff(int(t.Attempts), first, most))
+	t.Next = now.Add(wait.Backoff(int(t.Attempts), minBackoff, maxBackoff))
 	t.Reason = reason
 	return t
 }
@@ -89,11 +89,11 @@ func nextTrouble(t store.Trouble, err error, k kind, now time.Time, first, most 
 // If the retry is further in the future than any backoff allows, it becomes due now. If the retry is overdue by more
 // than any backoff, the clock has jumped forward or the indexer was stopped. The overdue time then does not count
 // toward Config.GiveUpAfter.
-func resumeTrouble(t store.Trouble, now time.Time, longest time.Duration) store.Trouble {
+func resumeTrouble(t store.Trouble, now time.Time, maxBackoff time.Duration) store.Trouble {
 	if t.Next.IsZero() {
 		return t
 	}
-	if t.Next.Sub(now).Abs() > 2*longest { // the factor covers the jitter
+	if t.Next.Sub(now).Abs() > 2*maxBackoff { // the factor covers the jitter
 		t.Since = now.Add(-t.Next.Sub(t.Since))
 		t.Next = now
 	}
@@ -104,6 +104,6 @@ func resumeTrouble(t store.Trouble, now time.Time, longest time.Duration) store.
 
 // hopeless reports whether to give up on an ad. It does so if the publisher has been reachable for at least
 // giveUpAfter, but has not served a block that the ad needs.
-func hopeless(t store.Trouble, k kind, now time.Time, giveUpAfter time.Duration) bool {
-	return k == troubleBlock && t.Attempts > 1 && now.Sub(t.Since) >= giveUpAfter
+func shouldGiveUp(t store.Trouble, k errorKind, now time.Time, giveUpAfter time.Duration) bool {
+	return k == kindBlock && t.Attempts > 1 && now.Sub(t.Since) >= giveUpAfter
 }

@@ -22,21 +22,21 @@ func TestTroubleIsSortedByWhoseItIs(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		err  error
-		want kind
+		want errorKind
 	}{
-		{"block not there", status(http.StatusNotFound), troubleBlock},
-		{"server fails on it", status(http.StatusInternalServerError), troubleBlock},
-		{"server unavailable", status(http.StatusServiceUnavailable), troubleBlock},
-		{"forbidden", status(http.StatusForbidden), troubleBlock},
-		{"told to slow down", status(http.StatusTooManyRequests), troubleWay},
-		{"wrong bytes", fmt.Errorf("ad: %w", schema.ErrHashMismatch), troubleBlock},
-		{"undecodable", fmt.Errorf("ad: %w", schema.ErrMalformed), troubleBlock},
-		{"too large", ipnihttp.ErrTooLarge, troubleBlock},
-		{"refused", errors.New("connection refused"), troubleWay},
-		{"timed out", context.DeadlineExceeded, troubleWay},
-		{"ended by the other side", context.Canceled, troubleWay}, // an end of ours is seen before
-		{"disk full", store.ErrNoSpace, troubleOurs},
-		{"disk failed", store.ErrFailed, troubleOurs},
+		{"block not there", status(http.StatusNotFound), kindBlock},
+		{"server fails on it", status(http.StatusInternalServerError), kindBlock},
+		{"server unavailable", status(http.StatusServiceUnavailable), kindBlock},
+		{"forbidden", status(http.StatusForbidden), kindBlock},
+		{"told to slow down", status(http.StatusTooManyRequests), kindTransport},
+		{"wrong bytes", fmt.Errorf("ad: %w", schema.ErrHashMismatch), kindBlock},
+		{"undecodable", fmt.Errorf("ad: %w", schema.ErrMalformed), kindBlock},
+		{"too large", ipnihttp.ErrTooLarge, kindBlock},
+		{"refused", errors.New("connection refused"), kindTransport},
+		{"timed out", context.DeadlineExceeded, kindTransport},
+		{"ended by the other side", context.Canceled, kindTransport}, // an end of ours is seen before
+		{"disk full", store.ErrNoSpace, kindLocal},
+		{"disk failed", store.ErrFailed, kindLocal},
 	} {
 		if got := kindOf(c.err); got != c.want {
 			t.Errorf("%s: kind %d, want %d", c.name, got, c.want)
@@ -49,7 +49,7 @@ func TestTroubleBacksOffAndCountsSinceThePublisherAnswers(t *testing.T) {
 	var tr store.Trouble
 	last := time.Duration(0)
 	for n := range 12 {
-		tr = nextTrouble(tr, errors.New("refused"), troubleWay, now, time.Minute, time.Hour)
+		tr = nextTrouble(tr, errors.New("refused"), kindTransport, now, time.Minute, time.Hour)
 		wait := tr.Next.Sub(now)
 		if wait < last/2 || wait > 75*time.Minute || int(tr.Attempts) != n+1 {
 			t.Fatalf("attempt %d: waits %v after %v", tr.Attempts, wait, last)
@@ -60,19 +60,19 @@ func TestTroubleBacksOffAndCountsSinceThePublisherAnswers(t *testing.T) {
 	if last < 45*time.Minute {
 		t.Errorf("the last wait is %v, want about an hour", last)
 	}
-	if hopeless(tr, troubleWay, now.Add(24*time.Hour), 6*time.Hour) {
+	if shouldGiveUp(tr, kindTransport, now.Add(24*time.Hour), 6*time.Hour) {
 		t.Error("an ad was given up though its publisher never answered")
 	}
 	missing := &ipnihttp.StatusError{Code: http.StatusNotFound}
-	if hopeless(nextTrouble(tr, missing, troubleBlock, now, time.Minute, time.Hour), troubleBlock, now, 6*time.Hour) {
+	if shouldGiveUp(nextTrouble(tr, missing, kindBlock, now, time.Minute, time.Hour), kindBlock, now, 6*time.Hour) {
 		t.Error("an ad was given up at the first answer after a long silence")
 	}
-	tr = nextTrouble(tr, missing, troubleBlock, now, time.Minute, time.Hour)
+	tr = nextTrouble(tr, missing, kindBlock, now, time.Minute, time.Hour)
 	if tr.Attempts != 1 || !tr.Since.Equal(now) {
 		t.Errorf("trouble %+v, want it to begin anew with the first answer", tr)
 	}
-	tr = nextTrouble(tr, missing, troubleBlock, now.Add(time.Hour), time.Minute, time.Hour)
-	if hopeless(tr, troubleBlock, now.Add(6*time.Hour-time.Second), 6*time.Hour) || !hopeless(tr, troubleBlock, now.Add(6*time.Hour), 6*time.Hour) {
+	tr = nextTrouble(tr, missing, kindBlock, now.Add(time.Hour), time.Minute, time.Hour)
+	if shouldGiveUp(tr, kindBlock, now.Add(6*time.Hour-time.Second), 6*time.Hour) || !shouldGiveUp(tr, kindBlock, now.Add(6*time.Hour), 6*time.Hour) {
 		t.Error("want an ad given up 6 h after the publisher first did not have it")
 	}
 }

@@ -33,7 +33,7 @@ const (
 	tryUnverifiedFor = 24 * time.Hour
 	// askAgain is the maximum time that a newly announced publisher waits before it checks the rate limits again.
 	// Tokens can become available early, because a successful attempt by another publisher refunds its token.
-	askAgain = time.Second
+	maxRecheckDelay = time.Second
 	// announcedSpread spreads out the rate limit checks of newly announced publishers. Each check is delayed by a
 	// random time of up to announcedSpread times the number of unverified publishers. The value is much shorter than
 	// the interval between new tokens, because successful attempts refund their tokens.
@@ -57,9 +57,9 @@ func newTryLimits(all, perHost rate.Limit) *tryLimits {
 // try admits an attempt if the global limiter and the limiter of each host all have the needed number of tokens. It
 // then consumes one token from each limiter and returns 0. Otherwise it returns the minimum time to wait.
 func (l *tryLimits) try(hosts map[string]bool, needed float64, now time.Time) time.Duration {
-	wait := until(l.all, needed, now)
+	wait := timeUntilTokens(l.all, needed, now)
 	for host := range hosts {
-		wait = max(wait, until(l.hosts.Of(host), needed, now))
+		wait = max(wait, timeUntilTokens(l.hosts.Of(host), needed, now))
 	}
 	if wait > 0 {
 		return wait
@@ -78,15 +78,15 @@ func (l *tryLimits) try(hosts map[string]bool, needed float64, now time.Time) ti
 // although only one worker can get it.
 func recheckDelay(wait time.Duration, unverified int, announced bool) time.Duration {
 	if announced {
-		spread := min(time.Duration(unverified)*announcedSpread, askAgain)
-		return min(max(wait, rand.N(spread+1)), askAgain)
+		spread := min(time.Duration(unverified)*announcedSpread, maxRecheckDelay)
+		return min(max(wait, rand.N(spread+1)), maxRecheckDelay)
 	}
 	return wait + rand.N(time.Duration(unverified)*time.Second/triesASecond+1)
 }
 
 // until returns how long it takes for the limiter to have the given number of tokens. The result is zero or negative if
 // the limiter already has them.
-func until(l *rate.Limiter, tokens float64, now time.Time) time.Duration {
+func timeUntilTokens(l *rate.Limiter, tokens float64, now time.Time) time.Duration {
 	if l.Limit() == rate.Inf {
 		return 0
 	}
@@ -95,7 +95,7 @@ func until(l *rate.Limiter, tokens float64, now time.Time) time.Duration {
 
 // served refunds the global token of a publisher that has served a valid head, and resets the limiter of its host.
 // Only failed attempts count against the limits.
-func (l *tryLimits) served(ctx context.Context, addr multiaddr.Multiaddr) {
+func (l *tryLimits) refund(ctx context.Context, addr multiaddr.Multiaddr) {
 	l.all.AllowN(time.Now(), -1)
 	for host := range l.hostsOf(ctx, []multiaddr.Multiaddr{addr}) {
 		l.hosts.Remove(host)
@@ -133,7 +133,7 @@ func (l *tryLimits) hostsOf(ctx context.Context, addrs []multiaddr.Multiaddr) ma
 
 // endLimits marks a publisher as verified after it has served a valid head at addr. The rate limits for unverified
 // publishers then no longer apply to it.
-func (i *Ingester) endLimits(ctx context.Context, publisher peer.ID, addr multiaddr.Multiaddr) error {
+func (i *Ingester) markVerified(ctx context.Context, publisher peer.ID, addr multiaddr.Multiaddr) error {
 	i.mu.Lock()
 	_, unverified := i.unverified[publisher]
 	delete(i.unverified, publisher)
@@ -141,7 +141,7 @@ func (i *Ingester) endLimits(ctx context.Context, publisher peer.ID, addr multia
 	if !unverified {
 		return nil
 	}
-	i.limits.served(ctx, addr)
+	i.limits.refund(ctx, addr)
 	return i.cfg.Store.SetError(publisher, "", time.Time{})
 }
 

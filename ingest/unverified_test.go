@@ -90,7 +90,7 @@ func TestUnverifiedPublishersShareLimits(t *testing.T) {
 	if wait := at("/ip4/192.0.2.2/tcp/80/http"); wait != 0 {
 		t.Errorf("the first at another address waits for %s", wait)
 	}
-	l.served(t.Context(), httpath.Parse([]string{"/ip4/192.0.2.1/tcp/80/http"})[0])
+	l.refund(t.Context(), httpath.Parse([]string{"/ip4/192.0.2.1/tcp/80/http"})[0])
 	if wait := at("/ip4/192.0.2.1/tcp/80/http"); wait != 0 {
 		t.Errorf("after a success, the next try waits for %s", wait)
 	}
@@ -116,7 +116,7 @@ func TestWaitingRetriesAreCheapAndYieldToNewPublishers(t *testing.T) {
 		var checks, attempts atomic.Int64
 		for _, w := range waiting.unverified {
 			go func() {
-				for wait.For(t.Context(), time.Until(w.again)) {
+				for wait.For(t.Context(), time.Until(w.retryAt)) {
 					checks.Add(1)
 					if w.admit() {
 						attempts.Add(1)
@@ -154,11 +154,11 @@ func TestALaterAnnounceCannotEvadeTheLimitOfItsAddress(t *testing.T) {
 		}
 	}
 	w := newWorker(i, c.id())
-	w.has, w.next.addrs = true, own
+	w.hasNext, w.next.addrs = true, own
 	if w.admit() {
 		t.Fatal("tried at an address that has used up its limit")
 	}
-	i.limits.served(t.Context(), own[0])
+	i.limits.refund(t.Context(), own[0])
 	w.next.addrs = victim
 	if w.admit() {
 		t.Error("the later announce is tried at an address that has used up its limit")
@@ -208,7 +208,7 @@ func TestAHeadThatLagsIsFoundLater(t *testing.T) {
 	c := newTestChain(t)
 	old := c.put("old", testMultihashes(t, "old", 3))
 	n := openNode(t, vfs.NewMem(), c)
-	n.i.lagsFor = time.Hour
+	n.i.headLagTimeout = time.Hour
 	n.sync(c)
 	mhs := testMultihashes(t, "new", 3)
 	head := c.put("new", mhs)
@@ -289,11 +289,11 @@ func TestAnnouncesWithoutEndCauseFewTries(t *testing.T) {
 		}
 		return nil
 	})
-	for heads := range int32(5 * maxHurried) {
+	for heads := range int32(5 * maxEarlyRetries) {
 		n.notify(c, c.head)
 		n.until("the head was asked for", func() bool { return c.heads.Load() > heads })
 	}
-	if asked := c.timesAsked(entries); asked < 2 || asked > maxHurried+1 {
+	if asked := c.timesAsked(entries); asked < 2 || asked > maxEarlyRetries+1 {
 		t.Errorf("the entries were asked for %d times", asked)
 	}
 }
@@ -303,7 +303,7 @@ func TestAHeadThatLagsIsFoundWithTheNextAnnounce(t *testing.T) {
 	c := newTestChain(t)
 	old := c.put("old", testMultihashes(t, "old", 3))
 	n := openNode(t, vfs.NewMem(), c)
-	n.i.lagsFor, n.i.cfg.RetryMax = time.Hour, time.Hour
+	n.i.headLagTimeout, n.i.cfg.RetryMax = time.Hour, time.Hour
 	n.sync(c)
 	mhs := testMultihashes(t, "new", 3)
 	head := c.put("new", mhs)
@@ -329,7 +329,7 @@ func TestAHeadThatLagsDoesNotWaitForTheBacklog(t *testing.T) {
 	entries := c.entries(slow, 10)
 	old := c.put("slow", slow)
 	n := openNode(t, vfs.NewMem(), c)
-	n.i.lagsFor, n.i.cfg.RetryMin, n.i.cfg.RetryMax = time.Hour, 50*time.Millisecond, 50*time.Millisecond
+	n.i.headLagTimeout, n.i.cfg.RetryMin, n.i.cfg.RetryMax = time.Hour, 50*time.Millisecond, 50*time.Millisecond
 	let := make(chan struct{})
 	goOn := sync.OnceFunc(func() { close(let) })
 	t.Cleanup(goOn)

@@ -20,18 +20,18 @@ const (
 	scanDelay = 100 * time.Millisecond
 	// leastWalk is the minimum number of ads that a walk loads before it yields to other work. This guarantees progress
 	// even under a constant stream of announces.
-	leastWalk = 16
+	minWalkAds = 16
 	// maxScans limits the number of gaps stored for one chain.
 	maxScans = 1000
 )
 
 // walkFromHead walks back along the chain from the given head, unless the head is already known. The head's position is
 // the publisher's highest known position plus positionStride, and older ads are numbered downward from there.
-func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t target) error {
+func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t syncRequest) error {
 	if t.explicit {
 		s.w.limit = t.limit
 	}
-	if _, err := s.recall(); err != nil {
+	if _, err := s.loadStopAds(); err != nil {
 		return err
 	}
 	if known, err := s.isKnown(head); known || err != nil {
@@ -64,7 +64,7 @@ type walk struct {
 }
 
 func (s *session) newWalk(at store.Scan) *walk {
-	s.ahead.alone = 0
+	s.prefetcher.unlistedAds = 0
 	return &walk{s: s, at: at, flushed: time.Now(), lane: &lane{session: s}}
 }
 
@@ -96,13 +96,13 @@ func (w *walk) run(ctx context.Context) error {
 			}
 			return w.flush(ctx, true)
 		case n == s.i.maxWalk:
-			return w.stuck(ctx, fmt.Errorf("%w: more than %d ads in one walk; the walk resumes later", errOverBudget, n))
-		case n >= leastWalk && (s.feed.over() || s.w.wantsTarget()):
+			return w.handleLoadError(ctx, fmt.Errorf("%w: more than %d ads in one walk; the walk resumes later", errOverBudget, n))
+		case n >= minWalkAds && (s.feed.sliceEnded() || s.w.requestIsDue()):
 			return w.flush(ctx, false)
 		}
-		ad, block, err := s.ahead.ad(ctx, w.at.Next, s.isKnown)
+		ad, block, err := s.prefetcher.loadAd(ctx, w.at.Next, s.isKnown)
 		if err != nil {
-			return w.stuck(ctx, err)
+			return w.handleLoadError(ctx, err)
 		}
 		w.pass(ad, block)
 		if w.at.Next.Defined() && (len(w.jobs) == scanBatch || time.Since(w.flushed) > scanDelay) {
@@ -116,7 +116,7 @@ func (w *walk) run(ctx context.Context) error {
 func (w *walk) pass(ad *schema.Advertisement, block []byte) {
 	ref := store.AdRef{Ad: w.at.Next, Prev: ad.PreviousID, Pos: w.at.Pos}
 	w.jobs = append(w.jobs, job{PendingAd: store.PendingAd{AdRef: ref}, ad: ad, raw: w.s.i.toMirror(block), bytes: len(block)})
-	w.s.use(1, 0)
+	w.s.chargeQuota(1, 0)
 	w.s.st.scanned(ref.Ad)
 	w.s.i.metrics.adsWalked.Inc()
 	w.s.i.stages.scanned(ref.Ad)
@@ -136,16 +136,16 @@ func (w *walk) pass(ad *schema.Advertisement, block []byte) {
 //
 // flush applies the removals first, so that the entries of superseded ads are never fetched. It then queues the other
 // ads for the lanes. They are queued oldest first if this batch is the entire walk, and otherwise newest first.
-func (w *walk) flush(ctx context.Context, done bool) error {
+func (w *walk) flush(ctx context.Context, walkComplete bool) error {
 	s, jobs := w.s, w.jobs
 	w.jobs, w.flushed = nil, time.Now()
-	if len(jobs) == 0 && !done && w.row == w.at.Pos {
+	if len(jobs) == 0 && !walkComplete && w.row == w.at.Pos {
 		return nil
 	}
-	s.feed.expect()
-	err := w.record(jobs, done)
+	s.feed.beginWrite()
+	err := w.record(jobs, walkComplete)
 	if err == nil {
-		jobs, err = w.remove(ctx, jobs)
+		jobs, err = w.applyRemovals(ctx, jobs)
 		s.i.flush()
 	}
 	if err != nil {
@@ -153,15 +153,15 @@ func (w *walk) flush(ctx context.Context, done bool) error {
 		s.feed.noteOnDisk()
 		return err
 	}
-	if done && !w.streams {
+	if walkComplete && !w.streams {
 		slices.Reverse(jobs)
 	}
 	if w.fromHead && !w.streams {
-		s.hasNewHead()
+		s.allowFreshLanes()
 	}
 	s.feed.push(jobs, w.fromHead && !w.streams)
 	w.streams = true
-	s.grow(ctx)
+	s.addLanes(ctx)
 	return nil
 }
 
@@ -174,7 +174,7 @@ func (w *walk) record(jobs []job, done bool) error {
 	for n, j := range jobs {
 		refs[n] = j.AdRef
 	}
-	if err := w.s.isCurrent(); err != nil {
+	if err := w.s.checkNotRecovered(); err != nil {
 		return err
 	}
 	if err := w.s.i.cfg.Store.AddScanned(w.s.publisher, refs, w.row, next); err != nil {
@@ -188,8 +188,8 @@ func (w *walk) record(jobs []job, done bool) error {
 }
 
 // remove applies the removals and returns the other jobs.
-func (w *walk) remove(ctx context.Context, jobs []job) ([]job, error) {
-	defer w.lane.endTurn()
+func (w *walk) applyRemovals(ctx context.Context, jobs []job) ([]job, error) {
+	defer w.lane.releaseCPU()
 	for _, j := range jobs {
 		if !j.ad.IsRm {
 			continue
@@ -203,17 +203,17 @@ func (w *walk) remove(ctx context.Context, jobs []job) ([]job, error) {
 
 // stuck ends a walk at an ad that could not be loaded. It returns local and transport errors, and records any other
 // failure as a gap to be retried.
-func (w *walk) stuck(ctx context.Context, err error) error {
+func (w *walk) handleLoadError(ctx context.Context, err error) error {
 	s := w.s
 	if ferr := w.flush(ctx, false); ferr != nil || ctx.Err() != nil {
 		return errors.Join(ferr, ctx.Err())
 	}
 	k := kindOf(err)
 	switch k {
-	case troubleOurs:
+	case kindLocal:
 		return err
-	case troubleWay:
-		return errAway{err}
+	case kindTransport:
+		return unreachableError{err}
 	}
 	scans, serr := s.i.cfg.Store.Scans(s.publisher)
 	if serr != nil {
@@ -228,7 +228,7 @@ func (w *walk) stuck(ctx context.Context, err error) error {
 			return err
 		}
 	}
-	s.known[w.at.Next], s.hurried = true, 0
+	s.known[w.at.Next], s.skipBackoffBelow = true, 0
 	s.i.metrics.gaps.Inc()
 	level := slog.LevelWarn
 	if w.at.Trouble.Attempts > 0 { // this gap has already been logged

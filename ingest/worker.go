@@ -19,7 +19,7 @@ import (
 
 // lagsFor is how long the worker keeps polling the head if an announced ad is not in the chain yet. A publisher that
 // uses a cache or a replica can serve its old head for a while.
-const lagsFor = time.Hour
+const headLagTimeout = time.Hour
 
 // While the head does not include an announced ad, the worker requests the head every lagRetry. After two minutes, the
 // interval becomes the age of the announce divided by lagDivisor. Polling then lengthens the delay by at most that
@@ -31,7 +31,7 @@ const (
 
 // olderFor is used instead of lagsFor if this indexer took over the publisher from another indexer. An announced ad may
 // then be older than the handoff, in which case this indexer will never find it in the chain.
-const olderFor = time.Minute
+const handoffLagTimeout = time.Minute
 
 // worker runs the sessions of one publisher, and sleeps between them. Its goroutine starts with the first sync request
 // (target), and exits when no work and no future retries remain. Work that waits for a retry is stored on disk, so it
@@ -49,16 +49,16 @@ type worker struct {
 	ended     chan struct{} // closed after the worker's last write
 
 	// Guarded by Ingester.mu.
-	next     target // the waiting sync request, which may be the retry of a failed one
-	has      bool   // worker.next is valid
-	fresh    bool   // worker.next includes a request that arrived after the last attempt
-	explicit bool   // an explicit sync is queued or running
-	failures int    // failed attempts while the publisher is unverified
+	next     syncRequest // the waiting sync request, which may be the retry of a failed one
+	hasNext  bool        // worker.next is valid
+	fresh    bool        // worker.next includes a request that arrived after the last attempt
+	explicit bool        // an explicit sync is queued or running
+	failures int         // failed attempts while the publisher is unverified
 
 	// Used only by the worker's goroutine, or by the scanner while a session runs.
 	tries   int        // failed attempts for the current target
 	failed  time.Time  // time of the last failed attempt
-	again   time.Time  // time of the retry, unless an announce arrives earlier
+	retryAt time.Time  // time of the retry, unless an announce arrives earlier
 	revisit *revisit   // the reprocessing walk in progress; its request is stored on disk
 	limit   depthLimit // from the last explicit sync; cleared when a walk reaches limit.from
 
@@ -69,27 +69,27 @@ type worker struct {
 	overQuota       wait.Streak // ends when nothing is left to do
 
 	// Used only by the worker's goroutine.
-	mirrored cid.Cid               // the head last written to the mirror
-	pub      *source               // the client used last, kept in case no address is stored; may be nil
-	later    time.Time             // when the work on disk is due; a sync request can start a session earlier
-	left     bool                  // work remains on disk
-	away     int                   // consecutive sessions that could not reach the publisher
-	over     time.Time             // no session starts before this time, because of a quota or rate limit
-	hosts    map[string]bool       // the hosts whose rate limits apply to an unverified publisher; see worker.admit
-	hostsOf  []multiaddr.Multiaddr // the addresses from which worker.hosts was resolved
-	hurry    *rate.Limiter         // limits early retries; see maxHurried
+	mirrored            cid.Cid               // the head last written to the mirror
+	pub                 *source               // the client used last, kept in case no address is stored; may be nil
+	diskWorkDue         time.Time             // when the work on disk is due; a sync request can start a session earlier
+	left                bool                  // work remains on disk
+	unreachableSessions int                   // consecutive sessions that could not reach the publisher
+	pausedUntil         time.Time             // no session starts before this time, because of a quota or rate limit
+	hosts               map[string]bool       // the hosts whose rate limits apply to an unverified publisher; see worker.admit
+	hostsOf             []multiaddr.Multiaddr // the addresses from which worker.hosts was resolved
+	earlyRetries        *rate.Limiter         // limits early retries; see maxHurried
 }
 
 func newWorker(i *Ingester, publisher peer.ID) *worker {
 	ctx, cancel := context.WithCancel(i.ctx)
-	hurry := rate.NewLimiter(rate.Every(i.cfg.AdRetryMin/maxHurried), maxHurried)
+	hurry := rate.NewLimiter(rate.Every(i.cfg.AdRetryMin/maxEarlyRetries), maxEarlyRetries)
 	return &worker{i: i, publisher: publisher, ctx: ctx, stop: cancel, wake: make(chan struct{}, 1),
-		ended: make(chan struct{}), hurry: hurry}
+		ended: make(chan struct{}), earlyRetries: hurry}
 }
 
 // put merges t into the waiting sync request, and returns the announces that were dropped because of maxNotices. The
 // caller must hold Ingester.mu.
-func (w *worker) put(t target) (over []notice) {
+func (w *worker) put(t syncRequest) (over []notice) {
 	if t.asked.IsZero() {
 		t.asked = time.Now()
 	}
@@ -97,7 +97,7 @@ func (w *worker) put(t target) (over []notice) {
 		t.since = t.asked
 	}
 	over = w.next.merge(t)
-	w.has, w.fresh = true, true
+	w.hasNext, w.fresh = true, true
 	wait.Wake(w.wake)
 	return over
 }
@@ -107,7 +107,7 @@ func (w *worker) run() {
 	for w.ctx.Err() == nil {
 		at, ok := w.due()
 		switch d := time.Until(at); {
-		case !ok && w.leave():
+		case !ok && w.exitIfIdle():
 			return
 		case ok && d > 0:
 			wait.Or(w.ctx, d, w.wake)
@@ -120,38 +120,38 @@ func (w *worker) run() {
 
 // due returns the time at which the next session should start. ok is false if no work remains.
 func (w *worker) due() (at time.Time, ok bool) {
-	at, ok = w.targetDue()
-	if w.left && (!ok || w.later.Before(at)) {
-		at, ok = w.later, true
+	at, ok = w.requestDueAt()
+	if w.left && (!ok || w.diskWorkDue.Before(at)) {
+		at, ok = w.diskWorkDue, true
 	}
-	if w.over.After(at) {
-		at = w.over
+	if w.pausedUntil.After(at) {
+		at = w.pausedUntil
 	}
 	return at, ok
 }
 
 // targetDue returns the time at which the waiting sync request is due, and whether there is such a request. After a
 // failure, the next attempt waits for at least Config.RetryMin, however often the publisher announces.
-func (w *worker) targetDue() (at time.Time, ok bool) {
+func (w *worker) requestDueAt() (at time.Time, ok bool) {
 	w.i.mu.Lock()
 	defer w.i.mu.Unlock()
-	at = w.again
+	at = w.retryAt
 	if w.fresh {
 		at = w.failed.Add(w.i.cfg.RetryMin)
 	}
-	return at, w.has
+	return at, w.hasNext
 }
 
 // wantsTarget reports whether a sync request is due.
-func (w *worker) wantsTarget() bool {
-	at, ok := w.targetDue()
+func (w *worker) requestIsDue() bool {
+	at, ok := w.requestDueAt()
 	return ok && !time.Now().Before(at)
 }
 
 // takeTarget removes and returns the waiting sync request, if it is due.
-func (w *worker) takeTarget() (target, bool) {
-	if !w.wantsTarget() {
-		return target{}, false
+func (w *worker) takeRequest() (syncRequest, bool) {
+	if !w.requestIsDue() {
+		return syncRequest{}, false
 	}
 	w.i.mu.Lock()
 	defer w.i.mu.Unlock()
@@ -160,18 +160,18 @@ func (w *worker) takeTarget() (target, bool) {
 	default:
 	}
 	t := w.next
-	w.next, w.has, w.fresh = target{}, false, false
+	w.next, w.hasNext, w.fresh = syncRequest{}, false, false
 	return t, true
 }
 
 // targetFailed schedules the retry of a sync request that has failed, or abandons the request.
-func (w *worker) targetFailed(t target, err error) {
+func (w *worker) requestFailed(t syncRequest, err error) {
 	unverified := w.i.isUnverified(w.publisher)
 	w.tries++
-	w.i.failed(w.publisher, t.notices)
+	w.i.reportFailed(w.publisher, t.notices)
 	if w.giveUp(t, err, unverified) {
 		w.i.log.Warn("sync abandoned", "publisher", w.publisher, "heads", text.All(t.notices), "tries", w.tries, "err", err)
-		w.targetDone(t)
+		w.requestDone(t)
 		return
 	}
 	lagging := errors.Is(err, ErrNotInChain)
@@ -196,7 +196,7 @@ func (w *worker) targetFailed(t target, err error) {
 	t.lagging = lagging
 	w.failed = time.Now()
 	w.requeue(t, w.failed.Add(delay))
-	w.i.status.Of(w.publisher).failedUntil(w.again, err)
+	w.i.status.Of(w.publisher).failedUntil(w.retryAt, err)
 	if unverified {
 		w.i.mu.Lock()
 		defer w.i.mu.Unlock()
@@ -219,12 +219,12 @@ func lagDelay(age time.Duration) time.Duration {
 }
 
 // requeue schedules the sync request t for the given time. A new announce can make the request due earlier.
-func (w *worker) requeue(t target, at time.Time) {
-	w.again = at
+func (w *worker) requeue(t syncRequest, at time.Time) {
+	w.retryAt = at
 	w.i.mu.Lock()
 	defer w.i.mu.Unlock()
-	w.i.failed(w.publisher, t.merge(w.next))
-	w.next, w.has = t, true
+	w.i.reportFailed(w.publisher, t.merge(w.next))
+	w.next, w.hasNext = t, true
 }
 
 // waitingAddrs returns the addresses that have been announced since the session started on its current sync request.
@@ -236,8 +236,8 @@ func (w *worker) waitingAddrs() []multiaddr.Multiaddr {
 
 // targetDone is called when a sync request has succeeded or was abandoned. It resets the retry state and deletes the
 // request's stored announces.
-func (w *worker) targetDone(t target) {
-	w.tries, w.failed, w.again = 0, time.Time{}, time.Time{}
+func (w *worker) requestDone(t syncRequest) {
+	w.tries, w.failed, w.retryAt = 0, time.Time{}, time.Time{}
 	w.forget(t.notices)
 }
 
@@ -249,8 +249,8 @@ func (w *worker) forget(notices []notice) {
 
 // giveUp reports whether to abandon a failed sync request instead of retrying it with backoff. A request is abandoned
 // if the publisher has no address, is no longer allowed, or is still unverified after tryUnverifiedFor.
-func (w *worker) giveUp(t target, err error, unverified bool) bool {
-	if isOurs(err) {
+func (w *worker) giveUp(t syncRequest, err error, unverified bool) bool {
+	if isLocalError(err) {
 		return false
 	}
 	if errors.Is(err, ErrUnknownPublisher) {
@@ -281,9 +281,9 @@ func (w *worker) admit() bool {
 		w.hosts = nil
 		return true
 	case announced:
-		w.over = now.Add(recheckDelay(wait, unverified, true))
+		w.pausedUntil = now.Add(recheckDelay(wait, unverified, true))
 	default:
-		w.again = now.Add(recheckDelay(wait, unverified, false))
+		w.retryAt = now.Add(recheckDelay(wait, unverified, false))
 	}
 	return false
 }
@@ -297,7 +297,7 @@ func (w *worker) work() {
 		}
 		slots = w.i.unverifiedSlots
 	}
-	slot, err := slots.take(w.ctx, new(account))
+	slot, err := slots.acquire(w.ctx, new(account))
 	if err != nil {
 		return
 	}
@@ -309,7 +309,7 @@ func (w *worker) work() {
 		return
 	}
 	w.i.metrics.syncSeconds.Observe(time.Since(start).Seconds())
-	w.left, w.later = out.left, out.next
+	w.left, w.diskWorkDue = out.left, out.next
 	w.noteOutcome(out)
 	if out.err == nil && !out.left && !out.gaveUp && w.failed.IsZero() {
 		w.clearError()
@@ -320,7 +320,7 @@ func (w *worker) work() {
 	}
 	if !out.interrupted {
 		w.i.mu.Lock()
-		w.explicit = w.has && w.next.explicit
+		w.explicit = w.hasNext && w.next.explicit
 		w.i.mu.Unlock()
 	}
 }
@@ -331,7 +331,7 @@ func (w *worker) clearError() {
 	if last == "" || w.i.isUnverified(w.publisher) {
 		return
 	}
-	if err := w.i.cfg.Store.SetError(w.publisher, "", time.Time{}); err != nil && !isOurs(err) {
+	if err := w.i.cfg.Store.SetError(w.publisher, "", time.Time{}); err != nil && !isLocalError(err) {
 		w.i.log.Warn("cannot clear the publisher's last error", "publisher", w.publisher, "err", err)
 	}
 }
@@ -341,7 +341,7 @@ func (w *worker) clearError() {
 func (w *worker) noteOutcome(out outcome) {
 	if out.err == nil {
 		w.i.metrics.syncsDone.Inc()
-		w.away = 0
+		w.unreachableSessions = 0
 		return
 	}
 	w.i.metrics.syncsFailed.Inc()
@@ -350,29 +350,29 @@ func (w *worker) noteOutcome(out outcome) {
 			w.i.log.Warn("cannot record the publisher's last error", "publisher", w.publisher, "err", err)
 		}
 	}
-	if !out.away {
+	if !out.unreachable {
 		return
 	}
 	if over, ok := errors.AsType[*overAllowance](out.err); ok {
-		w.over = over.until
+		w.pausedUntil = over.until
 		level := w.overQuota.Fail(slog.LevelWarn)
 		w.i.log.Log(w.ctx, level, "publisher has used up its quota", "publisher", w.publisher, "in", time.Until(over.until), "err", over)
 		return
 	}
-	w.away++
-	delay := wait.Backoff(w.away, w.i.cfg.RetryMin, w.i.cfg.RetryMax)
-	if at := time.Now().Add(delay); at.After(w.later) {
-		w.later = at
+	w.unreachableSessions++
+	delay := wait.Backoff(w.unreachableSessions, w.i.cfg.RetryMin, w.i.cfg.RetryMax)
+	if at := time.Now().Add(delay); at.After(w.diskWorkDue) {
+		w.diskWorkDue = at
 	}
 	level := w.contentFailures.Fail(slog.LevelWarn)
-	w.i.log.Log(w.ctx, level, "session ended early", "publisher", w.publisher, "in", delay, "tries", w.away, "err", out.err)
+	w.i.log.Log(w.ctx, level, "session ended early", "publisher", w.publisher, "in", delay, "tries", w.unreachableSessions, "err", out.err)
 }
 
 // leave removes the worker from the ingester and returns true, unless a target has arrived in the meantime.
-func (w *worker) leave() bool {
+func (w *worker) exitIfIdle() bool {
 	w.i.mu.Lock()
 	defer w.i.mu.Unlock()
-	if w.has {
+	if w.hasNext {
 		return false
 	}
 	delete(w.i.workers, w.publisher)
@@ -397,7 +397,7 @@ func (w *worker) stopped() {
 }
 
 // isOurs reports whether err is caused by this indexer's store, and not by the publisher.
-func isOurs(err error) bool {
+func isLocalError(err error) bool {
 	return errors.Is(err, store.ErrFailed) || errors.Is(err, store.ErrNoSpace) || errors.Is(err, store.ErrClosed)
 }
 

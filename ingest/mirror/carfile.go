@@ -27,7 +27,7 @@ func (e *Entries) start(ad cid.Cid, maxBytes int64) error {
 	if strings.HasSuffix(e.name, gzipSuffix) {
 		e.zip = gzipReaders.Get().(*gzip.Reader)
 		if err := e.zip.Reset(bufio.NewReaderSize(e.raw, readBuffer)); err != nil {
-			return e.fault(err)
+			return e.classifyError(err)
 		}
 		plain = e.zip
 	}
@@ -36,7 +36,7 @@ func (e *Entries) start(ad cid.Cid, maxBytes int64) error {
 	blocks, err := carv2.NewBlockReader(buffer, carv2.WithTrustedCAR(true), // checkBlock verifies the blocks
 		carv2.MaxAllowedHeaderSize(maxHeader), carv2.MaxAllowedSectionSize(schema.MaxBlockBytes+maxCIDBytes))
 	if err != nil {
-		return e.fault(err)
+		return e.classifyError(err)
 	}
 	if len(blocks.Roots) == 0 || blocks.Roots[0] != ad {
 		return fmt.Errorf("%w: roots %v", ErrCorrupt, blocks.Roots)
@@ -45,7 +45,7 @@ func (e *Entries) start(ad cid.Cid, maxBytes int64) error {
 	c, block, err := e.next()
 	switch {
 	case err == io.EOF:
-		return e.fault(err)
+		return e.classifyError(err)
 	case err != nil:
 		return err
 	case c != ad:
@@ -65,7 +65,7 @@ func (e *Entries) next() (cid.Cid, []byte, error) {
 		return cid.Undef, nil, err
 	}
 	if err != nil {
-		return cid.Undef, nil, e.fault(err)
+		return cid.Undef, nil, e.classifyError(err)
 	}
 	if n := len(b.RawData()); n > maxBlockBytes(e.read) {
 		return cid.Undef, nil, fmt.Errorf("%w: block %s of %d bytes", ErrCorrupt, b.Cid(), n)
@@ -76,7 +76,7 @@ func (e *Entries) next() (cid.Cid, []byte, error) {
 
 // fault converts a decoding error to the error to report. If reading the underlying file failed, that I/O error is the
 // real cause. Otherwise the result matches ErrCorrupt.
-func (e *Entries) fault(err error) error {
+func (e *Entries) classifyError(err error) error {
 	if e.raw.err != nil {
 		return e.raw.err
 	}

@@ -27,7 +27,7 @@ type files interface {
 // spread is the storage backend for a mirror in a directory or a bucket. In a directory, the file
 // .filestore-config.json specifies how files are sharded into subdirectories. As in the reference implementation, that
 // file is created only if the directory is empty. Buckets, and directories without that file, are not sharded.
-type spread struct {
+type shardedFiles struct {
 	objects.Files
 	split []int // for each subdirectory level, how many characters of the file name it uses
 }
@@ -49,12 +49,12 @@ type layout struct {
 	PathSplit []int
 }
 
-func openPlace(ctx context.Context, place objects.Place, cfg Config) (*spread, error) {
+func openPlace(ctx context.Context, place objects.Place, cfg Config) (*shardedFiles, error) {
 	all, err := objects.Open(ctx, place, objects.Config{Write: cfg.SpoolDir != "", Stall: cfg.StallTimeout})
 	if err != nil {
 		return nil, err
 	}
-	s := &spread{Files: all}
+	s := &shardedFiles{Files: all}
 	if place.Dir == "" {
 		return s, nil
 	}
@@ -102,7 +102,7 @@ func readLayout(dir string) (split []int, err error) {
 
 // path returns the relative path of the named file. Each element of s.split adds one subdirectory level. The
 // subdirectory is named after that many further characters of the file name, excluding the extension.
-func (s *spread) path(name string) string {
+func (s *shardedFiles) path(name string) string {
 	stem, _, _ := strings.Cut(name, ".")
 	var parts []string
 	for _, n := range s.split {
@@ -115,22 +115,22 @@ func (s *spread) path(name string) string {
 	return path.Join(append(parts, name)...)
 }
 
-func (s *spread) Move(ctx context.Context, path, name string) error {
+func (s *shardedFiles) Move(ctx context.Context, path, name string) error {
 	return s.Files.Move(ctx, path, s.path(name))
 }
 
-func (s *spread) Get(ctx context.Context, name string, limitBytes int64) (io.ReadCloser, error) {
+func (s *shardedFiles) Get(ctx context.Context, name string, limitBytes int64) (io.ReadCloser, error) {
 	return s.Files.Get(ctx, s.path(name), limitBytes)
 }
 
-func (s *spread) Open(ctx context.Context, name string) (io.ReadSeekCloser, objects.Info, error) {
+func (s *shardedFiles) Open(ctx context.Context, name string) (io.ReadSeekCloser, objects.Info, error) {
 	f, info, err := s.Files.Open(ctx, s.path(name))
 	info.Name = name
 	return f, info, err
 }
 
 // all yields every file of the mirror. It skips files that have an invalid name or are in the wrong subdirectory.
-func (s *spread) all(ctx context.Context) iter.Seq2[objects.Info, error] {
+func (s *shardedFiles) listAll(ctx context.Context) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		for info, err := range s.List(ctx, "") {
 			name := path.Base(info.Name)

@@ -23,9 +23,9 @@ const Path = "/carmirror/"
 const (
 	// maxSending limits concurrent file downloads, and maxListing limits concurrent listings. A request beyond the
 	// limit waits for a free slot, and is rejected after the duration turnWithin.
-	maxSending = 256
-	maxListing = 2
-	turnWithin = 10 * time.Second
+	maxSending  = 256
+	maxListing  = 2
+	slotTimeout = 10 * time.Second
 	// listWithin is the time limit for one listing. It is enough for about a hundred million files.
 	listWithin = 10 * time.Minute
 )
@@ -33,7 +33,7 @@ const (
 // Handler serves a mirror over HTTP to other indexers, including storetheindex. It serves the files under [Path], and a
 // listing of them. It does not authenticate clients.
 type Handler struct {
-	files            *spread
+	files            *shardedFiles
 	log              *slog.Logger
 	stall            time.Duration
 	sending, listing *semaphore.Weighted
@@ -42,7 +42,7 @@ type Handler struct {
 // NewHandler returns a Handler for m, which must stay open while the Handler is in use. It returns an error if m itself
 // reads from an HTTP server.
 func NewHandler(m *Mirror) (*Handler, error) {
-	files, ok := m.files.(*spread)
+	files, ok := m.files.(*shardedFiles)
 	if !ok {
 		return nil, errors.New("the mirror is already on an HTTP server; point other indexers at that server")
 	}
@@ -69,18 +69,18 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case file == ".." || strings.HasPrefix(file, "../"):
 		api.Error(w, http.StatusBadRequest, "the path is outside the mirror")
 	case list:
-		h.inTurn(w, r, h.listing, func() { h.list(w, r, file) })
+		h.withSlot(w, r, h.listing, func() { h.list(w, r, file) })
 	case !isName(file):
 		api.Error(w, http.StatusNotFound, "no such file; "+Path+"?list=true lists all files")
 	default:
-		h.inTurn(w, r, h.sending, func() { h.send(w, r, file) })
+		h.withSlot(w, r, h.sending, func() { h.send(w, r, file) })
 	}
 }
 
 // inTurn calls the function answer while it holds a slot of the semaphore. If no slot becomes free before the timeout
 // turnWithin, it responds with 503.
-func (h *Handler) inTurn(w http.ResponseWriter, r *http.Request, turns *semaphore.Weighted, answer func()) {
-	ctx, cancel := context.WithTimeout(r.Context(), turnWithin)
+func (h *Handler) withSlot(w http.ResponseWriter, r *http.Request, turns *semaphore.Weighted, respond func()) {
+	ctx, cancel := context.WithTimeout(r.Context(), slotTimeout)
 	defer cancel()
 	if turns.Acquire(ctx, 1) != nil {
 		w.Header().Set("Retry-After", "10")
@@ -88,7 +88,7 @@ func (h *Handler) inTurn(w http.ResponseWriter, r *http.Request, turns *semaphor
 		return
 	}
 	defer turns.Release(1)
-	answer()
+	respond()
 }
 
 // send serves one file. The time limit for the download is the stall timeout plus the time that [objects.TimeFor]
@@ -118,14 +118,14 @@ func (h *Handler) send(w http.ResponseWriter, r *http.Request, name string) {
 }
 
 // line is one line of an NDJSON listing. If the listing fails, the last line carries the error.
-type line struct {
-	File  *listed `json:"file,omitempty"`
-	Error string  `json:"error,omitempty"`
+type listingLine struct {
+	File  *listedFile `json:"file,omitempty"`
+	Error string      `json:"error,omitempty"`
 }
 
 // listed describes one file in a listing. Its fields match the reference implementation, which also leaves URL empty if
 // the mirror is a directory.
-type listed struct {
+type listedFile struct {
 	Modified time.Time
 	Path     string
 	Size     int64
@@ -141,16 +141,16 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request, name string) {
 	if r.Method == http.MethodHead {
 		return
 	}
-	files := h.files.all(ctx)
+	files := h.files.listAll(ctx)
 	if name != "." {
-		files = h.one(ctx, name)
+		files = h.listOne(ctx, name)
 	}
 	lines := json.NewEncoder(w)
 	for info, err := range files {
-		next := line{File: &listed{Modified: info.Modified.UTC(), Path: info.Name, Size: info.SizeBytes}}
+		next := listingLine{File: &listedFile{Modified: info.Modified.UTC(), Path: info.Name, Size: info.SizeBytes}}
 		if err != nil {
 			h.failed(r, err)
-			next = line{Error: "the list is incomplete: reading the mirror failed or timed out"}
+			next = listingLine{Error: "the list is incomplete: reading the mirror failed or timed out"}
 		}
 		if lines.Encode(next) != nil {
 			return // the client disconnected or is too slow
@@ -159,7 +159,7 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request, name string) {
 }
 
 // one yields a listing that contains only the named file, or nothing if the file does not exist.
-func (h *Handler) one(ctx context.Context, name string) iter.Seq2[objects.Info, error] {
+func (h *Handler) listOne(ctx context.Context, name string) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		if !isName(name) {
 			return

@@ -223,7 +223,7 @@ func TestClientsAreBounded(t *testing.T) {
 		for _, target := range []string{"x.car", "?list=true"} {
 			start := time.Now()
 			w := answer(h, "GET", Path+target)
-			if w.Code != 503 || w.Header().Get("Retry-After") == "" || time.Since(start) != turnWithin {
+			if w.Code != 503 || w.Header().Get("Retry-After") == "" || time.Since(start) != slotTimeout {
 				t.Errorf("%s: %d after %s", target, w.Code, time.Since(start))
 			}
 		}

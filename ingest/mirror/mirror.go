@@ -98,13 +98,13 @@ const (
 
 // A Mirror reads and writes the files of one mirror. It is safe for concurrent use, but a [Writer] or [Entries] is not.
 type Mirror struct {
-	cfg     Config
-	files   files
-	spool   *spool                         // nil if the mirror is read-only
-	missing *lru.Cache[cid.Cid, time.Time] // negative cache: when each ad was found to be missing
-	rested  atomic.Pointer[time.Time]      // reads are suspended until this time; may be nil
-	now     func() time.Time
-	closed  atomic.Bool
+	cfg         Config
+	files       files
+	spool       *spool                         // nil if the mirror is read-only
+	missing     *lru.Cache[cid.Cid, time.Time] // negative cache: when each ad was found to be missing
+	pausedUntil atomic.Pointer[time.Time]      // reads are suspended until this time; may be nil
+	now         func() time.Time
+	closed      atomic.Bool
 }
 
 // Open opens a mirror and checks that it exists. If the mirror is a writable directory, Open creates it if necessary.
@@ -227,8 +227,8 @@ func (m *Mirror) knownMissing(ad cid.Cid) bool {
 // the failed read, and at least leastRest. The indexer therefore spends at most a tenth of its time waiting for a
 // hanging mirror, instead of one timeout per advertisement.
 const (
-	restFactor = 9
-	leastRest  = time.Second
+	pauseFactor = 9
+	minPause    = time.Second
 )
 
 // isDown reports whether err indicates that the entire mirror is unavailable, rather than a problem with one file.
@@ -240,15 +240,15 @@ func isDown(err error) bool {
 }
 
 // rests reports whether reads are paused because the mirror was down recently.
-func (m *Mirror) rests() bool {
-	until := m.rested.Load()
+func (m *Mirror) readsPaused() bool {
+	until := m.pausedUntil.Load()
 	return until != nil && m.now().Before(*until)
 }
 
 // rest suspends reads after a read has found the mirror to be down. The parameter is the start time of that read.
-func (m *Mirror) rest(start time.Time) {
+func (m *Mirror) pauseReads(readStart time.Time) {
 	now := m.now()
-	m.rested.Store(new(now.Add(max(leastRest, restFactor*now.Sub(start)))))
+	m.pausedUntil.Store(new(now.Add(max(minPause, pauseFactor*now.Sub(readStart)))))
 }
 
 // removeQuietly deletes a temporary file, and logs a failure instead of returning it.

@@ -172,7 +172,7 @@ func TestThePauseAfterAFailureEndsAfterTheClockWasSetBack(t *testing.T) {
 	m.now = func() time.Time { return now }
 	blocks := adOf(1, 1)
 	write(t, m, blocks)
-	m.rest(now)
-	now = clocktest.Jump(t, now, -24*time.Hour).Add(leastRest)
+	m.pauseReads(now)
+	now = clocktest.Jump(t, now, -24*time.Hour).Add(minPause)
 	expect(t, m, blocks)
 }

@@ -102,7 +102,7 @@ func (m *Mirror) open(ctx context.Context, ad cid.Cid, windowBytes int64) (*Entr
 	if m.knownMissing(ad) {
 		return nil, fmt.Errorf("ad %s: %w", ad, ErrNotFound)
 	}
-	if m.rests() {
+	if m.readsPaused() {
 		return nil, fmt.Errorf("ad %s: the mirror is skipped after a recent failure: %w", ad, ErrNotFound)
 	}
 	start := m.now()
@@ -119,7 +119,7 @@ func (m *Mirror) open(ctx context.Context, ad cid.Cid, windowBytes int64) (*Entr
 			continue
 		}
 		if isDown(err) && ctx.Err() == nil {
-			m.rest(start)
+			m.pauseReads(start)
 		}
 		return nil, fmt.Errorf("read %s: %w", name, err)
 	}

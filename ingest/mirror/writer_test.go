@@ -164,7 +164,7 @@ func TestWhatACrashLeftIsSweptAtOpen(t *testing.T) {
 func TestASpoolOnAnotherFileSystemIsCopied(t *testing.T) {
 	dir := t.TempDir()
 	m := open(t, Config{URL: dir})
-	d := m.files.(*spread)
+	d := m.files.(*shardedFiles)
 	blocks := adOf(1, 3)
 	w := begin(t, m, blocks)
 	if err := errors.Join(w.gzip.Close(), w.buffer.Flush()); err != nil {

@@ -111,7 +111,7 @@ func (p *Publisher) AddMultihashes(
 	ctx context.Context, contextID, metadata []byte, list iter.Seq2[multihash.Multihash, error],
 ) (a Added, err error) {
 	name := "context " + ContextText(contextID)
-	err = p.work(ctx, name, func(ctx context.Context, work string) error {
+	err = p.withTempDir(ctx, name, func(ctx context.Context, work string) error {
 		if len(contextID) == 0 || len(contextID) > schema.MaxContextIDBytes || len(metadata) > schema.MaxMetadataBytes {
 			return fmt.Errorf("want a context ID of 1 to %d bytes and up to %d bytes of metadata",
 				schema.MaxContextIDBytes, schema.MaxMetadataBytes)
@@ -128,7 +128,7 @@ func (p *Publisher) AddMultihashes(
 		c := &content{ContextID: slices.Clone(contextID), Metadata: slices.Clone(metadata), Sources: []*source{{}}}
 		return p.edit(func(d *draft) (err error) {
 			c.Entries, err = d.entries(ctx, func(fn func(multihash.Multihash) error) error {
-				return s.each(func(code uint64, digest []byte, _ uint64) error { return fn(appendMultihash(nil, code, digest)) })
+				return s.forEach(func(code uint64, digest []byte, _ uint64) error { return fn(appendMultihash(nil, code, digest)) })
 			}, func(n int) { c.Multihashes = n })
 			if err == nil && len(c.Entries) == 0 {
 				err = ErrEmpty
@@ -157,7 +157,7 @@ func (p *Publisher) AddMultihashes(
 
 // work calls the function add with a new temporary directory. Afterwards it cancels the context that it passed to the
 // function, and deletes the directory.
-func (p *Publisher) work(ctx context.Context, name string, add func(ctx context.Context, work string) error) error {
+func (p *Publisher) withTempDir(ctx context.Context, name string, fn func(ctx context.Context, work string) error) error {
 	return p.operate("publish "+name, func() error {
 		dir, err := os.MkdirTemp(p.tmp, "add-")
 		if err != nil {
@@ -166,7 +166,7 @@ func (p *Publisher) work(ctx context.Context, name string, add func(ctx context.
 		defer os.RemoveAll(dir)
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		return add(ctx, dir)
+		return fn(ctx, dir)
 	})
 }
 
@@ -223,7 +223,7 @@ func (p *Publisher) buildUnixFS(ctx context.Context, b *content, work string, o 
 	}
 	defer f.Close()
 	w := newCARWriter(f, newSorter(ctx, work), b)
-	im := &importer{car: w, shape: profiles[cmp.Or(o.Profile, ProfileKubo)], hidden: o.Hidden, never: p.never, meter: m}
+	im := &importer{car: w, shape: profiles[cmp.Or(o.Profile, ProfileKubo)], hidden: o.Hidden, excludedDirs: p.excludedDirs, meter: m}
 	m.p.TotalBytes = im.importSize(ctx, src.place)
 	m.stage(StageReading)
 	info, err := os.Lstat(src.place)
@@ -292,7 +292,7 @@ func (p *Publisher) buildCAR(ctx context.Context, b *content, f *os.File, work s
 	}
 	var odd string
 	src.Index, src.DataSize = workIndex, src.Size
-	src.Roots, odd = r.found()
+	src.Roots, odd = r.presentRoots()
 	if large > 0 {
 		m.note("%s: clients such as Kubo refuse blocks larger than 2 MiB, and %d blocks are larger, such as %s: "+
 			"recreate the CAR with smaller chunks", src.Path, large, such)

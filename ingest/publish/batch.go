@@ -85,7 +85,7 @@ func (p *Publisher) addBatch(ctx context.Context, paths []string, o Options, pro
 	defer os.RemoveAll(work)
 
 	var batch []*pendingAdd
-	published, start := newCatalog(p.now.Load()), time.Now()
+	published, start := newCatalog(p.current.Load()), time.Now()
 	for n, path := range paths {
 		add := &pendingAdd{
 			AddResult: AddResult{Path: path},
@@ -132,7 +132,7 @@ func (p *Publisher) prepare(ctx context.Context, published *catalog, add *pendin
 		return errors.New("its path is not in UTF-8: rename it, or give a symbolic link to it")
 	}
 	probe := sourceAt(abs)
-	for _, c := range published.holders(probe) {
+	for _, c := range published.publishedFrom(probe) {
 		src := c.source(probe)
 		if src.Path == abs && src.Index != "" && src.problem() == nil && !slices.ContainsFunc(c.Sources, (*source).vanished) {
 			add.Added = c.added(src, true)

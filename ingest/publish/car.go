@@ -125,7 +125,7 @@ func (r *carReader) next() (k cid.Cid, data []byte, offset int64, err error) {
 			r.inside = false
 			continue
 		case looksLikeCAR(ahead):
-			err = r.begin(ahead, offset)
+			err = r.readHeader(ahead, offset)
 		case r.inside:
 			if k, data, err = readSection(r.buf, &r.block); err == nil {
 				err = checkBlock(k, data)
@@ -158,7 +158,7 @@ func (r *carReader) next() (k cid.Cid, data []byte, offset int64, err error) {
 }
 
 // begin reads the header of the CAR that starts at the given offset. The slice contains the first bytes at that offset.
-func (r *carReader) begin(ahead []byte, offset int64) error {
+func (r *carReader) readHeader(ahead []byte, offset int64) error {
 	if bytes.HasPrefix(ahead, carv2.Pragma) {
 		var h carv2.Header
 		if rest := ahead[carv2.PragmaSize:]; len(rest) == carv2.HeaderSize && len(bytes.Trim(rest, "\x00")) == 0 {
@@ -197,7 +197,7 @@ func (r *carReader) begin(ahead []byte, offset int64) error {
 
 // found returns the CAR's roots whose blocks are present. The second result is a warning for the user if the CAR has no
 // roots, or if a root is missing or is a placeholder.
-func (r *carReader) found() (roots []cid.Cid, odd string) {
+func (r *carReader) presentRoots() (roots []cid.Cid, odd string) {
 	if len(r.roots) == 0 {
 		odd = "it names no root"
 	}

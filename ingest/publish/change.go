@@ -35,7 +35,7 @@ type draft struct {
 func (p *Publisher) edit(fn func(d *draft) error) error {
 	p.changing.Lock()
 	defer p.changing.Unlock()
-	s := p.now.Load()
+	s := p.current.Load()
 	d := &draft{p: p, before: s, next: s.clone(), unsynced: make(map[string]bool)}
 	if err := fn(d); err != nil {
 		return errors.Join(err, p.tidy(s))
@@ -43,14 +43,14 @@ func (p *Publisher) edit(fn func(d *draft) error) error {
 	if d.dirty {
 		return d.commit()
 	}
-	p.now.Store(d.next)
+	p.current.Store(d.next)
 	return nil
 }
 
 // change calls Publisher.edit within Publisher.operate, so that Close waits for the change. The first parameter is the
 // prefix for errors.
-func (p *Publisher) change(what string, fn func(d *draft) error) error {
-	return p.operate(what, func() error { return p.edit(fn) })
+func (p *Publisher) change(errPrefix string, fn func(d *draft) error) error {
+	return p.operate(errPrefix, func() error { return p.edit(fn) })
 }
 
 // set stores the content c in the draft, replacing any content with the same context ID.
@@ -81,7 +81,7 @@ func (d *draft) ad(a schema.Advertisement) (cid.Cid, error) {
 	d.dirty = true
 	d.next.head = k
 	d.next.ads++
-	d.next.told = d.next.addrs
+	d.next.advertisedAddrs = d.next.addrs
 	return k, nil
 }
 
@@ -94,7 +94,7 @@ func (d *draft) remove(c *content) (cid.Cid, error) {
 // drop removes the source src from the content c. If no source remains that could serve the content, it appends a
 // removal advertisement and returns the advertisement's CID. Otherwise it returns cid.Undef.
 func (d *draft) drop(c *content, src *source) (cid.Cid, error) {
-	rest := c.without(src)
+	rest := c.withoutSource(src)
 	if !slices.ContainsFunc(rest.Sources, func(s *source) bool { return !s.vanished() }) {
 		return d.remove(c)
 	}
@@ -128,7 +128,7 @@ func (d *draft) commit() error {
 	if err := p.manifest.append(d.next.change(p, d.before)); err != nil {
 		return err
 	}
-	p.now.Store(d.next)
+	p.current.Store(d.next)
 	p.step("committed")
 	_ = p.tidy(d.next) // on failure, the next change or the next Open retries
 	return nil
@@ -170,7 +170,7 @@ func (d *draft) advertise(ctx context.Context, b *content, work string, m *meter
 	if d.catalog == nil {
 		d.catalog = newCatalog(d.next)
 	}
-	for _, old := range d.catalog.holders(read) {
+	for _, old := range d.catalog.publishedFrom(read) {
 		if old != known {
 			if removed, err = d.drop(old, read); err != nil {
 				return a, err
@@ -189,7 +189,7 @@ func (d *draft) advertise(ctx context.Context, b *content, work string, m *meter
 			return a, err
 		}
 	}
-	known = known.with(src)
+	known = known.withSource(src)
 	known.Sources = slices.DeleteFunc(known.Sources, func(s *source) bool { return s != src && s.vanished() })
 	d.set(known)
 	d.catalog.add(known, src)
@@ -317,7 +317,7 @@ func (p *Publisher) SetAddrs(ctx context.Context, addrs []multiaddr.Multiaddr) (
 	}
 	err = p.change("set addresses", func(d *draft) (err error) {
 		d.next.addrs = text.All(addrs)
-		if d.next.head.Defined() && !slices.Equal(d.next.told, d.next.addrs) {
+		if d.next.head.Defined() && !slices.Equal(d.next.advertisedAddrs, d.next.addrs) {
 			ad, err = d.ad(schema.Advertisement{Entries: schema.NoEntries})
 		}
 		return err

@@ -126,7 +126,7 @@ func TestCrashBetweenTheWritesOfAChange(t *testing.T) {
 					t.Errorf("crash after step %d, %s, then again: chain is %s", i, s.name[i], got)
 				}
 				checkServed(t, p)
-				if left, _ := os.ReadDir(p.cars); len(left) != len(p.now.Load().files()) {
+				if left, _ := os.ReadDir(p.cars); len(left) != len(p.current.Load().files()) {
 					t.Errorf("crash after step %d, %s: %d files in cars", i, s.name[i], len(left))
 				}
 			}
@@ -253,7 +253,7 @@ func TestLongManifestIsShortenedAtStart(t *testing.T) {
 	add(t, p, tempFile(t, "1", []byte("one")))
 	p.changing.Lock()
 	for range 1100 {
-		if err := p.manifest.append(p.now.Load().change(p, p.now.Load())); err != nil {
+		if err := p.manifest.append(p.current.Load().change(p, p.current.Load())); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -87,7 +87,7 @@ func Fetch(ctx context.Context, hc *http.Client, c cid.Cid, providers []FetchPro
 	hc = cmp.Or(hc, http.DefaultClient)
 	failed := &FetchError{Cid: c}
 	for _, p := range providers {
-		for _, a := range p.places(c) {
+		for _, a := range p.candidates(c) {
 			if len(failed.Attempts) == maxAttempts {
 				return nil, "", failed
 			}
@@ -107,7 +107,7 @@ func Fetch(ctx context.Context, hc *http.Client, c cid.Cid, providers []FetchPro
 
 // places returns one Attempt for each URL at which the provider may serve the block. If the provider is unusable, it
 // returns a single Attempt whose Err gives the reason.
-func (p FetchProvider) places(c cid.Cid) (all []Attempt) {
+func (p FetchProvider) candidates(c cid.Cid) (all []Attempt) {
 	name := cmp.Or(p.ID.String(), "provider")
 	records, _ := metadata.Parse(p.Metadata)
 	if !slices.ContainsFunc(records, func(r metadata.Record) bool { return r.Code == metadata.IPFSGatewayHTTP }) {

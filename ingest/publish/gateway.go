@@ -15,7 +15,7 @@ import (
 )
 
 // listed is the maximum number of published content items that the index page shows.
-const listed = 1000
+const maxListedContents = 1000
 
 // Handler returns an HTTP handler that serves the publisher's chain and content:
 //
@@ -44,7 +44,7 @@ func (p *Publisher) Handler() http.Handler {
 
 // serveIndex serves the summary page. It shows root CIDs, which are public anyway, but no local paths.
 func (p *Publisher) serveIndex(w http.ResponseWriter, _ *http.Request) {
-	s, head := p.now.Load(), "none"
+	s, head := p.current.Load(), "none"
 	if s.head.Defined() {
 		head = s.head.String()
 	}
@@ -54,7 +54,7 @@ func (p *Publisher) serveIndex(w http.ResponseWriter, _ *http.Request) {
 		"chain /ipni/v1/ad/head\nblocks /ipfs/{cid}?format=raw and ?format=car\n\n%d contents\n",
 		p.id, p.provider, head, s.ads, len(s.contents))
 	keys := s.keys()
-	for _, k := range keys[:min(len(keys), listed)] {
+	for _, k := range keys[:min(len(keys), maxListedContents)] {
 		d := s.contents[k]
 		fmt.Fprintf(w, "%d multihashes, %d bytes", d.Multihashes, d.Bytes)
 		for _, root := range d.Sources[0].Roots {
@@ -62,7 +62,7 @@ func (p *Publisher) serveIndex(w http.ResponseWriter, _ *http.Request) {
 		}
 		fmt.Fprintln(w)
 	}
-	if more := len(keys) - listed; more > 0 {
+	if more := len(keys) - maxListedContents; more > 0 {
 		fmt.Fprintf(w, "and %d more\n", more)
 	}
 }
@@ -75,7 +75,7 @@ func (p *Publisher) ReadBlock(ctx context.Context, k cid.Cid) ([]byte, error) {
 	}
 	var failed *source
 	var cause error
-	for _, c := range p.now.Load().contents {
+	for _, c := range p.current.Load().contents {
 		for _, s := range c.Sources {
 			data, err := s.block(k)
 			if err == nil {

@@ -29,7 +29,7 @@ const maxDigest = 128
 const maxBuckets = 1000
 
 // absentPass is the false-positive rate of the Bloom filter.
-const absentPass = 0.01
+const falsePositiveRate = 0.01
 
 // An index maps each multihash to its offset in a CAR's data payload. A CAR that this package builds embeds its index.
 // A CAR that the user provides gets a separate index file, because its own index is not trusted. Both use the CARv2
@@ -77,7 +77,7 @@ func writeIndex(f *os.File, pos int64, s *sorter, c *content) error {
 	w := bufio.NewWriterSize(io.NewOffsetWriter(f, pos), writeBuffer)
 	at := pos + indexHead
 	w.Write(make([]byte, indexHead)) // placeholder; writeHeads fills in all headers at the end
-	err := s.each(func(code uint64, hash []byte, offset uint64) error {
+	err := s.forEach(func(code uint64, hash []byte, offset uint64) error {
 		b := len(buckets) - 1
 		if b < 0 || buckets[b].code != code || buckets[b].digestLen() != len(hash) {
 			head := bucketHead
@@ -150,10 +150,10 @@ func readIndex(f *os.File, pos int64) (*index, error) {
 	if err := x.readBuckets(f, pos, st.Size()); err != nil {
 		return nil, err
 	}
-	if x.filter, err = bbloom.New(float64(x.count), absentPass); err != nil {
+	if x.filter, err = bbloom.New(float64(x.count), falsePositiveRate); err != nil {
 		return nil, err
 	}
-	err = x.each(f, func(mh multihash.Multihash) error {
+	err = x.forEach(f, func(mh multihash.Multihash) error {
 		x.filter.Add(mh)
 		return nil
 	})
@@ -205,7 +205,7 @@ func (x *index) readBuckets(f *os.File, pos, size int64) error {
 }
 
 // each calls fn for every multihash in order. The multihash is valid only during the call.
-func (x *index) each(f *os.File, fn func(multihash.Multihash) error) error {
+func (x *index) forEach(f *os.File, fn func(multihash.Multihash) error) error {
 	var mh []byte
 	for _, b := range x.buckets {
 		size := b.n * int64(b.width)

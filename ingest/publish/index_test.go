@@ -137,7 +137,7 @@ func TestIndexIsInOrder(t *testing.T) {
 		t.Fatal(err)
 	}
 	var seen []*multihash.DecodedMultihash
-	if err := x.each(f, func(mh multihash.Multihash) error {
+	if err := x.forEach(f, func(mh multihash.Multihash) error {
 		d, err := multihash.Decode(slices.Clone(mh))
 		seen = append(seen, d)
 		return err

@@ -49,7 +49,7 @@ func (x *catalog) add(c *content, src *source) {
 }
 
 // holders returns all content that is published from the same file or directory as the given source.
-func (x *catalog) holders(probe *source) []*content {
+func (x *catalog) publishedFrom(probe *source) []*content {
 	var found []*content
 	for _, id := range slices.Concat(x.byPath[probe.Path], x.byPath[probe.place]) {
 		if c := x.contents[id]; c != nil && c.source(probe) != nil && !slices.Contains(found, c) {
@@ -75,7 +75,7 @@ func init() {
 
 // namedIn is like Named, but accepts several lists and resolves relative paths against dir.
 func (p *Publisher) namedIn(dir string, lists ...string) (names []string, err error) {
-	x := newCatalog(p.now.Load())
+	x := newCatalog(p.current.Load())
 	maxCommas := 0 // the most commas in any published path
 	for path := range x.byPath {
 		maxCommas = max(maxCommas, strings.Count(path, ","))
@@ -87,7 +87,7 @@ func (p *Publisher) namedIn(dir string, lists ...string) (names []string, err er
 			n := min(len(parts), maxCommas+1)
 			for ; n > 0; n-- {
 				name = strings.TrimSpace(strings.Join(parts[:n], ","))
-				if found, err = x.named(dir, name); err == nil {
+				if found, err = x.resolveName(dir, name); err == nil {
 					break
 				}
 			}
@@ -102,7 +102,7 @@ func (p *Publisher) namedIn(dir string, lists ...string) (names []string, err er
 
 // named resolves one name from the user to the names that must be passed to Remove. A relative path is resolved against
 // dir.
-func (x *catalog) named(dir, name string) (names []string, err error) {
+func (x *catalog) resolveName(dir, name string) (names []string, err error) {
 	_, src, err := x.find(dir, name)
 	if src != nil {
 		return []string{src.Path}, nil
@@ -168,7 +168,7 @@ func (x *catalog) find(dir, name string) (c *content, src *source, err error) {
 	probe := sourceAt(absolute(dir, name))
 	// If a symbolic link has been changed, the path can match more than one content item. Prefer the item that was
 	// published under this exact path.
-	for _, holder := range x.holders(probe) {
+	for _, holder := range x.publishedFrom(probe) {
 		if match := holder.source(probe); src == nil || match.Path == probe.Path {
 			c, src = holder, match
 		}

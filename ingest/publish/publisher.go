@@ -137,16 +137,16 @@ func (c Config) withDefaults() Config {
 // It is safe for concurrent use. Concurrent calls to Add read their content in parallel, and are serialized only while
 // they append to the chain. Reads of the chain and of content blocks never wait for a change.
 type Publisher struct {
-	cfg      Config
-	id       peer.ID // peer ID of cfg.Key
-	provider peer.ID
-	chain    chain
-	cars     string
-	tmp      string
-	never    []os.FileInfo // directories that are never published
-	lock     *os.File
-	gateway  http.Handler
-	step     func(name string) // test hook, called between the writes of a change
+	cfg          Config
+	id           peer.ID // peer ID of cfg.Key
+	provider     peer.ID
+	chain        chain
+	cars         string
+	tmp          string
+	excludedDirs []os.FileInfo // directories that are never published
+	lock         *os.File
+	gateway      http.Handler
+	step         func(name string) // test hook, called between the writes of a change
 
 	sync        func(path string) error // syncs a file or directory; tests replace it
 	commitEvery time.Duration           // see defaultCommitEvery
@@ -157,7 +157,7 @@ type Publisher struct {
 	changing sync.Mutex // serializes changes
 	manifest manifest   // guarded by Publisher.changing
 
-	now atomic.Pointer[state]
+	current atomic.Pointer[state]
 }
 
 // Open opens or creates the state directory and resumes the chain in it. It returns [ErrLocked] if another process or
@@ -214,7 +214,7 @@ func (p *Publisher) openDir(dir string) error {
 		if err != nil {
 			return err
 		}
-		p.never = append(p.never, info)
+		p.excludedDirs = append(p.excludedDirs, info)
 	}
 	var err error
 	if p.lock, err = durable.Lock(lock); errors.Is(err, durable.ErrLocked) {
@@ -248,7 +248,7 @@ func (p *Publisher) load(dir string) error {
 		}
 		last = c
 	}
-	s := &state{head: last.Head, ads: last.Ads, addrs: last.Addrs, told: last.Addrs, metadata: p.cfg.Metadata,
+	s := &state{head: last.Head, ads: last.Ads, addrs: last.Addrs, advertisedAddrs: last.Addrs, metadata: p.cfg.Metadata,
 		updated: last.Metadata, contents: contents}
 	for _, c := range contents {
 		for _, src := range c.Sources {
@@ -294,7 +294,7 @@ func (p *Publisher) start(s *state, last change, lines int) error {
 			return fmt.Errorf("publish: shorten manifest: %w", err)
 		}
 	}
-	p.now.Store(s)
+	p.current.Store(s)
 	return nil
 }
 
@@ -312,14 +312,14 @@ func (p *Publisher) Close() error {
 
 // operate runs fn, and makes Close wait until fn returns. If the publisher is already closed, it returns ErrClosed
 // instead. The first parameter is the prefix for errors from fn.
-func (p *Publisher) operate(what string, fn func() error) error {
+func (p *Publisher) operate(errPrefix string, fn func() error) error {
 	p.life.RLock()
 	defer p.life.RUnlock()
 	if p.closed {
 		return ErrClosed
 	}
 	if err := fn(); err != nil {
-		return fmt.Errorf("%s: %w", what, err)
+		return fmt.Errorf("%s: %w", errPrefix, err)
 	}
 	return nil
 }
@@ -333,7 +333,7 @@ func (p *Publisher) ProviderID() peer.ID { return p.provider }
 // Head returns the signed head of the chain, or [ipnihttp.ErrNoHead] if the chain is empty. The caller must not modify
 // the result.
 func (p *Publisher) Head(ctx context.Context) (*schema.SignedHead, error) {
-	s := p.now.Load()
+	s := p.current.Load()
 	if s.signed == nil {
 		return nil, ipnihttp.ErrNoHead
 	}
@@ -351,7 +351,7 @@ func (p *Publisher) Block(ctx context.Context, c cid.Cid) ([]byte, error) {
 
 // Contents returns all published content, sorted by path.
 func (p *Publisher) Contents() []Content {
-	s := p.now.Load()
+	s := p.current.Load()
 	out := make([]Content, 0, len(s.contents))
 	for _, k := range s.keys() {
 		out = append(out, s.contents[k].describe())

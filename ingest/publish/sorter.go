@@ -55,7 +55,7 @@ func (s *sorter) add(mh multihash.Multihash, offset int64) error {
 
 // each calls fn once for every distinct multihash, in order, with its lowest offset. The sorter cannot be used
 // afterwards.
-func (s *sorter) each(fn func(code uint64, digest []byte, offset uint64) error) error {
+func (s *sorter) forEach(fn func(code uint64, digest []byte, offset uint64) error) error {
 	close(s.keys)
 	last := ""
 	for key := range s.sorted {

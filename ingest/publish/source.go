@@ -44,7 +44,7 @@ func sourceAt(path string) *source {
 }
 
 // same reports whether s and o refer to the same file or directory, possibly through different paths.
-func (s *source) same(o *source) bool {
+func (s *source) samePath(o *source) bool {
 	return s.Path != "" && (s.Path == o.Path || s.place == o.place)
 }
 
@@ -79,7 +79,7 @@ func (s *source) multihashes(fn func(multihash.Multihash) error) error {
 		return err
 	}
 	defer f.Close()
-	return s.index.each(f, fn)
+	return s.index.forEach(f, fn)
 }
 
 // problem returns an error if the source may be unable to serve its blocks. The possible causes are that the index

@@ -15,14 +15,14 @@ import (
 // A state is a snapshot of the publisher between two changes. It is immutable once it is stored in Publisher.now, so
 // readers need no lock. Each change is made to a clone of the snapshot.
 type state struct {
-	head     cid.Cid
-	signed   *schema.SignedHead // nil before the first advertisement
-	ads      int
-	addrs    []string // provider addresses for new advertisements
-	told     []string // addresses in the newest advertisement
-	metadata []byte   // default metadata for new contexts
-	updated  []byte   // the value last set by UpdateMetadata
-	contents map[string]*content
+	head            cid.Cid
+	signed          *schema.SignedHead // nil before the first advertisement
+	ads             int
+	addrs           []string // provider addresses for new advertisements
+	advertisedAddrs []string // addresses in the newest advertisement
+	metadata        []byte   // default metadata for new contexts
+	updated         []byte   // the value last set by UpdateMetadata
+	contents        map[string]*content
 }
 
 func (s *state) clone() *state {
@@ -58,7 +58,7 @@ func (s *state) files() map[string]bool {
 func (s *state) change(p *Publisher, before *state) change {
 	c := change{
 		Time: time.Now().UTC(), Head: s.head, Ads: s.ads,
-		Publisher: p.id.String(), Provider: p.provider.String(), Addrs: s.told, Metadata: s.updated,
+		Publisher: p.id.String(), Provider: p.provider.String(), Addrs: s.advertisedAddrs, Metadata: s.updated,
 	}
 	for _, k := range before.keys() {
 		if s.contents[k] == nil {
@@ -89,24 +89,24 @@ type content struct {
 
 // source returns the source of c that refers to the same file or directory as o, or nil.
 func (c *content) source(o *source) *source {
-	if n := slices.IndexFunc(c.Sources, o.same); n >= 0 {
+	if n := slices.IndexFunc(c.Sources, o.samePath); n >= 0 {
 		return c.Sources[n]
 	}
 	return nil
 }
 
 // with returns a copy of c that includes src, replacing any source for the same file or directory.
-func (c *content) with(src *source) *content {
-	out := c.without(src)
+func (c *content) withSource(src *source) *content {
+	out := c.withoutSource(src)
 	out.Sources = append(out.Sources, src)
 	slices.SortFunc(out.Sources, func(a, b *source) int { return strings.Compare(a.Path, b.Path) })
 	return out
 }
 
 // without returns a copy of c without the source for the same file or directory as src. The copy may have no sources.
-func (c *content) without(src *source) *content {
+func (c *content) withoutSource(src *source) *content {
 	out := *c
-	out.Sources = slices.DeleteFunc(slices.Clone(c.Sources), src.same)
+	out.Sources = slices.DeleteFunc(slices.Clone(c.Sources), src.samePath)
 	return &out
 }
 

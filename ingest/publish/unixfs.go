@@ -50,11 +50,11 @@ var cidBuilder = cid.V1Builder{Codec: cid.DagProtobuf, MhType: multihash.SHA2_25
 // It reports each of these in a Progress.Note. Unless importer.hidden is set, it also skips and counts files whose
 // names start with a dot. The root path itself is never treated as hidden.
 type importer struct {
-	car    *carWriter
-	shape  uio.UnixFSProfile
-	hidden bool
-	never  []fs.FileInfo // directories to skip: the state directory and Config.Skip
-	meter  *meter
+	car          *carWriter
+	shape        uio.UnixFSProfile
+	hidden       bool
+	excludedDirs []fs.FileInfo // directories to skip: the state directory and Config.Skip
+	meter        *meter
 
 	left, cars int // numbers of hidden files skipped, and of CARs imported as plain files
 }
@@ -87,7 +87,7 @@ func (im *importer) add(ctx context.Context, path string, info fs.FileInfo) (for
 }
 
 func (im *importer) leavesOut(dir fs.FileInfo) bool {
-	return slices.ContainsFunc(im.never, func(n fs.FileInfo) bool { return os.SameFile(dir, n) })
+	return slices.ContainsFunc(im.excludedDirs, func(n fs.FileInfo) bool { return os.SameFile(dir, n) })
 }
 
 func (im *importer) skip(path, reason string) {

@@ -97,7 +97,7 @@ func linkHash(c cid.Cid) (*multihash.DecodedMultihash, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s: %v", ErrUnsupported, c, err)
 	}
-	if !slices.Contains(strong, dm.Code) || dm.Length != multihash.DefaultLengths[dm.Code] && !halved(dm) {
+	if !slices.Contains(strongHashes, dm.Code) || dm.Length != multihash.DefaultLengths[dm.Code] && !isTruncatedSHA256(dm) {
 		return nil, fmt.Errorf("%w: %s: hash function 0x%x with %d digest bytes", ErrUnsupported, c, dm.Code, dm.Length)
 	}
 	return dm, nil
@@ -105,12 +105,12 @@ func linkHash(c cid.Cid) (*multihash.DecodedMultihash, error) {
 
 // halved reports whether dm is a sha2-256 hash truncated to 16 bytes. Chains published before May 2022 use such links.
 // Source: https://github.com/ipni/storetheindex/pull/450
-func halved(dm *multihash.DecodedMultihash) bool {
+func isTruncatedSHA256(dm *multihash.DecodedMultihash) bool {
 	return dm.Code == multihash.SHA2_256 && dm.Length == sha256.Size/2
 }
 
 // strong lists the hash functions that are accepted in the links of a chain.
-var strong = []uint64{
+var strongHashes = []uint64{
 	multihash.SHA2_256, multihash.SHA2_512, multihash.SHA3_256, multihash.SHA3_384, multihash.SHA3_512,
 	multihash.KECCAK_256, multihash.KECCAK_512, multihash.BLAKE3, blake2b256, multihash.BLAKE2B_MAX, multihash.BLAKE2S_MAX,
 }

@@ -38,7 +38,7 @@ type span struct{ off, n uint32 }
 // NewChunkDecoder returns a decoder that enforces the given limits.
 func NewChunkDecoder(limits Limits) *ChunkDecoder {
 	limits = limits.orDefault()
-	return &ChunkDecoder{limits: limits, sha256Fits: limits.takesDigest(sha256.Size)}
+	return &ChunkDecoder{limits: limits, sha256Fits: limits.acceptsDigest(sha256.Size)}
 }
 
 // Len returns the number of multihashes.
@@ -117,7 +117,7 @@ func (d *ChunkDecoder) entries() bool {
 		if !ok {
 			return r.fail("bytes")
 		}
-		d.take(r.pos-len(mh), len(mh))
+		d.addEntry(r.pos-len(mh), len(mh))
 	}
 	return true
 }
@@ -161,10 +161,10 @@ func (d *ChunkDecoder) jsonEntries() bool {
 		if !ok {
 			return false
 		}
-		d.take(out, n)
+		d.addEntry(out, n)
 		out += n
 		if !r.token(',') {
-			return few() && r.must(']')
+			return few() && r.expect(']')
 		}
 	}
 	return false
@@ -198,8 +198,8 @@ func (d *ChunkDecoder) jsonRun(out int) int {
 }
 
 // take adds the multihash at buf[off:off+n] to the chunk, or counts it as skipped if it is not acceptable.
-func (d *ChunkDecoder) take(off, n int) {
-	if !d.limits.takes(d.chunk.buf[off : off+n]) {
+func (d *ChunkDecoder) addEntry(off, n int) {
+	if !d.limits.accepts(d.chunk.buf[off : off+n]) {
 		d.chunk.Skipped++
 		return
 	}

@@ -34,7 +34,7 @@ func decodeBoth(t testing.TB, d *ChunkDecoder, c cid.Cid, block []byte) (e *Entr
 	}
 	e = &EntryChunk{Next: linkCID(ref.Next)}
 	for _, b := range ref.Entries {
-		if _, err := multihash.Cast(b); err != nil || !d.limits.takes(b) {
+		if _, err := multihash.Cast(b); err != nil || !d.limits.accepts(b) {
 			skipped++
 			continue
 		}

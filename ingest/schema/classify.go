@@ -46,7 +46,7 @@ func Classify(c cid.Cid, block []byte) (Kind, error) {
 		return KindUnknown, fmt.Errorf("classify: %w", err)
 	}
 	kind, r := KindUnknown, reader{codec: codec, b: block}
-	if r.at('{', cborMap) {
+	if r.nextIs('{', cborMap) {
 		kind = KindEntryChunk
 		err = r.finish(r.keys(func(key []byte) bool {
 			switch string(key) {

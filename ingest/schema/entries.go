@@ -50,12 +50,12 @@ func (l Limits) orDefault() Limits {
 }
 
 // takesDigest reports whether digests of n bytes are within the limits.
-func (l Limits) takesDigest(n int) bool { return l.MinDigest <= n && n <= l.MaxDigest }
+func (l Limits) acceptsDigest(n int) bool { return l.MinDigest <= n && n <= l.MaxDigest }
 
 // takes reports whether b is a single valid multihash within the limits.
-func (l Limits) takes(b []byte) bool {
+func (l Limits) accepts(b []byte) bool {
 	mh, err := multihash.Decode(b)
-	return err == nil && l.takesDigest(mh.Length)
+	return err == nil && l.acceptsDigest(mh.Length)
 }
 
 // DecodeEntryChunk decodes block, whose CID is c. It omits entries that are invalid multihashes or violate

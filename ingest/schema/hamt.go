@@ -96,7 +96,7 @@ func (w *hamtWalk) visit(ctx context.Context, c cid.Cid, depth int) error {
 		return fmt.Errorf("%w: node %s: more than %d nodes", ErrTooLarge, c, w.limits.MaxBlocks)
 	}
 	for _, key := range node.keys {
-		if !w.mhs.takes(key) {
+		if !w.mhs.accepts(key) {
 			continue
 		}
 		w.batch = append(w.batch, key)
@@ -177,7 +177,7 @@ func (n *hamtNode) read(r *reader) bool {
 
 // tupleOrMap reads either a map with the given fields or a list of their values in the given order.
 func tupleOrMap(r *reader, fields []field) bool {
-	if !r.at('[', cborArray) {
+	if !r.nextIs('[', cborArray) {
 		return r.fields(fields)
 	}
 	n := 0
@@ -191,9 +191,9 @@ func tupleOrMap(r *reader, fields []field) bool {
 // element reads one element of a node, which is either a link to a child or a bucket.
 func (n *hamtNode) element(r *reader) bool {
 	switch {
-	case r.at('[', cborArray):
+	case r.nextIs('[', cborArray):
 		return n.bucket(r)
-	case r.codec == DagCBOR && r.at(0, cborTag):
+	case r.codec == DagCBOR && r.nextIs(0, cborTag):
 		return n.child(r.link)
 	}
 	seen := false

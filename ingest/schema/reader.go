@@ -30,7 +30,7 @@ type reader struct {
 // finish returns nil if parsing succeeded and consumed the entire block, and the parse error otherwise. Its argument is
 // the result of the top-level read method.
 func (r *reader) finish(read bool) error {
-	if read && r.last() {
+	if read && r.atEnd() {
 		return nil
 	}
 	return r.err
@@ -52,7 +52,7 @@ func (r *reader) tooMany(limit int) bool {
 
 // last reports whether the entire block has been consumed. In dag-json, it allows trailing white space and, like
 // go-ipld-prime, trailing zero bytes.
-func (r *reader) last() bool {
+func (r *reader) atEnd() bool {
 	left := r.b[r.pos:]
 	if r.codec == DagJSON {
 		left = bytes.TrimLeft(left, " \t\r\n\x00")
@@ -110,11 +110,11 @@ func (r *reader) keys(read func(key []byte) bool) bool {
 		return r.fail("a map")
 	}
 	for !r.token('}') { // allows a trailing comma, as go-ipld-prime does
-		if key, ok := r.text(); !ok || !r.must(':') || !read(key) {
+		if key, ok := r.text(); !ok || !r.expect(':') || !read(key) {
 			return false
 		}
 		if !r.token(',') {
-			return r.must('}')
+			return r.expect('}')
 		}
 	}
 	return true
@@ -149,7 +149,7 @@ func (r *reader) list(limit int, read func() bool) bool {
 			return false
 		}
 		if !r.token(',') {
-			return r.must(']')
+			return r.expect(']')
 		}
 	}
 	return true
@@ -243,7 +243,7 @@ func (r *reader) bytes(dst *[]byte) bool {
 func (r *reader) base64() (text []byte, ok bool) {
 	if r.cut(`{"/":{"bytes":`) { // fast path: almost all encoders emit no white space
 		text, ok = r.text()
-		return text, ok && r.closes() && r.closes()
+		return text, ok && r.closeMap() && r.closeMap()
 	}
 	inner := []field{{"bytes", false, func() (ok bool) { text, ok = r.text(); return ok }}}
 	ok = r.fields([]field{{"/", false, func() bool { return r.fields(inner) }}})
@@ -260,9 +260,9 @@ func (r *reader) decodeBase64(dst, text []byte) (n int, ok bool) {
 }
 
 // closes reads the closing brace of a map, which may be preceded by a comma.
-func (r *reader) closes() bool {
+func (r *reader) closeMap() bool {
 	r.token(',')
-	return r.must('}')
+	return r.expect('}')
 }
 
 // flag reads true or false.
@@ -301,7 +301,7 @@ const (
 
 func (r *reader) link(dst *cid.Cid) bool {
 	if r.codec == DagJSON && r.cut(`{"/":`) { // fast path: almost all encoders emit no white space
-		return r.linkText(dst) && r.closes()
+		return r.linkText(dst) && r.closeMap()
 	} else if r.codec == DagJSON {
 		return r.fields([]field{{"/", false, func() bool { return r.linkText(dst) }}})
 	}
@@ -346,16 +346,16 @@ func (r *reader) skip(levels int) bool {
 	switch {
 	case levels == 0:
 		return r.fail("less nesting")
-	case r.at('{', cborMap):
+	case r.nextIs('{', cborMap):
 		return r.keys(func([]byte) bool { return below() })
-	case r.at('[', cborArray):
+	case r.nextIs('[', cborArray):
 		return r.list(math.MaxInt, below)
-	case r.at('"', cborText):
+	case r.nextIs('"', cborText):
 		_, ok := r.text()
 		return ok
 	case r.codec == DagJSON:
 		return json.Valid(r.word()) || r.fail("a value")
-	case r.at(0, cborBytes):
+	case r.nextIs(0, cborBytes):
 		_, ok := r.cborString(cborBytes)
 		return ok || r.fail("bytes")
 	}
@@ -368,7 +368,7 @@ func (r *reader) skip(levels int) bool {
 
 // at reports whether the next value starts with the given character (in dag-json) or has the given major type (in
 // dag-cbor).
-func (r *reader) at(char, major byte) bool {
+func (r *reader) nextIs(char, major byte) bool {
 	if r.codec == DagCBOR {
 		return r.pos < len(r.b) && r.b[r.pos]>>5 == major
 	}
@@ -408,7 +408,7 @@ func (r *reader) token(c byte) bool {
 }
 
 // must consumes the byte c like reader.token, but records an error if c is not the next byte.
-func (r *reader) must(c byte) bool {
+func (r *reader) expect(c byte) bool {
 	return r.token(c) || r.fail(string(c))
 }
 

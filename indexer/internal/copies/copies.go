@@ -39,7 +39,7 @@ const Path = "/signpost/v1/copy"
 
 const (
 	// stalled is how long the source or the target of a copy waits for the other side before it gives up.
-	stalled = 2 * time.Minute
+	stallTimeout = 2 * time.Minute
 	// maxRecords is the maximum number of record IDs in one pass. The target uses idBytes of memory for each.
 	maxRecords = 8 << 20
 	idBytes    = 40
@@ -140,9 +140,9 @@ func NewProgress(from, to peer.ID, publishers int) *Progress {
 // add records that a number of multihashes were transferred. The argument next is the hash at which the transfer
 // continues, or the zero hash at the end. Hashes are uniformly distributed and sent in order, so this hash also gives
 // the fraction done.
-func (p *Progress) add(multihashes int, next postings.Hash) {
-	done := float64(binary.BigEndian.Uint64(next[:8])) / math.MaxUint64
-	if next == (postings.Hash{}) {
+func (p *Progress) add(multihashes int, nextHash postings.Hash) {
+	done := float64(binary.BigEndian.Uint64(nextHash[:8])) / math.MaxUint64
+	if nextHash == (postings.Hash{}) {
 		done = 1
 	}
 	p.mu.Lock()

@@ -57,8 +57,8 @@ var (
 //
 // The map taken acknowledges copied off-chain content (content that the publisher no longer serves). For each
 // publisher, it gives the position up to which that content is durable in this store.
-func (c *Client) Ask(ctx context.Context, base string, wanted []Part, taken map[peer.ID]uint64) (a Answer, err error) {
-	err = c.open(ctx, base, Request{Ask: true, Parts: wanted, Taken: taken}, func(f frame) (bool, error) {
+func (c *Client) Ask(ctx context.Context, base string, wanted []Part, acknowledged map[peer.ID]uint64) (a Answer, err error) {
+	err = c.open(ctx, base, Request{Ask: true, Parts: wanted, Taken: acknowledged}, func(f frame) (bool, error) {
 		if f.Has == nil {
 			return true, errFrame
 		}
@@ -70,7 +70,7 @@ func (c *Client) Ask(ctx context.Context, base string, wanted []Part, taken map[
 
 // open sends a request and calls the function take for each frame of the response, until take reports the last frame or
 // fails.
-func (c *Client) open(ctx context.Context, base string, q Request, take func(frame) (last bool, err error)) error {
+func (c *Client) open(ctx context.Context, base string, q Request, handleFrame func(frame) (last bool, err error)) error {
 	u, err := url.Parse(base)
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func (c *Client) open(ctx context.Context, base string, q Request, take func(fra
 		return err
 	}
 	req.Header.Set("Authorization", "Bearer "+c.Token)
-	waits := time.AfterFunc(stalled, cancel)
+	waits := time.AfterFunc(stallTimeout, cancel)
 	defer waits.Stop()
 	resp, err := c.HTTP.Do(req)
 	if err != nil {
@@ -102,12 +102,12 @@ func (c *Client) open(ctx context.Context, base string, q Request, take func(fra
 	for {
 		var f frame
 		in.N = maxFrame
-		waits.Reset(stalled)
+		waits.Reset(stallTimeout)
 		err := dec.Decode(&f)
 		if waits.Stop(); err != nil {
 			return fmt.Errorf("%w: %w", errFrame, err)
 		}
-		if last, err := take(f); last || err != nil {
+		if last, err := handleFrame(f); last || err != nil {
 			return err
 		}
 	}
@@ -130,7 +130,7 @@ func (c *Client) Run(ctx context.Context, cp *Copy, p *Progress) error {
 	if err != nil {
 		return err
 	}
-	for at := cp.place(load.Cursor()); at.Record != math.MaxUint64; {
+	for at := cp.resumePoint(load.Cursor()); at.Record != math.MaxUint64; {
 		in := &incoming{c: c, cp: cp, load: load, at: at, p: p, ids: make(map[uint64]uint64)}
 		if err := c.open(ctx, cp.Find, Request{Parts: cp.Parts, Place: at, Most: c.MemoryBytes / idBytes}, in.take); err != nil {
 			return fmt.Errorf("copy from %s: %w", cp.From, err)
@@ -160,7 +160,7 @@ func (cp *Copy) cursor(at Place) []byte {
 
 // place decodes a stored cursor to the point at which this copy resumes. If the cursor belongs to another copy, place
 // returns the starting point.
-func (cp *Copy) place(cursor []byte) (at Place) {
+func (cp *Copy) resumePoint(cursor []byte) (at Place) {
 	if len(cursor) == 24+len(at.Hash) && binary.BigEndian.Uint64(cursor) == cp.Number {
 		at = Place{binary.BigEndian.Uint64(cursor[8:]), binary.BigEndian.Uint64(cursor[16:]), postings.Hash(cursor[24:])}
 	}
@@ -169,29 +169,29 @@ func (cp *Copy) place(cursor []byte) (at Place) {
 
 // incoming holds the state of the receiving indexer during one pass of a copy.
 type incoming struct {
-	c    *Client
-	cp   *Copy
-	load bulk.Loader
-	at   Place
-	p    *Progress
-	tops map[peer.ID]cid.Cid // Top of each part, by publisher; nil before the first frame
-	sure bool                // all postings of the pass have been received and flushed
-	ids  map[uint64]uint64   // maps the source's record IDs to local ones
-	ps   []postings.Posting
+	c               *Client
+	cp              *Copy
+	load            bulk.Loader
+	at              Place
+	p               *Progress
+	tops            map[peer.ID]cid.Cid // Top of each part, by publisher; nil before the first frame
+	postingsFlushed bool                // all postings of the pass have been received and flushed
+	ids             map[uint64]uint64   // maps the source's record IDs to local ones
+	ps              []postings.Posting
 }
 
 func (in *incoming) take(f frame) (last bool, err error) {
 	if f.Has != nil {
-		in.sure = in.tops != nil
-		if err := in.has(*f.Has); err != nil || !in.sure {
+		in.postingsFlushed = in.tops != nil
+		if err := in.updateParts(*f.Has); err != nil || !in.postingsFlushed {
 			return false, err
 		}
 		return false, in.load.Flush()
 	}
-	if in.tops == nil || (f.End || len(f.Ledger) > 0) && !in.sure {
+	if in.tops == nil || (f.End || len(f.Ledger) > 0) && !in.postingsFlushed {
 		return true, errFrame
 	}
-	if f.End || in.sure {
+	if f.End || in.postingsFlushed {
 		return f.End, bulk.Of(in.c.Store).AddLedger(f.Ledger)
 	}
 	if f.Until != 0 {
@@ -205,7 +205,7 @@ func (in *incoming) take(f frame) (last bool, err error) {
 
 // has processes the source's list of available chain parts. The first list is saved. With each later list, the method
 // drops the parts that are missing or have changed.
-func (in *incoming) has(a Answer) error {
+func (in *incoming) updateParts(a Answer) error {
 	cp, before := in.cp, len(in.cp.Parts)
 	now := byPublisher(a.Parts)
 	if cp.Begun {

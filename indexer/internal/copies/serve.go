@@ -86,7 +86,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	err := h.answer(q, abort, func(f frame) error {
 		// Extend the write deadline before checking ctx. In the opposite order, the extension could overwrite the
 		// expired deadline that an abort sets.
-		_ = control.SetWriteDeadline(time.Now().Add(stalled))
+		_ = control.SetWriteDeadline(time.Now().Add(stallTimeout))
 		select {
 		case <-h.Ended:
 			return errors.New("the indexer is stopping")
@@ -138,7 +138,7 @@ func (h *Handler) answer(q Request, abort context.CancelFunc, send func(frame) e
 			return err
 		}
 	}
-	has, err := h.has(q.Parts)
+	has, err := h.availableParts(q.Parts)
 	if err != nil {
 		return err
 	}
@@ -155,19 +155,19 @@ func (h *Handler) answer(q Request, abort context.CancelFunc, send func(frame) e
 	ids := &idSet{}
 	until := uint64(0)
 	if err = send(frame{Has: &has}); err == nil {
-		until, err = h.records(q, has.Parts, ids, send)
+		until, err = h.sendRecords(q, has.Parts, ids, send)
 	}
 	if err == nil {
-		err = h.postings(q.Hash, ids, p, send)
+		err = h.sendPostings(q.Hash, ids, p, send)
 	}
 	if err == nil {
-		has, err = h.has(q.Parts) // check again: a part removed during the copy is incomplete
+		has, err = h.availableParts(q.Parts) // check again: a part removed during the copy is incomplete
 	}
 	if err == nil {
 		err = send(frame{Has: &has})
 	}
 	if err == nil && until == math.MaxUint64 {
-		err = h.ledger(has.Parts, send)
+		err = h.sendLedger(has.Parts, send)
 	}
 	if err != nil {
 		return err
@@ -184,7 +184,7 @@ func byPublisher(parts []Part) map[peer.ID]Part {
 }
 
 // ledger sends the stored outcome (ledger entry) of each advertisement in the given chain parts.
-func (h *Handler) ledger(parts []Part, send func(frame) error) (err error) {
+func (h *Handler) sendLedger(parts []Part, send func(frame) error) (err error) {
 	of := byPublisher(parts)
 	want := func(publisher peer.ID, pos uint64) bool {
 		p, ok := of[publisher]
@@ -200,7 +200,7 @@ func (h *Handler) ledger(parts []Part, send func(frame) error) (err error) {
 }
 
 // has returns an Answer that lists which of the wanted chain parts the store contains.
-func (h *Handler) has(wanted []Part) (a Answer, err error) {
+func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 	counts, err := h.Store.Counts()
 	// A damaged store offers nothing, because the target could not tell which content was lost.
 	if err != nil || h.Store.Condition().LostShare > 0 {
@@ -232,7 +232,7 @@ func (h *Handler) has(wanted []Part) (a Answer, err error) {
 
 // records sends the records of one pass and adds their IDs to ids. It returns the first record ID after the pass, or
 // math.MaxUint64 if this is the last pass.
-func (h *Handler) records(q Request, parts []Part, ids *idSet, send func(frame) error) (until uint64, err error) {
+func (h *Handler) sendRecords(q Request, parts []Part, ids *idSet, send func(frame) error) (until uint64, err error) {
 	of := byPublisher(parts)
 	want := func(publisher peer.ID, first, last uint64) bool {
 		p, ok := of[publisher]
@@ -248,7 +248,7 @@ func (h *Handler) records(q Request, parts []Part, ids *idSet, send func(frame) 
 			for _, id := range r.IDs {
 				ids.add(id)
 			}
-			err := h.provider(&f, r, told)
+			err := h.addProvider(&f, r, told)
 			if err == nil && len(f.Providers) == providersAtOnce {
 				err, f.Providers = send(frame{Providers: f.Providers}), nil
 			}
@@ -276,14 +276,14 @@ func (h *Handler) records(q Request, parts []Part, ids *idSet, send func(frame) 
 //   - The provider's addresses and chain-level extended providers. These are sent only once per provider, and the map
 //     told tracks the providers that were sent.
 //   - The extended providers of the record's context.
-func (h *Handler) provider(f *frame, r bulk.StoredRecord, told map[peer.ID]store.ProviderView) (err error) {
-	view, known := told[r.Provider]
+func (h *Handler) addProvider(f *frame, r bulk.StoredRecord, sentProviders map[peer.ID]store.ProviderView) (err error) {
+	view, known := sentProviders[r.Provider]
 	p := store.Provider{ID: r.Provider, Publisher: r.Publisher}
 	if !known {
 		if view, err = h.Store.ProviderView(r.Provider); err != nil {
 			return err
 		}
-		told[r.Provider] = view
+		sentProviders[r.Provider] = view
 		p.Addrs, p.Extended = view.Addrs, view.Chain
 	}
 	if view.Contextual && len(r.ContextID) > 0 {
@@ -302,7 +302,7 @@ func (h *Handler) provider(f *frame, r bulk.StoredRecord, told map[peer.ID]store
 }
 
 // postings sends the postings of the records in ids, in hash order from the given hash onward.
-func (h *Handler) postings(from postings.Hash, ids *idSet, p *Progress, send func(frame) error) error {
+func (h *Handler) sendPostings(from postings.Hash, ids *idSet, p *Progress, send func(frame) error) error {
 	ctx := context.Background() // each call is short, so it needs no cancellation
 	// Calling PostingsFrom with the zero hash flushes earlier writes to the tables that the scan reads. A resumed pass
 	// starts at a later hash, so make that call explicitly.

@@ -26,7 +26,7 @@ func (w *Watch) Frozen() (s State) {
 	if !w.store.Frozen() {
 		return s
 	}
-	s = State{Frozen: true, Held: w.hold.left(time.Now())}
+	s = State{Frozen: true, Held: w.hold.remaining(time.Now())}
 	s.Since, s.Reason = w.store.FrozenSince()
 	if by, text, ok := strings.Cut(s.Reason, ": "); ok {
 		s.By, s.Why = admin.FrozenBy(by), text
@@ -65,14 +65,14 @@ func (w *Watch) Unfreeze() error {
 	if !w.store.Frozen() {
 		return nil
 	}
-	if left := w.hold.left(time.Now()); left > 0 {
+	if left := w.hold.remaining(time.Now()); left > 0 {
 		return fmt.Errorf(
 			"%w for another %v, as promised to frontends (%s): try again then", admin.ErrHeld, left.Round(time.Second), w.hold.Reason)
 	}
-	if err := w.unmeasured(); err != nil {
+	if err := w.measurementErrors(); err != nil {
 		return fmt.Errorf("%w: the indexer stays frozen because its free disk space is unknown: %w", admin.ErrUnavailable, err)
 	}
-	if why := w.full(); why != "" {
+	if why := w.freezeReason(); why != "" {
 		_, text, _ := strings.Cut(why, ": ")
 		return fmt.Errorf("%w: %s: the indexer would freeze again immediately; free disk space (signpost store compact, "+
 			"store remove-provider, a larger disk), or raise its limit", admin.ErrDiskFull, text)

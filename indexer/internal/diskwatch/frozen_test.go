@@ -62,7 +62,7 @@ func TestAPromiseThatCannotBeReadStopsTheStart(t *testing.T) {
 			continue
 		}
 		now := time.Now()
-		if h.left(now) < admin.MaxHold/2 || h.left(now.Add(admin.MaxHold)) > 0 {
+		if h.remaining(now) < admin.MaxHold/2 || h.remaining(now.Add(admin.MaxHold)) > 0 {
 			t.Errorf("%s: held until %v, want for an hour", text, h.Until)
 		}
 		again, err := readHold(path, slog.New(slog.DiscardHandler))

@@ -37,7 +37,7 @@ func readHold(path string, log *slog.Logger) (hold, error) {
 		h.Length = admin.MaxHold
 	}
 	now := time.Now()
-	if h.left(now) <= h.Length {
+	if h.remaining(now) <= h.Length {
 		h.Until = wait.Rebase(h.Until, now)
 		return h, nil
 	}
@@ -58,7 +58,7 @@ func (w *Watch) HeldUntil() time.Time {
 }
 
 // left returns the time until the maintenance hold ends, or 0 if it has ended.
-func (h hold) left(now time.Time) time.Duration {
+func (h hold) remaining(now time.Time) time.Duration {
 	return max(h.Until.Sub(now), 0)
 }
 

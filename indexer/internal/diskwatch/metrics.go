@@ -72,7 +72,7 @@ func (m *watchMetrics) show(r *report) {
 	m.failed.Set(flag(r.trouble != nil))
 	v := r.tightest()
 	switch {
-	case v != nil && v.room(r.limit) <= 0:
+	case v != nil && v.bytesUntilLimit(r.limit) <= 0:
 		m.left.Set(0)
 	case r.growing:
 		m.left.Set(r.left.Seconds())

@@ -40,7 +40,7 @@ func (r *report) tightest() *volume {
 	var tightest *volume
 	for i := range r.volumes {
 		v := &r.volumes[i]
-		if r.limit >= 0 && (tightest == nil || v.room(r.limit) < tightest.room(r.limit)) {
+		if r.limit >= 0 && (tightest == nil || v.bytesUntilLimit(r.limit) < tightest.bytesUntilLimit(r.limit)) {
 			tightest = v
 		}
 	}
@@ -58,7 +58,7 @@ func (r *report) frozenWhy() string {
 		return "it was full, and has no limit now"
 	}
 	_, description := v.describe(r.limit)
-	if v.room(r.limit) > 0 {
+	if v.bytesUntilLimit(r.limit) > 0 {
 		return "it was full; now " + description
 	}
 	return description

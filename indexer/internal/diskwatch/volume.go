@@ -52,7 +52,7 @@ func (v *volume) bounds() admin.Disk {
 
 // room returns the number of bytes that can be written until the indexer freezes, given the configured limit in
 // percent. It is 0 or less when v is full.
-func (v *volume) room(limit float64) float64 {
+func (v *volume) bytesUntilLimit(limit float64) float64 {
 	switch {
 	case limit < 0:
 		return math.Inf(1)
@@ -79,8 +79,8 @@ func (v *volume) describe(limit float64) (admin.FrozenBy, string) {
 
 // full returns the reason to freeze if v has reached its limit, and "" otherwise. The reason has the form that the
 // store keeps: an admin.FrozenBy value, a colon and a description.
-func (v *volume) full(limit float64) string {
-	if !v.known || v.room(limit) > 0 {
+func (v *volume) freezeReason(limit float64) string {
+	if !v.known || v.bytesUntilLimit(limit) > 0 {
 		return ""
 	}
 	by, description := v.describe(limit)
@@ -101,19 +101,19 @@ const (
 )
 
 // near reports whether v is close to its limit. The argument was is the result of the previous check.
-func (v *volume) near(limit float64, was bool) bool {
+func (v *volume) isNearLimit(limit float64, wasNear bool) bool {
 	part, patience := nearPart, nearTime
 	if v.growth.Observed() >= nearTime {
 		patience = nearDay
 	}
-	if was {
+	if wasNear {
 		part, patience = clearPart, clearMore*patience
 	}
 	if !v.known || limit < 0 {
 		return false
 	}
-	left, growing := v.growth.Until(v.room(limit))
-	return v.room(limit) < part*v.size() || growing && left < patience
+	left, growing := v.growth.Until(v.bytesUntilLimit(limit))
+	return v.bytesUntilLimit(limit) < part*v.size() || growing && left < patience
 }
 
 // groupByDevice merges the volumes that are on the same device.

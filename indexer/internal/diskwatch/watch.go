@@ -131,8 +131,8 @@ func (w *Watch) check() {
 	w.measure()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	err := w.unmeasured()
-	if why := w.full(); why != "" {
+	err := w.measurementErrors()
+	if why := w.freezeReason(); why != "" {
 		if ferr := w.freeze(why); ferr != nil {
 			err = errors.Join(err, fmt.Errorf("freeze (will retry): %w", ferr))
 		}
@@ -194,7 +194,7 @@ func (w *Watch) startMeasurement(v *volume) {
 }
 
 // unmeasured returns an error for each volume whose last measurement failed or is overdue. The caller holds mu.
-func (w *Watch) unmeasured() error {
+func (w *Watch) measurementErrors() error {
 	var errs []error
 	for _, v := range w.volumes {
 		err := v.err
@@ -217,11 +217,11 @@ func (w *Watch) publish(trouble error) {
 		}
 		r.percent = max(r.percent, v.percent())
 		r.volumes = append(r.volumes, *v)
-		if v.near(w.limit, w.last.Load().near) {
+		if v.isNearLimit(w.limit, w.last.Load().near) {
 			r.near = true
 			_, r.nearest = v.describe(w.limit)
 		}
-		if left, ok := v.growth.Until(v.room(w.limit)); ok && w.limit >= 0 && (!r.growing || left < r.left) {
+		if left, ok := v.growth.Until(v.bytesUntilLimit(w.limit)); ok && w.limit >= 0 && (!r.growing || left < r.left) {
 			r.left, r.growing = left, true
 		}
 	}
@@ -230,9 +230,9 @@ func (w *Watch) publish(trouble error) {
 }
 
 // full returns the reason why the indexer must freeze, or "" if no volume is full. The caller holds mu.
-func (w *Watch) full() string {
+func (w *Watch) freezeReason() string {
 	for _, v := range w.volumes {
-		if why := v.full(w.limit); why != "" {
+		if why := v.freezeReason(w.limit); why != "" {
 			return why
 		}
 	}

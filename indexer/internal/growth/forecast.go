@@ -39,15 +39,15 @@ type mean struct{ sum, weight float64 }
 
 // fade decays the weight of all samples for the elapsed time. The argument passed is that time, and over is the time
 // constant, in which a weight falls to 1/e.
-func (m *mean) fade(passed, over time.Duration) {
-	kept := math.Exp(-passed.Seconds() / over.Seconds())
+func (m *mean) decay(elapsed, timeConstant time.Duration) {
+	kept := math.Exp(-elapsed.Seconds() / timeConstant.Seconds())
 	m.sum, m.weight = kept*m.sum, kept*m.weight
 }
 
 // add decays the average as the fade method does, and adds a value that was in effect during the elapsed time.
-func (m *mean) add(value float64, passed, over time.Duration) {
-	m.fade(passed, over)
-	weight := -math.Expm1(-passed.Seconds() / over.Seconds())
+func (m *mean) add(value float64, elapsed, timeConstant time.Duration) {
+	m.decay(elapsed, timeConstant)
+	weight := -math.Expm1(-elapsed.Seconds() / timeConstant.Seconds())
 	m.sum, m.weight = m.sum+weight*value, m.weight+weight
 }
 
@@ -84,19 +84,19 @@ func (f *Forecast) Rate() float64 { return f.minute.value() }
 // Until estimates the time until the value has grown by the amount room. It uses the short-term rate if that rate gives
 // a time below forecastSoon, and the long-term rate otherwise. It returns false if the estimate exceeds forecastMax, or
 // if there are too few samples.
-func (f *Forecast) Until(room float64) (time.Duration, bool) {
-	if room <= 0 {
+func (f *Forecast) Until(amount float64) (time.Duration, bool) {
+	if amount <= 0 {
 		return 0, true
 	}
 	if f.seen < 2 || f.Observed() < forecastMin {
 		return 0, false
 	}
 	rate := f.hour.value()
-	if f.Rate()*forecastSoon.Seconds() > room {
+	if f.Rate()*forecastSoon.Seconds() > amount {
 		rate = f.Rate()
 	}
-	if rate > 0 && room/rate < forecastMax.Seconds() {
-		return time.Duration(room / rate * float64(time.Second)), true
+	if rate > 0 && amount/rate < forecastMax.Seconds() {
+		return time.Duration(amount / rate * float64(time.Second)), true
 	}
 	return 0, false
 }

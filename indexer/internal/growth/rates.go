@@ -49,7 +49,7 @@ func (r *Rates) Update(now time.Time, counts map[peer.ID]store.PutCount) {
 		if c.Steady && rate.steady >= 2 && c.Multihashes >= rate.count {
 			rate.add(float64(c.Multihashes-rate.count)/passed.Seconds(), passed, publisherRateFade)
 		} else {
-			rate.fade(passed, publisherRateFade)
+			rate.decay(passed, publisherRateFade)
 		}
 		rate.steady++
 		if !c.Steady {

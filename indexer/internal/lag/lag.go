@@ -36,7 +36,7 @@ const (
 )
 
 // behind describes a publisher with known ads that are not yet applied.
-type behind struct {
+type publisherLag struct {
 	publisher peer.ID
 	since     time.Time     // when the checkpoint stopped advancing
 	lag       time.Duration // duration of the stall when the report was made
@@ -48,11 +48,11 @@ type behind struct {
 
 // lagReport is an immutable snapshot of the lag of all publishers.
 type lagReport struct {
-	of         map[peer.ID]behind
-	publishers int
-	behind     []behind // the longest lag first
-	pending    int      // total number of pending ads
-	gaps       int      // number of publishers with a gap
+	byPublisher map[peer.ID]publisherLag
+	publishers  int
+	behind      []publisherLag // the longest lag first
+	pending     int            // total number of pending ads
+	gaps        int            // number of publishers with a gap
 }
 
 // Config configures a Watch.
@@ -79,22 +79,22 @@ func New(cfg Config) *Watch {
 // Checks returns the health checks for chains with a gap, and for lagging publishers.
 func (w *Watch) Checks() []health.Check {
 	return []health.Check{
-		{Code: health.PublisherGap, Look: func(time.Time) string { return w.result().broken() }},
-		{Code: health.PublisherLagging, Look: func(time.Time) string { return w.result().lagging() }},
+		{Code: health.PublisherGap, Look: func(time.Time) string { return w.result().describeGaps() }},
+		{Code: health.PublisherLagging, Look: func(time.Time) string { return w.result().describeLagging() }},
 	}
 }
 
 // Measure measures the lag of all publishers and replaces the report. It must not be called concurrently.
 func (w *Watch) Measure(ctx context.Context) {
 	now, before := w.now(), w.result()
-	v := lagReport{of: make(map[peer.ID]behind)}
+	v := lagReport{byPublisher: make(map[peer.ID]publisherLag)}
 	for _, id := range w.cfg.Publishers() {
 		if ctx.Err() != nil {
 			return
 		}
 		v.publishers++
 		p := w.cfg.Progress(id)
-		b := behind{publisher: id, since: now, mark: p.Mark.Ad, pending: p.Pending}
+		b := publisherLag{publisher: id, since: now, mark: p.Mark.Ad, pending: p.Pending}
 		if w.cfg.Awaited(id) {
 			b.pending++
 		}
@@ -111,15 +111,15 @@ func (w *Watch) Measure(ctx context.Context) {
 		if b.pending == 0 && len(p.Scans) == 0 {
 			continue
 		}
-		if old, known := before.of[id]; known && old.mark == b.mark {
+		if old, known := before.byPublisher[id]; known && old.mark == b.mark {
 			b.since = old.since
-		} else if before.of == nil && !w.cfg.Awaited(id) && !p.MarkTime.IsZero() {
+		} else if before.byPublisher == nil && !w.cfg.Awaited(id) && !p.MarkTime.IsZero() {
 			b.since = p.MarkTime
 		}
 		b.lag = max(now.Sub(b.since), 0)
-		v.of[id], v.behind = b, append(v.behind, b)
+		v.byPublisher[id], v.behind = b, append(v.behind, b)
 	}
-	slices.SortFunc(v.behind, func(x, y behind) int {
+	slices.SortFunc(v.behind, func(x, y publisherLag) int {
 		return cmp.Or(cmp.Compare(y.lag, x.lag), cmp.Compare(x.publisher, y.publisher))
 	})
 	w.metrics.show(v)
@@ -130,10 +130,10 @@ func (w *Watch) Measure(ctx context.Context) {
 func (w *Watch) result() lagReport { return *cmp.Or(w.last.Load(), new(lagReport)) }
 
 // Of returns a publisher's lag in the latest report.
-func (w *Watch) Of(publisher peer.ID) time.Duration { return w.result().of[publisher].lag }
+func (w *Watch) Of(publisher peer.ID) time.Duration { return w.result().byPublisher[publisher].lag }
 
 // lagging describes the publishers whose lag has reached laggingAfter. It returns "" if there are none.
-func (v lagReport) lagging() string {
+func (v lagReport) describeLagging() string {
 	n := 0
 	for n < len(v.behind) && v.behind[n].lag >= laggingAfter {
 		n++
@@ -147,7 +147,7 @@ func (v lagReport) lagging() string {
 }
 
 // broken describes the publishers whose chains have a gap. It returns "" if there are none.
-func (v lagReport) broken() string {
+func (v lagReport) describeGaps() string {
 	for _, b := range v.behind {
 		if b.gap.Defined() {
 			return fmt.Sprintf("%s; such as %s at %s: %s", text.Count(v.gaps, "publisher"), b.publisher, b.gap, b.why)

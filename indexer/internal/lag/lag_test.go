@@ -83,17 +83,17 @@ func TestAPublisherThatWasIdleForLongDoesNotLagAtOnce(t *testing.T) {
 	s.Measure(context.Background())
 	book["p"] = store.Progress{MarkTime: book["p"].MarkTime, Pending: 1}
 	s.Measure(context.Background())
-	if v := s.result(); v.behind[0].lag != 0 || v.lagging() != "" {
+	if v := s.result(); v.behind[0].lag != 0 || v.describeLagging() != "" {
 		t.Errorf("lag %s as soon as an ad comes", v.behind[0].lag)
 	}
 	now = now.Add(laggingAfter)
 	s.Measure(context.Background())
-	if v := s.result(); v.behind[0].lag != laggingAfter || !strings.Contains(v.lagging(), "1 publisher;") {
-		t.Errorf("lag %s, %q, when the ad has waited for so long", v.behind[0].lag, v.lagging())
+	if v := s.result(); v.behind[0].lag != laggingAfter || !strings.Contains(v.describeLagging(), "1 publisher;") {
+		t.Errorf("lag %s, %q, when the ad has waited for so long", v.behind[0].lag, v.describeLagging())
 	}
 	book["p"] = store.Progress{MarkTime: now}
 	s.Measure(context.Background())
-	if v := s.result(); len(v.behind) != 0 || v.lagging() != "" {
+	if v := s.result(); len(v.behind) != 0 || v.describeLagging() != "" {
 		t.Errorf("still behind when it is applied: %+v", v.behind)
 	}
 }
@@ -105,7 +105,7 @@ func TestAnAnnouncedAdThatCannotBeFetchedLags(t *testing.T) {
 	s.Measure(t.Context())
 	now = now.Add(laggingAfter)
 	s.Measure(t.Context())
-	if said := s.result().lagging(); s.Of("awaited") != laggingAfter || !strings.Contains(said, "1 publisher;") || !strings.Contains(said, "1 advertisement waiting") {
+	if said := s.result().describeLagging(); s.Of("awaited") != laggingAfter || !strings.Contains(said, "1 publisher;") || !strings.Contains(said, "1 advertisement waiting") {
 		t.Errorf("lag %s: %q", s.Of("awaited"), said)
 	}
 }
@@ -117,13 +117,13 @@ func TestAGapIsAConditionThatNamesThePublisher(t *testing.T) {
 	s := book.watch(&now)
 	s.Measure(context.Background())
 	v := s.result()
-	said := v.broken()
+	said := v.describeGaps()
 	for _, part := range []string{"1 publisher;", peer.ID("p").String(), gap.Next.String(), "404"} {
 		if !strings.Contains(said, part) {
 			t.Errorf("%q does not say %q", said, part)
 		}
 	}
-	if n := len(slices.DeleteFunc(slices.Clone(v.behind), func(b behind) bool { return !b.gap.Defined() })); n != 1 {
+	if n := len(slices.DeleteFunc(slices.Clone(v.behind), func(b publisherLag) bool { return !b.gap.Defined() })); n != 1 {
 		t.Errorf("%d gaps, want 1: a walk under way is none", n)
 	}
 }

@@ -44,7 +44,7 @@ func (c PollConfig) withDefaults() PollConfig {
 }
 
 // of returns the configuration with one publisher's overrides applied.
-func (c PollConfig) of(st store.PublisherState) PollConfig {
+func (c PollConfig) withOverrides(st store.PublisherState) PollConfig {
 	c.Interval, c.Retry = cmp.Or(st.PollInterval, c.Interval), cmp.Or(st.PollRetry, c.Retry)
 	if c.Retry < 0 {
 		c.Retry = c.Interval
@@ -54,7 +54,7 @@ func (c PollConfig) of(st store.PublisherState) PollConfig {
 
 // recent returns how long the result of contacting a publisher is used to judge this indexer's own connectivity. The
 // time is long enough for every reachable publisher to be polled again and retried once, even if a few passes run late.
-func (c PollConfig) recent() time.Duration {
+func (c PollConfig) contactWindow() time.Duration {
 	return c.Interval + c.Retry + 3*minPassInterval
 }
 
@@ -111,7 +111,7 @@ func Unanswered(st store.PublisherState) bool { return st.Tried.After(st.Contact
 // resumed converts the times in a stored publisher state to the monotonic clock. A time in the future is replaced by
 // the current time, because polling would otherwise pause until then. The converted times still show whether the last
 // attempt failed.
-func resumed(st store.PublisherState, now time.Time) store.PublisherState {
+func rebaseTimes(st store.PublisherState, now time.Time) store.PublisherState {
 	failed := Unanswered(st)
 	st.Contact = wait.Past(st.Contact, now)
 	st.Tried = wait.Past(st.Tried, now)
@@ -127,14 +127,14 @@ func resumed(st store.PublisherState, now time.Time) store.PublisherState {
 //   - Only time after the argument from is added, because this indexer may have been offline earlier. If that argument
 //     is zero, nothing is added.
 //   - At most twice the polling interval is added, because a longer pause means that the indexer was not polling.
-func afterFailure(st store.PublisherState, c PollConfig, from, now time.Time) store.PublisherState {
-	if !from.IsZero() {
+func afterFailure(st store.PublisherState, c PollConfig, onlineSince, now time.Time) store.PublisherState {
+	if !onlineSince.IsZero() {
 		for _, t := range []time.Time{st.Contact, st.Tried} {
-			if t.After(from) {
-				from = t
+			if t.After(onlineSince) {
+				onlineSince = t
 			}
 		}
-		st.Silent += max(0, min(now.Sub(from), 2*max(c.Interval, c.Retry)))
+		st.Silent += max(0, min(now.Sub(onlineSince), 2*max(c.Interval, c.Retry)))
 	}
 	st.Tried = now
 	return st

@@ -73,7 +73,7 @@ func TestNextPollDecides(t *testing.T) {
 
 func TestOverridesAreOfOnePublisher(t *testing.T) {
 	c := PollConfig{}.withDefaults()
-	own := c.of(store.PublisherState{Contact: pollStart, PollInterval: time.Hour, PollRetry: -1})
+	own := c.withOverrides(store.PublisherState{Contact: pollStart, PollInterval: time.Hour, PollRetry: -1})
 	if own.Interval != time.Hour || own.Retry != time.Hour || c.Interval != day {
 		t.Errorf("own times: %+v", own)
 	}

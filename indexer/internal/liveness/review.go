@@ -54,7 +54,7 @@ func (t *Tracker) review(ctx context.Context, now time.Time) time.Time {
 		}
 		switch action {
 		case pollAsk:
-			t.ask(id, addrs, now)
+			t.startPoll(id, addrs, now)
 		case pollReindex:
 			t.reindex(id, now)
 		}
@@ -84,7 +84,7 @@ func (t *Tracker) decide(l *pass, id peer.ID) (action pollAction, addrs []string
 	if stopSync {
 		e.failures = 0
 	}
-	c := t.cfg.of(e.st)
+	c := t.cfg.withOverrides(e.st)
 	action, when := nextPoll(e.st, c, l.now)
 	// Poll instead of hiding or removing the publisher while most publishers are unreachable. Also postpone a removal
 	// while the indexer is frozen, because it could not ingest the content again.
@@ -127,7 +127,7 @@ func (t *Tracker) decide(l *pass, id peer.ID) (action pollAction, addrs []string
 
 // ask polls one publisher. If the poll cannot be started, for example because no address is known, it is postponed and
 // not recorded as the publisher's failure.
-func (t *Tracker) ask(id peer.ID, addrs []string, now time.Time) {
+func (t *Tracker) startPoll(id peer.ID, addrs []string, now time.Time) {
 	err := t.poll(peer.AddrInfo{ID: id, Addrs: httpath.Parse(addrs)})
 	if err == nil {
 		t.metrics.polls.Inc()
@@ -137,7 +137,7 @@ func (t *Tracker) ask(id peer.ID, addrs []string, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.entries[id]
-	e.asked, e.notBefore = time.Time{}, now.Add(t.cfg.of(e.st).Retry)
+	e.asked, e.notBefore = time.Time{}, now.Add(t.cfg.withOverrides(e.st).Retry)
 }
 
 // reindex starts a resync of a removed publisher that has returned. If the indexer restarts before the resync finishes,
@@ -191,9 +191,9 @@ func (t *Tracker) remove(ctx context.Context, ids []peer.ID, now time.Time) {
 }
 
 // ServedOnlyBy returns the providers in candidates whose publishers all satisfy the predicate gone.
-func ServedOnlyBy(ctx context.Context, st *store.Store, candidates []peer.ID, gone func(peer.ID) bool) (providers []peer.ID, err error) {
+func ServedOnlyBy(ctx context.Context, st *store.Store, candidates []peer.ID, isGone func(peer.ID) bool) (providers []peer.ID, err error) {
 	for _, p := range candidates {
-		only, err := st.ServedOnlyBy(ctx, p, gone)
+		only, err := st.ServedOnlyBy(ctx, p, isGone)
 		if err != nil {
 			return nil, err
 		}
@@ -218,7 +218,7 @@ func (t *Tracker) removeOne(ctx context.Context, id peer.ID, candidates []peer.I
 		if e == nil || stored.Phase == store.PhaseRemoved && e.st.Phase != store.PhaseReturning {
 			return false
 		}
-		action, _ := nextPoll(e.st, t.cfg.of(e.st), now)
+		action, _ := nextPoll(e.st, t.cfg.withOverrides(e.st), now)
 		return action == pollRemove
 	})
 	if err != nil || !done {
@@ -232,7 +232,7 @@ func (t *Tracker) removeOne(ctx context.Context, id peer.ID, candidates []peer.I
 	e := t.entry(id, now)
 	returned := e.st.Silent == 0
 	contact := e.st.Contact
-	e.st, e.reindexed, e.failures = resumed(st, now), false, 0
+	e.st, e.reindexed, e.failures = rebaseTimes(st, now), false, 0
 	if returned { // it responded during the removal
 		e.st.Phase, e.st.Contact, e.st.Silent, t.changed[id] = store.PhaseReturning, contact, 0, true
 	}

@@ -149,7 +149,7 @@ func (t *Tracker) load() error {
 	}
 	t.entries = make(map[peer.ID]*publisherEntry, len(states))
 	for id, st := range states {
-		t.entries[id] = &publisherEntry{st: resumed(st, now)}
+		t.entries[id] = &publisherEntry{st: rebaseTimes(st, now)}
 		t.publish(id, t.entries[id])
 	}
 	for _, a := range announces {
@@ -186,7 +186,7 @@ func (t *Tracker) Reached(id peer.ID, err error) {
 	} else if e := t.entries[id]; e != nil {
 		e.asked = time.Time{}
 		e.failures++
-		e.st = afterFailure(e.st, t.cfg.of(e.st), t.majorityReachableSince, now)
+		e.st = afterFailure(e.st, t.cfg.withOverrides(e.st), t.majorityReachableSince, now)
 		t.changed[id] = true
 		t.publish(id, e)
 	}
@@ -215,7 +215,7 @@ func (t *Tracker) recordContact(id peer.ID, e *publisherEntry, now time.Time) {
 // countRecent counts the publishers that the indexer recently tried to reach, and how many of them responded to the
 // last attempt. A new publisher is counted as reached. The caller holds mu.
 func (t *Tracker) countRecent(now time.Time) (tried, reached int) {
-	since := now.Add(-t.cfg.recent())
+	since := now.Add(-t.cfg.contactWindow())
 	for _, e := range t.entries {
 		switch {
 		case e.st.Phase == store.PhaseRemoved:
@@ -339,7 +339,7 @@ func (t *Tracker) SetSilence(id peer.ID, silent time.Duration) {
 // NextPoll returns when a publisher in the given state is polled next. It returns the zero time if the publisher is
 // never polled again, or if a phase change is due first.
 func (t *Tracker) NextPoll(st store.PublisherState, now time.Time) time.Time {
-	action, when := nextPoll(st, t.cfg.of(st), now)
+	action, when := nextPoll(st, t.cfg.withOverrides(st), now)
 	if action != pollWait && action != pollAsk {
 		return time.Time{}
 	}

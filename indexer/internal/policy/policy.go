@@ -20,8 +20,8 @@ type policy struct {
 // publisherSet defines which peers may publish for one provider. If the field anyone is true, all peers except the
 // listed ones may publish. Otherwise only the listed peers may.
 type publisherSet struct {
-	anyone bool
-	listed map[peer.ID]bool
+	allowByDefault bool
+	listed         map[peer.ID]bool
 }
 
 // newPolicy validates rules and indexes them for lookups.
@@ -40,7 +40,7 @@ func newPolicy(rules admin.Policy) (*policy, error) {
 			return nil, fmt.Errorf("%w: provider %s: give either Publishers, or Anyone with Except", admin.ErrBadRequest, l.Provider)
 		}
 		listed := slices.Concat(l.Publishers, l.Except)
-		p.publishers[l.Provider] = publisherSet{anyone: l.Anyone, listed: peerSet(listed)}
+		p.publishers[l.Provider] = publisherSet{allowByDefault: l.Anyone, listed: peerSet(listed)}
 		all = append(all, []peer.ID{l.Provider}, listed)
 	}
 	for _, ids := range all {
@@ -90,7 +90,7 @@ func (p *policy) mayPublish(id, provider peer.ID) bool {
 		return true
 	}
 	if set, ok := p.publishers[provider]; ok {
-		return set.anyone != set.listed[id]
+		return set.allowByDefault != set.listed[id]
 	}
 	if p.publishExcept[id] {
 		return !p.rules.Publish

@@ -51,7 +51,7 @@ func (p *Publisher) Blocks(ctx context.Context, cids []cid.Cid, hint Hint, budge
 	a, err := e.get(ctx, e.root.JoinPath(BlocksPath),
 		request{resource: strings.Join(texts, ","), limitBytes: maxBatchBytes, budget: budget})
 	if err != nil {
-		if answered(err) && !passesSoon(err) && statusOf(err) < http.StatusInternalServerError {
+		if gotResponse(err) && !isTransient(err) && statusOf(err) < http.StatusInternalServerError {
 			p.peer.manyRefused.Store(true)
 		}
 		return make([][]byte, len(cids))

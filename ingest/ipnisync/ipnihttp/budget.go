@@ -34,17 +34,17 @@ const freeBytes = 64 << 10
 // blocks while it waits for another block that it must process first. This is safe only if the caller knows that none
 // of the kept blocks occupies the lane.
 type Budget struct {
-	common, lane *semaphore.Weighted
-	used         atomic.Int64
+	common, overflow *semaphore.Weighted
+	used             atomic.Int64
 }
 
 // lookAgain is the interval at which a fetch checks for free memory while it waits for the budget's overflow slot.
-const lookAgain = 50 * time.Millisecond
+const recheckInterval = 50 * time.Millisecond
 
 // NewBudget returns a budget of the given size in bytes. Of this size, schema.MaxBlockBytes are set aside for the
 // overflow slot (see [Budget]). If the size is smaller than that, only one body at a time can exceed 64 KiB.
 func NewBudget(bytes int64) *Budget {
-	return &Budget{common: semaphore.NewWeighted(max(bytes-schema.MaxBlockBytes, 0)), lane: semaphore.NewWeighted(1)}
+	return &Budget{common: semaphore.NewWeighted(max(bytes-schema.MaxBlockBytes, 0)), overflow: semaphore.NewWeighted(1)}
 }
 
 // Used returns the number of bytes currently reserved.
@@ -53,24 +53,24 @@ func (b *Budget) Used() int64 { return b.used.Load() }
 // reservation is the memory reserved for one response body. It is not safe for concurrent use. A nil reservation
 // imposes no limit.
 type reservation struct {
-	b     *Budget
-	bytes int64 // bytes reserved from Budget.common
-	lane  bool
+	b          *Budget
+	bytes      int64 // bytes reserved from Budget.common
+	inOverflow bool
 }
 
 // grow blocks until the reservation covers the given total number of bytes. If ctx is done first, it returns the
 // context's error and leaves the reservation unchanged.
 func (r *reservation) grow(ctx context.Context, total int64) error {
-	if r == nil || r.lane || total <= r.bytes {
+	if r == nil || r.inOverflow || total <= r.bytes {
 		return nil
 	}
-	for !r.take(total) {
-		wait, cancel := context.WithTimeout(ctx, lookAgain)
-		err := r.b.lane.Acquire(wait, 1)
+	for !r.tryGrow(total) {
+		wait, cancel := context.WithTimeout(ctx, recheckInterval)
+		err := r.b.overflow.Acquire(wait, 1)
 		cancel()
 		if err == nil {
 			r.release() // the overflow slot covers the entire body, so the common memory is not needed
-			r.lane = true
+			r.inOverflow = true
 			r.b.used.Add(schema.MaxBlockBytes)
 			return nil
 		}
@@ -83,7 +83,7 @@ func (r *reservation) grow(ctx context.Context, total int64) error {
 
 // take tries to grow the reservation to the given total size from Budget.common, without blocking. It reports whether
 // it succeeded.
-func (r *reservation) take(total int64) bool {
+func (r *reservation) tryGrow(total int64) bool {
 	more := total - r.bytes
 	if !r.b.common.TryAcquire(more) {
 		return false
@@ -102,21 +102,21 @@ func (r *reservation) release() {
 	r.bytes = 0
 	r.b.used.Add(-bytes)
 	r.b.common.Release(bytes)
-	r.leaveLane()
+	r.leaveOverflow()
 }
 
-func (r *reservation) leaveLane() {
-	if r.lane {
-		r.lane = false
+func (r *reservation) leaveOverflow() {
+	if r.inOverflow {
+		r.inOverflow = false
 		r.b.used.Add(-schema.MaxBlockBytes)
-		r.b.lane.Release(1)
+		r.b.overflow.Release(1)
 	}
 }
 
 // settle is called with the final size when the body is complete. If the body occupies the budget's overflow slot,
 // settle tries to reserve common memory for the body instead. That frees the slot for other fetches.
-func (r *reservation) settle(total int64) {
-	if r != nil && r.lane && r.take(total) {
-		r.leaveLane()
+func (r *reservation) finish(total int64) {
+	if r != nil && r.inOverflow && r.tryGrow(total) {
+		r.leaveOverflow()
 	}
 }

@@ -120,15 +120,15 @@ func guarded(allowPrivate bool, roots func() *x509.CertPool) *http.Client {
 
 // dialTLS returns a TLS dial function. The function trusts the certificate authorities that the callback roots returns.
 // If that callback is nil, dialTLS returns nil, which selects the default behavior of net/http.
-func dialTLS(dialer *net.Dialer, roots func() *x509.CertPool) func(ctx context.Context, network, addr string) (net.Conn, error) {
-	if roots == nil {
+func dialTLS(dialer *net.Dialer, rootCAs func() *x509.CertPool) func(ctx context.Context, network, addr string) (net.Conn, error) {
+	if rootCAs == nil {
 		return nil
 	}
 	both := *dialer
 	both.Timeout *= 2 // the timeout also covers the TLS handshake
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		d := tls.Dialer{NetDialer: &both,
-			Config: &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots(), NextProtos: []string{"h2", "http/1.1"}}}
+			Config: &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: rootCAs(), NextProtos: []string{"h2", "http/1.1"}}}
 		return d.DialContext(ctx, network, addr)
 	}
 }

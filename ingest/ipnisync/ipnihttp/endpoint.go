@@ -52,7 +52,7 @@ func (e *endpoint) address() multiaddr.Multiaddr {
 // Discovery first tries the URL that includes Path, as the protocol specifies. If the response is 404 or 403, it tries
 // the URL without Path, which very old publishers use. 403 is included because some object stores return it for missing
 // objects.
-func (e *endpoint) ask(ctx context.Context, r request) (*answer, error) {
+func (e *endpoint) ask(ctx context.Context, r request) (*response, error) {
 	if e.to != nil {
 		ctx = context.WithValue(ctx, targetKey{}, e.to)
 	}
@@ -77,10 +77,10 @@ func (e *endpoint) ask(ctx context.Context, r request) (*answer, error) {
 	}
 	a, shortErr := e.try(ctx, short, r)
 	switch {
-	case served(shortErr):
+	case servesChain(shortErr):
 		return a, shortErr
 	case errors.Is(err, ErrNotFound) &&
-		(!answered(shortErr) || statusOf(shortErr) >= http.StatusForbidden && !errors.Is(shortErr, ErrNotFound)):
+		(!gotResponse(shortErr) || statusOf(shortErr) >= http.StatusForbidden && !errors.Is(shortErr, ErrNotFound)):
 		// Report the error from the short URL (without Path) instead of "not found". The error suggests an old
 		// publisher that uses the short URL and has a temporary problem. A publisher that does not use the short URL
 		// would have responded with 404, 400 or an unrelated page.
@@ -90,7 +90,7 @@ func (e *endpoint) ask(ctx context.Context, r request) (*answer, error) {
 }
 
 // try fetches the resource from the given base URL. If the response is valid, it remembers that URL for later requests.
-func (e *endpoint) try(ctx context.Context, base *url.URL, r request) (*answer, error) {
+func (e *endpoint) try(ctx context.Context, base *url.URL, r request) (*response, error) {
 	a, err := e.get(ctx, base, r)
 	if err == nil {
 		if err = r.check(a.body); err != nil {
@@ -98,7 +98,7 @@ func (e *endpoint) try(ctx context.Context, base *url.URL, r request) (*answer, 
 			return nil, fmt.Errorf("fetch %s: %w: %w", base.JoinPath(r.resource), errImplausible, err)
 		}
 	}
-	if served(err) {
+	if servesChain(err) {
 		e.base.Store(base)
 	}
 	return a, err

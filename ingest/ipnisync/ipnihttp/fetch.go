@@ -31,17 +31,17 @@ type request struct {
 }
 
 // answer is a successful response: the decompressed body and its memory reservation.
-type answer struct {
-	body  []byte
-	held  *reservation
-	rtt   time.Duration // time from sending the request to receiving the response headers
-	proto string        // such as HTTP/2.0
+type response struct {
+	body   []byte
+	memory *reservation
+	rtt    time.Duration // time from sending the request to receiving the response headers
+	proto  string        // such as HTTP/2.0
 }
 
 // release returns the body's memory to the budget. The body must not be used afterwards.
-func (a *answer) release() {
+func (a *response) release() {
 	if a != nil {
-		a.held.release()
+		a.memory.release()
 	}
 }
 
@@ -50,29 +50,29 @@ func (a *answer) release() {
 const maxConnectDuration = 2 * time.Minute
 
 // get performs one GET request for r.resource under base. Any status other than 200 results in a *StatusError.
-func (e *endpoint) get(ctx context.Context, base *url.URL, r request) (*answer, error) {
+func (e *endpoint) get(ctx context.Context, base *url.URL, r request) (*response, error) {
 	u := base.JoinPath(r.resource)
 	if !strings.HasPrefix(u.Path, "/") { // base has no path
 		u.Path = "/" + u.Path
 	}
 	if r.forHead {
-		return e.timed(ctx, u, r, &e.peer.headTimeout)
+		return e.getWithTimeout(ctx, u, r, &e.peer.headTimeout)
 	}
-	if err := e.peer.places.Acquire(ctx, 1); err != nil {
+	if err := e.peer.slots.Acquire(ctx, 1); err != nil {
 		return nil, fmt.Errorf("fetch %s: %w", u, err)
 	}
-	a, err := e.timed(ctx, u, r, &e.peer.blockTimeout)
+	a, err := e.getWithTimeout(ctx, u, r, &e.peer.blockTimeout)
 	if ctx.Err() != nil { // cancellation says nothing about the publisher
-		e.peer.places.Release(1)
+		e.peer.slots.Release(1)
 	} else {
-		e.peer.leave(err == nil || answered(err) && !hasStatus(err, http.StatusTooManyRequests, http.StatusServiceUnavailable))
+		e.peer.releaseSlot(err == nil || gotResponse(err) && !hasStatus(err, http.StatusTooManyRequests, http.StatusServiceUnavailable))
 	}
 	return a, err
 }
 
 // timed performs one GET within the publisher's current timeout, and raises that timeout if it expires.
 // A probe always uses the initial timeout and does not change it.
-func (e *endpoint) timed(ctx context.Context, u *url.URL, r request, timeout *adaptiveTimeout) (*answer, error) {
+func (e *endpoint) getWithTimeout(ctx context.Context, u *url.URL, r request, timeout *adaptiveTimeout) (*response, error) {
 	limits := timeout.current()
 	if e.probing {
 		limits = timeout.initial()
@@ -107,7 +107,7 @@ func (e *endpoint) timed(ctx context.Context, u *url.URL, r request, timeout *ad
 
 // exchange sends one request and reads the response. If the publisher exceeds a time limit, exchange cancels the
 // request with that limit as the cause. The timeout limits.answer covers all redirects together.
-func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc, u *url.URL, r request, limits timeouts) (*answer, error) {
+func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc, u *url.URL, r request, limits timeouts) (*response, error) {
 	var asked time.Time
 	var connected atomic.Bool
 	cutOff := time.AfterFunc(maxConnectDuration, func() {
@@ -135,7 +135,7 @@ func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc,
 		return nil, err // err already includes the URL
 	}
 	defer resp.Body.Close()
-	a := &answer{rtt: time.Since(asked), proto: resp.Proto}
+	a := &response{rtt: time.Since(asked), proto: resp.Proto}
 	e.rtt.Store(int64(max(a.rtt, 1)))
 	if resp.StatusCode != http.StatusOK {
 		// Drain the body so that the connection can be reused, but do not wait long for it.
@@ -145,12 +145,12 @@ func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc,
 		return nil, &StatusError{URL: u.String(), Code: resp.StatusCode, RetryAfter: retryAfter(resp.Header)}
 	}
 	if r.budget != nil {
-		a.held = &reservation{b: r.budget}
+		a.memory = &reservation{b: r.budget}
 	}
 	if resp.Header[blocksHeader] != nil {
 		e.peer.manyServed.Store(true)
 	}
-	if a.body, err = e.readBody(ctx, cancel, resp, r.limitBytes, a.held, limits); err != nil {
+	if a.body, err = e.readBody(ctx, cancel, resp, r.limitBytes, a.memory, limits); err != nil {
 		a.release()
 		return nil, fmt.Errorf("fetch %s: %w", u, err)
 	}
@@ -202,7 +202,7 @@ func (e *endpoint) readBody(
 	for {
 		if len(buf) == cap(buf) {
 			stalled.Stop()
-			grown, err := grow(ctx, buf, final+1, held)
+			grown, err := growBuffer(ctx, buf, final+1, held)
 			if err != nil {
 				return nil, err
 			}
@@ -238,7 +238,7 @@ func (e *endpoint) readBody(
 			return nil, ctx.Err()
 		}
 		if err == io.EOF {
-			held.settle(reserved(cap(buf)))
+			held.finish(chargedBytes(cap(buf)))
 			return buf, nil
 		}
 	}
@@ -246,9 +246,9 @@ func (e *endpoint) readBody(
 
 // grow copies a full buffer into a new buffer of twice the size. The new size is capped at the parameter final, and
 // then rounded up to a pooled size. grow blocks until the budget has room for the new buffer.
-func grow(ctx context.Context, buf []byte, final int64, held *reservation) ([]byte, error) {
-	size := bufferSize(min(int64(2*cap(buf)), final))
-	if err := held.grow(ctx, reserved(int(size))); err != nil {
+func growBuffer(ctx context.Context, buf []byte, maxBytes int64, held *reservation) ([]byte, error) {
+	size := bufferSize(min(int64(2*cap(buf)), maxBytes))
+	if err := held.grow(ctx, chargedBytes(int(size))); err != nil {
 		return nil, fmt.Errorf("wait for memory: %w", err)
 	}
 	defer recycle(buf)
@@ -256,4 +256,4 @@ func grow(ctx context.Context, buf []byte, final int64, held *reservation) ([]by
 }
 
 // reserved returns how many bytes are charged to the budget for a buffer of the given size.
-func reserved(size int) int64 { return max(int64(size)-freeBytes, 0) }
+func chargedBytes(size int) int64 { return max(int64(size)-freeBytes, 0) }

@@ -19,24 +19,24 @@ const (
 	//   - Every answersForPlace responses raise it by one, up to maxInFlight.
 	//
 	// The maximum of 128 sustains 4,000 blocks per second at a round-trip time of 32 ms.
-	leastInFlight, firstInFlight, maxInFlight = 4, 32, 128
-	answersForPlace                           = 16
+	minInFlight, firstInFlight, maxInFlight = 4, 32, 128
+	responsesPerSlot                        = 16
 	// troubleRest slows down requests when the concurrency limit has reached its minimum, leastInFlight. A failed
 	// request then keeps its slot for this long.
-	troubleRest = 5 * time.Second
+	failureDelay = 5 * time.Second
 )
 
 // peerState is the per-publisher state of a Client. All Publisher values with the same peer ID share it. It is safe for
 // concurrent use.
 type peerState struct {
 	limiter *rate.Limiter       // limits the bytes read per second
-	places  *semaphore.Weighted // maxInFlight request slots, some of which are withheld
+	slots   *semaphore.Weighted // maxInFlight request slots, some of which are withheld
 
 	headTimeout, blockTimeout adaptiveTimeout
 
-	mu      sync.Mutex // guards the two counters below
-	away    int        // number of slots withheld to lower the concurrency limit
-	answers int
+	mu       sync.Mutex // guards the two counters below
+	withheld int        // number of slots withheld to lower the concurrency limit
+	answers  int
 	// manyServed is set when the publisher signals that it supports BlocksPath. manyRefused is set when a batch request
 	// is rejected or gets an invalid response, for example from a proxy in front of the publisher.
 	manyServed, manyRefused atomic.Bool
@@ -65,9 +65,9 @@ func newPeerState(rateBytes int64, maxTimeout time.Duration) *peerState {
 	if rateBytes > 0 {
 		limit, burst = rate.Limit(rateBytes), max(min(rateBytes, 1<<30), readStep) // allow a burst of one second
 	}
-	s := &peerState{places: semaphore.NewWeighted(maxInFlight), away: maxInFlight - firstInFlight,
+	s := &peerState{slots: semaphore.NewWeighted(maxInFlight), withheld: maxInFlight - firstInFlight,
 		limiter: rate.NewLimiter(limit, int(burst))}
-	s.places.TryAcquire(int64(s.away))
+	s.slots.TryAcquire(int64(s.withheld))
 	s.headTimeout.limit = maxTimeout
 	s.blockTimeout.limit = maxTimeout
 	return s
@@ -75,20 +75,20 @@ func newPeerState(rateBytes int64, maxTimeout time.Duration) *peerState {
 
 // leave releases the slot of a finished request and adjusts the concurrency limit. The parameter served is true if the
 // publisher was able to handle the request.
-func (s *peerState) leave(served bool) {
+func (s *peerState) releaseSlot(handled bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case served:
+	case handled:
 		s.answers++
-		if s.answers%answersForPlace == 0 && s.away > 0 {
-			s.away--
-			s.places.Release(1)
+		if s.answers%responsesPerSlot == 0 && s.withheld > 0 {
+			s.withheld--
+			s.slots.Release(1)
 		}
-		s.places.Release(1)
-	case s.away < maxInFlight-leastInFlight:
-		s.away++
+		s.slots.Release(1)
+	case s.withheld < maxInFlight-minInFlight:
+		s.withheld++
 	default:
-		time.AfterFunc(troubleRest, func() { s.places.Release(1) })
+		time.AfterFunc(failureDelay, func() { s.slots.Release(1) })
 	}
 }

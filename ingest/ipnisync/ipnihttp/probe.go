@@ -81,7 +81,7 @@ func (c *Client) Probe(ctx context.Context, info peer.AddrInfo) Verdict {
 
 // summarise sets OK, Head and Summary from the per-address results. The parameter more is the number of addresses that
 // were not probed because of the limit maxAddresses.
-func (v *Verdict) summarise(more int) {
+func (v *Verdict) summarise(numIgnored int) {
 	var usable, good int
 	var bad *AddressVerdict
 	for i := range v.Addresses {
@@ -108,8 +108,8 @@ func (v *Verdict) summarise(more int) {
 	default:
 		v.Summary = fmt.Sprintf("%d of %d addresses serve the chain; %s: %s", good, usable, bad.Address, bad.Text)
 	}
-	if more > 0 {
-		v.Summary += fmt.Sprintf("; indexers try at most %d addresses, so %d were ignored", maxAddresses, more)
+	if numIgnored > 0 {
+		v.Summary += fmt.Sprintf("; indexers try at most %d addresses, so %d were ignored", maxAddresses, numIgnored)
 	}
 }
 
@@ -198,7 +198,7 @@ func (p *probe) head(e *endpoint, err error) {
 			"status %d: nothing is served at %s, with or without %s; is the path in the address correct?",
 			statusOf(err), cmp.Or(p.v.URL, p.v.Address), Path)
 	default:
-		p.failed("the head", e, err)
+		p.recordFetchError("the head", e, err)
 	}
 }
 
@@ -213,7 +213,7 @@ func (p *probe) block(ctx context.Context, pub *Publisher, what string, c cid.Ci
 			"the publisher serves its head, but is too slow with the %s: %v; indexers retry with longer timeouts, up to %v",
 			what, err, pub.peer.blockTimeout.limit)
 	case err != nil:
-		p.failed(what+" "+c.String(), pub.current(), err)
+		p.recordFetchError(what+" "+c.String(), pub.current(), err)
 	}
 	return block, err == nil
 }

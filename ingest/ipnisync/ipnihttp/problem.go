@@ -57,11 +57,11 @@ func statusOf(err error) int {
 }
 
 // failed classifies a fetch error and records it as the problem. The first parameter names the resource in the message.
-func (p *probe) failed(what string, e *endpoint, err error) {
+func (p *probe) recordFetchError(resourceName string, e *endpoint, err error) {
 	dial, at := dialProblem(err), e.address()
 	switch {
 	case statusOf(err) != 0:
-		p.fail(ProblemStatus, "the request for %s returned %d %s", what, statusOf(err), http.StatusText(statusOf(err)))
+		p.fail(ProblemStatus, "the request for %s returned %d %s", resourceName, statusOf(err), http.StatusText(statusOf(err)))
 	case errors.Is(err, errNoStreamHTTP):
 		p.fail(ProblemNoStreamHTTP, "the peer is reachable, but: %v; make the publisher serve HTTP", err)
 	case errors.Is(err, ErrPrivateAddress):
@@ -80,17 +80,17 @@ func (p *probe) failed(what string, e *endpoint, err error) {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		p.fail(ProblemRefused, "%s refuses connections: is the publisher running, and does it listen on that address?", at)
 	case errors.Is(err, ErrStalled):
-		p.fail(ProblemStalled, "%s arrived too slowly: %v", what, err)
+		p.fail(ProblemStalled, "%s arrived too slowly: %v", resourceName, err)
 	case errors.Is(err, ErrTooLarge):
-		p.fail(ProblemTooLarge, "%s is too large: %v", what, err)
+		p.fail(ProblemTooLarge, "%s is too large: %v", resourceName, err)
 	case errors.Is(err, ErrTimeout):
 		p.fail(ProblemTimeout,
 			"the connection was established, but the request for %s got no response: %v; indexers retry with longer timeouts, up to %v",
-			what, err, e.peer.headTimeout.limit)
+			resourceName, err, e.peer.headTimeout.limit)
 	case errors.Is(err, errRedirects):
 		p.fail(ProblemRedirects, "%v", err)
 	case errors.Is(err, context.DeadlineExceeded) && e.rtt.Load() > 0:
-		p.fail(ProblemTimeout, "%s did not arrive within the probe's limit of %v", what, probeTimeout)
+		p.fail(ProblemTimeout, "%s did not arrive within the probe's limit of %v", resourceName, probeTimeout)
 	case isTimeout(err), errors.Is(err, context.DeadlineExceeded):
 		p.fail(ProblemTimeout, "%s does not answer: is its port open in the firewall and forwarded to the publisher?", at)
 	case errors.Is(err, syscall.EHOSTUNREACH), errors.Is(err, syscall.ENETUNREACH):
@@ -100,9 +100,9 @@ func (p *probe) failed(what string, e *endpoint, err error) {
 			"that port does not serve HTTP: %v; if it serves libp2p, announce the address without /http; if it serves HTTPS, with /https",
 			err)
 	case errors.Is(err, errImplausible):
-		p.fail(ProblemHead, "the response to the request for %s has unexpected content: %v", what, err)
+		p.fail(ProblemHead, "the response to the request for %s has unexpected content: %v", resourceName, err)
 	default:
-		p.fail(ProblemOther, "%s could not be fetched: %v", what, err)
+		p.fail(ProblemOther, "%s could not be fetched: %v", resourceName, err)
 	}
 }
 

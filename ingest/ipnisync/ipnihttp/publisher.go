@@ -27,11 +27,11 @@ const maxAddresses = 16
 // address, even if the address responds with an error. It tries the other addresses again only if that address becomes
 // unreachable.
 type Publisher struct {
-	client    *Client
-	id        peer.ID
-	peer      *peerState
-	endpoints []*endpoint
-	good      atomic.Pointer[endpoint] // the endpoint that most recently served the chain; initially nil
+	client      *Client
+	id          peer.ID
+	peer        *peerState
+	endpoints   []*endpoint
+	lastWorking atomic.Pointer[endpoint] // the endpoint that most recently served the chain; initially nil
 }
 
 // Publisher returns a Publisher for info.ID. It uses the first 16 HTTP addresses in info.Addrs or, if there are none,
@@ -71,7 +71,7 @@ func (p *Publisher) Addr() multiaddr.Multiaddr { return p.current().address() }
 
 // current returns the endpoint that worked most recently, or the first endpoint if none has worked yet.
 func (p *Publisher) current() *endpoint {
-	return cmp.Or(p.good.Load(), p.endpoints[0])
+	return cmp.Or(p.lastWorking.Load(), p.endpoints[0])
 }
 
 // Stats returns a snapshot of the publisher's statistics. They cover all Publisher values of the Client with the same
@@ -94,7 +94,7 @@ func (p *Publisher) Head(ctx context.Context) (*schema.SignedHead, error) {
 }
 
 // head is like Head, but also returns the response.
-func (p *Publisher) head(ctx context.Context) (*schema.SignedHead, *answer, error) {
+func (p *Publisher) head(ctx context.Context) (*schema.SignedHead, *response, error) {
 	var head *schema.SignedHead // already set if address discovery has verified the response
 	a, err := p.get(ctx, request{
 		resource:   "head",
@@ -142,19 +142,19 @@ func (p *Publisher) Block(ctx context.Context, c cid.Cid, hint Hint) ([]byte, er
 
 // Block is a fetched block and the memory reserved for it.
 type Block struct {
-	Bytes []byte
-	held  *reservation
+	Bytes  []byte
+	memory *reservation
 }
 
 // Release returns the block's memory to the budget. Bytes must not be used afterwards. Release may be called more than
 // once, and on the zero Block.
-func (b Block) Release() { b.held.release() }
+func (b Block) Release() { b.memory.release() }
 
 // Recycle is like Release, but also allows a later fetch to reuse the buffer. It must be called at most once, and only
 // when no references to Bytes remain.
 func (b Block) Recycle() {
 	b.Release()
-	if b.held != nil { // a block without a reservation may not own its buffer
+	if b.memory != nil { // a block without a reservation may not own its buffer
 		recycle(b.Bytes)
 	}
 }
@@ -181,19 +181,19 @@ func (p *Publisher) Fetch(ctx context.Context, c cid.Cid, hint Hint, budget *Bud
 	if err != nil {
 		return Block{}, err
 	}
-	return Block{Bytes: a.body, held: a.held}, nil
+	return Block{Bytes: a.body, memory: a.memory}, nil
 }
 
 // round makes one pass over the publisher's endpoints. It starts with p.good, the endpoint that worked last. If there
 // is no such endpoint or it is unreachable, round tries the others in order. The first endpoint that serves the request
 // becomes p.good.
-func (p *Publisher) round(ctx context.Context, r request) (*answer, error) {
+func (p *Publisher) tryEndpoints(ctx context.Context, r request) (*response, error) {
 	var goodErr error
 	var errs []error
-	good := p.good.Load()
+	good := p.lastWorking.Load()
 	if good != nil {
 		a, err := good.ask(ctx, r)
-		if err == nil || answered(err) || ctx.Err() != nil {
+		if err == nil || gotResponse(err) || ctx.Err() != nil {
 			return a, err
 		}
 		goodErr = err
@@ -203,8 +203,8 @@ func (p *Publisher) round(ctx context.Context, r request) (*answer, error) {
 			continue
 		}
 		a, err := e.ask(ctx, r)
-		if served(err) {
-			p.good.Store(e)
+		if servesChain(err) {
+			p.lastWorking.Store(e)
 			return a, err
 		}
 		errs = append(errs, err)
@@ -217,17 +217,17 @@ func (p *Publisher) round(ctx context.Context, r request) (*answer, error) {
 		// error such as "not found" from an address that has never worked.
 		return nil, goodErr
 	}
-	return nil, telling(errs)
+	return nil, mostInformativeError(errs)
 }
 
 // telling selects the most informative error when no address has ever worked. It prefers an HTTP error response to a
 // connection failure. It prefers any other response to "not found", because the caller may treat "not found" as
 // permanent.
-func telling(errs []error) error {
+func mostInformativeError(errs []error) error {
 	var notFound error
 	for _, err := range errs {
 		switch {
-		case !answered(err):
+		case !gotResponse(err):
 		case !errors.Is(err, ErrNotFound):
 			return err
 		case notFound == nil:
@@ -242,12 +242,12 @@ func telling(errs []error) error {
 
 // served reports whether the result of a request shows that the address serves the chain. That is the case if the
 // request succeeded, or if it returned 204, which indicates an empty chain.
-func served(err error) bool {
+func servesChain(err error) bool {
 	return err == nil || hasStatus(err, http.StatusNoContent)
 }
 
 // answered reports whether err describes a response from the server, as opposed to a transport failure.
-func answered(err error) bool {
+func gotResponse(err error) bool {
 	return statusOf(err) != 0 || errors.Is(err, ErrTooLarge) || errors.Is(err, errImplausible)
 }
 

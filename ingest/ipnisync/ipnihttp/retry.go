@@ -24,10 +24,10 @@ const firstPause = 200 * time.Millisecond
 
 // get fetches a resource and retries transient failures up to maxRetries times. It gives up early if the backoff would
 // extend past the deadline of ctx.
-func (p *Publisher) get(ctx context.Context, r request) (*answer, error) {
+func (p *Publisher) get(ctx context.Context, r request) (*response, error) {
 	for try := 0; ; try++ {
-		a, err := p.round(ctx, r)
-		if err == nil || p.current().probing || try == maxRetries || ctx.Err() != nil || !passesSoon(err) {
+		a, err := p.tryEndpoints(ctx, r)
+		if err == nil || p.current().probing || try == maxRetries || ctx.Err() != nil || !isTransient(err) {
 			return a, err
 		}
 		pause := p.client.pause << (2 * try)
@@ -49,7 +49,7 @@ func (p *Publisher) get(ctx context.Context, r request) (*answer, error) {
 
 // passesSoon reports whether err is transient and worth a quick retry, such as a refused or reset connection or a
 // response saying that the server is busy. Timeouts are not retried, because they have already taken a long time.
-func passesSoon(err error) bool {
+func isTransient(err error) bool {
 	if statusOf(err) != 0 {
 		return hasStatus(err, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout)
 	}

@@ -207,11 +207,11 @@ func (e *endpoint) discover(ctx context.Context, forHead bool) (long, short *url
 			}
 		}
 		first = cmp.Or(first, err)
-		if !answered(err) {
+		if !gotResponse(err) {
 			break
 		}
 	}
-	if answered(first) && !passesSoon(first) {
+	if gotResponse(first) && !isTransient(first) {
 		// Use %v to hide the status code, which refers to the discovery request. The caller would otherwise interpret a
 		// 404 as a missing block.
 		return nil, nil, fmt.Errorf("%w: %v", errNoStreamHTTP, first)

@@ -166,10 +166,10 @@ func TestPublisherInTroubleGetsFewerRequests(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if most := int64(firstInFlight + leastInFlight*(time.Minute/troubleRest)); asked.Load() > most {
+		if most := int64(firstInFlight + minInFlight*(time.Minute/failureDelay)); asked.Load() > most {
 			t.Errorf("asked %d times in a minute, want %d at most", asked.Load(), most)
 		}
-		time.Sleep(troubleRest)
+		time.Sleep(failureDelay)
 	})
 }
 
@@ -428,16 +428,16 @@ func TestBudgetLeavesTheLaneOnceThereIsRoom(t *testing.T) {
 	if first.grow(t.Context(), 80) != nil || b.Used() != 80 {
 		t.Fatalf("%d bytes used", b.Used())
 	}
-	if second.grow(t.Context(), 10) != nil || second.grow(t.Context(), 30) != nil || !second.lane || b.Used() != 80+schema.MaxBlockBytes {
+	if second.grow(t.Context(), 10) != nil || second.grow(t.Context(), 30) != nil || !second.inOverflow || b.Used() != 80+schema.MaxBlockBytes {
 		t.Fatalf("the lane was not given, or %d bytes are used", b.Used())
 	}
-	second.settle(30) // too much for what is left: it stays in the lane
-	if !second.lane {
+	second.finish(30) // too much for what is left: it stays in the lane
+	if !second.inOverflow {
 		t.Error("it has left the lane")
 	}
 	first.release()
-	second.settle(30)
-	if second.lane || b.Used() != 30 {
+	second.finish(30)
+	if second.inOverflow || b.Used() != 30 {
 		t.Errorf("%d bytes used", b.Used())
 	}
 	second.release()
