@@ -61,8 +61,8 @@ func (a local) assignerMode() error {
 	return nil
 }
 
-// Assigned lists the publishers that are assigned to the indexer. The list includes publishers for which the indexer
-// only keeps older content (the holder role), because a frozen storetheindex also keeps listing its publishers.
+// Assigned lists the publishers that are assigned to the indexer. Like a frozen storetheindex, it also lists publishers
+// whose older content it keeps although it no longer ingests from them.
 func (a local) Assigned(context.Context) ([]admin.Assignment, error) {
 	if err := a.assignerMode(); err != nil {
 		return nil, err

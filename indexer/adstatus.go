@@ -72,7 +72,8 @@ func (s localStatus) completeUpTo(publisher peer.ID) store.Position {
 	return mark
 }
 
-// describe fills in the response a with an advertisement's state. It sets both storetheindex's fields and Signpost's.
+// describe copies an advertisement's stored state into its API representation. It sets both storetheindex's fields and
+// Signpost's.
 func describe(a *adstatus.Ad, st store.AdState) {
 	a.Verdict, a.Reason, a.Time = st.Verdict.String(), st.Reason, st.Time
 	if t := st.Trouble; t.Attempts > 0 {
@@ -82,7 +83,8 @@ func describe(a *adstatus.Ad, st store.AdState) {
 	at := st.Time.UTC().Truncate(time.Microsecond)
 	switch {
 	case st.Verdict == store.MarkedDone:
-		// The state remains unknown, because another indexer may have the content.
+		// The ad was marked done without being applied here. Leave its state unknown, because another indexer may have
+		// the content.
 	case !st.Durable, st.Verdict == store.Pending:
 		a.State = adstatus.Pending
 	case st.Verdict == store.Rejected:

@@ -14,8 +14,8 @@ import (
 )
 
 // An indexer that was restored from a snapshot normally catches up from its publishers. If a publisher is unreachable,
-// another member of the pool can replace the publisher as the source, provided that the member's replica contains
-// everything that the restored indexer may have forgotten:
+// the indexer can use another pool member instead. That member's replica must contain everything that the restored
+// indexer may have lost, which is the case if:
 //
 //  1. The member ingests the chain, has applied every ad that it knows of, and is not itself catching up after a
 //     restore.

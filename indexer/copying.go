@@ -35,9 +35,9 @@ import (
 const (
 	// copyFile, in the data directory, stores the state of the running copy.
 	copyFile = "copy.json"
-	// gatherFor is how long backfill requests are collected before a copy starts. Batching saves work, because one scan
-	// of the source indexer serves all publishers in the copy. lookAgain is the interval at which unfulfilled requests
-	// are reconsidered.
+	// batchDelay is how long backfill requests are collected before a copy starts. Batching saves work, because one
+	// scan of the source indexer serves all publishers in the copy. recheckInterval is the interval at which
+	// unfulfilled requests are reconsidered.
 	batchDelay      = 2 * time.Second
 	recheckInterval = 30 * time.Second
 	// askWithin is the timeout for querying all members.
@@ -45,9 +45,9 @@ const (
 	// openWithin is the shorter timeout for querying all members while the assigner is waiting for this indexer's
 	// response.
 	openWithin = 2 * time.Second
-	// A stalled copy may be abandoned after copyTries attempts without progress. If another source indexer has the
-	// content, the copy is abandoned immediately. Otherwise it is abandoned when the stall has lasted longer than the
-	// earlier period of progress, or longer than copyPatience.
+	// A copy from another indexer counts as stalled after copyTries attempts without progress. A stalled copy is
+	// abandoned immediately if another indexer has the content too. Otherwise it is abandoned once the stall has lasted
+	// as long as the copy had run before it, or after copyPatience at the latest.
 	copyTries    = 4
 	copyPatience = time.Hour
 )
@@ -58,16 +58,17 @@ const (
 // change both values.
 var largeSource, sourceReads uint64 = 50_000_000, 64
 
-// copier backfills the content that precedes the indexer's ranges by copying it from other members of the pool. If no
-// member has the content, or the publisher is faster, the ingester fetches it instead.
+// copier performs backfills. An indexer that takes over a publisher in the middle of its chain lacks the older content,
+// and a backfill adds that content. The copier copies it from other members of the pool. If no member has it, or if
+// fetching from the publisher is faster than copying, the copier leaves the work to the ingester.
 //
-// Each backfill request is stored durably as a store.Revisit (see the fill method), and asks for one part of a chain. A
-// single goroutine, run, repeats these steps:
+// Each backfill request asks for one part of a chain, that is, a run of consecutive ads. Requests are stored durably
+// (see requestBackfill). A single goroutine repeats these steps:
 //
-//  1. choose asks all members which requested parts they have, and selects the member with the most.
-//  2. carryOut transfers those parts, and retries after errors. It saves its state in copyFile, so that the copy
-//     resumes after a restart.
-//  3. finish records the parts as filled, except those whose request has changed in the meantime.
+//  1. planCopy asks all members which requested parts they have, and selects the member with the most.
+//  2. runCopy transfers those parts, and retries after errors. It saves its state in copyFile, so that the copy resumes
+//     after a restart.
+//  3. finish marks the requests as fulfilled, except those that have changed in the meantime.
 type copier struct {
 	ix     *Indexer
 	client *copies.Client
@@ -171,8 +172,9 @@ func (c *copier) offers() func(peer.ID) *admin.Offer {
 	}
 }
 
-// fill requests a backfill of a publisher's content that is older than the ranges stored here. If the indexer already
-// has the whole chain, fill instead requests the content that the publisher no longer serves (off-chain content).
+// requestBackfill requests the content of a publisher's older ads, which this indexer does not store yet. If the
+// indexer already has the whole chain, it instead requests the content that the publisher no longer serves (off-chain
+// content).
 func (c *copier) requestBackfill(publisher peer.ID) error {
 	defer wait.Wake(c.wake)
 	if err := c.ix.store.Backfill(publisher); err != nil {
@@ -203,8 +205,8 @@ func (c *copier) run(ctx context.Context) error {
 	return nil
 }
 
-// wanted lists the pending backfill requests that should be fulfilled by copying from another indexer. A request is
-// listed if it is marked for copying, or if its publisher is unavailable.
+// pendingBackfills lists the pending backfill requests that should be fulfilled by copying from another indexer. A
+// request is listed if it is marked for copying, or if its publisher is unavailable.
 func (c *copier) pendingBackfills() (all []copies.Part) {
 	st := c.ix.store
 	ids, err := st.Revisits()
@@ -221,14 +223,14 @@ func (c *copier) pendingBackfills() (all []copies.Part) {
 	return all
 }
 
-// away reports whether a publisher cannot be relied on to serve its content, because it did not respond, failed to
-// serve a block, or has no known address.
+// publisherUnavailable reports whether a publisher cannot be relied on to serve its content, because it did not
+// respond, failed to serve a block, or has no known address.
 func (c *copier) publisherUnavailable(publisher peer.ID) bool {
 	failure, _ := c.ix.store.PublisherError(publisher)
 	return failure != "" || liveness.Unanswered(c.ix.liveness.State(publisher)) || len(c.ix.store.PublisherAddrs(publisher)) == 0
 }
 
-// isWhole reports whether the ranges are contiguous from the first ad of the chain to the last range.
+// isCompleteChain reports whether the stored ranges of ads cover the chain from its first ad, without gaps.
 func isCompleteChain(ranges []store.Range) bool {
 	for n, r := range slices.Backward(ranges) {
 		if !r.From.Defined() || n == 0 || !ranges[n-1].To.Equals(r.From) {
@@ -238,15 +240,14 @@ func isCompleteChain(ranges []store.Range) bool {
 	return false
 }
 
-// source is another pool member from which content could be copied, with its answer: the requested chain parts that it
-// stores.
+// source is another pool member, together with its report of which requested content it can provide for copying.
 type source struct {
 	id peer.ID
 	copies.Answer
 }
 
-// ask concurrently asks all other pool members which of the wanted chain parts they store. It returns the members that
-// responded, sorted by descending number of parts. The result silent is true if any member failed to respond.
+// askMembers concurrently asks all other pool members which of the requested chain parts they store. It returns the
+// members that responded, those with the most parts first. anyFailed is true if any member did not respond.
 func (c *copier) askMembers(ctx context.Context, within time.Duration, wanted []copies.Part) (all []source, anyFailed bool) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
@@ -270,9 +271,9 @@ func (c *copier) askMembers(ctx context.Context, within time.Duration, wanted []
 	return all, anyFailed
 }
 
-// choose plans a copy from the pool member that stores the most of the requested chain parts. If no member stores a
-// part, choose leaves it to the ingester, which fetches from the publisher. The result has no Parts if there is nothing
-// to copy.
+// planCopy plans a copy from the pool member that can fulfill the most backfill requests. Requests that no member can
+// fulfill are left to the ingester, which fetches from the publisher. The result has no Parts if there is nothing to
+// copy.
 func (c *copier) planCopy(ctx context.Context) *copies.Copy {
 	cp := &copies.Copy{Number: rand.Uint64(), Since: time.Now()}
 	var failing []peer.ID // unavailable publishers, which may never have been fetched
@@ -292,7 +293,7 @@ func (c *copier) planCopy(ctx context.Context) *copies.Copy {
 		slow := slowerThanFetching(from.Answer)
 		for _, p := range from.Parts {
 			if slow && p.Left == 0 && !c.publisherUnavailable(p.Publisher) {
-				continue // the publisher can serve all of it faster
+				continue // fetching from the publisher is faster than copying
 			}
 			if had[p.Publisher] = true; n == 0 {
 				cp.From, cp.Find, cp.Parts = from.id, c.members.Load().find[from.id], append(cp.Parts, p)
@@ -324,8 +325,8 @@ func (c *copier) planCopy(ctx context.Context) *copies.Copy {
 	return cp
 }
 
-// slower reports whether copying the chain parts in a member's answer would be slower than fetching them from their
-// publishers.
+// slowerThanFetching reports whether copying the content that a pool member offers would take longer than fetching it
+// from its publishers.
 func slowerThanFetching(a copies.Answer) bool {
 	multihashes := uint64(0)
 	for _, p := range a.Parts {
@@ -334,7 +335,7 @@ func slowerThanFetching(a copies.Answer) bool {
 	return a.Postings > largeSource && multihashes < a.Postings/sourceReads
 }
 
-// carryOut runs a copy with retries, until it is complete or another source must be chosen.
+// runCopy runs a copy with retries, until it is complete or another source must be chosen.
 func (c *copier) runCopy(ctx context.Context, cp *copies.Copy) {
 	log := c.ix.log.With("from", cp.From)
 	p := copies.NewProgress(cp.From, c.ix.id, len(cp.Parts))
@@ -374,25 +375,26 @@ func (c *copier) runCopy(ctx context.Context, cp *copies.Copy) {
 	if err := errors.Join(c.client.End(), os.Remove(c.path)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		log.Error("cannot record the end of a copy", "err", err)
 	}
-	wait.Wake(c.wake) // look for older parts, or for another source
+	wait.Wake(c.wake) // check for further backfill requests, or for another source
 }
 
-// ended reports whether the backfill request for the chain part p no longer exists. If the publisher was closed or
-// released and then requested again, the original request has still ended: the running copy would miss the changes that
-// happened in between.
+// requestEnded reports whether the backfill request that p was created for no longer exists. A new request after the
+// publisher was closed or released does not count as the same request, because the running copy would miss the changes
+// made in between.
 func (c *copier) requestEnded(p copies.Part) bool {
 	w, _, err := c.ix.store.Revisit(p.Publisher)
 	a, _ := c.ix.store.Assignment(p.Publisher)
 	return err == nil && !(w.Fill && w.Copied && w.Top.Ad.Equals(p.Top) && (p.Opened.IsZero() || p.Opened.Equal(a.Time)))
 }
 
-// others reports whether a pool member other than the current source stores all chain parts that cp transfers.
+// hasOtherSource reports whether another pool member could replace the source indexer of cp, because it stores all the
+// content being copied.
 func (c *copier) hasOtherSource(ctx context.Context, cp *copies.Copy) bool {
 	all, _ := c.askMembers(ctx, askWithin, cp.Parts)
 	return slices.ContainsFunc(all, func(s source) bool { return s.id != cp.From && len(s.Parts) == len(cp.Parts) })
 }
 
-// finish records in the store that the copied chain parts are durable, which fulfills their backfill requests.
+// finish marks the backfill requests of a completed copy as fulfilled.
 func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 	taken := make(map[peer.ID]uint64)
 	for _, p := range cp.Parts {
@@ -405,7 +407,7 @@ func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 		if p.OnlyLeft {
 			taken[p.Publisher] = p.Left
 		}
-		if p.Behind { // the source has not seen the latest removals
+		if p.Behind { // the source indexer may have missed removals, so sync with the publisher
 			c.ix.liveness.Sync(peer.AddrInfo{ID: p.Publisher})
 		}
 	}
@@ -419,11 +421,12 @@ func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
 	return nil
 }
 
-// adopt makes the indexer an additional owner of those publishers in ids for which it has no ads yet. For each
-// publisher, adopt resumes the chain from the progress of the most advanced pool member, and requests a backfill of the
+// adopt makes this indexer an additional owner of the given publishers, without fetching their chains from the start.
+// For each publisher, it continues from the checkpoint of the most advanced pool member, and requests a backfill of the
 // older content. That member keeps its own role.
 //
-// adopt returns the adopted publishers. The caller must handle the publishers that no member stores.
+// adopt skips publishers that no member stores, and those for which this indexer already has ads. It returns the
+// adopted publishers.
 func (c *copier) adopt(ctx context.Context, within time.Duration, ids []peer.ID) map[peer.ID]bool {
 	var wanted []copies.Part
 	members := c.members.Load()

@@ -555,7 +555,7 @@ func TestWhatAPublisherNoLongerServesIsCopied(t *testing.T) {
 		text, _ := nodes[1].ix.store.PublisherError(small.info.ID)
 		return text != ""
 	})
-	wait.Wake(nodes[1].ix.copier.wake) // as after lookAgain
+	wait.Wake(nodes[1].ix.copier.wake) // as after recheckInterval
 	nodes[1].whole(small.info.ID)
 	nodes[1].wantFound(map[string]string{"small old": "first", "small new": "first"}, "small old", "small new")
 	nodes[1].eventually("nothing is missed", func() bool {

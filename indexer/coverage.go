@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Coverage returns the chain ranges that the indexer stores durably. The result is cached, and may be up to coverageAge
-// old.
+// Coverage returns which ads of each publisher's chain the indexer stores durably. The result is cached, and may be up
+// to coverageAge old.
 func (r local) Coverage(context.Context) (admin.Coverage, error) {
 	if err := r.assignerMode(); err != nil {
 		return admin.Coverage{}, err
@@ -24,7 +24,7 @@ func (r local) Coverage(context.Context) (admin.Coverage, error) {
 	return said.Coverage, said.err
 }
 
-// covered is a cached result of the coverage method. It must not be modified.
+// cachedCoverage is a cached result of the coverage method. It must not be modified.
 type cachedCoverage struct {
 	admin.Coverage
 	err error
@@ -37,8 +37,8 @@ func (r local) coverage() (admin.Coverage, error) {
 	frozen := r.ix.disk.Frozen()
 	held := max(frozen.Held-coverageAge, 0) // allow for the age of the cached result
 	c := admin.Coverage{ID: r.ix.id, AsOf: time.Now().UTC(), HeldSeconds: held.Seconds()}
-	// Frontends keep relying on a report of Frozen for the duration holdings.ReliedOn. If a maintenance hold ends
-	// sooner than that, do not report the indexer as frozen.
+	// Frontends trust a report that the indexer is frozen for some time (holdings.ReliedOn). If a maintenance hold will
+	// end before that time is up, do not report the indexer as frozen.
 	c.Frozen = frozen.Frozen && (held > holdings.ReliedOn || frozen.By != admin.FrozenByMaintenance)
 	version, states, err := r.states("")
 	if err != nil {

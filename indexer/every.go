@@ -13,9 +13,9 @@ const (
 	maxPause = time.Minute
 )
 
-// every calls f repeatedly until ctx ends. Between calls, it pauses for twenty times the duration of the last call,
-// which bounds the share of CPU that f uses. The argument least is the minimum pause. A slow call extends the pause to
-// at most maxPause, so that one stall does not suspend f for hours.
+// runPeriodically calls f repeatedly until ctx ends. Between calls, it pauses for twenty times the duration of the last
+// call, which bounds the share of CPU that f uses. That pause is capped at maxPause, so that one stall does not suspend
+// f for hours. It is never shorter than minInterval.
 func runPeriodically(ctx context.Context, minInterval time.Duration, f func()) error {
 	for {
 		start := time.Now()

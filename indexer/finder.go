@@ -104,7 +104,7 @@ func (f localFinder) yieldAll(values []store.Value, yield func(find.ProviderResu
 	return found, nil
 }
 
-// shown parses a provider's addresses, and returns those that clients can dial. The result may be empty.
+// dialableAddrs parses a provider's addresses, and returns those that clients can dial. The result may be empty.
 func (ix *Indexer) dialableAddrs(texts []string) []multiaddr.Multiaddr {
 	return slices.DeleteFunc(httpath.Parse(texts), func(a multiaddr.Multiaddr) bool {
 		if ip, err := manet.ToIP(a); err == nil && ip.To4() != nil {
@@ -197,7 +197,7 @@ func (f localFinder) Stats(context.Context) (find.Stats, error) {
 	}, nil
 }
 
-// hidden reports whether a provider is omitted from lookup results, because the policy does not allow it or its
+// isHidden reports whether a provider is omitted from lookup results, because the policy does not allow it or its
 // publisher is inactive.
 func (ix *Indexer) isHidden(provider, publisher peer.ID) bool {
 	return !ix.policy.Allowed(provider) || ix.liveness.IsInactive(publisher)

@@ -17,9 +17,9 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Close makes the indexer stop ingesting new content of the publishers, while it keeps their existing content (the
-// holder role). It returns an offer for each publisher, with which another indexer can resume the chain. The progress
-// in the offers is durable when Close returns.
+// Close makes the indexer stop ingesting new content from the publishers. It keeps their existing content. It returns
+// an offer for each publisher, with which another indexer can resume the chain. The progress in the offers is durable
+// when Close returns.
 func (r local) Close(_ context.Context, publishers []peer.ID) ([]admin.Offer, error) {
 	if err := r.batchMode(len(publishers)); err != nil {
 		return nil, err
@@ -97,8 +97,8 @@ func (ix *Indexer) takeOver(batch []store.Takeover, infos []peer.AddrInfo) []err
 			continue
 		}
 		ix.liveness.Assigned(t.Publisher)
-		// Cancel any sync that started before the takeover. Such a sync gives ads positions below the new checkpoint,
-		// so it would skip new ads.
+		// Cancel any sync that started before the takeover. That sync would place new ads before the new checkpoint, so
+		// they would be skipped as already done.
 		ix.ingester.Forget(t.Publisher)
 		ix.log.Info("publisher taken over", "publisher", t.Publisher, "from", t.From, "height", t.Height, "providers", len(t.Providers))
 		ix.liveness.Sync(infos[n])
@@ -106,7 +106,7 @@ func (ix *Indexer) takeOver(batch []store.Takeover, infos []peer.AddrInfo) []err
 	return errs
 }
 
-// takeover validates an offer, and converts it to a store.Takeover and the publisher's addresses.
+// parseOffer validates an offer, and converts it to a store.Takeover and the publisher's addresses.
 func (r local) parseOffer(from peer.ID, o admin.Offer) (t store.Takeover, info peer.AddrInfo, err error) {
 	t = store.Takeover{Publisher: o.Publisher, From: from, Time: time.Now(), Height: o.Height}
 	info.ID = o.Publisher
@@ -144,9 +144,9 @@ func (r local) parseOffer(from peer.ID, o admin.Offer) (t store.Takeover, info p
 	return t, info, nil
 }
 
-// offered converts another indexer's provider records for a publisher to store entries. It also returns the publisher's
-// addresses, and the checkpoint (mark) from which to resume the chain. The checkpoint is zero if the whole chain must
-// be ingested.
+// convertProviders converts the provider records that another indexer has for a publisher to their stored form. It also
+// returns the publisher's addresses, and the checkpoint from which to resume the chain. The checkpoint is zero if the
+// whole chain must be ingested.
 func (ix *Indexer) convertProviders(
 	publisher peer.ID, infos []find.ProviderInfo,
 ) (providers []store.Provider, mark store.AdRef, addrs []multiaddr.Multiaddr, err error) {
@@ -169,9 +169,9 @@ func (ix *Indexer) convertProviders(
 				p.Extended = new(extendedSet(false, x.Providers, x.Metadatas))
 			}
 			for _, c := range x.Contextual {
-				// A context ID can grow beyond the size limit if the other indexer sends it only as a JSON string,
-				// because each invalid byte becomes the three bytes of U+FFFD. No content has such an ID, so omit the
-				// context. Rejecting the record would block the handoff for ever.
+				// Omit a context whose ID exceeds the size limit. This happens if the other indexer sends a binary ID
+				// as a JSON string, where each invalid byte becomes the three bytes of U+FFFD. No content has the
+				// mangled ID, and rejecting the whole record would block the handoff forever.
 				if len(c.ContextID) > store.MaxContextIDBytes {
 					ix.log.Warn("omitting the extended providers of a context: the other indexer did not send its binary ID intact",
 						"provider", p.ID)

@@ -13,7 +13,7 @@ import (
 const (
 	// durableLagLong is how long a commit may wait to be synced to disk before the store is reported as slow.
 	durableLagLong = 5 * time.Second
-	// lately is how long a health condition stays active after the last event that caused it.
+	// recentWindow is how long a health condition stays active after the last event that caused it.
 	recentWindow = 10 * time.Minute
 	// unfetchedTries is the number of failures after which an announced publisher is reported as never fetched.
 	unfetchedTries = 4

@@ -106,8 +106,8 @@ type Config struct {
 	AssignedOnly bool
 	// AllowPrivate allows connections to publishers at private and loopback addresses.
 	AllowPrivate bool
-	// AnyPublisher sets Publish in the policy, so that any signer may publish ads for any provider, apart from the
-	// policy's exceptions.
+	// AnyPublisher allows any signer to publish ads for any provider, apart from the policy's exceptions. It forces the
+	// policy's Publish field to true.
 	AnyPublisher bool
 	// Follow lists the base URLs of other indexes to track. Whenever the provider list of such an index shows a new
 	// head, the indexer syncs that publisher. Follow cannot be combined with AssignedOnly: in a pool, the assigner
@@ -161,8 +161,10 @@ type Config struct {
 	// context, lookup clients are asked to close their connections.
 	Draining <-chan struct{}
 	// AwayFor is how long frontends may answer lookups without this indexer after Draining is closed. They do so only
-	// if other indexers have all of its content. The indexer calls Left once the frontends have been informed, and the
-	// caller may then cancel Run's context. Zero disables the feature, and Left may then be nil.
+	// if other indexers have all of its content. Zero disables the feature.
+	//
+	// Left is a callback that the indexer calls once the frontends have been informed. The caller may then cancel Run's
+	// context. Left may be nil if AwayFor is zero.
 	AwayFor time.Duration
 	Left    func()
 	// Access controls which requests the admin API accepts.
@@ -251,7 +253,7 @@ type Indexer struct {
 	unassigned sync.Map
 
 	closers []func() error // close the open components; called in reverse order
-	close   func() error   // calls the end method once
+	close   func() error   // calls closeComponents once
 
 	// reindexingFailures tracks failures to read the reindex progress, which the assigner requests in every poll.
 	reindexingFailures wait.Streak
@@ -513,8 +515,8 @@ func (ix *Indexer) closeComponents() (err error) {
 	return err
 }
 
-// policyChanged reacts to a change of the policy. It schedules a scan that gives the indexer the owner role for
-// unblocked publishers whose content it stores. It also cancels the syncs of newly blocked publishers.
+// policyChanged reacts to a change of the policy. It cancels the syncs of newly blocked publishers. It also schedules a
+// scan for newly unblocked publishers, so that the indexer becomes the owner of those whose content it stores.
 func (ix *Indexer) policyChanged(change policy.Change) {
 	ix.inventory.adoptSoon()
 	for _, id := range change.Blocked(maps.Keys(ix.liveness.Snapshot())) {

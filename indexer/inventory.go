@@ -21,15 +21,15 @@ const (
 	// inventoryRetry is the delay before the inventory retries after it has failed to adopt publishers or to delete
 	// released content.
 	inventoryRetry = 10 * time.Second
-	// unassignedRest is how long a report of unassigned content is cached, as a multiple of the time needed to compute
-	// the report. This limits the reports to 5 % of one CPU.
+	// unassignedCacheFactor is how long a report of unassigned content is cached, as a multiple of the time needed to
+	// compute the report. This limits the reports to 5 % of one CPU.
 	unassignedCacheFactor = 20
 )
 
-// inventory ensures that the pool knows about all content of an indexer that is a pool member. It has three tasks:
+// inventory ensures that the pool knows about all content that this indexer stores. It has three tasks:
 //   - Adoption makes the indexer the owner of publishers whose content is already in the store.
 //   - A sweep deletes the records that released publishers leave behind.
-//   - A report lists the content for whose publisher the indexer still has no role.
+//   - A report lists any remaining content whose publisher is not assigned to the indexer.
 type inventory struct {
 	store    bulk.Inventory
 	adoption bulk.Adoption
@@ -105,7 +105,7 @@ func (v *inventory) adopt(ctx context.Context) error {
 	return err
 }
 
-// unassigned reports the stored content for whose publishers the indexer has no role, or returns nil if there is none.
+// unassigned reports stored content whose publishers are not assigned to this indexer, or returns nil if there is none.
 // The report is cached under the key rolesVersion.
 func (v *inventory) unassigned(ctx context.Context, rolesVersion string) *admin.Unassigned {
 	return v.report.Get(rolesVersion, func(time.Time) *admin.Unassigned {

@@ -15,8 +15,9 @@ import (
 	"github.com/signpost-index/signpost/internal/service/metering"
 )
 
-// meteringRest is how long the providers' multihash counts are cached, as a multiple of the time needed to compute
-// them. Counting thus uses at most 5 % of one CPU regardless of the index size, and no CPU while there are no requests.
+// meteringCacheFactor is how long the providers' multihash counts are cached, as a multiple of the time needed to
+// compute them. Counting thus uses at most 5 % of one CPU regardless of the index size, and no CPU while there are no
+// requests.
 const meteringCacheFactor = 20
 
 // meter counts the multihashes of each provider on demand. Like the provider list, the counts require no token, because
@@ -95,8 +96,8 @@ func (m *meter) count() error {
 	return nil
 }
 
-// chainOf returns the ranges of a provider's chain that the indexer stores. If the indexer has no pool role for the
-// publisher, chainOf returns the whole chain.
+// chainOf returns which ads of a provider's chain the indexer stores. If the publisher is not assigned to the indexer,
+// chainOf returns the whole chain.
 func (m *meter) chainOf(provider peer.ID) (metering.Chain, error) {
 	_, publisher, _, err := m.jobs.store.ProviderEntry(provider)
 	chain := metering.Chain{Publisher: publisher.String(), Ranges: []admin.Range{{}}}

@@ -25,7 +25,7 @@ func TestAnybodyCanReadTheCounts(t *testing.T) {
 		}
 		return m
 	}
-	// Counts stay for meteringRest times as long as it took to make them, which is long on a busy machine.
+	// Counts stay for meteringCacheFactor times as long as it took to make them, which is long on a busy machine.
 	await := func(what string, so func(metering.Report) bool) {
 		t.Helper()
 		for start := time.Now(); !so(counts()); <-time.After(5 * time.Millisecond) {

@@ -78,8 +78,8 @@ func (o local) Reindex(context.Context) (done admin.Reindexed, err error) {
 	return done, nil
 }
 
-// reindexing returns the progress of a reindex. The result left is the number of publishers whose ads still have to be
-// reapplied, and passedOver is how many of those publishers this indexer cannot reindex.
+// reindexing returns the number of publishers whose ads still have to be reapplied. passedOver is how many of them this
+// indexer cannot reindex.
 func (ix *Indexer) reindexing() (remaining, passedOver int, err error) {
 	publishers, err := ix.store.ReapplyingOf()
 	for p, lost := range publishers {
@@ -118,10 +118,10 @@ func (o local) MarkWhole(_ context.Context, force bool) error {
 	return nil
 }
 
-// mayBeWhole returns ErrBusy if lost content may not have been restored yet.
+// checkRestoreComplete returns ErrBusy if lost content may not have been restored yet.
 func (ix *Indexer) checkRestoreComplete() error {
-	// Running syncs do not block the request if the indexer is only catching up after a restore from a snapshot. The
-	// operator then wants to stop waiting for publishers that are gone, whose syncs would never finish.
+	// After a restore from a snapshot, ignore running syncs unless the store is also damaged. The operator uses this
+	// request to stop waiting for publishers that are gone, and their syncs would never finish.
 	onlyRestored := ix.restored.missError() != nil && ix.store.Condition().LostShare == 0
 	_, passedOver, err := ix.reindexing()
 	switch n := len(ix.ingester.Syncing()); {

@@ -45,8 +45,8 @@ func (r local) SetPoolMap(_ context.Context, m admin.PoolMap) error {
 	}
 	r.ix.mapping.Lock()
 	defer r.ix.mapping.Unlock()
-	// If m is not newer than the map in memory, also check the version in the file. If the file is damaged, m replaces
-	// it.
+	// Skip the write only if both the map in memory and the file are up to date. Checking the file lets m replace a
+	// damaged one.
 	if r.ix.copier.members.Load().version >= m.Version && r.ix.readPoolMap().Version >= m.Version {
 		return nil
 	}
@@ -57,11 +57,10 @@ func (r local) SetPoolMap(_ context.Context, m admin.PoolMap) error {
 	return nil
 }
 
-// poolStateFile is the file in the data directory that stores this indexer's copy of the pool's operator settings
-// (intents).
+// poolStateFile is the file in the data directory that stores this indexer's copy of the pool's operator settings.
 const poolStateFile = "poolstate.json"
 
-// openPoolState returns the HTTP handler that stores and serves this indexer's copy of the operator settings (intents).
+// openPoolState returns the HTTP handler that stores and serves this indexer's copy of the pool's operator settings.
 func (ix *Indexer) openPoolState() http.Handler {
 	state, err := poolstate.Open(filepath.Join(ix.cfg.DataDir, poolStateFile))
 	if err != nil {

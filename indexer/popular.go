@@ -91,7 +91,7 @@ type wantedGroup struct {
 	*bulk.Group[store.Value]
 	origin recordOrigin
 	refs   []bulk.Ref // the records that may match the query, newest first
-	needed int        // number of refs that can yield results for the chosen providers
+	needed int        // how many of these records can yield results for the chosen providers
 }
 
 // wantedProvider is a provider or extended provider with at least one result that passes the query's filters.
@@ -102,7 +102,8 @@ type wantedProvider struct {
 	results int // a lower bound on the number of its results
 }
 
-// resultSource links a group of records to a provider for which each of those records yields a result.
+// resultSource records that each record in a group yields a result for a provider. Both are identified by their index
+// in the popularLookup.
 type resultSource struct {
 	group, provider int
 	// sameMetadata is true if all these results carry the extended provider's own metadata, instead of the metadata of
@@ -152,8 +153,8 @@ func (l *popularLookup) filterGroups() error {
 	return nil
 }
 
-// addGroup adds a group of records and its providers to the lookup. results are the results of the group's newest
-// record that pass the query's filters.
+// addGroup adds a group of records and its providers to the lookup. The providers are taken from the given results,
+// which belong to the group's newest record and have passed the query's filters.
 func (l *popularLookup) addGroup(g wantedGroup, results []find.ProviderResult) {
 	for i := range results {
 		r := &results[i]
@@ -204,7 +205,8 @@ func wantedRefs(refs []bulk.Ref, contexts map[uint32]bool, q *selection.Query) [
 	for i := 0; i < len(refs) && len(wanted) <= limit; i++ {
 		ref := &refs[i]
 		if len(contexts) > 0 {
-			// A fingerprint match may be a false positive, so do not drop other records with the same metadata.
+			// A matching context fingerprint may be a false positive. Do not deduplicate by metadata yet, or a false
+			// match could displace a true one.
 			if contexts[ref.Context] {
 				wanted = append(wanted, *ref)
 			}
@@ -239,12 +241,12 @@ func (l *popularLookup) chooseProviders() {
 		switch {
 		case !q.Distinct:
 			p.results += n
-		case len(q.Contexts) > 0: // refs may contain equal metadata
+		case len(q.Contexts) > 0: // the records may all be duplicates, so count only one
 			p.results = 1
 		case s.sameMetadata:
 			n = 1
 			fallthrough
-		default: // different groups may contain equal metadata
+		default: // groups may duplicate each other, so count only the largest
 			p.results = max(p.results, n)
 		}
 		g.needed = max(g.needed, n)

@@ -29,7 +29,7 @@ func (ix *Indexer) publisherStatus(id peer.ID, syncs ingest.SyncStatus) publishe
 		status.Readings = []judge.Reading{reading}
 		return status
 	}
-	// If the indexer has no pool role for the publisher, clients derive the status from the provider record. That
+	// For a publisher that is not assigned to this indexer, clients derive the status from the provider record. That
 	// record does not exist until the first advertisement is applied, so report the progress here until then.
 	progress := ix.store.ProgressSummary(id)
 	if ix.policy.Admit(id) == nil && !progress.Mark.Ad.Defined() && progress.AppliedCount == 0 {

@@ -76,7 +76,7 @@ func (ix *Indexer) usesAddrs(announced peer.AddrInfo) bool {
 	return !slices.ContainsFunc(announced.Addrs, isNew) && multiaddr.Contains(announced.Addrs, stored[0])
 }
 
-// settled reports whether an announce requires no work. That is the case if the announced head has already been
+// needsNoSync reports whether an announce requires no work. That is the case if the announced head has already been
 // processed in this publisher's chain, and no other ad is pending.
 func (ix *Indexer) needsNoSync(publisher peer.ID, head cid.Cid) bool {
 	st, ok, err := ix.store.AdState(head)

@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// markStride is used when MarkAdProcessed is given an unknown ad. That ad's position is the publisher's highest
-// position plus markStride. Ingest leaves the same distance between the positions of two chain walks.
+// markStride is the distance by which MarkAdProcessed places an unknown ad beyond the publisher's highest known
+// position. Ingest leaves the same distance between two walks of a chain.
 const markStride = store.Position(1) << 32
 
 // Limits of the polling overrides for a publisher.

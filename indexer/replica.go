@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// In a replicated pool, an indexer adds the age of its progress to advertisement statuses and provider records.
+// In a replicated pool, advertisement statuses and provider records say how long ago the indexer processed an ad.
 // Frontends and assigners use that age to decide what the pool may report as indexed; see holdings.Confirmed.
 
 // replicas returns the number of replicas that the pool keeps, or 0 if no assigner has said so.
@@ -65,7 +65,8 @@ func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
 	if ix.replicas() < 2 {
 		return info
 	}
-	// After an error, the record gets no checkpoints, so it is not used as evidence that any ad is indexed.
+	// If the role cannot be read, continue with an empty state. The record then lists no checkpoints, so it is not used
+	// as evidence that any ad is indexed.
 	st, known, err := ix.store.RoleState(info.Publisher.ID)
 	if err == nil && (!known || st.Role != store.RoleOwner) {
 		return info
@@ -132,8 +133,8 @@ func (h *checkpointHistory) record(states []store.RoleState, now time.Time) {
 	h.byPublisher = next
 }
 
-// earlier returns up to two past checkpoints of a publisher that are lower than the given height. One is the highest
-// checkpoint that is at least holdings.ReportedAfter old. The other is the highest that is at least
+// earlierCheckpoints returns up to two past checkpoints of a publisher that are lower than the given height. One is the
+// highest checkpoint that is at least holdings.ReportedAfter old. The other is the highest that is at least
 // holdings.RelayedAfter old. If both are the same checkpoint, it is returned once.
 func (h *checkpointHistory) earlierCheckpoints(publisher peer.ID, below uint64, now time.Time) []find.Checkpoint {
 	h.mu.Lock()

@@ -26,15 +26,15 @@ import (
 // correct even if they cannot reach the indexer, because it ingests nothing new during the hold.
 
 const (
-	// toldWithin is the time that frontends need to learn of a maintenance hold. They poll every three seconds, with a
-	// timeout of two seconds.
+	// holdNoticeDelay is the time that frontends need to learn of a maintenance hold. They poll every three seconds,
+	// with a timeout of two seconds.
 	holdNoticeDelay = 6 * time.Second
 	// catchUpWithin limits how long /health fails after a maintenance hold, while the indexer catches up.
 	catchUpWithin = 30 * time.Second
 )
 
-// leave waits for shutdown to start, and then starts a maintenance hold, during which the indexer stays frozen. It
-// calls Config.Left once frontends have had time to learn of the hold.
+// prepareRestart waits for shutdown to start, and then starts a maintenance hold, during which the indexer stays
+// frozen. It calls Config.Left once frontends have had time to learn of the hold.
 func (ix *Indexer) prepareRestart(ctx context.Context) {
 	select {
 	case <-ctx.Done():
@@ -59,7 +59,7 @@ func (ix *Indexer) prepareRestart(ctx context.Context) {
 	ix.cfg.Left()
 }
 
-// onlyHere lists the publishers with content that, according to the pool map, no other indexer has.
+// unreplicatedPublishers lists the publishers with content that, according to the pool map, no other indexer has.
 func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) (publishers []peer.ID) {
 	if m.Summary != nil {
 		return nil // a summary does not list publishers
@@ -84,7 +84,7 @@ func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) 
 	return publishers
 }
 
-// thaw unfreezes the indexer if it was frozen for a maintenance hold that has expired.
+// unfreezeAfterHold unfreezes the indexer if it was frozen for a maintenance hold that has expired.
 func (ix *Indexer) unfreezeAfterHold() {
 	if s := ix.disk.Frozen(); s.By != admin.FrozenByMaintenance || s.Held > 0 {
 		return
@@ -110,7 +110,8 @@ func (ix *Indexer) ready() (ready bool, text string) {
 		return true, ""
 	}
 	c, err := local{ix}.Coverage(context.Background())
-	// The report is cached, so it may still describe the frozen indexer, which reports skipped ads in Passed instead of More.
+	// Also check Passed. The cached report may date from when the indexer was frozen, and a frozen indexer reports
+	// skipped ads in Passed instead of More.
 	behind := func(p admin.CoveredPublisher) bool { return p.Role == admin.RoleOwner && (p.More || p.Passed != "") }
 	if err == nil && slices.ContainsFunc(c.Publishers, behind) {
 		return false, "it is catching up with content that was published during its restart"

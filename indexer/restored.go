@@ -25,15 +25,15 @@ import (
 // when it has caught up. The name must match that in package store/snapshot.
 const restoredFile = "restored"
 
-// restored tracks the catch-up of an indexer whose data directory was restored from a snapshot. The indexer may have
-// reported content as indexed after the snapshot was taken, and that content is now missing. A lookup that finds
+// restoreTracker tracks the catch-up of an indexer whose data directory was restored from a snapshot. The indexer may
+// have reported content as indexed after the snapshot was taken, and that content is now missing. A lookup that finds
 // nothing is therefore inconclusive until the indexer has caught up with all publishers. A restart resets the tracking,
 // because the indexer then fetches all heads again.
 type restoreTracker struct {
 	ix   *Indexer
 	path string
 	all  []peer.ID // the publishers in the store when it was opened
-	// heads holds the first head that was fetched from each publisher. Only the look method accesses it.
+	// heads holds the first head that was fetched from each publisher. Only updateWaiting uses it.
 	heads map[peer.ID]cid.Cid
 	// waiting lists the publishers with which the indexer has not caught up yet, or is nil if there are none. The slice
 	// is sorted and immutable.
@@ -70,7 +70,7 @@ func openRestored(ix *Indexer) *restoreTracker {
 	return r
 }
 
-// look updates the list of publishers with which the indexer has not caught up.
+// updateWaiting updates the list of publishers with which the indexer has not caught up.
 func (r *restoreTracker) updateWaiting() {
 	before := r.waiting.Load()
 	if before == nil {
@@ -85,7 +85,7 @@ func (r *restoreTracker) updateWaiting() {
 	r.waiting.CompareAndSwap(before, &left) // fails if an operator has ended the wait
 }
 
-// settled reports whether the indexer has caught up with a publisher, or no longer needs to.
+// caughtUp reports whether the indexer has caught up with a publisher, or no longer needs to.
 func (r *restoreTracker) caughtUp(id peer.ID, phase store.Phase) bool {
 	if _, ok := r.replicated.Load(id); ok {
 		return true
@@ -113,8 +113,8 @@ func (r *restoreTracker) caughtUp(id peer.ID, phase store.Phase) bool {
 	return mark.Ad == head || err == nil && known && first.Publisher == id && first.Pos <= mark.Pos
 }
 
-// headOf returns the most recent head that was fetched since the indexer started. The result none is true if the
-// publisher responded that it has no head.
+// headOf returns the most recent head that was fetched since the indexer started. emptyChain is true if the publisher
+// responded that it has no head.
 func headOf(s ingest.SyncStatus) (head cid.Cid, emptyChain bool) {
 	runs := s.ScanHistory
 	if s.Scan != nil {
@@ -139,7 +139,7 @@ func (r *restoreTracker) end(why string) {
 	}
 }
 
-// miss returns the error for a lookup that found nothing. It is nil unless the indexer is catching up.
+// missError returns the error for a lookup that found nothing. It is nil unless the indexer is catching up.
 func (r *restoreTracker) missError() error {
 	if r.waiting.Load() == nil {
 		return nil
@@ -147,8 +147,8 @@ func (r *restoreTracker) missError() error {
 	return inconclusiveError("publishers since the restored snapshot")
 }
 
-// undecided returns the error for a lookup that found nothing while content may be missing. Frontends treat it as a
-// partial result instead of a failure, and continue to query the indexer.
+// inconclusiveError returns the error for a lookup that found nothing while content may be missing. Frontends treat it
+// as a partial result instead of a failure, and continue to query the indexer.
 func inconclusiveError(missing string) error {
 	return &find.PartialError{Missing: []string{"(" + missing + ")"}}
 }

@@ -17,7 +17,7 @@ const maxSeenProviders = 1 << 14
 
 // seenProvider is a provider's registry entry in the form that results need. It is immutable.
 type seenProvider struct {
-	version    uint64 // version of the provider registry before the entry was read
+	version    uint64 // version of the provider registry when the read began
 	known      bool
 	publisher  peer.ID
 	info       *peer.AddrInfo
@@ -137,9 +137,9 @@ func expand(dst []find.ProviderResult, v *store.Value, info *peer.AddrInfo, chai
 	return dst
 }
 
-// appendResults appends a result for each extended provider of the record v. The set may list the record's main
-// provider too. That entry is skipped if its metadata equals the record's. If that entry has no addresses, its result
-// uses the main provider's addresses, from the argument own.
+// appendResults appends a result for each extended provider of the record v. If the set also lists the record's main
+// provider, that entry is skipped unless its metadata differs from the record's. Its addresses default to those of
+// mainProvider.
 func (set *parsedSet) appendResults(dst []find.ProviderResult, v *store.Value, mainProvider *peer.AddrInfo, at store.Place) []find.ProviderResult {
 	for i, x := range set.Providers {
 		r := find.ProviderResult{ContextID: v.ContextID, Metadata: x.Metadata, Position: positionOf(at, true), Provider: &set.infos[i]}
@@ -161,8 +161,8 @@ func (set *parsedSet) appendResults(dst []find.ProviderResult, v *store.Value, m
 // such a result: one wrote the record, and the other wrote the set of extended providers. newerPlace returns the place
 // of the newer advertisement, or the zero Place if the two are not comparable.
 //
-// A later update of the record or of the set has a greater height than both advertisements. So if two indexers return
-// different results, the greater height identifies the more up-to-date one.
+// Any later update of the record or the set increases this height. If two indexers return different results, the one
+// with the greater height is therefore more recent.
 func newerPlace(record, set store.Place) store.Place {
 	switch {
 	case set.Chain != record.Chain || set.Height == 0:

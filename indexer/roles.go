@@ -58,7 +58,8 @@ func (ix *Indexer) publisherRole(st store.RoleState) admin.PublisherRole {
 	return role
 }
 
-// addUnfetched sets role.LastError to the reason why nothing was ever fetched from the publisher, if that is the case.
+// addUnfetched explains in role.LastError why nothing was ever fetched from the publisher. It does nothing if the
+// publisher has been reached before.
 func (r local) addUnfetched(role *admin.PublisherRole) {
 	if len(r.ix.store.PublisherAddrs(role.Publisher)) > 0 {
 		return
@@ -179,9 +180,8 @@ func (r local) releaseAll(ctx context.Context, publishers []peer.ID) (map[peer.I
 	return errs, nil
 }
 
-// release removes one publisher. It first cancels the publisher's sync, so that the sync cannot add a provider while
-// release examines the providers. Another sync may start before the store has released the publisher, so release
-// repeats until nothing remains.
+// release removes one publisher. It first cancels the publisher's sync, which could otherwise add a provider during the
+// removal. A new sync may start before the removal is complete, so the steps are repeated until nothing remains.
 func (r local) release(ctx context.Context, id peer.ID, candidates []peer.ID) error {
 	r.ix.liveness.Forget(id)
 	gone := func(p peer.ID) bool { return p == id }

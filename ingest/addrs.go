@@ -31,10 +31,10 @@ const (
 	// announced addresses that one sync tries in addition to the stored ones.
 	maxPublisherAddrs = 4
 	maxAnnouncedAddrs = 12
-	// maxAskedAddrs limits the number of addresses that one call of fetchHead tries. It includes maxAnnouncedAddrs
-	// twice, because more addresses can be announced while a head request is in flight.
+	// maxAskedAddrs limits the number of addresses that one call of fetchHead tries. It allows for two sets of
+	// announced addresses, because another announce can arrive while a head request is in flight.
 	maxAskedAddrs = maxPublisherAddrs + 2*maxAnnouncedAddrs
-	// hedgeDelay is how long the first address has to respond before the others are asked too.
+	// hedgeDelay is how long fetchHead waits for a publisher's first address before it tries the other addresses too.
 	hedgeDelay = time.Second
 	// reinstateWithin is how long a failed primary address remains eligible to be reinstated.
 	reinstateWithin = 24 * time.Hour
@@ -64,9 +64,9 @@ func (s *session) fetchHeadAt(ctx context.Context, addr multiaddr.Multiaddr) hea
 // fetchHead returns the head from the first address that serves one. It starts with one address, and asks all the
 // others when that address has failed or after hedgeDelay.
 //
-// Stored addresses take precedence over announced ones, so fetchHead waits for a stored address however slow it is.
-// That rule does not apply if the previous attempt failed at all addresses. If all addresses fail, the result contains
-// their errors.
+// Stored addresses take precedence over announced ones, so fetchHead waits for a stored address however slow it is. It
+// does not wait if the previous attempt failed at all addresses. If all addresses fail, the result contains their
+// errors.
 func (s *session) fetchHead(ctx context.Context, stored, announced []multiaddr.Multiaddr) headResult {
 	addrs := mergeAddrs(stored, announced)
 	if len(addrs) == 0 {
@@ -102,9 +102,9 @@ func (s *session) fetchHead(ctx context.Context, stored, announced []multiaddr.M
 			results[slices.IndexFunc(asked, r.addr.Equal)] = &r
 		case <-hedge.C:
 			ask(addrs)
-			// Also try the addresses announced in the meantime, so that a hanging old address cannot delay the switch
-			// to a new one. An unverified publisher has no stored address, and is excluded: its addresses must first
-			// pass the rate limits in worker.admit.
+			// Also try the addresses that were announced in the meantime, so that a hanging old address cannot delay
+			// the switch to a new one. Skip this for an unverified publisher, which has no stored address. Its
+			// addresses must first pass the rate limits in worker.admit.
 			if len(stored) > 0 {
 				ask(s.dialable(s.w.waitingAddrs()))
 			}
@@ -119,9 +119,8 @@ func (s *session) fetchHead(ctx context.Context, stored, announced []multiaddr.M
 	}
 }
 
-// firstSuccess returns the first result without an error, or nil if there is none. The parameter preferred is the
-// number of leading requests that take precedence. While such a request is in flight, firstSuccess ignores the results
-// after it.
+// firstSuccess returns the first result without an error, or nil if there is none. The first numPreferred requests take
+// precedence: while one of them is in flight, all later results are ignored.
 func firstSuccess(results []*headResult, numPreferred int) *headResult {
 	for n, r := range results {
 		if r == nil && n < numPreferred {
@@ -151,11 +150,12 @@ func joinFailures(results []*headResult) headResult {
 	return joined
 }
 
-// errMoved means that the session has to start over, because its lanes may be waiting for the old address.
+// errMoved restarts the session after the publisher's address has changed, because the session may still be waiting for
+// blocks from the old address.
 var errMoved = errors.New("the publisher has moved")
 
-// usePublisher makes the address that served the head r the primary address, from which blocks are then fetched. If
-// this is the publisher's first address, usePublisher syncs the store, so that the indexer can resume ingest after a
+// usePublisher switches to the address in r. That address becomes the primary address, from which blocks are fetched.
+// If this is the publisher's first address, usePublisher syncs the store, so that the indexer can resume ingest after a
 // crash.
 func (s *session) usePublisher(r headResult) error {
 	s.pub.Store(&source{r.pub})
@@ -243,8 +243,8 @@ func mergeAddrs(first, then []multiaddr.Multiaddr) []multiaddr.Multiaddr {
 	return out
 }
 
-// addrState is what the ingester remembers about a publisher's addresses between sessions. Only the
-// scanner of the publisher's session uses it.
+// addrState is what the ingester remembers about a publisher's addresses between sessions. Only the session's main
+// goroutine (the scanner) uses it.
 type addrState struct {
 	unreachable bool // the last head request failed at all addresses
 

@@ -23,7 +23,7 @@ const (
 	maxAheadAd = 8 << 10
 )
 
-// ahead is a prefetcher of ads for walks along a chain. Without prefetching, a walk needs one round trip per ad,
+// prefetcher fetches ads in advance for walks along a chain. Without prefetching, a walk needs one round trip per ad,
 // because it learns each CID only from the ad that it loaded last. Given a list of the chain's CIDs, the prefetcher
 // fetches many ads concurrently before the walk reaches them.
 //
@@ -38,7 +38,7 @@ type prefetcher struct {
 	noLists     bool                    // do not ask the publisher for lists
 	list        []cid.Cid               // ads still to be prefetched, in walk order
 	last        cid.Cid                 // where the next list request starts; undefined if none is needed
-	started     map[cid.Cid]chan []byte // started prefetches; a nil block means that the walk must fetch it
+	started     map[cid.Cid]chan []byte // prefetches by ad; a channel yields nil if its prefetch failed
 }
 
 func newPrefetcher(ctx context.Context, s *session) *prefetcher {
@@ -46,8 +46,8 @@ func newPrefetcher(ctx context.Context, s *session) *prefetcher {
 	return &prefetcher{s: s, ctx: ctx, cancel: cancel, noLists: s.i.cfg.MirrorFrom != nil, started: make(map[cid.Cid]chan []byte)}
 }
 
-// ad returns an ad and its block like session.loadAd, but uses prefetched blocks and starts further prefetches. The
-// optional function known reports whether the walk will stop at a given ad.
+// loadAd returns an ad and its block like session.loadAd, but uses prefetched blocks and starts further prefetches. The
+// optional function stopsAt reports whether the walk will stop at a given ad.
 func (a *prefetcher) loadAd(ctx context.Context, c cid.Cid, stopsAt func(cid.Cid) (bool, error)) (*schema.Advertisement, []byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, nil, err
@@ -90,7 +90,8 @@ func (a *prefetcher) fetch(ctx context.Context, stopsAt func(cid.Cid) (bool, err
 	}
 }
 
-// begin starts fetching ads, in one batch request if the publisher supports that, and otherwise in one request each.
+// startBatch starts fetching ads, in one batch request if the publisher supports that, and otherwise in one request
+// each.
 func (a *prefetcher) startBatch(ads []cid.Cid) {
 	came := make([]chan []byte, len(ads))
 	for n, ad := range ads {
@@ -115,8 +116,8 @@ func (a *prefetcher) startBatch(ads []cid.Cid) {
 	})
 }
 
-// more requests the next part of the chain's CID list from the publisher. If the publisher serves no lists, it uses
-// Config.List instead.
+// extendList requests the next part of the chain's CID list from the publisher. If the publisher serves no lists, it
+// uses Config.List instead.
 func (a *prefetcher) extendList(ctx context.Context, stopsAt func(cid.Cid) (bool, error)) {
 	source, before := a.s.pub.Load(), a.last
 	a.last = cid.Undef

@@ -14,7 +14,7 @@ import (
 const (
 	// allowancesKept limits the number of publishers whose usage is tracked. The least recently used are evicted.
 	allowancesKept = 20_000
-	// leastHold is the minimum pause for a publisher that has exceeded its quota, so that it does not start a new
+	// minQuotaPause is the minimum pause for a publisher that has exceeded its quota, so that it does not start a new
 	// session for every ad.
 	minQuotaPause = 10 * time.Second
 )
@@ -49,7 +49,7 @@ func newAllowances(limit Allowance) *allowances {
 	})}
 }
 
-// use charges ads and bytes to the publisher. It returns an *overAllowance if the publisher has to pause.
+// charge charges ads and bytes to the publisher. It returns an *overAllowance if the publisher has to pause.
 func (a *allowances) charge(publisher peer.ID, ads, bytes int64) error {
 	if a.limit == (Allowance{}) {
 		return nil
@@ -74,9 +74,8 @@ func (a *allowances) charge(publisher peer.ID, ads, bytes int64) error {
 	return nil
 }
 
-// hourly returns a limiter that allows n tokens per hour, or an unlimited one if n is not positive. The burst size is
-// one minute's worth of tokens. The parameter one is the cost of the largest single item, and is the minimum burst
-// size.
+// hourlyLimiter returns a limiter that allows n tokens per hour. If n is not positive, there is no limit. The burst
+// size is one minute's worth of tokens, but at least minBurst, so that the largest single item can pass.
 func hourlyLimiter(n, minBurst int64) *rate.Limiter {
 	limit := rate.Limit(float64(n) / time.Hour.Seconds())
 	if n <= 0 {

@@ -28,7 +28,8 @@ func reject(format string, args ...any) error {
 	return &rejection{fmt.Errorf(format, args...)}
 }
 
-// do makes one attempt to apply an ad. It returns the time of the next attempt, or the zero time if none is needed.
+// attempt makes one attempt to apply an ad. It returns the time of the next attempt, or the zero time if none is
+// needed.
 func (l *lane) attempt(ctx context.Context, j job) (again time.Time) {
 	err := l.apply(ctx, j)
 	if err == nil {
@@ -37,8 +38,8 @@ func (l *lane) attempt(ctx context.Context, j job) (again time.Time) {
 	if ctx.Err() != nil {
 		return time.Now()
 	}
-	// A full disk is not recorded as a failed attempt for the ad. The session continues, because removals and updates
-	// still work.
+	// A full disk is not the ad's fault, so it does not count as a failed attempt. The session continues, because
+	// removals and updates still work.
 	if errors.Is(err, store.ErrNoSpace) {
 		return l.recordDelay(time.Now().Add(wait.Backoff(1, l.i.cfg.AdRetryMin, l.i.cfg.AdRetryMin)), err)
 	}
@@ -51,8 +52,8 @@ func (l *lane) attempt(ctx context.Context, j job) (again time.Time) {
 	return l.scheduleRetry(j, err, k)
 }
 
-// later records why an ad failed and returns the time of its retry. If the ad has been failing for Config.GiveUpAfter
-// although the publisher serves other blocks, the indexer gives up on the ad instead.
+// scheduleRetry records why an ad failed and returns the time of its retry. It gives up instead if the ad has been
+// failing for Config.GiveUpAfter while the publisher serves other blocks.
 func (l *lane) scheduleRetry(j job, err error, k errorKind) time.Time {
 	now := time.Now()
 	if shouldGiveUp(j.Trouble, k, now, l.i.cfg.GiveUpAfter) && l.hasServed() {
@@ -79,8 +80,8 @@ func (l *lane) scheduleRetry(j job, err error, k errorKind) time.Time {
 	return l.recordDelay(t.Next, err)
 }
 
-// delayed counts a delayed ad in the metrics and stores err as the publisher's last error. It returns its argument
-// next, the time of the retry.
+// recordDelay counts a delayed ad in the metrics and stores err as the publisher's last error. It returns retryAt
+// unchanged.
 func (l *lane) recordDelay(retryAt time.Time, err error) time.Time {
 	l.i.metrics.adsDelayed.Inc()
 	l.st.failed()
@@ -122,13 +123,13 @@ func (l *lane) apply(ctx context.Context, j job) (err error) {
 	return nil
 }
 
-// rolesWait is the delay before an ad is restarted after the store has started or stopped accepting the ad's content.
-// AdWriter.Plan sees such a change before AdWriter.Put, which sees it only after a disk sync. An immediate restart
-// could therefore fail again.
+// rolesWait is the delay before an ad is restarted because the store has started or stopped accepting its content.
+// AdWriter.Plan sees that change immediately, but AdWriter.Put sees it only after a disk sync. Without the delay, the
+// two could disagree again.
 const rolesWait = 10 * time.Millisecond
 
-// beginsAgain reports whether an ad that failed with err should be restarted immediately, because its store.Plan is out
-// of date. There are two causes: a removal has deleted the multihashes written so far, or the store has started or
+// shouldRestart reports whether an ad that failed with err should be restarted immediately, because its store.Plan is
+// out of date. There are two causes: a removal has deleted the multihashes written so far, or the store has started or
 // stopped accepting content.
 func (l *lane) shouldRestart(ctx context.Context, err error) bool {
 	if err != nil {
@@ -184,7 +185,7 @@ func (l *lane) reject(j job, no *rejection) error {
 	return nil
 }
 
-// hasVerdict records the outcome of an ad in the metrics and the sync status.
+// recordOutcome records the outcome of an ad in the metrics and the sync status.
 func (s *session) recordOutcome(ad cid.Cid, v store.Verdict) {
 	s.i.metrics.applied(v)
 	s.st.applied()
@@ -252,7 +253,7 @@ func effectOf(ad *schema.Advertisement) store.EffectKind {
 	return store.EffectContent
 }
 
-// judge checks an ad's signature, its fields and the publishing policy. It returns the provider, or a *rejection.
+// validateAd checks an ad's signature, its fields and the publishing policy. It returns the provider, or a *rejection.
 func (s *session) validateAd(ad *schema.Advertisement) (peer.ID, error) {
 	signer, err := ad.Verify()
 	if err != nil {
@@ -348,9 +349,9 @@ func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan st
 	return n, err
 }
 
-// countRepeated adds an ad's multihashes to the metric of possible duplicates, if another indexer may store them too.
-// That is possible if this indexer took over the publisher and the ad's context ID is new to this indexer. The ad may
-// then be an update that repeats entries which the previous owner already stores.
+// countRepeated updates the metric of multihashes that may be stored twice in the pool. It counts an ad's multihashes
+// if this indexer took over the publisher from another indexer, and has not seen the ad's context ID before. The
+// previous owner may already store those multihashes under the same context ID.
 func (l *lane) countRepeated(w *store.AdWriter, mhs int) {
 	if !w.Fresh() {
 		return
@@ -371,7 +372,7 @@ func registryUpdate(ad *schema.Advertisement) *store.ProviderUpdate {
 		return u
 	}
 	set := &store.ExtendedSet{Override: ad.ExtendedProvider.Override}
-	provider, _ := ad.ProviderID() // judge has rejected ads with an invalid provider
+	provider, _ := ad.ProviderID() // validateAd has rejected ads with an invalid provider
 	for _, p := range ad.ExtendedProvider.Providers {
 		id, err := peer.Decode(p.ID)
 		addrs := validAddrs(p.Addresses)

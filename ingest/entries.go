@@ -40,7 +40,7 @@ func decodeEntriesCursor(b []byte, root cid.Cid) entriesCursor {
 	return entriesCursor{chunks: chunks, next: next}
 }
 
-// fetchEntries fetches an ad's entries, starting at the given cursor, and calls the function put for each chunk. A
+// fetchEntries fetches an ad's entries, starting at the given cursor, and passes each chunk to the callback. A
 // *rejection means that the entries can never be read; any other error may be transient.
 func (l *lane) fetchEntries(ctx context.Context, from entriesCursor, put putFunc) error {
 	for at := from; at.next.Defined(); {
@@ -60,9 +60,9 @@ func (l *lane) fetchEntries(ctx context.Context, from entriesCursor, put putFunc
 // are a HAMT, because reading a HAMT cannot be resumed. The slice and its elements are valid only during the call.
 type putFunc func([]multihash.Multihash, *entriesCursor) error
 
-// chunkBuffers holds the pooled buffers for decoding one chunk. A lane uses the buffers only while it has a CPU turn,
-// so there are about as many sets as CPUs. Buffers are not returned to the pool after a block of maxPooled bytes or
-// more, which is twice the size of a typical chunk.
+// chunkBuffers holds the pooled buffers for decoding one chunk. They are used only while a CPU slot is held, so there
+// are about as many sets as CPUs. To limit memory, they are not returned to the pool after decoding a block of at least
+// maxPooled bytes (twice the size of a typical chunk).
 type chunkBuffers struct {
 	decoder *schema.ChunkDecoder
 	mhs     []multihash.Multihash
@@ -70,8 +70,8 @@ type chunkBuffers struct {
 
 const maxPooled = 2 << 20
 
-// fetchChunk fetches, decodes and stores one chunk, and returns the cursor after it. The block is charged to the
-// memory budget throughout, including while the lane waits for a CPU turn.
+// fetchChunk fetches, decodes and stores one chunk, and returns the cursor after it. The block is charged to the memory
+// budget throughout, including during the wait for a CPU slot.
 func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (behind entriesCursor, err error) {
 	var block ipnihttp.Block
 	if l.entries != nil && at.chunks == 0 {
@@ -94,7 +94,7 @@ func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (b
 	}
 	chunk, err := b.decoder.Decode(at.next, block.Bytes)
 	if err != nil && at.chunks == 0 && errors.Is(err, schema.ErrMalformed) {
-		l.releaseCPU() // the HAMT walk acquires its own turns
+		l.releaseCPU() // the HAMT walk acquires its own CPU slots
 		return behind, l.fetchHAMT(ctx, at.next, block, err, put)
 	}
 	if err != nil {
@@ -112,8 +112,8 @@ func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (b
 	return behind, put(b.mhs, &behind)
 }
 
-// fetchOther handles an ad whose first entries block is not an entry chunk. If the block is the root of a HAMT,
-// fetchOther reads the HAMT. Otherwise it returns notChunk, the error from decoding the block as a chunk.
+// fetchHAMT handles an ad whose first entries block is not an entry chunk. If the block is the root of a HAMT,
+// fetchHAMT reads the HAMT. Otherwise it returns notChunk, the error from decoding the block as a chunk.
 func (l *lane) fetchHAMT(ctx context.Context, root cid.Cid, first ipnihttp.Block, notChunk error, put putFunc) error {
 	kind, err := schema.Classify(root, first.Bytes)
 	if err != nil || kind != schema.KindHAMT {

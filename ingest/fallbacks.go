@@ -16,8 +16,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// While the primary address works, a fallback check requests the head from the publisher's other addresses. Anyone can
-// trigger a check with a forged announce, so checks are short and rate-limited, and they stop when a new announce
+// A fallback check requests the head from a publisher's other addresses, even though the primary address works. Anyone
+// can trigger a check with a forged announce, so checks are short and rate-limited, and they stop when a new announce
 // arrives.
 const (
 	checkBurst    = 8
@@ -25,7 +25,7 @@ const (
 	checkTimeout  = 5 * time.Second
 	// checkYieldsAfter is the interval at which a running check polls for a waiting announce.
 	checkYieldsAfter = 500 * time.Millisecond
-	// recheckAfter is how long after a complete check the same announced addresses need not be checked again.
+	// recheckAfter is how long a completed fallback check stays valid for the same announced addresses.
 	recheckAfter = time.Hour
 	// maxLead is the maximum number of ads that are fetched to prove that one head descends from another.
 	maxLead = 256
@@ -84,7 +84,8 @@ func (s *session) checkFallbacks(ctx context.Context, t *syncRequest, primary he
 	reinstated := slices.IndexFunc(results, func(r headResult) bool { return r.serves(primary.head) && s.st.addrs.reinstates(r.addr) })
 	switch {
 	case newer != nil:
-		// A proxy could have waited for the publisher's next advertisement, so ask the primary address again.
+		// The other address may be a proxy that delayed its response until the publisher had a newer head. Ask the
+		// primary address again before switching.
 		again := s.fetchHeadAt(ctx, current)
 		if again.err == nil && again.head != primary.head {
 			primary = again
@@ -101,7 +102,7 @@ func (s *session) checkFallbacks(ctx context.Context, t *syncRequest, primary he
 	return primary, s.follow(ctx, primary, t)
 }
 
-// needsCheck reports whether the sync target t gives a reason to request the head from the fallback addresses too.
+// needsCheck reports whether the sync request t gives a reason to request the head from the fallback addresses too.
 func (s *session) needsCheck(t *syncRequest, primary headResult, stored, announced []multiaddr.Multiaddr) bool {
 	isMissing := func(n notice) bool { return n.head != primary.head && s.isNews(n) }
 	switch {
@@ -116,7 +117,7 @@ func (s *session) needsCheck(t *syncRequest, primary headResult, stored, announc
 }
 
 // askFallbacks requests the head from all addrs concurrently. It stops early if an address serves a newer head than the
-// primary address, or if a new announce is waiting. In both cases, the result complete is false.
+// primary address, or if a new announce is waiting. In both cases, allResponded is false.
 func (s *session) askFallbacks(
 	ctx context.Context, t *syncRequest, primary headResult, addrs []multiaddr.Multiaddr,
 ) (results []headResult, newer *headResult, allResponded bool) {
@@ -202,9 +203,8 @@ func (r headResult) serves(head cid.Cid) bool {
 	return r.err == nil && r.head == head && r.addr.Equal(r.pub.Addr())
 }
 
-// rankFallbacks returns the addresses that are worth storing after a fallback check, best first. The slice asked lists
-// the addresses that were checked. If the check was not complete, stored addresses without a result are assumed to
-// work.
+// rankFallbacks returns the addresses that are worth storing after a fallback check, best first. If the check was
+// interrupted, stored addresses without a result are assumed to work.
 func rankFallbacks(checkedAddrs, stored []multiaddr.Multiaddr, results []headResult, head cid.Cid, complete bool) []multiaddr.Multiaddr {
 	const (
 		storedWorking = iota

@@ -17,8 +17,8 @@ const (
 	// beyond the limit are read from the backlog on disk later.
 	maxFresh      = 4096
 	maxFreshBytes = 16 << 20
-	// maxHurried is the maximum number of early retries that announces can trigger per Config.AdRetryMin. It is also
-	// the burst size.
+	// maxEarlyRetries is the maximum number of early retries that announces can trigger per Config.AdRetryMin. It is
+	// also the burst size.
 	maxEarlyRetries = 16
 )
 
@@ -59,7 +59,7 @@ type feed struct {
 	drained    chan struct{} // closed when the feed closes
 	state      feedState
 	busy       map[store.Position]*busyAd
-	writing    bool // true from feed.expect until feed.push; suspends backlog reads
+	writing    bool // a walk is writing ads to disk; suspends backlog reads
 	fresh      []job
 	freshBytes int
 	pass       backlogPass
@@ -68,13 +68,14 @@ type feed struct {
 	err        error
 }
 
-// busyAd is the state of an ad that a lane is working on.
+// busyAd is the state of an ad that is being applied.
 type busyAd struct {
 	again bool // the ad is being reprocessed
-	noted bool // the next backlog pass must check the ad again when the lane has finished
+	noted bool // check the ad again after the current attempt has finished
 }
 
-// pass is one scan over the two backlogs on disk: first the ads that were never applied, then the ads to reprocess.
+// backlogPass is one scan over the two backlogs on disk. The first holds the ads that were never applied, and the
+// second holds the ads to reprocess.
 type backlogPass struct {
 	page    []store.PendingAd // read but not yet examined, sorted by position
 	again   bool              // the pass is reading the backlog of ads to reprocess
@@ -84,14 +85,14 @@ type backlogPass struct {
 	next    time.Time         // earliest retry time of the ads left on disk; zero if there are none
 }
 
-// stays records that an ad remains on disk, to be retried at the given time.
+// noteRetry records that an ad remains on disk, to be retried at the given time.
 func (p *backlogPass) noteRetry(due time.Time) {
 	if p.next.IsZero() || due.Before(p.next) {
 		p.next = due
 	}
 }
 
-// drop removes an ad from the page if a lane finished it after the page was read.
+// drop removes a finished ad from the page, which may have been read while the ad was still pending.
 func (p *backlogPass) drop(done store.PendingAd) {
 	n, found := slices.BinarySearchFunc(p.page, done.Pos,
 		func(a store.PendingAd, pos store.Position) int { return cmp.Compare(a.Pos, pos) })
@@ -104,18 +105,18 @@ func newFeed(read func(bool, store.Position, int) ([]store.PendingAd, error), ov
 	return &feed{read: read, sliceEnded: over, changed: make(chan struct{}), drained: make(chan struct{}), busy: make(map[store.Position]*busyAd)}
 }
 
-// expect tells the feed that a walk is about to write ads to disk. The walk will then queue those ads with feed.push,
-// or apply them itself. Backlog reads are suspended until feed.push is called, so that the ads are not handed out
-// twice.
+// beginWrite tells the feed that a walk is about to write ads to disk. The walk will then queue those ads with
+// feed.push, or apply them itself. Backlog reads are suspended until feed.push is called, so that the ads are not
+// handed out twice.
 func (f *feed) beginWrite() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.writing = true
 }
 
-// push queues the ads that a walk has written to disk since it called feed.expect. The jobs are in the order in which
-// they should be applied. If the parameter before is true, they go to the front of the queue. Ads that do not fit in
-// memory are read from the backlog later.
+// push queues the ads that a walk has written to disk since it called feed.beginWrite. The jobs are in the order in
+// which they should be applied. If atFront is true, they go to the front of the queue. Ads that do not fit in memory
+// are read from the backlog later.
 func (f *feed) push(jobs []job, atFront bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -133,9 +134,8 @@ func (f *feed) push(jobs []job, atFront bool) {
 	f.wakeLanes()
 }
 
-// noteOnDisk tells the feed that ads were added to the backlog on disk without being queued in memory. The arguments
-// are the ads among them that must be reprocessed. If a lane is still working on such an ad, the feed checks the ad
-// again afterwards.
+// noteOnDisk tells the feed that the backlog on disk has new ads that are not queued in memory. The arguments list any
+// new ads that must be reprocessed. If one of those is being applied right now, the feed checks it again afterwards.
 func (f *feed) noteOnDisk(again ...store.AdRef) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -148,7 +148,7 @@ func (f *feed) noteOnDisk(again ...store.AdRef) {
 	f.wakeLanes()
 }
 
-// hurry makes the feed retry each delayed ad once, without waiting for its backoff.
+// skipBackoff makes the feed retry each delayed ad once, without waiting for its backoff.
 func (f *feed) skipBackoff() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -171,8 +171,7 @@ func (f *feed) setState(s feedState) bool {
 	return true
 }
 
-// next returns a batch of ads to apply. The parameter most is the maximum batch size. The caller must call feed.done
-// for each ad.
+// next returns up to maxBatch ads to apply. The caller must call feed.done for each ad.
 //
 // If no ad is available, next returns a channel that is closed when the caller should try again. The channel is nil if
 // the feed is closed.
@@ -208,7 +207,7 @@ func (f *feed) next(maxBatch int) (jobs []job, wait <-chan struct{}) {
 	return nil, nil
 }
 
-// more reports whether an additional lane might find work immediately.
+// hasWork reports whether the feed may have more ads to hand out immediately.
 func (f *feed) hasWork() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -230,7 +229,7 @@ func (f *feed) fromBacklog() (job, bool, error) {
 			a := f.pass.page[0]
 			f.pass.page = f.pass.page[1:]
 			if b := f.busy[a.Pos]; b != nil {
-				b.noted = b.noted || b.again != a.Again // the ad has moved to the other backlog; see type pass
+				b.noted = b.noted || b.again != a.Again // the ad has moved between the pending and reprocessing backlogs
 				continue
 			}
 			if a.Trouble.Next.After(time.Now()) && !f.pass.hurried {
@@ -268,8 +267,7 @@ func (f *feed) readPage() error {
 	return nil
 }
 
-// done tells the feed that a lane has finished with an ad. The parameter again is the time of the ad's retry, or the
-// zero time if none is needed.
+// done tells the feed that an attempt to apply an ad has finished. retryAt is zero if the ad needs no retry.
 func (f *feed) done(j job, retryAt time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -281,7 +279,7 @@ func (f *feed) done(j job, retryAt time.Time) {
 		f.pass.noteRetry(retryAt)
 		f.hurried = f.hurried || noted
 	}
-	if f.missed || len(f.busy) == 0 { // otherwise the waiting lanes would find nothing
+	if f.missed || len(f.busy) == 0 { // wake waiters only if they may find work or can exit
 		f.wakeLanes()
 	}
 }

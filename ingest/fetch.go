@@ -25,7 +25,7 @@ func (s *session) fetch(ctx context.Context, c cid.Cid, hint ipnihttp.Hint) (ipn
 	return block, nil
 }
 
-// fetched records a successfully fetched block in the metrics, the quota and the session's statistics.
+// recordFetch records a successfully fetched block in the metrics, the quota and the session's statistics.
 func (s *session) recordFetch(took time.Duration, hint ipnihttp.Hint, block []byte) {
 	s.i.metrics.fetchSeconds.Observe(took.Seconds())
 	s.i.metrics.blocksFetched.Inc()
@@ -39,15 +39,16 @@ func (s *session) recordFetch(took time.Duration, hint ipnihttp.Hint, block []by
 	}
 }
 
-// quick is implemented by a Publisher that may support two extensions: listing its chain (ipnihttp.ListPath), and
-// fetching many small blocks in one batch request.
+// batchPublisher is implemented by a Publisher that may support two extensions: listing its chain (ipnihttp.ListPath),
+// and fetching many small blocks in one batch request.
 type batchPublisher interface {
 	List(ctx context.Context, before cid.Cid) ([]cid.Cid, error)
 	ServesBlocks(hint ipnihttp.Hint) bool
 	Blocks(ctx context.Context, cids []cid.Cid, hint ipnihttp.Hint, budget *ipnihttp.Budget) [][]byte
 }
 
-// bulk returns the publisher's client if it can fetch the given kind of block in batch requests, and nil otherwise.
+// batchClient returns the publisher's client if it can fetch the given kind of block in batch requests, and nil
+// otherwise.
 func (s *session) batchClient(hint ipnihttp.Hint) batchPublisher {
 	p := s.pub.Load()
 	if p == nil || s.i.cfg.MirrorFrom != nil {
@@ -76,7 +77,7 @@ func (s *session) fetchMany(ctx context.Context, cids []cid.Cid, hint ipnihttp.H
 	return came
 }
 
-// use charges ads and bytes to the publisher's quota, and ends the session if the quota is exceeded.
+// chargeQuota charges ads and bytes to the publisher's quota, and ends the session if the quota is exceeded.
 func (s *session) chargeQuota(ads, bytes int64) {
 	if err := s.i.allowances.charge(s.publisher, ads, bytes); err != nil {
 		s.i.metrics.overAllowance.Inc()
@@ -101,11 +102,11 @@ func (s *session) loadAd(ctx context.Context, c cid.Cid) (*schema.Advertisement,
 	return ad, block.Bytes, err
 }
 
-// decodeAd decodes an ad for a walk. If many ads are already queued in memory, it first waits for a CPU turn, which
-// slows the walk down. Otherwise the walk would overflow the queue, and the lanes would have to fetch the dropped ads
+// decodeAd decodes an ad for a walk along the chain. If many ads are already queued in memory, it first waits for a CPU
+// slot, which slows the walk down. Otherwise the queue would overflow, and the dropped ads would have to be fetched
 // again.
 //
-// A short walk queues few ads and needs no turn, so it does not wait for other publishers.
+// A short walk queues few ads, so it never waits for a CPU slot behind other publishers.
 func (s *session) decodeAd(ctx context.Context, c cid.Cid, block []byte) (*schema.Advertisement, error) {
 	if s.feed.hasMany() {
 		turn, err := s.i.cpuSlots.acquire(ctx, &s.used)

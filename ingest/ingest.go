@@ -87,8 +87,8 @@ const (
 	// maxWaiting limits the number of publishers with running or queued work.
 	maxWaiting = 100_000
 	// maxSessions and maxUnverifiedSessions limit the concurrent sessions of verified and unverified publishers. A
-	// publisher is verified once it has served a valid head. The constant slice is the time slice of a session while
-	// other publishers are waiting.
+	// publisher is verified once it has served a valid head. sessionTimeSlice is how long a session may run while other
+	// publishers are waiting.
 	maxSessions           = 256
 	maxUnverifiedSessions = 64
 	sessionTimeSlice      = 5 * time.Second
@@ -125,9 +125,8 @@ type Config struct {
 	// MayPublish reports whether the peer id may publish for the provider. It is called for the publisher of a chain
 	// and for the signer of each ad.
 	//
-	// If MayPublish is nil, only the provider itself may publish. A genuine ad then has no effect if it is replayed in
-	// another publisher's chain. This matters because the signature does not cover the context ID, so the other
-	// publisher could also alter the ad.
+	// If MayPublish is nil, only the provider itself may publish. This keeps another publisher from replaying a
+	// provider's signed ad, possibly with a different context ID, which the signature does not cover.
 	MayPublish func(id, provider peer.ID) bool
 	// Failed is called for each announce whose sync failed, with the arguments that Notify received. A caller that
 	// drops duplicate announces can then accept the same announce again. Failed must not block or call the Ingester. It
@@ -139,9 +138,9 @@ type Config struct {
 	// List returns the CIDs of some ads that precede the given one in a publisher's chain, newest first. It is used
 	// for prefetching if the publisher does not serve lists itself (ipnihttp.ListPath). It may be nil.
 	List func(ctx context.Context, publisher peer.ID, before cid.Cid) ([]cid.Cid, error)
-	// Walked is called for each ad, from newest to oldest, when an entire chain is reprocessed or backfilled. The
-	// parameter after is the ad's successor in the chain, and is undefined for the newest ad. Walked must not block. It
-	// may be nil.
+	// Walked is called for each ad, from newest to oldest, when an entire chain is reprocessed or backfilled. Its last
+	// argument is the ad's successor in the chain, or cid.Undef for the newest ad. Walked must not block. It may be
+	// nil.
 	Walked func(publisher peer.ID, ad, after cid.Cid)
 	// MemoryBytes limits the total memory of running syncs. 0 means DefaultMemoryBytes.
 	MemoryBytes int64
@@ -178,7 +177,7 @@ type Ingester struct {
 	// unverifiedSlots are the session slots for publishers that have never served a valid head. They are separate
 	// because an attacker can announce any number of such publishers.
 	unverifiedSlots *slots
-	cpuSlots        *slots              // CPU turns, each for one block or several small ads
+	cpuSlots        *slots              // limits how many goroutines do CPU-bound work at a time
 	lanes           *semaphore.Weighted // see maxAllLanes
 	memory          *ipnihttp.Budget    // memory for the blocks being processed
 	buffers         sync.Pool           // of *chunkBuffers
@@ -399,7 +398,7 @@ func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 	return i.enqueue(publisher, t)
 }
 
-// explicit reports whether an explicit sync of a publisher is queued or running.
+// hasExplicitSync reports whether an explicit sync of a publisher is queued or running.
 func (i *Ingester) hasExplicitSync(publisher peer.ID) bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -474,7 +473,7 @@ func (i *Ingester) enqueue(publisher peer.ID, t syncRequest) error {
 	return nil
 }
 
-// failed calls Config.Failed for each of the given announces, which were dropped or could not be synced.
+// reportFailed calls Config.Failed for each of the given announces, which were dropped or could not be synced.
 func (i *Ingester) reportFailed(publisher peer.ID, notices []notice) {
 	if i.cfg.Failed == nil {
 		return

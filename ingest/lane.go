@@ -11,30 +11,30 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// lane is a goroutine of a session that applies ads sequentially. For CPU-bound work it needs a turn, which is
-// permission to use a CPU. If an ad's entries are already in memory, the lane keeps one turn from signature
-// verification to commit.
+// lane is one of the goroutines that apply a publisher's ads. Each lane applies its ads sequentially, and must hold a
+// CPU slot (Ingester.cpuSlots) for CPU-bound work. If an ad's entries are already in memory, the lane keeps its slot
+// from signature verification to commit.
 type lane struct {
 	*session
 	file    *mirrorFiles // mirror files of the current ad; may be nil
 	entries []byte       // first entries block of the current ad; nil if not fetched yet
-	cpuSlot *slot        // the CPU turn; nil if the lane does not hold one
-	paced   store.Turn   // acquired together with turn; makes the lane yield to lookups
+	cpuSlot *slot        // nil unless a CPU slot is held
+	paced   store.Turn   // held together with cpuSlot; gives lookups priority
 }
 
 const (
-	// turnLasts is the time slice of a CPU turn. A lane keeps its turn across several small ads, because passing the
-	// turn to another lane costs more than applying a small ad.
+	// cpuTimeSlice is how long a goroutine may keep a CPU slot while others wait. It covers several small ads, because
+	// handing over the slot costs more than applying a small ad.
 	cpuTimeSlice = time.Millisecond
-	// spareTurns is the number of CPU turns in addition to one per CPU. The extra turns keep the CPUs busy when a lane
-	// that has a turn is blocked in the store.
+	// spareCPUSlots is the number of CPU slots in addition to one per CPU. The extra slots keep the CPUs busy when a
+	// goroutine that holds a slot is blocked in the store.
 	spareCPUSlots = 2
-	// smallEntries is a threshold in bytes. A lane processes ads in batches only if the average entries block is no
-	// larger.
+	// smallEntries is a size in bytes. Ads are processed in batches only if their average entries block is at most this
+	// large.
 	smallEntries = 4 << 10
 )
 
-// run applies ads until none remain or the session has too many lanes.
+// run applies ads until none remain, or until the session needs to reduce its concurrency.
 func (l *lane) run(ctx context.Context) {
 	defer l.releaseCPU()
 	left := true
@@ -96,7 +96,7 @@ func (l *lane) load(ctx context.Context, jobs []job) {
 	}
 }
 
-// takeTurn waits for a CPU turn, unless the lane already holds one.
+// acquireCPU waits for a CPU slot, unless l already holds one.
 func (l *lane) acquireCPU(ctx context.Context) (err error) {
 	if l.cpuSlot == nil {
 		if l.cpuSlot, err = l.i.cpuSlots.acquire(ctx, &l.used); err != nil {
@@ -108,7 +108,7 @@ func (l *lane) acquireCPU(ctx context.Context) (err error) {
 	return nil
 }
 
-// endTurn releases the CPU turn, if the lane holds one. It must be called before the lane blocks.
+// releaseCPU releases the CPU slot, if l holds one. It must be called before any blocking operation.
 func (l *lane) releaseCPU() {
 	if l.cpuSlot != nil {
 		l.paced.End()
@@ -117,8 +117,8 @@ func (l *lane) releaseCPU() {
 	}
 }
 
-// passTurn is called between the steps of applying an ad. The lane keeps its CPU turn if the ad's entries are in memory
-// and its time slice allows it to continue. Otherwise passTurn releases the turn.
+// yieldCPU is called between the steps of applying an ad. It releases the CPU slot if the ad's entries still have to be
+// fetched, or if the slot's time slice has ended and others are waiting.
 func (l *lane) yieldCPU() {
 	if l.cpuSlot != nil && (l.entries == nil || l.cpuSlot.expired()) {
 		l.releaseCPU()

@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// maxUploads limits the concurrent uploads of mirror files. At the limit, a lane waits for one to finish.
+	// maxUploads limits the concurrent uploads of mirror files. At the limit, ingest waits for one to finish.
 	maxUploads = 8
 	// uploadTimeout limits the duration of one upload.
 	uploadTimeout = 10 * time.Minute
 )
 
-// mirrored holds the mirror files of one ad: one to read from Config.MirrorFrom and one to write to Config.Mirror.
-// Both are optional, and mirror errors never fail the ad. After a read error, the lane fetches the block from the
-// publisher. After a write error, the ad is missing from the mirror.
+// mirrorFiles holds the mirror files of one ad: one to read from Config.MirrorFrom and one to write to Config.Mirror.
+// Both are optional, and mirror errors never fail the ad. After a read error, the block is fetched from the publisher.
+// After a write error, the ad is missing from the mirror.
 type mirrorFiles struct {
 	l     *lane
 	ad    cid.Cid
@@ -30,8 +30,8 @@ type mirrorFiles struct {
 	write *mirror.Writer
 }
 
-// mirrorOf starts writing the mirror file for an ad, if a mirror is configured. The parameter entries is the root of
-// the ad's entries, or schema.NoEntries if the ad has no entries or they have no effect.
+// startMirrorFile starts writing the mirror file for an ad, if a mirror is configured. entriesRoot must be
+// schema.NoEntries if the ad has no entries or they have no effect.
 func (l *lane) startMirrorFile(j job, entriesRoot cid.Cid) *mirrorFiles {
 	m := &mirrorFiles{l: l, ad: j.Ad}
 	if l.i.cfg.Mirror == nil || j.raw == nil {
@@ -70,7 +70,7 @@ func (m *mirrorFiles) fetch(ctx context.Context, c cid.Cid) (ipnihttp.Block, boo
 	return ipnihttp.Block{Bytes: b}, true
 }
 
-// wrote appends a block to the mirror file. The caller must have verified the block.
+// appendBlock appends a block to the mirror file. The caller must have verified the block.
 func (m *mirrorFiles) appendBlock(c cid.Cid, block []byte) {
 	if m == nil || m.write == nil {
 		return
@@ -82,7 +82,7 @@ func (m *mirrorFiles) appendBlock(c cid.Cid, block []byte) {
 	}
 }
 
-// keep commits the mirror file in the background. It is called after the ad has been applied.
+// commit commits the mirror file in the background. It is called after the ad has been applied.
 func (m *mirrorFiles) commit(ctx context.Context) {
 	if m.write == nil {
 		return
@@ -107,7 +107,7 @@ func (m *mirrorFiles) commit(ctx context.Context) {
 	})
 }
 
-// close closes the reader. It also discards the file being written, unless the keep method has been called.
+// close closes the reader. It also discards the file being written, unless that file has been committed.
 func (m *mirrorFiles) close() {
 	if m.write != nil {
 		m.write.Abort()
@@ -123,7 +123,7 @@ func (m *mirrorFiles) writeFailed(err error) {
 	m.l.i.log.Log(m.l.i.ctx, level, "cannot write ad to the mirror", "publisher", m.l.publisher, "ad", m.ad, "err", err)
 }
 
-// unread records a failed read from the mirror. A missing file is not a failure.
+// mirrorReadFailed records a failed read from the mirror. A missing file is not a failure.
 func (i *Ingester) mirrorReadFailed(c cid.Cid, err error) {
 	if errors.Is(err, context.Canceled) {
 		return

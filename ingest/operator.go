@@ -63,7 +63,7 @@ func (i *Ingester) Skip(publisher peer.ID, ad cid.Cid, reason string) error {
 	return nil
 }
 
-// waiting returns the reference of an ad that is pending or causes a gap, and reports whether it causes a gap.
+// findSkippable returns the reference of an ad that is pending or causes a gap, and reports whether it causes a gap.
 func (i *Ingester) findSkippable(publisher peer.ID, ad cid.Cid) (ref store.AdRef, gap bool, err error) {
 	scans, err := i.cfg.Store.Scans(publisher)
 	if err != nil {

@@ -24,8 +24,8 @@ const maxRevisitRemoved = 500_000
 // way.
 var errTooLong = errors.New("too many advertisements to reprocess; give a depth")
 
-// errOlder ends a reprocessing walk that cannot reach the older ads of a chain, although the index may have lost their
-// multihashes.
+// errOlder ends a reprocessing walk that cannot reach the ads from before a handoff. It is reported only if the index
+// is damaged, because the multihashes of those ads may then be lost.
 var errOlder = errors.New("advertisements from before another indexer owned the publisher cannot be reprocessed")
 
 // contextOf returns a hash of the ad's provider and context ID.
@@ -39,8 +39,9 @@ func contextOf(ad *schema.Advertisement) (key [16]byte) {
 	return key
 }
 
-// revisit is the state of a request to reprocess ads. It walks back from the newest ad that this indexer knows in the
-// publisher's chain. It queues the requested ads (see revisit.wants) to be applied again at their existing positions.
+// revisit is the state of a request to reprocess ads. Processing walks back from the newest ad that this indexer knows
+// in the publisher's chain. It queues the requested ads (see revisit.selects) to be applied again at their existing
+// positions.
 //
 // The walk goes from new to old, so it can omit ads that a newer removal supersedes. The queued ads can therefore be
 // applied in any order.
@@ -50,7 +51,7 @@ func contextOf(ad *schema.Advertisement) (key [16]byte) {
 //
 // Only the worker's goroutine or its session's scanner uses a revisit.
 type revisit struct {
-	request     store.Revisit  // the unfinished parts of the request; see revisit.more
+	request     store.Revisit  // what remains of the request; see maySelectOlder
 	pending     bool           // queued ads are reported as pending until they are applied
 	entireChain bool           // the walk covers the entire chain
 	last        cid.Cid        // the ad examined last
@@ -62,7 +63,7 @@ type revisit struct {
 	again       []store.AdRef     // ads to reprocess that are not yet on disk
 	trouble     store.Trouble     // retry state of the ad to examine next
 	began       cid.Cid           // the ad at which the walk started
-	missing     cid.Cid           // the missing ad that restarted the walk; see session.hasOtherBranch
+	missing     cid.Cid           // the missing ad that caused a restart of the walk, if any
 }
 
 // dueRevisit returns the publisher's reprocessing walk if the walk can make progress now, and nil otherwise.
@@ -72,7 +73,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 	if err != nil {
 		return nil, err
 	}
-	if wish.Copied { // the content comes from another indexer
+	if wish.Copied { // the backfill is done by copying from another indexer
 		wish.Fill = false
 	}
 	ok = ok && (wish.All || wish.Skipped || wish.Fill || wish.Follow || len(wish.Ads) > 0)
@@ -126,7 +127,7 @@ func (rv *revisit) run(ctx context.Context, s *session) error {
 	}
 }
 
-// step examines the next ad. The result done is true if no ad was left to examine.
+// step examines the next ad. It returns true if no ad was left to examine.
 func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) {
 	if !rv.maySelectOlder() || !rv.next.Defined() {
 		return true, nil
@@ -166,7 +167,7 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 	return false, nil
 }
 
-// visited is an ad that a reprocessing walk has reached.
+// visitedAd is an ad that a reprocessing walk has reached.
 type visitedAd struct {
 	ad    cid.Cid
 	pos   store.Position // position in the publisher's chain
@@ -175,8 +176,8 @@ type visitedAd struct {
 	bare  bool // the ad has no multihashes: it is a removal or a metadata update
 }
 
-// more reports whether the reprocessing request may still select older ads. It also clears each flag of the request
-// (All, Skipped, Follow) that cannot select any more ads.
+// maySelectOlder reports whether the reprocessing request may apply to ads that the walk has not reached yet. It also
+// clears the request's flags All, Skipped and Follow once the walk has passed the ads that they cover.
 func (rv *revisit) maySelectOlder() bool {
 	w := &rv.request
 	w.All = w.All && (w.Depth == 0 || rv.n < w.Depth)
@@ -185,8 +186,8 @@ func (rv *revisit) maySelectOlder() bool {
 	return w.All || w.Skipped || w.Follow || w.Fill || len(rv.wanted) > 0
 }
 
-// wants reports whether the reprocessing request selects an ad. It ignores ads that were requested by CID, which are in
-// rv.wanted.
+// selects reports whether the reprocessing request selects an ad. It ignores ads that were requested by CID, which are
+// in rv.wanted.
 func (rv *revisit) selects(at visitedAd, publisher peer.ID) bool {
 	w, verdict := rv.request, at.state.Verdict
 	elsewhere := !at.known || at.state.Publisher != publisher
@@ -198,8 +199,8 @@ func (rv *revisit) selects(at visitedAd, publisher peer.ID) bool {
 		w.Fill && at.pos <= w.Top.Pos && (elsewhere || !settled)
 }
 
-// position returns the position of an ad in the publisher's chain. The store may not know the ad, or may know it only
-// from another publisher's chain. Such an ad gets the position just below its successor's.
+// position returns the position of an ad in the publisher's chain. If the store has no position for the ad in that
+// chain, the ad gets the position just below its successor's.
 func (rv *revisit) position(at visitedAd, publisher peer.ID) store.Position {
 	switch w := rv.request; {
 	case w.Follow && at.ad == w.Since.Ad:
@@ -239,7 +240,7 @@ func (rv *revisit) examine(s *session, ref store.AdRef, ad *schema.Advertisement
 	return nil
 }
 
-// writeAgain writes the queued ads to disk.
+// flushQueued writes the queued ads to disk.
 func (rv *revisit) flushQueued(s *session) error {
 	if err := s.queueReprocessing(rv.again, rv.pending); err != nil {
 		return err
@@ -289,8 +290,8 @@ func (rv *revisit) end(s *session, err error) error {
 	return s.i.cfg.Store.SetError(s.publisher, err.Error(), time.Now())
 }
 
-// stuck handles an ad that could not be loaded. Depending on the error, it ends the session, restarts the walk, gives
-// up, or schedules a retry.
+// handleLoadError handles an ad that could not be loaded. Depending on the error, it ends the session, restarts the
+// walk, gives up, or schedules a retry.
 func (rv *revisit) handleLoadError(ctx context.Context, s *session, err error) error {
 	if nerr := rv.flushQueued(s); nerr != nil || ctx.Err() != nil {
 		return errors.Join(nerr, ctx.Err())
@@ -322,7 +323,7 @@ func (s *session) hasOtherBranch(rv *revisit) bool {
 	return true
 }
 
-// again adds ads to the reprocessing backlog on disk, and notifies the feed.
+// queueReprocessing adds ads to the reprocessing backlog on disk, and notifies the feed.
 func (s *session) queueReprocessing(refs []store.AdRef, pending bool) error {
 	if len(refs) == 0 {
 		return nil

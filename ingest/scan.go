@@ -53,8 +53,8 @@ func (s *session) scanner(ctx context.Context) error {
 	return err
 }
 
-// waitForWork blocks the scanner while the session's lanes apply ads. It returns true if the scanner should check for
-// work again, and false if the session has ended.
+// waitForWork blocks the scanner while other goroutines apply the session's ads. It returns true if the scanner should
+// check for work again, and false if the session has ended.
 func (s *session) waitForWork(ctx context.Context) bool {
 	s.addLanes(ctx)
 	s.mu.Lock()
@@ -68,7 +68,7 @@ func (s *session) waitForWork(ctx context.Context) bool {
 			return true
 		case <-s.recovered:
 			return s.checkNotRecovered() != nil
-		case <-time.After(growEvery): // blocked lanes cannot start additional lanes themselves
+		case <-time.After(growEvery): // add concurrency here, because all running lanes may be blocked
 			s.addLanes(ctx)
 		case <-s.w.wake:
 		}
@@ -79,9 +79,9 @@ func (s *session) waitForWork(ctx context.Context) bool {
 	return false
 }
 
-// recall fills s.known with the ads at which a walk must stop, even if the store has no state for their CIDs. These are
-// the checkpoint, the newest ad, and the ads at which unfinished walks resume. recall returns the unfinished walks,
-// newest first.
+// loadStopAds fills s.known with the ads at which a walk must always stop: the checkpoint, the newest ad, and the ads
+// at which unfinished walks resume. The store may have no other record of these ads. loadStopAds returns the unfinished
+// walks, newest first.
 func (s *session) loadStopAds() ([]store.Scan, error) {
 	st := s.i.cfg.Store
 	clear(s.known)
@@ -109,8 +109,8 @@ func (s *session) dueWalks() ([]store.Scan, error) {
 	return slices.DeleteFunc(scans, func(sc store.Scan) bool { return sc.Trouble.Next.After(now) && sc.Pos >= s.skipBackoffBelow }), err
 }
 
-// pursue carries out the sync request t, and schedules a retry if the sync fails. It returns only errors that end the
-// session.
+// runSyncRequest carries out the sync request t, and schedules a retry if the sync fails. It returns only errors that
+// end the session.
 func (s *session) runSyncRequest(ctx context.Context, t syncRequest) error {
 	announced := len(t.notices) > 0
 	err := s.syncToHead(ctx, &t)
@@ -144,7 +144,7 @@ func (s *session) runSyncRequest(ctx context.Context, t syncRequest) error {
 	return s.i.noteError(s.publisher, err)
 }
 
-// reach fetches the signed head and walks back from it to the first known advertisement.
+// syncToHead fetches the signed head and walks back from it to the first known advertisement.
 func (s *session) syncToHead(ctx context.Context, t *syncRequest) error {
 	stored := s.storedAddrs()
 	hctx, span := s.i.span(ctx, "fetch head", "publisher", s.publisher)
@@ -183,7 +183,7 @@ func (s *session) syncToHead(ctx context.Context, t *syncRequest) error {
 	return s.checkAnnounced(t, r.head)
 }
 
-// follow switches the session to the address that served the head r, and walks back from that head.
+// follow switches the session to the address in r, and walks back from the head that this address served.
 func (s *session) follow(ctx context.Context, r headResult, t *syncRequest) error {
 	if err := s.usePublisher(r); err != nil {
 		return err
@@ -228,8 +228,8 @@ func (s *session) checkAnnounced(t *syncRequest, head cid.Cid) error {
 	return fmt.Errorf("%w: announced %s, signed head is %s", ErrNotInChain, left[0].head, head)
 }
 
-// hurry retries delayed ads, gaps and reprocessing walks without waiting for their backoff. It is called when the
-// publisher announces again, and is rate-limited; see maxHurried.
+// skipBackoff retries delayed ads, gaps and reprocessing walks without waiting for their backoff. It is called when the
+// publisher announces again, and is rate-limited; see maxEarlyRetries.
 func (s *session) skipBackoff() {
 	if !s.w.earlyRetries.Allow() {
 		return

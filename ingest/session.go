@@ -17,33 +17,33 @@ import (
 )
 
 const (
-	// maxLanes is the maximum number of lanes (goroutines that apply ads) for a publisher with small entries. It is
-	// enough to sustain 2,000 ads per second if each ad takes 128 ms. That is the time for two round trips of 64 ms:
-	// one for the ad and one for its entries.
+	// maxLanes is the maximum number of lanes (goroutines that apply ads) for a publisher with small entries. Each ad
+	// needs two round trips, one for the ad and one for its entries. At 64 ms per round trip, the limit allows 2,000
+	// ads per second.
 	maxLanes = 256
-	// laneBytes limits the total size of the blocks that a session's lanes process concurrently, and therefore the
-	// number of lanes. Until an entries block has been fetched, its size is assumed to be firstWeight. Each ad is
-	// assumed to need at least adBytes.
+	// laneBytes limits the total size of the blocks that a session processes concurrently. It therefore also limits the
+	// number of lanes (goroutines that apply ads). firstWeight is the assumed size of an entries block until one has
+	// been fetched, and adBytes is the minimum size assumed for an ad.
 	laneBytes   = 32 << 20
 	firstWeight = 1 << 20
 	adBytes     = 10 << 10
-	// The CPUs are contended if the number of lanes waiting for a CPU turn reaches the threshold crowded. This happens
-	// when several publishers are busy. Each session then runs at most firstLanes lanes, because more lanes would only
-	// use more memory.
+	// The CPUs count as contended if at least contendedWaiters lanes (goroutines that apply ads) are waiting for a CPU
+	// slot. This happens when several publishers are busy. Each session then runs at most firstLanes lanes, because
+	// more would only use more memory.
 	//
-	// The threshold is high enough that a single publisher with large entries does not trigger the limit. Such a
-	// publisher needs all its lanes to keep the CPUs busy over a high-latency link.
+	// A single publisher with large entries stays below the threshold. It needs all its lanes to keep the CPUs busy
+	// over a high-latency link.
 	//
-	// The lower threshold crowdedSmall applies to lanes that fetch small ads in batches, because more lanes would
-	// mean smaller batches and more requests.
+	// A session that fetches small ads in batches uses the lower threshold contendedWaitersBatched, because more lanes
+	// would mean smaller batches and more requests.
 	contendedWaiters        = 32
 	contendedWaitersBatched = 8
 	firstLanes              = 4
-	// freshLanes is the number of extra lanes allowed after each new head, up to maxFreshLanes in total, so that new
-	// content does not wait for a slow backlog.
+	// freshLanes is the number of extra goroutines (lanes) that may apply ads after each new head, up to maxFreshLanes
+	// in total. They keep new content from waiting behind a slow backlog.
 	freshLanes    = 4
 	maxFreshLanes = 16
-	// growEvery is the interval at which a session checks whether it can start more lanes.
+	// growEvery is the interval at which a session checks whether it can start more goroutines to apply ads.
 	growEvery = 100 * time.Millisecond
 	// maxFailures is the number of consecutive transport errors that ends a session.
 	maxFailures = 3
@@ -57,7 +57,8 @@ const (
 //	                                                            │
 //	lanes ◄─── one ad each: verify, fetch entries, Put, Commit ◄─┘
 //
-// The scanner accepts new targets while the lanes work, so that a new head never waits for a backlog.
+// The scanner is the session's main goroutine, and the lanes are the goroutines that apply ads. The scanner keeps
+// handling new announces while the lanes work, so a new head never waits for a backlog.
 type session struct {
 	i         *Ingester
 	w         *worker
@@ -70,12 +71,12 @@ type session struct {
 	stop      context.CancelCauseFunc
 	used      account // CPU time that the session has used; see type slots
 
-	known map[cid.Cid]bool // ads at which walks stop (see session.recall); used only by the scanner
-	// hurried is a position in the chain. Gaps at lower positions are retried without waiting for their backoff, until
-	// a retry fails. Only the scanner uses this field.
+	known map[cid.Cid]bool // ads at which walks stop (see session.loadStopAds); used only by the scanner
+	// skipBackoffBelow is a position in the chain. Gaps below it are retried immediately instead of after their
+	// backoff. It is reset when a retry fails. Only the scanner goroutine uses it.
 	skipBackoffBelow store.Position
 
-	gaveUp bool // see outcome.gaveUp; used only by the scanner
+	gaveUp bool // reprocessing has failed; used only by the scanner goroutine
 
 	prefetcher *prefetcher    // prefetches ads; used only by the scanner
 	fetches    sync.WaitGroup // prefetches in flight
@@ -84,7 +85,7 @@ type session struct {
 
 	mu       sync.Mutex // guards the fields below
 	lanes    int
-	fresh    int // extra lanes allowed for new heads
+	fresh    int // extra goroutines allowed for new heads; see freshLanes
 	weight   int // moving average of the size of an entries block, in bytes
 	wg       sync.WaitGroup
 	failures int  // consecutive transport errors
@@ -108,8 +109,8 @@ type outcome struct {
 // errRecovered ends a session that started before the store failed and recovered.
 var errRecovered = fmt.Errorf("the store has recovered since this session began: %w", store.ErrFailed)
 
-// isCurrent ends the session and returns errRecovered if the store has recovered from a failure since the session
-// started. The chain state that the session relies on may have been lost.
+// checkNotRecovered ends the session and returns errRecovered if the store has recovered from a failure since the
+// session started. The chain state that the session relies on may have been lost.
 func (s *session) checkNotRecovered() error {
 	select {
 	case <-s.recovered:
@@ -120,7 +121,7 @@ func (s *session) checkNotRecovered() error {
 	}
 }
 
-// errAway is the error that ends a session when the publisher cannot be reached.
+// unreachableError is the error that ends a session when the publisher cannot be reached.
 type unreachableError struct{ error }
 
 func (e unreachableError) Unwrap() error { return e.error }
@@ -161,7 +162,7 @@ func (s *session) readScans() ([]store.Scan, error) {
 	return scans, err
 }
 
-// longestBackoff returns the maximum backoff for an advertisement or a gap; see lane.later.
+// longestBackoff returns the maximum backoff for an advertisement or a gap; see lane.scheduleRetry.
 func (s *session) longestBackoff() time.Duration {
 	return max(s.i.cfg.AdRetryMax, s.i.cfg.RetryMin)
 }
@@ -185,8 +186,8 @@ func (s *session) run(ctx context.Context) (out outcome) {
 		s.pub.Store(stored)
 	}
 	s.prefetcher = newPrefetcher(ctx, s)
-	// If a sync request is due, fetch the head before starting lanes. Otherwise the lanes could fail at an old address
-	// and end the session before the new address is found.
+	// If a sync request is due, fetch the head before applying any ads. Otherwise fetches from an outdated address
+	// could fail and end the session before the new address is found.
 	if !s.w.requestIsDue() {
 		s.addLanes(ctx)
 	}
@@ -248,8 +249,8 @@ func (s *session) anythingLeft() bool {
 	return false
 }
 
-// atOnce returns the number of ads that a lane processes in one batch. The number is greater than 1 if entries are
-// small and the publisher supports batch requests. The caller must hold mu.
+// batchSize returns the number of ads to process in one batch. It is 1 unless entries are small and the publisher
+// supports batch requests. The caller must hold mu.
 func (s *session) batchSize() int {
 	if s.weight <= smallEntries && s.batchClient(ipnihttp.HintEntryChunk) != nil {
 		return ipnihttp.MaxBlocks
@@ -257,7 +258,7 @@ func (s *session) batchSize() int {
 	return 1
 }
 
-// most returns the current limit on the number of lanes. The caller must hold mu.
+// laneLimit returns the current limit on the number of lanes (goroutines that apply ads). The caller must hold mu.
 func (s *session) laneLimit() int {
 	waiting := s.i.cpuSlots.waiting.Load()
 	if !s.served || s.failures > 0 || waiting >= contendedWaiters || waiting >= contendedWaitersBatched && s.batchSize() > 1 {
@@ -266,7 +267,7 @@ func (s *session) laneLimit() int {
 	return min(s.i.maxLanes, laneBytes/(s.batchSize()*max(s.weight, adBytes))) + s.fresh
 }
 
-// grow starts more lanes if there is work for them.
+// addLanes starts more lanes (goroutines that apply ads) if there is work for them.
 func (s *session) addLanes(ctx context.Context) {
 	if s.pub.Load() == nil {
 		return
@@ -288,8 +289,8 @@ func (s *session) addLanes(ctx context.Context) {
 	}
 }
 
-// goesOn returns the size of a lane's next batch. It returns 0 if the lane must exit, because no work is left or
-// there are too many lanes.
+// nextBatchSize returns how many ads the calling goroutine should apply next. It returns 0 if the goroutine must exit,
+// because no work is left or the session is over its concurrency limit.
 func (s *session) nextBatchSize(left bool) (atOnce int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -300,7 +301,7 @@ func (s *session) nextBatchSize(left bool) (atOnce int) {
 	return s.batchSize()
 }
 
-// hasNewHead raises the session's limit on lanes, so that the ads of a new head do not wait for the backlog.
+// allowFreshLanes raises the session's concurrency limit, so that the ads of a new head do not wait for the backlog.
 func (s *session) allowFreshLanes() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -8,15 +8,15 @@ package ingest
 //
 // Design. Work is scheduled at four levels:
 //
-//  1. Each publisher with outstanding work has one worker goroutine (worker.go). It merges announces into a
-//     single target, and sleeps until a target or a retry is due.
+//  1. Each publisher with outstanding work has one worker goroutine (worker.go). It merges announces into a single sync
+//     request, and sleeps until that request or a retry is due.
 //  2. The worker does its work in sessions (session.go). A session needs a slot, and slots are granted in order
 //     of arrival. If others are waiting, the session stops starting new work after its time slice. Unverified
 //     publishers have separate slots and rate limits (unverified.go), because anyone can forge their announces.
 //  3. Within a session, the scanner walks the chain back from the head and records the ads as pending. The feed
-//     (feed.go) hands them to lanes (lane.go), which fetch and apply them concurrently. The number of lanes
-//     adapts to the size of the entries and to CPU contention; see session.most.
-//  4. A lane needs a turn for CPU-bound work. The next turn goes to the session that has used the least CPU
+//     (feed.go) hands them to lanes (lane.go), which fetch and apply them concurrently. The number of lanes adapts to
+//     the size of the entries and to CPU contention; see session.laneLimit.
+//  4. A lane needs a CPU slot for CPU-bound work. The next free one goes to the session that has used the least CPU
 //     time, so a publisher gains nothing from having more lanes.
 //
 // Fetched blocks are also charged to a shared memory budget, and publishers can be given a quota (allowance.go).
@@ -28,7 +28,7 @@ package ingest
 //     and a later session continues from the store.
 //   - At most one lane works on an ad at a time. Ads may complete in any order; the store uses their positions
 //     to produce the same result as applying them in chain order.
-//   - A lane does not hold a turn while it waits for the network.
+//   - A lane does not hold a CPU slot while it waits for the network.
 //   - A session that blocks on a slow publisher loses its slot if others are waiting; see slot.supervise.
 
 import (
@@ -46,7 +46,7 @@ import (
 )
 
 // slots is a fair semaphore with time slices. The ingester uses it to limit both the number of concurrent sessions and
-// the number of lanes that use a CPU (Ingester.turns).
+// the number of goroutines that do CPU-bound work (Ingester.cpuSlots).
 //
 // The next slot goes to the waiter that has held slots for the least total time. Ties go to the waiter that asked
 // first. If others are waiting, a slot must be released when its time slice ends. All operations take logarithmic time,
@@ -54,19 +54,19 @@ import (
 type slots struct {
 	slice    time.Duration
 	waiting  atomic.Int64        // number of waiters
-	overtime *semaphore.Weighted // limits the sessions that run on after losing their slot; see slot.supervise
+	overtime *semaphore.Weighted // limits the sessions that keep running after losing their slot
 
 	mu       sync.Mutex // guards the fields below, and all accounts
 	free     int
 	queue    accountHeap // the accounts that have waiters
-	arrivals uint64      // number of calls to take
-	// least is a virtual clock: the highest account.used that any account had when it was granted a slot. A new or idle
+	arrivals uint64      // number of waiters enqueued so far
+	// virtualTime is the highest usage (account.used) that any account had when it was granted a slot. A new or idle
 	// account starts slightly below this value instead of at zero, so that it cannot monopolize the slots.
 	virtualTime time.Duration
 }
 
-// account tracks the total time for which one client, such as a session with all its lanes, has held slots. The zero
-// value is ready for use.
+// account tracks the total time for which one client, such as a session, has held slots. The zero value is ready for
+// use.
 type account struct {
 	used    time.Duration // total time for which its slots were held
 	waiters list.List     // of *slot, in order of arrival
@@ -106,7 +106,7 @@ func (h *accountHeap) Pop() any {
 	return a
 }
 
-// slot is one session's or lane's request for a slot of the semaphore. The request is either waiting or granted.
+// slot is a request for one slot of the semaphore. The request is either waiting or granted.
 type slot struct {
 	s        *slots
 	account  *account
@@ -117,12 +117,12 @@ type slot struct {
 	released atomic.Bool   // the slot has been released
 }
 
-// credit limits the scheduling advantage of a new or idle publisher. When the publisher asks for a slot, its recorded
-// slot time (account.used) is raised to at least slots.least minus credit.
+// idleCredit limits the scheduling advantage of a new or idle publisher. Its recorded usage may be at most this far
+// below slots.virtualTime.
 const idleCredit = 100 * time.Millisecond
 
-// overtimePerSlot limits the number of sessions that may finish their requests after losing their slot. The limit is
-// this factor times the number of slots.
+// overtimePerSlot, multiplied by the number of slots, is the number of slow sessions that may keep running after they
+// have lost their slot.
 const overtimePerSlot = 4
 
 // errTooManySlow ends a session that has exceeded its time slice, if too many other sessions are already running past
@@ -133,7 +133,7 @@ func newSlots(n int, slice time.Duration) *slots {
 	return &slots{slice: slice, free: n, overtime: semaphore.NewWeighted(int64(n) * overtimePerSlot)}
 }
 
-// take waits for a slot. The time for which the slot is held is charged to the given account.
+// acquire waits for a slot. The time for which the slot is held is charged to the given account.
 func (s *slots) acquire(ctx context.Context, a *account) (*slot, error) {
 	t := &slot{s: s, account: a, ready: make(chan struct{})}
 	s.mu.Lock()
@@ -212,13 +212,13 @@ func (s *slots) grant(t *slot) {
 	close(t.ready)
 }
 
-// over reports whether the slot's user must not start more work. That is the case if the slot has been released, or if
-// its time slice has ended and others are waiting.
+// expired reports whether the slot's user must not start more work. That is the case if the slot has been released, or
+// if its time slice has ended and others are waiting.
 func (s *slot) expired() bool {
 	return s.released.Load() || s.s.waiting.Load() > 0 && time.Since(s.since) >= s.s.slice
 }
 
-// leave releases the slot. It is idempotent.
+// release releases the slot. It is idempotent.
 func (s *slot) release() {
 	if s.released.Swap(true) {
 		return
@@ -230,11 +230,12 @@ func (s *slot) release() {
 	s.s.serve()
 }
 
-// supervise keeps a slow publisher from starving others, because a single request may take minutes. A session that is
-// still busy after its time slice loses its slot, but may finish its current ads. The semaphore slots.overtime limits
-// the number of such sessions. At that limit, the returned context is canceled instead.
+// supervise keeps a session with a slow publisher from blocking other sessions, because a single request may take
+// minutes. If the session overruns its time slice while others are waiting, supervise releases its slot. The session
+// may still finish its current ads, unless too many sessions are already doing so. In that case, supervise cancels the
+// returned context.
 //
-// The caller must call the returned function leave.
+// The caller must call cleanup when the session ends.
 func (s *slot) supervise(ctx context.Context) (_ context.Context, cleanup func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var supervisor sync.WaitGroup

@@ -30,7 +30,7 @@ type Stages struct {
 
 // stageBook keeps the Stages of recently processed ads. It is safe for concurrent use.
 type stageBook struct {
-	mu        sync.Mutex // guards the field took and the values in the cache ads
+	mu        sync.Mutex // guards latencies and the cached Stages values
 	ads       *memo.Memo[cid.Cid, *Stages]
 	latencies []time.Duration // recent latencies from announce to indexed, newest last
 	seconds   *prometheus.HistogramVec

@@ -49,7 +49,7 @@ type IndexTime struct {
 	Longest float64 // maximum latency, in seconds
 }
 
-// addIndexTime returns a copy of the slice times that includes one more latency measurement, taken at the given time.
+// addIndexTime returns a copy of the given summaries that includes one more latency measurement.
 func addIndexTime(times []IndexTime, at time.Time, took time.Duration) []IndexTime {
 	start := at.UTC().Truncate(indexPeriod)
 	if len(times) == 0 || !times[0].Start.Equal(start) {
@@ -270,8 +270,8 @@ func (e *statusEntry) failed() {
 	e.with(func(s *SyncStatus) { s.Processing.ErrorCount++ })
 }
 
-// got adds one fetched chunk to the download statistics. The parameter bytes is the chunk's size, or 0 if the
-// multihashes come from a HAMT.
+// recordDownload adds one fetched chunk to the download statistics. chunkBytes is 0 if the multihashes come from a
+// HAMT.
 func (e *statusEntry) recordDownload(chunkBytes, mhs int) {
 	e.with(func(s *SyncStatus) {
 		s.Download.MultihashCount += mhs

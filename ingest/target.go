@@ -8,8 +8,9 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// maxNotices limits the number of announces that one sync request (target) tracks. The oldest announces beyond the
-// limit are dropped and reported to Config.Failed, so that a repeat is not discarded as a duplicate.
+// maxNotices limits the number of announces that one sync request tracks. Beyond the limit, the oldest announces are
+// dropped. They are reported to Config.Failed, so that the caller does not discard them as duplicates if they are sent
+// again.
 const maxNotices = 64
 
 // notice is one announce, as passed to Notify.
@@ -22,8 +23,8 @@ type notice struct {
 // String returns the announced CID, for logging.
 func (n notice) String() string { return n.head.String() }
 
-// target is a request to sync a publisher up to its signed head. It comes from announces or from an operator. The
-// worker merges waiting targets and never replaces one, so that a forged announce cannot displace a real one.
+// syncRequest is a request to sync a publisher up to its signed head. It comes from announces or from an operator.
+// Waiting requests are merged, never replaced, so that a forged announce cannot displace a real one.
 type syncRequest struct {
 	addrs    []multiaddr.Multiaddr // from all announces, deduplicated, newest first
 	notices  []notice
@@ -39,13 +40,13 @@ type syncRequest struct {
 	unchecked bool
 }
 
-// depthLimit ends a walk after a number of ads (depth), counted from a given ad (from). The zero value means no limit.
+// depthLimit limits a walk to a number of ads, counted back from a given ad. The zero value means no limit.
 type depthLimit struct {
 	from  cid.Cid
 	depth int
 }
 
-// merge adds a newer target to t. If t then has more than maxNotices announces, merge removes the oldest ones and
+// merge adds a newer sync request to t. If t then has more than maxNotices announces, merge removes the oldest ones and
 // returns them.
 func (t *syncRequest) merge(newer syncRequest) (over []notice) {
 	t.addrs = mergeAddrs(newer.addrs, t.addrs)

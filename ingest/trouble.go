@@ -12,16 +12,16 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// kind classifies an error by its cause.
+// errorKind classifies an error by its cause.
 type errorKind int
 
 const (
-	// troubleOurs is a local error: the store has failed or the session was ended. Nothing is recorded against the
+	// kindLocal is a local error: the store has failed or the session was ended. Nothing is recorded against the
 	// publisher.
 	kindLocal errorKind = iota
-	// troubleWay is a transport error: the publisher is unreachable or responded with 429.
+	// kindTransport is a transport error: the publisher is unreachable or responded with 429.
 	kindTransport
-	// troubleBlock means that the publisher responded, but not with a usable block. That may persist, so the indexer
+	// kindBlock means that the publisher responded, but not with a usable block. That may persist, so the indexer
 	// continues with other ads.
 	kindBlock
 )
@@ -48,8 +48,8 @@ func kindOf(err error) errorKind {
 	return kindTransport
 }
 
-// retryWaitsLonger reports whether err is a timeout after which the client will use a longer timeout. The next attempt
-// then needs no long backoff: it is expected to succeed, and the timeout is raised only a few times.
+// retryWaitsLonger reports whether err is a timeout, and the next attempt will have a longer timeout. That attempt is
+// likely to succeed, so it needs no long backoff. The timeout is raised only a few times.
 func retryWaitsLonger(err error) bool {
 	var slow interface{ RetryWaitsLonger() bool }
 	return errors.As(err, &slow) && slow.RetryWaitsLonger()
@@ -58,8 +58,8 @@ func retryWaitsLonger(err error) bool {
 // noAnswer is the prefix of Trouble.Reason for a transport error.
 const noAnswer = "no answer: "
 
-// nextTrouble returns the retry state after an attempt that failed at the given time. The parameters first and most are
-// the initial and the maximum backoff.
+// nextTrouble returns the retry state after an attempt that failed at the given time. The backoff starts at minBackoff
+// and grows to maxBackoff.
 //
 // The state is reset when an unreachable publisher starts to respond, so that the outage does not count toward
 // Config.GiveUpAfter.
@@ -84,7 +84,7 @@ func nextTrouble(t store.Trouble, err error, k errorKind, now time.Time, minBack
 }
 
 // resumeTrouble converts the times in a stored retry state to the monotonic clock, and corrects them for jumps of the
-// wall clock. The parameter longest is the maximum backoff.
+// wall clock.
 //
 // If the retry is further in the future than any backoff allows, it becomes due now. If the retry is overdue by more
 // than any backoff, the clock has jumped forward or the indexer was stopped. The overdue time then does not count
@@ -102,7 +102,7 @@ func resumeTrouble(t store.Trouble, now time.Time, maxBackoff time.Duration) sto
 	return t
 }
 
-// hopeless reports whether to give up on an ad. It does so if the publisher has been reachable for at least
+// shouldGiveUp reports whether to give up on an ad. It does so if the publisher has been reachable for at least
 // giveUpAfter, but has not served a block that the ad needs.
 func shouldGiveUp(t store.Trouble, k errorKind, now time.Time, giveUpAfter time.Duration) bool {
 	return k == kindBlock && t.Attempts > 1 && now.Sub(t.Since) >= giveUpAfter

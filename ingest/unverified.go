@@ -31,12 +31,12 @@ const (
 	hostsLimited = 10_000
 	// tryUnverifiedFor is how long the indexer retries an unverified publisher after its last announce.
 	tryUnverifiedFor = 24 * time.Hour
-	// askAgain is the maximum time that a newly announced publisher waits before it checks the rate limits again.
-	// Tokens can become available early, because a successful attempt by another publisher refunds its token.
+	// maxRecheckDelay is the maximum time that a newly announced publisher waits before it checks the rate limits
+	// again. Tokens can become available early, because a successful attempt by another publisher refunds its token.
 	maxRecheckDelay = time.Second
-	// announcedSpread spreads out the rate limit checks of newly announced publishers. Each check is delayed by a
-	// random time of up to announcedSpread times the number of unverified publishers. The value is much shorter than
-	// the interval between new tokens, because successful attempts refund their tokens.
+	// announcedSpread keeps newly announced publishers from all checking the rate limits at the same moment. Each check
+	// is delayed by a random time of up to announcedSpread per unverified publisher. The value can be small, because
+	// successful attempts refund their tokens and so make new ones available early.
 	announcedSpread = 2 * time.Millisecond
 	// lookupTimeout limits the DNS lookups for a publisher's addresses.
 	lookupTimeout = 5 * time.Second
@@ -71,11 +71,10 @@ func (l *tryLimits) try(hosts map[string]bool, needed float64, now time.Time) ti
 	return 0
 }
 
-// recheckDelay returns how long a rate-limited worker sleeps before it checks the limits again. The parameters are the
-// minimum wait and the number of unverified publishers.
+// recheckDelay returns how long a rate-limited worker sleeps before it checks the limits again.
 //
-// The delay is random and grows with the number of publishers. Otherwise all workers would wake up for each new token,
-// although only one worker can get it.
+// The delay is random and grows with the number of unverified publishers. Otherwise all workers would wake up for each
+// new token, although only one worker can get it.
 func recheckDelay(wait time.Duration, unverified int, announced bool) time.Duration {
 	if announced {
 		spread := min(time.Duration(unverified)*announcedSpread, maxRecheckDelay)
@@ -84,8 +83,8 @@ func recheckDelay(wait time.Duration, unverified int, announced bool) time.Durat
 	return wait + rand.N(time.Duration(unverified)*time.Second/triesASecond+1)
 }
 
-// until returns how long it takes for the limiter to have the given number of tokens. The result is zero or negative if
-// the limiter already has them.
+// timeUntilTokens returns how long it takes for the limiter to have the given number of tokens. The result is zero or
+// negative if the limiter already has them.
 func timeUntilTokens(l *rate.Limiter, tokens float64, now time.Time) time.Duration {
 	if l.Limit() == rate.Inf {
 		return 0
@@ -93,8 +92,8 @@ func timeUntilTokens(l *rate.Limiter, tokens float64, now time.Time) time.Durati
 	return time.Duration((tokens - l.TokensAt(now)) / float64(l.Limit()) * float64(time.Second))
 }
 
-// served refunds the global token of a publisher that has served a valid head, and resets the limiter of its host.
-// Only failed attempts count against the limits.
+// refund is called when a publisher has served a valid head. It returns the attempt's token to the global rate limiter,
+// and resets the limiter of the publisher's host. Only failed attempts count against the limits.
 func (l *tryLimits) refund(ctx context.Context, addr multiaddr.Multiaddr) {
 	l.all.AllowN(time.Now(), -1)
 	for host := range l.hostsOf(ctx, []multiaddr.Multiaddr{addr}) {
@@ -131,7 +130,7 @@ func (l *tryLimits) hostsOf(ctx context.Context, addrs []multiaddr.Multiaddr) ma
 	return hosts
 }
 
-// endLimits marks a publisher as verified after it has served a valid head at addr. The rate limits for unverified
+// markVerified marks a publisher as verified after it has served a valid head at addr. The rate limits for unverified
 // publishers then no longer apply to it.
 func (i *Ingester) markVerified(ctx context.Context, publisher peer.ID, addr multiaddr.Multiaddr) error {
 	i.mu.Lock()

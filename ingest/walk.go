@@ -18,8 +18,8 @@ const (
 	// A walk writes its progress to the store after scanBatch ads or after scanDelay, whichever comes first.
 	scanBatch = 512
 	scanDelay = 100 * time.Millisecond
-	// leastWalk is the minimum number of ads that a walk loads before it yields to other work. This guarantees progress
-	// even under a constant stream of announces.
+	// minWalkAds is the minimum number of ads that a walk loads before it yields to other work. This guarantees
+	// progress even under a constant stream of announces.
 	minWalkAds = 16
 	// maxScans limits the number of gaps stored for one chain.
 	maxScans = 1000
@@ -57,10 +57,10 @@ type walk struct {
 
 	fromHead bool // the walk started at a head, not at a stored cursor
 
-	lane    *lane // applies removals
+	lane    *lane // used to apply removals during the walk
 	jobs    []job // ads loaded but not yet stored, newest first
 	flushed time.Time
-	streams bool // a batch of ads has already been handed to the lanes
+	streams bool // an earlier batch of this walk has already been queued
 }
 
 func (s *session) newWalk(at store.Scan) *walk {
@@ -131,11 +131,10 @@ func (w *walk) pass(ad *schema.Advertisement, block []byte) {
 	}
 }
 
-// flush stores the ads that the walk has loaded since the last flush. The parameter done is true if the walk is
-// complete.
+// flush stores the ads that the walk has loaded since the last flush.
 //
 // flush applies the removals first, so that the entries of superseded ads are never fetched. It then queues the other
-// ads for the lanes. They are queued oldest first if this batch is the entire walk, and otherwise newest first.
+// ads to be applied. They are queued oldest first if this batch is the entire walk, and otherwise newest first.
 func (w *walk) flush(ctx context.Context, walkComplete bool) error {
 	s, jobs := w.s, w.jobs
 	w.jobs, w.flushed = nil, time.Now()
@@ -187,7 +186,7 @@ func (w *walk) record(jobs []job, done bool) error {
 	return nil
 }
 
-// remove applies the removals and returns the other jobs.
+// applyRemovals applies the removals and returns the other jobs.
 func (w *walk) applyRemovals(ctx context.Context, jobs []job) ([]job, error) {
 	defer w.lane.releaseCPU()
 	for _, j := range jobs {
@@ -201,8 +200,8 @@ func (w *walk) applyRemovals(ctx context.Context, jobs []job) ([]job, error) {
 	return slices.DeleteFunc(jobs, func(j job) bool { return j.ad.IsRm }), nil
 }
 
-// stuck ends a walk at an ad that could not be loaded. It returns local and transport errors, and records any other
-// failure as a gap to be retried.
+// handleLoadError ends a walk at an ad that could not be loaded. It returns local and transport errors, and records any
+// other failure as a gap to be retried.
 func (w *walk) handleLoadError(ctx context.Context, err error) error {
 	s := w.s
 	if ferr := w.flush(ctx, false); ferr != nil || ctx.Err() != nil {

@@ -17,27 +17,27 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// lagsFor is how long the worker keeps polling the head if an announced ad is not in the chain yet. A publisher that
-// uses a cache or a replica can serve its old head for a while.
+// headLagTimeout is how long the worker keeps polling the head if an announced ad is not in the chain yet. A publisher
+// that uses a cache or a replica can serve its old head for a while.
 const headLagTimeout = time.Hour
 
-// While the head does not include an announced ad, the worker requests the head every lagRetry. After two minutes, the
-// interval becomes the age of the announce divided by lagDivisor. Polling then lengthens the delay by at most that
-// fraction.
+// While the signed head does not include an announced ad, the worker polls the head. The interval is lagRetry for the
+// first two minutes. After that it is the age of the announce divided by lagDivisor, so that polling adds little to a
+// delay that is already long.
 const (
 	lagRetry   = 2 * time.Second
 	lagDivisor = 60
 )
 
-// olderFor is used instead of lagsFor if this indexer took over the publisher from another indexer. An announced ad may
-// then be older than the handoff, in which case this indexer will never find it in the chain.
+// handoffLagTimeout replaces headLagTimeout if this indexer took over the publisher from another indexer. It is short
+// because the announced ad may predate the handoff. This indexer would never find such an ad in the chain.
 const handoffLagTimeout = time.Minute
 
-// worker runs the sessions of one publisher, and sleeps between them. Its goroutine starts with the first sync request
-// (target), and exits when no work and no future retries remain. Work that waits for a retry is stored on disk, so it
-// survives a restart.
+// worker runs the sessions of one publisher, and sleeps between them. Its goroutine starts with the first sync request,
+// and exits when no work and no future retries remain. Work that waits for a retry is stored on disk, so it survives a
+// restart.
 //
-//	target ──► session ──► no work left: exit
+//	request ─► session ──► no work left: exit
 //	  ▲           │ work is due later: sleep
 //	  └───────────┘ publisher unreachable: back off
 type worker struct {
@@ -50,17 +50,17 @@ type worker struct {
 
 	// Guarded by Ingester.mu.
 	next     syncRequest // the waiting sync request, which may be the retry of a failed one
-	hasNext  bool        // worker.next is valid
-	fresh    bool        // worker.next includes a request that arrived after the last attempt
+	hasNext  bool        // a sync request is waiting
+	fresh    bool        // a sync request has arrived since the last attempt
 	explicit bool        // an explicit sync is queued or running
 	failures int         // failed attempts while the publisher is unverified
 
 	// Used only by the worker's goroutine, or by the scanner while a session runs.
-	tries   int        // failed attempts for the current target
+	tries   int        // failed attempts for the current sync request
 	failed  time.Time  // time of the last failed attempt
 	retryAt time.Time  // time of the retry, unless an announce arrives earlier
 	revisit *revisit   // the reprocessing walk in progress; its request is stored on disk
-	limit   depthLimit // from the last explicit sync; cleared when a walk reaches limit.from
+	limit   depthLimit // depth limit of the last explicit sync, until a walk applies it
 
 	// Only the first failure of each streak is logged as a warning.
 	headFailures    wait.Streak // ends when the publisher serves its head
@@ -76,8 +76,8 @@ type worker struct {
 	unreachableSessions int                   // consecutive sessions that could not reach the publisher
 	pausedUntil         time.Time             // no session starts before this time, because of a quota or rate limit
 	hosts               map[string]bool       // the hosts whose rate limits apply to an unverified publisher; see worker.admit
-	hostsOf             []multiaddr.Multiaddr // the addresses from which worker.hosts was resolved
-	earlyRetries        *rate.Limiter         // limits early retries; see maxHurried
+	hostsOf             []multiaddr.Multiaddr // the addresses that were resolved to get hosts
+	earlyRetries        *rate.Limiter         // limits early retries; see maxEarlyRetries
 }
 
 func newWorker(i *Ingester, publisher peer.ID) *worker {
@@ -130,7 +130,7 @@ func (w *worker) due() (at time.Time, ok bool) {
 	return at, ok
 }
 
-// targetDue returns the time at which the waiting sync request is due, and whether there is such a request. After a
+// requestDueAt returns the time at which the waiting sync request is due, and whether there is such a request. After a
 // failure, the next attempt waits for at least Config.RetryMin, however often the publisher announces.
 func (w *worker) requestDueAt() (at time.Time, ok bool) {
 	w.i.mu.Lock()
@@ -142,13 +142,13 @@ func (w *worker) requestDueAt() (at time.Time, ok bool) {
 	return at, w.hasNext
 }
 
-// wantsTarget reports whether a sync request is due.
+// requestIsDue reports whether a sync request is due.
 func (w *worker) requestIsDue() bool {
 	at, ok := w.requestDueAt()
 	return ok && !time.Now().Before(at)
 }
 
-// takeTarget removes and returns the waiting sync request, if it is due.
+// takeRequest removes and returns the waiting sync request, if it is due.
 func (w *worker) takeRequest() (syncRequest, bool) {
 	if !w.requestIsDue() {
 		return syncRequest{}, false
@@ -164,7 +164,7 @@ func (w *worker) takeRequest() (syncRequest, bool) {
 	return t, true
 }
 
-// targetFailed schedules the retry of a sync request that has failed, or abandons the request.
+// requestFailed schedules the retry of a sync request that has failed, or abandons the request.
 func (w *worker) requestFailed(t syncRequest, err error) {
 	unverified := w.i.isUnverified(w.publisher)
 	w.tries++
@@ -211,9 +211,9 @@ func (w *worker) headServed() {
 	}
 }
 
-// lagDelay returns how long to wait before requesting the head again, if the head does not include an announced ad yet.
-// The parameter is the age of the announce. If the ad never appears, the worker makes about 270 requests before lagsFor
-// expires.
+// lagDelay returns how long to wait before polling the head again for an announced ad that is not in the chain yet. The
+// delay grows with the age of the announce. If the ad never appears, the worker makes about 270 requests before it
+// gives up.
 func lagDelay(age time.Duration) time.Duration {
 	return max(min(age, lagRetry), age/lagDivisor)
 }
@@ -234,7 +234,7 @@ func (w *worker) waitingAddrs() []multiaddr.Multiaddr {
 	return w.next.addrs
 }
 
-// targetDone is called when a sync request has succeeded or was abandoned. It resets the retry state and deletes the
+// requestDone is called when a sync request has succeeded or was abandoned. It resets the retry state and deletes the
 // request's stored announces.
 func (w *worker) requestDone(t syncRequest) {
 	w.tries, w.failed, w.retryAt = 0, time.Time{}, time.Time{}
@@ -267,7 +267,7 @@ func (w *worker) admit() bool {
 	announced, addrs := w.fresh, w.next.addrs
 	unverified := len(w.i.unverified)
 	w.i.mu.Unlock()
-	// A later announce may name other addresses.
+	// Resolve the hosts again if a later announce has changed the addresses.
 	if w.hosts == nil || !slices.EqualFunc(w.hostsOf, addrs, multiaddr.Multiaddr.Equal) {
 		w.hosts, w.hostsOf = w.i.limits.hostsOf(w.ctx, addrs), addrs
 	}
@@ -368,7 +368,7 @@ func (w *worker) noteOutcome(out outcome) {
 	w.i.log.Log(w.ctx, level, "session ended early", "publisher", w.publisher, "in", delay, "tries", w.unreachableSessions, "err", out.err)
 }
 
-// leave removes the worker from the ingester and returns true, unless a target has arrived in the meantime.
+// exitIfIdle removes the worker from the ingester and returns true, unless a sync request has arrived in the meantime.
 func (w *worker) exitIfIdle() bool {
 	w.i.mu.Lock()
 	defer w.i.mu.Unlock()
@@ -396,7 +396,7 @@ func (w *worker) stopped() {
 	}
 }
 
-// isOurs reports whether err is caused by this indexer's store, and not by the publisher.
+// isLocalError reports whether err is caused by this indexer's store, and not by the publisher.
 func isLocalError(err error) bool {
 	return errors.Is(err, store.ErrFailed) || errors.Is(err, store.ErrNoSpace) || errors.Is(err, store.ErrClosed)
 }

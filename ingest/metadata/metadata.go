@@ -74,7 +74,7 @@ func Parse(md []byte) (records []Record, rest []byte) {
 	return parse(make([]Record, 0, 2), md) // Parse is inlined, so the slice can stay on the caller's stack
 }
 
-// parse implements Parse. It appends to the slice records, which must be empty but may have spare capacity.
+// parse implements Parse. It appends to the given slice, which must be empty but may have spare capacity.
 func parse(records []Record, md []byte) (_ []Record, rest []byte) {
 	for len(md) > 0 {
 		code, n, err := varint.FromUvarint(md)

@@ -74,8 +74,8 @@ func (e *Entries) next() (cid.Cid, []byte, error) {
 	return b.Cid(), b.RawData(), nil
 }
 
-// fault converts a decoding error to the error to report. If reading the underlying file failed, that I/O error is the
-// real cause. Otherwise the result matches ErrCorrupt.
+// classifyError converts a decoding error to the error to report. If reading the underlying file failed, that I/O error
+// is the real cause. Otherwise the result matches ErrCorrupt.
 func (e *Entries) classifyError(err error) error {
 	if e.raw.err != nil {
 		return e.raw.err

@@ -24,7 +24,7 @@ type files interface {
 	Close()
 }
 
-// spread is the storage backend for a mirror in a directory or a bucket. In a directory, the file
+// shardedFiles is the storage backend for a mirror in a directory or a bucket. In a directory, the file
 // .filestore-config.json specifies how files are sharded into subdirectories. As in the reference implementation, that
 // file is created only if the directory is empty. Buckets, and directories without that file, are not sharded.
 type shardedFiles struct {
@@ -100,8 +100,8 @@ func readLayout(dir string) (split []int, err error) {
 	return l.PathSplit, nil
 }
 
-// path returns the relative path of the named file. Each element of s.split adds one subdirectory level. The
-// subdirectory is named after that many further characters of the file name, excluding the extension.
+// path returns the relative path of the named file. The subdirectory names are consecutive pieces of the file name,
+// without its extension. s.split gives the length of each piece.
 func (s *shardedFiles) path(name string) string {
 	stem, _, _ := strings.Cut(name, ".")
 	var parts []string
@@ -129,7 +129,7 @@ func (s *shardedFiles) Open(ctx context.Context, name string) (io.ReadSeekCloser
 	return f, info, err
 }
 
-// all yields every file of the mirror. It skips files that have an invalid name or are in the wrong subdirectory.
+// listAll yields every file of the mirror. It skips files that have an invalid name or are in the wrong subdirectory.
 func (s *shardedFiles) listAll(ctx context.Context) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		for info, err := range s.List(ctx, "") {

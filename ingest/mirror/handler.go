@@ -22,7 +22,7 @@ const Path = "/carmirror/"
 
 const (
 	// maxSending limits concurrent file downloads, and maxListing limits concurrent listings. A request beyond the
-	// limit waits for a free slot, and is rejected after the duration turnWithin.
+	// limit waits for a free slot, and is rejected after slotTimeout.
 	maxSending  = 256
 	maxListing  = 2
 	slotTimeout = 10 * time.Second
@@ -77,8 +77,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// inTurn calls the function answer while it holds a slot of the semaphore. If no slot becomes free before the timeout
-// turnWithin, it responds with 503.
+// withSlot calls respond while it holds a slot of the semaphore. If no slot becomes free within slotTimeout, it
+// responds with 503.
 func (h *Handler) withSlot(w http.ResponseWriter, r *http.Request, turns *semaphore.Weighted, respond func()) {
 	ctx, cancel := context.WithTimeout(r.Context(), slotTimeout)
 	defer cancel()
@@ -117,14 +117,14 @@ func (h *Handler) send(w http.ResponseWriter, r *http.Request, name string) {
 	http.ServeContent(w, r, "", info.Modified, f)
 }
 
-// line is one line of an NDJSON listing. If the listing fails, the last line carries the error.
+// listingLine is one line of an NDJSON listing. If the listing fails, the last line carries the error.
 type listingLine struct {
 	File  *listedFile `json:"file,omitempty"`
 	Error string      `json:"error,omitempty"`
 }
 
-// listed describes one file in a listing. Its fields match the reference implementation, which also leaves URL empty if
-// the mirror is a directory.
+// listedFile describes one file in a listing. Its fields match the reference implementation, which also leaves URL
+// empty if the mirror is a directory.
 type listedFile struct {
 	Modified time.Time
 	Path     string
@@ -158,7 +158,7 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request, name string) {
 	}
 }
 
-// one yields a listing that contains only the named file, or nothing if the file does not exist.
+// listOne yields a listing that contains only the named file, or nothing if the file does not exist.
 func (h *Handler) listOne(ctx context.Context, name string) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		if !isName(name) {

@@ -90,8 +90,7 @@ func (c Config) withDefaults() (Config, error) {
 
 const (
 	// missingAds and missingFor are the capacity and the TTL of the cache of advertisements that the mirror does not
-	// have. The TTL is long enough that, after a miss for an advertisement, the later read of its entries needs no
-	// request.
+	// have. After a miss for an advertisement, the cache avoids a second request for its entries.
 	missingAds = 16_384
 	missingFor = time.Minute
 )
@@ -223,8 +222,8 @@ func (m *Mirror) knownMissing(ad cid.Cid) bool {
 	return ok && m.now().Sub(at) < missingFor
 }
 
-// When a read shows that the mirror is down, further reads are suspended. The pause is restFactor times the duration of
-// the failed read, and at least leastRest. The indexer therefore spends at most a tenth of its time waiting for a
+// When a read shows that the mirror is down, further reads are suspended. The pause is pauseFactor times the duration
+// of the failed read, and at least minPause. The indexer therefore spends at most a tenth of its time waiting for a
 // hanging mirror, instead of one timeout per advertisement.
 const (
 	pauseFactor = 9
@@ -239,13 +238,13 @@ func isDown(err error) bool {
 		errors.As(err, &status) && status.Status == http.StatusServiceUnavailable
 }
 
-// rests reports whether reads are paused because the mirror was down recently.
+// readsPaused reports whether reads are paused because the mirror was down recently.
 func (m *Mirror) readsPaused() bool {
 	until := m.pausedUntil.Load()
 	return until != nil && m.now().Before(*until)
 }
 
-// rest suspends reads after a read has found the mirror to be down. The parameter is the start time of that read.
+// pauseReads suspends reads after a read has found the mirror to be down. readStart is when that read began.
 func (m *Mirror) pauseReads(readStart time.Time) {
 	now := m.now()
 	m.pausedUntil.Store(new(now.Add(max(minPause, pauseFactor*now.Sub(readStart)))))

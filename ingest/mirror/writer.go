@@ -38,8 +38,8 @@ type Writer struct {
 	err     error // the first error; errEnded after Commit or Abort
 }
 
-// Create starts writing the file for an advertisement. The parameter entries is the CID of the first entries block. If
-// that CID is [schema.NoEntries] or undefined, the file contains only the advertisement.
+// Create starts writing the file for an advertisement, given its CID and the CID of its first entries block. If the
+// second CID is [schema.NoEntries] or undefined, the file contains only the advertisement.
 //
 // Other implementations interpret a file without entries to mean that the entries are not available anywhere. Write
 // such a file only if the advertisement has no entries or its context ID was later removed. If the entries were skipped

@@ -155,8 +155,8 @@ func (p *Publisher) AddMultihashes(
 	return a, err
 }
 
-// work calls the function add with a new temporary directory. Afterwards it cancels the context that it passed to the
-// function, and deletes the directory.
+// withTempDir calls fn with a new temporary directory. When fn returns, its context is canceled and the directory is
+// deleted.
 func (p *Publisher) withTempDir(ctx context.Context, name string, fn func(ctx context.Context, work string) error) error {
 	return p.operate("publish "+name, func() error {
 		dir, err := os.MkdirTemp(p.tmp, "add-")
@@ -173,7 +173,7 @@ func (p *Publisher) withTempDir(ctx context.Context, name string, fn func(ctx co
 // read imports the file or directory src. For a CAR file it builds an index, and for anything else it builds a new CAR.
 // The new file is written to the given work directory.
 //
-// The only source of the returned content is src, which is not opened yet. read returns ErrEmpty if there is nothing to
+// The returned content refers to src, which the caller still has to open. read returns ErrEmpty if there is nothing to
 // advertise.
 func (p *Publisher) read(ctx context.Context, src *source, work string, o Options, m *meter) (*content, error) {
 	info, err := os.Stat(src.place)

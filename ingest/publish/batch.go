@@ -43,8 +43,8 @@ type pendingAdd struct {
 // faster than adding them one by one. If reading takes longer than a minute, it commits the paths read so far about
 // once a minute. Each commit is atomic.
 //
-// AddAll calls the optional callback done for each path in order, once the path's change is durable. A path that cannot
-// be read is reported to the callback too, and does not affect the other paths.
+// AddAll calls the optional result callback for each path in order, once the path's change is durable. A path that
+// cannot be read is reported to that callback too, and does not affect the other paths.
 //
 // If AddAll returns an error, the paths that it has not reported to the callback are not published. The error matches
 // [ErrNoAddress] or [ErrClosed], or comes from ctx or from writing to the state directory.
@@ -154,8 +154,7 @@ type Removal struct {
 	Name string
 	// Ad is the advertisement that removes the content. It is cid.Undef if the content stays published.
 	Ad cid.Cid
-	// KeptBy lists other published paths that have the same content, and because of which the content stays published.
-	// The caller must not modify the slice.
+	// KeptBy lists other paths with the same content, which keep it published. The caller must not modify the slice.
 	KeptBy []string
 }
 

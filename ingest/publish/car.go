@@ -79,7 +79,7 @@ type carReader struct {
 	block []byte            // the most recently read section
 
 	inside     bool  // a CAR header has been read, so blocks are expected next
-	end, after int64 // where the current CARv2's data and index end; the file size outside a CARv2
+	end, after int64 // end offsets of the current CARv2's data and index; else the file size
 	unfinished bool  // the CARv2 header is blank because its writer was interrupted
 
 	roots  []cid.Cid
@@ -157,7 +157,8 @@ func (r *carReader) next() (k cid.Cid, data []byte, offset int64, err error) {
 	}
 }
 
-// begin reads the header of the CAR that starts at the given offset. The slice contains the first bytes at that offset.
+// readHeader reads the header of the CAR that starts at the given offset. The caller passes in the first bytes at that
+// offset.
 func (r *carReader) readHeader(ahead []byte, offset int64) error {
 	if bytes.HasPrefix(ahead, carv2.Pragma) {
 		var h carv2.Header
@@ -195,8 +196,8 @@ func (r *carReader) readHeader(ahead []byte, offset int64) error {
 	return nil
 }
 
-// found returns the CAR's roots whose blocks are present. The second result is a warning for the user if the CAR has no
-// roots, or if a root is missing or is a placeholder.
+// presentRoots returns the CAR's roots whose blocks are present. The second result is a warning for the user if the CAR
+// has no roots, or if a root is missing or is a placeholder.
 func (r *carReader) presentRoots() (roots []cid.Cid, odd string) {
 	if len(r.roots) == 0 {
 		odd = "it names no root"

@@ -25,8 +25,8 @@ type draft struct {
 	p        *Publisher
 	before   *state
 	next     *state
-	catalog  *catalog        // an index of draft.next; built by the first call of draft.advertise
-	dirty    bool            // draft.next differs from the state on disk
+	catalog  *catalog        // path index of the new state; built on first use
+	dirty    bool            // the new state differs from the state on disk
 	unsynced map[string]bool // paths of the files and directories that commit must sync
 }
 
@@ -47,8 +47,7 @@ func (p *Publisher) edit(fn func(d *draft) error) error {
 	return nil
 }
 
-// change calls Publisher.edit within Publisher.operate, so that Close waits for the change. The first parameter is the
-// prefix for errors.
+// change runs edit as one operation, which Close waits for. Errors are prefixed with errPrefix.
 func (p *Publisher) change(errPrefix string, fn func(d *draft) error) error {
 	return p.operate(errPrefix, func() error { return p.edit(fn) })
 }
@@ -150,7 +149,7 @@ func (p *Publisher) tidy(s *state) error {
 	return err
 }
 
-// advertise adds the content b to the draft. The files of b are in the given work directory.
+// advertise adds newly read content to the draft. The content's files are in the given work directory.
 //
 // Any content that the same path had before is dropped. If the same content was published from CAR files that no longer
 // exist, advertise assumes that they were moved to the new path, and forgets their old paths.
@@ -255,8 +254,8 @@ func (d *draft) adopt(b *content, work string, known *content) (*source, error) 
 // Remove withdraws content and returns the CID of the removal advertisement.
 //
 // Given a published path, Remove removes the path's content. The path need not exist any more. If another path has the
-// same content, Remove only forgets the given path, creates no advertisement and returns cid.Undef. CAR files that no
-// longer exist are ignored in this check.
+// same content, Remove only forgets the given path, creates no advertisement and returns cid.Undef. The path of a CAR
+// file that no longer exists does not count as another path.
 //
 // Given a root CID or a context ID (verbatim, or in base64 or hexadecimal), it removes the content with all its paths.
 // A context ID with the prefix "base64:" is removed even if the publisher does not know it, because its record may have

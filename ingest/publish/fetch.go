@@ -105,8 +105,8 @@ func Fetch(ctx context.Context, hc *http.Client, c cid.Cid, providers []FetchPro
 	return nil, "", failed
 }
 
-// places returns one Attempt for each URL at which the provider may serve the block. If the provider is unusable, it
-// returns a single Attempt whose Err gives the reason.
+// candidates returns one Attempt for each URL at which the provider may serve the block. If the provider is unusable,
+// it returns a single Attempt whose Err gives the reason.
 func (p FetchProvider) candidates(c cid.Cid) (all []Attempt) {
 	name := cmp.Or(p.ID.String(), "provider")
 	records, _ := metadata.Parse(p.Metadata)

@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
-// listed is the maximum number of published content items that the index page shows.
+// maxListedContents is the maximum number of published content items that the index page shows.
 const maxListedContents = 1000
 
 // Handler returns an HTTP handler that serves the publisher's chain and content:

@@ -28,7 +28,7 @@ const maxDigest = 128
 // function and digest length, and far fewer combinations are in use.
 const maxBuckets = 1000
 
-// absentPass is the false-positive rate of the Bloom filter.
+// falsePositiveRate is the false-positive rate of the Bloom filter.
 const falsePositiveRate = 0.01
 
 // An index maps each multihash to its offset in a CAR's data payload. A CAR that this package builds embeds its index.
@@ -204,7 +204,7 @@ func (x *index) readBuckets(f *os.File, pos, size int64) error {
 	return nil
 }
 
-// each calls fn for every multihash in order. The multihash is valid only during the call.
+// forEach calls fn for every multihash in order. The multihash is valid only during the call.
 func (x *index) forEach(f *os.File, fn func(multihash.Multihash) error) error {
 	var mh []byte
 	for _, b := range x.buckets {

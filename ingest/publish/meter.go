@@ -13,7 +13,7 @@ type meter struct {
 	p    Progress
 	last time.Time
 
-	skipped, unreadable int // see the fields of the same names in type Added
+	skipped, unreadable int // reported in Added.Skipped and Added.Unreadable
 }
 
 const meterInterval = 100 * time.Millisecond

@@ -48,7 +48,7 @@ func (x *catalog) add(c *content, src *source) {
 	}
 }
 
-// holders returns all content that is published from the same file or directory as the given source.
+// publishedFrom returns all content that is published from the same file or directory as the given source.
 func (x *catalog) publishedFrom(probe *source) []*content {
 	var found []*content
 	for _, id := range slices.Concat(x.byPath[probe.Path], x.byPath[probe.place]) {
@@ -100,8 +100,8 @@ func (p *Publisher) namedIn(dir string, lists ...string) (names []string, err er
 	return names, nil
 }
 
-// named resolves one name from the user to the names that must be passed to Remove. A relative path is resolved against
-// dir.
+// resolveName resolves one name from the user to the names that must be passed to Remove. A relative path is resolved
+// against dir.
 func (x *catalog) resolveName(dir, name string) (names []string, err error) {
 	_, src, err := x.find(dir, name)
 	if src != nil {

@@ -311,7 +311,7 @@ func (p *Publisher) Close() error {
 }
 
 // operate runs fn, and makes Close wait until fn returns. If the publisher is already closed, it returns ErrClosed
-// instead. The first parameter is the prefix for errors from fn.
+// instead. Errors from fn are prefixed with errPrefix.
 func (p *Publisher) operate(errPrefix string, fn func() error) error {
 	p.life.RLock()
 	defer p.life.RUnlock()

@@ -53,7 +53,7 @@ func (s *sorter) add(mh multihash.Multihash, offset int64) error {
 	}
 }
 
-// each calls fn once for every distinct multihash, in order, with its lowest offset. The sorter cannot be used
+// forEach calls fn once for every distinct multihash, in order, with its lowest offset. The sorter cannot be used
 // afterwards.
 func (s *sorter) forEach(fn func(code uint64, digest []byte, offset uint64) error) error {
 	close(s.keys)

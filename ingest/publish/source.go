@@ -43,7 +43,7 @@ func sourceAt(path string) *source {
 	return &source{Path: path, place: place}
 }
 
-// same reports whether s and o refer to the same file or directory, possibly through different paths.
+// samePath reports whether s and o refer to the same file or directory, possibly through different paths.
 func (s *source) samePath(o *source) bool {
 	return s.Path != "" && (s.Path == o.Path || s.place == o.place)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// A state is a snapshot of the publisher between two changes. It is immutable once it is stored in Publisher.now, so
-// readers need no lock. Each change is made to a clone of the snapshot.
+// A state is a snapshot of the publisher between two changes. It is immutable once it is stored in Publisher.current,
+// so readers need no lock. Each change is made to a clone of the snapshot.
 type state struct {
 	head            cid.Cid
 	signed          *schema.SignedHead // nil before the first advertisement
@@ -54,7 +54,7 @@ func (s *state) files() map[string]bool {
 	return used
 }
 
-// change returns the manifest line that transforms the previous state, before, into s.
+// change returns the manifest line that transforms the given previous state into s.
 func (s *state) change(p *Publisher, before *state) change {
 	c := change{
 		Time: time.Now().UTC(), Head: s.head, Ads: s.ads,
@@ -95,7 +95,7 @@ func (c *content) source(o *source) *source {
 	return nil
 }
 
-// with returns a copy of c that includes src, replacing any source for the same file or directory.
+// withSource returns a copy of c that includes src, replacing any source for the same file or directory.
 func (c *content) withSource(src *source) *content {
 	out := c.withoutSource(src)
 	out.Sources = append(out.Sources, src)
@@ -103,7 +103,8 @@ func (c *content) withSource(src *source) *content {
 	return out
 }
 
-// without returns a copy of c without the source for the same file or directory as src. The copy may have no sources.
+// withoutSource returns a copy of c without the source for the same file or directory as src. The copy may have no
+// sources.
 func (c *content) withoutSource(src *source) *content {
 	out := *c
 	out.Sources = slices.DeleteFunc(slices.Clone(c.Sources), src.samePath)

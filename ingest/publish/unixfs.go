@@ -46,9 +46,9 @@ var cidBuilder = cid.V1Builder{Codec: cid.DagProtobuf, MhType: multihash.SHA2_25
 // Regular files become balanced DAGs with raw leaves, directories become basic or HAMT-sharded directories, and
 // symbolic links become UnixFS symbolic links. File modes and modification times are not preserved.
 //
-// The importer skips special files, unreadable files below the root path, and the directories listed in importer.never.
-// It reports each of these in a Progress.Note. Unless importer.hidden is set, it also skips and counts files whose
-// names start with a dot. The root path itself is never treated as hidden.
+// The importer skips special files, unreadable files below the root path, and the directories listed in
+// importer.excludedDirs. It reports each of these in a Progress.Note. Unless importer.hidden is set, it also skips and
+// counts files whose names start with a dot. The root path itself is never treated as hidden.
 type importer struct {
 	car          *carWriter
 	shape        uio.UnixFSProfile

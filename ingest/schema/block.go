@@ -103,13 +103,13 @@ func linkHash(c cid.Cid) (*multihash.DecodedMultihash, error) {
 	return dm, nil
 }
 
-// halved reports whether dm is a sha2-256 hash truncated to 16 bytes. Chains published before May 2022 use such links.
-// Source: https://github.com/ipni/storetheindex/pull/450
+// isTruncatedSHA256 reports whether dm is a sha2-256 hash truncated to 16 bytes. Chains published before May 2022 use
+// such links. Source: https://github.com/ipni/storetheindex/pull/450
 func isTruncatedSHA256(dm *multihash.DecodedMultihash) bool {
 	return dm.Code == multihash.SHA2_256 && dm.Length == sha256.Size/2
 }
 
-// strong lists the hash functions that are accepted in the links of a chain.
+// strongHashes lists the hash functions that are accepted in the links of a chain.
 var strongHashes = []uint64{
 	multihash.SHA2_256, multihash.SHA2_512, multihash.SHA3_256, multihash.SHA3_384, multihash.SHA3_512,
 	multihash.KECCAK_256, multihash.KECCAK_512, multihash.BLAKE3, blake2b256, multihash.BLAKE2B_MAX, multihash.BLAKE2S_MAX,

@@ -197,7 +197,7 @@ func (d *ChunkDecoder) jsonRun(out int) int {
 	return out
 }
 
-// take adds the multihash at buf[off:off+n] to the chunk, or counts it as skipped if it is not acceptable.
+// addEntry adds the multihash at buf[off:off+n] to the chunk, or counts it as skipped if it is not acceptable.
 func (d *ChunkDecoder) addEntry(off, n int) {
 	if !d.limits.accepts(d.chunk.buf[off : off+n]) {
 		d.chunk.Skipped++

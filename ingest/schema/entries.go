@@ -49,10 +49,10 @@ func (l Limits) orDefault() Limits {
 	return l
 }
 
-// takesDigest reports whether digests of n bytes are within the limits.
+// acceptsDigest reports whether digests of n bytes are within the limits.
 func (l Limits) acceptsDigest(n int) bool { return l.MinDigest <= n && n <= l.MaxDigest }
 
-// takes reports whether b is a single valid multihash within the limits.
+// accepts reports whether b is a single valid multihash within the limits.
 func (l Limits) accepts(b []byte) bool {
 	mh, err := multihash.Decode(b)
 	return err == nil && l.acceptsDigest(mh.Length)

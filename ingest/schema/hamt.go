@@ -61,8 +61,8 @@ func WalkHAMT(
 	return w.flush()
 }
 
-// HAMTFetch returns the bytes of block c. The parameter named next lists blocks that will be requested afterwards, or
-// is nil if they are unknown. [WalkHAMT] always passes nil.
+// HAMTFetch returns the bytes of block c. Its last argument optionally lists blocks that will be requested afterwards.
+// [WalkHAMT] always passes nil.
 type HAMTFetch func(ctx context.Context, c cid.Cid, next []cid.Cid) ([]byte, error)
 
 // hamtWalk visits the tree depth first, left to right.

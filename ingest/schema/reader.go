@@ -50,7 +50,7 @@ func (r *reader) tooMany(limit int) bool {
 	return false
 }
 
-// last reports whether the entire block has been consumed. In dag-json, it allows trailing white space and, like
+// atEnd reports whether the entire block has been consumed. In dag-json, it allows trailing white space and, like
 // go-ipld-prime, trailing zero bytes.
 func (r *reader) atEnd() bool {
 	left := r.b[r.pos:]
@@ -259,7 +259,7 @@ func (r *reader) decodeBase64(dst, text []byte) (n int, ok bool) {
 	return n, err == nil || r.fail("base64")
 }
 
-// closes reads the closing brace of a map, which may be preceded by a comma.
+// closeMap reads the closing brace of a map, which may be preceded by a comma.
 func (r *reader) closeMap() bool {
 	r.token(',')
 	return r.expect('}')
@@ -366,7 +366,7 @@ func (r *reader) skip(levels int) bool {
 	return ok || r.fail("a value")
 }
 
-// at reports whether the next value starts with the given character (in dag-json) or has the given major type (in
+// nextIs reports whether the next value starts with the given character (in dag-json) or has the given major type (in
 // dag-cbor).
 func (r *reader) nextIs(char, major byte) bool {
 	if r.codec == DagCBOR {
@@ -407,7 +407,7 @@ func (r *reader) token(c byte) bool {
 	return true
 }
 
-// must consumes the byte c like reader.token, but records an error if c is not the next byte.
+// expect consumes the byte c like reader.token, but records an error if c is not the next byte.
 func (r *reader) expect(c byte) bool {
 	return r.token(c) || r.fail(string(c))
 }

@@ -45,8 +45,8 @@ func (a *Advertisement) validateExtended(main peer.ID) error {
 		return nil
 	}
 	if a.IsRm {
-		// The specification says to ignore extended providers on a removal. The reference implementation rejects the
-		// advertisement instead, so no publisher can depend on it being accepted.
+		// Reject the advertisement, as the reference implementation does. The specification says to ignore extended
+		// providers on a removal, but publishers cannot rely on that in practice.
 		return fmt.Errorf("%w: extended providers on a removal", ErrMalformed)
 	}
 	found := len(xp.Providers) == 0 // an empty list is valid: it removes all extended providers

@@ -2,10 +2,11 @@
 // serve it again. It sends records and the keyed hashes of their multihashes. The hashes are valid in both stores
 // because the indexers share an index secret.
 //
-// The target indexer ([Client]) sends a [Request] for parts of publishers' chains. The source indexer ([Handler])
-// responds with a stream of gob-encoded frames, in this order:
+// The target indexer ([Client]) sends a [Request] with a list of parts. A part is a run of consecutive advertisements
+// in one publisher's chain. The source indexer ([Handler]) responds with a stream of gob-encoded frames, in this order:
 //
-//  1. A list of the requested parts that the source stores without gaps up to Part.Top, with the start of each part.
+//  1. The list of parts that the source can provide. Each part ends at the requested advertisement, and reaches back as
+//     far as the source has the chain without gaps.
 //  2. The records of those parts, for all publishers together.
 //  3. The postings of those records in hash order, from one sequential scan of the index. The target writes them with
 //     Loader.Put.
@@ -38,7 +39,7 @@ import (
 const Path = "/signpost/v1/copy"
 
 const (
-	// stalled is how long the source or the target of a copy waits for the other side before it gives up.
+	// stallTimeout is how long the source or the target of a copy waits for the other side before it gives up.
 	stallTimeout = 2 * time.Minute
 	// maxRecords is the maximum number of record IDs in one pass. The target uses idBytes of memory for each.
 	maxRecords = 8 << 20
@@ -52,8 +53,8 @@ const (
 	maxRequest      = 64 << 20
 )
 
-// Part identifies a part of a publisher's chain. The target sets Publisher, Top, Since, Opened and OnlyLeft in its
-// request, and the source fills in the other fields.
+// Part identifies a run of consecutive ads in a publisher's chain. The target indexer sets Publisher, Top, Since,
+// Opened and OnlyLeft in its request, and the source fills in the other fields.
 type Part struct {
 	Publisher peer.ID
 	Top       cid.Cid      // last ad of the part; if undefined, the source uses its checkpoint
@@ -61,8 +62,8 @@ type Part struct {
 	Opened    time.Time    // when the target became the publisher's owner
 	OnlyLeft  bool         // copy only content that the publisher no longer serves
 	Offer     *admin.Offer // how to resume the chain; set only if the request had no Top
-	// CurrentFor is how long the source indexer has owned the publisher. It is 0 unless the source ingests the chain
-	// and has applied every advertisement that it knows of. It is set together with Offer.
+	// CurrentFor is how long the source indexer has owned the publisher. It is 0 if the source does not ingest the
+	// chain, or has advertisements left to apply. It is set together with Offer.
 	CurrentFor time.Duration
 
 	bulk.ChainPart
@@ -76,8 +77,8 @@ type Request struct {
 	Parts []Part
 	// Most is the maximum number of record IDs in a pass. If it is 0, maxRecords applies.
 	Most uint64
-	// Taken acknowledges copied off-chain content, which is content that the publisher no longer serves. For each
-	// publisher, it gives the chain position up to which the target has copied that content.
+	// Taken tells the source indexer how much off-chain content (content that the publisher no longer serves) has been
+	// copied. It maps each publisher to the chain position that the copy has reached.
 	Taken map[peer.ID]uint64
 	Place
 }
@@ -85,7 +86,7 @@ type Request struct {
 // Place is the point at which an interrupted copy resumes. It identifies a pass by its range of record IDs, and a hash
 // within that pass.
 type Place struct {
-	Record, Until uint64        // the pass covers record IDs [Record, Until); Until 0 lets the source choose
+	Record, Until uint64        // the pass covers IDs [Record, Until); if Until is 0, the source chooses it
 	Hash          postings.Hash // the hash at which the postings resume
 }
 
@@ -137,9 +138,8 @@ func NewProgress(from, to peer.ID, publishers int) *Progress {
 	return &Progress{began: -1, now: admin.Copy{From: from, To: to, Publishers: publishers, Since: time.Now().UTC()}}
 }
 
-// add records that a number of multihashes were transferred. The argument next is the hash at which the transfer
-// continues, or the zero hash at the end. Hashes are uniformly distributed and sent in order, so this hash also gives
-// the fraction done.
+// add records that some multihashes were transferred. nextHash is the hash at which the transfer continues, or the zero
+// hash at the end. Hashes are uniformly distributed and sent in order, so nextHash also gives the fraction done.
 func (p *Progress) add(multihashes int, nextHash postings.Hash) {
 	done := float64(binary.BigEndian.Uint64(nextHash[:8])) / math.MaxUint64
 	if nextHash == (postings.Hash{}) {

@@ -30,7 +30,7 @@ type Copy struct {
 	From   peer.ID   // the source indexer
 	Find   string    // base URL of the source's find API
 	Parts  []Part    // the chain parts to copy, as the source first reported them
-	Begun  bool      // the source has responded, and Parts holds its first report
+	Begun  bool      // the source indexer has sent its first response
 }
 
 // Client copies content from other indexers into a store.
@@ -55,8 +55,7 @@ var (
 
 // Ask asks another indexer which of the wanted chain parts it stores. base is the URL of that indexer's find API.
 //
-// The map taken acknowledges copied off-chain content (content that the publisher no longer serves). For each
-// publisher, it gives the position up to which that content is durable in this store.
+// The optional map confirms that off-chain content is durable in this store; see [Request.Taken].
 func (c *Client) Ask(ctx context.Context, base string, wanted []Part, acknowledged map[peer.ID]uint64) (a Answer, err error) {
 	err = c.open(ctx, base, Request{Ask: true, Parts: wanted, Taken: acknowledged}, func(f frame) (bool, error) {
 		if f.Has == nil {
@@ -68,8 +67,8 @@ func (c *Client) Ask(ctx context.Context, base string, wanted []Part, acknowledg
 	return a, err
 }
 
-// open sends a request and calls the function take for each frame of the response, until take reports the last frame or
-// fails.
+// open sends a request and calls handleFrame for each frame of the response, until handleFrame reports the last frame
+// or fails.
 func (c *Client) open(ctx context.Context, base string, q Request, handleFrame func(frame) (last bool, err error)) error {
 	u, err := url.Parse(base)
 	if err != nil {
@@ -119,8 +118,8 @@ const loadName = "copy"
 // Run copies content until all of it is durable. After an error, calling Run again resumes the copy. Parts that the
 // source no longer has are dropped from cp, and Run returns ErrNothing if none remain.
 func (c *Client) Run(ctx context.Context, cp *Copy, p *Progress) error {
-	// Before a new copy, end any unfinished earlier load. That load remembers removed providers, and would skip their
-	// content even if they have returned since.
+	// Before a new copy starts, end any unfinished earlier bulk load. A bulk load skips the content of providers that
+	// were removed while it was open, even if they have returned since.
 	if !cp.Begun {
 		if err := c.End(); err != nil {
 			return err
@@ -158,8 +157,8 @@ func (cp *Copy) cursor(at Place) []byte {
 	return append(b, at.Hash[:]...)
 }
 
-// place decodes a stored cursor to the point at which this copy resumes. If the cursor belongs to another copy, place
-// returns the starting point.
+// resumePoint decodes a stored cursor to the point at which this copy resumes. If the cursor belongs to another copy,
+// it returns the starting point.
 func (cp *Copy) resumePoint(cursor []byte) (at Place) {
 	if len(cursor) == 24+len(at.Hash) && binary.BigEndian.Uint64(cursor) == cp.Number {
 		at = Place{binary.BigEndian.Uint64(cursor[8:]), binary.BigEndian.Uint64(cursor[16:]), postings.Hash(cursor[24:])}
@@ -174,7 +173,7 @@ type incoming struct {
 	load            bulk.Loader
 	at              Place
 	p               *Progress
-	tops            map[peer.ID]cid.Cid // Top of each part, by publisher; nil before the first frame
+	tops            map[peer.ID]cid.Cid // the last ad to copy, by publisher; nil before the first frame
 	postingsFlushed bool                // all postings of the pass have been received and flushed
 	ids             map[uint64]uint64   // maps the source's record IDs to local ones
 	ps              []postings.Posting
@@ -203,16 +202,17 @@ func (in *incoming) take(f frame) (last bool, err error) {
 	return false, in.records(f)
 }
 
-// has processes the source's list of available chain parts. The first list is saved. With each later list, the method
-// drops the parts that are missing or have changed.
+// updateParts processes the source indexer's list of the content that it can provide. The first list is saved as the
+// plan of the copy. If an entry is missing or has changed in a later list, it is dropped from the plan.
 func (in *incoming) updateParts(a Answer) error {
 	cp, before := in.cp, len(in.cp.Parts)
 	now := byPublisher(a.Parts)
 	if cp.Begun {
 		cp.Parts = slices.DeleteFunc(cp.Parts, func(p Part) bool {
 			has, ok := now[p.Publisher]
-			// Drop the part, among other cases, if the source has newly fallen behind this indexer. Such a source was
-			// restored from a snapshot, so removed content may have reappeared in it.
+			// Drop the entry if the source indexer no longer has the same content. This includes a source that has
+			// newly fallen behind this indexer: it was restored from a snapshot, so removed content may have reappeared
+			// in it.
 			return !ok || has.Life != p.Life || has.Behind && !p.Behind || has.From.Defined() && !has.From.Equals(p.From)
 		})
 	} else {

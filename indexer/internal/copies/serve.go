@@ -161,7 +161,7 @@ func (h *Handler) answer(q Request, abort context.CancelFunc, send func(frame) e
 		err = h.sendPostings(q.Hash, ids, p, send)
 	}
 	if err == nil {
-		has, err = h.availableParts(q.Parts) // check again: a part removed during the copy is incomplete
+		has, err = h.availableParts(q.Parts) // check again, because content may have been removed during the copy
 	}
 	if err == nil {
 		err = send(frame{Has: &has})
@@ -183,7 +183,7 @@ func byPublisher(parts []Part) map[peer.ID]Part {
 	return of
 }
 
-// ledger sends the stored outcome (ledger entry) of each advertisement in the given chain parts.
+// sendLedger sends the stored outcome (ledger entry) of each advertisement in the given chain parts.
 func (h *Handler) sendLedger(parts []Part, send func(frame) error) (err error) {
 	of := byPublisher(parts)
 	want := func(publisher peer.ID, pos uint64) bool {
@@ -199,7 +199,7 @@ func (h *Handler) sendLedger(parts []Part, send func(frame) error) (err error) {
 	return err
 }
 
-// has returns an Answer that lists which of the wanted chain parts the store contains.
+// availableParts returns an Answer that lists which of the requested content the store contains.
 func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 	counts, err := h.Store.Counts()
 	// A damaged store offers nothing, because the target could not tell which content was lost.
@@ -230,8 +230,8 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 	return a, nil
 }
 
-// records sends the records of one pass and adds their IDs to ids. It returns the first record ID after the pass, or
-// math.MaxUint64 if this is the last pass.
+// sendRecords sends the records of one pass and adds their IDs to ids. It returns the first record ID after the pass,
+// or math.MaxUint64 if this is the last pass.
 func (h *Handler) sendRecords(q Request, parts []Part, ids *idSet, send func(frame) error) (until uint64, err error) {
 	of := byPublisher(parts)
 	want := func(publisher peer.ID, first, last uint64) bool {
@@ -257,7 +257,7 @@ func (h *Handler) sendRecords(q Request, parts []Part, ids *idSet, send func(fra
 			}
 		}
 		switch {
-		case q.Until != 0 && (next == 0 || next >= q.Until): // a resumed pass keeps its original range
+		case q.Until != 0 && (next == 0 || next >= q.Until): // a resumed pass keeps its original range of record IDs
 			until = q.Until
 		case next == 0:
 			until = math.MaxUint64
@@ -272,9 +272,9 @@ func (h *Handler) sendRecords(q Request, parts []Part, ids *idSet, send func(fra
 	return until, nil
 }
 
-// provider adds to the frame f the provider information that lookups of the record r need. That is:
-//   - The provider's addresses and chain-level extended providers. These are sent only once per provider, and the map
-//     told tracks the providers that were sent.
+// addProvider adds to f the provider information that is needed to serve the record r:
+//   - The provider's addresses and chain-level extended providers. These are sent only once per provider, which
+//     sentProviders tracks.
 //   - The extended providers of the record's context.
 func (h *Handler) addProvider(f *frame, r bulk.StoredRecord, sentProviders map[peer.ID]store.ProviderView) (err error) {
 	view, known := sentProviders[r.Provider]
@@ -301,11 +301,11 @@ func (h *Handler) addProvider(f *frame, r bulk.StoredRecord, sentProviders map[p
 	return nil
 }
 
-// postings sends the postings of the records in ids, in hash order from the given hash onward.
+// sendPostings sends the postings of the records in ids, in hash order from the given hash onward.
 func (h *Handler) sendPostings(from postings.Hash, ids *idSet, p *Progress, send func(frame) error) error {
 	ctx := context.Background() // each call is short, so it needs no cancellation
-	// Calling PostingsFrom with the zero hash flushes earlier writes to the tables that the scan reads. A resumed pass
-	// starts at a later hash, so make that call explicitly.
+	// The scan must see all earlier writes, which PostingsFrom guarantees only if it starts at the zero hash. A resumed
+	// pass starts at a later hash, so first make a dummy call with the zero hash.
 	_, _, err := bulk.Of(h.Store).PostingsFrom(ctx, nil, postings.Hash{}, 1, func(uint64) bool { return false })
 	var ps []postings.Posting
 	for more := true; more && err == nil; more = from != (postings.Hash{}) {

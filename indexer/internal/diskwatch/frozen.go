@@ -13,8 +13,8 @@ import (
 type State struct {
 	Frozen bool
 	Since  time.Time
-	Reason string         // stored form: By, a colon, and the original Why
-	By     admin.FrozenBy // the cause; By and Why are empty if an old release froze the indexer
+	Reason string         // as stored: the cause, a colon and the original description
+	By     admin.FrozenBy // empty, like Why, if an old release froze the indexer
 	Why    string
 	Held   time.Duration // time left in the maintenance hold, which prevents unfreezing
 }

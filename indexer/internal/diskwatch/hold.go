@@ -25,8 +25,8 @@ type hold struct {
 }
 
 // readHold reads the maintenance hold that an earlier process stored, and converts its end time to the monotonic clock.
-// If the remaining time exceeds the hold's full length, the wall clock was set back. The hold is then shortened to end
-// at the current time plus that length.
+// If the remaining time exceeds the hold's full length, the wall clock was set back. The remaining time is then reduced
+// to the full length.
 func readHold(path string, log *slog.Logger) (hold, error) {
 	h := hold{path: path}
 	if err := durable.ReadJSON(path, &h); err != nil {
@@ -57,7 +57,7 @@ func (w *Watch) HeldUntil() time.Time {
 	return w.hold.Until
 }
 
-// left returns the time until the maintenance hold ends, or 0 if it has ended.
+// remaining returns the time until the maintenance hold ends, or 0 if it has ended.
 func (h hold) remaining(now time.Time) time.Duration {
 	return max(h.Until.Sub(now), 0)
 }

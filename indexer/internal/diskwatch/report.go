@@ -18,7 +18,7 @@ type report struct {
 	near    bool
 	nearest string        // describes a volume that is near its limit
 	left    time.Duration // estimated time until the limit is reached
-	growing bool          // usage is growing, so the estimate in left is valid
+	growing bool          // usage is growing, so the estimated time is valid
 	trouble error         // a measurement failed, or the freeze could not be stored
 }
 

@@ -44,14 +44,14 @@ func (v *volume) percent() float64 {
 	return 100 * float64(v.usage.Used) / v.size()
 }
 
-// bounds returns the used, free and reserved bytes of v, which determine its limit. A quota is treated as a disk
-// without a reserve.
+// bounds returns the figures from which the freeze limit of v is computed: its used, free and reserved bytes. A quota
+// is treated as a disk without a reserve.
 func (v *volume) bounds() admin.Disk {
 	return admin.Disk{UsedBytes: v.usage.Used, FreeBytes: v.usage.Free, MinFreeBytes: v.minFree}
 }
 
-// room returns the number of bytes that can be written until the indexer freezes, given the configured limit in
-// percent. It is 0 or less when v is full.
+// bytesUntilLimit returns the number of bytes that can be written until the indexer freezes, given the configured limit
+// in percent. It is 0 or less when v is full.
 func (v *volume) bytesUntilLimit(limit float64) float64 {
 	switch {
 	case limit < 0:
@@ -77,8 +77,8 @@ func (v *volume) describe(limit float64) (admin.FrozenBy, string) {
 		v.dirs[0], v.percent(), free, limit)
 }
 
-// full returns the reason to freeze if v has reached its limit, and "" otherwise. The reason has the form that the
-// store keeps: an admin.FrozenBy value, a colon and a description.
+// freezeReason returns the reason to freeze if v has reached its limit, and "" otherwise. The reason has the form that
+// the store keeps: an admin.FrozenBy value, a colon and a description.
 func (v *volume) freezeReason(limit float64) string {
 	if !v.known || v.bytesUntilLimit(limit) > 0 {
 		return ""
@@ -100,7 +100,7 @@ const (
 	clearMore = 2 // multiplies the time threshold while the warning is active
 )
 
-// near reports whether v is close to its limit. The argument was is the result of the previous check.
+// isNearLimit reports whether v is close to its limit. wasNear is the result of the previous check.
 func (v *volume) isNearLimit(limit float64, wasNear bool) bool {
 	part, patience := nearPart, nearTime
 	if v.growth.Observed() >= nearTime {

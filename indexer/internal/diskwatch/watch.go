@@ -193,7 +193,7 @@ func (w *Watch) startMeasurement(v *volume) {
 	}()
 }
 
-// unmeasured returns an error for each volume whose last measurement failed or is overdue. The caller holds mu.
+// measurementErrors returns an error for each volume whose last measurement failed or is overdue. The caller holds mu.
 func (w *Watch) measurementErrors() error {
 	var errs []error
 	for _, v := range w.volumes {
@@ -229,7 +229,7 @@ func (w *Watch) publish(trouble error) {
 	w.metrics.show(r)
 }
 
-// full returns the reason why the indexer must freeze, or "" if no volume is full. The caller holds mu.
+// freezeReason returns the reason why the indexer must freeze, or "" if no volume is full. The caller holds mu.
 func (w *Watch) freezeReason() string {
 	for _, v := range w.volumes {
 		if why := v.freezeReason(w.limit); why != "" {

@@ -37,14 +37,14 @@ type Forecast struct {
 // mean is an exponentially weighted moving average. The zero value has no samples.
 type mean struct{ sum, weight float64 }
 
-// fade decays the weight of all samples for the elapsed time. The argument passed is that time, and over is the time
-// constant, in which a weight falls to 1/e.
+// decay reduces the weight of all samples to account for the elapsed time. A weight falls by a factor of e in each
+// timeConstant.
 func (m *mean) decay(elapsed, timeConstant time.Duration) {
 	kept := math.Exp(-elapsed.Seconds() / timeConstant.Seconds())
 	m.sum, m.weight = kept*m.sum, kept*m.weight
 }
 
-// add decays the average as the fade method does, and adds a value that was in effect during the elapsed time.
+// add decays the existing samples, and then adds a value that was in effect during the elapsed time.
 func (m *mean) add(value float64, elapsed, timeConstant time.Duration) {
 	m.decay(elapsed, timeConstant)
 	weight := -math.Expm1(-elapsed.Seconds() / timeConstant.Seconds())
@@ -81,9 +81,9 @@ func (f *Forecast) Observed() time.Duration { return f.at.Sub(f.first) }
 // Rate returns the short-term growth per second, or 0 if it is not known yet.
 func (f *Forecast) Rate() float64 { return f.minute.value() }
 
-// Until estimates the time until the value has grown by the amount room. It uses the short-term rate if that rate gives
-// a time below forecastSoon, and the long-term rate otherwise. It returns false if the estimate exceeds forecastMax, or
-// if there are too few samples.
+// Until estimates the time until the value has grown by the given amount. It uses the short-term rate if that rate
+// gives a time below forecastSoon, and the long-term rate otherwise. It returns false if the estimate exceeds
+// forecastMax, or if there are too few samples.
 func (f *Forecast) Until(amount float64) (time.Duration, bool) {
 	if amount <= 0 {
 		return 0, true

@@ -26,8 +26,8 @@ type Rates struct {
 	at    time.Time // time of the last update
 }
 
-// publisherRate is one publisher's average rate. The weight of the embedded mean is the fraction of recent time for
-// which there are samples.
+// publisherRate is one publisher's average rate. The total weight of its samples shows what fraction of the recent past
+// they cover.
 type publisherRate struct {
 	mean
 	count  uint64
@@ -61,8 +61,8 @@ func (r *Rates) Update(now time.Time, counts map[peer.ID]store.PutCount) {
 	r.known, r.at = next, now
 }
 
-// Rate returns a publisher's average multihashes per second. weight, from 0 to 1, is the fraction of recent time for
-// which the average has samples.
+// Rate returns a publisher's average multihashes per second. It also returns a weight from 0 to 1, which is the
+// fraction of the recent past that the samples cover.
 func (r *Rates) Rate(id peer.ID) (perSecond, weight float64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

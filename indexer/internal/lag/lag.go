@@ -35,7 +35,7 @@ const (
 	laggardsShown = 20
 )
 
-// behind describes a publisher with known ads that are not yet applied.
+// publisherLag describes a publisher with known ads that are not yet applied.
 type publisherLag struct {
 	publisher peer.ID
 	since     time.Time     // when the checkpoint stopped advancing
@@ -132,7 +132,7 @@ func (w *Watch) result() lagReport { return *cmp.Or(w.last.Load(), new(lagReport
 // Of returns a publisher's lag in the latest report.
 func (w *Watch) Of(publisher peer.ID) time.Duration { return w.result().byPublisher[publisher].lag }
 
-// lagging describes the publishers whose lag has reached laggingAfter. It returns "" if there are none.
+// describeLagging describes the publishers whose lag has reached laggingAfter. It returns "" if there are none.
 func (v lagReport) describeLagging() string {
 	n := 0
 	for n < len(v.behind) && v.behind[n].lag >= laggingAfter {
@@ -146,7 +146,7 @@ func (v lagReport) describeLagging() string {
 		b.lag.Round(time.Minute), text.Count(b.pending, "advertisement"))
 }
 
-// broken describes the publishers whose chains have a gap. It returns "" if there are none.
+// describeGaps describes the publishers whose chains have a gap. It returns "" if there are none.
 func (v lagReport) describeGaps() string {
 	for _, b := range v.behind {
 		if b.gap.Defined() {

@@ -43,7 +43,7 @@ func (c PollConfig) withDefaults() PollConfig {
 	return c
 }
 
-// of returns the configuration with one publisher's overrides applied.
+// withOverrides returns the configuration with one publisher's overrides applied.
 func (c PollConfig) withOverrides(st store.PublisherState) PollConfig {
 	c.Interval, c.Retry = cmp.Or(st.PollInterval, c.Interval), cmp.Or(st.PollRetry, c.Retry)
 	if c.Retry < 0 {
@@ -52,8 +52,8 @@ func (c PollConfig) withOverrides(st store.PublisherState) PollConfig {
 	return c
 }
 
-// recent returns how long the result of contacting a publisher is used to judge this indexer's own connectivity. The
-// time is long enough for every reachable publisher to be polled again and retried once, even if a few passes run late.
+// contactWindow returns how far back contacts with publishers are considered when judging this indexer's own
+// connectivity. The window is long enough for every publisher to be polled and retried once, even with some delay.
 func (c PollConfig) contactWindow() time.Duration {
 	return c.Interval + c.Retry + 3*minPassInterval
 }
@@ -108,9 +108,9 @@ func askAt(due, now time.Time) (pollAction, time.Time) {
 // Unanswered reports whether the last attempt to reach a publisher failed.
 func Unanswered(st store.PublisherState) bool { return st.Tried.After(st.Contact) }
 
-// resumed converts the times in a stored publisher state to the monotonic clock. A time in the future is replaced by
-// the current time, because polling would otherwise pause until then. The converted times still show whether the last
-// attempt failed.
+// rebaseTimes converts the times in a stored publisher state to the monotonic clock. A time in the future is replaced
+// by the current time, because polling would otherwise pause until then. The converted times still show whether the
+// last attempt failed.
 func rebaseTimes(st store.PublisherState, now time.Time) store.PublisherState {
 	failed := Unanswered(st)
 	st.Contact = wait.Past(st.Contact, now)
@@ -124,8 +124,8 @@ func rebaseTimes(st store.PublisherState, now time.Time) store.PublisherState {
 
 // afterFailure returns a publisher's state after a failed attempt to reach it. It adds the time since the last attempt
 // or contact to st.Silent, the time for which the publisher has been unresponsive. Two limits apply:
-//   - Only time after the argument from is added, because this indexer may have been offline earlier. If that argument
-//     is zero, nothing is added.
+//   - The period before onlineSince is excluded, because this indexer may have been offline then. If onlineSince is
+//     zero, nothing is added.
 //   - At most twice the polling interval is added, because a longer pause means that the indexer was not polling.
 func afterFailure(st store.PublisherState, c PollConfig, onlineSince, now time.Time) store.PublisherState {
 	if !onlineSince.IsZero() {

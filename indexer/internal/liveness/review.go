@@ -18,7 +18,7 @@ import (
 // reindexRetry is the delay before retrying a reindex that ingest rejected.
 const reindexRetry = time.Minute
 
-// pass holds the state of one call of the review method, which visits all publishers.
+// pass holds the state of one review of all publishers.
 type pass struct {
 	now     time.Time
 	frozen  bool             // the indexer is frozen
@@ -70,8 +70,8 @@ func (t *Tracker) review(ctx context.Context, now time.Time) time.Time {
 }
 
 // decide applies any phase change that is due for one publisher, and returns the action that is due. The caller must
-// execute the actions pollAsk (using addrs) and pollReindex. stopSync tells the caller to stop the publisher's sync,
-// which keeps failing; polling then replaces the sync's retries.
+// carry out pollAsk, at the returned addresses, and pollReindex. If stopSync is true, the publisher's sync keeps
+// failing. The caller must then stop it, so that polling takes over.
 func (t *Tracker) decide(l *pass, id peer.ID) (action pollAction, addrs []string, stopSync bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -125,8 +125,8 @@ func (t *Tracker) decide(l *pass, id peer.ID) (action pollAction, addrs []string
 	return action, slices.Concat(e.st.Addrs, e.announcedAddrs), stopSync
 }
 
-// ask polls one publisher. If the poll cannot be started, for example because no address is known, it is postponed and
-// not recorded as the publisher's failure.
+// startPoll polls one publisher. If the poll cannot be started, for example because no address is known, it is
+// postponed and not recorded as the publisher's failure.
 func (t *Tracker) startPoll(id peer.ID, addrs []string, now time.Time) {
 	err := t.poll(peer.AddrInfo{ID: id, Addrs: httpath.Parse(addrs)})
 	if err == nil {
@@ -171,8 +171,8 @@ func (t *Tracker) remove(ctx context.Context, ids []peer.ID, now time.Time) {
 	}
 	for _, id := range ids {
 		gone := func(p peer.ID) bool { return p == id || t.State(p).Phase == store.PhaseRemoved }
-		// Include the providers of publishers that were removed earlier. Such a provider was kept if this publisher
-		// also published for it.
+		// Also consider the providers of publishers that were removed earlier. Some of them were kept only because the
+		// current publisher published for them too.
 		var candidates []peer.ID
 		for p, providers := range byPublisher {
 			if gone(p) {
@@ -190,7 +190,7 @@ func (t *Tracker) remove(ctx context.Context, ids []peer.ID, now time.Time) {
 	t.removeFailures.End()
 }
 
-// ServedOnlyBy returns the providers in candidates whose publishers all satisfy the predicate gone.
+// ServedOnlyBy returns those candidate providers for which all publishers are gone, according to isGone.
 func ServedOnlyBy(ctx context.Context, st *store.Store, candidates []peer.ID, isGone func(peer.ID) bool) (providers []peer.ID, err error) {
 	for _, p := range candidates {
 		only, err := st.ServedOnlyBy(ctx, p, isGone)
@@ -244,8 +244,8 @@ func (t *Tracker) removeOne(ctx context.Context, id peer.ID, candidates []peer.I
 	return t.SyncRevisits()
 }
 
-// SyncRevisits starts a sync of each publisher that has ads to reprocess. An ad needs reprocessing if it was skipped.
-// It also does if its content was indexed through another publisher's chain, and that publisher has been removed.
+// SyncRevisits starts a sync of each publisher that has ads to reprocess. These are ads that were skipped, and ads
+// whose content was indexed only through another publisher that has since been removed.
 func (t *Tracker) SyncRevisits() error {
 	ids, err := t.store.Revisits()
 	for _, id := range ids {

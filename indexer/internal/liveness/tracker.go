@@ -43,8 +43,8 @@ const (
 	// minPassInterval and maxPassInterval are the minimum and maximum interval between passes over all publishers.
 	minPassInterval = time.Second
 	maxPassInterval = time.Minute
-	// pausePerPublisher, multiplied by the number of publishers, is a minimum pause between passes. It exceeds
-	// minPassInterval on an indexer with more than 20,000 publishers.
+	// pausePerPublisher sets the minimum pause between two passes over all publishers, in proportion to their number.
+	// It matters only above 20,000 publishers, where the pause exceeds minPassInterval.
 	pausePerPublisher = 50 * time.Microsecond
 	// maxRemovals limits the removals in one pass.
 	maxRemovals = 256
@@ -319,7 +319,7 @@ func (t *Tracker) IsGone(publisher peer.ID) bool {
 	return phase == store.PhaseRemoved || phase == store.PhaseReturning
 }
 
-// Assigned resets a newly assigned publisher's time without contact, because the indexer was not polling it before.
+// Assigned resets the unresponsive time of a newly assigned publisher, because the indexer was not polling it before.
 func (t *Tracker) Assigned(id peer.ID) { t.SetSilence(id, 0) }
 
 // SetSilence sets how long a publisher is considered to have been unresponsive. Later failures add only time that

@@ -61,8 +61,8 @@ func Open(cfg Config) (*Keeper, error) {
 		}
 	}
 	if cfg.AnyPublisher && !rules.Publish {
-		// Without Publish, PublishExcept lists the peers that may publish for others. With Publish, the same list would
-		// forbid those peers to do so, so clear it.
+		// PublishExcept lists the exceptions to Publish. So far it has listed the peers that may publish for others.
+		// Once Publish is true, it would ban exactly those peers, so clear it.
 		rules.Publish = true
 		rules.PublishExcept = nil
 	}
@@ -117,7 +117,7 @@ func (k *Keeper) SetAllowed(id peer.ID, allow bool) error {
 	return k.update(func(rules admin.Policy) admin.Policy { return withAllowed(rules, id, allow) })
 }
 
-// update applies the function edit to the rules, and then stores and activates the result.
+// update applies a change to the rules, and then stores and activates the result.
 func (k *Keeper) update(edit func(admin.Policy) admin.Policy) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()

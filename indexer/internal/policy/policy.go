@@ -17,8 +17,8 @@ type policy struct {
 	publishers    map[peer.ID]publisherSet // by provider
 }
 
-// publisherSet defines which peers may publish for one provider. If the field anyone is true, all peers except the
-// listed ones may publish. Otherwise only the listed peers may.
+// publisherSet defines which peers may publish for one provider. If allowByDefault is true, all peers except the listed
+// ones may publish. Otherwise only the listed peers may.
 type publisherSet struct {
 	allowByDefault bool
 	listed         map[peer.ID]bool

@@ -14,8 +14,8 @@ import (
 // BlocksPath is the path prefix of the batch endpoint, which returns several blocks in one response. The prefix is
 // followed by a comma-separated list of CIDs.
 //
-// For each CID, the response contains the block's length plus one as a uvarint, followed by the block. A value of zero
-// means that the publisher does not have the block or that the block is larger than 16 KiB.
+// For each CID, the response contains a uvarint, which is the block's length plus one, followed by the block. A zero
+// uvarint means that the publisher does not have the block or that the block is larger than 16 KiB.
 const BlocksPath = "/signpost/v1/blocks/"
 
 // blocksHeader is the header that a publisher sets on block responses to signal that it supports BlocksPath.

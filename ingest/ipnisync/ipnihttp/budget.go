@@ -22,23 +22,24 @@ const freeBytes = 64 << 10
 // are not counted.
 //
 // Incremental reservation could deadlock if every fetch held some memory and waited for more. To prevent that, the
-// budget sets aside an overflow slot, called the lane, which is large enough for any block. One waiting fetch at a time
-// acquires the lane and can then run to completion:
+// budget sets aside an overflow slot, which is large enough for any block. One waiting fetch at a time acquires that
+// slot and can then run to completion:
 //
 //	┌────────────────────────────────┬──────────────────┐
-//	│ common: reserved incrementally │ lane: one body,  │
+//	│ common: reserved incrementally │ overflow slot:   │
 //	│                                │ MaxBlockBytes    │
 //	└────────────────────────────────┴──────────────────┘
 //
-// A fetched block may occupy the lane until the block is released. A caller can therefore deadlock if it keeps some
-// blocks while it waits for another block that it must process first. This is safe only if the caller knows that none
-// of the kept blocks occupies the lane.
+// A fetched block may occupy the overflow slot until the block is released. A caller can therefore deadlock if it keeps
+// some blocks while it waits for another block that it must process first. This is safe only if the caller knows that
+// none of the kept blocks occupies the slot.
 type Budget struct {
 	common, overflow *semaphore.Weighted
 	used             atomic.Int64
 }
 
-// lookAgain is the interval at which a fetch checks for free memory while it waits for the budget's overflow slot.
+// recheckInterval is the interval at which a fetch checks for free memory while it waits for the budget's overflow
+// slot.
 const recheckInterval = 50 * time.Millisecond
 
 // NewBudget returns a budget of the given size in bytes. Of this size, schema.MaxBlockBytes are set aside for the
@@ -81,8 +82,8 @@ func (r *reservation) grow(ctx context.Context, total int64) error {
 	return nil
 }
 
-// take tries to grow the reservation to the given total size from Budget.common, without blocking. It reports whether
-// it succeeded.
+// tryGrow tries to grow the reservation to the given total size from Budget.common, without blocking. It reports
+// whether it succeeded.
 func (r *reservation) tryGrow(total int64) bool {
 	more := total - r.bytes
 	if !r.b.common.TryAcquire(more) {
@@ -113,8 +114,8 @@ func (r *reservation) leaveOverflow() {
 	}
 }
 
-// settle is called with the final size when the body is complete. If the body occupies the budget's overflow slot,
-// settle tries to reserve common memory for the body instead. That frees the slot for other fetches.
+// finish is called with the final size when the body is complete. If the body occupies the budget's overflow slot,
+// finish tries to reserve common memory for the body instead. That frees the slot for other fetches.
 func (r *reservation) finish(total int64) {
 	if r != nil && r.inOverflow && r.tryGrow(total) {
 		r.leaveOverflow()

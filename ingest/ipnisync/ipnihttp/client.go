@@ -118,8 +118,8 @@ func guarded(allowPrivate bool, roots func() *x509.CertPool) *http.Client {
 	}}
 }
 
-// dialTLS returns a TLS dial function. The function trusts the certificate authorities that the callback roots returns.
-// If that callback is nil, dialTLS returns nil, which selects the default behavior of net/http.
+// dialTLS returns a TLS dial function that trusts the certificate authorities from rootCAs. If rootCAs is nil, dialTLS
+// returns nil, which selects the default behavior of net/http.
 func dialTLS(dialer *net.Dialer, rootCAs func() *x509.CertPool) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	if rootCAs == nil {
 		return nil

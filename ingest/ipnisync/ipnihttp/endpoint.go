@@ -81,9 +81,9 @@ func (e *endpoint) ask(ctx context.Context, r request) (*response, error) {
 		return a, shortErr
 	case errors.Is(err, ErrNotFound) &&
 		(!gotResponse(shortErr) || statusOf(shortErr) >= http.StatusForbidden && !errors.Is(shortErr, ErrNotFound)):
-		// Report the error from the short URL (without Path) instead of "not found". The error suggests an old
-		// publisher that uses the short URL and has a temporary problem. A publisher that does not use the short URL
-		// would have responded with 404, 400 or an unrelated page.
+		// The request with Path returned 404, but the request without Path failed in another way. This suggests an old
+		// publisher that does not use Path and has a temporary problem, so report the second error. Any other publisher
+		// would have answered the second request with 404, 400 or an unrelated page.
 		return nil, shortErr
 	}
 	return nil, err

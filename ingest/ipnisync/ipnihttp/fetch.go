@@ -22,15 +22,15 @@ type request struct {
 	hint       Hint   // may be empty
 	limitBytes int64
 	budget     *Budget // may be nil
-	// forHead marks a request for the signed head. Such a request has its own timeout. It neither counts toward nor
-	// lowers the publisher's concurrency limit, because its address may come from a forged announce.
+	// forHead marks a request for the signed head. Such a request has its own timeout. Its address may come from a
+	// forged announce, so it is exempt from the publisher's concurrency limit and cannot lower that limit.
 	forHead bool
 	// check returns an error if the body cannot be the requested resource. It is used only while the client discovers
 	// which address and path work. For later responses, verification is left to the caller.
 	check func(body []byte) error
 }
 
-// answer is a successful response: the decompressed body and its memory reservation.
+// response holds a successful response's decompressed body and its memory reservation.
 type response struct {
 	body   []byte
 	memory *reservation
@@ -70,8 +70,8 @@ func (e *endpoint) get(ctx context.Context, base *url.URL, r request) (*response
 	return a, err
 }
 
-// timed performs one GET within the publisher's current timeout, and raises that timeout if it expires.
-// A probe always uses the initial timeout and does not change it.
+// getWithTimeout performs one GET within the publisher's current timeout, and raises that timeout if it expires. A
+// probe always uses the initial timeout and does not change it.
 func (e *endpoint) getWithTimeout(ctx context.Context, u *url.URL, r request, timeout *adaptiveTimeout) (*response, error) {
 	limits := timeout.current()
 	if e.probing {
@@ -106,7 +106,7 @@ func (e *endpoint) getWithTimeout(ctx context.Context, u *url.URL, r request, ti
 }
 
 // exchange sends one request and reads the response. If the publisher exceeds a time limit, exchange cancels the
-// request with that limit as the cause. The timeout limits.answer covers all redirects together.
+// request with that limit as the cause. All redirects share one timeout for response headers.
 func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc, u *url.URL, r request, limits timeouts) (*response, error) {
 	var asked time.Time
 	var connected atomic.Bool
@@ -190,7 +190,7 @@ func (e *endpoint) readBody(
 	if resp.ContentLength > limit {
 		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrTooLarge, resp.ContentLength, limit)
 	}
-	final, first := limit, int64(firstBytes-1) // final is the maximum body length; first sizes the first buffer
+	final, first := limit, int64(firstBytes-1) // the maximum body length, and the size of the initial buffer
 	if resp.ContentLength >= 0 {
 		final, first = resp.ContentLength, min(resp.ContentLength, freeBytes-1)
 	}
@@ -244,8 +244,9 @@ func (e *endpoint) readBody(
 	}
 }
 
-// grow copies a full buffer into a new buffer of twice the size. The new size is capped at the parameter final, and
-// then rounded up to a pooled size. grow blocks until the budget has room for the new buffer.
+// growBuffer copies a full buffer into a larger one. The new size is twice the old size or maxBytes, whichever is
+// smaller, rounded up to a size that the buffer pools support. growBuffer blocks until the memory for the new buffer
+// can be reserved.
 func growBuffer(ctx context.Context, buf []byte, maxBytes int64, held *reservation) ([]byte, error) {
 	size := bufferSize(min(int64(2*cap(buf)), maxBytes))
 	if err := held.grow(ctx, chargedBytes(int(size))); err != nil {
@@ -255,5 +256,5 @@ func growBuffer(ctx context.Context, buf []byte, maxBytes int64, held *reservati
 	return append(newBuffer(int(size)), buf...), nil
 }
 
-// reserved returns how many bytes are charged to the budget for a buffer of the given size.
+// chargedBytes returns how many bytes are charged to the budget for a buffer of the given size.
 func chargedBytes(size int) int64 { return max(int64(size)-freeBytes, 0) }

@@ -15,14 +15,14 @@ const (
 	readStep = 64 << 10
 	// The number of concurrent requests to one publisher, across all its addresses, has an adaptive limit:
 	//   - The limit starts at firstInFlight.
-	//   - Each request that the publisher fails to serve lowers it by one, down to leastInFlight.
-	//   - Every answersForPlace responses raise it by one, up to maxInFlight.
+	//   - Each request that the publisher fails to serve lowers it by one, down to minInFlight.
+	//   - Every responsesPerSlot responses raise it by one, up to maxInFlight.
 	//
 	// The maximum of 128 sustains 4,000 blocks per second at a round-trip time of 32 ms.
 	minInFlight, firstInFlight, maxInFlight = 4, 32, 128
 	responsesPerSlot                        = 16
-	// troubleRest slows down requests when the concurrency limit has reached its minimum, leastInFlight. A failed
-	// request then keeps its slot for this long.
+	// failureDelay is how long a failed request keeps its slot once the concurrency limit is at its minimum. The delay
+	// slows down requests to a failing publisher even further.
 	failureDelay = 5 * time.Second
 )
 
@@ -73,7 +73,7 @@ func newPeerState(rateBytes int64, maxTimeout time.Duration) *peerState {
 	return s
 }
 
-// leave releases the slot of a finished request and adjusts the concurrency limit. The parameter served is true if the
+// releaseSlot releases the slot of a finished request. It also adjusts the concurrency limit, depending on whether the
 // publisher was able to handle the request.
 func (s *peerState) releaseSlot(handled bool) {
 	s.mu.Lock()

@@ -79,8 +79,8 @@ func (c *Client) Probe(ctx context.Context, info peer.AddrInfo) Verdict {
 	return v
 }
 
-// summarise sets OK, Head and Summary from the per-address results. The parameter more is the number of addresses that
-// were not probed because of the limit maxAddresses.
+// summarise sets OK, Head and Summary from the per-address results. numIgnored is the number of addresses that were not
+// probed because they exceed maxAddresses.
 func (v *Verdict) summarise(numIgnored int) {
 	var usable, good int
 	var bad *AddressVerdict

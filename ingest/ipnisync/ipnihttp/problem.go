@@ -26,19 +26,19 @@ const (
 	ProblemNotHTTP        Problem = "not-http"          // the server does not speak HTTP
 	ProblemNoStreamHTTP   Problem = "no-stream-http"    // the libp2p peer does not support this protocol
 	ProblemRedirects      Problem = "redirects"         // too many redirects, or one that leaves libp2p
-	ProblemNotFound       Problem = "not-found"         // 404 or 403 both with and without Path
+	ProblemNotFound       Problem = "not-found"         // the head request got 404 or 403 at every URL tried
 	ProblemStatus         Problem = "status"            // any other unexpected HTTP status
 	ProblemStalled        Problem = "stalled"           // the response arrived too slowly
 	ProblemTooLarge       Problem = "too-large"         // the response exceeds its size limit
 	ProblemEmpty          Problem = "empty"             // the chain has no head
 	ProblemHead           Problem = "bad-head"          // the response is not a signed head
-	ProblemOtherKey       Problem = "other-key"         // the signer or the libp2p peer has another peer ID
+	ProblemOtherKey       Problem = "other-key"         // the server has a different peer ID than announced
 	ProblemHeadSignature  Problem = "head-signature"    // the head's signature is invalid
 	ProblemAdMissing      Problem = "ad-missing"        // 404 for the newest advertisement
 	ProblemAdHash         Problem = "ad-hash"           // the advertisement does not match its CID
 	ProblemAd             Problem = "bad-ad"            // the advertisement is malformed or invalid
 	ProblemAdSignature    Problem = "ad-signature"      // the advertisement's signature is invalid
-	ProblemNotProvider    Problem = "not-provider"      // signer, publisher and provider differ
+	ProblemNotProvider    Problem = "not-provider"      // the signer or publisher is not the provider
 	ProblemEntriesMissing Problem = "entries-missing"   // 404 for the first block of entries
 	ProblemEntries        Problem = "bad-entries"       // the first block of entries is malformed
 	ProblemOther          Problem = "connection-failed" // any other connection failure
@@ -56,7 +56,7 @@ func statusOf(err error) int {
 	return 0
 }
 
-// failed classifies a fetch error and records it as the problem. The first parameter names the resource in the message.
+// recordFetchError classifies a fetch error and records it as the problem. resourceName appears in the message.
 func (p *probe) recordFetchError(resourceName string, e *endpoint, err error) {
 	dial, at := dialProblem(err), e.address()
 	switch {

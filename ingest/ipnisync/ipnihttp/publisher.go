@@ -184,9 +184,9 @@ func (p *Publisher) Fetch(ctx context.Context, c cid.Cid, hint Hint, budget *Bud
 	return Block{Bytes: a.body, memory: a.memory}, nil
 }
 
-// round makes one pass over the publisher's endpoints. It starts with p.good, the endpoint that worked last. If there
-// is no such endpoint or it is unreachable, round tries the others in order. The first endpoint that serves the request
-// becomes p.good.
+// tryEndpoints makes one pass over the publisher's endpoints. It starts with the endpoint that worked last. If there is
+// none or it is unreachable, the other endpoints are tried in order. The first one that serves the request is
+// remembered for later requests.
 func (p *Publisher) tryEndpoints(ctx context.Context, r request) (*response, error) {
 	var goodErr error
 	var errs []error
@@ -220,9 +220,9 @@ func (p *Publisher) tryEndpoints(ctx context.Context, r request) (*response, err
 	return nil, mostInformativeError(errs)
 }
 
-// telling selects the most informative error when no address has ever worked. It prefers an HTTP error response to a
-// connection failure. It prefers any other response to "not found", because the caller may treat "not found" as
-// permanent.
+// mostInformativeError selects the most informative error when no address has ever worked. It prefers an HTTP error
+// response to a connection failure. It prefers any other response to "not found", because the caller may treat "not
+// found" as permanent.
 func mostInformativeError(errs []error) error {
 	var notFound error
 	for _, err := range errs {
@@ -240,13 +240,13 @@ func mostInformativeError(errs []error) error {
 	return errors.Join(errs...)
 }
 
-// served reports whether the result of a request shows that the address serves the chain. That is the case if the
+// servesChain reports whether the result of a request shows that the address serves the chain. That is the case if the
 // request succeeded, or if it returned 204, which indicates an empty chain.
 func servesChain(err error) bool {
 	return err == nil || hasStatus(err, http.StatusNoContent)
 }
 
-// answered reports whether err describes a response from the server, as opposed to a transport failure.
+// gotResponse reports whether err describes a response from the server, as opposed to a transport failure.
 func gotResponse(err error) bool {
 	return statusOf(err) != 0 || errors.Is(err, ErrTooLarge) || errors.Is(err, errImplausible)
 }

@@ -47,7 +47,7 @@ func (p *Publisher) get(ctx context.Context, r request) (*response, error) {
 	}
 }
 
-// passesSoon reports whether err is transient and worth a quick retry, such as a refused or reset connection or a
+// isTransient reports whether err is transient and worth a quick retry, such as a refused or reset connection or a
 // response saying that the server is busy. Timeouts are not retried, because they have already taken a long time.
 func isTransient(err error) bool {
 	if statusOf(err) != 0 {

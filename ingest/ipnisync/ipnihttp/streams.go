@@ -44,8 +44,7 @@ type streamFuncs struct {
 // reached. For failures that the provider can fix, it returns a [DialError].
 type DialStream func(ctx context.Context, to peer.AddrInfo) (conn net.Conn, at multiaddr.Multiaddr, err error)
 
-// NewStreams returns a Streams that uses the first function to open streams. Its Close method calls the second
-// function.
+// NewStreams returns a Streams from a function that opens streams and a function that implements its Close method.
 func NewStreams(dial DialStream, close func() error) *Streams {
 	return &Streams{&streamFuncs{dial, close}}
 }
@@ -70,8 +69,8 @@ func (e *DialError) Error() string {
 
 func (e *DialError) Unwrap() error { return e.Err }
 
-// Is reports whether target is the error for failed protocol discovery and e.Problem is [ProblemNoStreamHTTP]. Both
-// mean that the peer does not serve its chain over streams.
+// Is makes a DialError with [ProblemNoStreamHTTP] match the error for failed protocol discovery. Both mean that the
+// peer does not serve its chain over streams.
 func (e *DialError) Is(target error) bool {
 	return target == errNoStreamHTTP && e.Problem == ProblemNoStreamHTTP
 }
@@ -219,9 +218,9 @@ func (e *endpoint) discover(ctx context.Context, forHead bool) (long, short *url
 	return nil, nil, fmt.Errorf("discover: %w", first)
 }
 
-// streamBases parses a discovery response into candidate base URLs. A server should advertise the full path of the
-// protocol, but some servers advertise only the prefix before the constant Path. If the advertised path does not end in
-// Path, the first candidate therefore has Path appended, as in the reference client.
+// streamBases parses a discovery response into candidate base URLs. A server should advertise the protocol's full path,
+// which ends in /ipni/v1/ad, but some servers omit that suffix. If the suffix is missing, the first candidate has it
+// appended, as in the reference client.
 func streamBases(root *url.URL, body []byte) (long, short *url.URL, err error) {
 	var protocols map[string]struct {
 		Path string `json:"path"`
