@@ -111,7 +111,8 @@ func (f *followed) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, errors.New("the frontend is cut off")
 	}
 	w := httptest.NewRecorder()
-	filter.NewHandler(roomy{localKeys{f.store, new(restoreTracker)}, f.more.Load()}, filter.HandlerConfig{Token: keyset.Token(keysSecret)}).ServeHTTP(w, r)
+	filter.NewHandler(roomy{localKeys{f.store, new(restoreTracker)}, f.more.Load()},
+		filter.HandlerConfig{Token: keyset.Token(keysSecret)}).ServeHTTP(w, r)
 	if err := r.Context().Err(); err != nil {
 		return nil, err
 	}

@@ -140,7 +140,9 @@ func expand(dst []find.ProviderResult, v *store.Value, info *peer.AddrInfo, chai
 // appendResults appends a result for each extended provider of the record v. If the set also lists the record's main
 // provider, that entry is skipped unless its metadata differs from the record's. Its addresses default to those of
 // mainProvider.
-func (set *parsedSet) appendResults(dst []find.ProviderResult, v *store.Value, mainProvider *peer.AddrInfo, at store.Place) []find.ProviderResult {
+func (set *parsedSet) appendResults(
+	dst []find.ProviderResult, v *store.Value, mainProvider *peer.AddrInfo, at store.Place,
+) []find.ProviderResult {
 	for i, x := range set.Providers {
 		r := find.ProviderResult{ContextID: v.ContextID, Metadata: x.Metadata, Position: positionOf(at, true), Provider: &set.infos[i]}
 		if len(x.Metadata) == 0 {

@@ -101,8 +101,14 @@ func (p *backlogPass) drop(done store.PendingAd) {
 	}
 }
 
-func newFeed(read func(bool, store.Position, int) ([]store.PendingAd, error), over func() bool) *feed {
-	return &feed{read: read, sliceEnded: over, changed: make(chan struct{}), drained: make(chan struct{}), busy: make(map[store.Position]*busyAd)}
+func newFeed(read func(bool, store.Position, int) ([]store.PendingAd, error), sliceEnded func() bool) *feed {
+	return &feed{
+		read:       read,
+		sliceEnded: sliceEnded,
+		changed:    make(chan struct{}),
+		drained:    make(chan struct{}),
+		busy:       make(map[store.Position]*busyAd),
+	}
 }
 
 // beginWrite tells the feed that a walk is about to write ads to disk. The walk will then queue those ads with

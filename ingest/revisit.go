@@ -95,8 +95,9 @@ func (s *session) dueRevisit() (*revisit, error) {
 		if !ok { // the indexer may not know any ad yet
 			newest.Pos = 0
 		}
-		rv = &revisit{request: wish, pending: wish.Fill || wish.Skipped || wish.Follow, entireChain: wish.Fill || wish.All && wish.Depth == 0,
-			began: newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool),
+		rv = &revisit{request: wish, pending: wish.Fill || wish.Skipped || wish.Follow,
+			entireChain: wish.Fill || wish.All && wish.Depth == 0,
+			began:       newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool),
 			removed: make(map[[16]byte]bool)}
 		for _, ad := range wish.Ads {
 			rv.wanted[ad] = true

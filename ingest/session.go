@@ -291,7 +291,7 @@ func (s *session) addLanes(ctx context.Context) {
 
 // nextBatchSize returns how many ads the calling goroutine should apply next. It returns 0 if the goroutine must exit,
 // because no work is left or the session is over its concurrency limit.
-func (s *session) nextBatchSize(left bool) (atOnce int) {
+func (s *session) nextBatchSize(left bool) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !left || s.lanes > s.laneLimit() {

@@ -72,7 +72,8 @@ func TestTroubleBacksOffAndCountsSinceThePublisherAnswers(t *testing.T) {
 		t.Errorf("trouble %+v, want it to begin anew with the first answer", tr)
 	}
 	tr = nextTrouble(tr, missing, kindBlock, now.Add(time.Hour), time.Minute, time.Hour)
-	if shouldGiveUp(tr, kindBlock, now.Add(6*time.Hour-time.Second), 6*time.Hour) || !shouldGiveUp(tr, kindBlock, now.Add(6*time.Hour), 6*time.Hour) {
+	if shouldGiveUp(tr, kindBlock, now.Add(6*time.Hour-time.Second), 6*time.Hour) ||
+		!shouldGiveUp(tr, kindBlock, now.Add(6*time.Hour), 6*time.Hour) {
 		t.Error("want an ad given up 6 h after the publisher first did not have it")
 	}
 }

@@ -105,7 +105,8 @@ func TestAnAnnouncedAdThatCannotBeFetchedLags(t *testing.T) {
 	s.Measure(t.Context())
 	now = now.Add(laggingAfter)
 	s.Measure(t.Context())
-	if said := s.result().describeLagging(); s.Of("awaited") != laggingAfter || !strings.Contains(said, "1 publisher;") || !strings.Contains(said, "1 advertisement waiting") {
+	if said := s.result().describeLagging(); s.Of("awaited") != laggingAfter || !strings.Contains(said, "1 publisher;") ||
+		!strings.Contains(said, "1 advertisement waiting") {
 		t.Errorf("lag %s: %q", s.Of("awaited"), said)
 	}
 }

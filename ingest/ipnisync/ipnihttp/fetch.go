@@ -107,7 +107,9 @@ func (e *endpoint) getWithTimeout(ctx context.Context, u *url.URL, r request, ti
 
 // exchange sends one request and reads the response. If the publisher exceeds a time limit, exchange cancels the
 // request with that limit as the cause. All redirects share one timeout for response headers.
-func (e *endpoint) exchange(ctx context.Context, cancel context.CancelCauseFunc, u *url.URL, r request, limits timeouts) (*response, error) {
+func (e *endpoint) exchange(
+	ctx context.Context, cancel context.CancelCauseFunc, u *url.URL, r request, limits timeouts,
+) (*response, error) {
 	var asked time.Time
 	var connected atomic.Bool
 	cutOff := time.AfterFunc(maxConnectDuration, func() {

@@ -428,7 +428,8 @@ func TestBudgetLeavesTheLaneOnceThereIsRoom(t *testing.T) {
 	if first.grow(t.Context(), 80) != nil || b.Used() != 80 {
 		t.Fatalf("%d bytes used", b.Used())
 	}
-	if second.grow(t.Context(), 10) != nil || second.grow(t.Context(), 30) != nil || !second.inOverflow || b.Used() != 80+schema.MaxBlockBytes {
+	if second.grow(t.Context(), 10) != nil || second.grow(t.Context(), 30) != nil || !second.inOverflow ||
+		b.Used() != 80+schema.MaxBlockBytes {
 		t.Fatalf("the lane was not given, or %d bytes are used", b.Used())
 	}
 	second.finish(30) // too much for what is left: it stays in the lane
