@@ -24,7 +24,7 @@ func (r local) Coverage(context.Context) (admin.Coverage, error) {
 	return said.Coverage, said.err
 }
 
-// cachedCoverage is a cached result of the coverage method. It must not be modified.
+// cachedCoverage is a cached coverage report, or the error from building it. It must not be modified.
 type cachedCoverage struct {
 	admin.Coverage
 	err error

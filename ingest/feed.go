@@ -55,7 +55,7 @@ type feed struct {
 	sliceEnded func() bool // reports whether the session's time slice has ended
 
 	mu         sync.Mutex
-	changed    chan struct{} // closed and replaced to wake the waiting lanes
+	changed    chan struct{} // closed and replaced to wake the goroutines waiting for ads
 	drained    chan struct{} // closed when the feed closes
 	state      feedState
 	busy       map[store.Position]*busyAd

@@ -68,7 +68,7 @@ func (s *session) waitForWork(ctx context.Context) bool {
 			return true
 		case <-s.recovered:
 			return s.checkNotRecovered() != nil
-		case <-time.After(growEvery): // add concurrency here, because all running lanes may be blocked
+		case <-time.After(growEvery): // the goroutines that apply ads cannot add more while they are blocked
 			s.addLanes(ctx)
 		case <-s.w.wake:
 		}
