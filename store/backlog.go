@@ -10,9 +10,9 @@ func (s *Store) AddPending(publisher peer.ID, ads []AdRef) error {
 }
 
 // Backlog returns up to limit pending ads of a publisher, in ascending order. It returns only ads that are above the
-// progress mark and whose position is greater than the argument after.
-func (s *Store) Backlog(publisher peer.ID, after Position, limit int) ([]PendingAd, error) {
-	return s.chains.Backlog(publisher, after, limit)
+// progress mark and whose position is greater than afterPos.
+func (s *Store) Backlog(publisher peer.ID, afterPos Position, limit int) ([]PendingAd, error) {
+	return s.chains.Backlog(publisher, afterPos, limit)
 }
 
 // SetTrouble stores the retry state of an ad that is pending or queued for reprocessing. The zero Trouble
@@ -24,10 +24,10 @@ func (s *Store) SetTrouble(publisher peer.ID, ad AdRef, trouble Trouble) error {
 // AddScanned records the progress of a chain walk. It adds the visited ads as pending, like AddPending, and stores the
 // walk's new resume point. The ads must be ordered newest first.
 //
-// from is the position of the previous resume point, or 0 for a new walk. next is the new resume point, or nil
-// if the walk has finished. A walk whose resume point is at or below the progress mark is also finished.
-func (s *Store) AddScanned(publisher peer.ID, ads []AdRef, from Position, next *Scan) error {
-	return s.chains.AddScanned(publisher, ads, from, next)
+// resumePos is the position of the previous resume point, or 0 for a new walk. next is the new resume point, or nil if
+// the walk has finished. A walk whose resume point is at or below the progress mark is also finished.
+func (s *Store) AddScanned(publisher peer.ID, ads []AdRef, resumePos Position, next *Scan) error {
+	return s.chains.AddScanned(publisher, ads, resumePos, next)
 }
 
 // Scans returns up to MaxListed unfinished chain walks of a publisher, newest first.

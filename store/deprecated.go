@@ -5,12 +5,12 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// AssignWithMark is like Assign, with two more arguments. The store continues the chain after the ad mark, which may be
-// nil. provs contains the registry entries of the publisher's providers.
+// AssignWithMark is like Assign, but continues the chain after the ad lastDone, which may be nil. It also imports the
+// given registry entries of the publisher's providers.
 //
 // Deprecated: use TakeOver.
-func (s *Store) AssignWithMark(a Assignment, mark *AdRef, provs []Provider) error {
-	return s.roles.AssignWithMark(a, mark, provs)
+func (s *Store) AssignWithMark(a Assignment, lastDone *AdRef, providers []Provider) error {
+	return s.roles.AssignWithMark(a, lastDone, providers)
 }
 
 // DropAgain empties a publisher's reprocessing queue. If AddAgain had reset the outcome of a queued ad to Pending, the
@@ -41,13 +41,13 @@ func (s *Store) LastPending(publisher peer.ID) (ref AdRef, ok bool, err error) {
 	return s.chains.LastPending(publisher)
 }
 
-// LeansOn records that one publisher depends on the content of a second publisher, other. This is the case if the store
-// skipped an ad because it had already applied the same ad in the second publisher's chain. If RetirePublisher or
-// Release later removes the second publisher, the ads of the first are reprocessed.
+// LeansOn records that a publisher depends on the content of a second publisher. This happens when both chains contain
+// the same ad, and the store applied it only for the second publisher. If RetirePublisher or Release later removes the
+// second publisher, the ads of the first are reprocessed.
 //
 // Deprecated: use Plan, after which Commit records the dependency.
-func (s *Store) LeansOn(publisher, other peer.ID) error {
-	return s.chains.LeansOn(publisher, other)
+func (s *Store) LeansOn(publisher, dependency peer.ID) error {
+	return s.chains.LeansOn(publisher, dependency)
 }
 
 // Passed reports whether the ad at pos no longer needs to be applied. That is the case if the ad is at or below the
@@ -75,11 +75,11 @@ func (s *Store) Stands(ad cid.Cid, provider peer.ID, contextID []byte) (by peer.
 	return s.chains.Stands(ad, provider, contextID)
 }
 
-// TakesAd reports whether the store accepts the content of an ad. The store must accept content from the publisher, and
-// the ad must not be one that is applied only for its removals and updates (see Revisit.Follow). The argument again is
-// true if AddAgain has queued the ad for reprocessing.
+// TakesAd reports whether the store accepts the content of an ad. It returns false if the store accepts no content from
+// the publisher, or needs only the ad's removals and updates (see Revisit.Follow). Set reprocessing to true if AddAgain
+// has queued the ad.
 //
 // Deprecated: use Plan, which returns all the work that remains for an ad.
-func (s *Store) TakesAd(publisher peer.ID, pos Position, again bool) bool {
-	return s.roles.TakesAd(publisher, pos, again)
+func (s *Store) TakesAd(publisher peer.ID, pos Position, reprocessing bool) bool {
+	return s.roles.TakesAd(publisher, pos, reprocessing)
 }

@@ -44,9 +44,9 @@ func (s *Store) Extended(provider peer.ID, contextID []byte) (chain, contextual 
 //
 // Register returns ErrOldSequence unless seq is greater than that of the provider's previous request. When
 // MaxRegistered is reached, Register evicts expired providers, or returns ErrTooMany if there are none. A provider is
-// expired if it is known only through Register, and its last sequence number is below the argument expired.
-func (s *Store) Register(provider peer.ID, addrs []string, seq, expired uint64) error {
-	return s.records.Register(provider, addrs, seq, expired)
+// expired if it is known only through Register, and its last sequence number is below expiryCutoff.
+func (s *Store) Register(provider peer.ID, addrs []string, seq, expiryCutoff uint64) error {
+	return s.records.Register(provider, addrs, seq, expiryCutoff)
 }
 
 // RegisterProvider imports a provider's entry from another indexer. It copies the provider's addresses, last ad,
@@ -64,9 +64,9 @@ func (s *Store) RemoveProvider(provider peer.ID) (known bool, err error) {
 	return s.records.RemoveProvider(provider)
 }
 
-// ServedOnlyBy reports whether all publishers of a provider are gone, according to the predicate gone. It checks every
-// publisher that has contributed to the provider's registry entry or records, and stops reading records at the first
-// publisher that is not gone.
-func (s *Store) ServedOnlyBy(ctx context.Context, provider peer.ID, gone func(publisher peer.ID) bool) (only bool, err error) {
-	return s.records.ServedOnlyBy(ctx, provider, gone)
+// ServedOnlyBy reports whether all publishers of a provider satisfy isGone. It checks every publisher that has
+// contributed to the provider's registry entry or records, and stops reading records at the first publisher for which
+// isGone returns false.
+func (s *Store) ServedOnlyBy(ctx context.Context, provider peer.ID, isGone func(publisher peer.ID) bool) (only bool, err error) {
+	return s.records.ServedOnlyBy(ctx, provider, isGone)
 }

@@ -37,25 +37,25 @@ func (s *Store) PublisherStates() (map[peer.ID]PublisherState, error) {
 	return s.chains.PublisherStates()
 }
 
-// UpdatePublisherState passes a publisher's polling state to the function change, and then stores and returns the
-// modified state. If no state is stored yet, the function receives the zero state. Updates are serialized, and become
-// durable with the next sync.
-func (s *Store) UpdatePublisherState(publisher peer.ID, change func(*PublisherState)) (PublisherState, error) {
-	return s.chains.UpdatePublisherState(publisher, change)
+// UpdatePublisherState passes a publisher's polling state to updateFn, and then stores and returns the modified state.
+// If no state is stored yet, updateFn receives the zero state. Updates are serialized, and become durable with the next
+// sync.
+func (s *Store) UpdatePublisherState(publisher peer.ID, updateFn func(*PublisherState)) (PublisherState, error) {
+	return s.chains.UpdatePublisherState(publisher, updateFn)
 }
 
-// RetirePublisher removes an unresponsive publisher. It first passes the publisher's current state to the function
-// decide, which must return true to confirm the removal. The result done reports whether the removal took place. The
-// removal is one transaction, which is durable when RetirePublisher returns nil. The transaction:
+// RetirePublisher removes an unresponsive publisher. It first passes the publisher's current state to confirmFn, which
+// must return true to confirm the removal. RetirePublisher reports whether the removal took place. The removal is one
+// transaction, which is durable when RetirePublisher returns nil. The transaction:
 //
-//   - removes each of the given providers as RemoveProvider does, if the predicate gone returns true for all of that
+//   - removes each of the given providers as RemoveProvider does, if isGone returns true for all of that
 //     provider's publishers;
 //   - clears the publisher's addresses and sets its phase to PhaseRemoved;
 //   - requests reprocessing of the publishers that depend on this publisher's content (see LeansOn).
 func (s *Store) RetirePublisher(
-	publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool, at time.Time, decide func(PublisherState) bool,
+	publisher peer.ID, providers []peer.ID, isGone func(peer.ID) bool, at time.Time, confirmFn func(PublisherState) bool,
 ) (st PublisherState, done bool, err error) {
-	return s.roles.RetirePublisher(publisher, providers, gone, at, decide)
+	return s.roles.RetirePublisher(publisher, providers, isGone, at, confirmFn)
 }
 
 // SetAnnounced stores an announced head, replacing the publisher's previous one. The change is durable once

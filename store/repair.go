@@ -41,11 +41,11 @@ func CheckDir(ctx context.Context, cfg Config, fn func(Damage) error) error {
 }
 
 // Quarantine repairs a damaged store so that it can be opened. The store must not be open. Damaged parts are never
-// deleted, but are moved to a quarantine directory. The argument aside is the path of that directory, which must not
-// exist yet. A store in which CheckDir finds no damage is left unchanged.
+// deleted, but are moved to quarantineDir, which must not exist yet. A store in which CheckDir finds no damage is left
+// unchanged.
 //
 // Quarantine returns the errors of CheckDir, and ErrCorrupt if the format cannot be read. After an error, the call can
 // be retried with a different quarantine directory.
-func Quarantine(ctx context.Context, cfg Config, aside string) (Quarantined, error) {
-	return repair.Quarantine(ctx, cfg.internal(), aside)
+func Quarantine(ctx context.Context, cfg Config, quarantineDir string) (Quarantined, error) {
+	return repair.Quarantine(ctx, cfg.internal(), quarantineDir)
 }

@@ -19,15 +19,16 @@ func (s *Store) Revisit(publisher peer.ID) (request Revisit, ok bool, err error)
 func (s *Store) Revisits() ([]peer.ID, error) { return s.chains.Revisits() }
 
 // RevisitWalked records that the chain walk for a reprocessing request has finished, so AddAgain has queued all
-// requested ads. The argument number identifies the request (see Revisit.Number). The request remains stored until the
-// queued ads are applied.
-func (s *Store) RevisitWalked(publisher peer.ID, number uint64) error {
-	return s.chains.RevisitWalked(publisher, number)
+// requested ads. requestNumber identifies the request (see Revisit.Number). The request remains stored until the queued
+// ads are applied.
+func (s *Store) RevisitWalked(publisher peer.ID, requestNumber uint64) error {
+	return s.chains.RevisitWalked(publisher, requestNumber)
 }
 
-// RevisitGivenUp abandons the chain walk for the reprocessing request with the given number. The store stops reporting
-// the request's Floor as the publisher's progress, and reports the progress mark instead. The publisher's ranges do not
-// change. Ads that are already queued, including those for Revisit.Follow, are still applied.
+// RevisitGivenUp abandons the chain walk for the reprocessing request with the given number. The store then reports the
+// progress mark as the publisher's progress, even if skipped ads below the mark were never applied (see Revisit.Floor).
+// The publisher's ranges do not change. Ads that are already queued, including those for Revisit.Follow, are still
+// applied.
 func (s *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
 	return s.chains.RevisitGivenUp(publisher, number)
 }
@@ -43,9 +44,9 @@ func (s *Store) AddAgain(publisher peer.ID, ads []AdRef, setPending bool) error 
 }
 
 // AgainBacklog returns up to limit ads that AddAgain has queued for a publisher, in ascending order. It returns only
-// ads whose position is greater than the argument after.
-func (s *Store) AgainBacklog(publisher peer.ID, after Position, limit int) ([]PendingAd, error) {
-	return s.chains.AgainBacklog(publisher, after, limit)
+// ads whose position is greater than afterPos.
+func (s *Store) AgainBacklog(publisher peer.ID, afterPos Position, limit int) ([]PendingAd, error) {
+	return s.chains.AgainBacklog(publisher, afterPos, limit)
 }
 
 // GiveUpAgain removes an ad from the reprocessing queue. Call it when the publisher no longer serves the ad's entries.

@@ -23,10 +23,10 @@ func (s *Store) RoleState(publisher peer.ID) (st RoleState, ok bool, err error) 
 }
 
 // RoleStates returns the RoleState of every publisher for which the store is an owner or a holder (former owner). It
-// also returns a version string, which changes only when roles or ranges change. If the current version equals the
-// string argument, RoleStates returns only the version.
-func (s *Store) RoleStates(unless string) (version string, all []RoleState, err error) {
-	return s.roles.RoleStates(unless)
+// also returns a version string, which changes only when roles or ranges change. If the current version equals
+// knownVersion, RoleStates returns only the version.
+func (s *Store) RoleStates(knownVersion string) (version string, all []RoleState, err error) {
+	return s.roles.RoleStates(knownVersion)
 }
 
 // PutCounts returns the number of multihashes ingested from each publisher for which the store is an owner or a holder
@@ -67,10 +67,10 @@ func (s *Store) Open(publishers []peer.ID, at time.Time) []error {
 // publisher whose error is nil.
 func (s *Store) TakeOver(batch []Takeover) []error { return s.roles.TakeOver(batch) }
 
-// Backfill requests the older ads of a publisher that the store is missing: all ads before the newest contiguous part
-// of the chain that the store has. When those ads are done, the store's ranges extend to the start of the chain.
-// Backfill does nothing if the ranges already reach the start, or if a backfill is in progress. The request is durable
-// when Backfill returns nil.
+// Backfill requests the older ads that the store is missing from a publisher's chain, for example after a handoff. The
+// request covers everything before the store's newest contiguous part of the chain. When those ads are done, the store
+// has the chain from its first ad. Backfill does nothing if that is already the case, or if a backfill is in progress.
+// The request is durable when Backfill returns nil.
 //
 // Backfill returns ErrNotFound if the store does not own the publisher, and ErrFrozen if the store is frozen.
 func (s *Store) Backfill(publisher peer.ID) error { return s.roles.Backfill(publisher) }
@@ -93,8 +93,7 @@ func (s *Store) Unassign(publisher peer.ID) error { return s.roles.Unassign(publ
 
 // Release ends the store's role as owner or holder (former owner) of a publisher, and removes the given providers as
 // RetirePublisher does. It resets the publisher's progress, so the chain is fetched from scratch if the publisher is
-// assigned again. The change is durable when Release returns nil. The result known reports whether the store knew the
-// publisher.
+// assigned again. The change is durable when Release returns nil. Release reports whether the store knew the publisher.
 func (s *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool) (known bool, err error) {
 	return s.roles.Release(publisher, providers, gone)
 }

@@ -19,7 +19,7 @@ import (
 type Store struct {
 	state *state.State
 
-	// The layers that implement most methods. They all operate on the State in the field above.
+	// The layers that implement most methods. They all share s.state.
 	engine  engine.Store
 	records records.Store
 	chains  chains.Store

@@ -125,12 +125,11 @@ const (
 	PhaseReturning = rows.PhaseReturning
 )
 
-// Types that describe the store's role (owner or holder) for each publisher.
+// Types that describe the store's role for each publisher: owner, or holder (former owner).
 type (
 	// Role is the store's responsibility for a publisher.
 	Role = rows.Role
-	// Assignment describes the store's role for a publisher, and the ranges of the publisher's chain that the store
-	// has.
+	// Assignment describes the store's role for a publisher, and which parts of the publisher's chain the store has.
 	Assignment = roles.Assignment
 	// RoleState is an assignment together with the publisher's durable progress.
 	RoleState = roles.RoleState
@@ -139,7 +138,7 @@ type (
 	// Stand is the progress that the store reports for a publisher. It identifies an ad that is done, along with all
 	// older ads.
 	Stand = rows.Stand
-	// Lack identifies ads that are within the store's ranges, but whose content only another indexer has.
+	// Lack identifies ads whose content only another indexer has, although they are in this store's part of the chain.
 	Lack = rows.Lack
 	// Closed is the point in a publisher's chain at which the store stopped ingesting, to hand the publisher off.
 	Closed = roles.Closed

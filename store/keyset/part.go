@@ -25,10 +25,11 @@ type Part struct {
 	dir      []uint32 // dir[i] is the bit offset in p.high at which the values with high part i*stride start
 }
 
-// steps returns the number of possible high parts. The high part of a value is the value without its p.low lowest bits.
-func (p *Part) steps() uint64 { return (p.width-1)>>p.low + 1 }
+// numHighParts returns the number of possible high parts. The high part of a value is the value without its p.low
+// lowest bits.
+func (p *Part) numHighParts() uint64 { return (p.width-1)>>p.low + 1 }
 
-func (p *Part) highWords() uint64 { return (p.n + p.steps() + 63) / 64 }
+func (p *Part) highWords() uint64 { return (p.n + p.numHighParts() + 63) / 64 }
 func (p *Part) lowWords() uint64  { return (p.n*uint64(p.low)+63)/64 + 1 } // one word is padding
 
 // NewPart returns the set of the given values, which must be sorted and less than the given width. It removes
@@ -62,7 +63,7 @@ func NewPart(values []uint64, width uint64) *Part {
 
 // index builds the search directory p.dir. It returns the number of 1 bits and the number of 0 bits in p.high.
 func (p *Part) index() (ones, zeros uint64) {
-	p.dir = append(make([]uint32, 0, p.steps()/stride+1), 0)
+	p.dir = append(make([]uint32, 0, p.numHighParts()/stride+1), 0)
 	for i, w := range p.high {
 		n := uint64(bits.OnesCount64(w))
 		before := zeros
@@ -197,7 +198,7 @@ func ParsePart(b []byte, width uint64) (*Part, error) {
 	}
 	p.low = uint(b[n])
 	b = b[n+1:]
-	if uint64(len(b)) < p.n/8 || uint64(len(b)) < p.steps()/8 || uint64(len(b)) != 8*(p.highWords()+p.lowWords()) {
+	if uint64(len(b)) < p.n/8 || uint64(len(b)) < p.numHighParts()/8 || uint64(len(b)) != 8*(p.highWords()+p.lowWords()) {
 		return nil, fmt.Errorf("%w: %d bytes for %d values", ErrMalformed, len(b), p.n)
 	}
 	words := make([]uint64, len(b)/8)
@@ -206,7 +207,7 @@ func ParsePart(b []byte, width uint64) (*Part, error) {
 	}
 	high := p.highWords()
 	p.high, p.lows = words[:high:high], words[high:]
-	if ones, zeros := p.index(); ones != p.n || zeros < p.steps() {
+	if ones, zeros := p.index(); ones != p.n || zeros < p.numHighParts() {
 		return nil, fmt.Errorf("%w: %d values, but %d declared", ErrMalformed, ones, p.n)
 	}
 	return p, nil

@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// incoming is the name of the subdirectory for temporary files, which are renamed into place when complete.
-	incoming = ".signpost-incoming"
-	// incomingFor is the age at which a temporary file is considered abandoned.
-	incomingFor = 24 * time.Hour
+	// tempDirName is the name of the subdirectory for temporary files, which are renamed into place when complete.
+	tempDirName = ".signpost-incoming"
+	// maxTempFileAge is the age at which a temporary file is considered abandoned.
+	maxTempFileAge = 24 * time.Hour
 )
 
 type directory struct {
@@ -39,7 +39,7 @@ func openDirectory(root string, cfg Config) (*directory, error) {
 		if err := os.MkdirAll(root, d.dirMode); err != nil {
 			return nil, err
 		}
-		d.sweep()
+		d.removeOldTempFiles()
 	}
 	if st, err := os.Stat(root); err != nil {
 		return nil, err
@@ -49,13 +49,13 @@ func openDirectory(root string, cfg Config) (*directory, error) {
 	return d, nil
 }
 
-// sweep removes temporary files left by a crash. It removes only old files, because other processes may be writing to
-// the same directory.
-func (d *directory) sweep() {
-	copies := filepath.Join(d.root, incoming)
+// removeOldTempFiles removes temporary files left by a crash. It removes only old files, because other processes may be
+// writing to the same directory.
+func (d *directory) removeOldTempFiles() {
+	copies := filepath.Join(d.root, tempDirName)
 	entries, _ := os.ReadDir(copies) // the error is ignored, because the directory usually does not exist
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > incomingFor {
+		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > maxTempFileAge {
 			_ = os.Remove(filepath.Join(copies, e.Name()))
 		}
 	}
@@ -64,10 +64,10 @@ func (d *directory) sweep() {
 func (d *directory) path(name string) string { return filepath.Join(d.root, filepath.FromSlash(name)) }
 
 func (d *directory) Put(ctx context.Context, r io.ReadSeeker, name func(sum string) string) error {
-	if err := os.MkdirAll(filepath.Join(d.root, incoming), d.dirMode); err != nil {
+	if err := os.MkdirAll(filepath.Join(d.root, tempDirName), d.dirMode); err != nil {
 		return err
 	}
-	tmp, err := os.CreateTemp(filepath.Join(d.root, incoming), "copy-*")
+	tmp, err := os.CreateTemp(filepath.Join(d.root, tempDirName), "copy-*")
 	if err != nil {
 		return err
 	}
@@ -119,7 +119,7 @@ func (d *directory) Get(ctx context.Context, name string, limitBytes int64) (io.
 	if err != nil {
 		return nil, err
 	}
-	return limited(f, pacedSource{ctx, f, nil}, limitBytes), nil
+	return limitReadCloser(f, pacedSource{ctx, f, nil}, limitBytes), nil
 }
 
 func (d *directory) Open(ctx context.Context, name string) (io.ReadSeekCloser, Info, error) {
@@ -158,7 +158,7 @@ func (d *directory) List(ctx context.Context, folder string) iter.Seq2[Info, err
 	return func(yield func(Info, error) bool) {
 		_ = fs.WalkDir(os.DirFS(d.root), cmp.Or(folder, "."), func(name string, e fs.DirEntry, err error) error {
 			var st fs.FileInfo
-			if err == nil && e.IsDir() && e.Name() == incoming {
+			if err == nil && e.IsDir() && e.Name() == tempDirName {
 				return fs.SkipDir
 			}
 			if err = errors.Join(err, ctx.Err()); err == nil {

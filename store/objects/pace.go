@@ -20,17 +20,17 @@ func TimeFor(n int64) time.Duration {
 	return time.Duration(float64(n) / minBytesPerSecond * float64(time.Second))
 }
 
-// Paced calls the function open to get a response body, and enforces a minimum transfer rate on that body. The function
-// must return within answerWithin. If limitBytes is positive, the body is truncated to that length.
+// Paced calls openBody to get a response body, and enforces a minimum transfer rate on that body. openBody must return
+// within answerWithin. If limitBytes is positive, the body is truncated to that length.
 //
 // A read fails with ErrStalled once the total time spent in Read exceeds stall + TimeFor(bytes read so far). Time
 // between reads is not counted.
 func Paced(
-	ctx context.Context, limitBytes int64, answerWithin, stall time.Duration, open func(context.Context) (io.ReadCloser, error),
+	ctx context.Context, limitBytes int64, answerWithin, stall time.Duration, openBody func(context.Context) (io.ReadCloser, error),
 ) (io.ReadCloser, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	waiting := time.AfterFunc(answerWithin, func() { cancel(ErrStalled) })
-	body, err := open(ctx)
+	body, err := openBody(ctx)
 	waiting.Stop()
 	if err != nil {
 		if ctx.Err() != nil {
@@ -40,12 +40,12 @@ func Paced(
 		return nil, err
 	}
 	p := &pacedBody{r: body, ctx: ctx, cancel: cancel, stall: stall}
-	return limited(p, p, limitBytes), nil
+	return limitReadCloser(p, p, limitBytes), nil
 }
 
-// limited returns a ReadCloser that reads from r and closes c. If limitBytes is positive, it reads at most that many
-// bytes.
-func limited(c io.Closer, r io.Reader, limitBytes int64) io.ReadCloser {
+// limitReadCloser returns a ReadCloser that reads from r and closes c. If limitBytes is positive, it reads at most that
+// many bytes.
+func limitReadCloser(c io.Closer, r io.Reader, limitBytes int64) io.ReadCloser {
 	if limitBytes > 0 {
 		r = io.LimitReader(r, limitBytes)
 	}
@@ -57,7 +57,7 @@ func limited(c io.Closer, r io.Reader, limitBytes int64) io.ReadCloser {
 
 type pacedBody struct {
 	r      io.ReadCloser
-	ctx    context.Context // the request's context; the cancel field below cancels it
+	ctx    context.Context // the request's context, which p.cancel cancels
 	cancel context.CancelCauseFunc
 	stall  time.Duration
 	waited time.Duration

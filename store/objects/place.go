@@ -38,7 +38,7 @@ func Parse(text string) (Place, error) {
 		return Place{}, errors.New("no URL")
 	}
 	if !strings.Contains(text, "://") {
-		return ofDir(text)
+		return dirPlace(text)
 	}
 	u, err := url.Parse(text)
 	if err != nil {
@@ -55,14 +55,14 @@ func Parse(text string) (Place, error) {
 		if (u.Host != "" && u.Host != "localhost") || u.RawQuery != "" || u.Path == "" {
 			return Place{}, fmt.Errorf("URL %q: write a directory as file:///path", text)
 		}
-		return ofDir(filepath.FromSlash(u.Path))
+		return dirPlace(filepath.FromSlash(u.Path))
 	case "s3":
-		return ofBucket(u)
+		return bucketPlace(u)
 	}
 	return Place{}, fmt.Errorf("URL %q: scheme is neither file nor s3", text)
 }
 
-func ofDir(path string) (Place, error) {
+func dirPlace(path string) (Place, error) {
 	expanded, err := userinput.ExpandHome(path)
 	if err != nil {
 		return Place{}, err
@@ -74,7 +74,7 @@ func ofDir(path string) (Place, error) {
 	return Place{Dir: dir}, nil
 }
 
-func ofBucket(u *url.URL) (Place, error) {
+func bucketPlace(u *url.URL) (Place, error) {
 	p := Place{Bucket: u.Host, Prefix: strings.Trim(u.Path, "/"), Endpoint: "s3.amazonaws.com", Secure: true}
 	if p.Bucket == "" {
 		return Place{}, fmt.Errorf("URL %q: no bucket", u)
@@ -90,13 +90,13 @@ func ofBucket(u *url.URL) (Place, error) {
 	}
 	p.Region = cmp.Or(query.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
 	if endpoint := query.Get("endpoint"); endpoint != "" {
-		return p.at(endpoint)
+		return p.withEndpoint(endpoint)
 	}
 	return p, nil
 }
 
-// at returns a copy of p that uses a custom endpoint instead of Amazon's.
-func (p Place) at(endpoint string) (Place, error) {
+// withEndpoint returns a copy of p that uses a custom endpoint instead of Amazon's.
+func (p Place) withEndpoint(endpoint string) (Place, error) {
 	if !strings.Contains(endpoint, "://") {
 		endpoint = "https://" + endpoint
 	}

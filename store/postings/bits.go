@@ -60,8 +60,7 @@ func (w *bitWriter) finish() []byte {
 	return w.buf
 }
 
-// bitReader reads the output of a bitWriter. Reads past the end return zeros. The method bitReader.over detects such
-// reads.
+// bitReader reads the output of a bitWriter. Reads past the end return zeros. bitReader.overrun detects such reads.
 type bitReader struct {
 	buf []byte
 	off uint // read offset in bits
@@ -101,7 +100,7 @@ func (r *bitReader) unary() uint64 {
 		return uint64(q)
 	}
 	var q uint64
-	for w == 0 && !r.over() {
+	for w == 0 && !r.overrun() {
 		q += 64
 		r.off += 64
 		w = r.peek()
@@ -131,12 +130,12 @@ func (r *bitReader) gamma() uint64 {
 	return r.read(n) | 1<<n
 }
 
-// over reports whether the reader has read past the end.
-func (r *bitReader) over() bool { return r.off > uint(len(r.buf))*8 }
+// overrun reports whether the reader has read past the end.
+func (r *bitReader) overrun() bool { return r.off > uint(len(r.buf))*8 }
 
-// left returns the number of unread bits.
-func (r *bitReader) left() uint64 {
-	if r.over() {
+// bitsLeft returns the number of unread bits.
+func (r *bitReader) bitsLeft() uint64 {
+	if r.overrun() {
 		return 0
 	}
 	return uint64(len(r.buf))*8 - uint64(r.off)
@@ -144,7 +143,7 @@ func (r *bitReader) left() uint64 {
 
 // atEnd reports whether exactly the whole buffer has been read, apart from zero padding in the last byte.
 func (r *bitReader) atEnd() bool {
-	return !r.over() && r.left() < 8 && r.peek() == 0
+	return !r.overrun() && r.bitsLeft() < 8 && r.peek() == 0
 }
 
 // riceParam returns the optimal Rice parameter for the gaps between n values that are uniformly distributed over [0,

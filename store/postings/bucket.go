@@ -29,9 +29,9 @@ type sorter struct {
 	out    []posting
 }
 
-// crowded is a threshold for the sorter.sort method, which distributes postings into bins and then runs an insertion
-// sort. If any bin has more than this many postings, insertion sort would be too slow, so a general sort is used first.
-const crowded = 32
+// maxBinSize is the largest bin for which insertion sort is fast enough. sorter.sort distributes postings into bins,
+// and falls back to a general sort if any bin is larger.
+const maxBinSize = 32
 
 // sort returns ps sorted and deduplicated. The result is valid until the next call. Suffixes must be below 2^width.
 //
@@ -54,7 +54,7 @@ func (s *sorter) sort(ps []posting, width uint) []posting {
 		out[places[p.suffix>>shift]] = p
 		places[p.suffix>>shift]++
 	}
-	if most > crowded {
+	if most > maxBinSize {
 		slices.SortFunc(out, posting.compare)
 	}
 	for i := range out {
@@ -65,9 +65,9 @@ func (s *sorter) sort(ps []posting, width uint) []posting {
 	return slices.Compact(out)
 }
 
-// skipFrom is the minimum number of IDs in a skippable list. A list of at least this many IDs is prefixed with its
-// length in bits, so that a reader looking for another hash can skip the list.
-const skipFrom = 64
+// minSkippableIDs is the minimum number of IDs in a skippable list. A list of at least this many IDs is prefixed with
+// its length in bits, so that a reader looking for another hash can skip the list.
+const minSkippableIDs = 64
 
 // encoder holds reusable buffers for encoding buckets. It is not safe for concurrent use.
 type encoder struct{ extra []byte }
@@ -78,7 +78,7 @@ func (e *encoder) encode(dst []byte, ps []posting, width uint) []byte {
 	if len(ps) == 0 {
 		return dst
 	}
-	unique, shared, base, top := survey(ps)
+	unique, shared, base, top := countHashes(ps)
 	idBits := uint(bits.Len64(top - base))
 	extra, flag := e.extra[:0], uint64(0)
 	if shared > 0 {
@@ -96,9 +96,9 @@ func (e *encoder) encode(dst []byte, ps []posting, width uint) []byte {
 	return append(dst, extra...)
 }
 
-// survey returns the number of hashes that have one ID, the number of hashes that have several IDs, and the smallest
-// and largest ID.
-func survey(ps []posting) (unique, shared int, base, top uint64) {
+// countHashes returns the number of hashes that have one ID, the number of hashes that have several IDs, and the
+// smallest and largest ID.
+func countHashes(ps []posting) (unique, shared int, base, top uint64) {
 	base = ps[0].id
 	for i, p := range ps {
 		base, top = min(base, p.id), max(top, p.id)
@@ -154,7 +154,7 @@ func encodeIDs(w *bitWriter, ps []posting, base uint64, idBits uint) {
 	n := uint64(len(ps))
 	w.gamma(n - 1)
 	k := riceParam(idBits, n)
-	if n >= skipFrom {
+	if n >= minSkippableIDs {
 		size, next := uint64(0), base
 		for _, p := range ps {
 			size += (p.id-next)>>k + 1 + uint64(k)
@@ -171,12 +171,12 @@ func encodeIDs(w *bitWriter, ps []posting, base uint64, idBits uint) {
 
 // header is the parsed header of a bucket.
 type header struct {
-	unique uint64
-	shared uint64
-	base   uint64
-	idBits uint
-	ones   []byte // stream of hashes with one ID
-	extra  []byte // stream of hashes with several IDs
+	unique       uint64
+	shared       uint64
+	base         uint64
+	idBits       uint
+	uniqueStream []byte // stream of hashes with one ID
+	sharedStream []byte // stream of hashes with several IDs
 }
 
 func corrupt(what string) error { return fmt.Errorf("%w: bucket: %s", ErrCorrupt, what) }
@@ -204,7 +204,7 @@ func parse(b []byte) (h header, err error) {
 		}
 	}
 	cut := uint64(len(b)) - extra
-	h.ones, h.extra = b[:cut], b[cut:]
+	h.uniqueStream, h.sharedStream = b[:cut], b[cut:]
 	// Every entry takes at least one bit, so a count cannot exceed the number of bits in its stream.
 	if h.unique > cut*8 || h.shared > extra*8 || h.unique+h.shared == 0 {
 		return h, corrupt("count")
@@ -247,12 +247,12 @@ func decode(dst []posting, b []byte, width uint, scratch []posting) (out, buf []
 
 func (h *header) decodeUnique(dst []posting, width uint) ([]posting, error) {
 	if h.unique == 0 {
-		if len(h.ones) > 0 {
+		if len(h.uniqueStream) > 0 {
 			return dst, corrupt("trailing bytes")
 		}
 		return dst, nil
 	}
-	r := bitReader{buf: h.ones}
+	r := bitReader{buf: h.uniqueStream}
 	k := riceParam(width, h.unique)
 	limit := suffixMask(width)
 	dst = slices.Grow(dst, int(h.unique))
@@ -272,7 +272,7 @@ func (h *header) decodeUnique(dst []posting, width uint) ([]posting, error) {
 }
 
 func (h *header) decodeShared(dst []posting, width uint) ([]posting, error) {
-	r := bitReader{buf: h.extra}
+	r := bitReader{buf: h.sharedStream}
 	k := riceParam(width, h.shared)
 	limit := suffixMask(width)
 	next := uint64(0)
@@ -303,15 +303,16 @@ func (h *header) decodeShared(dst []posting, width uint) ([]posting, error) {
 }
 
 // listHeader reads the header of the ID list of a shared hash (a hash with several IDs). It returns the number of IDs,
-// their Rice parameter, and the length of the list in bits. The length is 0 for a list with fewer than skipFrom IDs.
+// their Rice parameter, and the length of the list in bits. The length is 0 for a list with fewer than minSkippableIDs
+// IDs.
 func (h *header) listHeader(r *bitReader) (n uint64, k uint, size uint64, ok bool) {
 	n = r.gamma() + 1
-	if n == 0 || n > r.left() {
+	if n == 0 || n > r.bitsLeft() {
 		return 0, 0, 0, false
 	}
-	if n >= skipFrom {
+	if n >= minSkippableIDs {
 		size = r.gamma()
-		if size > r.left() {
+		if size > r.bitsLeft() {
 			return 0, 0, 0, false
 		}
 	}
@@ -345,9 +346,9 @@ func find(dst []uint64, b []byte, width uint, suffix uint64, want *filter) ([]ui
 		return dst, err
 	}
 	if h.unique > 0 {
-		r := bitReader{buf: h.ones}
+		r := bitReader{buf: h.uniqueStream}
 		id, ok := h.findUnique(&r, width, suffix)
-		if r.over() {
+		if r.overrun() {
 			return dst, corrupt("stream of hashes")
 		}
 		if ok {
@@ -358,9 +359,9 @@ func find(dst []uint64, b []byte, width uint, suffix uint64, want *filter) ([]ui
 	if h.shared == 0 {
 		return dst, nil
 	}
-	r := bitReader{buf: h.extra}
+	r := bitReader{buf: h.sharedStream}
 	dst, err = h.findShared(dst, &r, width, suffix, want)
-	if err == nil && r.over() {
+	if err == nil && r.overrun() {
 		err = corrupt("stream of shared hashes")
 	}
 	return dst, err

@@ -43,7 +43,7 @@ func (l *losses) add(piece uint64, table string, err error) {
 		return d.Table == table && d.First.Prefix()>>pieceShift <= piece && piece <= d.Last.Prefix()>>pieceShift+1
 	})
 	if i < 0 {
-		i, l.found = len(l.found), append(l.found, Damage{Table: table, First: hashAt(piece << pieceShift), Err: damage(err)})
+		i, l.found = len(l.found), append(l.found, Damage{Table: table, First: hashAt(piece << pieceShift), Err: wrapCorruption(err)})
 	}
 	if last := hashAt((piece+1)<<pieceShift - 1); l.found[i].Last.compare(last) < 0 {
 		last[8], last[9] = 0xff, 0xff
@@ -53,7 +53,7 @@ func (l *losses) add(piece uint64, table string, err error) {
 
 // addPage records a corrupt page. It marks as lost every piece of the hash space that the page may cover, within the
 // given region.
-func (l *losses) addPage(p *pages, number, region int, err error) {
+func (l *losses) addPage(p *pageFile, number, region int, err error) {
 	first, last := p.starts[number], uint32(math.MaxUint32)
 	if number+1 < len(p.starts) {
 		last = p.starts[number+1]
@@ -67,9 +67,9 @@ func (l *losses) addPage(p *pages, number, region int, err error) {
 
 // addFile records damage if the page index of a page file is corrupt. It does nothing if corrupt pages were already
 // recorded for that file.
-func (l *losses) addFile(p *pages) {
-	if p.broken != nil && !slices.ContainsFunc(l.found, func(d Damage) bool { return d.Table == p.name }) {
-		l.found = append(l.found, Damage{Table: p.name, None: true, Err: p.broken})
+func (l *losses) addFile(p *pageFile) {
+	if p.fileErr != nil && !slices.ContainsFunc(l.found, func(d Damage) bool { return d.Table == p.name }) {
+		l.found = append(l.found, Damage{Table: p.name, None: true, Err: p.fileErr})
 	}
 }
 
@@ -94,10 +94,10 @@ func tableOf(err error) string {
 // Check reads all buckets and pages from disk and calls fn for each corrupt part. It stops if fn returns an error.
 // Check does not modify the index, and other operations can run concurrently.
 func (x *Index) Check(ctx context.Context, fn func(Damage) error) error {
-	if err := x.enter(); err != nil {
+	if err := x.acquireOpen(); err != nil {
 		return err
 	}
-	defer x.leave()
+	defer x.releaseOpen()
 	x.forgetBlocks()
 	var lost losses
 	for region := range regions {
@@ -114,7 +114,7 @@ func (x *Index) Check(ctx context.Context, fn func(Damage) error) error {
 }
 
 func (x *Index) readRegion(ctx context.Context, region int, lost *losses) error {
-	return x.eachTop(uint16(region)<<8, lost, func(uint16, []posting) error { return ctx.Err() })
+	return x.forEachPrefix(uint16(region)<<8, lost, func(uint16, []posting) error { return ctx.Err() })
 }
 
 // forgetBlocks empties the block cache, so that subsequent reads come from the files.
@@ -129,14 +129,14 @@ func (x *Index) forgetBlocks() { x.opts.Cache.Reserve(int(x.opts.Cache.MaxSize()
 // Unless Config.LeaveDamage is set, the index calls Salvage automatically when a compaction, flush or lookup
 // encounters corruption.
 func (x *Index) Salvage(ctx context.Context) (found []Damage, err error) {
-	if err := x.enter(); err != nil {
+	if err := x.acquireOpen(); err != nil {
 		return nil, err
 	}
-	defer x.leave()
+	defer x.releaseOpen()
 	var lost losses
 	x.forgetBlocks()
 	// Rewrite the meta row first, in case the table that contains the meta row is corrupt.
-	if err = x.noteLost(func(*pieces) {}); err == nil {
+	if err = x.updateLost(func(*pieces) {}); err == nil {
 		_, err = x.settleEach(ctx, &lost, func(region int, _ *regionMeta) (bool, error) {
 			var here losses
 			err := x.readRegion(ctx, region, &here)
@@ -158,9 +158,9 @@ func (x *Index) Salvage(ctx context.Context) (found []Damage, err error) {
 	return found, nil
 }
 
-// noteLost updates the set of lost pieces of the hash space by calling the given function, and writes the result in a
+// updateLost calls the given function to modify the set of hash ranges with lost postings, and writes the result in a
 // new meta row.
-func (x *Index) noteLost(change func(lost *pieces)) error {
+func (x *Index) updateLost(change func(lost *pieces)) error {
 	x.ingesting.Lock()
 	defer x.ingesting.Unlock()
 	next := *x.meta.Load()
@@ -174,11 +174,11 @@ func (x *Index) noteLost(change func(lost *pieces)) error {
 // MarkLost records that postings of any hash may be missing. Until MarkWhole is called, every lookup that finds
 // nothing returns ErrLost.
 func (x *Index) MarkLost() error {
-	if err := x.enter(); err != nil {
+	if err := x.acquireOpen(); err != nil {
 		return err
 	}
-	defer x.leave()
-	return x.noteLost(func(lost *pieces) {
+	defer x.releaseOpen()
+	return x.updateLost(func(lost *pieces) {
 		for i := range lost {
 			lost[i] = math.MaxUint64
 		}
@@ -188,14 +188,14 @@ func (x *Index) MarkLost() error {
 // MarkWhole clears the record of lost postings, so that lookups no longer return ErrLost. Call it after adding all
 // postings again, or to accept the loss.
 func (x *Index) MarkWhole() error {
-	if err := x.enter(); err != nil {
+	if err := x.acquireOpen(); err != nil {
 		return err
 	}
-	defer x.leave()
+	defer x.releaseOpen()
 	if x.LostShare() == 0 {
 		return nil
 	}
-	return x.noteLost(func(lost *pieces) { *lost = pieces{} })
+	return x.updateLost(func(lost *pieces) { *lost = pieces{} })
 }
 
 // salvageEvery is the minimum interval between automatic calls to Salvage, because each call reads all files.

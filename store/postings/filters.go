@@ -19,9 +19,9 @@ import (
 // the filter before they make their postings visible.
 
 const (
-	// filterFrom is the threshold for giving a memtable a Bloom filter. A lookup requests a filter if it has to search
-	// a partition with at least this many entries.
-	filterFrom = 2 * slabEntries
+	// minFilterEntries is the threshold for giving a memtable a Bloom filter. A lookup requests a filter if it has to
+	// search a partition with at least this many entries.
+	minFilterEntries = 2 * slabEntries
 	// wordEntries is the target number of entries per 64-bit word in the Bloom filter of a region's buckets. If the
 	// memory budget is tight, a filter may have up to maxWordEntries entries per word. Beyond that, its false-positive
 	// rate would be too high for it to be useful.
@@ -56,10 +56,10 @@ func (x *Index) mayBeInBuckets(r *regionMeta, h *Hash) bool {
 	if r.filter != nil {
 		return r.filter.mayHave(regionKey(h.top(), h.low()))
 	}
-	if x.filterWords(r.unsettled()) > 0 {
+	if x.filterWords(r.bucketEntries()) > 0 {
 		wait.Wake(x.unfiltered)
 	}
-	return r.unsettled() > 0
+	return r.bucketEntries() > 0
 }
 
 // mayBeInMemtable reports whether a lookup has to search the memtable m for the hash h.
@@ -67,7 +67,7 @@ func (x *Index) mayBeInMemtable(m *memtable, h *Hash) bool {
 	if f := m.filter.Load(); f != nil {
 		return f.mayHave(h.Prefix())
 	}
-	if m.partitionEntries(h) >= filterFrom && !m.wantsFilter.Load() {
+	if m.partitionEntries(h) >= minFilterEntries && !m.wantsFilter.Load() {
 		m.wantsFilter.Store(true)
 	}
 	if m.wantsFilter.Load() {
@@ -81,7 +81,7 @@ func (x *Index) mayBeInMemtable(m *memtable, h *Hash) bool {
 func (x *Index) startFilters(next *meta, entries int) {
 	words := x.filterWords(2 * uint64(entries) / regions)
 	for i := range next.regions {
-		if r := &next.regions[i]; r.unsettled() == 0 && words > 0 {
+		if r := &next.regions[i]; r.bucketEntries() == 0 && words > 0 {
 			r.filter = newBloom(words)
 		}
 	}
@@ -93,7 +93,7 @@ func (x *Index) addToFilter(r *regionMeta, top uint16, ps []posting) {
 	if r.filter == nil {
 		return
 	}
-	words := x.filterWords(r.unsettled())
+	words := x.filterWords(r.bucketEntries())
 	if words == 0 {
 		r.filter = nil
 		return
@@ -145,7 +145,7 @@ func (x *Index) buildFilters() (err error) {
 
 // needsFilter reports whether the filter of a region is missing or too small.
 func (x *Index) needsFilter(r *regionMeta) bool {
-	words := x.filterWords(r.unsettled())
+	words := x.filterWords(r.bucketEntries())
 	return words > 0 && (r.filter == nil || len(r.filter.words) < words)
 }
 
@@ -161,18 +161,18 @@ func (x *Index) buildRegionFilter(region int) error {
 	if err != nil {
 		return err
 	}
-	filter := newBloom(x.filterWords(r.unsettled()))
+	filter := newBloom(x.filterWords(r.bucketEntries()))
 	buckets := bucketReader{it: it, region: region, width: r.width}
 	err = buckets.seek(Hash{byte(region)})
 	var ps []posting
 	sinceYield := 0
-	for top := region << 8; top>>8 == region && buckets.more && err == nil; top++ {
+	for top := region << 8; top>>8 == region && buckets.valid && err == nil; top++ {
 		ps, err = buckets.read(ps[:0], uint16(top))
 		for _, p := range ps {
 			filter.add(regionKey(uint16(top), p.suffix))
 		}
 		sinceYield += len(ps)
-		if sinceYield >= putPiece {
+		if sinceYield >= postingsPerYield {
 			sinceYield = 0
 			x.pace.yield()
 		}

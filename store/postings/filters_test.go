@@ -51,7 +51,7 @@ func TestLookupsSkipUnrelatedPostings(t *testing.T) {
 			before, searches := blockReads(), 0
 			for _, h := range testHashes(1<<40, absent) {
 				wantIDs(t, x, h)
-				if m := x.view.Load().active; m.partitionEntries(&h) >= filterFrom && x.mayBeInMemtable(m, &h) {
+				if m := x.view.Load().active; m.partitionEntries(&h) >= minFilterEntries && x.mayBeInMemtable(m, &h) {
 					searches++
 				}
 			}

@@ -15,7 +15,7 @@ func (x *Index) Find(h Hash) ([]uint64, error) { return x.AppendFind(nil, h, 0) 
 
 // AppendFind is like Find, but appends the IDs to dst. If limit is positive, it appends only the lowest limit IDs.
 func (x *Index) AppendFind(dst []uint64, h Hash, limit int) ([]uint64, error) {
-	x.pace.lookup()
+	x.pace.noteLookup()
 	return x.appendFind(dst, h, limit)
 }
 
@@ -27,10 +27,10 @@ func (x *Index) Has(h Hash, id uint64) (bool, error) {
 }
 
 func (x *Index) appendFind(dst []uint64, h Hash, limit int) ([]uint64, error) {
-	if err := x.enter(); err != nil {
+	if err := x.acquireOpen(); err != nil {
 		return dst, err
 	}
-	defer x.leave()
+	defer x.releaseOpen()
 	return x.findOnDisk(x.findInMemory(dst, &h), len(dst), &h, limit, readAhead{})
 }
 
@@ -74,7 +74,7 @@ func (x *Index) region(number int) (*regionMeta, *meta) {
 	for {
 		m := x.next.Load()
 		r := &m.regions[number]
-		if r.pages == nil || r.pages.use.TryRLock() {
+		if r.pages == nil || r.pages.inUse.TryRLock() {
 			// Fails if the page file has been replaced, in which case the loop retries.
 			return r, m
 		}
@@ -83,7 +83,7 @@ func (x *Index) region(number int) (*regionMeta, *meta) {
 
 func (r *regionMeta) release() {
 	if r.pages != nil {
-		r.pages.use.RUnlock()
+		r.pages.inUse.RUnlock()
 	}
 }
 
@@ -97,7 +97,7 @@ func (x *Index) findOnDisk(dst []uint64, begin int, h *Hash, limit int, ahead re
 	}
 	for inMemory := len(dst); ; dst, err = dst[:inMemory], nil {
 		r, m := x.region(h.region())
-		if ahead.read && ahead.beside == r.pages {
+		if ahead.read && ahead.pageFile == r.pages {
 			dst = append(dst, ahead.ids...)
 		} else if x.mayBeInBuckets(r, h) {
 			dst, err = x.findAt(dst, h, r.width, limit)
@@ -113,10 +113,10 @@ func (x *Index) findOnDisk(dst []uint64, begin int, h *Hash, limit int, ahead re
 			continue
 		}
 		if err == nil && len(dst) == begin {
-			err = m.miss(h)
+			err = m.missError(h)
 		}
 		if err != nil {
-			return dst[:begin], fmt.Errorf("read bucket of %x: %w", *h, damage(err))
+			return dst[:begin], fmt.Errorf("read bucket of %x: %w", *h, wrapCorruption(err))
 		}
 		return merge(dst, begin, limit), nil
 	}
@@ -125,9 +125,9 @@ func (x *Index) findOnDisk(dst []uint64, begin int, h *Hash, limit int, ahead re
 // findAt appends to dst the IDs that the buckets contain for the hash h. The width is the number of hash bits in the
 // bucket keys of the region.
 func (x *Index) findAt(dst []uint64, h *Hash, width uint, limit int) ([]uint64, error) {
-	r := x.borrow()
-	defer x.give(r)
-	if err := r.ask(h, width, limit); err != nil {
+	r := x.getReader()
+	defer x.putReader(r)
+	if err := r.addQuery(h, width, limit); err != nil {
 		return dst, err
 	}
 	value, closer, err := r.batch.Get(r.key)
@@ -137,8 +137,8 @@ func (x *Index) findAt(dst []uint64, h *Hash, width uint, limit int) ([]uint64, 
 	return appendAnswer(dst, value), closer.Close()
 }
 
-// damage wraps Pebble's corruption errors in ErrCorrupt, and returns other errors unchanged.
-func damage(err error) error {
+// wrapCorruption wraps Pebble's corruption errors in ErrCorrupt, and returns other errors unchanged.
+func wrapCorruption(err error) error {
 	if isDamage(err) && !errors.Is(err, ErrCorrupt) {
 		return fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}

@@ -12,11 +12,11 @@ import (
 // If some hashes cannot be read because of corruption, FindBatch returns the answers for the other hashes together with
 // an error that wraps ErrCorrupt. Every non-empty answer is then valid. After any other error, answers is nil.
 func (x *Index) FindBatch(hs []Hash, limit int) (answers [][]uint64, damaged error) {
-	x.pace.lookup()
-	if err := x.enter(); err != nil {
+	x.pace.noteLookup()
+	if err := x.acquireOpen(); err != nil {
 		return nil, err
 	}
-	defer x.leave()
+	defer x.releaseOpen()
 	answers, order := make([][]uint64, len(hs)), make([]int, len(hs))
 	for i := range hs {
 		answers[i], order[i] = x.findInMemory(nil, &hs[i]), i
@@ -33,12 +33,11 @@ func (x *Index) FindBatch(hs []Hash, limit int) (answers [][]uint64, damaged err
 	return answers, damaged
 }
 
-// readAhead is the result of reading a hash's bucket in advance. The field named beside records the region's page file
-// at the time of the read. The result is valid only until that file is replaced.
+// readAhead is the result of reading a hash's bucket in advance. It is valid only while the region still uses pageFile.
 type readAhead struct {
-	read   bool
-	beside *pages
-	ids    []uint64
+	read     bool
+	pageFile *pageFile
+	ids      []uint64
 }
 
 // readBuckets reads the buckets of hs with a single iterator, which avoids searching every table again for each hash.
@@ -46,8 +45,8 @@ type readAhead struct {
 // error, all remaining hashes are left unread. findOnDisk later reads the unread hashes individually, and reports any
 // error.
 func (x *Index) readBuckets(hs []Hash, order []int, limit int) []readAhead {
-	r, m, ahead := x.borrow(), x.next.Load(), make([]readAhead, len(hs))
-	defer x.give(r)
+	r, m, ahead := x.getReader(), x.next.Load(), make([]readAhead, len(hs))
+	defer x.putReader(r)
 	asked, key := make([]int, 0, len(hs)), []byte(nil)
 	for _, i := range order {
 		region := &m.regions[hs[i].region()]
@@ -56,7 +55,7 @@ func (x *Index) readBuckets(hs []Hash, order []int, limit int) []readAhead {
 			continue
 		}
 		asked = append(asked, i)
-		if r.ask(&hs[i], region.width, limit) != nil {
+		if r.addQuery(&hs[i], region.width, limit) != nil {
 			return ahead
 		}
 	}

@@ -16,20 +16,20 @@ const (
 	deepSublevels = 64
 )
 
-// flushing describes the flush of one memtable.
-type flushing struct {
-	m    *memtable
-	mark uint64        // all Puts up to this log position are in this memtable or on disk
-	top  uint64        // the highest log position of any Put in this memtable
-	load uint64        // all Load calls up to this sequence number are in this memtable or on disk
-	done chan struct{} // closed when the flush has ended and the err field is set
-	err  error
+// flushJob describes the flush of one memtable.
+type flushJob struct {
+	m           *memtable
+	completePos uint64        // all Puts up to this log position are in this memtable or on disk
+	highestPos  uint64        // the highest log position of any Put in this memtable
+	load        uint64        // all Load calls up to this sequence number are in this memtable or on disk
+	done        chan struct{} // closed when the flush has ended and f.err is set
+	err         error
 }
 
-// turn rotates the memtables: it waits for the previous flush, installs an empty active memtable and starts
-// flushing the old one. The caller must hold x.putting.
-func (x *Index) turn(ctx context.Context, mark, top uint64) error {
-	if err := x.settle(ctx); err != nil {
+// rotateMemtables waits for the previous flush, installs an empty active memtable and starts flushing the old one. The
+// caller must hold x.putting.
+func (x *Index) rotateMemtables(ctx context.Context, mark, top uint64) error {
+	if err := x.awaitFlush(ctx); err != nil {
 		return err
 	}
 	full := x.view.Load().active
@@ -37,17 +37,17 @@ func (x *Index) turn(ctx context.Context, mark, top uint64) error {
 	x.spare = nil
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.startFlush(&flushing{m: full, mark: mark, top: top, load: x.loads})
+	x.startFlush(&flushJob{m: full, completePos: mark, highestPos: top, load: x.loads})
 	return nil
 }
 
-// settle waits for the most recent flush and returns its error. If that flush had already failed, settle retries
-// it.
-func (x *Index) settle(ctx context.Context) error {
+// awaitFlush waits for the most recent flush and returns its error. If that flush had already failed, awaitFlush
+// retries it.
+func (x *Index) awaitFlush(ctx context.Context) error {
 	x.mu.Lock()
 	f := x.flush
 	if f != nil && f.failed() {
-		f = x.startFlush(&flushing{m: f.m, mark: f.mark, top: f.top, load: f.load})
+		f = x.startFlush(&flushJob{m: f.m, completePos: f.completePos, highestPos: f.highestPos, load: f.load})
 	}
 	x.mu.Unlock()
 	if f == nil {
@@ -61,7 +61,7 @@ func (x *Index) settle(ctx context.Context) error {
 	}
 }
 
-func (f *flushing) failed() bool {
+func (f *flushJob) failed() bool {
 	select {
 	case <-f.done:
 		return f.err != nil
@@ -71,7 +71,7 @@ func (f *flushing) failed() bool {
 }
 
 // startFlush flushes f.m in the background and then recycles its arena. The caller must hold x.mu.
-func (x *Index) startFlush(f *flushing) *flushing {
+func (x *Index) startFlush(f *flushJob) *flushJob {
 	f.done, x.flush = make(chan struct{}), f
 	if x.halted.Err() != nil {
 		f.err = ErrClosed
@@ -100,7 +100,7 @@ func (x *Index) startFlush(f *flushing) *flushing {
 
 // write encodes a memtable as tables of buckets, and ingests them atomically with a meta row that records the new
 // flushed position.
-func (x *Index) write(f *flushing) error {
+func (x *Index) write(f *flushJob) error {
 	start := time.Now()
 	if err := x.waitForCompaction(); err != nil {
 		return err
@@ -114,29 +114,29 @@ func (x *Index) write(f *flushing) error {
 	t := x.newTables()
 	err := t.addMemtable(f.m, &next)
 	if err == nil && x.cfg.BeforeIngest != nil {
-		err = x.cfg.BeforeIngest(f.top)
+		err = x.cfg.BeforeIngest(f.highestPos)
 	}
 	if err != nil {
 		err = errors.Join(err, t.drop())
 	} else {
-		next.flushed = max(next.flushed, f.mark)
+		next.flushed = max(next.flushed, f.completePos)
 		err = x.ingest(t, &next)
 	}
 	if err != nil {
 		x.metrics.flushErrors.Inc()
-		return fmt.Errorf("flush postings up to %d: %w", f.top, err)
+		return fmt.Errorf("flush postings up to %d: %w", f.highestPos, err)
 	}
 	x.metrics.flushed.Add(float64(f.m.entries))
 	x.cfg.Logger.Debug("postings flushed", "entries", f.m.entries, "pos", next.flushed, "elapsed", time.Since(start))
 	return nil
 }
 
-// waitForCompaction blocks while level 0 has too many sublevels. The limit is maxSublevels while lookups are arriving,
-// and deepSublevels otherwise.
+// waitForCompaction blocks while level 0 has too many sublevels. The limit is maxSublevels while lookups are arriving
+// and a compaction is running. Otherwise it is the higher deepSublevels.
 //
-// deepSublevels also applies while no compaction is running, because the wait could be very long. Pebble v2.1.7
-// postpones compactions of a key range for minutes after a read error (problemSpans), and re-evaluates the allowed
-// concurrency only after a flush.
+// If no compaction is running, none may start for a long time, so waiting at the lower limit could stall flushes.
+// Pebble v2.1.7 postpones compactions for minutes after a read error (problemSpans). It also notices that more
+// compactions are allowed only after a flush.
 func (x *Index) waitForCompaction() error {
 	start := time.Now()
 	defer func() { x.metrics.throttled.Add(time.Since(start).Seconds()) }()
@@ -176,11 +176,11 @@ func (x *Index) ingest(t *tables, m *meta) error {
 	}
 	before := x.db.NewSnapshot()
 	x.next.Store(m)
-	if _, err = x.db.IngestAndExcise(context.Background(), paths, nil, nil, t.moved); err == nil {
+	if _, err = x.db.IngestAndExcise(context.Background(), paths, nil, nil, t.excised); err == nil {
 		x.meta.Store(m)
 	} else {
 		x.next.Store(x.meta.Load())
-		err = errors.Join(fmt.Errorf("ingest: %w", damage(err)), t.drop())
+		err = errors.Join(fmt.Errorf("ingest: %w", wrapCorruption(err)), t.drop())
 	}
 	return errors.Join(err, before.Close())
 }
@@ -188,7 +188,7 @@ func (x *Index) ingest(t *tables, m *meta) error {
 // addMemtable writes the postings of the memtable m as buckets, using each region's bucket width. It also adds the
 // postings to the entry counts and Bloom filters of the new meta row.
 func (t *tables) addMemtable(m *memtable, next *meta) error {
-	return m.eachTop(func(top uint16, ps []posting) error {
+	return m.forEachPrefix(func(top uint16, ps []posting) error {
 		r := &next.regions[top>>8]
 		r.entries += uint64(len(ps))
 		t.x.addToFilter(r, top, ps)

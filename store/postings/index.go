@@ -109,16 +109,16 @@ type Index struct {
 	next    atomic.Pointer[meta] // the meta row that is being ingested; equal to x.meta at other times
 	readers sync.Pool            // pool of *reader values
 
-	putting  sync.Mutex // guards the fields in this block
-	lastPos  uint64     // position of the last Put
-	torn     bool       // the last Put failed and is only partly in the memtables
-	sealed   uint64     // Puts at or below this position are rejected; set by Open and Flush
-	loads    uint64     // number of Load calls that have succeeded
-	spare    *arena     // memory for the next memtable; nil while a memtable is being flushed
-	partBits uint
+	putting    sync.Mutex // guards the fields in this block
+	lastPos    uint64     // position of the last Put
+	partialPut bool       // the last Put failed and is only partly in the memtables
+	sealed     uint64     // Puts at or below this position are rejected; set by Open and Flush
+	loads      uint64     // number of Load calls that have succeeded
+	spare      *arena     // memory for the next memtable; nil while a memtable is being flushed
+	partBits   uint
 
 	mu    sync.Mutex
-	flush *flushing // the most recent flush, or nil before the first
+	flush *flushJob // the most recent flush, or nil before the first
 
 	loaded    atomic.Uint64 // number of Load calls whose postings are all durable
 	ingesting sync.Mutex
@@ -291,9 +291,9 @@ func (x *Index) closeDB() error {
 // ErrClosed. Lookups keep working until Close.
 func (x *Index) Halt() { x.halt() }
 
-// enter prevents the index from being closed until the leave method is called. It returns ErrClosed if the index is
+// acquireOpen prevents the index from being closed until releaseOpen is called. It returns ErrClosed if the index is
 // already closed.
-func (x *Index) enter() error {
+func (x *Index) acquireOpen() error {
 	x.lifecycle.RLock()
 	if x.closed {
 		x.lifecycle.RUnlock()
@@ -302,7 +302,7 @@ func (x *Index) enter() error {
 	return nil
 }
 
-func (x *Index) leave() { x.lifecycle.RUnlock() }
+func (x *Index) releaseOpen() { x.lifecycle.RUnlock() }
 
 // HashOf returns the hash of a multihash, keyed with the index's secret.
 func (x *Index) HashOf(mh multihash.Multihash) Hash { return x.cfg.Secret.HashOf(mh) }
@@ -310,7 +310,7 @@ func (x *Index) HashOf(mh multihash.Multihash) Hash { return x.cfg.Secret.HashOf
 // HashAll appends the hashes of mhs to dst.
 func (x *Index) HashAll(dst []Hash, mhs []multihash.Multihash) []Hash {
 	dst = slices.Grow(dst, len(mhs))
-	for piece := range slices.Chunk(mhs, putPiece) {
+	for piece := range slices.Chunk(mhs, postingsPerYield) {
 		x.pace.yield()
 		dst = x.cfg.Secret.HashAll(dst, piece)
 	}
@@ -329,29 +329,29 @@ func (x *Index) Flushed() uint64 { return x.meta.Load().flushed }
 // for all of its work. Put fails if a flush fails. The caller must then either repeat the same Put before any other, or
 // close the index.
 func (x *Index) Put(pos, id uint64, hs []Hash) error {
-	if err := x.enter(); err != nil {
+	if err := x.acquireOpen(); err != nil {
 		return err
 	}
-	defer x.leave()
+	defer x.releaseOpen()
 	x.putting.Lock()
 	defer x.putting.Unlock()
 	if err := x.begin(pos); err != nil {
 		return err
 	}
 	for {
-		piece := hs[:min(len(hs), putPiece)]
+		piece := hs[:min(len(hs), postingsPerYield)]
 		x.pace.yield()
 		n := x.view.Load().active.put(id, piece)
 		hs = hs[n:]
 		if len(hs) == 0 {
-			x.torn = false
+			x.partialPut = false
 			return nil
 		}
 		if n == len(piece) {
 			continue
 		}
-		x.torn = true
-		if err := x.turn(context.Background(), pos-1, pos); err != nil {
+		x.partialPut = true
+		if err := x.rotateMemtables(context.Background(), pos-1, pos); err != nil {
 			return fmt.Errorf("put %d postings at %d: %w", len(hs), pos, err)
 		}
 	}
@@ -362,15 +362,15 @@ func (x *Index) Put(pos, id uint64, hs []Hash) error {
 // lose any of them. Load waits for permission to use a CPU (see Turn), and blocks while both memtables are full. The
 // call can be retried after an error.
 func (x *Index) Load(ps []Posting) (number uint64, err error) {
-	if err := x.enter(); err != nil {
+	if err := x.acquireOpen(); err != nil {
 		return 0, err
 	}
-	defer x.leave()
+	defer x.releaseOpen()
 	turn := x.Turn()
 	defer turn.End()
 	for len(ps) > 0 && err == nil {
 		turn.Take()
-		ps, err = x.load(ps, min(len(ps), putPiece))
+		ps, err = x.load(ps, min(len(ps), postingsPerYield))
 	}
 	if err != nil {
 		return 0, fmt.Errorf("load %d postings: %w", len(ps), err)
@@ -385,11 +385,11 @@ func (x *Index) Load(ps []Posting) (number uint64, err error) {
 func (x *Index) load(ps []Posting, n int) ([]Posting, error) {
 	x.putting.Lock()
 	defer x.putting.Unlock()
-	taken := x.view.Load().active.load(ps[:n])
+	taken := x.view.Load().active.putPostings(ps[:n])
 	if taken == n {
 		return ps[n:], nil
 	}
-	return ps[taken:], x.turn(context.Background(), max(x.lastPos, 1)-1, x.lastPos)
+	return ps[taken:], x.rotateMemtables(context.Background(), max(x.lastPos, 1)-1, x.lastPos)
 }
 
 // Loaded returns the highest sequence number n for which the Load calls 1 to n are all durable.
@@ -399,7 +399,7 @@ func (x *Index) begin(pos uint64) error {
 	switch {
 	case pos < x.lastPos || pos <= x.sealed:
 		return fmt.Errorf("%w: put at %d after %d", ErrPosition, pos, max(x.lastPos, x.sealed))
-	case x.torn && pos != x.lastPos:
+	case x.partialPut && pos != x.lastPos:
 		return fmt.Errorf("%w: put at %d while the put at %d must be repeated", ErrPosition, pos, x.lastPos)
 	}
 	x.lastPos = pos
@@ -409,26 +409,26 @@ func (x *Index) begin(pos uint64) error {
 // Flush blocks until everything added so far is durable in the index. The Flushed method then returns the position of
 // the last Put. That position is sealed: later Puts must use a higher one.
 func (x *Index) Flush(ctx context.Context) error {
-	if err := x.enter(); err != nil {
+	if err := x.acquireOpen(); err != nil {
 		return err
 	}
-	defer x.leave()
+	defer x.releaseOpen()
 	if err := x.seal(ctx); err != nil {
 		return err
 	}
-	return x.settle(ctx)
+	return x.awaitFlush(ctx)
 }
 
 func (x *Index) seal(ctx context.Context) error {
 	x.putting.Lock()
 	defer x.putting.Unlock()
 	mark := x.lastPos
-	if x.torn {
+	if x.partialPut {
 		mark--
 	}
 	if mark <= x.Flushed() && x.view.Load().active.entries == 0 && x.loads == x.Loaded() {
 		return nil
 	}
 	x.sealed = max(x.sealed, mark)
-	return x.turn(ctx, mark, x.lastPos)
+	return x.rotateMemtables(ctx, mark, x.lastPos)
 }

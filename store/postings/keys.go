@@ -68,13 +68,13 @@ type regionMeta struct {
 	width uint
 	// entries is the number of the region's entries on disk: those in the page file, plus those flushed to buckets
 	// since that file was written. It includes duplicates and the entries of removed records.
-	entries uint64
-	settled uint64 // the number of the region's entries that are in the page file
-	pages   *pages // nil if the region has no pages
-	filter  *bloom // Bloom filter of the region's buckets, or nil; kept only in memory
+	entries     uint64
+	pageEntries uint64    // the number of the region's entries that are in the page file
+	pages       *pageFile // nil if the region has no pages
+	filter      *bloom    // Bloom filter of the region's buckets, or nil; kept only in memory
 }
 
-func (r *regionMeta) unsettled() uint64 { return r.entries - r.settled }
+func (r *regionMeta) bucketEntries() uint64 { return r.entries - r.pageEntries }
 
 // formatNumber is the newest supported format of keys and values. The meta row is written with the lowest format that
 // can represent the index:
@@ -121,7 +121,7 @@ func (m *meta) encode() []byte {
 		if r.pages != nil {
 			number = r.pages.number
 		}
-		b = binary.AppendUvarint(binary.AppendUvarint(b, number), r.settled)
+		b = binary.AppendUvarint(binary.AppendUvarint(b, number), r.pageEntries)
 	}
 	return b
 }
@@ -156,18 +156,18 @@ func decodeMeta(b []byte) (*meta, error) {
 			return nil, bad
 		}
 	}
-	files := make(map[uint64]*pages)
+	files := make(map[uint64]*pageFile)
 	for i := 0; format > 2 && i < regions; i++ {
 		var number uint64
 		r := &m.regions[i]
 		if number, b, ok = uvarint(b); ok {
-			r.settled, b, ok = uvarint(b)
+			r.pageEntries, b, ok = uvarint(b)
 		}
-		if !ok || r.settled > r.entries || number == 0 && r.settled > 0 {
+		if !ok || r.pageEntries > r.entries || number == 0 && r.pageEntries > 0 {
 			return nil, bad
 		}
 		if files[number] == nil && number > 0 {
-			files[number] = &pages{name: pagesName(number), number: number}
+			files[number] = &pageFile{name: pagesName(number), number: number}
 		}
 		r.pages = files[number]
 	}
@@ -177,8 +177,9 @@ func decodeMeta(b []byte) (*meta, error) {
 	return m, nil
 }
 
-// miss returns the error for a lookup of h that found nothing: ErrLost if postings of h may be lost, otherwise nil.
-func (m *meta) miss(h *Hash) error {
+// missError returns the error for a lookup of h that found nothing: ErrLost if postings of h may be lost, otherwise
+// nil.
+func (m *meta) missError(h *Hash) error {
 	if m.lost.has(h.Prefix() >> pieceShift) {
 		return ErrLost
 	}

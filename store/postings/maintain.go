@@ -13,11 +13,11 @@ import (
 // Compact moves all buckets into pages, so that a lookup reads a single page, and drops the entries of removed records
 // from the regions that it rewrites. It rewrites the index at most once.
 func (x *Index) Compact(ctx context.Context) error {
-	if err := x.enter(); err != nil {
+	if err := x.acquireOpen(); err != nil {
 		return err
 	}
-	defer x.leave()
-	if _, err := x.settleEach(ctx, nil, func(_ int, r *regionMeta) (bool, error) { return r.unsettled() > 0, nil }); err != nil {
+	defer x.releaseOpen()
+	if _, err := x.settleEach(ctx, nil, func(_ int, r *regionMeta) (bool, error) { return r.bucketEntries() > 0, nil }); err != nil {
 		return fmt.Errorf("compact postings: %w", err)
 	}
 	return nil
@@ -28,10 +28,10 @@ func (x *Index) Compact(ctx context.Context) error {
 // that was on disk and dead when the call started. Reclaim can be canceled through ctx at any time and called again,
 // and the work done so far is kept. The second argument is ignored.
 func (x *Index) Reclaim(ctx context.Context, _ float64) (dropped uint64, err error) {
-	if err := x.enter(); err != nil {
+	if err := x.acquireOpen(); err != nil {
 		return 0, err
 	}
-	defer x.leave()
+	defer x.releaseOpen()
 	dropped, err = x.settleEach(ctx, nil, func(int, *regionMeta) (bool, error) { return true, nil })
 	if err != nil {
 		return dropped, fmt.Errorf("reclaim: %w", err)
@@ -43,10 +43,10 @@ func (x *Index) Reclaim(ctx context.Context, _ float64) (dropped uint64, err err
 // its parent must exist. The copy can be opened with Open, and contains all Puts up to the position that its Flushed
 // method returns. Files are hard-linked if the file system supports it.
 func (x *Index) Checkpoint(dir string) error {
-	if err := x.enter(); err != nil {
+	if err := x.acquireOpen(); err != nil {
 		return err
 	}
-	defer x.leave()
+	defer x.releaseOpen()
 	if err := x.cfg.FS.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("make %s: %w", dir, err)
 	}

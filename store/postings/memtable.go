@@ -58,8 +58,8 @@ func (m *memtable) put(id uint64, hs []Hash) int {
 	return taken
 }
 
-// load is like the put method, but each posting has its own record ID.
-func (m *memtable) load(ps []Posting) int {
+// putPostings is like memtable.put, but each posting has its own record ID.
+func (m *memtable) putPostings(ps []Posting) int {
 	taken := 0
 	for ok := true; ok && taken < len(ps); {
 		hs := m.hashes[:0]
@@ -174,14 +174,14 @@ func (m *memtable) partitionEntries(h *Hash) uint32 {
 	return uint32(m.parts[h.top()>>(16-m.partBits)].Load())
 }
 
-// buildFilter installs a Bloom filter, sized at one byte for each entry that the memtable can hold. It calls the
-// function pace between partitions. Only the memtable's writer may call buildFilter.
-func (m *memtable) buildFilter(pace func()) {
+// buildFilter installs a Bloom filter, sized at one byte for each entry that the memtable can hold. It calls paceFn
+// between partitions. Only the memtable's writer may call buildFilter.
+func (m *memtable) buildFilter(paceFn func()) {
 	shift := 16 - m.partBits
 	idBits := 32 - shift
 	f := newBloom(len(m.slabs) * slabEntries / 8)
 	for part, head := range m.heads {
-		pace()
+		paceFn()
 		for at, n := uint32(head>>32), uint32(head); n > 0; at = m.prev[at] {
 			in := (n-1)%slabEntries + 1
 			s := &m.slabs[at]
@@ -203,7 +203,7 @@ func (m *memtable) find(dst []uint64, h *Hash) []uint64 {
 	rest := top & (1<<shift - 1)
 	head := m.parts[top>>shift].Load()
 	at, n := uint32(head>>32), uint32(head)
-	// Prefetch the complete slabs, as eachTop does.
+	// Prefetch the complete slabs, as forEachPrefix does.
 	touched := uint64(0)
 	for older := m.prev[at]; older != 0; older = m.prev[older] {
 		s := &m.slabs[older]
@@ -227,9 +227,9 @@ func (m *memtable) find(dst []uint64, h *Hash) []uint64 {
 	return dst
 }
 
-// eachTop groups the postings by the first 16 bits of their hash, and calls fn for each non-empty group in order.
-// See Index.eachTop.
-func (m *memtable) eachTop(fn func(top uint16, ps []posting) error) error {
+// forEachPrefix groups the postings by the first 16 bits of their hash, and calls fn for each non-empty group in order.
+// See Index.forEachPrefix.
+func (m *memtable) forEachPrefix(fn func(top uint16, ps []posting) error) error {
 	shift := 16 - m.partBits
 	idBits := 32 - shift
 	tops, order := make([][]posting, 1<<shift), sorter{}

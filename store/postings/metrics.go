@@ -65,10 +65,10 @@ func newMetrics(x *Index) *indexMetrics {
 
 // DiskBytes returns the size of the index on disk, or 0 if the index is closed.
 func (x *Index) DiskBytes() uint64 {
-	if x.enter() != nil {
+	if x.acquireOpen() != nil {
 		return 0
 	}
-	defer x.leave()
+	defer x.releaseOpen()
 	return x.diskBytes(x.db.Metrics())
 }
 

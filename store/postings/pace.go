@@ -17,31 +17,31 @@ import (
 // semaphore, and releases the slot every few milliseconds. Without lookups, nothing is throttled.
 
 const (
-	// paceMemory is how long throttling continues after the last lookup.
-	paceMemory = 100 * time.Millisecond
-	// turnLasts is how long a worker keeps its Turn (its permission to use a CPU) across consecutive small units of
+	// throttleDuration is how long throttling continues after the last lookup.
+	throttleDuration = 100 * time.Millisecond
+	// turnDuration is how long a worker keeps its Turn (its permission to use a CPU) across consecutive small units of
 	// work.
-	turnLasts = 2 * time.Millisecond
+	turnDuration = 2 * time.Millisecond
 	// turnLease is the time after which a worker's Turn (its permission to use a CPU) expires. The expiry frees the
 	// Turn of a worker that is blocked on the disk or on another worker, so Turns cannot cause a deadlock.
 	turnLease = 10 * time.Millisecond
-	// putPiece is the number of postings that a writer hashes or adds before it yields the CPU to lookups. That is
-	// about 0.1 ms of work.
-	putPiece = 1 << 11
+	// postingsPerYield is the number of postings that a writer hashes or adds before it yields the CPU to lookups. That
+	// is about 0.1 ms of work.
+	postingsPerYield = 1 << 11
 )
 
 // pacer throttles background work while lookups are arriving. It is safe for concurrent use.
 type pacer struct {
-	taken chan struct{} // semaphore with one element for each Turn that is held
-	rests bool          // true if there is only one CPU; each Turn is then followed by a pause of equal length
+	taken     chan struct{} // semaphore with one element for each Turn that is held
+	singleCPU bool          // true if there is only one CPU; each Turn is then followed by a pause of equal length
 
-	seen atomic.Bool // whether a lookup has arrived since the last call of lastLookup
+	seen atomic.Bool // whether a lookup has arrived since the last call of sinceLastLookup
 
-	// The fields last and nextYield are stored as durations since this start time.
-	began     time.Time
-	last      atomic.Int64 // the time at which the lastLookup method last noticed a lookup
-	nextYield atomic.Int64
-	paused    atomic.Int64 // total time that workers have waited for turns
+	// startTime is the origin of lastLookupAt and nextYield, which are stored as durations.
+	startTime    time.Time
+	lastLookupAt atomic.Int64 // when sinceLastLookup last noticed a lookup
+	nextYield    atomic.Int64
+	paused       atomic.Int64 // total time that workers have waited for permission to use a CPU
 }
 
 // newPacer returns a pacer for procs CPUs. If procs is 0, it uses the smaller of the CPU count and GOMAXPROCS. A higher
@@ -50,42 +50,42 @@ func newPacer(procs int) *pacer {
 	if procs <= 0 {
 		procs = min(runtime.NumCPU(), runtime.GOMAXPROCS(0))
 	}
-	return &pacer{taken: make(chan struct{}, max(procs/2, 1)), rests: procs == 1, began: time.Now().Add(-time.Hour)}
+	return &pacer{taken: make(chan struct{}, max(procs/2, 1)), singleCPU: procs == 1, startTime: time.Now().Add(-time.Hour)}
 }
 
-// lookup records that a lookup has arrived.
-func (p *pacer) lookup() {
+// noteLookup records that a lookup has arrived.
+func (p *pacer) noteLookup() {
 	if !p.seen.Load() {
 		p.seen.Store(true)
 	}
 }
 
-// lastLookup returns the time since the last lookup. Lookups only set a flag, to avoid reading the clock, so the
+// sinceLastLookup returns the time since the last lookup. Lookups only set a flag, to avoid reading the clock, so the
 // result may be less than the true time.
-func (p *pacer) lastLookup() time.Duration {
-	now := time.Since(p.began)
+func (p *pacer) sinceLastLookup() time.Duration {
+	now := time.Since(p.startTime)
 	if p.seen.Load() {
-		p.last.Store(int64(now))
+		p.lastLookupAt.Store(int64(now))
 		p.seen.Store(false)
 	}
-	return now - time.Duration(p.last.Load())
+	return now - time.Duration(p.lastLookupAt.Load())
 }
 
 // yield gives the CPU to any lookup that the kernel has queued behind this worker. On a busy machine, other processes
 // could take the CPU at every yield and starve the workers. To prevent that, yield measures how long the CPU was given
 // away, and workers do not yield again for the same length of time.
 func (p *pacer) yield() {
-	began := time.Since(p.began)
-	if int64(began) >= p.nextYield.Load() && p.lastLookup() < paceMemory {
+	began := time.Since(p.startTime)
+	if int64(began) >= p.nextYield.Load() && p.sinceLastLookup() < throttleDuration {
 		yieldProcessor()
-		p.nextYield.Store(int64(2*time.Since(p.began) - began))
+		p.nextYield.Store(int64(2*time.Since(p.startTime) - began))
 	}
 }
 
 // noRecentLookups reports whether there has been no lookup for quietTime.
-func (p *pacer) noRecentLookups() bool { return p.lastLookup() > quietTime }
+func (p *pacer) noRecentLookups() bool { return p.sinceLastLookup() > quietTime }
 
-// pausedSeconds returns the total time that workers have waited for turns.
+// pausedSeconds returns the total time that workers have waited for permission to use a CPU.
 func (p *pacer) pausedSeconds() float64 { return time.Duration(p.paused.Load()).Seconds() }
 
 // Turn is a worker's permission to use a CPU while lookups are arriving. It is not safe for concurrent use. The
@@ -103,13 +103,13 @@ func (x *Index) Turn() Turn { return Turn{p: x.pace} }
 // While lookups are arriving, Take waits behind the workers that asked earlier. The caller must not hold any lock that
 // lookups need.
 func (t *Turn) Take() {
-	if t.lease != nil && time.Since(t.since) < turnLasts {
+	if t.lease != nil && time.Since(t.since) < turnDuration {
 		t.p.yield()
 		return
 	}
 	t.End()
 	p := t.p
-	if p == nil || p.lastLookup() >= paceMemory {
+	if p == nil || p.sinceLastLookup() >= throttleDuration {
 		return
 	}
 	asked := time.Now()
@@ -121,7 +121,7 @@ func (t *Turn) Take() {
 // End releases the turn. Call it when the work is finished, and before blocking on anything else.
 func (t *Turn) End() {
 	if t.lease != nil && t.lease.Stop() {
-		if t.p.rests {
+		if t.p.singleCPU {
 			t.lease.Reset(time.Since(t.since))
 		} else {
 			<-t.p.taken

@@ -29,7 +29,7 @@ func pacedWork(p *pacer, workers int, lookups bool) (done []int, atOnce int) {
 			defer turn.End()
 			for ; time.Now().Before(end); done[n]++ {
 				if lookups {
-					p.lookup()
+					p.noteLookup()
 				}
 				turn.Take()
 				count(1)
@@ -77,7 +77,7 @@ func TestWorkersShareHalfOfTheProcessorsBesideLookups(t *testing.T) {
 func TestAWorkerThatWaitsLosesItsTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer(2)
-		p.lookup()
+		p.noteLookup()
 		stuck, other, began := Turn{p: p}, Turn{p: p}, time.Now()
 		stuck.Take()
 		other.Take()
@@ -100,10 +100,10 @@ func TestWorkGoesOnSoonAfterTheLastLookup(t *testing.T) {
 			turn.Take()
 			return len(p.taken) > 0
 		}
-		if p.lookup(); !paced() {
+		if p.noteLookup(); !paced() {
 			t.Error("no turn is needed beside a lookup")
 		}
-		if time.Sleep(paceMemory - 1); !paced() {
+		if time.Sleep(throttleDuration - 1); !paced() {
 			t.Error("no turn is needed shortly after a lookup")
 		}
 		if time.Sleep(time.Nanosecond); paced() {

@@ -24,9 +24,9 @@ const (
 	sumBytes  = 4
 	runHeader = 4 + 1 + 2
 	// runEntries is the usual maximum number of entries in a run (a bucket within a page). A lookup decodes half a run
-	// on average. leastRoom is the number of free bytes that a page needs for another run to be added.
-	runEntries = 128
-	leastRoom  = 128
+	// on average. minFreeBytes is the number of free bytes that a page needs for another run to be added.
+	runEntries   = 128
+	minFreeBytes = 128
 	// aheadPages is the number of pages that a scan prefetches at a time. The kernel does no readahead, because the
 	// files are opened for random reads.
 	aheadPages = 32
@@ -34,28 +34,28 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// pages is a page file. The package comment describes its format.
-type pages struct {
-	use    sync.RWMutex // read-locked by readers; write-locked permanently when the file is closed
-	name   string
-	number uint64
-	file   vfs.File // nil if the file could not be opened
-	cache  pagecache.Reader
-	bytes  uint64
-	starts []uint32 // the first 32 bits of the first hash in each page
-	broken error    // set if the file is missing or its page index is corrupt
+// pageFile is a page file. The package comment describes its format.
+type pageFile struct {
+	inUse   sync.RWMutex // read-locked by readers; write-locked permanently when the file is closed
+	name    string
+	number  uint64
+	file    vfs.File // nil if the file could not be opened
+	cache   pagecache.Reader
+	bytes   uint64
+	starts  []uint32 // the first 32 bits of the first hash in each page
+	fileErr error    // set if the file is missing or its page index is corrupt
 }
 
 func pagesName(number uint64) string { return fmt.Sprintf("pages-%06d.sst", number) }
 
 // open opens the file for lookups. If the page index is corrupt, it is rebuilt in memory, so that all intact pages
 // remain readable.
-func (p *pages) open(fs vfs.FS, dir string) error {
+func (p *pageFile) open(fs vfs.FS, dir string) error {
 	err := p.readStarts(fs, dir)
 	if !isDamage(err) {
 		return err
 	}
-	p.broken, p.starts = damage(err), nil
+	p.fileErr, p.starts = wrapCorruption(err), nil
 	if p.file == nil {
 		p.starts = []uint32{0}
 		return nil
@@ -64,12 +64,12 @@ func (p *pages) open(fs vfs.FS, dir string) error {
 }
 
 // count returns the number of pages according to the file size, and whether the size is valid for a page file.
-func (p *pages) count() (n int, whole bool) {
+func (p *pageFile) count() (n int, whole bool) {
 	n = (int(p.bytes) - sumBytes) / (pageBytes + 4)
 	return n, int(p.bytes) == n*(pageBytes+4)+sumBytes
 }
 
-func (p *pages) readStarts(fs vfs.FS, dir string) error {
+func (p *pageFile) readStarts(fs vfs.FS, dir string) error {
 	file, err := fs.Open(fs.PathJoin(dir, p.name), vfs.RandomReadsOption)
 	if err != nil {
 		return err
@@ -101,7 +101,7 @@ func (p *pages) readStarts(fs vfs.FS, dir string) error {
 
 // findStarts rebuilds the page index, p.starts, by reading every page. It is used if the index stored in the file is
 // unusable. A page that is corrupt or truncated gets the same start as the previous page.
-func (p *pages) findStarts() error {
+func (p *pageFile) findStarts() error {
 	count, whole := p.count()
 	if !whole {
 		count = int(p.bytes)/pageBytes + 1
@@ -120,8 +120,8 @@ func (p *pages) findStarts() error {
 }
 
 // close waits for current readers, locks out future ones, and closes the file.
-func (p *pages) close() error {
-	p.use.Lock()
+func (p *pageFile) close() error {
+	p.inUse.Lock()
 	if p.file == nil {
 		return nil
 	}
@@ -133,9 +133,9 @@ type page [pageBytes]byte
 var pagePool = sync.Pool{New: func() any { return new(page) }}
 
 // read reads a page into the given buffer, verifies the page's checksum, and returns the page's encoded runs (buckets).
-func (p *pages) read(to *page, number int) ([]byte, error) {
+func (p *pageFile) read(to *page, number int) ([]byte, error) {
 	if p.file == nil {
-		return nil, p.broken
+		return nil, p.fileErr
 	}
 	n, err := pageBytes, error(nil)
 	if at := int64(number) * pageBytes; !p.cache.Read(p.file.Fd(), to[:], at) {
@@ -156,9 +156,8 @@ func (p *pages) read(to *page, number int) ([]byte, error) {
 	return to[sumBytes:], nil
 }
 
-// run is a bucket within a page. The start field is the first 32 bits of the run's first hash. Each hash is stored as a
-// suffix: its offset from the smallest hash that starts with those 32 bits. The width field is the number of bits in a
-// suffix.
+// A run is a bucket within a page. Each hash is stored as a suffix of run.width bits. The suffix is the hash's offset
+// from a base hash, which consists of the 32 bits of run.start followed by zeros.
 type run struct {
 	start  uint32
 	width  uint
@@ -181,18 +180,18 @@ func nextRun(b []byte) (r run, rest []byte, err error) {
 	return run{binary.BigEndian.Uint32(b), uint(b[4]), b[runHeader : runHeader+n]}, b[runHeader+n:], nil
 }
 
-// before returns the number of the last page that starts below the given 32-bit hash prefix, or -1 if there is no such
-// page.
-func (p *pages) before(start uint32) int {
+// lastPageBefore returns the number of the last page that starts below the given 32-bit hash prefix, or -1 if there is
+// no such page.
+func (p *pageFile) lastPageBefore(start uint32) int {
 	return sort.Search(len(p.starts), func(i int) bool { return p.starts[i] >= start }) - 1
 }
 
 // find appends to dst the IDs of the hash h that the given filter accepts. It reads a single page unless the hash has
 // very many IDs.
-func (p *pages) find(dst []uint64, h *Hash, want filter) (_ []uint64, err error) {
+func (p *pageFile) find(dst []uint64, h *Hash, want filter) (_ []uint64, err error) {
 	begin, start := len(dst), uint32(h.Prefix()>>32)
 	begins := func(n int) bool { return n < len(p.starts) && p.starts[n] == start }
-	n := p.before(start)
+	n := p.lastPageBefore(start)
 	if begins(n + 1) {
 		n++
 	}
@@ -219,21 +218,22 @@ func (p *pages) find(dst []uint64, h *Hash, want filter) (_ []uint64, err error)
 
 // pagesWriter writes a page file. Postings must be added in hash order.
 type pagesWriter struct {
-	x     *Index
-	p     *pages
-	file  vfs.File
-	out   *bufio.Writer
-	page  []byte
-	each  float64 // estimated encoded bytes per posting
-	run   []posting
-	value []byte
-	enc   encoder
+	x               *Index
+	p               *pageFile
+	file            vfs.File
+	out             *bufio.Writer
+	page            []byte
+	bytesPerPosting float64 // estimated encoded bytes per posting
+	run             []posting
+	value           []byte
+	enc             encoder
 }
 
 // newPages creates a page file. The caller must hold x.ingesting.
 func (x *Index) newPages() (*pagesWriter, error) {
 	x.lastPages++
-	w := &pagesWriter{x: x, p: &pages{name: pagesName(x.lastPages), number: x.lastPages}, page: make([]byte, sumBytes, pageBytes), each: 9}
+	w := &pagesWriter{x: x, p: &pageFile{name: pagesName(x.lastPages), number: x.lastPages},
+		page: make([]byte, sumBytes, pageBytes), bytesPerPosting: 9}
 	file, err := x.cfg.FS.Create(x.cfg.FS.PathJoin(x.dbDir(), w.p.name), vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return nil, err
@@ -248,7 +248,7 @@ func (x *Index) newPages() (*pagesWriter, error) {
 // The suffix of each posting holds the other 64 bits.
 func (w *pagesWriter) add(top uint16, ps []posting) error {
 	for len(ps) > 0 {
-		n := w.fit(top, ps)
+		n := w.addRun(top, ps)
 		if n == 0 {
 			if err := w.write(); err != nil {
 				return err
@@ -293,18 +293,18 @@ func (w *pagesWriter) inBackground() (add func(top uint16, ps []posting), added 
 	return add, func() error { close(calls); return <-ended }
 }
 
-// fit adds one run (a bucket within a page) to the current page. It encodes as many postings from the start of ps as
+// addRun adds one run (a bucket within a page) to the current page. It encodes as many postings from the start of ps as
 // there is room for, and returns their number. Postings with the same 32-bit hash prefix stay in one page. If they
 // exceed a page, they are spread over consecutive pages that all start with that prefix.
-func (w *pagesWriter) fit(top uint16, ps []posting) int {
+func (w *pagesWriter) addRun(top uint16, ps []posting) int {
 	room, fresh := pageBytes-len(w.page)-runHeader, len(w.page) == sumBytes
-	if room < leastRoom {
+	if room < minFreeBytes {
 		return 0
 	}
-	for most := int(float64(room) / w.each); ; {
-		n := whole32(ps, min(most, runEntries))
+	for most := int(float64(room) / w.bytesPerPosting); ; {
+		n := splitIndex(ps, min(most, runEntries))
 		if n == 0 && fresh {
-			n = cmp.Or(whole32(ps, most), min(most, len(ps)))
+			n = cmp.Or(splitIndex(ps, most), min(most, len(ps)))
 		}
 		if n == 0 {
 			return 0
@@ -321,7 +321,7 @@ func (w *pagesWriter) fit(top uint16, ps []posting) int {
 			continue
 		}
 		if n >= runEntries/4 {
-			w.each = float64(len(w.value)) / float64(n) * 1.003
+			w.bytesPerPosting = float64(len(w.value)) / float64(n) * 1.003
 		}
 		w.page = binary.BigEndian.AppendUint32(w.page, uint32(top)<<16|uint32(base>>48))
 		w.page = append(w.page, byte(width))
@@ -331,9 +331,9 @@ func (w *pagesWriter) fit(top uint16, ps []posting) int {
 	}
 }
 
-// whole32 returns the largest index, at most n, at which ps can be split. The split must not separate postings that
+// splitIndex returns the largest index, at most n, at which ps can be split. The split must not separate postings that
 // have the same 32-bit hash prefix.
-func whole32(ps []posting, n int) int {
+func splitIndex(ps []posting, n int) int {
 	for n = min(n, len(ps)); n > 0 && n < len(ps) && ps[n-1].suffix>>48 == ps[n].suffix>>48; {
 		n--
 	}
@@ -375,5 +375,5 @@ func (w *pagesWriter) finish() error {
 	if err = errors.Join(err, w.file.Close()); err == nil {
 		err = errors.Join(database.SyncDir(w.x.cfg.FS, w.x.dbDir()), w.p.open(w.x.cfg.FS, w.x.dbDir()))
 	}
-	return errors.Join(err, w.p.broken)
+	return errors.Join(err, w.p.fileErr)
 }

@@ -25,7 +25,7 @@ func TestAnIndexAtRestIsSettled(t *testing.T) {
 		time.Sleep(3 * quietTime)
 		synctest.Wait()
 		for i := range x.meta.Load().regions {
-			if n := x.meta.Load().regions[i].unsettled(); n > 0 {
+			if n := x.meta.Load().regions[i].bucketEntries(); n > 0 {
 				t.Fatalf("%d postings of region %d are in buckets", n, i)
 			}
 		}

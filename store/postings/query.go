@@ -100,8 +100,8 @@ type reader struct {
 	value []byte
 }
 
-// ask adds a query for the hash h to the batch, and sets r.key to the key of the bucket that contains h.
-func (r *reader) ask(h *Hash, width uint, limit int) error {
+// addQuery adds a query for the hash h to the batch, and sets r.key to the key of the bucket that contains h.
+func (r *reader) addQuery(h *Hash, width uint, limit int) error {
 	r.key = bucketKey(r.key[:0], h, width)
 	r.value = appendQuery(r.value[:0], limit, suffixOf(h, width))
 	return r.batch.Merge(r.key, r.value, nil)
@@ -114,16 +114,16 @@ func appendAnswer(dst []uint64, answer []byte) []uint64 {
 	return dst
 }
 
-// borrow returns a reader with an empty batch. The caller must return the reader to the pool with Index.give. The pool
-// grows to the number of concurrent lookups, and idle readers are garbage collected.
-func (x *Index) borrow() *reader {
+// getReader returns a reader with an empty batch. The caller must return the reader to the pool with putReader. The
+// pool grows to the number of concurrent lookups, and idle readers are garbage collected.
+func (x *Index) getReader() *reader {
 	if r, ok := x.readers.Get().(*reader); ok {
 		return r
 	}
 	return &reader{batch: x.db.NewIndexedBatch()}
 }
 
-func (x *Index) give(r *reader) {
+func (x *Index) putReader(r *reader) {
 	r.batch.Reset()
 	x.readers.Put(r)
 }

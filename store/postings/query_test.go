@@ -135,11 +135,11 @@ func TestLookupsWriteNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r := x.borrow()
+	r := x.getReader()
 	if !r.batch.Empty() || cap(r.batch.Repr()) > 1<<20 {
 		t.Errorf("a batch between lookups has %d bytes of %d", r.batch.Len(), cap(r.batch.Repr()))
 	}
-	x.give(r)
+	x.putReader(r)
 	after := x.db.Metrics()
 	if before.MemTable.Size != after.MemTable.Size || before.WAL.BytesWritten != after.WAL.BytesWritten ||
 		before.Ingest.Count != after.Ingest.Count || before.Flush.Count != after.Flush.Count {

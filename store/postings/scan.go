@@ -27,44 +27,44 @@ type Posting struct {
 // scanEntries limits the entries read by one call of AppendFrom, so that a call takes on the order of 10 ms.
 const scanEntries = 1 << 20
 
-// errEnough ends a scan early.
-var errEnough = errors.New("enough")
+// errStopScan ends a scan early.
+var errStopScan = errors.New("enough")
 
-// AppendFrom scans the index, starting at the given hash. It appends to dst the live postings whose IDs satisfy the
-// predicate want, ordered by hash and ID. It stops once dst has at least limit postings, but may stop earlier, even
-// without appending any. To continue the scan, call AppendFrom again with the returned hash. The scan is complete when
-// the returned hash is zero.
+// AppendFrom scans the index, starting at the given hash. It appends to dst the live postings whose IDs satisfy wantID,
+// ordered by hash and ID. It stops once dst has at least limit postings, but may stop earlier, even without appending
+// any. To continue the scan, call AppendFrom again with the returned hash. The scan is complete when the returned hash
+// is zero.
 //
 // The scan reads only postings on disk. It sees at least the postings that were added before the start of the last
 // completed Flush. AppendFrom returns ErrLost if postings may be missing from the region.
-func (x *Index) AppendFrom(dst []Posting, from Hash, limit int, want func(id uint64) bool) (_ []Posting, next Hash, err error) {
-	if err := x.enter(); err != nil {
+func (x *Index) AppendFrom(dst []Posting, from Hash, limit int, wantID func(id uint64) bool) (_ []Posting, next Hash, err error) {
+	if err := x.acquireOpen(); err != nil {
 		return dst, from, err
 	}
-	defer x.leave()
+	defer x.releaseOpen()
 	region, read, turn := from.region(), 0, x.Turn()
 	defer turn.End()
 	next = Hash{byte(region + 1)}
-	err = x.eachTop(from.top(), nil, func(top uint16, ps []posting) error {
+	err = x.forEachPrefix(from.top(), nil, func(top uint16, ps []posting) error {
 		turn.Take()
 		for _, p := range ps {
 			next = hashOf(top, p.suffix)
-			if next.compare(from) < 0 || !want(p.id) {
+			if next.compare(from) < 0 || !wantID(p.id) {
 				continue
 			}
 			if n := len(dst); n >= scanEntries && dst[n-1].Hash != next {
-				return errEnough
+				return errStopScan
 			}
 			dst = append(dst, Posting{next, p.id})
 		}
 		next = hashOf(top+1, 0)
 		read += len(ps)
 		if len(dst) >= limit || read >= scanEntries {
-			return errEnough
+			return errStopScan
 		}
 		return nil
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errStopScan) {
 		err = nil
 	}
 	if err == nil && x.meta.Load().lost.inRegion(region) {
@@ -103,35 +103,35 @@ func (x *Index) ScanFrom(from uint64, fn func(prefix uint64) bool) error {
 	return nil
 }
 
-// eachTop iterates over the live postings of one region, in both buckets and pages. It calls fn once for each 16-bit
-// hash prefix, from the given prefix to the end of its region. fn receives the postings that have this prefix, and
-// their suffixes hold the other 64 bits. The slice is valid only during the call.
+// forEachPrefix iterates over the live postings of one region, in both buckets and pages. It calls fn once for each
+// 16-bit hash prefix, from the given prefix to the end of its region. fn receives the postings that have this prefix,
+// and their suffixes hold the other 64 bits. The slice is valid only during the call.
 //
-// If the argument lost is nil, corrupt data causes an error. Otherwise the damage is recorded there, and the corrupt
-// data is skipped.
-func (x *Index) eachTop(from uint16, lost *losses, fn func(top uint16, ps []posting) error) (err error) {
+// If damageLog is nil, corrupt data causes an error. Otherwise the damage is recorded there, and the corrupt data is
+// skipped.
+func (x *Index) forEachPrefix(from uint16, damageLog *losses, fn func(top uint16, ps []posting) error) (err error) {
 	region := int(from >> 8)
 	it, err := x.newBucketIter(region)
 	if err != nil {
-		return damage(err)
+		return wrapCorruption(err)
 	}
 	defer func() {
 		_ = it.Close() // Close can only repeat an error that was already handled
-		if err = damage(err); isDamage(err) {
+		if err = wrapCorruption(err); isDamage(err) {
 			x.scheduleSalvage()
 		}
 	}()
-	// The iterator is created before the region's state is read, so no posting is missed. If buckets are compacted into
-	// pages after this point, the iterator still sees them. If the iterator's buckets do not have the width r.width,
-	// they were compacted in between, and the page file r.pages contains all of their postings.
+	// Create the iterator first and read the region's state second, so that a concurrent compaction into pages cannot
+	// hide postings. After a later compaction, the iterator still sees the old buckets. After a compaction between the
+	// two steps, r.pages contains all postings of those buckets.
 	r, _ := x.region(region)
 	defer r.release()
-	buckets, pages := bucketReader{it: it, region: region, width: r.width, lost: lost}, pageReader{region: region, lost: lost}
+	buckets, pages := bucketReader{it: it, region: region, width: r.width, lost: damageLog}, pageReader{region: region, lost: damageLog}
 	if err := buckets.seek(hashOf(from, 0)); err != nil {
 		return err
 	}
 	if r.pages != nil {
-		pages.p, pages.next = r.pages, max(0, r.pages.before(uint32(from)<<16))
+		pages.p, pages.next = r.pages, max(0, r.pages.lastPageBefore(uint32(from)<<16))
 	}
 	var ps, settled, all []posting
 	for top := int(from); top>>8 == region; top++ {
@@ -146,8 +146,8 @@ func (x *Index) eachTop(from uint16, lost *losses, fn func(top uint16, ps []post
 			return err
 		}
 	}
-	if lost != nil && r.pages != nil {
-		lost.addFile(r.pages)
+	if damageLog != nil && r.pages != nil {
+		damageLog.addFile(r.pages)
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ type bucketReader struct {
 	region  int
 	width   uint
 	lost    *losses
-	more    bool // whether the iterator is positioned at a bucket
+	valid   bool // whether the iterator is positioned at a bucket
 	scratch []posting
 }
 
@@ -173,7 +173,7 @@ type bucketReader struct {
 // doubles after each failure.
 func (b *bucketReader) seek(h Hash) error {
 	for over := 1; h.region() == b.region; over *= 2 {
-		b.more = b.it.SeekGE(bucketKey(nil, &h, b.width))
+		b.valid = b.it.SeekGE(bucketKey(nil, &h, b.width))
 		err := b.it.Error()
 		if b.lost == nil || !isDamage(err) {
 			return err
@@ -183,13 +183,13 @@ func (b *bucketReader) seek(h Hash) error {
 			h = hashAt((h.Prefix()>>pieceShift + 1) << pieceShift)
 		}
 	}
-	b.more = false
+	b.valid = false
 	return nil
 }
 
 // read appends to dst the postings whose hash starts with the given 16 bits.
 func (b *bucketReader) read(dst []posting, top uint16) ([]posting, error) {
-	for b.more && uint(b.it.Key()[2]) == b.width {
+	for b.valid && uint(b.it.Key()[2]) == b.width {
 		h, from := Hash{byte(b.region)}, len(dst)
 		copy(h[1:], b.it.Key()[3:])
 		if h.top() != top {
@@ -209,8 +209,8 @@ func (b *bucketReader) read(dst []posting, top uint16) ([]posting, error) {
 		for i := range dst[from:] {
 			dst[from+i].suffix |= h.low()
 		}
-		b.more = b.it.Next()
-		if !b.more && b.it.Error() != nil {
+		b.valid = b.it.Next()
+		if !b.valid && b.it.Error() != nil {
 			if err := b.seek(hashAt(h.Prefix() + 1<<(64-b.width))); err != nil {
 				return dst, err
 			}
@@ -221,8 +221,8 @@ func (b *bucketReader) read(dst []posting, top uint16) ([]posting, error) {
 
 // pageReader reads the pages of a region in order.
 type pageReader struct {
-	p       *pages // nil if the region has no pages
-	next    int    // number of the next page to read
+	p       *pageFile // nil if the region has no pages
+	next    int       // number of the next page to read
 	region  int
 	lost    *losses
 	page    page
@@ -240,7 +240,7 @@ func (r *pageReader) read(dst []posting, top uint16) (_ []posting, err error) {
 					return dst, nil
 				}
 				if r.next%aheadPages == 0 && r.p.file != nil {
-					// Only a hint, so errors are ignored.
+					// Prefetching is only a hint, so errors are ignored.
 					_ = r.p.file.Prefetch(int64(r.next+aheadPages)*pageBytes, aheadPages*pageBytes)
 				}
 				if r.rest, err = r.p.read(&r.page, r.next); isDamage(err) && r.lost != nil {

@@ -49,16 +49,16 @@ func (x *Index) flushEntries() uint64 {
 	return uint64(min(x.cfg.MemoryBytes/4, maxArenaBytes)) / 12
 }
 
-// widthFor chooses the bucket width (the number of hash bits in a bucket key) for a region that has no buckets. The
-// argument is the number of entries in the region's pages.
+// widthFor chooses the bucket width (the number of hash bits in a bucket key) for a region that has no buckets.
+// pageEntries is the number of entries in the region's page file.
 //
 // The aim is that full buckets hold half as many entries as the pages. The constants firstFlushEntries and
 // minFlushEntries limit the width, so that a flush does not write many tiny buckets.
-func (x *Index) widthFor(settled uint64) uint {
+func (x *Index) widthFor(pageEntries uint64) uint {
 	width := uint(minWidth)
 	for ; width+widthStep <= maxWidth; width += widthStep {
 		each := x.flushEntries() >> (width + widthStep)
-		if each < firstFlushEntries && (each < minFlushEntries || settled/2 <= x.cfg.fill<<(width-8)) {
+		if each < firstFlushEntries && (each < minFlushEntries || pageEntries/2 <= x.cfg.fill<<(width-8)) {
 			break
 		}
 	}
@@ -72,8 +72,8 @@ func (x *Index) settleFull() {
 	x.settleWhere(func(region int, r *regionMeta) bool {
 		// All regions fill at the same rate, so stagger their thresholds by up to 50%. Otherwise all regions would need
 		// compaction at the same time.
-		full := max(x.cfg.fill<<(r.width-8), r.settled/2) / regions * uint64(regions+region/2)
-		if r.unsettled() <= full || written > 4*x.flushEntries() {
+		full := max(x.cfg.fill<<(r.width-8), r.pageEntries/2) / regions * uint64(regions+region/2)
+		if r.bucketEntries() <= full || written > 4*x.flushEntries() {
 			return false
 		}
 		written += r.entries
@@ -90,17 +90,17 @@ func (x *Index) settleLoop() {
 			return
 		}
 		if x.meta.Load() == seen && x.Entries() > quietEntries {
-			x.settleWhere(func(_ int, r *regionMeta) bool { return r.unsettled() > r.settled/quietShare })
+			x.settleWhere(func(_ int, r *regionMeta) bool { return r.bucketEntries() > r.pageEntries/quietShare })
 		}
 		if x.db.Metrics().Levels[0].Sublevels > maxSublevels && !x.pace.noRecentLookups() {
 			// Rewriting the unchanged meta row makes Pebble re-evaluate how many compactions may run.
-			_ = x.noteLost(func(*pieces) {})
+			_ = x.updateLost(func(*pieces) {})
 		}
 	}
 }
 
-func (x *Index) settleWhere(worth func(region int, r *regionMeta) bool) {
-	_, err := x.settleEach(x.halted, nil, func(region int, r *regionMeta) (bool, error) { return worth(region, r), nil })
+func (x *Index) settleWhere(shouldCompact func(region int, r *regionMeta) bool) {
+	_, err := x.settleEach(x.halted, nil, func(region int, r *regionMeta) (bool, error) { return shouldCompact(region, r), nil })
 	if err != nil && x.halted.Err() == nil && !errors.Is(err, errNoRoom) {
 		x.metrics.flushErrors.Inc()
 		x.cfg.Logger.Warn("cannot compact buckets into pages; will retry", "err", err)
@@ -120,27 +120,26 @@ func (x *Index) checkRoom(region int) error {
 	return nil // a file system that does not report its free space is assumed to have room
 }
 
-// settleEach compacts regions into pages. The predicate worth selects the regions. settleEach returns the number of
-// removed and duplicate entries that it dropped. If the argument lost is not nil, corrupt data is recorded there and
-// skipped.
+// settleEach compacts into pages each region for which shouldCompact returns true. It returns the number of removed and
+// duplicate entries that it dropped. If damageLog is not nil, corrupt data is recorded there and skipped.
 func (x *Index) settleEach(
-	ctx context.Context, lost *losses, worth func(region int, r *regionMeta) (bool, error),
+	ctx context.Context, damageLog *losses, shouldCompact func(region int, r *regionMeta) (bool, error),
 ) (dropped uint64, err error) {
 	for region := 0; region < regions && err == nil; {
 		x.ingesting.Lock()
 		end, before := region+1, x.Entries()
-		yes, err1 := worth(region, &x.meta.Load().regions[region])
+		yes, err1 := shouldCompact(region, &x.meta.Load().regions[region])
 		if err = errors.Join(err1, ctx.Err()); yes && err == nil {
 			err = x.checkRoom(region)
 		}
 		if yes && err == nil {
-			end, err = x.settleFrom(region, lost)
+			end, err = x.settleFrom(region, damageLog)
 			dropped += before - x.Entries()
 		}
 		x.ingesting.Unlock()
 		region = end
 	}
-	if err = damage(err); isDamage(err) {
+	if err = wrapCorruption(err); isDamage(err) {
 		x.scheduleSalvage()
 	}
 	return dropped, err
@@ -159,25 +158,25 @@ func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 	entries := uint64(0)
 	add, added := w.inBackground()
 	// When salvaging, also add the next region if its first block is corrupt, because the buckets of a range can be
-	// deleted only if the adjacent blocks are readable (see readBeside).
+	// deleted only if the adjacent blocks are readable (see checkAdjacentBuckets).
 	for end = region; err == nil && end < regions &&
-		(entries < fileEntries || lost != nil && x.readBeside(bucketsOf(region, end)) != nil); end++ {
+		(entries < fileEntries || lost != nil && x.checkAdjacentBuckets(bucketsOf(region, end)) != nil); end++ {
 		r := &next.regions[end]
-		r.settled, r.pages, r.filter = 0, w.p, nil
-		err = x.eachTop(uint16(end)<<8, lost, func(top uint16, ps []posting) error {
-			r.settled += uint64(len(ps))
+		r.pageEntries, r.pages, r.filter = 0, w.p, nil
+		err = x.forEachPrefix(uint16(end)<<8, lost, func(top uint16, ps []posting) error {
+			r.pageEntries += uint64(len(ps))
 			add(top, ps)
 			return nil
 		})
-		r.entries, r.width = r.settled, x.widthFor(r.settled)
-		entries += r.settled
+		r.entries, r.width = r.pageEntries, x.widthFor(r.pageEntries)
+		entries += r.pageEntries
 	}
 	if lost != nil {
 		next.lost.unite(&lost.pieces)
 	}
 	if err = errors.Join(err, added(), w.finish()); err == nil {
-		t.moved = bucketsOf(region, end)
-		if err = x.readBeside(t.moved); err == nil {
+		t.excised = bucketsOf(region, end)
+		if err = x.checkAdjacentBuckets(t.excised); err == nil {
 			err = x.ingest(t, &next)
 		}
 	}
@@ -185,7 +184,7 @@ func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 		x.metrics.splits.Inc()
 		x.cfg.Logger.Debug("buckets compacted into pages", "region", region, "end", end, "entries", entries)
 	}
-	x.retire(old, &next)
+	x.deleteUnusedPages(old, &next)
 	return end, err
 }
 
@@ -194,10 +193,10 @@ func bucketsOf(region, end int) pebble.KeyRange {
 	return pebble.KeyRange{Start: []byte{prefixBucket, byte(region)}, End: []byte{prefixBucket, byte(end - 1), maxWidth + 1}}
 }
 
-// readBeside returns an error if the buckets immediately before or after a key range are unreadable. Pebble v2.1.7
-// (excise.go) reads those buckets when it excises the range from a table. Pebble ignores read errors there, and would
-// drop all of the table's keys on that side of the range.
-func (x *Index) readBeside(moved pebble.KeyRange) error {
+// checkAdjacentBuckets returns an error if the buckets immediately before or after a key range are unreadable. Pebble
+// v2.1.7 (excise.go) reads those buckets when it excises the range from a table. Pebble ignores read errors there, and
+// would drop all of the table's keys on that side of the range.
+func (x *Index) checkAdjacentBuckets(moved pebble.KeyRange) error {
 	it, err := x.db.NewIter(nil)
 	if err != nil {
 		return err
@@ -208,10 +207,10 @@ func (x *Index) readBeside(moved pebble.KeyRange) error {
 	return errors.Join(err, it.Error(), it.Close())
 }
 
-// retire closes and deletes unused page files. It checks the files of the given meta rows, and keeps those that the
-// current meta row refers to. An unused file has either been replaced, or is the output of a failed compaction. If a
-// file cannot be deleted, the next Open deletes it.
-func (x *Index) retire(metas ...*meta) {
+// deleteUnusedPages closes and deletes unused page files. It checks the files of the given meta rows, and keeps those
+// that the current meta row refers to. An unused file has either been replaced, or is the output of a failed
+// compaction. If a file cannot be deleted, the next Open deletes it.
+func (x *Index) deleteUnusedPages(metas ...*meta) {
 	used := x.meta.Load().files()
 	for _, m := range metas {
 		for _, p := range m.files() {
@@ -224,7 +223,7 @@ func (x *Index) retire(metas ...*meta) {
 }
 
 // files returns the distinct page files of all regions.
-func (m *meta) files() (ps []*pages) {
+func (m *meta) files() (ps []*pageFile) {
 	for i := range m.regions {
 		if p := m.regions[i].pages; p != nil && !slices.Contains(ps, p) {
 			ps = append(ps, p)
@@ -241,8 +240,8 @@ func (x *Index) openPages(m *meta) error {
 		if err := p.open(x.cfg.FS, x.dbDir()); err != nil {
 			return fmt.Errorf("open %s: %w", p.name, err)
 		}
-		if p.broken != nil {
-			x.sawDamage(fmt.Errorf("%s: %w", p.name, p.broken))
+		if p.fileErr != nil {
+			x.sawDamage(fmt.Errorf("%s: %w", p.name, p.fileErr))
 		}
 		named[p.name] = true
 		x.lastPages = max(x.lastPages, p.number)

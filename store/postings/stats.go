@@ -16,7 +16,7 @@ type Stats struct {
 	// InMemory is the number of entries in the memtables.
 	InMemory uint64
 	// Living is the number of entries whose record has not been removed. Hashes is the number of distinct hashes among
-	// those entries. Both are estimated from a sample. The Error field is the relative standard error of Hashes. The
+	// those entries. Both are estimated from a sample. Stats.Error is the relative standard error of Hashes. The
 	// estimate of Living is less accurate if some hashes have very many entries.
 	Living, Hashes uint64
 	Error          float64
@@ -34,14 +34,14 @@ type Stats struct {
 // Garbage returns the estimated number of entries that Reclaim would drop.
 func (s Stats) Garbage() uint64 { return s.Entries - min(s.Entries, s.Living) }
 
-// Stats returns statistics about the index. For its estimates, it reads random parts of the hash space, and the
-// argument is the maximum number of parts. It stops early once the standard error is below 0.5%. Corrupt parts are left
-// out of the sample. If the argument is 0, nothing is read, and the fields Living, Hashes and Error are 0.
-func (x *Index) Stats(sample int) (Stats, error) {
-	if err := x.enter(); err != nil {
+// Stats returns statistics about the index. For its estimates, it reads up to maxSamples random parts of the hash
+// space. It stops early once the standard error is below 0.5%. Corrupt parts are left out of the sample. If maxSamples
+// is 0, nothing is read, and Stats.Living, Stats.Hashes and Stats.Error are 0.
+func (x *Index) Stats(maxSamples int) (Stats, error) {
+	if err := x.acquireOpen(); err != nil {
 		return Stats{}, err
 	}
-	defer x.leave()
+	defer x.releaseOpen()
 	m, db := x.meta.Load(), x.db.Metrics()
 	s := Stats{
 		Flushed:       m.flushed,
@@ -62,7 +62,7 @@ func (x *Index) Stats(sample int) (Stats, error) {
 		s.InMemory += uint64(f.entries)
 	}
 	x.putting.Unlock()
-	return s, x.estimate(&s, sample)
+	return s, x.estimate(&s, maxSamples)
 }
 
 // estimate sets s.Living, s.Hashes and s.Error by sampling random parts of the hash space. Each part is 1/65,536 of
@@ -70,12 +70,12 @@ func (x *Index) Stats(sample int) (Stats, error) {
 func (x *Index) estimate(s *Stats, sample int) error {
 	var parts, living, hashes float64
 	for ; sample > 0 && hashes < 1<<16; sample-- {
-		err := x.eachTop(uint16(rand.Uint32()), nil, func(_ uint16, ps []posting) error {
+		err := x.forEachPrefix(uint16(rand.Uint32()), nil, func(_ uint16, ps []posting) error {
 			parts, living = parts+1, living+float64(len(ps))
 			hashes += float64(len(slices.CompactFunc(ps, func(p, q posting) bool { return p.suffix == q.suffix })))
-			return errEnough
+			return errStopScan
 		})
-		if !errors.Is(err, errEnough) && !isDamage(err) {
+		if !errors.Is(err, errStopScan) && !isDamage(err) {
 			return err
 		}
 	}

@@ -13,11 +13,11 @@ import (
 
 // tables writes sorted keys to a set of sstables that are ingested together.
 type tables struct {
-	x     *Index
-	w     *sstable.Writer
-	size  int
-	paths []string
-	moved pebble.KeyRange // the key range that the ingestion deletes: the old meta row, or buckets
+	x       *Index
+	w       *sstable.Writer
+	size    int
+	paths   []string
+	excised pebble.KeyRange // the key range that the ingestion deletes: the old meta row, or buckets
 	// closing receives the result of closing the previous table. That table is finished and synced in the background
 	// while the current table is written. The channel is nil if no table is being closed.
 	closing chan error
@@ -28,7 +28,7 @@ type tables struct {
 }
 
 func (x *Index) newTables() *tables {
-	return &tables{x: x, moved: pebble.KeyRange{Start: metaKey, End: []byte{prefixBucket}}}
+	return &tables{x: x, excised: pebble.KeyRange{Start: metaKey, End: []byte{prefixBucket}}}
 }
 
 // writer returns the writer of the current table. It starts a new table when the current one reaches its target

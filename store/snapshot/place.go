@@ -20,8 +20,8 @@ const (
 	filesDir     = "files"
 	manifestsDir = "snapshots"
 
-	// answerWithin is how long a server may take to start a response.
-	answerWithin = time.Minute
+	// responseTimeout is how long a server may take to start a response.
+	responseTimeout = time.Minute
 	// maxObjects is the maximum number of files in a listing.
 	maxObjects = 4 * maxFiles
 )
@@ -32,13 +32,13 @@ type place struct {
 	dir string // empty for a bucket
 }
 
-// openPlace opens the backup location at the given URL. If the argument write is true, it creates a missing directory.
-func openPlace(ctx context.Context, url string, write bool, rateBytes int64) (*place, error) {
+// openPlace opens the backup location at the given URL. If forWriting is true, it creates a missing directory.
+func openPlace(ctx context.Context, url string, forWriting bool, rateBytes int64) (*place, error) {
 	at, err := objects.Parse(url)
 	if err != nil {
 		return nil, err
 	}
-	files, err := objects.Open(ctx, at, objects.Config{Write: write, Private: true, Stall: answerWithin, RateBytes: rateBytes})
+	files, err := objects.Open(ctx, at, objects.Config{Write: forWriting, Private: true, Stall: responseTimeout, RateBytes: rateBytes})
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", at, err)
 	}

@@ -40,7 +40,7 @@ func (t *taker) prune(ctx context.Context) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(workers)
-	for name := range t.there {
+	for name := range t.storedSizes {
 		if named[name] {
 			continue
 		}

@@ -21,9 +21,9 @@ import (
 	"github.com/signpost-index/signpost/store/objects"
 )
 
-// restoring is the name of the temporary directory that a restore writes to. Nodes ignore it. It is inside the data
-// directory, because the data directory may be a mount point, and renames cannot cross file systems.
-const restoring = "restore.tmp"
+// restoreTempDir is the name of the temporary directory that a restore writes to. Nodes ignore it. It is inside the
+// data directory, because the data directory may be a mount point, and renames cannot cross file systems.
+const restoreTempDir = "restore.tmp"
 
 const (
 	dirMode  = 0o700
@@ -121,7 +121,7 @@ func restore(ctx context.Context, p *place, m Manifest, cfg RestoreConfig) error
 	if err := checkEmpty(cfg.Dir); err != nil {
 		return err
 	}
-	tmp := filepath.Join(cfg.Dir, restoring)
+	tmp := filepath.Join(cfg.Dir, restoreTempDir)
 	if err := os.RemoveAll(tmp); err != nil {
 		return err
 	}
@@ -145,9 +145,9 @@ func checkEmpty(dir string) error {
 	if err != nil && !isMissing(err) {
 		return err
 	}
-	killed := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() == restoring })
+	killed := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() == restoreTempDir })
 	for _, e := range entries {
-		begun := e.Name() == restoring || killed && slices.Contains(besideStore, e.Name())
+		begun := e.Name() == restoreTempDir || killed && slices.Contains(topLevelFiles, e.Name())
 		if !begun && e.Name() != "lost+found" {
 			return fmt.Errorf("%w: %s has %s", ErrNotEmpty, dir, e.Name())
 		}
@@ -202,12 +202,12 @@ func fetch(ctx context.Context, p *place, f File, to string) error {
 	return nil
 }
 
-// besideStore lists the files that a restore moves into the data directory before it moves the store.
-var besideStore = []string{IdentityFile, SecretFile, restoredFile}
+// topLevelFiles lists the files that a restore moves into the data directory before it moves the store.
+var topLevelFiles = []string{IdentityFile, SecretFile, restoredFile}
 
 // moveIn moves the restored files into the data directory. It moves the store last.
 func moveIn(dir, tmp string) error {
-	for _, name := range append(slices.Clone(besideStore), storeDir) {
+	for _, name := range append(slices.Clone(topLevelFiles), storeDir) {
 		err := os.Rename(filepath.Join(tmp, name), filepath.Join(dir, name))
 		if err != nil && (name == storeDir || !isMissing(err)) {
 			return err

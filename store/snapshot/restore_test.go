@@ -78,7 +78,7 @@ func TestARestoreThatWasKilledIsBegunAgain(t *testing.T) {
 		c := checkpoint("a", "b")
 		take(t, url, c)
 		dir := filepath.Join(t.TempDir(), "data")
-		left := filepath.Join(dir, restoring, "store", "rows")
+		left := filepath.Join(dir, restoreTempDir, "store", "rows")
 		if err := os.MkdirAll(left, 0o700); err != nil {
 			t.Fatal(err)
 		}

@@ -53,13 +53,13 @@ type Taken struct {
 
 // taker holds the state of one Take.
 type taker struct {
-	cfg   TakeConfig
-	place *place
-	ids   []string        // IDs of the existing snapshots, oldest first
-	known map[string]File // files of the newest readable snapshot, by path
-	mu    sync.Mutex
-	there map[string]int64 // sizes of the files in the backup location, by name
-	taken Taken
+	cfg         TakeConfig
+	place       *place
+	ids         []string        // IDs of the existing snapshots, oldest first
+	known       map[string]File // files of the newest readable snapshot, by path
+	mu          sync.Mutex
+	storedSizes map[string]int64 // sizes of the files in the backup location, by name
+	taken       Taken
 }
 
 // Take stores a checkpoint as a new snapshot, copying only the files that the backup location does not have, and then
@@ -91,10 +91,10 @@ func (t *taker) take(ctx context.Context) (err error) {
 	if t.ids, err = listIDs(ctx, t.place); err != nil {
 		return err
 	}
-	if err := t.last(ctx); err != nil {
+	if err := t.loadLastManifest(ctx); err != nil {
 		return err
 	}
-	if t.there, err = t.place.list(ctx, filesDir); err != nil {
+	if t.storedSizes, err = t.place.list(ctx, filesDir); err != nil {
 		return err
 	}
 	m := t.cfg.Head
@@ -124,9 +124,9 @@ func (t *taker) take(ctx context.Context) (err error) {
 	return nil
 }
 
-// last loads the file list of the newest readable manifest into t.known, and checks that the manifest belongs to this
-// node.
-func (t *taker) last(ctx context.Context) error {
+// loadLastManifest loads the file list of the newest readable manifest into t.known, and checks that the manifest
+// belongs to this node.
+func (t *taker) loadLastManifest(ctx context.Context) error {
 	for n := len(t.ids) - 1; n >= 0; n-- {
 		m, err := readManifest(ctx, t.place, t.ids[n])
 		if errors.Is(err, ErrDamaged) {
@@ -191,7 +191,7 @@ func (t *taker) copyOne(ctx context.Context, name, file string) (File, error) {
 		f.SHA256 = emptySum
 		return f, nil
 	}
-	if old, ok := t.known[name]; ok && old.Bytes == f.Bytes && old.Changed.Equal(f.Changed) && t.have(old.SHA256, f.Bytes) {
+	if old, ok := t.known[name]; ok && old.Bytes == f.Bytes && old.Changed.Equal(f.Changed) && t.isStored(old.SHA256, f.Bytes) {
 		return old, nil
 	}
 	from, err := os.Open(file)
@@ -201,7 +201,7 @@ func (t *taker) copyOne(ctx context.Context, name, file string) (File, error) {
 	defer from.Close()
 	copied := false
 	err = t.place.put(ctx, from, func(sum string) string {
-		f.SHA256, copied = sum, !t.have(sum, f.Bytes)
+		f.SHA256, copied = sum, !t.isStored(sum, f.Bytes)
 		if !copied {
 			return ""
 		}
@@ -212,7 +212,7 @@ func (t *taker) copyOne(ctx context.Context, name, file string) (File, error) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.there[f.SHA256] = f.Bytes
+	t.storedSizes[f.SHA256] = f.Bytes
 	if copied {
 		t.taken.CopiedFiles++
 		t.taken.CopiedBytes += f.Bytes
@@ -220,10 +220,10 @@ func (t *taker) copyOne(ctx context.Context, name, file string) (File, error) {
 	return f, nil
 }
 
-// have reports whether the backup location has a file with the given checksum and size.
-func (t *taker) have(sum string, sizeBytes int64) bool {
+// isStored reports whether the backup location has a file with the given checksum and size.
+func (t *taker) isStored(sum string, sizeBytes int64) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	n, ok := t.there[sum]
+	n, ok := t.storedSizes[sum]
 	return ok && n == sizeBytes
 }

@@ -27,7 +27,7 @@ func (l *Log) Append(kind byte, parts ...[]byte) (Pos, error) {
 		sum = crc32.Update(sum, castagnoli, p)
 	}
 	l.mu.Lock()
-	if err := l.state(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		l.mu.Unlock()
 		return 0, err
 	}
@@ -49,11 +49,11 @@ func (l *Log) Append(kind byte, parts ...[]byte) (Pos, error) {
 // ErrFailed or ErrClosed.
 func (l *Log) Flush() error {
 	l.mu.Lock()
-	err := l.state()
+	err := l.checkUsable()
 	if err == nil {
 		err = l.write()
 	}
-	full := l.full()
+	full := l.segmentFull()
 	l.mu.Unlock()
 	// If the segment is full, sync and close it now. If another goroutine holds l.syncing, leave that to the current or
 	// next sync.
@@ -69,7 +69,7 @@ func (l *Log) Flush() error {
 // ErrFailed or ErrClosed.
 func (l *Log) Sync() (Pos, error) {
 	l.mu.Lock()
-	want, err := l.next, l.state()
+	want, err := l.next, l.checkUsable()
 	l.mu.Unlock()
 	if err != nil {
 		return l.Durable(), err
@@ -101,8 +101,8 @@ func (l *Log) sync(want Pos) error {
 		return l.fail("sync", err)
 	}
 	l.durable.Store(uint64(end))
-	if l.full() {
-		return l.complete()
+	if l.segmentFull() {
+		return l.finishSegment()
 	}
 	return nil
 }
@@ -134,20 +134,20 @@ func (l *Log) write() error {
 	s.size, s.end, l.written = s.size+int64(len(l.buf)), l.next, l.next
 	l.bytes.Add(int64(len(l.buf)))
 	l.buf = l.buf[:0]
-	if cap(l.buf) > keptBytes {
+	if cap(l.buf) > maxReusedBufferBytes {
 		l.buf = nil
 	}
 	return nil
 }
 
-// full reports whether the current segment has reached SegmentBytes. The caller must hold l.mu.
-func (l *Log) full() bool {
+// segmentFull reports whether the current segment has reached SegmentBytes. The caller must hold l.mu.
+func (l *Log) segmentFull() bool {
 	return l.file != nil && l.segments[len(l.segments)-1].size >= l.cfg.SegmentBytes
 }
 
-// complete writes the buffer, then syncs and closes the current segment, so that the next write creates a new one.
+// finishSegment writes the buffer, then syncs and closes the current segment, so that the next write creates a new one.
 // The caller must hold l.syncing and l.mu.
-func (l *Log) complete() error {
+func (l *Log) finishSegment() error {
 	if err := l.write(); err != nil {
 		return err
 	}

@@ -14,13 +14,13 @@ const (
 	// MaxKind is the highest kind a caller may use.
 	MaxKind = markKind - 1
 
-	markKind    = 255
-	frameHeader = 9                 // size of the length, crc and kind fields
-	lengthed    = 8                 // the header bytes that the length field does not count
-	markBytes   = frameHeader + 8   // total size of a mark, the frame that records a sync
-	maxPos      = Pos(1<<63 - 1)    // upper bound for positions, so that sums cannot overflow
-	sealedBytes = 1 + 8 + 4 + 4     // size of the kind, position, length and salt that the checksum covers
-	maxLength   = MaxFrameBytes + 1 // maximum value of the length field: the kind byte plus the payload
+	markKind             = 255
+	frameHeader          = 9                 // size of the length, crc and kind fields
+	uncountedHeaderBytes = 8                 // the header bytes that the length field does not count
+	markBytes            = frameHeader + 8   // total size of a mark, the frame that records a sync
+	maxPos               = Pos(1<<63 - 1)    // upper bound for positions, so that sums cannot overflow
+	sealedBytes          = 1 + 8 + 4 + 4     // size of the kind, position, length and salt that the checksum covers
+	maxLength            = MaxFrameBytes + 1 // maximum value of the length field: the kind byte plus the payload
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -38,11 +38,11 @@ func (s *sealer) seal(sum uint32, kind byte, pos Pos, length, salt uint32) uint3
 	return crc32.Update(sum, castagnoli, s.b[:])
 }
 
-// appendHeader appends a frame header to buf. The argument sum is the checksum of the frame's payload.
-func (s *sealer) appendHeader(buf []byte, sum uint32, kind byte, pos Pos, payloadBytes int, salt uint32) []byte {
+// appendHeader appends a frame header to buf. payloadSum is the checksum of the frame's payload.
+func (s *sealer) appendHeader(buf []byte, payloadSum uint32, kind byte, pos Pos, payloadBytes int, salt uint32) []byte {
 	length := uint32(payloadBytes) + 1
 	buf = binary.BigEndian.AppendUint32(buf, length)
-	buf = binary.BigEndian.AppendUint32(buf, s.seal(sum, kind, pos, length, salt))
+	buf = binary.BigEndian.AppendUint32(buf, s.seal(payloadSum, kind, pos, length, salt))
 	return append(buf, kind)
 }
 
@@ -50,5 +50,5 @@ func (s *sealer) appendHeader(buf []byte, sum uint32, kind byte, pos Pos, payloa
 func (s *sealer) valid(frame []byte, pos Pos, salt uint32) bool {
 	length, crc := binary.BigEndian.Uint32(frame), binary.BigEndian.Uint32(frame[4:])
 	sum := crc32.Update(0, castagnoli, frame[frameHeader:])
-	return s.seal(sum, frame[lengthed], pos, length, salt) == crc
+	return s.seal(sum, frame[uncountedHeaderBytes], pos, length, salt) == crc
 }

@@ -38,8 +38,8 @@ type Config struct {
 	writeBytes int // buffer size that triggers a write; the default is 64 KiB
 }
 
-// keptBytes is the capacity above which the buffer is released instead of reused.
-const keptBytes = 8 << 20
+// maxReusedBufferBytes is the capacity above which the buffer is released instead of reused.
+const maxReusedBufferBytes = 8 << 20
 
 // newLog returns an empty log without accessing the directory.
 func newLog(c Config) *Log {
@@ -106,11 +106,11 @@ func (l *Log) Rotate() error {
 func (l *Log) rotate() ([]segment, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.state(); err != nil {
+	if err := l.checkUsable(); err != nil {
 		return nil, err
 	}
 	l.appendMark()
-	err := l.complete()
+	err := l.finishSegment()
 	return l.segments, err
 }
 
@@ -124,7 +124,7 @@ func (l *Log) Drop(before Pos) error {
 	// newer one, which would leave a gap in the log.
 	for {
 		l.mu.Lock()
-		segments, err := l.segments, l.state()
+		segments, err := l.segments, l.checkUsable()
 		l.mu.Unlock()
 		if err != nil || len(segments) < 2 || segments[1].first > before {
 			return err
@@ -169,8 +169,8 @@ func (l *Log) Close() error {
 	return nil
 }
 
-// state returns ErrFailed or ErrClosed if the log is unusable, and nil otherwise. The caller must hold l.mu.
-func (l *Log) state() error {
+// checkUsable returns ErrFailed or ErrClosed if the log is unusable, and nil otherwise. The caller must hold l.mu.
+func (l *Log) checkUsable() error {
 	switch {
 	case l.failed != nil:
 		return l.failed

@@ -32,7 +32,7 @@ func Open(cfg Config) (*Log, error) {
 
 // load finds the segments and determines where each one ends.
 func (l *Log) load() error {
-	err := l.headers(func(s segment, last bool, err error) error {
+	err := l.forEachHeader(func(s segment, last bool, err error) error {
 		l.number = s.number
 		if errors.Is(err, errTorn) {
 			// A crash interrupted the creation of this segment, so ignore the file and reuse its number. If this is the
@@ -55,8 +55,8 @@ func (l *Log) load() error {
 	return l.findEnds()
 }
 
-// headers reads the header of each segment in order, and calls fn with the segment and any error from reading it.
-func (l *Log) headers(fn func(s segment, last bool, err error) error) error {
+// forEachHeader reads the header of each segment in order, and calls fn with the segment and any error from reading it.
+func (l *Log) forEachHeader(fn func(s segment, last bool, err error) error) error {
 	numbers, err := l.list()
 	for i := 0; i < len(numbers) && err == nil; i++ {
 		s := segment{number: numbers[i]}
@@ -179,7 +179,7 @@ func covers(segments []segment, from Pos) error {
 
 func replay(file vfs.File, s *segment, from Pos, fn func(Pos, byte, []byte) error) error {
 	scan := newScanner(file, s, s.offset(s.end))
-	err := scan.frames(func(pos Pos, kind byte, payload []byte) error {
+	err := scan.forEachFrame(func(pos Pos, kind byte, payload []byte) error {
 		if pos < from {
 			return nil
 		}

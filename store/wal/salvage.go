@@ -25,7 +25,7 @@ const KindHole = markKind
 func Salvage(cfg Config, fn func(pos Pos, kind byte, payload []byte) error) error {
 	l := newLog(cfg)
 	var segments []segment // the segments with readable headers
-	err := l.headers(func(s segment, _ bool, err error) error {
+	err := l.forEachHeader(func(s segment, _ bool, err error) error {
 		if errors.Is(err, errTorn) || errors.Is(err, ErrCorrupt) || errors.Is(err, io.ErrUnexpectedEOF) || database.IsUnreadable(err) {
 			l.cfg.Logger.Warn("skipping a log segment", "dir", cfg.Dir, "file", segmentName(s.number), "err", err)
 			return nil
@@ -46,7 +46,7 @@ func Salvage(cfg Config, fn func(pos Pos, kind byte, payload []byte) error) erro
 			limit = min(limit, s.offset(segments[i+1].first))
 		}
 		err = l.withFile(s.number, func(file vfs.File) error {
-			end, err = salvage(newScanner(patched{file}, s, limit), fn)
+			end, err = salvage(newScanner(zeroFillingFile{file}, s, limit), fn)
 			return err
 		})
 	}
@@ -56,10 +56,10 @@ func Salvage(cfg Config, fn func(pos Pos, kind byte, payload []byte) error) erro
 	return nil
 }
 
-// patched is a file that returns zeros for unreadable disk blocks. Zeros never form a valid frame.
-type patched struct{ vfs.File }
+// zeroFillingFile is a file that returns zeros for unreadable disk blocks. Zeros never form a valid frame.
+type zeroFillingFile struct{ vfs.File }
 
-func (p patched) ReadAt(b []byte, off int64) (n int, err error) {
+func (p zeroFillingFile) ReadAt(b []byte, off int64) (n int, err error) {
 	const block = 4 << 10
 	if n, err = p.File.ReadAt(b, off); !database.IsUnreadable(err) {
 		return n, err
@@ -77,7 +77,7 @@ func (p patched) ReadAt(b []byte, off int64) (n int, err error) {
 
 func salvage(scan *scanner, fn func(pos Pos, kind byte, payload []byte) error) (end Pos, err error) {
 	for {
-		if err := scan.frames(fn); !errors.Is(err, errTorn) {
+		if err := scan.forEachFrame(fn); !errors.Is(err, errTorn) {
 			return scan.pos(), err
 		}
 		off, err := scan.findMark(func(Pos) bool { return true })

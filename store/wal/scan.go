@@ -19,7 +19,7 @@ type scanner struct {
 	limit int64 // file offset at which reading stops
 	off   int64 // file offset of the next frame
 
-	window []byte // buffered file contents; the start field is their offset in the file
+	window []byte // buffered file contents, beginning at the file offset s.start
 	start  int64
 	seal   sealer
 }
@@ -46,22 +46,22 @@ func (s *scanner) next() (kind byte, payload []byte, err error) {
 		return 0, nil, err
 	}
 	length := int64(binary.BigEndian.Uint32(b))
-	if length == 0 || length > maxLength || lengthed+length > left {
+	if length == 0 || length > maxLength || uncountedHeaderBytes+length > left {
 		return 0, nil, errTorn
 	}
-	if b, err = s.bytes(s.off, lengthed+length); err != nil {
+	if b, err = s.bytes(s.off, uncountedHeaderBytes+length); err != nil {
 		return 0, nil, err
 	}
 	if !s.seal.valid(b, s.pos(), s.seg.salt) {
 		return 0, nil, errTorn
 	}
-	s.off += lengthed + length
-	return b[lengthed], b[frameHeader:], nil
+	s.off += uncountedHeaderBytes + length
+	return b[uncountedHeaderBytes], b[frameHeader:], nil
 }
 
-// frames calls fn for each remaining frame, except for marks (the frames that record syncs). It returns nil when it
-// reaches the offset s.limit. Otherwise it returns the first error from reading a frame or from fn.
-func (s *scanner) frames(fn func(pos Pos, kind byte, payload []byte) error) error {
+// forEachFrame calls fn for each remaining frame, except for marks (the frames that record syncs). It returns nil when
+// it reaches the offset s.limit. Otherwise it returns the first error from reading a frame or from fn.
+func (s *scanner) forEachFrame(fn func(pos Pos, kind byte, payload []byte) error) error {
 	for {
 		pos := s.pos()
 		kind, payload, err := s.next()
@@ -99,6 +99,6 @@ func (s *scanner) bytes(off, n int64) ([]byte, error) {
 }
 
 func (s *scanner) isMark(b []byte, off int64) bool {
-	return b[lengthed] == markKind && binary.BigEndian.Uint32(b) == markBytes-lengthed &&
+	return b[uncountedHeaderBytes] == markKind && binary.BigEndian.Uint32(b) == markBytes-uncountedHeaderBytes &&
 		s.seal.valid(b, s.seg.first+Pos(off-headerBytes), s.seg.salt)
 }

@@ -25,9 +25,9 @@ type AdWriter struct {
 	incarnation uint64 // value of DB.Incarnation when Begin was called
 	ad          records.Ad
 
-	leansOn  peer.ID         // another publisher whose chain already supplied the ad's content; set by Plan
-	prepared bool            // true once the ad's generation is stored in the written field
-	written  records.Written // written.ID is 0 if a newer ad has removed the record
+	dependsOn  peer.ID         // another publisher whose chain already supplied the ad's content; set by Plan
+	prepared   bool            // true once prepare has set w.generation
+	generation records.Written // generation.ID is 0 if a newer ad has removed the record
 	// resumable is true if a cursor row exists for the ad. The row stores the resume point within the ad. If the row
 	// later disappears, multihashes that were already put may have been lost.
 	resumable bool
@@ -86,7 +86,7 @@ func checkAll(mhs []multihash.Multihash) error {
 
 func (w *AdWriter) put(mhs []multihash.Multihash) error {
 	err := w.s.Admit(w.ad.Publisher, len(mhs)*len(postings.Hash{}), func() error { return w.prepare(len(mhs)) })
-	if err != nil || w.written.ID == 0 {
+	if err != nil || w.generation.ID == 0 {
 		return err
 	}
 	buf := putBuffers.Get().(*putBuffer)
@@ -94,13 +94,13 @@ func (w *AdWriter) put(mhs []multihash.Multihash) error {
 	buf.hs = w.s.Index.HashAll(buf.hs[:0], mhs)
 	hs := buf.dedupe()
 	err = w.s.Admit(w.ad.Publisher, 0, func() error { // check again, because the store may have frozen during hashing
-		err := w.s.LogPostings(w.written.ID, hs)
+		err := w.s.LogPostings(w.generation.ID, hs)
 		return cmp.Or(w.s.Disk.Err(), err)
 	})
 	if err != nil {
 		return err
 	}
-	w.written.Count += uint64(len(hs))
+	w.generation.Count += uint64(len(hs))
 	w.s.Metrics.Puts.Add(float64(len(hs)))
 	return nil
 }
@@ -119,7 +119,7 @@ func (w *AdWriter) prepare(mhs int) error {
 		if err := chains.CheckEpoch(t, w.ad); err != nil {
 			return err
 		}
-		w.written.ID, w.written.First, err = records.JoinGeneration(t, w.ad)
+		w.generation.ID, w.generation.First, err = records.JoinGeneration(t, w.ad)
 		return err
 	})
 	w.prepared = err == nil
@@ -191,8 +191,8 @@ func (w *AdWriter) check(e records.Effect) error {
 	return nil
 }
 
-// commitAd is the transaction that Commit runs. It updates the progress mark before it writes the record and provider
-// rows. Writing those rows discards their history of ads at or below the mark, so the mark must be up to date.
+// commitAd is the transaction that Commit runs. It advances the publisher's progress mark first, and then writes the
+// record and provider rows. The order matters because writing those rows prunes their history of ads up to the mark.
 func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 	now := time.Now()
 	ad := w.ad
@@ -207,13 +207,13 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 			return err
 		}
 	}
-	if w.leansOn != "" && e.Kind == records.EffectNone {
-		if err := chains.NoteLeaning(t, ad.Publisher, w.leansOn); err != nil {
+	if w.dependsOn != "" && e.Kind == records.EffectNone {
+		if err := chains.NoteLeaning(t, ad.Publisher, w.dependsOn); err != nil {
 			return err
 		}
 	}
 	c := &records.Change{Tx: t, Ad: ad, Again: ad.Pos <= t.Progress(ad.Publisher).Mark.Pos}
-	if err := c.LoadRecord(w.written); err != nil {
+	if err := c.LoadRecord(w.generation); err != nil {
 		return err
 	}
 	w.fresh = !c.Rec.Held()
@@ -230,8 +230,8 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 		return err
 	}
 	c.Counted = prior.Verdict == rows.Applied && by == ad.Publisher || others && known
-	if e.Kind == records.EffectContent && w.written.Count > 0 {
-		t.ChangeProgress(ad.Publisher).Multihashes += w.written.Count
+	if e.Kind == records.EffectContent && w.generation.Count > 0 {
+		t.ChangeProgress(ad.Publisher).Multihashes += w.generation.Count
 	}
 	if e.HeldOnly || e.Verdict == rows.SkippedFrozen {
 		if e, err = c.OnlyHeld(e); err != nil {
@@ -242,7 +242,7 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 			t.ChangePublisher(ad.Publisher).LeftOut++
 		}
 	}
-	if err := c.ChangeRecord(w.written, e); err != nil {
+	if err := c.ChangeRecord(w.generation, e); err != nil {
 		return err
 	}
 	if e.Provider != nil {

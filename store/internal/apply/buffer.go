@@ -16,12 +16,12 @@ type putBuffer struct {
 
 var putBuffers = sync.Pool{New: func() any { return new(putBuffer) }}
 
-// putBufferKeeps is the maximum capacity of a pooled buffer, in hashes. It is enough for several chunks of
+// maxPooledHashes is the maximum capacity of a pooled buffer, in hashes. It is enough for several chunks of
 // entries.
-const putBufferKeeps = 1 << 17
+const maxPooledHashes = 1 << 17
 
 func (b *putBuffer) release() {
-	if cap(b.hs) <= putBufferKeeps {
+	if cap(b.hs) <= maxPooledHashes {
 		putBuffers.Put(b)
 	}
 }

@@ -24,14 +24,14 @@ func (w *AdWriter) PutTo(mhs []multihash.Multihash, cursor []byte) error {
 	if len(cursor) > rows.MaxCursorBytes {
 		return fmt.Errorf("cursor of %d bytes: %w", len(cursor), rows.ErrInvalid)
 	}
-	if err := w.Put(mhs); err != nil || w.written.ID == 0 {
+	if err := w.Put(mhs); err != nil || w.generation.ID == 0 {
 		return err
 	}
 	if err := w.enter(); err != nil {
 		return err
 	}
 	defer w.s.Exit()
-	row := rows.Cursor{Ad: w.ad.Ad, ID: w.written.ID, First: w.written.First, Puts: w.written.Count, Cursor: cursor}
+	row := rows.Cursor{Ad: w.ad.Ad, ID: w.generation.ID, First: w.generation.First, Puts: w.generation.Count, Cursor: cursor}
 	_, err := w.s.Update(func(t *state.Tx) error {
 		known, err := chains.SetCursor(t, w.ad.Publisher, w.ad.Pos, row)
 		if err == nil && !known && w.resumable {
@@ -57,7 +57,7 @@ func (w *AdWriter) Resume() (cursor []byte, err error) {
 }
 
 func resume(t *state.Tx, w *AdWriter) ([]byte, error) {
-	if t.Cursors() == 0 { // fast path: small ads have no cursors
+	if t.Cursors() == 0 { // fast path: only large ads store a resume point, so usually there is none
 		return nil, nil
 	}
 	row, ok, err := engine.GetRow(t.Batch, rows.PeerPosKey(rows.PrefixCursor, w.ad.Publisher, w.ad.Pos), rows.Decode[rows.Cursor])
@@ -77,6 +77,6 @@ func resume(t *state.Tx, w *AdWriter) ([]byte, error) {
 		return nil, err
 	}
 	w.prepared, w.resumable = true, true
-	w.written.ID, w.written.First, w.written.Count = row.ID, row.First, row.Puts
+	w.generation.ID, w.generation.First, w.generation.Count = row.ID, row.First, row.Puts
 	return slices.Clone(row.Cursor), nil
 }

@@ -30,10 +30,9 @@ type Plan struct {
 	KnownFrom peer.ID
 }
 
-// Plan returns the work that remains for an ad. The argument kind is the effect that the ad would normally have. The
-// argument again must be true if the ad is being reprocessed, that is, if AgainBacklog returned it. Plan must be called
-// before the first Put.
-func (w *AdWriter) Plan(kind records.EffectKind, again bool) (p Plan, err error) {
+// Plan returns the work that remains for an ad, given the effect that the ad would normally have. Set reprocessing to
+// true if the ad came from AgainBacklog. Plan must be called before the first Put.
+func (w *AdWriter) Plan(normalEffect records.EffectKind, reprocessing bool) (p Plan, err error) {
 	if w.prepared {
 		return p, errEnded
 	}
@@ -45,22 +44,22 @@ func (w *AdWriter) Plan(kind records.EffectKind, again bool) (p Plan, err error)
 		return p, err
 	}
 	err = w.s.Read(func(t *state.Tx) (err error) {
-		p, err = w.plan(t, kind, again)
+		p, err = w.plan(t, normalEffect, reprocessing)
 		return err
 	})
 	if err != nil {
 		return p, fmt.Errorf("plan ad %s: %w", w.ad.Ad, err)
 	}
-	w.leansOn = p.KnownFrom
+	w.dependsOn = p.KnownFrom
 	return p, nil
 }
 
-func (w *AdWriter) plan(t *state.Tx, kind records.EffectKind, again bool) (Plan, error) {
+func (w *AdWriter) plan(t *state.Tx, kind records.EffectKind, reprocessing bool) (Plan, error) {
 	ad := w.ad
-	if !again && t.Progress(ad.Publisher).Passed(ad.Pos) {
+	if !reprocessing && t.Progress(ad.Publisher).Passed(ad.Pos) {
 		return Plan{Passed: true}, nil
 	}
-	takes := roles.TakesWithin(t, ad.Publisher, ad.Pos, again)
+	takes := roles.TakesWithin(t, ad.Publisher, ad.Pos, reprocessing)
 	p := Plan{Effect: records.Effect{Kind: kind, Verdict: rows.Applied, HeldOnly: !takes}}
 	if kind != records.EffectContent {
 		return p, nil
@@ -73,7 +72,7 @@ func (w *AdWriter) plan(t *state.Tx, kind records.EffectKind, again bool) (Plan,
 		p.Effect.Kind, p.Effect.Verdict = records.EffectNone, rows.Superseded
 		return p, nil
 	}
-	if !again {
+	if !reprocessing {
 		by, known, err := chains.AppliedBy(t, ad.Ad, ad.Provider, ad.ContextID)
 		if err != nil {
 			return p, err

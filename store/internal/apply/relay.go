@@ -40,7 +40,7 @@ func (w *AdWriter) relay(mhs []multihash.Multihash) (engine.Seq, error) {
 		if err != nil {
 			return 0, err
 		}
-		added = newShare(w.s, rec.Own.ID, mhs)
+		added = estimateNewFraction(w.s, rec.Own.ID, mhs)
 		turn := w.s.Index.Turn()
 		turn.Take()
 		defer turn.End()
@@ -52,17 +52,17 @@ func (w *AdWriter) relay(mhs []multihash.Multihash) (engine.Seq, error) {
 		if len(mhs) > 0 && !t.Takes(w.ad.Publisher) { // the store has frozen since the multihashes were put
 			return engine.ErrFrozen
 		}
-		return records.SetRelayed(t, w.ad, w.written.ID, uint64(added*float64(w.written.Count)))
+		return records.SetRelayed(t, w.ad, w.generation.ID, uint64(added*float64(w.generation.Count)))
 	})
 }
 
-// relaySamples is the number of multihashes per request that newShare looks up.
+// relaySamples is the number of multihashes that are looked up to estimate how much of a Relay request is new.
 const relaySamples = 4
 
-// newShare estimates the fraction of mhs that the record does not contain yet, so that repeated requests do not inflate
-// the posting count. A small sample suffices, because the multihashes of a request are usually all new or all known: a
-// client repeats whole requests, either after a lost response or when it reprocesses its ads.
-func newShare(s *state.State, id uint64, mhs []multihash.Multihash) float64 {
+// estimateNewFraction estimates the fraction of mhs that the record does not contain yet, so that repeated requests do
+// not inflate the posting count. A small sample suffices, because the multihashes of a request are usually all new or
+// all known: a client repeats whole requests, either after a lost response or when it reprocesses its ads.
+func estimateNewFraction(s *state.State, id uint64, mhs []multihash.Multihash) float64 {
 	if id == 0 {
 		// The record is new, so all multihashes are new. Skipping the sample also avoids reading the long posting lists
 		// of popular multihashes.

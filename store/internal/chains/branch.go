@@ -39,13 +39,14 @@ func startsBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	return known && before.Pos <= mark.Pos, err
 }
 
-// leaveBehind prepares a jump of the progress mark to the given ad. It moves the pending ads between the mark and that
-// ad to the reprocessing queue, so that they are still applied. It returns false if the mark cannot jump yet.
-func leaveBehind(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
+// requeueOldBranch prepares the progress mark to jump to the given ad, which starts a new branch. The jump would skip
+// the pending ads of the old branch, so they are moved to the reprocessing queue. It returns false if the mark cannot
+// jump yet.
+func requeueOldBranch(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	w := t.Progress(pub)
 	from := func(prefix byte) []byte { return rows.PeerPosKey(prefix, pub, w.Mark.Pos+1) }
 	if w.Scans > 0 {
-		scans, err := collect(engine.Scan, t.Batch, from(rows.PrefixScan), rows.PeerPosKey(rows.PrefixScan, pub, ad.Pos), 0, decodeScan)
+		scans, err := collectRows(engine.Scan, t.Batch, from(rows.PrefixScan), rows.PeerPosKey(rows.PrefixScan, pub, ad.Pos), 0, decodeScan)
 		if err != nil || slices.ContainsFunc(scans, func(s rows.Scan) bool { return s.Trouble.Attempts <= 1 || afterGap(ad) }) {
 			return false, err
 		}
@@ -53,14 +54,15 @@ func leaveBehind(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
 	if w.Pending == 0 {
 		return true, nil
 	}
-	limit := cmp.Or(t.State.Config.MoveRows, moveRows)
-	pending, err := collect(engine.Scan, t.Batch, from(rows.PrefixPending), rows.PeerPosKey(rows.PrefixPending, pub, ad.Pos),
+	limit := cmp.Or(t.State.Config.MoveRows, maxAdsPerMove)
+	pending, err := collectRows(engine.Scan, t.Batch, from(rows.PrefixPending), rows.PeerPosKey(rows.PrefixPending, pub, ad.Pos),
 		limit+1, rows.DecodeAd)
 	if err != nil || len(pending) == 0 || afterGap(ad) {
 		return err == nil && len(pending) == 0, err
 	}
 	for _, row := range pending {
-		err = errors.Join(err, unset(t, rows.PrefixPending, pub, row.Pos), set(t, rows.PrefixAgain, pub, row.Pos, false, &row))
+		err = errors.Join(err, deleteExistingRow(t, rows.PrefixPending, pub, row.Pos),
+			setRow(t, rows.PrefixAgain, pub, row.Pos, false, &row))
 	}
 	if len(pending) > limit {
 		t.ScheduleMove(pub)

@@ -186,16 +186,16 @@ func AppliedBy(t *state.Tx, ad cid.Cid, provider peer.ID, ctx []byte) (by peer.I
 }
 
 // AppliedByOther reports whether an ad is already Applied or Superseded in the chain of a publisher other than pub. The
-// arguments w and by are the ad's ledger entry and that entry's publisher. If the result is true, the caller must not
-// overwrite the entry, because the entry records where the content came from.
-func AppliedByOther(t *state.Tx, pub peer.ID, ad cid.Cid, w rows.Ledger, by peer.ID) (bool, error) {
-	if by == pub || (w.Verdict != rows.Applied && w.Verdict != rows.Superseded) {
+// caller supplies the ad's ledger entry. If the result is true, the caller must not overwrite the entry, because the
+// entry records where the content came from.
+func AppliedByOther(t *state.Tx, pub peer.ID, ad cid.Cid, entry rows.Ledger, entryPublisher peer.ID) (bool, error) {
+	if entryPublisher == pub || (entry.Verdict != rows.Applied && entry.Verdict != rows.Superseded) {
 		return false, nil
 	}
-	if w.Pos <= t.Progress(by).Mark.Pos {
+	if entry.Pos <= t.Progress(entryPublisher).Mark.Pos {
 		return true, nil
 	}
-	return isAbove(t, by, rows.AdRef{Ad: ad, Pos: w.Pos})
+	return isAbove(t, entryPublisher, rows.AdRef{Ad: ad, Pos: entry.Pos})
 }
 
 // ledgerPending sets the outcome of an ad that is queued for reprocessing to Pending. It keeps an Applied outcome, and

@@ -28,16 +28,16 @@ import (
 //  2. The counters in rows.Progress equal the numbers of these rows.
 //
 // Completing one ad may allow the mark to advance over millions of completed ads. Doing that in one transaction would
-// block all other transactions. One transaction therefore advances the mark by at most moveRows rows, and a background
-// task continues the move, also after a restart (mover.go). Every intermediate mark is valid.
+// block all other transactions. One transaction therefore advances the mark by at most maxAdsPerMove rows, and a
+// background task continues the move, also after a restart (mover.go). Every intermediate mark is valid.
 
-// moveRows limits how far one transaction advances a publisher's progress mark (its checkpoint in the chain). The unit
-// is completed ads, each of which has one row to delete.
-const moveRows = 4096
+// maxAdsPerMove is the maximum number of completed ads over which one transaction advances a publisher's progress mark
+// (its checkpoint in the chain). The transaction deletes one row for each of these ads.
+const maxAdsPerMove = 4096
 
 // isNext reports whether the progress mark can advance to the given ad. The ad must directly follow the mark, or start
 // a new branch. As a side effect, isNext may move pending ads between the mark and the ad to the reprocessing queue;
-// see leaveBehind.
+// see requeueOldBranch.
 func isNext(t *state.Tx, pub peer.ID, ad rows.AdRef) (next bool, err error) {
 	w := t.Progress(pub)
 	switch {
@@ -51,7 +51,7 @@ func isNext(t *state.Tx, pub peer.ID, ad rows.AdRef) (next bool, err error) {
 	if err != nil || !next || w.Pending == 0 && w.Scans == 0 || ad.Pos == w.Mark.Pos+1 {
 		return next, err
 	}
-	return leaveBehind(t, pub, ad)
+	return requeueOldBranch(t, pub, ad)
 }
 
 // Done records that an ad of pub is done, and advances the progress mark as far as possible. It reports whether
@@ -65,16 +65,16 @@ func Done(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) (before bool, 
 		return false, err
 	}
 	if next {
-		return false, errors.Join(markPasses(t, pub, ad), moveMark(t, pub, ad, now))
+		return false, errors.Join(advanceHeight(t, pub, ad), moveMark(t, pub, ad, now))
 	}
-	if before, err = has(t, rows.PrefixAbove, pub, ad.Pos); err != nil {
+	if before, err = hasRow(t, rows.PrefixAbove, pub, ad.Pos); err != nil {
 		return false, err
 	}
-	pending, err := waiting(t, rows.PrefixPending, pub, ad.Pos)
+	pending, err := getAdRow(t, rows.PrefixPending, pub, ad.Pos)
 	if err == nil && pending.Ad.Defined() && pending.Ad.Equals(ad.Ad) {
-		err = unset(t, rows.PrefixPending, pub, ad.Pos)
+		err = deleteExistingRow(t, rows.PrefixPending, pub, ad.Pos)
 	}
-	return before, errors.Join(err, set(t, rows.PrefixAbove, pub, ad.Pos, before, &rows.PendingAd{AdRef: ad}))
+	return before, errors.Join(err, setRow(t, rows.PrefixAbove, pub, ad.Pos, before, &rows.PendingAd{AdRef: ad}))
 }
 
 // moveMark sets the progress mark to the given ad, and advances the mark over the completed ads that follow. It then
@@ -93,11 +93,11 @@ func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 			return false, err
 		}
 		moved++
-		if moved > cmp.Or(t.State.Config.MoveRows, moveRows) {
+		if moved > cmp.Or(t.State.Config.MoveRows, maxAdsPerMove) {
 			t.ScheduleMove(pub)
 			return false, nil
 		}
-		err = markPasses(t, pub, row.AdRef)
+		err = advanceHeight(t, pub, row.AdRef)
 		w.Mark = row.AdRef
 		return true, err
 	})
@@ -110,23 +110,23 @@ func moveMark(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) error {
 	return err
 }
 
-// fewRows is the maximum number of rows that are deleted individually. More rows are deleted with a range
+// maxPointDeletes is the maximum number of rows that are deleted individually. More rows are deleted with a range
 // deletion.
-const fewRows = 256
+const maxPointDeletes = 256
 
 // dropRows deletes a publisher's rows under a prefix, in ascending order of position. It stops at the first row for
-// which the predicate passed returns false.
+// which shouldDelete returns false.
 //
-// The scan starts above the previous progress mark, which is given by the argument from. Starting lower would iterate
-// over the Pebble tombstones of rows that were deleted earlier, which is slow.
-func dropRows(t *state.Tx, prefix byte, pub peer.ID, from rows.Position, passed func(k, v []byte) (bool, error)) error {
+// The scan starts above previousMark. Starting lower would iterate over the Pebble tombstones of rows that were deleted
+// earlier, which is slow.
+func dropRows(t *state.Tx, prefix byte, pub peer.ID, previousMark rows.Position, shouldDelete func(k, v []byte) (bool, error)) error {
 	w, n := t.ChangeProgress(pub), uint64(0)
 	if *w.Count(prefix) == 0 {
 		return nil
 	}
-	start := rows.PeerPosKey(prefix, pub, from+1)
+	start := rows.PeerPosKey(prefix, pub, previousMark+1)
 	err := engine.Scan(t.Batch, start, rows.KeyEnd(rows.PeerKey(prefix, pub)), func(k, v []byte) error {
-		is, err := passed(k, v)
+		is, err := shouldDelete(k, v)
 		if err == nil && !is {
 			err = engine.ErrStop
 		}
@@ -134,7 +134,7 @@ func dropRows(t *state.Tx, prefix byte, pub peer.ID, from rows.Position, passed 
 			return err
 		}
 		n++
-		if n > fewRows {
+		if n > maxPointDeletes {
 			return nil
 		}
 		return t.Delete(k)
@@ -143,7 +143,7 @@ func dropRows(t *state.Tx, prefix byte, pub peer.ID, from rows.Position, passed 
 		err = fmt.Errorf("%d rows from %q, counted %d: %w", n, start, *w.Count(prefix), rows.ErrCorrupt)
 	}
 	w.Sub(prefix, n)
-	if err != nil || n <= fewRows {
+	if err != nil || n <= maxPointDeletes {
 		return err
 	}
 	return t.Batch.DeleteRange(start, rows.KeyEnd(rows.PeerPosKey(prefix, pub, w.Mark.Pos)), nil)
@@ -173,14 +173,14 @@ func CheckMark(publisher peer.ID, mark rows.AdRef) error {
 
 // PlaceMark is like SetMark, but runs within a transaction and does not validate its arguments.
 func PlaceMark(t *state.Tx, pub peer.ID, mark rows.AdRef) error {
-	markJumps(t, pub, mark)
+	noteUnknownHeight(t, pub, mark)
 	w := t.ChangeProgress(pub)
 	if !mark.Ad.Defined() {
 		w.Mark, w.MarkTime, w.Height = rows.AdRef{}, time.Time{}, 0
 		return nil
 	}
 	if mark.Pos > w.Mark.Pos {
-		w.Height++ // count only the new mark's ad, because the number of skipped ads is unknown
+		w.Height++ // SetMark skips an unknown number of ads, so count only the ad that becomes the mark
 	}
 	if err := moveMark(t, pub, mark, time.Now()); err != nil {
 		return err

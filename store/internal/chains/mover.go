@@ -48,13 +48,13 @@ func MoveMarks(ctx context.Context, s *state.State) error {
 	return errors.Join(errs...)
 }
 
-// advanceOnce advances a progress mark over at most moveRows completed ads.
+// advanceOnce advances a progress mark over at most maxAdsPerMove completed ads.
 func advanceOnce(t *state.Tx, pub peer.ID) error {
 	next, ok, err := nextAbove(t, pub)
 	if err != nil || !ok {
 		return err
 	}
-	if err := errors.Join(markPasses(t, pub, next), moveMark(t, pub, next, time.Now())); err != nil {
+	if err := errors.Join(advanceHeight(t, pub, next), moveMark(t, pub, next, time.Now())); err != nil {
 		return err
 	}
 	t.ScheduleMove(pub) // the mark may be able to advance further
@@ -63,18 +63,18 @@ func advanceOnce(t *state.Tx, pub peer.ID) error {
 
 // nextAbove returns a completed ad to which the progress mark can advance now. This is either the lowest
 // completed ad above the mark, or the first ad of a new branch that was blocked earlier. Only the newest
-// moveRows completed ads are searched for the start of a branch.
+// maxAdsPerMove completed ads are searched for the start of a branch.
 func nextAbove(t *state.Tx, pub peer.ID) (next rows.AdRef, ok bool, err error) {
 	w := t.Progress(pub)
 	if w.Above == 0 {
 		return next, false, nil
 	}
-	refs, err := list(t.Batch, rows.PrefixAbove, pub, w.Mark.Pos, 1)
+	refs, err := listAds(t.Batch, rows.PrefixAbove, pub, w.Mark.Pos, 1)
 	if err != nil {
 		return next, false, err
 	}
-	newest, err := collect(engine.ScanBack, t.Batch, rows.PeerPosKey(rows.PrefixAbove, pub, w.Mark.Pos+1),
-		rows.KeyEnd(rows.PeerKey(rows.PrefixAbove, pub)), moveRows, rows.DecodeAd)
+	newest, err := collectRows(engine.ScanBack, t.Batch, rows.PeerPosKey(rows.PrefixAbove, pub, w.Mark.Pos+1),
+		rows.KeyEnd(rows.PeerKey(rows.PrefixAbove, pub)), maxAdsPerMove, rows.DecodeAd)
 	refs = append(refs, newest...)
 	for i := 0; i < len(refs) && !ok && err == nil; i++ {
 		next = refs[i].AdRef

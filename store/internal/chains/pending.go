@@ -33,7 +33,7 @@ func addPending(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 		if done {
 			continue
 		}
-		known, err := waiting(t, rows.PrefixPending, pub, ad.Pos)
+		known, err := getAdRow(t, rows.PrefixPending, pub, ad.Pos)
 		if err == nil && known.AdRef == ad {
 			continue // already pending; keep its retry state
 		}
@@ -47,14 +47,13 @@ func addPending(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	return nil
 }
 
-// putPending writes the rows of a pending ad. The argument replaces is true if there already is a pending row at the
-// ad's position.
-func putPending(t *state.Tx, pub peer.ID, ad rows.AdRef, replaces bool) error {
+// putPending writes the rows of a pending ad. rowExists is true if there already is a pending row at the ad's position.
+func putPending(t *state.Tx, pub peer.ID, ad rows.AdRef, rowExists bool) error {
 	// An ad must not be both pending and queued for reprocessing, so remove it from the reprocessing queue.
 	if err := DropAgainAt(t, pub, ad.Pos); err != nil {
 		return err
 	}
-	if err := set(t, rows.PrefixPending, pub, ad.Pos, replaces, &rows.PendingAd{AdRef: ad}); err != nil {
+	if err := setRow(t, rows.PrefixPending, pub, ad.Pos, rowExists, &rows.PendingAd{AdRef: ad}); err != nil {
 		return err
 	}
 	return ledgerIfUnknown(t, pub, ad, rows.Pending)
@@ -74,16 +73,16 @@ func addAgain(t *state.Tx, pub peer.ID, ads []rows.AdRef, setPending bool) error
 		if ad.Pos <= t.Progress(pub).Epoch {
 			continue
 		}
-		pending, err := has(t, rows.PrefixPending, pub, ad.Pos)
+		pending, err := hasRow(t, rows.PrefixPending, pub, ad.Pos)
 		if err != nil {
 			return err
 		}
 		if pending {
 			continue
 		}
-		known, err := waiting(t, rows.PrefixAgain, pub, ad.Pos)
+		known, err := getAdRow(t, rows.PrefixAgain, pub, ad.Pos)
 		if err == nil && known.AdRef != ad {
-			err = set(t, rows.PrefixAgain, pub, ad.Pos, known.Ad.Defined(), &rows.PendingAd{AdRef: ad})
+			err = setRow(t, rows.PrefixAgain, pub, ad.Pos, known.Ad.Defined(), &rows.PendingAd{AdRef: ad})
 		}
 		if err == nil && setPending {
 			err = ledgerPending(t, pub, ad)
@@ -112,31 +111,32 @@ func (c *Store) backlog(prefix byte, publisher peer.ID, after rows.Position, lim
 			after = max(after, w.Mark.Pos)
 		}
 		if err == nil {
-			ads, err = list(r, prefix, publisher, after, upTo(limit, *w.Count(prefix)))
+			ads, err = listAds(r, prefix, publisher, after, clampLimit(limit, *w.Count(prefix)))
 		}
 		return err
 	})
 	return ads, err
 }
 
-// upTo lowers a limit to the number of rows that exist. A scan then stops at the last row, instead of iterating over
-// the Pebble tombstones that follow that row.
-func upTo(limit int, count uint64) int { return min(limit, int(min(count, math.MaxInt32))) }
+// clampLimit lowers a limit to the number of rows that exist. A scan then stops at the last row, instead of iterating
+// over the Pebble tombstones that follow that row.
+func clampLimit(limit int, count uint64) int { return min(limit, int(min(count, math.MaxInt32))) }
 
-// list returns up to limit of a publisher's ads under a prefix, in ascending order. It returns only ads whose position
-// is greater than the argument after.
-func list(r engine.Reader, prefix byte, pub peer.ID, after rows.Position, limit int) (ads []rows.PendingAd, err error) {
-	if limit <= 0 || after >= rows.MaxPosition {
+// listAds returns up to limit of a publisher's ads under a prefix, in ascending order. It returns only ads whose
+// position is greater than afterPos.
+func listAds(r engine.Reader, prefix byte, pub peer.ID, afterPos rows.Position, limit int) (ads []rows.PendingAd, err error) {
+	if limit <= 0 || afterPos >= rows.MaxPosition {
 		return nil, nil
 	}
-	return collect(engine.Scan, r, rows.PeerPosKey(prefix, pub, after+1), rows.KeyEnd(rows.PeerKey(prefix, pub)), limit, rows.DecodeAd)
+	return collectRows(engine.Scan, r, rows.PeerPosKey(prefix, pub, afterPos+1), rows.KeyEnd(rows.PeerKey(prefix, pub)),
+		limit, rows.DecodeAd)
 }
 
-// collect decodes and returns the rows in [start, end). It returns at most limit rows, or all if limit is 0. The
-// argument scan determines the order, and must be engine.Scan or engine.ScanBack.
-func collect[T any](scan func(r engine.Reader, start, end []byte, fn func(k, v []byte) error) error,
+// collectRows decodes and returns the rows in [start, end). It returns at most limit rows, or all if limit is 0. scanFn
+// determines the order, and must be engine.Scan or engine.ScanBack.
+func collectRows[T any](scanFn func(r engine.Reader, start, end []byte, fn func(k, v []byte) error) error,
 	r engine.Reader, start, end []byte, limit int, decode func(k, v []byte) (T, error)) (all []T, err error) {
-	err = scan(r, start, end, func(k, v []byte) error {
+	err = scanFn(r, start, end, func(k, v []byte) error {
 		row, err := decode(k, v)
 		all = append(all, row)
 		if err == nil && len(all) == limit {
@@ -147,9 +147,9 @@ func collect[T any](scan func(r engine.Reader, start, end []byte, fn func(k, v [
 	return all, err
 }
 
-// ListRefs is like the list function, but omits the retry state of the ads.
+// ListRefs is like listAds, but omits the retry state of the ads.
 func ListRefs(r engine.Reader, prefix byte, pub peer.ID, after rows.Position, limit int) (refs []rows.AdRef, err error) {
-	ads, err := list(r, prefix, pub, after, limit)
+	ads, err := listAds(r, prefix, pub, after, limit)
 	for _, ad := range ads {
 		refs = append(refs, ad.AdRef)
 	}
@@ -163,7 +163,7 @@ func (c *Store) SetTrouble(publisher peer.ID, ad rows.AdRef, trouble rows.Troubl
 	}
 	return c.s.Change("record failure of an ad of", publisher, func(t *state.Tx) error {
 		for _, prefix := range []byte{rows.PrefixPending, rows.PrefixAgain} {
-			row, err := waiting(t, prefix, publisher, ad.Pos)
+			row, err := getAdRow(t, prefix, publisher, ad.Pos)
 			if err != nil {
 				return err
 			}
@@ -171,7 +171,7 @@ func (c *Store) SetTrouble(publisher peer.ID, ad rows.AdRef, trouble rows.Troubl
 				continue
 			}
 			row.Trouble = trouble
-			if err := set(t, prefix, publisher, ad.Pos, true, &row); err != nil {
+			if err := setRow(t, prefix, publisher, ad.Pos, true, &row); err != nil {
 				return err
 			}
 			if prefix == rows.PrefixPending {
@@ -194,7 +194,7 @@ func (c *Store) DropAgain(publisher peer.ID) error {
 // DropAgainAt removes the ad at pos from the reprocessing queue. If the queue is then empty, DropAgainAt tries to
 // complete the publisher's reprocessing request.
 func DropAgainAt(t *state.Tx, pub peer.ID, pos rows.Position) error {
-	if was, err := drop(t, rows.PrefixAgain, pub, pos); err != nil || !was || t.Progress(pub).Again > 0 {
+	if was, err := deleteRow(t, rows.PrefixAgain, pub, pos); err != nil || !was || t.Progress(pub).Again > 0 {
 		return err
 	}
 	return completeRevisit(t, pub)
@@ -203,17 +203,17 @@ func DropAgainAt(t *state.Tx, pub peer.ID, pos rows.Position) error {
 // The helpers below access the rows that are keyed by publisher and position. They maintain the row counters in
 // rows.Progress, and skip the database read when a counter is zero.
 
-// has reports whether a row with the given prefix exists for a publisher and position.
-func has(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (bool, error) {
+// hasRow reports whether a row with the given prefix exists for a publisher and position.
+func hasRow(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (bool, error) {
 	if w := t.Publisher(pub); *w.Progress.Count(prefix) == 0 {
 		return false, nil
 	}
 	return t.Has(rows.PeerPosKey(prefix, pub, pos))
 }
 
-// waiting returns the row at pos under PrefixAbove, PrefixPending or PrefixAgain. If there is none, the
+// getAdRow returns the row at pos under PrefixAbove, PrefixPending or PrefixAgain. If there is none, the
 // result's Ad is undefined.
-func waiting(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (ad rows.PendingAd, err error) {
+func getAdRow(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (ad rows.PendingAd, err error) {
 	if w := t.Publisher(pub); *w.Progress.Count(prefix) == 0 {
 		return ad, nil
 	}
@@ -222,32 +222,32 @@ func waiting(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (ad rows.
 	return ad, err
 }
 
-// set writes a row for a publisher and position, and increments the counter of such rows. If the argument known is
-// true, the row already exists, and the counter is left unchanged.
-func set(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position, known bool, w rows.Row) error {
-	if !known {
+// setRow writes a row for a publisher and position, and increments the counter of such rows. If rowExists is true, the
+// counter is left unchanged.
+func setRow(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position, rowExists bool, w rows.Row) error {
+	if !rowExists {
 		*t.ChangeProgress(pub).Count(prefix)++
 	}
 	return t.Set(rows.PeerPosKey(prefix, pub, pos), rows.Encode(w))
 }
 
-// drop deletes a row, and reports whether it existed.
-func drop(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (was bool, err error) {
-	if was, err = has(t, prefix, pub, pos); err != nil || !was {
+// deleteRow deletes a row, and reports whether it existed.
+func deleteRow(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) (was bool, err error) {
+	if was, err = hasRow(t, prefix, pub, pos); err != nil || !was {
 		return false, err
 	}
-	return true, unset(t, prefix, pub, pos)
+	return true, deleteExistingRow(t, prefix, pub, pos)
 }
 
-// unset deletes a row that is known to exist.
-func unset(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) error {
+// deleteExistingRow deletes a row that is known to exist.
+func deleteExistingRow(t *state.Tx, prefix byte, pub peer.ID, pos rows.Position) error {
 	t.ChangeProgress(pub).Sub(prefix, 1)
 	return t.Delete(rows.PeerPosKey(prefix, pub, pos))
 }
 
 // isAbove reports whether an ad is recorded as completed above the progress mark.
 func isAbove(t *state.Tx, pub peer.ID, ad rows.AdRef) (bool, error) {
-	above, err := waiting(t, rows.PrefixAbove, pub, ad.Pos)
+	above, err := getAdRow(t, rows.PrefixAbove, pub, ad.Pos)
 	return above.Ad.Defined() && above.Ad.Equals(ad.Ad), err
 }
 
@@ -270,7 +270,7 @@ func SetCursor(t *state.Tx, pub peer.ID, pos rows.Position, row rows.Cursor) (kn
 
 // DropCursor deletes the resume point of the ad at pos, and reports whether it existed.
 func DropCursor(t *state.Tx, pub peer.ID, pos rows.Position) (known bool, err error) {
-	if t.Cursors() == 0 { // fast path: small ads have no cursors
+	if t.Cursors() == 0 { // fast path: only large ads store a resume point, so usually there is none
 		return false, nil
 	}
 	key := rows.PeerPosKey(rows.PrefixCursor, pub, pos)

@@ -23,10 +23,10 @@ import (
 //
 // If there are more than rows.maxRuns runs, the oldest are dropped.
 
-// markPasses updates a publisher's height and its mapping from positions to heights (rows.Runs), when the progress mark
-// advances to an ad. The ad either follows the mark or starts a new branch. The ads of an abandoned branch are removed
-// from the mapping, because the new branch reuses their heights.
-func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
+// advanceHeight updates a publisher's height and its mapping from positions to heights (rows.Runs), when the progress
+// mark advances to an ad. The ad either follows the mark or starts a new branch. The ads of an abandoned branch are
+// removed from the mapping, because the new branch reuses their heights.
+func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	if passed := t.State.Config.Passed; passed != nil {
 		t.After(func() { passed(pub, to) })
 	}
@@ -34,8 +34,8 @@ func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	from := p.Progress.Mark
 	p.Progress.Height++
 	pos, last, err := from.Pos, from.Pos, error(nil)
-	// Look for ads of an old branch between the mark and the new ad. They can have been completed out of order only if
-	// there are queued ads or unfinished walks.
+	// Check whether ads of an abandoned branch lie between the progress mark and the new ad. That is possible only if
+	// there are ads queued for reprocessing or unfinished chain walks.
 	if to.Pos > from.Pos+1 && p.Progress.Again+p.Progress.Scans > 0 {
 		last, err = lastBetween(t, pub, to)
 	}
@@ -63,7 +63,7 @@ func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	if place.Height > 0 {
 		p.Progress.Height = place.Height
 	}
-	if a := t.Publisher(pub).Assignment; last <= a.Tail { // only the previous owner has the abandoned content
+	if a := t.Publisher(pub).Assignment; last <= a.Tail { // the abandoned branch predates this store's part of the chain
 		p.Runs = p.Runs.Before(pos+1, last)
 	} else if !afterGap(to) {
 		name, after := rows.ChainID{}, to.Prev
@@ -85,7 +85,7 @@ func markPasses(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 func lastBetween(t *state.Tx, pub peer.ID, to rows.AdRef) (last rows.Position, err error) {
 	last = t.Progress(pub).Mark.Pos
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixAgain} {
-		ads, collectErr := collect(engine.Scan, t.Batch, rows.PeerPosKey(prefix, pub, t.Progress(pub).Mark.Pos+1),
+		ads, collectErr := collectRows(engine.Scan, t.Batch, rows.PeerPosKey(prefix, pub, t.Progress(pub).Mark.Pos+1),
 			rows.PeerPosKey(prefix, pub, to.Pos), 1, rows.DecodeAd)
 		if err = errors.Join(err, collectErr); len(ads) > 0 {
 			last = to.Pos - 1
@@ -94,9 +94,9 @@ func lastBetween(t *state.Tx, pub peer.ID, to rows.AdRef) (last rows.Position, e
 	return last, err
 }
 
-// markJumps updates a publisher's mapping from positions to heights (rows.Runs). It is called when the progress mark is
-// cleared, or is set to an ad whose chain ID and height are unknown.
-func markJumps(t *state.Tx, pub peer.ID, to rows.AdRef) {
+// noteUnknownHeight records in rows.Runs that a publisher's chain heights are unknown from the given ad on. It is
+// called when the progress mark is cleared, or is set to an ad whose chain ID and height are unknown.
+func noteUnknownHeight(t *state.Tx, pub peer.ID, to rows.AdRef) {
 	p := t.ChangePublisher(pub)
 	from := p.Progress.Mark
 	if !to.Ad.Defined() {

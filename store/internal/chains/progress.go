@@ -38,45 +38,45 @@ type Progress struct {
 
 // Progress implements store.Store.Progress.
 func (c *Store) Progress(publisher peer.ID) Progress {
-	return c.progress(publisher, c.committed, readProgress)
+	return c.progress(publisher, c.readCommitted, readProgress)
 }
 
 // DurableProgress implements store.Store.DurableProgress.
 func (c *Store) DurableProgress(publisher peer.ID) Progress {
-	return c.progress(publisher, c.durable, readProgress)
+	return c.progress(publisher, c.readDurable, readProgress)
 }
 
 // ProgressSummary implements store.Store.ProgressSummary.
 func (c *Store) ProgressSummary(publisher peer.ID) Progress {
-	return c.progress(publisher, c.committed, readSummary)
+	return c.progress(publisher, c.readCommitted, readSummary)
 }
 
 // DurableProgressSummary implements store.Store.DurableProgressSummary.
 func (c *Store) DurableProgressSummary(publisher peer.ID) Progress {
-	return c.progress(publisher, c.durable, readSummary)
+	return c.progress(publisher, c.readDurable, readSummary)
 }
 
 // rowView calls fn with a consistent view of the rows.
 type rowView func(fn func(engine.Reader) error) error
 
-// durable calls fn with a snapshot of the durable rows.
-func (c *Store) durable(fn func(engine.Reader) error) error { return c.s.Syncer.Read(fn) }
+// readDurable calls fn with a snapshot of the durable rows.
+func (c *Store) readDurable(fn func(engine.Reader) error) error { return c.s.Syncer.Read(fn) }
 
-// committed calls fn with a snapshot of the committed rows.
-func (c *Store) committed(fn func(engine.Reader) error) error {
+// readCommitted calls fn with a snapshot of the committed rows.
+func (c *Store) readCommitted(fn func(engine.Reader) error) error {
 	snap := c.s.Rows.NewSnapshot()
 	return errors.Join(fn(snap), snap.Close())
 }
 
-// progress reads a publisher's progress, by calling the function read on the snapshot that view provides. After an
-// error, it logs the error and returns the zero Progress.
-func (c *Store) progress(publisher peer.ID, view rowView, read func(engine.Reader, peer.ID) (Progress, error)) (p Progress) {
+// progress reads a publisher's progress, by calling readFn on the snapshot that view provides. After an error, it logs
+// the error and returns the zero Progress.
+func (c *Store) progress(publisher peer.ID, view rowView, readFn func(engine.Reader, peer.ID) (Progress, error)) (p Progress) {
 	if c.s.Enter() != nil {
 		return p
 	}
 	defer c.s.Exit()
 	err := view(func(r engine.Reader) (err error) {
-		p, err = read(r, publisher)
+		p, err = readFn(r, publisher)
 		return err
 	})
 	if err != nil {
@@ -132,7 +132,7 @@ func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error
 		w, _, err := engine.Get[rows.Progress](r, publisher)
 		newest = w.Mark
 		for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
-			ad, lastErr := last(r, prefix, publisher, newest.Pos)
+			ad, lastErr := newestAd(r, prefix, publisher, newest.Pos)
 			if err = errors.Join(err, lastErr); ad.Pos > newest.Pos {
 				newest = ad
 			}
@@ -145,16 +145,17 @@ func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error
 // LastPending implements store.Store.LastPending.
 func (c *Store) LastPending(publisher peer.ID) (ref rows.AdRef, ok bool, err error) {
 	err = c.s.ReadSnapshot("find last pending ad of", publisher, func(r engine.Reader) (err error) {
-		ref, err = last(r, rows.PrefixPending, publisher, c.s.Known(publisher).Progress.Mark.Pos)
+		ref, err = newestAd(r, rows.PrefixPending, publisher, c.s.Known(publisher).Progress.Mark.Pos)
 		return err
 	})
 	return ref, ref.Ad.Defined(), err
 }
 
-// last returns a publisher's newest ad under a prefix. It considers only positions greater than the argument after.
-// This lower bound avoids iterating over the Pebble tombstones below the progress mark, which is slow.
-func last(r engine.Reader, prefix byte, pub peer.ID, after rows.Position) (ad rows.AdRef, err error) {
-	ads, err := collect(engine.ScanBack, r, rows.PeerPosKey(prefix, pub, after+1), rows.KeyEnd(rows.PeerKey(prefix, pub)), 1, rows.DecodeAd)
+// newestAd returns a publisher's newest ad under a prefix. It considers only positions greater than afterPos. This
+// lower bound avoids iterating over the Pebble tombstones below the progress mark, which is slow.
+func newestAd(r engine.Reader, prefix byte, pub peer.ID, afterPos rows.Position) (ad rows.AdRef, err error) {
+	ads, err := collectRows(engine.ScanBack, r, rows.PeerPosKey(prefix, pub, afterPos+1), rows.KeyEnd(rows.PeerKey(prefix, pub)),
+		1, rows.DecodeAd)
 	if err == nil && len(ads) > 0 {
 		ad = ads[0].AdRef
 	}

@@ -20,9 +20,9 @@ import (
 //	   ▲                                                                    │
 //	   └────────── MissAgain: some ads could not be reprocessed ────────────┘
 
-// merge merges a newer reprocessing request into the existing request w. The merged request gets a new number and needs
-// a new chain walk.
-func merge(w *rows.Revisit, newer rows.Revisit) {
+// mergeRequest merges a newer reprocessing request into the existing request w. The merged request gets a new number
+// and needs a new chain walk.
+func mergeRequest(w *rows.Revisit, newer rows.Revisit) {
 	switch {
 	case !newer.All:
 	case !w.All:
@@ -48,7 +48,7 @@ func merge(w *rows.Revisit, newer rows.Revisit) {
 		w.Fill, w.Copied, w.Top = true, newer.Copied, newer.Top
 	}
 	if newer.Follow {
-		if !w.Follow { // if an earlier Follow request is unfinished, keep its older lower bound (Until)
+		if !w.Follow { // an unfinished earlier request keeps its own lower bound, w.Until
 			w.Until = newer.Until
 		}
 		w.Follow, w.Since = true, newer.Since
@@ -75,7 +75,7 @@ func NoteRevisit(t *state.Tx, publisher peer.ID, request rows.Revisit) error {
 		}
 	}
 	w := t.Revisit(publisher)
-	merge(&w, request)
+	mergeRequest(&w, request)
 	if err := rows.CheckRevisit(w); err != nil {
 		return err
 	}
@@ -94,8 +94,8 @@ func (c *Store) Revisit(publisher peer.ID) (request rows.Revisit, ok bool, err e
 
 // Revisits implements store.Store.Revisits.
 func (c *Store) Revisits() (ids []peer.ID, err error) {
-	err = c.each(func(id peer.ID, p *state.Publisher) {
-		if !rows.EmptyRevisit(p.Revisit) && !onlyLost(p) {
+	err = c.forEachPublisher(func(id peer.ID, p *state.Publisher) {
+		if !rows.EmptyRevisit(p.Revisit) && !onlyLostAdsRemain(p) {
 			ids = append(ids, id)
 		}
 	})
@@ -112,15 +112,15 @@ func (c *Store) Reapplying() (int, error) {
 // ReapplyingOf implements store.Store.ReapplyingOf.
 func (c *Store) ReapplyingOf() (map[peer.ID]bool, error) {
 	left := make(map[peer.ID]bool)
-	return left, c.each(func(id peer.ID, p *state.Publisher) {
-		if lost := onlyLost(p); p.Progress.Again > 0 || p.Revisit.All && (!lost || c.s.Index.LostShare() > 0) {
+	return left, c.forEachPublisher(func(id peer.ID, p *state.Publisher) {
+		if lost := onlyLostAdsRemain(p); p.Progress.Again > 0 || p.Revisit.All && (!lost || c.s.Index.LostShare() > 0) {
 			left[id] = lost
 		}
 	})
 }
 
-// each calls fn for every publisher within one View, so that no publisher changes during the iteration.
-func (c *Store) each(fn func(peer.ID, *state.Publisher)) error {
+// forEachPublisher calls fn for every publisher within one View, so that no publisher changes during the iteration.
+func (c *Store) forEachPublisher(fn func(peer.ID, *state.Publisher)) error {
 	if err := c.s.Enter(); err != nil {
 		return err
 	}
@@ -133,9 +133,9 @@ func (c *Store) each(fn func(peer.ID, *state.Publisher)) error {
 	return nil
 }
 
-// onlyLost reports whether a publisher's reprocessing request is complete, except for ads that the publisher no longer
-// serves.
-func onlyLost(p *state.Publisher) bool {
+// onlyLostAdsRemain reports whether a publisher's reprocessing request is complete, except for ads that the publisher
+// no longer serves.
+func onlyLostAdsRemain(p *state.Publisher) bool {
 	return p.Revisit.Lost && p.Revisit.Walked && p.Progress.Again == 0
 }
 
@@ -175,13 +175,12 @@ func (c *Store) endRevisit(publisher peer.ID, number uint64, change func(*rows.R
 	})
 }
 
-// completeRevisit completes a publisher's reprocessing request after the reprocessing queue has become empty. If the
-// request was a backfill, it extends the store's ranges to the start of the chain. Two unfinished parts of the request
-// remain stored: a backfill that copies from another indexer, and ads that could not be reprocessed (Revisit.Missed and
-// Revisit.Lost).
+// completeRevisit completes a publisher's reprocessing request after the reprocessing queue has become empty. After a
+// backfill, it records that the store has the chain from its first ad. It keeps a request for any work that remains: a
+// backfill that is being copied from another indexer, or ads that could not be reprocessed.
 //
-// completeRevisit does nothing until the request's chain walk has finished. Freezing the store or closing the publisher
-// resets the walk, so a request for skipped ads cannot complete while content is not accepted.
+// completeRevisit does nothing until the request's chain walk has finished. Freezing the store or handing the publisher
+// off restarts that walk, so skipped ads stay requested until the store accepts content again.
 func completeRevisit(t *state.Tx, pub peer.ID) error {
 	w := t.Revisit(pub)
 	if !w.Walked {
@@ -191,7 +190,7 @@ func completeRevisit(t *state.Tx, pub peer.ID) error {
 	if a := t.Publisher(pub).Assignment; w.Fill && w.Copied {
 		left.Fill, left.Copied, left.Top = true, true, w.Top
 	} else if w.Fill && a.Role == rows.RoleOwner && len(a.Ranges) > 0 {
-		if err := filled(t, a, w.Top.Ad); err != nil {
+		if err := completeBackfill(t, a, w.Top.Ad); err != nil {
 			return err
 		}
 	}
@@ -204,24 +203,23 @@ func completeRevisit(t *state.Tx, pub peer.ID) error {
 	return t.SetRevisit(pub, left)
 }
 
-// filled records that a backfill has reached the first ad of the chain. The argument top is the newest ad that the
-// backfill requested.
+// completeBackfill records that a backfill has reached the first ad of the chain. lastRequested is the newest ad that
+// the backfill requested.
 //
-// If that ad was not applied, the publisher may have abandoned the ad's branch. The ad is then removed from the ranges
-// and the ledger. Otherwise other components would assume that this store has the previous owner's content.
-func filled(t *state.Tx, a rows.Assignment, top cid.Cid) error {
-	entry, known, err := LedgerEntry(t, a.Publisher, top)
+// If that ad was not applied, the publisher may have abandoned the ad's branch. The ad is then removed from the
+// assignment and the ledger. Otherwise other components would assume that this store has the previous owner's content.
+func completeBackfill(t *state.Tx, a rows.Assignment, lastRequested cid.Cid) error {
+	entry, known, err := LedgerEntry(t, a.Publisher, lastRequested)
 	if err != nil {
 		return err
 	}
-	// If the newer part of the backfill was copied from another indexer, top is the ad just before that part. Such an
-	// ad has no ledger entry.
+	// The ad may have no ledger entry. This happens if the ads that follow it were copied from another indexer.
 	notApplied := !known || entry.Verdict == rows.MarkedDone || entry.Verdict == rows.SkippedFrozen
-	if notApplied && !top.Equals(t.Progress(a.Publisher).Mark.Ad) {
+	if notApplied && !lastRequested.Equals(t.Progress(a.Publisher).Mark.Ad) {
 		a.Ranges = slices.Clone(a.Run())
 		a.Ranges[0].From = cid.Undef
 		if known {
-			err = t.Delete(t.State.KeySecret.LedgerKey(top))
+			err = t.Delete(t.State.KeySecret.LedgerKey(lastRequested))
 		}
 	}
 	return errors.Join(err, t.Assign(a.Filled(cid.Undef)))
@@ -229,11 +227,11 @@ func filled(t *state.Tx, a rows.Assignment, top cid.Cid) error {
 
 // MissAgain removes an ad from the reprocessing queue without reprocessing it, provided that the ad was applied before.
 // The existing content is kept. The reprocessing request records that an ad was missed, because some of the ad's
-// postings may still be lost. The argument lost is true if the publisher no longer serves the ad's entries.
+// postings may still be lost. entriesGone is true if the publisher no longer serves the ad's entries.
 //
 // If the ad is not queued or was never applied, MissAgain changes nothing and returns false.
-func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, lost bool) (bool, error) {
-	noted, err := has(t, rows.PrefixAgain, pub, ad.Pos)
+func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, entriesGone bool) (bool, error) {
+	noted, err := hasRow(t, rows.PrefixAgain, pub, ad.Pos)
 	if err != nil || !noted {
 		return false, err
 	}
@@ -246,7 +244,7 @@ func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, lost bool) (bool, error)
 		// The request may be missing, because an earlier release may have deleted it while ads were still queued.
 		w.All, w.Walked = true, w.Walked || rows.EmptyRevisit(w)
 	}
-	w.Missed, w.Lost = w.Missed || !lost, w.Lost || lost
+	w.Missed, w.Lost = w.Missed || !entriesGone, w.Lost || entriesGone
 	if err := t.SetRevisit(pub, w); err != nil {
 		return false, err
 	}
@@ -271,10 +269,10 @@ func (c *Store) LeansOn(publisher, other peer.ID) error {
 		"record dependency on another publisher for", publisher, func(t *state.Tx) error { return NoteLeaning(t, publisher, other) })
 }
 
-// NoteLeaning records that one publisher depends on the content of a second publisher, other. This is the case if the
-// store skipped an ad because it had already applied the same ad in the second publisher's chain.
-func NoteLeaning(t *state.Tx, publisher, other peer.ID) error {
-	key := rows.AppendPart(rows.PeerKey(rows.PrefixLeans, other), publisher)
+// NoteLeaning records that a publisher depends on the content of a second publisher. This happens when both chains
+// contain the same ad, and the store applied it only for the second publisher.
+func NoteLeaning(t *state.Tx, publisher, dependency peer.ID) error {
+	key := rows.AppendPart(rows.PeerKey(rows.PrefixLeans, dependency), publisher)
 	known, err := t.Has(key)
 	if err != nil || known {
 		return err

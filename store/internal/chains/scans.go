@@ -41,7 +41,7 @@ func addVisited(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 			continue
 		}
 		start, end := rows.PeerPosKey(prefix, pub, lowest), rows.KeyEnd(rows.PeerPosKey(prefix, pub, highest))
-		used, err := collect(engine.Scan, t.Batch, start, end, 1, rows.DecodeAd)
+		used, err := collectRows(engine.Scan, t.Batch, start, end, 1, rows.DecodeAd)
 		if err != nil {
 			return err
 		}
@@ -50,7 +50,7 @@ func addVisited(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 		}
 	}
 	for _, ad := range ads {
-		// Cache the absence of this row, because the Done function will look for it.
+		// Committing the ad will look for this row. Cache the fact that it does not exist, to save that read.
 		t.Batch.NoteMissing(rows.PeerPosKey(rows.PrefixAbove, pub, ad.Pos))
 		if err := putPending(t, pub, ad, false); err != nil {
 			return err
@@ -83,23 +83,23 @@ func checkScanned(ads []rows.AdRef, next *rows.Scan) error {
 	return nil
 }
 
-// moveScan advances a chain walk. It deletes the walk's old resume point, at position from, and stores the new resume
-// point, next. If next is nil, the walk has finished.
-func moveScan(t *state.Tx, pub peer.ID, from rows.Position, next *rows.Scan) error {
-	if _, err := drop(t, rows.PrefixScan, pub, from); err != nil {
+// moveScan advances a chain walk. It deletes the resume point at oldPos, and stores newScan as the new resume point. If
+// newScan is nil, the walk has finished.
+func moveScan(t *state.Tx, pub peer.ID, oldPos rows.Position, newScan *rows.Scan) error {
+	if _, err := deleteRow(t, rows.PrefixScan, pub, oldPos); err != nil {
 		return err
 	}
-	if next == nil || t.Progress(pub).Passed(next.Pos) {
-		if from != 0 {
+	if newScan == nil || t.Progress(pub).Passed(newScan.Pos) {
+		if oldPos != 0 {
 			recheckMove(t, pub)
 		}
 		return nil
 	}
-	known, err := has(t, rows.PrefixScan, pub, next.Pos)
+	known, err := hasRow(t, rows.PrefixScan, pub, newScan.Pos)
 	if err != nil {
 		return err
 	}
-	return set(t, rows.PrefixScan, pub, next.Pos, known, next)
+	return setRow(t, rows.PrefixScan, pub, newScan.Pos, known, newScan)
 }
 
 // recheckMove asks the background task to check whether the progress mark can now move to a new branch. It is called
@@ -129,11 +129,11 @@ func ListScans(r engine.Reader, pub peer.ID, w rows.Progress) ([]rows.Scan, erro
 	}
 	start, end := rows.PeerPosKey(rows.PrefixScan, pub, w.Mark.Pos+1), rows.KeyEnd(rows.PeerKey(rows.PrefixScan, pub))
 	if w.Scans > records.MaxListed {
-		return collect(engine.ScanBack, r, start, end, records.MaxListed, decodeScan)
+		return collectRows(engine.ScanBack, r, start, end, records.MaxListed, decodeScan)
 	}
 	// Each time a walk advances, it deletes its previous row, which leaves a Pebble tombstone at a higher position.
 	// Scan in ascending order to avoid iterating over these tombstones.
-	scans, err := collect(engine.Scan, r, start, end, int(w.Scans), decodeScan)
+	scans, err := collectRows(engine.Scan, r, start, end, int(w.Scans), decodeScan)
 	slices.Reverse(scans)
 	return scans, err
 }
@@ -157,7 +157,7 @@ func (c *Store) SetScanTrouble(publisher peer.ID, pos rows.Position, trouble row
 		}
 		w.Trouble = trouble
 		recheckMove(t, publisher)
-		return set(t, rows.PrefixScan, publisher, pos, true, &w)
+		return setRow(t, rows.PrefixScan, publisher, pos, true, &w)
 	})
 }
 

@@ -18,9 +18,9 @@ import (
 // RecordLog is a ring buffer of the record IDs whose rows were most recently modified. Entries are numbered
 // consecutively from 0, and that number is an entry's position in the log.
 type RecordLog struct {
-	ring    []atomic.Uint64
-	started atomic.Uint64 // end of the log; advanced before a transaction is applied
-	applied atomic.Uint64 // set to the value of the started field after the transaction is applied
+	ring       []atomic.Uint64
+	startedEnd atomic.Uint64 // end of the log; advanced before a transaction is applied
+	appliedEnd atomic.Uint64 // set to startedEnd after the transaction is applied
 }
 
 // memoryPerLogEntry sizes the log, which has one 8-byte entry per memoryPerLogEntry bytes of Config.MemoryBytes.
@@ -30,27 +30,27 @@ const memoryPerLogEntry = 1 << 10
 func (l *RecordLog) add(ids []uint64) {
 	for i, id := range ids {
 		if i == 0 || id != ids[i-1] {
-			l.ring[l.started.Load()%uint64(len(l.ring))].Store(id)
-			l.started.Add(1)
+			l.ring[l.startedEnd.Load()%uint64(len(l.ring))].Store(id)
+			l.startedEnd.Add(1)
 		}
 	}
 }
 
 // Applied returns a position in the log. All modifications logged below that position are visible in the rows.
-func (l *RecordLog) Applied() uint64 { return l.applied.Load() }
+func (l *RecordLog) Applied() uint64 { return l.appliedEnd.Load() }
 
 // Since calls fn for each record ID in the log, starting at the given position. The IDs of a commit in progress are
 // included. Since returns false if the ring buffer has already overwritten some of the requested IDs.
 func (l *RecordLog) Since(position uint64, fn func(id uint64)) bool {
 	size := uint64(len(l.ring))
-	end := l.started.Load()
+	end := l.startedEnd.Load()
 	if end-position >= size {
 		return false
 	}
 	for i := position; i < end; i++ {
 		fn(l.ring[i%size].Load())
 	}
-	return l.started.Load()-position < size
+	return l.startedEnd.Load()-position < size
 }
 
 // ProviderVersions tracks changes to the provider information that lookups use: addresses, publisher and extended
@@ -77,12 +77,12 @@ func (v *ProviderVersions) ChangedSince(id peer.ID, version uint64) bool {
 	return v.slot(id).Load() > version
 }
 
-// change invalidates cached information about a provider, after the provider's rows have been modified. The caller must
-// hold DB.txMu.
-func (v *ProviderVersions) change(id peer.ID) { v.slot(id).Store(v.current.Add(1)) }
+// invalidate invalidates cached information about a provider, after the provider's rows have been modified. The caller
+// must hold DB.txMu.
+func (v *ProviderVersions) invalidate(id peer.ID) { v.slot(id).Store(v.current.Add(1)) }
 
-// changeAll invalidates cached information about all providers. No transaction may be running.
-func (v *ProviderVersions) changeAll() {
+// invalidateAll invalidates cached information about all providers. No transaction may be running.
+func (v *ProviderVersions) invalidateAll() {
 	version := v.current.Add(1)
 	for i := range v.changed {
 		v.changed[i].Store(version)
@@ -140,8 +140,9 @@ func (ws *Watches) Remove(w *Watch) {
 	ws.count.Add(-1)
 }
 
-// put increments the counters of all watched hashes in hs. It is called after their postings were added to the index.
-func (ws *Watches) put(hs []postings.Hash) {
+// countPostings increments the counters of all watched hashes in hs. It is called after their postings were added to
+// the index.
+func (ws *Watches) countPostings(hs []postings.Hash) {
 	if ws.count.Load() == 0 {
 		return
 	}

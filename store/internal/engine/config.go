@@ -63,7 +63,7 @@ func (c Config) WithDefaults() Config {
 	c.LockPatience = cmp.Or(c.LockPatience, lockPatience)
 	c.LogBytes = cmp.Or(c.LogBytes, max(c.MemoryBytes/4, minLogBytes))
 	if c.HealMin == 0 {
-		c.HealMin, c.HealMax = healMin, healMax
+		c.HealMin, c.HealMax = minRecoveryBackoff, maxRecoveryBackoff
 	}
 	return c
 }

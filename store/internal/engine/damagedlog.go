@@ -17,9 +17,9 @@ import (
 const (
 	logDir = "log"
 	newLog = ".new" // suffix of the new log's directory, until the new log replaces the damaged log
-	// idBytes is a lower bound on the bytes that are logged when a record ID is allocated. The key of the record's row
-	// alone is 9 bytes.
-	idBytes = 16
+	// minLogBytesPerID is a lower bound on the bytes that are logged when a record ID is allocated. The key of the
+	// record's row alone is 9 bytes.
+	minLogBytesPerID = 16
 )
 
 // damagedLog is the extra state of a store that SalvageLog has opened.
@@ -66,7 +66,7 @@ func (s *DB) replayDamaged(fn func(pos wal.Pos, kind byte, payload []byte) error
 	err := wal.Salvage(cfg, func(pos wal.Pos, kind byte, payload []byte) error {
 		switch {
 		case kind == wal.KindHole:
-			return s.lostBefore(pos, seq)
+			return s.handleLogGap(pos, seq)
 		case kind == KindRows && len(payload) >= 8:
 			next := binary.BigEndian.Uint64(payload)
 			if next > s.rowSeq+1 {
@@ -80,17 +80,17 @@ func (s *DB) replayDamaged(fn func(pos wal.Pos, kind byte, payload []byte) error
 		return nil
 	}
 	if err == nil {
-		err = s.lostBefore(math.MaxInt64, seq)
+		err = s.handleLogGap(math.MaxInt64, seq)
 	}
 	return inPart("log", err)
 }
 
-// lostBefore handles a gap in the log. The gap ends at position pos, and seq is the last batch of rows before the gap.
-// lostBefore marks postings as lost if both of these are true:
+// handleLogGap handles a gap in the log. The gap ends at position pos, and seq is the last batch of rows before the
+// gap. handleLogGap marks postings as lost if both of these are true:
 //
 //   - The index had not flushed everything before pos, so postings in the gap may be missing.
 //   - The row database contains batches newer than seq, which may refer to those postings.
-func (s *DB) lostBefore(pos wal.Pos, seq uint64) error {
+func (s *DB) handleLogGap(pos wal.Pos, seq uint64) error {
 	if s.Index == nil || s.rowSeq <= seq || uint64(pos) <= s.Index.Flushed()+1 || s.Index.LostShare() == 1 {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (s *DB) flushSalvaged(ctx context.Context) (next wal.Pos, err error) {
 	// of those records are never reused.
 	id := s.ids.reserved
 	if next > s.damaged.rows {
-		id += uint64(next-s.damaged.rows)/idBytes + idBlock
+		id += uint64(next-s.damaged.rows)/minLogBytesPerID + idBlock
 	}
 	if err := s.Rows.Set([]byte(rows.KeyNextID), binary.BigEndian.AppendUint64(nil, id), pebble.NoSync); err != nil {
 		return 0, err

@@ -24,20 +24,20 @@ import (
 // Its locks, and the order in which to acquire them, are described in locks.go.
 type DB struct {
 	Store
-	Config  Config
-	Disk    *Disk
-	Space   *space
-	lock    *pebble.Lock
-	Rows    *pebble.DB
-	blocks  *pebble.Cache // block cache of Rows
-	Log     *wal.Log
-	logged  atomic.Pointer[wal.Log] // the same value as the Log field, for use without locks; nil until the log is open
-	Index   *postings.Index
-	Dead    deadSet
-	Metrics *storeMetrics
-	Syncer  *syncer
-	tail    *tail         // recently added index keys, for frontends that keep a copy of the keys
-	Changes atomic.Uint64 // incremented before and after each commit, so odd during a commit
+	Config    Config
+	Disk      *Disk
+	Space     *space
+	lock      *pebble.Lock
+	Rows      *pebble.DB
+	blocks    *pebble.Cache // block cache of Rows
+	Log       *wal.Log
+	atomicLog atomic.Pointer[wal.Log] // a copy of s.Log that can be read without locks; nil until the log is open
+	Index     *postings.Index
+	Dead      deadSet
+	Metrics   *storeMetrics
+	Syncer    *syncer
+	tail      *tail         // recently added index keys, for frontends that keep a copy of the keys
+	Changes   atomic.Uint64 // incremented before and after each commit, so odd during a commit
 
 	RecordLog        RecordLog
 	ProviderVersions ProviderVersions
@@ -52,9 +52,9 @@ type DB struct {
 	down        error         // wraps ErrFailed while a recovery has closed the databases; otherwise nil
 	recovered   chan struct{} // closed and replaced after each recovery
 
-	safe      atomic.Uint64 // the log is known to be durable below this position
-	stopWatch context.CancelFunc
-	watcher   sync.WaitGroup
+	durablePos atomic.Uint64 // the log is known to be durable below this position
+	stopWatch  context.CancelFunc
+	watcher    sync.WaitGroup
 
 	txMu     sync.Mutex
 	spinner  sync.Mutex   // held by the single goroutine that is allowed to spin on txMu
@@ -84,15 +84,15 @@ func New(cfg Config) *DB {
 	s := &DB{Config: cfg, Metrics: newMetrics(), tail: newTail(), recovered: make(chan struct{})}
 	s.RecordLog.ring = make([]atomic.Uint64, cfg.MemoryBytes/memoryPerLogEntry)
 	s.Store, s.Space = Store{s}, newSpace(cfg, s.Metrics.noSpace)
-	s.Syncer = &syncer{s: s, kick: make(chan struct{}, 1), hasten: make(chan struct{}, 1), moved: make(chan struct{})}
+	s.Syncer = &syncer{s: s, syncNow: make(chan struct{}, 1), syncShortly: make(chan struct{}, 1), durableChanged: make(chan struct{})}
 	return s
 }
 
-// Open opens the data directory, creating it if necessary. The function load must read the in-memory state of the
-// layers above. It is called during Open, and again after each recovery. The tasks run in the background while the
-// store is open. If Open returns ErrNewerFormat, ErrInUse or ErrCorrupt, the stored content is unchanged, although a
-// lock file may have been created.
-func (s *DB) Open(load func() error, tasks ...*Task) (err error) {
+// Open opens the data directory, creating it if necessary. loadState must read the in-memory state of the layers above.
+// It is called during Open, and again after each recovery. The tasks run in the background while the store is open. If
+// Open returns ErrNewerFormat, ErrInUse or ErrCorrupt, the stored content is unchanged, although a lock file may have
+// been created.
+func (s *DB) Open(loadState func() error, tasks ...*Task) (err error) {
 	fs, dir := s.Config.FS, s.Config.Dir
 	if dir == "" {
 		return fmt.Errorf("open store: no directory given: %w", rows.ErrInvalid)
@@ -106,7 +106,7 @@ func (s *DB) Open(load func() error, tasks ...*Task) (err error) {
 	if err := s.lockDir(); err != nil && !errors.Is(err, syscall.EROFS) { // a read-only file system needs no lock
 		return err
 	}
-	s.load, s.tasks = load, append(tasks, s.newTruncationTask())
+	s.load, s.tasks = loadState, append(tasks, s.newTruncationTask())
 	if err := s.openLocked(); err != nil {
 		return errors.Join(err, s.unlock())
 	}
@@ -140,7 +140,7 @@ func (s *DB) openLocked() error {
 		}
 	}
 	s.Disk = s.NewDisk()
-	err = s.openParts()
+	err = s.openComponents()
 	if err != nil || !exists {
 		// An existing store can still serve lookups if the disk has failed. A new store has no content to serve, so the
 		// failure is fatal.
@@ -150,12 +150,12 @@ func (s *DB) openLocked() error {
 		err = s.Metrics.register(s)
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("open store %s: %w", dir, err), s.closeParts())
+		return errors.Join(fmt.Errorf("open store %s: %w", dir, err), s.closeComponents())
 	}
 	s.startIncarnation()
 	ctx, stop := context.WithCancel(context.Background())
 	s.stopWatch = stop
-	s.watcher.Go(func() { s.watch(ctx) })
+	s.watcher.Go(func() { s.recoveryLoop(ctx) })
 	return nil
 }
 
@@ -166,15 +166,15 @@ func (s *DB) NewDisk() *Disk {
 	return disk
 }
 
-// openParts opens the row database, the log and the index, in that order, and then loads the in-memory state.
+// openComponents opens the row database, the log and the index, in that order, and then loads the in-memory state.
 //
 // The log is replayed into the row database before the index is opened, because index compactions need the set of dead
 // (removed) record IDs, which is loaded from the rows. A compaction may drop postings only if their removal is durable.
 // That is the case here, because the opened rows and the replayed log are both durable.
 //
-// openParts succeeds even if the disk rejects writes, for example because it is full. In that case s.Disk is in
+// openComponents succeeds even if the disk rejects writes, for example because it is full. In that case s.Disk is in
 // the failed state, and the store can still serve lookups.
-func (s *DB) openParts() (err error) {
+func (s *DB) openComponents() (err error) {
 	fs, dir := s.Disk, s.Config.Dir
 	indexDir := fs.PathJoin(dir, "postings")
 	secret := postings.Secret(keyset.SecretOf(s.Config.Secret))
@@ -197,7 +197,7 @@ func (s *DB) openParts() (err error) {
 	if s.Log, err = wal.Open(s.logConfig()); err != nil {
 		return inPart("log", err)
 	}
-	s.logged.Store(s.Log)
+	s.atomicLog.Store(s.Log)
 	if err := s.replayRows(); err != nil {
 		return err
 	}
@@ -232,7 +232,7 @@ func (s *DB) ForgetBlocks() { s.blocks.Reserve(int(s.blocks.MaxSize()))() }
 // time contains only changes that are already durable. Disk hides write errors from the log, so syncLog checks
 // Disk for a failure after syncing.
 func (s *DB) syncLog() error {
-	log := s.logged.Load()
+	log := s.atomicLog.Load()
 	if log == nil {
 		return nil
 	}
@@ -262,19 +262,19 @@ func (s *DB) syncLogIfAble() error {
 // noteDurable records that the log is durable below pos. The caller must have checked that no earlier sync failed.
 func (s *DB) noteDurable(pos wal.Pos) {
 	for {
-		safe := s.safe.Load()
-		if safe >= uint64(pos) || s.safe.CompareAndSwap(safe, uint64(pos)) {
+		safe := s.durablePos.Load()
+		if safe >= uint64(pos) || s.durablePos.CompareAndSwap(safe, uint64(pos)) {
 			return
 		}
 	}
 }
 
-// closeParts closes everything that openParts opened.
-func (s *DB) closeParts() error {
+// closeComponents closes everything that openComponents opened.
+func (s *DB) closeComponents() error {
 	var errs []error
 	defer func() {
 		s.Index, s.Rows, s.Log = nil, nil, nil
-		s.logged.Store(nil)
+		s.atomicLog.Store(nil)
 	}()
 	if s.Index != nil {
 		errs = append(errs, s.Index.Close())
@@ -292,19 +292,20 @@ func (s *DB) closeParts() error {
 // it returns the number of commits that were lost to the disk failure.
 func (s *DB) startIncarnation() (lost Seq) {
 	ctx, stop := context.WithCancel(context.Background())
-	s.stopTasks, lost = stop, s.Syncer.begin(ctx.Done())
+	s.stopTasks, lost = stop, s.Syncer.reset(ctx.Done())
 	s.running.Go(s.Syncer.run)
 	for _, t := range s.tasks {
-		s.running.Go(func() { s.perform(ctx, t) })
+		s.running.Go(func() { s.runTask(ctx, t) })
 	}
 	return lost
 }
 
-// stopIncarnation stops the syncer and the background tasks, and closes the databases. The caller must hold s.lifecycle.
+// stopIncarnation stops the syncer and the background tasks, and closes the databases. The caller must hold
+// s.lifecycle.
 func (s *DB) stopIncarnation() error {
 	s.stopTasks()
 	s.running.Wait()
-	return errors.Join(s.Syncer.snap.Close(), s.closeParts())
+	return errors.Join(s.Syncer.snap.Close(), s.closeComponents())
 }
 
 // loadCounts loads the totals and the state of the record ID allocator.
@@ -345,16 +346,16 @@ func (s *DB) Close() error {
 	return err
 }
 
-// Named prefixes an error with the name of the operation, and with the peer or ad that the operation concerns. The peer
-// or ad may be nil. Named returns nil if the error is nil.
-func Named(what string, of fmt.Stringer, err error) error {
+// Named prefixes an error with the operation and its subject, which is a peer, an ad or nil. It returns nil if err is
+// nil.
+func Named(operation string, subject fmt.Stringer, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case of == nil:
-		return fmt.Errorf("%s: %w", what, err)
+	case subject == nil:
+		return fmt.Errorf("%s: %w", operation, err)
 	}
-	return fmt.Errorf("%s %s: %w", what, of, err)
+	return fmt.Errorf("%s %s: %w", operation, subject, err)
 }
 
 func (s *DB) onFailure(err error) {

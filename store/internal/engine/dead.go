@@ -21,14 +21,16 @@ type deadSet struct {
 	pages atomic.Pointer[[]*deadPage] // copy-on-write
 	epoch atomic.Uint64               // incremented before IDs are added, so that readers can detect the change
 
-	// hold is a lock that prevents additions to the set. While a lookup has read-locked it, no IDs can be added.
-	hold sync.RWMutex
+	// additions is write-locked to add IDs. A lookup read-locks it to keep IDs from being added while the lookup runs.
+	additions sync.RWMutex
 	// Keep disables the Forget method, so that IDs stay in the set. It is set when a bulk load starts, because the load
 	// may still add postings for records that have since been removed.
 	Keep atomic.Bool
 }
 
-const deadPageIDs = 1 << 18 // the page list for a billion IDs is 30 KiB
+// deadPageIDs is the number of record IDs that one page of the bitmap covers. For a billion IDs, the slice of page
+// pointers takes 30 KiB.
+const deadPageIDs = 1 << 18
 
 type deadPage struct {
 	bits [deadPageIDs / 64]atomic.Uint64
@@ -51,13 +53,13 @@ func (d *deadSet) has(id uint64) bool {
 // alive implements postings.Config.Alive.
 func (d *deadSet) alive(id uint64) bool { return !d.has(id) }
 
-// add marks IDs as dead. It waits for any lookups that have read-locked d.hold.
+// add marks IDs as dead. It waits for any lookups that have read-locked d.additions.
 func (d *deadSet) add(ids []uint64) {
 	if len(ids) == 0 {
 		return
 	}
-	d.hold.Lock()
-	defer d.hold.Unlock()
+	d.additions.Lock()
+	defer d.additions.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.epoch.Add(1)
@@ -90,15 +92,15 @@ type Attempt struct {
 // Valid reports whether no record ID has been added to the dead set since the attempt started.
 func (a Attempt) Valid() bool { return a.set.epoch.Load() == a.epoch }
 
-// Retry calls the function read until that function returns true or an error. After a few attempts, Retry blocks
-// additions to the dead set until it returns. This delays syncs, but guarantees that the attempt is valid.
-func (d *deadSet) Retry(read func(Attempt) (done bool, err error)) error {
+// Retry calls readFn until it returns true or an error. After a few attempts, Retry keeps record IDs from being added
+// to the dead set while readFn runs. This delays syncs, but guarantees that the last attempt is valid.
+func (d *deadSet) Retry(readFn func(Attempt) (done bool, err error)) error {
 	for n := 1; ; n++ {
 		if n == maxAttempts {
-			d.hold.RLock()
-			defer d.hold.RUnlock()
+			d.additions.RLock()
+			defer d.additions.RUnlock()
 		}
-		done, err := read(Attempt{First: n == 1, set: d, epoch: d.epoch.Load()})
+		done, err := readFn(Attempt{First: n == 1, set: d, epoch: d.epoch.Load()})
 		if done || err != nil {
 			return err
 		}

@@ -58,8 +58,8 @@ func TestRetryUnderEndlessRemovals(t *testing.T) {
 		if a.First != (attempts == 1) {
 			t.Errorf("attempt %d: First is %v", attempts, a.First)
 		}
-		if d.hold.TryLock() { // otherwise add would block
-			d.hold.Unlock()
+		if d.additions.TryLock() { // otherwise add would block
+			d.additions.Unlock()
 			d.add([]uint64{uint64(attempts)})
 		}
 		return a.Valid(), nil
@@ -67,7 +67,7 @@ func TestRetryUnderEndlessRemovals(t *testing.T) {
 	if err != nil || attempts != maxAttempts {
 		t.Errorf("got %d attempts and error %v, want %d and nil", attempts, err, maxAttempts)
 	}
-	if !d.hold.TryLock() {
+	if !d.additions.TryLock() {
 		t.Error("IDs are still kept from becoming dead after Retry")
 	}
 }

@@ -32,24 +32,24 @@ type syncer struct {
 	syncMu   sync.Mutex // serializes syncs
 	followed uint64     // all frontends that copy the index keys have the keys numbered below this; guarded by syncMu
 
-	seq      Seq // last commit; guarded by DB.txMu
-	unsynced atomic.Int64
-	kick     chan struct{}   // requests an immediate sync
-	hasten   chan struct{}   // like the kick channel, but limited to one sync per hastenEvery
-	quit     <-chan struct{} // closed when the databases are about to be closed or reopened
+	seq         Seq // last commit; guarded by DB.txMu
+	unsynced    atomic.Int64
+	syncNow     chan struct{}   // requests an immediate sync
+	syncShortly chan struct{}   // like syncNow, but limited to one sync per minSyncInterval
+	quit        <-chan struct{} // closed when the databases are about to be closed or reopened
 
-	mu      sync.RWMutex
-	durable Seq
-	waiting time.Time     // time of the oldest commit not covered by a started sync; zero if none
-	syncing time.Time     // time of the oldest commit covered by the running sync; zero if none
-	moved   chan struct{} // closed and replaced when the durable field advances
-	stopped bool          // the store is closed, so no further commit will become durable
-	disk    *Disk         // the file system that the open databases use
-	lost    span          // smallest range of sequence numbers that includes all commits lost to disk failures
+	mu             sync.RWMutex
+	durable        Seq
+	waiting        time.Time     // time of the oldest commit not covered by a started sync; zero if none
+	syncing        time.Time     // time of the oldest commit covered by the running sync; zero if none
+	durableChanged chan struct{} // closed and replaced when y.durable advances
+	stopped        bool          // the store is closed, so no further commit will become durable
+	disk           *Disk         // the file system that the open databases use
+	lost           span          // smallest range of sequence numbers that includes all commits lost to disk failures
 
-	snapMu sync.RWMutex     // guards snap
-	snap   *pebble.Snapshot // snapshot of the rows that are durable
-	dying  []dying          // IDs removed by commits that are not durable yet
+	snapMu          sync.RWMutex     // guards snap
+	snap            *pebble.Snapshot // snapshot of the rows that are durable
+	pendingRemovals []pendingRemoval // IDs removed by commits that are not durable yet
 }
 
 // Seq is the sequence number of a commit. It starts at 1 after each Open.
@@ -58,21 +58,22 @@ type Seq uint64
 // span is the range of commits with from < Seq ≤ to.
 type span struct{ from, to Seq }
 
-// dying lists the record IDs that commit seq removes. They are added to the dead set when that commit is durable.
-type dying struct {
+// pendingRemoval lists the record IDs that commit seq removes. They are added to the dead set when that commit is
+// durable.
+type pendingRemoval struct {
 	seq Seq
 	ids []uint64
 }
 
-// begin resets the syncer after the databases have been opened or reopened, when their entire state is durable. It
+// reset resets the syncer after the databases have been opened or reopened, when their entire state is durable. It
 // returns the number of commits that a disk failure lost before the reopening. The sequence numbers of those commits
 // are not reused.
-func (y *syncer) begin(quit <-chan struct{}) (lost Seq) {
+func (y *syncer) reset(quit <-chan struct{}) (lost Seq) {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	y.disk, y.snap, y.quit = y.s.Disk, y.s.Rows.NewSnapshot(), quit
 	y.unsynced.Store(0)
-	y.dying, y.waiting, y.syncing = nil, time.Time{}, time.Time{}
+	y.pendingRemovals, y.waiting, y.syncing = nil, time.Time{}, time.Time{}
 	lost = y.seq - y.durable
 	if lost > 0 {
 		if y.lost.to == 0 {
@@ -81,8 +82,8 @@ func (y *syncer) begin(quit <-chan struct{}) (lost Seq) {
 		y.lost.to = y.seq
 	}
 	y.durable = y.seq
-	close(y.moved)
-	y.moved = make(chan struct{})
+	close(y.durableChanged)
+	y.durableChanged = make(chan struct{})
 	return lost
 }
 
@@ -91,22 +92,22 @@ func (y *syncer) begin(quit <-chan struct{}) (lost Seq) {
 // those commits stopped waiting long ago. The caller must hold y.mu.
 func (y *syncer) wasLost(seq Seq) bool { return y.lost.from < seq && seq <= y.lost.to }
 
-// hastenEvery is the minimum interval between syncs triggered by SyncShortly.
-const hastenEvery = 50 * time.Millisecond
+// minSyncInterval is the minimum interval between syncs triggered by SyncShortly.
+const minSyncInterval = 50 * time.Millisecond
 
 func (y *syncer) run() {
 	tick := time.Tick(y.s.Config.SyncEvery)
-	hasten, rested := y.hasten, (<-chan time.Time)(nil)
+	hasten, rested := y.syncShortly, (<-chan time.Time)(nil)
 	for {
 		select {
 		case <-y.quit:
 			return
 		case <-tick:
-		case <-y.kick:
+		case <-y.syncNow:
 		case <-hasten:
-			hasten, rested = nil, time.After(hastenEvery)
+			hasten, rested = nil, time.After(minSyncInterval)
 		case <-rested:
-			hasten = y.hasten
+			hasten = y.syncShortly
 			continue
 		}
 		_ = y.s.Space.Admit(0) // detect freed disk space even when no Put is running
@@ -119,21 +120,21 @@ func (y *syncer) run() {
 	}
 }
 
-// wrote records that n bytes were appended to the log, and triggers a sync if SyncBytes is reached.
-func (y *syncer) wrote(n int) {
+// noteWrite records that n bytes were appended to the log, and triggers a sync if SyncBytes is reached.
+func (y *syncer) noteWrite(n int) {
 	if y.unsynced.Add(int64(n)) >= y.s.Config.SyncBytes {
-		wait.Wake(y.kick)
+		wait.Wake(y.syncNow)
 	}
 }
 
-// committed assigns a sequence number to a commit that was just applied. The argument dead lists the record IDs that
-// the commit removes, which are added to the dead set once the commit is durable. The caller must hold DB.txMu.
-func (y *syncer) committed(dead []uint64) Seq {
+// noteCommit assigns a sequence number to a commit that was just applied. The commit's removedIDs are added to the dead
+// set once the commit is durable. The caller must hold DB.txMu.
+func (y *syncer) noteCommit(removedIDs []uint64) Seq {
 	y.seq++
 	y.mu.Lock()
 	defer y.mu.Unlock()
-	if len(dead) > 0 {
-		y.dying = append(y.dying, dying{y.seq, dead})
+	if len(removedIDs) > 0 {
+		y.pendingRemovals = append(y.pendingRemovals, pendingRemoval{y.seq, removedIDs})
 	}
 	if y.waiting.IsZero() {
 		y.waiting = time.Now()
@@ -190,11 +191,11 @@ func (y *syncer) publish(seq Seq, snap *pebble.Snapshot) *pebble.Snapshot {
 		y.s.Metrics.durableSeconds.Observe(time.Since(y.syncing).Seconds())
 	}
 	y.durable, y.syncing = seq, time.Time{}
-	close(y.moved)
-	y.moved = make(chan struct{})
-	for len(y.dying) > 0 && y.dying[0].seq <= seq {
-		y.s.Dead.add(y.dying[0].ids)
-		y.dying = y.dying[1:]
+	close(y.durableChanged)
+	y.durableChanged = make(chan struct{})
+	for len(y.pendingRemovals) > 0 && y.pendingRemovals[0].seq <= seq {
+		y.s.Dead.add(y.pendingRemovals[0].ids)
+		y.pendingRemovals = y.pendingRemovals[1:]
 	}
 	return old
 }
@@ -204,7 +205,7 @@ func (y *syncer) stop() {
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	y.stopped = true
-	close(y.moved)
+	close(y.durableChanged)
 }
 
 // lag returns the age of the oldest commit that is not durable, or 0 if there is none.
@@ -238,7 +239,7 @@ func (c *Store) WaitDurable(ctx context.Context, seq Seq) error {
 	y := c.s.Syncer
 	for {
 		y.mu.RLock()
-		durable, lost, stopped, moved, disk := y.durable, y.wasLost(seq), y.stopped, y.moved, y.disk
+		durable, lost, stopped, moved, disk := y.durable, y.wasLost(seq), y.stopped, y.durableChanged, y.disk
 		y.mu.RUnlock()
 		if lost {
 			return fmt.Errorf("commit %d was lost: %w", seq, ErrFailed)
@@ -262,14 +263,14 @@ func (c *Store) WaitDurable(ctx context.Context, seq Seq) error {
 }
 
 // SyncSoon implements store.Store.SyncSoon.
-func (c *Store) SyncSoon() { wait.Wake(c.s.Syncer.kick) }
+func (c *Store) SyncSoon() { wait.Wake(c.s.Syncer.syncNow) }
 
 // SyncShortly implements store.Store.SyncShortly.
-func (c *Store) SyncShortly() { wait.Wake(c.s.Syncer.hasten) }
+func (c *Store) SyncShortly() { wait.Wake(c.s.Syncer.syncShortly) }
 
 // Flush implements store.Store.Flush.
 func (c *Store) Flush() error {
-	// A recovery replaces c.s.Log, so the field is read in a closure, which runs only when Write holds the lock.
+	// A recovery replaces c.s.Log, so read it only inside Write, which keeps a recovery from running.
 	return c.s.Write("flush store", nil, func() error { return c.s.Log.Flush() })
 }
 

@@ -32,13 +32,13 @@ import (
 // written later can be reported as durable.
 //
 // A store may stay in the failed state for a long time, and compactions that write to memory would eventually exhaust
-// the memory. The pause method therefore blocks compactions, and endPause makes them fail.
+// the memory. pauseCompactions therefore blocks compactions, and endPause makes them fail.
 //
 // Disk does not wrap ReuseForWrite or OpenReadWrite. Pebble never calls them here, because it runs without its
 // own log and without a shared cache.
 type Disk struct {
 	vfs.FS
-	after  *vfs.MemFS // in-memory file system for the files created after the failure
+	memFS  *vfs.MemFS // in-memory file system for the files created after the failure
 	cause  atomic.Pointer[error]
 	failed chan struct{} // closed on the first failure
 	onFail func(error)
@@ -46,28 +46,28 @@ type Disk struct {
 	// must be durable in the log first.
 	beforeTable func() error
 
-	paused     chan struct{} // closed by the pause method
+	paused     chan struct{} // closed by pauseCompactions
 	pauseEnded chan struct{} // closed by endPause
 	free       sync.Once
 }
 
 func newFailStop(fs vfs.FS, onFail func(error)) *Disk {
-	return &Disk{FS: fs, after: vfs.NewMem(), failed: make(chan struct{}), onFail: onFail,
+	return &Disk{FS: fs, memFS: vfs.NewMem(), failed: make(chan struct{}), onFail: onFail,
 		paused: make(chan struct{}), pauseEnded: make(chan struct{})}
 }
 
-// pause blocks compactions after a failure. It must be called at most once.
-func (f *Disk) pause() { close(f.paused) }
+// pauseCompactions blocks compactions after a failure. It must be called at most once.
+func (f *Disk) pauseCompactions() { close(f.paused) }
 
 // endPause makes all blocked and future compactions fail.
 func (f *Disk) endPause() { f.free.Do(func() { close(f.pauseEnded) }) }
 
-// errReleased aborts a compaction in a failed store.
-var errReleased = fmt.Errorf("%w: compaction was abandoned", ErrFailed)
+// errCompactionAborted aborts a compaction in a failed store.
+var errCompactionAborted = fmt.Errorf("%w: compaction was abandoned", ErrFailed)
 
 // waitWhilePaused returns nil if compactions are not paused. Otherwise it blocks until endPause is called, and returns
-// errReleased. It sleeps briefly before returning, because Pebble retries a failed compaction immediately and would
-// spin.
+// errCompactionAborted. It sleeps briefly before returning, because Pebble retries a failed compaction immediately and
+// would spin.
 func (f *Disk) waitWhilePaused() error {
 	select {
 	case <-f.paused:
@@ -76,7 +76,7 @@ func (f *Disk) waitWhilePaused() error {
 	}
 	<-f.pauseEnded
 	time.Sleep(releasePause)
-	return errReleased
+	return errCompactionAborted
 }
 
 const releasePause = 5 * time.Millisecond
@@ -119,19 +119,19 @@ func (f *Disk) createAfter(name string, category vfs.DiskWriteCategory) (vfs.Fil
 			return nil, err
 		}
 	}
-	if err := f.after.MkdirAll(filepath.Dir(name), 0o755); err != nil {
+	if err := f.memFS.MkdirAll(filepath.Dir(name), 0o755); err != nil {
 		return nil, err
 	}
-	file, err := f.after.Create(name, category)
+	file, err := f.memFS.Create(name, category)
 	if err != nil || !isCompaction(category) {
 		return file, err
 	}
 	return f.wrap(file, name, category), nil
 }
 
-// try runs an operation that modifies the disk, and reports whether it succeeded. It skips the operation if the
+// tryWrite runs an operation that modifies the disk, and reports whether it succeeded. It skips the operation if the
 // disk has already failed, and marks the disk as failed if the operation fails.
-func (f *Disk) try(op, name string, do func() error) (done bool) {
+func (f *Disk) tryWrite(op, name string, do func() error) (done bool) {
 	if f.stopped() {
 		return false
 	}
@@ -148,7 +148,7 @@ func (f *Disk) wrap(file vfs.File, name string, category vfs.DiskWriteCategory) 
 
 func (f *Disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if isTable(name) && f.beforeTable != nil {
-		f.try("sync log before", name, f.beforeTable)
+		f.tryWrite("sync log before", name, f.beforeTable)
 	}
 	if !f.stopped() {
 		file, err := f.FS.Create(name, category)
@@ -174,7 +174,7 @@ func isManifest(name string) bool {
 
 func (f *Disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if f.stopped() {
-		if file, err := f.after.Open(name, opts...); err == nil {
+		if file, err := f.memFS.Open(name, opts...); err == nil {
 			return file, nil
 		}
 	}
@@ -196,7 +196,7 @@ func (f *Disk) OpenDir(name string) (vfs.File, error) {
 
 func (f *Disk) Remove(name string) error {
 	if f.stopped() {
-		_ = f.after.Remove(name)
+		_ = f.memFS.Remove(name)
 		return nil
 	}
 	return f.FS.Remove(name) // not fatal: the next Open deletes leftover files
@@ -210,8 +210,8 @@ func (f *Disk) RemoveAll(name string) error {
 }
 
 func (f *Disk) Rename(oldname, newname string) error {
-	if !f.try("rename", oldname, func() error { return f.FS.Rename(oldname, newname) }) {
-		_ = f.after.Rename(oldname, newname)
+	if !f.tryWrite("rename", oldname, func() error { return f.FS.Rename(oldname, newname) }) {
+		_ = f.memFS.Rename(oldname, newname)
 	}
 	return nil
 }
@@ -224,7 +224,7 @@ func (f *Disk) Link(oldname, newname string) error {
 		}
 		f.stop("link", oldname, err)
 	}
-	// The copy goes to memory; it is needed because Pebble will read the table that it ingests.
+	// Pebble will read the table under its new name, so copy the table to the in-memory file system.
 	return vfs.Copy(f, oldname, newname)
 }
 
@@ -241,15 +241,15 @@ func (f *Disk) Lock(name string) (io.Closer, error) {
 }
 
 func (f *Disk) MkdirAll(dir string, perm os.FileMode) error {
-	if f.try("make", dir, func() error { return f.FS.MkdirAll(dir, perm) }) {
+	if f.tryWrite("make", dir, func() error { return f.FS.MkdirAll(dir, perm) }) {
 		return nil
 	}
-	return f.after.MkdirAll(dir, perm)
+	return f.memFS.MkdirAll(dir, perm)
 }
 
 func (f *Disk) Stat(name string) (vfs.FileInfo, error) {
 	if f.stopped() {
-		if info, err := f.after.Stat(name); err == nil {
+		if info, err := f.memFS.Stat(name); err == nil {
 			return info, nil
 		}
 	}

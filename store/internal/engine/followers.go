@@ -22,17 +22,17 @@ var ErrKeysGone = errors.New("fingerprints are no longer retained")
 const KeysLease = 2 * time.Second
 
 const (
-	maxFollowers   = 256
-	maxFollower    = 64      // maximum length of a follower's name, in bytes
-	forgetFollower = 5       // number of lease periods after which an unresponsive follower is dropped
-	maxTail        = 4 << 20 // maximum number of keys retained
-	tailChunk      = 1 << 16 // number of keys per allocation
+	maxFollowers         = 256
+	maxFollowerNameBytes = 64      // maximum length of a follower's name, in bytes
+	followerExpiryLeases = 5       // number of lease periods after which an unresponsive follower is dropped
+	maxTail              = 4 << 20 // maximum number of keys retained
+	tailChunk            = 1 << 16 // number of keys per allocation
 	// keepTail is how long keys are retained after the last request from any follower. A frontend that restarts
 	// within this time can resume where it stopped.
-	keepTail = 10 * time.Minute
-	maxReply = 256 << 10
-	soonKeys = 64 << 10 // when this many new keys are waiting, they are sent immediately
-	// Maximum delay for a batch of fewer than soonKeys keys, unless a sync is waiting for the batch.
+	keepTail     = 10 * time.Minute
+	maxReply     = 256 << 10
+	keyBatchSize = 64 << 10 // when this many new keys are waiting, they are sent immediately
+	// Maximum delay for a batch of fewer than keyBatchSize keys, unless a sync is waiting for the batch.
 	keysWait = 500 * time.Millisecond
 )
 
@@ -123,16 +123,16 @@ type tail struct {
 	ring        [maxTail / tailChunk]*[tailChunk]uint64
 	urgent      uint64 // a sync is waiting for followers to get the keys numbered below this
 	followers   map[string]*follower
-	heard       time.Time     // time of the last request from any follower
+	lastRequest time.Time     // time of the last request from any follower
 	closed      bool          // the store is closing, so waitForRoom returns without waiting
-	changed     chan struct{} // closed and replaced by the wake method
+	changed     chan struct{} // closed and replaced by wakeWaiters
 }
 
 type follower struct {
-	has   uint64    // the follower has acknowledged all keys numbered below this
-	sent  uint64    // all keys numbered below this have been sent
-	until time.Time // expiry of the follower's lease
-	heard time.Time
+	acked       uint64    // the follower has acknowledged all keys numbered below this
+	sent        uint64    // all keys numbered below this have been sent
+	leaseExpiry time.Time // expiry of the follower's lease
+	heard       time.Time
 }
 
 // count returns the number of followers that have a valid lease.
@@ -140,7 +140,7 @@ func (t *tail) count(now time.Time) (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, f := range t.followers {
-		if now.Before(f.until) {
+		if now.Before(f.leaseExpiry) {
 			n++
 		}
 	}
@@ -151,8 +151,8 @@ func newTail() *tail {
 	return &tail{epoch: rand.Text(), followers: make(map[string]*follower), changed: make(chan struct{})}
 }
 
-// wake makes the follow, await and waitForRoom methods recheck their conditions. The caller must hold t.mu.
-func (t *tail) wake() {
+// wakeWaiters wakes all goroutines in waitForChange, so that they recheck their conditions. The caller must hold t.mu.
+func (t *tail) wakeWaiters() {
 	close(t.changed)
 	t.changed = make(chan struct{})
 }
@@ -180,7 +180,7 @@ func (t *tail) add(hs []postings.Hash) {
 	defer t.mu.Unlock()
 	before := t.next
 	t.next += uint64(len(hs))
-	if len(t.followers) == 0 && time.Since(t.heard) > keepTail {
+	if len(t.followers) == 0 && time.Since(t.lastRequest) > keepTail {
 		t.first = t.next
 		clear(t.ring[:])
 		return
@@ -189,8 +189,8 @@ func (t *tail) add(hs []postings.Hash) {
 		*t.key(before + uint64(i)) = hs[i].Prefix()
 	}
 	t.first = t.next - min(t.next-t.first, maxTail)
-	if before/soonKeys != t.next/soonKeys {
-		t.wake()
+	if before/keyBatchSize != t.next/keyBatchSize {
+		t.wakeWaiters()
 	}
 }
 
@@ -217,8 +217,8 @@ func (t *tail) keysGoneError(from uint64) error {
 
 // join registers a follower at the given offset. The caller must hold t.mu.
 func (t *tail) join(name string, at uint64) error {
-	if name == "" || len(name) > maxFollower {
-		return fmt.Errorf("a follower's name must have 1 to %d bytes: %w", maxFollower, rows.ErrInvalid)
+	if name == "" || len(name) > maxFollowerNameBytes {
+		return fmt.Errorf("a follower's name must have 1 to %d bytes: %w", maxFollowerNameBytes, rows.ErrInvalid)
 	}
 	t.dropIdle(time.Now())
 	f := t.followers[name]
@@ -229,15 +229,15 @@ func (t *tail) join(name string, at uint64) error {
 		f = &follower{}
 		t.followers[name] = f
 	}
-	// Keep any existing lease, because the follower may still be relying on it.
-	t.heard = time.Now()
-	f.has, f.sent, f.heard = at, at, t.heard
+	// A follower that registers again keeps its lease, because it may still be relying on that lease.
+	t.lastRequest = time.Now()
+	f.acked, f.sent, f.heard = at, at, t.lastRequest
 	return nil
 }
 
 // dropIdle drops followers that have stopped polling. The caller must hold t.mu.
 func (t *tail) dropIdle(now time.Time) {
-	maps.DeleteFunc(t.followers, func(_ string, f *follower) bool { return now.Sub(f.heard) > forgetFollower*KeysLease })
+	maps.DeleteFunc(t.followers, func(_ string, f *follower) bool { return now.Sub(f.heard) > followerExpiryLeases*KeysLease })
 }
 
 func (t *tail) follow(ctx context.Context, name string, from uint64) ([]uint64, time.Duration, error) {
@@ -245,16 +245,16 @@ func (t *tail) follow(ctx context.Context, name string, from uint64) ([]uint64, 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f := t.followers[name]
-	if f == nil || from < t.first || from > t.next || from < f.has {
+	if f == nil || from < t.first || from > t.next || from < f.acked {
 		return nil, 0, t.keysGoneError(from)
 	}
 	confirmed := from == f.sent
-	f.has, f.heard = from, time.Now()
-	t.heard = f.heard
+	f.acked, f.heard = from, time.Now()
+	t.lastRequest = f.heard
 	t.dropIdle(f.heard)
-	t.wake()
-	for waiting := true; waiting && (from >= t.urgent || from == t.next) && t.next-from < soonKeys; {
-		waiting = t.wait(time.Until(end), ctx.Done()) && time.Now().Before(end)
+	t.wakeWaiters()
+	for waiting := true; waiting && (from >= t.urgent || from == t.next) && t.next-from < keyBatchSize; {
+		waiting = t.waitForChange(time.Until(end), ctx.Done()) && time.Now().Before(end)
 	}
 	if err := ctx.Err(); err != nil {
 		return nil, 0, err
@@ -270,7 +270,7 @@ func (t *tail) follow(ctx context.Context, name string, from uint64) ([]uint64, 
 	if !confirmed || f.sent != t.next {
 		return keys, 0, nil
 	}
-	f.until = f.heard.Add(KeysLease)
+	f.leaseExpiry = f.heard.Add(KeysLease)
 	return keys, KeysLease, nil
 }
 
@@ -286,8 +286,8 @@ func (t *tail) await(before uint64, quit <-chan struct{}) bool {
 		now := time.Now()
 		left := time.Duration(0)
 		for _, f := range t.followers {
-			if f.has < before {
-				left = max(left, f.until.Sub(now))
+			if f.acked < before {
+				left = max(left, f.leaseExpiry.Sub(now))
 			}
 		}
 		if left <= 0 {
@@ -295,9 +295,9 @@ func (t *tail) await(before uint64, quit <-chan struct{}) bool {
 		}
 		if before > t.urgent {
 			t.urgent = before
-			t.wake()
+			t.wakeWaiters()
 		}
-		if !t.wait(left, quit) {
+		if !t.waitForChange(left, quit) {
 			return false
 		}
 	}
@@ -313,9 +313,9 @@ func (t *tail) waitForRoom(quit <-chan struct{}) {
 		again = false
 		t.dropIdle(time.Now())
 		for _, f := range t.followers {
-			again = again || t.next-f.has > maxTail/2
+			again = again || t.next-f.acked > maxTail/2
 		}
-		again = again && t.wait(KeysLease, quit)
+		again = again && t.waitForChange(KeysLease, quit)
 	}
 }
 
@@ -324,18 +324,18 @@ func (t *tail) close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.closed = true
-	t.wake()
+	t.wakeWaiters()
 }
 
-// wait releases t.mu until the wake method is called or the given duration has elapsed. It returns false if the quit
+// waitForChange releases t.mu until wakeWaiters is called or the timeout has elapsed. It returns false if the quit
 // channel is closed.
-func (t *tail) wait(most time.Duration, quit <-chan struct{}) bool {
+func (t *tail) waitForChange(timeout time.Duration, quit <-chan struct{}) bool {
 	changed := t.changed
 	t.mu.Unlock()
 	defer t.mu.Lock()
 	select {
 	case <-changed:
-	case <-time.After(most):
+	case <-time.After(timeout):
 	case <-quit:
 		return false
 	}

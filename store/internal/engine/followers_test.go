@@ -97,7 +97,7 @@ func TestKeysAreKeptForFollowersOnly(t *testing.T) {
 			t.Fatal(err)
 		}
 		delete(tail.followers, "c")
-		tail.heard = time.Now().Add(-keepTail - time.Second)
+		tail.lastRequest = time.Now().Add(-keepTail - time.Second)
 		if tail.add(hs); chunksOf(tail) != 0 {
 			t.Errorf("%d chunks are kept for nobody", chunksOf(tail))
 		}

@@ -92,14 +92,14 @@ func readFormat(fsys vfs.FS, dir string) (int, error) {
 }
 
 // raiseFormat updates the format file to FormatNumber, so that older versions cannot open a directory that this version
-// is about to modify. The update prevents a rollback, so raiseFormat first calls the function check. If the check
-// fails, the file is left unchanged.
-func raiseFormat(fsys vfs.FS, dir string, check func() error) error {
+// is about to modify. The update prevents a rollback, so raiseFormat first calls checkFn. If the check fails, the file
+// is left unchanged.
+func raiseFormat(fsys vfs.FS, dir string, checkFn func() error) error {
 	number, err := readFormat(fsys, dir)
 	if err != nil || number == FormatNumber {
 		return err
 	}
-	if err := check(); err != nil {
+	if err := checkFn(); err != nil {
 		return err
 	}
 	return WriteFormat(fsys, dir)
@@ -123,8 +123,8 @@ const lockPatience = 3 * time.Second
 
 // LockDir locks a data directory. It returns ErrInUse if this process already holds the lock, or if another process
 // still holds the lock after the given timeout.
-func LockDir(fsys vfs.FS, dir string, patience time.Duration) (*pebble.Lock, error) {
-	for start := time.Now(); ; time.Sleep(min(50*time.Millisecond, patience-time.Since(start))) {
+func LockDir(fsys vfs.FS, dir string, timeout time.Duration) (*pebble.Lock, error) {
+	for start := time.Now(); ; time.Sleep(min(50*time.Millisecond, timeout-time.Since(start))) {
 		lock, err := pebble.LockDirectory(dir, fsys)
 		if err == nil {
 			return lock, nil
@@ -133,7 +133,7 @@ func LockDir(fsys vfs.FS, dir string, patience time.Duration) (*pebble.Lock, err
 		if !held && !errors.Is(err, syscall.EAGAIN) {
 			return nil, fmt.Errorf("lock store %s: %w", dir, err)
 		}
-		if held || time.Since(start) >= patience {
+		if held || time.Since(start) >= timeout {
 			return nil, fmt.Errorf("lock store %s: %w (%w)", dir, ErrInUse, err)
 		}
 	}

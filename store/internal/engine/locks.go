@@ -47,12 +47,12 @@ func (s *DB) EnterWrite() error {
 func (s *DB) Exit() { s.lifecycle.RUnlock() }
 
 // Write runs fn between EnterWrite and Exit, and wraps its error with Named.
-func (s *DB) Write(what string, of fmt.Stringer, fn func() error) error {
+func (s *DB) Write(operation string, subject fmt.Stringer, fn func() error) error {
 	if err := s.EnterWrite(); err != nil {
 		return err
 	}
 	defer s.Exit()
-	return Named(what, of, fn())
+	return Named(operation, subject, fn())
 }
 
 // WithoutTruncation calls fn while the log cannot be truncated, and returns the error of fn. It first waits for any

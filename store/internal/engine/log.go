@@ -32,12 +32,12 @@ const (
 	hashesPerFrame = 1 << 18
 )
 
-// errLogLacks means that the log cannot be replayed on top of the sstables, because it starts too late or ends too
+// errLogIncomplete means that the log cannot be replayed on top of the sstables, because it starts too late or ends too
 // early.
-var errLogLacks = fmt.Errorf("files are missing or truncated: %w", rows.ErrCorrupt)
+var errLogIncomplete = fmt.Errorf("files are missing or truncated: %w", rows.ErrCorrupt)
 
 func (s *DB) logConfig() wal.Config {
-	cfg := wal.Config{FS: s.Disk, Dir: s.Disk.PathJoin(s.Config.Dir, logDir), Before: wal.Pos(s.safe.Load()),
+	cfg := wal.Config{FS: s.Disk, Dir: s.Disk.PathJoin(s.Config.Dir, logDir), Before: wal.Pos(s.durablePos.Load()),
 		SegmentBytes: min(s.Config.LogBytes/logSegments, 64<<20), Logger: s.Config.Logger}
 	if s.damaged != nil {
 		cfg.Dir += newLog
@@ -73,7 +73,7 @@ func (s *DB) LogPostings(id uint64, hs []postings.Hash) error {
 		if err := s.putLogged(id, head[:], frame); err != nil {
 			return err
 		}
-		s.Syncer.wrote(len(frame) * len(postings.Hash{}))
+		s.Syncer.noteWrite(len(frame) * len(postings.Hash{}))
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (s *DB) putLogged(id uint64, head []byte, hs []postings.Hash) error {
 		return err
 	}
 	err = s.Index.Put(uint64(pos), id, hs)
-	s.Watches.put(hs) // even a failed Index.Put may have added some postings
+	s.Watches.countPostings(hs) // even a failed Index.Put may have added some postings
 	if err != nil {
 		return err
 	}
@@ -109,7 +109,7 @@ func (s *DB) LoadPostings(ps []postings.Posting) (number uint64, err error) {
 	for i := range ps {
 		hs[i] = ps[i].Hash
 	}
-	s.Watches.put(hs)
+	s.Watches.countPostings(hs)
 	s.tail.add(hs)
 	return number, s.Disk.Err()
 }
@@ -153,7 +153,7 @@ func (s *DB) replayRows() (err error) {
 	case inTables == 0 && errors.Is(err, wal.ErrMissing), s.rowSeq == 0 && s.damaged != nil:
 		return inPart("rows", fmt.Errorf("all tables are missing: %w", rows.ErrCorrupt))
 	case err == nil && missing && s.damaged == nil:
-		return inPart("log", errLogLacks)
+		return inPart("log", errLogIncomplete)
 	}
 	return err
 }
@@ -185,7 +185,7 @@ func (s *DB) replay(from wal.Pos, fn func(pos wal.Pos, kind byte, payload []byte
 	}
 	err := s.Log.Replay(from, fn)
 	if errors.Is(err, wal.ErrMissing) {
-		err = errors.Join(errLogLacks, err)
+		err = errors.Join(errLogIncomplete, err)
 	}
 	return inPart("log", err)
 }

@@ -24,7 +24,7 @@ type storeMetrics struct {
 	durableSeconds   prometheus.Histogram
 	followSeconds    prometheus.Histogram
 
-	Hits, Misses, FindErrors prometheus.Counter // the counters of the finds vector, one for each result label
+	Hits, Misses, FindErrors prometheus.Counter // the children of m.finds, one for each value of the result label
 
 	*prometheus.Registry // contains these metrics and those of the layers above
 }

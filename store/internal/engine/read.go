@@ -121,10 +121,10 @@ func NewCursor(r pebble.Reader, prefix byte) (*Cursor, error) {
 	return &Cursor{it}, err
 }
 
-// Get returns the value of a row, or nil if it does not exist. If the argument near is true, Get steps the iterator
-// forward instead of seeking. In that case the key must not be less than the key of the previous call.
-func (c *Cursor) Get(key []byte, near bool) ([]byte, error) {
-	if !near {
+// Get returns the value of a row, or nil if it does not exist. If stepForward is true, Get advances the iterator
+// instead of seeking. In that case the key must not be less than the key of the previous call.
+func (c *Cursor) Get(key []byte, stepForward bool) ([]byte, error) {
+	if !stepForward {
 		c.it.SeekGE(key)
 	}
 	for valid := c.it.Valid(); valid; valid = c.it.Next() {

@@ -30,10 +30,10 @@ import (
 // not durable is treated as lost, and WaitDurable returns ErrFailed for it from then on.
 
 const (
-	// healMin and healMax are the bounds of the backoff between recovery attempts. Without the minimum, a disk that
-	// fails again immediately would keep the indexer busy with constant recoveries.
-	healMin = time.Second
-	healMax = 30 * time.Second
+	// minRecoveryBackoff and maxRecoveryBackoff are the bounds of the backoff between recovery attempts. Without the
+	// minimum, a disk that fails again immediately would keep the indexer busy with constant recoveries.
+	minRecoveryBackoff = time.Second
+	maxRecoveryBackoff = 30 * time.Second
 	// probeBytes is the size of the file that is written to test a failed disk. It exceeds the size of a single write
 	// to the log.
 	probeBytes = 1 << 20
@@ -47,9 +47,9 @@ func (c *Store) Recovered() <-chan struct{} {
 	return c.s.recovered
 }
 
-// watch recovers the store after each disk failure, until ctx is done. The backoff continues to grow if the
+// recoveryLoop recovers the store after each disk failure, until ctx is done. The backoff continues to grow if the
 // disk fails again soon after a recovery.
-func (s *DB) watch(ctx context.Context) {
+func (s *DB) recoveryLoop(ctx context.Context) {
 	delay, last := s.Config.HealMin, time.Time{}
 	for {
 		select {
@@ -61,7 +61,7 @@ func (s *DB) watch(ctx context.Context) {
 		if start.Sub(last) > s.Config.HealMax {
 			delay = s.Config.HealMin
 		}
-		s.pause()
+		s.quiesce()
 		var reopens wait.Streak
 		for !wait.For(ctx, delay) || !s.tryRecovery(cause, &reopens) {
 			if ctx.Err() != nil {
@@ -76,25 +76,25 @@ func (s *DB) watch(ctx context.Context) {
 	}
 }
 
-// pause quiesces a failed store, so that it only serves lookups.
+// quiesce stops all work in a failed store, so that it only serves lookups.
 //
 // It first halts the index, which releases blocked Puts. It then acquires txMu to wait for the running transaction; no
-// new one can start on a failed disk. At that point no writer is waiting for a compaction, so pause can safely block
+// new one can start on a failed disk. At that point no writer is waiting for a compaction, so quiesce can safely block
 // compactions. If compactions continued, they could write gigabytes of output to memory.
-func (s *DB) pause() {
+func (s *DB) quiesce() {
 	s.Index.Halt()
 	s.txMu.Lock()
 	//lint:ignore SA2001 the last holder of txMu has left, and Begin lets none in
 	s.txMu.Unlock()
-	s.Disk.pause()
+	s.Disk.pauseCompactions()
 }
 
 // UntilFailure is like the Write method, but for long-running work: it cancels the work's context if the disk fails.
 //
 // Any method that waits for a compaction must use UntilFailure. Otherwise there would be a deadlock, because
 // compactions are blocked in a failed store, and recovery waits for all methods to return.
-func (s *DB) UntilFailure(ctx context.Context, what string, work func(context.Context) error) error {
-	return s.Write(what, nil, func() error {
+func (s *DB) UntilFailure(ctx context.Context, operation string, work func(context.Context) error) error {
+	return s.Write(operation, nil, func() error {
 		ctx, cancel := context.WithCancelCause(ctx)
 		defer cancel(nil)
 		disk := s.Disk
@@ -153,14 +153,14 @@ func (s *DB) reopen(cause error) error {
 		return err
 	}
 	s.Disk = s.NewDisk()
-	if err := errors.Join(s.openParts(), s.Disk.Err()); err != nil {
-		return errors.Join(err, s.closeParts())
+	if err := errors.Join(s.openComponents(), s.Disk.Err()); err != nil {
+		return errors.Join(err, s.closeComponents())
 	}
 	lost := s.startIncarnation()
 	s.down = nil
 	s.Incarnation++
 	s.Changes.Add(2) // invalidate cached reads, because commits may have been lost
-	s.ProviderVersions.changeAll()
+	s.ProviderVersions.invalidateAll()
 	close(s.recovered)
 	s.recovered = make(chan struct{})
 	s.Metrics.failed.Set(0)

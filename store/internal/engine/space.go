@@ -17,10 +17,10 @@ import (
 const (
 	spaceParts = 64
 	spaceEvery = 250 * time.Millisecond
-	// spaceSlack provides hysteresis. After space has run low, an extra 1/spaceSlack of the reserve must be
-	// free before content is accepted again. Otherwise the state would flip whenever an sstable is created or
+	// hysteresisDivisor provides hysteresis. After space has run low, an extra 1/hysteresisDivisor of the reserve must
+	// be free before content is accepted again. Otherwise the state would flip whenever an sstable is created or
 	// deleted.
-	spaceSlack = 16
+	hysteresisDivisor = 16
 )
 
 // defaultReserve returns an estimate of the data that a store may still have to write after it stops accepting
@@ -81,7 +81,7 @@ func (w *space) err() error {
 }
 
 // resumeThreshold returns the free space at which the store resumes accepting content.
-func (w *space) resumeThreshold() uint64 { return w.reserve + w.reserve/spaceSlack }
+func (w *space) resumeThreshold() uint64 { return w.reserve + w.reserve/hysteresisDivisor }
 
 // remeasure measures the free space now. It returns an error that wraps ErrNoSpace if there is not enough space for
 // content.

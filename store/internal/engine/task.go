@@ -25,8 +25,8 @@ func NewTask(failure string, run func(context.Context) error) *Task {
 // Soon wakes the task without waiting for the next sync.
 func (t *Task) Soon() { wait.Wake(t.wake) }
 
-// perform runs a task each time it is woken, until ctx is done.
-func (s *DB) perform(ctx context.Context, t *Task) {
+// runTask runs a task each time it is woken, until ctx is done.
+func (s *DB) runTask(ctx context.Context, t *Task) {
 	var failed time.Time
 	for {
 		select {

@@ -8,25 +8,25 @@ import (
 	"github.com/signpost-index/signpost/store/wal"
 )
 
-// The log is truncated when it reaches Config.LogBytes, and when the store is at rest (nearly idle).
+// The log is truncated when it reaches Config.LogBytes, and when the store is nearly idle.
 //
-// At rest, the log can be much larger than the databases, because the log still contains content that has been removed.
-// Emptying the log requires a flush of the index, which can lead to compactions that rewrite the whole index. The store
-// therefore empties only a log that is a sizable share of its disk usage. This bounds the write amplification, no
-// matter how slowly advertisements arrive.
+// In an idle store, the log can be much larger than the databases, because the log still contains content that has been
+// removed. Emptying the log requires a flush of the index, which can lead to compactions that rewrite the whole index.
+// The store therefore empties only a log that is a sizable share of its disk usage. This bounds the write
+// amplification, no matter how slowly advertisements arrive.
 
 const (
 	// logSegments is the number of segments in a log that has reached Config.LogBytes. The log needs several segments,
 	// because the active segment is never dropped.
 	logSegments = 4
 
-	// The store is considered at rest (nearly idle) if the log has grown by less than restBytes within restTime.
-	restTime  = 10 * time.Second
-	restBytes = 64 << 10
-	// When the store is idle, the log is emptied if its size is at least smallLog bytes and at least 1/restShare of the
-	// store's disk usage.
-	smallLog  = 1 << 20
-	restShare = 8
+	// The store is considered idle if the log has grown by less than idleBytes within idleTime.
+	idleTime  = 10 * time.Second
+	idleBytes = 64 << 10
+	// When the store is idle, the log is emptied if its size is at least smallLog bytes and at least 1/idleLogDivisor
+	// of the store's disk usage.
+	smallLog       = 1 << 20
+	idleLogDivisor = 8
 )
 
 // TruncateLog flushes the row database and drops the prefix of the log that both databases have flushed. If force
@@ -59,28 +59,28 @@ func (s *DB) TruncateLog(ctx context.Context, force bool) error {
 	return s.Log.Drop(min(rows, wal.Pos(s.Index.Flushed())+1))
 }
 
-// restDetector detects that the store is idle, by measuring the growth of the log in consecutive intervals of at least
-// restTime.
-type restDetector struct {
+// idleDetector detects that the store is idle, by measuring the growth of the log in consecutive intervals of at least
+// idleTime.
+type idleDetector struct {
 	since time.Time // start of the current interval
 	next  wal.Pos   // end of the log at the start of the interval
 }
 
-// rested reports whether the store was idle during a measurement interval that has just ended. The argument next is the
-// current end of the log.
-func (d *restDetector) rested(next wal.Pos) bool {
-	if time.Since(d.since) < restTime {
+// wasIdle reports whether the store was idle during a measurement interval that has just ended. logEnd is the current
+// end of the log.
+func (d *idleDetector) wasIdle(logEnd wal.Pos) bool {
+	if time.Since(d.since) < idleTime {
 		return false
 	}
-	rested := !d.since.IsZero() && next-d.next < restBytes
-	d.since, d.next = time.Now(), next
+	rested := !d.since.IsZero() && logEnd-d.next < idleBytes
+	d.since, d.next = time.Now(), logEnd
 	return rested
 }
 
 // worthEmptying reports whether an idle store should empty a log of the given size. It returns false if the disk is
 // nearly full: emptying the log requires a flush, and a flush that does not fit would stop the store.
 func (s *DB) worthEmptying(size int64) bool {
-	return size >= smallLog && size >= s.Bytes()/restShare && s.Space.err() == nil && !s.Config.LeaveDamage
+	return size >= smallLog && size >= s.Bytes()/idleLogDivisor && s.Space.err() == nil && !s.Config.LeaveDamage
 }
 
 // newTruncationTask returns the background task that truncates the log.
@@ -90,10 +90,10 @@ func (s *DB) newTruncationTask() *Task {
 		flushed uint64
 	}
 	var seen state // end of the log and flushed position of the index at the last truncation
-	var rest restDetector
+	var rest idleDetector
 	return NewTask("cannot truncate the write-ahead log; will retry", func(ctx context.Context) error {
 		size, now := s.Log.Size(), state{s.Log.Next(), s.Index.Flushed()}
-		if rest.rested(now.next) && s.worthEmptying(size) {
+		if rest.wasIdle(now.next) && s.worthEmptying(size) {
 			return s.TruncateLog(ctx, true)
 		}
 		if size < s.Config.LogBytes || now == seen {

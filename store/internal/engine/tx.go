@@ -46,7 +46,7 @@ func (b *Batch) Get(key []byte) ([]byte, io.Closer, error) {
 // Begin starts a transaction. Begin and Commit must be called within one call to Transact.
 func (s *DB) Begin(t *Tx) error {
 	if err := s.Disk.Err(); err != nil {
-		// The DB.pause method requires that no transaction starts after a disk failure.
+		// Refuse to start after a disk failure. DB.quiesce relies on this to wait for the last transaction.
 		return err
 	}
 	t.Batch, t.ids, t.Totals = s.NewBatch(), s.ids, s.totals
@@ -67,9 +67,9 @@ func (s *DB) Commit(t *Tx, err error) (Seq, error) {
 	s.RecordLog.add(t.Records)
 	err = s.apply(t.Batch.Batch)
 	// Invalidate caches even after an error, because the batch may have been applied although the disk has failed.
-	s.RecordLog.applied.Store(s.RecordLog.started.Load())
+	s.RecordLog.appliedEnd.Store(s.RecordLog.startedEnd.Load())
 	for _, id := range t.providers {
-		s.ProviderVersions.change(id)
+		s.ProviderVersions.invalidate(id)
 	}
 	if err != nil {
 		return 0, err
@@ -80,7 +80,7 @@ func (s *DB) Commit(t *Tx, err error) (Seq, error) {
 		f()
 	}
 	s.view.Unlock()
-	return s.Syncer.committed(t.Dead), nil
+	return s.Syncer.noteCommit(t.Dead), nil
 }
 
 // apply logs, applies and closes a batch. A disk failure may be reported only by the next call. The caller must
@@ -90,7 +90,7 @@ func (s *DB) apply(b *pebble.Batch) error {
 	if err := cmp.Or(s.logRows(b), b.Close(), s.Disk.Err()); err != nil {
 		return fmt.Errorf("write batch: %w", err)
 	}
-	s.Syncer.wrote(n)
+	s.Syncer.noteWrite(n)
 	return nil
 }
 
@@ -98,17 +98,17 @@ func (s *DB) apply(b *pebble.Batch) error {
 func (t *Tx) After(f func()) { t.applied = append(t.applied, f) }
 
 func (t *Tx) Set(key, value []byte) error {
-	t.note(key)
+	t.noteModified(key)
 	return t.Batch.Set(key, value, nil)
 }
 
 func (t *Tx) Delete(key []byte) error {
-	t.note(key)
+	t.noteModified(key)
 	return t.Batch.Delete(key, nil)
 }
 
-// note remembers the record or provider that a modified key belongs to, so that Commit can invalidate caches.
-func (t *Tx) note(key []byte) {
+// noteModified remembers the record or provider that a modified key belongs to, so that Commit can invalidate caches.
+func (t *Tx) noteModified(key []byte) {
 	switch key[0] {
 	case rows.PrefixRecord:
 		id, _ := rows.ParseIDKey(rows.PrefixRecord, key)
@@ -120,7 +120,7 @@ func (t *Tx) note(key []byte) {
 
 // DeletePrefix deletes all rows whose keys have the given prefix.
 func (t *Tx) DeletePrefix(prefix []byte) error {
-	t.note(prefix)
+	t.noteModified(prefix)
 	return t.Batch.DeleteRange(prefix, rows.KeyEnd(prefix), nil)
 }
 

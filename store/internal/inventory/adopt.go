@@ -28,8 +28,8 @@ import (
 const (
 	// batchSize is the number of publishers or records in one transaction.
 	batchSize = 256
-	// placeholderStride is the number of positions left free below a placeholder progress mark (see markOffChain),
-	// counted from rows.Progress.Epoch. A handoff leaves the same number of positions free for older advertisements.
+	// placeholderStride is the distance from rows.Progress.Epoch to the position of a placeholder ad (see
+	// markOffChain). The positions in between stay free for older advertisements, as they do after a handoff.
 	placeholderStride = rows.Position(1) << 32
 )
 
@@ -94,19 +94,19 @@ func adoptAll(t *state.Tx, publishers []peer.ID, a bulk.Adoption) error {
 				return err
 			}
 		}
-		if err := own(t, id, a); err != nil {
+		if err := becomeOwner(t, id, a); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// own makes the store the owner of a publisher for which it has no role yet.
-func own(t *state.Tx, id peer.ID, a bulk.Adoption) error {
+// becomeOwner makes the store the owner of a publisher for which it has no role yet.
+func becomeOwner(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 	assignment := rows.Assignment{Publisher: id, Role: rows.RoleOwner, Time: a.Time}.WithRange(rows.Range{}, 0)
 	if p := t.Publisher(id); t.Committed().Frozen() && (p.Progress.Mark.Pos > p.Info.Frozen.Pos || p.Progress.Above > 0) {
-		// On a freeze, the store notes whether it has content above the progress mark, but only for publishers that it
-		// owns. This publisher was not owned then, so assume that there is such content.
+		// An owner on a frozen store must record whether it has content above the progress mark. The freeze did not
+		// record that for this publisher, which the store did not own then, so record it now.
 		above, err := chains.ListRefs(t.Batch, rows.PrefixAbove, id, p.Progress.Mark.Pos, 1)
 		if err != nil {
 			return err
@@ -185,7 +185,7 @@ func (c Store) convert(ctx context.Context, provider peer.ID, a bulk.Adoption) (
 		if err := markOffChain(t, publisher, a); err != nil || role != 0 {
 			return err
 		}
-		return own(t, publisher, a)
+		return becomeOwner(t, publisher, a)
 	})
 	if errors.Is(err, engine.ErrStop) {
 		return "", nil

@@ -45,11 +45,11 @@ func (c Store) SweepReleased(ctx context.Context) error {
 		}
 		var released []uint64
 		var err error
-		if released, next, err = pass.find(next); err != nil {
+		if released, next, err = pass.findReleased(next); err != nil {
 			return err
 		}
 		for batch := range slices.Chunk(released, batchSize) {
-			if err := pass.drop(batch); err != nil {
+			if err := pass.dropReleased(batch); err != nil {
 				return err
 			}
 		}
@@ -57,9 +57,9 @@ func (c Store) SweepReleased(ctx context.Context) error {
 	return pass.finish()
 }
 
-// find scans records starting at the given ID, and returns the IDs of the records that a released publisher has written
-// to. The result next is the ID at which to continue, or 0 after the last record.
-func (w sweep) find(from uint64) (released []uint64, next uint64, err error) {
+// findReleased scans records starting at the given ID, and returns the IDs of the records that a released publisher has
+// written to. It also returns the ID at which to continue, or 0 after the last record.
+func (w sweep) findReleased(from uint64) (released []uint64, next uint64, err error) {
 	err = w.s.ReadSnapshot("find records of released publishers", nil, func(r engine.Reader) error {
 		removed := *w.s.Peers.Removed.Load()
 		read := 0
@@ -94,9 +94,9 @@ func (w sweep) find(from uint64) (released []uint64, next uint64, err error) {
 	return slices.Compact(released), next, err
 }
 
-// drop deletes the content of released publishers from the given records. It checks each publisher again within
+// dropReleased deletes the content of released publishers from the given records. It checks each publisher again within
 // the transaction, because the publisher may have been assigned since the pass started.
-func (w sweep) drop(ids []uint64) error {
+func (w sweep) dropReleased(ids []uint64) error {
 	change := func(t *state.Tx) error {
 		released := func(publisher peer.ID) bool { return isReleased(t.Publisher(publisher)) }
 		for _, id := range ids {

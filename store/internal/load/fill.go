@@ -62,7 +62,7 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p bulk.ChainPart, since ci
 			epoch, at := t.Progress(publisher).Epoch, t.Revisit(publisher).Top.Pos
 			a.Tail = epoch + (at-epoch)/4*3 // reserve positions for the ads of the copied part
 			if p.From.Defined() && !a.Run()[0].From.Equals(p.From) {
-				a.Tail = 0 // the copied part of the chain adjoins an older range that this store already has
+				a.Tail = 0 // unknown, unless positionOf finds it: the copy has reached a part that this store already had
 				tail, err := positionOf(t, a, p.From)
 				if err != nil {
 					return err

@@ -27,16 +27,16 @@ import (
 type loader struct {
 	s           *state.State
 	name        string
-	incarnation uint64 // value of DB.Incarnation when the loader was created
-	peers       uint32 // first unallocated peer number when the load started; 0 if unknown
-	cursor      []byte // the cursor that is currently stored
-	next        place  // the cursor to store next
-	newest      place
+	incarnation uint64        // value of DB.Incarnation when the loader was created
+	peers       uint32        // first unallocated peer number when the load started; 0 if unknown
+	cursor      []byte        // the cursor that is currently stored
+	next        pendingCursor // the cursor to store next
+	newest      pendingCursor
 }
 
-// place is a cursor that is waiting for its postings to become durable. The cursor may be stored once Index.Loaded
-// returns at least place.number.
-type place struct {
+// pendingCursor is a cursor that is waiting for its postings to become durable. The cursor may be stored once
+// Index.Loaded returns at least pendingCursor.number.
+type pendingCursor struct {
 	number uint64
 	cursor []byte // nil if there is none
 }
@@ -65,8 +65,8 @@ func (c Store) Loader(name string) (bulk.Loader, error) {
 	return l, nil
 }
 
-// key returns the key of one of the load's rows. If id is 0, the row holds the caller's cursor. Otherwise the row
-// describes a range of record IDs that starts at id. The postings of those records have not been counted yet.
+// key returns the key of a row that tracks this load. The row with id 0 holds the caller's cursor. Every other row
+// describes a range of new record IDs, starting at id, whose postings still have to be counted.
 func (l *loader) key(id uint64) []byte {
 	return rows.PeerPosKey(rows.PrefixCursor, rows.Load(l.name), rows.Position(id))
 }
@@ -90,10 +90,10 @@ func (l *loader) drop(t *state.Tx, id uint64) error {
 	return err
 }
 
-// do runs fn as a write operation. It returns ErrFailed if the store has recovered from a disk failure since
+// runWrite runs fn as a write operation. It returns ErrFailed if the store has recovered from a disk failure since
 // the loader was created, because loaded postings may have been lost.
-func (l *loader) do(what string, fn func() error) error {
-	return l.s.Write(what+" load "+l.name, nil, func() error {
+func (l *loader) runWrite(operation string, fn func() error) error {
+	return l.s.Write(operation+" load "+l.name, nil, func() error {
 		if l.incarnation != l.s.Incarnation {
 			return fmt.Errorf("the store has recovered since it started, start it again: %w", engine.ErrFailed)
 		}
@@ -120,7 +120,7 @@ const (
 
 // Add implements bulk.Loader.
 func (l *loader) Add(rs []bulk.LoadRecord) (ids []uint64, err error) {
-	err = l.do("add records to", func() error {
+	err = l.runWrite("add records to", func() error {
 		for part := range slices.Chunk(rs, addRecords) {
 			err := l.s.Admit("", len(part)*recordBytes, func() error {
 				_, err := l.s.Update(func(t *state.Tx) error {
@@ -142,7 +142,7 @@ func (l *loader) Add(rs []bulk.LoadRecord) (ids []uint64, err error) {
 func (l *loader) add(t *state.Tx, rs []bulk.LoadRecord) (ids []uint64, err error) {
 	var first, last uint64 // range of new IDs whose postings must be counted later
 	for _, r := range rs {
-		removed, err := l.removed(t, r.Provider)
+		removed, err := l.wasRemoved(t, r.Provider)
 		id, made := uint64(0), false
 		if err == nil && !removed {
 			id, made, err = records.Load(t, r)
@@ -163,18 +163,18 @@ func (l *loader) add(t *state.Tx, rs []bulk.LoadRecord) (ids []uint64, err error
 
 // Removed implements bulk.Loader.
 func (l *loader) Removed(provider peer.ID) (removed bool, err error) {
-	err = l.do("look for a removed provider of", func() error {
+	err = l.runWrite("look for a removed provider of", func() error {
 		return l.s.Read(func(t *state.Tx) (err error) {
-			removed, err = l.removed(t, provider)
+			removed, err = l.wasRemoved(t, provider)
 			return err
 		})
 	})
 	return removed, err
 }
 
-// removed reports whether a provider has been removed since the load started. Removal gives a provider a new peer
+// wasRemoved reports whether a provider has been removed since the load started. Removal gives a provider a new peer
 // number, so it suffices to check whether the provider got a new number after the load started.
-func (l *loader) removed(t *state.Tx, provider peer.ID) (bool, error) {
+func (l *loader) wasRemoved(t *state.Tx, provider peer.ID) (bool, error) {
 	first, err := t.Number(provider)
 	now, nowErr := t.ProviderNumber(provider)
 	return now != first && now >= l.peers && l.peers > 0, errors.Join(err, nowErr)
@@ -185,7 +185,7 @@ func (l *loader) Put(ps []postings.Posting, cursor []byte) error {
 	if len(cursor) > rows.MaxCursorBytes {
 		return fmt.Errorf("cursor of %d bytes: %w", len(cursor), rows.ErrInvalid)
 	}
-	return l.do("put postings into", func() error {
+	return l.runWrite("put postings into", func() error {
 		for part := range slices.Chunk(ps, putPostings) {
 			l.s.AwaitFollowers()
 			err := l.s.Admit("", len(part)*len(postings.Hash{}), func() error {
@@ -207,13 +207,13 @@ func (l *loader) Put(ps []postings.Posting, cursor []byte) error {
 		if l.next.cursor == nil || l.next.number > l.s.Index.Loaded() {
 			return nil
 		}
-		return l.s.TryWithoutTruncation(l.write)
+		return l.s.TryWithoutTruncation(l.storeCursor)
 	})
 }
 
-// write stores the next cursor, whose postings must already be durable. It must run within WithoutTruncation, which
-// excludes Checkpoint. Otherwise Checkpoint could copy the cursor without its postings.
-func (l *loader) write() error {
+// storeCursor stores the next cursor, whose postings must already be durable. It must run within WithoutTruncation,
+// which excludes Checkpoint. Otherwise Checkpoint could copy the cursor without its postings.
+func (l *loader) storeCursor() error {
 	if l.next.cursor == nil {
 		return nil
 	}
@@ -226,7 +226,7 @@ func (l *loader) write() error {
 
 // Flush implements bulk.Loader.
 func (l *loader) Flush() error {
-	return l.do("flush", func() error {
+	return l.runWrite("flush", func() error {
 		if err := l.s.Index.Flush(context.Background()); err != nil {
 			return err
 		}
@@ -234,7 +234,7 @@ func (l *loader) Flush() error {
 			if l.newest.cursor != nil {
 				l.next, l.newest.cursor = l.newest, nil
 			}
-			return errors.Join(l.write(), l.s.Syncer.Sync())
+			return errors.Join(l.storeCursor(), l.s.Syncer.Sync())
 		})
 	})
 }
@@ -244,8 +244,8 @@ func (l *loader) End() error {
 	if err := l.Flush(); err != nil {
 		return err
 	}
-	return l.do("end", func() error {
-		if err := l.count(); err != nil {
+	return l.runWrite("end", func() error {
+		if err := l.countPostings(); err != nil {
 			return err
 		}
 		_, err := l.s.Update(func(t *state.Tx) error { return l.drop(t, 0) })
@@ -253,9 +253,9 @@ func (l *loader) End() error {
 	})
 }
 
-// count counts the postings of the records that were added without a multihash count. It scans the whole index
+// countPostings counts the postings of the records that were added without a multihash count. It scans the whole index
 // once, and uses four bytes of memory per record.
-func (l *loader) count() error {
+func (l *loader) countPostings() error {
 	var parts []rows.Cursor
 	err := engine.Scan(l.s.Rows, l.key(1), rows.KeyEnd(rows.PeerKey(rows.PrefixCursor, rows.Load(l.name))), func(_, v []byte) error {
 		row, err := rows.Decode[rows.Cursor](v)

@@ -22,18 +22,17 @@ const (
 	meteredShared   = 1 << 19
 )
 
-// metered holds the counters for one provider.
-type metered struct {
-	// The field slots is the provider's total number of postings. The field largest is the number of postings in the
-	// provider's largest generation (group of postings with one record ID). The field again counts duplicates: sampled
-	// postings whose hash was already counted for this provider.
-	slots, largest, again uint64
-	last                  postings.Hash
+// providerCounts holds the counters for one provider.
+type providerCounts struct {
+	// totalPostings counts all postings of the provider. largestGeneration is the size of its largest group of postings
+	// with one record ID. duplicates counts the sampled postings whose hash was already seen for this provider.
+	totalPostings, largestGeneration, duplicates uint64
+	last                                         postings.Hash
 }
 
 // Metering implements bulk.Store.
 func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, multihashes uint64, err error) {
-	shared, multihashes, part, err := c.shared(ctx)
+	shared, multihashes, part, err := c.sampleSharedHashes(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -44,7 +43,7 @@ func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, mul
 	counts = make(map[peer.ID]bulk.Count)
 	removed := *c.s.Peers.Removed.Load()
 	err = c.s.ReadSnapshot("count multihashes", nil, func(r engine.Reader) error {
-		all := make(map[uint32]*metered)
+		all := make(map[uint32]*providerCounts)
 		err := engine.ScanPrefix(r, []byte{rows.PrefixRecord}, func(k, v []byte) error {
 			id, err := rows.ParseIDKey(rows.PrefixRecord, k)
 			if err != nil || rows.IsForward(v) || ctx.Err() != nil {
@@ -56,11 +55,11 @@ func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, mul
 			}
 			m := all[rec.Provider]
 			if m == nil {
-				m = &metered{}
+				m = &providerCounts{}
 				all[rec.Provider] = m
 			}
 			return records.Generations(r, id, rec, func(gen rows.Generation) error {
-				m.slots, m.largest = m.slots+gen.Postings, max(m.largest, gen.Postings)
+				m.totalPostings, m.largestGeneration = m.totalPostings+gen.Postings, max(m.largestGeneration, gen.Postings)
 				if _, ok := providers[gen.ID]; ok {
 					providers[gen.ID] = rec.Provider
 				}
@@ -69,7 +68,7 @@ func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, mul
 		})
 		for _, p := range shared {
 			if m := all[providers[p.ID]]; m != nil && m.last == p.Hash {
-				m.again++
+				m.duplicates++
 			} else if m != nil {
 				m.last = p.Hash
 			}
@@ -80,8 +79,8 @@ func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, mul
 				p = relayed
 			}
 			n := counts[p]
-			n.Slots += m.slots
-			n.Multihashes += max(m.largest, m.slots-min(m.slots, uint64(float64(m.again)/part)))
+			n.Slots += m.totalPostings
+			n.Multihashes += max(m.largestGeneration, m.totalPostings-min(m.totalPostings, uint64(float64(m.duplicates)/part)))
 			counts[p] = n
 			err = cmp.Or(err, nameErr)
 		}
@@ -90,10 +89,10 @@ func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, mul
 	return counts, uint64(float64(multihashes) / part), err
 }
 
-// shared reads a sample from the start of the index. It returns the postings whose hash occurs more than once, the
-// number of distinct hashes in the sample, and the fraction of the index that was sampled. Keyed hashes are uniformly
-// distributed, so the sample is representative.
-func (c Store) shared(ctx context.Context) (found []postings.Posting, hashes uint64, part float64, err error) {
+// sampleSharedHashes reads a sample from the start of the index. It returns the postings whose hash occurs more than
+// once, the number of distinct hashes in the sample, and the fraction of the index that was sampled. Keyed hashes are
+// uniformly distributed, so the sample is representative.
+func (c Store) sampleSharedHashes(ctx context.Context) (found []postings.Posting, hashes uint64, part float64, err error) {
 	var ps []postings.Posting
 	next, lost := postings.Hash{}, 0.0 // lost is the fraction of the index that is unreadable
 	for read := 0; read < meteredPostings && len(found) < meteredShared; read += len(ps) {

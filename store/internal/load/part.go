@@ -55,8 +55,8 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p bulk.ChainPart,
 	}
 	end, last := rows.MaxPosition, rows.MaxPosition
 	if inLedger {
-		// The ledger entry of an ad that was copied from another indexer is one position below the ad's content, so
-		// include the next position too.
+		// Include the next position too. If the ad was copied from another indexer, its records may be at entry.Pos+1,
+		// because AddLedger stores copied ledger entries one position below the copied records.
 		end, last = entry.Pos+1, entry.Pos
 	}
 	if !known.Runs.LeftAmong(0, last) {
@@ -66,7 +66,7 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p bulk.ChainPart,
 	p.LeftNames = namesOf[[16]byte](known.Runs.Before(last+1, t.Progress(pub).Mark.Pos).LeftNames())
 	n := slices.IndexFunc(a.Ranges, func(r rows.Range) bool { return r.To.Defined() && r.To.Equals(top) })
 	if n < 0 {
-		if within, err := inRun(t, a, entry.Pos); err != nil || !inLedger || !within {
+		if within, err := inNewestRanges(t, a, entry.Pos); err != nil || !inLedger || !within {
 			return p, false, err
 		}
 		n = len(a.Ranges) - 1
@@ -88,8 +88,8 @@ func namesOf[To, From ~[16]byte](from []From) (names []To) {
 	return names
 }
 
-// inRun reports whether the ad at pos is in the newest contiguous part of the chain that the assignment's ranges cover.
-func inRun(t *state.Tx, a rows.Assignment, pos rows.Position) (bool, error) {
+// inNewestRanges reports whether the ad at pos is in the store's newest contiguous part of the publisher's chain.
+func inNewestRanges(t *state.Tx, a rows.Assignment, pos rows.Position) (bool, error) {
 	stand := t.Stand(a.Publisher)
 	switch {
 	case a.Role == rows.RoleHolder:

@@ -38,14 +38,14 @@ func TestTheCacheGivesAllOrNothing(t *testing.T) {
 	if read := c.Read(f.Fd(), got, at); read != (err == nil) {
 		t.Errorf("read after a single miss: %v", read)
 	}
-	for range 2 * longestPause {
+	for range 2 * maxBackoff {
 		c.Read(f.Fd(), got, at+1)
 	}
 	skipped := 0
-	for skipped <= longestPause && !c.Read(f.Fd(), got, at) {
+	for skipped <= maxBackoff && !c.Read(f.Fd(), got, at) {
 		skipped++
 	}
-	if err == nil && (skipped < 100 || skipped > longestPause) {
+	if err == nil && (skipped < 100 || skipped > maxBackoff) {
 		t.Errorf("%d reads are skipped after many misses", skipped)
 	}
 	if c.Read(^uintptr(0), got, 0) {

@@ -9,13 +9,13 @@ import (
 // Change applies the effect of one ad to the rows, within a transaction.
 type Change struct {
 	*state.Tx
-	Ad      Ad
-	pub     uint32 // peer number of the ad's publisher; 0 if the ad does not concern a record
-	ID      uint64 // ID of the record in the Rec field; 0 if the record does not exist yet
-	Rec     rows.Record
-	Again   bool // the ad is at or below the progress mark, so it is being reprocessed
-	gone    bool // a newer ad has already removed the record
-	Counted bool // the ad's postings are already included in the totals
+	Ad         Ad
+	pub        uint32 // peer number of the ad's publisher; 0 if the ad does not concern a record
+	ID         uint64 // ID of the record in the Rec field; 0 if the record does not exist yet
+	Rec        rows.Record
+	Again      bool // the ad is at or below the progress mark, so it is being reprocessed
+	superseded bool // a newer ad has already removed the record
+	Counted    bool // the ad's postings are already included in the totals
 }
 
 // Written describes the multihashes that an ad's writer has put.
@@ -35,7 +35,7 @@ func (c *Change) LoadRecord(w Written) (err error) {
 		return err
 	}
 	c.ID, c.Rec, err = recordOfWriter(c.Tx, c.Ad, w)
-	c.gone = c.Ad.Pos <= c.Rec.SeenList.Of(c.Ad.Publisher).Removed
+	c.superseded = c.Ad.Pos <= c.Rec.SeenList.Of(c.Ad.Publisher).Removed
 	return err
 }
 
@@ -61,11 +61,11 @@ func (c *Change) effect(w Written, e Effect) error {
 		return nil
 	case e.Kind == EffectRemove:
 		return c.remove()
-	case c.gone:
+	case c.superseded:
 		return nil
 	}
 	if e.Kind == EffectContent && w.ID != 0 {
-		if err := c.keepGeneration(w); err != nil {
+		if err := c.countPostings(w); err != nil {
 			return err
 		}
 	}
@@ -80,9 +80,9 @@ func (c *Change) effect(w Written, e Effect) error {
 	return nil
 }
 
-// keepGeneration adds the ad's multihashes to the posting counts. It returns ErrConflict if a removal has ended their
-// generation (the group of postings that they were added to) since they were put.
-func (c *Change) keepGeneration(w Written) error {
+// countPostings adds the ad's multihashes to the posting counts. It returns ErrConflict if a removal has deleted those
+// multihashes since they were put.
+func (c *Change) countPostings(w Written) error {
 	gen, ok, err := Generation(c.Tx, c.ID, c.Rec, c.pub, w.First)
 	if err != nil {
 		return err
@@ -155,7 +155,7 @@ func (c *Change) setRecord() (err error) {
 		}
 	}
 	if c.Rec.OnlyRemembers() {
-		if err := noteRemoval(c.Tx, c.ID); err != nil {
+		if err := scheduleTombstoneCleanup(c.Tx, c.ID); err != nil {
 			return err
 		}
 	}

@@ -28,19 +28,19 @@ func RegisterRelayed(t *state.Tx, provider peer.ID) (publisher peer.ID, err erro
 }
 
 // ConvertRelayed turns up to limit relayed records of a provider into ordinary records of a publisher. The records keep
-// their IDs, so no posting is rewritten. The argument from is nil in the first call. The caller then repeats the call
-// with the returned key, until the returned key is nil.
-func ConvertRelayed(t *state.Tx, provider, publisher peer.ID, from []byte, limit int) (next []byte, err error) {
+// their IDs, so no posting is rewritten. resumeKey is nil in the first call. The caller then repeats the call with the
+// returned key, until the returned key is nil.
+func ConvertRelayed(t *state.Tx, provider, publisher peer.ID, resumeKey []byte, limit int) (next []byte, err error) {
 	number, err := t.ProviderNumber(rows.Relayed(provider))
 	if err != nil || number == 0 {
 		return nil, err
 	}
 	prefix := rows.NumberKey(rows.PrefixContext, number)
-	if from == nil {
-		from = prefix
+	if resumeKey == nil {
+		resumeKey = prefix
 	}
 	converted := 0
-	err = engine.Scan(t.Batch, from, rows.KeyEnd(prefix), func(key, value []byte) error {
+	err = engine.Scan(t.Batch, resumeKey, rows.KeyEnd(prefix), func(key, value []byte) error {
 		if converted == limit {
 			next = bytes.Clone(key)
 			return engine.ErrStop

@@ -15,7 +15,7 @@ func FindInRows(s *state.State, mh multihash.Multihash) (values []Value, err err
 		l.takeSnapshot()
 		ids, err := s.Index.Find(s.Index.HashOf(mh))
 		if err == nil {
-			values, err = l.values(nil, ids)
+			values, err = l.appendValues(nil, ids)
 		}
 		return err
 	})

@@ -7,16 +7,16 @@ import (
 	"github.com/signpost-index/signpost/internal/bulk"
 )
 
-// fairValues is like the values method, but handles any number of IDs. It returns at most limit records, chosen
+// roundRobinValues is like appendValues, but handles any number of IDs. It returns at most limit records, chosen
 // round-robin as described at store.Store.Find. It does not use the record cache.
-func (l *lookup) fairValues(ids []uint64, limit int) ([]Value, error) {
+func (l *lookup) roundRobinValues(ids []uint64, limit int) ([]Value, error) {
 	m, err := new(summary).update(l.s, l.rows(), ids, nil)
 	if err != nil {
 		return nil, err
 	}
 	var providers [][]bulk.Ref
 	for _, protocols := range m.byProviderAndProtocols() {
-		gone, err := l.gone(protocols.provider)
+		gone, err := l.isProviderRemoved(protocols.provider)
 		if err != nil {
 			return nil, err
 		}

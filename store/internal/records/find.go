@@ -121,7 +121,7 @@ const defaultMaxFound = 16384
 
 func maxFound(s *state.State) int { return cmp.Or(s.Config.MaxFound, defaultMaxFound) }
 
-// readConsistently calls the function find, and retries until that function has seen a consistent point-in-time view.
+// readConsistently calls lookupFn, and retries until it has seen a consistent point-in-time view.
 //
 // The point in time is that of a snapshot of the rows, taken before the index is read. Postings added later are
 // harmless, because either the snapshot does not contain their record ID or their ad is uncommitted. A later removal is
@@ -130,13 +130,13 @@ func maxFound(s *state.State) int { return cmp.Or(s.Config.MaxFound, defaultMaxF
 //
 // The first attempt is optimistic: it takes a snapshot only when a record is not cached. The attempt is valid if no row
 // changed between its start and the snapshot. If the attempt took no snapshot, no row may have changed before its end.
-func readConsistently(s *state.State, find func(l *lookup) error) error {
+func readConsistently(s *state.State, lookupFn func(l *lookup) error) error {
 	return s.Dead.Retry(func(attempt engine.Attempt) (bool, error) {
 		l := newLookup(s)
 		if !attempt.First {
 			l.takeSnapshot()
 		}
-		err := find(l)
+		err := lookupFn(l)
 		consistent := l.isConsistent()
 		err = errors.Join(err, l.close())
 		return consistent && attempt.Valid(), err
@@ -145,12 +145,12 @@ func readConsistently(s *state.State, find func(l *lookup) error) error {
 
 // lookup is one attempt to read records as of a single point in time.
 type lookup struct {
-	s       *state.State
-	changes uint64              // value of DB.Changes at the start of the attempt
-	snap    *engine.Snapshot    // nil as long as all records came from the cache
-	late    bool                // rows changed between the start of the attempt and the snapshot
-	removed [2]*map[uint32]bool // the set of removed providers' numbers, as loaded before and after the snapshot
-	ids     []uint64
+	s           *state.State
+	changes     uint64              // value of DB.Changes at the start of the attempt
+	snap        *engine.Snapshot    // nil as long as all records came from the cache
+	rowsChanged bool                // rows changed between the start of the attempt and the snapshot
+	removed     [2]*map[uint32]bool // the set of removed providers' numbers, as loaded before and after the snapshot
+	ids         []uint64
 }
 
 func newLookup(s *state.State) *lookup {
@@ -175,14 +175,14 @@ func (l *lookup) takeSnapshot() {
 func (l *lookup) rows() *engine.Snapshot {
 	if l.snap == nil {
 		l.takeSnapshot()
-		l.late = l.s.Changes.Load() != l.changes
+		l.rowsChanged = l.s.Changes.Load() != l.changes
 	}
 	return l.snap
 }
 
 // isConsistent reports whether everything that the lookup has read is from the same point in time.
 func (l *lookup) isConsistent() bool {
-	return !l.late && (l.snap != nil || l.s.Changes.Load() == l.changes)
+	return !l.rowsChanged && (l.snap != nil || l.s.Changes.Load() == l.changes)
 }
 
 func (l *lookup) close() error {
@@ -196,20 +196,20 @@ func (l *lookup) close() error {
 func (l *lookup) limitedValues(ids []uint64) ([]Value, error) {
 	limit := maxFound(l.s)
 	if len(ids) > min(bulk.MaxFew, limit) {
-		return l.fairValues(ids, limit)
+		return l.roundRobinValues(ids, limit)
 	}
-	return l.values(nil, ids)
+	return l.appendValues(nil, ids)
 }
 
-// values resolves record IDs and appends the records to dst, in the order of ids. It skips the IDs of removed
+// appendValues resolves record IDs and appends the records to dst, in the order of ids. It skips the IDs of removed
 // records, and appends a record only once even if several IDs refer to it.
-func (l *lookup) values(dst []Value, ids []uint64) ([]Value, error) {
+func (l *lookup) appendValues(dst []Value, ids []uint64) ([]Value, error) {
 	var seen map[uint64]bool
 	if len(ids) > 1 {
 		seen = make(map[uint64]bool, len(ids))
 	}
 	for _, id := range ids {
-		rec, err := l.held(id)
+		rec, err := l.liveRecord(id)
 		if err != nil {
 			return dst, err
 		}
@@ -244,21 +244,21 @@ func peersOf(s *state.State, r engine.Reader, providerNumber, publisherNumber ui
 	return provider, publisher, err
 }
 
-// held resolves a posting's ID to its record. It returns nil if the record has been removed or has no metadata.
-func (l *lookup) held(id uint64) (*state.CachedRecord, error) {
+// liveRecord resolves a posting's ID to its record. It returns nil if the record has been removed or has no metadata.
+func (l *lookup) liveRecord(id uint64) (*state.CachedRecord, error) {
 	// If the lookup has taken a snapshot, use the cache only if there has been no commit since the lookup started.
 	// Otherwise the cache may be newer than the snapshot.
 	if rec := l.s.Records.Get(id); rec != nil && (l.snap == nil || l.changes%2 == 0 && l.s.Changes.Load() == l.changes) {
-		if gone, err := l.gone(rec.Provider); gone || err != nil {
+		if gone, err := l.isProviderRemoved(rec.Provider); gone || err != nil {
 			return nil, err
 		}
 		return rec, nil
 	}
-	recID, row, ok, err := follow(l.rows(), id)
+	recID, row, ok, err := resolveID(l.rows(), id)
 	if err != nil || !ok || !row.Held() {
 		return nil, err
 	}
-	if gone, err := l.gone(row.Provider); gone || err != nil {
+	if gone, err := l.isProviderRemoved(row.Provider); gone || err != nil {
 		return nil, err
 	}
 	rec := &state.CachedRecord{ID: recID, Record: row}
@@ -271,9 +271,9 @@ func (l *lookup) held(id uint64) (*state.CachedRecord, error) {
 	return rec, nil
 }
 
-// follow reads the record for a posting's ID. If the row of that ID is a forward (a pointer to another record row),
-// follow reads the target. ok is false if the postings with this ID have been removed.
-func follow(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bool, err error) {
+// resolveID reads the record for a posting's ID. If the row of that ID is a forward (a pointer to another record row),
+// resolveID reads the target. ok is false if the postings with this ID have been removed.
+func resolveID(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bool, err error) {
 	recID = id
 	row, ok, err := engine.GetRow(r, rows.IDKey(rows.PrefixRecord, id), func(b []byte) (rec rows.Record, err error) {
 		if rows.IsForward(b) {
@@ -297,15 +297,15 @@ func follow(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bool,
 	return recID, row, ok, err
 }
 
-// gone reports whether the provider with the given number had been removed at the lookup's point in time. The in-memory
-// sets of removed providers are not updated atomically with the snapshot, so they only identify candidates. For a
-// candidate, the row in the snapshot decides.
-func (l *lookup) gone(provider uint32) (bool, error) {
+// isProviderRemoved reports whether the provider with the given number had been removed at the lookup's point in time.
+// The in-memory sets of removed providers are not updated atomically with the snapshot, so they only identify
+// candidates. For a candidate, the row in the snapshot decides.
+func (l *lookup) isProviderRemoved(provider uint32) (bool, error) {
 	if !(*l.removed[0])[provider] && !(*l.removed[1])[provider] {
 		return false, nil
 	}
-	// A missing row means that the provider need not be hidden. Either it was removed after the snapshot, or all of its
-	// records had already been deleted, so the snapshot contains none of them.
+	// The provider counts as removed only if the snapshot has this row. Without the row, either the removal came after
+	// the snapshot, or the snapshot no longer contains any of the provider's records.
 	return engine.Has(l.rows(), rows.NumberKey(rows.PrefixRemoved, provider))
 }
 

@@ -23,8 +23,8 @@ func JoinGeneration(t *state.Tx, ad Ad) (id uint64, first rows.Position, err err
 }
 
 // joinGeneration is like JoinGeneration for a record that the caller has already read. It writes the changed rows, and
-// updates recID and rec to match. The result made reports whether it created a generation.
-func joinGeneration(t *state.Tx, recID *uint64, rec *rows.Record, ad Ad) (gen rows.Generation, made bool, err error) {
+// updates recID and rec to match. It also reports whether it created a generation.
+func joinGeneration(t *state.Tx, recID *uint64, rec *rows.Record, ad Ad) (gen rows.Generation, created bool, err error) {
 	pub, err := t.MakeNumber(ad.Publisher)
 	if err != nil {
 		return gen, false, err

@@ -14,13 +14,13 @@ import (
 )
 
 // Load creates a record for a bulk load, and returns the ID to use for its postings. It is idempotent: if an earlier
-// call has already loaded the record, Load returns the same ID, and the result made is false. The ID is 0 if a newer ad
+// call has already loaded the record, Load returns the same ID, with created set to false. The ID is 0 if a newer ad
 // has removed the record, or if the backfill that the record belongs to is no longer requested.
 //
 // The record is treated as if a single old ad had written it. If the publisher has a backfill request, that ad has the
 // position of the newest requested ad (Revisit.Top). Otherwise it has the position of the publisher's progress mark.
 // Newer ads therefore take precedence, whether they are applied before or after the load.
-func Load(t *state.Tx, r bulk.LoadRecord) (id uint64, made bool, err error) {
+func Load(t *state.Tx, r bulk.LoadRecord) (id uint64, created bool, err error) {
 	fill := t.Revisit(r.Publisher)
 	if r.Top.Defined() && !(fill.Fill && fill.Copied && fill.Top.Ad.Equals(r.Top)) {
 		return 0, false, nil
@@ -41,26 +41,26 @@ func Load(t *state.Tx, r bulk.LoadRecord) (id uint64, made bool, err error) {
 	if err != nil || ad.Pos < rec.SeenList.Of(ad.Publisher).Removed {
 		return 0, false, err
 	}
-	gen, made, err := joinGeneration(t, &recID, &rec, ad)
+	gen, created, err := joinGeneration(t, &recID, &rec, ad)
 	if err != nil {
 		return 0, false, err
 	}
-	if made && r.Multihashes > 0 {
-		if err := count(t, ad.Publisher, recID, &rec, gen, r.Multihashes); err != nil {
+	if created && r.Multihashes > 0 {
+		if err := setPostingCount(t, ad.Publisher, recID, &rec, gen, r.Multihashes); err != nil {
 			return 0, false, err
 		}
 	}
 	same := rec.Held() && rec.Publisher == ad.Publisher && bytes.Equal(rec.Metadata, ad.Metadata)
 	if same || !rec.Accepts(ad.Publisher, ad.Pos, true) {
-		return gen.ID, made, nil
+		return gen.ID, created, nil
 	}
 	setMetadata(t, &rec, ad)
-	return gen.ID, made, writeRecord(t, recID, rec)
+	return gen.ID, created, writeRecord(t, recID, rec)
 }
 
 // CountLoaded sets the posting count for an ID returned by Load, if the count was unknown when Load was called.
 func CountLoaded(t *state.Tx, id, postings uint64) error {
-	recID, _, known, err := follow(t.Batch, id)
+	recID, _, known, err := resolveID(t.Batch, id)
 	if err != nil || !known { // the generation has been removed
 		return err
 	}
@@ -73,12 +73,12 @@ func CountLoaded(t *state.Tx, id, postings uint64) error {
 			return nil
 		}
 		publisher, err := t.State.Peers.Name(t.Batch, gen.Publisher)
-		return errors.Join(err, count(t, publisher, recID, &rec, gen, postings))
+		return errors.Join(err, setPostingCount(t, publisher, recID, &rec, gen, postings))
 	})
 }
 
-// count sets the posting count of a generation whose count was zero, and adds the new count to the totals.
-func count(t *state.Tx, publisher peer.ID, recID uint64, rec *rows.Record, gen rows.Generation, postings uint64) error {
+// setPostingCount sets the posting count of a generation whose count was zero, and adds the new count to the totals.
+func setPostingCount(t *state.Tx, publisher peer.ID, recID uint64, rec *rows.Record, gen rows.Generation, postings uint64) error {
 	gen.Postings = postings
 	t.Totals.Postings += postings
 	t.ChangeProgress(publisher).Multihashes += postings

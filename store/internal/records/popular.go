@@ -100,7 +100,7 @@ func (c *Lookups) FindFew(mh multihash.Multihash) (values []Value, popular bool,
 		}
 		popular = len(l.ids) > bulk.MaxFew
 		if !popular {
-			values, err = l.values(values[:0], l.ids)
+			values, err = l.appendValues(values[:0], l.ids)
 		}
 		return err
 	})
@@ -154,14 +154,14 @@ func (c *Lookups) entry(h postings.Hash) *popularEntry {
 		e = &popularEntry{watch: engine.Watch{Hash: h}, updating: make(chan struct{}, 1)}
 		c.s.Watches.Add(&e.watch)
 		c.entries.Add(h, e)
-		c.charge(e, entryBytes)
+		c.setEntrySize(e, entryBytes)
 	}
 	return e
 }
 
-// charge sets the size of an entry, and evicts the least recently used entries if the cache is too large. The caller
-// must hold c.mu.
-func (c *Lookups) charge(e *popularEntry, bytes int64) {
+// setEntrySize sets the size of an entry, and evicts the least recently used entries if the cache is too large. The
+// caller must hold c.mu.
+func (c *Lookups) setEntrySize(e *popularEntry, bytes int64) {
 	c.bytes += bytes - e.bytes
 	e.bytes = bytes
 	for c.bytes > c.s.Config.MemoryBytes/popularMemoryShare && c.entries.Len() > 1 {
@@ -196,7 +196,7 @@ func (c *Lookups) summaryOf(ctx context.Context, e *popularEntry) (*summary, err
 		c.entries.Remove(e.watch.Hash)
 	default:
 		c.entries.Get(e.watch.Hash) // marks the entry as recently used
-		c.charge(e, entryBytes+m.bytes())
+		c.setEntrySize(e, entryBytes+m.bytes())
 	}
 	if err != nil {
 		return nil, err
@@ -219,8 +219,9 @@ func (c *Lookups) isCurrent(e *popularEntry, m *cachedSummary) bool {
 	return true
 }
 
-// modifiedSince returns the IDs of the rows that the summary m depends on and that have been modified since it was last
-// checked. The result complete is false if the log of modified records has already overwritten some IDs.
+// modifiedSince returns the IDs of the records that have changed since the summary m was last checked. It includes only
+// records that m depends on. The boolean is false if some IDs are unknown, because engine.RecordLog has overwritten
+// them.
 func (c *Lookups) modifiedSince(m *cachedSummary) (ids []uint64, complete bool) {
 	complete = c.s.RecordLog.Since(m.checked.Load(), func(id uint64) {
 		if m.dependsOn(id) {

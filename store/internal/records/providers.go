@@ -56,12 +56,12 @@ func (c *Change) Provider(u ProviderUpdate, now time.Time) error {
 	if u.Extended == nil {
 		return nil
 	}
-	return c.extended(*u.Extended)
+	return c.replaceExtended(*u.Extended)
 }
 
-// extended replaces the extended providers of the ad's context, unless a newer ad has removed that context.
-func (c *Change) extended(set rows.ExtendedSet) error {
-	if c.gone && len(c.Ad.ContextID) > 0 {
+// replaceExtended replaces the extended providers of the ad's context, unless a newer ad has removed that context.
+func (c *Change) replaceExtended(set rows.ExtendedSet) error {
+	if c.superseded && len(c.Ad.ContextID) > 0 {
 		return nil
 	}
 	w, _, err := extendedRow(c.Batch, c.Ad.Provider, c.Ad.ContextID)
@@ -174,12 +174,12 @@ func TakeOverProvider(t *state.Tx, p Provider, at rows.Position) error {
 // future than this.
 const clockTolerance = time.Minute
 
-// supersedes reports whether p, a provider entry from another indexer, should replace this store's entry. The argument
-// at is the position in the publisher's chain at which p is valid, or 0 if that is unknown.
+// supersedes reports whether p, a provider entry from another indexer, should replace this store's entry. validAt is
+// the position in the publisher's chain at which p is valid, or 0 if that is unknown.
 //
 // If the order of the two entries in the chain is known, that order decides. Timestamps are only a fallback, because
 // they come from different clocks.
-func supersedes(t *state.Tx, p Provider, at rows.Position, own rows.Provider) (bool, error) {
+func supersedes(t *state.Tx, p Provider, validAt rows.Position, own rows.Provider) (bool, error) {
 	if own.Last.Publisher == p.Publisher && own.Last.Pos > 0 && p.LastAd.Defined() && p.LastAd != own.LastAd {
 		ad, known, err := engine.GetRow(t.Batch, t.State.KeySecret.LedgerKey(p.LastAd), rows.Decode[rows.Ledger])
 		if err != nil {
@@ -194,7 +194,7 @@ func supersedes(t *state.Tx, p Provider, at rows.Position, own rows.Provider) (b
 				return ad.Pos > own.Last.Pos, nil
 			}
 		}
-		if at > own.Last.Pos {
+		if validAt > own.Last.Pos {
 			return true, nil
 		}
 	}
@@ -328,10 +328,10 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 	case revisit.Skipped:
 		p.SkippedAbove = &revisit.Floor
 	case known.Revisit.Skipped:
-		// The request for skipped ads is not durable yet, because the store has just been unfrozen.
+		// The store has just been unfrozen, so the request to fetch the skipped ads exists only in the in-memory state.
 		p.SkippedAbove = new(known.Revisit.Floor)
 	}
-	if a.Role != rows.RoleHolder { // after a handoff, the new owner is responsible for the skipped content
+	if a.Role != rows.RoleHolder { // a former owner reports no skipped ads, because the new owner ingests them
 		p.LeftOut = known.LeftOut
 	}
 	return p, err

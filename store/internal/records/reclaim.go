@@ -36,8 +36,8 @@ const (
 	// minReclaim is the minimum number of removed postings that justifies a reclaim pass. That many postings occupy
 	// about 2.5 MB.
 	minReclaim = 1 << 18
-	// tidyRows is the maximum number of rows that one transaction cleans up.
-	tidyRows = 4096
+	// cleanupBatchRows is the maximum number of rows that one transaction cleans up.
+	cleanupBatchRows = 4096
 )
 
 // ReclaimRemoved deletes the records of removed providers. If enough postings belong to removed records, it then runs a
@@ -60,7 +60,7 @@ func reclaim(ctx context.Context, s *state.State) error {
 
 func reclaimPass(ctx context.Context, s *state.State) (err error) {
 	start := time.Now()
-	if err := changeEach(ctx, s, s.Rows, rows.PrefixTombstone, adoptRemoval); err != nil {
+	if err := changeEach(ctx, s, s.Rows, rows.PrefixTombstone, migrateTombstone); err != nil {
 		return err
 	}
 	snap := s.Rows.NewSnapshot()
@@ -80,7 +80,7 @@ func reclaimPass(ctx context.Context, s *state.State) (err error) {
 	if err = errors.Join(s.Disk.Err(), err); err != nil {
 		return err
 	}
-	if err := changeEach(ctx, s, snap, rows.PrefixDead, forgetDead); err != nil {
+	if err := changeEach(ctx, s, snap, rows.PrefixDead, cleanUpDeadID); err != nil {
 		return err
 	}
 	s.Metrics.Reclaimed.Add(float64(dropped))
@@ -88,8 +88,8 @@ func reclaimPass(ctx context.Context, s *state.State) (err error) {
 	return nil
 }
 
-// changeEach calls fn for each row under a prefix in the reader r. The calls run in transactions of up to tidyRows rows
-// each.
+// changeEach calls fn for each row under a prefix in the reader r. The calls run in transactions of up to
+// cleanupBatchRows rows each.
 func changeEach(ctx context.Context, s *state.State, r engine.Reader, prefix byte, fn func(t *state.Tx, k, v []byte) error) error {
 	var list [][2][]byte
 	change := func() error {
@@ -106,7 +106,7 @@ func changeEach(ctx context.Context, s *state.State, r engine.Reader, prefix byt
 	}
 	err := engine.ScanPrefix(r, []byte{prefix}, func(k, v []byte) error {
 		list = append(list, [2][]byte{bytes.Clone(k), bytes.Clone(v)})
-		if len(list) < tidyRows {
+		if len(list) < cleanupBatchRows {
 			return nil
 		}
 		return change()
@@ -117,10 +117,10 @@ func changeEach(ctx context.Context, s *state.State, r engine.Reader, prefix byt
 	return change()
 }
 
-// forgetDead cleans up a row under PrefixDead after all postings with the row's ID have been dropped. If the record is
-// a tombstone that is still needed, the row is kept with a posting count of zero, so that a later pass deletes the
+// cleanUpDeadID cleans up a row under PrefixDead after all postings with the row's ID have been dropped. If the record
+// is a tombstone that is still needed, the row is kept with a posting count of zero, so that a later pass deletes the
 // tombstone.
-func forgetDead(t *state.Tx, k, v []byte) error {
+func cleanUpDeadID(t *state.Tx, k, v []byte) error {
 	id, err := rows.ParseIDKey(rows.PrefixDead, k)
 	postings, countErr := rows.DecodeCount(v)
 	if err = errors.Join(err, countErr); err != nil {
@@ -128,26 +128,26 @@ func forgetDead(t *state.Tx, k, v []byte) error {
 	}
 	t.Totals.Dead -= min(postings, t.Totals.Dead)
 	t.After(func() { t.State.Dead.Forget([]uint64{id}) })
-	remembers, err := forgetRemoval(t, id)
+	remembers, err := deleteObsoleteTombstone(t, id)
 	return errors.Join(err, t.SetOrDelete(k, remembers, []byte{0}))
 }
 
-// adoptRemoval migrates a row under the obsolete PrefixTombstone. It deletes the row and, if the record is
+// migrateTombstone migrates a row under the obsolete PrefixTombstone. It deletes the row and, if the record is
 // still a tombstone, lists the record under PrefixDead instead.
-func adoptRemoval(t *state.Tx, k, _ []byte) error {
+func migrateTombstone(t *state.Tx, k, _ []byte) error {
 	provider, ctx, err := rows.ParseTombstoneKey(k)
 	if err != nil {
 		return err
 	}
 	id, rec, err := Record(t, provider, ctx)
 	if err == nil && id != 0 && rec.OnlyRemembers() {
-		err = noteRemoval(t, id)
+		err = scheduleTombstoneCleanup(t, id)
 	}
 	return errors.Join(err, t.Delete(k))
 }
 
-// noteRemoval lists a tombstone record under PrefixDead, so that a later reclaim pass deletes it.
-func noteRemoval(t *state.Tx, id uint64) error {
+// scheduleTombstoneCleanup lists a tombstone record under PrefixDead, so that a later reclaim pass deletes it.
+func scheduleTombstoneCleanup(t *state.Tx, id uint64) error {
 	key := rows.IDKey(rows.PrefixDead, id)
 	known, err := t.Has(key)
 	if err != nil || known {
@@ -156,10 +156,10 @@ func noteRemoval(t *state.Tx, id uint64) error {
 	return t.Set(key, []byte{0})
 }
 
-// forgetRemoval deletes a tombstone record that is no longer needed. That is the case when each publisher's progress
-// mark has reached the removals in the tombstone, so no older ad can restore the record. The result remembers is true
+// deleteObsoleteTombstone deletes a tombstone record that is no longer needed. That is the case when each publisher's
+// progress mark has reached the removals in the tombstone, so no older ad can restore the record. stillNeeded is true
 // if the record is a tombstone that is still needed.
-func forgetRemoval(t *state.Tx, id uint64) (remembers bool, err error) {
+func deleteObsoleteTombstone(t *state.Tx, id uint64) (stillNeeded bool, err error) {
 	rec, ok, err := recordOf(t, id)
 	if err != nil || !ok || !rec.OnlyRemembers() {
 		return false, err

@@ -42,7 +42,7 @@ func registerAddrs(t *state.Tx, p peer.ID, addrs []string, seq, expired uint64) 
 		return err
 	}
 	if !known && !reg.Bare {
-		if err := roomForRegistered(t, expired); err != nil {
+		if err := makeRoomForRegistration(t, expired); err != nil {
 			return err
 		}
 	}
@@ -51,9 +51,9 @@ func registerAddrs(t *state.Tx, p peer.ID, addrs []string, seq, expired uint64) 
 	return errors.Join(t.Put(p, &w), t.Put(p, &reg))
 }
 
-// roomForRegistered ensures that one more provider fits within MaxRegistered. If necessary, it evicts the providers
-// whose registration has expired.
-func roomForRegistered(t *state.Tx, expired uint64) error {
+// makeRoomForRegistration ensures that one more provider fits within MaxRegistered. If necessary, it evicts the
+// providers whose registration has expired.
+func makeRoomForRegistration(t *state.Tx, expired uint64) error {
 	n := 0
 	var old []peer.ID
 	err := engine.Each(t.Batch, func(p peer.ID, w rows.Registered) error {

@@ -26,12 +26,12 @@ func RelayedAd(provider peer.ID, contextID, metadata []byte) Ad {
 
 // SetRelayed replaces the metadata of a relayed record, and increases the record's posting count by the given count.
 //
-// The argument id is the record ID under which the caller put multihashes. It is 0 if no multihashes were put, and
-// SetRelayed then updates the record only if the record already has metadata. SetRelayed does nothing if the record was
-// removed after the multihashes were put, because the removal is the later operation.
-func SetRelayed(t *state.Tx, ad Ad, id, count uint64) error {
+// putID is the record ID under which the caller put multihashes. It is 0 if no multihashes were put, and SetRelayed
+// then updates the record only if the record already has metadata. SetRelayed does nothing if the record was removed
+// after the multihashes were put, because the removal is the later operation.
+func SetRelayed(t *state.Tx, ad Ad, putID, count uint64) error {
 	now, rec, err := Record(t, ad.Provider, ad.ContextID)
-	if err != nil || now == 0 || id != now && (id != 0 || !rec.Held()) {
+	if err != nil || now == 0 || putID != now && (putID != 0 || !rec.Held()) {
 		return err
 	}
 	rec.Own.Postings += count

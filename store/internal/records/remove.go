@@ -105,16 +105,16 @@ func sweepRecord(t *state.Tx, id uint64) error {
 	return t.Delete(rows.IDKey(rows.PrefixRecord, id))
 }
 
-// DropPublishers deletes some publishers' multihashes from a record. The predicate drop selects the publishers. If no
+// DropPublishers deletes from a record the multihashes of every publisher for which shouldDrop returns true. If no
 // other publisher has multihashes in the record, the metadata is deleted as well.
-func DropPublishers(t *state.Tx, id uint64, drop func(publisher peer.ID) bool) error {
+func DropPublishers(t *state.Tx, id uint64, shouldDrop func(publisher peer.ID) bool) error {
 	rec, ok, err := recordOf(t, id)
 	if err != nil || !ok {
 		return err
 	}
 	err = Generations(t.Batch, id, rec, func(gen rows.Generation) error {
 		publisher, err := t.State.Peers.Name(t.Batch, gen.Publisher)
-		if err != nil || !drop(publisher) {
+		if err != nil || !shouldDrop(publisher) {
 			return err
 		}
 		return endGeneration(t, id, &rec, gen)
@@ -125,12 +125,12 @@ func DropPublishers(t *state.Tx, id uint64, drop func(publisher peer.ID) bool) e
 	if rec.Own.ID == 0 && rec.Others == 0 {
 		setMetadata(t, &rec, Ad{})
 	}
-	rec.SeenList = slices.DeleteFunc(rec.SeenList, func(seen rows.Seen) bool { return drop(seen.Publisher) })
+	rec.SeenList = slices.DeleteFunc(rec.SeenList, func(seen rows.Seen) bool { return shouldDrop(seen.Publisher) })
 	if rec.Empty() {
 		return dropRecord(t, id, rec)
 	}
 	if rec.OnlyRemembers() {
-		if err := noteRemoval(t, id); err != nil {
+		if err := scheduleTombstoneCleanup(t, id); err != nil {
 			return err
 		}
 	}

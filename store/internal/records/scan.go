@@ -77,44 +77,43 @@ type scan struct {
 	keys     []groupKey // keys of the groups, in the order in which the groups were found
 	refs     map[groupKey]*[]bulk.Ref
 
-	// contextual caches the results of withContextual. It maps a provider's number to the provider's peer ID. The value
-	// is empty if none of the provider's contexts has extended providers.
+	// contextual caches the results of providerIfContextual, keyed by the provider's number.
 	contextual map[uint32]peer.ID
 
-	done, left int // number of rows already read, and still to be read, in the current pass
-	protocols  []byte
-	lastKey    groupKey // group of the previous record; cached because the next record usually has the same group
-	lastRefs   *[]bulk.Ref
-	lastPeer   peer.ID // cached value of contextual[lastKey.provider]
+	rowsRead, rowsLeft int // progress of the current pass
+	protocols          []byte
+	lastKey            groupKey // group of the previous record; cached because the next record usually has the same group
+	lastRefs           *[]bulk.Ref
+	lastPeer           peer.ID // cached value of contextual[lastKey.provider]
 }
 
-// scanRecords reads the records for the given posting IDs, which must be in ascending order. Like lookup.held, it skips
-// the IDs of removed postings, and records without metadata.
+// scanRecords reads the records for the given posting IDs, which must be in ascending order. Like lookup.liveRecord, it
+// skips the IDs of removed postings, and records without metadata.
 func scanRecords(s *state.State, r engine.Reader, ids []uint64) (*scan, error) {
 	sc := &scan{s: s, r: r, refs: make(map[groupKey]*[]bulk.Ref), contextual: make(map[uint32]peer.ID)}
 	var err error
 	if sc.extended, err = engine.NewCursor(r, rows.PrefixExtended); err != nil {
 		return nil, err
 	}
-	if err = sc.each(ids, sc.addPosting); err == nil && len(sc.forwards) > 0 {
+	if err = sc.forEachRow(ids, sc.addPosting); err == nil && len(sc.forwards) > 0 {
 		targets := make([]uint64, len(sc.forwards))
 		for i, f := range sc.forwards {
 			targets[i] = f.record
 		}
-		err = sc.each(sortedSet(targets), sc.addTarget)
+		err = sc.forEachRow(sortedSet(targets), sc.addTarget)
 	}
 	return sc, errors.Join(err, sc.extended.Close())
 }
 
-// each reads the row of each ID and passes it to fn. If the row does not exist, fn receives nil.
-func (sc *scan) each(ids []uint64, fn func(id uint64, row []byte) error) error {
+// forEachRow reads the row of each ID and passes it to fn. If the row does not exist, fn receives nil.
+func (sc *scan) forEachRow(ids []uint64, fn func(id uint64, row []byte) error) error {
 	cursor, err := newRecordCursor(sc.s, sc.r)
 	if err != nil {
 		return err
 	}
 	for i, id := range ids {
-		sc.done = i
-		sc.left = len(ids) - i
+		sc.rowsRead = i
+		sc.rowsLeft = len(ids) - i
 		row, err := cursor.row(id)
 		if err == nil {
 			err = fn(id, row)
@@ -162,7 +161,7 @@ func (sc *scan) add(id uint64, head *rows.RecordHead) (err error) {
 		key.protocols = string(sc.protocols)
 	}
 	if key.provider != sc.lastKey.provider {
-		if sc.lastPeer, err = sc.withContextual(key.provider); err != nil {
+		if sc.lastPeer, err = sc.providerIfContextual(key.provider); err != nil {
 			return err
 		}
 	}
@@ -183,7 +182,7 @@ func (sc *scan) add(id uint64, head *rows.RecordHead) (err error) {
 	if refs := *sc.lastRefs; len(refs) == cap(refs) && len(refs) >= bulk.MaxFew {
 		// Growing the slice in append's small steps would dominate the time of the scan, so extrapolate the final size
 		// of the group.
-		expected := int(float64(sc.left) * float64(len(refs)) / float64(max(sc.done, len(refs))))
+		expected := int(float64(sc.rowsLeft) * float64(len(refs)) / float64(max(sc.rowsRead, len(refs))))
 		*sc.lastRefs = slices.Grow(refs, expected+len(refs))
 	}
 	*sc.lastRefs = append(*sc.lastRefs, bulk.Ref{
@@ -195,8 +194,8 @@ func (sc *scan) add(id uint64, head *rows.RecordHead) (err error) {
 	return nil
 }
 
-// take removes a group from the scan, and returns its records sorted by newestFirst.
-func (sc *scan) take(key groupKey) []bulk.Ref {
+// takeGroup removes a group from the scan, and returns its records sorted by newestFirst.
+func (sc *scan) takeGroup(key groupKey) []bulk.Ref {
 	found := sc.refs[key]
 	if found == nil {
 		return nil
@@ -231,9 +230,9 @@ func sortNearlySorted(refs []bulk.Ref) {
 	}
 }
 
-// withContextual returns the peer ID of the provider with the given number, if any of the provider's contexts has
+// providerIfContextual returns the peer ID of the provider with the given number, if any of the provider's contexts has
 // extended providers. Otherwise it returns "".
-func (sc *scan) withContextual(number uint32) (peer.ID, error) {
+func (sc *scan) providerIfContextual(number uint32) (peer.ID, error) {
 	id, ok := sc.contextual[number]
 	if ok {
 		return id, nil

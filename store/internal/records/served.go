@@ -16,7 +16,7 @@ import (
 func (c *Store) ServedOnlyBy(ctx context.Context, provider peer.ID, gone func(publisher peer.ID) bool) (only bool, err error) {
 	err = c.s.ReadSnapshot("find the publishers of provider", provider, func(r engine.Reader) error {
 		w, ok, err := engine.Get[rows.Provider](r, provider)
-		if err == nil && ok && onlyBy(w, gone) {
+		if err == nil && ok && allPublishersGone(w, gone) {
 			only, err = recordsOnlyBy(ctx, c.s, r, provider, gone)
 		}
 		return err
@@ -61,23 +61,23 @@ func recordsOnlyBy(ctx context.Context, s *state.State, r engine.Reader, provide
 	return only, err
 }
 
-// RetireProvider removes a provider if all publishers in its registry entry are gone, according to the predicate gone.
-func RetireProvider(t *state.Tx, p peer.ID, gone func(peer.ID) bool) error {
+// RetireProvider removes a provider if all publishers in its registry entry satisfy isGone.
+func RetireProvider(t *state.Tx, p peer.ID, isGone func(peer.ID) bool) error {
 	w, ok, err := engine.Get[rows.Provider](t.Batch, p)
-	if err != nil || !ok || !onlyBy(w, gone) {
+	if err != nil || !ok || !allPublishersGone(w, isGone) {
 		return err
 	}
 	_, err = removeProvider(t, p)
 	return err
 }
 
-// onlyBy reports whether all publishers in a provider's registry entry are gone, according to the predicate gone.
-func onlyBy(w rows.Provider, gone func(peer.ID) bool) bool {
+// allPublishersGone reports whether all publishers in a provider's registry entry satisfy isGone.
+func allPublishersGone(w rows.Provider, isGone func(peer.ID) bool) bool {
 	for _, g := range []rows.Register{w.Last, w.AddrsFrom} {
-		if g.Publisher != "" && !gone(g.Publisher) {
+		if g.Publisher != "" && !isGone(g.Publisher) {
 			return false
 		}
-		if slices.ContainsFunc(g.SeenList, func(s rows.Seen) bool { return !gone(s.Publisher) }) {
+		if slices.ContainsFunc(g.SeenList, func(s rows.Seen) bool { return !isGone(s.Publisher) }) {
 			return false
 		}
 	}

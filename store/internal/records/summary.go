@@ -52,16 +52,15 @@ func contains(sorted []uint64, id uint64) bool {
 	return ok
 }
 
-// update returns a new summary, based on the old summary m and the snapshot r. The argument ids lists the IDs in the
-// current postings of the multihash. The argument modified must include every ID that m depends on and whose row has
-// been modified since m was built.
-func (m *summary) update(s *state.State, r engine.Reader, ids, modified []uint64) (*summary, error) {
-	next := &summary{ids: ids}
+// update returns a new summary, based on the old summary m and the snapshot r. postingIDs lists the IDs in the current
+// postings of the multihash. modifiedIDs must include all records of m whose rows have changed since m was built.
+func (m *summary) update(s *state.State, r engine.Reader, postingIDs, modifiedIDs []uint64) (*summary, error) {
+	next := &summary{ids: postingIDs}
 	var stale, reread []uint64
 	if len(m.ids) == 0 {
-		reread = ids
+		reread = postingIDs
 	} else {
-		stale, reread, next.forwards = m.invalidate(ids, modified)
+		stale, reread, next.forwards = m.invalidate(postingIDs, modifiedIDs)
 	}
 	found, err := scanRecords(s, r, reread)
 	if err != nil {
@@ -72,7 +71,7 @@ func (m *summary) update(s *state.State, r engine.Reader, ids, modified []uint64
 
 	var unread []int // groups whose newest record has to be read
 	add := func(key groupKey, old bulk.Group[Value], added []bulk.Ref) {
-		refs := mergeRefs(without(old.Refs, stale), added)
+		refs := mergeRefs(withoutStale(old.Refs, stale), added)
 		if len(refs) == 0 {
 			return
 		}
@@ -83,10 +82,10 @@ func (m *summary) update(s *state.State, r engine.Reader, ids, modified []uint64
 		next.groups = append(next.groups, bulk.Group[Value]{Newest: old.Newest, Extended: key.extended != 0, Refs: refs})
 	}
 	for i, key := range m.keys {
-		add(key, m.groups[i], found.take(key))
+		add(key, m.groups[i], found.takeGroup(key))
 	}
 	for _, key := range found.keys {
-		add(key, bulk.Group[Value]{}, found.take(key))
+		add(key, bulk.Group[Value]{}, found.takeGroup(key))
 	}
 	return next, next.readNewest(s, r, unread)
 }
@@ -198,9 +197,9 @@ func newestFirst(a, b bulk.Ref) int {
 	return cmp.Compare(b.ID, a.ID)
 }
 
-// without returns refs with the references to stale IDs removed. It does not modify refs, but may return the same
+// withoutStale returns refs with the references to stale IDs removed. It does not modify refs, but may return the same
 // slice.
-func without(refs []bulk.Ref, stale []uint64) []bulk.Ref {
+func withoutStale(refs []bulk.Ref, stale []uint64) []bulk.Ref {
 	isStale := func(ref bulk.Ref) bool {
 		return ref.ID >= stale[0] && ref.ID <= stale[len(stale)-1] && contains(stale, ref.ID)
 	}

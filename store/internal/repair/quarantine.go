@@ -83,7 +83,7 @@ func Quarantine(ctx context.Context, cfg engine.Config, aside string) (q Quarant
 }
 
 // quarantine repairs one kind of damage. If several parts of the store are damaged, it starts with the most fundamental
-// part, such as the format file. The result done is true if no further check is needed.
+// part, such as the format file. It returns true if no further check is needed.
 func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Damage, aside string) (done bool, err error) {
 	has := func(part string, fatal bool) bool {
 		return slices.ContainsFunc(found, func(d Damage) bool { return d.Part == part && (d.fatal || !fatal) })
@@ -103,7 +103,7 @@ func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Da
 		return err
 	}
 	if has("format", false) {
-		// The current format number is also valid for data that older releases wrote.
+		// Write a new format file. It can use the current format number, which also covers data of older releases.
 		return false, errors.Join(setAside(engine.FormatFile, engine.FormatFile), engine.WriteFormat(c.FS, c.Dir))
 	}
 	if has("rows", true) || has("postings", true) {
@@ -121,7 +121,8 @@ func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Da
 	case has("rows", false):
 		return true, replaceStore(c, q, aside)
 	case has("postings", true):
-		// The caller's next check finds that the log cannot rebuild the whole index, and then salvages the log.
+		// Set the index aside. The next check then finds that the log cannot rebuild the whole index, and salvages the
+		// log.
 		return false, setAside("postings", "postings")
 	case has("log", false):
 		err := engine.SalvageLog(ctx, c, func() error { return setAside("log", "log") })
@@ -220,7 +221,7 @@ const newSuffix = ".new"
 // replaceStore moves the damaged store aside, and replaces it with a new store. The new store gets the publishers and
 // roles that could still be read from the damaged store.
 func replaceStore(c engine.Config, q *Quarantined, aside string) error {
-	left, err := readRemains(c)
+	left, err := salvageRows(c)
 	if err != nil {
 		return err
 	}
@@ -265,11 +266,11 @@ func finishReplacement(c engine.Config) error {
 
 // fillReplacement writes the salvaged publishers, owner roles and policy to a new store. It omits publishers that the
 // old store had handed off or unassigned, because another indexer is responsible for them.
-func fillReplacement(s *state.State, left remains, q *Quarantined) error {
+func fillReplacement(s *state.State, left salvagedRows, q *Quarantined) error {
 	q.Publishers, q.GivenUp = nil, nil
 	var owned []peer.ID
 	for p := range left.publishers() {
-		role, _ := rows.Decode[rows.Assignment](left.of(rows.PrefixAssignment, p))
+		role, _ := rows.Decode[rows.Assignment](left.peerRow(rows.PrefixAssignment, p))
 		switch role.Role {
 		case rows.RoleHolder, rows.RoleLeft:
 			q.GivenUp = append(q.GivenUp, p)
@@ -277,7 +278,7 @@ func fillReplacement(s *state.State, left remains, q *Quarantined) error {
 		case rows.RoleOwner:
 			owned = append(owned, p)
 		}
-		w, err := rows.Decode[rows.Publisher](left.of(rows.PrefixPublisher, p))
+		w, err := rows.Decode[rows.Publisher](left.peerRow(rows.PrefixPublisher, p))
 		if err != nil || rows.CheckAddrs(w.Addrs) != nil {
 			w.Addrs = nil
 		}

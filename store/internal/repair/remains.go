@@ -15,20 +15,22 @@ import (
 	"github.com/signpost-index/signpost/store/wal"
 )
 
-// remains is the set of rows salvaged from a damaged store, indexed by key. It covers publishers, their addresses and
-// roles, and the policy.
-type remains map[string]version
+// salvagedRows is the set of rows salvaged from a damaged store, indexed by key. It covers publishers, their addresses
+// and roles, and the policy.
+type salvagedRows map[string]rowVersion
 
-// version is the newest known value of a key.
-type version struct {
+// rowVersion is the newest known value of a key.
+type rowVersion struct {
 	seq   uint64
 	value []byte // nil if the row was deleted
 }
 
-func (r remains) of(prefix byte, p peer.ID) []byte { return r[string(rows.PeerKey(prefix, p))].value }
+func (r salvagedRows) peerRow(prefix byte, p peer.ID) []byte {
+	return r[string(rows.PeerKey(prefix, p))].value
+}
 
 // publishers returns the set of publishers that appear in any salvaged row.
-func (r remains) publishers() map[peer.ID]bool {
+func (r salvagedRows) publishers() map[peer.ID]bool {
 	ps := make(map[peer.ID]bool)
 	for key, v := range r {
 		if p, err := rows.ParsePeerKey(key[0], []byte(key)); v.value != nil && err == nil && rows.CheckPeer("publisher", p) == nil {
@@ -38,27 +40,27 @@ func (r remains) publishers() map[peer.ID]bool {
 	return ps
 }
 
-// keep stores a version of a row, unless a newer version is already known.
-func (r remains) keep(key []byte, seq uint64, kind pebble.InternalKeyKind, value []byte) {
+// keepIfNewer stores a version of a row, unless a newer version is already known.
+func (r salvagedRows) keepIfNewer(key []byte, seq uint64, kind pebble.InternalKeyKind, value []byte) {
 	if seq < r[string(key)].seq {
 		return
 	}
-	v := version{seq: seq}
+	v := rowVersion{seq: seq}
 	if kind == pebble.InternalKeyKindSet {
 		v.value = append([]byte{}, value...)
 	}
 	r[string(key)] = v
 }
 
-// remainingPrefixes lists the prefixes of the rows that are salvaged.
-var remainingPrefixes = []byte{rows.PrefixPublisher, rows.PrefixProgress, rows.PrefixAssignment, rows.KeyPolicy[0]}
+// salvagedPrefixes lists the prefixes of the rows that are salvaged.
+var salvagedPrefixes = []byte{rows.PrefixPublisher, rows.PrefixProgress, rows.PrefixAssignment, rows.KeyPolicy[0]}
 
-// readRemains salvages rows from a damaged store without opening the database. It reads each sstable directly, and then
+// salvageRows salvages rows from a damaged store without opening the database. It reads each sstable directly, and then
 // reads the log. It skips anything that is unreadable.
-func readRemains(c engine.Config) (remains, error) {
+func salvageRows(c engine.Config) (salvagedRows, error) {
 	s := engine.New(c)
 	s.Disk = s.NewDisk()
-	left := make(remains)
+	left := make(salvagedRows)
 	dir := c.FS.PathJoin(c.Dir, "rows")
 	names, err := c.FS.List(dir)
 	if err != nil && !isMissing(err) {
@@ -78,7 +80,7 @@ func readRemains(c engine.Config) (remains, error) {
 	return left, nil
 }
 
-func readTable(s *engine.DB, path string, left remains) (err error) {
+func readTable(s *engine.DB, path string, left salvagedRows) (err error) {
 	r, err := database.OpenTable(s.PebbleOptions(), path)
 	if err != nil {
 		return err
@@ -89,19 +91,19 @@ func readTable(s *engine.DB, path string, left remains) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	for _, prefix := range remainingPrefixes {
+	for _, prefix := range salvagedPrefixes {
 		for kv := it.SeekGE([]byte{prefix}, 0); kv != nil && kv.K.UserKey[0] == prefix; kv = it.Next() {
 			value, _, err := kv.Value(nil)
 			if err != nil {
 				break // the iterator's Error method returns this error at the end of the function
 			}
-			left.keep(kv.K.UserKey, uint64(kv.K.SeqNum()), kv.K.Kind(), value)
+			left.keepIfNewer(kv.K.UserKey, uint64(kv.K.SeqNum()), kv.K.Kind(), value)
 		}
 	}
 	return it.Error()
 }
 
-func readLog(c engine.Config, left remains) error {
+func readLog(c engine.Config, left salvagedRows) error {
 	seq := uint64(1) << 60 // higher than any sequence number in an sstable
 	logConfig := wal.Config{FS: c.FS, Dir: c.FS.PathJoin(c.Dir, "log"), Logger: c.Logger}
 	return wal.Salvage(logConfig, func(pos wal.Pos, kind byte, payload []byte) error {
@@ -118,8 +120,8 @@ func readLog(c engine.Config, left remains) error {
 				return err
 			}
 			seq++
-			if len(key) > 0 && bytes.IndexByte(remainingPrefixes, key[0]) >= 0 {
-				left.keep(key, seq, kind, value)
+			if len(key) > 0 && bytes.IndexByte(salvagedPrefixes, key[0]) >= 0 {
+				left.keepIfNewer(key, seq, kind, value)
 			}
 		}
 	})

@@ -19,11 +19,11 @@ import (
 // verifier reads every row of a snapshot and checks that related rows are consistent. Its memory use does not
 // depend on the size of the store.
 type verifier struct {
-	s   *state.State
-	r   pebble.Reader
-	bad func(key []byte, err error) error
+	s         *state.State
+	r         pebble.Reader
+	onProblem func(key []byte, err error) error
 
-	ended    error // error returned by the callback v.bad; it aborts the verification
+	abortErr error // error returned by onProblem; it aborts the verification
 	counted  rows.Totals
 	lastPeer uint32
 	// The number of generation rows and the number of forward rows. Each generation row has one forward row, so the two
@@ -31,24 +31,23 @@ type verifier struct {
 	generations, forwards int
 }
 
-// VerifyRows calls the function bad for every row that is malformed or inconsistent, and for every unreadable key
-// range.
-func VerifyRows(ctx context.Context, s *state.State, r pebble.Reader, bad func(key []byte, err error) error) error {
-	v := &verifier{s: s, r: r, bad: bad}
+// VerifyRows calls onProblem for every row that is malformed or inconsistent, and for every unreadable key range.
+func VerifyRows(ctx context.Context, s *state.State, r pebble.Reader, onProblem func(key []byte, err error) error) error {
+	v := &verifier{s: s, r: r, onProblem: onProblem}
 	t, _, err := engine.GetRow(r, []byte(rows.KeyTotals), rows.Decode[rows.Totals])
 	if err == nil { // a corrupt totals row is reported later, by the scan
 		v.lastPeer = t.LastPeer
 	}
 	for prefix := range 256 {
-		if err := v.prefix(ctx, byte(prefix)); err != nil {
+		if err := v.checkPrefix(ctx, byte(prefix)); err != nil {
 			return err
 		}
 	}
-	return v.totals()
+	return v.checkTotals()
 }
 
-func (v *verifier) prefix(ctx context.Context, prefix byte) error {
-	check := v.check(prefix)
+func (v *verifier) checkPrefix(ctx context.Context, prefix byte) error {
+	check := v.checkerFor(prefix)
 	last := []byte{prefix}
 	err := engine.Scan(v.r, []byte{prefix}, rows.KeyEnd([]byte{prefix}), func(k, value []byte) error {
 		if err := ctx.Err(); err != nil {
@@ -56,12 +55,12 @@ func (v *verifier) prefix(ctx context.Context, prefix byte) error {
 		}
 		last = append(last[:0], k...)
 		err := check(k, value)
-		if err == nil || v.ended != nil {
+		if err == nil || v.abortErr != nil {
 			return err
 		}
 		return v.report(k, err)
 	})
-	if err == nil || v.ended != nil || ctx.Err() != nil {
+	if err == nil || v.abortErr != nil || ctx.Err() != nil {
 		return err
 	}
 	// An sstable is unreadable. Report it, and skip the remaining rows with this prefix.
@@ -69,59 +68,59 @@ func (v *verifier) prefix(ctx context.Context, prefix byte) error {
 }
 
 func (v *verifier) report(key []byte, err error) error {
-	v.ended = v.bad(bytes.Clone(key), err)
-	return v.ended
+	v.abortErr = v.onProblem(bytes.Clone(key), err)
+	return v.abortErr
 }
 
-func wrong(format string, args ...any) error {
+func corruptf(format string, args ...any) error {
 	return fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), rows.ErrCorrupt)
 }
 
-// decoded builds the function that checks one kind of row. That function decodes the key and the value. It then calls
-// each of the agree functions, which verify that the row is consistent with other rows.
-func decoded[K, V any](
-	parse func(prefix byte, k []byte) (K, error), decode func([]byte) (V, error), agree ...func(k []byte, key K, value V) error,
+// rowChecker returns a function that checks one kind of row. That function decodes the key and the value, and then runs
+// the consistencyChecks, which compare the row with other rows.
+func rowChecker[K, V any](
+	parse func(prefix byte, k []byte) (K, error), decode func([]byte) (V, error), consistencyChecks ...func(k []byte, key K, value V) error,
 ) func(k, value []byte) error {
 	return func(k, b []byte) error {
 		key, keyErr := parse(k[0], k)
 		value, err := decode(b)
 		err = cmp.Or(keyErr, err)
-		for i := 0; i < len(agree) && err == nil; i++ {
-			err = agree[i](k, key, value)
+		for i := 0; i < len(consistencyChecks) && err == nil; i++ {
+			err = consistencyChecks[i](k, key, value)
 		}
 		return err
 	}
 }
 
-// check returns the function that checks the rows of a prefix.
-func (v *verifier) check(prefix byte) func(k, value []byte) error {
+// checkerFor returns the function that checks the rows of a prefix.
+func (v *verifier) checkerFor(prefix byte) func(k, value []byte) error {
 	checks := map[byte]func(k, value []byte) error{
-		rows.PrefixAbove:      v.waits,
-		rows.PrefixPending:    v.waits,
-		rows.PrefixScan:       v.waits,
-		rows.PrefixAgain:      v.waits,
-		rows.PrefixContext:    decoded(rows.ParseHashKey, rows.DecodeID, v.context),
-		rows.PrefixRecord:     v.record,
-		rows.PrefixGeneration: v.generation,
-		rows.PrefixDead:       decoded(rows.ParseIDKey, rows.DecodeCount, v.dead),
-		rows.PrefixExtended:   v.extended,
-		rows.PrefixLedger:     decoded(rows.ParseHashKey, rows.Decode[rows.Ledger], v.ledger),
-		rows.PrefixNumber:     decoded(rows.ParsePeerKey, rows.Decode[rows.Number], v.number),
-		rows.PrefixPeer:       decoded(rows.ParseNumberKey, rows.DecodePeer, v.peer),
-		rows.PrefixProgress:   decoded(rows.ParsePeerKey, rows.Decode[rows.Progress], v.counts),
-		rows.PrefixProvider:   decoded(rows.ParsePeerKey, rows.Decode[rows.Provider]),
-		rows.PrefixPublisher:  decoded(rows.ParsePeerKey, rows.Decode[rows.Publisher]),
-		rows.PrefixAnnounced:  decoded(rows.ParsePeerKey, rows.Decode[rows.Announced]),
-		rows.PrefixAssignment: decoded(rows.ParsePeerKey, rows.Decode[rows.Assignment]),
-		rows.PrefixState:      decoded(rows.ParsePeerKey, rows.Decode[rows.PublisherState]),
-		rows.PrefixRevisit:    decoded(rows.ParsePeerKey, rows.Decode[rows.Revisit]),
-		rows.PrefixPlaces:     decoded(rows.ParsePeerKey, rows.Decode[rows.Runs]),
-		rows.PrefixRegistered: decoded(rows.ParsePeerKey, rows.Decode[rows.Registered]),
+		rows.PrefixAbove:      v.checkChainRow,
+		rows.PrefixPending:    v.checkChainRow,
+		rows.PrefixScan:       v.checkChainRow,
+		rows.PrefixAgain:      v.checkChainRow,
+		rows.PrefixContext:    rowChecker(rows.ParseHashKey, rows.DecodeID, v.checkContext),
+		rows.PrefixRecord:     v.checkRecord,
+		rows.PrefixGeneration: v.checkGeneration,
+		rows.PrefixDead:       rowChecker(rows.ParseIDKey, rows.DecodeCount, v.countDead),
+		rows.PrefixExtended:   v.checkExtended,
+		rows.PrefixLedger:     rowChecker(rows.ParseHashKey, rows.Decode[rows.Ledger], v.checkLedger),
+		rows.PrefixNumber:     rowChecker(rows.ParsePeerKey, rows.Decode[rows.Number], v.checkNumber),
+		rows.PrefixPeer:       rowChecker(rows.ParseNumberKey, rows.DecodePeer, v.checkPeerNumber),
+		rows.PrefixProgress:   rowChecker(rows.ParsePeerKey, rows.Decode[rows.Progress], v.checkCounters),
+		rows.PrefixProvider:   rowChecker(rows.ParsePeerKey, rows.Decode[rows.Provider]),
+		rows.PrefixPublisher:  rowChecker(rows.ParsePeerKey, rows.Decode[rows.Publisher]),
+		rows.PrefixAnnounced:  rowChecker(rows.ParsePeerKey, rows.Decode[rows.Announced]),
+		rows.PrefixAssignment: rowChecker(rows.ParsePeerKey, rows.Decode[rows.Assignment]),
+		rows.PrefixState:      rowChecker(rows.ParsePeerKey, rows.Decode[rows.PublisherState]),
+		rows.PrefixRevisit:    rowChecker(rows.ParsePeerKey, rows.Decode[rows.Revisit]),
+		rows.PrefixPlaces:     rowChecker(rows.ParsePeerKey, rows.Decode[rows.Runs]),
+		rows.PrefixRegistered: rowChecker(rows.ParsePeerKey, rows.Decode[rows.Registered]),
 		rows.PrefixElsewhere:  func(_, _ []byte) error { return nil }, // obsolete
 		rows.PrefixTombstone:  func(_, _ []byte) error { return nil },
 		rows.PrefixLeans:      func(k, _ []byte) error { _, _, err := rows.ParseLeansKey(k); return err },
 		rows.PrefixRemoved:    func(k, _ []byte) error { _, err := rows.ParseNumberKey(prefix, k); return err },
-		rows.PrefixRenumbered: decoded(rows.ParsePeerKey, rows.Decode[rows.Number]),
+		rows.PrefixRenumbered: rowChecker(rows.ParsePeerKey, rows.Decode[rows.Number]),
 		rows.PrefixCursor: func(k, value []byte) error {
 			_, _, err := rows.ParsePeerPosKey(prefix, k)
 			_, verr := rows.Decode[rows.Cursor](value)
@@ -143,31 +142,31 @@ func (v *verifier) check(prefix byte) func(k, value []byte) error {
 		if decode := single[string(k)]; decode != nil {
 			return decode(value)
 		}
-		return wrong("unknown row")
+		return corruptf("unknown row")
 	}
 }
 
-// peer checks that a peer number has been allocated.
-func (v *verifier) peer(_ []byte, n uint32, _ peer.ID) error {
+// checkPeerNumber checks that a peer number has been allocated.
+func (v *verifier) checkPeerNumber(_ []byte, n uint32, _ peer.ID) error {
 	if n > v.lastPeer {
-		return wrong("number %d was never allocated", n)
+		return corruptf("number %d was never allocated", n)
 	}
 	return nil
 }
 
-// counts checks that the counters in a publisher's progress match the actual numbers of rows.
-func (v *verifier) counts(_ []byte, pub peer.ID, w rows.Progress) error {
+// checkCounters checks that the counters in a publisher's progress match the actual numbers of rows.
+func (v *verifier) checkCounters(_ []byte, pub peer.ID, w rows.Progress) error {
 	for _, prefix := range rows.Counted {
 		want, n, key := *w.Count(prefix), uint64(0), rows.PeerKey(prefix, pub)
 		err := engine.ScanPrefix(v.r, key, func(_, _ []byte) error { n++; return nil })
 		if err == nil && n > 0 && n != want {
-			err = v.report(key, wrong("%d rows, progress counts %d", n, want))
+			err = v.report(key, corruptf("%d rows, progress counts %d", n, want))
 		}
 		if err != nil {
 			return err
 		}
 		if n == 0 && want > 0 {
-			return wrong("counts %d rows %q, but there are none", want, prefix)
+			return corruptf("counts %d rows %q, but there are none", want, prefix)
 		}
 	}
 	return nil
@@ -177,14 +176,15 @@ func (v *verifier) counts(_ []byte, pub peer.ID, w rows.Progress) error {
 func (v *verifier) progress(pub peer.ID) (rows.Progress, error) {
 	w, ok, err := engine.Get[rows.Progress](v.r, pub)
 	if err == nil && !ok {
-		err = wrong("the publisher has no progress")
+		err = corruptf("the publisher has no progress")
 	}
 	return w, err
 }
 
-// waits checks a row that describes an ad (completed, pending or queued for reprocessing) or a chain walk. An ad that
-// is queued for reprocessing must not also be pending. All other rows must be above the publisher's progress mark.
-func (v *verifier) waits(k, value []byte) error {
+// checkChainRow checks a row that describes an ad (completed, pending or queued for reprocessing) or a chain walk. An
+// ad that is queued for reprocessing must not also be pending. All other rows must be above the publisher's progress
+// mark.
+func (v *verifier) checkChainRow(k, value []byte) error {
 	pub, pos, err := rows.ParsePeerPosKey(k[0], k)
 	if err != nil {
 		return err
@@ -199,39 +199,39 @@ func (v *verifier) waits(k, value []byte) error {
 		_, err = rows.DecodeAd(k, value)
 	}
 	if err == nil && k[0] != rows.PrefixAgain && pos <= w.Mark.Pos {
-		err = wrong("position %d at or below mark %d", pos, w.Mark.Pos)
+		err = corruptf("position %d at or below mark %d", pos, w.Mark.Pos)
 	}
 	if err != nil || k[0] != rows.PrefixAgain {
 		return err
 	}
 	pending, err := engine.Has(v.r, rows.PeerPosKey(rows.PrefixPending, pub, pos))
 	if err == nil && pending {
-		err = wrong("is also pending")
+		err = corruptf("is also pending")
 	}
 	return err
 }
 
-// context checks that a context row points to a record with the same provider and context ID.
-func (v *verifier) context(k []byte, n uint32, id uint64) error {
+// checkContext checks that a context row points to a record with the same provider and context ID.
+func (v *verifier) checkContext(k []byte, n uint32, id uint64) error {
 	rec, ok, err := records.ReadRecord(v.r, id)
 	if err == nil && (!ok || rec.Provider != n || !bytes.Equal(v.s.KeySecret.RecordIDKey(n, rec.ContextID), k)) {
-		err = wrong("points to record %d, which is missing or different", id)
+		err = corruptf("points to record %d, which is missing or different", id)
 	}
 	return err
 }
 
-// record checks a record row. The record's context row must point back to the record, the count of generations must be
-// correct, and the peer numbers must be resolvable.
-func (v *verifier) record(k, value []byte) error {
+// checkRecord checks a record row. The record's context row must point back to the record, the count of generations
+// must be correct, and the peer numbers must be resolvable.
+func (v *verifier) checkRecord(k, value []byte) error {
 	id, err := rows.ParseIDKey(rows.PrefixRecord, k)
 	if err != nil {
 		return err
 	}
 	if reserved, _, err := engine.GetRow(v.r, []byte(rows.KeyNextID), rows.DecodeSeq); err != nil || id >= reserved {
-		return errors.Join(err, wrong("ID was never allocated"))
+		return errors.Join(err, corruptf("ID was never allocated"))
 	}
 	if rows.IsForward(value) {
-		// The row points to another record row. The target is checked by verifier.generation.
+		// The row points to another record row. The target is checked by checkGeneration.
 		v.forwards++
 		_, err := rows.DecodeForward(value)
 		return err
@@ -241,7 +241,7 @@ func (v *verifier) record(k, value []byte) error {
 		return err
 	}
 	if back, _, err := engine.GetRow(v.r, v.s.KeySecret.RecordIDKey(rec.Provider, rec.ContextID), rows.DecodeID); err != nil || back != id {
-		return errors.Join(err, wrong("its context points to record %d", back))
+		return errors.Join(err, corruptf("its context points to record %d", back))
 	}
 	others := uint64(0)
 	err = engine.ScanPrefix(v.r, rows.IDKey(rows.PrefixGeneration, id), func(_, _ []byte) error { others++; return nil })
@@ -249,10 +249,10 @@ func (v *verifier) record(k, value []byte) error {
 		return err
 	}
 	if others != rec.Others || rec.Empty() || rec.Own.First > rec.Own.Last {
-		return wrong("%d other generations, but its count is %d; empty %v", others, rec.Others, rec.Empty())
+		return corruptf("%d other generations, but its count is %d; empty %v", others, rec.Others, rec.Empty())
 	}
 	if rec.Own.ID != 0 {
-		if err := v.lives(id); err != nil {
+		if err := v.checkNotRemoved(id); err != nil {
 			return err
 		}
 	}
@@ -269,71 +269,71 @@ func (v *verifier) record(k, value []byte) error {
 	return nil
 }
 
-func (v *verifier) generation(k, value []byte) error {
+func (v *verifier) checkGeneration(k, value []byte) error {
 	recID, gen, err := rows.DecodeGenerationRow(k, value)
 	if err != nil {
 		return err
 	}
 	if gen.Last < gen.First {
-		return wrong("ends at %d, before it begins", gen.Last)
+		return corruptf("ends at %d, before it begins", gen.Last)
 	}
 	v.generations++
 	v.counted.Postings += gen.Postings
 	if _, ok, err := records.ReadRecord(v.r, recID); err != nil || !ok {
-		return errors.Join(err, wrong("generation of record %d, which is missing", recID))
+		return errors.Join(err, corruptf("generation of record %d, which is missing", recID))
 	}
 	back, _, err := engine.GetRow(v.r, rows.IDKey(rows.PrefixRecord, gen.ID), rows.DecodeForward)
 	if err == nil && back != recID {
-		err = wrong("its ID %d points to record %d", gen.ID, back)
+		err = corruptf("its ID %d points to record %d", gen.ID, back)
 	}
-	return errors.Join(err, v.lives(gen.ID))
+	return errors.Join(err, v.checkNotRemoved(gen.ID))
 }
 
-// lives checks that a generation's ID is not listed as removed.
-func (v *verifier) lives(id uint64) error {
+// checkNotRemoved checks that a generation's ID is not listed as removed.
+func (v *verifier) checkNotRemoved(id uint64) error {
 	dead, err := engine.Has(v.r, rows.IDKey(rows.PrefixDead, id))
 	if err == nil && dead {
-		err = wrong("generation %d is removed", id)
+		err = corruptf("generation %d is removed", id)
 	}
 	return err
 }
 
-func (v *verifier) dead(_ []byte, _, postings uint64) error {
+func (v *verifier) countDead(_ []byte, _, postings uint64) error {
 	v.counted.Dead += postings
 	return nil
 }
 
-func (v *verifier) extended(k, value []byte) error {
+func (v *verifier) checkExtended(k, value []byte) error {
 	_, _, err := rows.ParseContextKey(rows.PrefixExtended, k)
 	_, verr := rows.Decode[rows.Extended](value)
 	return errors.Join(err, verr)
 }
 
-func (v *verifier) ledger(_ []byte, _ uint32, w rows.Ledger) error {
+func (v *verifier) checkLedger(_ []byte, _ uint32, w rows.Ledger) error {
 	_, err := v.s.Peers.Name(v.r, w.Publisher)
 	return err
 }
 
-func (v *verifier) number(_ []byte, p peer.ID, n rows.Number) error {
+func (v *verifier) checkNumber(_ []byte, p peer.ID, n rows.Number) error {
 	name, ok, err := engine.GetRow(v.r, rows.NumberKey(rows.PrefixPeer, uint32(n)), rows.DecodePeer)
 	if err == nil && (!ok || name != p) {
-		err = wrong("number %d belongs to %q", n, string(name))
+		err = corruptf("number %d belongs to %q", n, string(name))
 	}
 	return err
 }
 
-// totals checks that the stored totals match the values counted during the scan.
-func (v *verifier) totals() error {
+// checkTotals checks that the stored totals match the values counted during the scan.
+func (v *verifier) checkTotals() error {
 	t, _, err := engine.GetRow(v.r, []byte(rows.KeyTotals), rows.Decode[rows.Totals])
 	if err != nil {
 		return v.report([]byte(rows.KeyTotals), err)
 	}
 	if v.forwards != v.generations {
-		return v.report([]byte{rows.PrefixGeneration}, wrong("%d generations, but %d IDs point to them", v.generations, v.forwards))
+		return v.report([]byte{rows.PrefixGeneration}, corruptf("%d generations, but %d IDs point to them", v.generations, v.forwards))
 	}
 	t.LastPeer = 0
 	if t != v.counted {
-		return v.report([]byte(rows.KeyTotals), wrong("counts are %+v, rows say %+v", t, v.counted))
+		return v.report([]byte(rows.KeyTotals), corruptf("counts are %+v, rows say %+v", t, v.counted))
 	}
 	return nil
 }

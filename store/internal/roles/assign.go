@@ -36,7 +36,7 @@ func (c *Store) AssignWithMark(a Assignment, mark *rows.AdRef, provs []records.P
 
 // Open implements store.Store.Open.
 func (c *Store) Open(publishers []peer.ID, at time.Time) []error {
-	return c.own("open", publishers, func(t *state.Tx, n int) error { return open(t, publishers[n], at) })
+	return c.becomeOwner("open", publishers, func(t *state.Tx, n int) error { return open(t, publishers[n], at) })
 }
 
 func open(t *state.Tx, pub peer.ID, at time.Time) error {
@@ -56,12 +56,12 @@ func open(t *state.Tx, pub peer.ID, at time.Time) error {
 	return t.Assign(a)
 }
 
-// own makes the store the owner of the given publishers. It runs the function change as one transaction per publisher,
-// syncs once at the end, and returns one error per publisher. The function must return ErrStop if a publisher needs no
+// becomeOwner makes the store the owner of the given publishers. It runs changeFn as one transaction per publisher,
+// syncs once at the end, and returns one error per publisher. changeFn must return ErrStop if a publisher needs no
 // change.
-func (c *Store) own(what string, publishers []peer.ID, change func(t *state.Tx, n int) error) []error {
+func (c *Store) becomeOwner(operation string, publishers []peer.ID, changeFn func(t *state.Tx, n int) error) []error {
 	errs := make([]error, len(publishers))
-	err := c.s.Administer(what, func() error {
+	err := c.s.Administer(operation, func() error {
 		if c.s.Frozen.Load() {
 			return engine.ErrFrozen
 		}
@@ -71,11 +71,11 @@ func (c *Store) own(what string, publishers []peer.ID, change func(t *state.Tx, 
 			if errs[n] != nil {
 				continue
 			}
-			_, err := c.s.Update(func(t *state.Tx) error { return change(t, n) })
+			_, err := c.s.Update(func(t *state.Tx) error { return changeFn(t, n) })
 			if err == nil {
 				result = nil
 			} else if !errors.Is(err, engine.ErrStop) {
-				errs[n] = fmt.Errorf("%s %s: %w", what, pub, err)
+				errs[n] = fmt.Errorf("%s %s: %w", operation, pub, err)
 			}
 		}
 		return result

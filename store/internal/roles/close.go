@@ -17,16 +17,15 @@ type Closed struct {
 	Publisher  peer.ID
 	rows.Stand           // the progress at the handoff; Stand.Ad is undefined if no ad is done
 	Applied    []cid.Cid // always empty, because the next owner ingests all ads after Stand.Ad
-	Err        error     // ErrNotFound if the store is neither an owner nor a holder of the publisher
+	Err        error     // ErrNotFound if the store is neither the current nor a former owner of the publisher
 }
 
 // CloseRoles implements store.Store.CloseRoles.
 func (c *Store) CloseRoles(publishers []peer.ID, at time.Time) ([]Closed, error) {
 	closed := make([]Closed, len(publishers))
 	err := c.s.Administer("close", func() error {
-		// Wait for running Puts, as setFrozen does. This gives two guarantees for an ad that is skipped because its
-		// publisher is closed: the ad is newer than the reported progress, and its commit follows this role change in
-		// the log.
+		// Wait for running Puts before changing the roles. Any ad that is skipped because of the handoff is then newer
+		// than the reported progress, and is logged after the role change.
 		return c.s.UpdateWithoutPuts(func(t *state.Tx) error {
 			result := engine.ErrStop
 			for n, pub := range publishers {
@@ -59,8 +58,8 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 		return a, err
 	}
 	a = a.Ended(a.Stop)
-	// The progress that the store reports for the publisher is now final, so cancel the requests to fetch skipped ads
-	// and to backfill. Keep a request to apply only removals and updates (Revisit.Follow).
+	// The publisher's progress in this store is now final, so cancel any request to fetch skipped ads or to backfill. A
+	// request that only applies removals and updates (Revisit.Follow) stays.
 	if w := t.Revisit(pub); !rows.EmptyRevisit(w) {
 		w.Skipped, w.Fill, w.Copied, w.Walked, w.Floor, w.Top = false, false, w.Copied && w.Follow, false, rows.Stand{}, rows.AdRef{}
 		w.Number++
@@ -71,10 +70,9 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 	return a, t.Assign(a)
 }
 
-// noteAbove updates Assignment.Above for an owned publisher when the store freezes or unfreezes. On a freeze, it
-// records whether the store has content of ads that are newer than the progress that the store reports. This cannot be
-// determined later, because the progress mark continues to advance over skipped ads. On an unfreeze, it clears the
-// field.
+// noteAbove updates Assignment.Above for an owned publisher. On a freeze, it records whether the store has applied any
+// ad beyond the progress that it reports. This must be recorded now, because the progress mark keeps advancing over
+// skipped ads during the freeze. On an unfreeze, noteAbove clears the field.
 func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	if a.Role != rows.RoleOwner {
 		return nil
@@ -90,8 +88,8 @@ func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	return t.Assign(a)
 }
 
-// doneAbove checks whether the store may have content of ads that are newer than the progress that it reports for a
-// publisher. It returns one such ad, or nil if there is none.
+// doneAbove returns one ad that the store may have applied beyond the progress that it reports for a publisher. It
+// returns nil if there is no such ad.
 func doneAbove(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
 	mark := t.Progress(pub).Mark
 	if t.Stand(pub).Pos < mark.Pos {

@@ -68,18 +68,18 @@ func (c *Store) Unfreeze() error {
 	})
 }
 
-// setFrozen runs the transaction change, which must freeze or unfreeze the store, and makes the result durable.
+// setFrozen runs changeFn as a transaction, and makes the result durable. changeFn must freeze or unfreeze the store.
 //
 // It waits for running Puts, and later Puts see the new state only after the transaction has been logged. This gives
 // two guarantees for an ad that is skipped because of the freeze: the ad is newer than Provider.FrozenAt, and its
 // commit follows the freeze in the log.
-func (c *Store) setFrozen(what string, frozen bool, change func(*state.Tx) error) error {
+func (c *Store) setFrozen(operation string, frozen bool, changeFn func(*state.Tx) error) error {
 	s := c.s
-	return s.Administer(what, func() error {
+	return s.Administer(operation, func() error {
 		if s.Frozen.Load() == frozen {
 			return engine.ErrStop
 		}
-		err := s.UpdateWithoutPuts(change)
+		err := s.UpdateWithoutPuts(changeFn)
 		if err == nil {
 			err = s.Syncer.Sync()
 		}

@@ -47,7 +47,8 @@ func fetchLacking(t *state.Tx, a rows.Assignment) error {
 	}
 	a.Lacks = nil
 	if a.Role != rows.RoleOwner {
-		// Only an owner can fetch the missing content. Drop the incomplete ranges, and leave them to other indexers.
+		// A former owner cannot fetch the missing content. Stop claiming these parts of the chain, so that other
+		// indexers provide them.
 		a.Ranges, a.Tail, a.Stop, floor = nil, 0, floor, rows.Stand{}
 	}
 	return errors.Join(t.Assign(a), chains.NoteRevisit(t, a.Publisher, rows.Revisit{Skipped: true, Floor: floor, Ads: ads}))

@@ -30,11 +30,11 @@ func (c *Store) Release(publisher peer.ID, providers []peer.ID, gone func(peer.I
 	return known && err == nil, err
 }
 
-// retire removes each of the given providers whose publishers are all gone, according to the predicate gone. It also
+// retire removes each of the given providers if isGone returns true for all of the provider's publishers. It also
 // requests reprocessing of the publishers that depend on the retired publisher's content.
-func retire(t *state.Tx, publisher peer.ID, providers []peer.ID, gone func(peer.ID) bool) error {
+func retire(t *state.Tx, publisher peer.ID, providers []peer.ID, isGone func(peer.ID) bool) error {
 	for _, p := range providers {
-		if err := records.RetireProvider(t, p, gone); err != nil {
+		if err := records.RetireProvider(t, p, isGone); err != nil {
 			return err
 		}
 	}
@@ -87,13 +87,13 @@ func resetProgress(t *state.Tx, pub peer.ID) error {
 	p := t.ChangePublisher(pub)
 	w := &p.Progress
 	p.Runs = p.Runs.Ended(w.Mark.Pos)
-	// A running chain walk may assign positions up to anewStride above the highest stored position (top). The epoch
-	// must cover those positions too.
-	*w = rows.Progress{Epoch: top + anewStride, Multihashes: w.Multihashes}
+	// Set the epoch above every position in use. A running chain walk may already have assigned positions up to
+	// resetStride beyond the highest stored one.
+	*w = rows.Progress{Epoch: top + resetStride, Multihashes: w.Multihashes}
 	return errors.Join(chains.DropCursors(t, pub, top), t.SetRevisit(pub, rows.Revisit{}))
 }
 
-// anewStride is the number of positions that are left free after a reset of a publisher's progress, between
+// resetStride is the number of positions that are left free after a reset of a publisher's progress, between
 // Progress.Epoch and the next progress mark. They are reserved for older ads. The value equals the gap that package
 // ingest leaves between two chain walks.
-const anewStride = rows.Position(1) << 32
+const resetStride = rows.Position(1) << 32

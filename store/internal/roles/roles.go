@@ -21,8 +21,9 @@ type Store struct{ s *state.State }
 // On returns the Store for s.
 func On(s *state.State) *Store { return &Store{s} }
 
-// Assignment describes the store's role for a publisher (owner or holder), and the ranges of the chain that the store
-// has. Continued is the indexer from which the publisher was last taken over, or empty if there is none.
+// Assignment describes the store's role for a publisher (owner or former owner), and which ranges of the publisher's
+// chain the store has. Continued is the indexer from which the publisher was last taken over, or empty if there is
+// none.
 //
 // Adjacent ranges form one contiguous part of the chain. They are listed separately because the publisher was closed
 // for handoff at their boundary, and another indexer may have continued from there.
@@ -112,13 +113,12 @@ type RoleState struct {
 	Filling bool
 	// Behind is true if ads newer than the reported progress (Stand) were skipped and still have to be reprocessed.
 	Behind bool
-	// Top and Unsure apply only to an owner on a frozen store. There, the reported progress (Stand) is the progress at
-	// the time of the freeze, because the progress mark continues to advance over skipped ads. Top is an upper bound on
-	// the height of any applied ad that is newer than the reported progress, or 0 if there is no such ad. Unsure is
-	// true if Top is not final yet.
+	// Top and Unsure are set only for an owner on a frozen store, which reports its progress as of the freeze. Ads
+	// finish out of order, so some newer ads may already be applied. Top is an upper bound on their height, or 0 if
+	// there are none. Unsure is true if Top is not final yet.
 	Top    uint64
 	Unsure bool
-	// LeftOut is the number of ads whose content the owner has skipped because it is frozen. The field Passed
+	// LeftOut is the number of ads whose content the owner has skipped because it is frozen. RoleState.Passed
 	// identifies the newest skipped ad, or a later ad.
 	LeftOut uint64
 	Passed  rows.Stand
@@ -131,7 +131,7 @@ type RoleState struct {
 	Addrs         []string
 	LastError     string
 	// AppliedAbove is the number of advertisements that an owner has applied beyond the reported progress (Stand). The
-	// number is only an upper bound if the field Behind or Unsure is true.
+	// number is only an upper bound if RoleState.Behind or RoleState.Unsure is true.
 	AppliedAbove uint64
 }
 
@@ -172,8 +172,8 @@ func (c *Store) RoleState(publisher peer.ID) (st RoleState, ok bool, err error) 
 	return st, ok && err == nil, err
 }
 
-// readRoles returns the assignments of all publishers for which the store is an owner or a holder. It also returns a
-// version, which is a hash of the assignment rows.
+// readRoles returns the assignments of all publishers that the store owns or has handed off. It also returns a version,
+// which is a hash of the assignment rows.
 func readRoles(r engine.Reader) (version string, as []rows.Assignment, err error) {
 	sum := sha256.New()
 	err = engine.Each(r, func(id peer.ID, a rows.Assignment) error {
@@ -215,8 +215,8 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 			st.Passed, st.Stand = st.Stand, at
 		}
 		if len(a.Above) > 0 {
-			// The progress mark reaches the ads in a.Above once no ad is pending, so its height is then an upper bound
-			// for them.
+			// Some ads were applied beyond the reported progress. Once no ad is pending, the progress mark has passed
+			// them all, so the mark's height is an upper bound on their heights.
 			st.Top, st.Unsure = w.Height, w.Pending > 0 || w.Scans > 0
 		}
 		st.LeftOut = known.LeftOut

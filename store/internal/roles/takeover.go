@@ -22,7 +22,7 @@ type Takeover struct {
 	// necessary.
 	Mark      rows.AdRef
 	Height    uint64
-	Place     rows.Place // chain ID and height of the ad in the Mark field, if known
+	Place     rows.Place // chain ID and height of the ad Takeover.Mark, if known
 	Applied   []cid.Cid  // ignored, because the store ingests all ads after Mark
 	Providers []records.Provider
 	Addrs     []string // publisher's addresses; used only if the store has none
@@ -49,7 +49,7 @@ func (c *Store) TakeOver(batch []Takeover) []error {
 	for n, o := range batch {
 		publishers[n] = o.Publisher
 	}
-	return c.own("take over", publishers, func(t *state.Tx, n int) error { return takeOver(t, batch[n]) })
+	return c.becomeOwner("take over", publishers, func(t *state.Tx, n int) error { return takeOver(t, batch[n]) })
 }
 
 func takeOver(t *state.Tx, o Takeover) error {
@@ -113,7 +113,7 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 		}
 	}
 	if epoch := t.Progress(pub).Epoch; at.Pos <= epoch {
-		at.Pos = epoch + anewStride
+		at.Pos = epoch + resetStride
 	}
 	if err := chains.PlaceMark(t, pub, rows.AdRef{Ad: at.Ad, Prev: o.Mark.Prev, Pos: at.Pos}); err != nil {
 		return at, err

@@ -57,7 +57,7 @@ func (w *Ledger) fields(c *codec) {
 	c.number(&w.Publisher)
 	c.pos(&w.Pos)
 	c.byte((*byte)(&w.Verdict))
-	c.need(w.Verdict > 0 && int(w.Verdict) < len(verdictNames))
+	c.require(w.Verdict > 0 && int(w.Verdict) < len(verdictNames))
 	ms := w.Time.UnixMilli() - ledgerEpoch
 	c.varint(&ms)
 	if !c.reading {
@@ -65,8 +65,8 @@ func (w *Ledger) fields(c *codec) {
 		return
 	}
 	w.Time = time.UnixMilli(ledgerEpoch + ms)
-	c.need(len(c.b) <= MaxReasonBytes)
-	w.Reason = string(c.take(len(c.b)))
+	c.require(len(c.b) <= MaxReasonBytes)
+	w.Reason = string(c.consume(len(c.b)))
 }
 
 // Trouble is the retry state of an ad or a chain walk, and is stored in the row of that ad or walk. The zero
@@ -86,7 +86,7 @@ func (t Trouble) IsZero() bool {
 // fields encodes or decodes a Trouble. The zero Trouble is encoded as no bytes, and the reason is truncated to
 // MaxReasonBytes.
 func (t *Trouble) fields(c *codec) {
-	if !c.more(!t.IsZero()) {
+	if !c.hasOptional(!t.IsZero()) {
 		return
 	}
 	c.uint32(&t.Attempts)
@@ -97,7 +97,7 @@ func (t *Trouble) fields(c *codec) {
 	if c.reading {
 		t.Reason = reason
 	}
-	c.need(!t.IsZero())
+	c.require(!t.IsZero())
 }
 
 // MaxReasonBytes is the maximum length of a stored reason or error text.
@@ -117,7 +117,7 @@ func CutReason(s string) string {
 }
 
 // Scan is an unfinished walk backward along a publisher's chain, which has not reached a known ad yet. The walk resumes
-// at the ad in the Next field, and Pos is the position of that ad.
+// at the ad Scan.Next, and Scan.Pos is the position of that ad.
 //
 //	pos   ≤ mark        Pos          pending
 //	      ✓ ✓ ✓   ?  ?  Next ◄─────  ·  ·  ·  ·  head
@@ -140,11 +140,11 @@ func (w *Scan) fields(c *codec) {
 	}
 	if depth > 0 || !w.Next.Defined() {
 		c.uvarint(&depth)
-		c.need(0 < depth && depth <= math.MaxInt64)
+		c.require(0 < depth && depth <= math.MaxInt64)
 		c.cid(&w.Next)
 		w.Depth = int(depth)
 	}
-	c.need(w.Next.Defined())
+	c.require(w.Next.Defined())
 	w.Trouble.fields(c)
 }
 
@@ -163,7 +163,7 @@ type Cursor struct {
 func (w *Cursor) fields(c *codec) {
 	c.cid(&w.Ad)
 	c.uvarint(&w.ID)
-	c.need(w.Ad.Defined() && w.ID != 0)
+	c.require(w.Ad.Defined() && w.ID != 0)
 	c.pos(&w.First)
 	c.uvarint(&w.Puts)
 	c.bytes(&w.Cursor, MaxCursorBytes)

@@ -20,8 +20,7 @@ type PeerRow interface {
 	prefix() byte
 }
 
-// Key returns the key of a row that belongs to the peer p. The argument w only selects the kind of row, and its value
-// is ignored.
+// Key returns the key of a row that belongs to the peer p. Only the type of w matters: it selects the kind of row.
 func Key(w PeerRow, p peer.ID) []byte { return PeerKey(w.prefix(), p) }
 
 // Encode returns the encoding of a row.
@@ -43,7 +42,7 @@ func Decode[T any, P interface {
 func decode(w Row, b []byte) error {
 	c := codec{b: b, reading: true}
 	w.fields(&c)
-	if !c.whole() {
+	if !c.fullyConsumed() {
 		return fmt.Errorf("decode %T: %w", w, ErrCorrupt)
 	}
 	return nil
@@ -57,28 +56,28 @@ type codec struct {
 	bad     bool
 }
 
-// whole reports whether the input was consumed completely and without errors.
-func (c *codec) whole() bool { return !c.bad && len(c.b) == 0 }
+// fullyConsumed reports whether the input was consumed completely and without errors.
+func (c *codec) fullyConsumed() bool { return !c.bad && len(c.b) == 0 }
 
-// need marks the input as corrupt if the given condition is false. It does nothing when encoding.
-func (c *codec) need(is bool) {
-	if c.reading && !is {
+// require marks the input as corrupt if the given condition is false. It does nothing when encoding.
+func (c *codec) require(condition bool) {
+	if c.reading && !condition {
 		c.bad, c.b = true, nil
 	}
 }
 
-// more reports whether the row continues with optional trailing fields. When decoding, that is the case if input
-// remains. When encoding, the method returns its argument.
-func (c *codec) more(write bool) bool {
+// hasOptional reports whether the row continues with optional trailing fields. When decoding, that is the case if input
+// remains. When encoding, the caller decides, and hasOptional returns its argument.
+func (c *codec) hasOptional(present bool) bool {
 	if c.reading {
 		return len(c.b) > 0
 	}
-	return write
+	return present
 }
 
-// take consumes n bytes of input. The result aliases the input.
-func (c *codec) take(n int) []byte {
-	c.need(n <= len(c.b))
+// consume consumes n bytes of input. The result aliases the input.
+func (c *codec) consume(n int) []byte {
+	c.require(n <= len(c.b))
 	if c.bad {
 		return nil
 	}
@@ -90,7 +89,7 @@ func (c *codec) take(n int) []byte {
 func (c *codec) byte(v *byte) {
 	if !c.reading {
 		c.b = append(c.b, *v)
-	} else if b := c.take(1); !c.bad {
+	} else if b := c.consume(1); !c.bad {
 		*v = b[0]
 	}
 }
@@ -107,7 +106,7 @@ func (c *codec) flags(flags ...*bool) {
 	if !c.reading {
 		return
 	}
-	c.need(b>>len(flags) == 0)
+	c.require(b>>len(flags) == 0)
 	for n, is := range flags {
 		*is = b>>n&1 != 0
 	}
@@ -123,7 +122,7 @@ func (c *codec) uvarint(v *uint64) {
 		return
 	}
 	u, n := binary.Uvarint(c.b)
-	c.need(n > 0 && (n == 1 || c.b[n-1] != 0)) // reject missing, overflowing and padded varints
+	c.require(n > 0 && (n == 1 || c.b[n-1] != 0)) // reject missing, overflowing and padded varints
 	*v = 0
 	if !c.bad {
 		*v, c.b = u, c.b[n:]
@@ -133,7 +132,7 @@ func (c *codec) uvarint(v *uint64) {
 func (c *codec) uint32(v *uint32) {
 	u := uint64(*v)
 	c.uvarint(&u)
-	c.need(u <= math.MaxUint32)
+	c.require(u <= math.MaxUint32)
 	if c.reading {
 		*v = uint32(u)
 	}
@@ -142,7 +141,7 @@ func (c *codec) uint32(v *uint32) {
 // number encodes or decodes a peer number, which is never 0.
 func (c *codec) number(v *uint32) {
 	c.uint32(v)
-	c.need(*v != 0)
+	c.require(*v != 0)
 }
 
 func (c *codec) varint(v *int64) {
@@ -188,9 +187,9 @@ func (c *codec) pos(v *Position) {
 	}
 	*v = Position(u >> 1)
 	if u&1 != 0 {
-		c.need(*v&low != 0)
+		c.require(*v&low != 0)
 	} else {
-		c.need(u>>32 == 0)
+		c.require(u>>32 == 0)
 		*v <<= 32
 	}
 }
@@ -199,7 +198,7 @@ func (c *codec) pos(v *Position) {
 func (c *codec) length(n, limit int) int {
 	u := uint64(n)
 	c.uvarint(&u)
-	c.need(u <= uint64(limit))
+	c.require(u <= uint64(limit))
 	if c.bad {
 		return 0
 	}
@@ -210,7 +209,7 @@ func (c *codec) length(n, limit int) int {
 func text[T ~string](c *codec, v *T, limit int) {
 	n := c.length(len(*v), limit)
 	if c.reading {
-		*v = T(c.take(n))
+		*v = T(c.consume(n))
 	} else {
 		c.b = append(c.b, *v...)
 	}
@@ -219,7 +218,7 @@ func text[T ~string](c *codec, v *T, limit int) {
 func (c *codec) bytes(v *[]byte, limit int) {
 	n := c.length(len(*v), limit)
 	if c.reading {
-		*v = append([]byte(nil), c.take(n)...)
+		*v = append([]byte(nil), c.consume(n)...)
 	} else {
 		c.b = append(c.b, *v...)
 	}
@@ -232,10 +231,10 @@ func (c *codec) cid(v *cid.Cid) {
 		return
 	}
 	*v = cid.Undef
-	if b := c.take(n); len(b) > 0 {
+	if b := c.consume(n); len(b) > 0 {
 		var err error
 		*v, err = cid.Cast(b)
-		c.need(err == nil)
+		c.require(err == nil)
 	}
 }
 
@@ -246,11 +245,11 @@ const (
 	MaxRowItems  = 1 << 16
 )
 
-// items encodes or decodes the length of a list, and returns the list so that the caller can visit its
+// listItems encodes or decodes the length of a list, and returns the list so that the caller can visit its
 // elements. When decoding, it allocates a list of the decoded length.
-func items[T any, S ~[]T](c *codec, list *S) S {
+func listItems[T any, S ~[]T](c *codec, list *S) S {
 	n := c.length(len(*list), MaxRowItems)
-	c.need(n <= len(c.b)) // each item occupies at least one byte
+	c.require(n <= len(c.b)) // each item occupies at least one byte
 	if !c.reading {
 		return *list
 	}
@@ -262,13 +261,13 @@ func items[T any, S ~[]T](c *codec, list *S) S {
 }
 
 func (c *codec) strings(list *[]string) {
-	for i := range items(c, list) {
+	for i := range listItems(c, list) {
 		text(c, &(*list)[i], maxRowString)
 	}
 }
 
 func (c *codec) cids(list *[]cid.Cid) {
-	for i := range items(c, list) {
+	for i := range listItems(c, list) {
 		c.cid(&(*list)[i])
 	}
 }

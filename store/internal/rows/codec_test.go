@@ -81,7 +81,8 @@ func sampleRows() [][]byte {
 		Encode(&Latch{at}),
 		Encode(&Progress{Mark: AdRef{Ad: cidOf(9), Prev: cidOf(8), Pos: 9}, MarkTime: at, Above: 1, Height: 300, Multihashes: 1 << 40, Epoch: 1 << 33}),
 		Encode(&Publisher{Addrs: []string{"/a"}, Frozen: Stand{cidOf(3), 7 << 32, 300}}),
-		Encode(&Runs{{Pos: 5, end: 7}, {Pos: 1 << 32, step: 1 << 32, end: 3 << 32, Place: Place{ChainID{1}, 300}}, {Pos: 4<<32 - 1, Place: Place{ChainID{2}, 1}}}),
+		Encode(&Runs{{Pos: 5, lastPos: 7}, {Pos: 1 << 32, step: 1 << 32, lastPos: 3 << 32, Place: Place{ChainID{1}, 300}},
+			{Pos: 4<<32 - 1, Place: Place{ChainID{2}, 1}}}),
 		Encode(&Revisit{Skipped: true, Floor: Stand{cidOf(1), 1 << 32, 7}, Fill: true, Top: AdRef{Ad: cidOf(9), Pos: 9}, Walked: true, Number: 3}),
 		Encode(&Revisit{Follow: true, Since: AdRef{Ad: cidOf(9), Pos: 9}, Until: AdRef{Ad: cidOf(5), Pos: 5}, Number: 4}),
 	}

@@ -186,7 +186,7 @@ func ParseHashKey(prefix byte, k []byte) (n uint32, err error) {
 	if prefix == PrefixContext {
 		n = uint32(c.uintPart(4))
 	}
-	c.take(keyHashBytes)
+	c.consume(keyHashBytes)
 	return n, c.keyEnd()
 }
 
@@ -205,12 +205,12 @@ func ParseLeansKey(k []byte) (other, publisher peer.ID, err error) {
 
 func keyReader(prefix byte, k []byte) *codec {
 	c := &codec{b: k, reading: true}
-	c.need(c.uintPart(1) == uint64(prefix))
+	c.require(c.uintPart(1) == uint64(prefix))
 	return c
 }
 
 func (c *codec) keyEnd() error {
-	if !c.whole() {
+	if !c.fullyConsumed() {
 		return fmt.Errorf("decode key: %w", ErrCorrupt)
 	}
 	return nil
@@ -218,46 +218,46 @@ func (c *codec) keyEnd() error {
 
 // uintPart reads a big-endian number of n bytes.
 func (c *codec) uintPart(n int) (v uint64) {
-	for _, b := range c.take(n) {
+	for _, b := range c.consume(n) {
 		v = v<<8 | uint64(b)
 	}
 	return v
 }
 
 func (c *codec) peerPart() peer.ID {
-	p := c.take(int(c.uintPart(1)))
-	c.need(len(p) <= MaxPeerBytes)
+	p := c.consume(int(c.uintPart(1)))
+	c.require(len(p) <= MaxPeerBytes)
 	return peer.ID(p)
 }
 
 func (c *codec) contextPart() []byte {
-	ctx := c.take(int(c.uintPart(1)))
-	c.need(len(ctx) <= MaxContextIDBytes)
+	ctx := c.consume(int(c.uintPart(1)))
+	c.require(len(ctx) <= MaxContextIDBytes)
 	return append([]byte(nil), ctx...)
 }
 
-// CheckSize returns ErrInvalid unless least ≤ n ≤ most. The argument what describes the value in the error message.
-func CheckSize(what string, n, least, most int) error {
-	if n < least || n > most {
-		return fmt.Errorf("%s of %d bytes: %w", what, n, ErrInvalid)
+// CheckSize returns ErrInvalid unless minSize ≤ n ≤ maxSize. The description names the value in the error message.
+func CheckSize(description string, n, minSize, maxSize int) error {
+	if n < minSize || n > maxSize {
+		return fmt.Errorf("%s of %d bytes: %w", description, n, ErrInvalid)
 	}
 	return nil
 }
 
-// CheckPeer returns ErrInvalid if a peer ID is empty or too long for a key. The argument what describes the peer in the
-// error message.
-func CheckPeer(what string, p peer.ID) error {
+// CheckPeer returns ErrInvalid if a peer ID is empty or too long for a key. The description names the peer in the error
+// message.
+func CheckPeer(description string, p peer.ID) error {
 	if len(p) == 0 || len(p) > MaxPeerBytes {
-		return fmt.Errorf("%s ID of %d bytes: %w", what, len(p), ErrInvalid)
+		return fmt.Errorf("%s ID of %d bytes: %w", description, len(p), ErrInvalid)
 	}
 	return nil
 }
 
-// CheckCID returns ErrInvalid if a CID is undefined or too long for a row. The argument what describes the CID in the
-// error message.
-func CheckCID(what string, c cid.Cid) error {
+// CheckCID returns ErrInvalid if a CID is undefined or too long for a row. The description names the CID in the error
+// message.
+func CheckCID(description string, c cid.Cid) error {
 	if !c.Defined() || c.ByteLen() > maxCIDBytes {
-		return fmt.Errorf("%s CID of %d bytes: %w", what, c.ByteLen(), ErrInvalid)
+		return fmt.Errorf("%s CID of %d bytes: %w", description, c.ByteLen(), ErrInvalid)
 	}
 	return nil
 }

@@ -22,14 +22,13 @@ type Place struct {
 
 const maxRuns = 1024
 
-// Run maps evenly spaced positions to consecutive heights. It covers the positions Pos, Pos+step, and so on, up to the
-// position in the end field. The embedded Place is the chain ID and height of the ad at Pos.
-//
-// If the end field is 0, the run extends to the progress mark; only the last run may do so. If step is 0, the run has
-// only one position so far. If Height is 0, the heights are unknown.
+// A Run describes consecutive ads whose positions are evenly spaced, so that an ad's height in the chain can be
+// computed from its position.
 type Run struct {
-	Pos, step, end Position
-	Place
+	Pos     Position // position of the run's first ad
+	step    Position // distance between the positions of two consecutive ads; 0 while the run has only one ad
+	lastPos Position // position at which the run ends; 0 if this is the newest run and it is still growing
+	Place            // chain ID and height of the run's first ad; Height is 0 if the heights are unknown
 }
 
 // Runs maps one publisher's positions to places (chain ID and height), and also records the abandoned branches of the
@@ -48,7 +47,7 @@ func (rs Runs) At(pos Position) Place {
 		return Place{}
 	}
 	r := rs[n-1]
-	if r.Height == 0 || r.step == 0 || r.end != 0 && pos > r.end || (pos-r.Pos)%r.step != 0 {
+	if r.Height == 0 || r.step == 0 || r.lastPos != 0 && pos > r.lastPos || (pos-r.Pos)%r.step != 0 {
 		return Place{}
 	}
 	r.Height += uint64((pos - r.Pos) / r.step)
@@ -59,11 +58,11 @@ func (rs Runs) At(pos Position) Place {
 // already has an end, rs is returned unchanged.
 func (rs Runs) Ended(mark Position) Runs {
 	n := len(rs)
-	if n == 0 || rs[n-1].end != 0 {
+	if n == 0 || rs[n-1].lastPos != 0 {
 		return rs
 	}
 	rs = slices.Clone(rs)
-	rs[n-1].end = mark
+	rs[n-1].lastPos = mark
 	return rs
 }
 
@@ -74,22 +73,21 @@ func (rs Runs) With(mark Position, r Run) Runs {
 	if len(rs) > 0 && r.Height == 0 && rs[len(rs)-1].Height == 0 {
 		return rs
 	}
-	return append(rs.room(1), r)
+	return append(rs.makeRoom(1), r)
 }
 
-// room evicts runs from rs until n more can be added without exceeding maxRuns, and returns the result. It evicts the
-// oldest runs first. If possible, it keeps the runs that describe abandoned branches.
-func (rs Runs) room(n int) Runs {
+// makeRoom evicts runs from rs until n more can be added without exceeding maxRuns, and returns the result. It evicts
+// the oldest runs first. If possible, it keeps the runs that describe abandoned branches.
+func (rs Runs) makeRoom(n int) Runs {
 	for len(rs)+n > maxRuns {
-		i := max(slices.IndexFunc(rs, func(r Run) bool { return !rs.isLeft(r) && !r.isName() }), 0)
+		i := max(slices.IndexFunc(rs, func(r Run) bool { return !rs.isAbandoned(r) && !r.isName() }), 0)
 		rs = slices.Delete(slices.Clone(rs), i, i+1)
 	}
 	return slices.Clip(rs)
 }
 
-// Next returns rs extended by one ad. The first argument is the position of the ad's predecessor, and the second is the
-// position of the ad itself.
-func (rs Runs) Next(from, to Position) Runs {
+// Next returns rs extended by the ad at pos, whose predecessor is at prevPos.
+func (rs Runs) Next(prevPos, pos Position) Runs {
 	if len(rs) == 0 {
 		return rs
 	}
@@ -97,54 +95,56 @@ func (rs Runs) Next(from, to Position) Runs {
 	switch {
 	case last.Height == 0:
 		return rs
-	case last.end != 0:
-		return rs.With(from, Run{Pos: to})
-	case last.step == 0 && last.Pos == from:
+	case last.lastPos != 0:
+		return rs.With(prevPos, Run{Pos: pos})
+	case last.step == 0 && last.Pos == prevPos:
 		rs = slices.Clone(rs)
-		rs[len(rs)-1].step = to - from
+		rs[len(rs)-1].step = pos - prevPos
 		return rs
-	case last.step == to-from:
+	case last.step == pos-prevPos:
 		return rs
 	}
-	place := rs.At(from)
+	place := rs.At(prevPos)
 	place.Height++
 	if place.Height == 1 { // the predecessor's height is unknown, because no run covers its position
 		place = Place{}
 	}
-	return rs.With(from, Run{Pos: to, Place: place})
+	return rs.With(prevPos, Run{Pos: pos, Place: place})
 }
 
-// Before returns rs truncated to the positions below pos. The argument mark is the position of the progress mark, and
-// pos must not exceed it.
-func (rs Runs) Before(pos, mark Position) Runs {
+// Before returns rs truncated to the positions below pos. markPos is the position of the progress mark, and pos must
+// not exceed it.
+func (rs Runs) Before(pos, markPos Position) Runs {
 	n := len(rs)
 	for n > 0 && rs[n-1].Pos >= pos {
 		n--
 	}
 	rs = rs[:n:n]
-	if n > 0 && rs[n-1].end == 0 {
-		return rs.Ended(min(mark, pos-1))
+	if n > 0 && rs[n-1].lastPos == 0 {
+		return rs.Ended(min(markPos, pos-1))
 	}
-	if n > 0 && rs[n-1].end >= pos {
+	if n > 0 && rs[n-1].lastPos >= pos {
 		rs = slices.Clone(rs)
-		rs[n-1].end = pos - 1
+		rs[n-1].lastPos = pos - 1
 	}
 	return rs
 }
 
-// leftBranch is a sentinel ChainID for a run that covers an abandoned branch: ads that are no longer in the
+// abandonedBranch is a sentinel ChainID for a run that covers an abandoned branch: ads that are no longer in the
 // publisher's chain. Such a run has height 0, so that earlier releases treat its places as unknown.
 //
 // A branch may have a name, which is the same in all stores that have the branch's content. The name is stored as the
 // ChainID of the next run in the list, which covers a single unused position.
-var leftBranch = ChainID{1}
+var abandonedBranch = ChainID{1}
 
-func (r Run) isName() bool { return r.Height == 0 && r.Chain != ChainID{} && r.Chain != leftBranch }
+func (r Run) isName() bool {
+	return r.Height == 0 && r.Chain != ChainID{} && r.Chain != abandonedBranch
+}
 
 // LeftNames returns the names of the chain's abandoned branches. An unnamed branch is reported as the zero ChainID.
 func (rs Runs) LeftNames() (names []ChainID) {
 	for n, r := range rs {
-		if !rs.isLeft(r) {
+		if !rs.isAbandoned(r) {
 			continue
 		}
 		names = append(names, ChainID{})
@@ -155,9 +155,9 @@ func (rs Runs) LeftNames() (names []ChainID) {
 	return names
 }
 
-// joined combines the names of several abandoned branches into one name. The result is the zero ChainID if any branch
-// is unnamed.
-func joined(names []ChainID) (name ChainID) {
+// joinNames combines the names of several abandoned branches into one name. The result is the zero ChainID if any
+// branch is unnamed.
+func joinNames(names []ChainID) (name ChainID) {
 	if len(names) == 1 {
 		return names[0]
 	}
@@ -171,27 +171,26 @@ func joined(names []ChainID) (name ChainID) {
 	return name
 }
 
-// Leave returns rs with the positions in (pos, last] marked as an abandoned branch. The argument next is the position
-// at which the chain continues. The argument name identifies the branch's content, and is zero if this store may be
-// missing some of that content.
-func (rs Runs) Leave(pos, last, next Position, name ChainID) Runs {
-	kept := rs.Before(pos+1, last)
-	if pos >= last {
+// Leave returns rs with the positions in (forkPos, lastPos] marked as an abandoned branch. The chain continues at
+// nextPos. branchName identifies the branch's content, and is zero if this store may be missing some of that content.
+func (rs Runs) Leave(forkPos, lastPos, nextPos Position, branchName ChainID) Runs {
+	kept := rs.Before(forkPos+1, lastPos)
+	if forkPos >= lastPos {
 		return kept
 	}
-	left := append(kept.room(2), Run{Pos: pos + 1, end: last, Place: Place{Chain: leftBranch}})
+	left := append(kept.makeRoom(2), Run{Pos: forkPos + 1, lastPos: lastPos, Place: Place{Chain: abandonedBranch}})
 	// The branch's name is stored in a run of its own, so it needs an unused position between the end of the branch and
 	// the next ad.
-	name = joined(append(rs[len(kept):].LeftNames(), name))
-	if name != (ChainID{}) && last+1 < next {
-		left = append(left, Run{Pos: last + 1, end: last + 1, Place: Place{Chain: name}})
+	branchName = joinNames(append(rs[len(kept):].LeftNames(), branchName))
+	if branchName != (ChainID{}) && lastPos+1 < nextPos {
+		left = append(left, Run{Pos: lastPos + 1, lastPos: lastPos + 1, Place: Place{Chain: branchName}})
 	}
 	return left
 }
 
-// maxLeftParts is the maximum number of abandoned branches whose names WithLeft stores separately. If there are more,
+// maxBranchNames is the maximum number of abandoned branches whose names WithLeft stores separately. If there are more,
 // WithLeft combines the names into one.
-const maxLeftParts = 64
+const maxBranchNames = 64
 
 // WithLeft returns rs with additional abandoned branches whose positions are unknown. The runs for these branches use
 // the lowest positions, starting at 1, which are never assigned to ads.
@@ -201,22 +200,22 @@ func (rs Runs) WithLeft(names []ChainID) Runs {
 	if len(names) == 0 {
 		return rs
 	}
-	for n < len(rs) && rs[n].Pos == Position(n+1) && rs[n].end == rs[n].Pos {
+	for n < len(rs) && rs[n].Pos == Position(n+1) && rs[n].lastPos == rs[n].Pos {
 		n++
 	}
 	names = append(rs[:n].LeftNames(), names...)
-	if len(names) > maxLeftParts {
-		names = []ChainID{joined(names)}
+	if len(names) > maxBranchNames {
+		names = []ChainID{joinNames(names)}
 	}
 	var left Runs
 	for _, c := range names {
-		for _, chain := range []ChainID{leftBranch, c} {
+		for _, chain := range []ChainID{abandonedBranch, c} {
 			pos := Position(len(left) + 1)
-			left = append(left, Run{Pos: pos, end: pos, Place: Place{Chain: chain}})
+			left = append(left, Run{Pos: pos, lastPos: pos, Place: Place{Chain: chain}})
 		}
 	}
 	if rest := rs[n:]; len(rest) == 0 || rest[0].Pos > Position(len(left)) {
-		return append(left, rest.room(len(left))...)
+		return append(left, rest.makeRoom(len(left))...)
 	}
 	return rs
 }
@@ -225,8 +224,8 @@ func (rs Runs) WithLeft(names []ChainID) Runs {
 // abandoned branch or in a previous chain. It returns 0 if there is no such ad.
 func (rs Runs) LeftTo() (pos Position) {
 	for _, r := range rs {
-		if rs.isLeft(r) {
-			pos = max(r.end, r.Pos)
+		if rs.isAbandoned(r) {
+			pos = max(r.lastPos, r.Pos)
 		}
 	}
 	return pos
@@ -236,7 +235,7 @@ func (rs Runs) LeftTo() (pos Position) {
 func (rs Runs) ForgetLeft(to Position) Runs {
 	out, forget := slices.Clone(rs), false
 	for i, r := range rs {
-		forget = rs.isLeft(r) && r.end <= to || forget && r.isName()
+		forget = rs.isAbandoned(r) && r.lastPos <= to || forget && r.isName()
 		if forget {
 			out[i].Place, out[i].step = Place{}, 0
 		}
@@ -244,9 +243,9 @@ func (rs Runs) ForgetLeft(to Position) Runs {
 	return out
 }
 
-func (rs Runs) isLeft(r Run) bool {
+func (rs Runs) isAbandoned(r Run) bool {
 	if r.Height == 0 {
-		return r.Chain == leftBranch
+		return r.Chain == abandonedBranch
 	}
 	last := rs[len(rs)-1]
 	return last.Height > 0 && r.Chain != last.Chain
@@ -256,7 +255,7 @@ func (rs Runs) isLeft(r Run) bool {
 // are unknown is assumed to overlap.
 func (rs Runs) LeftAmong(first, last Position) bool {
 	return slices.ContainsFunc(rs, func(r Run) bool {
-		return rs.isLeft(r) && (r.Pos == 1 || r.Pos <= last && (r.end == 0 || first <= r.end))
+		return rs.isAbandoned(r) && (r.Pos == 1 || r.Pos <= last && (r.lastPos == 0 || first <= r.lastPos))
 	})
 }
 
@@ -264,11 +263,11 @@ func (*Runs) prefix() byte { return PrefixPlaces }
 
 func (rs *Runs) fields(c *codec) {
 	var before Run
-	for i := range items(c, rs) {
+	for i := range listItems(c, rs) {
 		r := &(*rs)[i]
 		c.pos(&r.Pos)
 		c.pos(&r.step)
-		c.pos(&r.end)
+		c.pos(&r.lastPos)
 		c.uvarint(&r.Height)
 		other := r.Chain != before.Chain
 		c.flags(&other)
@@ -276,15 +275,16 @@ func (rs *Runs) fields(c *codec) {
 		case other && !c.reading:
 			c.b = append(c.b, r.Chain[:]...)
 		case other:
-			copy(r.Chain[:], c.take(len(r.Chain)))
-			c.need(r.Chain != before.Chain)
+			copy(r.Chain[:], c.consume(len(r.Chain)))
+			c.require(r.Chain != before.Chain)
 		case c.reading:
 			r.Chain = before.Chain
 		}
-		c.need(r.Pos > before.end && (i == 0 || before.end != 0) && (r.end == 0 || r.end >= r.Pos) && (r.Height > 0 || r.step == 0))
+		c.require(r.Pos > before.lastPos && (i == 0 || before.lastPos != 0) &&
+			(r.lastPos == 0 || r.lastPos >= r.Pos) && (r.Height > 0 || r.step == 0))
 		before = *r
 	}
-	c.need(len(*rs) <= maxRuns)
+	c.require(len(*rs) <= maxRuns)
 }
 
 // ChainOf returns an ID derived from a publisher and some of its ads. With one ad, the ID identifies the chain that

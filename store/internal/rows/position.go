@@ -57,7 +57,7 @@ type PendingAd struct {
 func (w *PendingAd) fields(c *codec) {
 	c.cid(&w.Ad)
 	c.cid(&w.Prev)
-	c.need(w.Ad.Defined())
+	c.require(w.Ad.Defined())
 	w.Trouble.fields(c)
 }
 

@@ -26,12 +26,12 @@ func (w *Progress) fields(c *codec) {
 	c.cid(&w.Mark.Ad)
 	c.cid(&w.Mark.Prev)
 	c.pos(&w.Mark.Pos)
-	c.need(w.Mark.Ad.Defined() == (w.Mark.Pos != 0))
+	c.require(w.Mark.Ad.Defined() == (w.Mark.Pos != 0))
 	c.time(&w.MarkTime)
 	c.uvarint(&w.Above)
 	c.uvarint(&w.Pending)
 	c.uvarint(new(uint64)) // unused; reserved for the count of rows under PrefixTombstone
-	if !c.more(w.unsettled() || w.counted()) {
+	if !c.hasOptional(w.unsettled() || w.counted()) {
 		return
 	}
 	c.uvarint(&w.Again)
@@ -39,15 +39,15 @@ func (w *Progress) fields(c *codec) {
 	// A lower bound of the positions under PrefixAgain. It is written only because earlier releases need it.
 	from := Position(min(w.Again, 1))
 	c.pos(&from)
-	c.need((w.Again == 0) == (from == 0))
-	if !c.more(w.counted()) {
-		c.need(w.unsettled())
+	c.require((w.Again == 0) == (from == 0))
+	if !c.hasOptional(w.counted()) {
+		c.require(w.unsettled())
 		return
 	}
 	c.uvarint(&w.Height)
 	c.uvarint(&w.Multihashes)
 	c.pos(&w.Epoch)
-	c.need(w.counted())
+	c.require(w.counted())
 }
 
 func (w *Progress) unsettled() bool { return w.Again != 0 || w.Scans != 0 }

@@ -63,7 +63,7 @@ func (w Extended) Held() bool { return len(w.Set.Providers) > 0 || w.Set.Overrid
 func (w *Extended) fields(c *codec) {
 	w.Register.fields(c)
 	c.flags(&w.Set.Override)
-	for i := range items(c, &w.Set.Providers) {
+	for i := range listItems(c, &w.Set.Providers) {
 		p := &w.Set.Providers[i]
 		text(c, &p.ID, MaxPeerBytes)
 		c.strings(&p.Addrs)
@@ -107,14 +107,14 @@ const (
 // CheckAddrs returns ErrInvalid if the addresses exceed the limits of a row.
 func CheckAddrs(addrs []string) error { return CheckAddrsWithin(addrs, maxAddrs, maxAddrBytes) }
 
-// CheckAddrsWithin returns ErrInvalid if the addresses exceed the given limits on their number (most) or on the length
-// of each address (mostBytes).
-func CheckAddrsWithin(addrs []string, most, mostBytes int) (err error) {
-	if len(addrs) > most {
+// CheckAddrsWithin returns ErrInvalid if there are more than maxCount addresses, or if an address is longer than
+// maxBytes.
+func CheckAddrsWithin(addrs []string, maxCount, maxBytes int) (err error) {
+	if len(addrs) > maxCount {
 		return fmt.Errorf("%d addresses: %w", len(addrs), ErrInvalid)
 	}
 	for _, a := range addrs {
-		err = cmp.Or(err, CheckSize("address", len(a), 0, mostBytes))
+		err = cmp.Or(err, CheckSize("address", len(a), 0, maxBytes))
 	}
 	return err
 }

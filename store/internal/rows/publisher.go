@@ -26,7 +26,7 @@ func (w *Publisher) fields(c *codec) {
 	if w.Frozen.Ad.Defined() {
 		c.pos(&w.Frozen.Pos)
 		c.uvarint(&w.Frozen.Height)
-		c.need(w.Frozen.Pos != 0)
+		c.require(w.Frozen.Pos != 0)
 	}
 }
 
@@ -78,7 +78,7 @@ func (*PublisherState) prefix() byte { return PrefixState }
 
 func (w *PublisherState) fields(c *codec) {
 	c.byte((*byte)(&w.Phase))
-	c.need(int(w.Phase) < len(phaseNames))
+	c.require(int(w.Phase) < len(phaseNames))
 	c.time(&w.Contact)
 	c.time(&w.Tried)
 	c.duration(&w.Silent)
@@ -102,7 +102,7 @@ func (*Announced) prefix() byte { return PrefixAnnounced }
 
 func (w *Announced) fields(c *codec) {
 	c.cid(&w.Head)
-	c.need(w.Head.Defined())
+	c.require(w.Head.Defined())
 	c.time(&w.Time)
 	c.strings(&w.Addrs)
 }

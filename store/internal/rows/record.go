@@ -14,8 +14,8 @@ type Record struct {
 	Register
 	Writer   uint32
 	Metadata []byte
-	// Own and Others describe the record's generations, which are groups of postings that share an ID. The generation
-	// in the Own field uses the record's own ID. The Others field counts the additional generations, which have
+	// Own and Others describe the record's generations, which are groups of postings that share an ID. Record.Own is
+	// the generation that uses the record's own ID. Record.Others counts the additional generations, which have
 	// different IDs and are stored in separate rows.
 	Own    Generation
 	Others uint64
@@ -34,14 +34,14 @@ func (w Record) Empty() bool { return w.OnlyRemembers() && len(w.SeenList) == 0 
 // Flags in the first byte of a record row. In a row that only points to another record (see IsForward), the first byte
 // is 0.
 const (
-	recordFlag   = 1 << iota // always set
-	recordHeld               // the fields Writer, Pos and Metadata are present
-	recordSeen               // SeenList is present
-	recordOwn                // Record.Own is present
-	recordOwnBy              // Own.Publisher is omitted, because it equals Writer
-	recordOwnOne             // Own.First is omitted, because it equals Own.Last
-	recordOwnNow             // Own.Last is omitted, because it equals Pos
-	recordOthers             // Record.Others is present
+	recordFlag        = 1 << iota // always set
+	recordHasMetadata             // the fields Writer, Pos and Metadata are present
+	recordSeen                    // SeenList is present
+	recordOwn                     // Record.Own is present
+	recordOwnBy                   // Own.Publisher is omitted, because it equals Writer
+	recordOwnOne                  // Own.First is omitted, because it equals Own.Last
+	recordOwnNow                  // Own.Last is omitted, because it equals Pos
+	recordOthers                  // Record.Others is present
 )
 
 func (w Record) flags() byte {
@@ -51,7 +51,7 @@ func (w Record) flags() byte {
 			f |= flag
 		}
 	}
-	set(recordHeld, w.Held())
+	set(recordHasMetadata, w.Held())
 	set(recordSeen, len(w.SeenList) > 0)
 	if w.Own.ID != 0 {
 		set(recordOwn, true)
@@ -86,13 +86,13 @@ func (w *RecordHead) Decode(b []byte) error {
 	c := codec{b: b, reading: true}
 	var f byte
 	c.byte(&f)
-	c.need(f&recordFlag != 0)
+	c.require(f&recordFlag != 0)
 	c.number(&w.Provider)
-	w.ContextID = c.take(c.length(0, MaxContextIDBytes))
-	if f&recordHeld != 0 {
+	w.ContextID = c.consume(c.length(0, MaxContextIDBytes))
+	if f&recordHasMetadata != 0 {
 		c.number(&w.Writer)
 		c.pos(&w.Pos)
-		w.Metadata = c.take(c.length(0, MaxMetadataBytes))
+		w.Metadata = c.consume(c.length(0, MaxMetadataBytes))
 	}
 	w.HasOwn = f&recordOwn != 0
 	if c.bad {
@@ -106,7 +106,7 @@ func (w *Record) fields(c *codec) {
 	c.byte(&f)
 	c.number(&w.Provider)
 	c.bytes(&w.ContextID, MaxContextIDBytes)
-	if f&recordHeld != 0 {
+	if f&recordHasMetadata != 0 {
 		c.number(&w.Writer)
 		c.pos(&w.Pos)
 		c.bytes(&w.Metadata, MaxMetadataBytes)
@@ -122,7 +122,7 @@ func (w *Record) fields(c *codec) {
 	if f&recordOthers != 0 {
 		c.uvarint(&w.Others)
 	}
-	c.need(f == w.flags())
+	c.require(f == w.flags())
 }
 
 // ownFields encodes or decodes w.Own, omitting the fields that are redundant according to the flags in f.
@@ -173,7 +173,7 @@ func DecodeID(b []byte) (id uint64, err error) {
 func DecodeCount(b []byte) (n uint64, err error) {
 	c := codec{b: b, reading: true}
 	c.uvarint(&n)
-	if !c.whole() {
+	if !c.fullyConsumed() {
 		err = fmt.Errorf("decode number: %w", ErrCorrupt)
 	}
 	return n, err
@@ -192,7 +192,7 @@ func (w *Generation) fields(c *codec) {
 	c.uvarint(&w.ID)
 	c.pos(&w.Last)
 	c.uvarint(&w.Postings)
-	c.need(w.ID != 0)
+	c.require(w.ID != 0)
 }
 
 func DecodeGenerationRow(k, v []byte) (record uint64, gen Generation, err error) {

@@ -6,9 +6,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Seen is the history that a row keeps for one publisher, so that ads can be applied out of order. The Last field is
-// the highest position of an ad that touched the row, and the Removed field is the highest position covered by a
-// removal. The publisher's ads at or below Removed no longer have any effect. Removed ≤ Last.
+// Seen is the history that a row keeps for one publisher, so that ads can be applied out of order. Seen.Last is the
+// highest position of an ad that touched the row, and Seen.Removed is the highest position covered by a removal. The
+// publisher's ads at or below Removed no longer have any effect. Removed ≤ Last.
 type Seen struct {
 	Publisher     peer.ID
 	Last, Removed Position
@@ -40,12 +40,12 @@ func (ss *SeenList) Set(s Seen) {
 }
 
 func (ss *SeenList) fields(c *codec) {
-	for i := range items(c, ss) {
+	for i := range listItems(c, ss) {
 		s := &(*ss)[i]
 		text(c, &s.Publisher, MaxPeerBytes)
 		c.pos(&s.Last)
 		c.pos(&s.Removed)
-		c.need(s.Removed <= s.Last)
+		c.require(s.Removed <= s.Last)
 	}
 }
 
@@ -61,14 +61,14 @@ type Register struct {
 	SeenList  SeenList
 }
 
-// Accepts reports whether publisher p's ad at pos may overwrite the value. The argument again is true if the ad is at
-// or below the progress mark and is being reprocessed. Such an ad must not overwrite what other publishers have written
-// since.
-func (g *Register) Accepts(p peer.ID, pos Position, again bool) bool {
+// Accepts reports whether publisher p's ad at pos may overwrite the value. Set reprocessing to true if the ad is at or
+// below the progress mark, and so is being applied a second time. Such an ad must not overwrite what other publishers
+// have written since.
+func (g *Register) Accepts(p peer.ID, pos Position, reprocessing bool) bool {
 	if g.Publisher == p && pos < g.Pos {
 		return false
 	}
-	if again {
+	if reprocessing {
 		return g.Publisher == p || g.Publisher == ""
 	}
 	return pos >= g.SeenList.Of(p).Last
@@ -89,6 +89,6 @@ func (g *Register) Prune(markOf func(peer.ID) Position) {
 func (g *Register) fields(c *codec) {
 	text(c, &g.Publisher, MaxPeerBytes)
 	c.pos(&g.Pos)
-	c.need(g.Publisher != "" || g.Pos == 0)
+	c.require(g.Publisher != "" || g.Pos == 0)
 	g.SeenList.fields(c)
 }

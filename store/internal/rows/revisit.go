@@ -30,17 +30,17 @@ type Revisit struct {
 	// the publisher's progress.
 	Skipped bool
 	Floor   Stand
-	// Fill is true if the request is for a backfill: all missing ads from the start of the chain up to the ad in the
-	// Top field. See store.Store.Backfill.
+	// Fill is true if the request is for a backfill: all missing ads from the start of the chain up to the ad
+	// Revisit.Top. See store.Store.Backfill.
 	Fill bool
 	Top  AdRef
-	// Copied is true if the content of the backfill is copied from another indexer (see FillByCopy), so the chain walk
-	// skips that content. The other indexer may not have applied some removals yet. In that case, the Follow field
-	// requests those removals again, even though this store has already applied them.
+	// Copied is true if the backfill is copied from another indexer (see FillByCopy), so the chain walk skips its
+	// content. If that indexer is behind, the copy may restore removed records. Revisit.Follow is then set, to apply
+	// the removals again.
 	Copied bool
-	// Follow is true if the ads in the range (Until, Since] are to be applied only for their removals and updates, and
-	// only to records that this store already has. Such a request is made when the store took the publisher over at the
-	// ad Since, and another indexer has the content of the ads in the range.
+	// Follow requests only the removals and updates of the ads in (Revisit.Until, Revisit.Since]. They are applied to
+	// records that this store already has. This is needed after the store took the publisher over at Revisit.Since:
+	// another indexer has the content of the earlier ads.
 	//
 	// If Until.Ad is undefined, the range starts at the first ad of the chain. Until.Pos is 0 if the position is
 	// unknown.
@@ -106,7 +106,7 @@ func (w *Revisit) fields(c *codec) {
 		c.cid(&w.Until.Ad)
 		c.pos(&w.Until.Pos)
 	}
-	c.need(CheckRevisit(*w) == nil)
+	c.require(CheckRevisit(*w) == nil)
 }
 
 // BearsOnMark reports whether a reprocessing request may still queue ads below the publisher's progress mark. As long

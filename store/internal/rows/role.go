@@ -22,13 +22,12 @@ const (
 	RoleLeft
 )
 
-// Range is a part of a publisher's chain, between two ads. It excludes the ad in the From field, and includes the ad in
-// the To field. If From is undefined, the range starts at the first ad. If To is undefined, the range is open and grows
-// with the chain.
+// Range is a part of a publisher's chain, from the ad Range.From (exclusive) to the ad Range.To (inclusive). If From is
+// undefined, the range starts at the first ad. If To is undefined, the range is open and grows with the chain.
 type Range struct{ From, To cid.Cid }
 
-// before reports whether the next range starts exactly where the range r ends.
-func (r Range) before(next Range) bool { return r.To.Defined() && r.To.Equals(next.From) }
+// adjoins reports whether the next range starts exactly where the range r ends.
+func (r Range) adjoins(next Range) bool { return r.To.Defined() && r.To.Equals(next.From) }
 
 // Stand is the progress that the store reports for a publisher. It identifies an ad that is done, along with all older
 // ads. Height is the number of ads up to and including that ad.
@@ -42,7 +41,7 @@ func (s *Stand) fields(c *codec) {
 	c.cid(&s.Ad)
 	c.pos(&s.Pos)
 	c.uvarint(&s.Height)
-	c.need(s.Ad.Defined() == (s.Pos != 0))
+	c.require(s.Ad.Defined() == (s.Pos != 0))
 }
 
 // StandOf returns the progress to report for a publisher. This is normally its progress mark. While skipped ads are
@@ -73,14 +72,13 @@ type Assignment struct {
 	Time      time.Time
 	Role      Role
 	Ranges    []Range // oldest first; immutable
-	// Tail is the position of the ad just before the newest contiguous ranges, which is Run()[0].From. It is 0 if those
-	// ranges start at the first ad of the chain, or if the position is unknown.
+	// Tail is the position of the ad after which the store's newest contiguous part of the chain starts. It is 0 if
+	// that part starts at the first ad of the chain, or if the position is unknown.
 	Tail Position
 
 	Stop Stand // progress when the publisher was closed for handoff; zero while it is not closed
-	// Above is not empty if the store has content of ads that are newer than the point at which it stopped ingesting.
-	// After a handoff, that point is Stop. For an owner, it is the progress at the time of the freeze. One listed ad
-	// represents all such ads.
+	// Above records whether the store has applied any ad beyond the progress at which it stopped ingesting, at a
+	// handoff or a freeze. If so, the list contains one such ad. Otherwise it is empty.
 	Above []cid.Cid
 	Lacks []Lack // content missing from Ranges; always empty after the store has been opened
 }
@@ -91,15 +89,15 @@ func (w *Assignment) fields(c *codec) {
 	text(c, &w.Continued, MaxPeerBytes)
 	c.time(&w.Time)
 	c.byte((*byte)(&w.Role))
-	c.need(RoleOwner <= w.Role && w.Role <= RoleLeft)
+	c.require(RoleOwner <= w.Role && w.Role <= RoleLeft)
 	c.pos(&w.Tail)
 	w.Stop.fields(c)
 	c.cids(&w.Above)
-	for i := range items(c, &w.Ranges) {
+	for i := range listItems(c, &w.Ranges) {
 		c.cid(&w.Ranges[i].From)
 		c.cid(&w.Ranges[i].To)
 	}
-	for i := range items(c, &w.Lacks) {
+	for i := range listItems(c, &w.Lacks) {
 		text(c, &w.Lacks[i].From, MaxPeerBytes)
 		c.cids(&w.Lacks[i].Ads)
 	}
@@ -114,7 +112,7 @@ func (a Assignment) Open() bool {
 // Run returns the longest suffix of Ranges that forms one contiguous part of the chain.
 func (a Assignment) Run() []Range {
 	n := max(len(a.Ranges)-1, 0)
-	for n > 0 && a.Ranges[n-1].before(a.Ranges[n]) {
+	for n > 0 && a.Ranges[n-1].adjoins(a.Ranges[n]) {
 		n--
 	}
 	return a.Ranges[n:]
@@ -126,18 +124,17 @@ func (a Assignment) Whole() bool {
 	return len(run) > 0 && !run[0].From.Defined()
 }
 
-// WithRange returns a copy of the assignment with the range r appended. The second argument is the position of the ad
-// r.From.
-func (a Assignment) WithRange(r Range, from Position) Assignment {
-	if n := len(a.Ranges); n == 0 || !a.Ranges[n-1].before(r) {
-		a.Tail = from
+// WithRange returns a copy of the assignment with the range r appended. fromPos is the position of the ad r.From.
+func (a Assignment) WithRange(r Range, fromPos Position) Assignment {
+	if n := len(a.Ranges); n == 0 || !a.Ranges[n-1].adjoins(r) {
+		a.Tail = fromPos
 	}
 	a.Ranges = append(slices.Clone(a.Ranges), r)
 	if len(a.Ranges) <= maxRanges {
 		return a
 	}
 	drop, n := 0, 1
-	for n < len(a.Ranges) && !a.Ranges[n-1].before(a.Ranges[n]) {
+	for n < len(a.Ranges) && !a.Ranges[n-1].adjoins(a.Ranges[n]) {
 		n++
 	}
 	if n < len(a.Ranges) {
@@ -159,16 +156,16 @@ func (a Assignment) Ended(at Stand) Assignment {
 		a.Ranges = append(a.Ranges[:n:n], Range{From: last.From, To: at.Ad})
 		return a
 	}
-	if n == 0 || !a.Ranges[n-1].before(last) {
+	if n == 0 || !a.Ranges[n-1].adjoins(last) {
 		a.Tail = 0
 	}
 	a.Ranges = a.Ranges[:n:n]
 	return a
 }
 
-// Filled returns a copy of the assignment after a backfill has reached the given ad. The newest contiguous ranges are
-// extended back to that ad (exclusive), and the caller must then set Tail. If the ad is undefined, the ranges are
-// extended to the start of the chain, and Tail need not be set.
+// Filled returns a copy of the assignment after a backfill. The store's newest contiguous part of the chain now starts
+// just after the given ad, and the caller must set Assignment.Tail to that ad's position. An undefined ad means that
+// the backfill reached the start of the chain, and Tail need not be set.
 func (a Assignment) Filled(from cid.Cid) Assignment {
 	n := len(a.Ranges) - len(a.Run())
 	top := a.Ranges[n].From

@@ -10,10 +10,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// Admit calls the function put if the store accepts content of the given size from a publisher. Otherwise it returns
-// ErrFrozen or ErrNoSpace. While the function runs, the store cannot freeze, and cannot close the publisher for
-// handoff.
-func (s *State) Admit(publisher peer.ID, bytes int, put func() error) error {
+// Admit calls putFn if the store accepts content of the given size from a publisher. Otherwise it returns ErrFrozen or
+// ErrNoSpace. While putFn runs, the store cannot freeze, and cannot close the publisher for handoff.
+func (s *State) Admit(publisher peer.ID, bytes int, putFn func() error) error {
 	s.admission.RLock()
 	defer s.admission.RUnlock()
 	if !s.Takes(publisher) {
@@ -22,7 +21,7 @@ func (s *State) Admit(publisher peer.ID, bytes int, put func() error) error {
 	if err := s.Space.Admit(bytes); err != nil {
 		return err
 	}
-	return put()
+	return putFn()
 }
 
 // UpdateWithoutPuts is like Update, for a transaction that changes which content the store accepts. It waits for

@@ -15,45 +15,45 @@ import (
 // peer's rows, and for changing roles. Each wrapper prefixes errors with the operation and the peer or ad
 // concerned.
 
-// ReadSnapshot calls fn with a snapshot of the rows. The first two arguments are used in error messages: they name the
-// operation, and the peer or ad that it concerns. The peer or ad may be nil.
-func (s *State) ReadSnapshot(what string, of fmt.Stringer, fn func(engine.Reader) error) error {
+// ReadSnapshot calls fn with a snapshot of the rows. Errors are prefixed with the operation and its subject, which is a
+// peer, an ad or nil.
+func (s *State) ReadSnapshot(operation string, subject fmt.Stringer, fn func(engine.Reader) error) error {
 	if err := s.Enter(); err != nil {
 		return err
 	}
 	defer s.Exit()
 	snap := s.Rows.NewSnapshot()
-	return engine.Named(what, of, errors.Join(fn(snap), snap.Close()))
+	return engine.Named(operation, subject, errors.Join(fn(snap), snap.Close()))
 }
 
 // Change validates the peer ID p, and runs fn as a transaction on that peer's rows.
-func (s *State) Change(what string, p peer.ID, fn func(*Tx) error) error {
+func (s *State) Change(operation string, p peer.ID, fn func(*Tx) error) error {
 	if err := rows.CheckPeer("peer", p); err != nil {
 		return err
 	}
-	_, err := s.ChangeSeq(what, p, fn)
+	_, err := s.ChangeSeq(operation, p, fn)
 	return err
 }
 
 // ChangeSeq is like Change, but does not validate p, and returns the commit's sequence number.
-func (s *State) ChangeSeq(what string, p peer.ID, fn func(*Tx) error) (seq engine.Seq, err error) {
-	err = s.Write(what, p, func() (err error) { seq, err = s.Update(fn); return err })
+func (s *State) ChangeSeq(operation string, p peer.ID, fn func(*Tx) error) (seq engine.Seq, err error) {
+	err = s.Write(operation, p, func() (err error) { seq, err = s.Update(fn); return err })
 	return seq, err
 }
 
 // Administer runs a function that changes roles, and then syncs the log. All calls to Administer are serialized. The
 // function should call Update, or return ErrStop if there is nothing to do. The changes are durable when Administer
 // returns nil.
-func (s *State) Administer(what string, change func() error) error {
+func (s *State) Administer(operation string, change func() error) error {
 	s.admin.Lock()
 	defer s.admin.Unlock()
-	return s.durably(what, change)
+	return s.runAndSync(operation, change)
 }
 
-// durably runs the given function and then syncs the log. Both happen in one call to Write, because a recovery between
-// them could lose the change without the sync reporting an error.
-func (s *State) durably(what string, change func() error) error {
-	return s.Write(what, nil, func() error {
+// runAndSync runs the given function and then syncs the log. Both happen in one call to Write, because a recovery
+// between them could lose the change without the sync reporting an error.
+func (s *State) runAndSync(operation string, change func() error) error {
+	return s.Write(operation, nil, func() error {
 		err := change()
 		if errors.Is(err, engine.ErrStop) {
 			return nil
@@ -66,19 +66,19 @@ func (s *State) durably(what string, change func() error) error {
 }
 
 // AdministerPeer validates the peer ID p, and runs the given function as one transaction under Administer.
-func (s *State) AdministerPeer(what string, p peer.ID, change func(*Tx) error) error {
+func (s *State) AdministerPeer(operation string, p peer.ID, change func(*Tx) error) error {
 	if err := rows.CheckPeer("peer", p); err != nil {
 		return err
 	}
-	return s.Administer(what+" "+p.String(), func() error {
+	return s.Administer(operation+" "+p.String(), func() error {
 		_, err := s.Update(change)
 		return err
 	})
 }
 
 // ChangeNow runs fn as a transaction, which is durable when ChangeNow returns nil.
-func (s *State) ChangeNow(what string, fn func(*Tx) error) error {
-	return s.durably(what, func() error { _, err := s.Update(fn); return err })
+func (s *State) ChangeNow(operation string, fn func(*Tx) error) error {
+	return s.runAndSync(operation, func() error { _, err := s.Update(fn); return err })
 }
 
 // Probe implements store.Store.Probe.

@@ -25,8 +25,8 @@ import (
 // from the row database.
 const peersCached = 1 << 16
 
-// PeerTable maps between peer IDs and peer numbers. The names cache can be used without locks. The transaction lock
-// guards the other two caches, numbers and providers.
+// PeerTable maps between peer IDs and peer numbers. The cache t.names can be used without locks. The transaction lock
+// guards the caches t.numbers and t.providers.
 type PeerTable struct {
 	names     *lru.Cache[uint32, peer.ID]
 	numbers   *lru.Cache[peer.ID, uint32]
@@ -59,9 +59,9 @@ func (t *PeerTable) load(r engine.Reader) error {
 
 // setRemoved adds a provider number to the set t.Removed, or deletes the number from that set. The caller must hold the
 // view lock for writing.
-func (t *PeerTable) setRemoved(n uint32, is bool) {
+func (t *PeerTable) setRemoved(n uint32, isRemoved bool) {
 	removed := maps.Clone(*t.Removed.Load())
-	if is {
+	if isRemoved {
 		removed[n] = true
 	} else {
 		delete(removed, n)

@@ -43,15 +43,15 @@ func (c *RecordCache) Get(id uint64) *CachedRecord {
 	return nil
 }
 
-// Keep adds a record to the cache, unless the record may be stale. The second argument is the value of DB.Changes from
+// Keep adds a record to the cache, unless the record may be stale. changesBeforeRead is the value of DB.Changes from
 // before the record was read. The record is cached only if no commit has started since then.
-func (s *State) Keep(r *CachedRecord, changes uint64) {
+func (s *State) Keep(r *CachedRecord, changesBeforeRead uint64) {
 	if !s.Records.mu.TryLock() {
 		return
 	}
 	defer s.Records.mu.Unlock()
 	// It is safe if a commit starts after this check: that commit waits for s.Records.mu, and then evicts the record.
-	if changes%2 == 0 && s.Changes.Load() == changes {
+	if changesBeforeRead%2 == 0 && s.Changes.Load() == changesBeforeRead {
 		s.Records.slot(r.ID).Store(r)
 	}
 }

@@ -187,8 +187,8 @@ func (t *Tx) Takes(publisher peer.ID) bool {
 // Stand returns the progress to report for a publisher; see rows.StandOf.
 func (t *Tx) Stand(pub peer.ID) rows.Stand { return rows.StandOf(t.Progress(pub), t.Revisit(pub)) }
 
-// Passed returns the position up to which a publisher's history of removals and updates can be discarded. Rows keep
-// that history only to stop older ads from overwriting newer changes, so it is not needed once all older ads are done.
+// Passed returns the position up to which a publisher's history of removals and updates can be discarded. That history
+// only stops older ads from overwriting newer changes, so it is obsolete once all older ads are done.
 //
 // The result is normally the position of the progress mark, including this transaction's changes. It is 0 while ads are
 // being reprocessed, because a reprocessed ad must be checked against all newer removals.
