@@ -81,17 +81,17 @@ func JSONBytes(w http.ResponseWriter, status int, body []byte) {
 	_, _ = w.Write(body)
 }
 
-// Below returns a handler that sends requests for the given path to the under handler, and all other requests to the
-// rest handler. A path that ends in a slash also matches everything below it. Both handlers usually have their own
-// ServeMux, so Below saves each lookup the cost of a second, outer ServeMux.
-func Below(path string, under, rest http.Handler) http.Handler {
+// Below returns a handler that sends requests for the given path to pathHandler, and all other requests to the fallback
+// handler. A path that ends in a slash also matches everything below it. Both handlers usually have their own ServeMux,
+// so Below saves each lookup the cost of a second, outer ServeMux.
+func Below(path string, pathHandler, fallback http.Handler) http.Handler {
 	tree := strings.HasSuffix(path, "/")
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if p := r.URL.Path; p == path || tree && strings.HasPrefix(p, path) {
-			under.ServeHTTP(w, r)
+			pathHandler.ServeHTTP(w, r)
 			return
 		}
-		rest.ServeHTTP(w, r)
+		fallback.ServeHTTP(w, r)
 	})
 }
 

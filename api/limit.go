@@ -54,7 +54,7 @@ func LimitClients(h http.Handler, cfg LimitConfig) http.Handler {
 // Limit is a per-client rate limiter that can be reconfigured while in use. It keeps one token bucket per client, and
 // each lookup consumes one token. It is safe for concurrent use.
 type Limit struct {
-	now     atomic.Pointer[clientLimit] // nil if there is no limit
+	current atomic.Pointer[clientLimit] // nil if there is no limit
 	refused prometheus.Counter
 }
 
@@ -72,16 +72,16 @@ func NewLimit(cfg LimitConfig) *Limit {
 // Set replaces the configuration and resets the token buckets of all clients. It ignores cfg.Registerer.
 func (l *Limit) Set(cfg LimitConfig) {
 	if cfg.Rate <= 0 {
-		l.now.Store(nil)
+		l.current.Store(nil)
 		return
 	}
 	burst := max(leastBurst, int(math.Ceil(burstSeconds*cfg.Rate)))
 	buckets := memo.New(maxClients, func(netip.Addr) *rate.Limiter { return rate.NewLimiter(rate.Limit(cfg.Rate), burst) })
-	l.now.Store(&clientLimit{cfg: cfg, buckets: buckets, refused: l.refused, burst: burst})
+	l.current.Store(&clientLimit{cfg: cfg, buckets: buckets, refused: l.refused, burst: burst})
 }
 
 // Unlimited reports whether no limit is currently set.
-func (l *Limit) Unlimited() bool { return l.now.Load() == nil }
+func (l *Limit) Unlimited() bool { return l.current.Load() == nil }
 
 // Handler wraps h and responds with 429 to clients that exceed the limit. Each request is charged as one lookup, and h
 // can charge more with [Charge]. These requests are exempt:
@@ -91,7 +91,7 @@ func (l *Limit) Unlimited() bool { return l.now.Load() == nil }
 //   - requests for paths under /signpost/v1/, which either require a token or are meant for members of the pool.
 func (l *Limit) Handler(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if now := l.now.Load(); now != nil {
+		if now := l.current.Load(); now != nil {
 			now.serve(w, r, h)
 		} else {
 			h.ServeHTTP(w, r)
@@ -150,15 +150,14 @@ func ChargeBytes(r *http.Request, size int) {
 	}
 }
 
-// take consumes n tokens, or responds with 429 and returns false. The parameter again is the number of tokens that the
-// request has already consumed. A retry will need those tokens too, so the Retry-After header includes the time to
-// refill them.
-func (a *account) take(w http.ResponseWriter, n, again int) bool {
+// take consumes n tokens, or responds with 429 and returns false. The request may already have consumed some tokens. A
+// retry will need those tokens too, so the Retry-After header includes the time to refill them.
+func (a *account) take(w http.ResponseWriter, n, consumed int) bool {
 	now := time.Now()
 	if n <= 0 || a.bucket.AllowN(now, n) {
 		return true
 	}
-	lacking := float64(n+again) - a.bucket.TokensAt(now)
+	lacking := float64(n+consumed) - a.bucket.TokensAt(now)
 	wait := max(1, int(math.Ceil(lacking/a.limit.cfg.Rate)))
 	a.limit.refused.Inc()
 	header := w.Header()
@@ -175,9 +174,9 @@ func (a *account) take(w http.ResponseWriter, n, again int) bool {
 // client returns the address to which r is charged: an IPv4 address, or the first address of an IPv6 /64. All requests
 // that arrive over a transport without IP addresses share the zero address.
 func (l *clientLimit) client(r *http.Request) netip.Addr {
-	from, _ := hop(r.RemoteAddr)
+	from, _ := parseHop(r.RemoteAddr)
 	if l.trusted(from) {
-		from = l.forwarded(from, r.Header.Values("X-Forwarded-For"))
+		from = l.forwardedClient(from, r.Header.Values("X-Forwarded-For"))
 	}
 	if from.Is6() {
 		if p, err := from.WithZone("").Prefix(clientBits); err == nil {
@@ -187,13 +186,13 @@ func (l *clientLimit) client(r *http.Request) netip.Addr {
 	return from
 }
 
-// forwarded scans the X-Forwarded-For headers from right to left and returns the first address that is not a trusted
-// proxy. That address is the client. Entries further left are ignored, because the client could have forged them. If an
-// entry is not an address, forwarded returns the address of the proxy that added the entry.
-func (l *clientLimit) forwarded(from netip.Addr, headers []string) netip.Addr {
+// forwardedClient scans the X-Forwarded-For headers from right to left and returns the first address that is not a
+// trusted proxy. That address is the client. Entries further left are ignored, because the client could have forged
+// them. If an entry is not an address, forwardedClient returns the address of the proxy that added the entry.
+func (l *clientLimit) forwardedClient(from netip.Addr, headers []string) netip.Addr {
 	for hops := strings.Join(headers, ","); ; {
 		at := strings.LastIndexByte(hops, ',')
-		addr, ok := hop(strings.TrimSpace(hops[at+1:]))
+		addr, ok := parseHop(strings.TrimSpace(hops[at+1:]))
 		if !ok {
 			return from
 		}
@@ -209,8 +208,8 @@ func (l *clientLimit) trusted(addr netip.Addr) bool {
 	return slices.ContainsFunc(l.cfg.TrustedProxies, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
-// hop parses an IP address with an optional port and optional brackets.
-func hop(text string) (netip.Addr, bool) {
+// parseHop parses an IP address with an optional port and optional brackets.
+func parseHop(text string) (netip.Addr, bool) {
 	if ap, err := netip.ParseAddrPort(text); err == nil {
 		return ap.Addr().Unmap().WithZone(""), true
 	}

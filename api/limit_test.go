@@ -117,7 +117,7 @@ func TestABatchCostsItsKeys(t *testing.T) {
 func TestWhoTheClientIs(t *testing.T) {
 	l := NewLimit(LimitConfig{Rate: 1, TrustedProxies: []netip.Prefix{
 		netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("fd00::/8"),
-	}}).now.Load()
+	}}).current.Load()
 	for name, c := range map[string]struct {
 		from      string
 		forwarded []string
@@ -151,7 +151,7 @@ func TestWhoTheClientIs(t *testing.T) {
 }
 
 func TestTheTableOfClientsIsBounded(t *testing.T) {
-	l := NewLimit(LimitConfig{Rate: 1}).now.Load()
+	l := NewLimit(LimitConfig{Rate: 1}).current.Load()
 	for n := range maxClients + 1000 {
 		l.buckets.Of(netip.AddrFrom4([4]byte{1, byte(n >> 16), byte(n >> 8), byte(n)}))
 	}

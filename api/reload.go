@@ -16,26 +16,32 @@ const reloadEvery = 2 * time.Second
 // Reloaded holds a value that is loaded from files and reloaded when one of them changes. It is safe for concurrent
 // use.
 type Reloaded[T any] struct {
-	files []string
-	load  func() (T, error)
-	what  string
-	log   *slog.Logger
+	files       []string
+	load        func() (T, error)
+	description string
+	log         *slog.Logger
 
-	now atomic.Pointer[T]
+	current atomic.Pointer[T]
 
-	mu     sync.Mutex // held while the files are checked or read
-	stamp  filestamp.Stamp
-	looked time.Time
+	mu        sync.Mutex // held while the files are checked or read
+	stamp     filestamp.Stamp
+	checkedAt time.Time
 }
 
 // Reload calls the load function and returns a Reloaded that holds its result. That function must read the given files,
 // and return an error if they are invalid. If a later reload fails, the error is logged and the previous value stays in
-// effect. The parameter what describes the files in log messages.
-func Reload[T any](what string, log *slog.Logger, load func() (T, error), files ...string) (*Reloaded[T], error) {
-	r := &Reloaded[T]{files: files, load: load, what: what, log: cmp.Or(log, slog.New(slog.DiscardHandler)), looked: time.Now()}
+// effect. The description identifies the files in log messages.
+func Reload[T any](description string, log *slog.Logger, load func() (T, error), files ...string) (*Reloaded[T], error) {
+	r := &Reloaded[T]{
+		files:       files,
+		load:        load,
+		description: description,
+		log:         cmp.Or(log, slog.New(slog.DiscardHandler)),
+		checkedAt:   time.Now(),
+	}
 	r.stamp = filestamp.Stamp{}.And(files...) // stat before reading, so that a concurrent change is not missed
 	now, err := load()
-	r.now.Store(&now)
+	r.current.Store(&now)
 	return r, err
 }
 
@@ -45,14 +51,14 @@ func Reload[T any](what string, log *slog.Logger, load func() (T, error), files 
 func (r *Reloaded[T]) Get() T {
 	if r.mu.TryLock() {
 		defer r.mu.Unlock()
-		if time.Since(r.looked) >= reloadEvery {
-			r.looked = time.Now()
+		if time.Since(r.checkedAt) >= reloadEvery {
+			r.checkedAt = time.Now()
 			if stamp := (filestamp.Stamp{}).And(r.files...); stamp != r.stamp {
 				_ = r.read(stamp) // r.read logs the error
 			}
 		}
 	}
-	return *r.now.Load()
+	return *r.current.Load()
 }
 
 // Now reloads the files, whether or not they have changed.
@@ -66,10 +72,10 @@ func (r *Reloaded[T]) read(stamp filestamp.Stamp) error {
 	r.stamp = stamp
 	now, err := r.load()
 	if err != nil {
-		r.log.Error("reload failed; the previous version remains in effect", "what", r.what, "err", err)
+		r.log.Error("reload failed; the previous version remains in effect", "what", r.description, "err", err)
 		return err
 	}
-	r.now.Store(&now)
-	r.log.Info("reloaded", "what", r.what)
+	r.current.Store(&now)
+	r.log.Info("reloaded", "what", r.description)
 	return nil
 }

@@ -59,9 +59,9 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 	gate := newGate(ln, maxConns)
 	var running sync.WaitGroup // running handlers, including those of hijacked connections
 	srv := &http.Server{
-		Handler:           counted(logPanics(closeWhenDraining(h, draining), log), &running),
+		Handler:           trackRunning(logPanics(closeWhenDraining(h, draining), log), &running),
 		ReadHeaderTimeout: readHeaderTimeout,
-		ReadTimeout:       readHeaderTimeout, // the counted wrapper extends this for requests with a body
+		ReadTimeout:       readHeaderTimeout, // trackRunning extends this for requests with a body
 		WriteTimeout:      WriteTimeout,
 		IdleTimeout:       idleTimeout,
 		MaxHeaderBytes:    maxHeaderBytes,
@@ -99,10 +99,10 @@ func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listene
 	return err
 }
 
-// counted wraps h so that the WaitGroup counts the calls of h that are in progress. The wrapper also extends the read
-// deadline of requests with a body to readTimeout. Most requests have no body and so avoid the cost of setting a
+// trackRunning wraps h so that the WaitGroup counts the calls of h that are in progress. The wrapper also extends the
+// read deadline of requests with a body to readTimeout. Most requests have no body and so avoid the cost of setting a
 // deadline.
-func counted(h http.Handler, running *sync.WaitGroup) http.Handler {
+func trackRunning(h http.Handler, running *sync.WaitGroup) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		running.Add(1)
 		defer running.Done()

@@ -104,11 +104,11 @@ func (t *TLS) Roots() *x509.CertPool {
 // as Kubo, fetch content only over HTTP/2. It is not suitable for servers that accept multiplexed lookup connections.
 func (t *TLS) ListenHTTP2(ln net.Listener) net.Listener { return t.listen(ln, false, "h2", "http/1.1") }
 
-// Listen wraps ln with TLS, or returns ln unchanged if no certificate is configured. If the clients parameter is true,
+// Listen wraps ln with TLS, or returns ln unchanged if no certificate is configured. If acceptClientCerts is true,
 // clients may authenticate with a certificate, but are not required to. The listener offers only HTTP/1.1, because
 // multiplexed lookup connections need the HTTP/1.1 Upgrade mechanism.
-func (t *TLS) Listen(ln net.Listener, clients bool) net.Listener {
-	return t.listen(ln, clients, "http/1.1")
+func (t *TLS) Listen(ln net.Listener, acceptClientCerts bool) net.Listener {
+	return t.listen(ln, acceptClientCerts, "http/1.1")
 }
 
 func (t *TLS) listen(ln net.Listener, clients bool, protocols ...string) net.Listener {
@@ -164,11 +164,11 @@ var clientTLS atomic.Pointer[TLS]
 // its certificate. Call it once, at startup.
 func UseTLS(t *TLS) { clientTLS.Store(t) }
 
-// reloadPool returns a certificate pool that is reloaded when the file changes. Each load calls the given function for
-// an initial pool, and adds the certificates in the file to that pool.
-func reloadPool(what string, log *slog.Logger, file string, begin func() *x509.CertPool) (*Reloaded[*x509.CertPool], error) {
-	return Reload(what, log, func() (*x509.CertPool, error) {
-		pool := begin()
+// reloadPool returns a certificate pool that is reloaded when the file changes. Each load calls basePool for an initial
+// pool, and adds the certificates in the file to that pool.
+func reloadPool(description string, log *slog.Logger, file string, basePool func() *x509.CertPool) (*Reloaded[*x509.CertPool], error) {
+	return Reload(description, log, func() (*x509.CertPool, error) {
+		pool := basePool()
 		b, err := userinput.ReadFile(file, maxPEM)
 		if err == nil && !pool.AppendCertsFromPEM(b) {
 			err = fmt.Errorf("%s: no PEM certificate found", file)

@@ -58,9 +58,9 @@ func (a Access) guard(h http.Handler) http.Handler {
 	case a.Token != "" || a.Callers != nil:
 		return a.authenticated(h)
 	case a.Insecure:
-		return a.Audit.heard(h, Caller{Name: "anybody", Right: MayAct})
+		return a.Audit.logChanges(h, Caller{Name: "anybody", Right: MayAct})
 	default:
-		return api.GuardLocal(a.Audit.heard(h, Caller{Name: "local", Right: MayAct}))
+		return api.GuardLocal(a.Audit.logChanges(h, Caller{Name: "local", Right: MayAct}))
 	}
 }
 
@@ -73,12 +73,12 @@ func (a Access) authenticated(h http.Handler) http.Handler {
 			w.Header().Set("WWW-Authenticate", `Bearer realm="signpost admin"`)
 			a.Audit.refused(r, "", ErrUnauthorized)
 			WriteError(w, ErrUnauthorized)
-		case caller.Right < needed(r):
+		case caller.Right < requiredRight(r):
 			a.Audit.refused(r, caller.Name, ErrForbidden)
 			WriteError(w, ErrForbidden)
 		default:
 			r = r.WithContext(context.WithValue(r.Context(), callerKey{}, caller))
-			a.Audit.heard(h, caller).ServeHTTP(w, r)
+			a.Audit.logChanges(h, caller).ServeHTTP(w, r)
 		}
 	})
 }
@@ -102,8 +102,8 @@ func NameOf(r *http.Request) string {
 	return ""
 }
 
-// needed returns the right that r requires.
-func needed(r *http.Request) Right {
+// requiredRight returns the right that r requires.
+func requiredRight(r *http.Request) Right {
 	looks := r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions
 	if looks && !strings.HasPrefix(r.URL.Path, "/debug/") {
 		return MayLook

@@ -105,14 +105,14 @@ func everyCall(ctx context.Context, ix Indexer) map[string]func() error {
 func TestErrorsAreTheSameLocallyAndRemotely(t *testing.T) {
 	f := &fake{status: Status{ID: frozen}}
 	client := dial(t, f, HandlerConfig{}, "")
-	for _, kind := range kinds {
+	for _, kind := range errorKinds {
 		f.err = fmt.Errorf("publisher x: %w", kind.err)
 		for name, call := range everyCall(t.Context(), client) {
 			err := call()
 			if f.call != name {
 				t.Fatalf("called %s, want %s", f.call, name)
 			}
-			for _, other := range kinds {
+			for _, other := range errorKinds {
 				if errors.Is(err, other.err) != (other.err == kind.err) {
 					t.Errorf("%s: %v: is %q: %v", name, err, other.err, errors.Is(err, other.err))
 				}

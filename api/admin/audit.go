@@ -57,13 +57,13 @@ func (a *Audit) write(level slog.Level, r *http.Request, text string, attrs ...a
 	}
 }
 
-// heard wraps h so that each request that may change something is logged, together with the caller's name.
-func (a *Audit) heard(h http.Handler, caller Caller) http.Handler {
+// logChanges wraps h so that each request that may change something is logged, together with the caller's name.
+func (a *Audit) logChanges(h http.Handler, caller Caller) http.Handler {
 	if a == nil {
 		return h
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if needed(r) == MayLook {
+		if requiredRight(r) == MayLook {
 			h.ServeHTTP(w, r)
 			return
 		}

@@ -51,14 +51,14 @@ func (c *Client) CloseIdleConnections() { c.server.HTTP.CloseIdleConnections() }
 // String returns the base URL without its password.
 func (c *Client) String() string { return c.server.String() }
 
-// ask sends a GET request and decodes the response.
-func ask[T any](ctx context.Context, c *Client, path string) (answer T, err error) {
+// getJSON sends a GET request and decodes the response.
+func getJSON[T any](ctx context.Context, c *Client, path string) (answer T, err error) {
 	err = c.call(ctx, http.MethodGet, path, nil, nil, &answer)
 	return answer, err
 }
 
-// tell sends a request that expects no response body. body may be nil.
-func (c *Client) tell(ctx context.Context, method, path string, body any) error {
+// sendCommand sends a request that expects no response body. body may be nil.
+func (c *Client) sendCommand(ctx context.Context, method, path string, body any) error {
 	return c.call(ctx, method, path, nil, body, nil)
 }
 
@@ -67,28 +67,32 @@ func (c *Client) call(ctx context.Context, method, path string, query url.Values
 	return err
 }
 
-func (c *Client) Status(ctx context.Context) (Status, error) { return ask[Status](ctx, c, "status") }
+func (c *Client) Status(ctx context.Context) (Status, error) {
+	return getJSON[Status](ctx, c, "status")
+}
 func (c *Client) Assigned(ctx context.Context) ([]Assignment, error) {
-	return ask[[]Assignment](ctx, c, "ingest/assigned")
+	return getJSON[[]Assignment](ctx, c, "ingest/assigned")
 }
 func (c *Client) Preferred(ctx context.Context) ([]peer.ID, error) {
-	return ask[[]peer.ID](ctx, c, "ingest/preferred")
+	return getJSON[[]peer.ID](ctx, c, "ingest/preferred")
 }
 func (c *Client) Syncs(ctx context.Context) ([]peer.ID, error) {
-	return ask[[]peer.ID](ctx, c, "ingest/sync/")
+	return getJSON[[]peer.ID](ctx, c, "ingest/sync/")
 }
-func (c *Client) Freeze(ctx context.Context) error { return c.tell(ctx, http.MethodPut, "freeze", nil) }
+func (c *Client) Freeze(ctx context.Context) error {
+	return c.sendCommand(ctx, http.MethodPut, "freeze", nil)
+}
 
 func (c *Client) Assign(ctx context.Context, publisher peer.ID) error {
-	return c.tell(ctx, http.MethodPost, "ingest/assign/"+publisher.String(), nil)
+	return c.sendCommand(ctx, http.MethodPost, "ingest/assign/"+publisher.String(), nil)
 }
 
 func (c *Client) Unassign(ctx context.Context, publisher peer.ID) error {
-	return c.tell(ctx, http.MethodPut, "ingest/unassign/"+publisher.String(), nil)
+	return c.sendCommand(ctx, http.MethodPut, "ingest/unassign/"+publisher.String(), nil)
 }
 
 func (c *Client) Handoff(ctx context.Context, publisher peer.ID, h Handoff) error {
-	return c.tell(ctx, http.MethodPost, "ingest/handoff/"+publisher.String(), h)
+	return c.sendCommand(ctx, http.MethodPost, "ingest/handoff/"+publisher.String(), h)
 }
 
 func (c *Client) Sync(ctx context.Context, publisher peer.ID, o SyncOptions) error {
@@ -110,10 +114,10 @@ func (c *Client) Sync(ctx context.Context, publisher peer.ID, o SyncOptions) err
 }
 
 func (c *Client) Node(ctx context.Context) (NodeStatus, error) {
-	return ask[NodeStatus](ctx, c, NodePath)
+	return getJSON[NodeStatus](ctx, c, NodePath)
 }
 func (c *Client) Unfreeze(ctx context.Context) error {
-	return c.tell(ctx, http.MethodPut, unfreezePath, nil)
+	return c.sendCommand(ctx, http.MethodPut, unfreezePath, nil)
 }
 
 func (c *Client) Hold(ctx context.Context, d time.Duration, reason string) error {
@@ -124,11 +128,11 @@ func (c *Client) Hold(ctx context.Context, d time.Duration, reason string) error
 }
 
 func (c *Client) Progress(ctx context.Context, publisher peer.ID) (Progress, error) {
-	return ask[Progress](ctx, c, progressPath+publisher.String())
+	return getJSON[Progress](ctx, c, progressPath+publisher.String())
 }
 
 func (c *Client) Requeue(ctx context.Context, ad cid.Cid) error {
-	return c.tell(ctx, http.MethodPost, adsPath+ad.String()+"/requeue", nil)
+	return c.sendCommand(ctx, http.MethodPost, adsPath+ad.String()+"/requeue", nil)
 }
 
 func (c *Client) Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error {
@@ -136,28 +140,30 @@ func (c *Client) Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason
 		url.Values{"publisher": {publisher.String()}, "reason": {reason}}, nil, nil)
 }
 
-func (c *Client) Policy(ctx context.Context) (Policy, error) { return ask[Policy](ctx, c, PolicyPath) }
+func (c *Client) Policy(ctx context.Context) (Policy, error) {
+	return getJSON[Policy](ctx, c, PolicyPath)
+}
 func (c *Client) SetPolicy(ctx context.Context, p Policy) error {
-	return c.tell(ctx, http.MethodPut, PolicyPath, p)
+	return c.sendCommand(ctx, http.MethodPut, PolicyPath, p)
 }
 func (c *Client) Publishers(ctx context.Context) ([]Publisher, error) {
-	return ask[[]Publisher](ctx, c, PublishersPath)
+	return getJSON[[]Publisher](ctx, c, PublishersPath)
 }
 
 func (c *Client) Allow(ctx context.Context, id peer.ID) error {
-	return c.tell(ctx, http.MethodPut, "ingest/allow/"+id.String(), nil)
+	return c.sendCommand(ctx, http.MethodPut, "ingest/allow/"+id.String(), nil)
 }
 
 func (c *Client) Block(ctx context.Context, id peer.ID) error {
-	return c.tell(ctx, http.MethodPut, "ingest/block/"+id.String(), nil)
+	return c.sendCommand(ctx, http.MethodPut, "ingest/block/"+id.String(), nil)
 }
 
 func (c *Client) Publisher(ctx context.Context, id peer.ID) (Publisher, error) {
-	return ask[Publisher](ctx, c, PublishersPath+"/"+id.String())
+	return getJSON[Publisher](ctx, c, PublishersPath+"/"+id.String())
 }
 
 func (c *Client) SetPolling(ctx context.Context, id peer.ID, p Polling) error {
-	return c.tell(ctx, http.MethodPut, PublishersPath+"/"+id.String(), p)
+	return c.sendCommand(ctx, http.MethodPut, PublishersPath+"/"+id.String(), p)
 }
 
 func (c *Client) MarkAdProcessed(ctx context.Context, provider peer.ID, ad cid.Cid) error {
@@ -165,11 +171,11 @@ func (c *Client) MarkAdProcessed(ctx context.Context, provider peer.ID, ad cid.C
 }
 
 func (c *Client) ImportProviders(ctx context.Context, baseURL string) error {
-	return c.tell(ctx, http.MethodPost, "importproviders", importRequest{[]byte(baseURL)})
+	return c.sendCommand(ctx, http.MethodPost, "importproviders", importRequest{[]byte(baseURL)})
 }
 
 func (c *Client) Telemetry(ctx context.Context) (map[peer.ID]Telemetry, error) {
-	wire, err := ask[map[string]Telemetry](ctx, c, "telemetry/providers")
+	wire, err := getJSON[map[string]Telemetry](ctx, c, "telemetry/providers")
 	if err != nil {
 		return nil, err
 	}
@@ -185,11 +191,11 @@ func (c *Client) Telemetry(ctx context.Context) (map[peer.ID]Telemetry, error) {
 }
 
 func (c *Client) Store(ctx context.Context) (StoreStatus, error) {
-	return ask[StoreStatus](ctx, c, StorePath)
+	return getJSON[StoreStatus](ctx, c, StorePath)
 }
 
 func (c *Client) StartJob(ctx context.Context, kind JobKind) error {
-	return c.tell(ctx, http.MethodPost, StoreJobPath+string(kind), nil)
+	return c.sendCommand(ctx, http.MethodPost, StoreJobPath+string(kind), nil)
 }
 
 func (c *Client) Reindex(ctx context.Context) (done Reindexed, err error) {
@@ -202,7 +208,7 @@ func (c *Client) MarkWhole(ctx context.Context, force bool) error {
 }
 
 func (c *Client) RemoveProvider(ctx context.Context, provider peer.ID) error {
-	return c.tell(ctx, http.MethodDelete, removeProvider+provider.String(), nil)
+	return c.sendCommand(ctx, http.MethodDelete, removeProvider+provider.String(), nil)
 }
 
 func (c *Client) BeginSnapshot(ctx context.Context) (point Checkpoint, err error) {
@@ -211,15 +217,15 @@ func (c *Client) BeginSnapshot(ctx context.Context) (point Checkpoint, err error
 }
 
 func (c *Client) RenewSnapshot(ctx context.Context, id string) error {
-	return c.tell(ctx, http.MethodPut, SnapshotPath+"/"+id, nil)
+	return c.sendCommand(ctx, http.MethodPut, SnapshotPath+"/"+id, nil)
 }
 
 func (c *Client) EndSnapshot(ctx context.Context, id string) error {
-	return c.tell(ctx, http.MethodDelete, SnapshotPath+"/"+id, nil)
+	return c.sendCommand(ctx, http.MethodDelete, SnapshotPath+"/"+id, nil)
 }
 
-// notOurs converts the 404 that a storetheindex indexer returns for an unknown path to ErrNotSupported.
-func notOurs(err error) error {
+// notFoundAsUnsupported converts the 404 that a storetheindex indexer returns for an unknown path to ErrNotSupported.
+func notFoundAsUnsupported(err error) error {
 	if remote, ok := errors.AsType[*remoteError](err); ok && remote.status.Status == http.StatusNotFound && !remote.named {
 		return &remoteError{kind: ErrNotSupported, status: remote.status}
 	}
@@ -228,7 +234,7 @@ func notOurs(err error) error {
 
 // askBatch sends a request about n publishers. It fails unless the response has exactly n results.
 func askBatch[Out any](ctx context.Context, c *Client, path string, body any, n int) (out []Out, err error) {
-	err = notOurs(c.call(ctx, http.MethodPost, path, nil, body, &out))
+	err = notFoundAsUnsupported(c.call(ctx, http.MethodPost, path, nil, body, &out))
 	if err == nil && len(out) != n {
 		err = fmt.Errorf("%w: the response has results for %d publishers, want %d", ErrUnavailable, len(out), n)
 	}
@@ -237,7 +243,7 @@ func askBatch[Out any](ctx context.Context, c *Client, path string, body any, n 
 
 func (c *Client) Roles(ctx context.Context, version string) (*Roles, error) {
 	var roles *Roles
-	err := notOurs(c.call(ctx, http.MethodGet, RolesPath, url.Values{"version": {version}}, nil, &roles))
+	err := notFoundAsUnsupported(c.call(ctx, http.MethodGet, RolesPath, url.Values{"version": {version}}, nil, &roles))
 	return roles, err
 }
 
@@ -262,15 +268,15 @@ func (c *Client) Release(ctx context.Context, publishers []peer.ID) ([]Outcome, 
 }
 
 func (c *Client) Coverage(ctx context.Context) (Coverage, error) {
-	answer, err := ask[Coverage](ctx, c, CoveragePath)
-	return answer, notOurs(err)
+	answer, err := getJSON[Coverage](ctx, c, CoveragePath)
+	return answer, notFoundAsUnsupported(err)
 }
 
 func (c *Client) PoolMap(ctx context.Context) (PoolMap, error) {
-	answer, err := ask[PoolMap](ctx, c, PoolMapPath)
-	return answer, notOurs(err)
+	answer, err := getJSON[PoolMap](ctx, c, PoolMapPath)
+	return answer, notFoundAsUnsupported(err)
 }
 
 func (c *Client) SetPoolMap(ctx context.Context, m PoolMap) error {
-	return notOurs(c.tell(ctx, http.MethodPut, PoolMapPath, m))
+	return notFoundAsUnsupported(c.sendCommand(ctx, http.MethodPut, PoolMapPath, m))
 }

@@ -56,13 +56,13 @@ func (h *handler) serve(by methods) http.HandlerFunc {
 	}
 }
 
-// value returns an endpoint that responds with the result of f.
-func value[T any](f func(context.Context) (T, error)) func(*http.Request) (any, error) {
+// valueEndpoint returns an endpoint that responds with the result of f.
+func valueEndpoint[T any](f func(context.Context) (T, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) { return f(r.Context()) }
 }
 
-// The "some" function returns an endpoint that responds with the list that f returns, or with 204 if the list is empty.
-func some[T any](f func(context.Context) ([]T, error)) func(*http.Request) (any, error) {
+// listEndpoint returns an endpoint that responds with the list that f returns, or with 204 if the list is empty.
+func listEndpoint[T any](f func(context.Context) ([]T, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		list, err := f(r.Context())
 		if len(list) == 0 {
@@ -72,18 +72,18 @@ func some[T any](f func(context.Context) ([]T, error)) func(*http.Request) (any,
 	}
 }
 
-// act returns an endpoint that runs f, and responds with its error or with an empty 200.
-func act(f func(*http.Request) error) func(*http.Request) (any, error) {
+// actionEndpoint returns an endpoint that runs f, and responds with its error or with an empty 200.
+func actionEndpoint(f func(*http.Request) error) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) { return nil, f(r) }
 }
 
-// done is like the act function, for an action that needs only the request's context.
-func done(f func(context.Context) error) func(*http.Request) (any, error) {
-	return act(func(r *http.Request) error { return f(r.Context()) })
+// contextEndpoint is like actionEndpoint, for an action that needs only the request's context.
+func contextEndpoint(f func(context.Context) error) func(*http.Request) (any, error) {
+	return actionEndpoint(func(r *http.Request) error { return f(r.Context()) })
 }
 
-// ofPeer reads a peer ID from the last element of the path, and passes it to f.
-func ofPeer(f func(*http.Request, peer.ID) (any, error)) func(*http.Request) (any, error) {
+// peerEndpoint reads a peer ID from the last element of the path, and passes it to f.
+func peerEndpoint(f func(*http.Request, peer.ID) (any, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		id, err := userinput.PeerID(path.Base(r.URL.Path))
 		if err != nil {
@@ -93,23 +93,23 @@ func ofPeer(f func(*http.Request, peer.ID) (any, error)) func(*http.Request) (an
 	}
 }
 
-// forPeer is like ofPeer, for an action without a response body.
-func forPeer(f func(context.Context, peer.ID) error) func(*http.Request) (any, error) {
-	return ofPeer(func(r *http.Request, id peer.ID) (any, error) { return nil, f(r.Context(), id) })
+// peerActionEndpoint is like peerEndpoint, for an action without a response body.
+func peerActionEndpoint(f func(context.Context, peer.ID) error) func(*http.Request) (any, error) {
+	return peerEndpoint(func(r *http.Request, id peer.ID) (any, error) { return nil, f(r.Context(), id) })
 }
 
-// The "whole" function replaces a nil list with an empty one, so that the list is not encoded as JSON null.
-func whole[T any](list []T) []T {
+// emptyIfNil replaces a nil list with an empty one, so that the list is not encoded as JSON null.
+func emptyIfNil[T any](list []T) []T {
 	if list == nil {
 		return []T{}
 	}
 	return list
 }
 
-// put returns an endpoint that decodes the request body with the read function, and passes the decoded value to the set
-// function.
-func put[T any](read func(*http.Request, any) error, set func(context.Context, T) error) func(*http.Request) (any, error) {
-	return act(func(r *http.Request) error {
+// putEndpoint returns an endpoint that decodes the request body with the read function, and passes the decoded value to
+// the set function.
+func putEndpoint[T any](read func(*http.Request, any) error, set func(context.Context, T) error) func(*http.Request) (any, error) {
+	return actionEndpoint(func(r *http.Request) error {
 		var v T
 		if err := read(r, &v); err != nil {
 			return err

@@ -52,8 +52,8 @@ var (
 	ErrForbidden = errors.New("viewers have read-only access: this request requires an operator's token or certificate")
 )
 
-// kinds maps each sentinel to its wire representation. If an error matches several sentinels, the first one wins.
-var kinds = []struct {
+// errorKinds maps each sentinel to its wire representation. If an error matches several sentinels, the first one wins.
+var errorKinds = []struct {
 	err    error
 	name   string // in HeaderError
 	status int
@@ -81,7 +81,7 @@ var kinds = []struct {
 // sentinel's status and kind. An exceeded deadline gets 504. Any other error gets 500 without details, which belong in
 // the server's log. WriteError returns false only in that last case.
 func WriteError(w http.ResponseWriter, err error) (known bool) {
-	for _, k := range kinds {
+	for _, k := range errorKinds {
 		if errors.Is(err, k.err) {
 			w.Header().Set(HeaderError, k.name)
 			api.Error(w, k.status, oneLine(err.Error()))
@@ -124,12 +124,12 @@ func ReadError(resp *http.Response) error {
 // kindOf returns the sentinel for an error response, or nil if there is none. It uses the name from HeaderError. For
 // storetheindex, which sends no such header, it falls back to the status and text.
 func kindOf(status *api.StatusError, name string) error {
-	for _, k := range kinds {
+	for _, k := range errorKinds {
 		if k.name == name {
 			return k.err
 		}
 	}
-	for _, k := range kinds {
+	for _, k := range errorKinds {
 		if k.status == status.Status && strings.Contains(status.Body, k.err.Error()) {
 			return k.err
 		}
@@ -153,7 +153,7 @@ func oneLine(s string) string {
 // badRequest returns err as an ErrBadRequest.
 func badRequest(err error) error { return kindError{ErrBadRequest, err.Error()} }
 
-// kindError is an error with its own message that matches the sentinel in its kind field.
+// kindError is an error that has its own message, but that errors.Is matches with a sentinel error.
 type kindError struct {
 	kind error
 	text string

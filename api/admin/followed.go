@@ -11,8 +11,8 @@ type Followed struct {
 	// LastRead is the time of the last valid response. Error is the reason why the index cannot be used now.
 	LastRead time.Time `json:",omitzero"`
 	Error    string    `json:",omitempty"`
-	// Each publisher of the upstream index is counted in one of these fields. Excluded counts the publishers that the
-	// local policy rejects.
+	// These fields count the publishers of the upstream index by state. Each publisher is in exactly one state.
+	// Excluded counts the publishers that the local policy rejects.
 	CaughtUp, Behind, Unreachable, Excluded int
 	// UnreachableError names one unreachable publisher and its error.
 	UnreachableError string `json:",omitempty"`
@@ -24,8 +24,8 @@ type Followed struct {
 	// they were applied over the last minute.
 	PendingAds   int
 	AdsPerSecond float64
-	// InitialSync is nil once the indexer or pool has caught up with the first provider list that it read after
-	// starting.
+	// InitialSync is the progress of the first sync after startup. It is nil once that sync has caught up with the
+	// upstream index's first provider list.
 	InitialSync *InitialSync `json:",omitempty"`
 }
 

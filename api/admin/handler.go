@@ -83,15 +83,15 @@ func newHandler(ix Indexer, cfg HandlerConfig) *handler {
 func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 	h := newHandler(ix, cfg)
 	mux := http.NewServeMux()
-	mux.HandleFunc("/status", h.serve(methods{http.MethodGet: value(h.status)}))
-	mux.HandleFunc("/freeze", h.serve(methods{http.MethodPut: done(ix.Freeze)}))
+	mux.HandleFunc("/status", h.serve(methods{http.MethodGet: valueEndpoint(h.status)}))
+	mux.HandleFunc("/freeze", h.serve(methods{http.MethodPut: contextEndpoint(ix.Freeze)}))
 	mux.HandleFunc("/healthcheck", h.healthcheck)
-	mux.HandleFunc("/ingest/assigned", h.serve(methods{http.MethodGet: some(ix.Assigned)}))
-	mux.HandleFunc("/ingest/preferred", h.serve(methods{http.MethodGet: some(ix.Preferred)}))
-	mux.HandleFunc("/ingest/assign/", h.serve(methods{http.MethodPost: forPeer(ix.Assign)}))
-	mux.HandleFunc("/ingest/unassign/", h.serve(methods{http.MethodPut: forPeer(ix.Unassign)}))
-	mux.HandleFunc("/ingest/handoff/", h.serve(methods{http.MethodPost: ofPeer(h.handoff)}))
-	list, start := h.serve(methods{http.MethodGet: h.syncs}), h.serve(methods{http.MethodPost: ofPeer(h.sync)})
+	mux.HandleFunc("/ingest/assigned", h.serve(methods{http.MethodGet: listEndpoint(ix.Assigned)}))
+	mux.HandleFunc("/ingest/preferred", h.serve(methods{http.MethodGet: listEndpoint(ix.Preferred)}))
+	mux.HandleFunc("/ingest/assign/", h.serve(methods{http.MethodPost: peerActionEndpoint(ix.Assign)}))
+	mux.HandleFunc("/ingest/unassign/", h.serve(methods{http.MethodPut: peerActionEndpoint(ix.Unassign)}))
+	mux.HandleFunc("/ingest/handoff/", h.serve(methods{http.MethodPost: peerEndpoint(h.handoff)}))
+	list, start := h.serve(methods{http.MethodGet: h.syncs}), h.serve(methods{http.MethodPost: peerEndpoint(h.sync)})
 	mux.HandleFunc("/ingest/sync/", func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/ingest/sync/" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
 			list(w, r)
@@ -99,14 +99,14 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 		}
 		start(w, r)
 	})
-	mux.HandleFunc("/reloadconfig", h.serve(methods{http.MethodPost: act(h.reloadConfig)}))
+	mux.HandleFunc("/reloadconfig", h.serve(methods{http.MethodPost: actionEndpoint(h.reloadConfig)}))
 	mux.HandleFunc(openapi.Path, openapi.Serve)
 	h.routeLog(mux)
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		api.Error(w, http.StatusNotFound, "404 page not found")
 	})
 	if op := cfg.Operator; op != nil {
-		mux.HandleFunc(StorePath, h.serve(methods{http.MethodGet: value(op.Store)}))
+		mux.HandleFunc(StorePath, h.serve(methods{http.MethodGet: valueEndpoint(op.Store)}))
 		mux.HandleFunc(StoreJobPath, h.serve(methods{http.MethodPost: func(r *http.Request) (any, error) {
 			return http.StatusAccepted, op.StartJob(r.Context(), JobKind(r.URL.Path[len(StoreJobPath):]))
 		}}))
@@ -114,57 +114,63 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 			begun, err := op.Reindex(r.Context())
 			return reply{http.StatusAccepted, begun}, err
 		}}))
-		mux.HandleFunc(markWholePath, h.serve(methods{http.MethodPost: act(func(r *http.Request) error {
-			force, err := yes(r, "force")
+		mux.HandleFunc(markWholePath, h.serve(methods{http.MethodPost: actionEndpoint(func(r *http.Request) error {
+			force, err := boolParam(r, "force")
 			if err != nil {
 				return err
 			}
 			return op.MarkWhole(r.Context(), force)
 		})}))
-		mux.HandleFunc(removeProvider, h.serve(methods{http.MethodDelete: ofPeer(h.removeProvider)}))
+		mux.HandleFunc(removeProvider, h.serve(methods{http.MethodDelete: peerEndpoint(h.removeProvider)}))
 	}
 	if reg := cfg.Registry; reg != nil {
-		mux.HandleFunc(PolicyPath, h.serve(methods{http.MethodGet: value(reg.Policy), http.MethodPut: put(readJSON, reg.SetPolicy)}))
+		mux.HandleFunc(PolicyPath, h.serve(methods{
+			http.MethodGet: valueEndpoint(reg.Policy),
+			http.MethodPut: putEndpoint(readJSON, reg.SetPolicy),
+		}))
 		mux.HandleFunc(PublishersPath, h.serve(methods{http.MethodGet: func(r *http.Request) (any, error) {
 			all, err := reg.Publishers(r.Context())
-			return whole(all), err
+			return emptyIfNil(all), err
 		}}))
-		one := ofPeer(h.publisher)
+		one := peerEndpoint(h.publisher)
 		mux.HandleFunc(PublishersPath+"/", h.serve(methods{http.MethodGet: one, http.MethodPut: one, http.MethodPatch: one}))
 		h.routeReference(mux, reg)
 	}
 	if op := cfg.Ingest; op != nil {
 		mux.HandleFunc(progressPath, h.serve(methods{
-			http.MethodGet: ofPeer(func(r *http.Request, id peer.ID) (any, error) { return op.Progress(r.Context(), id) }),
+			http.MethodGet: peerEndpoint(func(r *http.Request, id peer.ID) (any, error) { return op.Progress(r.Context(), id) }),
 		}))
 		mux.HandleFunc(adsPath, h.serve(methods{
 			http.MethodPost: func(r *http.Request) (any, error) { return http.StatusAccepted, adAction(r, op) },
 		}))
 	}
 	if n := cfg.Node; n != nil {
-		mux.HandleFunc(NodePath, h.serve(methods{http.MethodGet: value(n.Node)}))
-		mux.HandleFunc(unfreezePath, h.serve(methods{http.MethodPut: done(n.Unfreeze)}))
-		mux.HandleFunc(holdPath, h.serve(methods{http.MethodPut: act(func(r *http.Request) error { return hold(n, r) })}))
+		mux.HandleFunc(NodePath, h.serve(methods{http.MethodGet: valueEndpoint(n.Node)}))
+		mux.HandleFunc(unfreezePath, h.serve(methods{http.MethodPut: contextEndpoint(n.Unfreeze)}))
+		mux.HandleFunc(holdPath, h.serve(methods{http.MethodPut: actionEndpoint(func(r *http.Request) error { return hold(n, r) })}))
 	}
 	if k := cfg.Roles; k != nil {
 		mux.HandleFunc(RolesPath, h.serve(methods{http.MethodGet: func(r *http.Request) (any, error) { return rolesSince(r, k) }}))
 		mux.HandleFunc(CoveragePath, h.serve(methods{http.MethodGet: coverage(k)}))
-		mux.HandleFunc(PoolMapPath, h.serve(methods{http.MethodGet: value(k.PoolMap), http.MethodPut: put(readBody, k.SetPoolMap)}))
-		mux.HandleFunc(closePath, h.serve(methods{http.MethodPost: batch(checkBatch[peer.ID], k.Close)}))
-		mux.HandleFunc(takeOverPath, h.serve(methods{http.MethodPost: batch(checkTakeOver, k.TakeOver)}))
-		mux.HandleFunc(openPath, h.serve(methods{http.MethodPost: batch(checkBatch[peer.ID], k.Open)}))
-		mux.HandleFunc(backfillPath, h.serve(methods{http.MethodPost: batch(checkBatch[peer.ID], k.Backfill)}))
-		mux.HandleFunc(releasePath, h.serve(methods{http.MethodPost: batch(checkBatch[peer.ID], k.Release)}))
+		mux.HandleFunc(PoolMapPath, h.serve(methods{
+			http.MethodGet: valueEndpoint(k.PoolMap),
+			http.MethodPut: putEndpoint(readBody, k.SetPoolMap),
+		}))
+		mux.HandleFunc(closePath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Close)}))
+		mux.HandleFunc(takeOverPath, h.serve(methods{http.MethodPost: batchEndpoint(checkTakeOver, k.TakeOver)}))
+		mux.HandleFunc(openPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Open)}))
+		mux.HandleFunc(backfillPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Backfill)}))
+		mux.HandleFunc(releasePath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Release)}))
 	}
 	if cfg.PoolState != nil {
 		mux.Handle(PoolStatePath, cfg.PoolState)
 	}
 	if s := cfg.Snapshots; s != nil {
 		id := func(r *http.Request) string { return strings.TrimPrefix(r.URL.Path, SnapshotPath+"/") }
-		mux.HandleFunc(SnapshotPath, h.serve(methods{http.MethodPost: value(s.BeginSnapshot)}))
+		mux.HandleFunc(SnapshotPath, h.serve(methods{http.MethodPost: valueEndpoint(s.BeginSnapshot)}))
 		mux.HandleFunc(SnapshotPath+"/", h.serve(methods{
-			http.MethodPut:    act(func(r *http.Request) error { return s.RenewSnapshot(r.Context(), id(r)) }),
-			http.MethodDelete: act(func(r *http.Request) error { return s.EndSnapshot(r.Context(), id(r)) }),
+			http.MethodPut:    actionEndpoint(func(r *http.Request) error { return s.RenewSnapshot(r.Context(), id(r)) }),
+			http.MethodDelete: actionEndpoint(func(r *http.Request) error { return s.EndSnapshot(r.Context(), id(r)) }),
 		}))
 	}
 	if cfg.Health != nil {

@@ -34,8 +34,9 @@ type IngestOperator interface {
 	// Requeue tells the indexer to retry a rejected advertisement in the background. It returns ErrNotFound if the
 	// advertisement was not rejected, and ErrBusy while a manual sync of the publisher is running.
 	Requeue(ctx context.Context, ad cid.Cid) error
-	// Skip tells the indexer to give up on an advertisement, and to record the reason. The advertisement must either be
-	// pending, or be the start of a gap (a missing section of the chain). Otherwise Skip returns ErrNotFound.
+	// Skip tells the indexer to give up on an advertisement, and to record the reason. The advertisement must be
+	// pending, or must be the one at which a missing section of the chain (a gap) starts. Otherwise Skip returns
+	// ErrNotFound.
 	Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error
 }
 

@@ -67,7 +67,7 @@ type NodeStatus struct {
 	HeldSeconds float64 `json:",omitzero"`
 	// PoolMapVersion is the version of the PoolMap that the indexer stores, or 0 if it has none.
 	PoolMapVersion uint64 `json:",omitzero"`
-	// Replicas is the same as Coverage.Replicas.
+	// Replicas is the pool's number of replicas, under the conditions described at Coverage.Replicas.
 	Replicas int `json:",omitzero"`
 	// FrozenSince is when the indexer froze, and FrozenBy is the reason. FrozenWhy describes the reason as text, which
 	// includes current figures if a disk or the quota caused the freeze. Each field is empty if its value is unknown.
@@ -103,8 +103,8 @@ type NodeStatus struct {
 	// Reindexing is the number of publishers whose ads still have to be reapplied (see Operator.Reindex), or nil if the
 	// number is unknown.
 	//
-	// ReindexPassedOver is the number of publishers that cannot be reindexed. Either the indexer no longer ingests the
-	// publisher (RoleHolder), or the publisher no longer serves all its advertisements.
+	// ReindexPassedOver is the number of publishers that cannot be reindexed. Either the indexer has stopped ingesting
+	// the publisher's new ads (see RoleHolder), or the publisher no longer serves all its advertisements.
 	LostShare         float64 `json:",omitzero"`
 	Reindexing        *int    `json:",omitempty"`
 	ReindexPassedOver int     `json:",omitzero"`
@@ -125,7 +125,7 @@ type Copy struct {
 	Publishers           int
 	Since                time.Time // start of the transfer, or of the process if that is later
 	Done                 float64   // fraction of the index that has been read, 0 to 1
-	Multihashes          uint64    // number of multihashes copied after the time in Since
+	Multihashes          uint64    // number of multihashes copied so far, counted from the start time above
 	MultihashesPerSecond float64
 	SecondsLeft          float64 `json:",omitzero"`
 }

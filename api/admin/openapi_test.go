@@ -25,7 +25,7 @@ func TestDocumentNamesEachKindOfError(t *testing.T) {
 		t.Fatal(err)
 	}
 	var want []string
-	for _, k := range kinds {
+	for _, k := range errorKinds {
 		want = append(want, k.name)
 	}
 	if got := doc.Components.Headers[HeaderError].Schema.Enum; !slices.Equal(got, want) {

@@ -31,8 +31,8 @@ type PoolMember struct {
 	Find, Ingest, Admin string
 	// Standby is true if the member is reserved for taking over from frozen members, and gets no new publishers.
 	Standby bool
-	// Preset lists publishers that are restricted to certain members. Such a publisher may be assigned only to a member
-	// that has it in Preset.
+	// Preset lists publishers that are reserved for this member. If any member lists a publisher here, that publisher
+	// is assigned only to the members that list it.
 	Preset []peer.ID
 	// TokenFile is the file with the token for the member's admin API. It may be empty.
 	TokenFile string
@@ -54,7 +54,7 @@ const (
 	findAPI
 )
 
-// form returns the expected syntax of a pool line with URLs, for error messages.
+// form returns the expected syntax of a pool file line that has URLs, for error messages.
 func (r requiredAPIs) form() string {
 	if r == findAPI {
 		return "find=URL [ingest=URL] [admin=URL]"
@@ -94,8 +94,8 @@ func poolURL(s string) (string, error) {
 	return u.String(), nil
 }
 
-// presets reads a comma-separated list of peer IDs.
-func presets(s string) ([]peer.ID, error) {
+// parsePresets reads a comma-separated list of peer IDs.
+func parsePresets(s string) ([]peer.ID, error) {
 	var ids []peer.ID
 	for text := range strings.SplitSeq(s, ",") {
 		id, err := userinput.PeerID(text)
@@ -109,8 +109,8 @@ func presets(s string) ([]peer.ID, error) {
 	return ids, nil
 }
 
-// The syntax of a pool line, for error messages. poolForm describes one indexer. nameForm and srvForm describe all
-// indexers that a DNS name resolves to.
+// These constants show the syntax of a line of the pool file, for error messages. poolForm is for a line with one
+// indexer. nameForm and srvForm are for a line with a DNS name.
 const (
 	poolForm = "find=URL ingest=URL admin=URL [standby] [preset=PEERID,...] [token-file=FILE]"
 	nameForm = "dns=NAME find-port=N ingest-port=N admin-port=N [standby] [preset=PEERID,...] [token-file=FILE]"
@@ -195,7 +195,7 @@ func parsePoolLine(text string, required requiredAPIs) (l PoolLine, err error) {
 			return l, fmt.Errorf("%s: %w", key, err)
 		}
 	}
-	return l, l.complete(given, required)
+	return l, l.checkFields(given, required)
 }
 
 // ParsePoolLines parses a pool file, which has one indexer or DNS name per line:
@@ -261,7 +261,7 @@ func (l *PoolLine) set(key, value string) (err error) {
 	case "standby":
 		l.Standby = true
 	case "preset":
-		l.Preset, err = presets(value)
+		l.Preset, err = parsePresets(value)
 	case "token-file":
 		l.TokenFile = value
 	default:
@@ -270,8 +270,8 @@ func (l *PoolLine) set(key, value string) (err error) {
 	return err
 }
 
-// complete checks that the given fields belong together and include the required ones.
-func (l *PoolLine) complete(given map[string]bool, required requiredAPIs) error {
+// checkFields checks that a line of the pool file has all required fields, and no fields that conflict.
+func (l *PoolLine) checkFields(given map[string]bool, required requiredAPIs) error {
 	urls, ports := []string{"find", "ingest", "admin"}, []string{"find-port", "ingest-port", "admin-port"}
 	want, refuse, form, value := urls, ports, required.form(), "URL"
 	switch {

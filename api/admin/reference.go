@@ -25,11 +25,11 @@ type importRequest struct {
 
 // routeReference registers storetheindex's endpoints for providers and the policy.
 func (h *handler) routeReference(mux *http.ServeMux, reg Registry) {
-	mux.HandleFunc("/ingest/allow/", h.serve(methods{http.MethodPut: forPeer(reg.Allow)}))
-	mux.HandleFunc("/ingest/block/", h.serve(methods{http.MethodPut: forPeer(reg.Block)}))
-	mux.HandleFunc("/markadprocessed/", h.serve(methods{http.MethodPut: ofPeer(h.markAd)}))
+	mux.HandleFunc("/ingest/allow/", h.serve(methods{http.MethodPut: peerActionEndpoint(reg.Allow)}))
+	mux.HandleFunc("/ingest/block/", h.serve(methods{http.MethodPut: peerActionEndpoint(reg.Block)}))
+	mux.HandleFunc("/markadprocessed/", h.serve(methods{http.MethodPut: peerEndpoint(h.markAd)}))
 	mux.HandleFunc("/importproviders", h.serve(methods{
-		http.MethodPost: act(func(r *http.Request) error { return importProviders(r, reg) }),
+		http.MethodPost: actionEndpoint(func(r *http.Request) error { return importProviders(r, reg) }),
 	}))
 	telemetry := h.serve(methods{http.MethodGet: func(r *http.Request) (any, error) { return telemetryOf(r, reg) }})
 	mux.HandleFunc("/telemetry/providers", telemetry)
@@ -102,7 +102,7 @@ const Subsystem = "signpost"
 
 // routeLog registers the logging endpoints.
 func (h *handler) routeLog(mux *http.ServeMux) {
-	mux.HandleFunc("/config/log/level", h.serve(methods{http.MethodPost: act(h.setLogLevel)}))
+	mux.HandleFunc("/config/log/level", h.serve(methods{http.MethodPost: actionEndpoint(h.setLogLevel)}))
 	mux.HandleFunc("/config/log/subsystems", func(w http.ResponseWriter, r *http.Request) {
 		if !api.Method(w, r, http.MethodGet) {
 			return

@@ -88,7 +88,7 @@ type Publisher struct {
 	// attempt.
 	LastContact time.Time `json:",omitzero"`
 	LastFailure time.Time `json:",omitzero"`
-	// Silent is how long the publisher is considered to have been unresponsive.
+	// Silent is the length of time for which the indexer considers the publisher to have been unresponsive.
 	Silent Duration `json:",omitzero"`
 	// NextPoll is when the publisher will be polled, unless it makes contact first.
 	NextPoll time.Time `json:",omitzero"`

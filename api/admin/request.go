@@ -32,7 +32,7 @@ func readBody(r *http.Request, v any) error {
 	if len(b) == 0 {
 		return errNoBody
 	}
-	if longText(b) {
+	if hasOverlongBase58(b) {
 		return badRequest(errors.New("peer ID or CID too long"))
 	}
 	if err := json.Unmarshal(b, v); err != nil {
@@ -41,9 +41,9 @@ func readBody(r *http.Request, v any) error {
 	return nil
 }
 
-// longText reports whether the JSON text b contains a string that looks like base58 and is longer than any peer ID.
-// Decoding such a string takes quadratic time.
-func longText(b []byte) bool {
+// hasOverlongBase58 reports whether the JSON text b contains a string that looks like base58 and is longer than any
+// peer ID. Decoding such a string takes quadratic time.
+func hasOverlongBase58(b []byte) bool {
 	for {
 		at := bytes.IndexByte(b, '"')
 		if at < 0 {
@@ -69,8 +69,8 @@ func readJSON(r *http.Request, v any) error {
 	return nil
 }
 
-// yes parses a Boolean query parameter, which defaults to false.
-func yes(r *http.Request, key string) (bool, error) {
+// boolParam parses a Boolean query parameter, which defaults to false.
+func boolParam(r *http.Request, key string) (bool, error) {
 	text := r.URL.Query().Get(key)
 	is, err := strconv.ParseBool(cmp.Or(text, "false"))
 	if err != nil {

@@ -52,9 +52,11 @@ type PublisherRole struct {
 	// number of ads in the chain up to and including Mark. It also counts the ads that previous owners stored.
 	Mark   string `json:",omitempty"`
 	Height uint64
-	// Top is the chain height that another indexer must reach to have all of this indexer's content. It is set for a
-	// frozen owner, and only if it is greater than Height. (Mark and Height of a frozen owner keep the values that they
-	// had when it froze.) Unsure is true if Top is not known yet.
+	// Top is the chain height that another indexer must reach to have all of this indexer's content. It is set only if
+	// the indexer is frozen, owns the publisher, and has content above Height. That can happen because Mark and Height
+	// stop advancing when the indexer freezes.
+	//
+	// Unsure is true if Top is not known yet.
 	Top    uint64 `json:",omitzero"`
 	Unsure bool   `json:",omitzero"`
 	// Above is the number of ads newer than Mark that an owner has already applied. If Unsure is true, the number is
@@ -68,9 +70,9 @@ type PublisherRole struct {
 	// OffChain is true if the indexer has content that other indexers may be unable to fetch from the publisher. This
 	// happens if the publisher restored a backup or restarted its chain, or if the content was imported.
 	OffChain bool `json:",omitzero"`
-	// OffChainParts names the parts of the content that cannot be fetched from the publisher (see OffChain). Indexers
-	// that report the same name have the same content for that part. An empty name denotes an unidentified part. If
-	// OffChain is true, an empty list means that the only part is unidentified.
+	// OffChainParts has a name for each part of the content that the publisher no longer serves, such as an import or
+	// an abandoned branch. Indexers that report the same name have the same content for that part. A part that cannot
+	// be identified has an empty name. If OffChain is true and the list is empty, there is one such part.
 	OffChainParts []string `json:",omitempty"`
 	// Pending is the number of known ads that are not processed yet. Gaps is the number of missing sections in the
 	// chain.
@@ -81,10 +83,12 @@ type PublisherRole struct {
 	LeansOn []peer.ID `json:",omitempty"`
 	// Filling is true while the indexer is fetching missing content. See RoleKeeper.Backfill.
 	Filling bool `json:",omitzero"`
-	// MultihashesPerSecond is an exponentially decaying twelve-hour average of the ingest rate. It covers only the time
-	// during which the indexer owned the publisher and was ingesting its new ads. RateWeight, from 0 to 1, is the
-	// fraction of the twelve-hour window that the average covers, weighted with the same decay. Multihashes is the
-	// total ingested since the indexer was created.
+	// MultihashesPerSecond is the ingest rate, as an exponentially decaying average over twelve hours. It covers only
+	// the time during which the indexer was ingesting the publisher's new ads.
+	//
+	// RateWeight is the fraction of the twelve hours that the average covers, from 0 to 1. It decays in the same way.
+	//
+	// Multihashes is the total number ingested since the indexer was created.
 	MultihashesPerSecond float64
 	RateWeight           float64
 	Multihashes          uint64
@@ -224,8 +228,8 @@ type Coverage struct {
 	// HeldSeconds is the time after AsOf for which the indexer is guaranteed to stay frozen, whether or not it is
 	// running. See Node.Hold.
 	HeldSeconds float64 `json:",omitzero"`
-	// Replicas is the pool's number of replicas. It is set only if that number is at least 2, and Publishers accounts
-	// for all of the indexer's content.
+	// Replicas is the pool's number of replicas. It is set only if the pool has at least 2 replicas, and the Publishers
+	// list describes all of the indexer's content.
 	//
 	// If Replicas is set, the pool reports content as indexed only when the content is replicated or appears in a
 	// recent Coverage. A frontend may therefore rely on this Coverage after the indexer has stopped responding.
@@ -262,7 +266,7 @@ type CoveredPublisher struct {
 	// Lacks lists ads within Ranges whose content is stored only on another indexer. It is set only for data written by
 	// an older release, until the indexer has fetched that content.
 	//
-	// The field named Also lists ads that are newer than Ranges, but whose content this indexer stores.
+	// The next field (Also) lists further ads whose content this indexer stores. They are newer than the ads in Ranges.
 	Lacks []Lack   `json:",omitempty"`
 	Also  []string `json:",omitempty"`
 }
@@ -287,8 +291,8 @@ type RoleKeeper interface {
 	Close(ctx context.Context, publishers []peer.ID) ([]Offer, error)
 	// TakeOver makes the indexer the owner of publishers that another indexer has given up with Close.
 	TakeOver(ctx context.Context, t TakeOver) ([]Outcome, error)
-	// Open makes the indexer the owner of the publishers, so that it ingests their new ads. Each publisher is either
-	// new to the indexer, or one that it had stopped ingesting (RoleHolder). In the second case, the indexer also
+	// Open makes the indexer the owner of the publishers, so that it ingests their new ads. A publisher may be new to
+	// the indexer. If the indexer has ingested the publisher before and then stopped (RoleHolder), the indexer also
 	// fetches the content that it skipped in the meantime.
 	Open(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
 	// Backfill tells the indexer to fetch the advertisements that are older than its stored ranges, back to the start

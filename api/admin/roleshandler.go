@@ -16,7 +16,7 @@ func NewCoverageHandler(k RoleKeeper, cfg HandlerConfig) http.Handler {
 func coverage(k RoleKeeper) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		c, err := k.Coverage(r.Context())
-		c.Publishers = whole(c.Publishers)
+		c.Publishers = emptyIfNil(c.Publishers)
 		return c, err
 	}
 }
@@ -25,19 +25,19 @@ func coverage(k RoleKeeper) func(*http.Request) (any, error) {
 func rolesSince(r *http.Request, k RoleKeeper) (any, error) {
 	version := r.URL.Query().Get("version")
 	if len(version) > maxVersionText {
-		version = "" // cannot be a version that an indexer issued
+		version = "" // no indexer issues a version that is this long
 	}
 	roles, err := k.Roles(r.Context(), version)
 	if err != nil || roles == nil {
 		return http.StatusNoContent, err
 	}
-	roles.Publishers = whole(roles.Publishers)
+	roles.Publishers = emptyIfNil(roles.Publishers)
 	return roles, nil
 }
 
-// batch returns an endpoint that decodes a batch request and validates it with the check function. The endpoint then
-// passes the request to the call function, and responds with the results.
-func batch[In, Out any](check func(In) error, call func(context.Context, In) ([]Out, error)) func(*http.Request) (any, error) {
+// batchEndpoint returns an endpoint that decodes a batch request and validates it with the check function. The endpoint
+// then passes the request to the call function, and responds with the results.
+func batchEndpoint[In, Out any](check func(In) error, call func(context.Context, In) ([]Out, error)) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		var in In
 		if err := readBody(r, &in); err != nil {
@@ -47,7 +47,7 @@ func batch[In, Out any](check func(In) error, call func(context.Context, In) ([]
 			return nil, badRequest(err)
 		}
 		out, err := call(r.Context(), in)
-		return whole(out), err
+		return emptyIfNil(out), err
 	}
 }
 

@@ -103,7 +103,7 @@ func (j StoreJob) MarshalJSON() ([]byte, error) {
 // removeProvider removes a provider. If the block parameter is set, it blocks the provider first, so that
 // no new advertisement brings its content back.
 func (h *handler) removeProvider(r *http.Request, provider peer.ID) (any, error) {
-	block, err := yes(r, "block")
+	block, err := boolParam(r, "block")
 	if block && h.cfg.Registry == nil {
 		err = kindError{ErrNotSupported, "this indexer cannot block a provider: remove it without block"}
 	} else if block {

@@ -116,10 +116,10 @@ func ParseAd(text string) (cid.Cid, error) {
 	return c, nil
 }
 
-// merge combines the statuses that several indexers reported for an advertisement. The parameter all is true if every
-// indexer responded. Otherwise the result is never Skipped: publishers treat Skipped as final, and an indexer that did
+// merge combines the statuses that several indexers reported for an advertisement. The result is never Skipped unless
+// every indexer responded (allResponded). The reason is that publishers treat Skipped as final, and an indexer that did
 // not respond may have indexed the advertisement.
-func merge(ad cid.Cid, answers []Ad, all bool) Ad {
+func merge(ad cid.Cid, answers []Ad, allResponded bool) Ad {
 	best := Ad{Ad: ad.String(), State: Unknown}
 	complete := false
 	for _, a := range answers {
@@ -129,7 +129,7 @@ func merge(ad cid.Cid, answers []Ad, all bool) Ad {
 		}
 	}
 	best.Complete = complete
-	if all || best.Indexed || best.State == Pending {
+	if allResponded || best.Indexed || best.State == Pending {
 		return best
 	}
 	return Ad{Ad: ad.String(), State: Unknown, Reason: "an indexer that may know more did not respond"}

@@ -10,20 +10,20 @@ import (
 
 // confirm clears the Indexed and Complete flags of a merged status until enough indexers confirm them. Without this
 // delay, the pool could report an advertisement as indexed, and the crash of one indexer could then make frontends
-// respond "not found" for its content. The answers parameter is the list of statuses from the indexers that responded.
+// respond "not found" for its content. The slice holds the statuses from the indexers that responded.
 func confirm(merged Ad, answers []Ad) Ad {
 	merged.Recent = nil
 	merged.Complete = confirmed(answers, func(a Ad) bool { return a.Complete })
 	if merged.Indexed && !confirmed(answers, func(a Ad) bool { return a.Indexed }) {
-		merged = withheld(merged, "waiting for the other replicas")
+		merged = asPending(merged, "waiting for the other replicas")
 		merged.Replicating = true
 	}
 	return merged
 }
 
-// withheld converts a status to Pending with the given reason. It is used when an indexer has processed the
+// asPending converts a status to Pending with the given reason. It is used when an indexer has processed the
 // advertisement, but the pool must not report it as indexed yet.
-func withheld(a Ad, reason string) Ad {
+func asPending(a Ad, reason string) Ad {
 	return Ad{Ad: a.Ad, State: Pending, Verdict: string(Pending), Time: a.Time, Stages: a.Stages, Reason: reason}
 }
 
@@ -32,14 +32,14 @@ func withheld(a Ad, reason string) Ad {
 func withholdAll(statuses []Ad) {
 	for i := range statuses {
 		if statuses[i].Indexed {
-			statuses[i] = withheld(statuses[i], "waiting for the frontends to learn of a new indexer")
+			statuses[i] = asPending(statuses[i], "waiting for the frontends to learn of a new indexer")
 		}
 		statuses[i].Complete = false
 	}
 }
 
 // confirmed reports whether enough indexers agree on a property of an advertisement, such as Indexed, for the pool to
-// report that property. The function argument tests one indexer's status for the property.
+// report that property. The predicate tests one indexer's status for the property.
 func confirmed(answers []Ad, has func(Ad) bool) bool {
 	indexers := make(map[peer.ID]bool) // an indexer that answers at two addresses counts once
 	replicas, seconds, lagging := 0, 0.0, false
@@ -48,8 +48,8 @@ func confirmed(answers []Ad, has func(Ad) bool) bool {
 		case !has(a):
 			lagging = lagging || a.State == Pending
 		case a.Recent == nil:
-			// A status without Recent needs no confirmation. Either the advertisement is old, or frontends always
-			// require this indexer's response.
+			// An indexer omits Recent if the advertisement is old, or if frontends never answer without this indexer.
+			// In both cases, no other indexer has to confirm the status.
 			return true
 		default:
 			indexers[a.Recent.Indexer] = true

@@ -56,7 +56,7 @@ func TestAHungIndexerDelaysOnlyTheFirstStatus(t *testing.T) {
 			<-r.Context().Done()
 			return
 		}
-		time.Sleep(2 * hungWithin) // it has recovered, but is slow
+		time.Sleep(2 * hungTimeout) // it has recovered, but is slow
 		handler.ServeHTTP(w, r)
 	}))
 	defer server.Close()
@@ -67,10 +67,10 @@ func TestAHungIndexerDelaysOnlyTheFirstStatus(t *testing.T) {
 		_, err := p.Ads(t.Context(), []cid.Cid{cid.MustParse(anAd)})
 		return time.Since(start), err
 	}
-	if took, err := ask(); err == nil || took < answerWithin {
+	if took, err := ask(); err == nil || took < queryTimeout {
 		t.Fatalf("the first status took %v, error %v; want a timeout", took, err)
 	}
-	if took, err := ask(); err == nil || took >= answerWithin {
+	if took, err := ask(); err == nil || took >= queryTimeout {
 		t.Errorf("the second status took %v, error %v; want a prompt partial answer", took, err)
 	}
 	hung.Store(false)

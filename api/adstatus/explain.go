@@ -69,8 +69,8 @@ type List struct {
 
 func (r *Report) say(line string) { r.Lines = append(r.Lines, line) }
 
-// The "is" method sets the overall result (the mood) of the report, and appends a line of text that explains it.
-func (r *Report) is(m mood, line string) { r.mood, r.Lines = m, append(r.Lines, line) }
+// setOutcome sets the overall result of the report, and appends a line of text that explains it.
+func (r *Report) setOutcome(m mood, line string) { r.mood, r.Lines = m, append(r.Lines, line) }
 
 func (r *Report) fact(name, value string) { r.Facts = append(r.Facts, Fact{name, value}) }
 
@@ -93,7 +93,7 @@ func Explain(ctx context.Context, finder find.Finder, source Source, query strin
 	case c.Type() == cid.DagCBOR && knownAd(ctx, source, c):
 		r.ad(ctx, source, c)
 	default:
-		r.content(ctx, finder, c)
+		r.explainContent(ctx, finder, c)
 	}
 	return r, r.mood.status
 }
@@ -104,9 +104,9 @@ func knownAd(ctx context.Context, source Source, c cid.Cid) bool {
 	return err == nil && states[0].State != Unknown
 }
 
-// partial records a *find.PartialError in r, and returns the number of indexers that did not respond. ok is false for
-// any other non-nil error.
-func (r *Report) partial(err error) (missing int, ok bool) {
+// notePartial records a *find.PartialError in r, and returns the number of indexers that did not respond. ok is false
+// for any other non-nil error.
+func (r *Report) notePartial(err error) (missing int, ok bool) {
 	var partial *find.PartialError
 	if errors.As(err, &partial) {
 		r.missing = strings.NewReplacer("http://", "", "https://", "").Replace(strings.Join(partial.Missing, ", "))
@@ -119,14 +119,14 @@ func (r *Report) partial(err error) (missing int, ok bool) {
 func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	r.Title = "Advertisement"
 	states, err := source.Ads(ctx, []cid.Cid{ad})
-	if _, ok := r.partial(err); !ok {
+	if _, ok := r.notePartial(err); !ok {
 		r.Problem, r.mood = "The status could not be read. Try again later.", isFailed
 		return
 	}
 	a := states[0]
 	switch {
 	case a.Imported:
-		r.is(isIndexed, "It was processed by storetheindex, whose index this pool imported. "+
+		r.setOutcome(isIndexed, "It was processed by storetheindex, whose index this pool imported. "+
 			"Clients find the content that storetheindex had.")
 	case a.Indexed:
 		line := "It is indexed"
@@ -136,33 +136,34 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 		if s := a.Stages; s != nil && !s.Announced.IsZero() && s.Indexed.After(s.Announced) {
 			line += ", " + text.Took(s.Indexed.Sub(s.Announced)) + " after its announce"
 		}
-		r.is(isIndexed, line+". Clients find its content.")
+		r.setOutcome(isIndexed, line+". Clients find its content.")
 	case a.Skipped:
-		r.is(isRefused, "The pool refused it "+humanize.Time(a.SkippedTime)+": "+api.PlainText(a.SkipReason, maxText)+".")
+		r.setOutcome(isRefused, "The pool refused it "+humanize.Time(a.SkippedTime)+": "+api.PlainText(a.SkipReason, maxText)+".")
 		r.say(refusalRemedy(a.SkipReason))
 	case a.Frozen:
-		r.is(isWaiting, "It arrived while the indexer was frozen. Another indexer will fetch it, or this one will when it is unfrozen.")
+		r.setOutcome(isWaiting,
+			"It arrived while the indexer was frozen. Another indexer will fetch it, or this one will when it is unfrozen.")
 	case a.Replicating:
-		r.is(isWaiting, "An indexer has it. The pool reports it as indexed when the other replicas have it too, "+
+		r.setOutcome(isWaiting, "An indexer has it. The pool reports it as indexed when the other replicas have it too, "+
 			"or in a minute at the latest.")
 	case a.State == Pending:
-		r.is(isWaiting, "It is waiting to be indexed.")
+		r.setOutcome(isWaiting, "It is waiting to be indexed.")
 		if a.Reason != "" {
 			r.say("The last attempt failed: " + text.Cause(api.PlainText(a.Reason, maxText)) + ".")
 		}
 		if !a.NextTry.IsZero() {
-			r.say("The next attempt is " + upcoming(a.NextTry) + ", or when the publisher announces again.")
+			r.say("The next attempt is " + formatDueTime(a.NextTry) + ", or when the publisher announces again.")
 		}
 	case r.Partial != "":
-		r.is(isOpen, "Try again in a few seconds.")
+		r.setOutcome(isOpen, "Try again in a few seconds.")
 	default:
-		r.is(isUnknown, "No indexer has a record of it. If it is new, announce it. "+
+		r.setOutcome(isUnknown, "No indexer has a record of it. If it is new, announce it. "+
 			"If the publisher's chain no longer contains it, it will not be indexed.")
 	}
 }
 
-// syncs is the subset of a publisher's sync status that the page uses.
-type syncs struct {
+// syncStatus is the subset of a publisher's sync status that the page uses.
+type syncStatus struct {
 	Scan        *run
 	ScanHistory []run
 	NextTry     time.Time
@@ -183,16 +184,16 @@ type refusal struct {
 }
 
 // lastRun returns the running or most recent sync of the publisher, or nil.
-func (s syncs) lastRun() *run {
+func (s syncStatus) lastRun() *run {
 	if s.Scan == nil && len(s.ScanHistory) > 0 {
 		return &s.ScanHistory[0]
 	}
 	return s.Scan
 }
 
-// judge determines the publisher's state and adds it to the report r. info is nil if none of the publisher's content is
-// indexed, or if the publisher is hidden from lookups.
-func (s syncs) judge(info *find.ProviderInfo, unread int, r *Report) {
+// explainState determines the publisher's state and adds it to the report r. info is nil if none of the publisher's
+// content is indexed, or if the publisher is hidden from lookups.
+func (s syncStatus) explainState(info *find.ProviderInfo, unread int, r *Report) {
 	readings := s.Readings
 	if !judge.Readable(readings) {
 		readings, unread = nil, max(unread, 1)
@@ -203,17 +204,17 @@ func (s syncs) judge(info *find.ProviderInfo, unread int, r *Report) {
 	last := s.lastRun()
 	switch {
 	case info != nil && info.Inactive, info == nil && s.Hidden != "":
-		r.is(isSilent, "The pool has not reached the publisher for a long time, so clients do not find its content."+
+		r.setOutcome(isSilent, "The pool has not reached the publisher for a long time, so clients do not find its content."+
 			" Start the publisher, and announce its current address.")
 		return
 	case info != nil && j.State.Found() &&
 		slices.ContainsFunc(s.Refused, func(r refusal) bool { return r.Ad == info.LastAdvertisement.String() }):
-		r.is(isRefused, "The pool refused the last advertisement. The reason is below.")
+		r.setOutcome(isRefused, "The pool refused the last advertisement. The reason is below.")
 		return
 	case last != nil && last.Error != "" && j.State == judge.Indexed: // the sync status is more recent than the stored state
 		j.State = judge.Unreached
 	}
-	r.is(mood{j.State.Shade(), j.State.Word(), http.StatusOK}, j.Sentence())
+	r.setOutcome(mood{j.State.Shade(), j.State.Word(), http.StatusOK}, j.Sentence())
 	if j.Cause != "" && (last == nil || last.Error == "") {
 		r.say("The last error: " + text.Cause(api.PlainText(j.Cause, maxText)) +
 			". The pool retries automatically, and immediately when the publisher announces.")
@@ -235,21 +236,21 @@ func (r *Report) publisher(ctx context.Context, finder find.Finder, source Sourc
 	asked.Wait()
 	var denied *find.DeniedError
 	if errors.As(err, &denied) {
-		r.is(isDenied, "This provider is on the pool's denylist: "+api.PlainText(denied.Reason, maxText)+".")
+		r.setOutcome(isDenied, "This provider is on the pool's denylist: "+api.PlainText(denied.Reason, maxText)+".")
 		return
 	}
 	r.Known = info != nil
-	if _, ok := r.partial(err); !ok && !errors.Is(err, find.ErrNotFound) {
+	if _, ok := r.notePartial(err); !ok && !errors.Is(err, find.ErrNotFound) {
 		r.Partial = "An indexer that may know more did not respond."
 	}
 	if info != nil && info.Publisher != nil && info.Publisher.ID != id {
 		raw, unread = source.Publisher(ctx, info.Publisher.ID)
 	}
-	missing, _ := r.partial(unread)
-	var s syncs
+	missing, _ := r.notePartial(unread)
+	var s syncStatus
 	synced := raw != nil && json.Unmarshal(raw, &s) == nil
 	if info != nil || synced {
-		s.judge(info, missing, r)
+		s.explainState(info, missing, r)
 	}
 	if info != nil && info.LastAdvertisement.Defined() {
 		r.fact("last advertisement", info.LastAdvertisement.String())
@@ -267,22 +268,22 @@ func (r *Report) publisher(ctx context.Context, finder find.Finder, source Sourc
 		r.Lists = append(r.Lists, List{"Addresses that clients get", addrs})
 	}
 	if !r.Known && r.Partial != "" {
-		r.is(isOpen, "Try again in a few seconds.")
+		r.setOutcome(isOpen, "Try again in a few seconds.")
 	} else if !r.Known {
-		r.is(isUnknown, "No indexer knows this peer. Announce your publisher to the pool, then check again.")
+		r.setOutcome(isUnknown, "No indexer knows this peer. Announce your publisher to the pool, then check again.")
 	}
 }
 
-func (s syncs) tell(r *Report) {
+func (s syncStatus) tell(r *Report) {
 	if last := s.lastRun(); last != nil {
 		if last.Error != "" {
 			r.say("The last sync with the publisher failed: " + text.Cause(api.PlainText(last.Error, maxText)) + ".")
 		}
-		r.tellIndexTimes(s.IndexTimes)
+		r.addIndexTimes(s.IndexTimes)
 		r.fact("last sync", clock(last.StartTime))
 	}
 	if !s.NextTry.IsZero() {
-		r.fact("next sync", upcoming(s.NextTry)+", or when the publisher announces")
+		r.fact("next sync", formatDueTime(s.NextTry)+", or when the publisher announces")
 	}
 	var refused []string
 	for _, ad := range s.Refused {
@@ -293,29 +294,29 @@ func (s syncs) tell(r *Report) {
 	}
 }
 
-// content reports in r whether lookups find a CID.
-func (r *Report) content(ctx context.Context, finder find.Finder, c cid.Cid) {
+// explainContent reports in r whether lookups find a CID.
+func (r *Report) explainContent(ctx context.Context, finder find.Finder, c cid.Cid) {
 	r.Title = "Content"
 	for _, err := range finder.Find(ctx, c.Hash()) {
 		var denied *find.DeniedError
 		switch {
 		case err == nil:
 			r.Found = true
-			r.is(isFound, "Clients find it.")
+			r.setOutcome(isFound, "Clients find it.")
 		case errors.As(err, &denied):
-			r.is(isDenied, "It was taken down: "+api.PlainText(denied.Reason, maxText)+".")
+			r.setOutcome(isDenied, "It was taken down: "+api.PlainText(denied.Reason, maxText)+".")
 		default:
-			r.is(isOpen, "An indexer that may have it did not respond. Try again in a few seconds.")
+			r.setOutcome(isOpen, "An indexer that may have it did not respond. Try again in a few seconds.")
 		}
 		return
 	}
-	r.is(isUnknown, "No provider is known. Check that its provider has published it. "+
+	r.setOutcome(isUnknown, "No provider is known. Check that its provider has published it. "+
 		"An advertisement is normally indexed soon after its announce. "+
 		"To see what is delaying it, look up the provider's peer ID.")
 }
 
-// upcoming formats the time of a scheduled event, which may be overdue.
-func upcoming(t time.Time) string {
+// formatDueTime formats the time of a scheduled event, which may be overdue.
+func formatDueTime(t time.Time) string {
 	if time.Until(t) < time.Second {
 		return "in a moment"
 	}

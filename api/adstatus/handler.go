@@ -50,9 +50,9 @@ func NewHandler(s Source, log *slog.Logger) http.Handler {
 	return mux
 }
 
-// accepted sets the common response headers and checks the method and the Accept header. If it returns false, it has
-// written the response.
-func accepted(w http.ResponseWriter, r *http.Request, method string) bool {
+// checkRequest sets the common response headers and checks the method and the Accept header. If it returns false, it
+// has written the response.
+func checkRequest(w http.ResponseWriter, r *http.Request, method string) bool {
 	header := w.Header()
 	header.Set("Access-Control-Allow-Origin", "*")
 	header.Set("Cache-Control", "no-cache")
@@ -70,7 +70,7 @@ func accepted(w http.ResponseWriter, r *http.Request, method string) bool {
 }
 
 func (h handler) ad(w http.ResponseWriter, r *http.Request) {
-	if !accepted(w, r, http.MethodGet) {
+	if !checkRequest(w, r, http.MethodGet) {
 		return
 	}
 	wait, ok := requestedWait(w, r)
@@ -86,13 +86,13 @@ func (h handler) ad(w http.ResponseWriter, r *http.Request) {
 		api.Error(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	if all, ok := h.statuses(w, r, []cid.Cid{c}, wait); ok {
+	if all, ok := h.awaitStatuses(w, r, []cid.Cid{c}, wait); ok {
 		api.JSON(w, http.StatusOK, all[0])
 	}
 }
 
 func (h handler) ads(w http.ResponseWriter, r *http.Request) {
-	if !accepted(w, r, http.MethodPost) {
+	if !checkRequest(w, r, http.MethodPost) {
 		return
 	}
 	wait, ok := requestedWait(w, r)
@@ -125,7 +125,7 @@ func (h handler) ads(w http.ResponseWriter, r *http.Request) {
 		ads, at = append(ads, c), append(at, n)
 	}
 	if len(ads) > 0 {
-		all, ok := h.statuses(w, r, ads, wait)
+		all, ok := h.awaitStatuses(w, r, ads, wait)
 		if !ok {
 			return
 		}
@@ -137,13 +137,13 @@ func (h handler) ads(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h handler) publisher(w http.ResponseWriter, r *http.Request) {
-	id, ok := askedPeer(w, r, http.MethodGet, "publisher")
+	id, ok := parsePeerRequest(w, r, http.MethodGet, "publisher")
 	if !ok {
 		return
 	}
 	status, err := h.source.Publisher(r.Context(), id)
 	switch {
-	case !h.answered(w, err):
+	case !h.checkResult(w, err):
 	case status == nil:
 		w.WriteHeader(http.StatusNoContent)
 	default:
@@ -151,9 +151,9 @@ func (h handler) publisher(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// askedPeer calls accepted and parses the peer ID in the path. If ok is false, it has written the response.
-func askedPeer(w http.ResponseWriter, r *http.Request, method, name string) (id peer.ID, ok bool) {
-	if !accepted(w, r, method) {
+// parsePeerRequest calls checkRequest and parses the peer ID in the path. If ok is false, it has written the response.
+func parsePeerRequest(w http.ResponseWriter, r *http.Request, method, name string) (id peer.ID, ok bool) {
+	if !checkRequest(w, r, method) {
 		return "", false
 	}
 	id, err := userinput.PeerID(r.PathValue(name))
@@ -163,9 +163,9 @@ func askedPeer(w http.ResponseWriter, r *http.Request, method, name string) (id 
 	return id, err == nil
 }
 
-// answered reports whether the caller may send its result. That is the case if err is nil or reports only a partial
-// result. For any other error, answered writes an error response.
-func (h handler) answered(w http.ResponseWriter, err error) bool {
+// checkResult reports whether the caller may send its result. That is the case if err is nil or reports only a partial
+// result. For any other error, checkResult writes an error response.
+func (h handler) checkResult(w http.ResponseWriter, err error) bool {
 	var partial *find.PartialError
 	switch {
 	case err == nil:
@@ -181,7 +181,7 @@ func (h handler) answered(w http.ResponseWriter, err error) bool {
 
 // ServeProvider handles GET /providers/{id}. The route must define the path value "id".
 func (p *Pool) ServeProvider(w http.ResponseWriter, r *http.Request) {
-	id, ok := askedPeer(w, r, http.MethodGet, "id")
+	id, ok := parsePeerRequest(w, r, http.MethodGet, "id")
 	if !ok {
 		return
 	}

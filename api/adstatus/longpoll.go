@@ -58,10 +58,10 @@ func parseWait(text string) (time.Duration, error) {
 	return min(d, maxWait), nil
 }
 
-// statuses returns the status of each advertisement. If d is positive, it first waits until every advertisement is
+// awaitStatuses returns the status of each advertisement. If d is positive, it first waits until every advertisement is
 // indexed or permanently rejected, until d has passed, or until the server stops. If ok is false, the response has been
 // written or the client has disconnected.
-func (h handler) statuses(w http.ResponseWriter, r *http.Request, ads []cid.Cid, d time.Duration) (statuses []Ad, ok bool) {
+func (h handler) awaitStatuses(w http.ResponseWriter, r *http.Request, ads []cid.Cid, d time.Duration) (statuses []Ad, ok bool) {
 	var last *reading
 	if d > 0 {
 		waiter := h.watcher.add(ads)
@@ -73,7 +73,7 @@ func (h handler) statuses(w http.ResponseWriter, r *http.Request, ads []cid.Cid,
 		// If the write deadline cannot be extended, shorten the wait so that the response is written before the
 		// server's default deadline.
 		if err := http.NewResponseController(w).SetWriteDeadline(time.Now().Add(d + api.WriteTimeout)); err != nil {
-			d = min(d, api.WriteTimeout-2*answerWithin)
+			d = min(d, api.WriteTimeout-2*queryTimeout)
 		}
 		last = waiter.await(r, d)
 		h.watcher.remove(waiter)
@@ -85,7 +85,7 @@ func (h handler) statuses(w http.ResponseWriter, r *http.Request, ads []cid.Cid,
 		last = new(reading)
 		last.statuses, last.err = h.source.Ads(r.Context(), ads)
 	}
-	return last.statuses, h.answered(w, last.err)
+	return last.statuses, h.checkResult(w, last.err)
 }
 
 // await waits for a poll result in which every advertisement is indexed or permanently rejected, or for a failed poll.
@@ -97,7 +97,7 @@ func (w *waiter) await(r *http.Request, d time.Duration) (last *reading) {
 		select {
 		case next := <-w.readings:
 			last = &next
-			if !slices.ContainsFunc(last.statuses, undecided) { // also true for a failed poll, which has no statuses
+			if !slices.ContainsFunc(last.statuses, awaitsOutcome) { // also true for a failed poll, which has no statuses
 				return last
 			}
 		case <-timeout:
@@ -110,6 +110,6 @@ func (w *waiter) await(r *http.Request, d time.Duration) (last *reading) {
 	}
 }
 
-// undecided reports whether an advertisement is neither findable nor permanently rejected. An advertisement that a
-// frozen indexer has skipped is undecided, because another indexer will ingest it.
-func undecided(a Ad) bool { return !a.Indexed && a.State != Skipped }
+// awaitsOutcome reports whether an advertisement is neither findable nor permanently rejected. It also returns true for
+// an advertisement that a frozen indexer has skipped, because another indexer will ingest that advertisement.
+func awaitsOutcome(a Ad) bool { return !a.Indexed && a.State != Skipped }

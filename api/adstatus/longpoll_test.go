@@ -148,8 +148,8 @@ func TestWaitParameter(t *testing.T) {
 	}
 }
 
-// TestWaitersAreBounded fills the watcher, and checks the load on the source, that ordinary requests are unaffected, that
-// every waiter gets its turn, and that the places of disconnected clients become free.
+// TestWaitersAreBounded fills the watcher, and checks the load on the source, that ordinary requests are unaffected,
+// that every waiter gets its turn, and that the places of disconnected clients become free.
 func TestWaitersAreBounded(t *testing.T) {
 	for name, size := range map[string]int{"single": 1, "batch": maxAds} {
 		t.Run(name, func(t *testing.T) {
@@ -229,11 +229,11 @@ func TestWaitersDoNotDelayOrdinaryRequests(t *testing.T) {
 			indexer.ServeHTTP(w, r)
 		})), nil)
 		var requests sync.WaitGroup
-		for n := range 10 * maxQuestions {
+		for n := range 10 * maxPoolQueries {
 			requests.Go(func() { request(t.Context(), h, "?wait=10s", numberedAd(n)) })
 		}
 		synctest.Wait()
-		for range maxQuestions - 1 {
+		for range maxPoolQueries - 1 {
 			requests.Go(func() {
 				start := time.Now()
 				request(t.Context(), h, "", anAd)
@@ -274,8 +274,8 @@ func mustPeer(t *testing.T, text string) peer.ID {
 	return id
 }
 
-// TestLongPollAtOlderIndexers uses an indexer that has neither the batch form nor the State field, beside one that has no
-// status API at all, like storetheindex v0.12.
+// TestLongPollAtOlderIndexers uses an indexer that has neither the batch form nor the State field, beside one that has
+// no status API at all, like storetheindex v0.12.
 func TestLongPollAtOlderIndexers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()

@@ -26,11 +26,11 @@ import (
 const PagePath = "/provider/"
 
 const (
-	// firstWithin is how long the first load of the page waits for indexers. If an indexer has not responded by then,
-	// the page names that indexer and makes the browser reload. The reload adds the waitQuery parameter, which selects
-	// a longer timeout.
-	firstWithin = 800 * time.Millisecond
-	waitQuery   = "wait"
+	// firstLoadTimeout is how long the first load of the page waits for indexers. If an indexer has not responded by
+	// then, the page names that indexer and makes the browser reload. The reload adds the waitQuery parameter, which
+	// selects a longer timeout.
+	firstLoadTimeout = 800 * time.Millisecond
+	waitQuery        = "wait"
 
 	maxQuery = 512
 	maxLines = 10 // per list on the page
@@ -41,11 +41,11 @@ const (
 var pageHTML string
 
 var pageTemplate = template.Must(template.New("provider").Funcs(template.FuncMap{
-	"head": webui.Head, "copy": webui.Copy, "linked": linked, "sentence": sentence,
+	"head": webui.Head, "copy": webui.Copy, "linked": linkIDs, "sentence": capitalize,
 }).Parse(pageHTML))
 
-// linked returns s as HTML, with each peer ID and CID linked to its page. A multiaddr is styled like an ID.
-func linked(s string) template.HTML {
+// linkIDs returns s as HTML, with each peer ID and CID linked to its page. A multiaddr is styled like an ID.
+func linkIDs(s string) template.HTML {
 	html := webui.Text(s)
 	if strings.HasPrefix(s, "/") {
 		html = `<span class="id">` + webui.Address(s) + `</span>`
@@ -56,8 +56,8 @@ func linked(s string) template.HTML {
 	}))
 }
 
-// sentence capitalizes the first letter of text, which must not be empty.
-func sentence(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
+// capitalize capitalizes the first letter of text, which must not be empty.
+func capitalize(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
 
 // page tells storage providers whether the pool has indexed their advertisements.
 type page struct {
@@ -87,9 +87,9 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if id, err := peer.Decode(query); err == nil && r.Method == http.MethodPost {
 			tried = p.probe(r.Context(), id)
 		}
-		first, patience := r.Method != http.MethodPost && !r.URL.Query().Has(waitQuery), 2*answerWithin
+		first, patience := r.Method != http.MethodPost && !r.URL.Query().Has(waitQuery), 2*queryTimeout
 		if first {
-			patience = firstWithin
+			patience = firstLoadTimeout
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), patience)
 		defer cancel()
@@ -134,9 +134,9 @@ func (p *page) probe(ctx context.Context, id peer.ID) *attempt {
 	found, err := p.source.Probe(ctx, id)
 	switch {
 	case errors.Is(err, ErrTooSoon), errors.Is(err, ErrNoAddress):
-		return &attempt{isNotTried, sentence(err.Error()) + "."}
+		return &attempt{isNotTried, capitalize(err.Error()) + "."}
 	case err != nil:
-		return &attempt{isNotTried, sentence(noneAnswered) + "."}
+		return &attempt{isNotTried, capitalize(noneAnswered) + "."}
 	case found.OK:
 		return &attempt{isReached, "An indexer has just tested the publisher, and can fetch its chain."}
 	}
@@ -155,9 +155,9 @@ type indexTime struct {
 	Last, Longest float64
 }
 
-// tellIndexTimes adds the latency of the newest advertisement, and the highest latency of the last week, to the report
+// addIndexTimes adds the latency of the newest advertisement, and the highest latency of the last week, to the report
 // r. The list must be ordered newest first.
-func (r *Report) tellIndexTimes(times []indexTime) {
+func (r *Report) addIndexTimes(times []indexTime) {
 	if len(times) == 0 {
 		return
 	}

@@ -137,7 +137,7 @@ func TestAProviderReadsWhatBecameOfIt(t *testing.T) {
 type patient struct{ probing }
 
 func (p patient) Probe(ctx context.Context, _ peer.ID) (Probed, error) {
-	if at, ok := ctx.Deadline(); ok && time.Until(at) < probeWithin {
+	if at, ok := ctx.Deadline(); ok && time.Until(at) < probeTimeout {
 		return Probed{}, context.DeadlineExceeded
 	}
 	return Probed{Problem: "timeout"}, nil
@@ -150,7 +150,7 @@ func TestThePageWaitsForAPublisherThatDoesNotAnswer(t *testing.T) {
 	if !strings.Contains(w.Body.String(), "open its port in the firewall") {
 		t.Errorf("no remedy in\n%s", w.Body)
 	}
-	if probeWithin+2*answerWithin >= api.WriteTimeout {
+	if probeTimeout+2*queryTimeout >= api.WriteTimeout {
 		t.Error("the server gives up before the page is written")
 	}
 }
@@ -174,7 +174,7 @@ func TestThePageOpensWhileAnIndexerHangs(t *testing.T) {
 				return w.Result(), nil
 			}),
 		})
-		for query, longest := range map[string]time.Duration{"": time.Second, "?" + waitQuery: 2 * answerWithin} {
+		for query, longest := range map[string]time.Duration{"": time.Second, "?" + waitQuery: 2 * queryTimeout} {
 			w, start := httptest.NewRecorder(), time.Now()
 			NewPage(one{}, pool).ServeHTTP(w, httptest.NewRequest(http.MethodGet, PagePath+somebody+query, nil))
 			if took := time.Since(start); took > longest {
@@ -186,7 +186,7 @@ func TestThePageOpensWhileAnIndexerHangs(t *testing.T) {
 				t.Errorf("%q: %v %s", query, w.Header(), w.Body)
 			}
 		}
-		time.Sleep(2 * answerWithin) // requests to the hung indexer run until their deadline
+		time.Sleep(2 * queryTimeout) // requests to the hung indexer run until their deadline
 	})
 }
 
@@ -226,10 +226,10 @@ func TestEachProblemHasARemedy(t *testing.T) {
 
 // TestNoVisitComesInThePast: one that is due waits for its turn.
 func TestNoVisitComesInThePast(t *testing.T) {
-	if got := upcoming(time.Now().Add(-3 * time.Second)); got != "in a moment" {
+	if got := formatDueTime(time.Now().Add(-3 * time.Second)); got != "in a moment" {
 		t.Errorf("the next visit is %s", got)
 	}
-	if got := upcoming(time.Now().Add(time.Hour + time.Minute)); !strings.HasPrefix(got, "1 hour from now (") {
+	if got := formatDueTime(time.Now().Add(time.Hour + time.Minute)); !strings.HasPrefix(got, "1 hour from now (") {
 		t.Errorf("the next visit is %s", got)
 	}
 }

@@ -23,21 +23,21 @@ import (
 )
 
 const (
-	// answerWithin is the timeout for querying the indexers. It is below Curio's timeout of 5 s.
-	answerWithin = 4 * time.Second
-	// hungWithin is the short timeout that applies, instead of answerWithin, to an indexer whose previous request timed
-	// out.
-	hungWithin  = 250 * time.Millisecond
+	// queryTimeout is the timeout for querying the indexers. It is below Curio's timeout of 5 s.
+	queryTimeout = 4 * time.Second
+	// hungTimeout is the short timeout that applies, instead of queryTimeout, to an indexer whose previous request
+	// timed out.
+	hungTimeout = 250 * time.Millisecond
 	maxAnswer   = 8 << 20
 	askedAtOnce = 64
-	// singlesAtOnce limits the concurrent requests to an indexer that has no batch endpoint, where a batch is sent as
-	// one request per advertisement.
-	singlesAtOnce = 4
-	// maxQuestions limits the concurrent queries to the whole pool, because the API is public.
-	maxQuestions = 16
-	// probeWithin is the timeout of a probe. It exceeds the 15 s that an indexer may take to probe a publisher. A probe
-	// is followed by a status query, and the sum of both timeouts is below api.WriteTimeout.
-	probeWithin = 18 * time.Second
+	// maxSingleRequests limits the concurrent requests to an indexer that has no batch endpoint, where a batch is sent
+	// as one request per advertisement.
+	maxSingleRequests = 4
+	// maxPoolQueries limits the concurrent queries to the whole pool, because the API is public.
+	maxPoolQueries = 16
+	// probeTimeout is the timeout of a probe. It exceeds the 15 s that an indexer may take to probe a publisher. A
+	// probe is followed by a status query, and the sum of both timeouts is below api.WriteTimeout.
+	probeTimeout = 18 * time.Second
 )
 
 // Indexer has the URLs of one indexer of a pool.
@@ -50,18 +50,18 @@ type Indexer struct {
 	Joining bool
 }
 
-// errJoining replaces the response of a new indexer that some frontends may not know yet (see Indexer.Joining). The
-// pool's answer is then marked partial, and does not include that indexer's progress.
+// errJoining is used in place of the response from a new indexer that some frontends may not know yet (see
+// Indexer.Joining). The pool's answer is then marked partial, and does not include that indexer's progress.
 var errJoining = errors.New("the indexer is joining the pool")
 
 // Pool is a Source that queries every indexer of a pool and merges their responses.
 type Pool struct {
-	indexers  func() []Indexer
-	client    *http.Client
-	within    time.Duration // timeout of a query
-	questions chan struct{} // semaphore for queries in progress
-	direct    bool          // true if the only server is one frontend or indexer, so confirm is skipped
-	timedOut  sync.Map      // the find URLs of indexers whose last request timed out
+	indexers   func() []Indexer
+	client     *http.Client
+	timeout    time.Duration // timeout of a query
+	querySlots chan struct{} // semaphore for queries in progress
+	direct     bool          // the Pool queries a single server (see NewClient), so statuses need no confirmation
+	timedOut   sync.Map      // the find URLs of indexers whose last request timed out
 }
 
 var _ Source = (*Pool)(nil)
@@ -71,13 +71,13 @@ func NewPool(indexers func() []Indexer, client *http.Client) *Pool {
 	if client == nil {
 		client = api.NewHTTPClient()
 	}
-	return &Pool{indexers: indexers, client: client, within: answerWithin, questions: make(chan struct{}, maxQuestions)}
+	return &Pool{indexers: indexers, client: client, timeout: queryTimeout, querySlots: make(chan struct{}, maxPoolQueries)}
 }
 
 // NewClient returns a Pool that queries a single server: a frontend, which queries its own indexers, or an indexer.
 func NewClient(url string, client *http.Client) *Pool {
 	p := NewPool(func() []Indexer { return []Indexer{{Find: url}} }, client)
-	p.within, p.direct = 2*answerWithin, true
+	p.timeout, p.direct = 2*queryTimeout, true
 	return p
 }
 
@@ -134,7 +134,7 @@ func (p *Pool) adsSinglyAt(ctx context.Context, ix Indexer, ads []cid.Cid) ([]Ad
 	if _, partial := errors.AsType[*find.PartialError](err); err != nil && !partial {
 		return nil, err
 	}
-	rest, errs := fetch.All(ads[1:], singlesAtOnce, ask)
+	rest, errs := fetch.All(ads[1:], maxSingleRequests, ask)
 	return append([]Ad{first}, rest...), cmp.Or(cmp.Or(errs...), err)
 }
 
@@ -165,7 +165,7 @@ func (p *Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, erro
 		if err != nil && s.raw == nil {
 			return s, err
 		}
-		var said syncs
+		var said syncStatus
 		if s.raw != nil {
 			_ = json.Unmarshal(s.raw, &said) // the JSON is valid; a field of the wrong type is treated as absent
 		}
@@ -233,14 +233,14 @@ func (p *Pool) mergeProvider(records []*find.ProviderInfo) find.ProviderInfo {
 // a *find.PartialError. It lists the indexers whose request failed, and the indexers that a queried frontend reported
 // as missing.
 func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Indexer) (T, error)) (answers []T, partial error) {
-	ctx, cancel := context.WithTimeout(ctx, p.within)
+	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
 	indexers := p.indexers()
 	var got []T
 	errs := slices.Repeat([]error{context.DeadlineExceeded}, len(indexers))
 	select {
-	case p.questions <- struct{}{}:
-		defer func() { <-p.questions }()
+	case p.querySlots <- struct{}{}:
+		defer func() { <-p.querySlots }()
 		got, errs = fetch.All(indexers, askedAtOnce, func(ix Indexer) (T, error) { return askOne(ctx, p, ix, ask) })
 	case <-ctx.Done(): // overloaded: report all indexers as missing
 	}
@@ -271,7 +271,7 @@ func askOne[T any](ctx context.Context, p *Pool, ix Indexer, ask func(context.Co
 		switch {
 		case ctx.Err() == nil:
 			p.timedOut.Delete(ix.Find)
-		case errors.Is(ctx.Err(), context.DeadlineExceeded) && time.Since(start) > p.within/2:
+		case errors.Is(ctx.Err(), context.DeadlineExceeded) && time.Since(start) > p.timeout/2:
 			p.timedOut.Store(ix.Find, true)
 		}
 		return answer, err
@@ -285,7 +285,7 @@ func askOne[T any](ctx context.Context, p *Pool, ix Indexer, ask func(context.Co
 	}
 	done := make(chan result, 1)
 	go func() {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.within)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), p.timeout)
 		defer cancel()
 		answer, err := run(ctx)
 		done <- result{answer, err}
@@ -293,7 +293,7 @@ func askOne[T any](ctx context.Context, p *Pool, ix Indexer, ask func(context.Co
 	select {
 	case r := <-done:
 		return r.answer, r.err
-	case <-time.After(hungWithin):
+	case <-time.After(hungTimeout):
 		var none T
 		return none, context.DeadlineExceeded
 	}

@@ -42,7 +42,7 @@ type Prober interface {
 }
 
 func (h handler) probe(w http.ResponseWriter, r *http.Request) {
-	id, ok := askedPeer(w, r, http.MethodPost, "publisher")
+	id, ok := parsePeerRequest(w, r, http.MethodPost, "publisher")
 	if !ok {
 		return
 	}
@@ -62,7 +62,7 @@ func (h handler) probe(w http.ResponseWriter, r *http.Request) {
 
 // Probe asks the indexers in turn to probe the publisher, and returns the first result.
 func (p *Pool) Probe(ctx context.Context, id peer.ID) (found Probed, err error) {
-	ctx, cancel := context.WithTimeout(ctx, probeWithin)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	err = ErrNoAddress
 	for _, ix := range p.indexers() {

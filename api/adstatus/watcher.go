@@ -32,7 +32,7 @@ const (
 // One goroutine runs while there are waiters. Each poll is a single call of Source.Ads with up to maxAds distinct
 // advertisements. If the waiters have more advertisements than that, they take turns. Regardless of the number of
 // waiters, the source therefore gets at most one call per pollInterval, and the watcher occupies at most one of a
-// Pool's maxQuestions slots.
+// Pool's maxPoolQueries slots.
 type watcher struct {
 	source Source
 

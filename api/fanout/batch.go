@@ -11,9 +11,9 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// perKey is the extra time per key that is added to the timeout of a batch. Large batches need it because a server
-// without batch support is queried for only a few keys at a time.
-const perKey = 4 * time.Millisecond
+// timeoutPerKey is the extra time per key that is added to the timeout of a batch. Large batches need it because a
+// server without batch support is queried for only a few keys at a time.
+const timeoutPerKey = 4 * time.Millisecond
 
 var _ find.Batcher = (*Finder)(nil)
 
@@ -28,11 +28,11 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 	place, parts := make(map[string]int, len(keys)), make(map[*link][]multihash.Multihash)
 	for n, mh := range keys {
 		place[string(mh)] = n
-		for _, l := range f.mayHave(known, mh) {
+		for _, l := range f.candidates(known, mh) {
 			parts[l] = append(parts[l], mh)
 		}
 	}
-	asked, answers, missing := f.askParts(ctx, parts, min(f.wait()+time.Duration(len(keys))*perKey, f.timeout))
+	asked, answers, missing := f.askParts(ctx, parts, min(f.adaptiveTimeout()+time.Duration(len(keys))*timeoutPerKey, f.timeout))
 	if ctx.Err() != nil {
 		return find.Batch{}, context.Cause(ctx)
 	}
@@ -58,9 +58,9 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 	open, denied, now := make([]bool, len(keys)), make([]*find.DeniedError, len(keys)), time.Now()
 	for n, mh := range keys {
 		slices.Sort(silent[n])
-		open[n], denied[n] = !held.dispensable(silent[n], now), denials[n].err
+		open[n], denied[n] = !held.completeWithout(silent[n], now), denials[n].err
 		if !open[n] && denied[n] == nil && len(found[n]) == 0 {
-			found[n] = f.doubt(ctx, mh)
+			found[n] = f.spotCheck(ctx, mh)
 		}
 	}
 	if !slices.Contains(open, true) {

@@ -89,7 +89,7 @@ func TestABatchSaysOfEachKeyWhatALookupSays(t *testing.T) {
 				b, err := find.FindBatch(t.Context(), f, keys)
 				took := time.Since(start)
 				synctest.Wait()
-				if err != nil || words(b) != c.want || took > firstPatience+3*perKey {
+				if err != nil || words(b) != c.want || took > initialTimeout+3*timeoutPerKey {
 					t.Errorf("%q, %v after %s; want %q", words(b), err, took, c.want)
 				}
 			})

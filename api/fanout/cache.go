@@ -14,14 +14,14 @@ import (
 const DefaultCacheFor = 5 * time.Second
 
 const (
-	cachedAnswers = 1 << 14
-	keptResults   = 32 // answers with more results are not cached
+	cachedAnswers    = 1 << 14
+	maxCachedResults = 32 // answers with more results are not cached
 )
 
-// The answers type is a cache of recent lookup results. It stores only complete answers that have results, so that new
+// answerCache is a cache of recent lookup results. It stores only complete answers that have results, so that new
 // content is found immediately. The Finder invalidates the cache by replacing it. Lookups that are still in flight then
 // write to the old cache, which later lookups do not read.
-type answers struct {
+type answerCache struct {
 	keepFor time.Duration // 0 disables the cache
 	kept    *lru.Cache[string, kept]
 }
@@ -31,21 +31,21 @@ type kept struct {
 	until   time.Time
 }
 
-func newAnswers(keepFor time.Duration) *answers {
+func newAnswerCache(keepFor time.Duration) *answerCache {
 	cache, _ := lru.New[string, kept](cachedAnswers) // fails only for sizes below 1
-	return &answers{keepFor, cache}
+	return &answerCache{keepFor, cache}
 }
 
 // get returns the cached answer for mh, or nil if there is none or it has expired.
-func (a *answers) get(mh multihash.Multihash) []find.ProviderResult {
+func (a *answerCache) get(mh multihash.Multihash) []find.ProviderResult {
 	if k, ok := a.kept.Get(string(mh)); ok && time.Now().Before(k.until) {
 		return k.results
 	}
 	return nil
 }
 
-// keep caches a complete answer.
-func (a *answers) keep(mh multihash.Multihash, results []find.ProviderResult) {
+// add caches a complete answer.
+func (a *answerCache) add(mh multihash.Multihash, results []find.ProviderResult) {
 	if a.keepFor > 0 {
 		a.kept.Add(string(mh), kept{results, time.Now().Add(a.keepFor)})
 	}

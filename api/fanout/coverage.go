@@ -51,12 +51,13 @@ type coverage struct {
 type requirement struct {
 	content []holding
 	until   time.Time // expiry; afterward, lookups are incomplete without the backend
-	// replicas is the pool's number of replicas if the backend may have newer content than its report, and otherwise 0.
+	// replicas is the pool's number of replicas. It is 0 if the backend cannot have content that is newer than its
+	// report.
 	replicas int
 }
 
-// verdict has one element for each backend in a set of unresponsive backends. The fields tell whether the responding
-// backends meet that backend's requirement in coverage.frozen and in coverage.replicated.
+// verdict records whether the responding backends can replace each backend in a set of unresponsive backends. An
+// element has one result for each kind of requirement: coverage.frozen and coverage.replicated.
 type verdict []struct{ frozen, replicated bool }
 
 // holding describes the part of one publisher's content that one backend stores.
@@ -114,9 +115,9 @@ func newCoverage(all []Holdings, now time.Time) *coverage {
 	return c
 }
 
-// dispensable reports whether an answer is complete without the unresponsive backends. The list of names must be
+// completeWithout reports whether an answer is complete without the unresponsive backends. The list of names must be
 // sorted.
-func (c *coverage) dispensable(unresponsive []string, now time.Time) bool {
+func (c *coverage) completeWithout(unresponsive []string, now time.Time) bool {
 	unresponsive = slices.DeleteFunc(unresponsive, func(name string) bool { return c.moved[name] })
 	if len(unresponsive) == 0 {
 		return true
@@ -152,8 +153,8 @@ func (c *coverage) verdictOn(unresponsive []string) verdict {
 		compute, _ = c.verdicts.LoadOrStore(key, sync.OnceValue(func() verdict {
 			v := make(verdict, len(names))
 			for i, name := range names {
-				v[i].frozen = c.meets(c.frozen, name, names, replacesFrozen)
-				v[i].replicated = c.meets(c.replicated, name, names, replacesReplica)
+				v[i].frozen = c.isCovered(c.frozen, name, names, replacesFrozen)
+				v[i].replicated = c.isCovered(c.replicated, name, names, replacesReplica)
 			}
 			return v
 		}))
@@ -161,10 +162,12 @@ func (c *coverage) verdictOn(unresponsive []string) verdict {
 	return compute.(func() verdict)()
 }
 
-// meets reports whether the responding backends have all the content that the map requires for the named backend. It
-// returns false if the map has no entry for that backend.
-func (c *coverage) meets(kind map[string]requirement, name string, unresponsive []string, replaces func([]holding, holding) bool) bool {
-	r, exists := kind[name]
+// isCovered reports whether the responding backends have all the content of the named backend. The map lists the
+// content of each backend. If the map has no entry for the name, isCovered returns false.
+func (c *coverage) isCovered(
+	requirements map[string]requirement, name string, unresponsive []string, replaces func([]holding, holding) bool,
+) bool {
+	r, exists := requirements[name]
 	var responding []holding
 	for _, needed := range r.content {
 		responding = responding[:0]
@@ -183,20 +186,21 @@ func (c *coverage) meets(kind map[string]requirement, name string, unresponsive 
 // replacesFrozen reports whether the responding backends have all of one publisher's content that a frozen backend
 // stores.
 func replacesFrozen(responding []holding, needed holding) bool {
-	// An owner with missing ads has content that is newer than its checkpoint. That content cannot be compared exactly,
-	// and another backend may have only some of it.
+	// If the frozen backend was ingesting a chain with missing ads, it has content that is newer than its checkpoint.
+	// That content cannot be compared exactly, so assume that the other backends do not have all of it.
 	if needed.Role == admin.RoleOwner && (needed.More || len(needed.Gaps) > 0) {
 		return false
 	}
-	return contains(responding, needed)
+	return coversContent(responding, needed)
 }
 
-// replacesReplica reports whether the responding backends have all of one publisher's content that a replicated backend
-// stores. If the replicated backend was ingesting the publisher (as an owner), one of the responding backends must also
-// be ingesting it.
+// replacesReplica reports whether the responding backends can replace a replicated backend for one publisher. They must
+// have all of that backend's content. If that backend was ingesting the publisher's new ads, one of them must be doing
+// so too.
 //
-// Advertisements newer than the checkpoint cannot simply make the check fail, because in a large pool some owner always
-// has a backlog. They are compared by count, which works because all owners apply them in the same order.
+// A backend may have applied ads that are newer than its checkpoint. In a large pool this is always true of some
+// backend, so it must not make the check fail. Such ads are compared by count, which works because all owners apply
+// them in the same order.
 func replacesReplica(responding []holding, needed holding) bool {
 	continues := func(h holding) bool {
 		applied := h.Height
@@ -208,18 +212,18 @@ func replacesReplica(responding []holding, needed holding) bool {
 	if needed.Role == admin.RoleOwner && !slices.ContainsFunc(responding, continues) {
 		return false
 	}
-	return contains(responding, needed)
+	return coversContent(responding, needed)
 }
 
 // progress returns an upper bound of the number of a chain's advertisements that an indexer has applied.
 func progress(p *admin.CoveredPublisher) uint64 { return max(p.Height+p.Above, p.Top) }
 
-// contains reports whether the responding backends have an unresponsive backend's content of one publisher, up to that
-// backend's checkpoint. There are two ways to satisfy this:
+// coversContent reports whether the responding backends have the content that an unresponsive backend stores for one
+// publisher. Only content up to the unresponsive backend's checkpoint is compared. One of these conditions must hold:
 //
 //   - They have the complete chain, on the same branch and at least to the same height.
 //   - They have each of the chain ranges that the unresponsive backend stores.
-func contains(responding []holding, needed holding) bool {
+func coversContent(responding []holding, needed holding) bool {
 	var parts []holdings.Part
 	var offChain []string
 	for _, h := range responding {

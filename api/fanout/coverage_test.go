@@ -72,7 +72,7 @@ func TestWhoseSilenceAnAnswerCanDoWithout(t *testing.T) {
 			cov := newCoverage(all, now)
 			for words, want := range c.want {
 				for range 2 { // decided, and remembered
-					if got := cov.dispensable(strings.Fields(words), now); got != want {
+					if got := cov.completeWithout(strings.Fields(words), now); got != want {
 						t.Errorf("without %s: %v, want %v", words, got, want)
 					}
 				}
@@ -92,16 +92,16 @@ func TestOldHoldingsStandForNobody(t *testing.T) {
 		at     time.Duration
 		want   bool
 	}{{"a", ConfirmedFor, true}, {"a", ConfirmedFor + 1, false}, {"foreign", 0, false}} {
-		if got := cov.dispensable([]string{c.silent}, now.Add(c.at)); got != c.want {
+		if got := cov.completeWithout([]string{c.silent}, now.Add(c.at)); got != c.want {
 			t.Errorf("%s after %s: %v", c.silent, c.at, got)
 		}
 	}
 	active := holds("a", now, "p[..]@5")
 	active.Coverage.Frozen = false
-	if newCoverage([]Holdings{active, holds("b", now, "p[..]@5")}, now).dispensable([]string{"a"}, now) {
+	if newCoverage([]Holdings{active, holds("b", now, "p[..]@5")}, now).completeWithout([]string{"a"}, now) {
 		t.Error("one that takes new content is not needed")
 	}
-	if newCoverage(nil, now).dispensable([]string{"a"}, now) {
+	if newCoverage(nil, now).completeWithout([]string{"a"}, now) {
 		t.Error("nothing is known, and somebody can be done without")
 	}
 }
@@ -116,24 +116,24 @@ func TestWhatAHeldBackendSaidStandsUntilItMayBeUnfrozen(t *testing.T) {
 		a.HeldFor = 40 * time.Second
 		for range 4 {
 			f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p[..]@6")})
-			if !f.coverage.Load().dispensable([]string{"a"}, time.Now()) {
+			if !f.coverage.Load().completeWithout([]string{"a"}, time.Now()) {
 				t.Errorf("it is needed %v after it said that it is held", time.Since(a.AsOf))
 			}
-			if f.coverage.Load().dispensable([]string{"a", "b"}, time.Now()) {
+			if f.coverage.Load().completeWithout([]string{"a", "b"}, time.Now()) {
 				t.Error("nobody is needed")
 			}
 			time.Sleep(10*time.Second + 1)
 		}
-		if f.coverage.Load().dispensable([]string{"a"}, time.Now()) {
+		if f.coverage.Load().completeWithout([]string{"a"}, time.Now()) {
 			t.Error("it is not needed although it may take content again")
 		}
 		f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p[..]@6")})
-		if f.coverage.Load().dispensable([]string{"a"}, time.Now()) {
+		if f.coverage.Load().completeWithout([]string{"a"}, time.Now()) {
 			t.Error("what it said long ago stands")
 		}
 		a.AsOf, a.Coverage.Frozen = time.Now(), false
 		f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p[..]@6")})
-		if f.coverage.Load().dispensable([]string{"a"}, time.Now()) {
+		if f.coverage.Load().completeWithout([]string{"a"}, time.Now()) {
 			t.Error("one that is not frozen is not needed")
 		}
 	})
@@ -143,7 +143,7 @@ func TestWhatAHeldBackendSaidStandsUntilItMayBeUnfrozen(t *testing.T) {
 // was never in it, or of which nobody has heard for long.
 func TestHoldingsOfWhoIsNotAskedStandForNobody(t *testing.T) {
 	now := time.Now()
-	without := func(f *Finder, silent string) bool { return f.coverage.Load().dispensable([]string{silent}, now) }
+	without := func(f *Finder, silent string) bool { return f.coverage.Load().completeWithout([]string{silent}, now) }
 	backends, _ := dials("a", "b")
 	all := []Holdings{holds("a", now, "p[..]@5"), holds("b", now, "p[..]@5"), holds("c", now, "p[..]@5")}
 	f := New(Config{Backends: backends[:1]})
@@ -199,7 +199,7 @@ func TestNobodyDoesWithoutABackendWhoseHoldIsOver(t *testing.T) {
 	held := holds("a", now, "p[..]@5")
 	held.HeldFor = time.Second
 	cov := newCoverage([]Holdings{held, holds("b", now, "p[..]@5")}, now)
-	if !cov.dispensable([]string{"a"}, now.Add(time.Second)) || cov.dispensable([]string{"a"}, now.Add(time.Second+1)) {
+	if !cov.completeWithout([]string{"a"}, now.Add(time.Second)) || cov.completeWithout([]string{"a"}, now.Add(time.Second+1)) {
 		t.Error("a hold of a second is relied on for another time")
 	}
 }
@@ -211,7 +211,7 @@ func TestAnIndexerAtANewAddressIsNotMissedAtTheOldOne(t *testing.T) {
 	f := New(Config{Backends: backends[:2]})
 	old, b, moved := holds("old", now.Add(-holdingsEvery), "p[..]@5"), holds("b", now, "q[..]@5"), holds("new", now, "p[..]@5")
 	moved.Coverage.ID, moved.Coverage.Frozen = old.Coverage.ID, false
-	dispensable := func(silent ...string) bool { return f.coverage.Load().dispensable(silent, now) }
+	dispensable := func(silent ...string) bool { return f.coverage.Load().completeWithout(silent, now) }
 	if f.SetHoldings([]Holdings{old, b}); dispensable("old") {
 		t.Error("it is not missed before")
 	}
@@ -236,7 +236,7 @@ func TestANewBackendChangesNothingAboutOthers(t *testing.T) {
 	f := New(Config{Backends: backends[:2]})
 	f.SetHoldings([]Holdings{holds("a", now, "p[..]@5"), holds("b", now, "p[..]@5")})
 	f.SetBackends(backends)
-	if c := f.coverage.Load(); !c.dispensable([]string{"a"}, now) || c.dispensable([]string{"a", "c"}, now) {
+	if c := f.coverage.Load(); !c.completeWithout([]string{"a"}, now) || c.completeWithout([]string{"a", "c"}, now) {
 		t.Error("with another backend, what the others said does not count")
 	}
 }
@@ -255,7 +255,7 @@ func TestANewAddressPassesForTheIndexerThatRestarts(t *testing.T) {
 		a := holds("a", time.Now(), "p[..]@5")
 		f.SetHoldings([]Holdings{a, holds("b", time.Now(), "p[..]@5")})
 		f.SetBackends(append(backends, Backend{"new", &actor{}, inDNS{}}, Backend{"added", &actor{}, nil}))
-		without := func(names ...string) bool { return f.coverage.Load().dispensable(names, time.Now()) }
+		without := func(names ...string) bool { return f.coverage.Load().completeWithout(names, time.Now()) }
 		if without("new") {
 			t.Error("done without although no indexer restarts")
 		}

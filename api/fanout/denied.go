@@ -28,5 +28,5 @@ func (d *denial) add(name string, err *find.DeniedError) {
 	}
 }
 
-// whole reports whether the key itself is denied, which suppresses the results of all backends.
-func (d *denial) whole() bool { return d.err != nil && d.err.Whole() }
+// deniesKey reports whether the key itself is denied, which suppresses the results of all backends.
+func (d *denial) deniesKey() bool { return d.err != nil && d.err.Whole() }

@@ -140,8 +140,8 @@ func TestDenyingIsAnswering(t *testing.T) {
 	defer client.Close()
 	reg := prometheus.NewRegistry()
 	f := New(Config{Backends: []Backend{{"a", client, nil}}, Registerer: reg})
-	f.pace.took(time.Second) // so that it is waited for, however busy the machine
-	for range 2 * tripLeast {
+	f.pace.update(time.Second) // so that it is waited for, however busy the machine
+	for range 2 * tripMinRequests {
 		if got := deniedFind(t, f); got != "multihash no" {
 			t.Fatalf("got %q", got)
 		}
@@ -154,7 +154,7 @@ func TestDenyingIsAnswering(t *testing.T) {
 			t.Fatalf("peer: %v", err)
 		}
 	}
-	if asked < 3*2*tripLeast {
+	if asked < 3*2*tripMinRequests {
 		t.Errorf("asked %d times", asked)
 	}
 	if ready, text := f.Ready(); !ready {
@@ -174,7 +174,7 @@ func TestADenialIsWaitedForNoLongerThanAnAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := New(Config{Backends: []Backend{{"a", &actor{steps: []string{"P/a/x"}}, nil}, {"b", &actor{steps: []string{"wait 1m", "deny multihash late"}}, nil}}})
 		start := time.Now()
-		if got := deniedFind(t, f); got != "P/a/x | no answer from b" || time.Since(start) > firstPatience {
+		if got := deniedFind(t, f); got != "P/a/x | no answer from b" || time.Since(start) > initialTimeout {
 			t.Errorf("%q after %s", got, time.Since(start))
 		}
 		synctest.Wait()

@@ -12,44 +12,44 @@ import (
 )
 
 // A Finder spot-checks its filters for false negatives. It samples the lookups that found nothing, at a rate of 1 in
-// doubtOneIn, and queries backends that the filters had excluded. doubtsASecond limits the number of such backend
-// queries per second.
+// spotCheckOneIn, and queries backends that the filters had excluded. spotChecksPerSecond limits the number of such
+// backend queries per second.
 const (
-	doubtOneIn    = 1000
-	doubtsASecond = 32
-	doubtResults  = 1000 // maximum number of results read from one backend
+	spotCheckOneIn      = 1000
+	spotChecksPerSecond = 32
+	maxSpotCheckResults = 1000 // maximum number of results read from one backend
 )
 
-// doubts holds the sampling rate and the rate limit of the spot checks.
-type doubts struct {
+// spotCheckLimits holds the sampling rate and the rate limit of the spot checks.
+type spotCheckLimits struct {
 	oneIn uint32
 	asked *rate.Limiter // limits the number of backends queried
 }
 
-func newDoubts() doubts {
-	return doubts{doubtOneIn, rate.NewLimiter(doubtsASecond, doubtsASecond)}
+func newSpotCheckLimits() spotCheckLimits {
+	return spotCheckLimits{spotCheckOneIn, rate.NewLimiter(spotChecksPerSecond, spotChecksPerSecond)}
 }
 
-// doubt spot-checks the filters for a random sample of its calls (1 in f.doubts.oneIn). A spot check queries backends
-// whose filters exclude mh, returns their results, and notifies each filter that was wrong.
-func (f *Finder) doubt(ctx context.Context, mh multihash.Multihash) (found []find.ProviderResult) {
-	if f.filters == nil || rand.Uint32N(f.doubts.oneIn) > 0 {
+// spotCheck tests the filters for false negatives. It does so only for a random sample of its calls. The test queries
+// backends whose filters exclude mh, returns their results, and notifies each filter that was wrong.
+func (f *Finder) spotCheck(ctx context.Context, mh multihash.Multihash) (found []find.ProviderResult) {
+	if f.filters == nil || rand.Uint32N(f.spotChecks.oneIn) > 0 {
 		return nil
 	}
 	key, links := f.filters.Key(mh), f.links.Load().all
 	var left []*link
 	for _, n := range rand.Perm(len(links)) {
-		if l := links[n]; len(left) < doubtsASecond && l.filter != nil && l.filter.Lacks(key) {
+		if l := links[n]; len(left) < spotChecksPerSecond && l.filter != nil && l.filter.Lacks(key) {
 			left = append(left, l)
 		}
 	}
-	if !f.doubts.asked.AllowN(time.Now(), len(left)) {
+	if !f.spotChecks.asked.AllowN(time.Now(), len(left)) {
 		return nil
 	}
 	f.metrics.doubted.Add(float64(len(left)))
-	answers, _ := scatter(ctx, f, left, f.wait(), func(ctx context.Context, l *link) (results []find.ProviderResult, err error) {
+	answers, _ := scatter(ctx, f, left, f.adaptiveTimeout(), func(ctx context.Context, l *link) (results []find.ProviderResult, err error) {
 		for r, err := range l.Finder.Find(ctx, mh) {
-			if err != nil || len(results) == doubtResults {
+			if err != nil || len(results) == maxSpotCheckResults {
 				return results, err
 			}
 			results = append(results, r)

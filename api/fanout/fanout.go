@@ -117,17 +117,17 @@ type Looker interface {
 
 // Finder sends lookups to its backends and merges their results. It is safe for concurrent use.
 type Finder struct {
-	links    atomic.Pointer[links]
-	pace     pace
-	coverage atomic.Pointer[coverage]
-	timeout  time.Duration
-	filters  Filters
-	answers  atomic.Pointer[answers]
-	doubts   doubts
-	metrics  *finderMetrics
-	log      *slog.Logger
-	setting  sync.Mutex // serializes updates of links, coverage and answers
-	told     []Holdings // the last reports passed to SetHoldings; guarded by f.setting
+	links       atomic.Pointer[links]
+	pace        latencyEstimate
+	coverage    atomic.Pointer[coverage]
+	timeout     time.Duration
+	filters     Filters
+	answers     atomic.Pointer[answerCache]
+	spotChecks  spotCheckLimits
+	metrics     *finderMetrics
+	log         *slog.Logger
+	updateMu    sync.Mutex // serializes updates of links, coverage and answers
+	lastReports []Holdings // the last reports passed to SetHoldings; guarded by f.updateMu
 
 	recovered chan struct{} // signals FollowHoldings that a circuit breaker has closed
 }
@@ -137,39 +137,39 @@ var _ find.Finder = (*Finder)(nil)
 // New returns a Finder over cfg.Backends.
 func New(cfg Config) *Finder {
 	f := &Finder{
-		timeout: cmp.Or(cfg.Timeout, DefaultTimeout),
-		filters: cfg.Filters,
-		doubts:  newDoubts(),
-		metrics: newFinderMetrics(cfg.Registerer),
-		log:     cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
+		timeout:    cmp.Or(cfg.Timeout, DefaultTimeout),
+		filters:    cfg.Filters,
+		spotChecks: newSpotCheckLimits(),
+		metrics:    newFinderMetrics(cfg.Registerer),
+		log:        cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
 
 		recovered: make(chan struct{}, 1),
 	}
 	f.links.Store(new(links))
-	f.answers.Store(newAnswers(cfg.CacheFor))
+	f.answers.Store(newAnswerCache(cfg.CacheFor))
 	f.SetBackends(cfg.Backends)
 	return f
 }
 
 // SetCacheFor replaces Config.CacheFor, and clears the cache.
 func (f *Finder) SetCacheFor(d time.Duration) {
-	f.setting.Lock()
-	defer f.setting.Unlock()
-	f.answers.Store(newAnswers(d))
+	f.updateMu.Lock()
+	defer f.updateMu.Unlock()
+	f.answers.Store(newAnswerCache(d))
 }
 
-// forget clears the cache. The caller must hold f.setting.
-func (f *Finder) forget() { f.answers.Store(newAnswers(f.answers.Load().keepFor)) }
+// clearCache clears the cache. The caller must hold f.updateMu.
+func (f *Finder) clearCache() { f.answers.Store(newAnswerCache(f.answers.Load().keepFor)) }
 
 // SetBackends replaces the backends. Lookups in flight continue with the backends that they started with.
 func (f *Finder) SetBackends(backends []Backend) {
-	f.setting.Lock()
-	defer f.setting.Unlock()
+	f.updateMu.Lock()
+	defer f.updateMu.Unlock()
 	before := f.links.Load().all
 	after := &links{by: make(map[Filter]*link)}
 	_, looks := f.filters.(Looker)
 	for _, b := range backends {
-		l := newLink(b, f.tripped)
+		l := newLink(b, f.onBreakerChange)
 		if at, ok := b.Teller.(interface{ FromDNS() bool }); ok {
 			l.joined = len(before) > 0 && at.FromDNS()
 		}
@@ -186,9 +186,9 @@ func (f *Finder) SetBackends(backends []Backend) {
 			after.by[l.filter] = l
 		}
 	}
-	f.cover(after)
+	f.updateCoverage(after)
 	f.links.Store(after)
-	f.forget()
+	f.clearCache()
 	for _, old := range before {
 		if !slices.ContainsFunc(backends, func(b Backend) bool { return b.Name == old.Name }) {
 			f.metrics.forget(old.Name)
@@ -219,7 +219,7 @@ func (f *Finder) Silent() (silent []string, all int) {
 	links, c := f.links.Load().all, f.coverage.Load()
 	for _, l := range links {
 		if !l.isUp() && !c.moved[l.Name] {
-			silent = append(silent, l.silentAs())
+			silent = append(silent, l.unresponsiveLabel())
 		}
 	}
 	return silent, len(links)
@@ -245,9 +245,9 @@ func (f *Finder) observe(backend string, elapsed time.Duration, err error) {
 	}
 }
 
-// tripped records a state change of a backend's circuit breaker in the metrics and the log. When the breaker closes, it
-// also wakes FollowHoldings.
-func (f *Finder) tripped(backend string, from, to gobreaker.State, failure error) {
+// onBreakerChange records a state change of a backend's circuit breaker in the metrics and the log. When the breaker
+// closes, it also wakes FollowHoldings.
+func (f *Finder) onBreakerChange(backend string, from, to gobreaker.State, failure error) {
 	open := 0.0
 	if to == gobreaker.StateOpen {
 		open = 1
@@ -270,9 +270,9 @@ func (f *Finder) Providers(ctx context.Context) ([]find.ProviderInfo, error) {
 	return mergeProviders(slices.Concat(lists...)), f.incomplete(ctx, missing)
 }
 
-// partial returns the final error of an answer, given the backends that did not respond. It returns nil if all backends
-// responded. Otherwise it returns a *find.PartialError, or the cause of the cancellation if ctx was cancelled.
-func partial(ctx context.Context, missing []string) error {
+// partialError returns the final error of an answer, given the backends that did not respond. It returns nil if all
+// backends responded. Otherwise it returns a *find.PartialError, or the cause of the cancellation if ctx was cancelled.
+func partialError(ctx context.Context, missing []string) error {
 	if len(missing) == 0 {
 		return nil
 	}
@@ -298,8 +298,8 @@ func missingOf(backends []*link, errs []error) (names []string) {
 	return names
 }
 
-// recovered converts a backend's panic to an error in *err. It must be called directly by defer.
-func recovered(err *error) {
+// recoverPanic converts a backend's panic to an error in *err. It must be called directly by defer.
+func recoverPanic(err *error) {
 	if v := recover(); v != nil {
 		*err = fmt.Errorf("%w: panic: %v", find.ErrUnavailable, v)
 	}

@@ -113,7 +113,7 @@ func TestASlowConsumerLosesNothing(t *testing.T) {
 				t.Errorf("got %d results, want %d", n, 10*queueLen)
 			}
 		}
-		if w := f.wait(); w > firstPatience {
+		if w := f.adaptiveTimeout(); w > initialTimeout {
 			t.Errorf("a backend is waited for %s", w)
 		}
 	})
@@ -319,7 +319,7 @@ func TestLogSaysOnceThatABackendWentAndCame(t *testing.T) {
 		finds("wait 1ms", 5)
 		finds("fail", 5)
 		finds("wait 1ms", 5)
-		time.Sleep(2 * retryFailed)
+		time.Sleep(2 * breakerRetryDelay)
 		finds("wait 1ms", 5)
 		var got []string
 		for line := range strings.Lines(out.String()) {

@@ -70,7 +70,7 @@ func TestWhatAFilterDeniesIsDoubtedNowAndThen(t *testing.T) {
 		right, wrong := &counted{Finder: &actor{}}, &counted{Finder: &actor{steps: []string{"P/a/x"}}}
 		filters := lacking{"right": true, "wrong": true}
 		f := New(Config{Backends: []Backend{{Name: "right", Finder: right}, {Name: "wrong", Finder: wrong}}, Filters: filters})
-		f.doubts.oneIn = 1
+		f.spotChecks.oneIn = 1
 		for name, ask := range map[string]func() int{
 			"a lookup": func() (n int) {
 				for _, err := range f.Find(t.Context(), mh) {
@@ -97,16 +97,16 @@ func TestWhatAFilterDeniesIsDoubtedNowAndThen(t *testing.T) {
 		filters["wrong"], wrong.Finder = true, &actor{}
 		time.Sleep(time.Minute)
 		before := right.asked.Load()
-		for range 10 * doubtsASecond {
+		for range 10 * spotChecksPerSecond {
 			for range f.Find(t.Context(), mh) {
 				t.Error("there is nothing")
 			}
 		}
-		if n := right.asked.Load() - before; n != doubtsASecond/2 {
+		if n := right.asked.Load() - before; n != spotChecksPerSecond/2 {
 			t.Errorf("%d questions at once", n)
 		}
-		f.doubts = newDoubts()
-		f.doubts.asked.SetLimit(rate.Inf)
+		f.spotChecks = newSpotCheckLimits()
+		f.spotChecks.asked.SetLimit(rate.Inf)
 		for before = right.asked.Load(); right.asked.Load() == before; {
 			for range f.Find(t.Context(), mh) {
 				t.Error("there is nothing")

@@ -46,12 +46,12 @@ func (f *Finder) Select(
 	answers := f.answers.Load()
 	if known := answers.get(mh); known != nil && !q.Fresh {
 		f.metrics.again.WithLabelValues("kept").Inc()
-		giveAll(known, yield)
+		yieldAll(known, yield)
 		return selection.Nothing, nil
 	}
 	whole, omitted, err := f.find(ctx, mh, q, yield)
-	if len(whole) > 0 && len(whole) <= keptResults && omitted == selection.Nothing && err == nil {
-		answers.keep(mh, whole)
+	if len(whole) > 0 && len(whole) <= maxCachedResults && omitted == selection.Nothing && err == nil {
+		answers.add(mh, whole)
 	}
 	return omitted, err
 }
@@ -66,8 +66,8 @@ func (f *Finder) CacheState() selection.CacheState {
 	return selection.CacheState{For: answers.keepFor, Pool: answers}
 }
 
-// giveAll yields results until yield returns false. It reports whether yield accepted all of them.
-func giveAll(results []find.ProviderResult, yield func(find.ProviderResult) bool) bool {
+// yieldAll yields results until yield returns false. It reports whether yield accepted all of them.
+func yieldAll(results []find.ProviderResult, yield func(find.ProviderResult) bool) bool {
 	for _, r := range results {
 		if !yield(r) {
 			return false
@@ -76,8 +76,9 @@ func giveAll(results []find.ProviderResult, yield func(find.ProviderResult) bool
 	return true
 }
 
-// find queries the backends and yields their results. Unless yield returns false, find also returns the first
-// keptResults+1 results, so that the caller can tell whether the answer is small enough to cache.
+// find queries the backends and yields their results. If yield accepts them all, find also returns the results for
+// caching. It returns at most one more than maxCachedResults, so that the caller can tell whether the answer is too
+// large to cache.
 func (f *Finder) find(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (whole []find.ProviderResult, omitted selection.Omitted, err error) {
@@ -85,9 +86,9 @@ func (f *Finder) find(
 	if len(known.all) == 0 {
 		return nil, selection.Nothing, &find.PartialError{Missing: []string{noBackends}}
 	}
-	asked := f.mayHave(known, mh)
-	if len(asked) == 0 && known.coverage.Load().dispensable(nil, time.Now()) { // the fast path for nearly all misses
-		giveAll(f.doubt(ctx, mh), yield)
+	asked := f.candidates(known, mh)
+	if len(asked) == 0 && known.coverage.Load().completeWithout(nil, time.Now()) { // the fast path for nearly all misses
+		yieldAll(f.spotCheck(ctx, mh), yield)
 		return nil, selection.Nothing, nil
 	}
 	g := &gathering{
@@ -96,8 +97,8 @@ func (f *Finder) find(
 		query:    q,
 		backends: asked,
 		coverage: known.coverage.Load(),
-		wait:     f.wait(),
-		errs:     slices.Repeat([]error{errAsked}, len(asked)),
+		wait:     f.adaptiveTimeout(),
+		errs:     slices.Repeat([]error{errPending}, len(asked)),
 		omitted:  make([]selection.Omitted, len(asked)),
 	}
 	var seen map[fingerprint]struct{} // nil with a single backend, because one backend returns no duplicates
@@ -106,7 +107,7 @@ func (f *Finder) find(
 		g.got = make([][]find.ProviderResult, len(asked))
 	}
 	give := func(r find.ProviderResult) bool {
-		if g.denial.whole() {
+		if g.denial.deniesKey() {
 			return true
 		}
 		if seen != nil {
@@ -116,24 +117,24 @@ func (f *Finder) find(
 			}
 			seen[key] = struct{}{}
 		}
-		if len(whole) <= keptResults {
+		if len(whole) <= maxCachedResults {
 			whole = append(whole, r)
 		}
 		return yield(r)
 	}
-	if !g.each(mh, give) || !giveAll(g.newerVersions(ctx, mh), give) {
+	if !g.queryAll(mh, give) || !yieldAll(g.newerVersions(ctx, mh), give) {
 		return nil, selection.Nothing, nil
 	}
 	for _, o := range g.omitted {
 		omitted = max(omitted, o)
 	}
-	switch decided := g.decided(); {
-	case g.denial.whole(), decided && g.denial.err != nil && len(whole) == 0 && omitted != selection.Truncated:
+	switch decided := g.isComplete(); {
+	case g.denial.deniesKey(), decided && g.denial.err != nil && len(whole) == 0 && omitted != selection.Truncated:
 		err = g.denial.err
 	case !decided:
-		err = partial(ctx, missingOf(asked, g.errs))
+		err = partialError(ctx, missingOf(asked, g.errs))
 	case len(whole) == 0 && omitted == selection.Nothing:
-		if !giveAll(f.doubt(ctx, mh), give) {
+		if !yieldAll(f.spotCheck(ctx, mh), give) {
 			return nil, selection.Nothing, nil
 		}
 	}
@@ -160,18 +161,18 @@ type gathering struct {
 	got     [][]find.ProviderResult // each backend's first checkedResults results; nil with only one backend
 }
 
-// errAsked is the placeholder error in gathering.errs for a backend that was queried but has not finished its answer.
-var errAsked = errors.New("asked")
+// errPending is the placeholder error in gathering.errs for a backend that was queried but has not finished its answer.
+var errPending = errors.New("asked")
 
 // lookup is a lookup that was started on a multiplexed connection.
 type lookup = pending.Lookup[find.ProviderResult]
 
-// The "each" method queries the backends and passes every result to the callback. It returns false as soon as the
+// queryAll queries the backends and passes every result to the callback. It returns false as soon as the
 // callback does.
 //
 // Starting a goroutine and passing events costs more than a lookup on a multiplexed connection. Responses that arrive
 // promptly on such a connection are therefore read inline, and goroutines are started only for the remaining backends.
-func (g *gathering) each(mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
+func (g *gathering) queryAll(mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
 	if len(g.backends) == 1 && g.backends[0].client != nil {
 		return g.askInline(0, mh, nil, give)
 	}
@@ -212,54 +213,56 @@ func (g *gathering) each(mh multihash.Multihash, give func(find.ProviderResult) 
 			return true
 		}
 		switch {
-		case g.errs[e.backend] != errAsked: // the backend has already timed out
+		case g.errs[e.backend] != errPending: // the backend has already timed out
 		case e.ended:
-			g.ended(e.backend, e.omitted, e.err)
+			g.recordOutcome(e.backend, e.omitted, e.err)
 			open--
 		case !give(e.result):
 			return false
 		default:
-			g.remember(e.backend, e.result)
+			g.recordResult(e.backend, e.result)
 		}
 	}
 	return true
 }
 
-// askInline queries backend i in the calling goroutine. It returns false if the callback does. The parameter started is
-// a lookup that was already sent to that backend, or nil.
-func (g *gathering) askInline(i int, mh multihash.Multihash, started lookup, give func(find.ProviderResult) bool) bool {
+// askInline queries backend i in the calling goroutine. It returns false if the callback does. inFlight is a lookup
+// that was already sent to that backend, or nil.
+func (g *gathering) askInline(i int, mh multihash.Multihash, inFlight lookup, give func(find.ProviderResult) bool) bool {
 	more := true
-	omitted, err := g.ask(i, mh, started, func(r find.ProviderResult) bool {
-		g.remember(i, r)
+	omitted, err := g.queryBackend(i, mh, inFlight, func(r find.ProviderResult) bool {
+		g.recordResult(i, r)
 		more = give(r)
 		return more
 	})
-	g.ended(i, omitted, err)
+	g.recordOutcome(i, omitted, err)
 	return more
 }
 
-// askInBackground queries backend i in a new goroutine, which reports to g.events. The parameter started is a lookup
-// that was already sent to that backend, or nil.
-func (g *gathering) askInBackground(i int, mh multihash.Multihash, started lookup) {
+// askInBackground queries backend i in a new goroutine, which reports to g.events. inFlight is a lookup that was
+// already sent to that backend, or nil.
+func (g *gathering) askInBackground(i int, mh multihash.Multihash, inFlight lookup) {
 	if g.events == nil {
 		g.ctx, g.cancel = context.WithCancel(g.ctx)
 		g.events = make(chan event, queueLen)
 	}
 	go func() {
-		omitted, err := g.ask(i, mh, started, func(r find.ProviderResult) bool { return g.tell(event{backend: i, result: r}) })
-		g.tell(event{backend: i, ended: true, omitted: omitted, err: err})
+		omitted, err := g.queryBackend(i, mh, inFlight, func(r find.ProviderResult) bool {
+			return g.sendEvent(event{backend: i, result: r})
+		})
+		g.sendEvent(event{backend: i, ended: true, omitted: omitted, err: err})
 	}()
 }
 
-// remember records a result of backend i for newerVersions.
-func (g *gathering) remember(i int, r find.ProviderResult) {
+// recordResult records a result of backend i so that newerVersions can check later whether it is outdated.
+func (g *gathering) recordResult(i int, r find.ProviderResult) {
 	if g.got != nil && len(g.got[i]) < checkedResults {
 		g.got[i] = append(g.got[i], r)
 	}
 }
 
-// tell sends an event to the calling goroutine of the lookup. It returns false if the lookup has ended.
-func (g *gathering) tell(e event) bool {
+// sendEvent sends an event to the calling goroutine of the lookup. It returns false if the lookup has ended.
+func (g *gathering) sendEvent(e event) bool {
 	select {
 	case g.events <- e:
 		return true
@@ -268,13 +271,13 @@ func (g *gathering) tell(e event) bool {
 	}
 }
 
-// mayHave returns the backends whose filters do not exclude mh.
-func (f *Finder) mayHave(links *links, mh multihash.Multihash) []*link {
+// candidates returns the backends whose filters do not exclude mh.
+func (f *Finder) candidates(links *links, mh multihash.Multihash) []*link {
 	if f.filters == nil {
 		return links.all
 	}
 	key := f.filters.Key(mh)
-	asked, ok := f.look(links, key)
+	asked, ok := f.candidatesFromLooker(links, key)
 	if !ok {
 		for _, l := range links.all {
 			if l.filter == nil || !l.filter.Lacks(key) {
@@ -286,8 +289,9 @@ func (f *Finder) mayHave(links *links, mh multihash.Multihash) []*link {
 	return asked
 }
 
-// look implements mayHave for filters that are a Looker. If ok is false, the caller must test each filter separately.
-func (f *Finder) look(links *links, key uint64) (asked []*link, ok bool) {
+// candidatesFromLooker returns the backends that may have the key, by testing all filters in one operation (see
+// Looker). If ok is false, the caller must test each filter separately.
+func (f *Finder) candidatesFromLooker(links *links, key uint64) (asked []*link, ok bool) {
 	looker, ok := f.filters.(Looker)
 	if !ok {
 		return nil, false
@@ -307,46 +311,46 @@ func (f *Finder) look(links *links, key uint64) (asked []*link, ok bool) {
 	return asked, true
 }
 
-// ask queries backend i through its circuit breaker. If the parameter started is not nil, that lookup has already been
-// sent, and ask reads its response instead of sending a new one.
-func (g *gathering) ask(
-	i int, mh multihash.Multihash, started lookup, give func(find.ProviderResult) bool,
+// queryBackend queries backend i through its circuit breaker. If a lookup was already sent to the backend (inFlight is
+// not nil), queryBackend reads that lookup's response instead of sending a new one.
+func (g *gathering) queryBackend(
+	i int, mh multihash.Multihash, inFlight lookup, give func(find.ProviderResult) bool,
 ) (omitted selection.Omitted, err error) {
 	l := g.backends[i]
 	var took time.Duration
-	err = l.ask(func() (err error) {
-		took, omitted, err = g.pass(i, mh, started, give)
+	err = l.callWithBreaker(func() (err error) {
+		took, omitted, err = g.streamResults(i, mh, inFlight, give)
 		return err
 	})
-	if !failed(err) {
+	if !isBackendFailure(err) {
 		g.finished.Add(1)
 	}
 	g.f.observe(l.Name, took, err)
 	return omitted, err
 }
 
-// needsPatience reports whether a slow backend gets the longer timeout firstPatience instead of the adaptive timeout.
-// It returns true in two cases:
+// needsLongTimeout reports whether a slow backend gets the longer timeout initialTimeout instead of the adaptive
+// timeout. It returns true in two cases:
 //
 //   - No backend has answered yet, so the whole pool may be slow.
 //   - The pool is replicated, and another backend has not finished either. A short pause of the remaining replica would
 //     otherwise make the answer inconclusive.
-func (g *gathering) needsPatience() bool {
+func (g *gathering) needsLongTimeout() bool {
 	missing := len(g.backends) - int(g.finished.Load())
 	return g.arrived.Load() == 0 || missing > 1 && len(g.coverage.replicated) > 0
 }
 
-// pass streams the results of backend i to the callback until the callback returns false. It returns the time that the
-// backend took, what the backend omitted, and its error. These timeouts apply, excluding the time spent in the
+// streamResults streams the results of backend i to the callback until the callback returns false. It returns the time
+// that the backend took, what the backend omitted, and its error. These timeouts apply, excluding the time spent in the
 // callback:
 //
 //   - g.wait for the first result;
 //   - g.wait or one second, whichever is longer, for each later result;
 //   - Config.Timeout for the complete answer.
-func (g *gathering) pass(
+func (g *gathering) streamResults(
 	i int, mh multihash.Multihash, started lookup, give func(find.ProviderResult) bool,
 ) (took time.Duration, omitted selection.Omitted, err error) {
-	defer recovered(&err)
+	defer recoverPanic(&err)
 	l, began, first := g.backends[i], time.Now(), true
 	if started != nil {
 		began = began.Add(-started.Elapsed())
@@ -354,17 +358,17 @@ func (g *gathering) pass(
 	w := &watch{Context: g.ctx, g: g, backend: i, asked: began, due: began.Add(min(g.wait, g.f.timeout))}
 	defer w.end()
 	if l.client == nil {
-		w.look() // start the timer now, because the backend may never check its context
+		w.ensureTimer() // start the timer now, because the backend may never check its context
 	}
-	// The came function is called when a result or the end of the answer arrives, and pauses the timeout. It returns
+	// onArrival is called when a result or the end of the answer arrives, and pauses the timeout. It returns
 	// false if the backend had already timed out.
-	came := func(err error) bool {
-		inTime := w.until(time.Time{})
+	onArrival := func(err error) bool {
+		inTime := w.setDeadline(time.Time{})
 		took += time.Since(began)
-		if inTime && !failed(err) {
+		if inTime && !isBackendFailure(err) {
 			g.arrived.Add(1)
 			if first && !w.large.Load() { // a large answer would distort the latency estimate
-				g.f.pace.took(l.took(took))
+				g.f.pace.update(l.addLatency(took))
 			}
 		}
 		first = false
@@ -372,7 +376,7 @@ func (g *gathering) pass(
 	}
 	late, left := false, false
 	yield := func(r find.ProviderResult) bool {
-		late = !came(nil)
+		late = !onArrival(nil)
 		if late {
 			return false
 		}
@@ -381,7 +385,7 @@ func (g *gathering) pass(
 			return false
 		}
 		began = time.Now()
-		w.until(began.Add(min(max(g.wait, firstPatience), g.f.timeout-took)))
+		w.setDeadline(began.Add(min(max(g.wait, initialTimeout), g.f.timeout-took)))
 		return true
 	}
 	if started != nil {
@@ -392,14 +396,14 @@ func (g *gathering) pass(
 	switch {
 	case left:
 		return took, omitted, nil
-	case late || !came(err):
+	case late || !onArrival(err):
 		return took, omitted, errLate
 	}
 	return took, omitted, err
 }
 
-// ended records the outcome of a backend's answer.
-func (g *gathering) ended(i int, omitted selection.Omitted, err error) {
+// recordOutcome records the outcome of a backend's answer.
+func (g *gathering) recordOutcome(i int, omitted selection.Omitted, err error) {
 	g.omitted[i] = omitted
 	if denied := deniedBy(err); denied != nil {
 		g.denial.add(g.backends[i].Name, denied)
@@ -408,9 +412,9 @@ func (g *gathering) ended(i int, omitted selection.Omitted, err error) {
 	g.errs[i] = err
 }
 
-// decided reports whether the answer is complete. It is complete if the backends that responded have all the content of
-// the backends that did not.
-func (g *gathering) decided() bool {
+// isComplete reports whether the answer is complete. It is complete if the backends that responded have all the content
+// of the backends that did not.
+func (g *gathering) isComplete() bool {
 	var silent []string
 	for i, err := range g.errs {
 		if err != nil {
@@ -418,7 +422,7 @@ func (g *gathering) decided() bool {
 		}
 	}
 	slices.Sort(silent)
-	return g.coverage.dispensable(silent, time.Now())
+	return g.coverage.completeWithout(silent, time.Now())
 }
 
 // fingerprint is a 128-bit hash of a result, used for deduplication. Storing the results themselves would let a backend

@@ -31,8 +31,7 @@ type Holdings struct {
 	// chain ranges, so other backends can replace this backend only if they have a complete replica.
 	Rough bool
 
-	// known records which other backends are confirmed to be on the same branch of a chain as this backend. It
-	// identifies each by the newest ad that the other backend stores (a branch.End).
+	// known records which other backends are confirmed to be on the same branch of a chain as this backend.
 	known    branch.Known
 	previous *Holdings // the report of the previous polling round, if it is recent
 	silent   bool      // the backend did not answer in this polling round
@@ -63,8 +62,8 @@ func (h Holdings) heldAt(now time.Time) bool {
 	return h.Coverage.Frozen && now.Before(h.AsOf.Add(h.HeldFor))
 }
 
-// baseline returns the report whose content other backends must have to replace this replicated backend. That is the
-// report of the previous polling round if there is one, and otherwise h itself.
+// baseline returns the report to use when checking whether other backends have all of this backend's content. That is
+// the report of the previous polling round if there is one, and otherwise h itself.
 func (h Holdings) baseline() Holdings {
 	if h.previous != nil {
 		return *h.previous
@@ -72,10 +71,10 @@ func (h Holdings) baseline() Holdings {
 	return h
 }
 
-// The after method returns a copy of h that remembers the report of the previous polling round, for use as its
-// baseline. The previous report is remembered only if it is recent enough for the delay that the pool allows
-// (holdings.ReportedAfter).
-func (h Holdings) after(previous Holdings) Holdings {
+// withPrevious returns a copy of h that remembers the report of the previous polling round, for use as its baseline. A
+// previous report that is too old is ignored, because the pool assumes that frontends use recent reports (see
+// holdings.ReportedAfter).
+func (h Holdings) withPrevious(previous Holdings) Holdings {
 	recent := h.AsOf.Sub(previous.AsOf) <= holdingsEvery+time.Second
 	if h.Rough || previous.Rough {
 		// The assigner polls the backend on its own schedule, so the reports that it relays are unevenly spaced.
@@ -88,15 +87,15 @@ func (h Holdings) after(previous Holdings) Holdings {
 	return h
 }
 
-// withProgressOf merges two reports about the same backend: the receiver, which came from the assigner, and the
-// argument, which came from the backend. It returns the assigner's report, but with the backend's entry for each
-// publisher that has the same ranges and more progress there. The assigner notices new roles promptly, but reads the
-// progress of a large indexer less often than frontends do.
-func (h Holdings) withProgressOf(own Holdings) Holdings {
-	if own.Coverage.ID != h.Coverage.ID || len(own.Coverage.Publishers) == 0 {
+// withProgressOf updates the assigner's report h with the progress in a report that came directly from the backend. It
+// uses the backend's entry for a publisher if that entry has the same chain ranges and more progress. This helps
+// because the assigner reads the progress of a large indexer less often than frontends do, although it notices new
+// roles promptly.
+func (h Holdings) withProgressOf(direct Holdings) Holdings {
+	if direct.Coverage.ID != h.Coverage.ID || len(direct.Coverage.Publishers) == 0 {
 		return h
 	}
-	reported := own.byPublisher()
+	reported := direct.byPublisher()
 	h.Coverage.Publishers = slices.Clone(h.Coverage.Publishers)
 	for i := range h.Coverage.Publishers {
 		p := &h.Coverage.Publishers[i]
@@ -111,10 +110,10 @@ func (h Holdings) withProgressOf(own Holdings) Holdings {
 // frozen or replicated backend if the backends that answered have all of its content. Reports about backends that the
 // Finder does not query are ignored.
 func (f *Finder) SetHoldings(all []Holdings) {
-	f.setting.Lock()
-	defer f.setting.Unlock()
-	f.told = all
-	f.cover(f.links.Load())
+	f.updateMu.Lock()
+	defer f.updateMu.Unlock()
+	f.lastReports = all
+	f.updateCoverage(f.links.Load())
 }
 
 // Complete reports whether answers are currently complete. At least one backend must respond, and the responding
@@ -128,21 +127,21 @@ func (f *Finder) Complete() bool {
 		}
 	}
 	slices.Sort(unresponsive)
-	return len(unresponsive) < len(links) && f.coverage.Load().dispensable(unresponsive, time.Now())
+	return len(unresponsive) < len(links) && f.coverage.Load().completeWithout(unresponsive, time.Now())
 }
 
-// cover computes and stores the coverage of the given set of backends, from their last reports. The set is either the
-// current one or about to become current. The caller must hold f.setting.
-func (f *Finder) cover(set *links) {
+// updateCoverage recomputes which content the given backends store, from their last reports. They are either the
+// current backends or about to replace them. The caller must hold f.updateMu.
+func (f *Finder) updateCoverage(set *links) {
 	links, now := set.all, time.Now()
 	var all []Holdings
 	newest := make(map[peer.ID]time.Time)
-	for _, h := range f.told {
+	for _, h := range f.lastReports {
 		i := slices.IndexFunc(links, func(l *link) bool { return l.Name == h.Backend })
 		if i < 0 {
 			continue
 		}
-		heard := links[i].heard.Load()
+		heard := links[i].lastResponse.Load()
 		outdated := func(report Holdings) bool { return heard != nil && heard.Sub(report.AsOf) > ConfirmedFor }
 		if outdated(h.baseline()) {
 			h.previous = nil
@@ -163,45 +162,45 @@ func (f *Finder) cover(set *links) {
 		return moved[h.Backend]
 	})
 	for _, l := range links {
-		if _, reported := moved[l.Name]; !reported && standsForSilent(l.Name, all) {
+		if _, reported := moved[l.Name]; !reported && isRedundantPlaceholder(l.Name, all) {
 			moved[l.Name] = true
 		}
 	}
-	c := newCoverage(append(all, expected(links, f.told, moved, now)...), now)
+	c := newCoverage(append(all, reportsForNewAddresses(links, f.lastReports, moved, now)...), now)
 	c.moved = moved
 	if before := f.coverage.Load(); before == nil || !maps.Equal(before.versions, c.versions) {
-		f.forget()
+		f.clearCache()
 	}
 	set.coverage.Store(c)
 	f.coverage.Store(c)
 	spare := 0
 	for _, h := range all {
-		if c.dispensable([]string{h.Backend}, now) {
+		if c.completeWithout([]string{h.Backend}, now) {
 			spare++
 		}
 	}
 	f.metrics.spare.Set(float64(spare))
 }
 
-// standsForSilent reports whether the named backend is only a placeholder for an unresponsive indexer that already has
-// a report in the given list.
+// isRedundantPlaceholder reports whether the named backend is only a placeholder for an unresponsive indexer that
+// already has a report in the given list.
 //
 // When an indexer is lost, the assigner lists it under a placeholder URL that is derived from the indexer's ID. A
 // frontend receives that URL a few seconds before it receives a report of the content for that URL. In the meantime,
 // the report for the indexer's former address describes the same content, so the placeholder can be ignored.
-func standsForSilent(name string, all []Holdings) bool {
+func isRedundantPlaceholder(name string, all []Holdings) bool {
 	return slices.ContainsFunc(all, func(h Holdings) bool {
 		return h.silent && h.Coverage.ID != "" && name == holdings.LostURL(h.Coverage.ID)
 	})
 }
 
-// expected returns an empty report for each address that is probably the new address of a restarting indexer, so that
-// lookups are complete without that address. In Kubernetes, a restarted indexer gets its new address before it answers
-// there, and the report for its old address still describes its content.
+// reportsForNewAddresses returns an empty report for each address that is probably the new address of a restarting
+// indexer, so that lookups are complete without that address. In Kubernetes, a restarted indexer gets its new address
+// before it answers there, and the report for its old address still describes its content.
 //
 // An address qualifies if DNS has added it and it has never answered, but only while another backend is restarting or
 // has crashed.
-func expected(links []*link, all []Holdings, moved map[string]bool, now time.Time) (empty []Holdings) {
+func reportsForNewAddresses(links []*link, all []Holdings, moved map[string]bool, now time.Time) (empty []Holdings) {
 	var valid time.Duration
 	for _, h := range all {
 		switch {
@@ -213,7 +212,7 @@ func expected(links []*link, all []Holdings, moved map[string]bool, now time.Tim
 	}
 	for _, l := range links {
 		reported := slices.ContainsFunc(all, func(h Holdings) bool { return h.Backend == l.Name })
-		if valid > 0 && l.joined && l.heard.Load() == nil && !reported {
+		if valid > 0 && l.joined && l.lastResponse.Load() == nil && !reported {
 			empty = append(empty, Holdings{Backend: l.Name, AsOf: now, HeldFor: valid, Coverage: admin.Coverage{Frozen: true}})
 		}
 	}

@@ -5,22 +5,22 @@ import (
 	"time"
 )
 
-// The timeout for a backend adapts to the pool. It is the median latency of all backends multiplied by the constant
-// patience, but at least leastPatience. A single slow backend therefore adds little delay, while a pool that is slow
-// overall gets the time that it needs.
+// The timeout for a backend adapts to the pool. It is the median latency of all backends multiplied by timeoutFactor,
+// but at least minTimeout. A single slow backend therefore adds little delay, while a pool that is slow overall gets
+// the time that it needs.
 const (
-	patience      = 32
-	leastPatience = 200 * time.Millisecond
-	firstPatience = time.Second // applies until a latency has been measured
+	timeoutFactor  = 32
+	minTimeout     = 200 * time.Millisecond
+	initialTimeout = time.Second // applies until a latency has been measured
 )
 
-// pace is a running estimate of typical backend latency, in nanoseconds: the median of the backends' mean latencies. It
-// is 0 until the first measurement.
-type pace struct{ atomic.Int64 }
+// latencyEstimate is a running estimate of typical backend latency, in nanoseconds: the median of the backends' mean
+// latencies. It is 0 until the first measurement.
+type latencyEstimate struct{ atomic.Int64 }
 
-// took moves the estimate toward the mean latency of the backend that has just responded. The estimate falls faster
+// update moves the estimate toward the mean latency of the backend that has just responded. The estimate falls faster
 // than it rises. If half of the responses are slow, the estimate therefore stays near the latency of the fast half.
-func (p *pace) took(mean time.Duration) {
+func (p *latencyEstimate) update(mean time.Duration) {
 	switch median := p.Load(); {
 	case median == 0:
 		p.CompareAndSwap(0, int64(mean))
@@ -31,9 +31,9 @@ func (p *pace) took(mean time.Duration) {
 	}
 }
 
-// took adds a latency sample to the backend's exponential moving average, and returns the new average. Concurrent calls
-// may lose a sample.
-func (s *state) took(d time.Duration) time.Duration {
+// addLatency adds a latency sample to the backend's exponential moving average, and returns the new average. Concurrent
+// calls may lose a sample.
+func (s *state) addLatency(d time.Duration) time.Duration {
 	mean := s.mean.Load()
 	if mean == 0 {
 		mean = int64(d)
@@ -43,11 +43,11 @@ func (s *state) took(d time.Duration) time.Duration {
 	return time.Duration(mean)
 }
 
-// wait returns the adaptive timeout for a backend's first result.
-func (f *Finder) wait() time.Duration {
+// adaptiveTimeout returns the adaptive timeout for a backend's first result.
+func (f *Finder) adaptiveTimeout() time.Duration {
 	median := time.Duration(f.pace.Load())
 	if median == 0 {
-		return min(firstPatience, f.timeout)
+		return min(initialTimeout, f.timeout)
 	}
-	return min(max(patience*median, leastPatience), f.timeout)
+	return min(max(timeoutFactor*median, minTimeout), f.timeout)
 }

@@ -36,20 +36,20 @@ type links struct {
 
 // state tracks the recent health and latency of a backend.
 type state struct {
-	breaker *gobreaker.TwoStepCircuitBreaker[struct{}]
-	failure atomic.Pointer[error]     // the last failure reported to the breaker
-	heard   atomic.Pointer[time.Time] // time of the last response to any request
-	mean    atomic.Int64              // moving average of the latency in nanoseconds; 0 if unknown
-	joined  bool                      // the address appeared in DNS after startup; immutable
-	foreign atomic.Bool               // the server does not implement the find API
+	breaker      *gobreaker.TwoStepCircuitBreaker[struct{}]
+	failure      atomic.Pointer[error]     // the last failure reported to the breaker
+	lastResponse atomic.Pointer[time.Time] // time of the last response to any request
+	mean         atomic.Int64              // moving average of the latency in nanoseconds; 0 if unknown
+	joined       bool                      // the address appeared in DNS after startup; immutable
+	foreign      atomic.Bool               // the server does not implement the find API
 }
 
-// heardFor is how long a backend is considered up after a response.
-const heardFor = 10 * time.Second
+// upAfterResponse is how long a backend is considered up after a response.
+const upAfterResponse = 10 * time.Second
 
 func (l *link) noteAnswer() {
 	now := time.Now()
-	l.heard.Store(&now)
+	l.lastResponse.Store(&now)
 }
 
 // answersLookups probes whether the backend implements the find API. It returns true if the backend's Finder has no
@@ -64,35 +64,36 @@ func (l *link) answersLookups(ctx context.Context) bool {
 	return err == nil
 }
 
-// silentAs returns the name under which the backend is listed as unresponsive, with the reason if that is known.
-func (l *link) silentAs() string {
+// unresponsiveLabel returns the name under which the backend is listed as unresponsive, with the reason if that is
+// known.
+func (l *link) unresponsiveLabel() string {
 	if l.foreign.Load() {
 		return l.Name + " (" + find.ErrNoLookups.Error() + ")"
 	}
 	return l.Name
 }
 
-func (l *link) isUp() bool { return l.heardWithin(heardFor) }
+func (l *link) isUp() bool { return l.heardWithin(upAfterResponse) }
 
 func (l *link) heardWithin(d time.Duration) bool {
-	at := l.heard.Load()
+	at := l.lastResponse.Load()
 	return at != nil && time.Since(*at) <= d
 }
 
-// The constant lately is a grace period after each response from a backend. A timeout within that period does not count
+// timeoutGrace is a grace period after each response from a backend. A timeout within that period does not count
 // as a failure for the backend's circuit breaker. Otherwise one client with slow queries could trip the breaker for all
 // clients.
-const lately = 250 * time.Millisecond
+const timeoutGrace = 250 * time.Millisecond
 
-// Each backend has a circuit breaker. After the breaker trips, the backend is not queried until the delay retryFailed
-// has passed. A single request then probes the backend. While the breaker is open, lookups report the backend as
-// missing without waiting for a timeout.
+// Each backend has a circuit breaker. After the breaker trips, the backend is not queried until breakerRetryDelay has
+// passed. A single request then probes the backend. While the breaker is open, lookups report the backend as missing
+// without waiting for a timeout.
 const (
-	tripAfter   = 5   // consecutive failures that trip the breaker
-	tripShare   = 0.5 // fraction of failures within the window tripLately that trips the breaker
-	tripLeast   = 20  // minimum number of requests for tripShare to apply
-	tripLately  = 10 * time.Second
-	retryFailed = time.Second
+	tripAfter         = 5   // consecutive failures that trip the breaker
+	tripShare         = 0.5 // fraction of failures within tripWindow that trips the breaker
+	tripMinRequests   = 20  // minimum number of requests for tripShare to apply
+	tripWindow        = 10 * time.Second
+	breakerRetryDelay = time.Second
 )
 
 // errOpen is the error for a request that was skipped because the backend's circuit breaker is open.
@@ -101,23 +102,23 @@ var errOpen = errors.New("its circuit breaker is open after recent failures; it 
 func newLink(b Backend, trips func(name string, from, to gobreaker.State, failure error)) *link {
 	s := new(state)
 	s.breaker = gobreaker.NewTwoStepCircuitBreaker[struct{}](gobreaker.Settings{
-		Name: b.Name, MaxRequests: 1, Interval: tripLately, BucketPeriod: time.Second, Timeout: retryFailed,
+		Name: b.Name, MaxRequests: 1, Interval: tripWindow, BucketPeriod: time.Second, Timeout: breakerRetryDelay,
 		ReadyToTrip: func(c gobreaker.Counts) bool {
 			return c.ConsecutiveFailures >= tripAfter ||
-				c.Requests >= tripLeast && float64(c.TotalFailures) >= tripShare*float64(c.Requests)
+				c.Requests >= tripMinRequests && float64(c.TotalFailures) >= tripShare*float64(c.Requests)
 		},
 		OnStateChange: func(name string, from, to gobreaker.State) { trips(name, from, to, *s.failure.Load()) },
-		IsSuccessful:  func(err error) bool { return !failed(err) },
+		IsSuccessful:  func(err error) bool { return !isBackendFailure(err) },
 		IsExcluded:    func(err error) bool { return errors.Is(err, context.Canceled) },
 	})
 	client, _ := b.Finder.(*find.Client)
 	return &link{Backend: b, client: client, state: s}
 }
 
-// failed reports whether err indicates a failure of the backend. A denied or rejected query is not a failure, because
-// otherwise one client with bad queries could trip the circuit breaker for all clients. A partial answer from a backend
-// that is itself a fan-out is not a failure either.
-func failed(err error) bool {
+// isBackendFailure reports whether err indicates a failure of the backend. A denied or rejected query is not a failure,
+// because otherwise one client with bad queries could trip the circuit breaker for all clients. A partial answer from a
+// backend that is itself a fan-out is not a failure either.
+func isBackendFailure(err error) bool {
 	if err == nil {
 		return false
 	}
@@ -132,21 +133,21 @@ func failed(err error) bool {
 	return true
 }
 
-// ask calls the given function, which queries the backend, and reports the outcome to the circuit breaker. If the
-// breaker is open, ask returns errOpen without calling the function.
-func (l *link) ask(do func() error) error {
+// callWithBreaker calls the given function, which queries the backend, and reports the outcome to the circuit breaker.
+// If the breaker is open, it returns errOpen without calling the function.
+func (l *link) callWithBreaker(do func() error) error {
 	done, err := l.breaker.Allow()
 	if err != nil {
 		return errOpen
 	}
 	err = do()
-	if errors.Is(err, errLate) && l.heardWithin(lately) {
+	if errors.Is(err, errLate) && l.heardWithin(timeoutGrace) {
 		// The backend responds to other requests, so the query is slow, not the backend. Report a cancellation, which
 		// the breaker ignores.
 		done(context.Canceled)
 		return err
 	}
-	if failed(err) {
+	if isBackendFailure(err) {
 		l.failure.Store(&err)
 	} else {
 		l.noteAnswer()
@@ -155,13 +156,13 @@ func (l *link) ask(do func() error) error {
 	return err
 }
 
-// askPlainly is like ask, but does not report the outcome to the circuit breaker.
-func (l *link) askPlainly(do func() error) error {
+// callUnrecorded is like callWithBreaker, but does not report the outcome to the circuit breaker.
+func (l *link) callUnrecorded(do func() error) error {
 	if l.breaker.State() == gobreaker.StateOpen {
 		return errOpen
 	}
 	err := do()
-	if !failed(err) {
+	if !isBackendFailure(err) {
 		l.noteAnswer()
 	}
 	return err

@@ -182,7 +182,7 @@ func TestQuestionThatIsRefusedTripsNoBreaker(t *testing.T) {
 		t.Fatal(err)
 	}
 	f := New(Config{Backends: []Backend{{"a", client, nil}}})
-	for range 2 * tripLeast {
+	for range 2 * tripMinRequests {
 		if _, missing := oneFind(t, f); len(missing) != 1 {
 			t.Fatalf("missing %v, want the one that refused", missing)
 		}
@@ -362,7 +362,7 @@ func TestAFindOnASilentLineEndsInTime(t *testing.T) {
 			for _, end = range f.Find(ctx, mh) {
 			}
 			partial, _ := errors.AsType[*find.PartialError](end)
-			if took := time.Since(began); timeout == time.Hour && (!errors.Is(end, context.Canceled) || took >= firstPatience) {
+			if took := time.Since(began); timeout == time.Hour && (!errors.Is(end, context.Canceled) || took >= initialTimeout) {
 				t.Errorf("%v after %v", end, took)
 			} else if timeout < time.Hour && (partial == nil || took < timeout) {
 				t.Errorf("%v after %v", end, took)
@@ -383,16 +383,16 @@ func TestAPauseDuringAFailureCostsNoLookup(t *testing.T) {
 		f.SetHoldings([]Holdings{replica("a", now, "p[..]@5"), replica("b", now, "p[..]@5"), replica("c", now, "")})
 
 		ds[1].set("wait 500ms")
-		if took, missing := oneFind(t, f); took != leastPatience || len(missing) > 0 {
-			t.Errorf("with one slow backend: took %v and missed %v; want %v and none", took, missing, leastPatience)
+		if took, missing := oneFind(t, f); took != minTimeout || len(missing) > 0 {
+			t.Errorf("with one slow backend: took %v and missed %v; want %v and none", took, missing, minTimeout)
 		}
 		ds[0].set("fail")
 		if took, missing := oneFind(t, f); took != 500*time.Millisecond || len(missing) > 0 {
 			t.Errorf("with a failed and a slow backend: took %v and missed %v; want 500ms and none", took, missing)
 		}
 		ds[1].set("hang")
-		if took, missing := oneFind(t, f); took != firstPatience || len(missing) != 2 {
-			t.Errorf("with a failed and a hung backend: took %v and missed %v; want %v and both", took, missing, firstPatience)
+		if took, missing := oneFind(t, f); took != initialTimeout || len(missing) != 2 {
+			t.Errorf("with a failed and a hung backend: took %v and missed %v; want %v and both", took, missing, initialTimeout)
 		}
 		synctest.Wait()
 	})

@@ -11,8 +11,9 @@ import (
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
-// checkedResults is the number of results of each backend that newerVersions considers. Checking a prefix is enough for
-// most clients, because backends put the results that clients try first at the start of their answers.
+// checkedResults is the number of results from each backend that are checked for newer versions. Checking only the
+// first results is enough for most clients, because backends put the results that clients try first at the start of
+// their answers.
 const checkedResults = 1024
 
 // recordID identifies a record across its versions.
@@ -43,7 +44,7 @@ func (g *gathering) newerVersions(ctx context.Context, mh multihash.Multihash) (
 		if g.omitted[i] == selection.Nothing || g.errs[i] != nil {
 			continue
 		}
-		if list := g.suspects(i); len(list) > 0 {
+		if list := g.possiblyOutdated(i); len(list) > 0 {
 			if suspects == nil {
 				suspects = make(map[*link][]*find.ProviderResult)
 			}
@@ -54,16 +55,16 @@ func (g *gathering) newerVersions(ctx context.Context, mh multihash.Multihash) (
 	if len(asked) == 0 {
 		return nil
 	}
-	within := min(max(g.wait, firstPatience), g.f.timeout)
+	within := min(max(g.wait, initialTimeout), g.f.timeout)
 	answers, _ := scatter(ctx, g.f, asked, within, func(ctx context.Context, l *link) ([]find.ProviderResult, error) {
 		return askVersions(ctx, l.Finder, mh, suspects[l])
 	})
 	return slices.Concat(answers...)
 }
 
-// suspects returns the results that other backends returned and backend i did not. Backend i may have omitted a newer
-// version of each of them. A result is listed first if its provider also appears in the answer of backend i.
-func (g *gathering) suspects(i int) []*find.ProviderResult {
+// possiblyOutdated returns the results that other backends returned and backend i did not. Backend i may have omitted a
+// newer version of each of them. A result is listed first if its provider also appears in the answer of backend i.
+func (g *gathering) possiblyOutdated(i int) []*find.ProviderResult {
 	seen := make(map[recordID]bool)
 	providers := make(map[peer.ID]bool)
 	for n := range g.got[i] {

@@ -31,13 +31,13 @@ type Teller interface {
 // FollowHoldings asks the backends every few seconds which content they store, and passes their reports to SetHoldings.
 // It runs until ctx ends.
 //
-// The function argument, which may be nil, returns the assigner's reports about the same backends. The assigner's
-// report about a backend is used only if all of these conditions are true:
+// assignerReports may be nil. It returns the assigner's reports about the same backends. The assigner's report about a
+// backend is used only if all of these conditions are true:
 //
 //   - The backend does not answer.
 //   - The assigner's report is newer than the backend's last report.
 //   - The backend has not promised to stay frozen.
-func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) []Holdings) error {
+func (f *Finder) FollowHoldings(ctx context.Context, assignerReports func(context.Context) []Holdings) error {
 	tick := time.Tick(holdingsEvery)
 	var own, previous map[string]Holdings
 	for {
@@ -46,11 +46,11 @@ func (f *Finder) FollowHoldings(ctx context.Context, more func(context.Context) 
 		// assigner's report about it were read afterward, that report would be newer than those of its replicas, and
 		// the replicas would appear to be missing content.
 		var relayed []Holdings
-		if more != nil {
-			relayed = more(ctx)
+		if assignerReports != nil {
+			relayed = assignerReports(ctx)
 		}
 		own = f.askHoldings(ctx, own)
-		previous = f.apply(ctx, combine(own, relayed, previous, began), previous)
+		previous = f.apply(ctx, chooseReports(own, relayed, previous, began), previous)
 		// Mark the backends as responsive only now, so that the frontend does not become ready before it knows which
 		// content they store.
 		for _, l := range f.links.Load().all {
@@ -99,11 +99,11 @@ func (f *Finder) apply(ctx context.Context, current, previous map[string]Holding
 	return current
 }
 
-// combine chooses one report for each backend. The candidates are the backend's own last report, the report that the
-// assigner relayed, and the report chosen in the previous round. The last parameter is the start time of the current
-// round.
-func combine(own map[string]Holdings, relayed []Holdings, previous map[string]Holdings, began time.Time) map[string]Holdings {
-	answered := func(name string) bool { return !own[name].AsOf.Before(began) }
+// chooseReports chooses one report for each backend. The candidates are the backend's own last report, the report that
+// the assigner relayed, and the report chosen in the previous round. A backend has answered in this round if its own
+// report is not older than roundStart.
+func chooseReports(own map[string]Holdings, relayed []Holdings, previous map[string]Holdings, roundStart time.Time) map[string]Holdings {
+	answered := func(name string) bool { return !own[name].AsOf.Before(roundStart) }
 	current := make(map[string]Holdings)
 	for name, h := range own {
 		if !h.AsOf.IsZero() {
@@ -123,16 +123,17 @@ func combine(own map[string]Holdings, relayed []Holdings, previous map[string]Ho
 		known, reported := current[name]
 		switch {
 		case h.Coverage.Replicas > 1 && h.AsOf.Sub(known.AsOf) > holdingsEvery:
-			current[name] = h // the assigner no longer relays this newer report
+			current[name] = h // the previous round had a newer report, which the assigner no longer relays
 		case !reported:
-			// The assigner may forget a former address before the frontend stops querying it. Keep the ID of the
-			// indexer that was at that address.
+			// There is no report for this backend, for example because its indexer has moved and the assigner has
+			// forgotten the old address. Keep the indexer's ID, so that the indexer is recognized if it responds at a
+			// new address.
 			current[name] = Holdings{Backend: name, AsOf: h.AsOf, Coverage: admin.Coverage{ID: h.Coverage.ID}}
 		}
 	}
 	for name, h := range current {
 		h.silent, h.previous = !answered(name), nil
-		current[name] = h.after(previous[name])
+		current[name] = h.withPrevious(previous[name])
 	}
 	return current
 }
@@ -197,17 +198,17 @@ func (f *Finder) askBranches(ctx context.Context, current, previous map[string]H
 		}
 		h, was := current[l.Name], previous[l.Name]
 		// If the backend does not respond, it is treated as being on a different branch.
-		known, _ := was.known.Ask(ctx, w, h.questions(needed, was))
+		known, _ := was.known.Ask(ctx, w, h.branchQuestions(needed, was))
 		return known
 	})
 }
 
-// questions returns the queries that check whether this backend has the newest advertisement that another indexer has
-// in a chain. No query is needed if both have the same newest advertisement. The parameter was is this backend's report
-// from the previous round.
-func (h Holdings) questions(ends map[peer.ID][]branch.End, was Holdings) []branch.Question {
+// branchQuestions returns the queries that check whether this backend is on the same branch of each chain as other
+// indexers. A query asks whether this backend has the other indexer's newest advertisement. No query is needed if both
+// have the same newest advertisement. lastRound is this backend's report from the previous polling round.
+func (h Holdings) branchQuestions(ends map[peer.ID][]branch.End, lastRound Holdings) []branch.Question {
 	var questions []branch.Question
-	previous := sync.OnceValue(was.byPublisher)
+	previous := sync.OnceValue(lastRound.byPublisher)
 	for i := range h.Coverage.Publishers {
 		p := &h.Coverage.Publishers[i]
 		own := h.end(p)
@@ -215,10 +216,10 @@ func (h Holdings) questions(ends map[peer.ID][]branch.End, was Holdings) []branc
 			if other.Indexer == own.Indexer || other.Ad == own.Ad {
 				continue
 			}
-			// Replicas were usually at the same advertisement in the previous round. In that case the previous report
-			// answers the question without a request.
-			if q := previous()[p.Publisher]; q != nil && was.Coverage.ID == own.Indexer {
-				questions = append(questions, branch.Question{Own: was.end(q), Other: other, Unasked: true})
+			// Also compare the other indexer with this backend's report from the previous round. The two often end at
+			// the same advertisement, which proves without a request that they are on the same branch.
+			if q := previous()[p.Publisher]; q != nil && lastRound.Coverage.ID == own.Indexer {
+				questions = append(questions, branch.Question{Own: lastRound.end(q), Other: other, Unasked: true})
 			}
 			questions = append(questions, branch.Question{Own: own, Other: other, Unasked: h.silent || p.Role != admin.RoleOwner})
 		}

@@ -53,7 +53,7 @@ func TestHoldingsAreFollowed(t *testing.T) {
 				return nil
 			})
 		}()
-		without := func(name string) bool { return f.coverage.Load().dispensable([]string{name}, time.Now()) }
+		without := func(name string) bool { return f.coverage.Load().completeWithout([]string{name}, time.Now()) }
 		time.Sleep(time.Second)
 		if !without("a") || !without("b") || without("foreign") || without("mute") {
 			t.Error("what is held was not asked for")
@@ -86,12 +86,12 @@ func TestHoldingsAreFollowed(t *testing.T) {
 			t.Error("what another said later does not count")
 		}
 		b.hangs.Store(true)
-		time.Sleep(heardFor + holdingsEvery)
+		time.Sleep(upAfterResponse + holdingsEvery)
 		if up, text := f.Ready(); !up {
 			t.Errorf("not ready although one of four answers: %s", text)
 		}
 		foreign.hangs.Store(true)
-		time.Sleep(heardFor + holdingsEvery + holdingsWithin)
+		time.Sleep(upAfterResponse + holdingsEvery + holdingsWithin)
 		if up, text := f.Ready(); up || text != "no answer from a, b, foreign, mute" {
 			t.Errorf("ready %v although all are silent: %q", up, text)
 		}
@@ -117,7 +117,7 @@ func TestAFormerAddressIsNotMissedWhenTheAssignerForgetsIt(t *testing.T) {
 			}
 			return []Holdings{old, moved}
 		})
-		without := func(names ...string) bool { return f.coverage.Load().dispensable(names, time.Now()) }
+		without := func(names ...string) bool { return f.coverage.Load().completeWithout(names, time.Now()) }
 		for round := range 4 {
 			time.Sleep(holdingsEvery + time.Millisecond)
 			if !without("old") || without("new", "old") || without("mute") {

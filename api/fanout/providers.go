@@ -52,10 +52,10 @@ func (f *Finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, 
 // incomplete returns the final error of an answer, given the backends that did not respond. It returns nil if the other
 // backends have all of their content.
 func (f *Finder) incomplete(ctx context.Context, missing []string) error {
-	if ctx.Err() == nil && f.coverage.Load().dispensable(slices.Sorted(slices.Values(missing)), time.Now()) {
+	if ctx.Err() == nil && f.coverage.Load().completeWithout(slices.Sorted(slices.Values(missing)), time.Now()) {
 		return nil
 	}
-	return partial(ctx, missing)
+	return partialError(ctx, missing)
 }
 
 // Stats returns the sum of the backends' entry counts, and the maximum of their IndexSeconds. A multihash is counted
@@ -70,7 +70,7 @@ func (f *Finder) Stats(ctx context.Context) (find.Stats, error) {
 		sum.EntriesCount += s.EntriesCount
 		sum.IndexSeconds = max(sum.IndexSeconds, s.IndexSeconds)
 	}
-	return sum, partial(ctx, missing)
+	return sum, partialError(ctx, missing)
 }
 
 // mergeProviders merges the records of each provider into one, and sorts the result by peer ID.

@@ -65,10 +65,10 @@ func TestWhenReplicasReplaceABackendThatIngests(t *testing.T) {
 			}
 			cov := newCoverage(all, now)
 			for names, want := range c.want {
-				if got := cov.dispensable(strings.Fields(names), now); got != want {
+				if got := cov.completeWithout(strings.Fields(names), now); got != want {
 					t.Errorf("dispensable(%s) = %v, want %v", names, got, want)
 				}
-				if cov.dispensable(strings.Fields(names), now.Add(ConfirmedFor+1)) {
+				if cov.completeWithout(strings.Fields(names), now.Add(ConfirmedFor+1)) {
 					t.Errorf("dispensable(%s) = true although polling has stalled", names)
 				}
 			}
@@ -112,7 +112,7 @@ func followTwo(t *testing.T) (f *Finder, a, b *ingesting, relayed *atomic.Pointe
 
 func wantDispensable(t *testing.T, f *Finder, want bool, when string) {
 	t.Helper()
-	if got := f.coverage.Load().dispensable([]string{"a"}, time.Now()); got != want {
+	if got := f.coverage.Load().completeWithout([]string{"a"}, time.Now()); got != want {
 		t.Errorf("%s: dispensable = %v, want %v", when, got, want)
 	}
 }
@@ -199,12 +199,12 @@ func TestANewAddressStandsForACrashedReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, a, b, _ := followTwo(t)
 		f.SetBackends([]Backend{{"a", &actor{}, a}, {"b", &actor{}, b}, {"new", &actor{}, inDNS{&teller{err: admin.ErrUnavailable}}}})
-		if f.coverage.Load().dispensable([]string{"new"}, time.Now()) {
+		if f.coverage.Load().completeWithout([]string{"new"}, time.Now()) {
 			t.Error("the new address is dispensable although no indexer has crashed")
 		}
 		a.down.Store(true)
 		time.Sleep(holdingsEvery)
-		if !f.coverage.Load().dispensable([]string{"a", "new"}, time.Now()) {
+		if !f.coverage.Load().completeWithout([]string{"a", "new"}, time.Now()) {
 			t.Error("the new address of a crashed indexer is not dispensable")
 		}
 	})
@@ -215,7 +215,7 @@ func TestThePlaceholderOfALostIndexerIsNoSecondFailure(t *testing.T) {
 		f, a, b, _ := followTwo(t)
 		lost, other := holdings.LostURL("a"), holdings.LostURL("c")
 		backends := []Backend{{"a", &actor{}, a}, {"b", &actor{}, b}, {lost, &actor{}, nil}, {other, &actor{}, nil}}
-		without := func(names ...string) bool { return f.coverage.Load().dispensable(names, time.Now()) }
+		without := func(names ...string) bool { return f.coverage.Load().completeWithout(names, time.Now()) }
 		if f.SetBackends(backends); without(lost) {
 			t.Error("the placeholder is dispensable although its former address responds")
 		}
@@ -272,7 +272,7 @@ func BenchmarkCoverageRound(b *testing.B) {
 	f := New(Config{Backends: backends})
 	var previous map[string]Holdings
 	for b.Loop() {
-		previous = f.apply(b.Context(), combine(own, nil, previous, time.Now()), previous)
+		previous = f.apply(b.Context(), chooseReports(own, nil, previous, time.Now()), previous)
 	}
 }
 

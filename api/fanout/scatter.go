@@ -39,11 +39,11 @@ func scatter[T any](
 			if l.breaker.State() == gobreaker.StateHalfOpen && !l.heardWithin(holdingsEvery+holdingsWithin) {
 				// The backend is probably still hung, so use the shorter timeout of a lookup.
 				var cancel context.CancelFunc
-				ctx, cancel = context.WithTimeout(ctx, f.wait())
+				ctx, cancel = context.WithTimeout(ctx, f.adaptiveTimeout())
 				defer cancel()
 			}
-			a.err = l.askPlainly(func() (err error) {
-				defer recovered(&err)
+			a.err = l.callUnrecorded(func() (err error) {
+				defer recoverPanic(&err)
 				a.value, err = call(ctx, l)
 				return err
 			})

@@ -19,9 +19,9 @@ import (
 // its fingerprint.
 const keyRegions = 256
 
-// shareWithin is the timeout for a lookup that is forwarded to another frontend. After the timeout, this frontend
+// forwardTimeout is the timeout for a lookup that is forwarded to another frontend. After the timeout, this frontend
 // queries the backends itself.
-const shareWithin = time.Second
+const forwardTimeout = time.Second
 
 // Shared is the Finder of a frontend that partitions the key space with other frontends. Each frontend keeps filters
 // only for the regions that it owns. It forwards a lookup in any other region to that region's owner, and queries all
@@ -42,7 +42,7 @@ func (f *Finder) Share() *Shared { return &Shared{Finder: f} }
 func (s *Shared) SetFrontends(self string, others []Backend) (own [keyRegions]bool) {
 	links := make([]*link, len(others))
 	for n, b := range others {
-		links[n] = newLink(b, s.tripped)
+		links[n] = newLink(b, s.onBreakerChange)
 	}
 	owners := new([keyRegions]*link)
 	for region := range owners {
@@ -93,9 +93,9 @@ func (s *Shared) Select(
 	}
 	var results []find.ProviderResult
 	var omitted selection.Omitted
-	err := owner.ask(func() (err error) {
-		defer recovered(&err)
-		ctx, cancel := context.WithTimeoutCause(ctx, shareWithin, errLate)
+	err := owner.callWithBreaker(func() (err error) {
+		defer recoverPanic(&err)
+		ctx, cancel := context.WithTimeoutCause(ctx, forwardTimeout, errLate)
 		defer cancel()
 		omitted, err = selection.From(ctx, owner.Finder, mh, q, func(r find.ProviderResult) bool {
 			results = append(results, r)
@@ -106,10 +106,10 @@ func (s *Shared) Select(
 		}
 		return err
 	})
-	if failed(err) {
+	if isBackendFailure(err) {
 		return s.Finder.Select(ctx, mh, q, yield)
 	}
-	giveAll(results, yield)
+	yieldAll(results, yield)
 	return omitted, err
 }
 
@@ -126,7 +126,7 @@ func (s *Shared) FindBatch(ctx context.Context, keys []multihash.Multihash) (all
 	}
 	own := parts[nil]
 	delete(parts, nil)
-	asked, answers, _ := s.askParts(ctx, parts, shareWithin)
+	asked, answers, _ := s.askParts(ctx, parts, forwardTimeout)
 	for i, b := range answers {
 		if b == nil {
 			own = append(own, parts[asked[i]]...)

@@ -11,7 +11,7 @@ import (
 // out. Unlike a deadline, the timeout can be paused and extended.
 //
 // Most responses on a multiplexed connection arrive before the client checks its context, so the underlying context and
-// its timer are created lazily, by the first call of the look method.
+// its timer are created lazily, by the first call of ensureTimer.
 type watch struct {
 	context.Context // the context of the lookup
 	g               *gathering
@@ -19,64 +19,64 @@ type watch struct {
 	asked           time.Time
 	large           atomic.Bool // ExpectLarge was called
 
-	mu     sync.Mutex
-	due    time.Time // the deadline; zero while the consumer handles a result
-	late   bool
-	real   context.Context // created by the look method; nil until then
-	cancel context.CancelCauseFunc
-	timer  *time.Timer
+	mu         sync.Mutex
+	due        time.Time // the deadline; zero while the consumer handles a result
+	late       bool
+	cancelable context.Context // created by ensureTimer; nil until then
+	cancel     context.CancelCauseFunc
+	timer      *time.Timer
 }
 
-func (w *watch) Done() <-chan struct{} { return w.look().Done() }
-func (w *watch) Err() error            { return w.look().Err() }
+func (w *watch) Done() <-chan struct{} { return w.ensureTimer().Done() }
+func (w *watch) Err() error            { return w.ensureTimer().Err() }
 
 func (w *watch) Value(key any) any {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.real != nil {
-		return w.real.Value(key)
+	if w.cancelable != nil {
+		return w.cancelable.Value(key)
 	}
 	return w.Context.Value(key)
 }
 
-func (w *watch) look() context.Context {
+func (w *watch) ensureTimer() context.Context {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.real == nil {
-		w.real, w.cancel = context.WithCancelCause(w.Context)
-		w.timer = time.AfterFunc(time.Until(w.due), w.ring)
+	if w.cancelable == nil {
+		w.cancelable, w.cancel = context.WithCancelCause(w.Context)
+		w.timer = time.AfterFunc(time.Until(w.due), w.onTimer)
 	}
-	return w.real
+	return w.cancelable
 }
 
-// The until method sets the deadline, or pauses the timeout if the given time is zero. It returns false if the backend
+// setDeadline sets the deadline, or pauses the timeout if the given time is zero. It returns false if the backend
 // has already timed out.
-func (w *watch) until(due time.Time) bool {
+func (w *watch) setDeadline(due time.Time) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.due = due
-	if w.real != nil && !due.IsZero() {
+	if w.cancelable != nil && !due.IsZero() {
 		w.timer.Reset(time.Until(due))
 	}
 	return !w.late
 }
 
-// largePatience is how long a backend may take to start a large answer.
-const largePatience = 2 * time.Second
+// largeAnswerTimeout is how long a backend may take to start a large answer.
+const largeAnswerTimeout = 2 * time.Second
 
 // ExpectLarge implements selection.Patient.
 func (w *watch) ExpectLarge() {
 	w.large.Store(true)
-	w.until(w.asked.Add(min(max(w.g.wait, largePatience), w.g.f.timeout)))
+	w.setDeadline(w.asked.Add(min(max(w.g.wait, largeAnswerTimeout), w.g.f.timeout)))
 }
 
-// ring is the timer's callback. It cancels the request if the deadline has passed, and otherwise resets the timer.
-// While gathering.needsPatience returns true, the timeout is extended to at least a second.
-func (w *watch) ring() {
+// onTimer is the timer's callback. It cancels the request if the deadline has passed, and otherwise resets the timer.
+// While gathering.needsLongTimeout returns true, the timeout is extended to at least a second.
+func (w *watch) onTimer() {
 	w.mu.Lock()
 	left := time.Until(w.due)
-	if w.g.needsPatience() {
-		left = max(left, min(firstPatience, w.g.f.timeout)-time.Since(w.asked))
+	if w.g.needsLongTimeout() {
+		left = max(left, min(initialTimeout, w.g.f.timeout)-time.Since(w.asked))
 	}
 	late := !w.due.IsZero() && left <= 0
 	w.late = w.late || late
@@ -89,7 +89,7 @@ func (w *watch) ring() {
 	}
 	w.cancel(errLate)
 	if w.g.events != nil { // report the timeout here, because the backend may never return
-		w.g.tell(event{backend: w.backend, ended: true, err: errLate})
+		w.g.sendEvent(event{backend: w.backend, ended: true, err: errLate})
 	}
 }
 
@@ -98,7 +98,7 @@ func (w *watch) end() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.due = time.Time{}
-	if w.real != nil {
+	if w.cancelable != nil {
 		w.timer.Stop()
 		w.cancel(nil)
 	}

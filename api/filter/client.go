@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	openWithin   = time.Minute // long, because the indexer first flushes its fingerprints
+	openTimeout  = time.Minute // long, because the indexer flushes its fingerprints before it responds
 	regionWithin = time.Minute
-	tailWithin   = 2 * time.Second // the lease in any later response would already have expired
+	tailTimeout  = 2 * time.Second // a slower response is useless, because its lease would already have expired
 	maxTailBytes = 4 << 20
 	maxOpenBytes = 4 << 10
 	maxPageBytes = 64 << 20 // four times the largest page; about 40 million fingerprints
@@ -25,8 +25,8 @@ const (
 // client fetches fingerprints from one indexer.
 type client struct{ *fetch.Server }
 
-// body sends a GET request and returns the body and header of the response. It converts status 410 to ErrGone.
-func (c client) body(ctx context.Context, path string, query url.Values, limit int64) (b []byte, h http.Header, err error) {
+// getBody sends a GET request and returns the body and header of the response. It converts status 410 to ErrGone.
+func (c client) getBody(ctx context.Context, path string, query url.Values, limit int64) (b []byte, h http.Header, err error) {
 	h, err = c.Do(ctx, fetch.Ask{Path: path, Query: query, Limit: limit}, &b)
 	if fetch.StatusOf(err) == http.StatusGone {
 		err = fmt.Errorf("%w: %w", ErrGone, err)
@@ -36,8 +36,8 @@ func (c client) body(ctx context.Context, path string, query url.Values, limit i
 
 // open subscribes this frontend to the indexer's new fingerprints, under the given follower name. If the given position
 // is not zero, open asks the indexer to resume from that position.
-func (c client) open(ctx context.Context, follower string, at place) (o Opened, err error) {
-	ctx, cancel := context.WithTimeout(ctx, openWithin)
+func (c client) open(ctx context.Context, follower string, at streamPosition) (o Opened, err error) {
+	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	q := url.Values{"follower": {follower}}
 	if at.Epoch != "" {
@@ -51,14 +51,14 @@ func (c client) open(ctx context.Context, follower string, at place) (o Opened, 
 	return o, err
 }
 
-// page fetches one page of a region, starting at the given offset. It also returns the offset of the following page, or
-// the region's width if this page is the last. An indexer that does not support paging sends the whole region.
-func (c client) page(ctx context.Context, space keyset.Space, region int, from uint64) (p *keyset.Part, next uint64, err error) {
+// fetchPage fetches one page of a region, starting at the given offset. It also returns the offset of the following
+// page, or the region's width if this page is the last. An indexer that does not support paging sends the whole region.
+func (c client) fetchPage(ctx context.Context, space keyset.Space, region int, from uint64) (p *keyset.Part, next uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, regionWithin)
 	defer cancel()
 	q := url.Values{"region": {strconv.Itoa(region)}, "values": {strconv.FormatUint(uint64(space), 10)},
 		"from": {strconv.FormatUint(from, 10)}}
-	b, h, err := c.body(ctx, regionPath, q, maxPageBytes)
+	b, h, err := c.getBody(ctx, regionPath, q, maxPageBytes)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -72,19 +72,19 @@ func (c client) page(ctx context.Context, space keyset.Space, region int, from u
 	return p, next, err
 }
 
-// tail fetches new fingerprints in the given regions, and returns them with the next sequence number and a lease. For
-// the duration of the lease, measured from the start of the call, the indexer does not report content as indexed unless
-// this frontend has received its fingerprints.
-func (c client) tail(
+// fetchTail fetches new fingerprints in the given regions, and returns them with the next sequence number and a lease.
+// For the duration of the lease, measured from the start of the call, the indexer does not report content as indexed
+// unless this frontend has received its fingerprints.
+func (c client) fetchTail(
 	ctx context.Context, o Opened, follower string, from uint64, of regions,
 ) (keys []uint64, next uint64, lease time.Duration, err error) {
-	ctx, cancel := context.WithTimeout(ctx, tailWithin)
+	ctx, cancel := context.WithTimeout(ctx, tailTimeout)
 	defer cancel()
 	q := url.Values{"epoch": {o.Epoch}, "follower": {follower}, "from": {strconv.FormatUint(from, 10)}}
 	if of != allRegions {
 		q.Set("regions", of.String())
 	}
-	b, h, err := c.body(ctx, tailPath, q, maxTailBytes)
+	b, h, err := c.getBody(ctx, tailPath, q, maxTailBytes)
 	if err != nil {
 		return nil, 0, 0, err
 	}

@@ -36,13 +36,14 @@ type directory struct {
 type member struct {
 	URL      string
 	Number   uint16
-	Reached  place // the map has all fingerprints in Regions up to this position
+	Reached  streamPosition // the map has all fingerprints in Regions up to this position
 	Regions  regions
 	followed bool
 }
 
-// keepUnfollowed is how long after startup the directory keeps the saved state of an indexer that is not in the pool's
-// current list. It equals the time for which indexers retain new fingerprints for a disconnected frontend.
+// keepUnfollowed is a grace period after startup. During this period, the directory keeps the saved state of indexers
+// that are not in the pool's current list. It equals the time for which indexers retain new fingerprints for a
+// disconnected frontend.
 const keepUnfollowed = 10 * time.Minute
 
 func newDirectory(path string, memory int64, log *slog.Logger) *directory {
@@ -53,12 +54,12 @@ func newDirectory(path string, memory int64, log *slog.Logger) *directory {
 func (d *directory) join(url string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.member(url).followed = true
+	d.ensureMember(url).followed = true
 }
 
-// member returns the state of the indexer at url. If there is none, it creates the state, with the lowest unused
+// ensureMember returns the state of the indexer at url. If there is none, it creates the state, with the lowest unused
 // indexer number. The caller must hold d.mu.
-func (d *directory) member(url string) *member {
+func (d *directory) ensureMember(url string) *member {
 	if m := d.nodes[url]; m != nil {
 		return m
 	}
@@ -80,9 +81,9 @@ func (d *directory) leave(url string) {
 	delete(d.nodes, url)
 }
 
-// reached returns the state of the indexer at url, or nil if there is none. It also returns a position and a set of
+// progressOf returns the state of the indexer at url, or nil if there is none. It also returns a position and a set of
 // regions: the map has all of the indexer's fingerprints in those regions, up to that position.
-func (d *directory) reached(url string) (m *member, at place, of regions) {
+func (d *directory) progressOf(url string) (m *member, at streamPosition, of regions) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	m = d.nodes[url]
@@ -92,9 +93,9 @@ func (d *directory) reached(url string) (m *member, at place, of regions) {
 	return m, at, of
 }
 
-// reach records that the map has all fingerprints of the indexer m in the given regions, up to the given position. It
-// returns the previously recorded regions.
-func (d *directory) reach(m *member, at place, of regions) (before regions) {
+// setProgress records that the map has all fingerprints of the indexer m in the given regions, up to the given
+// position. It returns the previously recorded regions.
+func (d *directory) setProgress(m *member, at streamPosition, of regions) (before regions) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	before = m.Regions
@@ -136,7 +137,7 @@ func (d *directory) open(entries uint64) (*keymap.Map, error) {
 	}
 	d.mu.Lock()
 	d.m.Store(nil)
-	d.take(nil)
+	d.restore(nil)
 	d.mu.Unlock()
 	if m != nil {
 		if err := m.Discard(); err != nil {
@@ -156,13 +157,13 @@ func (d *directory) open(entries uint64) (*keymap.Map, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.m.Store(m)
-	d.take(saved)
+	d.restore(saved)
 	return m, nil
 }
 
-// take replaces the state of all indexers with the given saved state. Indexers that are in the pool's current list but
-// not in the saved state get new, empty state. The caller must hold d.mu.
-func (d *directory) take(saved []member) {
+// restore replaces the state of all indexers with the given saved state. Indexers that are in the pool's current list
+// but not in the saved state get new, empty state. The caller must hold d.mu.
+func (d *directory) restore(saved []member) {
 	before := d.nodes
 	d.nodes = make(map[string]*member)
 	for _, m := range saved {
@@ -170,14 +171,14 @@ func (d *directory) take(saved []member) {
 	}
 	for url, m := range before {
 		if m.followed {
-			d.member(url).followed = true
+			d.ensureMember(url).followed = true
 		}
 	}
 }
 
-// keys returns the fingerprint set of the indexer at url. The set is stored in an on-disk map that is large enough for
-// the given total number of entries.
-func (d *directory) keys(url string, entries uint64) (keys, error) {
+// setFor returns the fingerprint set of the indexer at url. The set is stored in an on-disk map that is large enough
+// for the given total number of entries.
+func (d *directory) setFor(url string, entries uint64) (fingerprintSet, error) {
 	m, err := d.open(entries)
 	if err != nil {
 		return nil, err
@@ -185,9 +186,9 @@ func (d *directory) keys(url string, entries uint64) (keys, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.m.Load() != m {
-		return nil, errAnew
+		return nil, errReconfigured
 	}
-	node := d.member(url)
+	node := d.ensureMember(url)
 	if node.Number >= keymap.MaxNodes {
 		return nil, fmt.Errorf("more than %d indexers: %w", keymap.MaxNodes, errNoRoom)
 	}

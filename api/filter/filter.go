@@ -129,12 +129,12 @@ const (
 	worstRatio = 50
 )
 
-// While memory is plentiful, a new set gets the lower false-positive rate of 1 in sharpRatio. Memory is plentiful as
-// long as all sets together use at most Config.MemoryBytes/sharpShare. The lower rate costs three more bits per
+// While memory is plentiful, a new set gets the lower false-positive rate of 1 in preciseRatio. Memory is plentiful as
+// long as all sets together use at most Config.MemoryBytes/preciseShare. The lower rate costs three more bits per
 // fingerprint, and at most 3% of the memory budget in total.
 const (
-	sharpRatio = 8 * Ratio
-	sharpShare = 8
+	preciseRatio = 8 * Ratio
+	preciseShare = 8
 )
 
 // pageValues is the maximum number of values in one page of a region.
@@ -149,16 +149,16 @@ func scanFrom(src Source, from uint64, fn func(key uint64) bool) error {
 	return src.ScanKeys(int(from>>56), func(key uint64) { more = more && (key < from || fn(key)) })
 }
 
-// page returns one page of a region's values, starting at the given offset. The last parameter limits the number of
-// values. page also returns the offset of the following page, or 0 if this page is the last.
-func page(src Source, space keyset.Space, region int, from uint64, most int) (p *keyset.Part, next uint64, err error) {
+// readPage returns up to limit values of a region, starting at the given offset. It also returns the offset of the
+// following page, or 0 if this page is the last.
+func readPage(src Source, space keyset.Space, region int, from uint64, limit int) (p *keyset.Part, next uint64, err error) {
 	var values []uint64
 	err = scanFrom(src, space.First(uint64(region)*space.Width()+from), func(key uint64) bool {
 		_, at := space.Split(space.Value(key))
 		if len(values) > 0 && values[len(values)-1] == at {
 			return true
 		}
-		if len(values) == most {
+		if len(values) == limit {
 			next = at
 			return false
 		}

@@ -555,7 +555,7 @@ func TestKeysAreForThoseWithTheSecret(t *testing.T) {
 // TestSpareMemoryMakesSetsSharper: and a set that fits only without that still fits.
 func TestSpareMemoryMakesSetsSharper(t *testing.T) {
 	const entries = 4 << 20
-	for memory, want := range map[int64]uint64{1 << 30: sharpRatio, 32 << 20: Ratio, entries*13/10 + 1<<20: Ratio} {
+	for memory, want := range map[int64]uint64{1 << 30: preciseRatio, 32 << 20: Ratio, entries*13/10 + 1<<20: Ratio} {
 		p := &Pool{cfg: Config{MemoryBytes: memory}}
 		k, err := newMemoryKeys(p, entries)
 		if err != nil {

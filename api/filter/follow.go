@@ -25,7 +25,7 @@ import (
 // session is one subscription. Within a session, one goroutine downloads the missing regions while another polls for
 // new fingerprints, so that nothing added during the download is missed.
 //
-// The polling goroutine makes the set available to lookups by storing it in Filter.held. It does so only for complete
+// The polling goroutine makes the set available to lookups by storing it in Filter.leased. It does so only for complete
 // regions, and only with a lease from the indexer. Without a valid lease, lookups query the indexer, so a failure here
 // costs performance but not correctness.
 
@@ -36,7 +36,7 @@ type Filter struct {
 	client client
 	log    *slog.Logger
 	stop   context.CancelFunc
-	held   atomic.Pointer[held]
+	leased atomic.Pointer[leasedSet]
 	failed atomic.Pointer[Failure] // the current failure to load fingerprints, if any
 	wrong  atomic.Pointer[Failure] // the most recent false negative, if any
 }
@@ -48,17 +48,17 @@ type Failure struct {
 	Err   error
 }
 
-// The held type is a fingerprint set together with its lease, which limits how long lookups may rely on the set. It is
+// leasedSet is a fingerprint set together with its lease, which limits how long lookups may rely on the set. It is
 // immutable, and is replaced whenever the lease is renewed.
-type held struct {
-	keys
+type leasedSet struct {
+	fingerprintSet
 	regions regions       // the regions for which the set is complete
 	until   time.Duration // end of the lease, comparable with the result of clock()
 	found   chan<- uint64 // reports suspected false negatives to the session
 }
 
-// place is a position in the sequence of fingerprints that an indexer has added.
-type place struct {
+// streamPosition is a position in the sequence of fingerprints that an indexer has added.
+type streamPosition struct {
 	Epoch string
 	From  uint64
 }
@@ -70,14 +70,14 @@ func clock() time.Duration { return time.Since(started) }
 
 // Lacks reports whether the indexer definitely has no results for key. False means that it may have some.
 func (f *Filter) Lacks(key uint64) bool {
-	h := f.held.Load()
+	h := f.leased.Load()
 	return h != nil && h.regions.has(key) && clock() < h.until && !h.Has(key)
 }
 
 // Found tells the filter that the indexer returned results for a key that the filter had excluded. If the content is
 // new, the next poll delivers its fingerprint. Otherwise the set has a false negative, and is downloaded again.
 func (f *Filter) Found(key uint64) {
-	if h := f.held.Load(); h != nil && h.regions.has(key) && !h.Has(key) {
+	if h := f.leased.Load(); h != nil && h.regions.has(key) && !h.Has(key) {
 		select {
 		case h.found <- key:
 		default:
@@ -87,50 +87,50 @@ func (f *Filter) Found(key uint64) {
 
 // Delays before the next session, depending on why the previous session ended:
 //
-//   - notOffered: the indexer does not serve fingerprints;
-//   - noRoom: the indexer's set did not fit in memory;
-//   - wrongAgain: the set had a false negative, and not for the first time;
-//   - retryFirst and retryMost: the minimum and maximum backoff after other errors.
+//   - notOfferedDelay: the indexer does not serve fingerprints;
+//   - noRoomDelay: the indexer's set did not fit in memory;
+//   - falseNegativeDelay: the set had a false negative, and not for the first time;
+//   - minBackoff and maxBackoff: the minimum and maximum backoff after other errors.
 const (
-	notOffered = 30 * time.Second
-	noRoom     = time.Minute
-	wrongAgain = 10 * time.Minute
-	retryFirst = time.Second
-	retryMost  = 15 * time.Second
+	notOfferedDelay    = 30 * time.Second
+	noRoomDelay        = time.Minute
+	falseNegativeDelay = 10 * time.Minute
+	minBackoff         = time.Second
+	maxBackoff         = 15 * time.Second
 )
 
 // run keeps the indexer's fingerprint set up to date until ctx is done, and starts a new session whenever one fails.
 // Between sessions, and while the fingerprints are being downloaded, lookups query the indexer without filtering.
 func (f *Filter) run(ctx context.Context) {
-	retry, distrust := retryFirst, time.Duration(0)
+	retry, distrust := minBackoff, time.Duration(0)
 	for ctx.Err() == nil {
 		began := time.Now()
 		err := f.session(ctx)
-		f.held.Store(nil)
+		f.leased.Store(nil)
 		if ctx.Err() != nil {
 			return
 		}
 		if time.Since(began) > time.Minute {
-			retry = retryFirst
+			retry = minBackoff
 		}
 		pause := retry
-		retry = min(2*retry, retryMost)
+		retry = min(2*retry, maxBackoff)
 		status := fetch.StatusOf(err)
 		switch {
-		case errors.Is(err, errAnew):
+		case errors.Is(err, errReconfigured):
 			pause = 0
 		case errors.Is(err, errGrown), errors.Is(err, ErrGone), errors.Is(err, keymap.ErrOutgrown), errors.Is(err, fs.ErrClosed):
 			f.log.Debug("reloading the indexer's filter", "why", err)
-		case errors.Is(err, errWrong):
+		case errors.Is(err, errFalseNegative):
 			f.pool.metrics.wrong.Inc()
 			f.wrong.Store(&Failure{f.url, time.Now(), err})
 			f.log.Error("lookups may have missed content of this indexer; reloading its filter", "err", err)
-			pause, distrust = distrust, wrongAgain
+			pause, distrust = distrust, falseNegativeDelay
 		case errors.Is(err, errNoRoom):
-			pause = noRoom
+			pause = noRoomDelay
 			f.fail(err)
 		case status == http.StatusNotFound || status == http.StatusMethodNotAllowed:
-			pause = notOffered
+			pause = notOfferedDelay
 			f.failed.Store(nil)
 		default:
 			f.fail(err)
@@ -150,11 +150,11 @@ func (f *Filter) fail(err error) {
 	f.failed.Store(&now)
 }
 
-// errWrong ends a session after a false negative: the indexer has a fingerprint that it never sent.
-var errWrong = errors.New("the filter lacked a multihash that the indexer has")
+// errFalseNegative ends a session after a false negative: the indexer has a fingerprint that it never sent.
+var errFalseNegative = errors.New("the filter lacked a multihash that the indexer has")
 
-// errAnew ends a session because the pool's regions have changed or the on-disk map was replaced.
-var errAnew = errors.New("the filter's regions or on-disk map have changed")
+// errReconfigured ends a session because the pool's regions have changed or the on-disk map was replaced.
+var errReconfigured = errors.New("the filter's regions or on-disk map have changed")
 
 // session runs one subscription until it fails. It downloads the regions that the pool tracks. A region is skipped if
 // the on-disk map already has it and the indexer can resume from the saved position.
@@ -165,10 +165,10 @@ func (f *Filter) session(ctx context.Context) error {
 		return err
 	}
 	defer s.known.Close()
-	s.whole.Store(&known)
+	s.loaded.Store(&known)
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
-		if err := s.read(ctx, s.wanted.without(known)); err != nil {
+		if err := s.download(ctx, s.wanted.without(known)); err != nil {
 			return fmt.Errorf("read fingerprints: %w", err)
 		}
 		return nil
@@ -182,14 +182,15 @@ func (f *Filter) session(ctx context.Context) error {
 // includes every fingerprint that is older than the subscription.
 func (s *session) begin(ctx context.Context) (known regions, err error) {
 	var m *member
-	var at place
+	var at streamPosition
 	if s.pool.dir != nil {
-		m, at, known = s.pool.dir.reached(s.url)
-		known = known.and(s.wanted)
+		m, at, known = s.pool.dir.progressOf(s.url)
+		known = known.intersect(s.wanted)
 	}
-	// A request to resume does not make the indexer flush, so first open without a position.
+	// The indexer must flush its fingerprints before regions are downloaded. It does not flush for a request that
+	// resumes from a position, so first send a request without one.
 	if known != s.wanted || known == (regions{}) {
-		if s.opened, err = s.client.open(ctx, s.follower, place{}); err != nil {
+		if s.opened, err = s.client.open(ctx, s.follower, streamPosition{}); err != nil {
 			return known, err
 		}
 	}
@@ -197,7 +198,7 @@ func (s *session) begin(ctx context.Context) (known regions, err error) {
 		if s.opened, err = s.client.open(ctx, s.follower, at); err != nil {
 			return known, err
 		}
-		if at != (place{s.opened.Epoch, s.opened.From}) { // the indexer could not resume, and flushed instead
+		if at != (streamPosition{s.opened.Epoch, s.opened.From}) { // the indexer could not resume, and flushed instead
 			known = regions{}
 		}
 	}
@@ -208,7 +209,7 @@ func (s *session) begin(ctx context.Context) (known regions, err error) {
 		return known, err
 	}
 	if k, ok := s.known.(*diskKeys); ok && known != (regions{}) && k.member != m { // the map was replaced
-		return known, errAnew
+		return known, errReconfigured
 	}
 	return known, nil
 }
@@ -217,14 +218,14 @@ type session struct {
 	*Filter
 	opened   Opened
 	follower string
-	known    keys
+	known    fingerprintSet
 	wanted   regions
-	whole    atomic.Pointer[regions] // the regions that are completely loaded
+	loaded   atomic.Pointer[regions] // the regions that are completely loaded
 	found    chan uint64             // suspected false negatives, from Filter.Found
 }
 
-// read downloads the missing regions, and then marks all wanted regions as complete.
-func (s *session) read(ctx context.Context, missing regions) error {
+// download fetches the missing regions, and then marks all wanted regions as complete.
+func (s *session) download(ctx context.Context, missing regions) error {
 	if missing == (regions{}) {
 		return nil
 	}
@@ -234,7 +235,7 @@ func (s *session) read(ctx context.Context, missing regions) error {
 			continue
 		}
 		for from := uint64(0); from < space.Width(); {
-			p, next, err := s.client.page(ctx, space, region, from)
+			p, next, err := s.client.fetchPage(ctx, space, region, from)
 			if err != nil {
 				return err
 			}
@@ -247,7 +248,7 @@ func (s *session) read(ctx context.Context, missing regions) error {
 	if err := s.known.Loaded(); err != nil {
 		return err
 	}
-	s.whole.Store(&s.wanted)
+	s.loaded.Store(&s.wanted)
 	return nil
 }
 
@@ -263,13 +264,13 @@ func (s *session) follow(ctx context.Context) error {
 	timeouts := 0
 	for {
 		if s.wanted != s.pool.keeps() {
-			return errAnew
+			return errReconfigured
 		}
 		for range len(s.found) {
 			found = append(found, <-s.found)
 		}
 		asked := clock()
-		added, next, lease, err := s.client.tail(ctx, s.opened, s.follower, from, s.wanted)
+		added, next, lease, err := s.client.fetchTail(ctx, s.opened, s.follower, from, s.wanted)
 		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil && timeouts < tailRetries {
 			timeouts++ // the lease has expired, so lookups query the indexer in the meantime
 			continue
@@ -283,7 +284,7 @@ func (s *session) follow(ctx context.Context) error {
 		if err := s.known.Add(added); err != nil {
 			return err
 		}
-		whole := *s.whole.Load()
+		whole := *s.loaded.Load()
 		if whole == (regions{}) {
 			continue
 		}
@@ -291,10 +292,10 @@ func (s *session) follow(ctx context.Context) error {
 			// A lease means that the set has every fingerprint that the indexer had when the request was sent. The set
 			// must therefore contain each suspected false negative that Filter.Found reported before the request.
 			if slices.ContainsFunc(found, func(key uint64) bool { return whole.has(key) && !s.known.Has(key) }) {
-				return errors.Join(errWrong, s.forget())
+				return errors.Join(errFalseNegative, s.discardPosition())
 			}
 			found = nil
-			s.held.Store(&held{s.known, whole, asked + min(lease, maxLease), s.found})
+			s.leased.Store(&leasedSet{s.known, whole, asked + min(lease, maxLease), s.found})
 			if whole == s.wanted && s.failed.Swap(nil) != nil {
 				s.log.Info("filter loaded; this indexer is queried only for multihashes that it may have")
 			}
@@ -303,7 +304,8 @@ func (s *session) follow(ctx context.Context) error {
 		if !ok {
 			continue
 		}
-		if before := s.pool.dir.reach(k.member, place{s.opened.Epoch, from}, whole); before != whole || from-saved > saveEvery {
+		position := streamPosition{s.opened.Epoch, from}
+		if before := s.pool.dir.setProgress(k.member, position, whole); before != whole || from-saved > saveEvery {
 			if err := k.m.Save(); err != nil {
 				return err
 			}
@@ -312,13 +314,13 @@ func (s *session) follow(ctx context.Context) error {
 	}
 }
 
-// forget discards the saved position, so that the next session downloads all regions, even after a restart.
-func (s *session) forget() error {
+// discardPosition discards the saved position, so that the next session downloads all regions, even after a restart.
+func (s *session) discardPosition() error {
 	k, ok := s.known.(*diskKeys)
 	if !ok {
 		return nil
 	}
-	s.pool.dir.reach(k.member, place{}, regions{})
+	s.pool.dir.setProgress(k.member, streamPosition{}, regions{})
 	return k.m.Save()
 }
 

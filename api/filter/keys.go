@@ -11,13 +11,13 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// The keys interface is a frontend's set of the fingerprints of one indexer.
-type keys interface {
+// fingerprintSet is a frontend's set of the fingerprints of one indexer.
+type fingerprintSet interface {
 	// Has reports whether the indexer may have key. If it returns false, the key was never added.
 	Has(key uint64) bool
 	// Add adds fingerprints. They are visible to Has when it returns nil.
 	Add(keys []uint64) error
-	// Space returns the value space of the set. The parts passed to AddPart must be encoded in that space.
+	// Space returns the value space of the set. The data passed to AddPart must be encoded in that space.
 	Space() keyset.Space
 	// AddPart adds part of a region during the initial download. Its fingerprints are guaranteed to be visible only
 	// after Loaded has returned nil.
@@ -33,7 +33,7 @@ var (
 	errGrown  = errors.New("the indexer's filter has outgrown its capacity")
 )
 
-// memoryKeys implements keys with an in-memory set, which is charged to the pool's memory budget.
+// memoryKeys implements fingerprintSet with an in-memory set, which is charged to the pool's memory budget.
 type memoryKeys struct {
 	set  *keyset.Set
 	pool *Pool
@@ -46,8 +46,8 @@ func newMemoryKeys(p *Pool, entries uint64) (*memoryKeys, error) {
 	space := keyset.SpaceFor(entries, Ratio)
 	keys := int64(uint64(space) / Ratio)
 	room := keys*13/8 + 1<<20 // in bytes, at 13 bits per fingerprint
-	if p.reserveWithin(room, p.cfg.MemoryBytes/sharpShare) {
-		space = keyset.SpaceFor(entries, sharpRatio)
+	if p.reserveWithin(room, p.cfg.MemoryBytes/preciseShare) {
+		space = keyset.SpaceFor(entries, preciseRatio)
 	} else {
 		room = keys*5/4 + 1<<20 // at 10 bits per fingerprint
 		if !p.reserve(room) {
@@ -66,17 +66,17 @@ func (k *memoryKeys) Add(keys []uint64) error {
 	if k.set.Len() > uint64(k.set.Space())/worstRatio {
 		return errGrown
 	}
-	return k.fits()
+	return k.ensureReserved()
 }
 
 func (k *memoryKeys) AddPart(region int, p *keyset.Part) error {
 	k.set.AddPart(region, p)
-	return k.fits()
+	return k.ensureReserved()
 }
 
-// fits checks that the set fits in its reserved memory, and reserves more if necessary. It returns errNoRoom if the
-// memory budget is exhausted.
-func (k *memoryKeys) fits() error {
+// ensureReserved checks that the set fits in its reserved memory, and reserves more if necessary. It returns errNoRoom
+// if the memory budget is exhausted.
+func (k *memoryKeys) ensureReserved() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	over := int64(k.set.Bytes()) - k.room
@@ -98,15 +98,15 @@ func (k *memoryKeys) Close() {
 	k.room = 0
 }
 
-// diskKeys implements keys with the on-disk map that all indexers share.
+// diskKeys implements fingerprintSet with the on-disk map that all indexers share.
 type diskKeys struct {
 	m       *keymap.Map
 	member  *member
 	loading []uint64 // entries that AddPart has buffered but not yet added to m
 }
 
-// loadAtOnce is the number of entries that AddPart buffers before adding them to the map.
-const loadAtOnce = 4 << 20
+// loadBatchSize is the number of entries that AddPart buffers before adding them to the map.
+const loadBatchSize = 4 << 20
 
 func (k *diskKeys) Has(key uint64) bool {
 	nodes, err := k.m.AppendNodes(nil, key)
@@ -119,7 +119,7 @@ func (k *diskKeys) Close()                  {}
 
 func (k *diskKeys) AddPart(region int, p *keyset.Part) error {
 	k.loading = k.m.AppendPart(k.loading, k.member.Number, region, p)
-	if len(k.loading) < loadAtOnce {
+	if len(k.loading) < loadBatchSize {
 		return nil
 	}
 	return k.Loaded()
@@ -140,8 +140,8 @@ var allRegions = regions(slices.Repeat([]bool{true}, keyset.Regions))
 // has reports whether the region of key is in r.
 func (r *regions) has(key uint64) bool { return r[key>>56] }
 
-// The "and" method returns the intersection of the sets r and o.
-func (r regions) and(o regions) regions {
+// intersect returns the intersection of the sets r and o.
+func (r regions) intersect(o regions) regions {
 	for n := range r {
 		r[n] = r[n] && o[n]
 	}

@@ -19,21 +19,21 @@ func newPoolMetrics(reg prometheus.Registerer, p *Pool) *poolMetrics {
 		Help: "Indexers for which this frontend has a usable filter. " +
 			"If it stays below signpost_fanout_backends, the frontend's log says why.",
 	}, func() float64 {
-		followed, _, _ := p.sums()
+		followed, _, _ := p.totals()
 		return followed
 	})
 	factory.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "signpost_filter_keys",
 		Help: "Fingerprints in this frontend's filters, summed over all indexers.",
 	}, func() float64 {
-		_, keys, _ := p.sums()
+		_, keys, _ := p.totals()
 		return keys
 	})
 	factory.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "signpost_filter_bytes",
 		Help: "Bytes of memory that this frontend's filters use. The limit is --filter-memory.",
 	}, func() float64 {
-		_, _, bytes := p.sums()
+		_, _, bytes := p.totals()
 		return bytes
 	})
 	return &poolMetrics{

@@ -52,7 +52,7 @@ type Pool struct {
 	running sync.WaitGroup
 	used    int64      // bytes reserved for in-memory sets
 	dir     *directory // nil if the sets are in memory
-	judged  atomic.Pointer[judged]
+	leases  atomic.Pointer[leaseCache]
 	kept    regions // the regions that this pool tracks; see Keep
 }
 
@@ -103,13 +103,13 @@ func (p *Pool) Set(urls []string) {
 		if f.stop != nil {
 			f.stop()
 		}
-		f.held.Store(nil)
+		f.leased.Store(nil)
 		if p.dir != nil {
 			p.dir.leave(u)
 		}
 		delete(p.nodes, u)
 	}
-	p.judged.Store(nil) // clear the cache, so that lookups include the new indexers immediately
+	p.leases.Store(nil) // clear the cache, so that lookups include the new indexers immediately
 }
 
 // Keep restricts the pool to the given regions, which are indexed by the first byte of a fingerprint. Lookups in
@@ -118,7 +118,7 @@ func (p *Pool) Keep(own [keyset.Regions]bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.kept = own
-	p.judged.Store(nil)
+	p.leases.Store(nil)
 }
 
 func (p *Pool) keeps() regions {
@@ -180,9 +180,9 @@ func (p *Pool) reserveWithin(bytes, most int64) bool {
 	return true
 }
 
-// sums returns the number of indexers with a valid lease, the total number of fingerprints, and the memory they
+// totals returns the number of indexers with a valid lease, the total number of fingerprints, and the memory they
 // use.
-func (p *Pool) sums() (followed, keys, bytes float64) {
+func (p *Pool) totals() (followed, keys, bytes float64) {
 	if p.dir != nil {
 		if m := p.dir.m.Load(); m != nil { // done without holding p.mu, which lookups need
 			entries, memory, _ := m.Stats()
@@ -192,11 +192,11 @@ func (p *Pool) sums() (followed, keys, bytes float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, f := range p.nodes {
-		h := f.held.Load()
+		h := f.leased.Load()
 		if h == nil {
 			continue
 		}
-		if k, ok := h.keys.(*memoryKeys); ok {
+		if k, ok := h.fingerprintSet.(*memoryKeys); ok {
 			keys += float64(k.set.Len())
 			bytes += float64(k.set.Bytes())
 		}
@@ -209,7 +209,7 @@ func (p *Pool) sums() (followed, keys, bytes float64) {
 
 // keysFor returns the fingerprint set for the filter f. The filter's indexer has approximately the given number of
 // fingerprints.
-func (p *Pool) keysFor(f *Filter, entries uint64) (keys, error) {
+func (p *Pool) keysFor(f *Filter, entries uint64) (fingerprintSet, error) {
 	if p.dir == nil {
 		kept := uint64(0)
 		for _, is := range p.keeps() {
@@ -222,21 +222,21 @@ func (p *Pool) keysFor(f *Filter, entries uint64) (keys, error) {
 	p.mu.Lock()
 	nodes := uint64(len(p.nodes))
 	p.mu.Unlock()
-	return p.dir.keys(f.url, entries*nodes)
+	return p.dir.setFor(f.url, entries*nodes)
 }
 
-// The judged type caches which indexers have valid leases. Lookups may rely on the on-disk map only for those indexers.
+// leaseCache caches which indexers have valid leases. Lookups may rely on the on-disk map only for those indexers.
 // The cache makes the cost of a lookup independent of the number of indexers. A lookup rebuilds it when it is older
-// than judgedFor, or when a lease has ended.
-type judged struct {
-	m     *keymap.Map
-	until time.Duration // expiry: when the first lease ends, but at most judgedFor after creation
-	of    regions
-	by    []*Filter // indexers with a valid lease, indexed by their number in the map
-	open  []*Filter // all other indexers, which every lookup queries
+// than leaseCacheLifetime, or when a lease has ended.
+type leaseCache struct {
+	m        *keymap.Map
+	until    time.Duration // expiry: when the first lease ends, but at most leaseCacheLifetime after creation
+	of       regions
+	leased   []*Filter // indexers with a valid lease, indexed by their number in the map
+	unleased []*Filter // all other indexers, which every lookup queries
 }
 
-const judgedFor = 100 * time.Millisecond
+const leaseCacheLifetime = 100 * time.Millisecond
 
 // Look returns the Filters of all indexers that may have key, using the on-disk map. ok is false if there is no
 // usable map or it does not cover the key's region. The caller must then check each Filter individually.
@@ -245,9 +245,9 @@ func (p *Pool) Look(key uint64) (may []*Filter, ok bool) {
 		return nil, false
 	}
 	m, now := p.dir.m.Load(), clock()
-	j := p.judged.Load()
+	j := p.leases.Load()
 	if j == nil || j.m != m || now >= j.until {
-		j = p.judge(m, now)
+		j = p.refreshLeases(m, now)
 	}
 	if m == nil || !j.of.has(key) {
 		return nil, false
@@ -257,39 +257,39 @@ func (p *Pool) Look(key uint64) (may []*Filter, ok bool) {
 	if err != nil {
 		return nil, false
 	}
-	may = slices.Clone(j.open)
+	may = slices.Clone(j.unleased)
 	for _, n := range nodes {
-		if int(n) < len(j.by) && j.by[n] != nil && !slices.Contains(may, j.by[n]) {
-			may = append(may, j.by[n])
+		if int(n) < len(j.leased) && j.leased[n] != nil && !slices.Contains(may, j.leased[n]) {
+			may = append(may, j.leased[n])
 		}
 	}
 	return may, true
 }
 
-// judge determines which indexers currently have valid leases, and caches the result.
-func (p *Pool) judge(m *keymap.Map, now time.Duration) *judged {
+// refreshLeases determines which indexers currently have valid leases, and caches the result.
+func (p *Pool) refreshLeases(m *keymap.Map, now time.Duration) *leaseCache {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	j := &judged{m: m, until: now + judgedFor, of: p.kept}
+	j := &leaseCache{m: m, until: now + leaseCacheLifetime, of: p.kept}
 	for _, f := range p.nodes {
-		h := cmp.Or(f.held.Load(), &held{})
-		k, ok := h.keys.(*diskKeys)
+		h := cmp.Or(f.leased.Load(), &leasedSet{})
+		k, ok := h.fingerprintSet.(*diskKeys)
 		if !ok || k.m != m || now >= h.until || h.regions != p.kept {
-			j.open = append(j.open, f)
+			j.unleased = append(j.unleased, f)
 			continue
 		}
 		j.until = min(j.until, h.until)
-		j.by = append(j.by, make([]*Filter, max(int(k.member.Number)+1-len(j.by), 0))...)
-		j.by[k.member.Number] = f
+		j.leased = append(j.leased, make([]*Filter, max(int(k.member.Number)+1-len(j.leased), 0))...)
+		j.leased[k.member.Number] = f
 	}
-	p.judged.Store(j)
+	p.leases.Store(j)
 	return j
 }
 
 // Behind returns the number of indexers whose filter has no valid lease, and the total number of indexers. Every lookup
 // must query an indexer whose filter has no valid lease.
 func (p *Pool) Behind() (behind, all int) {
-	followed, _, _ := p.sums()
+	followed, _, _ := p.totals()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return max(len(p.nodes)-int(followed), 0), len(p.nodes)

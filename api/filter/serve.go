@@ -102,7 +102,7 @@ func (h *handler) region(w http.ResponseWriter, r *http.Request) {
 		most = h.pageValues
 	}
 	h.scanning.Lock()
-	p, next, err := page(h.src, space, region, from, most)
+	p, next, err := readPage(h.src, space, region, from, most)
 	h.scanning.Unlock()
 	if err != nil {
 		h.fail(w, "scan keys", err)

@@ -67,7 +67,7 @@ func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihas
 		h.fail(w, r, a.Err)
 		return
 	case a.Count == 0 && a.Body == nil:
-		h.missed(w)
+		h.writeMiss(w)
 		return
 	case partial != nil:
 		h.markPartial(w, partial)
@@ -102,8 +102,8 @@ func (h *handler) jsonEncoding() answer.Encoding {
 	return answer.JSON
 }
 
-// missed responds with 404, which means that every node that could have the key reported a miss.
-func (h *handler) missed(w http.ResponseWriter) {
+// writeMiss responds with 404, which means that every node that could have the key reported a miss.
+func (h *handler) writeMiss(w http.ResponseWriter) {
 	h.metrics.missed.Inc()
 	if h.cfg.Frontend {
 		w.Header().Set("Cache-Control", h.cfg.CachePolicy.Miss())

@@ -14,11 +14,11 @@ import (
 // MaxBatch is the maximum number of keys in a batch.
 const MaxBatch = 1000
 
-// batchAtOnce is the number of concurrent lookups when the keys of a batch are looked up individually.
-const batchAtOnce = 16
+// batchConcurrency is the number of concurrent lookups when the keys of a batch are looked up individually.
+const batchConcurrency = 16
 
-// tooMuch is a pseudo backend name that is listed in Batch.Missing when a key's results exceed the size limit.
-const tooMuch = "too-many-results"
+// tooManyResults is a pseudo backend name that is listed in Batch.Missing when a key's results exceed the size limit.
+const tooManyResults = "too-many-results"
 
 // Batch is the result of looking up several keys.
 type Batch struct {
@@ -55,14 +55,15 @@ func FindBatch(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch
 	keys = unique(keys)
 	b, ok := f.(Batcher)
 	if !ok {
-		return oneByOne(ctx, f, keys)
+		return findIndividually(ctx, f, keys)
 	}
 	if !selection.IsSource(f) {
-		// Clear the query, because f may drop Batch.Truncated and so hide a truncation.
+		// Remove the query from the context, so that f applies no limit from it. A limit could go unnoticed, because f
+		// may not pass Batch.Truncated on.
 		ctx = selection.WithBatchQuery(ctx, selection.Query{})
 	}
 	answer, err := b.FindBatch(ctx, keys)
-	return answer.inOrder(keys), err
+	return answer.orderedBy(keys), err
 }
 
 func unique(keys []multihash.Multihash) []multihash.Multihash {
@@ -77,16 +78,16 @@ func unique(keys []multihash.Multihash) []multihash.Multihash {
 	return once
 }
 
-// oneByOne implements FindBatch with one lookup per key. Keys whose results do not fit in the shared size budget are
-// reported as unknown, so that the client can look them up separately.
-func oneByOne(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch, error) {
+// findIndividually implements FindBatch with one lookup per key. Keys whose results do not fit in the shared size
+// budget are reported as unknown, so that the client can look them up separately.
+func findIndividually(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch, error) {
 	found, open, denied := make([][]ProviderResult, len(keys)), make([]bool, len(keys)), make([]*DeniedError, len(keys))
 	missing := make([][]string, len(keys))
 	truncated := make([]bool, len(keys))
 	q := selection.BatchQuery(ctx)
 	var budget Budget
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(batchAtOnce)
+	g.SetLimit(batchConcurrency)
 	for n, mh := range keys {
 		g.Go(func() error {
 			var results []ProviderResult
@@ -100,7 +101,7 @@ func oneByOne(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch,
 			var partial *PartialError
 			switch {
 			case full:
-				results, open[n], missing[n] = nil, true, []string{tooMuch}
+				results, open[n], missing[n] = nil, true, []string{tooManyResults}
 			case errors.As(err, &partial):
 				open[n], missing[n] = true, partial.Missing
 			case err != nil && !errors.As(err, &denied[n]):
@@ -122,9 +123,9 @@ func oneByOne(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch,
 	return b, nil
 }
 
-// inOrder returns a copy of the batch with at most one entry per key, in the same order as the given keys. The keys
+// orderedBy returns a copy of the batch with at most one entry per key, in the same order as the given keys. The keys
 // must be distinct.
-func (b Batch) inOrder(keys []multihash.Multihash) Batch {
+func (b Batch) orderedBy(keys []multihash.Multihash) Batch {
 	place := make(map[string]int, len(keys))
 	for n, mh := range keys {
 		place[string(mh)] = n

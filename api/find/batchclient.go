@@ -18,8 +18,8 @@ import (
 // FindBatch looks up several keys in one request. If the server does not support batches, it looks them up
 // individually.
 func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Batch, error) {
-	if c.single.Load() {
-		return oneByOne(ctx, c, keys)
+	if c.noBatches.Load() {
+		return findIndividually(ctx, c, keys)
 	}
 	resp, err := c.post(ctx, keys)
 	var partial *PartialError
@@ -30,8 +30,8 @@ func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Bat
 	case errors.As(err, &partial): // nothing was found, and a backend did not respond
 		return Batch{Unknown: keys, Missing: partial.Missing}, nil
 	case errors.Is(err, errNoBatches):
-		c.single.Store(true)
-		return oneByOne(ctx, c, keys)
+		c.noBatches.Store(true)
+		return findIndividually(ctx, c, keys)
 	default:
 		return Batch{}, err
 	}
@@ -68,7 +68,7 @@ func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Bat
 	if errors.As(partialOf(resp), &partial) {
 		all.Missing = partial.Missing
 	}
-	return all.inOrder(keys), nil
+	return all.orderedBy(keys), nil
 }
 
 // maxReason is the maximum length, in characters, of a denial reason that the client keeps from a batch response. It
@@ -98,7 +98,7 @@ func (c *Client) post(ctx context.Context, keys []multihash.Multihash) (*http.Re
 		return resp, nil
 	}
 	defer resp.Body.Close()
-	if err := refusal(resp); ours || resp.StatusCode >= 500 || resp.StatusCode == http.StatusTooManyRequests {
+	if err := statusError(resp); ours || resp.StatusCode >= 500 || resp.StatusCode == http.StatusTooManyRequests {
 		return nil, err
 	}
 	return nil, errNoBatches

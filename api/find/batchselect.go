@@ -16,9 +16,9 @@ const (
 	// batchFirstLimit is the number of records per key that the first pass of a batch requests. With this limit, even a
 	// full batch of keys with many records stays within maxResults.
 	batchFirstLimit = 64
-	// batchCompleteWithin limits the time that a batch spends on fetching the remaining records of keys that the first
+	// batchRefetchTimeout limits the time that a batch spends on fetching the remaining records of keys that the first
 	// pass truncated.
-	batchCompleteWithin = 5 * time.Second
+	batchRefetchTimeout = 5 * time.Second
 )
 
 // selectBatch looks up keys and applies q to each.
@@ -66,14 +66,14 @@ func (h *handler) selectBatch(ctx context.Context, keys []multihash.Multihash, q
 		if omitted == selection.Truncated {
 			truncated[string(r.Multihash)] = true
 		}
-		// An indexer need not look up a key again if it already has the maximum number of results. A frontend must,
-		// because only the lookup of a single key checks for outdated records.
+		// The key already has the maximum number of results, so an indexer does not look it up again. A frontend still
+		// does, because a batch does not check for outdated records, and the lookup of a single key does.
 		if !h.cfg.Frontend && len(chosen) == q.Max() {
 			delete(incomplete, string(r.Multihash))
 		}
 	}
 	if len(incomplete) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, batchCompleteWithin)
+		ctx, cancel := context.WithTimeout(ctx, batchRefetchTimeout)
 		defer cancel()
 		for _, mh := range b.Truncated {
 			if !incomplete[string(mh)] {
@@ -116,8 +116,8 @@ func (h *handler) selectBatch(ctx context.Context, keys []multihash.Multihash, q
 			}
 		case truncated[string(mh)]:
 			b.Unknown = append(b.Unknown, mh)
-			b.Missing = append(slices.Clip(b.Missing), tooMuch)
+			b.Missing = append(slices.Clip(b.Missing), tooManyResults)
 		}
 	}
-	return b.inOrder(keys), nil
+	return b.orderedBy(keys), nil
 }

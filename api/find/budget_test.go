@@ -62,7 +62,7 @@ func TestAKeyOfWhichTooMuchIsKnownStaysOpenInABatch(t *testing.T) {
 	srv := batchServer(t, &endless{of: testKey(1)}, false)
 	keys := []string{base64.StdEncoding.EncodeToString(testKey(2)), base64.StdEncoding.EncodeToString(testKey(1))}
 	resp, body := postBatch(t, srv.URL+"/multihash", `{"Multihashes":["`+strings.Join(keys, `","`)+`"]}`)
-	if len(body) > 4<<10 || !strings.Contains(body, `"Unknown":["`+keys[1]+`"]`) || resp.Header.Get(HeaderPartial) != tooMuch {
+	if len(body) > 4<<10 || !strings.Contains(body, `"Unknown":["`+keys[1]+`"]`) || resp.Header.Get(HeaderPartial) != tooManyResults {
 		t.Errorf("%v, %d bytes: %.1000s", resp.Header, len(body), body)
 	}
 }

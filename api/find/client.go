@@ -46,12 +46,12 @@ const (
 // The client treats a 404 as "not found" only after it has confirmed that the server implements the find API; see
 // [Client.Identify].
 type Client struct {
-	base   *url.URL
-	http   *http.Client
-	single atomic.Bool // the server does not support batches
-	// The lookups flag is set once the server is confirmed to implement the find API.
-	lookups atomic.Bool
-	line    *lineKeeper // nil if all lookups use HTTP
+	base      *url.URL
+	http      *http.Client
+	noBatches atomic.Bool // the server does not support batches
+	// identified is set once the server is confirmed to implement the find API.
+	identified atomic.Bool
+	line       *lineKeeper // nil if all lookups use HTTP
 	// byHTTP selects the lookups that bypass the multiplexed connection. It may be nil.
 	byHTTP func(context.Context) bool
 }
@@ -106,15 +106,17 @@ func (c *Client) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[Pro
 func (c *Client) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(ProviderResult) bool,
 ) (selection.Omitted, error) {
-	return selected(c.find(ctx, c.sendOnLine(ctx, mh), mh, q, yield))
+	return toSelectResult(c.find(ctx, c.sendOnLine(ctx, mh), mh, q, yield))
 }
 
-// selected converts the return values of Client.find to the return values of Client.Select.
-func selected(omitted selection.Omitted, err error) (selection.Omitted, error) {
+// toSelectResult converts the return values of Client.find to the return values of Client.Select.
+func toSelectResult(omitted selection.Omitted, err error) (selection.Omitted, error) {
 	switch {
 	case errors.Is(err, errStopped):
 		return omitted, nil
-	case errors.Is(err, errTooLong): // the server ignored the query
+	// The response exceeded the size limit, as it can if the server does not apply the query. The results that were
+	// read are valid, so report a truncation instead of an error.
+	case errors.Is(err, errTooLong):
 		return selection.Truncated, nil
 	}
 	return omitted, err
@@ -129,13 +131,13 @@ var errTooLong = fmt.Errorf("%w: over %d bytes", ErrMalformed, maxFindBytes)
 // errStopped aborts the reading of a response when the consumer stops iterating.
 var errStopped = errors.New("consumer stopped")
 
-// find passes each result to the callback, until the callback returns false. The parameter sent is a lookup that was
-// already started on the multiplexed connection, or nil to use HTTP.
+// find passes each result to the callback, until the callback returns false. inFlight is a lookup that was already
+// started on the multiplexed connection, or nil to use HTTP.
 func (c *Client) find(
-	ctx context.Context, sent *lineLookup, mh multihash.Multihash, q selection.Query, emit func(ProviderResult) bool,
+	ctx context.Context, inFlight *lineLookup, mh multihash.Multihash, q selection.Query, emit func(ProviderResult) bool,
 ) (selection.Omitted, error) {
-	if sent != nil {
-		results, err := sent.finish(ctx)
+	if inFlight != nil {
+		results, err := inFlight.finish(ctx)
 		if err == nil {
 			for _, r := range results {
 				if !emit(r) {
@@ -161,8 +163,8 @@ func (c *Client) find(
 	defer resp.Body.Close()
 	if resp.StatusCode == http.StatusOK {
 		err = c.readResults(resp, mh, emit)
-	} else if err = refusal(resp); errors.Is(err, ErrNotFound) {
-		err = c.nothingKnown(ctx)
+	} else if err = statusError(resp); errors.Is(err, ErrNotFound) {
+		err = c.confirmMiss(ctx)
 	}
 	switch {
 	case resp.Header.Get(HeaderLeftOut) != "", resp.Trailer.Get(HeaderLeftOut) != "":
@@ -220,7 +222,7 @@ func readLines(body io.Reader, take func(ProviderResult) error) error {
 			if limited.N == 0 {
 				return errTooLong
 			}
-			return cutOff(lines.Err(), fmt.Errorf("%w: %w", ErrMalformed, err))
+			return preferReadError(lines.Err(), fmt.Errorf("%w: %w", ErrMalformed, err))
 		}
 		if err := take(r); err != nil {
 			return err
@@ -232,16 +234,16 @@ func readLines(body io.Reader, take func(ProviderResult) error) error {
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
 		return fmt.Errorf("%w: %w", ErrMalformed, lines.Err())
 	}
-	return cutOff(lines.Err(), nil)
+	return preferReadError(lines.Err(), nil)
 }
 
-// cutOff returns readErr wrapped in ErrUnavailable. If readErr is nil, it returns its second argument, which is a
-// decoding error or nil. A read error takes precedence because it is the likely cause of any decoding error.
-func cutOff(readErr, otherwise error) error {
+// preferReadError returns readErr wrapped in ErrUnavailable. If readErr is nil, it returns decodeErr, which may also be
+// nil. A read error takes precedence because it is the likely cause of any decoding error.
+func preferReadError(readErr, decodeErr error) error {
 	if readErr != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, readErr)
 	}
-	return otherwise
+	return decodeErr
 }
 
 // Providers returns all providers that the server knows.
@@ -259,7 +261,7 @@ func (c *Client) Provider(ctx context.Context, id peer.ID) (*ProviderInfo, error
 	var info ProviderInfo
 	err := c.getJSON(ctx, maxRecordBytes, &info, "providers", id.String())
 	if errors.Is(err, ErrNotFound) {
-		err = cmp.Or(c.nothingKnown(ctx), err)
+		err = cmp.Or(c.confirmMiss(ctx), err)
 	}
 	if info.AddrInfo.ID == "" {
 		return nil, err
@@ -295,7 +297,7 @@ func readJSON(body io.Reader, limit int64, v any) error {
 		return fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
 	if err != nil {
-		return cutOff(err, nil)
+		return preferReadError(err, nil)
 	}
 	if err := json.Unmarshal(b, v); err != nil {
 		return fmt.Errorf("%w: %w", ErrMalformed, err)
@@ -318,7 +320,7 @@ func (c *Client) get(ctx context.Context, accept string, path ...string) (*http.
 		return resp, nil
 	}
 	defer resp.Body.Close()
-	return nil, refusal(resp)
+	return nil, statusError(resp)
 }
 
 // newRequest returns a request for a path below the base URL. A non-nil body is sent as JSON.
@@ -341,15 +343,15 @@ func (c *Client) send(req *http.Request) (*http.Response, error) {
 	resp, err := c.http.Do(req)
 	if err != nil {
 		if req.Context().Err() == nil {
-			c.lookups.Store(false)
+			c.identified.Store(false)
 		}
 		return nil, &requestError{kind: ErrUnavailable, err: err}
 	}
 	return resp, nil
 }
 
-// refusal returns the error for a response whose status is not 200.
-func refusal(resp *http.Response) error {
+// statusError returns the error for a response whose status is not 200.
+func statusError(resp *http.Response) error {
 	status := api.ReadStatusError(resp)
 	// Drain a short body so that the connection can be reused.
 	_, _ = io.CopyN(io.Discard, resp.Body, 4<<10)
@@ -378,8 +380,7 @@ func partialOf(resp *http.Response) error {
 	return &PartialError{Missing: names}
 }
 
-// requestError has the message of its err field. errors.Is matches it with both that error and the error in its kind
-// field.
+// requestError wraps an error and keeps its message, but also matches a sentinel error such as ErrUnavailable.
 type requestError struct{ kind, err error }
 
 func (e *requestError) Error() string   { return e.err.Error() }
@@ -390,8 +391,8 @@ func (e *requestError) Unwrap() []error { return []error{e.kind, e.err} }
 var ErrNoLookups = errors.New(
 	"that server does not serve lookups: give the URL of an indexer's or frontend's find API, without /cid or /routing/v1")
 
-// identifyWithin is the timeout of the probe that Identify sends.
-const identifyWithin = 2 * time.Second
+// identifyTimeout is the timeout of the probe that Identify sends.
+const identifyTimeout = 2 * time.Second
 
 // Identify probes a server with an invalid key and an unsupported Accept type. Signpost and indexstar respond with 400,
 // and storetheindex responds with a 406 that lists its media types. Other servers do not know the path. Sending the
@@ -405,10 +406,10 @@ const (
 // if the check is inconclusive. Success is cached until the server becomes unreachable, because a different server may
 // then take over the address.
 func (c *Client) Identify(ctx context.Context) error {
-	if c.lookups.Load() {
+	if c.identified.Load() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, identifyWithin)
+	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
 	resp, err := c.get(ctx, notAForm, "multihash", notAMultihash)
 	if err == nil {
@@ -416,7 +417,7 @@ func (c *Client) Identify(ctx context.Context) error {
 	}
 	switch status := fetch.StatusOf(err); {
 	case status == http.StatusBadRequest, status == http.StatusNotAcceptable && strings.Contains(err.Error(), api.MediaNDJSON):
-		c.lookups.Store(true)
+		c.identified.Store(true)
 		return nil
 	case status == 0 || status >= 500 || status == http.StatusTooManyRequests:
 		return err
@@ -424,9 +425,9 @@ func (c *Client) Identify(ctx context.Context) error {
 	return fmt.Errorf("%s: %w", c, ErrNoLookups)
 }
 
-// nothingKnown interprets a 404 response to a lookup. It returns nil if the server implements the find API, in which
+// confirmMiss interprets a 404 response to a lookup. It returns nil if the server implements the find API, in which
 // case the 404 is a real miss. Otherwise it returns an error that matches ErrUnavailable.
-func (c *Client) nothingKnown(ctx context.Context) error {
+func (c *Client) confirmMiss(ctx context.Context) error {
 	if err := c.Identify(ctx); err != nil {
 		return &requestError{kind: ErrUnavailable, err: err}
 	}

@@ -84,15 +84,15 @@ func NewHandler(f Finder, cfg Config) http.Handler {
 	h := &handler{
 		finder:         f,
 		cfg:            cfg,
-		size:           memo.Last[struct{}, *pageSize]{Age: sizeFor},
+		size:           memo.Last[struct{}, *pageSize]{Age: statsLifetime},
 		log:            cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
 		metrics:        newHandlerMetrics(cfg.Registerer),
 		lines:          make(chan struct{}, maxLines),
 		anonymousLines: make(chan struct{}, maxAnonymousLines),
 	}
 	h.answers.Finder = f
-	h.answers.Inconclusive = &PartialError{Missing: []string{tooMuch}}
-	h.answers.Note = h.note
+	h.answers.Inconclusive = &PartialError{Missing: []string{tooManyResults}}
+	h.answers.Note = h.recordOutcome
 	if cfg.Frontend {
 		h.answers.Merge = Merge
 	}
@@ -168,7 +168,7 @@ func (h *handler) serveMultihash(w http.ResponseWriter, r *http.Request) {
 	if !h.findMethod(w, r) {
 		return
 	}
-	mh, err := requested(strings.TrimPrefix(r.URL.Path, multihashPath), ParseMultihash)
+	mh, err := parseRequestKey(strings.TrimPrefix(r.URL.Path, multihashPath), ParseMultihash)
 	if err != nil {
 		prefix := "find: "
 		if h.cfg.Frontend {
@@ -233,7 +233,7 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request) {
 	if infos == nil {
 		infos = []ProviderInfo{}
 	}
-	h.answerKnown(w, r, infos, len(infos) > 0, err)
+	h.writeJSONResult(w, r, infos, len(infos) > 0, err)
 }
 
 // serveProvider handles GET /providers/{peer ID}.
@@ -251,7 +251,7 @@ func (h *handler) serveProvider(w http.ResponseWriter, r *http.Request) {
 		api.Error(w, http.StatusNotFound, "provider not found")
 		return
 	}
-	h.answerKnown(w, r, info, info != nil, err)
+	h.writeJSONResult(w, r, info, info != nil, err)
 }
 
 // serveStats handles GET /stats.
@@ -260,16 +260,16 @@ func (h *handler) serveStats(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	stats, err := h.finder.Stats(r.Context())
-	h.answerKnown(w, r, stats, stats != Stats{}, err)
+	h.writeJSONResult(w, r, stats, stats != Stats{}, err)
 }
 
-// answerKnown writes v as JSON, or an error response if err is not nil. As an exception, if err is a *PartialError and
-// the Boolean argument says that v holds data, answerKnown writes v and marks the response as partial.
-func (h *handler) answerKnown(w http.ResponseWriter, r *http.Request, v any, some bool, err error) {
+// writeJSONResult writes v as JSON, or an error response if err is not nil. As an exception, if err is a *PartialError
+// and hasData is true, writeJSONResult writes v and marks the response as partial.
+func (h *handler) writeJSONResult(w http.ResponseWriter, r *http.Request, v any, hasData bool, err error) {
 	var partial *PartialError
 	switch {
 	case err == nil:
-	case errors.As(err, &partial) && some:
+	case errors.As(err, &partial) && hasData:
 		h.markPartial(w, partial)
 	default:
 		h.fail(w, r, err)
@@ -356,11 +356,11 @@ func (h *handler) serveRest(w http.ResponseWriter, r *http.Request) {
 
 // fail writes the error response for a request that has no usable results.
 func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
-	h.note(r, answer.Refuse(w, err, h.cfg.CachePolicy), err)
+	h.recordOutcome(r, answer.Refuse(w, err, h.cfg.CachePolicy), err)
 }
 
-// note counts the outcome of a request and logs failures of this node. A client disconnect is not a failure.
-func (h *handler) note(r *http.Request, outcome string, err error) {
+// recordOutcome counts the outcome of a request and logs failures of this node. A client disconnect is not a failure.
+func (h *handler) recordOutcome(r *http.Request, outcome string, err error) {
 	switch outcome {
 	case "denied":
 		h.metrics.denied.Inc()

@@ -384,7 +384,7 @@ func TestFrontPageIsBounded(t *testing.T) {
 		results = append(results, result("a", bitswap, peer.AddrInfo{ID: peer.ID(testKey(n)), Addrs: provider.Addrs}))
 	}
 	a := pageAnswer{CID: cid.MustParse(exampleCID)}
-	a.list(results, nil)
+	a.setResults(results, nil)
 	if len(a.Rows) != maxPageResults || a.LeftOut != 900 || a.Heading != "1,000 providers: 1,000 by Bitswap" {
 		t.Errorf("%q: %d rows, %d left out", a.Heading, len(a.Rows), a.LeftOut)
 	}

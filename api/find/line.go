@@ -68,11 +68,11 @@ func (r *ProviderResult) appendBinary(b []byte) []byte {
 	return appendBinaryPosition(b, r.Position)
 }
 
-// lineReader decodes the format that appendBinary writes. After an error, the field bad is set and all reads return
-// zero values.
+// lineReader decodes the format that appendBinary writes. After an error, it sets its invalid flag, and all reads
+// return zero values.
 type lineReader struct {
-	b   []byte
-	bad bool
+	b       []byte
+	invalid bool
 }
 
 // number reads a count or a length. It rejects values above the number of remaining bytes, because each counted item
@@ -80,7 +80,7 @@ type lineReader struct {
 func (r *lineReader) number() int {
 	v, n := binary.Uvarint(r.b)
 	if n <= 0 || v > uint64(len(r.b)-n) {
-		r.b, r.bad = nil, true
+		r.b, r.invalid = nil, true
 		return 0
 	}
 	r.b = r.b[n:]
@@ -116,24 +116,24 @@ func readBinary(b []byte) ([]ProviderResult, error) {
 		}
 		p.Position = r.position()
 		results = append(results, p)
-		if r.bad || len(results) > maxResults {
+		if r.invalid || len(results) > maxResults {
 			break
 		}
 	}
-	if r.bad {
+	if r.invalid {
 		return nil, fmt.Errorf("%w: an answer of %d bytes", ErrMalformed, len(b))
 	}
 	return results, nil
 }
 
-// readProviders caches decoded providers, because most answers contain the same few providers. The cache key is the
+// providerCache caches decoded providers, because most answers contain the same few providers. The cache key is the
 // provider's encoding. Encodings longer than 512 bytes are not cached.
-var readProviders, _ = lru.New[string, *peer.AddrInfo](4096) // fails only if the size is below 1
+var providerCache, _ = lru.New[string, *peer.AddrInfo](4096) // fails only if the size is below 1
 
 // readProvider decodes a provider's ID and address list.
 func readProvider(rawID, addrs []byte) (*peer.AddrInfo, error) {
 	key := string(appendBytes(appendBytes(make([]byte, 0, 512), rawID), addrs))
-	if info, ok := readProviders.Get(key); ok {
+	if info, ok := providerCache.Get(key); ok {
 		return info, nil
 	}
 	id, err := peer.IDFromBytes(rawID)
@@ -147,8 +147,8 @@ func readProvider(rawID, addrs []byte) (*peer.AddrInfo, error) {
 			info.Addrs = append(info.Addrs, a)
 		}
 	}
-	if !r.bad && len(key) <= 512 {
-		readProviders.Add(key, info)
+	if !r.invalid && len(key) <= 512 {
+		providerCache.Add(key, info)
 	}
 	return info, nil
 }

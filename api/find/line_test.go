@@ -421,7 +421,7 @@ type onDisk struct {
 }
 
 func (d *onDisk) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[ProviderResult, error] {
-	<-time.After(2 * lineSlow)
+	<-time.After(2 * slowBatch)
 	if string(mh) == string(d.stuck) {
 		close(d.began)
 		<-d.release
@@ -472,7 +472,7 @@ func TestFindsAreReadWholeAndWithoutWaitingForMore(t *testing.T) {
 		late := bytes.NewReader(line[cut:])
 		r := bufio.NewReader(io.MultiReader(bytes.NewReader(line[:cut]), late))
 		for at := 0; at < len(line); {
-			finds, err := readFinds(r, 3)
+			finds, err := readRequests(r, 3)
 			first, _ := slices.BinarySearch(ends, at+1)
 			last, whole := slices.BinarySearch(ends, at+len(finds))
 			if err != nil || !whole || last < first || last-first >= 3 || !bytes.Equal(finds, line[at:ends[last]]) {

@@ -110,10 +110,9 @@ func (k *lineKeeper) dial(silent *line) {
 	k.now = l
 }
 
-// open requests a multiplexed connection. The parameter fresh is true when an unresponsive connection is being
-// replaced. In that case open discards the idle HTTP connections to the server instead of using one, because the
-// network has probably dropped them too.
-func (k *lineKeeper) open(fresh bool) (*line, error) {
+// open requests a multiplexed connection. If it is replacing an unresponsive connection, it discards the idle HTTP
+// connections to the server instead of using one, because the network has probably dropped them too.
+func (k *lineKeeper) open(replacing bool) (*line, error) {
 	req, err := http.NewRequest(http.MethodGet, k.c.base.JoinPath(linePath).String(), nil)
 	if err != nil {
 		return nil, err
@@ -127,7 +126,7 @@ func (k *lineKeeper) open(fresh bool) (*line, error) {
 	var socket net.Conn
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
 		socket = got.Conn
-		if fresh && got.WasIdle {
+		if replacing && got.WasIdle {
 			deadconn.Discard(got)
 		}
 	}})
@@ -179,7 +178,7 @@ type line struct {
 	mu      sync.Mutex
 	next    uint32
 	waiting map[uint32]*lineLookup // pending lookups by ID
-	nudging bool                   // a call to nudge is scheduled
+	nudging bool                   // a timer will wake the pending lookups (see line.nudge)
 	over    bool
 
 	heard      bool // an answer has arrived since the monitor's last tick
@@ -240,9 +239,9 @@ func (l *line) giveUp(id uint32) {
 	delete(l.waiting, id)
 }
 
-// expect assigns a request ID to the lookup p, and registers p to receive the answer. It returns false if the
+// register assigns a request ID to the lookup p, and registers p to receive the answer. It returns false if the
 // connection has ended.
-func (l *line) expect(p *lineLookup) bool {
+func (l *line) register(p *lineLookup) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.over {

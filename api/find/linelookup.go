@@ -50,7 +50,7 @@ type lineLookup struct {
 	line    *line
 	id      uint32
 	leads   bool
-	started time.Time // zero if Elapsed will not be called
+	started time.Time // zero if the caller does not measure the lookup's duration
 	// The signals channel receives true once the outcome is known. It receives false when the lookup is slow and should
 	// start to watch its context (see line.nudge). Its buffer has room for both values.
 	signals chan bool
@@ -71,7 +71,7 @@ func (l *line) start(mh multihash.Multihash, now time.Time) *lineLookup {
 		return nil
 	}
 	p := &lineLookup{line: l, started: now, signals: make(chan bool, 2)}
-	if !l.expect(p) {
+	if !l.register(p) {
 		return nil
 	}
 	head := binary.BigEndian.AppendUint32(make([]byte, 0, 64), p.id)
@@ -126,7 +126,7 @@ func (p *lineLookup) Elapsed() time.Duration {
 func (p *lineLookup) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(ProviderResult) bool,
 ) (selection.Omitted, error) {
-	return selected(p.client.find(ctx, p, mh, q, yield))
+	return toSelectResult(p.client.find(ctx, p, mh, q, yield))
 }
 
 // finish waits for the answer until ctx ends. If it fails for any reason other than the end of ctx, the caller must

@@ -21,17 +21,17 @@ import (
 )
 
 const (
-	maxLines    = 1024 // maximum number of open multiplexed connections
-	maxOnLine   = 128  // maximum number of workers per connection
-	maxTogether = 16   // maximum number of lookups in a batch, which is answered with one write
-	lineIdle    = 2 * time.Minute
-	workerIdle  = time.Second // a worker exits after being idle for this long
+	maxLines       = 1024 // maximum number of open multiplexed connections
+	maxLineWorkers = 128  // maximum number of workers per connection
+	maxLineBatch   = 16   // maximum number of lookups in a batch, which is answered with one write
+	lineIdle       = 2 * time.Minute
+	workerIdle     = time.Second // a worker exits after being idle for this long
 	// The goroutine that reads a connection normally answers lookups itself (inline). If two consecutive inline batches
-	// each take longer than lineSlow, the store is probably reading from disk. The next lookups are then passed to
-	// workers one at a time, and lineAside is their number. One slow batch is not enough evidence, because the process
-	// may just have been descheduled.
-	lineSlow  = time.Millisecond
-	lineAside = 256
+	// each take longer than slowBatch, the store is probably reading from disk. The goroutine then passes a fixed
+	// number of lookups (offloadedLookups) to workers, one at a time. One slow batch is not enough evidence, because
+	// the process may just have been descheduled.
+	slowBatch        = time.Millisecond
+	offloadedLookups = 256
 	// maxAnonymousLines is the maximum number of open multiplexed connections from clients without the token. All these
 	// connections together run fewer concurrent lookups than a listener allows over HTTP. maxAnonymousBacklog limits
 	// the bytes queued for each such connection, in place of maxLineBacklog.
@@ -77,7 +77,7 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 		conn:      conn,
 		anonymous: anonymous,
 		work:      make(chan []byte),
-		workers:   make(chan struct{}, maxOnLine),
+		workers:   make(chan struct{}, maxLineWorkers),
 		outbox:    outbox{to: conn, maxBacklog: backlog},
 	}
 	l.send([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + lineProtocol + "\r\n\r\n"))
@@ -127,22 +127,22 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 	ctx = context.WithoutCancel(ctx)
 	defer l.finds.Wait()
 	defer close(l.work)
-	aside := 0    // number of upcoming lookups that must go to workers
-	slow := false // the previous inline batch took longer than lineSlow
+	toOffload := 0 // number of upcoming lookups that must go to workers
+	slow := false  // the previous inline batch took longer than slowBatch
 	for {
 		timeout := lineIdle
 		if l.heartbeats.Load() {
 			timeout = heartbeatTimeout
 		}
 		_ = l.conn.SetReadDeadline(time.Now().Add(timeout))
-		if ended.Err() != nil { // the call above may have overwritten the shutdown deadline
+		if ended.Err() != nil { // setting the read deadline may have overwritten the deadline that shutdown set
 			_ = l.conn.SetReadDeadline(time.Unix(1, 0))
 		}
-		most := maxTogether
-		if aside > 0 {
+		most := maxLineBatch
+		if toOffload > 0 {
 			most = 1
 		}
-		finds, err := readFinds(r, most)
+		finds, err := readRequests(r, most)
 		if err != nil || l.anonymous && !l.h.allowsAnonymousLines() {
 			return
 		}
@@ -150,8 +150,8 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 			l.answer(ctx, finds)
 			continue
 		}
-		if aside > 0 || r.Buffered() > 0 {
-			aside = max(aside-1, 0)
+		if toOffload > 0 || r.Buffered() > 0 {
+			toOffload = max(toOffload-1, 0)
 			select {
 			case l.work <- finds:
 				continue
@@ -168,9 +168,9 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 		start := time.Now()
 		l.answer(ctx, finds)
 		before := slow
-		slow = time.Since(start) > lineSlow
+		slow = time.Since(start) > slowBatch
 		if slow && before {
-			aside = lineAside
+			toOffload = offloadedLookups
 		}
 	}
 }
@@ -190,11 +190,11 @@ func (l *servedLine) worker(ctx context.Context, finds []byte) {
 	}
 }
 
-// readFinds blocks until one request arrives. It returns the raw frames of that request and of any complete requests
-// that are buffered after it. The parameter most limits the total number of requests.
-func readFinds(r *bufio.Reader, most int) ([]byte, error) {
+// readRequests blocks until one request arrives. It returns the raw frames of that request and of any complete requests
+// that are buffered after it. It returns at most limit requests.
+func readRequests(r *bufio.Reader, limit int) ([]byte, error) {
 	end := 0
-	for n := 0; n < most && (n == 0 || r.Buffered() >= end+findHeader); n++ {
+	for n := 0; n < limit && (n == 0 || r.Buffered() >= end+findHeader); n++ {
 		b, err := r.Peek(end + findHeader)
 		if err != nil {
 			return nil, err
@@ -213,11 +213,11 @@ func readFinds(r *bufio.Reader, most int) ([]byte, error) {
 	return finds, err
 }
 
-var answerBuffers = sync.Pool{New: func() any { return new([maxTogether * 256]byte) }}
+var answerBuffers = sync.Pool{New: func() any { return new([maxLineBatch * 256]byte) }}
 
-// answer responds to the lookups and heartbeats that readFinds returned, with one write if the answers are short.
+// answer responds to the lookups and heartbeats that readRequests returned, with one write if the answers are short.
 func (l *servedLine) answer(ctx context.Context, finds []byte) {
-	buffer := answerBuffers.Get().(*[maxTogether * 256]byte)
+	buffer := answerBuffers.Get().(*[maxLineBatch * 256]byte)
 	defer answerBuffers.Put(buffer)
 	b := buffer[:0]
 	for len(finds) > 0 {
@@ -227,7 +227,7 @@ func (l *servedLine) answer(ctx context.Context, finds []byte) {
 			b = l.h.appendAnswer(ctx, b, id, finds[findHeader:end:end])
 		} else {
 			l.heartbeats.Store(true)
-			b = lineAnswer(b, id, kindByHTTP)
+			b = appendAnswerHeader(b, id, kindByHTTP)
 		}
 		finds = finds[end:]
 		if len(b) > maxLineAnswer || len(finds) == 0 {
@@ -240,7 +240,7 @@ func (l *servedLine) answer(ctx context.Context, finds []byte) {
 // appendAnswer performs one lookup and appends its answer frame to the given buffer.
 func (h *handler) appendAnswer(ctx context.Context, before []byte, id uint32, key []byte) (b []byte) {
 	defer observe(h.metrics.line, time.Now())
-	byHTTP := func() []byte { return lineAnswer(before, id, kindByHTTP) }
+	byHTTP := func() []byte { return appendAnswerHeader(before, id, kindByHTTP) }
 	defer func() {
 		if v := recover(); v != nil {
 			h.log.Error("find panicked", "panic", v, "stack", string(debug.Stack()))
@@ -251,7 +251,7 @@ func (h *handler) appendAnswer(ctx context.Context, before []byte, id uint32, ke
 	if err != nil {
 		return byHTTP()
 	}
-	answer, results := lineAnswer(before, id, kindResults), 0
+	answer, results := appendAnswerHeader(before, id, kindResults), 0
 	fits := true
 	query := selection.Query{Limit: maxLineResults, AllOrNothing: true}
 	omitted, err := selection.From(ctx, h.finder, mh, query, func(r ProviderResult) bool {
@@ -272,8 +272,8 @@ func (h *handler) appendAnswer(ctx context.Context, before []byte, id uint32, ke
 	return b
 }
 
-// lineAnswer appends an answer header with a payload length of 0.
-func lineAnswer(b []byte, id uint32, kind byte) []byte {
+// appendAnswerHeader appends an answer header with a payload length of 0.
+func appendAnswerHeader(b []byte, id uint32, kind byte) []byte {
 	b = binary.BigEndian.AppendUint32(b, id)
 	return append(b, 0, 0, 0, 0, kind)
 }

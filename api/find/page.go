@@ -126,20 +126,20 @@ func (h *handler) search(ctx context.Context, query string, size *pageSize) (*pa
 		a.truncated = true
 	}
 	if found.Err != nil {
-		return a, h.incomplete(a, found.Err, results, size)
+		return a, h.describeFailure(a, found.Err, results, size)
 	}
 	a.Took = text.Took(time.Since(start))
 	if len(results) == 0 {
 		a.Heading, a.Mood, a.Nowhere = "No provider is known", "idle", true
 		return a, http.StatusNotFound
 	}
-	a.list(results, size)
+	a.setResults(results, size)
 	return a, http.StatusOK
 }
 
-// incomplete handles a search that ended with an error. It fills in the pageAnswer with a description of the error, or
-// with the partial results, and returns the HTTP status.
-func (h *handler) incomplete(a *pageAnswer, err error, results []ProviderResult, size *pageSize) int {
+// describeFailure handles a search that ended with an error. It fills in the pageAnswer with a description of the
+// error, or with the partial results, and returns the HTTP status.
+func (h *handler) describeFailure(a *pageAnswer, err error, results []ProviderResult, size *pageSize) int {
 	var denied *DeniedError
 	var partial *PartialError
 	switch {
@@ -149,12 +149,12 @@ func (h *handler) incomplete(a *pageAnswer, err error, results []ProviderResult,
 		a.Text = "The operator of this server has blocked lookups of this content. Reason: " + cmp.Or(denied.Reason, "none given") + "."
 		return http.StatusGone
 	case errors.As(err, &partial) && len(results) > 0:
-		a.Partial = "There may be more providers: " + missing(partial) + "."
-		a.list(results, size)
+		a.Partial = "There may be more providers: " + describeMissing(partial) + "."
+		a.setResults(results, size)
 		return http.StatusOK
 	case errors.Is(err, ErrUnavailable):
 		a.Heading, a.Mood, a.Retry = "Inconclusive", "warn", true
-		a.Text = "No provider was found, but " + missing(partial) + ". Try again in a few seconds."
+		a.Text = "No provider was found, but " + describeMissing(partial) + ". Try again in a few seconds."
 		return http.StatusServiceUnavailable
 	}
 	a.Heading, a.Mood, a.Retry = "Server error", "bad", true
@@ -162,36 +162,36 @@ func (h *handler) incomplete(a *pageAnswer, err error, results []ProviderResult,
 	return http.StatusInternalServerError
 }
 
-// missing describes how many indexers did not respond. It omits their names because the page is public.
-func missing(partial *PartialError) string {
+// describeMissing describes how many indexers did not respond. It omits their names because the page is public.
+func describeMissing(partial *PartialError) string {
 	if partial == nil || len(partial.Missing) < 2 {
 		return "an indexer that may know more did not answer"
 	}
 	return humanize.Comma(int64(len(partial.Missing))) + " indexers that may know more did not answer"
 }
 
-// list fills in the heading and the provider rows from results.
-func (a *pageAnswer) list(results []ProviderResult, size *pageSize) {
+// setResults fills in the heading and the provider rows from results.
+func (a *pageAnswer) setResults(results []ProviderResult, size *pageSize) {
 	var advertised map[peer.ID]time.Time
 	if size != nil {
 		advertised = size.advertised
 	}
 	rows := pageRows(a.CID, results, advertised)
 	if a.truncated {
-		// A truncated answer takes records from the providers in round-robin order. A provider can therefore have more
-		// records only if its count is within one of the highest count.
+		// Find the highest record count of any provider. A truncated answer takes records from the providers in
+		// round-robin order, so only providers within one of this count can have lost records.
 		most := slices.MaxFunc(rows, func(a, b pageRow) int { return a.records - b.records }).records
 		for i := range rows {
 			rows[i].atLeast = rows[i].records >= most-1
 		}
 	}
-	a.Heading = text.Count(len(rows), "provider") + offers(rows)
+	a.Heading = text.Count(len(rows), "provider") + summarizeProtocols(rows)
 	a.Rows = rows[:min(len(rows), maxPageResults)]
 	a.LeftOut = len(rows) - len(a.Rows)
 }
 
-// offers summarizes the number of providers per protocol, most common protocol first.
-func offers(rows []pageRow) string {
+// summarizeProtocols summarizes the number of providers per protocol, most common protocol first.
+func summarizeProtocols(rows []pageRow) string {
 	counts := make(map[string]int)
 	for _, row := range rows {
 		for _, word := range row.Protocols {
@@ -269,7 +269,7 @@ func pageRows(c cid.Cid, results []ProviderResult, advertised map[peer.ID]time.T
 			rows = append(rows, newPageRow(r.Provider, advertised[r.Provider.ID]))
 		}
 		rows[n].records++
-		rows[n].serves(c, r)
+		rows[n].addProtocols(c, r)
 	}
 	return rows
 }
@@ -289,8 +289,8 @@ func newPageRow(info *peer.AddrInfo, advertised time.Time) pageRow {
 	return row
 }
 
-// serves adds to the row the retrieval protocols that the metadata of the result r lists.
-func (row *pageRow) serves(c cid.Cid, r ProviderResult) {
+// addProtocols adds to the row the retrieval protocols that the metadata of the result r lists.
+func (row *pageRow) addProtocols(c cid.Cid, r ProviderResult) {
 	records, _ := metadata.Parse(r.Metadata)
 	for _, record := range records {
 		word, known := protocolWords[record.Code]
@@ -323,11 +323,11 @@ func gatewayURL(c cid.Cid, addrs []multiaddr.Multiaddr) string {
 	return u.String()
 }
 
-// The search page is public, so the index statistics that it shows are cached. sizeFor is the cache lifetime, and
-// sizeWithin is the timeout for refreshing the statistics.
+// The search page is public, so the index statistics that it shows are cached. statsLifetime is the cache lifetime, and
+// statsTimeout is the timeout for refreshing the statistics.
 const (
-	sizeFor    = 10 * time.Second
-	sizeWithin = time.Second
+	statsLifetime = 10 * time.Second
+	statsTimeout  = time.Second
 )
 
 // pageSize describes the size and freshness of the index. Unknown values are empty.
@@ -342,7 +342,7 @@ type pageSize struct {
 
 // askSize queries f for the index statistics. It returns nil on any error other than a partial result.
 func askSize(ctx context.Context, f Finder) *pageSize {
-	ctx, cancel := context.WithTimeout(ctx, sizeWithin)
+	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
 	var infos []ProviderInfo
 	var infosErr error

@@ -108,14 +108,14 @@ func appendBinaryPosition(b []byte, p Position) []byte {
 func (r *lineReader) position() (p Position) {
 	h, n := binary.Uvarint(r.b)
 	if n <= 0 || h == 1 || h > 1 && len(r.b)-n < len(p.Chain) {
-		r.b, r.bad = nil, true
+		r.b, r.invalid = nil, true
 		return p
 	}
 	r.b = r.b[n:]
 	if h > 1 {
 		p.Height, p.Extended = h>>1, h&1 != 0
 		r.b = r.b[copy(p.Chain[:], r.b):]
-		r.bad = r.bad || !p.isKnown()
+		r.invalid = r.invalid || !p.isKnown()
 	}
 	return p
 }

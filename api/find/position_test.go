@@ -91,7 +91,7 @@ func TestOddPositionsAreNone(t *testing.T) {
 	}
 	for _, b := range [][]byte{{}, {1}, {2, 1, 2}, append([]byte{2}, make([]byte, 16)...), {0xff}} {
 		r := &lineReader{b: b}
-		if p := r.position(); !r.bad {
+		if p := r.position(); !r.invalid {
 			t.Errorf("%v: %+v", b, p)
 		}
 	}

@@ -54,8 +54,8 @@ func ParseMultihash(s string) (multihash.Multihash, error) {
 	return nil, errBadMultihash
 }
 
-// copied matches text that was pasted with surrounding quotes or angle brackets, or with trailing punctuation.
-var copied = regexp.MustCompile("^[\"'`<](.+)[\"'`>][,;.]?$|^([^/]+)[,;.]$")
+// pastedText matches text that was pasted with surrounding quotes or angle brackets, or with trailing punctuation.
+var pastedText = regexp.MustCompile("^[\"'`<](.+)[\"'`>][,;.]?$|^([^/]+)[,;.]$")
 
 // ParseCID extracts a CID from user input. It ignores surrounding spaces, quotes and angle brackets, and accepts these
 // forms:
@@ -70,7 +70,7 @@ var copied = regexp.MustCompile("^[\"'`<](.+)[\"'`>][,;.]?$|^([^/]+)[,;.]$")
 // else, such as a peer ID, the error explains that.
 func ParseCID(s string) (c cid.Cid, below string, err error) {
 	key := strings.TrimSpace(s)
-	if inner := copied.FindStringSubmatch(key); inner != nil {
+	if inner := pastedText.FindStringSubmatch(key); inner != nil {
 		key = strings.TrimSpace(inner[1] + inner[2])
 	}
 	if c, err = readKey(key); errors.Is(err, errNoKey) {
@@ -193,7 +193,7 @@ func decodeCID(s string) (cid.Cid, error) {
 
 // requestedCID parses the CID in a request and returns its multihash.
 func requestedCID(s string) (multihash.Multihash, error) {
-	return requested(s, func(s string) (multihash.Multihash, error) {
+	return parseRequestKey(s, func(s string) (multihash.Multihash, error) {
 		c, err := decodeCID(s)
 		if err != nil {
 			return nil, err
@@ -202,12 +202,12 @@ func requestedCID(s string) (multihash.Multihash, error) {
 	})
 }
 
-// requested parses the key in a request. It tries these steps in order:
+// parseRequestKey parses the key in a request. It tries these steps in order:
 //
 //   - the given parser, which handles the format that programs send;
 //   - ParseCID, which handles pasted input;
 //   - the given parser on the last path element only, as the reference implementation does.
-func requested(s string, read func(string) (multihash.Multihash, error)) (multihash.Multihash, error) {
+func parseRequestKey(s string, read func(string) (multihash.Multihash, error)) (multihash.Multihash, error) {
 	if mh, err := read(s); err == nil {
 		return mh, nil
 	}

@@ -19,10 +19,10 @@ import (
 
 const (
 	poolPath = "/signpost/v1/pool"
-	// poolWithin is the timeout for requesting the pool's members from an assigner. holdingsWithin is the timeout for
+	// poolTimeout is the timeout for requesting the pool's members from an assigner. holdingsTimeout is the timeout for
 	// requesting which content the indexers store.
-	poolWithin     = 5 * time.Second
-	holdingsWithin = 2 * time.Second
+	poolTimeout     = 5 * time.Second
+	holdingsTimeout = 2 * time.Second
 	// Size limits of an assigner's responses.
 	maxPoolBytes     = 16 << 20
 	maxHoldingsBytes = 64 << 20
@@ -38,19 +38,19 @@ type assignerLink struct {
 	// address may since have been given to an assigner of another pool. If the field is empty, any assigner is
 	// accepted.
 	identity string
-	named    time.Time          // when a discovered assigner was last listed; used only by assignerSet.discover
+	listedAt time.Time          // when a discovered assigner was last listed; used only by assignerSet.discover
 	stop     context.CancelFunc // ends the polling; nil until it has started
 
-	last atomic.Pointer[assignerState]
-	held atomic.Pointer[[]fanout.Holdings] // nil if the last request failed
+	last         atomic.Pointer[assignerState]
+	lastHoldings atomic.Pointer[[]fanout.Holdings] // nil if the last request failed
 }
 
 // assignerState is the result of polling one assigner. The zero value means that it has not been polled.
 type assignerState struct {
-	err   error         // error of the last poll
-	pool  poolAnswer    // the last valid response
-	heard time.Time     // when the last valid response arrived
-	skew  time.Duration // how far the assigner's clock was ahead in that response
+	err         error         // error of the last poll
+	pool        poolAnswer    // the last valid response
+	respondedAt time.Time     // when the last valid response arrived
+	skew        time.Duration // how far the assigner's clock was ahead in that response
 }
 
 // poolAnswer is the subset of assigner.PoolPage that the frontend uses.
@@ -75,7 +75,7 @@ func (p poolAnswer) identity() string {
 	return p.Assigners[0].Identity()
 }
 
-func (s assignerState) responds() bool { return s.err == nil && !s.heard.IsZero() }
+func (s assignerState) responds() bool { return s.err == nil && !s.respondedAt.IsZero() }
 func (s assignerState) active() bool   { return s.responds() && !s.pool.Passive }
 
 func (a *assignerLink) state() assignerState {
@@ -90,7 +90,7 @@ func (a *assignerLink) url() string { return strings.TrimRight(a.server.String()
 
 // pollPool sends the frontend's report to the assigner, and stores the response.
 func (a *assignerLink) pollPool(ctx context.Context, report string) {
-	ctx, cancel := context.WithTimeout(ctx, poolWithin)
+	ctx, cancel := context.WithTimeout(ctx, poolTimeout)
 	defer cancel()
 	var answer poolAnswer
 	clock, err := a.get(ctx, poolRequest(report), &answer)
@@ -103,7 +103,7 @@ func (a *assignerLink) pollPool(ctx context.Context, report string) {
 	case a.identity != "" && answer.identity() != a.identity:
 		err = fmt.Errorf("%s is not an assigner of the pool %s", a.url(), a.identity)
 	}
-	a.note(answer, clock, time.Now(), err)
+	a.recordPoll(answer, clock, time.Now(), err)
 }
 
 // poolRequest returns a request for the pool's members, without the statistics that are only for display. The
@@ -116,26 +116,26 @@ func poolRequest(report string) fetch.Ask {
 	return ask
 }
 
-// note stores the result of a poll. The clock parameter is the assigner's time, truncated to seconds.
-func (a *assignerLink) note(answer poolAnswer, clock, now time.Time, err error) {
+// recordPoll stores the result of a poll. assignerTime is the time by the assigner's clock, truncated to seconds.
+func (a *assignerLink) recordPoll(answer poolAnswer, assignerTime, now time.Time, err error) {
 	s := a.state()
 	s.err = err
 	if err == nil {
-		s.pool, s.heard, s.skew = answer, now, clock.Sub(now)
+		s.pool, s.respondedAt, s.skew = answer, now, assignerTime.Sub(now)
 	}
 	a.last.Store(&s)
 }
 
-// trouble returns why the last poll failed, or "" if it did not.
-func (a *assignerLink) trouble() string {
+// describeError returns why the last poll failed, or "" if it did not.
+func (a *assignerLink) describeError() string {
 	if err := a.state().err; err != nil {
 		return err.Error()
 	}
 	return ""
 }
 
-// skewed describes the difference between the clocks if it exceeds maxSkew.
-func (a *assignerLink) skewed() string {
+// describeSkew describes the difference between the clocks if it exceeds maxSkew.
+func (a *assignerLink) describeSkew() string {
 	s := a.state()
 	if !s.responds() || s.skew.Abs() <= maxSkew {
 		return ""
@@ -146,7 +146,7 @@ func (a *assignerLink) skewed() string {
 // pollHoldings asks the assigner which content each indexer stores, and saves the result. The response includes the
 // time at which the assigner polled each indexer, which pollHoldings converts to this machine's clock.
 func (a *assignerLink) pollHoldings(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, holdingsWithin)
+	ctx, cancel := context.WithTimeout(ctx, holdingsTimeout)
 	defer cancel()
 	var c struct { // the subset of assigner.PoolCoverage that the frontend uses
 		Members []struct {
@@ -158,7 +158,7 @@ func (a *assignerLink) pollHoldings(ctx context.Context) error {
 	asked := time.Now()
 	clock, err := a.get(ctx, fetch.Ask{Path: admin.CoveragePath, Limit: maxHoldingsBytes}, &c)
 	if err != nil {
-		a.held.Store(nil)
+		a.lastHoldings.Store(nil)
 		return err
 	}
 	var held []fanout.Holdings
@@ -173,7 +173,7 @@ func (a *assignerLink) pollHoldings(ctx context.Context) error {
 			})
 		}
 	}
-	a.held.Store(&held)
+	a.lastHoldings.Store(&held)
 	return nil
 }
 

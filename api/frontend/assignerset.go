@@ -133,9 +133,9 @@ func (s *assignerSet) start(ctx context.Context, a *assignerLink, loops *sync.Wa
 
 // pollPool polls one assigner, and logs when it stops or resumes responding.
 func (s *assignerSet) pollPool(ctx context.Context, a *assignerLink, report string) {
-	before := a.trouble()
+	before := a.describeError()
 	a.pollPool(ctx, report)
-	switch after := a.trouble(); {
+	switch after := a.describeError(); {
 	case before == "" && after != "":
 		s.log.Warn("assigner not reached; the frontend keeps trying", "assigner", a.url(), "err", after)
 	case before != "" && after == "":
@@ -147,8 +147,8 @@ func (s *assignerSet) pollPool(ctx context.Context, a *assignerLink, report stri
 // pollHoldings fetches an assigner's report of which content the indexers store. If the frontend does not currently
 // rely on that assigner, pollHoldings discards the assigner's last report instead.
 func (s *assignerSet) pollHoldings(ctx context.Context, a *assignerLink) {
-	if !followed(a.state(), statesOf(s.links())) {
-		a.held.Store(nil)
+	if !reliesOn(a.state(), statesOf(s.links())) {
+		a.lastHoldings.Store(nil)
 		return
 	}
 	if err := a.pollHoldings(ctx); err != nil {
@@ -162,7 +162,7 @@ func (s *assignerSet) pollHoldings(ctx context.Context, a *assignerLink) {
 func (s *assignerSet) holdings() []fanout.Holdings {
 	var all []fanout.Holdings
 	for _, a := range s.links() {
-		if held := a.held.Load(); held != nil {
+		if held := a.lastHoldings.Load(); held != nil {
 			all = append(all, *held...)
 		}
 	}
@@ -173,11 +173,11 @@ func (s *assignerSet) holdings() []fanout.Holdings {
 	return slices.DeleteFunc(all, func(h fanout.Holdings) bool { return h.Coverage.Frozen && ingesting[h.Backend] })
 }
 
-// describe joins the non-empty descriptions of all assigners.
-func (s *assignerSet) describe(one func(*assignerLink) string) string {
+// describe calls describeOne for each assigner, and joins the non-empty results.
+func (s *assignerSet) describe(describeOne func(*assignerLink) string) string {
 	var all []string
 	for _, a := range s.links() {
-		if text := one(a); text != "" {
+		if text := describeOne(a); text != "" {
 			all = append(all, text)
 		}
 	}

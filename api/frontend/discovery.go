@@ -18,8 +18,8 @@ import (
 // that it already trusts: its known assigners and its indexers. Package assigners explains how those servers
 // authenticate an assigner.
 
-// witnesses is the number of indexers that one round of discovery asks for their list of assigners.
-const witnesses = 8
+// indexersPerRound is the number of indexers that one round of discovery asks for their list of assigners.
+const indexersPerRound = 8
 
 // discover updates the discovered assigners, and reports whether there are new ones. It must not be called
 // concurrently.
@@ -41,14 +41,14 @@ func (s *assignerSet) discover(ctx context.Context) bool {
 	if !slices.ContainsFunc(statesOf(s.links()), assignerState.active) {
 		named = slices.Concat(named, s.askIndexers(ctx), s.saved)
 	}
-	named = distinct(named)
+	named = normalizeAssigners(named)
 	s.save(named)
 	return s.setDiscovered(named)
 }
 
-// distinct removes invalid, duplicate and stopped assigners from a list. Of several entries with the same identity or
-// URL, it keeps the first. It also resets the fields that change frequently, so that lists can be compared.
-func distinct(named []assigners.Assigner) []assigners.Assigner {
+// normalizeAssigners removes invalid, duplicate and stopped assigners from a list. Of several entries with the same
+// identity or URL, it keeps the first. It also resets the fields that change frequently, so that lists can be compared.
+func normalizeAssigners(named []assigners.Assigner) []assigners.Assigner {
 	var all []assigners.Assigner
 	for _, a := range named {
 		repeated := slices.ContainsFunc(all, func(b assigners.Assigner) bool {
@@ -67,11 +67,12 @@ func distinct(named []assigners.Assigner) []assigners.Assigner {
 
 // askIndexers returns the assigners that a random sample of the indexers knows.
 func (s *assignerSet) askIndexers(ctx context.Context) []assigners.Assigner {
-	ctx, cancel := context.WithTimeout(ctx, holdingsWithin)
+	ctx, cancel := context.WithTimeout(ctx, holdingsTimeout)
 	defer cancel()
-	indexers := withoutNotKnown(s.indexers())
+	indexers := withoutPlaceholder(s.indexers())
 	rand.Shuffle(len(indexers), func(i, j int) { indexers[i], indexers[j] = indexers[j], indexers[i] })
-	lists, _ := fetch.All(indexers[:min(len(indexers), witnesses)], witnesses, func(ix adstatus.Indexer) ([]assigners.Assigner, error) {
+	sample := indexers[:min(len(indexers), indexersPerRound)]
+	lists, _ := fetch.All(sample, indexersPerRound, func(ix adstatus.Indexer) ([]assigners.Assigner, error) {
 		server, err := fetch.At(ix.Find, s.http, "")
 		if err != nil {
 			return nil, err
@@ -97,7 +98,7 @@ func (s *assignerSet) setDiscovered(named []assigners.Assigner) (added bool) {
 		}
 		n := slices.IndexFunc(s.discovered, func(a *assignerLink) bool { return a.url() == want.URL && a.identity == want.Identity() })
 		if n >= 0 {
-			s.discovered[n].named = time.Now()
+			s.discovered[n].listedAt = time.Now()
 			links = append(links, s.discovered[n])
 			continue
 		}
@@ -105,7 +106,7 @@ func (s *assignerSet) setDiscovered(named []assigners.Assigner) (added bool) {
 		if err != nil {
 			continue
 		}
-		a := &assignerLink{server: server, identity: want.Identity(), named: time.Now()}
+		a := &assignerLink{server: server, identity: want.Identity(), listedAt: time.Now()}
 		if a.url() != want.URL { // not in canonical form, so the next round would not recognize it
 			continue
 		}
@@ -117,7 +118,7 @@ func (s *assignerSet) setDiscovered(named []assigners.Assigner) (added bool) {
 		case slices.Contains(links, a):
 		// Keep an assigner that was listed recently and still responds. The assigner that listed it may have restarted,
 		// and needs a moment to learn of it again.
-		case a.state().responds() && time.Since(a.named) < handover:
+		case a.state().responds() && time.Since(a.listedAt) < failoverGrace:
 			links = append(links, a)
 		case a.stop != nil:
 			a.stop()
@@ -161,7 +162,7 @@ func (s *assignerSet) load() []assigners.Assigner {
 		return nil
 	}
 	if slices.Equal(saved.Configured, s.configuredURLs()) {
-		s.saved = distinct(saved.Assigners)
+		s.saved = normalizeAssigners(saved.Assigners)
 	}
 	return s.saved
 }

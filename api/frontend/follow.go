@@ -19,19 +19,20 @@ import (
 )
 
 const (
-	// refresh is how often a frontend polls the other frontends for their IDs.
-	refresh = 10 * time.Second
+	// frontendPollInterval is how often a frontend polls the other frontends for their IDs.
+	frontendPollInterval = 10 * time.Second
 	// vanishedFor is how long a frontend without an assigner keeps querying an indexer that has disappeared from DNS.
 	// It matches the time for which an assigner waits for an indexer that is down.
 	vanishedFor = 5 * time.Minute
-	// confirmedWithin replaces vanishedFor while an assigner supplies complete member lists. It spans several polls of
-	// the assigner, so the frontend has a list that is newer than the DNS change before it drops an address.
-	confirmedWithin = 5 * time.Second
-	// fileEvery is the interval at which the pool file is checked and its host names are resolved again. It is short
-	// because an indexer gets a new address when Kubernetes restarts it.
-	fileEvery = 2 * time.Second
-	// addedAtOnce is the maximum number of new servers in the pool file that are probed concurrently.
-	addedAtOnce = 32
+	// confirmedRetention is how long a frontend keeps querying an indexer that has disappeared from DNS, if an assigner
+	// supplies complete member lists. It spans several polls of the assigner. The frontend therefore drops the address
+	// only after it has a member list that is newer than the DNS change.
+	confirmedRetention = 5 * time.Second
+	// filePollInterval is the interval at which the pool file is checked and its host names are resolved again. It is
+	// short because an indexer gets a new address when Kubernetes restarts it.
+	filePollInterval = 2 * time.Second
+	// maxConcurrentProbes is the maximum number of new servers in the pool file that are probed concurrently.
+	maxConcurrentProbes = 32
 )
 
 // findMembers determines the indexers when the frontend starts. An unreachable assigner is not an error: a frontend
@@ -49,23 +50,23 @@ func (f *Frontend) findMembers(ctx context.Context) error {
 	}
 	if f.assigners != nil {
 		if len(f.cfg.Members) == 0 && f.file == nil {
-			f.assigned = []adstatus.Indexer{{Find: notKnown}}
+			f.assigned = []adstatus.Indexer{{Find: incompleteListURL}}
 		}
 		fromFile := f.members()
 		f.asked.Store(&fromFile) // discovery may ask these indexers for an assigner that responds
 		f.assigners.open(ctx)
 		f.useAssigners()
 	}
-	f.ask(f.members())
+	f.setIndexers(f.members())
 	return nil
 }
 
 // followMembers keeps the list of indexers up to date until ctx ends. If a source of members fails, the frontend keeps
 // the members that the source last listed.
 func (f *Frontend) followMembers(ctx context.Context) error {
-	look := time.Tick(fileEvery)
+	look := time.Tick(filePollInterval)
 	if f.file != nil {
-		f.file.Use = func(lines []admin.PoolLine) error { return f.useLines(ctx, lines) }
+		f.file.Use = func(lines []admin.PoolLine) error { return f.applyPoolFile(ctx, lines) }
 	}
 	for {
 		select {
@@ -86,21 +87,21 @@ func (f *Frontend) followMembers(ctx context.Context) error {
 			f.useAssigners()
 		}
 		if now := f.members(); ctx.Err() == nil && !slices.Equal(now, *f.asked.Load()) {
-			f.ask(now)
+			f.setIndexers(now)
 			f.log.Info("pool changed", "indexers", len(now))
 		}
 	}
 }
 
-// useLines installs the given lines as the new content of the pool file. It returns an error instead if they add a
+// applyPoolFile installs the given lines as the new content of the pool file. It returns an error instead if they add a
 // server that does not implement the find API.
-func (f *Frontend) useLines(ctx context.Context, lines []admin.PoolLine) error {
+func (f *Frontend) applyPoolFile(ctx context.Context, lines []admin.PoolLine) error {
 	f.names.LookUp(ctx, lines)
 	before := *f.asked.Load()
 	added := slices.DeleteFunc(indexersOf(f.names.Members(lines)), func(ix adstatus.Indexer) bool {
 		return slices.ContainsFunc(before, func(b adstatus.Indexer) bool { return b.Find == ix.Find })
 	})
-	_, wrong := fetch.All(added, addedAtOnce, func(ix adstatus.Indexer) (*find.Client, error) {
+	_, wrong := fetch.All(added, maxConcurrentProbes, func(ix adstatus.Indexer) (*find.Client, error) {
 		client, err := find.NewClient(ix.Find, f.http)
 		if err == nil {
 			err = client.Identify(ctx)
@@ -120,16 +121,16 @@ func (f *Frontend) useLines(ctx context.Context, lines []admin.PoolLine) error {
 // indexer may just be down, and content that only it has must not be reported as "not found".
 //
 // With an assigner the time is short, because the assigner keeps listing an indexer that is down. It is shortest if the
-// assigner has just sent a complete list. An indexer that shuts down promises to ingest nothing for a while, and the
-// frontend then drops the address before that promise expires, so that scaling down causes no 503.
+// assigner has just sent a complete list. This avoids 503 responses when the pool scales down: an indexer that shuts
+// down promises to ingest nothing for a while, and the frontend drops its address before that promise expires.
 func (f *Frontend) vanishedFor() time.Duration {
 	switch {
 	case len(f.assigned) == 0:
 		return vanishedFor
-	case time.Since(f.completeAt) < confirmedWithin:
-		return confirmedWithin
+	case time.Since(f.completeAt) < confirmedRetention:
+		return confirmedRetention
 	default:
-		return 3 * refresh
+		return 3 * frontendPollInterval
 	}
 }
 
@@ -137,24 +138,24 @@ func (f *Frontend) vanishedFor() time.Duration {
 func (f *Frontend) useAssigners() {
 	states, now := statesOf(f.assigners.links()), time.Now()
 	f.assigned = assignedIndexers(states, f.assigned, now)
-	switch known := withoutNotKnown(f.assigned); {
+	switch known := withoutPlaceholder(f.assigned); {
 	case len(known) == len(f.assigned) && slices.ContainsFunc(states, assignerState.responds):
 		f.completeAt = now
-	case now.Sub(f.completeAt) < handover:
-		// An assigner that has just restarted may report an incomplete pool for a few seconds. Omit the notKnown
-		// placeholder during that time, so that misses do not become 503. The list still includes the last complete set
-		// of members, so this is as safe as when an assigner does not respond.
+	case now.Sub(f.completeAt) < failoverGrace:
+		// An assigner that has just restarted may report an incomplete pool for a few seconds. Omit the
+		// incompleteListURL placeholder during that time, so that misses do not become 503. The list still includes the
+		// last complete set of members, so this is as safe as when an assigner does not respond.
 		f.assigned = known
 	}
 }
 
 // members returns the indexers from the pool file, the configuration and the assigners, without duplicates.
 func (f *Frontend) members() []adstatus.Indexer {
-	return eachOnce(indexersOf(f.names.Members(f.lines)), indexersOf(f.cfg.Members), f.assigned)
+	return concatUnique(indexersOf(f.names.Members(f.lines)), indexersOf(f.cfg.Members), f.assigned)
 }
 
-// eachOnce concatenates lists, keeping only the first entry for each find URL.
-func eachOnce(lists ...[]adstatus.Indexer) (all []adstatus.Indexer) {
+// concatUnique concatenates lists, keeping only the first entry for each find URL.
+func concatUnique(lists ...[]adstatus.Indexer) (all []adstatus.Indexer) {
 	known := make(map[string]bool)
 	for _, ix := range slices.Concat(lists...) {
 		if !known[ix.Find] {
@@ -165,9 +166,9 @@ func eachOnce(lists ...[]adstatus.Indexer) (all []adstatus.Indexer) {
 	return all
 }
 
-// ask replaces the set of indexers to query. It sets up the filters of new indexers before it queries them, and
+// setIndexers replaces the set of indexers to query. It sets up the filters of new indexers before it queries them, and
 // disconnects from indexers that have left.
-func (f *Frontend) ask(indexers []adstatus.Indexer) {
+func (f *Frontend) setIndexers(indexers []adstatus.Indexer) {
 	f.asked.Store(&indexers)
 	var urls []string
 	var backends []fanout.Backend

@@ -55,7 +55,7 @@ func TestAMemberThatJoinsIsAskedBeforeOthersLetGo(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- f.Run(ctx) }()
-	for end := time.Now().Add(refresh / 2); len(*f.asked.Load()) < 2; time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(frontendPollInterval / 2); len(*f.asked.Load()) < 2; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("the new indexer is not asked until the pool is read again")
 		}
@@ -93,8 +93,8 @@ func (p *emptyPool) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// TestWhatAnUnknownMemberMayHaveIsNotCalledAbsent: an assigner that has lost its disk may not know all
-// members. The frontend keeps asking those that it knew. Once its last complete list is no longer recent, it calls nothing absent.
+// TestWhatAnUnknownMemberMayHaveIsNotCalledAbsent: an assigner that has lost its disk may not know all members. The
+// frontend keeps asking those that it knew. Once its last complete list is no longer recent, it calls nothing absent.
 func TestWhatAnUnknownMemberMayHaveIsNotCalledAbsent(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -113,17 +113,17 @@ func TestWhatAnUnknownMemberMayHaveIsNotCalledAbsent(t *testing.T) {
 	}{
 		{`{"Members":[{"Find":"http://a"},{"Find":"http://b"}]}`, []string{"http://a", "http://b"}, true},
 		{`{"Members":[{"Find":"http://a"}],"Incomplete":true}`, []string{"http://a", "http://b"}, true},
-		{`{"Members":[{"Find":"http://a"}],"Incomplete":true}`, []string{"http://a", "http://b", notKnown}, false},
-		{`{"Members":[{"Find":"http://a"},{"Find":"http://c"}],"Incomplete":true}`, []string{"http://a", "http://c", "http://b", notKnown}, false},
+		{`{"Members":[{"Find":"http://a"}],"Incomplete":true}`, []string{"http://a", "http://b", incompleteListURL}, false},
+		{`{"Members":[{"Find":"http://a"},{"Find":"http://c"}],"Incomplete":true}`, []string{"http://a", "http://c", "http://b", incompleteListURL}, false},
 		{`{"Members":[{"Find":"http://a"}]}`, []string{"http://a"}, true},
 	} {
 		pool.assigner = c.says
 		if !c.absent {
-			f.completeAt = f.completeAt.Add(-handover)
+			f.completeAt = f.completeAt.Add(-failoverGrace)
 		}
 		f.assigners.configured[0].pollPool(t.Context(), "")
 		f.useAssigners()
-		f.ask(f.members())
+		f.setIndexers(f.members())
 		if got := *f.asked.Load(); !slices.EqualFunc(got, c.asked, func(ix adstatus.Indexer, u string) bool { return ix.Find == u }) {
 			t.Errorf("%s: it asks %v, want %v", c.says, got, c.asked)
 		}
@@ -168,7 +168,7 @@ func TestAPodAtTheOldAddressOfAnotherReplacesNone(t *testing.T) {
 	for _, addrs := range [][]netip.Addr{{first, second}, {first}} {
 		f.names.Ask = &pods{addrs: addrs}
 		f.names.LookUp(t.Context(), f.lines)
-		f.ask(f.members())
+		f.setIndexers(f.members())
 		var missing *find.PartialError
 		for _, err := range f.finder.Find(t.Context(), []byte{0x12, 1, 1}) {
 			errors.As(err, &missing)
@@ -205,7 +205,7 @@ func TestAnAddressThatLeftDNSAndThePoolIsDroppedQuickly(t *testing.T) {
 				f.names.LookUp(t.Context(), f.lines)
 				dns.addrs = dns.addrs[:1]
 				for range 5 {
-					time.Sleep(fileEvery)
+					time.Sleep(filePollInterval)
 					f.assigners.configured[0].pollPool(t.Context(), "")
 					f.useAssigners()
 					f.names.LookUp(t.Context(), f.lines)
@@ -242,7 +242,7 @@ func TestAllWrongURLsOfAPoolFileAreNamed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := f.useLines(t.Context(), lines); err == nil || !strings.Contains(err.Error(), "http://b:") || !strings.Contains(err.Error(), "http://c:") {
+	if err := f.applyPoolFile(t.Context(), lines); err == nil || !strings.Contains(err.Error(), "http://b:") || !strings.Contains(err.Error(), "http://c:") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -199,7 +199,7 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 			if err == nil {
 				text = "reloaded"
 			}
-			cfg.note(text, err)
+			cfg.logResolution(text, err)
 		}}
 	}
 	if f.assigners, err = f.newAssignerSet(); err != nil {
@@ -220,7 +220,7 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	f.shared = f.finder.Share()
 	limit := cfg.ClientLimit
 	limit.Registerer = f.registry
-	f.clients, f.visitors = api.NewLimit(limit), api.NewLimit(checksOf(limit))
+	f.clients, f.visitors = api.NewLimit(limit), api.NewLimit(providerCheckLimit(limit))
 	f.board = f.newBoard()
 	return f, f.findMembers(ctx)
 }
@@ -234,12 +234,12 @@ func (f *Frontend) SetCacheFor(d time.Duration) { f.finder.SetCacheFor(d) }
 // SetClientLimit replaces Config.ClientLimit.
 func (f *Frontend) SetClientLimit(limit api.LimitConfig) {
 	f.clients.Set(limit)
-	f.visitors.Set(checksOf(limit))
+	f.visitors.Set(providerCheckLimit(limit))
 }
 
-// checksOf returns the per-client rate limit for the search page's provider checks. It has the same trusted proxies as
-// the given lookup limit.
-func checksOf(limit api.LimitConfig) api.LimitConfig {
+// providerCheckLimit returns the per-client rate limit for the search page's provider checks. It has the same trusted
+// proxies as the given lookup limit.
+func providerCheckLimit(limit api.LimitConfig) api.LimitConfig {
 	return api.LimitConfig{Rate: blockcheck.Rate, TrustedProxies: limit.TrustedProxies}
 }
 

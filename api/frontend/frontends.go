@@ -21,10 +21,11 @@ import (
 )
 
 const (
-	// frontendGone is how long a frontend may be unresponsive before the others take over its share of the key space.
-	frontendGone  = time.Minute
-	identifyAtMax = 32  // maximum number of frontends polled concurrently
-	maxFrontendID = 128 // bytes
+	// frontendTimeout is how long a frontend may be unresponsive before the others take over its share of the key
+	// space.
+	frontendTimeout    = time.Minute
+	maxConcurrentPolls = 32  // maximum number of frontends polled concurrently
+	maxFrontendID      = 128 // bytes
 )
 
 // sharers tracks which of the frontends that share the key space are alive. (Each such frontend keeps filters for only
@@ -52,16 +53,16 @@ func newSharers(cfg Config, id string, hc *http.Client) (s *sharers, err error) 
 		}
 		s.lines = append(s.lines, line)
 	}
-	s.names, err = cfg.newNames(func() time.Duration { return frontendGone })
+	s.names, err = cfg.newNames(func() time.Duration { return frontendTimeout })
 	return s, err
 }
 
 // newNames returns a DNS resolver that keeps an address for a while after the address has disappeared from DNS. The
-// function argument returns how long.
-func (c Config) newNames(stay func() time.Duration) (*members.Names, error) {
+// retention function returns the length of that period.
+func (c Config) newNames(retention func() time.Duration) (*members.Names, error) {
 	ask, err := members.NewResolver(c.Resolver)
 	return &members.Names{
-		Ask: ask, Note: c.note, Keep: func(_ admin.PoolMember, gone time.Duration) bool { return gone < stay() },
+		Ask: ask, Note: c.logResolution, Keep: func(_ admin.PoolMember, gone time.Duration) bool { return gone < retention() },
 		Failures: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_frontend_dns_failures_total", Help: "Failed DNS lookups of names in the frontend's pool file. If it grows, " +
 				"check the names and --resolver.",
@@ -69,8 +70,8 @@ func (c Config) newNames(stay func() time.Duration) (*members.Names, error) {
 	}, err
 }
 
-// note logs the outcome of reading the pool file or resolving a host name.
-func (c Config) note(text string, err error) {
+// logResolution logs the outcome of reading the pool file or resolving a host name.
+func (c Config) logResolution(text string, err error) {
 	if err != nil {
 		c.Logger.Error(text, "err", err)
 		return
@@ -86,7 +87,7 @@ func frontendLine(text string) (admin.PoolLine, error) {
 		return admin.PoolLine{}, err
 	}
 	u := strings.TrimRight(base.String(), "/")
-	// Fill in all three URLs, because each must be unique among the lines.
+	// Set the ingest and admin URLs too, because each kind of URL must be unique among the lines of a pool file.
 	line := admin.PoolLine{PoolMember: admin.PoolMember{Find: u, Ingest: u, Admin: u}}
 	if _, err := netip.ParseAddr(base.Hostname()); err == nil || base.Scheme != "http" || strings.Trim(base.Path, "/") != "" {
 		return line, nil
@@ -100,11 +101,11 @@ func frontendLine(text string) (admin.PoolLine, error) {
 	return admin.PoolLine{DNS: base.Hostname(), FindPort: uint16(port), IngestPort: uint16(port), AdminPort: uint16(port)}, nil
 }
 
-// look polls all frontends for their IDs. It returns the URL of this frontend, or "" if this frontend is not in the
+// poll polls all frontends for their IDs. It returns the URL of this frontend, or "" if this frontend is not in the
 // list. It also returns the URLs of the other frontends that are alive. A frontend is considered alive if it has
-// responded, or was first listed, within the duration frontendGone. A frontend with several addresses is returned once,
-// under the URL that sorts first.
-func (s *sharers) look(ctx context.Context) (self string, others []string) {
+// responded, or was first listed, within frontendTimeout. A frontend with several addresses is returned once, under the
+// URL that sorts first.
+func (s *sharers) poll(ctx context.Context) (self string, others []string) {
 	s.names.LookUp(ctx, s.lines)
 	var urls []string
 	for _, m := range s.names.Members(s.lines) {
@@ -112,7 +113,7 @@ func (s *sharers) look(ctx context.Context) (self string, others []string) {
 	}
 	slices.Sort(urls)
 	urls = slices.Compact(urls)
-	all, _ := fetch.All(urls, identifyAtMax, func(u string) (sharer, error) {
+	all, _ := fetch.All(urls, maxConcurrentPolls, func(u string) (sharer, error) {
 		f, known := s.known[u]
 		if id, err := s.identify(ctx, u); err == nil || !known {
 			f = sharer{id, time.Now()}
@@ -124,7 +125,7 @@ func (s *sharers) look(ctx context.Context) (self string, others []string) {
 	for n, u := range urls {
 		f := all[n]
 		s.known[u] = f
-		if time.Since(f.heard) > frontendGone || f.id != "" && ids[f.id] {
+		if time.Since(f.heard) > frontendTimeout || f.id != "" && ids[f.id] {
 			continue
 		}
 		ids[f.id] = true
@@ -138,7 +139,7 @@ func (s *sharers) look(ctx context.Context) (self string, others []string) {
 }
 
 func (s *sharers) identify(ctx context.Context, base string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, holdingsWithin)
+	ctx, cancel := context.WithTimeout(ctx, holdingsTimeout)
 	defer cancel()
 	var id []byte
 	server, err := fetch.At(base, s.http, "")
@@ -154,8 +155,8 @@ func (s *sharers) identify(ctx context.Context, base string) (string, error) {
 // followFrontends polls the other frontends until ctx ends, and repartitions the key space when one joins or leaves.
 func (f *Frontend) followFrontends(ctx context.Context) error {
 	var before []string
-	for range wait.Ticks(ctx, refresh) {
-		self, others := f.others.look(ctx)
+	for range wait.Ticks(ctx, frontendPollInterval) {
+		self, others := f.others.poll(ctx)
 		if now := append([]string{self}, others...); ctx.Err() == nil && !slices.Equal(now, before) {
 			before = now
 			f.shareKeys(self, others)

@@ -45,7 +45,7 @@ func (f *Frontend) handler() http.Handler {
 		h = api.Below(ownPath, http.StripPrefix(strings.TrimSuffix(ownPath, "/"), alone), h)
 		h = api.Below(idPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, f.id.String()) }), h)
 	}
-	return forPages(f.clients.Handler(tracing.Handler(h, f.cfg.Tracers, true, tracing.Lookups)))
+	return withCORS(f.clients.Handler(tracing.Handler(h, f.cfg.Tracers, true, tracing.Lookups)))
 }
 
 // indexerURLs returns the base URLs of the indexers' find APIs.
@@ -56,13 +56,13 @@ func (f *Frontend) indexerURLs() (urls []string) {
 	return urls
 }
 
-// exposed lists the response headers that cross-origin pages may read. All responses share the slice.
-var exposed = []string{"Location, Retry-After"}
+// exposedHeaders lists the response headers that cross-origin pages may read. All responses share the slice.
+var exposedHeaders = []string{"Location, Retry-After"}
 
-// forPages wraps h with CORS support, and answers preflight requests. It also collapses leading slashes in the path,
+// withCORS wraps h with CORS support, and answers preflight requests. It also collapses leading slashes in the path,
 // which occur when a client's base URL ends in a slash. The usual redirect to the clean path is not an option, because
 // it would fail for a cross-origin page.
-func forPages(h http.Handler) http.Handler {
+func withCORS(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "//") {
 			r = r.WithContext(r.Context())
@@ -71,7 +71,7 @@ func forPages(h http.Handler) http.Handler {
 			r.URL = &u
 		}
 		if len(r.Header["Origin"]) > 0 {
-			w.Header()["Access-Control-Expose-Headers"] = exposed
+			w.Header()["Access-Control-Expose-Headers"] = exposedHeaders
 		}
 		if r.Method != http.MethodOptions || r.Header.Get("Access-Control-Request-Method") == "" {
 			h.ServeHTTP(w, r)

@@ -11,25 +11,25 @@ import (
 )
 
 const (
-	// firstAnswers is the grace period after startup before indexers are reported as unresponsive.
-	firstAnswers = 10 * time.Second
-	// silentNamed is the maximum number of indexers that a health condition names.
-	silentNamed = 5
-	// filterPatience is how long updates of an indexer's filter may fail before a health condition is raised.
-	filterPatience = time.Minute
-	// wrongShown is how long the FilterWrong health condition stays raised after a filter has produced a false
-	// negative.
-	wrongShown = time.Hour
+	// startupGrace is the grace period after startup before indexers are reported as unresponsive.
+	startupGrace = 10 * time.Second
+	// maxNamedIndexers is the maximum number of indexers that a health condition names.
+	maxNamedIndexers = 5
+	// filterFailureGrace is how long updates of an indexer's filter may fail before a health condition is raised.
+	filterFailureGrace = time.Minute
+	// falseNegativeDisplayTime is how long the FilterWrong health condition stays raised after a filter has produced a
+	// false negative.
+	falseNegativeDisplayTime = time.Hour
 )
 
 // newBoard returns a board with the checks that apply to the frontend's configuration.
 func (f *Frontend) newBoard() *health.Board {
 	silent := func(now time.Time, least func(silent, all int) bool) string {
 		names, all := f.finder.Silent()
-		if !least(len(names), all) || now.Sub(f.started) < firstAnswers {
+		if !least(len(names), all) || now.Sub(f.started) < startupGrace {
 			return ""
 		}
-		return fmt.Sprintf("%d of %d did not answer: %s", len(names), all, strings.Join(names[:min(len(names), silentNamed)], ", "))
+		return fmt.Sprintf("%d of %d did not answer: %s", len(names), all, strings.Join(names[:min(len(names), maxNamedIndexers)], ", "))
 	}
 	checks := []health.Check{
 		{Code: health.LookupsFailing, Look: f.failingLookups},
@@ -44,12 +44,14 @@ func (f *Frontend) newBoard() *health.Board {
 	if f.filters != nil {
 		checks = append(checks,
 			health.Check{Code: health.FilterWrong, Look: func(now time.Time) string {
-				return filterTrouble(f.filters.Wrong(), func(x filter.Failure) bool { return now.Sub(x.Since) < wrongShown })
+				return describeFilterFailures(f.filters.Wrong(), func(x filter.Failure) bool {
+					return now.Sub(x.Since) < falseNegativeDisplayTime
+				})
 			}},
 			health.Check{Code: health.FilterFailed, Look: func(now time.Time) string {
 				silent, _ := f.finder.Silent() // unresponsive indexers have their own condition
-				return filterTrouble(f.filters.Failures(), func(x filter.Failure) bool {
-					return now.Sub(x.Since) >= filterPatience && !slices.Contains(silent, x.Node)
+				return describeFilterFailures(f.filters.Failures(), func(x filter.Failure) bool {
+					return now.Sub(x.Since) >= filterFailureGrace && !slices.Contains(silent, x.Node)
 				})
 			}},
 			health.Check{Code: health.FilterBehind, Look: func(time.Time) string {
@@ -66,8 +68,9 @@ func (f *Frontend) newBoard() *health.Board {
 	if f.assigners != nil {
 		checks = append(checks,
 			health.Check{Code: health.AssignerSilent,
-				Look: func(time.Time) string { return f.assigners.describe((*assignerLink).trouble) }},
-			health.Check{Code: health.ClockSkew, Look: func(time.Time) string { return f.assigners.describe((*assignerLink).skewed) }})
+				Look: func(time.Time) string { return f.assigners.describe((*assignerLink).describeError) }},
+			health.Check{Code: health.ClockSkew,
+				Look: func(time.Time) string { return f.assigners.describe((*assignerLink).describeSkew) }})
 	}
 	if list := f.cfg.Denylist; list != nil {
 		checks = append(checks,
@@ -79,20 +82,20 @@ func (f *Frontend) newBoard() *health.Board {
 
 // ready reports whether a load balancer should send lookups to this frontend, and if not, why.
 func (f *Frontend) ready() (bool, string) {
-	if len(withoutNotKnown(*f.asked.Load())) == 0 && f.assigners != nil && f.assigners.describe((*assignerLink).trouble) != "" {
+	if len(withoutPlaceholder(*f.asked.Load())) == 0 && f.assigners != nil && f.assigners.describe((*assignerLink).describeError) != "" {
 		return false, "no assigner has reported the pool's indexers yet"
 	}
 	return f.finder.Ready()
 }
 
-// filterTrouble describes the filter failures that satisfy the predicate. Each description names the indexer and the
-// cause.
-func filterTrouble(failures []filter.Failure, counts func(filter.Failure) bool) string {
+// describeFilterFailures describes the filter failures that satisfy the predicate. Each description names the indexer
+// and the cause.
+func describeFilterFailures(failures []filter.Failure, counts func(filter.Failure) bool) string {
 	var named []string
 	for _, f := range failures {
 		if counts(f) {
 			named = append(named, fmt.Sprintf("%s: %v (%s)", f.Node, f.Err, f.Since.UTC().Format(time.RFC3339)))
 		}
 	}
-	return strings.Join(named[:min(len(named), silentNamed)], "; ")
+	return strings.Join(named[:min(len(named), maxNamedIndexers)], "; ")
 }

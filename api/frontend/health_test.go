@@ -20,8 +20,8 @@ func TestClocksMayBeHalfAMinuteApart(t *testing.T) {
 	now := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC)
 	for ahead, skewed := range map[time.Duration]bool{0: false, maxSkew: false, -maxSkew: false, maxSkew + time.Second: true, -time.Hour: true} {
 		var a assignerLink
-		a.note(poolAnswer{}, now.Add(ahead), now, nil)
-		if got := a.skewed(); (got != "") != skewed {
+		a.recordPoll(poolAnswer{}, now.Add(ahead), now, nil)
+		if got := a.describeSkew(); (got != "") != skewed {
 			t.Errorf("%s ahead: %q", ahead, got)
 		}
 	}
@@ -29,13 +29,13 @@ func TestClocksMayBeHalfAMinuteApart(t *testing.T) {
 
 func TestAnAssignerThatIsSilentSaysNothingOfClocks(t *testing.T) {
 	var a assignerLink
-	a.note(poolAnswer{}, time.Time{}, time.Now(), errors.New("connection refused"))
-	if a.skewed() != "" || !strings.Contains(a.trouble(), "refused") {
-		t.Errorf("skew %q, trouble %q", a.skewed(), a.trouble())
+	a.recordPoll(poolAnswer{}, time.Time{}, time.Now(), errors.New("connection refused"))
+	if a.describeSkew() != "" || !strings.Contains(a.describeError(), "refused") {
+		t.Errorf("skew %q, trouble %q", a.describeSkew(), a.describeError())
 	}
-	a.note(poolAnswer{}, time.Now(), time.Now(), nil)
-	if a.trouble() != "" {
-		t.Errorf("it answers, and is said to be silent: %q", a.trouble())
+	a.recordPoll(poolAnswer{}, time.Now(), time.Now(), nil)
+	if a.describeError() != "" {
+		t.Errorf("it answers, and is said to be silent: %q", a.describeError())
 	}
 }
 
@@ -75,8 +75,8 @@ func TestFiltersThatFailAreAnAlarmWithItsCause(t *testing.T) {
 		says        string
 		after, ends time.Duration
 	}{
-		"another secret": {"another", health.FilterFailed, "--index-secret", filterPatience, 0},
-		"a lost key":     {keyset.Token(secret), health.FilterWrong, "lacked a multihash", 0, wrongShown},
+		"another secret": {"another", health.FilterFailed, "--index-secret", filterFailureGrace, 0},
+		"a lost key":     {keyset.Token(secret), health.FilterWrong, "lacked a multihash", 0, falseNegativeDisplayTime},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -98,7 +98,7 @@ func TestFiltersThatFailAreAnAlarmWithItsCause(t *testing.T) {
 					}
 					return ""
 				}
-				time.Sleep(filterPatience / 2)
+				time.Sleep(filterFailureGrace / 2)
 				if d := detail(); d != "" {
 					t.Errorf("after half a minute: %s", d)
 				}

@@ -12,18 +12,19 @@ import (
 // This file decides which indexers a frontend queries when its assigners disagree. Querying one indexer too many causes
 // at most a 503, but querying one too few causes a wrong 404, so the frontend includes an indexer if it is unsure.
 
-// handover is the grace period for an assigner failover. When the active assigner stops responding, the frontend keeps
-// querying the indexers in that assigner's last member list for this long. The list may include an indexer that was
-// added just before the failure, and the standby assigner needs time to learn of that indexer.
-const handover = 10 * time.Second
+// failoverGrace is the grace period for an assigner failover. When the active assigner stops responding, the frontend
+// keeps querying the indexers in that assigner's last member list for this long. The list may include an indexer that
+// was added just before the failure, and the standby assigner needs time to learn of that indexer.
+const failoverGrace = 10 * time.Second
 
-// notKnown is a placeholder URL that the frontend adds to its member list when the list may be incomplete. No server
-// responds at this URL. While it is in the list, a lookup that finds nothing therefore returns 503 instead of 404.
-const notKnown = "http://members-that-the-assigner-lost.invalid."
+// incompleteListURL is a placeholder URL that the frontend adds to its member list when the list may be incomplete. No
+// server responds at this URL. While it is in the list, a lookup that finds nothing therefore returns 503 instead of
+// 404.
+const incompleteListURL = "http://members-that-the-assigner-lost.invalid."
 
-// followed reports whether the frontend relies on the assigner whose state is s. The frontend relies on every active
+// reliesOn reports whether the frontend relies on the assigner whose state is s. The frontend relies on every active
 // assigner. It relies on a passive (standby) assigner only while no active assigner knows the complete pool.
-func followed(s assignerState, all []assignerState) bool {
+func reliesOn(s assignerState, all []assignerState) bool {
 	if s.active() {
 		return true
 	}
@@ -38,9 +39,9 @@ func assignedIndexers(all []assignerState, previous []adstatus.Indexer, now time
 	var named []adstatus.Indexer
 	complete := false
 	for _, s := range all {
-		trusted := followed(s, all)
+		trusted := reliesOn(s, all)
 		complete = complete || trusted && !s.pool.Incomplete
-		justFailed := !s.responds() && !s.pool.Passive && now.Sub(s.heard) < handover
+		justFailed := !s.responds() && !s.pool.Passive && now.Sub(s.respondedAt) < failoverGrace
 		for _, m := range s.pool.Members {
 			// A passive assigner may still list a member that was removed. From an assigner that the frontend does not
 			// rely on, add only the members that currently serve content.
@@ -51,13 +52,13 @@ func assignedIndexers(all []assignerState, previous []adstatus.Indexer, now time
 		}
 	}
 	if !complete {
-		return eachOnce(named, withoutNotKnown(previous), []adstatus.Indexer{{Find: notKnown}})
+		return concatUnique(named, withoutPlaceholder(previous), []adstatus.Indexer{{Find: incompleteListURL}})
 	}
-	return eachOnce(named)
+	return concatUnique(named)
 }
 
-func withoutNotKnown(indexers []adstatus.Indexer) []adstatus.Indexer {
-	return slices.DeleteFunc(slices.Clone(indexers), func(ix adstatus.Indexer) bool { return ix.Find == notKnown })
+func withoutPlaceholder(indexers []adstatus.Indexer) []adstatus.Indexer {
+	return slices.DeleteFunc(slices.Clone(indexers), func(ix adstatus.Indexer) bool { return ix.Find == incompleteListURL })
 }
 
 // indexersOf returns the find and ingest URLs of pool members.

@@ -17,7 +17,7 @@ import (
 func TestAssignedIndexers(t *testing.T) {
 	now := time.Now()
 	active := func(finds ...string) assignerState {
-		s := assignerState{heard: now}
+		s := assignerState{respondedAt: now}
 		for _, u := range finds {
 			s.pool.Members = append(s.pool.Members, poolMember{Find: u})
 		}
@@ -27,7 +27,7 @@ func TestAssignedIndexers(t *testing.T) {
 	incomplete := func(s assignerState) assignerState { s.pool.Incomplete = true; return s }
 	serving := func(s assignerState) assignerState { s.pool.Members[0].Publishers = 1; return s }
 	failed := func(s assignerState, ago time.Duration) assignerState {
-		s.err, s.heard = errors.New("refused"), now.Add(-ago)
+		s.err, s.respondedAt = errors.New("refused"), now.Add(-ago)
 		return s
 	}
 	for name, c := range map[string]struct {
@@ -43,7 +43,7 @@ func TestAssignedIndexers(t *testing.T) {
 		"neither responds":               {failed(active("a"), time.Minute), assignerState{}, "before"},
 		"a passive one is incomplete":    {active("a"), passive(incomplete(active("a"))), "a"},
 		"the standby fills the gap":      {incomplete(active("a")), passive(active("a", "b")), "a b"},
-		"neither is complete":            {incomplete(active("a")), passive(incomplete(active("b"))), "a b before " + notKnown},
+		"neither is complete":            {incomplete(active("a")), passive(incomplete(active("b"))), "a b before " + incompleteListURL},
 	} {
 		var got []string
 		for _, ix := range assignedIndexers([]assignerState{c.primary, c.standby}, []adstatus.Indexer{{Find: "before"}}, now) {
@@ -114,7 +114,7 @@ func TestSavedAssignersAreUsedOnlyForTheSamePool(t *testing.T) {
 	network := hosts{"primary": poolJSON("http://a", primaryEntry, standbyEntry), "standby": poolJSON("http://a", standbyEntry)}
 	askedAtStart(t, Config{Assigner: "http://primary", FilterDir: dir}, network)
 	delete(network, "primary")
-	for _, c := range [][2]string{{"http://primary", "http://a"}, {"http://another-pool", notKnown}} {
+	for _, c := range [][2]string{{"http://primary", "http://a"}, {"http://another-pool", incompleteListURL}} {
 		if got := askedAtStart(t, Config{Assigner: c[0], FilterDir: dir}, network); !slices.Equal(got, c[1:]) {
 			t.Errorf("with --assigner %s the frontend asks %v, want %v", c[0], got, c[1:])
 		}

@@ -13,7 +13,7 @@ import (
 // TestPagesOfOtherSitesMayAsk: a preflight request passes on any path and with any header, answers tell
 // of redirects and pauses, and a base URL may end in a slash.
 func TestPagesOfOtherSitesMayAsk(t *testing.T) {
-	h := forPages(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte(r.URL.Path)) }))
+	h := withCORS(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte(r.URL.Path)) }))
 	for _, path := range []string{"/routing/v1/providers/x", "/cid/x", "/providers", "//cid/x"} {
 		r := httptest.NewRequest(http.MethodOptions, path, nil)
 		r.Header.Set("Origin", "https://app.example")

@@ -43,9 +43,9 @@ type quality struct {
 	bad map[string]int // consecutive bad samples, by find URL
 }
 
-// The next method returns the quality after one more sample. The first argument has the outcomes of that sample alone,
+// withSample returns the quality after one more sample. The first argument has the outcomes of that sample alone,
 // and the second has the outcomes of all retained samples.
-func (q quality) next(last, window metrics.Outcomes) quality {
+func (q quality) withSample(last, window metrics.Outcomes) quality {
 	next := quality{Outcomes: window, bad: make(map[string]int)}
 	for find := range window.Backends {
 		b, needed := last.Backends[find]
@@ -59,8 +59,8 @@ func (q quality) next(last, window metrics.Outcomes) quality {
 	return next
 }
 
-// shares returns the fractions of lookups that failed and that were partial.
-func (q quality) shares() (failed, partial float64) {
+// failureRates returns the fractions of lookups that failed and that were partial.
+func (q quality) failureRates() (failed, partial float64) {
 	return q.Failed / max(q.Requests, 1), q.Partial / max(q.Requests, 1)
 }
 
@@ -70,7 +70,7 @@ func (f *Frontend) sampleQuality(ctx context.Context) error {
 	for range wait.Ticks(ctx, sampleInterval) {
 		now := metrics.ReadCounters(f.registry, time.Now())
 		if len(samples) > 0 {
-			q := f.currentQuality().next(now.Since(samples[len(samples)-1]), now.Since(samples[0]))
+			q := f.currentQuality().withSample(now.Since(samples[len(samples)-1]), now.Since(samples[0]))
 			f.quality.Store(&q)
 		}
 		samples = append(samples, now)
@@ -99,7 +99,7 @@ func (f *Frontend) measuredIndexers(now time.Time) []frontends.Indexer {
 		}
 		measured[find] = ix
 	}
-	if silent, _ := f.finder.Silent(); now.Sub(f.started) >= firstAnswers {
+	if silent, _ := f.finder.Silent(); now.Sub(f.started) >= startupGrace {
 		for _, name := range silent {
 			find, _, _ := strings.Cut(name, " ") // the URL may be followed by an explanation
 			ix := measured[find]
@@ -112,7 +112,7 @@ func (f *Frontend) measuredIndexers(now time.Time) []frontends.Indexer {
 
 // indexerName returns the name for an indexer in the details of a health condition.
 func indexerName(find string) string {
-	if find == notKnown {
+	if find == incompleteListURL {
 		return "a member that no assigner has reported"
 	}
 	return find
@@ -123,15 +123,15 @@ func (f *Frontend) failingLookups(now time.Time) string {
 	q := f.currentQuality()
 	cause := frontends.Cause(f.measuredIndexers(now), indexerName)
 	affected := q.Failed
-	// Count partial answers only if an indexer is at fault. Otherwise they were truncated at the size limit, which is
-	// not a failure.
+	// Count partial answers as failures only if an indexer has a problem. Otherwise the answers were merely truncated
+	// at the size limit.
 	if cause != "" {
 		affected += q.Partial
 	}
 	if affected < failingCount || affected < failingShare*q.Requests {
 		return ""
 	}
-	failed, partial := q.shares()
+	failed, partial := q.failureRates()
 	return frontends.DescribeFailures(failed, partial, cause)
 }
 
@@ -145,7 +145,7 @@ func (f *Frontend) report() frontends.Report {
 	id := f.id.String()
 	r := frontends.Report{ID: id[len(id)-idLength:], Indexers: f.measuredIndexers(time.Now())}
 	_, r.Port, _ = net.SplitHostPort(f.cfg.Listener.Addr().String()) // a TCP address has a port
-	r.FailedShare, r.PartialShare = f.currentQuality().shares()
+	r.FailedShare, r.PartialShare = f.currentQuality().failureRates()
 	if rate := f.lookups.Look(time.Now()); rate != nil {
 		r.PerSecond, r.Seconds99 = rate.PerSecond, rate.Seconds99
 	}

@@ -18,8 +18,8 @@ type Problem struct {
 	At []Condition
 }
 
-// The follows map lists, for each code, the codes that can cause it. It must not contain a cycle.
-var follows = map[Code][]Code{
+// possibleCauses lists, for each code, the codes that can cause it. It must not contain a cycle.
+var possibleCauses = map[Code][]Code{
 	NoQuorum:         {PoolNodeSilent},
 	BackendDown:      {PoolNodeSilent, NoQuorum},
 	BackendFailing:   {PoolNodeSilent, NoQuorum, BackendDown},
@@ -35,7 +35,7 @@ var follows = map[Code][]Code{
 // depth returns the length of the longest chain of causes that leads to code.
 func depth(code Code) int {
 	longest := 0
-	for _, cause := range follows[code] {
+	for _, cause := range possibleCauses[code] {
 		longest = max(longest, 1+depth(cause))
 	}
 	return longest
@@ -54,7 +54,7 @@ func (p Problem) includes(c Condition) bool {
 		if c.Code == NoSpace && c.From != cause.From { // the two conditions concern different indexers
 			return false
 		}
-		return slices.Contains(follows[c.Code], cause.Code)
+		return slices.Contains(possibleCauses[c.Code], cause.Code)
 	})
 }
 

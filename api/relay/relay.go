@@ -116,16 +116,16 @@ func NewHandler(s Store, cfg Config) http.Handler {
 	mux.HandleFunc("DELETE /ipni/v0/relay/ingest/{provider}", h.remove)
 	mux.HandleFunc("DELETE /ipni/v0/relay/ingest/{provider}/{context}", h.remove)
 	mux.HandleFunc(openapi.Path, openapi.Serve)
-	mux.HandleFunc("/", h.elsewhere)
+	mux.HandleFunc("/", h.serveUnknownPath)
 	if cfg.Token == nil {
 		return api.GuardLocal(mux)
 	}
-	return h.authorized(mux)
+	return h.requireToken(mux)
 }
 
-// authorized rejects requests whose basic authentication password is not the token. Go's HTTP client sends that
+// requireToken rejects requests whose basic authentication password is not the token. Go's HTTP client sends that
 // password automatically if it is part of the URL.
-func (h *handler) authorized(next http.Handler) http.Handler {
+func (h *handler) requireToken(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, password, _ := r.BasicAuth()
 		got, want := sha256.Sum256([]byte(password)), sha256.Sum256([]byte(h.cfg.Token()))
@@ -147,7 +147,7 @@ func (h *handler) find(w http.ResponseWriter, r *http.Request) {
 	}
 	values, err := h.store.Find(r.Context(), mh)
 	if err != nil {
-		h.failed(w, r, err)
+		h.writeFailure(w, r, err)
 		return
 	}
 	if values == nil {
@@ -156,7 +156,7 @@ func (h *handler) find(w http.ResponseWriter, r *http.Request) {
 	for i := range values { // encode an empty context ID as "" rather than null
 		values[i].ContextID = append([]byte{}, values[i].ContextID...)
 	}
-	h.count(r, http.StatusOK)
+	h.countResponse(r, http.StatusOK)
 	api.JSON(w, http.StatusOK, struct {
 		Providers []Value `json:"providers"`
 	}{values})
@@ -214,12 +214,12 @@ func (h *handler) put(w http.ResponseWriter, r *http.Request) {
 	case len(v.Metadata) == 0:
 		h.fail(w, r, http.StatusBadRequest, "the body has no metadata")
 	default:
-		h.changed(w, r, h.store.Put(r.Context(), v, multihashes(body.Entries)))
+		h.writeChangeResult(w, r, h.store.Put(r.Context(), v, validMultihashes(body.Entries)))
 	}
 }
 
-// multihashes returns the entries that are valid multihashes with a digest of at most maxDigest bytes.
-func multihashes(entries [][]byte) []multihash.Multihash {
+// validMultihashes returns the entries that are valid multihashes with a digest of at most maxDigest bytes.
+func validMultihashes(entries [][]byte) []multihash.Multihash {
 	mhs := make([]multihash.Multihash, 0, len(entries))
 	for _, entry := range entries {
 		if mh, err := multihash.Decode(entry); err == nil && mh.Length <= maxDigest {
@@ -241,7 +241,7 @@ func (h *handler) remove(w http.ResponseWriter, r *http.Request) {
 		h.fail(w, r, http.StatusBadRequest, err.Error())
 		return
 	}
-	h.changed(w, r, h.store.Remove(r.Context(), v.Provider, v.ContextID))
+	h.writeChangeResult(w, r, h.store.Remove(r.Context(), v.Provider, v.ContextID))
 }
 
 // parseRecord parses the provider and context ID in the request path.
@@ -255,20 +255,20 @@ func parseRecord(r *http.Request) (v Value, err error) {
 	return v, nil
 }
 
-// changed writes the response to a PUT or DELETE. It first extends the write deadline, which may have passed while
-// the store was working.
-func (h *handler) changed(w http.ResponseWriter, r *http.Request, err error) {
+// writeChangeResult writes the response to a PUT or DELETE. It first extends the write deadline, which may have passed
+// while the store was working.
+func (h *handler) writeChangeResult(w http.ResponseWriter, r *http.Request, err error) {
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(api.WriteTimeout))
 	if err != nil {
-		h.failed(w, r, err)
+		h.writeFailure(w, r, err)
 		return
 	}
-	h.count(r, http.StatusAccepted)
+	h.countResponse(r, http.StatusAccepted)
 	w.WriteHeader(http.StatusAccepted)
 }
 
-// failed responds with status 500, and logs err if it is unexpected.
-func (h *handler) failed(w http.ResponseWriter, r *http.Request, err error) {
+// writeFailure responds with status 500, and logs err if it is unexpected.
+func (h *handler) writeFailure(w http.ResponseWriter, r *http.Request, err error) {
 	if !errors.Is(err, ErrNoContent) && r.Context().Err() == nil {
 		h.log.Error("relay request failed", "method", r.Method, "path", r.URL.Path, "err", err)
 	}
@@ -276,13 +276,13 @@ func (h *handler) failed(w http.ResponseWriter, r *http.Request, err error) {
 }
 
 func (h *handler) fail(w http.ResponseWriter, r *http.Request, status int, text string) {
-	h.count(r, status)
+	h.countResponse(r, status)
 	api.JSON(w, status, map[string]string{"error": text})
 }
 
-// count counts a response. Unknown methods share one label value, so that clients cannot create arbitrary time
+// countResponse counts a response. Unknown methods share one label value, so that clients cannot create arbitrary time
 // series.
-func (h *handler) count(r *http.Request, status int) {
+func (h *handler) countResponse(r *http.Request, status int) {
 	method := r.Method
 	if !slices.Contains([]string{http.MethodGet, http.MethodPut, http.MethodDelete}, method) {
 		method = "other"
@@ -290,10 +290,10 @@ func (h *handler) count(r *http.Request, status int) {
 	h.requests.WithLabelValues(method, strconv.Itoa(status)).Inc()
 }
 
-// elsewhere handles unknown paths. It avoids 404, which a client with a misconfigured URL would interpret as "multihash
-// not found". For unknown paths under the relay's base path, it responds with 501, which newer clients interpret as an
-// unsupported feature.
-func (h *handler) elsewhere(w http.ResponseWriter, r *http.Request) {
+// serveUnknownPath handles unknown paths. It avoids 404, which a client with a misconfigured URL would interpret as
+// "multihash not found". For unknown paths under the relay's base path, it responds with 501, which newer clients
+// interpret as an unsupported feature.
+func (h *handler) serveUnknownPath(w http.ResponseWriter, r *http.Request) {
 	if strings.HasPrefix(r.URL.Path, Path+"/") {
 		h.fail(w, r, http.StatusNotImplemented, "not supported")
 		return

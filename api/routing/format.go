@@ -25,7 +25,7 @@ func (f format) Encode(_ multihash.Multihash, results []find.ProviderResult, fil
 	if f.ndjson {
 		return answer.EncodeLines(results, f.NewEncoder(filter))
 	}
-	return encodeList("Providers", filtered(group(results), filter))
+	return encodeList("Providers", filterRecords(group(results), filter))
 }
 
 // NewEncoder returns a function that appends the records of a result as NDJSON lines. The function skips records that
@@ -34,7 +34,7 @@ func (format) NewEncoder(filter selection.Filter) func([]byte, *find.ProviderRes
 	seen := make(map[string]bool)
 	size := 0
 	return func(b []byte, result *find.ProviderResult) ([]byte, bool) {
-		for _, rec := range filtered(group([]find.ProviderResult{*result}), filter) {
+		for _, rec := range filterRecords(group([]find.ProviderResult{*result}), filter) {
 			key := rec.key()
 			if seen[key] {
 				continue

@@ -46,7 +46,7 @@ func (r *record) add(p metadata.Record) {
 func group(results []find.ProviderResult) []record {
 	if len(results) == 1 { // the usual case, and the only one for NDJSON
 		protocols, _ := metadata.Parse(results[0].Metadata)
-		if ascending(protocols) {
+		if strictlySorted(protocols) {
 			return []record{{id: results[0].Provider.ID, addrs: results[0].Provider.Addrs, protocols: protocols}}
 		}
 	}
@@ -55,7 +55,7 @@ func group(results []find.ProviderResult) []record {
 	type peerRecords struct {
 		addrs   []multiaddr.Multiaddr
 		records []record
-		having  map[metadata.Code]int // how many records have each protocol; those records are always a prefix
+		counts  map[metadata.Code]int // the first counts[code] records of the peer have that protocol
 		placed  map[string]bool       // the values already added, including their protocol codes
 	}
 	var peers []*peerRecords
@@ -75,8 +75,8 @@ func group(results []find.ProviderResult) []record {
 				continue
 			}
 			p.placed[string(protocol.Bytes)] = true
-			i := p.having[protocol.Code]
-			p.having[protocol.Code]++
+			i := p.counts[protocol.Code]
+			p.counts[protocol.Code]++
 			if i == len(p.records) {
 				p.records = append(p.records, record{id: id})
 			}
@@ -94,8 +94,8 @@ func group(results []find.ProviderResult) []record {
 	return records
 }
 
-// ascending reports whether protocols is sorted by code and has no duplicate codes.
-func ascending(protocols []metadata.Record) bool {
+// strictlySorted reports whether protocols is sorted by code and has no duplicate codes.
+func strictlySorted(protocols []metadata.Record) bool {
 	for i := 1; i < len(protocols); i++ {
 		if protocols[i-1].Code >= protocols[i].Code {
 			return false
@@ -104,9 +104,9 @@ func ascending(protocols []metadata.Record) bool {
 	return true
 }
 
-// filtered returns the records that match the filter f, each with only its matching addresses. It overwrites the given
-// slice.
-func filtered(records []record, f selection.Filter) []record {
+// filterRecords returns the records that match the filter f, each with only its matching addresses. It overwrites the
+// given slice.
+func filterRecords(records []record, f selection.Filter) []record {
 	kept := records[:0]
 	for _, r := range records {
 		if f.WantsAddrs(r.addrs) && f.WantsProtocols(r.protocols) {

@@ -87,7 +87,7 @@ func NewHandler(f find.Finder, cfg Config) http.Handler {
 	h.lookups.Finder = f
 	h.lookups.Merge = find.Merge
 	h.lookups.Inconclusive = find.ErrUnavailable
-	h.lookups.Note = h.note
+	h.lookups.Note = h.recordOutcome
 	h.initMetrics(cfg.Registerer)
 	mux := http.NewServeMux()
 	mux.HandleFunc(providersPath, h.serveNoCID)
@@ -150,10 +150,10 @@ func cors(w http.ResponseWriter) {
 	w.Header()["Access-Control-Allow-Methods"] = allowedMethods
 }
 
-// The method function sets the common response headers, and reports whether the caller should handle the request. It
+// checkMethod sets the common response headers, and reports whether the caller should handle the request. It
 // writes the response itself for HTTP methods other than GET and HEAD. PUT gets 501, because it comes from clients that
 // try to provide content, which the current specification does not support.
-func method(w http.ResponseWriter, r *http.Request) bool {
+func checkMethod(w http.ResponseWriter, r *http.Request) bool {
 	cors(w)
 	w.Header()["Vary"] = varyAccept
 	w.Header()["X-Content-Type-Options"] = noSniff
@@ -171,7 +171,7 @@ func method(w http.ResponseWriter, r *http.Request) bool {
 
 // serveNoCID rejects a providers request without a CID.
 func (h *handler) serveNoCID(w http.ResponseWriter, r *http.Request) {
-	if method(w, r) {
+	if checkMethod(w, r) {
 		api.Error(w, http.StatusBadRequest, "missing CID: want "+providersPath+"/{cid}")
 	}
 }
@@ -180,7 +180,7 @@ func (h *handler) serveNoCID(w http.ResponseWriter, r *http.Request) {
 func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request, key string) {
 	start := time.Now()
 	defer func() { h.took.Observe(time.Since(start).Seconds()) }()
-	if !method(w, r) {
+	if !checkMethod(w, r) {
 		return
 	}
 	mh, err := parseCID(key)
@@ -188,7 +188,7 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request, key str
 		api.Error(w, http.StatusBadRequest, "invalid CID: "+err.Error())
 		return
 	}
-	q, ndjson, ok := h.wanted(w, r)
+	q, ndjson, ok := h.parseRequest(w, r)
 	if !ok {
 		return
 	}
@@ -201,7 +201,7 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request, key str
 	})
 	switch {
 	case a.Streamed && a.Err == nil:
-		h.note(r, "found", nil)
+		h.recordOutcome(r, "found", nil)
 	case a.Streamed:
 	case a.Body == nil && !ndjson:
 		h.send(w, r, &answer.Answer{Body: []byte(`{"Providers":[]}`), Err: a.Err}, false)
@@ -210,9 +210,9 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request, key str
 	}
 }
 
-// The wanted method parses the request's filter and Accept header. If either is invalid, it responds with 400 and ok is
+// parseRequest parses the request's filter and Accept header. If either is invalid, it responds with 400 and ok is
 // false.
-func (h *handler) wanted(w http.ResponseWriter, r *http.Request) (q *query, ndjson, ok bool) {
+func (h *handler) parseRequest(w http.ResponseWriter, r *http.Request) (q *query, ndjson, ok bool) {
 	_, ndjson, err := api.ParseAccept(r)
 	if err != nil {
 		api.Error(w, http.StatusBadRequest, "invalid Accept header")
@@ -263,7 +263,7 @@ func (h *handler) send(w http.ResponseWriter, r *http.Request, a *answer.Answer,
 		header["Cache-Control"] = []string{h.cache.HitOrStale()}
 		header["Last-Modified"] = []string{fastpath.Date()}
 	}
-	h.note(r, outcome, nil)
+	h.recordOutcome(r, outcome, nil)
 	if ndjson {
 		a.Send(w, r, answer.NDJSON)
 	} else {
@@ -273,11 +273,11 @@ func (h *handler) send(w http.ResponseWriter, r *http.Request, a *answer.Answer,
 
 // fail writes the error response for a lookup that produced no usable results.
 func (h *handler) fail(w http.ResponseWriter, r *http.Request, err error) {
-	h.note(r, answer.Refuse(w, err, h.cache), err)
+	h.recordOutcome(r, answer.Refuse(w, err, h.cache), err)
 }
 
-// note counts the outcome of a request. It logs failures, unless the client canceled the request.
-func (h *handler) note(r *http.Request, outcome string, err error) {
+// recordOutcome counts the outcome of a request. It logs failures, unless the client canceled the request.
+func (h *handler) recordOutcome(r *http.Request, outcome string, err error) {
 	h.answer.WithLabelValues(outcome).Inc()
 	if outcome == "failed" && r.Context().Err() == nil {
 		h.log.Error("find for delegated routing failed", "path", r.URL.Path, "err", err)
@@ -287,7 +287,7 @@ func (h *handler) note(r *http.Request, outcome string, err error) {
 // servePeer handles GET /routing/v1/peers/{peer ID}. The response has one record with the provider's addresses, or
 // none if the index does not know the provider. The ID may be in base58 or a CID.
 func (h *handler) servePeer(w http.ResponseWriter, r *http.Request) {
-	if !method(w, r) {
+	if !checkMethod(w, r) {
 		return
 	}
 	id, err := userinput.PeerID(r.PathValue("peer"))
@@ -295,7 +295,7 @@ func (h *handler) servePeer(w http.ResponseWriter, r *http.Request) {
 		api.Error(w, http.StatusUnprocessableEntity, "invalid peer ID: want base58 (12D3Koo..., Qm...) or a CID of a libp2p key")
 		return
 	}
-	q, ndjson, ok := h.wanted(w, r)
+	q, ndjson, ok := h.parseRequest(w, r)
 	if !ok {
 		return
 	}
@@ -309,7 +309,7 @@ func (h *handler) servePeer(w http.ResponseWriter, r *http.Request) {
 	}
 	var records []record
 	if info != nil {
-		records = filtered([]record{{id: info.AddrInfo.ID, addrs: info.AddrInfo.Addrs}}, q.Filter)
+		records = filterRecords([]record{{id: info.AddrInfo.ID, addrs: info.AddrInfo.Addrs}}, q.Filter)
 	}
 	a.Count = len(records)
 	if !ndjson {

@@ -232,7 +232,7 @@ func TestFilters(t *testing.T) {
 				return
 			}
 			var got []string
-			for _, rec := range filtered(merge(slices.Clone(results)), f) {
+			for _, rec := range filterRecords(merge(slices.Clone(results)), f) {
 				got = append(got, fmt.Sprintf("%s %d", string(rec.id[2:]), len(rec.addrs)))
 			}
 			if diff := cmp.Diff(test.want, got, cmpopts.EquateEmpty()); diff != "" {
@@ -255,7 +255,7 @@ func TestFiltersKeepWhatALookupLeadsTo(t *testing.T) {
 			t.Fatal(err)
 		}
 		left := 0
-		for _, rec := range filtered(merge([]find.ProviderResult{result("A", "", bitswap, dnsaddr, tcp4)}), f) {
+		for _, rec := range filterRecords(merge([]find.ProviderResult{result("A", "", bitswap, dnsaddr, tcp4)}), f) {
 			left += len(rec.addrs)
 		}
 		if left != want {
@@ -276,7 +276,7 @@ func FuzzParseFilter(f *testing.F) {
 			return
 		}
 		records := merge([]find.ProviderResult{result("P", "a", both, tcp4, https), result("Q", "a", unreadable)})
-		for _, r := range filtered(records, filter) {
+		for _, r := range filterRecords(records, filter) {
 			if len(filter.Addrs) > 0 && len(r.addrs) == 0 && !slices.Contains(filter.Addrs, "unknown") {
 				t.Fatalf("%q kept a record without addresses", query)
 			}

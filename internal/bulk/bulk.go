@@ -24,43 +24,43 @@ type Store interface {
 	// Loader starts a bulk load, or resumes the unfinished load with the same name. At most one Loader per name may be
 	// in use at a time.
 	//
-	// A publisher's loaded content is treated as if it came from a single old advertisement. That advertisement has the
-	// position of the newest advertisement in the publisher's backfill request (Revisit.Fill). If there is no such
-	// request, it has the position of the publisher's checkpoint. Newer advertisements, removals and updates therefore
-	// take precedence, whether they arrive before or after the load. To load while the publisher's advertisements are
-	// being applied, request the backfill first, so that the store remembers the removals in those advertisements.
+	// The store treats a publisher's loaded content as if it came from a single old advertisement. If a backfill was
+	// requested (Revisit.Fill), this is the newest advertisement of the backfill. Otherwise it is the publisher's
+	// checkpoint. Newer advertisements, removals and updates therefore take precedence, whether they arrive before or
+	// after the load. To load while the publisher's advertisements are being applied, request the backfill first, so
+	// that the store remembers the removals in those advertisements.
 	//
 	// Loading is idempotent. Content that an operator has removed since the load started stays removed.
 	Loader(name string) (Loader, error)
 
 	// RecordsOf appends one page of records to dst, in order of record ID. The page has about limit records, possibly
-	// slightly more. The predicate want selects records by their publisher, and by the positions of the first and last
-	// advertisement that added to them.
+	// slightly more. The include function selects records by their publisher, and by the positions of the first and
+	// last advertisement that added to them.
 	//
-	// The argument from is the first record ID. To continue, pass the result next in its place. The scan is complete
-	// when next is 0, and may return empty pages before then.
-	RecordsOf(dst []StoredRecord, want func(publisher peer.ID, first, last uint64) bool, from uint64,
+	// The page starts at startID. The returned ID is the start of the next page, or 0 if the scan is complete. A page
+	// may be empty even if the scan is not complete.
+	RecordsOf(dst []StoredRecord, include func(publisher peer.ID, first, last uint64) bool, startID uint64,
 		limit int) (_ []StoredRecord, next uint64, err error)
 	// PostingsFrom appends one page of postings to dst, in hash order. The page has about limit postings, possibly
-	// slightly more. The predicate want selects postings by record ID.
+	// slightly more. The include function selects postings by record ID.
 	//
-	// The argument from is the first hash. To continue, pass the result next in its place. The scan is complete when
-	// next is the zero Hash, and may return empty pages before then. A scan that starts at the zero Hash sees all
-	// postings that were written before it started.
-	PostingsFrom(ctx context.Context, dst []postings.Posting, from postings.Hash, limit int,
-		want func(id uint64) bool) (_ []postings.Posting, next postings.Hash, err error)
-	// LedgerOf appends one page of up to limit ledger entries (outcomes of advertisements) to dst. The predicate want
+	// The page starts at startHash. The returned Hash is the start of the next page, or zero if the scan is complete. A
+	// page may be empty even if the scan is not complete. A scan that starts at the zero Hash sees all postings that
+	// were written before it started.
+	PostingsFrom(ctx context.Context, dst []postings.Posting, startHash postings.Hash, limit int,
+		include func(id uint64) bool) (_ []postings.Posting, next postings.Hash, err error)
+	// LedgerOf appends one page of up to limit ledger entries (outcomes of advertisements) to dst. The include function
 	// selects entries by publisher and position. Entries of imported advertisements are always included, because their
 	// publishers are unknown.
 	//
-	// The argument from is the first key. To continue, pass the result next in its place. The scan is complete when
-	// next is nil, and may return empty pages before then.
-	LedgerOf(dst []LedgerRow, want func(publisher peer.ID, pos uint64) bool, from []byte, limit int) (_ []LedgerRow, next []byte, err error)
-	// PartTo describes the contiguous part of a publisher's chain that is stored here and ends at the advertisement
-	// top. ok is false if no complete part ends there. If the argument left is true, the part covers only off-chain
-	// content, which the publisher no longer serves. The argument mark is the checkpoint of the requesting store, and
-	// determines ChainPart.Behind.
-	PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (p ChainPart, ok bool, err error)
+	// The page starts at startKey. The returned key is the start of the next page, or nil if the scan is complete. A
+	// page may be empty even if the scan is not complete.
+	LedgerOf(dst []LedgerRow, include func(publisher peer.ID, pos uint64) bool, startKey []byte,
+		limit int) (_ []LedgerRow, next []byte, err error)
+	// PartTo describes the contiguous section of a publisher's chain that this store has, ending at lastAd. ok is false
+	// if no complete section ends there. If offChainOnly is true, the result covers only content that the publisher no
+	// longer serves. The checkpoint is that of the requesting store, and is used to set ChainPart.Behind.
+	PartTo(publisher peer.ID, lastAd, checkpoint cid.Cid, offChainOnly bool) (p ChainPart, ok bool, err error)
 	// LeftElsewhere records that another store has a copy of the publisher's off-chain content, up to the given
 	// position. Off-chain content is content that the publisher no longer serves. This store then stops reporting that
 	// content.
@@ -70,18 +70,19 @@ type Store interface {
 	// content). It is for a publisher whose complete chain is already in this store. FillByCopy selects how the request
 	// is fulfilled. The backfilled content is treated as older than all other content.
 	FillLeft(publisher peer.ID) error
-	// FillByCopy selects how a backfill request is fulfilled. The request is identified by its publisher and its newest
-	// advertisement, top. If the argument copied is true, the caller must load the content with a Loader and then call
-	// Filled. Otherwise the ingester fetches the content by walking the chain. FillByCopy does nothing if the request
-	// no longer exists.
-	FillByCopy(publisher peer.ID, top cid.Cid, copied bool) error
+	// FillByCopy selects how the publisher's backfill request that ends at lastAd is fulfilled. If byCopy is true, the
+	// caller must load the content with a Loader, and then call [Store.Filled]. Otherwise the ingester fetches the
+	// content by walking the chain. FillByCopy does nothing if the request no longer exists.
+	FillByCopy(publisher peer.ID, lastAd cid.Cid, byCopy bool) error
 	// AddLedger adds ledger entries copied from another store (see FillByCopy). It keeps existing entries.
 	AddLedger(entries []LedgerRow) error
-	// Filled records that a copied part p of a publisher's chain is durable. The part ends at the advertisement top.
-	// The arguments since and at are the CID and the position of this store's checkpoint when it requested the part. If
-	// p does not reach back to the start of the chain, the backfill request remains open for the older advertisements.
-	// Filled does nothing if the part is no longer requested.
-	Filled(publisher peer.ID, top cid.Cid, p ChainPart, since cid.Cid, at uint64) error
+	// Filled tells the store that a section of a publisher's chain has been copied and is durable. The section is
+	// described by p, and ends at lastAd. The last two arguments identify the checkpoint that this store had when it
+	// requested the copy.
+	//
+	// If the section does not reach back to the start of the chain, the backfill request stays open for the older
+	// advertisements. The call has no effect if the section is no longer requested.
+	Filled(publisher peer.ID, lastAd cid.Cid, p ChainPart, checkpoint cid.Cid, checkpointPos uint64) error
 
 	// Metering returns the counts for each provider, and the total number of multihashes. It reads all records and
 	// samples up to 67 million postings, or fewer if many of them share a multihash. From the sample it estimates how
@@ -96,8 +97,8 @@ type Store interface {
 // A call that fails with ErrFrozen or ErrNoSpace can be retried later, even if it was partly applied. After ErrFailed,
 // the caller must restart the load.
 type Loader interface {
-	// Cursor returns the point from which to resume the load. That is the cursor of the latest Put call such that this
-	// call and all earlier ones are durable. It returns nil if there is no such call.
+	// Cursor returns the point from which to resume the load. This is the cursor of the most recent Put call that is
+	// durable, together with all earlier calls. It is nil if no call is durable yet.
 	Cursor() []byte
 	// Hash returns the keyed hash of a multihash. It is the same in all stores that share an index secret.
 	Hash(mh multihash.Multihash) postings.Hash
@@ -138,9 +139,8 @@ type StoredRecord struct {
 // ChainPart describes a part of a publisher's chain for which a store has all content.
 type ChainPart struct {
 	From cid.Cid // the ad just before the part; undefined if the part starts the chain
-	// Left is the position of the newest advertisement whose content is stored here but is no longer served by the
-	// publisher (off-chain content). It may also be a later position, just before that of the next advertisement. Left
-	// is 0 if there is no off-chain content.
+	// Left is the position of the newest stored advertisement that the publisher no longer serves, or 0 if there is
+	// none. The value may be rounded up, to just before the position of the next advertisement.
 	Left uint64
 	// LeftNames lists the known identifiers of the part's off-chain content, such as abandoned branches (see
 	// RoleState.OffChainParts).
@@ -156,8 +156,8 @@ type ChainPart struct {
 	// Has reports whether content of a record belongs to the part. The arguments are the positions of the first and the
 	// last advertisement that added that content.
 	Has func(first, last uint64) bool `json:"-"`
-	// HasAd reports whether the advertisement at position pos belongs to the part. It is needed because the ledger also
-	// lists advertisements that the part does not fully cover: newer ones, and older ones that are still being
+	// HasAd reports whether the advertisement at position pos belongs to this part of the chain. Not every
+	// advertisement in the store's ledger does: some are newer than the part, and some older ones are still being
 	// backfilled.
 	HasAd func(pos uint64) bool `json:"-"`
 }

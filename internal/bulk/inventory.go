@@ -15,9 +15,8 @@ import (
 // InventoryOf returns the Inventory of a *store.Store. It is set by package store.
 var InventoryOf func(store any) Inventory
 
-// Inventory reconciles the records in a store with the store's roles (owner or holder of a publisher) in a pool. The
-// assigner sees only roles. If the store has no role for a record's publisher, the record is never replicated and
-// receives no removals. An Inventory is safe for concurrent use.
+// Inventory finds and fixes records whose publisher is not assigned to the store in any role. The assigner knows only
+// about roles, so such records are never replicated and receive no removals. An Inventory is safe for concurrent use.
 type Inventory interface {
 	// Adopt makes the store the owner of every publisher for which it has content but no role, and returns those
 	// publishers. It also works on a frozen store. The roles are durable when Adopt returns. Publishers that were
@@ -29,18 +28,18 @@ type Inventory interface {
 	// returns immediately.
 	SweepReleased(ctx context.Context) error
 
-	// Unassigned reports the content for whose publishers the store has no role. It ignores peers that the predicate
-	// allowed rejects, because lookups do not return their content. It reads one record of each provider.
-	Unassigned(ctx context.Context, allowed func(peer.ID) bool) (Unassigned, error)
+	// Unassigned reports the content for whose publishers the store has no role. It ignores peers that isAllowed
+	// rejects, because lookups do not return their content. It reads one record of each provider.
+	Unassigned(ctx context.Context, isAllowed func(peer.ID) bool) (Unassigned, error)
 
 	// EstimatedHeight returns a publisher's checkpoint and its estimated height. ok is false if there is no checkpoint,
 	// or if the height is exact because it was counted from the first advertisement.
 	EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, ok bool)
 
-	// RaiseHeight raises the height of an owned publisher's checkpoint to the height that another indexer reports for
-	// the same advertisement, mark. It never lowers the height, and does nothing if that advertisement is not the
-	// current checkpoint.
-	RaiseHeight(publisher peer.ID, mark cid.Cid, height uint64) error
+	// RaiseHeight raises the height of a publisher's checkpoint to the height that another indexer reports for the same
+	// advertisement. It is for publishers that the store owns. It never lowers the height, and does nothing if the
+	// given checkpoint is not the current one.
+	RaiseHeight(publisher peer.ID, checkpoint cid.Cid, height uint64) error
 
 	// AddImportedAds records that another implementation applied these advertisements, and that
 	// their content was imported. It does not change the progress of any chain.

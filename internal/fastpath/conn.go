@@ -21,12 +21,12 @@ const (
 
 // serverConn serves the lookups of one connection sequentially.
 type serverConn struct {
-	l      *Listener
-	conn   net.Conn
-	parser parser
-	w      ResponseWriter
-	in     [readBufferSize]byte
-	have   int // number of unprocessed bytes at the start of the buffer c.in
+	l        *Listener
+	conn     net.Conn
+	parser   parser
+	w        ResponseWriter
+	in       [readBufferSize]byte
+	buffered int // number of unprocessed bytes at the start of the buffer c.in
 
 	readUntil, writeUntil time.Time
 
@@ -57,20 +57,20 @@ func (c *serverConn) serve() (rest []byte, ok bool) {
 	timeout := c.l.server.ReadHeaderTimeout
 	minBytes := 1
 	for {
-		for c.have < minBytes {
-			if c.have > 0 { // a request has started to arrive
+		for c.buffered < minBytes {
+			if c.buffered > 0 { // a request has started to arrive
 				timeout = c.l.server.ReadHeaderTimeout
 			}
 			if !c.read(timeout) {
 				return nil, false
 			}
 		}
-		r, size := c.parser.parse(c.in[:c.have])
+		r, size := c.parser.parse(c.in[:c.buffered])
 		if size == 0 {
 			_ = c.conn.SetDeadline(time.Time{})
-			return c.in[:c.have], true
+			return c.in[:c.buffered], true
 		}
-		if !c.answer(r, size) {
+		if !c.serveRequest(r, size) {
 			return nil, false
 		}
 		timeout = c.l.server.IdleTimeout
@@ -90,20 +90,20 @@ func (c *serverConn) read(timeout time.Duration) bool {
 		return false
 	default:
 	}
-	n, err := c.conn.Read(c.in[c.have:])
-	c.have += n
+	n, err := c.conn.Read(c.in[c.buffered:])
+	c.buffered += n
 	return n > 0 || err == nil
 }
 
-// answer serves r, which occupies the first size bytes of c.in, and reports whether the connection can be reused.
-func (c *serverConn) answer(r *http.Request, size int) bool {
+// serveRequest serves r, which occupies the first size bytes of c.in, and reports whether the connection can be reused.
+func (c *serverConn) serveRequest(r *http.Request, size int) bool {
 	if until := time.Now().Add(c.l.server.WriteTimeout); until.After(c.writeUntil) {
 		c.writeUntil = until.Add(deadlineSlack)
 		_ = c.conn.SetWriteDeadline(c.writeUntil)
 	}
-	c.have = copy(c.in[:], c.in[size:c.have])
+	c.buffered = copy(c.in[:], c.in[size:c.buffered])
 	c.w.reset()
-	if c.have == 0 {
+	if c.buffered == 0 {
 		c.timer.Reset(watchAfter)
 		defer c.unwatch()
 	}
@@ -146,6 +146,6 @@ func (c *serverConn) unwatch() {
 		return
 	}
 	_ = c.conn.SetReadDeadline(time.Unix(1, 0))
-	c.have = <-c.watched
+	c.buffered = <-c.watched
 	c.readUntil = time.Time{}
 }

@@ -61,9 +61,9 @@ func (d *direction) call(trap, fd uintptr) syscall.Errno {
 	return errno
 }
 
-// move reads into or writes from b, and returns the number of bytes transferred. Its first argument is the Read or
+// transfer reads into or writes from b, and returns the number of bytes transferred. Its first argument is the Read or
 // Write method of the syscall.RawConn.
-func (d *direction) move(with func(func(uintptr) bool) error, b []byte) int {
+func (d *direction) transfer(with func(func(uintptr) bool) error, b []byte) int {
 	d.b, d.n, d.errno = b, 0, 0
 	_ = with(d.try) // the fallback call reports the same error
 	d.b = nil
@@ -75,7 +75,7 @@ func (c *rawConn) Read(b []byte) (int, error) {
 	defer c.in.mu.Unlock()
 	c.reads++
 	if c.reads%ordinaryEvery != 0 && len(b) > 0 {
-		if n := c.in.move(c.raw.Read, b); n > 0 {
+		if n := c.in.transfer(c.raw.Read, b); n > 0 {
 			return n, nil
 		}
 		// Return the error now. A socket reports a connection reset only once, so the fallback read below would miss
@@ -91,7 +91,7 @@ func (c *rawConn) Read(b []byte) (int, error) {
 func (c *rawConn) Write(b []byte) (int, error) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
-	n := c.out.move(c.raw.Write, b)
+	n := c.out.transfer(c.raw.Write, b)
 	if n == len(b) && n > 0 {
 		return n, nil
 	}

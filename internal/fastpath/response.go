@@ -24,9 +24,9 @@ type ResponseWriter struct {
 	out             []byte // buffered output
 	hasType         bool   // the handler set a Content-Type
 	length          int    // Content-Length set by the handler, or -1
-	body            int    // offset of the body in w.out; valid until w.began is set
+	body            int    // offset of the body in w.out; valid until w.headerDone is set
 	written         int
-	began           bool // the header is complete, and is either buffered or sent
+	headerDone      bool // the header is complete, and is either buffered or sent
 	chunked         bool
 	closeAfter      bool // close the connection after this response
 	deadlineChanged bool // the handler changed the write deadline
@@ -107,10 +107,10 @@ func (w *ResponseWriter) Write(b []byte) (int, error) {
 		return 0, http.ErrContentLength
 	}
 	w.written += len(b)
-	if !w.began {
+	if !w.headerDone {
 		w.out = append(w.out, b...)
 		if len(w.out)-w.body > maxBufferedBody {
-			w.begin(false)
+			w.finishHeader(false)
 			return len(b), w.send()
 		}
 		return len(b), nil
@@ -135,10 +135,10 @@ func (w *ResponseWriter) appendBody(b []byte) {
 	}
 }
 
-// begin completes the response header and frames the part of the body that is buffered so far. The argument is true if
-// the buffer holds the entire body.
-func (w *ResponseWriter) begin(all bool) {
-	w.began = true
+// finishHeader completes the response header and frames the part of the body that is buffered so far. bodyComplete is
+// true if the buffer holds the entire body.
+func (w *ResponseWriter) finishHeader(bodyComplete bool) {
+	w.headerDone = true
 	body := w.out[w.body:]
 	b := make([]byte, 0, 128) // the remaining header lines, to be inserted before the body
 	if w.hasBody() {
@@ -148,7 +148,7 @@ func (w *ResponseWriter) begin(all bool) {
 		switch {
 		case w.length >= 0:
 			b = appendLength(b, w.length)
-		case all && len(w.header["Trailer"]) == 0:
+		case bodyComplete && len(w.header["Trailer"]) == 0:
 			b = appendLength(b, len(body))
 		default:
 			w.chunked = true
@@ -183,8 +183,8 @@ func (w *ResponseWriter) send() error {
 // FlushError sends the buffered output. It is called by http.ResponseController.
 func (w *ResponseWriter) FlushError() error {
 	w.WriteHeader(http.StatusOK)
-	if !w.began {
-		w.begin(false)
+	if !w.headerDone {
+		w.finishHeader(false)
 	}
 	return w.send()
 }
@@ -201,8 +201,8 @@ func (w *ResponseWriter) SetWriteDeadline(t time.Time) error {
 // end sends the rest of the response and reports whether the connection can serve another request.
 func (w *ResponseWriter) end() bool {
 	w.WriteHeader(http.StatusOK)
-	if !w.began {
-		w.begin(true)
+	if !w.headerDone {
+		w.finishHeader(true)
 	}
 	if w.chunked {
 		w.out = append(w.out, "0\r\n"...)

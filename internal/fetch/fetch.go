@@ -129,12 +129,12 @@ func (s *Server) silent(err error) error {
 	return fmt.Errorf("%w: %w", s.Silent, err)
 }
 
-// All calls the given function for each element of list, with at most atOnce calls running concurrently. It returns the
+// All calls the given function for each element of list, with the given limit on concurrent calls. It returns the
 // results and errors in the order of list.
-func All[T, A any](list []T, atOnce int, ask func(T) (A, error)) ([]A, []error) {
+func All[T, A any](list []T, concurrency int, ask func(T) (A, error)) ([]A, []error) {
 	answers, errs := make([]A, len(list)), make([]error, len(list))
 	var g errgroup.Group
-	g.SetLimit(atOnce)
+	g.SetLimit(concurrency)
 	for n, one := range list {
 		g.Go(func() error {
 			answers[n], errs[n] = ask(one)

@@ -15,11 +15,10 @@ type Set struct {
 	tag   uint
 }
 
-// New returns a Set that can hold at least the given count of numbers. The argument tag is the number of low bits in
-// each member that form the member's tag. The tag does not affect the member's slot, so AppendTags can find all members
-// that differ only in their tags.
-func New(numbers int, tag uint) *Set {
-	return &Set{slots: make([]atomic.Uint64, 1<<bits.Len(uint(2*numbers-1))), tag: tag}
+// New returns a Set that can hold at least capacity numbers. The lowest tagBits bits of each member are its tag. The
+// tag does not affect the member's slot, so AppendTags can find all members that differ only in their tags.
+func New(capacity int, tagBits uint) *Set {
+	return &Set{slots: make([]atomic.Uint64, 1<<bits.Len(uint(2*capacity-1))), tag: tagBits}
 }
 
 // slot returns the index at which probing for number starts. It mixes the bits even though the numbers are keyed

@@ -97,8 +97,8 @@ type Judgement struct {
 	*Subjects
 }
 
-// maxRanges limits the total number of indexer reports and of the ranges and other list items in them. A limit is
-// needed because counting replicas takes quadratic time.
+// maxRanges limits the size of the input for one publisher. Each indexer report counts toward the limit, and so does
+// each range or other list item in a report. A limit is needed because counting replicas takes quadratic time.
 const maxRanges = 1024
 
 // Readable reports whether a list of indexer reports from another process is small enough to be passed to the function
@@ -112,14 +112,14 @@ func Readable(readings []Reading) bool {
 }
 
 // Publisher returns the status of a publisher, given the reports of the pool's indexers. The reports omit indexers that
-// store nothing of the publisher, and indexers that are permanently lost. The argument unread is the number of indexers
-// that have not reported and may have content.
-func Publisher(readings []Reading, unread int) Judgement {
+// store nothing of the publisher, and indexers that are permanently lost. numUnreported is the number of indexers that
+// have not reported and may have content.
+func Publisher(readings []Reading, numUnreported int) Judgement {
 	newest := newestOf(readings)
 	var answering, all []holdings.Part
 	for i := range readings {
 		r := &readings[i]
-		part := newest.part(r)
+		part := newest.storedPart(r)
 		all = append(all, part)
 		if !r.Silent {
 			answering = append(answering, part)
@@ -130,15 +130,17 @@ func Publisher(readings []Reading, unread int) Judgement {
 	}
 	j := Judgement{Whole: whole(answering, len(answering)), Subjects: new(Subjects)}
 	taking := func(r *Reading) bool { return r.Role == admin.RoleOwner && !r.Frozen }
-	takers := among(readings, func(r *Reading) bool { return taking(r) && !r.Silent })
-	offChain := onlySilentOffChain(readings)
+	takers := indexersWhere(readings, func(r *Reading) bool { return taking(r) && !r.Silent })
+	offChain := unresponsiveWithOffChain(readings)
 	if len(offChain) == 0 && j.Whole > 0 {
-		offChain = among(readings, func(r *Reading) bool { return r.Silent && whole(along(readings, all, r.End()), 1) == 0 })
+		offChain = indexersWhere(readings, func(r *Reading) bool {
+			return r.Silent && whole(partsOnBranch(readings, all, r.End()), 1) == 0
+		})
 	}
 	switch {
 	case newest.height == 0 && !slices.ContainsFunc(readings, func(r Reading) bool { return r.Mark != "" }):
 		j.Whole = 0
-		j.State, j.At = nothing(readings, takers, unread)
+		j.State, j.At = stateWithoutAds(readings, takers, numUnreported)
 	case len(offChain) > 0:
 		j.State, j.At = Silent, offChain
 		if slices.ContainsFunc(readings, func(r Reading) bool { return r.OffChain && !r.Silent }) {
@@ -147,31 +149,31 @@ func Publisher(readings []Reading, unread int) Judgement {
 		return j // the number of missing ads is not known
 	case j.Whole > 0 && len(takers) > 0:
 		j.State = Indexed
-		j.Cause = blame(readings, takers)
+		j.Cause = fetchError(readings, takers)
 		if j.Cause != "" {
 			j.State, j.At = Unreached, takers
-			if len(among(readings, func(r *Reading) bool { return taking(r) && !r.Silent && r.Awaited })) == len(takers) {
-				// This is a lower bound. The announce does not change the state, because announces are unsigned and
-				// prove nothing.
+			if len(indexersWhere(readings, func(r *Reading) bool { return taking(r) && !r.Silent && r.Awaited })) == len(takers) {
+				// The publisher has announced an ad that no indexer can fetch, so at least one ad is missing. The state
+				// stays the same, because announces are unsigned and prove nothing.
 				j.Missing = 1
 			}
 		}
 		return j
 	case j.Whole > 0:
-		j.State, j.At = Stopped, among(readings, func(r *Reading) bool { return r.Role == admin.RoleOwner })
+		j.State, j.At = Stopped, indexersWhere(readings, func(r *Reading) bool { return r.Role == admin.RoleOwner })
 		return j
 	case len(takers) == 0 && slices.ContainsFunc(readings, func(r Reading) bool { return r.Silent && taking(&r) }), whole(all, 1) > 0:
-		j.State, j.At = Silent, among(readings, func(r *Reading) bool { return r.Silent })
-	case unread > 0 && (len(takers) == 0 || newest.missing(readings) == 0):
+		j.State, j.At = Silent, indexersWhere(readings, func(r *Reading) bool { return r.Silent })
+	case numUnreported > 0 && (len(takers) == 0 || newest.countMissing(readings) == 0):
 		j.State = Unknown // an indexer that has not reported may have the missing content
 	case len(takers) == 0:
-		j.State, j.At = Waiting, among(readings, func(r *Reading) bool { return r.Role == admin.RoleOwner })
+		j.State, j.At = Waiting, indexersWhere(readings, func(r *Reading) bool { return r.Role == admin.RoleOwner })
 	default:
 		j.State, j.At = Indexing, takers
 	}
-	j.Missing = newest.missing(readings)
+	j.Missing = newest.countMissing(readings)
 	if j.State == Indexing || j.State == Unfetched {
-		j.Cause = blame(readings, j.At)
+		j.Cause = fetchError(readings, j.At)
 	}
 	if j.State == Indexing && j.Cause != "" {
 		j.State = Failing
@@ -179,55 +181,54 @@ func Publisher(readings []Reading, unread int) Judgement {
 	return j
 }
 
-// onlySilentOffChain returns the unresponsive indexers that may have the only copy of some off-chain content (content
-// that the publisher no longer serves). It omits an indexer if responsive indexers are known to have all of that
-// content too.
-func onlySilentOffChain(readings []Reading) []peer.ID {
+// unresponsiveWithOffChain returns the unresponsive indexers that may have the only copy of some off-chain content
+// (content that the publisher no longer serves). It omits an indexer if responsive indexers are known to have all of
+// that content too.
+func unresponsiveWithOffChain(readings []Reading) []peer.ID {
 	var found []string
 	for i := range readings {
 		if !readings[i].Silent {
 			found = append(found, readings[i].OffChainParts...)
 		}
 	}
-	return among(readings, func(r *Reading) bool {
+	return indexersWhere(readings, func(r *Reading) bool {
 		return r.Silent && r.OffChain && !holdings.OffChainCovered(r.OffChainParts, found)
 	})
 }
 
-// along returns the chain parts of the responsive indexers, for counting the replicas of one branch. The argument end
-// identifies that branch. The part of an indexer on another branch is marked as empty, so that its open-ended range is
-// not counted.
-func along(readings []Reading, all []holdings.Part, end branch.End) (parts []holdings.Part) {
+// partsOnBranch returns the chain ranges that each responsive indexer stores, for counting the replicas of the branch
+// that ends at branchEnd. An indexer on another branch is marked as having no ads. Its newest range has no end, and
+// would otherwise appear to cover this branch too.
+func partsOnBranch(readings []Reading, all []holdings.Part, branchEnd branch.End) (parts []holdings.Part) {
 	for i, part := range all {
 		if r := &readings[i]; !r.Silent {
-			part.Empty = part.Empty || !r.Known.Has(r.End(), end)
+			part.Empty = part.Empty || !r.Known.Has(r.End(), branchEnd)
 			parts = append(parts, part)
 		}
 	}
 	return parts
 }
 
-// nothing determines the state of a publisher when no indexer has any of its advertisements. It returns that state and
-// the value of Judgement.At: the indexers that are trying to fetch, are unresponsive, or cannot ingest, depending on
-// the state.
-func nothing(readings []Reading, takers []peer.ID, unread int) (State, []peer.ID) {
+// stateWithoutAds returns the state of a publisher when no indexer has any of its advertisements. It also returns the
+// indexers that are responsible for that state, for Judgement.At.
+func stateWithoutAds(readings []Reading, takers []peer.ID, numUnreported int) (State, []peer.ID) {
 	switch {
-	case slices.ContainsFunc(readings, func(r Reading) bool { return r.untold() && !r.Silent }):
+	case slices.ContainsFunc(readings, func(r Reading) bool { return r.progressUnknown() && !r.Silent }):
 		return Unknown, nil
 	case len(takers) > 0 && !slices.ContainsFunc(readings, func(r Reading) bool { return r.Pending > 0 || r.Gaps > 0 }):
 		return Unfetched, takers
 	case len(takers) > 0:
 		return Indexing, takers
-	case unread > 0:
+	case numUnreported > 0:
 		return Unknown, nil
 	case slices.ContainsFunc(readings, func(r Reading) bool { return r.Silent }):
-		return Silent, among(readings, func(r *Reading) bool { return r.Silent })
+		return Silent, indexersWhere(readings, func(r *Reading) bool { return r.Silent })
 	}
-	return Waiting, among(readings, func(r *Reading) bool { return r.Role == admin.RoleOwner })
+	return Waiting, indexersWhere(readings, func(r *Reading) bool { return r.Role == admin.RoleOwner })
 }
 
-// blame returns a fetch error if all of the given indexers report one, and "" otherwise.
-func blame(readings []Reading, who []peer.ID) (cause string) {
+// fetchError returns a fetch error if all of the given indexers report one, and "" otherwise.
+func fetchError(readings []Reading, who []peer.ID) (cause string) {
 	for i := range readings {
 		if r := &readings[i]; slices.Contains(who, r.Indexer) {
 			if r.LastError == "" {
@@ -239,40 +240,41 @@ func blame(readings []Reading, who []peer.ID) (cause string) {
 	return cause
 }
 
-func among(readings []Reading, is func(*Reading) bool) (ids []peer.ID) {
+func indexersWhere(readings []Reading, matches func(*Reading) bool) (ids []peer.ID) {
 	for i := range readings {
-		if is(&readings[i]) {
+		if matches(&readings[i]) {
 			ids = append(ids, readings[i].Indexer)
 		}
 	}
 	return ids
 }
 
-// newest identifies the newest advertisement that any indexer knows of, whether or not that indexer has the content.
-// The field ad is empty if only the height is known.
-type newest struct {
+// newestAd identifies the newest advertisement that any indexer knows of, whether or not that indexer has the content.
+// Its CID is empty if only the height is known.
+type newestAd struct {
 	ad     string
 	height uint64
 }
 
-// newestOf returns the newest advertisement that any owner of the publisher knows of. It ignores indexers in the holder
-// role, which only keep older content, unless there is no owner because a handoff is in progress.
-func newestOf(readings []Reading) (n newest) {
+// newestOf returns the newest advertisement that any owner of the publisher knows of. (An owner is an indexer that
+// ingests the publisher's new advertisements.) Other indexers are considered only if there is no owner, as during a
+// handoff.
+func newestOf(readings []Reading) (n newestAd) {
 	owned := slices.ContainsFunc(readings, func(r Reading) bool { return r.Role == admin.RoleOwner })
 	for i := range readings {
 		r := &readings[i]
 		if r.Role != admin.RoleOwner && owned {
 			continue
 		}
-		known := newest{r.Mark, r.Height}
+		known := newestAd{r.Mark, r.Height}
 		if r.LeftOut > 0 && r.PassedHeight > known.height {
-			known = newest{r.Passed, r.PassedHeight}
+			known = newestAd{r.Passed, r.PassedHeight}
 		}
 		if r.Top > known.height {
-			known = newest{"", r.Top}
+			known = newestAd{"", r.Top}
 		}
-		if r.behind() {
-			known = newest{"", known.height + uint64(max(r.Pending, 1))}
+		if r.hasUnappliedAds() {
+			known = newestAd{"", known.height + uint64(max(r.Pending, 1))}
 		}
 		if known.height > n.height {
 			n = known
@@ -281,29 +283,33 @@ func newestOf(readings []Reading) (n newest) {
 	return n
 }
 
-// behind reports whether the indexer knows of advertisements that it has not applied.
-func (r *Reading) behind() bool { return r.Pending > 0 || r.Gaps > 0 || r.Unsure && !r.untold() }
+// hasUnappliedAds reports whether the indexer knows of advertisements that it has not applied.
+func (r *Reading) hasUnappliedAds() bool {
+	return r.Pending > 0 || r.Gaps > 0 || r.Unsure && !r.progressUnknown()
+}
 
-// untold reports whether the indexer has not reported its progress.
-func (r *Reading) untold() bool { return r.Plain && r.Unsure && r.Mark == "" }
+// progressUnknown reports whether the indexer has not reported its progress.
+func (r *Reading) progressUnknown() bool { return r.Plain && r.Unsure && r.Mark == "" }
 
-// part returns the part of the chain that an indexer stores. If an indexer has stopped ingesting, its last range has an
-// end. As long as no newer advertisement exists, part removes that end, so that the range reaches the head of the
-// chain.
-func (n newest) part(r *Reading) holdings.Part {
+// storedPart returns the part of the chain that an indexer stores. If an indexer has stopped ingesting, its last range
+// has an end. As long as no newer advertisement exists, storedPart removes that end, so that the range reaches the head
+// of the chain.
+func (n newestAd) storedPart(r *Reading) holdings.Part {
 	p := holdings.Part{Ranges: r.Ranges, Height: r.Height, Empty: r.Mark == "" && max(r.Height, r.Top) == 0, Leans: len(r.LeansOn) > 0}
 	if r.Mark != "" && r.Mark == n.ad {
 		p.Height = n.height
 	}
-	if r.LeftOut == 0 && !r.behind() { // all known ads are applied, even those after the checkpoint
+	if r.LeftOut == 0 && !r.hasUnappliedAds() { // all known ads are applied, even those after the checkpoint
 		p.Height = max(p.Height, r.Top)
 	}
 	last := len(r.Ranges) - 1
 	if r.Role != admin.RoleOwner && (last < 0 || n.ad == "" || r.Ranges[last].To != n.ad) {
-		return p // a holder's checkpoint also passes ads whose content it does not store
+		// This indexer has stopped ingesting, and its last range is not known to end at the newest ad. Do not extend
+		// the range based on the indexer's height, because that height also counts ads whose content was skipped.
+		return p
 	}
 	switch {
-	case r.Plain && r.Mark != "" && r.Continued == "" && r.LeftOut == 0 && !r.behind():
+	case r.Plain && r.Mark != "" && r.Continued == "" && r.LeftOut == 0 && !r.hasUnappliedAds():
 		p.Ranges, p.Height, p.Empty = []admin.Range{{}}, n.height, false
 	case last >= 0 && r.Ranges[last].To != "" && p.Height >= n.height:
 		p.Ranges = slices.Clone(r.Ranges)
@@ -312,9 +318,9 @@ func (n newest) part(r *Reading) holdings.Part {
 	return p
 }
 
-// missing returns the number of advertisements that the most advanced responsive indexer has not applied yet, or 0 if
-// that number is unknown.
-func (n newest) missing(readings []Reading) int {
+// countMissing returns the number of advertisements that the most advanced responsive indexer has not applied yet, or 0
+// if that number is unknown.
+func (n newestAd) countMissing(readings []Reading) int {
 	most := uint64(0)
 	for i := range readings {
 		r := &readings[i]

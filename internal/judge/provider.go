@@ -57,12 +57,12 @@ func samePublisher(a, b *find.ProviderInfo) bool {
 }
 
 // highestConfirmed returns the highest checkpoint that the pool may report as indexed, or the zero Checkpoint if there
-// is none. The result top is the greatest height of any checkpoint, confirmed or not.
+// is none. It also returns the greatest height of any checkpoint, confirmed or not.
 func highestConfirmed(replicas []*find.ProviderInfo) (confirmed find.Checkpoint, top uint64) {
 	for _, r := range replicas {
 		for _, c := range r.Replica.Checkpoints[:min(len(r.Replica.Checkpoints), maxCheckpoints)] {
 			top = max(top, c.Height)
-			have, lagging := reached(replicas, c)
+			have, lagging := countAtCheckpoint(replicas, c)
 			age := time.Duration(min(c.AgeSeconds, holdings.RelayedAfter.Seconds()) * float64(time.Second))
 			better := c.Height > confirmed.Height || c.Height == confirmed.Height && c.Time.After(confirmed.Time)
 			if better && holdings.Confirmed(r.Replica.Replicas, have, age, lagging) {
@@ -73,10 +73,10 @@ func highestConfirmed(replicas []*find.ProviderInfo) (confirmed find.Checkpoint,
 	return confirmed, top
 }
 
-// reached counts the indexers whose records list the checkpoint c, and reports whether any other indexer is still
-// catching up to it. An indexer is not counted just because it reports a greater height, since it may be on another
-// branch. An indexer that answers at two addresses is counted once.
-func reached(replicas []*find.ProviderInfo, c find.Checkpoint) (have int, lagging bool) {
+// countAtCheckpoint counts the indexers whose records list the checkpoint c, and reports whether any other indexer is
+// still catching up to it. An indexer is not counted just because it reports a greater height, since it may be on
+// another branch. An indexer that answers at two addresses is counted once.
+func countAtCheckpoint(replicas []*find.ProviderInfo, c find.Checkpoint) (have int, lagging bool) {
 	var indexers []peer.ID
 	for _, r := range replicas {
 		own := r.Replica.Checkpoints[:min(len(r.Replica.Checkpoints), maxCheckpoints)]

@@ -11,11 +11,11 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// wording holds the display texts of a state. In the field sentence, MISSING is a placeholder for a description of the
-// content that clients do not find.
+// wording holds the display texts of a state. An explanation may contain the placeholder MISSING, which is replaced by
+// a description of the content that clients do not find.
 type wording struct {
-	state                 State
-	word, shade, sentence string
+	state                        State
+	label, cssClass, explanation string
 }
 
 // wordings lists all states, from the least to the most urgent.
@@ -45,7 +45,7 @@ func (s State) wording() wording {
 }
 
 // Word returns the short label that pages and tables show for the state.
-func (s State) Word() string { return s.wording().word }
+func (s State) Word() string { return s.wording().label }
 
 // Count summarizes the number of publishers in each state, the most urgent first: "1 waiting, 30 indexed".
 func Count(publishers map[State]int) string {
@@ -57,7 +57,7 @@ func Count(publishers map[State]int) string {
 }
 
 // Shade returns the CSS class of the state in package webui.
-func (s State) Shade() string { return s.wording().shade }
+func (s State) Shade() string { return s.wording().cssClass }
 
 // Sentence says what the state means for clients, without the cause.
 func (j Judgement) Sentence() string {
@@ -68,5 +68,5 @@ func (j Judgement) Sentence() string {
 	if j.State == Unreached && j.Missing > 0 {
 		return "It has announced new content, which cannot be fetched. Clients find the older content."
 	}
-	return strings.Replace(j.State.wording().sentence, "MISSING", missing, 1)
+	return strings.Replace(j.State.wording().explanation, "MISSING", missing, 1)
 }

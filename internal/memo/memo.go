@@ -38,9 +38,10 @@ func (m *Memo[K, V]) Of(key K) V {
 	return v
 }
 
-// Last caches the most recent result of a computation. The result expires after Age, or after Rest times the duration
-// of the computation, whichever is longer. Despite its type, Rest is a unitless factor; it limits the share of time
-// spent recomputing. Last is safe for concurrent use. Callers wait while another caller computes the result.
+// Last caches the most recent result of a computation. The result is kept for at least Age. If the computation was
+// slow, the result is kept for longer: for the computation's duration multiplied by Rest. This limits the share of time
+// spent recomputing. Despite its type, Rest is a unitless factor. Last is safe for concurrent use. Callers wait while
+// another caller computes the result.
 type Last[K comparable, T any] struct {
 	Age, Rest time.Duration
 

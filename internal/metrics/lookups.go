@@ -10,14 +10,15 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Lookups reads the histograms at most once per readEvery, and keeps each reading for the duration recent.
+// Lookups reads the histograms at most once per readInterval, and keeps each reading for rateWindow.
 const (
-	readEvery = 5 * time.Second
-	recent    = time.Minute
+	readInterval = 5 * time.Second
+	rateWindow   = time.Minute
 )
 
-// lookups maps each latency histogram to the values of its first label that denote lookups.
-var lookups = map[string][]string{
+// lookupLabels selects the series that measure lookups. It maps the name of each latency histogram to the relevant
+// values of that histogram's first label.
+var lookupLabels = map[string][]string{
 	"signpost_find_request_seconds":    {"line", "cid", "multihash", "cid-batch", "multihash-batch"},
 	"signpost_routing_request_seconds": {""},
 }
@@ -30,11 +31,11 @@ type Lookups struct {
 	readings []reading // the oldest first
 }
 
-// reading is a snapshot of a histogram. below holds the cumulative count for each upper bound.
+// reading is a snapshot of a histogram, with the cumulative count for each bucket's upper bound.
 type reading struct {
-	at    time.Time
-	count uint64
-	below map[float64]uint64
+	at         time.Time
+	count      uint64
+	cumulative map[float64]uint64
 }
 
 // Rate is a lookup rate and its 99th percentile latency in seconds, interpolated as Prometheus does.
@@ -46,8 +47,8 @@ type Rate struct{ PerSecond, Seconds99 float64 }
 func (r *Lookups) Look(now time.Time) *Rate {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	all := slices.DeleteFunc(r.readings, func(old reading) bool { return now.Sub(old.at) > recent })
-	if len(all) == 0 || now.Sub(all[len(all)-1].at) >= readEvery {
+	all := slices.DeleteFunc(r.readings, func(old reading) bool { return now.Sub(old.at) > rateWindow })
+	if len(all) == 0 || now.Sub(all[len(all)-1].at) >= readInterval {
 		all = append(all, r.read(now))
 	}
 	r.readings = all
@@ -55,17 +56,17 @@ func (r *Lookups) Look(now time.Time) *Rate {
 		return nil
 	}
 	last := all[len(all)-1]
-	is := last.since(all[0])
-	is.Seconds99 = max(is.Seconds99, last.since(all[len(all)-2]).Seconds99)
+	is := last.rateSince(all[0])
+	is.Seconds99 = max(is.Seconds99, last.rateSince(all[len(all)-2]).Seconds99)
 	return &is
 }
 
-// since returns the rate between an earlier reading and r.
-func (r reading) since(before reading) Rate {
+// rateSince returns the rate between an earlier reading and r.
+func (r reading) rateSince(before reading) Rate {
 	count, below := float64(r.count-before.count), 0.0
 	is := Rate{PerSecond: count / r.at.Sub(before.at).Seconds()}
-	for _, bound := range slices.Sorted(maps.Keys(r.below)) {
-		in, rank := float64(r.below[bound]-before.below[bound]), 0.99*count
+	for _, bound := range slices.Sorted(maps.Keys(r.cumulative)) {
+		in, rank := float64(r.cumulative[bound]-before.cumulative[bound]), 0.99*count
 		if in >= rank {
 			is.Seconds99 += (bound - is.Seconds99) * (rank - below) / max(in-below, 1)
 			break
@@ -77,17 +78,17 @@ func (r reading) since(before reading) Rate {
 
 // read returns the sum of the lookup histograms.
 func (r *Lookups) read(now time.Time) reading {
-	sum := reading{at: now, below: make(map[float64]uint64)}
-	families, _ := r.From.Gather() // an error concerns other metrics
+	sum := reading{at: now, cumulative: make(map[float64]uint64)}
+	families, _ := r.From.Gather() // an error would concern other metrics, so ignore it
 	for _, f := range families {
 		for _, m := range f.GetMetric() {
-			if label := append(m.GetLabel(), nil)[0].GetValue(); !slices.Contains(lookups[f.GetName()], label) {
+			if label := append(m.GetLabel(), nil)[0].GetValue(); !slices.Contains(lookupLabels[f.GetName()], label) {
 				continue
 			}
 			h := m.GetHistogram()
 			sum.count += h.GetSampleCount()
 			for _, b := range h.GetBucket() {
-				sum.below[b.GetUpperBound()] += b.GetCumulativeCount()
+				sum.cumulative[b.GetUpperBound()] += b.GetCumulativeCount()
 			}
 		}
 	}

@@ -47,12 +47,12 @@ func TestLookupsAreThoseOfNow(t *testing.T) {
 	put("cid", 100, 30)
 	look(time.Second, 10, 3.8)
 	look(29*time.Second, 5.5, 8)
-	look(recent, 0, 0)
-	look(2*recent, -1, 0)
+	look(rateWindow, 0, 0)
+	look(2*rateWindow, -1, 0)
 
 	// An indexer hangs: a few slow lookups show within seconds, among many quick ones of the minute.
 	put("cid", 0.5, 50_000)
 	look(45*time.Second, 50_000.0/45, 0.99)
 	put("cid", 3, 10)
-	look(readEvery, 50_010.0/50, 3.98)
+	look(readInterval, 50_010.0/50, 3.98)
 }

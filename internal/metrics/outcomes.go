@@ -34,16 +34,16 @@ type Outcomes struct {
 type BackendOutcome struct {
 	PerSecond              float64
 	FailedShare            float64 // from 0 to 1, including lookups that the circuit breaker skipped
-	MeanSeconds, Seconds99 float64 // of the requests that were sent
+	MeanSeconds, Seconds99 float64 // latency of the requests that were sent to the indexer
 }
 
-// listings are the endpoints besides lookups whose responses can be counted as failed or partial.
-var listings = []string{"providers", "provider", "stats"}
+// nonLookupEndpoints are the endpoints besides lookups whose responses can be counted as failed or partial.
+var nonLookupEndpoints = []string{"providers", "provider", "stats"}
 
 // ReadCounters takes a snapshot.
 func ReadCounters(from prometheus.Gatherer, now time.Time) Counters {
 	c := Counters{at: now, backends: make(map[string]backendCounters)}
-	families, _ := from.Gather() // an error concerns other metrics
+	families, _ := from.Gather() // an error would concern other metrics, so ignore it
 	for _, f := range families {
 		for _, m := range f.GetMetric() {
 			c.add(f.GetName(), m)
@@ -57,7 +57,7 @@ func (c *Counters) add(name string, m *dto.Metric) {
 	value := m.GetCounter().GetValue()
 	switch name {
 	case "signpost_find_request_seconds":
-		if slices.Contains(lookups[name], label) || slices.Contains(listings, label) {
+		if slices.Contains(lookupLabels[name], label) || slices.Contains(nonLookupEndpoints, label) {
 			c.requests += float64(m.GetHistogram().GetSampleCount())
 		}
 	case "signpost_find_undecided_total", "signpost_find_failed_total":
@@ -76,9 +76,9 @@ func (c *Counters) add(name string, m *dto.Metric) {
 		b := c.backends[label]
 		h := m.GetHistogram()
 		b.seconds = h.GetSampleSum()
-		b.latency = reading{count: h.GetSampleCount(), below: make(map[float64]uint64)}
+		b.latency = reading{count: h.GetSampleCount(), cumulative: make(map[float64]uint64)}
 		for _, bucket := range h.GetBucket() {
-			b.latency.below[bucket.GetUpperBound()] = bucket.GetCumulativeCount()
+			b.latency.cumulative[bucket.GetUpperBound()] = bucket.GetCumulativeCount()
 		}
 		c.backends[label] = b
 	case "signpost_fanout_backend_failures_total":
@@ -110,7 +110,7 @@ func (c Counters) Since(before Counters) Outcomes {
 			PerSecond:   (sent + skipped) / c.at.Sub(before.at).Seconds(),
 			FailedShare: min((b.failures-old.failures+skipped)/(sent+skipped), 1),
 			MeanSeconds: (b.seconds - old.seconds) / max(sent, 1),
-			Seconds99:   b.latency.since(old.latency).Seconds99,
+			Seconds99:   b.latency.rateSince(old.latency).Seconds99,
 		}
 	}
 	return o

@@ -47,8 +47,8 @@ func BatchQuery(ctx context.Context) Query {
 	return q
 }
 
-// Patient is implemented by a context whose deadline is meant for small answers, and which can allow more time for a
-// large answer.
+// Patient is implemented by a context whose timeout can be extended. The normal timeout is short, because most answers
+// are small. A large answer needs more time.
 type Patient interface {
 	// ExpectLarge reports that the server is responsive and is preparing a large answer, which takes longer.
 	ExpectLarge()

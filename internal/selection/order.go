@@ -110,7 +110,7 @@ func Choose[R any, P Record[R]](records []R, q Query) ([]R, Omitted) {
 	providers := group[R, P](records, &q)
 	wanted := 0
 	for i := range providers {
-		providers[i].order(q.Distinct)
+		providers[i].sortEntries(q.Distinct)
 		wanted += len(providers[i].entries)
 	}
 	if !q.Unranked {
@@ -181,9 +181,9 @@ func Tie(seed uint64, id peer.ID) uint64 {
 	return h
 }
 
-// order sorts a provider's entries. The best entry for each protocol comes first. The remaining entries follow, newest
-// first.
-func (p *provider) order(distinct bool) {
+// sortEntries sorts a provider's entries. The best entry for each protocol comes first. The remaining entries follow,
+// newest first.
+func (p *provider) sortEntries(distinct bool) {
 	if len(p.entries) == 1 {
 		return
 	}

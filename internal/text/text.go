@@ -64,29 +64,30 @@ func All[T fmt.Stringer](list []T) []string {
 	return texts
 }
 
-// Some joins the first elements of list with separator, and appends "and N more" if any are left out. The argument most
-// is the maximum number of elements to show.
-func Some[T any](list []T, most int, separator string) string {
+// Some joins the first elements of list with separator, and appends "and N more" if any are left out. It shows at most
+// limit elements.
+func Some[T any](list []T, limit int, separator string) string {
 	var names []string
-	for _, one := range list[:min(len(list), most)] {
+	for _, one := range list[:min(len(list), limit)] {
 		names = append(names, fmt.Sprint(one))
 	}
 	said := strings.Join(names, separator)
-	if more := len(list) - most; more > 0 {
+	if more := len(list) - limit; more > 0 {
 		said += fmt.Sprintf(" and %d more", more)
 	}
 	return said
 }
 
 var (
-	// place matches a URL, path or ID that shows where an operation failed. This and the following patterns apply to
-	// one layer of a wrapped error, which is the text between two colons.
-	place = regexp.MustCompile(`[a-z]+://[^\s"]+|/[a-zA-Z0-9]|` + ids.String())
-	// request matches a layer of a wrapped error that consists of an optional operation and a URL or file path. It
-	// captures the URL's scheme and host, or the file path.
-	request = regexp.MustCompile(`^(?:\w+ )?"?([a-z]+://[^\s"/]+|[.~]*/[^\s"]+)[^\s]*$`)
-	// step matches a layer of a wrapped error that only names a step of a request, without describing the problem.
-	step = regexp.MustCompile(`^(fetch|connect|discover|open stream|read (status|roles|assignments)|unavailable|read|write|` +
+	// locationPattern matches a URL, path or ID that shows where an operation failed. This and the following patterns
+	// apply to one layer of a wrapped error, which is the text between two colons.
+	locationPattern = regexp.MustCompile(`[a-z]+://[^\s"]+|/[a-zA-Z0-9]|` + ids.String())
+	// requestPattern matches a layer of a wrapped error that consists of an optional operation and a URL or file path.
+	// It captures the URL's scheme and host, or the file path.
+	requestPattern = regexp.MustCompile(`^(?:\w+ )?"?([a-z]+://[^\s"/]+|[.~]*/[^\s"]+)[^\s]*$`)
+	// stepPattern matches a layer of a wrapped error that only names a step of a request, without describing the
+	// problem.
+	stepPattern = regexp.MustCompile(`^(fetch|connect|discover|open stream|read (status|roles|assignments)|unavailable|read|write|` +
 		`((dial|read|write) (tcp|udp)|lookup )\S*.*)$`)
 )
 
@@ -112,9 +113,9 @@ func Once(err string) string {
 		layers := strings.Split(line, ": ")
 		kept := layers[:0:0]
 		for n, l := range layers {
-			at := request.FindStringSubmatch(l)
+			at := requestPattern.FindStringSubmatch(l)
 			known := at != nil && slices.ContainsFunc(kept, func(k string) bool { return strings.Contains(k, at[1]) })
-			if n == len(layers)-1 || !known && !step.MatchString(l) {
+			if n == len(layers)-1 || !known && !stepPattern.MatchString(l) {
 				kept = append(kept, l)
 			}
 		}
@@ -129,15 +130,15 @@ func cause(err string) string {
 	var where, url string
 	var why []string
 	for n, l := range layers {
-		at := place.FindString(l)
+		at := locationPattern.FindString(l)
 		switch {
 		case n < last && strings.Contains(at, "://"):
 			url = at // the innermost URL is the most specific
 		case n < last && at != "":
 			where = cmp.Or(where, l)
-		case n < last && step.MatchString(l):
+		case n < last && stepPattern.MatchString(l):
 		default:
-			why = slices.DeleteFunc(why, func(outer string) bool { return says(l, outer) })
+			why = slices.DeleteFunc(why, func(outer string) bool { return containsWords(l, outer) })
 			why = append(why, l)
 		}
 	}
@@ -148,8 +149,8 @@ func cause(err string) string {
 	return text
 }
 
-// says reports whether the first string contains every word of the second, ignoring case.
-func says(text, part string) bool {
+// containsWords reports whether the first string contains every word of the second, ignoring case.
+func containsWords(text, part string) bool {
 	words := strings.Fields(strings.ToLower(text))
 	for _, w := range strings.Fields(strings.ToLower(part)) {
 		if !slices.Contains(words, w) {
@@ -180,15 +181,15 @@ func Took(d time.Duration) string {
 	return fmt.Sprintf("%.0f days", d.Hours()/24)
 }
 
-// Tally counts the elements of list by the label that the function word returns for each. It formats the counts in
-// order of first appearance, such as "1 down, 12 active".
-func Tally[T any](list []T, word func(T) string) string {
+// Tally counts the elements of list by the label that labelOf returns for each. It formats the counts in order of first
+// appearance, such as "1 down, 12 active".
+func Tally[T any](list []T, labelOf func(T) string) string {
 	var order []string
 	count := make(map[string]int64)
 	for _, it := range list {
-		count[word(it)]++
-		if count[word(it)] == 1 {
-			order = append(order, word(it))
+		count[labelOf(it)]++
+		if count[labelOf(it)] == 1 {
+			order = append(order, labelOf(it))
 		}
 	}
 	for n, w := range order {

@@ -44,8 +44,8 @@ func ReadAll(r io.Reader, limit int64) ([]byte, error) {
 	return Clean(text)
 }
 
-// saved normalizes the line endings and whitespace that different editors write.
-var saved = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\t", " ", "\u00a0", " ")
+// whitespaceReplacer normalizes the line endings and whitespace that different editors write.
+var whitespaceReplacer = strings.NewReplacer("\r\n", "\n", "\r", "\n", "\t", " ", "\u00a0", " ")
 
 // Clean removes a UTF-8 byte-order mark, converts line endings to LF, and replaces tabs and non-breaking spaces with
 // spaces. It returns an error for UTF-16 text.
@@ -55,7 +55,7 @@ func Clean(text []byte) ([]byte, error) {
 		bytes.HasPrefix(text, []byte{0xfe, 0xff}) {
 		return nil, errUTF16
 	}
-	return []byte(saved.Replace(strings.TrimPrefix(string(text), "\ufeff"))), nil
+	return []byte(whitespaceReplacer.Replace(strings.TrimPrefix(string(text), "\ufeff"))), nil
 }
 
 // Words splits a line into words and drops any comment. A # starts a comment only at the start of a word.

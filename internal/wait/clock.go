@@ -2,7 +2,7 @@ package wait
 
 import "time"
 
-// Rebase recomputes the time t as an offset from the argument now, which must come from time.Now. This has two uses.
+// Rebase recomputes the time t as an offset from the current time, which must come from time.Now. This has two uses.
 //
 // A time that was read from disk or from the network gains a monotonic clock reading, so later jumps of the wall clock
 // do not affect it. A time that this process recorded before a jump gets a wall clock reading that matches the current

@@ -14,15 +14,15 @@ const (
 
 // Spark renders values as an SVG sparkline that ends at the current time. A NaN marks a missing sample and leaves a
 // gap. The other arguments are:
-//   - what: a description of the chart for screen readers.
+//   - description: the text for screen readers.
 //   - unit: the unit of the values.
-//   - over: the period that the chart covers.
-//   - whole: the minimum top of the y axis, which starts at 0 and extends to the greatest value if that is larger.
-//   - said: a function that formats a value.
+//   - period: the time span that the chart covers.
+//   - minTop: the minimum top of the y axis. The axis starts at 0, and extends to the greatest value if that is larger.
+//   - format: a function that formats a value.
 //
 // Spark returns "" if there are fewer than two samples. It emits at most about six bytes per value, because a page may
 // have hundreds of charts.
-func Spark(what, unit string, over time.Duration, whole float64, said func(float64) string, values []float64) template.HTML {
+func Spark(description, unit string, period time.Duration, minTop float64, format func(float64) string, values []float64) template.HTML {
 	most, known := 0.0, 0
 	for _, v := range values {
 		if !math.IsNaN(v) {
@@ -33,7 +33,7 @@ func Spark(what, unit string, over time.Duration, whole float64, said func(float
 	if known < 2 {
 		return ""
 	}
-	top := max(most, whole)
+	top := max(most, minTop)
 	if top == 0 {
 		top = 1
 	}
@@ -60,34 +60,34 @@ func Spark(what, unit string, over time.Duration, whole float64, said func(float
 	return template.HTML(fmt.Sprintf(`<figure class="spark" data-top="%.4g" data-unit="%s" data-over="%.0f">`+
 		`<svg class="chart" viewBox="0 0 %d %d" preserveAspectRatio="none" role="img" aria-label="%s, at most %s">`+
 		`<path d="%s"/></svg><figcaption>max %s</figcaption>%s</figure>`,
-		top, template.HTMLEscapeString(unit), over.Seconds(), len(values)-1, sparkHeight,
-		template.HTMLEscapeString(what), said(most), path, said(most), timeAxis(over)))
+		top, template.HTMLEscapeString(unit), period.Seconds(), len(values)-1, sparkHeight,
+		template.HTMLEscapeString(description), format(most), path, format(most), timeAxis(period)))
 }
 
 // timeAxis returns the labels below a chart that ends now: its start, its middle and its end.
-func timeAxis(over time.Duration) string {
+func timeAxis(period time.Duration) string {
 	unit, name := time.Minute, "min"
 	switch {
-	case over > 48*time.Hour:
+	case period > 48*time.Hour:
 		unit, name = 24*time.Hour, "d"
-	case over > 3*time.Hour:
+	case period > 3*time.Hour:
 		unit, name = time.Hour, "h"
 	}
-	n := float64(over) / float64(unit)
+	n := float64(period) / float64(unit)
 	return fmt.Sprintf(`<div class="axis" aria-hidden="true"><span>−%.3g %s</span><span>−%.3g %[2]s</span><span>now</span></div>`,
 		n, name, n/2)
 }
 
-// Bar renders a fraction from 0 to 1 (the argument part) as an SVG bar. The status selects the colour: ok, warn, bad or
-// calm. A limit between 0 and 1 is drawn as a line across the bar.
-func Bar(what, status string, part, limit float64) template.HTML {
-	part = min(max(part, 0), 1)
+// Bar renders a fraction from 0 to 1 as an SVG bar. The status selects the colour: ok, warn, bad or calm. A limit
+// between 0 and 1 is drawn as a line across the bar.
+func Bar(description, status string, fraction, limit float64) template.HTML {
+	fraction = min(max(fraction, 0), 1)
 	shapes := fmt.Sprintf(`<rect class="rail" width="%d" height="%d" rx="2"/><rect class="%s" width="%.1f" height="%d" rx="2"/>`,
-		barWidth, barHeight, template.HTMLEscapeString(status), barWidth*part, barHeight)
+		barWidth, barHeight, template.HTMLEscapeString(status), barWidth*fraction, barHeight)
 	if limit > 0 && limit < 1 {
 		shapes += fmt.Sprintf(`<line class="limit" x1="%.1f" x2="%.1f" y1="-2" y2="%d"/>`, barWidth*limit, barWidth*limit, barHeight+2)
 	}
 	return template.HTML(fmt.Sprintf(`<svg class="chart" viewBox="0 0 %d %d" width="%[1]d" height="%[2]d" `+
 		`preserveAspectRatio="none" role="img" aria-label="%[3]s">%[4]s</svg>`,
-		barWidth, barHeight, template.HTMLEscapeString(what), shapes))
+		barWidth, barHeight, template.HTMLEscapeString(description), shapes))
 }

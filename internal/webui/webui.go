@@ -75,13 +75,13 @@ func Head(title string) template.HTML {
 <style>%s</style>`, template.HTMLEscapeString(title), IconURL, css))
 }
 
-// Top returns the header of a page, with the product name and navigation links. The first argument is the path of the
-// current page. The links are relative, because a proxy may add a path prefix.
-func Top(here string, links ...Link) template.HTML {
-	root, nav := strings.Repeat("../", max(0, strings.Count(here, "/")-1))+"./", ""
+// Top returns the header of a page, with the product name and navigation links. currentPath is the path of the current
+// page. The links are relative, because a proxy may add a path prefix.
+func Top(currentPath string, links ...Link) template.HTML {
+	root, nav := strings.Repeat("../", max(0, strings.Count(currentPath, "/")-1))+"./", ""
 	for _, l := range links {
 		current := ""
-		if l.URL == here {
+		if l.URL == currentPath {
 			current = ` aria-current="page"`
 		}
 		nav += fmt.Sprintf(`<a href="%s"%s>%s</a>`, template.HTMLEscapeString(strings.Replace(l.URL, "/", root, 1)),
@@ -94,10 +94,10 @@ func Top(here string, links ...Link) template.HTML {
 		` Signpost</a>` + template.HTML(nav) + `</div></header>`
 }
 
-// Copy returns a button that copies a text to the clipboard. The first argument describes the text for screen readers.
-func Copy(what, text string) template.HTML {
+// Copy returns a button that copies a text to the clipboard. The description is for screen readers.
+func Copy(description, text string) template.HTML {
 	return template.HTML(fmt.Sprintf(`<button type="button" class="copy" data-copy="%s" aria-label="Copy %s" hidden>Copy</button>`,
-		template.HTMLEscapeString(text), template.HTMLEscapeString(what)))
+		template.HTMLEscapeString(text), template.HTMLEscapeString(description)))
 }
 
 // These replacers insert line break opportunities.

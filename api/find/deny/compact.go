@@ -45,7 +45,7 @@ func checkVersion(line string) error {
 	if !ok || version == "" || version == "1" {
 		return nil
 	}
-	return fmt.Errorf("version %s of IPFS's denylist format; want version 1", shown(version))
+	return fmt.Errorf("version %s of IPFS's denylist format; want version 1", quoteForError(version))
 }
 
 // isRule reports whether line is a rule in the compact format.
@@ -63,15 +63,15 @@ func cutException(rule string) (rest string, is bool) {
 	return rule[1:], true
 }
 
-// leftRules counts the compact rules that are ignored. An index looks up only multihashes, so it cannot apply rules
+// ignoredRules counts the compact rules that are ignored. An index looks up only multihashes, so it cannot apply rules
 // for paths or names.
-type leftRules struct {
+type ignoredRules struct {
 	paths, names int
 	unclear      int
 	line         int // line number of the first rule that was not understood
 }
 
-func (l leftRules) String() string {
+func (l ignoredRules) String() string {
 	var parts []string
 	say := func(n int, what string) {
 		if n > 0 {
@@ -84,9 +84,9 @@ func (l leftRules) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// rule parses a rule in the compact format and adds it to the denylist. A rule that an index cannot apply is only
-// counted, in set.left.
-func (p *parser) rule(n int, line string) error {
+// parseRule parses a rule in the compact format and adds it to the denylist. A rule that an index cannot apply is
+// counted and otherwise ignored.
+func (p *parser) parseRule(n int, line string) error {
 	word, hints := cutWord(line)
 	key, exception := cutException(word)
 	e := entry{rank: p.rules + 1}
@@ -98,7 +98,7 @@ func (p *parser) rule(n int, line string) error {
 	var err error
 	if double, ok := strings.CutPrefix(key, "//"); ok {
 		k = ofDoubleHash
-		d, err = p.doubleHash(double)
+		d, err = p.parseDoubleHash(double)
 	} else {
 		k = ofMultihash
 		d, err = ruleCID(key)
@@ -148,20 +148,20 @@ func ruleCID(key string) (d digest, err error) {
 	return digestOf(mh), nil
 }
 
-// doubleHash parses a double hash and records its form in set.doubles. See saltDoubleHash for the forms.
-func (p *parser) doubleHash(text string) (d digest, err error) {
+// parseDoubleHash parses a double hash and records its form in set.doubles. See saltDoubleHash for the forms.
+func (p *parser) parseDoubleHash(text string) (d digest, err error) {
 	if b, err := hex.DecodeString(text); err == nil && len(b) == sha256.Size {
 		p.set.doubles.legacy = true
 		return digest(b[:16]), nil
 	}
 	mh, err := find.ParseKey(text)
 	if err != nil {
-		return d, fmt.Errorf("%s is not a double hash: want a multihash in base58 or hex, or 64 hex digits", shown(text))
+		return d, fmt.Errorf("%s is not a double hash: want a multihash in base58 or hex, or 64 hex digits", quoteForError(text))
 	}
 	decoded, err := multihash.Decode(mh)
-	if err != nil || !wholeHash(decoded) {
+	if err != nil || !isFullHash(decoded) {
 		return d, fmt.Errorf("%s is not a double hash: want a complete digest of at least 16 bytes; if it is the content's own hash, "+
-			"use a multihash entry", shown(text))
+			"use a multihash entry", quoteForError(text))
 	}
 	forms := &p.set.doubles
 	switch {
@@ -171,16 +171,16 @@ func (p *parser) doubleHash(text string) (d digest, err error) {
 	case len(forms.functions) == maxFunctions:
 		return d, fmt.Errorf(
 			"%s exceeds the limit of %d different hash functions; use the same one for all entries",
-			shown(text), maxFunctions)
+			quoteForError(text), maxFunctions)
 	default:
 		forms.functions = append(forms.functions, decoded.Code)
 	}
 	return digest(decoded.Digest[:16]), nil
 }
 
-// wholeHash reports whether mh is the untruncated output of a known hash function, and that output has at least 16
+// isFullHash reports whether mh is the untruncated output of a known hash function, and that output has at least 16
 // bytes (the size of the digest type).
-func wholeHash(mh *multihash.DecodedMultihash) bool {
+func isFullHash(mh *multihash.DecodedMultihash) bool {
 	size, known := multihash.DefaultLengths[mh.Code]
 	return known && mh.Length == size && size >= len(digest{})
 }

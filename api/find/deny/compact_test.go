@@ -70,13 +70,13 @@ func TestDenylistsOfIPFSAreTakenAsTheyAre(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			s := parsed(t, strings.Join(c.lines, "\n"))
 			got := ""
-			if m := s.key(mhOf("a")); m != nil {
+			if m := s.matchKey(mhOf("a")); m != nil {
 				got = string(kindNames[m.kind])
 			}
 			if got != c.denied || s.left.String() != c.left {
 				t.Errorf("denied by %q, want %q; left out %q, want %q", got, c.denied, s.left, c.left)
 			}
-			if s.key(mhOf("z")) != nil {
+			if s.matchKey(mhOf("z")) != nil {
 				t.Error("something else is denied")
 			}
 		})
@@ -98,7 +98,7 @@ func TestHashFunctionsAreBounded(t *testing.T) {
 		lines = append(lines, doubleRuleOf("a", multihash.BLAKE2B_MIN+20+n))
 	}
 	s := parsed(t, strings.Join(append(lines, ruleOf("b")), "\n"))
-	if len(s.doubles.functions) != maxFunctions || s.left.unclear != len(lines)-maxFunctions || s.key(mhOf("a")) == nil || s.key(mhOf("b")) == nil {
+	if len(s.doubles.functions) != maxFunctions || s.left.unclear != len(lines)-maxFunctions || s.matchKey(mhOf("a")) == nil || s.matchKey(mhOf("b")) == nil {
 		t.Errorf("%d functions, %d rules left out", len(s.doubles.functions), s.left.unclear)
 	}
 }
@@ -116,7 +116,7 @@ func TestEmptyBlockAndDirectoryAreNeverDenied(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, line := range []string{"multihash " + text, "/ipfs/" + text, "double-hash " + saltedOf(mh).B58String(), "//" + mhOf(mh.B58String()).B58String()} {
-			if parsed(t, line).key(mh) != nil {
+			if parsed(t, line).matchKey(mh) != nil {
 				t.Errorf("%s is denied by %s", text, line)
 			}
 		}

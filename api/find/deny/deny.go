@@ -46,15 +46,15 @@ import (
 )
 
 const (
-	// lookEvery is the interval at which the file is polled. A changed file is read only when two consecutive polls
+	// pollInterval is the interval at which the file is polled. A changed file is read only when two consecutive polls
 	// see the same version, to avoid reading it half written.
-	lookEvery = time.Second
-	// restlessAfter is the number of consecutive polls in which the file may change before an error is logged. A file
-	// that keeps changing is never read.
-	restlessAfter = 60
-	// The constant ticking is a generous upper bound for the resolution of file modification times. Two changes within
+	pollInterval = time.Second
+	// maxUnstablePolls is the number of consecutive polls in which the file may change before an error is logged. A
+	// file that keeps changing is never read.
+	maxUnstablePolls = 60
+	// mtimeResolution is a generous upper bound for the resolution of file modification times. Two changes within
 	// this interval may leave the same timestamp.
-	ticking = 2 * time.Second
+	mtimeResolution = 2 * time.Second
 )
 
 // Config configures a List.
@@ -69,19 +69,19 @@ type Config struct {
 // List is a denylist that is loaded from a file. It is safe for concurrent use, and is a prometheus.Collector for
 // its own metrics. A nil List denies nothing.
 type List struct {
-	file    string
-	taken   func()
-	log     *slog.Logger
-	now     atomic.Pointer[set]
-	unlike  atomic.Pointer[string] // nil if the active list matches the file; see List.failed
-	metrics *listMetrics
-	named   atomic.Int64 // number of denied lookups in the current minute
+	file        string
+	taken       func()
+	log         *slog.Logger
+	now         atomic.Pointer[set]
+	mismatch    atomic.Pointer[string] // nil if the active list matches the file; see markMismatch
+	metrics     *listMetrics
+	deniedCount atomic.Int64 // number of denied lookups in the current minute
 
-	mu       sync.Mutex // serializes reloads and guards the fields below
-	looks    filestamp.Looks
-	seen     filestamp.Stamp // the file's version at the last poll
-	restless int             // number of consecutive polls that saw a new version
-	problem  string          // the logged, unresolved error with the file, or ""
+	mu            sync.Mutex // serializes reloads and guards the fields below
+	looks         filestamp.Looks
+	seen          filestamp.Stamp // the file's version at the last poll
+	unstablePolls int             // number of consecutive polls that saw a new version
+	problem       string          // the logged, unresolved error with the file, or ""
 }
 
 // Open loads the denylist from cfg.File. A parse error names the file, the line and the remedy.
@@ -97,15 +97,15 @@ func Open(cfg Config) (*List, error) {
 
 // Run polls the file and reloads it when it changes, until ctx is done.
 func (l *List) Run(ctx context.Context) error {
-	look, minute := time.Tick(lookEvery), time.Tick(time.Minute)
+	look, minute := time.Tick(pollInterval), time.Tick(time.Minute)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-look:
-			l.look()
+			l.poll()
 		case <-minute:
-			l.named.Store(0)
+			l.deniedCount.Store(0)
 		}
 	}
 }
@@ -118,7 +118,7 @@ func (l *List) Reload() error {
 		l.problem = err.Error() // the caller logs it
 		return err
 	}
-	if info, err := os.Stat(l.file); err == nil && time.Since(info.ModTime()) < ticking {
+	if info, err := os.Stat(l.file); err == nil && time.Since(info.ModTime()) < mtimeResolution {
 		// The file was modified so recently that another change could leave its timestamp the same. Make a later poll
 		// read the file again.
 		l.looks.Failed()
@@ -135,21 +135,21 @@ func (l *List) reload() error {
 		return fmt.Errorf("denylist %s: %w", l.file, errChanging)
 	}
 	if err != nil {
-		l.failed("")
+		l.markMismatch("")
 		return err
 	}
 	before := l.now.Load()
-	if before.shrunk(next) {
+	if before.shrinksTooMuch(next) {
 		what := fmt.Sprintf(
 			"%s has %d entries, but the active denylist has %d: restore the file, or add the line: # confirm %d entries",
 			l.file, next.len(), before.len(), next.len())
-		l.failed(what)
+		l.markMismatch(what)
 		return fmt.Errorf("denylist %s", what)
 	}
 	was := l.problem
 	l.problem = ""
-	l.metrics.read(next)
-	l.unlike.Store(nil)
+	l.metrics.recordLoad(next)
+	l.mismatch.Store(nil)
 	l.now.Store(next)
 	if before.sum == next.sum {
 		if was != "" {
@@ -168,39 +168,39 @@ func (l *List) reload() error {
 	return nil
 }
 
-// look polls the file once. It reloads the file if two conditions are true: the file differs from the version last
+// poll polls the file once. It reloads the file if two conditions are true: the file differs from the version last
 // read, and it has not changed since the previous poll.
-func (l *List) look() {
+func (l *List) poll() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := filestamp.Stamp{}.And(l.file)
 	changed := l.looks.Changed(now)
 	if now != l.seen {
 		l.seen = now
-		l.restless++
-		if l.restless == restlessAfter {
-			l.failed("")
-			l.say(fmt.Errorf(
+		l.unstablePolls++
+		if l.unstablePolls == maxUnstablePolls {
+			l.markMismatch("")
+			l.logOnce(fmt.Errorf(
 				"denylist %s: the file changed between each of %d consecutive checks; leave a few seconds between changes",
-				l.file, restlessAfter))
+				l.file, maxUnstablePolls))
 		}
 		return
 	}
-	l.restless = 0
+	l.unstablePolls = 0
 	if !changed {
 		return
 	}
 	if err := l.reload(); err != nil && !errors.Is(err, errChanging) {
-		l.say(err)
+		l.logOnce(err)
 	}
 }
 
-// The failed method records that the active list does not match the file. If the reason is that the file has lost too
-// many entries, the argument is the message for operators. Otherwise the argument is empty.
-func (l *List) failed(shrunk string) {
+// markMismatch records that the active list does not match the file. shrunkMessage is the message for operators if the
+// file has lost too many entries, and is empty for any other cause.
+func (l *List) markMismatch(shrunkMessage string) {
 	l.metrics.failures.Inc()
 	l.metrics.stale.Set(1)
-	l.unlike.Store(&shrunk)
+	l.mismatch.Store(&shrunkMessage)
 }
 
 // Stale returns a message for operators if the previous list is still in effect because the file cannot be read or
@@ -209,7 +209,7 @@ func (l *List) Stale() string {
 	if l == nil {
 		return ""
 	}
-	if shrunk := l.unlike.Load(); shrunk == nil || *shrunk != "" {
+	if shrunk := l.mismatch.Load(); shrunk == nil || *shrunk != "" {
 		return ""
 	}
 	return "the previous version of " + l.file + " remains in effect"
@@ -221,7 +221,7 @@ func (l *List) Shrunk() string {
 	if l == nil {
 		return ""
 	}
-	if shrunk := l.unlike.Load(); shrunk != nil {
+	if shrunk := l.mismatch.Load(); shrunk != nil {
 		return *shrunk
 	}
 	return ""
@@ -235,8 +235,8 @@ func (l *List) Left() string {
 	return l.now.Load().left.String()
 }
 
-// say logs err unless it is the same as the previous unresolved error.
-func (l *List) say(err error) {
+// logOnce logs err unless it is the same as the previous unresolved error.
+func (l *List) logOnce(err error) {
 	if l.problem == err.Error() {
 		return
 	}

@@ -22,13 +22,13 @@ type finder struct {
 // Finder returns a Finder that wraps f and removes what the list denies. Its Providers and Stats methods are not
 // filtered.
 //
-// If the peers argument is true, the Provider method also rejects denied providers. Indexers pass false, because an
-// indexer that takes over a publisher needs the provider records during the handoff.
-func (l *List) Finder(f find.Finder, peers bool) find.Finder {
+// If denyProviders is true, the Provider method also rejects denied providers. Indexers pass false, because an indexer
+// that takes over a publisher needs the provider records during the handoff.
+func (l *List) Finder(f find.Finder, denyProviders bool) find.Finder {
 	if l == nil {
 		return f
 	}
-	return &finder{f, l, peers}
+	return &finder{f, l, denyProviders}
 }
 
 // Find implements find.Finder. It does not query the underlying Finder for a denied key.
@@ -57,19 +57,19 @@ func (f *finder) Select(
 	if s.len() == 0 {
 		return selection.From(ctx, f.Finder, mh, q, yield)
 	}
-	if m := s.key(mh); m != nil {
-		f.list.denied(m)
+	if m := s.matchKey(mh); m != nil {
+		f.list.recordDenial(m)
 		return selection.Nothing, m.err()
 	}
 	l := &lookup{finder: f, set: s, mh: mh, yield: yield}
 	omitted, err := l.run(ctx, q)
 	switch {
-	case err != nil || l.first == nil || l.passed || q.AllOrNothing && omitted == selection.Truncated:
+	case err != nil || l.first == nil || l.yielded || q.AllOrNothing && omitted == selection.Truncated:
 		return omitted, err
 	case omitted == selection.Truncated:
-		return omitted, &find.PartialError{Missing: []string{tooMany}}
+		return omitted, &find.PartialError{Missing: []string{tooManyResults}}
 	}
-	f.list.denied(l.first)
+	f.list.recordDenial(l.first)
 	return omitted, l.first.err()
 }
 
@@ -79,11 +79,11 @@ func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b f
 	var ask []multihash.Multihash
 	var denied []find.Denied
 	deny := func(mh multihash.Multihash, m *match) {
-		f.list.denied(m)
+		f.list.recordDenial(m)
 		denied = append(denied, find.Denied{Multihash: mh, Err: m.err()})
 	}
 	for _, mh := range keys {
-		if m := s.key(mh); m != nil {
+		if m := s.matchKey(mh); m != nil {
 			deny(mh, m)
 		} else {
 			ask = append(ask, mh)
@@ -95,7 +95,7 @@ func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b f
 	for n := range b.Results {
 		r, first := &b.Results[n], (*match)(nil)
 		r.ProviderResults = slices.DeleteFunc(r.ProviderResults,
-			func(r find.ProviderResult) bool { return f.list.leavesOut(s, &r, &first) })
+			func(r find.ProviderResult) bool { return f.list.deniesResult(s, &r, &first) })
 		same := func(mh multihash.Multihash) bool { return string(mh) == string(r.Multihash) }
 		truncated := slices.ContainsFunc(b.Truncated, same)
 		switch {
@@ -117,15 +117,15 @@ func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b f
 	return b, err
 }
 
-// leavesOut reports whether the denylist s denies the result r. If so, it counts the result in the metrics. It also
-// stores the matching entry in *first, unless *first already holds a match that sorts earlier (see match.before).
-func (l *List) leavesOut(s *set, r *find.ProviderResult, first **match) bool {
-	m := s.result(r)
+// deniesResult reports whether the denylist s denies the result r. If so, it counts the result in the metrics. It also
+// stores the matching entry in *first, unless *first already holds a match that sorts earlier (see match.sortsBefore).
+func (l *List) deniesResult(s *set, r *find.ProviderResult, first **match) bool {
+	m := s.matchResult(r)
 	if m == nil {
 		return false
 	}
 	l.metrics.leftOut.WithLabelValues(string(kindNames[m.kind])).Inc()
-	if *first == nil || m.before(*first) {
+	if *first == nil || m.sortsBefore(*first) {
 		*first = m
 	}
 	return true
@@ -134,22 +134,22 @@ func (l *List) leavesOut(s *set, r *find.ProviderResult, first **match) bool {
 // Provider implements find.Finder. If f.peers is set, it returns a *find.DeniedError for a denied provider.
 func (f *finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, error) {
 	if f.peers {
-		if m := f.list.now.Load().provider(id); m != nil {
-			f.list.denied(m)
+		if m := f.list.now.Load().matchProvider(id); m != nil {
+			f.list.recordDenial(m)
 			return nil, m.err()
 		}
 	}
 	return f.Finder.Provider(ctx, id)
 }
 
-// The denied method counts a denied lookup. It also logs the lookup, unless the limit of namedAtMost log lines per
+// recordDenial counts a denied lookup. It also logs the lookup, unless the limit of maxLoggedDenials log lines per
 // minute has been reached.
-func (l *List) denied(m *match) {
+func (l *List) recordDenial(m *match) {
 	l.metrics.denied.WithLabelValues(string(kindNames[m.kind])).Inc()
-	if l.named.Add(1) <= namedAtMost {
+	if l.deniedCount.Add(1) <= maxLoggedDenials {
 		l.log.Info("lookup denied", "kind", kindNames[m.kind], "denied", m.text, "reason", m.reason)
 	}
 }
 
-// namedAtMost is the maximum number of denied lookups logged per minute, so that clients cannot flood the log.
-const namedAtMost = 10
+// maxLoggedDenials is the maximum number of denied lookups logged per minute, so that clients cannot flood the log.
+const maxLoggedDenials = 10

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// tooMany is listed in PartialError.Missing when the underlying Finder's largest possible answer is truncated and
-	// contains only denied records.
-	tooMany = "too-many-results"
+	// tooManyResults is a pseudo backend name for PartialError.Missing. It is used when even the largest possible
+	// answer is truncated, and all records in that answer are denied.
+	tooManyResults = "too-many-results"
 	// maxRepeats limits how often a lookup is repeated with a longer list of excluded providers. maxSeparate limits the
 	// number of providers that a lookup queries individually. If either limit is exceeded, the lookup requests the
 	// largest possible answer instead.
@@ -31,8 +31,8 @@ type lookup struct {
 	mh     multihash.Multihash
 	yield  func(find.ProviderResult) bool
 
-	first   *match // the match to report: the first in the order of match.before
-	passed  bool   // a result has been yielded
+	first   *match // the match to report: the first in the order of match.sortsBefore
+	yielded bool   // a result has been yielded
 	stopped bool   // the consumer has stopped, or the Finder has failed
 	err     error
 
@@ -119,13 +119,13 @@ func (l *lookup) ask(ctx context.Context, q selection.Query) selection.Omitted {
 		switch {
 		case !q.WantsProvider(r.Provider.ID):
 			unwanted = selection.Unwanted
-		case l.finder.list.leavesOut(l.set, &r, &l.first):
+		case l.finder.list.deniesResult(l.set, &r, &l.first):
 			l.noteRemoved(r.Provider.ID)
 		case l.earlier == nil || !l.earlier[idOf(&r)]:
 			if len(l.recent) < 2*selection.MaxLimit { // past this limit, accept duplicates to bound memory
 				l.recent = append(l.recent, r)
 			}
-			l.passed = true
+			l.yielded = true
 			l.stopped = !l.yield(r)
 		}
 		return !l.stopped
@@ -136,7 +136,8 @@ func (l *lookup) ask(ctx context.Context, q selection.Query) selection.Omitted {
 	case err == nil:
 	case partial:
 		l.err = cmp.Or(l.err, err)
-	// Ignore an indexer's denial that covers only the results of a repeated request, and not the key itself.
+	// On a repeated request, an indexer may report that all the remaining results are denied. Ignore that denial,
+	// because it does not apply to the key itself.
 	case denied != nil && !denied.Whole() && l.first != nil:
 	default:
 		l.err = err
@@ -147,7 +148,7 @@ func (l *lookup) ask(ctx context.Context, q selection.Query) selection.Omitted {
 
 func (l *lookup) noteRemoved(id peer.ID) {
 	list := &l.deniedContexts
-	if l.set.provider(id) != nil {
+	if l.set.matchProvider(id) != nil {
 		list = &l.deniedProviders
 	}
 	if len(*list) <= selection.MaxListed && !slices.Contains(*list, id) {

@@ -52,8 +52,8 @@ func newListMetrics() *listMetrics {
 	return m
 }
 
-// read updates the metrics after the denylist s has been loaded from the file.
-func (m *listMetrics) read(s *set) {
+// recordLoad updates the metrics after the denylist s has been loaded from the file.
+func (m *listMetrics) recordLoad(s *set) {
 	for k, n := range s.counts() {
 		m.entries.WithLabelValues(string(kindNames[k])).Set(float64(n))
 	}

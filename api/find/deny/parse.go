@@ -63,15 +63,15 @@ func readFile(name string) (*set, error) {
 
 // parser holds the state of parse.
 type parser struct {
-	set    *set
-	limits limits
-	places map[string]int32 // index of each reason in set.reasons
-	rules  uint32           // number of compact rules added so far
+	set         *set
+	limits      limits
+	reasonIndex map[string]int32 // index of each reason in set.reasons
+	rules       uint32           // number of compact rules added so far
 }
 
 // parse parses a denylist. Its errors start with ":LINE: " or ": ", so that the caller can prepend the file name.
 func parse(r io.Reader, limits limits) (*set, error) {
-	p := parser{set: &set{confirmed: -1}, limits: limits, places: make(map[string]int32)}
+	p := parser{set: &set{confirmed: -1}, limits: limits, reasonIndex: make(map[string]int32)}
 	for k := range p.set.entries {
 		p.set.entries[k] = make(map[digest]entry)
 	}
@@ -80,9 +80,9 @@ func parse(r io.Reader, limits limits) (*set, error) {
 	lines := bufio.NewScanner(io.TeeReader(limited, hash))
 	lines.Split(scanLines)
 	lines.Buffer(make([]byte, 0, maxEntry), maxLine+2)
-	// The header variable holds the parse error of a line that may belong to a YAML header. The error is discarded if a
+	// headerErr holds the parse error of a line that may belong to a YAML header. The error is discarded if a
 	// line that ends a header follows.
-	var header error
+	var headerErr error
 	n, read, from := 0, 0, 0
 	for lines.Scan() {
 		n++
@@ -91,18 +91,18 @@ func parse(r io.Reader, limits limits) (*set, error) {
 		if err != nil {
 			return nil, fmt.Errorf(":%d: %w", n, err)
 		}
-		if header != nil && read-from > maxHeader {
-			return nil, header
+		if headerErr != nil && read-from > maxHeader {
+			return nil, headerErr
 		}
 		text := strings.TrimRight(string(line), " \n")
 		if text == headerEnd {
-			header = nil
+			headerErr = nil
 			continue
 		}
 		if err := checkVersion(text); err != nil {
 			return nil, fmt.Errorf(":%d: %w", n, err)
 		}
-		err = p.line(n, strings.TrimSpace(text))
+		err = p.parseLine(n, strings.TrimSpace(text))
 		if err == nil || limited.N == 0 {
 			continue
 		}
@@ -110,8 +110,8 @@ func parse(r io.Reader, limits limits) (*set, error) {
 		if !inHeader(text) {
 			return nil, err
 		}
-		if header == nil {
-			header, from = err, read
+		if headerErr == nil {
+			headerErr, from = err, read
 		}
 	}
 	switch err := lines.Err(); {
@@ -121,8 +121,8 @@ func parse(r io.Reader, limits limits) (*set, error) {
 		return nil, fmt.Errorf(":%d: %w", n+1, err)
 	case limited.N == 0:
 		return nil, tooMuch(limits)
-	case header != nil:
-		return nil, header
+	case headerErr != nil:
+		return nil, headerErr
 	}
 	p.set.sum = hex.EncodeToString(hash.Sum(nil))
 	return p.set, nil
@@ -140,59 +140,59 @@ func tooMuch(l limits) error {
 	return fmt.Errorf(": more than %d bytes; remove entries or shorten their reasons", l.bytes)
 }
 
-// line parses line number n.
-func (p *parser) line(n int, line string) error {
+// parseLine parses line number n.
+func (p *parser) parseLine(n int, line string) error {
 	switch {
 	case line == "":
 		return nil
 	case line[0] == '#':
-		p.confirmation(line)
+		p.parseConfirmation(line)
 		return nil
 	case isRule(line):
-		return p.rule(n, line)
+		return p.parseRule(n, line)
 	case len(line) > maxEntry:
 		return fmt.Errorf("longer than %d bytes; shorten the reason, or break the line", maxEntry)
 	}
 	word, rest := cutWord(line)
 	key, rest := cutWord(rest)
 	if key == "" {
-		return fmt.Errorf("%s has no value; %s", shown(word), wanted)
+		return fmt.Errorf("%s has no value; %s", quoteForError(word), wanted)
 	}
 	switch named := find.DenyKind(strings.ToLower(word)); named {
 	case find.DenyMultihash, "cid":
 		mh, err := find.ParseKey(key)
 		if err != nil {
-			return fmt.Errorf("%s is neither a CID nor a multihash in base58 or hex; correct or remove it", shown(key))
+			return fmt.Errorf("%s is neither a CID nor a multihash in base58 or hex; correct or remove it", quoteForError(key))
 		}
-		return p.entry(ofMultihash, digestOf(mh), rest)
+		return p.addNativeEntry(ofMultihash, digestOf(mh), rest)
 	case find.DenyDoubleHash:
-		d, err := p.doubleHash(key)
+		d, err := p.parseDoubleHash(key)
 		if err != nil {
 			return err
 		}
-		return p.entry(ofDoubleHash, d, rest)
+		return p.addNativeEntry(ofDoubleHash, d, rest)
 	case find.DenyProvider, find.DenyContext:
 		id, err := userinput.PeerID(key)
 		if err != nil {
-			return fmt.Errorf("%s is not a peer ID; want one such as 12D3KooW..., Qm... or a CID of a libp2p key", shown(key))
+			return fmt.Errorf("%s is not a peer ID; want one such as 12D3KooW..., Qm... or a CID of a libp2p key", quoteForError(key))
 		}
 		if named == find.DenyProvider {
-			return p.entry(ofProvider, ofPeer(id), rest)
+			return p.addNativeEntry(ofProvider, ofPeer(id), rest)
 		}
 		text, rest := cutWord(rest)
 		contextID, err := parseContextID(text)
 		if err != nil {
 			return err
 		}
-		return p.entry(ofContext, ofPeerContext(id, contextID), rest)
+		return p.addNativeEntry(ofContext, ofPeerContext(id, contextID), rest)
 	}
-	return fmt.Errorf("%s is not a kind of entry; %s", shown(word), wanted)
+	return fmt.Errorf("%s is not a kind of entry; %s", quoteForError(word), wanted)
 }
 
 const wanted = "want multihash KEY, double-hash KEY, provider PEERID or context PEERID BASE64, optionally followed by a reason"
 
-// confirmation records N if the comment has the form "# confirm N entries".
-func (p *parser) confirmation(line string) {
+// parseConfirmation records N if the comment has the form "# confirm N entries".
+func (p *parser) parseConfirmation(line string) {
 	words := strings.Fields(strings.TrimLeft(line[:min(len(line), maxEntry)], "#"))
 	if len(words) != 3 || words[0] != "confirm" || words[2] != "entries" {
 		return
@@ -202,8 +202,9 @@ func (p *parser) confirmation(line string) {
 	}
 }
 
-// entry adds an entry in the native format. Exception rules in the compact format cannot override such an entry.
-func (p *parser) entry(k kind, d digest, reason string) error {
+// addNativeEntry adds an entry in the native format. Exception rules in the compact format cannot override such an
+// entry.
+func (p *parser) addNativeEntry(k kind, d digest, reason string) error {
 	return p.add(k, d, entry{rank: always}, reason)
 }
 
@@ -225,19 +226,19 @@ func (p *parser) add(k kind, d digest, e entry, reason string) error {
 		return fmt.Errorf("more than %d entries; remove some", p.limits.entries)
 	}
 	if e.reason != excepted {
-		e.reason = p.place(reason)
+		e.reason = p.internReason(reason)
 	}
 	p.set.entries[k][d] = e
 	return nil
 }
 
-// place interns a reason and returns its index in set.reasons.
-func (p *parser) place(reason string) int32 {
-	place, known := p.places[reason]
+// internReason interns a reason and returns its index in set.reasons.
+func (p *parser) internReason(reason string) int32 {
+	place, known := p.reasonIndex[reason]
 	if !known {
 		place = int32(len(p.set.reasons))
 		reason = strings.Clone(reason)
-		p.places[reason] = place
+		p.reasonIndex[reason] = place
 		p.set.reasons = append(p.set.reasons, reason)
 		p.set.texts += int64(len(reason))
 	}
@@ -252,7 +253,8 @@ func parseContextID(text string) ([]byte, error) {
 		b, err = base64.RawURLEncoding.DecodeString(raw)
 	}
 	if err != nil || text == "" || len(b) > maxContextID {
-		return nil, fmt.Errorf("%s is not a context ID; want at most %d bytes in base64 after the peer ID", shown(text), maxContextID)
+		return nil, fmt.Errorf("%s is not a context ID; want at most %d bytes in base64 after the peer ID",
+			quoteForError(text), maxContextID)
 	}
 	return b, nil
 }
@@ -266,5 +268,5 @@ func cutWord(s string) (word, rest string) {
 	return s, ""
 }
 
-// shown sanitizes, truncates and quotes s for an error message.
-func shown(s string) string { return fmt.Sprintf("%q", api.PlainText(s, shownText)) }
+// quoteForError sanitizes, truncates and quotes s for an error message.
+func quoteForError(s string) string { return fmt.Sprintf("%q", api.PlainText(s, shownText)) }

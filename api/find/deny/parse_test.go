@@ -63,11 +63,11 @@ func TestEveryFormOfAKeyDeniesIt(t *testing.T) {
 		"\ufeff  multihash\t" + mh.B58String() + " \t because of it \r": find.DenyMultihash,
 	} {
 		s := parsed(t, form+"\n")
-		m := s.key(mh)
+		m := s.matchKey(mh)
 		if m == nil || kindNames[m.kind] != want {
 			t.Errorf("%q: got %+v", form, m)
 		}
-		if other := s.key(mhOf("b")); other != nil {
+		if other := s.matchKey(mhOf("b")); other != nil {
 			t.Errorf("%q denies another: %+v", form, other)
 		}
 	}
@@ -90,7 +90,7 @@ func TestDoubleHashesAreThoseOfOthers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if parsed(t, v.line).key(mh) == nil {
+		if parsed(t, v.line).matchKey(mh) == nil {
 			t.Errorf("%s does not deny %s", v.line, v.key)
 		}
 	}
@@ -110,7 +110,7 @@ func TestReasonsAreTheRestOfTheLine(t *testing.T) {
 		" a\n  multihash " + key:             "a",
 		" " + strings.Repeat("x", maxReason): strings.Repeat("x", maxReason),
 	} {
-		if m := parsed(t, "multihash "+key+line).key(mhOf("a")); m == nil || m.reason != want {
+		if m := parsed(t, "multihash "+key+line).matchKey(mhOf("a")); m == nil || m.reason != want {
 			t.Errorf("%q: got %+v, want %q", line, m, want)
 		}
 	}
@@ -231,7 +231,7 @@ func TestListsAreReadHoweverTheyWereSaved(t *testing.T) {
 		"no last line end":    strings.TrimSuffix(text, "\n"),
 	} {
 		got := parsed(t, saved)
-		if got.counts() != want.counts() || !slices.Equal(got.reasons, want.reasons) || got.key(mhOf("a")) == nil {
+		if got.counts() != want.counts() || !slices.Equal(got.reasons, want.reasons) || got.matchKey(mhOf("a")) == nil {
 			t.Errorf("%s: %v, %q; want %v, %q", name, got.counts(), got.reasons, want.counts(), want.reasons)
 		}
 	}
@@ -252,8 +252,8 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		r := result("P", "a")
-		s.key(mhOf("a"))
-		s.result(&r)
+		s.matchKey(mhOf("a"))
+		s.matchResult(&r)
 		for _, reason := range s.reasons {
 			if len(reason) > maxReason || strings.ContainsAny(reason, "\r\n\x00") {
 				t.Errorf("reason %q", reason)
@@ -275,7 +275,7 @@ func BenchmarkLookup(b *testing.B) {
 	mh := mhOf("a")
 	r := find.ProviderResult{Provider: &peer.AddrInfo{ID: peerOf("P")}, ContextID: []byte("context")}
 	for b.Loop() {
-		if s.key(mh) != nil || s.result(&r) != nil {
+		if s.matchKey(mh) != nil || s.matchResult(&r) != nil {
 			b.Fatal("denied")
 		}
 	}

@@ -38,7 +38,7 @@ type set struct {
 	doubles   doubleForms
 	sum       string // SHA-256 of the file, in hex
 	texts     int64  // total size of the reason strings in bytes
-	left      leftRules
+	left      ignoredRules
 	confirmed int // N from a "# confirm N entries" line, or -1 if there is none
 }
 
@@ -105,9 +105,9 @@ func (m *match) err() *find.DeniedError {
 	return &find.DeniedError{Kind: kindNames[m.kind], Reason: m.reason}
 }
 
-// before reports whether the match m sorts before o. A fixed order ensures that the reported reason does not depend on
-// which indexer responds first.
-func (m *match) before(o *match) bool {
+// sortsBefore reports whether the match m sorts before o. A fixed order ensures that the reported reason does not
+// depend on which indexer responds first.
+func (m *match) sortsBefore(o *match) bool {
 	if m.kind != o.kind {
 		return m.kind < o.kind
 	}
@@ -126,8 +126,8 @@ func sha256Multihash(block string) string {
 	return "\x12\x20" + string(sum[:])
 }
 
-// The key method returns the entry that denies the multihash mh, or nil if mh is allowed.
-func (s *set) key(mh multihash.Multihash) *match {
+// matchKey returns the entry that denies the multihash mh, or nil if mh is allowed.
+func (s *set) matchKey(mh multihash.Multihash) *match {
 	var last entry // the matching entry with the highest rank
 	if len(s.entries[ofMultihash]) > 0 {
 		last = s.entries[ofMultihash][digestOf(mh)]
@@ -135,7 +135,7 @@ func (s *set) key(mh multihash.Multihash) *match {
 	var double [32]byte
 	byDouble := false
 	if last.rank != always && len(s.entries[ofDoubleHash]) > 0 {
-		for _, sum := range s.doubles.of(mh) {
+		for _, sum := range s.doubles.hashes(mh) {
 			if e := s.entries[ofDoubleHash][digest(sum[:16])]; e.rank > last.rank {
 				last, double, byDouble = e, sum, true
 			}
@@ -150,8 +150,8 @@ func (s *set) key(mh multihash.Multihash) *match {
 	return &match{ofMultihash, mh.B58String(), s.reasons[last.reason]}
 }
 
-// The "of" method returns the double hashes of mh in each form that the list uses, truncated to 32 bytes.
-func (f *doubleForms) of(mh multihash.Multihash) (sums [][32]byte) {
+// hashes returns the double hashes of mh in each form that the list uses, truncated to 32 bytes.
+func (f *doubleForms) hashes(mh multihash.Multihash) (sums [][32]byte) {
 	if f.salted {
 		sums = append(sums, salted(mh))
 	}
@@ -184,8 +184,8 @@ func hashWith(code uint64, text []byte) (sum [32]byte) {
 	return sum
 }
 
-// provider returns the match that denies a provider entirely, or nil.
-func (s *set) provider(id peer.ID) *match {
+// matchProvider returns the match that denies a provider entirely, or nil.
+func (s *set) matchProvider(id peer.ID) *match {
 	if len(s.entries[ofProvider]) == 0 {
 		return nil
 	}
@@ -195,9 +195,9 @@ func (s *set) provider(id peer.ID) *match {
 	return nil
 }
 
-// result returns the entry that denies the lookup result r because of its provider or context ID, or nil.
-func (s *set) result(r *find.ProviderResult) *match {
-	if m := s.provider(r.Provider.ID); m != nil || len(s.entries[ofContext]) == 0 {
+// matchResult returns the entry that denies the lookup result r because of its provider or context ID, or nil.
+func (s *set) matchResult(r *find.ProviderResult) *match {
+	if m := s.matchProvider(r.Provider.ID); m != nil || len(s.entries[ofContext]) == 0 {
 		return m
 	}
 	if e, ok := s.entries[ofContext][ofPeerContext(r.Provider.ID, r.ContextID)]; ok {
@@ -237,9 +237,9 @@ func (s *set) counts() (c counts) {
 	return c
 }
 
-// shrunk reports whether a new denylist has suspiciously few entries. That is the case if it has fewer than half as
-// many entries as s, and has no "# confirm N entries" line with the right count.
-func (s *set) shrunk(next *set) bool {
+// shrinksTooMuch reports whether a new denylist has suspiciously few entries. That is the case if it has fewer than
+// half as many entries as s, and has no "# confirm N entries" line with the right count.
+func (s *set) shrinksTooMuch(next *set) bool {
 	was, is := s.len(), next.len()
 	return is != next.confirmed && was > 0 && (is == 0 || 2*is < was)
 }

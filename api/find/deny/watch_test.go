@@ -60,7 +60,7 @@ func (b *bench) write(lines ...string) {
 }
 
 func (b *bench) denies(text string) bool {
-	return b.list.now.Load().key(mhOf(text)) != nil
+	return b.list.now.Load().matchKey(mhOf(text)) != nil
 }
 
 // watched runs a list of lines while do changes its file.
@@ -217,7 +217,7 @@ func TestAListThatNeverRestsIsToldOf(t *testing.T) {
 		b.log.take()
 		for n := range 200 {
 			b.write(multihashLine("b", ""), "# "+fmt.Sprint(n))
-			pass(lookEvery)
+			pass(pollInterval)
 		}
 		if log := b.log.take(); strings.Count(log, "\n") != 1 || !strings.Contains(log, "the file changed between each of 60 consecutive checks; leave") || !b.denies("a") {
 			t.Errorf("log: %s", log)

@@ -20,10 +20,10 @@ const (
 	// as many encodings as fit in orderBytes, but at least 2 and at most maxOrders.
 	maxOrders  = 16
 	orderBytes = 1 << 20
-	// followFor limits how long a request waits for an identical lookup that is already running, unless that lookup is
-	// known to have a large answer. Only large answers are shared, so the wait may be wasted. The limit bounds the
+	// maxSharedWait limits how long a request waits for an identical lookup that is already running, unless that lookup
+	// is known to have a large answer. Only large answers are shared, so the wait may be wasted. The limit bounds the
 	// extra delay when an indexer is slow.
-	followFor = 300 * time.Millisecond
+	maxSharedWait = 300 * time.Millisecond
 )
 
 // key identifies the requests that have the same answer.
@@ -45,25 +45,25 @@ type entry[R any] struct {
 	answers []*Answer // the same results, with equally ranked providers in different orders
 }
 
-// newEntry returns the cache entry for a lookup. The last parameter is the lookup's start time, and size is the
-// estimated size of its results.
+// newEntry returns the cache entry for a lookup that began at lookupStart. The size argument is the estimated size of
+// its results.
 //
 // An entry for a miss or a partial answer is valid only for requests that arrived before the lookup started, so that
 // new content and recovered indexers are visible immediately.
-func newEntry[R any](found Found[R], a *Answer, size int, state selection.CacheState, started time.Time) *entry[R] {
-	e := &entry[R]{found: found, state: state, until: started, uses: 1, answers: []*Answer{a}}
+func newEntry[R any](found Found[R], a *Answer, size int, state selection.CacheState, lookupStart time.Time) *entry[R] {
+	e := &entry[R]{found: found, state: state, until: lookupStart, uses: 1, answers: []*Answer{a}}
 	if found.Err == nil && a.Count > 0 {
-		e.until = started.Add(state.For)
+		e.until = lookupStart.Add(state.For)
 	}
 	e.orders = min(max(orderBytes/(len(a.Body)+1), 2), maxOrders)
 	e.weight = size + e.orders*cap(a.Body)
 	return e
 }
 
-// The next method returns one of the entry's encoded answers, in round-robin order. Each time the entry's use count
-// doubles, the method calls the given function to encode one more ordering. New orderings thus become rarer over time,
-// which keeps the cost per use low.
-func (e *entry[R]) next(reorder func(Found[R]) *Answer) *Answer {
+// nextAnswer returns one of the entry's encoded answers, in round-robin order. Each time the entry's use count doubles,
+// it calls the given function to encode one more ordering. New orderings thus become rarer over time, which keeps the
+// cost per use low.
+func (e *entry[R]) nextAnswer(reorder func(Found[R]) *Answer) *Answer {
 	e.mu.Lock()
 	e.uses++
 	a := e.answers[e.uses%uint(len(e.answers))]
@@ -79,9 +79,9 @@ func (e *entry[R]) next(reorder func(Found[R]) *Answer) *Answer {
 	return a
 }
 
-// serves reports whether the entry is valid for a request, given the request's arrival time and the Finder's cache
+// validFor reports whether the entry is valid for a request, given the request's arrival time and the Finder's cache
 // state. It returns false for a nil entry.
-func (e *entry[R]) serves(arrived time.Time, state selection.CacheState) bool {
+func (e *entry[R]) validFor(arrived time.Time, state selection.CacheState) bool {
 	return e != nil && e.state == state && !arrived.After(e.until)
 }
 
@@ -97,16 +97,16 @@ type cache[R any] struct {
 
 // flight is a lookup in progress, for which identical requests may wait. Its methods accept a nil receiver.
 type flight[R any] struct {
-	cache  *cache[R]
-	key    key
-	large  atomic.Bool
-	landed bool          // the flight has ended; used only by the request that performs the lookup
-	done   chan struct{} // created by the first request that waits; guarded by cache.mu
-	entry  *entry[R]     // set before the done channel is closed; nil if the answer is not shared
+	cache    *cache[R]
+	key      key
+	large    atomic.Bool
+	finished bool          // the flight has ended; used only by the request that performs the lookup
+	done     chan struct{} // created by the first request that waits; guarded by cache.mu
+	entry    *entry[R]     // set before the done channel is closed; nil if the answer is not shared
 }
 
 // join returns a cache entry that answers the request. If an identical lookup is running, join may wait for its result.
-// If join returns no entry, the caller must perform the lookup itself, and then call the land method of the returned
+// If join returns no entry, the caller must perform the lookup itself, and then call the finish method of the returned
 // flight. That flight may be nil.
 func (c *cache[R]) join(ctx context.Context, k key, state selection.CacheState) (*entry[R], *flight[R]) {
 	arrived := time.Now()
@@ -117,7 +117,7 @@ func (c *cache[R]) join(ctx context.Context, k key, state selection.CacheState) 
 			c.entries, _ = simplelru.NewLRU(cacheEntries, func(_ key, e *entry[R]) { c.unweigh(e) }) // fails only for a size below 1
 		}
 		e, wasLarge := c.entries.Get(k)
-		if e.serves(arrived, state) {
+		if e.validFor(arrived, state) {
 			c.mu.Unlock()
 			return e, nil
 		}
@@ -137,21 +137,22 @@ func (c *cache[R]) join(ctx context.Context, k key, state selection.CacheState) 
 		if !f.wait(ctx) || !f.large.Load() {
 			return nil, nil
 		}
-		if f.entry.serves(arrived, state) {
+		if f.entry.validFor(arrived, state) {
 			return f.entry, nil
 		}
-		// The awaited lookup failed, or started too early to be valid for this request. Do not keep waiting after a
-		// failure: the other waiting requests would retry one at a time, which could take arbitrarily long.
-		if f.entry == nil && time.Since(arrived) > followFor || f.entry != nil && f.entry.until.After(arrived) {
+		// The lookup that this request waited for has failed, or started too early to be valid for this request. Do not
+		// keep waiting after a failure. The waiting requests would otherwise retry one at a time, which could take
+		// arbitrarily long.
+		if f.entry == nil && time.Since(arrived) > maxSharedWait || f.entry != nil && f.entry.until.After(arrived) {
 			return nil, nil
 		}
 	}
 }
 
 // wait waits for the lookup to finish, and reports whether it did. It gives up when ctx ends. Unless the answer is
-// known to be large, it also gives up after the timeout followFor.
+// known to be large, it also gives up after maxSharedWait.
 func (f *flight[R]) wait(ctx context.Context) bool {
-	patience := time.NewTimer(followFor)
+	patience := time.NewTimer(maxSharedWait)
 	defer patience.Stop()
 	for {
 		select {
@@ -173,13 +174,13 @@ func (f *flight[R]) markLarge() {
 	}
 }
 
-// land marks the lookup as finished, and shares the entry e with the waiting requests. e may be nil. Only the first
+// finish marks the lookup as finished, and shares the entry e with the waiting requests. e may be nil. Only the first
 // call has an effect.
-func (f *flight[R]) land(e *entry[R]) {
-	if f == nil || f.landed {
+func (f *flight[R]) finish(e *entry[R]) {
+	if f == nil || f.finished {
 		return
 	}
-	f.landed = true
+	f.finished = true
 	c := f.cache
 	c.mu.Lock()
 	defer c.mu.Unlock()

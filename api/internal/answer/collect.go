@@ -25,8 +25,8 @@ const (
 	// an answer from which the Finder omitted records. This package caches large answers, and package fanout caches
 	// small ones.
 	smallResults = 32
-	// heavyResults is the number of results that a lookup may read freely. To read more, it must acquire a slot in the
-	// semaphore lane.slots.
+	// heavyResults is the number of results that a lookup may read freely. To read more, it must acquire a semaphore
+	// slot (see throttle).
 	heavyResults = 1024
 	// slotLease is the longest time for which a lookup holds a semaphore slot, so that a slow indexer does not delay
 	// other lookups.
@@ -47,16 +47,16 @@ func SizeOf(it selection.Item) int {
 	return size
 }
 
-// lane limits the CPU time of large answers, so that they do not slow down ordinary lookups. It limits both the number
-// of concurrent large lookups and the rate at which large bodies are written.
-type lane struct {
+// throttle limits the CPU time of large answers, so that they do not slow down ordinary lookups. It limits both the
+// number of concurrent large lookups and the rate at which large bodies are written.
+type throttle struct {
 	slots chan struct{} // semaphore for lookups with more than heavyResults results
 	bytes *rate.Limiter // limits the rate at which large bodies are written
 }
 
-func newLane() *lane {
+func newThrottle() *throttle {
 	cpus := runtime.GOMAXPROCS(0)
-	return &lane{
+	return &throttle{
 		slots: make(chan struct{}, max(1, cpus/4)),
 		bytes: rate.NewLimiter(rate.Limit(cpus*pacedBytesPerCPU), pacedBurst),
 	}
@@ -65,19 +65,19 @@ func newLane() *lane {
 // Requests from clients and requests from frontends have separate limits. Otherwise a frontend's request could queue
 // behind an indexer's direct clients until the frontend times out. The limits are global because they protect the CPUs
 // of the whole process.
-var clientLane, frontendLane = newLane(), newLane()
+var clientThrottle, frontendThrottle = newThrottle(), newThrottle()
 
-// laneOf returns the limits that apply to a query: those for frontends if the query has a seed, and otherwise those for
-// clients. Only frontends send a seed, so q must be the query as it was received.
-func laneOf(q *selection.Query) *lane {
+// throttleFor returns the limits that apply to a query: those for frontends if the query has a seed, and otherwise
+// those for clients. Only frontends send a seed, so q must be the query as it was received.
+func throttleFor(q *selection.Query) *throttle {
 	if q.Seed != 0 {
-		return frontendLane
+		return frontendThrottle
 	}
-	return clientLane
+	return clientThrottle
 }
 
 // acquire waits for a slot and returns the function that releases it. If ctx ends first, it returns nil.
-func (l *lane) acquire(ctx context.Context) (release func()) {
+func (l *throttle) acquire(ctx context.Context) (release func()) {
 	select {
 	case l.slots <- struct{}{}:
 	case <-ctx.Done():
@@ -107,20 +107,20 @@ type collector[R any, P selection.Record[R]] struct {
 	query     selection.Query
 	keepOrder bool // see Server.KeepsOrder
 
-	lane   *lane
-	flight *flight[R]    // may be nil
-	stream *stream[R, P] // nil unless the response may be streamed
+	throttle *throttle
+	flight   *flight[R]    // may be nil
+	stream   *stream[R, P] // nil unless the response may be streamed
 
 	mu      sync.Mutex // guards the next three fields against the stream's timer
 	results []R
 	read    int  // number of results that the Finder has yielded
 	busy    bool // waiting for a semaphore slot or the CPU, not for the Finder
 
-	held      int // estimated size of c.results in bytes
-	readBytes int
-	omitted   selection.Omitted // what the collector itself has omitted
-	large     bool
-	release   func() // releases the semaphore slot; nil if none was acquired
+	resultBytes int // estimated size of c.results in bytes
+	readBytes   int
+	omitted     selection.Omitted // what the collector itself has omitted
+	large       bool
+	release     func() // releases the semaphore slot; nil if none was acquired
 }
 
 // run performs the lookup. The caller must call close when it has finished processing the results.
@@ -136,20 +136,20 @@ func (c *collector[R, P]) run(mh multihash.Multihash) Found[R] {
 		c.mu.Unlock()
 
 		chosen, cut := c.choose(results)
-		if c.stopped() {
+		if c.mustStop() {
 			omitted = selection.Truncated
 			ask.Limit = selection.MaxLimit
 			if c.ctx.Err() != nil {
 				err = context.Cause(c.ctx)
 			}
 		}
-		// The Finder truncated its answer, but some of its records may have been dropped as outdated. If the answer is
-		// not full, repeat the lookup with a higher limit.
+		// The Finder stopped at the limit, but the merged answer may be shorter because outdated records were dropped.
+		// If so, repeat the lookup with a higher limit to fill the answer.
 		if omitted == selection.Truncated && cut != selection.Truncated && err == nil &&
 			ask.Max() < selection.MaxLimit && !c.isFull(chosen) {
 			ask.Limit = ask.Max() * 8
 			ask.MaxProviders *= 8
-			c.held = 0
+			c.resultBytes = 0
 			continue
 		}
 		omitted = max(omitted, cut, c.omitted)
@@ -177,7 +177,7 @@ func (c *collector[R, P]) add(r R) bool {
 		c.mu.Lock()
 		c.busy = true
 		c.mu.Unlock()
-		c.release = c.lane.acquire(c.ctx)
+		c.release = c.throttle.acquire(c.ctx)
 	}
 
 	c.mu.Lock()
@@ -186,21 +186,21 @@ func (c *collector[R, P]) add(r R) bool {
 	c.busy = false
 	c.results = append(c.results, r)
 	size := SizeOf(P(&c.results[len(c.results)-1]).Item())
-	c.held += size
+	c.resultBytes += size
 	c.readBytes += size
-	if c.held > 2*MaxBytes {
+	if c.resultBytes > 2*MaxBytes {
 		var cut selection.Omitted
 		c.results, cut = c.choose(c.results)
 		c.omitted = max(c.omitted, cut)
-		c.held = sizeOfAll[R, P](c.results)
+		c.resultBytes = sizeOfAll[R, P](c.results)
 	}
 	c.stream.watch()
-	return !c.stopped()
+	return !c.mustStop()
 }
 
-// stopped reports whether the lookup must stop. That is the case if it has exceeded maxReadBytes, or was canceled while
-// it waited for a semaphore slot.
-func (c *collector[R, P]) stopped() bool {
+// mustStop reports whether the lookup must stop. That is the case if it has exceeded maxReadBytes, or was canceled
+// while it waited for a semaphore slot.
+func (c *collector[R, P]) mustStop() bool {
 	return c.readBytes > maxReadBytes || c.read > heavyResults && c.release == nil
 }
 
@@ -212,7 +212,7 @@ func (c *collector[R, P]) choose(results []R) ([]R, selection.Omitted) {
 	q := c.query
 	q.Unranked = c.keepOrder && len(results) <= smallResults
 	results, omitted := selection.Choose[R, P](results, q)
-	if c.held <= MaxBytes {
+	if c.resultBytes <= MaxBytes {
 		return results, omitted
 	}
 	size := 0

@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// compressFrom is the size from which a body is worth compressing.
-	compressFrom = 4 << 10
+	// minCompressedSize is the size from which a body is worth compressing.
+	minCompressedSize = 4 << 10
 
-	// The writing of bodies larger than pacedFrom bytes is rate-limited. Such a body is written in pieces of pacedPiece
-	// bytes, and all such bodies share a rate of pacedBytesPerCPU bytes per second for each CPU. Copying data at that
-	// rate takes a few percent of the CPU time.
-	pacedFrom        = 256 << 10
+	// The writing of bodies larger than pacingThreshold bytes is rate-limited. Such a body is written in pieces of
+	// pacedPiece bytes, and all such bodies share a rate of pacedBytesPerCPU bytes per second for each CPU. Copying
+	// data at that rate takes a few percent of the CPU time.
+	pacingThreshold  = 256 << 10
 	pacedPiece       = 32 << 10
 	pacedBurst       = 256 << 10
 	pacedBytesPerCPU = 32 << 20
@@ -41,7 +41,7 @@ type Answer struct {
 	// Streamed is set if the response has already been written.
 	Streamed bool
 
-	lane     *lane // nil means clientLane
+	throttle *throttle // nil means clientThrottle
 	compress sync.Once
 	gzipped  []byte
 }
@@ -77,7 +77,7 @@ func (a *Answer) Send(w http.ResponseWriter, r *http.Request, encoding Encoding)
 		header.Add("Access-Control-Expose-Headers", HeaderLeftOut)
 	}
 	body := a.Body
-	if len(body) >= compressFrom {
+	if len(body) >= minCompressedSize {
 		// Keep Vary on a single header line, because nginx before 1.23 honours only the last Vary line. Add
 		// Accept-Encoding even for NDJSON, which is never compressed. If the JSON and NDJSON responses for one URL had
 		// different Vary headers, they would evict each other from nginx's cache.
@@ -99,9 +99,9 @@ func (a *Answer) Send(w http.ResponseWriter, r *http.Request, encoding Encoding)
 	} else {
 		api.JSONBytes(w, http.StatusOK, nil)
 	}
-	l := a.lane
+	l := a.throttle
 	if l == nil {
-		l = clientLane
+		l = clientThrottle
 	}
 	l.write(w, r, body, len(a.Body))
 }
@@ -140,8 +140,8 @@ func acceptsGzip(r *http.Request) bool {
 
 // write sends a response body, at a limited rate if it is large. size is the body's uncompressed length. write ignores
 // errors, which mean that the client has disconnected.
-func (l *lane) write(w http.ResponseWriter, r *http.Request, body []byte, size int) {
-	if size <= pacedFrom || r.Method == http.MethodHead {
+func (l *throttle) write(w http.ResponseWriter, r *http.Request, body []byte, size int) {
+	if size <= pacingThreshold || r.Method == http.MethodHead {
 		_, _ = w.Write(body)
 		return
 	}

@@ -62,7 +62,7 @@ func (s *Server[R, P]) KeepsOrder(q *selection.Query, n int) bool {
 
 // Collect looks up mh and returns the results that q selects. It neither shares work nor uses the cache.
 func (s *Server[R, P]) Collect(ctx context.Context, mh multihash.Multihash, q selection.Query) Found[R] {
-	c := &collector[R, P]{server: s, ctx: ctx, query: q, lane: laneOf(&q)}
+	c := &collector[R, P]{server: s, ctx: ctx, query: q, throttle: throttleFor(&q)}
 	defer c.close()
 	if q.Seed == 0 {
 		c.query.Seed = NewSeed()
@@ -74,7 +74,7 @@ func (s *Server[R, P]) Collect(ctx context.Context, mh multihash.Multihash, q se
 // requests for a large answer share one lookup, and later requests reuse the result for as long as the Finder allows.
 func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Request[R]) *Answer {
 	ctx := r.Context()
-	c := &collector[R, P]{server: s, ctx: ctx, query: req.Query, lane: laneOf(&req.Query)}
+	c := &collector[R, P]{server: s, ctx: ctx, query: req.Query, throttle: throttleFor(&req.Query)}
 	defer c.close()
 	state := selection.CacheStateOf(s.Finder)
 
@@ -87,12 +87,12 @@ func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Reques
 		var shared *entry[R]
 		shared, c.flight = s.cache.join(ctx, k, state)
 		if shared != nil {
-			return shared.next(func(found Found[R]) *Answer {
+			return shared.nextAnswer(func(found Found[R]) *Answer {
 				found.Results, _ = selection.Choose[R, P](found.Results, selection.Query{Seed: NewSeed()})
-				return encode(req.Multihash, &req.Query, req.Format, found, c.lane)
+				return encode(req.Multihash, &req.Query, req.Format, found, c.throttle)
 			})
 		}
-		defer c.flight.land(nil)
+		defer c.flight.finish(nil)
 		c.query.Seed = NewSeed()
 		c.query.Limit = max(c.query.Max(), rotationPool)
 		c.keepOrder = s.KeepsOrder(&req.Query, 0)
@@ -104,11 +104,11 @@ func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Reques
 	}
 	started := time.Now()
 	found := c.run(req.Multihash)
-	a := encode(req.Multihash, &req.Query, req.Format, found, c.lane)
-	if c.large && ctx.Err() == nil && usable(found.Err) {
-		c.flight.land(newEntry(found, a, sizeOfAll[R, P](found.Results), state, started))
+	a := encode(req.Multihash, &req.Query, req.Format, found, c.throttle)
+	if c.large && ctx.Err() == nil && resultsUsable(found.Err) {
+		c.flight.finish(newEntry(found, a, sizeOfAll[R, P](found.Results), state, started))
 	}
-	c.flight.land(nil)
+	c.flight.finish(nil)
 	c.close()
 	if c.stream.stop() {
 		return c.stream.finish(found)
@@ -119,9 +119,10 @@ func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Reques
 // NewSeed returns a random value for selection.Query.Seed.
 func NewSeed() uint64 { return rand.Uint64() | 1 }
 
-// usable reports whether the results of a lookup that ended with err may be sent. That is true only if err is nil or a
-// *find.PartialError. After any other error, the client would be unable to tell that the results are incomplete.
-func usable(err error) bool {
+// resultsUsable reports whether the results of a lookup that ended with err may be sent. That is true only if err is
+// nil or a *find.PartialError. After any other error, the client would be unable to tell that the results are
+// incomplete.
+func resultsUsable(err error) bool {
 	_, partial := errors.AsType[isPartial](err)
 	return err == nil || partial
 }
@@ -130,14 +131,14 @@ func usable(err error) bool {
 var miss = new(Answer)
 
 // encode builds the answer for the outcome of a lookup.
-func encode[R any](mh multihash.Multihash, q *selection.Query, format Format[R], found Found[R], l *lane) *Answer {
-	if !usable(found.Err) {
+func encode[R any](mh multihash.Multihash, q *selection.Query, format Format[R], found Found[R], l *throttle) *Answer {
+	if !resultsUsable(found.Err) {
 		return &Answer{Err: found.Err}
 	}
 	if len(found.Results) == 0 && found.Err == nil && found.Omitted == selection.Nothing {
 		return miss
 	}
-	a := &Answer{Err: found.Err, Filtered: found.Omitted == selection.Unwanted, lane: l}
+	a := &Answer{Err: found.Err, Filtered: found.Omitted == selection.Unwanted, throttle: l}
 	if len(found.Results) == 0 {
 		return a
 	}

@@ -144,7 +144,7 @@ func (s *stream[R, P]) finish(found Found[R]) *Answer {
 		note(s.r, "denied", found.Err)
 		return &Answer{Streamed: true, Count: s.sent, Err: found.Err}
 	}
-	if !usable(found.Err) {
+	if !resultsUsable(found.Err) {
 		note(s.r, "failed", found.Err)
 		panic(http.ErrAbortHandler)
 	}
@@ -164,7 +164,7 @@ func (s *stream[R, P]) finish(found Found[R]) *Answer {
 		}
 	}
 	api.ChargeBytes(s.r, s.bytes+len(lines))
-	s.collector.lane.write(s.w, s.r, lines, len(lines))
+	s.collector.throttle.write(s.w, s.r, lines, len(lines))
 
 	if s.full || found.Omitted == selection.Truncated {
 		header.Set(http.TrailerPrefix+HeaderLeftOut, LeftUncounted)

@@ -37,10 +37,10 @@ const (
 	HeartbeatInterval = 2 * time.Second
 	// downAfter is how long an assigner may send no heartbeat before it is considered down.
 	downAfter = 4 * HeartbeatInterval
-	// forgetDown and forgetStopped are how long an assigner stays listed after its last heartbeat. forgetStopped
-	// applies after a clean shutdown, and forgetDown otherwise.
-	forgetDown    = 24 * time.Hour
-	forgetStopped = 10 * time.Minute
+	// downRetention and stoppedRetention are how long an assigner stays listed after its last heartbeat.
+	// stoppedRetention applies after a clean shutdown, and downRetention otherwise.
+	downRetention    = 24 * time.Hour
+	stoppedRetention = 10 * time.Minute
 
 	// Max is the maximum length of a list of assigners.
 	Max       = 8
@@ -130,7 +130,7 @@ func Merge(lists ...[]Assigner) []Assigner {
 		running[a.Role] = running[a.Role] || a.Running()
 	}
 	merged = slices.DeleteFunc(merged, func(a Assigner) bool {
-		expired := a.SilentSeconds > forgetDown.Seconds() || a.State == Stopped && a.SilentSeconds > forgetStopped.Seconds()
+		expired := a.SilentSeconds > downRetention.Seconds() || a.State == Stopped && a.SilentSeconds > stoppedRetention.Seconds()
 		return expired || !a.Running() && running[a.Role]
 	})
 	merged = merged[:min(len(merged), Max)]

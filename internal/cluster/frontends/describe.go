@@ -10,8 +10,8 @@ import (
 
 // This file formats measurements as text, so that a frontend and its assigners describe a failure in the same way.
 
-// indexersNamed is the maximum number of indexers that are listed in one description.
-const indexersNamed = 5
+// maxNamedIndexers is the maximum number of indexers that are listed in one description.
+const maxNamedIndexers = 5
 
 // Percent formats a share between 0 and 1. A positive share never appears as 0.
 func Percent(share float64) string {
@@ -25,22 +25,22 @@ func Percent(share float64) string {
 	}
 }
 
-// Describe returns a text that lists the indexers in the given states and their problems, the worst first. The function
-// name converts an indexer's find URL to its display name.
-func Describe(indexers []Indexer, name func(find string) string, states ...string) string {
+// Describe returns a text that lists the indexers in the given states and their problems, the worst first. displayName
+// converts an indexer's find URL to the name in the text.
+func Describe(indexers []Indexer, displayName func(find string) string, states ...string) string {
 	var all []string
 	for _, ix := range slices.SortedStableFunc(slices.Values(indexers), CompareIndexers) {
 		switch {
 		case !slices.Contains(states, ix.State):
 		case ix.State == IndexerUnreachable:
-			all = append(all, name(ix.Find)+" does not respond")
+			all = append(all, displayName(ix.Find)+" does not respond")
 		case ix.FailedShare > 0:
-			all = append(all, fmt.Sprintf("%s fails or times out in %s of its lookups", name(ix.Find), Percent(ix.FailedShare)))
+			all = append(all, fmt.Sprintf("%s fails or times out in %s of its lookups", displayName(ix.Find), Percent(ix.FailedShare)))
 		case ix.State == IndexerFailing:
-			all = append(all, fmt.Sprintf("%s is slow, with a p99 latency of %s", name(ix.Find), text.Seconds(ix.Seconds99)))
+			all = append(all, fmt.Sprintf("%s is slow, with a p99 latency of %s", displayName(ix.Find), text.Seconds(ix.Seconds99)))
 		}
 	}
-	return text.Some(all, indexersNamed, "; ")
+	return text.Some(all, maxNamedIndexers, "; ")
 }
 
 // Cause describes the unreachable, failing or slow indexers that can explain failed lookups. It returns "" if there are

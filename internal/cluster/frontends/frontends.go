@@ -19,13 +19,13 @@ import (
 const (
 	// downAfter is how long a frontend may send no report before it is considered down. It reports every second.
 	downAfter = 8 * time.Second
-	// forgetDown and forgetStopped are how long a frontend stays listed after its last report. forgetStopped applies
-	// after a clean shutdown, and forgetDown otherwise.
-	forgetDown    = time.Hour
-	forgetStopped = time.Minute
-	// validFor is how long a report stays valid if it comes from a frontend of an older release (see Report.ID). Such a
-	// frontend is never reported as down; its entry just expires.
-	validFor = 35 * time.Second
+	// downRetention and stoppedRetention are how long a frontend stays listed after its last report. stoppedRetention
+	// applies after a clean shutdown, and downRetention otherwise.
+	downRetention    = time.Hour
+	stoppedRetention = time.Minute
+	// legacyReportLifetime is how long a report stays valid if it comes from a frontend of an older release (see
+	// Report.ID). Such a frontend is never reported as down; its entry just expires.
+	legacyReportLifetime = 35 * time.Second
 	// maxKnown is the maximum number of listed frontends.
 	maxKnown = 100
 )
@@ -86,7 +86,7 @@ func (rs *Reports) Add(r *http.Request, now time.Time) {
 	address := net.JoinHostPort(host, report.Port)
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	rs.forget(now)
+	rs.prune(now)
 	old, was := rs.known[address]
 	for other, e := range rs.known {
 		if e.ID != "" && e.ID == report.ID { // the same process, possibly at another of its addresses
@@ -125,16 +125,16 @@ func (rs *Reports) makeRoom(now time.Time) bool {
 	return false
 }
 
-// forget drops expired entries. It also drops a dead frontend that has been replaced, as when Kubernetes starts a pod
+// prune drops expired entries. It also drops a dead frontend that has been replaced, as when Kubernetes starts a pod
 // at a new address.
 //
 // A running frontend is taken as the replacement if two conditions hold. Its first report came after the dead
 // frontend's last report, and it was still reporting more than downAfter later. Each frontend replaces at most one
 // other.
-func (rs *Reports) forget(now time.Time) {
+func (rs *Reports) prune(now time.Time) {
 	for address, e := range rs.known {
 		silent := now.Sub(e.last)
-		if e.ID == "" && silent > validFor || e.Stopped && silent > forgetStopped || silent > forgetDown {
+		if e.ID == "" && silent > legacyReportLifetime || e.Stopped && silent > stoppedRetention || silent > downRetention {
 			delete(rs.known, address)
 			continue
 		}
@@ -153,16 +153,16 @@ func (rs *Reports) forget(now time.Time) {
 	}
 }
 
-// List returns the frontends, sorted by address. The argument finds lists the find URLs of the pool's members.
-// Measurements of other indexers are omitted.
-func (rs *Reports) List(now time.Time, finds []string) []Frontend {
-	byHash := make(map[string]string, len(finds))
-	for _, find := range finds {
+// List returns the frontends, sorted by address. memberURLs holds the find URLs of the pool's members. Measurements of
+// other indexers are omitted.
+func (rs *Reports) List(now time.Time, memberURLs []string) []Frontend {
+	byHash := make(map[string]string, len(memberURLs))
+	for _, find := range memberURLs {
 		byHash[hashOf(find)] = find
 	}
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	rs.forget(now)
+	rs.prune(now)
 	var all []Frontend
 	for _, address := range slices.Sorted(maps.Keys(rs.known)) {
 		e := rs.known[address]
@@ -175,7 +175,7 @@ func (rs *Reports) List(now time.Time, finds []string) []Frontend {
 	return all
 }
 
-// fill copies the measurements and conditions of e to f.
+// fill copies the measurements and health conditions from the frontend's last report to f.
 func (e entry) fill(f *Frontend, byHash map[string]string) {
 	f.PerSecond, f.Seconds99 = e.PerSecond, e.Seconds99
 	f.FailedShare, f.PartialShare = e.FailedShare, e.PartialShare
@@ -204,7 +204,7 @@ func (rs *Reports) Check() health.Check {
 				down = append(down, fmt.Sprintf("%s has not reported for %s", f.Address, text.Seconds(f.SilentSeconds)))
 			}
 		}
-		return text.Some(down, indexersNamed, "; ")
+		return text.Some(down, maxNamedIndexers, "; ")
 	}}
 }
 

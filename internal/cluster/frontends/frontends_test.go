@@ -46,8 +46,8 @@ func TestReportsOfFrontendsAreBounded(t *testing.T) {
 	if c := all[0].Conditions[0]; c.Severity != health.Warning {
 		t.Errorf("a reported condition has severity %s, want a warning", c.Severity)
 	}
-	if got := rs.List(now.Add(validFor+time.Second), nil); len(got) != 0 {
-		t.Errorf("after %v without a report: got %v, want none", validFor, got)
+	if got := rs.List(now.Add(legacyReportLifetime+time.Second), nil); len(got) != 0 {
+		t.Errorf("after %v without a report: got %v, want none", legacyReportLifetime, got)
 	}
 }
 

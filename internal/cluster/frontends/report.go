@@ -46,8 +46,8 @@ var indexerStates = []string{IndexerUnreachable, IndexerFailing, IndexerOK}
 type Indexer struct {
 	Find        string  // base URL of its find API
 	State       string  // "ok", "failing" or "unreachable"
-	PerSecond   float64 // lookups that needed the indexer
-	Seconds99   float64 // their p99 latency
+	PerSecond   float64 // rate of the lookups that needed the indexer
+	Seconds99   float64 // p99 latency of the lookups that needed the indexer
 	FailedShare float64 // from 0 to 1
 }
 
@@ -129,11 +129,11 @@ func (r *Report) parseWord(word string) {
 	parts := strings.Split(value, "/")
 	switch key {
 	case "lookups":
-		if n := numbers(parts, limit, limit); n != nil {
+		if n := parseNumbers(parts, limit, limit); n != nil {
 			r.PerSecond, r.Seconds99 = n[0], n[1]
 		}
 	case "failed":
-		if n := numbers(parts, 1, 1); n != nil {
+		if n := parseNumbers(parts, 1, 1); n != nil {
 			r.FailedShare, r.PartialShare = n[0], n[1]
 		}
 	case "id":
@@ -144,7 +144,7 @@ func (r *Report) parseWord(word string) {
 		if len(parts) != 5 || len(parts[0]) != len(hashOf("")) {
 			return
 		}
-		n, state := numbers(parts[1:4], limit, limit, 1), slices.Index(indexerStates, parts[4])
+		n, state := parseNumbers(parts[1:4], limit, limit, 1), slices.Index(indexerStates, parts[4])
 		if n != nil && state >= 0 {
 			r.Indexers = append(r.Indexers, Indexer{strings.Clone(parts[0]), indexerStates[state], n[0], n[1], n[2]})
 		}
@@ -156,9 +156,9 @@ func (r *Report) parseWord(word string) {
 	}
 }
 
-// numbers parses each text as a number. It returns nil unless there is one text per limit, and each number is between 0
-// and its limit.
-func numbers(texts []string, limits ...float64) []float64 {
+// parseNumbers parses each text as a number. It returns nil unless there is one text per limit, and each number is
+// between 0 and its limit.
+func parseNumbers(texts []string, limits ...float64) []float64 {
 	if len(texts) != len(limits) {
 		return nil
 	}

@@ -37,18 +37,19 @@ func identifyingURL(m admin.PoolMember) string { return cmp.Or(m.Admin, m.Find) 
 // Members are duplicates if their identifying URLs lead to the same address and port. Among duplicates, resolve keeps
 // the member from the first line with URLs. If there is no such line, it keeps the member from the first DNS name.
 func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
-	taken := make(map[string]bool) // identifying URLs, and host:port of addresses
+	// To detect duplicates, remember the URL and each host:port of every member that is accepted.
+	seen := make(map[string]bool)
 	own := make([]bool, len(lines))
 	for i, l := range lines {
 		id := identifyingURL(l.PoolMember)
-		if l.Name() != "" || taken[id] {
+		if l.Name() != "" || seen[id] {
 			continue
 		}
-		own[i], taken[id] = true, true
+		own[i], seen[id] = true, true
 		host, port := AdminHost(id), adminPort(id)
-		taken[net.JoinHostPort(host, port)] = true
+		seen[net.JoinHostPort(host, port)] = true
 		for _, e := range a.hosts[host] {
-			taken[net.JoinHostPort(e.Addr().String(), port)] = true
+			seen[net.JoinHostPort(e.Addr().String(), port)] = true
 		}
 	}
 	var members []admin.PoolMember
@@ -59,8 +60,8 @@ func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 		for _, e := range a.names[l.Name()] { // empty for a line with URLs
 			m := memberAt(l, e)
 			at := net.JoinHostPort(e.Addr().String(), adminPort(identifyingURL(m)))
-			if !taken[at] {
-				taken[at] = true
+			if !seen[at] {
+				seen[at] = true
 				members = append(members, m)
 			}
 		}
@@ -68,17 +69,17 @@ func resolve(lines []admin.PoolLine, a answers) []admin.PoolMember {
 	return members
 }
 
-// memberAt returns the pool member at the endpoint e, which the DNS or SRV name in the pool file line l resolved to.
-// The member gets no URL for an API whose port is unknown.
-func memberAt(l admin.PoolLine, e endpoint) admin.PoolMember {
-	m := l.PoolMember
+// memberAt returns the pool member for one endpoint of a DNS or SRV name. The pool file line with that name supplies
+// the ports and options. If the port of an API is unknown, the member has no URL for that API.
+func memberAt(line admin.PoolLine, e endpoint) admin.PoolMember {
+	m := line.PoolMember
 	at := func(port uint16) string {
 		if port == 0 {
 			return ""
 		}
 		return "http://" + netip.AddrPortFrom(e.Addr(), port).String()
 	}
-	m.Find, m.Ingest, m.Admin = at(l.FindPort), at(l.IngestPort), at(cmp.Or(l.AdminPort, e.Port()))
+	m.Find, m.Ingest, m.Admin = at(line.FindPort), at(line.IngestPort), at(cmp.Or(line.AdminPort, e.Port()))
 	return m
 }
 
@@ -107,9 +108,9 @@ func adminPort(base string) string {
 	return "80"
 }
 
-// usable normalizes, sorts and deduplicates addrs, with IPv4 first. It drops invalid, unspecified and multicast
+// usableAddrs normalizes, sorts and deduplicates addrs, with IPv4 first. It drops invalid, unspecified and multicast
 // addresses.
-func usable(addrs []netip.Addr) []netip.Addr {
+func usableAddrs(addrs []netip.Addr) []netip.Addr {
 	var out []netip.Addr
 	for _, a := range addrs {
 		a = a.Unmap().WithZone("")
@@ -121,8 +122,8 @@ func usable(addrs []netip.Addr) []netip.Addr {
 	return slices.Compact(out)
 }
 
-// shown formats an endpoint for messages.
-func shown(e endpoint) string {
+// formatEndpoint formats an endpoint for messages.
+func formatEndpoint(e endpoint) string {
 	if e.Port() == 0 {
 		return e.Addr().String()
 	}

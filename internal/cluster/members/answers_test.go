@@ -118,7 +118,7 @@ func TestMembersOfANameHaveTheSettingsOfItsLine(t *testing.T) {
 }
 
 func TestAnSRVTargetIsOneIndexer(t *testing.T) {
-	addrs := usable([]netip.Addr{netip.MustParseAddr("fd00::1"), netip.MustParseAddr("::ffff:10.0.0.2"), netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("0.0.0.0"), netip.MustParseAddr("ff02::1")})
+	addrs := usableAddrs([]netip.Addr{netip.MustParseAddr("fd00::1"), netip.MustParseAddr("::ffff:10.0.0.2"), netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("0.0.0.0"), netip.MustParseAddr("ff02::1")})
 	if got := fmt.Sprint(addrs); got != "[10.0.0.1 10.0.0.2 fd00::1]" {
 		t.Errorf("usable: %s", got)
 	}

@@ -64,13 +64,13 @@ func (f *File) Read() error {
 
 // Look polls the pool file and its token files. It reloads them if they have changed and then stayed the same for two
 // consecutive polls, so that a partially written file cannot empty the pool. A file that failed to load is retried on
-// every poll. If the argument now is true, Look reloads unconditionally.
-func (f *File) Look(now bool) {
+// every poll. If force is true, Look reloads unconditionally.
+func (f *File) Look(force bool) {
 	f.mu.Lock()
 	changed := f.looks.Changed(filestamp.Stamp{}.And(f.Path).And(f.tokens...))
 	before := f.stale
 	f.mu.Unlock()
-	if !changed && !now {
+	if !changed && !force {
 		return
 	}
 	if err := f.Read(); err == nil {

@@ -21,8 +21,8 @@ const (
 	LookUpTimeout = 5 * time.Second
 	// LookUpEvery is the interval at which the names are resolved again.
 	LookUpEvery = 10 * time.Second
-	// lookUpsAtOnce is the number of names that are resolved concurrently.
-	lookUpsAtOnce = 16
+	// maxConcurrentLookups is the number of names that are resolved concurrently.
+	maxConcurrentLookups = 16
 )
 
 // Resolver is the subset of [net.Resolver] that this package uses.
@@ -90,15 +90,15 @@ func lookUp(ctx context.Context, r Resolver, lines []admin.PoolLine) (a answers,
 		again, asked[key] = asked[key], true
 		return again
 	})
-	found, failed := fetch.All(lines, lookUpsAtOnce, func(l admin.PoolLine) ([]endpoint, error) {
+	found, failed := fetch.All(lines, maxConcurrentLookups, func(l admin.PoolLine) ([]endpoint, error) {
 		if l.SRV != "" {
-			return targets(ctx, r, l.SRV)
+			return resolveSRV(ctx, r, l.SRV)
 		}
-		return addresses(ctx, r, cmp.Or(l.DNS, AdminHost(identifyingURL(l.PoolMember))), 0)
+		return resolveHost(ctx, r, cmp.Or(l.DNS, AdminHost(identifyingURL(l.PoolMember))), 0)
 	})
 	for i, l := range lines {
 		switch name := l.Name(); {
-		case name == "": // ignore errors, which only affect the detection of duplicates
+		case name == "": // a host from an explicit URL: ignore errors, which affect only duplicate detection
 			a.hosts[AdminHost(identifyingURL(l.PoolMember))] = found[i]
 		case failed[i] != nil:
 			errs[name] = failed[i]
@@ -109,13 +109,13 @@ func lookUp(ctx context.Context, r Resolver, lines []admin.PoolLine) (a answers,
 	return a, errs
 }
 
-// addresses resolves host to a sorted list of 1 to maxAddresses endpoints with the given port.
-func addresses(ctx context.Context, r Resolver, host string, port uint16) (es []endpoint, err error) {
+// resolveHost resolves host to a sorted list of 1 to maxAddresses endpoints with the given port.
+func resolveHost(ctx context.Context, r Resolver, host string, port uint16) (es []endpoint, err error) {
 	if addr, err := netip.ParseAddr(host); err == nil {
 		return []endpoint{netip.AddrPortFrom(addr, port)}, nil
 	}
 	addrs, err := r.LookupNetIP(ctx, "ip", host)
-	addrs = usable(addrs)
+	addrs = usableAddrs(addrs)
 	if err != nil || len(addrs) == 0 {
 		return nil, cmp.Or(err, errors.New("no address"))
 	}
@@ -125,15 +125,15 @@ func addresses(ctx context.Context, r Resolver, host string, port uint16) (es []
 	return es, nil
 }
 
-// targets returns one endpoint for each target in the SRV records of name. It skips targets that cannot be resolved,
+// resolveSRV returns one endpoint for each target in the SRV records of name. It skips targets that cannot be resolved,
 // and returns an error if none can.
-func targets(ctx context.Context, r Resolver, name string) ([]endpoint, error) {
+func resolveSRV(ctx context.Context, r Resolver, name string) ([]endpoint, error) {
 	_, records, err := r.LookupSRV(ctx, "", "", name)
 	if len(records) == 0 {
 		return nil, errors.Join(err, fmt.Errorf("no SRV record of %s", name))
 	}
-	found, failed := fetch.All(records[:min(len(records), maxAddresses)], lookUpsAtOnce, func(rec *net.SRV) (endpoint, error) {
-		es, err := addresses(ctx, r, rec.Target, rec.Port) // the target is fully qualified, so no search domains apply
+	found, failed := fetch.All(records[:min(len(records), maxAddresses)], maxConcurrentLookups, func(rec *net.SRV) (endpoint, error) {
+		es, err := resolveHost(ctx, r, rec.Target, rec.Port) // the target is fully qualified, so no search domains apply
 		if err != nil {
 			return endpoint{}, err
 		}

@@ -27,10 +27,10 @@ type Names struct {
 	mu sync.Mutex // guards the fields below
 	// known maps each name to its endpoints, and each endpoint to the time when it disappeared from DNS. The time is
 	// zero for endpoints that are still listed.
-	known   map[string]map[endpoint]time.Time
-	hosts   map[string][]endpoint // latest addresses of the hosts in explicit URLs
-	failing map[string]bool       // names whose last lookup failed
-	crowded bool                  // the warning about exceeding maxAddresses has been issued
+	known         map[string]map[endpoint]time.Time
+	hosts         map[string][]endpoint // latest addresses of the hosts in explicit URLs
+	failing       map[string]bool       // names whose last lookup failed
+	warnedOfLimit bool                  // the warning about exceeding maxAddresses has been issued
 }
 
 // LookUp resolves the DNS names in the given pool file lines, within LookUpTimeout, and forgets all other names. It
@@ -67,15 +67,15 @@ func (n *Names) LookUp(ctx context.Context, lines []admin.PoolLine) (errs map[st
 		if n.failing[name] {
 			n.Note(name+" resolves again", nil)
 		}
-		known[name] = n.endpoints(l, fresh.names[name], time.Now())
+		known[name] = n.mergeEndpoints(l, fresh.names[name], time.Now())
 	}
 	n.known, n.hosts, n.failing = known, hosts, failing
 	return errs
 }
 
-// endpoints returns the new entry of n.known for the DNS name in a pool file line. The entry contains the endpoints
-// that were just found, and any missing endpoints that the Keep callback retains.
-func (n *Names) endpoints(l admin.PoolLine, found []endpoint, now time.Time) map[endpoint]time.Time {
+// mergeEndpoints returns the updated endpoints of the DNS name in a pool file line. They are the endpoints that were
+// just found, and those that have disappeared from DNS but that the Keep callback retains.
+func (n *Names) mergeEndpoints(l admin.PoolLine, found []endpoint, now time.Time) map[endpoint]time.Time {
 	all := make(map[endpoint]time.Time)
 	for e, since := range n.known[l.Name()] {
 		if slices.Contains(found, e) {
@@ -83,7 +83,7 @@ func (n *Names) endpoints(l admin.PoolLine, found []endpoint, now time.Time) map
 		}
 		if since.IsZero() {
 			since = now
-			n.Note(fmt.Sprintf("%s is no longer an address of %s; its indexer stays in the pool", shown(e), l.Name()), nil)
+			n.Note(fmt.Sprintf("%s is no longer an address of %s; its indexer stays in the pool", formatEndpoint(e), l.Name()), nil)
 		}
 		if n.Keep(memberAt(l, e), now.Sub(since)) {
 			all[e] = since
@@ -106,8 +106,8 @@ func (n *Names) Members(lines []admin.PoolLine) []admin.PoolMember {
 	for _, l := range lines {
 		known := n.known[l.Name()]
 		over := len(known) - room
-		if over > 0 && !n.crowded {
-			n.crowded = true
+		if over > 0 && !n.warnedOfLimit {
+			n.warnedOfLimit = true
 			n.Note(fmt.Sprintf("the pool's DNS names have more than %d addresses; the rest are ignored", maxAddresses), nil)
 		}
 		es := slices.DeleteFunc(slices.SortedFunc(maps.Keys(known), endpoint.Compare), func(e endpoint) bool {

@@ -20,8 +20,8 @@ type Copy struct {
 	Digest string
 	// Entries is the content of the pool state. It is omitted if the assigner already has this version.
 	Entries Set `json:",omitempty"`
-	// UnusedSeconds is the time since the last poll by a different assigner that was up to date with this indexer's
-	// pool state. It is omitted if there was no such poll.
+	// UnusedSeconds is the time since another assigner last used this copy of the pool state. An assigner uses the copy
+	// if it polls the indexer and already has the same version. The field is omitted if no other assigner has done so.
 	UnusedSeconds *float64 `json:",omitempty"`
 }
 

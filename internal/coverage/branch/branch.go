@@ -29,9 +29,8 @@ type End struct {
 	Indexer peer.ID
 	// Ad is the newest ad of the part. It is empty if the part has no ad, or the indexer does not report it.
 	Ad string
-	// Passed is the newest ad that the indexer has processed, even if it did not store the content. If the indexer has
-	// content from ads that are not ancestors of this one, it reports that content separately; see
-	// admin.PublisherRole.OffChain.
+	// Passed is the newest ad that the indexer has processed, even if it did not store the content. Content from other
+	// branches of the chain is reported separately; see admin.PublisherRole.OffChain.
 	Passed string
 }
 
@@ -51,9 +50,11 @@ func EndOf(indexer peer.ID, ranges []admin.Range, mark, passed string) End {
 // ads.
 func (e End) key() End { return End{Indexer: e.Indexer, Ad: e.Ad} }
 
-// Known records which other indexers are on the same branch of a chain as one given indexer. It contains another
-// indexer's End if the given indexer is confirmed to have that last ad. A Known is immutable. A nil Known represents an
-// indexer that cannot be queried; that indexer is assumed to be on every branch, so only heights are compared.
+// Known records which other indexers are on the same branch of a chain as one particular indexer. Each key is the last
+// ad of another indexer, which this indexer is confirmed to have. A Known is immutable.
+//
+// A nil Known represents an indexer that cannot be queried. That indexer is assumed to be on every branch, so only
+// heights are compared.
 type Known map[End]bool
 
 // Has reports whether the indexer that k describes is on the same branch as another indexer. The arguments are the last
@@ -62,9 +63,10 @@ func (k Known) Has(own, other End) bool {
 	return k == nil || other.Ad == "" || own.Ad == other.Ad || own.Ad == other.Passed || k[other.key()]
 }
 
-// Question asks whether the indexer whose last ad is Own is on the same branch as the indexer whose last ad is Other.
-// If Unasked is set, the first indexer is not queried, and only existing knowledge is used. Unasked is for an
-// unresponsive indexer, and for one in the holder role, which processes new ads without storing their content.
+// Question asks whether two indexers are on the same branch of a chain. Own and Other are their last ads.
+//
+// If Unasked is set, the first indexer is not queried, and only existing knowledge is used. This is for an indexer that
+// is unresponsive, or that processes new ads without storing their content (admin.RoleHolder).
 type Question struct {
 	Own, Other End
 	Unasked    bool
@@ -75,16 +77,17 @@ type Question struct {
 
 // Witness is an indexer that can be queried about ads.
 type Witness interface {
-	// Done reports, for each ad, whether the indexer has processed the ad and did not skip it. The constant batch
-	// limits the number of ads.
+	// Done reports, for each ad, whether the indexer has processed the ad and did not skip it. A call has at most
+	// maxAdsPerRequest ads.
 	Done(ctx context.Context, ads []string) ([]bool, error)
 }
 
 const (
-	batch = 128 // the API's limit on ads per request
-	// One call of Ask makes at most maxRequests requests, within askWithin. Later calls handle the remaining questions.
+	maxAdsPerRequest = 128 // the API's limit on ads per request
+	// One call of Ask makes at most maxRequests requests, within askTimeout. Later calls handle the remaining
+	// questions.
 	maxRequests = 32
-	askWithin   = 500 * time.Millisecond
+	askTimeout  = 500 * time.Millisecond
 	maxAnswer   = 1 << 20
 	// maxAdText is the maximum length of an ad's CID as text, and is far more than any real CID needs. Longer strings
 	// from a faulty indexer are skipped, because they would cause the whole request to be rejected.
@@ -99,7 +102,7 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 	for _, q := range questions {
 		switch {
 		case q.Other.Ad == "":
-		case k[q.Other.key()] || known.Has(q.Own, q.Other) || q.Other.copiedIn(q.Parts):
+		case k[q.Other.key()] || known.Has(q.Own, q.Other) || q.Other.endsImport(q.Parts):
 			known[q.Other.key()] = true
 		case !q.Unasked && max(len(q.Other.Ad), len(q.Other.Passed)) <= maxAdText:
 			open = append(open, q.Other)
@@ -108,9 +111,9 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 	// Shuffle the questions, because one call may not get to all of them. Otherwise, questions that always get a
 	// negative answer could keep the others from ever being asked.
 	rand.Shuffle(len(open), func(i, j int) { open[i], open[j] = open[j], open[i] })
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	for ends := range slices.Chunk(open[:min(len(open), maxRequests*batch/2)], batch/2) {
+	for ends := range slices.Chunk(open[:min(len(open), maxRequests*maxAdsPerRequest/2)], maxAdsPerRequest/2) {
 		var ads []string
 		for _, e := range ends {
 			ads = append(ads, e.Ad, e.Passed)

@@ -19,7 +19,7 @@ type witness struct {
 }
 
 func (w *witness) Done(_ context.Context, ads []string) (done []bool, err error) {
-	if w.requests++; len(ads) > batch {
+	if w.requests++; len(ads) > maxAdsPerRequest {
 		return nil, errors.New("too many ads")
 	}
 	for _, ad := range ads {
@@ -79,7 +79,7 @@ func TestWhatWasSeenStays(t *testing.T) {
 func TestManyEndsAreAskedForInTurns(t *testing.T) {
 	w := &witness{has: []string{"last"}}
 	var questions []Question
-	for n := range maxRequests * batch {
+	for n := range maxRequests * maxAdsPerRequest {
 		questions = append(questions, Question{Own: owner("new"), Other: owner(fmt.Sprint(n))})
 	}
 	questions = append(questions, Question{Own: owner("new"), Other: owner("last")})

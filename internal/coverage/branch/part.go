@@ -33,9 +33,9 @@ func endPrefix(ad string) []byte {
 	return sum[:endBytes]
 }
 
-// copiedIn reports whether any of the named imports ends at the advertisement e.Ad. The names in parts are results of
-// NamePart, in hexadecimal.
-func (e End) copiedIn(parts []string) bool {
+// endsImport reports whether e.Ad is the last advertisement of one of the given imports. Each import is identified by a
+// name from NamePart, in hexadecimal.
+func (e End) endsImport(parts []string) bool {
 	if len(parts) == 0 {
 		return false
 	}

@@ -15,9 +15,9 @@ const (
 	// coverage report that includes the advertisement. The delay allows for two polling rounds, the timeout of a round,
 	// the age of a cached report, and a sync of the log to disk.
 	ReportedAfter = 15 * time.Second
-	// RelayedAfter is a longer delay from the time when an advertisement is indexed. By then, the assigner has also
-	// relayed the indexer's coverage report to frontends that cannot reach the indexer. This delay also limits how long
-	// the pool waits for a replica that responds but does not catch up.
+	// RelayedAfter is like ReportedAfter, but longer. After this delay, the assigner has also relayed the indexer's
+	// coverage report to frontends that cannot reach the indexer. This delay also limits how long the pool waits for a
+	// replica that responds but does not catch up.
 	RelayedAfter = time.Minute
 )
 

@@ -24,17 +24,17 @@ type Part struct {
 	Leans bool
 }
 
-// Copies counts how many replicas of the range stretch can be assembled from the indexers' parts. The zero Range means
-// the whole chain. Counting stops at the argument most.
+// Copies counts how many replicas of the wanted chain range can be assembled from the ranges that the indexers store.
+// The zero Range means the whole chain. Counting stops at the limit.
 //
-// Parts with Leans set are ignored. A range without an end is ignored if its indexer has no ads, or has not reached the
-// given height.
+// An indexer whose ranges have missing content (Part.Leans) is ignored. A range without an end is ignored if its
+// indexer has no ads, or has not reached the given height.
 //
 // A replica is a sequence of adjoining ranges, and each range belongs to at most one replica:
 //
 //	genesis ──A──► M1 ──C──► growing        A and C form one replica, and B another.
 //	genesis ──────────B────► growing        Without A, only B is a complete replica.
-func Copies(parts []Part, stretch admin.Range, height uint64, most int) int {
+func Copies(parts []Part, wanted admin.Range, height uint64, limit int) int {
 	var edges []edge
 	for _, p := range parts {
 		for _, r := range p.Ranges {
@@ -44,7 +44,7 @@ func Copies(parts []Part, stretch admin.Range, height uint64, most int) int {
 		}
 	}
 	n := 0
-	for n < most && augment(edges, edgeOf(stretch), make(map[point]bool)) {
+	for n < limit && augment(edges, edgeOf(wanted), make(map[point]bool)) {
 		n++
 	}
 	return n

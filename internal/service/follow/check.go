@@ -23,12 +23,12 @@ const (
 	retryCheckTimeout = 30 * time.Second
 )
 
-// check is one attempt to fetch a publisher's signed head and announce it to the local indexer or pool (the Site).
+// check is one attempt to fetch a publisher's signed head and announce it to the local indexer or pool.
 type check struct {
 	publisher peer.ID
 	hint      *hint
-	// siteAddr is where the local site last reached the publisher. It is a fallback in case the addresses in the hint
-	// are stale, and is tried last.
+	// siteAddr is where the local indexer or pool last reached the publisher. It is tried last, in case the addresses
+	// from the followed index are stale.
 	siteAddr string
 	server   string
 	doubtful bool
@@ -37,7 +37,7 @@ type check struct {
 	// The run method stores its results in these fields.
 	head    cid.Cid
 	err     error // the publisher did not serve a valid head
-	refused error // the site did not accept the announce
+	refused error // the local indexer or pool did not accept the announce
 }
 
 func (c *check) run(ctx context.Context, fetchHead HeadFunc, site Site) {

@@ -1,22 +1,23 @@
-// Package follow keeps a local indexer or pool (the site) up to date with another IPNI index (the followed index). It
-// turns that index's provider list into announces. What the list says about one publisher is called a hint.
+// Package follow keeps a local indexer or pool (the local index) up to date with another IPNI index (the followed
+// index). It turns that index's provider list into announces. What the list says about one publisher is called a hint.
 //
 //	followed index ──/providers──► source ──hints──► tracker ──announces──► Site (an indexer or an assigner)
 //	                                                    │
 //	                                                    └── signed head ──► publisher
 //
 // A source (source.go) polls the provider list. If the followed index runs Signpost, the source long-polls its [Feed]
-// instead. A tracker (tracker.go) compares the listed heads with the site's progress. For each publisher whose head
-// differs, the tracker fetches the signed head from the publisher, and announces that head to the site.
+// instead. A tracker (tracker.go) compares the listed heads with the local index's progress. For each publisher whose
+// head differs, the tracker fetches the signed head from the publisher, and announces that head to the local index.
 //
 // # Guarantees
 //
-//  1. The followed index supplies only hints. The site receives nothing but heads that their publishers have signed
-//     and are serving, and it ingests them like any other announce.
-//  2. Dead publishers never reach the site. They therefore use up none of the site's limits against forged announces,
-//     and a pool does not assign them.
-//  3. A list that is missing, empty or malformed changes nothing at the site, and the last valid list stays in effect.
+//  1. The followed index supplies only hints. The local index receives nothing but heads that their publishers have
+//     signed and are serving, and it ingests them like any other announce.
+//  2. Dead publishers never reach the local index. They therefore use up none of the local index's limits against
+//     forged announces, and a pool does not assign them.
+//  3. A list that is missing, empty or malformed changes nothing at the local index, and the last valid list stays in
+//     effect.
 //  4. Indexes that follow each other do not loop, because a publisher is contacted only if the list has something that
-//     is new to the site.
-//  5. Nothing is stored. After a restart, the tracker derives its state from the list and the site's progress.
+//     is new to the local index.
+//  5. Nothing is stored. After a restart, the tracker derives its state from the list and the local index's progress.
 package follow

@@ -12,33 +12,33 @@ import (
 type entry struct {
 	publisher peer.ID
 	hint      *hint
-	// initial is true if the publisher was in the first provider list, and the local site has not caught up with it
+	// initial is true if the publisher was in the first provider list, and the local index has not caught up with it
 	// yet.
 	initial bool
 	// unlisted is true if the followed index no longer lists the publisher. The entry is deleted after one more check.
 	unlisted bool
 
-	caughtUp bool      // the local site has all the advertisements in the hint
-	since    time.Time // when the local site fell behind the followed index
-	mark     cid.Cid   // Progress.Mark at the last pass over all publishers
-	done     uint64    // Progress.Done at the last pass over all publishers
-	addr     string    // Progress.Addr at the last pass over all publishers
-	moving   time.Time // when Progress.Done last increased; initially, the time of the first announce
-	surveyed bool      // the fields mark, done and addr are valid
+	caughtUp     bool      // the local index has all advertisements that the followed index lists
+	behindSince  time.Time // when the local index fell behind the followed index
+	mark         cid.Cid   // Progress.Mark at the last pass over all publishers
+	done         uint64    // Progress.Done at the last pass over all publishers
+	addr         string    // Progress.Addr at the last pass over all publishers
+	progressedAt time.Time // when Progress.Done last increased; initially, the time of the first announce
+	surveyed     bool      // the three Progress values above have been recorded
 
 	checking  bool      // the publisher's head is being fetched
-	checked   bool      // the head has been checked since the hint last changed
-	announced cid.Cid   // the head that was announced for the current hint, if any
+	checked   bool      // the head was fetched after the followed index last changed its entry
+	announced cid.Cid   // the head that was announced after that change, if any
 	failures  int       // consecutive failures to fetch the head
 	err       string    // why the last fetch of the head failed
 	retryAt   time.Time // the earliest time to fetch the head again
 }
 
 // setHint replaces the followed index's information about the publisher. The publisher's head is then fetched without
-// delay, unless the local site already has the listed advertisements.
+// delay, unless the local index already has the listed advertisements.
 func (e *entry) setHint(h *hint, now time.Time) {
-	if e.caughtUp || e.since.IsZero() {
-		e.since = now
+	if e.caughtUp || e.behindSince.IsZero() {
+		e.behindSince = now
 	}
 	e.hint = h
 	e.caughtUp = false
@@ -47,13 +47,13 @@ func (e *entry) setHint(h *hint, now time.Time) {
 	e.retryAt = time.Time{}
 }
 
-// observe updates the entry from the local site's progress with the publisher. It returns the number of advertisements
-// that the site has finished since the last call.
+// observe updates the entry from the local index's progress with the publisher. It returns the number of advertisements
+// that the local index has finished since the last call.
 func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 	advanced := e.surveyed && p.Mark != e.mark
 	if e.surveyed && p.Done > e.done {
 		finished = p.Done - e.done
-		e.moving = now
+		e.progressedAt = now
 	}
 	e.mark = p.Mark
 	e.done = p.Done
@@ -61,15 +61,18 @@ func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 	e.surveyed = true
 
 	hasListed := !slices.ContainsFunc(e.hint.providers, func(l listedProvider) bool { return !p.has(l.ad) })
-	// The listed advertisement may be stale or invented, so the site has also caught up if it has applied the signed
-	// head that was announced. Some sites cannot report whether they have applied a given advertisement (p.Passed is
-	// nil). For those, assume that the head is applied once the checkpoint has advanced and no work is left.
+	// The advertisement in the provider list may be stale or invented. The local index has therefore also caught up if
+	// it has applied the signed head that was announced to it.
+	//
+	// Some indexes cannot report whether they have applied a given advertisement (p.Passed is nil). For those, assume
+	// that the head is applied once the checkpoint has advanced and no work is left.
 	hasSigned := p.has(e.announced) || p.Passed == nil && e.announced.Defined() && advanced && !p.busy()
 	e.caughtUp = e.caughtUp || hasListed || hasSigned
-	if oldest := now.Add(-p.Lag); advanced && oldest.After(e.since) {
-		// The site is making progress, so limit the lag to the value that the site reports. A site may never fully
-		// catch up with a busy publisher, and the lag would otherwise keep growing.
-		e.since = oldest
+	if oldest := now.Add(-p.Lag); advanced && oldest.After(e.behindSince) {
+		// The local index is making progress. Move the start of the lag forward, so that the lag equals the time for
+		// which ads have been pending. Otherwise the lag would grow forever for a busy publisher that the index never
+		// fully catches up with.
+		e.behindSince = oldest
 	}
 	return finished
 }
@@ -88,15 +91,15 @@ func (e *entry) needsCheck(p Progress, now time.Time) bool {
 	return !e.announced.Defined() || !p.busy() // repeat an announce that had no effect
 }
 
-// doubtful reports whether the publisher is probably dead.
-func (e *entry) doubtful() bool { return e.failures > 0 || e.hint.failing }
+// probablyDead reports whether the publisher is probably dead.
+func (e *entry) probablyDead() bool { return e.failures > 0 || e.hint.failing }
 
 // urgency returns the priority of checking this publisher's head; higher values go first. New changes in the followed
 // index have the highest priority. Publishers from the initial sync come next, and publishers that are probably dead
 // come last.
 func (e *entry) urgency() int {
 	switch {
-	case e.doubtful():
+	case e.probablyDead():
 		return 0
 	case e.initial:
 		return 1

@@ -34,10 +34,10 @@ const (
 	feedWait        = 15 * time.Second
 	feedReadTimeout = 10 * time.Second
 	// While requests are waiting, the feed reads the provider list at the interval feedRefresh. If a read is slow, the
-	// interval grows to the read's duration multiplied by feedRest. This bounds the load that anonymous clients can
-	// cause.
-	feedRefresh = 250 * time.Millisecond
-	feedRest    = 5
+	// interval grows to the read's duration multiplied by feedPauseFactor. This bounds the load that anonymous clients
+	// can cause.
+	feedRefresh     = 250 * time.Millisecond
+	feedPauseFactor = 5
 	// maxFeedRequests limits the concurrent requests. maxCursors is the number of recent list versions from which a
 	// client can resume.
 	maxFeedRequests = 256
@@ -66,7 +66,7 @@ type Feed struct {
 type feedState struct {
 	hints   list
 	version int             // number of changes so far
-	changed map[peer.ID]int // by publisher, the version in which its hint last changed
+	changed map[peer.ID]int // by publisher, the version in which its information last changed
 	cursors []string        // cursors of the most recent versions, ending with this one
 }
 
@@ -109,7 +109,7 @@ func (f *Feed) serve(w http.ResponseWriter, r *http.Request) {
 		api.Error(w, http.StatusServiceUnavailable, "the providers cannot be listed")
 		return
 	}
-	records, complete := state.since(after)
+	records, complete := state.changesSince(after)
 	w.Header().Set("Content-Type", api.MediaJSON)
 	w.Header().Set(cursorHeader, state.cursor())
 	w.Header().Set(completeHeader, strconv.FormatBool(complete))
@@ -165,10 +165,10 @@ func (f *Feed) state(ctx context.Context) (*feedState, time.Time, error) {
 	partial := errors.As(err, new(*find.PartialError)) && len(infos) > 0
 	f.err = err
 	if err == nil || partial {
-		f.current = f.current.next(listOf(infos), partial)
+		f.current = f.current.withList(listOf(infos), partial)
 		f.err = nil
 	}
-	f.expires = start.Add(max(feedRefresh, min(feedRest*time.Since(start), feedWait)))
+	f.expires = start.Add(max(feedRefresh, min(feedPauseFactor*time.Since(start), feedWait)))
 	return f.current, f.expires, f.err
 }
 
@@ -183,9 +183,9 @@ func listOf(infos []find.ProviderInfo) list {
 	return l
 }
 
-// next returns the state that results from a new provider list. The receiver may be nil. If the list is partial,
-// publishers that are missing from it keep their previous hints.
-func (s *feedState) next(hints list, partial bool) *feedState {
+// withList returns the state that results from a new provider list. The receiver may be nil. If the list is partial,
+// publishers that are missing from it keep their previous information.
+func (s *feedState) withList(hints list, partial bool) *feedState {
 	if s == nil {
 		s = &feedState{}
 	}
@@ -220,9 +220,9 @@ func (s *feedState) next(hints list, partial bool) *feedState {
 
 func (s *feedState) cursor() string { return s.cursors[len(s.cursors)-1] }
 
-// since returns the records of the publishers that have changed after the version with the given cursor. If the cursor
-// is unknown, it returns all records, and the result complete is true.
-func (s *feedState) since(cursor string) (records []record, complete bool) {
+// changesSince returns the records of the publishers that have changed after the version with the given cursor. If the
+// cursor is unknown, it returns all records, and reports that the list is complete.
+func (s *feedState) changesSince(cursor string) (records []record, complete bool) {
 	seen := 0
 	for n, c := range s.cursors {
 		if c == cursor {

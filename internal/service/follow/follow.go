@@ -28,15 +28,16 @@ const DefaultInterval = time.Minute
 // Site is the local indexer or pool that is kept up to date with other indexes. Its methods must be safe for concurrent
 // use.
 type Site interface {
-	// Active reports whether the site should currently track other indexes. It returns false for a passive standby
-	// assigner.
+	// Active reports whether the local indexer or pool should currently track other indexes. It returns false for a
+	// passive standby assigner.
 	Active() bool
-	// Allows reports whether the site's policy accepts a provider's advertisements from a publisher.
+	// Allows reports whether the local policy accepts a provider's advertisements from a publisher.
 	Allows(publisher, provider peer.ID) bool
-	// Progress returns a function that reports the site's progress with a publisher. The function may use a snapshot,
+	// Progress returns a function that reports the local progress with a publisher. The function may use a snapshot,
 	// because the caller uses it for only one pass over the publishers.
 	Progress() func(publisher peer.ID) Progress
-	// Announce tells the site to sync a publisher, which has just served the announced head at the announced address.
+	// Announce tells the local indexer or pool to sync a publisher, which has just served the announced head at the
+	// announced address.
 	Announce(ctx context.Context, a message.Announce) error
 }
 
@@ -44,9 +45,9 @@ type Site interface {
 // publisher.
 type Progress struct {
 	Mark cid.Cid // the checkpoint: this ad and all older ones are done
-	// Passed reports whether an advertisement is older than Mark. It is nil if the site cannot tell.
+	// Passed reports whether an advertisement is older than Mark. It is nil if the local index cannot tell.
 	Passed  func(ad cid.Cid) bool
-	Addr    string        // where the site last reached the publisher
+	Addr    string        // where the local index last reached the publisher
 	Done    uint64        // number of advertisements that are done
 	Pending int           // number of advertisements that are known but not done
 	Walking bool          // part of the chain has not been read yet
@@ -54,12 +55,12 @@ type Progress struct {
 	Error   string        // why the last sync failed
 }
 
-// has reports whether the site has applied an advertisement and all older ones.
+// has reports whether the local index has applied an advertisement and all older ones.
 func (p Progress) has(ad cid.Cid) bool {
 	return ad.Defined() && (ad == p.Mark || p.Passed != nil && p.Passed(ad))
 }
 
-// busy reports whether the site has unfinished work for the publisher.
+// busy reports whether the local index has unfinished work for the publisher.
 func (p Progress) busy() bool { return p.Pending > 0 || p.Walking }
 
 // HeadFunc fetches and verifies a publisher's signed head.
@@ -115,8 +116,8 @@ func parseURLs(urls []string) (bases []*url.URL, err error) {
 	return bases, nil
 }
 
-// Follower keeps a Site up to date with any number of other indexes, and tracks each index independently. It is safe
-// for concurrent use.
+// Follower keeps the local indexer or pool up to date with any number of other indexes, and tracks each index
+// independently. It is safe for concurrent use.
 type Follower struct {
 	site     Site
 	sources  []*source
@@ -151,8 +152,8 @@ func (f *Follower) Run(ctx context.Context) error {
 	return nil
 }
 
-// Status returns the state of each followed index, in the order of Config.URLs. It returns nil while the site is not
-// active.
+// Status returns the state of each followed index, in the order of Config.URLs. It returns nil while Site.Active
+// returns false.
 func (f *Follower) Status() (all []admin.Followed) {
 	if len(f.trackers) == 0 || !f.site.Active() {
 		return nil

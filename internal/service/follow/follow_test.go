@@ -393,12 +393,12 @@ func TestFeedCursors(t *testing.T) {
 	t.Parallel()
 	var state *feedState
 	set := func(partial bool, infos ...find.ProviderInfo) string {
-		state = state.next(listOf(infos), partial)
+		state = state.withList(listOf(infos), partial)
 		return state.cursor()
 	}
 	want := func(cursor string, wantRecords int, wantComplete bool) {
 		t.Helper()
-		if records, complete := state.since(cursor); len(records) != wantRecords || complete != wantComplete {
+		if records, complete := state.changesSince(cursor); len(records) != wantRecords || complete != wantComplete {
 			t.Errorf("got %d records, complete %t; want %d, %t", len(records), complete, wantRecords, wantComplete)
 		}
 	}

@@ -59,12 +59,13 @@ type listedProvider struct {
 // list is a followed index's provider list, grouped by publisher.
 type list map[peer.ID]*hint
 
-// add merges the record of one provider into the hint for its publisher. The newest record supplies the addresses.
+// add merges the record of one provider into the list's entry for that provider's publisher. The newest record supplies
+// the addresses.
 func (l list) add(publisher peer.ID, provider listedProvider, addrs []string, updated time.Time, failing bool) {
 	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return len(addr) > maxAddrBytes })
 	addrs = slices.Clone(addrs[:min(len(addrs), maxAddrs)])
 	if !provider.ad.Defined() && len(addrs) == 0 {
-		return // a registered provider without a chain
+		return // the provider is registered, but has no chain
 	}
 	h := l[publisher]
 	if h == nil {

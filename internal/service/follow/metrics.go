@@ -53,8 +53,8 @@ func newFollowMetrics(reg prometheus.Registerer) *followMetrics {
 	}
 }
 
-// show sets the gauges of one followed index.
-func (m *followMetrics) show(s admin.Followed) {
+// setGauges sets the gauges of one followed index.
+func (m *followMetrics) setGauges(s admin.Followed) {
 	m.publishers.WithLabelValues(s.URL, "caught_up").Set(float64(s.CaughtUp))
 	m.publishers.WithLabelValues(s.URL, "behind").Set(float64(s.Behind))
 	m.publishers.WithLabelValues(s.URL, "unreachable").Set(float64(s.Unreachable))

@@ -39,7 +39,7 @@ const (
 // update is the result of one request to the followed index.
 type update struct {
 	hints    list // nil if nothing has changed
-	complete bool // the hints cover every publisher of the index
+	complete bool // the update covers every publisher of the index
 	invalid  int  // number of records that were skipped
 	live     bool // the update came from a feed
 	// refused is true if the request for the feed was refused. The state of the index is then unknown until its
@@ -73,13 +73,13 @@ func newSource(base *url.URL, interval time.Duration) *source {
 	return &source{base: base, http: hc, interval: interval}
 }
 
-// run polls the index until ctx is canceled, and sends the result of each request to the channel updates. It makes no
-// requests while the function active returns false.
-func (s *source) run(ctx context.Context, active func() bool, updates chan<- update) {
+// run polls the index until ctx is canceled, and sends the result of each request to the channel. It makes no requests
+// while isActive returns false.
+func (s *source) run(ctx context.Context, isActive func() bool, updates chan<- update) {
 	defer s.http.CloseIdleConnections()
 	for pause := time.Duration(0); wait.For(ctx, pause); {
-		if !active() {
-			pause = surveyEvery
+		if !isActive() {
+			pause = surveyInterval
 			continue
 		}
 		var u update

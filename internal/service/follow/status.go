@@ -29,17 +29,18 @@ type summary struct {
 	admin.Followed
 	finished  uint64  // advertisements finished since the previous pass
 	done      uint64  // total finished advertisements of reachable publishers
-	unstarted int     // publishers for which the site has not found any advertisement yet
-	initial   bool    // the site is still behind with a publisher of the initial sync
+	unstarted int     // publishers for which the local index has not found any advertisement yet
+	initial   bool    // the initial sync of at least one publisher is unfinished
 	example   peer.ID // the publisher that UnreachableError describes
 }
 
-// add counts one allowed publisher in the summary. It also removes the publisher from the initial sync if the site has
-// caught up with it, or if its head cannot be fetched.
+// add counts one allowed publisher in the summary. It also removes the publisher from the initial sync if the local
+// index has caught up with it, or if its head cannot be fetched.
 func (s *summary) add(e *entry, p Progress, now time.Time) {
 	problem := e.err
-	// The site's error stays set until the whole chain is done, so use it only if there was no recent progress.
-	if e.announced.Defined() && now.Sub(e.moving) > rateWindow {
+	// The local index keeps reporting a sync error until the whole chain is done. Use that error only if there was no
+	// recent progress.
+	if e.announced.Defined() && now.Sub(e.progressedAt) > rateWindow {
 		problem = cmp.Or(problem, p.Error)
 	}
 	switch {
@@ -49,7 +50,7 @@ func (s *summary) add(e *entry, p Progress, now time.Time) {
 		e.initial = false
 	case problem != "":
 		s.Unreachable++
-		e.since = now // restart the lag, so that it excludes the publisher's outage
+		e.behindSince = now // restart the lag, so that it excludes the publisher's outage
 		if s.example == "" || e.publisher < s.example {
 			s.example = e.publisher
 			s.UnreachableError = problem
@@ -58,7 +59,7 @@ func (s *summary) add(e *entry, p Progress, now time.Time) {
 		s.Behind++
 		s.done += e.done
 		s.PendingAds += p.Pending
-		s.LagSeconds = max(s.LagSeconds, now.Sub(e.since).Seconds())
+		s.LagSeconds = max(s.LagSeconds, now.Sub(e.behindSince).Seconds())
 		s.initial = s.initial || e.initial
 		if p.Done == 0 && p.Pending == 0 {
 			s.unstarted++
@@ -143,12 +144,12 @@ func (f *Follower) Checks() []health.Check {
 	}
 	return []health.Check{
 		check(health.FollowFailing, func(s admin.Followed) string { return s.Error }),
-		check(health.FollowBehind, behind),
+		check(health.FollowBehind, describeLag),
 	}
 }
 
-// behind returns the detail of health.FollowBehind, or "" if the condition does not hold.
-func behind(s admin.Followed) string {
+// describeLag returns the detail of health.FollowBehind, or "" if the condition does not hold.
+func describeLag(s admin.Followed) string {
 	switch {
 	case s.Unreachable > 0 && s.CaughtUp+s.Behind == 0:
 		return "no publisher is reachable; for example " + s.UnreachableError

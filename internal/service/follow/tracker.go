@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// surveyEvery is the interval between two passes over all publishers. If a pass is slow, the interval grows to the
-	// duration of the pass multiplied by surveyRest.
-	surveyEvery = time.Second
-	surveyRest  = 10
+	// surveyInterval is the interval between two passes over all publishers. If a pass is slow, the interval grows to
+	// the duration of the pass multiplied by surveyPauseFactor.
+	surveyInterval    = time.Second
+	surveyPauseFactor = 10
 
 	// maxChecks limits the concurrent fetches of publishers' heads. Lower limits apply to publishers in the initial
 	// sync (maxBacklogChecks) and to publishers that are probably dead (maxDoubtfulChecks), so that there is always
@@ -40,16 +40,16 @@ const (
 	// the followed index's information about the publisher changes.
 	checkRetryMin = 5 * time.Second
 	checkRetryMax = time.Hour
-	// announceAgain is the time after which an announce is repeated if the site has not acted on it.
-	announceAgain = 2 * time.Minute
+	// reannounceDelay is the time after which an announce is repeated if the local index has not acted on it.
+	reannounceDelay = 2 * time.Minute
 
 	maxErrorLength   = 300
 	logProgressEvery = time.Minute
 )
 
-// tracker compares the provider list of one followed index with the local site's progress, and fetches and announces
-// the heads that the site needs. Its fields are used only by the goroutine that calls the run method, except for the
-// field status.
+// tracker compares the provider list of one followed index with the local index's progress. It fetches and announces
+// the heads that the local index needs. Only the goroutine that calls the run method may use its fields, except for the
+// atomic status.
 type tracker struct {
 	site    Site
 	head    HeadFunc
@@ -85,23 +85,23 @@ func newTracker(url string, cfg Config, m *followMetrics) *tracker {
 
 func (t *tracker) run(ctx context.Context, updates <-chan update) {
 	defer t.wg.Wait()
-	timer := time.NewTimer(surveyEvery)
+	timer := time.NewTimer(surveyInterval)
 	defer timer.Stop()
-	var rested time.Time // earliest start of the next pass over all publishers
+	var nextSurvey time.Time // earliest start of the next pass over all publishers
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case u := <-updates:
 			t.apply(u, time.Now())
-			timer.Reset(time.Until(rested))
+			timer.Reset(time.Until(nextSurvey))
 		case c := <-t.results:
 			t.finish(c, time.Now())
 		case <-timer.C:
 			start := time.Now()
 			t.survey(start)
-			rested = start.Add(min(surveyRest*time.Since(start), surveyRest*surveyEvery))
-			timer.Reset(max(surveyEvery, time.Until(rested)))
+			nextSurvey = start.Add(min(surveyPauseFactor*time.Since(start), surveyPauseFactor*surveyInterval))
+			timer.Reset(max(surveyInterval, time.Until(nextSurvey)))
 		}
 		t.dispatch(ctx)
 	}
@@ -133,7 +133,7 @@ func (t *tracker) apply(u update, now time.Time) {
 		e := t.entries[id]
 		if e == nil {
 			if len(t.entries) >= 2*maxProviders {
-				continue // bound the memory: incomplete lists add entries but never remove any
+				continue // limit the number of entries, because an incomplete list never removes any
 			}
 			e = &entry{publisher: id, initial: first}
 			t.entries[id] = e
@@ -169,7 +169,8 @@ func (t *tracker) setError(problem string) {
 	t.index.Error = problem
 }
 
-// survey compares all publishers with the site's progress, schedules the checks that are due, and updates the status.
+// survey compares all publishers with the local index's progress, schedules the checks that are due, and updates the
+// status.
 func (t *tracker) survey(now time.Time) {
 	t.queue = nil
 	if !t.site.Active() {
@@ -191,7 +192,7 @@ func (t *tracker) survey(now time.Time) {
 			continue
 		case !allowed:
 			sum.Excluded++
-			e.since = now
+			e.behindSince = now
 			continue
 		case !e.unlisted:
 			sum.add(e, p, now)
@@ -228,9 +229,9 @@ func (t *tracker) dispatch(ctx context.Context) {
 		switch {
 		case t.running >= maxChecks:
 			return false
-		case t.running >= maxBacklogChecks && (e.initial || e.doubtful()):
+		case t.running >= maxBacklogChecks && (e.initial || e.probablyDead()):
 			return false
-		case t.doubtful >= maxDoubtfulChecks && e.doubtful():
+		case t.doubtful >= maxDoubtfulChecks && e.probablyDead():
 			return false
 		case t.servers[e.server()] >= maxServerChecks:
 			return false
@@ -241,7 +242,7 @@ func (t *tracker) dispatch(ctx context.Context) {
 }
 
 func (t *tracker) start(ctx context.Context, e *entry) {
-	c := &check{publisher: e.publisher, hint: e.hint, siteAddr: e.addr, server: e.server(), doubtful: e.doubtful()}
+	c := &check{publisher: e.publisher, hint: e.hint, siteAddr: e.addr, server: e.server(), doubtful: e.probablyDead()}
 	c.timeout = firstCheckTimeout
 	if e.failures > 0 {
 		c.timeout = retryCheckTimeout
@@ -273,7 +274,7 @@ func (t *tracker) finish(c *check, now time.Time) {
 		return
 	}
 	e.checking = false
-	delay := announceAgain
+	delay := reannounceDelay
 	if c.err != nil {
 		e.failures++
 		e.err = api.PlainText(text.Cause(c.err.Error()), maxErrorLength)
@@ -284,17 +285,17 @@ func (t *tracker) finish(c *check, now time.Time) {
 		e.err = ""
 	}
 	if c.hint != e.hint {
-		return // the hint changed during the check, so the fetched head may be outdated
+		return // the provider list changed during the check, so the fetched head may be outdated
 	}
 	if c.refused != nil {
 		e.retryAt = now.Add(wait.Backoff(1, checkRetryMin, checkRetryMax))
 		t.log.Debug("announce of a listed publisher was not accepted", "publisher", c.publisher, "err", c.refused)
 		return
 	}
-	if e.moving.IsZero() && c.head.Defined() {
-		// Start a grace period in which the site's error is ignored. A pool reports an error for a new publisher until
-		// the publisher's owner has received the announce.
-		e.moving = now
+	if e.progressedAt.IsZero() && c.head.Defined() {
+		// Start a grace period in which sync errors are ignored. A pool reports an error for a new publisher until the
+		// publisher's owner has received the announce.
+		e.progressedAt = now
 	}
 	e.checked = true
 	e.announced = c.head
@@ -304,7 +305,7 @@ func (t *tracker) finish(c *check, now time.Time) {
 // publish makes a status visible to other goroutines, and logs the progress of the initial sync.
 func (t *tracker) publish(s admin.Followed, now time.Time) {
 	before := t.status.Swap(&s)
-	t.metrics.show(s)
+	t.metrics.setGauges(s)
 	switch {
 	case before.InitialSync == nil && s.InitialSync != nil:
 		t.logged = now

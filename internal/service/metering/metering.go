@@ -60,9 +60,9 @@ func (r *Report) SortProviders() {
 	})
 }
 
-// Handler serves Path and the paths below it, and passes other requests to next. The function report supplies the
-// counts, or nil if there are none yet. That function may also add headers to the response.
-func Handler(report func(context.Context, http.Header) (*Report, error), next http.Handler) http.Handler {
+// Handler serves Path and the paths below it, and passes other requests to next. getReport supplies the counts, or nil
+// if there are none yet. It may also add headers to the response.
+func Handler(getReport func(context.Context, http.Header) (*Report, error), next http.Handler) http.Handler {
 	serve := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Access-Control-Allow-Origin", "*")
 		if !api.Method(w, r, http.MethodGet) {
@@ -77,7 +77,7 @@ func Handler(report func(context.Context, http.Header) (*Report, error), next ht
 			}
 			provider = id.String()
 		}
-		counts, err := report(r.Context(), w.Header())
+		counts, err := getReport(r.Context(), w.Header())
 		// Renew the write deadline, which may have expired while the counts were computed.
 		_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(api.WriteTimeout))
 		switch {
@@ -99,8 +99,8 @@ func Handler(report func(context.Context, http.Header) (*Report, error), next ht
 	return api.Below(Path, serve, api.Below(Path+"/", serve, next))
 }
 
-// share holds one indexer's counts for a provider, and the chain ranges that the counts cover.
-type share struct {
+// indexerCounts holds one indexer's counts for a provider, and the chain ranges that the counts cover.
+type indexerCounts struct {
 	Provider
 	part holdings.Part
 }
@@ -112,7 +112,7 @@ type share struct {
 // multihashes at the same rate in the whole pool as within each indexer.
 func Merge(members []*Member) *Report {
 	type source struct{ provider, publisher string }
-	shares := make(map[source][]share)
+	shares := make(map[source][]indexerCounts)
 	merged := &Report{}
 	var stored Total // sums over all replicas
 	var storedMultihashes uint64
@@ -125,7 +125,7 @@ func Merge(members []*Member) *Report {
 		for _, p := range m.Providers {
 			chain := m.Chains[p.ProviderID]
 			key := source{p.ProviderID, chain.Publisher}
-			shares[key] = append(shares[key], share{p, holdings.Part{Ranges: chain.Ranges}})
+			shares[key] = append(shares[key], indexerCounts{p, holdings.Part{Ranges: chain.Ranges}})
 			stored.Slots += p.Slots
 			storedMultihashes += p.Multihashes
 		}
@@ -155,7 +155,7 @@ func Merge(members []*Member) *Report {
 // oneReplica estimates the counts of a single replica of a chain, from the counts of all indexers. If some indexers
 // have the whole chain, it uses the largest of their counts. Otherwise it sums the counts of all indexers, and divides
 // by the number of complete replicas that their ranges form.
-func oneReplica(shares []share) Provider {
+func oneReplica(shares []indexerCounts) Provider {
 	var whole, sum Provider
 	var parts []holdings.Part
 	for _, s := range shares {

@@ -36,9 +36,9 @@ type poolCounts struct {
 	missing []string // members that have never reported
 }
 
-// NewPool returns a Pool. The function members must return the find URLs of the pool's indexers.
-func NewPool(members func() []string, hc *http.Client) *Pool {
-	return &Pool{members: members, http: hc, cached: memo.Last[struct{}, poolCounts]{Age: poolCacheFor}}
+// NewPool returns a Pool. memberURLs must return the find URLs of the pool's indexers.
+func NewPool(memberURLs func() []string, hc *http.Client) *Pool {
+	return &Pool{members: memberURLs, http: hc, cached: memo.Last[struct{}, poolCounts]{Age: poolCacheFor}}
 }
 
 // Report returns the counts of the pool, and can be passed to Handler. For an unresponsive indexer, Report uses the

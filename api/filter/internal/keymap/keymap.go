@@ -89,8 +89,8 @@ func Open(cfg Config) (*Map, []byte, error) {
 	if err := m.load(); err != nil {
 		cfg.Logger.Warn("the filters on disk cannot be used; reloading them from the indexers", "err", err)
 	}
-	m.sweep()
-	m.warm()
+	m.removeOrphans()
+	m.cacheRuns()
 	return m, m.state, nil
 }
 
@@ -116,8 +116,8 @@ func (m *Map) load() error {
 	return nil
 }
 
-// sweep deletes the run files in the directory that are not part of the map.
-func (m *Map) sweep() {
+// removeOrphans deletes the run files in the directory that are not part of the map.
+func (m *Map) removeOrphans() {
 	files, _ := os.ReadDir(m.cfg.Dir)
 	for _, f := range files {
 		counts := slices.ContainsFunc(*m.runs.Load(), func(r *run) bool { return r.name == f.Name() })
@@ -189,8 +189,8 @@ func (m *Map) Add(node uint16, keys []uint64) error {
 	return nil
 }
 
-// AppendPart converts one region of a node's key set, given as p, to the entries that AddEntries accepts. It appends
-// the entries to dst. p must be encoded in the map's Space.
+// AppendPart converts p, which holds a node's keys in one region of the key space, to the entries that AddEntries
+// accepts. It appends the entries to dst. p must be encoded in the map's Space.
 func (m *Map) AppendPart(dst []uint64, node uint16, region int, p *keyset.Part) []uint64 {
 	from, first := len(dst), uint64(region)*m.Space().Width()
 	dst = p.AppendValues(dst)
@@ -284,10 +284,10 @@ func (m *Map) save() error {
 	return durable.ReplaceJSON(filepath.Join(m.cfg.Dir, manifestName), f)
 }
 
-// warm loads the blocks of runs into memory, smallest run first, until the memory budget is used up. The indexes of all
-// runs count toward the budget. The remaining runs are left to the page cache. A run larger than half the budget is
-// never loaded, because its entries would be in memory twice while the run is being replaced.
-func (m *Map) warm() {
+// cacheRuns loads the blocks of runs into memory, smallest run first, until the memory budget is used up. The indexes
+// of all runs count toward the budget. The remaining runs are left to the page cache. A run larger than half the budget
+// is never loaded, because its entries would be in memory twice while the run is being replaced.
+func (m *Map) cacheRuns() {
 	runs := *m.runs.Load()
 	limit := m.cfg.MemoryBytes - int64(m.table.Load().Bytes())
 	left := limit

@@ -16,12 +16,12 @@ import (
 // 4 leaves 2.6 such runs on average. A ratio of 1 would leave 4.3 runs, but write half as much data.
 const diskRatio = 4
 
-// due returns the runs to merge next. It finds the largest run that is too small to stay unmerged, and returns that run
-// together with all smaller runs.
+// runsToMerge selects the runs (files of sorted entries) for the next merge. It finds the largest run that is too small
+// to stay unmerged, and returns that run together with all smaller runs.
 //
 // A run is too small if it has no more entries than all smaller runs combined. For a run that is not in memory, this
 // threshold is multiplied by diskRatio. With this policy, a map of 2^n flushed tables has at most n runs.
-func (m *Map) due() []*run {
+func (m *Map) runsToMerge() []*run {
 	runs := *m.runs.Load()
 	n, sum := 0, uint64(0)
 	for i, r := range runs {
@@ -37,19 +37,19 @@ func (m *Map) due() []*run {
 	return runs[:n]
 }
 
-// merge merges runs until Map.due selects no more of them. It runs in the background.
+// merge merges runs until runsToMerge selects no more of them. It runs in the background.
 func (m *Map) merge() {
 	for {
-		m.warm()
+		m.cacheRuns()
 		m.mu.Lock()
-		due, live := m.due(), m.live
+		due, live := m.runsToMerge(), m.live
 		if len(due) < 2 || m.closing.Load() || m.Err() != nil {
 			m.merging = false
 			m.mu.Unlock()
 			return
 		}
 		m.mu.Unlock()
-		err := m.unite(due, live)
+		err := m.mergeRuns(due, live)
 		if err == nil || errors.Is(err, fs.ErrClosed) {
 			continue
 		}
@@ -64,15 +64,15 @@ func (m *Map) merge() {
 	}
 }
 
-// atOnce is the approximate number of entries that a merge holds in memory at a time.
-const atOnce = 1 << 19
+// mergeBatchSize is the approximate number of entries that a merge holds in memory at a time.
+const mergeBatchSize = 1 << 19
 
-// unite merges the given runs into one. It drops the entries of a node unless the caller currently needs that node, or
-// the saved state does. live[n] is true if the saved state needs node n.
-func (m *Map) unite(runs []*run, live []bool) error {
+// mergeRuns merges the given runs into one. It keeps the entries of a node if either the running caller or the saved
+// state needs them. live[n] is true if the saved state needs node n.
+func (m *Map) mergeRuns(runs []*run, live []bool) error {
 	n, wide := uint64(0), uint8(0)
 	for _, r := range runs {
-		n, wide = n+r.n, max(wide, r.wide)
+		n, wide = n+r.n, max(wide, r.nodeWidth)
 	}
 	w, err := newRun(m.cfg.Dir, m.bits, wide, n)
 	if err != nil {
@@ -83,7 +83,7 @@ func (m *Map) unite(runs []*run, live []bool) error {
 		node := int(nodeOf(e))
 		return (node >= len(now) || !now[node]) && (node >= len(live) || !live[node])
 	}
-	step := uint64(m.Space()) >> bits.Len64(n/atOnce)
+	step := uint64(m.Space()) >> bits.Len64(n/mergeBatchSize)
 	for from := uint64(0); from < uint64(m.Space()); from += step {
 		var all []uint64
 		for _, r := range runs { // smallest first

@@ -26,13 +26,13 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // run is a file of sorted entries. It is immutable except for mem.
 type run struct {
-	name  string
-	n     uint64 // number of entries
-	shift uint8  // a value is in block number value>>shift
-	wide  uint8  // bits used for a node number in this run
-	index blockIndex
-	file  *os.File               // closed when the run is garbage collected
-	mem   atomic.Pointer[[]byte] // all blocks, or nil if they are read from the file
+	name      string
+	n         uint64 // number of entries
+	shift     uint8  // a value is in block number value>>shift
+	nodeWidth uint8  // bits used for a node number in this run
+	index     blockIndex
+	file      *os.File               // closed when the run is garbage collected
+	mem       atomic.Pointer[[]byte] // all blocks, or nil if they are read from the file
 }
 
 // runWriter writes a run (a file of sorted entries). The file survives a restart only if the manifest lists it.
@@ -44,15 +44,14 @@ type runWriter struct {
 	last   uint64        // the previous entry in packed form, the base of the next delta
 }
 
-// newRun creates a run for up to n entries. Each value has valueBits bits, and the parameter wide is the number of bits
-// in a node number.
-func newRun(dir string, valueBits, wide uint8, n uint64) (*runWriter, error) {
+// newRun creates a run for up to n entries. Each value has valueBits bits, and each node number has nodeWidth bits.
+func newRun(dir string, valueBits, nodeWidth uint8, n uint64) (*runWriter, error) {
 	f, err := os.CreateTemp(dir, "keys-*")
 	if err != nil {
 		return nil, err
 	}
 	more := min(uint8(max(bits.Len64(n/perBlock), 1)-1), valueBits) // bits in a block number
-	r := &run{name: filepath.Base(f.Name()), shift: valueBits - more, wide: wide, index: newBlockIndex(1 << more), file: f}
+	r := &run{name: filepath.Base(f.Name()), shift: valueBits - more, nodeWidth: nodeWidth, index: newBlockIndex(1 << more), file: f}
 	return &runWriter{run: r, buf: bufio.NewWriterSize(f, 1<<20), blocks: 1 << more, block: make([]byte, 4)}, nil
 }
 
@@ -63,7 +62,7 @@ func (w *runWriter) add(entries []uint64) {
 		for value := e >> nodeBits; value>>w.shift > w.index.blocks; {
 			w.endBlock()
 		}
-		packed := e>>nodeBits<<w.wide | e%MaxNodes
+		packed := e>>nodeBits<<w.nodeWidth | e%MaxNodes
 		w.block = binary.AppendUvarint(w.block, packed-w.last)
 		w.last = packed
 	}
@@ -79,7 +78,7 @@ func (w *runWriter) endBlock() {
 	}
 	w.index.add(uint64(length))
 	w.block = w.block[:4]
-	w.last = w.index.blocks << w.shift << w.wide
+	w.last = w.index.blocks << w.shift << w.nodeWidth
 }
 
 // end writes the block index, syncs the file and returns the finished run.
@@ -87,7 +86,7 @@ func (w *runWriter) end() (*run, error) {
 	for w.index.blocks < w.blocks {
 		w.endBlock()
 	}
-	index := append(binary.AppendUvarint(nil, w.n), w.shift, w.wide)
+	index := append(binary.AppendUvarint(nil, w.n), w.shift, w.nodeWidth)
 	index = append(index, w.index.lengths...)
 	index = binary.LittleEndian.AppendUint32(index, crc32.Checksum(index, castagnoli))
 	_, _ = w.buf.Write(binary.LittleEndian.AppendUint64(index, w.index.size))
@@ -149,7 +148,7 @@ func (r *run) readIndex(valueBits uint8) error {
 	if len(body) < 2 || body[0] > valueBits || body[1] > nodeBits || uint64(len(body)-2) < 1<<(valueBits-body[0]) {
 		return fmt.Errorf("%w: the index does not match this map", ErrDamaged)
 	}
-	r.n, r.shift, r.wide, body = n, body[0], body[1], body[2:]
+	r.n, r.shift, r.nodeWidth, body = n, body[0], body[1], body[2:]
 	blocks := uint64(1) << (valueBits - r.shift)
 	r.index = newBlockIndex(blocks)
 	for range blocks {
@@ -226,8 +225,8 @@ func (r *run) appendNodes(dst []uint16, value uint64) ([]uint16, error) {
 			return dst, err
 		}
 	}
-	at := b << r.shift << r.wide
-	low, high := value<<r.wide, (value+1)<<r.wide
+	at := b << r.shift << r.nodeWidth
+	low, high := value<<r.nodeWidth, (value+1)<<r.nodeWidth
 	for block = block[4:]; len(block) > 0; {
 		d, n := uint64(block[0]), 1
 		if d >= 0x80 {
@@ -271,7 +270,7 @@ func (r *run) entries(from, to uint64) ([]uint64, error) {
 		if err := check(block); err != nil {
 			return nil, err
 		}
-		at := b << r.shift << r.wide
+		at := b << r.shift << r.nodeWidth
 		for block = block[4:]; len(block) > 0; {
 			d, n := binary.Uvarint(block)
 			if n <= 0 {
@@ -279,8 +278,8 @@ func (r *run) entries(from, to uint64) ([]uint64, error) {
 			}
 			block = block[n:]
 			at += d
-			if value := at >> r.wide; from <= value && value < to {
-				all = append(all, value<<nodeBits|at&(1<<r.wide-1))
+			if value := at >> r.nodeWidth; from <= value && value < to {
+				all = append(all, value<<nodeBits|at&(1<<r.nodeWidth-1))
 			}
 		}
 	}

@@ -40,12 +40,12 @@ const (
 	// Path is the prefix of the URL to which the search page's Check buttons post: Path + CID + "/" + provider ID.
 	Path = "/check/"
 	// Rate is the number of checks per second allowed for each client. The burst size is ten.
-	Rate   = 2
-	atOnce = 32 // maximum number of concurrent checks across all clients
+	Rate                = 2
+	maxConcurrentChecks = 32 // maximum number of concurrent checks across all clients
 
-	// answerWithin is the timeout for querying a provider, including name resolution and connection setup. The
+	// checkTimeout is the timeout for querying a provider, including name resolution and connection setup. The
 	// preceding index lookup has a separate timeout of the same length.
-	answerWithin = 8 * time.Second
+	checkTimeout = 8 * time.Second
 	maxBlock     = 2 << 20 // in bytes; IPFS nodes do not transfer larger blocks
 	maxAddrs     = 16      // maximum number of a provider's addresses to try per protocol
 	bitswap      = "/ipfs/bitswap/1.2.0"
@@ -54,7 +54,7 @@ const (
 // NewHandler returns a handler that serves checks at Path. It contacts only addresses that the given Finder returns for
 // the content. Unless allowPrivate is set, the addresses must also be public.
 func NewHandler(finder find.Finder, allowPrivate bool) http.Handler {
-	slots := make(chan struct{}, atOnce)
+	slots := make(chan struct{}, maxConcurrentChecks)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serve(w, r, finder, allowPrivate, slots) })
 }
 
@@ -69,7 +69,7 @@ func serve(w http.ResponseWriter, r *http.Request, finder find.Finder, allowPriv
 		api.Error(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), answerWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), checkTimeout)
 	defer cancel()
 	select {
 	case slots <- struct{}{}:
@@ -92,7 +92,7 @@ func serve(w http.ResponseWriter, r *http.Request, finder find.Finder, allowPriv
 	}
 	switch {
 	case len(offers) > 0:
-		api.JSON(w, http.StatusOK, ask(r.Context(), allowPrivate, c, at, offers))
+		api.JSON(w, http.StatusOK, checkProvider(r.Context(), allowPrivate, c, at, offers))
 	case errors.Is(err, find.ErrUnavailable):
 		api.Error(w, http.StatusServiceUnavailable, "an indexer that may know this provider did not answer; try again in a few seconds")
 	default:
@@ -115,29 +115,29 @@ var (
 	errNoAddress = Finding{"idle", "no address"}
 )
 
-// ask checks whether the provider has the block c. It tries HTTP and Bitswap concurrently, and skips a protocol that
-// the provider does not offer.
-func ask(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo, offers map[metadata.Code]bool) []Finding {
-	ctx, cancel := context.WithTimeout(ctx, answerWithin)
+// checkProvider checks whether the provider has the block c. It tries HTTP and Bitswap concurrently, and skips a
+// protocol that the provider does not offer.
+func checkProvider(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo, offers map[metadata.Code]bool) []Finding {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	type way struct {
 		code metadata.Code
 		name string
 		ask  func(context.Context, bool, cid.Cid, peer.AddrInfo) error
 	}
-	ways := slices.DeleteFunc([]way{{metadata.IPFSGatewayHTTP, "HTTP", byHTTP}, {metadata.Bitswap, "Bitswap", byBitswap}},
+	ways := slices.DeleteFunc([]way{{metadata.IPFSGatewayHTTP, "HTTP", checkHTTP}, {metadata.Bitswap, "Bitswap", checkBitswap}},
 		func(w way) bool { return !offers[w.code] })
 	findings, _ := fetch.All(ways, len(ways), func(w way) (Finding, error) {
 		start := time.Now()
 		err := w.ask(ctx, allowPrivate, c, provider)
-		f := judge(err, time.Since(start))
+		f := toFinding(err, time.Since(start))
 		return Finding{f.Status, w.name + ": " + f.Text}, nil
 	})
 	return findings
 }
 
-// judge converts the outcome of a check to a Finding.
-func judge(err error, took time.Duration) Finding {
+// toFinding converts the outcome of a check to a Finding.
+func toFinding(err error, took time.Duration) Finding {
 	var known Finding
 	var name *net.DNSError
 	var dial *ipnihttp.DialError
@@ -160,13 +160,13 @@ func judge(err error, took time.Duration) Finding {
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return Finding{"bad", "refuses connections"}
 	case errors.Is(err, context.DeadlineExceeded):
-		return Finding{"bad", fmt.Sprintf("no answer in %.0f s", answerWithin.Seconds())}
+		return Finding{"bad", fmt.Sprintf("no answer in %.0f s", checkTimeout.Seconds())}
 	}
 	return Finding{"bad", "the connection fails"}
 }
 
-// byHTTP fetches the block from the provider's gateway and verifies it against the CID c.
-func byHTTP(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo) error {
+// checkHTTP fetches the block from the provider's gateway and verifies it against the CID c.
+func checkHTTP(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo) error {
 	client := ipnihttp.NewClient(ipnihttp.ClientConfig{AllowPrivate: allowPrivate, Roots: httpclients.Roots})
 	defer client.Close()
 	var err error = errNoAddress
@@ -200,8 +200,8 @@ func fetchBlock(ctx context.Context, hc *http.Client, at *url.URL, c cid.Cid) er
 	return nil
 }
 
-// byBitswap asks the provider whether it has the block, without fetching it.
-func byBitswap(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo) error {
+// checkBitswap asks the provider whether it has the block, without fetching it.
+func checkBitswap(ctx context.Context, allowPrivate bool, c cid.Cid, provider peer.AddrInfo) error {
 	h, err := p2pdial.Host(allowPrivate)
 	if err != nil {
 		return err

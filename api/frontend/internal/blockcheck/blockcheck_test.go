@@ -317,7 +317,7 @@ func TestAProviderIsReadOneMessageAtATime(t *testing.T) {
 		time.AfterFunc(400*time.Millisecond, cancel)
 		all.Wait()
 	})
-	ask(ctx, true, held, peer.AddrInfo{ID: h.ID(), Addrs: h.Addrs()}, map[metadata.Code]bool{metadata.Bitswap: true})
+	checkProvider(ctx, true, held, peer.AddrInfo{ID: h.ID(), Addrs: h.Addrs()}, map[metadata.Code]bool{metadata.Bitswap: true})
 	if n := taken.Load(); n > 1 {
 		t.Errorf("%d messages at a time", n)
 	}
