@@ -128,7 +128,7 @@ type Assigner struct {
 	pool            *pool.Pool
 	http            *http.Client
 	outside         *http.Client // HTTP client for announce receivers outside the pool
-	links           links
+	links           dependencies
 	standby         *announces.Standby // nil unless this assigner is a standby
 	announces       *announces.Table
 	announceMetrics *announces.Metrics
@@ -145,8 +145,8 @@ type Assigner struct {
 	closeFollower   func() // closes the connections to publishers; nil if Config.Follow is empty
 }
 
-// links holds the assigner's network and disk dependencies. Tests replace them.
-type links struct {
+// dependencies holds the assigner's network and disk dependencies. Tests replace them.
+type dependencies struct {
 	connect func(m admin.PoolMember, token string) (pool.Client, error)
 	send    func(ctx context.Context, ingestURL string, a message.Announce) error
 	// forward sends an announce to a receiver outside the pool.
@@ -166,7 +166,7 @@ func Open(cfg Config) (*Assigner, error) {
 	// Each announce already has a context deadline. A client timeout would add two goroutines per call.
 	untimed.Timeout = 0
 	sender := message.NewSender(&untimed)
-	a, err := open(cfg, links{
+	a, err := open(cfg, dependencies{
 		connect: func(m admin.PoolMember, token string) (pool.Client, error) {
 			return pool.Connect(m, hc, token)
 		},
@@ -184,7 +184,7 @@ func Open(cfg Config) (*Assigner, error) {
 	return a, nil
 }
 
-func open(cfg Config, l links) (*Assigner, error) {
+func open(cfg Config, l dependencies) (*Assigner, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
@@ -210,8 +210,8 @@ func open(cfg Config, l links) (*Assigner, error) {
 		Moves: max(cfg.Moves, 0), PollInterval: cfg.PollInterval, CallTimeout: cfg.CallTimeout, Grace: cfg.Grace,
 		Requests: a.intents, Events: a.events,
 		MergeMap: func(m *admin.PoolMap, tokenFile string) { a.operators.MergeMap(m, tokenFile) },
-		Pending:  a.pending,
-		Shared:   a.shared,
+		Pending:  a.hasPendingMembers,
+		Shared:   a.hasOtherAssigner,
 		Absent:   func(now time.Time) int { return a.operators.Roster.Absent(now, cfg.Grace) },
 		Active:   func() (bool, <-chan struct{}) { return a.standby.State() },
 		Announce: func(ctx context.Context, ingest string, an message.Announce) error {

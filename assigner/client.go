@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/internal/fetch"
 )
 
-// maxAnswer limits the size of an assigner's response. Each assignment takes about 200 bytes.
-const maxAnswer = 64 << 20
+// maxResponseBytes limits the size of an assigner's response. Each assignment takes about 200 bytes.
+const maxResponseBytes = 64 << 20
 
 // Client calls an assigner's operator API. It is safe for concurrent use. Its errors match the sentinel errors of
 // package admin, and an HTTP error response is also an *api.StatusError. Methods identify an indexer by its peer ID or
@@ -130,8 +130,8 @@ func (c *Client) Reindex(ctx context.Context, s ReindexSettings, indexers []stri
 // ChangeTask changes a task. The "do" parameter names the change. The values "pause", "resume" and "end" apply to the
 // whole task. The values "retry" and "skip" apply to the step of the given indexer, or to the current step if indexer
 // is empty.
-func (c *Client) ChangeTask(ctx context.Context, id, do, indexer string, w Wish) (Done, error) {
-	return c.do(ctx, http.MethodPut, operators.TasksPath, w, neturl.Values{"id": {id}, "do": {do}, "indexer": {indexer}}, nil)
+func (c *Client) ChangeTask(ctx context.Context, id, change, indexer string, w Wish) (Done, error) {
+	return c.do(ctx, http.MethodPut, operators.TasksPath, w, neturl.Values{"id": {id}, "do": {change}, "indexer": {indexer}}, nil)
 }
 
 // Command reports the status of the command that restarts an indexer during an upgrade. Pass CommandBegun as the result
@@ -227,14 +227,14 @@ func (c *Client) Withdraw(ctx context.Context, proposal string, w Wish) (Done, e
 }
 
 func get[T any](ctx context.Context, c *Client, path string, values neturl.Values) (answer T, err error) {
-	_, err = c.server.Do(ctx, fetch.Ask{Path: path, Query: values, Limit: maxAnswer}, &answer)
+	_, err = c.server.Do(ctx, fetch.Ask{Path: path, Query: values, Limit: maxResponseBytes}, &answer)
 	return answer, err
 }
 
 func (c *Client) do(ctx context.Context, method, path string, w Wish, values neturl.Values, body any) (d Done, err error) {
 	setValue(values, "by", w.By)
 	setValue(values, "reason", w.Reason)
-	_, err = c.server.Do(ctx, fetch.Ask{Method: method, Path: path, Query: values, Body: body, Limit: maxAnswer}, &d)
+	_, err = c.server.Do(ctx, fetch.Ask{Method: method, Path: path, Query: values, Body: body, Limit: maxResponseBytes}, &d)
 	return d, err
 }
 

@@ -17,19 +17,19 @@ import (
 // three health checks of the primary, and one heartbeat from each assigner.
 const handoverTime = 10 * time.Second
 
-// shared reports whether the pool is known to have another assigner. It is called with the pool's lock held, so it must
+// hasOtherAssigner reports whether the pool is known to have another assigner. It is called with the pool's lock held, so it must
 // not call a.standby, which takes its own lock before the pool's lock.
-func (a *Assigner) shared() bool {
+func (a *Assigner) hasOtherAssigner() bool {
 	a.peers.mu.Lock()
 	defer a.peers.mu.Unlock()
 	isStandby := func(other assigners.Assigner) bool { return other.Role == assigners.Standby }
 	return a.cfg.Announces.StandbyFor != "" || slices.ContainsFunc(a.peers.known, isStandby)
 }
 
-// pending reports whether members that an operator has added are not in the pool yet. While that is true, frontends
+// hasPendingMembers reports whether members that an operator has added are not in the pool yet. While that is true, frontends
 // respond to misses with 503. An unresolvable DNS name therefore counts only during the grace period, so that a typo
 // does not cause such responses forever.
-func (a *Assigner) pending() bool {
+func (a *Assigner) hasPendingMembers() bool {
 	return a.operators.Roster.Pending() && a.operators.Roster.Absent(time.Now(), a.cfg.Grace) > 0
 }
 

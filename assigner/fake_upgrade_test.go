@@ -121,7 +121,7 @@ func (u *upgradeTest) launch() {
 		by[url("admin", name)], find[url("find", name)] = r, r
 	}
 	var err error
-	u.Assigner, err = open(cfg, links{
+	u.Assigner, err = open(cfg, dependencies{
 		connect: func(m admin.PoolMember, _ string) (pool.Client, error) { return by[m.Admin], nil },
 		healthy: func(_ context.Context, base string) error {
 			if find[base].sick {

@@ -26,8 +26,8 @@ func NewNames(addr string) (*Names, error) {
 //
 // DNS lookups take at most five seconds. If a lookup fails, the host name keeps its previous addresses, and errs maps
 // that name to the error. The last parameter is how long an address is kept after it disappears from DNS.
-func (n *Names) Members(ctx context.Context, lines []admin.PoolLine, keep time.Duration) (found []admin.PoolMember, errs map[string]error) {
-	n.known.Keep = func(_ admin.PoolMember, gone time.Duration) bool { return gone < keep }
+func (n *Names) Members(ctx context.Context, lines []admin.PoolLine, retention time.Duration) (found []admin.PoolMember, errs map[string]error) {
+	n.known.Keep = func(_ admin.PoolMember, gone time.Duration) bool { return gone < retention }
 	errs = n.known.LookUp(ctx, lines)
 	return n.known.Members(lines), errs
 }

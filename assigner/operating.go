@@ -84,7 +84,7 @@ func (a *Assigner) openOperating() error {
 		return err
 	}
 	a.operators, err = operators.Open(operators.Config{
-		Pool: a.pool, Requests: a.intents, Events: a.events, Active: a.active, Shared: a.shared,
+		Pool: a.pool, Requests: a.intents, Events: a.events, Active: a.active, Shared: a.hasOtherAssigner,
 		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken,
 		SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication,
 		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.cfg.Logger,

@@ -69,7 +69,7 @@ func newOperatorTest(t *testing.T, o Operating) *operatorTest {
 	}
 	fakes := map[string]pool.Client{url("admin", "x"): ot.x, url("admin", "y"): ot.y}
 	var err error
-	ot.Assigner, err = open(cfg, links{connect: func(m admin.PoolMember, _ string) (pool.Client, error) {
+	ot.Assigner, err = open(cfg, dependencies{connect: func(m admin.PoolMember, _ string) (pool.Client, error) {
 		if f := fakes[m.Admin]; f != nil {
 			return f, nil
 		}

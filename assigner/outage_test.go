@@ -206,7 +206,7 @@ func TestErrorsOfCallsBeginWithTheCause(t *testing.T) {
 			timeout = time.Millisecond
 		}
 		cfg := Config{Listener: newIdleListener(), Members: []admin.PoolMember{{Find: tc.url, Ingest: tc.url, Admin: tc.url}}, Replication: 1, CallTimeout: timeout}
-		a, err := open(cfg, links{connect: func(m admin.PoolMember, _ string) (pool.Client, error) { return pool.Connect(m, hc, tc.token) }})
+		a, err := open(cfg, dependencies{connect: func(m admin.PoolMember, _ string) (pool.Client, error) { return pool.Connect(m, hc, tc.token) }})
 		if err != nil {
 			t.Fatal(err)
 		}

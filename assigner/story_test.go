@@ -165,7 +165,7 @@ func (s *story) start(td *datadriven.TestData) string {
 	td.MaybeScanArgs(s.t, "replication", &cfg.Replication)
 	td.MaybeScanArgs(s.t, "moves", &cfg.Moves)
 	var err error
-	s.assigner, err = open(cfg, links{
+	s.assigner, err = open(cfg, dependencies{
 		connect: func(m admin.PoolMember, _ string) (pool.Client, error) {
 			if o := s.ours[s.name(m.Admin)]; o != nil {
 				return o, nil

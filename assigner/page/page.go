@@ -99,7 +99,7 @@ var (
 )
 
 // The shown type holds the data that is passed to the templates.
-type shown struct {
+type pageData struct {
 	cfg    Config
 	Access Access
 	Pool   *Pool
@@ -138,7 +138,7 @@ func Handler(cfg Config) http.Handler {
 		if r.URL.Path != "/" {
 			webui.SetHeaders(w.Header())
 			w.WriteHeader(http.StatusNotFound)
-			_ = pageTemplate.ExecuteTemplate(w, "lost", shown{Head: head, Top: webui.Top(r.URL.Path, webui.Link{URL: "/", Text: "Pool"})})
+			_ = pageTemplate.ExecuteTemplate(w, "lost", pageData{Head: head, Top: webui.Top(r.URL.Path, webui.Link{URL: "/", Text: "Pool"})})
 			return
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), renderWait)
@@ -166,8 +166,8 @@ func Handler(cfg Config) http.Handler {
 }
 
 // templateData returns the template data and the HTTP status for the query q.
-func templateData(cfg Config, q url.Values) (*shown, int) {
-	s := &shown{cfg: cfg, Access: cfg.Access, Pool: cfg.Pool(), Head: head, Top: top, JS: script}
+func templateData(cfg Config, q url.Values) (*pageData, int) {
+	s := &pageData{cfg: cfg, Access: cfg.Access, Pool: cfg.Pool(), Head: head, Top: top, JS: script}
 	s.Nodes = byUrgency(s.Pool.Nodes)
 	s.Pages = max(1, (len(s.Nodes)+NodesShown-1)/NodesShown)
 	s.Page, _ = strconv.Atoi(q.Get("page"))
@@ -197,7 +197,7 @@ func queryValue(q url.Values, key string) string {
 }
 
 // search looks up the requested publisher by its peer ID or a substring.
-func (s *shown) search() (status int) {
+func (s *pageData) search() (status int) {
 	id, err := userinput.PeerID(s.Publisher)
 	if err != nil && len(s.Publisher) >= minSearchLength && s.cfg.Find != nil {
 		s.Found, s.MoreFound = s.cfg.Find(s.Publisher)
@@ -222,16 +222,16 @@ func (s *shown) search() (status int) {
 }
 
 // The part type holds the data for the template of one section of the page.
-type part struct {
-	*shown
+type sectionData struct {
+	*pageData
 	It any
 }
 
 // With pairs its argument with the page's data, so that both can be passed to a section's template.
-func (s *shown) With(it any) part { return part{s, it} }
+func (s *pageData) With(it any) sectionData { return sectionData{s, it} }
 
 // Line draws the named chart. The second argument describes the chart. The unit is "s", "%", or "" for plain numbers.
-func (s *shown) Line(name, what, unit string) template.HTML {
+func (s *pageData) Line(name, description, unit string) template.HTML {
 	if s.cfg.Chart == nil {
 		return ""
 	}
@@ -240,5 +240,5 @@ func (s *shown) Line(name, what, unit string) template.HTML {
 		whole = 100
 	}
 	format := func(v float64) string { return figure(v, unit) }
-	return webui.Spark(what+" over the last "+span(c.Over), unit, c.Over, whole, format, c.Values)
+	return webui.Spark(description+" over the last "+formatDuration(c.Over), unit, c.Over, whole, format, c.Values)
 }

@@ -67,7 +67,7 @@ type Line struct {
 
 // Tell formats events, which are ordered newest first, and merges similar events into one line. The last argument is
 // the maximum number of lines.
-func (p *Pool) Tell(events []Event, most int) []*Line {
+func (p *Pool) Tell(events []Event, limit int) []*Line {
 	var lines []*Line
 	known := make(map[Event]*Line) // keyed by the fields that the merged events share
 	seen := make(map[*Line]map[peer.ID]bool)
@@ -81,7 +81,7 @@ func (p *Pool) Tell(events []Event, most int) []*Line {
 			k.Publisher = "any"
 		}
 		l := known[k]
-		if l == nil && len(lines) == most {
+		if l == nil && len(lines) == limit {
 			continue
 		}
 		if l == nil {

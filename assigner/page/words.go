@@ -33,9 +33,9 @@ var templateFuncs = template.FuncMap{
 	"reason":      func(why string) string { return cut(text.StepReason(why)) },
 	"cause":       func(err string) string { return cut(text.Cause(err)) },
 	"short":       short,
-	"span":        span,
+	"span":        formatDuration,
 	"seconds":     text.Seconds,
-	"soon":        soon,
+	"soon":        formatTimeUntil,
 	"ago":         ago,
 	"clock":       clock,
 	"int":         func(n uint64) int { return int(n) },
@@ -50,13 +50,13 @@ var templateFuncs = template.FuncMap{
 	"plain":       (*Pool).plain,
 	"step":        (*Pool).step,
 	"tell":        func(p *Pool, events []Event) []*Line { return p.Tell(events, maxLines) },
-	"soft":        soft,
+	"soft":        wrappable,
 	"countStates": judge.Count,
 	"severity":    func(s string) severityStyle { return severities[s] },
 	"units":       keepUnits,
 	"gauges":      gauges,
 	"buttons":     buttons,
-	"forecasts":   forecasts,
+	"forecasts":   anyForecast,
 	"unusable":    unusable,
 	"figure":      figure,
 }
@@ -64,9 +64,9 @@ var templateFuncs = template.FuncMap{
 // state is the display style of an indexer's state. The need field is the sort key: indexers with a lower value need
 // more attention, and are listed first.
 type state struct {
-	need  int
-	Class string // a class in webui.css
-	Word  string
+	sortKey int
+	Class   string // a class in webui.css
+	Word    string
 }
 
 var states = map[string]state{
@@ -97,7 +97,7 @@ func stateOf(n Node) state {
 
 // byUrgency returns the nodes in a stable order, with those that need attention first.
 func byUrgency(nodes []Node) []Node {
-	return slices.SortedStableFunc(slices.Values(nodes), func(a, b Node) int { return cmp.Compare(stateOf(a).need, stateOf(b).need) })
+	return slices.SortedStableFunc(slices.Values(nodes), func(a, b Node) int { return cmp.Compare(stateOf(a).sortKey, stateOf(b).sortKey) })
 }
 
 // severityStyle is the display style of a severity.
@@ -118,7 +118,7 @@ func (p *Pool) Doubt() string {
 	case p.FullNow > 0:
 		return text.Count(p.FullNow, "indexer") + " full"
 	case p.FirstFullIn > 0 && p.FirstFullIn < 24*time.Hour:
-		return "An indexer will be full " + soon(p.FirstFullIn)
+		return "An indexer will be full " + formatTimeUntil(p.FirstFullIn)
 	}
 	return ""
 }
@@ -148,27 +148,27 @@ func cut(s string) string { return api.PlainText(s[:min(len(s), utf8.UTFMax*maxT
 
 // The breaks pattern matches the positions where URLs, host names and paths may wrap. Numbers and IP addresses are
 // never split.
-var breaks = regexp.MustCompile(`([./]+)([^./ 0-9])`)
+var wrapPoints = regexp.MustCompile(`([./]+)([^./ 0-9])`)
 
-// soft escapes an external string, and allows line breaks after its dots and slashes.
-func soft(s string) template.HTML {
-	return template.HTML(breaks.ReplaceAllString(template.HTMLEscapeString(strings.ReplaceAll(cut(s), " %", "\u00a0%")), "$1<wbr>$2"))
+// wrappable escapes an external string, and allows line breaks after its dots and slashes.
+func wrappable(s string) template.HTML {
+	return template.HTML(wrapPoints.ReplaceAllString(template.HTMLEscapeString(strings.ReplaceAll(cut(s), " %", "\u00a0%")), "$1<wbr>$2"))
 }
 
 // short abbreviates a peer ID for use in running text.
 func short(id peer.ID) string { return text.Short(id.String()) }
 
-// span formats a duration in a single unit, omitting a zero fraction.
-func span(d time.Duration) string {
+// formatDuration formats a duration in a single unit, omitting a zero fraction.
+func formatDuration(d time.Duration) string {
 	return strings.Replace(text.Took(max(d.Truncate(time.Second), time.Second)), ".0 ", " ", 1)
 }
 
-// soon formats the estimated time until a future event.
-func soon(d time.Duration) string {
+// formatTimeUntil formats the estimated time until a future event.
+func formatTimeUntil(d time.Duration) string {
 	if d < time.Minute {
 		return "within a minute"
 	}
-	return "in " + span(d)
+	return "in " + formatDuration(d)
 }
 
 func ago(t, now time.Time) string {
@@ -176,7 +176,7 @@ func ago(t, now time.Time) string {
 	if d < time.Second {
 		return "now"
 	}
-	return span(d) + " ago"
+	return formatDuration(d) + " ago"
 }
 
 // clock formats t in UTC. It includes the date only if t is not on the current day.
@@ -188,8 +188,8 @@ func clock(t, now time.Time) string {
 	return t.Format("2 Jan 15:04 UTC")
 }
 
-// forecasts reports whether any responding indexer can tell when it will be full.
-func forecasts(nodes []Node) bool {
+// anyForecast reports whether any responding indexer can tell when it will be full.
+func anyForecast(nodes []Node) bool {
 	return slices.ContainsFunc(nodes, func(n Node) bool { return n.ID != "" && !n.Plain && !n.Old })
 }
 
@@ -197,7 +197,7 @@ func forecasts(nodes []Node) bool {
 // Otherwise it returns "".
 func unusable(p *Pool, id peer.ID) string {
 	for _, n := range p.Nodes {
-		if n.ID == id && (n.Old || n.State == "frozen" || stateOf(n).need == 0) {
+		if n.ID == id && (n.Old || n.State == "frozen" || stateOf(n).sortKey == 0) {
 			return stateOf(n).Word
 		}
 	}

@@ -22,12 +22,12 @@ func balanced(t *testing.T, cfg Config, publishers int, s float64, join int, sta
 	row := func(what string) {
 		least, before := w.fewestMoves(), w.moves
 		w.Run(cfg.Sample)
-		took, even := w.RunUntil(12*time.Hour, w.even)
+		took, even := w.RunUntil(12*time.Hour, w.isBalanced)
 		w.Run(stays)
 		last, moves := w.last(), w.moves-before
-		table.Add(s, what, last.maxToMean, last.goal(), took, moves, least)
-		if !even || last.maxToMean > last.goal() {
-			t.Errorf("s=%.1f, %s: max/mean is %.3f, want at most %.3f", s, what, last.maxToMean, last.goal())
+		table.Add(s, what, last.maxToMean, last.balanceBound(), took, moves, least)
+		if !even || last.maxToMean > last.balanceBound() {
+			t.Errorf("s=%.1f, %s: max/mean is %.3f, want at most %.3f", s, what, last.maxToMean, last.balanceBound())
 		}
 		limit := least + max(least*3/10, 5) // where few are needed, the pass packs less well
 		if moves > limit {
@@ -58,7 +58,7 @@ func TestLoadBecomesEvenAndStays(t *testing.T) {
 			plot(t, loadsPlot(w), "loads")
 			plot(t, Plot{Title: "most loaded node / mean, s = 1.0", Unit: "max/mean", From: 1, Curves: []Curve{
 				w.curve("max/mean", func(s sample) float64 { return max(s.maxToMean, 1) }),
-				w.curve("what is promised", func(s sample) float64 { return max(s.goal(), 1) }),
+				w.curve("what is promised", func(s sample) float64 { return max(s.balanceBound(), 1) }),
 			}}, "even")
 		}
 	}

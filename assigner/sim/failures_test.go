@@ -19,13 +19,13 @@ func disturb(w *World, ends map[*node]end) {
 		w.RestartAssigner(w.rand.IntN(len(w.assigners)))
 	case what < 10 && len(w.nodes) < 3*w.cfg.Nodes:
 		w.Join()
-	case n.lost || !n.takes() || len(ends) >= w.cfg.Nodes/4:
+	case n.lost || !n.ingests() || len(ends) >= w.cfg.Nodes/4:
 	case what < 15:
 		w.Lose(n)
 		w.Join() // its replacement, empty
 	case what < 30:
 		w.freeze(n)
-		ends[n] = end{w.now + time.Duration(1+w.rand.IntN(6))*time.Hour, func() { w.thaw(n, 1.5) }}
+		ends[n] = end{w.now + time.Duration(1+w.rand.IntN(6))*time.Hour, func() { w.growAndUnfreeze(n, 1.5) }}
 	default:
 		w.crash(n)
 		down := time.Duration(float64(w.cfg.Grace) * 2 * w.rand.Float64() * w.rand.Float64())
@@ -63,7 +63,7 @@ func failures(t *testing.T, cfg Config, publishers int, days float64, table *Tab
 		if w.now >= next {
 			next = w.now + time.Duration(w.rand.ExpFloat64()*float64(30*time.Minute))
 			disturb(w, ends)
-			w.chains()
+			w.checkChains()
 		}
 	}
 	perDay := float64(w.moves) / float64(len(w.publishers)) / days

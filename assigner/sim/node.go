@@ -30,7 +30,7 @@ type publisher struct {
 	hadLostNode bool // a node that had this publisher was lost
 	// The owned field is the last time at which the publisher had an owner. The few field is the last time at which the
 	// publisher had no surplus owner.
-	owned, few time.Duration
+	lastOwned, lastWithoutSurplus time.Duration
 }
 
 // ads returns the length of the publisher's chain at the given time.
@@ -39,7 +39,7 @@ func (p *publisher) ads(now time.Duration) uint64 {
 }
 
 // The at method returns the role of node n for the publisher, or nil if the node has no such role.
-func (p *publisher) at(n *node) *role {
+func (p *publisher) roleAt(n *node) *role {
 	if i := slices.IndexFunc(p.roles, func(r *role) bool { return r.n == n }); i >= 0 {
 		return p.roles[i]
 	}
@@ -51,7 +51,7 @@ func (p *publisher) at(n *node) *role {
 //
 // The history parameter is how long each publisher has already been publishing when it first announces. The last
 // parameter is the period, starting now, over which the first announces are spread evenly.
-func (w *World) AddPublishers(count int, s, total float64, history, over time.Duration) {
+func (w *World) AddPublishers(count int, s, totalRate float64, history, announcePeriod time.Duration) {
 	rates, sum := make([]float64, count), 0.0
 	for k := range rates {
 		rates[k] = math.Pow(float64(k+1), -s)
@@ -59,10 +59,10 @@ func (w *World) AddPublishers(count int, s, total float64, history, over time.Du
 	}
 	w.rand.Shuffle(count, func(i, j int) { rates[i], rates[j] = rates[j], rates[i] })
 	for i, rate := range rates {
-		born := w.now + over*time.Duration(i)/time.Duration(count)
+		born := w.now + announcePeriod*time.Duration(i)/time.Duration(count)
 		p := &publisher{
-			id: peer.ID(fmt.Sprintf("publisher %06d", len(w.publishers))), rate: rate * total / sum,
-			born: born, owned: born, few: born, before: uint64(history / adEvery),
+			id: peer.ID(fmt.Sprintf("publisher %06d", len(w.publishers))), rate: rate * totalRate / sum,
+			born: born, lastOwned: born, lastWithoutSurplus: born, before: uint64(history / adEvery),
 		}
 		w.publishers = append(w.publishers, p)
 		w.byID[p.id] = p
@@ -78,8 +78,8 @@ type node struct {
 	down             time.Duration // time at which it went down
 }
 
-// takes reports whether the node ingests new ads.
-func (n *node) takes() bool { return n.up && !n.frozen }
+// ingests reports whether the node ingests new ads.
+func (n *node) ingests() bool { return n.up && !n.frozen }
 
 // role is the state of one node for one publisher.
 type role struct {
@@ -101,8 +101,8 @@ func name(height uint64) string {
 	return strconv.FormatUint(height, 10)
 }
 
-// held returns the role as the node reports it to an assigner.
-func (r *role) held(p *publisher) assigner.Held {
+// report returns the role as the node reports it to an assigner.
+func (r *role) report(p *publisher) assigner.Held {
 	h := assigner.Held{
 		Publisher: p.id, Role: admin.RoleHolder, Continued: r.continued, Ranges: r.ranges, Height: r.height, Mark: name(r.height),
 		Current: true, Filling: r.filled > 0, Load: p.rate, Weight: r.weight,
@@ -144,7 +144,7 @@ func (w *World) advance() {
 	for _, p := range w.publishers {
 		for _, r := range p.roles {
 			r.weight *= kept
-			if r.n.takes() && r.owner {
+			if r.n.ingests() && r.owner {
 				r.stored += p.ads(w.now) - r.height
 				r.height = p.ads(w.now)
 				r.weight += 1 - kept
@@ -156,7 +156,7 @@ func (w *World) advance() {
 		}
 	}
 	for _, n := range w.nodes {
-		if n.takes() && n.used >= freezeAt*n.disk {
+		if n.ingests() && n.used >= freezeAt*n.disk {
 			w.freeze(n)
 		}
 	}
@@ -165,19 +165,19 @@ func (w *World) advance() {
 func (w *World) freeze(n *node) {
 	n.frozen = true
 	for _, p := range w.publishers {
-		if r := p.at(n); r != nil {
+		if r := p.roleAt(n); r != nil {
 			r.stop()
 		}
 	}
 }
 
-// thaw multiplies the node's disk size by the given factor, and unfreezes the node. The node resumes ingesting the
+// growAndUnfreeze multiplies the node's disk size by the given factor, and unfreezes the node. The node resumes ingesting the
 // publishers that it still owns.
-func (w *World) thaw(n *node, times float64) {
-	n.disk *= times
+func (w *World) growAndUnfreeze(n *node, factor float64) {
+	n.disk *= factor
 	n.frozen = false
 	for _, p := range w.publishers {
-		if r := p.at(n); r != nil && r.owner {
+		if r := p.roleAt(n); r != nil && r.owner {
 			r.open()
 		}
 	}
@@ -187,13 +187,13 @@ func (w *World) crash(n *node) { n.up, n.down = false, w.now }
 
 // The do method executes a step and reports whether it succeeded. A step fails if one of the nodes involved is down or
 // in the wrong state.
-func (w *World) do(s assigner.Step) bool {
+func (w *World) execute(s assigner.Step) bool {
 	node := func(id peer.ID) *node {
 		i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == id })
 		return w.nodes[i]
 	}
 	p, n := w.byID[s.Publisher], node(s.Indexer)
-	r := p.at(n)
+	r := p.roleAt(n)
 	gives := s.Kind == assigner.Assign || s.Kind == assigner.Handoff
 	if !n.up || gives && n.frozen || !gives && r == nil {
 		return false
@@ -205,7 +205,7 @@ func (w *World) do(s assigner.Step) bool {
 	case assigner.Assign:
 		r.open()
 	case assigner.Handoff:
-		from := p.at(node(s.From))
+		from := p.roleAt(node(s.From))
 		if from == nil || !from.n.up || r.owner {
 			return false
 		}
@@ -224,7 +224,7 @@ func (w *World) do(s assigner.Step) bool {
 	case assigner.Release:
 		p.roles = slices.DeleteFunc(p.roles, func(o *role) bool { return o == r })
 	}
-	if gives && p.at(n) == nil {
+	if gives && p.roleAt(n) == nil {
 		p.roles = append(p.roles, r)
 	}
 	return true

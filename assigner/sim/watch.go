@@ -30,10 +30,12 @@ type sample struct {
 
 func (w *watch) last() sample { return w.samples[len(w.samples)-1] }
 
-// goal returns the upper bound that balancing guarantees for maxToMean, the ratio of the highest load to the mean load.
+// balanceBound returns the upper bound that balancing guarantees for maxToMean, the ratio of the highest load to the mean load.
 // The bound is normally 1.05. If the largest publisher alone exceeds the mean load, the bound is 1.05 times the ratio
 // of that publisher's load to the mean.
-func (s sample) goal() float64 { return 1.05 * max(s.largest*s.maxToMean/slices.Max(s.loads), 1) }
+func (s sample) balanceBound() float64 {
+	return 1.05 * max(s.largest*s.maxToMean/slices.Max(s.loads), 1)
+}
 
 // measure records a sample of the pool's actual state, which may differ from the assigners' views.
 func (w *World) measure() {
@@ -44,7 +46,7 @@ func (w *World) measure() {
 		}
 		owners := 0
 		for _, r := range p.roles {
-			if r.owner && r.n.takes() {
+			if r.owner && r.n.ingests() {
 				owners++
 				s.loads[r.n.at] += p.rate
 				s.largest = max(s.largest, p.rate)
@@ -59,16 +61,16 @@ func (w *World) measure() {
 			s.oneOwner++
 		}
 		if owners > 0 {
-			p.owned = w.now
+			p.lastOwned = w.now
 		}
 		if owners <= w.cfg.Replication {
-			p.few = w.now
+			p.lastWithoutSurplus = w.now
 		}
-		w.longestOwnerless, w.longestSurplus = max(w.longestOwnerless, w.now-p.owned), max(w.longestSurplus, w.now-p.few)
+		w.longestOwnerless, w.longestSurplus = max(w.longestOwnerless, w.now-p.lastOwned), max(w.longestSurplus, w.now-p.lastWithoutSurplus)
 	}
 	total, nodes := 0.0, 0
 	for i, n := range w.nodes {
-		if n.takes() {
+		if n.ingests() {
 			total += s.loads[i]
 			nodes++
 		}
@@ -77,10 +79,10 @@ func (w *World) measure() {
 	w.samples = append(w.samples, s)
 }
 
-// chains checks that no content was lost without a cause. It increments w.unexplained for each publisher that was
+// checkChains checks that no content was lost without a cause. It increments w.unexplained for each publisher that was
 // ingested but has no complete replica, even though none of its nodes was lost. The check is too expensive to run for
 // every sample.
-func (w *World) chains() {
+func (w *World) checkChains() {
 	for _, p := range w.publishers {
 		var parts []holdings.Part
 		top := uint64(0)
@@ -98,7 +100,7 @@ func (w *World) chains() {
 }
 
 // The even method reports whether the load in the last sample is as well balanced as Plan guarantees.
-func (w *World) even() bool { return w.last().maxToMean <= w.last().goal() }
+func (w *World) isBalanced() bool { return w.last().maxToMean <= w.last().balanceBound() }
 
 // allOwned reports whether every publisher had an active owner in the last sample.
 func (w *World) allOwned() bool { return len(w.samples) > 0 && w.last().noOwner == 0 }
@@ -118,7 +120,7 @@ func (w *World) fewestMoves() (moves int) {
 	var all []float64
 	for _, p := range w.publishers {
 		for _, r := range p.roles {
-			if r.owner && r.n.takes() {
+			if r.owner && r.n.ingests() {
 				loads[r.n.at] = append(loads[r.n.at], p.rate)
 				all = append(all, p.rate)
 			}
@@ -128,12 +130,12 @@ func (w *World) fewestMoves() (moves int) {
 		total += r
 	}
 	for _, n := range w.nodes {
-		if n.takes() {
+		if n.ingests() {
 			nodes++
 		}
 	}
 	largest := slices.Max(all)
-	for most(all, 0); nodes > 1 && all[0] > total/nodes; all = all[1:] {
+	for countToReach(all, 0); nodes > 1 && all[0] > total/nodes; all = all[1:] {
 		total, nodes = total-all[0], nodes-1
 	}
 	mean, high, lacking, least := total/nodes, highShare*max(total/nodes, largest), 0.0, lowShare*total/nodes
@@ -142,14 +144,14 @@ func (w *World) fewestMoves() (moves int) {
 		for _, r := range rates {
 			sums[i] += r
 		}
-		if w.nodes[i].takes() {
+		if w.nodes[i].ingests() {
 			lacking, least = lacking+max(lowShare*mean-sums[i], 0), min(least, sums[i])
 		}
 	}
 	var more []float64
 	for i, rates := range loads {
 		rates = slices.DeleteFunc(rates, func(r float64) bool { return r > high-least })
-		n := most(rates, sums[i]-high)
+		n := countToReach(rates, sums[i]-high)
 		for k, r := range rates {
 			r = min(r, lowShare*mean-least)
 			if k < n {
@@ -160,12 +162,12 @@ func (w *World) fewestMoves() (moves int) {
 		}
 		moves += n
 	}
-	return moves + most(more, lacking)
+	return moves + countToReach(more, lacking)
 }
 
 // The most function sorts the rates in descending order, and returns how many of the largest rates are needed to add up
 // to the given sum. It returns len(rates) if all rates together are less than that sum.
-func most(rates []float64, sum float64) (n int) {
+func countToReach(rates []float64, sum float64) (n int) {
 	slices.SortFunc(rates, func(a, b float64) int { return cmp.Compare(b, a) })
 	for ; n < len(rates) && sum > 0; n++ {
 		sum -= rates[n]

@@ -106,7 +106,7 @@ func (w *World) Lose(n *node) {
 	w.crash(n)
 	n.lost = true
 	for _, p := range w.publishers {
-		p.hadLostNode = p.hadLostNode || p.at(n) != nil
+		p.hadLostNode = p.hadLostNode || p.roleAt(n) != nil
 	}
 }
 
@@ -119,7 +119,7 @@ func (w *World) Run(d time.Duration) {
 		w.now += w.cfg.Tick
 		w.advance()
 		for _, a := range w.assigners {
-			a.act()
+			a.planAndExecute()
 		}
 		if len(w.samples) == 0 || w.now-w.last().at >= w.cfg.Sample {
 			w.measure()
@@ -129,15 +129,15 @@ func (w *World) Run(d time.Duration) {
 
 // RunUntil advances the simulation until the given condition is true or limit has elapsed, checking once per sample
 // interval. It returns the elapsed virtual time and whether the condition was met.
-func (w *World) RunUntil(limit time.Duration, so func() bool) (time.Duration, bool) {
+func (w *World) RunUntil(limit time.Duration, condition func() bool) (time.Duration, bool) {
 	start := w.now
 	for w.now-start < limit {
-		if so() {
+		if condition() {
 			return w.now - start, true
 		}
 		w.Run(w.cfg.Sample)
 	}
-	return w.now - start, so()
+	return w.now - start, condition()
 }
 
 // Assigner is a simulated assigner. Several can plan for the same pool independently.
@@ -148,8 +148,8 @@ type Assigner struct {
 	moved float64       // token bucket: the number of balancing moves that it may still make
 }
 
-// act makes a plan and executes it. Steps that do not reach their node are planned again in a later tick.
-func (a *Assigner) act() {
+// planAndExecute makes a plan and executes it. Steps that do not reach their node are planned again in a later tick.
+func (a *Assigner) planAndExecute() {
 	w := a.w
 	a.moved = min(a.moved+float64(w.cfg.Moves)*w.cfg.Tick.Hours(), float64(max(w.cfg.Moves/60, 1)))
 	if a.moved > 0 {
@@ -159,7 +159,7 @@ func (a *Assigner) act() {
 	steps := w.cfg.Plan(a.seen)
 	w.planning = append(w.planning, time.Since(started))
 	for _, s := range steps {
-		if w.rand.Float64() >= w.cfg.Network.Lost && w.do(s) && s.Why == assigner.ReasonBalance {
+		if w.rand.Float64() >= w.cfg.Network.Lost && w.execute(s) && s.Why == assigner.ReasonBalance {
 			a.moved--
 			w.moves++
 		}
@@ -190,7 +190,7 @@ func (a *Assigner) view() assigner.View {
 		v.Wanted = append(v.Wanted, p.id)
 		for _, r := range p.roles {
 			ix := &v.Indexers[r.n.at]
-			ix.Held = append(ix.Held, r.held(p))
+			ix.Held = append(ix.Held, r.report(p))
 		}
 	}
 	return v

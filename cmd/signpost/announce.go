@@ -81,7 +81,7 @@ func runAnnounce(c *cli.Context) error {
 	var errs []error
 	for _, u := range urls {
 		if err := send(c.Context, u, message.Announce{Head: head, Publisher: info}); err != nil {
-			errs = append(errs, notAnnounced(u, err))
+			errs = append(errs, explainAnnounceError(u, err))
 			continue
 		}
 		say.announced(head, u)
@@ -137,8 +137,8 @@ func publisherClient() (client *ipnisync.Client, done func(), err error) {
 	}, nil
 }
 
-// notAnnounced adds a suggested remedy to the error from sending an announce to the given URL.
-func notAnnounced(to string, err error) error {
+// explainAnnounceError adds a suggested remedy to the error from sending an announce to the given URL.
+func explainAnnounceError(to string, err error) error {
 	var status *message.StatusError
 	switch {
 	case !errors.As(err, &status):
@@ -174,7 +174,7 @@ func announceAndProbe(c *cli.Context, client *ipnisync.Client, a message.Announc
 func sendProbe(ctx context.Context, sender *message.Sender, to string, a message.Announce) (v *ipnisync.Verdict, err error) {
 	body, err := sender.SendProbe(ctx, to, a)
 	if err != nil {
-		return nil, notAnnounced(to, err)
+		return nil, explainAnnounceError(to, err)
 	}
 	if len(body) > 0 {
 		if err := json.Unmarshal(body, &v); err != nil {
@@ -184,15 +184,15 @@ func sendProbe(ctx context.Context, sender *message.Sender, to string, a message
 	return v, nil
 }
 
-// seen is a probe result together with the machine that ran the probe: a receiver of the announce, or this machine.
-type seen struct {
+// probeResult is a probe result together with the machine that ran the probe: a receiver of the announce, or this machine.
+type probeResult struct {
 	From string
 	*ipnisync.Verdict
 }
 
 // printVerdict prints a probe result, and returns errProbe if the probe failed.
 func printVerdict(c *cli.Context, from string, v *ipnisync.Verdict) error {
-	err := show(c, seen{from, v}, func(screen.Layout) string {
+	err := show(c, probeResult{from, v}, func(screen.Layout) string {
 		text := fmt.Sprintf("seen from %s: %s\n", from, api.PlainText(v.Summary, 0))
 		for _, a := range v.Addresses {
 			mark := "bad"
@@ -209,8 +209,8 @@ func printVerdict(c *cli.Context, from string, v *ipnisync.Verdict) error {
 	return err
 }
 
-// whyNot announces head again with a probe request, and returns the first problem that a receiver reports.
-func (p *publishing) whyNot(ctx context.Context, to []string, head cid.Cid) error {
+// diagnose announces head again with a probe request, and returns the first problem that a receiver reports.
+func (p *publishing) diagnose(ctx context.Context, to []string, head cid.Cid) error {
 	a := message.Announce{Head: head, Publisher: peer.AddrInfo{ID: p.pub.ID(), Addrs: p.addrs}}
 	sender := message.NewSender(p.hc)
 	for _, u := range to {
@@ -222,15 +222,15 @@ func (p *publishing) whyNot(ctx context.Context, to []string, head cid.Cid) erro
 			return err
 		}
 		if v != nil && !v.OK {
-			return unreachable(api.PlainText(v.Summary, 0))
+			return unreachableError(api.PlainText(v.Summary, 0))
 		}
 	}
 	return nil
 }
 
-// unreachable is an error that explains why the pool cannot fetch from this publisher.
-type unreachable string
+// unreachableError is an error that explains why the pool cannot fetch from this publisher.
+type unreachableError string
 
-func (u unreachable) Error() string {
+func (u unreachableError) Error() string {
 	return string(u) + " (--" + flagPublisherAddr + " sets the address)"
 }

@@ -35,26 +35,26 @@ func tokenFlag() cli.Flag {
 	return stringFlag(flagAdminToken, "", "`FILE` with the token for the admin API")
 }
 
-// asking returns a command action that connects to the server at --admin and passes the client to the function ask. The
+// clientAction returns a command action that connects to the server at --admin and passes the client to the function ask. The
 // parameter role names the kind of server in error messages.
-func asking[C any](
-	role string, connect func(url string, hc *http.Client, token string) (C, error), ask func(*cli.Context, C) error,
+func clientAction[C any](
+	serverKind string, connect func(url string, hc *http.Client, token string) (C, error), action func(*cli.Context, C) error,
 ) cli.ActionFunc {
 	return func(c *cli.Context) error {
-		client, err := connected(c, connect)
+		client, err := adminClient(c, connect)
 		if err != nil {
 			return err
 		}
-		return asked(c, role, ask(c, client))
+		return explainAdminError(c, serverKind, action(c, client))
 	}
 }
 
 func askIndexer(ask func(*cli.Context, *admin.Client) error) cli.ActionFunc {
-	return asking("indexer", admin.NewClient, ask)
+	return clientAction("indexer", admin.NewClient, ask)
 }
 
 func askAssigner(ask func(*cli.Context, *assigner.Client) error) cli.ActionFunc {
-	return asking("assigner", assigner.NewClient, func(c *cli.Context, client *assigner.Client) error {
+	return clientAction("assigner", assigner.NewClient, func(c *cli.Context, client *assigner.Client) error {
 		c.App.Metadata[metaNames] = sync.OnceValue(func() map[string]string {
 			names, _ := poolNames(c.Context, client) // on error, IDs are shown instead
 			return names
@@ -80,18 +80,18 @@ func poolNames(ctx context.Context, client *assigner.Client) (names map[string]s
 
 // tellIndexer is like askIndexer, but for a command that changes something. The callback returns a description of the
 // change, which tellIndexer prints.
-func tellIndexer(do func(*cli.Context, *admin.Client) (said string, err error)) cli.ActionFunc {
+func tellIndexer(change func(*cli.Context, *admin.Client) (description string, err error)) cli.ActionFunc {
 	return askIndexer(func(c *cli.Context, client *admin.Client) error {
-		said, err := do(c, client)
+		said, err := change(c, client)
 		if err != nil {
 			return err
 		}
-		return tell(c, assigner.Done{Text: said})
+		return printDone(c, assigner.Done{Text: said})
 	})
 }
 
-// connected returns a client of the server that --admin names.
-func connected[C any](c *cli.Context, connect func(url string, hc *http.Client, token string) (C, error)) (client C, err error) {
+// adminClient returns a client of the server that --admin names.
+func adminClient[C any](c *cli.Context, connect func(url string, hc *http.Client, token string) (C, error)) (client C, err error) {
 	token, err := readToken(c.String(flagAdminToken))
 	if err != nil {
 		return client, err
@@ -114,9 +114,9 @@ func readToken(file string) (string, error) {
 	return token, nil
 }
 
-// asked adds a hint to the error of an admin request if no server responds at --admin, or if the server is of the wrong
+// explainAdminError adds a hint to the error of an admin request if no server responds at --admin, or if the server is of the wrong
 // kind.
-func asked(c *cli.Context, role string, err error) error {
+func explainAdminError(c *cli.Context, role string, err error) error {
 	var status *api.StatusError
 	elsewhere := errors.As(err, &status) && status.Status == http.StatusNotFound &&
 		slices.Contains([]string{"404 page not found", "Not Found"}, status.Body)
@@ -128,17 +128,17 @@ func asked(c *cli.Context, role string, err error) error {
 
 // show prints a result to stdout. It uses the given function to format the result as text, or prints JSON if --json is
 // set.
-func show(c *cli.Context, answer any, text func(screen.Layout) string) error {
+func show(c *cli.Context, answer any, format func(screen.Layout) string) error {
 	if c.Bool(flagJSON) {
 		return json.NewEncoder(c.App.Writer).Encode(answer)
 	}
 	s := layoutFor(c, c.App.Writer)
-	_, err := fmt.Fprint(c.App.Writer, s.Lines(text(s)))
+	_, err := fmt.Fprint(c.App.Writer, s.Lines(format(s)))
 	return err
 }
 
-// tell reports what a command has done. It prints text to stderr or, with --json, JSON to stdout.
-func tell(c *cli.Context, d assigner.Done) error {
+// printDone reports what a command has done. It prints text to stderr or, with --json, JSON to stdout.
+func printDone(c *cli.Context, d assigner.Done) error {
 	if c.Bool(flagJSON) {
 		return show(c, d, nil)
 	}
@@ -160,29 +160,29 @@ func nodeCommand(name, usage, args, example string, ask cli.ActionFunc, flags ..
 	return &cli.Command{Name: name, Usage: usage, ArgsUsage: args, Description: forIndexer + example, Flags: flags, Action: ask}
 }
 
-// showing returns a command action that fetches a result with the first function, and prints it as text with the
+// showAction returns a command action that fetches a result with the first function, and prints it as text with the
 // second. With --json, the action prints JSON instead.
-func showing[C, A any](get func(C, context.Context) (A, error), text func(screen.Layout, A) string) func(*cli.Context, C) error {
+func showAction[C, A any](query func(C, context.Context) (A, error), format func(screen.Layout, A) string) func(*cli.Context, C) error {
 	return func(c *cli.Context, client C) error {
-		answer, err := get(client, c.Context)
+		answer, err := query(client, c.Context)
 		if err != nil {
 			return err
 		}
-		return show(c, answer, func(s screen.Layout) string { return text(s, answer) })
+		return show(c, answer, func(s screen.Layout) string { return format(s, answer) })
 	}
 }
 
-// silentFor is how long a command waits for a response before it prints which server it is waiting for.
-const silentFor = 3 * time.Second
+// slowNoticeDelay is how long a command waits for a response before it prints which server it is waiting for.
+const slowNoticeDelay = 3 * time.Second
 
 // askingClient returns an HTTP client for commands that call the daemons of a pool.
-func askingClient(c *cli.Context) *http.Client { return patient(c, api.NewHTTPClient()) }
+func askingClient(c *cli.Context) *http.Client { return withSlowNotice(c, api.NewHTTPClient()) }
 
 // outsideClient is like askingClient, but for commands that may call servers outside the pool.
-func outsideClient(c *cli.Context) *http.Client { return patient(c, httpclients.Outside()) }
+func outsideClient(c *cli.Context) *http.Client { return withSlowNotice(c, httpclients.Outside()) }
 
-// patient modifies hc to print a notice to stderr the first time that a server is slow to respond.
-func patient(c *cli.Context, hc *http.Client) *http.Client {
+// withSlowNotice modifies hc to print a notice to stderr the first time that a server is slow to respond.
+func withSlowNotice(c *cli.Context, hc *http.Client) *http.Client {
 	hc.Transport = &askingTransport{RoundTripper: hc.Transport, to: c.App.ErrWriter}
 	return hc
 }
@@ -194,9 +194,9 @@ type askingTransport struct {
 }
 
 func (t *askingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	timer := time.AfterFunc(silentFor, func() {
+	timer := time.AfterFunc(slowNoticeDelay, func() {
 		t.once.Do(func() {
-			fmt.Fprintf(t.to, "waiting for %s://%s, which has not answered for %v\n", r.URL.Scheme, r.URL.Host, silentFor)
+			fmt.Fprintf(t.to, "waiting for %s://%s, which has not answered for %v\n", r.URL.Scheme, r.URL.Host, slowNoticeDelay)
 		})
 	})
 	defer timer.Stop()

@@ -110,7 +110,7 @@ func assignerValues(c *cli.Context) (cfg assigner.Config, err error) {
 	case cfg.Moves == 0:
 		cfg.Moves = -1 // assigner.Config uses -1 for no moves
 	}
-	gossip, gossipErr := gossipConfig(c, nil, quiet)
+	gossip, gossipErr := gossipConfig(c, nil, discardLogger)
 	cfg.Announces, err = announceConfig(c, gossip != nil || gossipErr != nil)
 	draining, drainErr := drainConfig(c)
 	cfg.Draining = draining
@@ -149,7 +149,7 @@ func runAssigner(s *service) error {
 	case err != nil:
 		return err
 	}
-	s.reload("pool", a.Reload)
+	s.onHangup("pool", a.Reload)
 	s.serveAt(metrics, a.Health().Beside(promhttp.HandlerFor(reg, promhttp.HandlerOpts{})))
 	ready.Metrics = baseURL(metrics)
 	return s.serve(ready, settings.Live{})

@@ -131,8 +131,8 @@ func sample(c *cli.Context, indexes []*find.Client) ([]multihash.Multihash, erro
 	return keys, nil
 }
 
-// thin returns an evenly spaced sample of at most n of the given multihashes.
-func thin(keys []multihash.Multihash, n int) []multihash.Multihash {
+// sampleEvenly returns an evenly spaced sample of at most n of the given multihashes.
+func sampleEvenly(keys []multihash.Multihash, n int) []multihash.Multihash {
 	if len(keys) <= n {
 		return keys
 	}
@@ -168,7 +168,7 @@ func sampleFile(c *cli.Context, file string) ([]multihash.Multihash, error) {
 		keys = append(keys, key)
 	}
 	if c.IsSet(flagSample) {
-		keys = thin(keys, c.Int(flagSample))
+		keys = sampleEvenly(keys, c.Int(flagSample))
 	}
 	return keys, nil
 }
@@ -207,7 +207,7 @@ func sampleChain(ctx context.Context, pub *ipnisync.Publisher, at cid.Cid, limit
 		if err != nil {
 			return keys, err
 		}
-		keys = append(keys, thin(chunk, max(limit/10, 1))...)
+		keys = append(keys, sampleEvenly(chunk, max(limit/10, 1))...)
 		at = ad.PreviousID
 	}
 	return keys[:min(len(keys), limit)], nil

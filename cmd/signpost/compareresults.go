@@ -263,13 +263,13 @@ func (cr *comparer) compareProvider(id peer.ID, byIndex [][]find.ProviderResult)
 		present = append(present, results)
 	}
 	switch {
-	case !agree(present, contextOf):
+	case !sameResults(present, contextOf):
 		cr.provider(id).Contexts++
 		return differentContexts
-	case !agree(present, contextAndMetadataOf):
+	case !sameResults(present, contextAndMetadataOf):
 		cr.provider(id).Metadata++
 		return differentMetadata
-	case !agree(present, wholeResultOf):
+	case !sameResults(present, fullResultKey):
 		cr.provider(id).Addresses++
 		return differentAddresses
 	case len(present) < len(byIndex):
@@ -278,14 +278,14 @@ func (cr *comparer) compareProvider(id peer.ID, byIndex [][]find.ProviderResult)
 	return noDifference
 }
 
-// agree reports whether all lists contain the same results, in any order. Results are compared by the strings that the
+// sameResults reports whether all lists contain the same results, in any order. Results are compared by the strings that the
 // function describe returns for them.
-func agree(lists [][]find.ProviderResult, describe func(find.ProviderResult) string) bool {
+func sameResults(lists [][]find.ProviderResult, resultKey func(find.ProviderResult) string) bool {
 	var first []string
 	for n, list := range lists {
 		described := make([]string, len(list))
 		for i, r := range list {
-			described[i] = describe(r)
+			described[i] = resultKey(r)
 		}
 		slices.Sort(described)
 		if n == 0 {
@@ -303,9 +303,9 @@ func contextAndMetadataOf(r find.ProviderResult) string {
 	return fmt.Sprintf("%x %x", r.ContextID, r.Metadata)
 }
 
-// wholeResultOf returns a string for comparing entire results. It ignores the order of addresses, and duplicate
+// fullResultKey returns a string for comparing entire results. It ignores the order of addresses, and duplicate
 // addresses.
-func wholeResultOf(r find.ProviderResult) string {
+func fullResultKey(r find.ProviderResult) string {
 	addrs := text.All(r.Provider.Addrs)
 	slices.Sort(addrs)
 	return contextAndMetadataOf(r) + " " + strings.Join(slices.Compact(addrs), " ")

@@ -24,9 +24,9 @@ import (
 const (
 	// sampledPublishers is the number of publishers to sample. Many listed publishers are unreachable, so more may have
 	// to be tried. triedPublishers limits the number of publishers tried, and samplePatience is the timeout for each.
-	sampledPublishers = 20
-	triedPublishers   = 100
-	samplePatience    = 20 * time.Second
+	sampledPublishers  = 20
+	maxTriedPublishers = 100
+	sampleTimeout      = 20 * time.Second
 )
 
 // sampleIndex samples the chains of random publishers of an index. Each sample starts at the last advertisement that the
@@ -61,7 +61,7 @@ func sampleIndex(c *cli.Context, index *find.Client) ([]multihash.Multihash, err
 			if err != nil {
 				return nil, err
 			}
-			ctx, cancel := context.WithTimeout(c.Context, samplePatience)
+			ctx, cancel := context.WithTimeout(c.Context, sampleTimeout)
 			defer cancel()
 			return sampleChain(ctx, pub, p.LastAdvertisement, perPublisher)
 		})
@@ -81,7 +81,7 @@ func sampleIndex(c *cli.Context, index *find.Client) ([]multihash.Multihash, err
 		return nil, cli.Exit("no publisher could be sampled: "+api.PlainText(failure.Error(), 0), exitUnknown)
 	}
 	fmt.Fprintf(c.App.ErrWriter, "sampled %d of %s tried\n", sampled, text.Count(tried, "publisher"))
-	return thin(keys, c.Int(flagSample)), nil
+	return sampleEvenly(keys, c.Int(flagSample)), nil
 }
 
 // sampleCandidates picks up to triedPublishers publishers at random. For each publisher, it returns the record of one
@@ -96,5 +96,5 @@ func sampleCandidates(infos []find.ProviderInfo) []find.ProviderInfo {
 		seen[p.Publisher.ID] = true
 		return false
 	})
-	return infos[:min(len(infos), triedPublishers)]
+	return infos[:min(len(infos), maxTriedPublishers)]
 }

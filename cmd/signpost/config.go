@@ -26,9 +26,9 @@ const (
 	formatJSON = "json"
 )
 
-// configurable returns the command with the given name, such as indexer or frontend. The command reads its settings
+// configurableCommand returns the command with the given name, such as indexer or frontend. The command reads its settings
 // from flags, the environment and a file. Its errors name the source of an invalid value.
-func configurable(name string) *cli.Command {
+func configurableCommand(name string) *cli.Command {
 	r, _ := roles().Named(name)
 	cmd := r.Make()
 	cmd.Flags = append(cmd.Flags, settings.ConfigFlag())
@@ -268,20 +268,20 @@ func writeJSON(w io.Writer, all []*settings.Settings) error {
 // roles returns the commands that can be configured by a settings file.
 func roles() settings.Roles {
 	return settings.Roles{
-		{Name: "indexer", Make: indexerCommand, Check: checked(indexerValues)},
-		{Name: "assigner", Make: assignerCommand, Check: checked(assignerValues)},
-		{Name: "frontend", Make: frontendCommand, Check: checked(frontendValues)},
-		{Name: "dev", Make: devCommand, Check: checked(devValues), Terminal: true},
-		{Name: "publish", Make: publishCommand, Check: checked(publishValues), Terminal: true},
+		{Name: "indexer", Make: indexerCommand, Check: validator(indexerValues)},
+		{Name: "assigner", Make: assignerCommand, Check: validator(assignerValues)},
+		{Name: "frontend", Make: frontendCommand, Check: validator(frontendValues)},
+		{Name: "dev", Make: devCommand, Check: validator(devValues), Terminal: true},
+		{Name: "publish", Make: publishCommand, Check: validator(publishValues), Terminal: true},
 	}
 }
 
-// checked returns the validation function of a role such as indexer. Its argument is the function that parses the
+// validator returns the validation function of a role such as indexer. Its argument is the function that parses the
 // role's own flags. The validation detects the errors that would prevent startup, except errors that appear only when
 // something is created or opened.
-func checked[T any](values func(*cli.Context) (T, error)) func(*cli.Context) error {
+func validator[T any](parseFlags func(*cli.Context) (T, error)) func(*cli.Context) error {
 	return func(c *cli.Context) error {
-		_, err := values(c)
+		_, err := parseFlags(c)
 		for _, f := range c.Command.Flags {
 			if err == nil {
 				err = checkFlag(c, f.Names()[0])
@@ -291,8 +291,8 @@ func checked[T any](values func(*cli.Context) (T, error)) func(*cli.Context) err
 	}
 }
 
-// quiet is a logger that discards everything, for use during validation.
-var quiet = slog.New(slog.DiscardHandler)
+// discardLogger is a logger that discards everything, for use during validation.
+var discardLogger = slog.New(slog.DiscardHandler)
 
 // checkFlag validates a flag that several roles share.
 func checkFlag(c *cli.Context, name string) (err error) {
@@ -300,27 +300,27 @@ func checkFlag(c *cli.Context, name string) (err error) {
 	case flagLogLevel:
 		_, _, err = newLogger(c)
 	case flagListenP2P:
-		_, err = gossipConfig(c, nil, quiet)
+		_, err = gossipConfig(c, nil, discardLogger)
 	case flagRelayToken:
-		_, err = relayToken(c, quiet)
+		_, err = relayToken(c, discardLogger)
 	case flagTLSCert:
-		_, err = readTLS(c, quiet)
+		_, err = readTLS(c, discardLogger)
 	case flagAdminToken:
-		_, err = adminCallers(c, quiet)
+		_, err = adminCallers(c, discardLogger)
 	case flagIndexSecret:
 		if _, missing := os.Stat(value); value != "" && !os.IsNotExist(missing) { // a missing file is created at startup
 			_, err = loadSecret(value)
 		}
 	case flagDenylist:
 		var list *deny.List
-		list, err = openDenylist(c, quiet, nil)
+		list, err = openDenylist(c, discardLogger, nil)
 		if list.Left() != "" {
 			fmt.Fprintf(c.App.ErrWriter,
 				"note: --%s %s: rules that an index cannot apply: %s; all other rules are in effect\n", name, value, list.Left())
 		}
 	default:
 		free := value == "" && c.Command.Name == "dev" // signpost dev picks a free port for an empty address
-		if strings.HasPrefix(name, flagListen) && !free && (value != none || needed(name)) {
+		if strings.HasPrefix(name, flagListen) && !free && (value != none || isRequiredListener(name)) {
 			err = checkListen(c, name)
 		}
 	}

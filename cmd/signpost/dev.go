@@ -117,7 +117,7 @@ func runDev(s *service) error {
 	if err != nil {
 		return err
 	}
-	p.service, p.indexers.Logger, p.indexers.Processors = s, s.log, moreThreads()
+	p.service, p.indexers.Logger, p.indexers.Processors = s, s.log, doubleMaxProcs()
 	if c.String(flagDemo) != "" && !c.IsSet(flagLogLevel) {
 		s.level.Set(slog.LevelWarn) // the demo prints its own progress
 	}
@@ -159,7 +159,7 @@ func (p *devPool) runFrontend(ctx context.Context) error {
 	if c.Bool(flagJSON) || !screen.IsTerminal(c.App.Writer) || !screen.IsTerminal(c.App.ErrWriter) {
 		p.ready.print(c)
 	}
-	p.tell()
+	p.printURLs()
 	return p.run(ctx, settings.Live{
 		flagCacheFor:   changeCache(p.frontend.SetCacheFor),
 		flagHitMaxAge:  changeCachePolicy(p.caching),
@@ -229,7 +229,7 @@ func (p *devPool) openFrontend(ctx context.Context) error {
 	}
 	wait, cancel := context.WithTimeout(ctx, poolWait)
 	defer cancel()
-	_ = every(wait, 20*time.Millisecond, func() (bool, error) { // on timeout, the frontend reports the problem
+	_ = pollUntil(wait, 20*time.Millisecond, func() (bool, error) { // on timeout, the frontend reports the problem
 		pool, err := client.Pool(wait)
 		return err == nil && !pool.Incomplete, nil
 	})
@@ -267,8 +267,8 @@ func (p *devPool) listenAt(port string) net.Listener {
 	return ln
 }
 
-// tell prints the pool's URLs to stderr.
-func (p *devPool) tell() {
+// printURLs prints the pool's URLs to stderr.
+func (p *devPool) printURLs() {
 	out := p.c.App.ErrWriter
 	find := unlessDefault(flagFind, p.ready.Frontend.HTTP, defaultFindURL)
 	fmt.Fprintf(out, "\nsignpost dev: a pool of %s, data in %s\n", text.Count(len(p.ready.Indexers), "indexer"), p.dir)
@@ -319,7 +319,7 @@ func (p *devPool) openDemo(path string) error {
 	}
 	p.closers = append(p.closers, pub.Close)
 	p.serveAt(ln, pub.Handler())
-	p.once(p.c.Bool(flagExit), func(ctx context.Context) error { return p.demoSteps(ctx, pub, addr, path) })
+	p.addFiniteTask(p.c.Bool(flagExit), func(ctx context.Context) error { return p.demoSteps(ctx, pub, addr, path) })
 	return nil
 }
 
@@ -374,7 +374,7 @@ func (p *devPool) demoSteps(ctx context.Context, pub *publish.Publisher, addr mu
 	watch := watches[0]
 	wait, cancel := context.WithTimeout(ctx, demoWait)
 	defer cancel()
-	if err := watch.until(wait, pub.ID(), head.Head, func(context.Context) error { return nil }); err != nil {
+	if err := watch.awaitHead(wait, pub.ID(), head.Head, func(context.Context) error { return nil }); err != nil {
 		return fmt.Errorf("not indexed within %v: %s", demoWait, watch.text)
 	}
 	s.lap("index", "assigned, fetched, verified, stored on disk")

@@ -102,7 +102,7 @@ func runFind(c *cli.Context) error {
 	start := time.Now()
 	b, err := lookup(selection.WithBatchQuery(c.Context, q), client, keys...)
 	if err != nil {
-		return notAsked(c, err)
+		return explainLookupError(c, err)
 	}
 	elapsed := time.Since(start).Round(time.Microsecond)
 	if c.NArg() == 1 && len(b.Denied) > 0 {
@@ -143,8 +143,8 @@ func findQuery(c *cli.Context) (q selection.Query, err error) {
 	return q, nil
 }
 
-// notAsked adds a hint to the error of a failed lookup request.
-func notAsked(c *cli.Context, err error) error {
+// explainLookupError adds a hint to the error of a failed lookup request.
+func explainLookupError(c *cli.Context, err error) error {
 	if errors.Is(err, find.ErrNoLookups) {
 		return fmt.Errorf("--%s: %w", flagFind, err)
 	}
@@ -212,7 +212,7 @@ type denied struct {
 
 // printFound prints the results of a lookup. The map gives, for each multihash, the command-line argument that named
 // it.
-func printFound(c *cli.Context, b find.Batch, asked map[string]string) error {
+func printFound(c *cli.Context, b find.Batch, argByKey map[string]string) error {
 	out := struct {
 		MultihashResults []find.MultihashResult `json:",omitzero"`
 		Unknown          []string               `json:",omitempty"`
@@ -222,19 +222,19 @@ func printFound(c *cli.Context, b find.Batch, asked map[string]string) error {
 	if c.NArg() > 1 {
 		out.MultihashResults = append([]find.MultihashResult{}, b.Results...)
 		for _, mh := range b.Unknown {
-			out.Unknown = append(out.Unknown, asked[string(mh)])
+			out.Unknown = append(out.Unknown, argByKey[string(mh)])
 		}
 	}
 	for _, mh := range b.Truncated {
-		out.Truncated = append(out.Truncated, asked[string(mh)])
+		out.Truncated = append(out.Truncated, argByKey[string(mh)])
 	}
 	for _, d := range b.Denied {
-		out.Denied = append(out.Denied, denied{asked[string(d.Multihash)], d.Err.Kind, d.Err.Reason})
+		out.Denied = append(out.Denied, denied{argByKey[string(d.Multihash)], d.Err.Kind, d.Err.Reason})
 	}
 	return show(c, out, func(s screen.Layout) (text string) {
 		for _, r := range b.Results {
 			if c.NArg() > 1 {
-				text += asked[string(r.Multihash)] + "\n"
+				text += argByKey[string(r.Multihash)] + "\n"
 			}
 			text += resultTable(s, r.ProviderResults)
 		}

@@ -119,8 +119,8 @@ func newLogger(c *cli.Context) (*slog.Logger, *slog.LevelVar, error) {
 	return slog.New(slog.NewTextHandler(c.App.ErrWriter, &slog.HandlerOptions{Level: level})), level, nil
 }
 
-// needed reports whether a listener flag is mandatory, and so cannot be "none".
-func needed(flag string) bool { return flag == flagListen || flag == flagListenAnnounce }
+// isRequiredListener reports whether a listener flag is mandatory, and so cannot be "none".
+func isRequiredListener(flag string) bool { return flag == flagListen || flag == flagListenAnnounce }
 
 // checkListen returns an error unless the flag's value has the form host:port.
 func checkListen(c *cli.Context, flag string) error {
@@ -134,7 +134,7 @@ func checkListen(c *cli.Context, flag string) error {
 	}
 	remedy := "give host:port, for instance 127.0.0.1:3000 or :3000"
 	switch {
-	case !needed(flag):
+	case !isRequiredListener(flag):
 		remedy += ", or none"
 	case addr == none:
 		remedy = "signpost " + c.Command.Name + " needs this listener; " + remedy
@@ -318,12 +318,12 @@ func denylistFlag() cli.Flag {
 
 // openDenylist opens the list that --denylist names, or returns nil if the flag is not set. The optional callback is
 // called after each successful reload.
-func openDenylist(c *cli.Context, log *slog.Logger, taken func()) (*deny.List, error) {
+func openDenylist(c *cli.Context, log *slog.Logger, onReload func()) (*deny.List, error) {
 	file := c.String(flagDenylist)
 	if file == "" {
 		return nil, nil
 	}
-	list, err := deny.Open(deny.Config{File: file, Taken: taken, Logger: log})
+	list, err := deny.Open(deny.Config{File: file, Taken: onReload, Logger: log})
 	if err != nil {
 		return nil, misused("--%s: %v", flagDenylist, err)
 	}

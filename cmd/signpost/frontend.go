@@ -106,7 +106,7 @@ func frontendValues(c *cli.Context) (frontend.Config, error) {
 }
 
 func runFrontend(s *service) error {
-	moreThreads()
+	doubleMaxProcs()
 	c := s.c
 	cfg, err := frontendValues(c)
 	if err != nil {

@@ -178,8 +178,8 @@ func problemLines(s screen.Layout, found []health.Problem) string {
 }
 
 const (
-	// localWithin is the timeout for querying a local daemon.
-	localWithin = 5 * time.Second
+	// localTimeout is the timeout for querying a local daemon.
+	localTimeout = 5 * time.Second
 	// maxProbe limits the response size of requests that only check whether a daemon is running.
 	maxProbe = 1 << 20
 )
@@ -207,20 +207,20 @@ func askLocal(ctx context.Context, hc *http.Client, token string) ([]daemon, err
 	}
 	var all sync.WaitGroup
 	for n := range daemons {
-		all.Go(func() { daemons[n].ask(ctx, hc, token) })
+		all.Go(func() { daemons[n].fetchHealth(ctx, hc, token) })
 	}
 	all.Wait()
 	return daemons, nil
 }
 
-// ask fetches the daemon's health report. Only one of the daemon's listeners serves the report, and the others may
+// fetchHealth fetches the daemon's health report. Only one of the daemon's listeners serves the report, and the others may
 // accept a connection and never respond. It therefore queries all listeners concurrently.
-func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
+func (d *daemon) fetchHealth(ctx context.Context, hc *http.Client, token string) {
 	d.Error = "none of its listeners serves a health report"
 	if len(d.listeners) == 0 {
 		d.Error = "its listeners are not visible to this user: run this command as root, or as the daemon's user"
 	}
-	ctx, cancel := context.WithTimeout(ctx, localWithin)
+	ctx, cancel := context.WithTimeout(ctx, localTimeout)
 	defer cancel()
 	type answer struct {
 		url string
@@ -234,9 +234,9 @@ func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
 			u := "http://" + at
 			r, err := health.Ask(ctx, hc, u, token)
 			if err == nil && d.Role == "dev" { // in signpost dev, only the assigner's report is complete
-				err = reaches(ctx, hc, u, assigner.PoolPath)
+				err = checkReachable(ctx, hc, u, assigner.PoolPath)
 			}
-			answers <- answer{u, r, err, err != nil && d.Role == "frontend" && reaches(ctx, hc, u, "/health") == nil}
+			answers <- answer{u, r, err, err != nil && d.Role == "frontend" && checkReachable(ctx, hc, u, "/health") == nil}
 		}()
 	}
 	for range d.listeners {
@@ -260,8 +260,8 @@ func (d *daemon) ask(ctx context.Context, hc *http.Client, token string) {
 	}
 }
 
-// reaches requests the given path from the daemon at the base URL u, and returns an error if the request fails.
-func reaches(ctx context.Context, hc *http.Client, u, path string) error {
+// checkReachable requests the given path from the daemon at the base URL u, and returns an error if the request fails.
+func checkReachable(ctx context.Context, hc *http.Client, u, path string) error {
 	s, err := fetch.At(u, hc, "")
 	if err == nil {
 		_, err = s.Do(ctx, fetch.Ask{Path: path, Limit: maxProbe}, nil)

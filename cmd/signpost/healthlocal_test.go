@@ -36,7 +36,7 @@ func TestASilentListenerDoesNotHideTheHealthOfItsDaemon(t *testing.T) {
 	}))
 	defer srv.Close()
 	d := daemon{Role: "indexer", listeners: []string{silent(t), srv.Listener.Addr().String(), silent(t)}}
-	d.ask(context.Background(), api.NewHTTPClient(), "")
+	d.fetchHealth(context.Background(), api.NewHTTPClient(), "")
 	if d.Error != "" || d.URL != srv.URL {
 		t.Errorf("asked %v: health at %q, error %q; want %s", d.listeners, d.URL, d.Error, srv.URL)
 	}
@@ -53,7 +53,7 @@ func TestOnlyTheAdminAPIRefusesOurToken(t *testing.T) {
 		want  string
 	}{{relay, "none of its listeners"}, {locked, "rejected the token"}} {
 		d := daemon{Role: "indexer", listeners: []string{tc.asked.Listener.Addr().String()}}
-		if d.ask(t.Context(), api.NewHTTPClient(), ""); !strings.HasPrefix(d.Error, tc.want) {
+		if d.fetchHealth(t.Context(), api.NewHTTPClient(), ""); !strings.HasPrefix(d.Error, tc.want) {
 			t.Errorf("error %q, want %q", d.Error, tc.want)
 		}
 	}
@@ -63,7 +63,7 @@ func TestADaemonThatSaysNothingDoesNotAnswer(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
 	d := daemon{Role: "indexer", listeners: []string{silent(t), silent(t)}}
-	if d.ask(ctx, api.NewHTTPClient(), ""); d.Error != "does not answer" {
+	if d.fetchHealth(ctx, api.NewHTTPClient(), ""); d.Error != "does not answer" {
 		t.Errorf("error %q", d.Error)
 	}
 }
@@ -79,7 +79,7 @@ func TestAFrontendNeedsNoMetricsForItsHealth(t *testing.T) {
 			w.WriteHeader(status)
 		}))
 		d := daemon{Role: "frontend", listeners: []string{srv.Listener.Addr().String()}}
-		d.ask(t.Context(), api.NewHTTPClient(), "")
+		d.fetchHealth(t.Context(), api.NewHTTPClient(), "")
 		srv.Close()
 		if (d.Error == "") != healthy || (d.Note != "") != healthy {
 			t.Errorf("/health %d: note %q, error %q", status, d.Note, d.Error)

@@ -113,7 +113,7 @@ func runImport(c *cli.Context) error {
 
 // importValues parses and validates the flags without side effects.
 func importValues(c *cli.Context) (cfg store.Config, part importPart, err error) {
-	if _, err := fmt.Sscanf(c.String(flagPart)+"\n", "%d/%d\n", &part.n, &part.of); err != nil || part.n < 1 || part.n > part.of {
+	if _, err := fmt.Sscanf(c.String(flagPart)+"\n", "%d/%d\n", &part.n, &part.total); err != nil || part.n < 1 || part.n > part.total {
 		return cfg, part, misused("--%s %q: give the part's number and the number of parts, such as 2/3", flagPart, c.String(flagPart))
 	}
 	if cfg.MemoryBytes, err = byteSize(c, flagStoreMemory); err == nil && cfg.MemoryBytes < minStoreMemory {

@@ -30,11 +30,11 @@ import (
 )
 
 const (
-	importBatch   = 1 << 16 // records or postings per batch
-	importSample  = 1000    // multihashes to look up in both indexes
-	importShrinks = 3       // minimum ratio of the old index's size to the new one's
-	importPlace   = 21      // bytes of each key stored in the checkpoint; a resumed import rereads a few keys
-	mostFound     = 16_384  // maximum records that the store returns for a multihash
+	importBatch        = 1 << 16 // records or postings per batch
+	importSample       = 1000    // multihashes to look up in both indexes
+	minShrinkRatio     = 3       // minimum ratio of the old index's size to the new one's
+	checkpointKeyBytes = 21      // bytes of each key stored in the checkpoint; a resumed import rereads a few keys
+	maxRecordsFound    = 16_384  // maximum records that the store returns for a multihash
 	// importedAt is the position that the store gives to the last imported advertisement of a chain. Positions increase
 	// along a chain, so the large value leaves room to add older advertisements later.
 	importedAt = store.Position(1) << 32
@@ -42,15 +42,15 @@ const (
 
 // importPart is the value of --part, such as 2/3. The publishers are divided into parts by a hash of their ID, and only
 // one part is imported.
-type importPart struct{ n, of int }
+type importPart struct{ n, total int }
 
-func (p importPart) String() string { return fmt.Sprintf("%d/%d", p.n, p.of) }
+func (p importPart) String() string { return fmt.Sprintf("%d/%d", p.n, p.total) }
 
 // has reports whether a publisher belongs to the part.
 func (p importPart) has(publisher peer.ID) bool {
 	h := fnv.New64a()
 	h.Write([]byte(publisher))
-	return h.Sum64()%uint64(p.of) == uint64(p.n-1)
+	return h.Sum64()%uint64(p.total) == uint64(p.n-1)
 }
 
 // indexImport loads the data of a storetheindex into a new store. Every step is idempotent, so the import can resume
@@ -130,7 +130,7 @@ func (im *indexImport) checkSpace(*imported) error {
 	if err != nil {
 		return err
 	}
-	need := int64(im.from.Left(storetheindex.Places()))/importShrinks/int64(im.part.of) - im.to.DiskUsage() + im.to.MinFree()
+	need := int64(im.from.Left(storetheindex.Places()))/minShrinkRatio/int64(im.part.total) - im.to.DiskUsage() + im.to.MinFree()
 	if int64(usage.Free) < need {
 		return fmt.Errorf("the disk of %s has %s free, and the import needs about %s: give a larger one, or import a part with --%s",
 			im.data, bytesText(int64(usage.Free)), bytesText(need), flagPart)
@@ -267,7 +267,7 @@ func (im *indexImport) read(ctx context.Context, part int, from, end storetheind
 	put := func(next storetheindex.Key) error {
 		im.mu.Lock()
 		defer im.mu.Unlock()
-		im.at[part] = bytes.Clone(next[:min(len(next), importPlace)])
+		im.at[part] = bytes.Clone(next[:min(len(next), checkpointKeyBytes)])
 		cursor, err := json.Marshal(im.at)
 		err = cmp.Or(err, ctx.Err())
 		if err == nil {
@@ -325,7 +325,7 @@ func (im *indexImport) compare(r *imported) error {
 		for _, v := range ours {
 			got = append(got, fmt.Sprintf("%s %x %x", v.Provider, v.ContextID, v.Metadata))
 		}
-		if len(want)+len(got) == 0 || len(want) > mostFound {
+		if len(want)+len(got) == 0 || len(want) > maxRecordsFound {
 			continue
 		}
 		slices.Sort(want)

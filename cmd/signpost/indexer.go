@@ -44,9 +44,9 @@ const (
 	flagListenMirror  = "listen-mirror"
 	flagAwayFor       = "away-for"
 
-	// leavesWithin is how long an indexer in a pool may take to tell frontends that it is stopping. It is less than the
+	// leaveTimeout is how long an indexer in a pool may take to tell frontends that it is stopping. It is less than the
 	// 10 s after which docker stop kills the process.
-	leavesWithin = 7 * time.Second
+	leaveTimeout = 7 * time.Second
 
 	defaultStoreMemory  = "1GiB"
 	defaultIngestMemory = "512MiB"
@@ -243,14 +243,14 @@ func runIndexer(s *service) error {
 	case !cfg.AssignedOnly:
 		cfg.AwayFor = 0
 	case cfg.AwayFor > 0:
-		cfg.Draining, s.leaves = c.Context.Done(), leavesWithin
+		cfg.Draining, s.shutdownDelay = c.Context.Done(), leaveTimeout
 		cfg.Left = func() {
 			if c.Duration(flagDrainFor) == 0 {
 				s.end()
 			}
 		}
 	}
-	cfg.Processors = moreThreads()
+	cfg.Processors = doubleMaxProcs()
 	setMemory()
 	ix, ready, err := s.openIndexer(cfg)
 	if err != nil {

@@ -46,7 +46,7 @@ const (
 func main() {
 	cli.HelpPrinter = screen.Help
 	if info, ok := debug.ReadBuildInfo(); ok && version == unstamped {
-		version = builtFrom(info.Main.Version)
+		version = displayVersion(info.Main.Version)
 	}
 	os.Exit(run(os.Args, os.Stdout, os.Stderr))
 }
@@ -120,8 +120,8 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			"  signpost dev --demo .\n\n" +
 			"This runs a complete pool, publishes the current directory into it and finds it again. The\n" +
 			"manual begins with doc/manual/quickstart.md.",
-		Commands: completed(
-			configurable("dev"), configurable("indexer"), configurable("assigner"), configurable("frontend"), configurable("publish"),
+		Commands: withSharedBehavior(
+			configurableCommand("dev"), configurableCommand("indexer"), configurableCommand("assigner"), configurableCommand("frontend"), configurableCommand("publish"),
 			findCommand(), announceCommand(), statusCommand(), compareCommand(), adCommand(), storeCommand(),
 			policyCommand(), poolCommand(),
 			snapshotCommand(), restoreCommand(), importCommand(), checkCommand(), healthCommand(),
@@ -154,11 +154,11 @@ func noArgs(c *cli.Context) error {
 	return misused("%s takes no arguments, got %q; see signpost %s --help", c.Command.Name, c.Args().First(), c.Command.Name)
 }
 
-// completed adds the behavior that all commands share: --json, usage errors, a check of the argument count, expansion
+// withSharedBehavior adds the behavior that all commands share: --json, usage errors, a check of the argument count, expansion
 // of ~ in paths, and TLS flags for commands that call a server. A command without an action lists its subcommands.
-func completed(commands ...*cli.Command) []*cli.Command {
+func withSharedBehavior(commands ...*cli.Command) []*cli.Command {
 	for _, cmd := range commands {
-		completed(cmd.Subcommands...)
+		withSharedBehavior(cmd.Subcommands...)
 		cmd.OnUsageError = settings.UsageError
 		has := func(names ...string) bool {
 			return slices.ContainsFunc(cmd.Flags, func(f cli.Flag) bool { return slices.Contains(names, f.Names()[0]) })
@@ -285,8 +285,8 @@ const unstamped = "dev"
 // pseudoVersion matches the part of a Go pseudo-version that precedes the commit hash.
 var pseudoVersion = regexp.MustCompile(`^v.*[-.]\d{14}-`)
 
-// builtFrom converts a Go module version to the form that the Makefile uses: a tag or a commit hash.
-func builtFrom(module string) string {
+// displayVersion converts a Go module version to the form that the Makefile uses: a tag or a commit hash.
+func displayVersion(module string) string {
 	if module == "" || module == "(devel)" {
 		return unstamped
 	}

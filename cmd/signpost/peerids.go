@@ -20,14 +20,14 @@ import (
 // shortID matches an abbreviated peer ID as shown in tables, such as 12D3…aB3xY9.
 var shortID = regexp.MustCompile(`^([0-9A-Za-z]+)(?:…|\.\.\.)([0-9A-Za-z]+)$`)
 
-// wholeID expands an abbreviated peer ID, and returns any other argument unchanged. The callback returns the peer IDs
+// expandID expands an abbreviated peer ID, and returns any other argument unchanged. The callback returns the peer IDs
 // that the abbreviation may stand for. It is called only if the argument is abbreviated.
-func wholeID(arg string, known func() ([]peer.ID, error)) (string, error) {
+func expandID(arg string, knownPeers func() ([]peer.ID, error)) (string, error) {
 	ends := shortID.FindStringSubmatch(arg)
 	if ends == nil {
 		return arg, nil
 	}
-	peers, err := known()
+	peers, err := knownPeers()
 	if err != nil {
 		return "", err
 	}
@@ -46,22 +46,22 @@ func wholeID(arg string, known func() ([]peer.ID, error)) (string, error) {
 	return "", misused("%q: %d peers have this short ID; give the full ID: %s", arg, len(found), strings.Join(found, " or "))
 }
 
-// wholeIDs expands the abbreviated peer IDs among args, like wholeID. It calls the callback at most once.
-func wholeIDs(args []string, known func() ([]peer.ID, error)) (whole []string, err error) {
-	known = sync.OnceValues(known)
+// expandIDs expands the abbreviated peer IDs among args, like wholeID. It calls the callback at most once.
+func expandIDs(args []string, knownPeers func() ([]peer.ID, error)) (expanded []string, err error) {
+	knownPeers = sync.OnceValues(knownPeers)
 	for _, arg := range args {
-		id, err := wholeID(arg, known)
+		id, err := expandID(arg, knownPeers)
 		if err != nil {
 			return nil, err
 		}
-		whole = append(whole, id)
+		expanded = append(expanded, id)
 	}
-	return whole, nil
+	return expanded, nil
 }
 
 // peerOf parses a full or abbreviated peer ID.
 func peerOf(given string, known func() ([]peer.ID, error)) (peer.ID, error) {
-	given, err := wholeID(given, known)
+	given, err := expandID(given, known)
 	if err != nil {
 		return "", err
 	}
@@ -91,7 +91,7 @@ func poolPeers(ctx context.Context, client *assigner.Client) func() ([]peer.ID, 
 
 // poolPeer resolves a full or abbreviated peer ID, a display name, or an indexer's admin URL to a peer ID.
 func poolPeer(c *cli.Context, client *assigner.Client, given string) (peer.ID, error) {
-	given, err := wholeID(given, poolPeers(c.Context, client))
+	given, err := expandID(given, poolPeers(c.Context, client))
 	if err != nil {
 		return "", err
 	}

@@ -26,7 +26,7 @@ func policyCommand() *cli.Command {
 			"the rules.",
 		Subcommands: []*cli.Command{
 			nodeCommand("show", "show the policy", "",
-				"policy show", askIndexer(showing((*admin.Client).Policy, policyText)), wideFlag()),
+				"policy show", askIndexer(showAction((*admin.Client).Policy, policyText)), wideFlag()),
 			nodeCommand("allow", "ingest content from a publisher or provider again", "PEERID",
 				"policy allow 12D3KooW...", policyAllow(true)),
 			nodeCommand("block", "stop ingesting content from a publisher or provider, and omit it from lookup results", "PEERID",

@@ -50,72 +50,72 @@ func poolCommand() *cli.Command {
 					"Without INDEXER, it shows all indexers, including those that have left the pool.", askEvents(true, historyTable),
 				&cli.IntFlag{Name: flagLimit, Value: defaultEventLimit, EnvVars: settings.Env(flagLimit), Usage: "only the newest `N` " +
 					"states; 0 for all that the assigner retains"}),
-			askCommand("plan", "show what the assigner would do now, and why", "", "plan", showing((*assigner.Client).Plan, planText)),
+			askCommand("plan", "show what the assigner would do now, and why", "", "plan", showAction((*assigner.Client).Plan, planText)),
 			askCommand("explain",
 				"show which indexers have a publisher, why, and what it is waiting for",
 				"PUBLISHER", "explain 12D3KooW...", runPoolExplain),
-			wishCommand("add", "add an indexer, or all addresses of a DNS name", "LINE",
+			changeCommand("add", "add an indexer, or all addresses of a DNS name", "LINE",
 				"add find=http://INDEXER:3000 ingest=http://INDEXER:3001 admin=http://INDEXER:3002\n\n"+
 					"LINE has the syntax of a line in the pool file; doc/reference/assigner.md lists its fields.", wishAdd),
-			wishCommand("remove", "remove an indexer from the pool", "INDEXER",
+			changeCommand("remove", "remove an indexer from the pool", "INDEXER",
 				"remove 12D3KooW... --dry-run\n\n"+
 					"Drain the indexer first: the assigner refuses if publishers would have too few replicas. To\n"+
 					"remove a DNS name that signpost pool add has added, give that name.",
-				func(w *wish) (assigner.Done, error) {
+				func(w *poolChange) (assigner.Done, error) {
 					return w.client.Remove(w.ctx, w.args[0], w.Bool(flagDryRun), w.why)
 				},
 				boolFlag(flagDryRun, "only report whether the assigner would remove it")),
-			wishCommand("drain", "move an indexer's publishers and content to other indexers", "INDEXER",
+			changeCommand("drain", "move an indexer's publishers and content to other indexers", "INDEXER",
 				"drain 12D3KooW... --reason 'disk is dying'\n\n"+
 					"The drain is complete when signpost pool list shows that the indexer owns and holds nothing.",
-				about((*assigner.Client).Drain)),
-			wishCommand("undrain",
+				withFirstArg((*assigner.Client).Drain)),
+			changeCommand("undrain",
 				"cancel a drain; publishers that have already moved do not move back",
-				"INDEXER", "undrain 12D3KooW...", about((*assigner.Client).Undrain)),
+				"INDEXER", "undrain 12D3KooW...", withFirstArg((*assigner.Client).Undrain)),
 			upgradeCommand(),
 			reindexCommand(),
 			tasksCommand(),
-			wishCommand("freeze", "stop an indexer from ingesting new content", "INDEXER",
-				"freeze 12D3KooW...\n\nThis does the same as signpost freeze at that indexer.", about((*assigner.Client).Freeze)),
-			wishCommand("unfreeze", "let a frozen indexer ingest new content again", "INDEXER",
-				"unfreeze 12D3KooW...\n\nThis does the same as signpost unfreeze at that indexer.", about((*assigner.Client).Unfreeze)),
-			wishCommand("assign", "pin a publisher to the given indexers, or unpin it", "PUBLISHER [INDEXER...]",
+			changeCommand("freeze", "stop an indexer from ingesting new content", "INDEXER",
+				"freeze 12D3KooW...\n\nThis does the same as signpost freeze at that indexer.", withFirstArg((*assigner.Client).Freeze)),
+			changeCommand("unfreeze", "let a frozen indexer ingest new content again", "INDEXER",
+				"unfreeze 12D3KooW...\n\nThis does the same as signpost unfreeze at that indexer.", withFirstArg((*assigner.Client).Unfreeze)),
+			changeCommand("assign", "pin a publisher to the given indexers, or unpin it", "PUBLISHER [INDEXER...]",
 				"assign 12D3KooWpublisher... 12D3KooWindexer...\n\n"+
 					"The publisher is then assigned to no other indexer. Without INDEXER, the publisher is unpinned\n"+
-					"and the assigner chooses its indexers.", aboutPublisher(func(w *wish, id peer.ID) (assigner.Done, error) {
+					"and the assigner chooses its indexers.", withPublisher(func(w *poolChange, id peer.ID) (assigner.Done, error) {
 					return w.client.Pin(w.ctx, id, w.args[1:], w.why)
 				})),
-			wishCommand("move", "move a publisher from one indexer to another, and pin it there", "PUBLISHER FROM TO",
-				"move 12D3KooWpublisher... 12D3KooWfrom... 12D3KooWto...", aboutPublisher(func(w *wish, id peer.ID) (assigner.Done, error) {
+			changeCommand("move", "move a publisher from one indexer to another, and pin it there", "PUBLISHER FROM TO",
+				"move 12D3KooWpublisher... 12D3KooWfrom... 12D3KooWto...", withPublisher(func(w *poolChange, id peer.ID) (assigner.Done, error) {
 					return w.client.Move(w.ctx, id, w.args[1], w.args[2], w.why)
 				})),
-			wishCommand("replication", "set a publisher's number of replicas", "PUBLISHER COPIES",
+			changeCommand("replication", "set a publisher's number of replicas", "PUBLISHER COPIES",
 				"replication 12D3KooW... 3\n\n"+
-					"COPIES is the number of replicas; 0 selects the assigner's --replication.", aboutPublisher(wishReplication)),
-			wishCommand("name", "set a publisher's display name for pages and lists", "PUBLISHER [NAME...]",
+					"COPIES is the number of replicas; 0 selects the assigner's --replication.", withPublisher(wishReplication)),
+			changeCommand("name", "set a publisher's display name for pages and lists", "PUBLISHER [NAME...]",
 				"name 12D3KooW... 'Example Storage'\n\n"+
-					"Without NAME, the publisher's name is cleared.", aboutPublisher(func(w *wish, id peer.ID) (assigner.Done, error) {
+					"Without NAME, the publisher's name is cleared.", withPublisher(func(w *poolChange, id peer.ID) (assigner.Done, error) {
 					return w.client.SetName(w.ctx, id, strings.Join(w.args[1:], " "), w.why)
 				})),
-			wishCommand("allow", "accept announces from a publisher, or from all publishers", "PUBLISHER|all", "allow 12D3KooW...\n\n"+
+			changeCommand("allow", "accept announces from a publisher, or from all publishers", "PUBLISHER|all", "allow 12D3KooW...\n\n"+
 				"\"all\" also cancels earlier requests to deny individual publishers.", wishAllowed(true)),
-			wishCommand("deny", "refuse announces from a publisher, or from all publishers", "PUBLISHER|all",
+			changeCommand("deny", "refuse announces from a publisher, or from all publishers", "PUBLISHER|all",
 				"deny 12D3KooW...\n\n"+
 					"Indexed content is kept. \"all\" also cancels earlier requests to allow individual publishers.", wishAllowed(false)),
-			wishCommand("clean", "delete surplus replicas of content", "", "clean --dry-run",
-				func(w *wish) (assigner.Done, error) { return w.client.Clean(w.ctx, w.Bool(flagDryRun), w.why) },
+			changeCommand("clean", "delete surplus replicas of content", "", "clean --dry-run",
+				func(w *poolChange) (assigner.Done, error) { return w.client.Clean(w.ctx, w.Bool(flagDryRun), w.why) },
 				boolFlag(flagDryRun, "only report what the assigner would delete")),
-			wishCommand("rebalance", "turn automatic load balancing on or off", "on|off", "rebalance off", wishRebalance),
+			changeCommand("rebalance", "turn automatic load balancing on or off", "on|off", "rebalance off", wishRebalance),
 			adviceCommand(),
-			wishCommand("confirm", "approve a request that another operator made", "REQUEST",
+			changeCommand("confirm", "approve a request that another operator made", "REQUEST",
 				"confirm k3jf7a\n\n"+
 					"If the assigner runs with --second-approval, drains, removals, upgrades and policy changes wait\n"+
 					"for this approval. signpost pool list shows them. In an emergency, --override bypasses the\n"+
 					"second operator; it requires --reason.", wishConfirm,
 				boolFlag(flagOverride, "proceed without a second operator's approval")),
-			wishCommand("withdraw",
+			changeCommand("withdraw",
 				"withdraw a request that is waiting for a second operator",
-				"REQUEST", "withdraw k3jf7a", about((*assigner.Client).Withdraw)),
+				"REQUEST", "withdraw k3jf7a", withFirstArg((*assigner.Client).Withdraw)),
 		},
 	}
 }
@@ -124,8 +124,8 @@ func reasonFlag() cli.Flag {
 	return stringFlag(flagReason, "", "`TEXT` that gives the reason, shown by signpost pool events")
 }
 
-// wish holds the arguments and the client of a signpost pool command that requests a change from the assigner.
-type wish struct {
+// poolChange holds the arguments and the client of a signpost pool command that requests a change from the assigner.
+type poolChange struct {
 	*cli.Context
 	ctx    context.Context
 	client *assigner.Client
@@ -141,23 +141,23 @@ func askCommand(name, usage, args, example string, ask func(*cli.Context, *assig
 	return &cli.Command{Name: name, Usage: usage, ArgsUsage: args, Description: forPool + example, Flags: flags, Action: askAssigner(ask)}
 }
 
-// wishCommand returns a command that asks the assigner for a change and prints the result.
-func wishCommand(name, usage, args, example string, do func(*wish) (assigner.Done, error), flags ...cli.Flag) *cli.Command {
+// changeCommand returns a command that asks the assigner for a change and prints the result.
+func changeCommand(name, usage, args, example string, do func(*poolChange) (assigner.Done, error), flags ...cli.Flag) *cli.Command {
 	return askCommand(name, usage, args, example, func(c *cli.Context, client *assigner.Client) error {
-		args, err := wholeIDs(c.Args().Slice(), poolPeers(c.Context, client))
+		args, err := expandIDs(c.Args().Slice(), poolPeers(c.Context, client))
 		if err != nil {
 			return err
 		}
-		done, err := do(&wish{Context: c, ctx: c.Context, client: client, args: args, why: whyOf(c)})
+		done, err := do(&poolChange{Context: c, ctx: c.Context, client: client, args: args, why: requestOrigin(c)})
 		if err != nil {
 			return err
 		}
-		return tell(c, done)
+		return printDone(c, done)
 	}, append(flags, reasonFlag())...)
 }
 
-// whyOf returns the current user's name and --reason, which the assigner records with a request.
-func whyOf(c *cli.Context) assigner.Wish {
+// requestOrigin returns the current user's name and --reason, which the assigner records with a request.
+func requestOrigin(c *cli.Context) assigner.Wish {
 	why := assigner.Wish{Reason: c.String(flagReason)}
 	if u, err := user.Current(); err == nil {
 		why.By = u.Username
@@ -165,16 +165,16 @@ func whyOf(c *cli.Context) assigner.Wish {
 	return why
 }
 
-// about returns a command action that calls the given client method with the command's first argument, which names an
+// withFirstArg returns a command action that calls the given client method with the command's first argument, which names an
 // indexer or a request.
-func about(call func(*assigner.Client, context.Context, string, assigner.Wish) (assigner.Done, error)) func(*wish) (assigner.Done, error) {
-	return func(w *wish) (assigner.Done, error) { return call(w.client, w.ctx, w.args[0], w.why) }
+func withFirstArg(call func(*assigner.Client, context.Context, string, assigner.Wish) (assigner.Done, error)) func(*poolChange) (assigner.Done, error) {
+	return func(w *poolChange) (assigner.Done, error) { return call(w.client, w.ctx, w.args[0], w.why) }
 }
 
-// aboutPublisher returns a command action that resolves the command's first argument to a publisher's peer ID, and
+// withPublisher returns a command action that resolves the command's first argument to a publisher's peer ID, and
 // passes that ID to the callback.
-func aboutPublisher(do func(*wish, peer.ID) (assigner.Done, error)) func(*wish) (assigner.Done, error) {
-	return func(w *wish) (assigner.Done, error) {
+func withPublisher(do func(*poolChange, peer.ID) (assigner.Done, error)) func(*poolChange) (assigner.Done, error) {
+	return func(w *poolChange) (assigner.Done, error) {
 		id, err := poolPeer(w.Context, w.client, w.args[0])
 		if err != nil {
 			return assigner.Done{}, err
@@ -183,7 +183,7 @@ func aboutPublisher(do func(*wish, peer.ID) (assigner.Done, error)) func(*wish) 
 	}
 }
 
-func wishAdd(w *wish) (assigner.Done, error) {
+func wishAdd(w *poolChange) (assigner.Done, error) {
 	l, err := admin.ParsePoolLine(strings.Join(w.args, " "))
 	if err != nil {
 		return assigner.Done{}, misused("%v", err)
@@ -191,7 +191,7 @@ func wishAdd(w *wish) (assigner.Done, error) {
 	return w.client.Add(w.ctx, l, w.why)
 }
 
-func wishReplication(w *wish, id peer.ID) (assigner.Done, error) {
+func wishReplication(w *poolChange, id peer.ID) (assigner.Done, error) {
 	n, err := strconv.Atoi(w.args[1])
 	if err != nil || n < 0 {
 		return assigner.Done{}, misused("%q: give a number of replicas, or 0 for the pool's default", w.args[1])
@@ -199,26 +199,26 @@ func wishReplication(w *wish, id peer.ID) (assigner.Done, error) {
 	return w.client.SetReplication(w.ctx, id, n, w.why)
 }
 
-func wishAllowed(allowed bool) func(*wish) (assigner.Done, error) {
-	set := func(w *wish, id peer.ID) (assigner.Done, error) {
+func wishAllowed(allowed bool) func(*poolChange) (assigner.Done, error) {
+	set := func(w *poolChange, id peer.ID) (assigner.Done, error) {
 		return w.client.SetAllowed(w.ctx, id, allowed, w.why)
 	}
-	return func(w *wish) (assigner.Done, error) {
+	return func(w *poolChange) (assigner.Done, error) {
 		if w.args[0] == "all" {
 			return set(w, "")
 		}
-		return aboutPublisher(set)(w)
+		return withPublisher(set)(w)
 	}
 }
 
-func wishConfirm(w *wish) (assigner.Done, error) {
+func wishConfirm(w *poolChange) (assigner.Done, error) {
 	if w.Bool(flagOverride) && strings.TrimSpace(w.why.Reason) == "" {
 		return assigner.Done{}, misused("--%s is required: explain why there is no second operator", flagReason)
 	}
 	return w.client.Confirm(w.ctx, w.args[0], w.Bool(flagOverride), w.why)
 }
 
-func wishRebalance(w *wish) (assigner.Done, error) {
+func wishRebalance(w *poolChange) (assigner.Done, error) {
 	if w.args[0] != "on" && w.args[0] != "off" {
 		return assigner.Done{}, misused("%q: give on or off", w.args[0])
 	}
@@ -323,19 +323,19 @@ func sinceText(t, now time.Time) string {
 }
 
 func adviceCommand() *cli.Command {
-	exempt := func(exempt bool) func(*wish) (assigner.Done, error) {
-		return func(w *wish) (assigner.Done, error) {
+	exempt := func(exempt bool) func(*poolChange) (assigner.Done, error) {
+		return func(w *poolChange) (assigner.Done, error) {
 			return w.client.SetExempt(w.ctx, w.args[0], exempt, w.why)
 		}
 	}
 	cmd := askCommand("advice", "show which indexer the pool could spare, and what draining it would cost", "",
 		"advice\n\n"+
 			"The assigner never drains an indexer automatically. doc/reference/assigner.md lists the\n"+
-			"criteria.", showing((*assigner.Client).Advice, adviceText))
+			"criteria.", showAction((*assigner.Client).Advice, adviceText))
 	cmd.Subcommands = []*cli.Command{
-		wishCommand("exempt",
+		changeCommand("exempt",
 			"exclude an indexer from the advice", "INDEXER", "advice exempt 12D3KooW... --reason 'it is new'", exempt(true)),
-		wishCommand("include", "cancel an exemption", "INDEXER", "advice include 12D3KooW...", exempt(false)),
+		changeCommand("include", "cancel an exemption", "INDEXER", "advice include 12D3KooW...", exempt(false)),
 	}
 	return cmd
 }

@@ -50,7 +50,7 @@ func runPoolList(c *cli.Context, client *assigner.Client) (err error) {
 			problems = slices.DeleteFunc(health.Problems(r.Conditions),
 				func(p health.Problem) bool { return p.Severity == health.Info && p.Code != health.FilterBehind })
 		}
-		return memberTable(s, l.Pool, verdict) + wishLines(l.Wishes, time.Now()) + problemLines(s, problems)
+		return memberTable(s, l.Pool, verdict) + intentLines(l.Wishes, time.Now()) + problemLines(s, problems)
 	})
 }
 
@@ -210,22 +210,22 @@ func copyLines(copies []admin.Copy) (lines string) {
 	return lines
 }
 
-// wishLines formats one line for each change that operators have requested (each intent).
-func wishLines(p assigner.IntentsPage, now time.Time) string {
+// intentLines formats one line for each change that operators have requested (each intent).
+func intentLines(p assigner.IntentsPage, now time.Time) string {
 	var t screen.Text
 	in := p.Intents
 	for _, l := range in.Added {
 		t.Line("added      %s", l)
 	}
 	for _, r := range in.Removed {
-		t.Line("removed    %s%s", strings.TrimSpace(r.Admin+" "+r.Indexer.String()), whyText(r.Wish, now))
+		t.Line("removed    %s%s", strings.TrimSpace(r.Admin+" "+r.Indexer.String()), originText(r.Wish, now))
 	}
 	for _, d := range in.Drains {
 		paused := ""
 		if d.Paused {
 			paused = ", paused"
 		}
-		t.Line("draining   %s%s%s", d.Indexer, paused, whyText(d.Wish, now))
+		t.Line("draining   %s%s%s", d.Indexer, paused, originText(d.Wish, now))
 	}
 	for _, w := range in.Copies {
 		t.Line("replicas   %s has %d", w.Publisher, w.Copies)
@@ -243,10 +243,10 @@ func wishLines(p assigner.IntentsPage, now time.Time) string {
 		t.Line("rebalance  off")
 	}
 	for _, e := range in.Exempt {
-		t.Line("exempt     %s is excluded from advice%s", e.Indexer, whyText(e.Wish, now))
+		t.Line("exempt     %s is excluded from advice%s", e.Indexer, originText(e.Wish, now))
 	}
 	for _, w := range in.Proposals {
-		t.Line("waiting    for a second operator; confirm with signpost pool confirm %s: %s%s", w.ID, w.Text, whyText(w.Wish, now))
+		t.Line("waiting    for a second operator; confirm with signpost pool confirm %s: %s%s", w.ID, w.Text, originText(w.Wish, now))
 	}
 	if t.Len() > 0 && !p.Kept {
 		t.Line("None of this is kept when the assigner ends: it has no --intents file.")
@@ -254,8 +254,8 @@ func wishLines(p assigner.IntentsPage, now time.Time) string {
 	return t.String()
 }
 
-// whyText formats the time, operator and reason of a request.
-func whyText(w assigner.Wish, now time.Time) string {
+// originText formats the time, operator and reason of a request.
+func originText(w assigner.Wish, now time.Time) string {
 	var parts []string
 	if !w.Since.IsZero() {
 		parts = append(parts, ago(w.Since, now))
@@ -275,9 +275,9 @@ func whyText(w assigner.Wish, now time.Time) string {
 
 // askEvents returns a command action that prints the assigner's events. If the parameter states is true, the action
 // prints only the state changes of indexers.
-func askEvents(states bool, text func(screen.Layout, []assigner.Event) string) func(*cli.Context, *assigner.Client) error {
+func askEvents(statesOnly bool, text func(screen.Layout, []assigner.Event) string) func(*cli.Context, *assigner.Client) error {
 	return func(c *cli.Context, client *assigner.Client) (err error) {
-		q := assigner.EventQuery{States: states, Since: c.Uint64(flagSince), Limit: c.Int(flagLimit)}
+		q := assigner.EventQuery{States: statesOnly, Since: c.Uint64(flagSince), Limit: c.Int(flagLimit)}
 		if q.Limit < 0 {
 			return misused("--%s %d: give a number, or 0 for all", flagLimit, q.Limit)
 		}

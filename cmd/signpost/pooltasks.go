@@ -24,8 +24,8 @@ import (
 )
 
 func tasksCommand() *cli.Command {
-	change := func(do string) func(*wish) (assigner.Done, error) {
-		return func(w *wish) (assigner.Done, error) {
+	change := func(do string) func(*poolChange) (assigner.Done, error) {
+		return func(w *poolChange) (assigner.Done, error) {
 			indexer := ""
 			if len(w.args) == 2 {
 				indexer = w.args[1]
@@ -37,15 +37,15 @@ func tasksCommand() *cli.Command {
 		}
 	}
 	cmd := askCommand("tasks", "show upgrades, re-indexes, drains and backfills; pause, retry or end them", "",
-		"tasks\n  signpost pool tasks pause upgrade-3", showing((*assigner.Client).Tasks, taskLines))
+		"tasks\n  signpost pool tasks pause upgrade-3", showAction((*assigner.Client).Tasks, taskLines))
 	cmd.Subcommands = []*cli.Command{
-		wishCommand("pause", "pause a task, so that it starts no further steps", "TASK", "tasks pause upgrade-3", change("pause")),
-		wishCommand("resume", "resume a paused task", "TASK", "tasks resume upgrade-3", change("resume")),
-		wishCommand("retry", "retry the failed step", "TASK [INDEXER]", "tasks retry upgrade-3", change("retry")),
-		wishCommand("skip", "continue without an indexer; requires --reason", "TASK [INDEXER]",
+		changeCommand("pause", "pause a task, so that it starts no further steps", "TASK", "tasks pause upgrade-3", change("pause")),
+		changeCommand("resume", "resume a paused task", "TASK", "tasks resume upgrade-3", change("resume")),
+		changeCommand("retry", "retry the failed step", "TASK [INDEXER]", "tasks retry upgrade-3", change("retry")),
+		changeCommand("skip", "continue without an indexer; requires --reason", "TASK [INDEXER]",
 			"tasks skip upgrade-3 --reason 'its disk is being replaced'\n\n"+
 				"Without INDEXER, it skips the current step.", change("skip")),
-		wishCommand("end", "cancel an upgrade or re-index", "TASK", "tasks end upgrade-3", change("end")),
+		changeCommand("end", "cancel an upgrade or re-index", "TASK", "tasks end upgrade-3", change("end")),
 	}
 	return cmd
 }
@@ -55,7 +55,7 @@ func taskLines(_ screen.Layout, p assigner.TasksPage) string {
 	var out screen.Text
 	now := time.Now()
 	for _, t := range p.Tasks {
-		out.Line("%s  %s%s", t.ID, t.State, whyText(t.Wish, now))
+		out.Line("%s  %s%s", t.ID, t.State, originText(t.Wish, now))
 		for _, s := range t.Steps {
 			out.Line("  %s  %s%s  %s", s.Indexer, s.State, sinceText(s.Since, now), s.Text)
 		}
@@ -69,21 +69,21 @@ func taskLines(_ screen.Layout, p assigner.TasksPage) string {
 	return out.String()
 }
 
-// taskEvery is the interval at which a task's progress is polled.
-const taskEvery = 500 * time.Millisecond
+// taskPollInterval is the interval at which a task's progress is polled.
+const taskPollInterval = 500 * time.Millisecond
 
 // follower reports the progress of an assigner's task until the task ends.
 type follower struct {
-	c      *cli.Context
-	client *assigner.Client
-	kind   assigner.TaskKind // also the name of the subcommand that starts the task
-	id     string
-	out    io.Writer
-	said   map[peer.ID]assigner.StepState
-	away   bool // the user has been told that the assigner is unreachable
+	c              *cli.Context
+	client         *assigner.Client
+	kind           assigner.TaskKind // also the name of the subcommand that starts the task
+	id             string
+	out            io.Writer
+	printedStates  map[peer.ID]assigner.StepState
+	outageReported bool // the user has been told that the assigner is unreachable
 
-	words []string         // the restart command; empty if restarts are manual or not needed
-	ran   map[peer.ID]bool // indexers for which this process ran the command
+	restartCommand []string         // the restart command; empty if restarts are manual or not needed
+	ran            map[peer.ID]bool // indexers for which this process ran the command
 }
 
 // followTask starts a task for the indexers that the command's arguments name. With --resume, it resumes the latest
@@ -91,12 +91,12 @@ type follower struct {
 func followTask(
 	c *cli.Context, client *assigner.Client, kind assigner.TaskKind, words []string, begin func(indexers []string) (assigner.Done, error),
 ) error {
-	f := &follower{c: c, client: client, kind: kind, out: c.App.ErrWriter, said: make(map[peer.ID]assigner.StepState),
-		words: words, ran: make(map[peer.ID]bool)}
+	f := &follower{c: c, client: client, kind: kind, out: c.App.ErrWriter, printedStates: make(map[peer.ID]assigner.StepState),
+		restartCommand: words, ran: make(map[peer.ID]bool)}
 	if c.Bool(flagResume) {
 		return f.resume(c)
 	}
-	indexers, err := wholeIDs(c.Args().Slice(), poolPeers(c.Context, client))
+	indexers, err := expandIDs(c.Args().Slice(), poolPeers(c.Context, client))
 	if err != nil {
 		return err
 	}
@@ -105,13 +105,13 @@ func followTask(
 	case err != nil:
 		return err
 	case c.Bool(flagDetach):
-		return tell(c, done)
+		return printDone(c, done)
 	case done.Proposal != "":
 		done.Note = strings.TrimPrefix(done.Note+"; once it is confirmed, run this command again with --"+flagResume, "; ")
-		return tell(c, done)
+		return printDone(c, done)
 	}
 	f.say("%s", done.Text)
-	if _, err := f.newest(c.Context); err != nil {
+	if _, err := f.fetchTask(c.Context); err != nil {
 		return err
 	}
 	return f.follow(c.Context)
@@ -122,9 +122,9 @@ func (f *follower) say(format string, args ...any) {
 	fmt.Fprintln(f.out, layoutFor(f.c, f.out).Lines(api.PlainText(fmt.Sprintf(format, args...), 0)))
 }
 
-// newest fetches the current state of the task. On the first call, it selects the most recently started task of the
+// fetchTask fetches the current state of the task. On the first call, it selects the most recently started task of the
 // kind f.kind.
-func (f *follower) newest(ctx context.Context) (found assigner.Task, err error) {
+func (f *follower) fetchTask(ctx context.Context) (found assigner.Task, err error) {
 	page, err := f.client.Tasks(ctx)
 	if err != nil {
 		return found, err
@@ -147,8 +147,8 @@ func (f *follower) resume(c *cli.Context) error {
 	if c.Args().Present() {
 		return misused("--%s takes no indexers: it continues with those that were given originally", flagResume)
 	}
-	ctx, why := c.Context, whyOf(c)
-	t, err := f.newest(ctx)
+	ctx, why := c.Context, requestOrigin(c)
+	t, err := f.fetchTask(ctx)
 	if err != nil {
 		return err
 	}
@@ -168,20 +168,20 @@ func (f *follower) resume(c *cli.Context) error {
 
 // follow polls the task until it ends.
 func (f *follower) follow(ctx context.Context) error {
-	err := every(ctx, taskEvery, func() (bool, error) {
-		t, err := f.newest(ctx)
+	err := pollUntil(ctx, taskPollInterval, func() (bool, error) {
+		t, err := f.fetchTask(ctx)
 		if errors.Is(err, admin.ErrUnavailable) && ctx.Err() == nil { // the assigner may be restarting
-			if !f.away {
+			if !f.outageReported {
 				f.say("the assigner is not responding; retrying: %v", err)
 			}
-			f.away = true
+			f.outageReported = true
 			return false, nil
 		}
 		if err != nil {
 			return false, err
 		}
-		f.away = false
-		return f.look(ctx, t)
+		f.outageReported = false
+		return f.handleUpdate(ctx, t)
 	})
 	if errors.Is(err, context.Canceled) {
 		return fmt.Errorf(
@@ -190,14 +190,14 @@ func (f *follower) follow(ctx context.Context) error {
 	return err
 }
 
-// look prints the task's steps whose state has changed, and runs the restart command if an indexer is ready to restart.
+// handleUpdate prints the task's steps whose state has changed, and runs the restart command if an indexer is ready to restart.
 // It returns true if the task has ended or failed.
-func (f *follower) look(ctx context.Context, t assigner.Task) (over bool, err error) {
+func (f *follower) handleUpdate(ctx context.Context, t assigner.Task) (over bool, err error) {
 	for _, s := range t.Steps {
-		if f.said[s.Indexer] != s.State && s.State != assigner.StepPending {
+		if f.printedStates[s.Indexer] != s.State && s.State != assigner.StepPending {
 			f.say("%s  %s  %s", s.Indexer, s.State, s.Text)
 		}
-		f.said[s.Indexer] = s.State
+		f.printedStates[s.Indexer] = s.State
 	}
 	switch t.State {
 	case assigner.TaskDone:
@@ -245,7 +245,7 @@ func runPoolReindex(c *cli.Context, client *assigner.Client) error {
 	}
 	set := assigner.ReindexSettings{BackWithin: c.Duration(flagBackWithin), MarkWhole: c.Bool(flagThenMarkWhole)}
 	return followTask(c, client, assigner.TaskReindex, nil, func(indexers []string) (assigner.Done, error) {
-		return client.Reindex(c.Context, set, indexers, whyOf(c))
+		return client.Reindex(c.Context, set, indexers, requestOrigin(c))
 	})
 }
 
@@ -293,14 +293,14 @@ func runUpgrade(c *cli.Context, client *assigner.Client) error {
 	set := assigner.UpgradeSettings{MaxDown: c.String(flagMaxDown), MinCopies: c.Int(flagMinCopies), DownFor: c.Duration(flagDownFor),
 		BackWithin: c.Duration(flagBackWithin), Exec: len(words) > 0}
 	return followTask(c, client, assigner.TaskUpgrade, words, func(indexers []string) (assigner.Done, error) {
-		return client.Upgrade(c.Context, set, indexers, whyOf(c))
+		return client.Upgrade(c.Context, set, indexers, requestOrigin(c))
 	})
 }
 
 // command runs the restart command for one indexer that is ready, and reports a failure to the assigner.
 func (f *follower) command(ctx context.Context, t assigner.Task) {
 	n := slices.IndexFunc(t.Steps, func(s assigner.TaskStep) bool { return s.State == assigner.StepReady && !f.ran[s.Indexer] })
-	if len(f.words) == 0 || t.State != assigner.TaskRunning || n < 0 {
+	if len(f.restartCommand) == 0 || t.State != assigner.TaskRunning || n < 0 {
 		return
 	}
 	s := t.Steps[n]
@@ -328,8 +328,8 @@ func (f *follower) run(ctx context.Context, t assigner.Task, s assigner.TaskStep
 		env = append(env, "UPGRADE_"+strings.ToUpper(a[0])+"="+a[1])
 	}
 	fill := strings.NewReplacer(places...)
-	words := make([]string, 0, len(f.words))
-	for _, w := range f.words {
+	words := make([]string, 0, len(f.restartCommand))
+	for _, w := range f.restartCommand {
 		words = append(words, fill.Replace(w))
 	}
 	cmd := exec.CommandContext(ctx, words[0], words[1:]...)

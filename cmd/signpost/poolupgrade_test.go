@@ -41,7 +41,7 @@ func TestTheCommandOfAnUpgradeKnowsItsIndexer(t *testing.T) {
 		{"no-such-command-here {id}", "", "no-such-command-here"},
 	} {
 		var out bytes.Buffer
-		u := &follower{out: &out, words: strings.Fields(c.command)}
+		u := &follower{out: &out, restartCommand: strings.Fields(c.command)}
 		err := u.run(t.Context(), task, s)
 		if (err != nil) != (c.fails != "") || err != nil && !strings.Contains(err.Error(), c.fails) || c.fails == "" && out.String() != c.says {
 			t.Errorf("%s: %q, %v", c.command, out.String(), err)
@@ -50,7 +50,7 @@ func TestTheCommandOfAnUpgradeKnowsItsIndexer(t *testing.T) {
 	task.Settings.BackWithin = 20 * time.Millisecond
 	var out bytes.Buffer
 	began := time.Now()
-	if err := (&follower{out: &out, words: strings.Fields("sleep 100")}).run(t.Context(), task, s); err == nil || time.Since(began) > 30*time.Second {
+	if err := (&follower{out: &out, restartCommand: strings.Fields("sleep 100")}).run(t.Context(), task, s); err == nil || time.Since(began) > 30*time.Second {
 		t.Errorf("a command that hangs: %v after %v", err, time.Since(began))
 	}
 }
@@ -76,9 +76,9 @@ func TestAReindexThatStopsSaysHowToGoOn(t *testing.T) {
 	task, _ := upgradeStep(t, assigner.StepRunning)
 	task.ID, task.Kind = "reindex-1", assigner.TaskReindex
 	var out bytes.Buffer
-	f := &follower{c: cli.NewContext(newApp(&out, &out), nil, nil), kind: task.Kind, out: &out, said: make(map[peer.ID]assigner.StepState)}
+	f := &follower{c: cli.NewContext(newApp(&out, &out), nil, nil), kind: task.Kind, out: &out, printedStates: make(map[peer.ID]assigner.StepState)}
 	for range 2 {
-		if over, err := f.look(t.Context(), task); over || err != nil {
+		if over, err := f.handleUpdate(t.Context(), task); over || err != nil {
 			t.Fatalf("while it runs: %v, %v", over, err)
 		}
 	}
@@ -86,7 +86,7 @@ func TestAReindexThatStopsSaysHowToGoOn(t *testing.T) {
 		t.Errorf("says %q, want %q", got, want)
 	}
 	task.State, task.Steps[0].State, task.Steps[0].Text = assigner.TaskFailed, assigner.StepFailed, "it refused"
-	over, err := f.look(t.Context(), task)
+	over, err := f.handleUpdate(t.Context(), task)
 	if !over || err == nil || !strings.Contains(err.Error(), "it refused; signpost pool reindex --resume retries the step") {
 		t.Errorf("when it has failed: %v, %v", over, err)
 	}

@@ -23,8 +23,8 @@ const (
 	flagReason = "reason"
 	flagDepth  = "depth"
 	flagWatch  = "watch"
-	// followEvery is the polling interval of --watch.
-	followEvery = time.Second
+	// watchPollInterval is the polling interval of --watch.
+	watchPollInterval = time.Second
 )
 
 // adCommand returns the commands that act on individual advertisements at an indexer.
@@ -100,7 +100,7 @@ func runProgress(c *cli.Context, client *admin.Client, publisher peer.ID) error 
 			return fmt.Errorf("this indexer has no publisher %s; signpost pool explain says which one has it", publisher)
 		}
 		if err != nil {
-			return asked(c, "indexer", err)
+			return explainAdminError(c, "indexer", err)
 		}
 		story := progressStory(p, begin) // a fixed time, so that only real changes differ from the last output
 		if story == shown {

@@ -109,7 +109,7 @@ type publishing struct {
 	own     order
 	addrs   []multiaddr.Multiaddr // where the chain is served
 	hc      *http.Client
-	say     *teller
+	say     *reporter
 	g       *gossip.Node
 	streams net.Listener // libp2p listener on g's host; nil if the host does not listen
 	answers sync.Map     // by receiver: the last head that the receiver accepted, or the text of a later error
@@ -130,11 +130,11 @@ func runPublish(s *service) error {
 		handed.Find = ""
 	}
 	begin, told := time.Now(), false
-	err = every(c.Context, watchInterval, func() (bool, error) {
+	err = pollUntil(c.Context, watchInterval, func() (bool, error) {
 		if p.pub, err = publish.Open(cfg); !errors.Is(err, publish.ErrLocked) {
 			return true, err
 		}
-		code, reached, ended := p.handOver(cfg.Dir, handed)
+		code, reached, ended := p.forwardOrder(cfg.Dir, handed)
 		switch {
 		case ended:
 			return true, cli.Exit("", code)
@@ -145,7 +145,7 @@ func runPublish(s *service) error {
 				p.say.trouble(fmt.Errorf("another run of this command is using %s; waiting for it to finish", cfg.Dir))
 			}
 		}
-		if time.Since(begin) > startPatience {
+		if time.Since(begin) > startTimeout {
 			return true, fmt.Errorf(
 				"%w; the process that uses the directory does not accept changes: restart it, or give another --%s", err, flagData)
 		}
@@ -156,7 +156,7 @@ func runPublish(s *service) error {
 	}
 	s.closers = append(s.closers, p.pub.Close)
 	if p.own.List {
-		return p.carryOut(c.Context, p.own, p.say)
+		return p.execute(c.Context, p.own, p.say)
 	}
 	if err := p.listen(cfg); err != nil {
 		return err
@@ -164,13 +164,13 @@ func runPublish(s *service) error {
 	ctx, cancel := context.WithCancel(c.Context)
 	defer cancel()
 	s.tasks, s.end = append(s.tasks, p.keepAnnouncing), cancel
-	s.once(p.own.Wait, p.work)
+	s.addFiniteTask(p.own.Wait, p.work)
 	return s.run(ctx, settings.Live{})
 }
 
-// startPatience is how long to wait for another signpost publish process, which has locked the data directory, to start
+// startTimeout is how long to wait for another signpost publish process, which has locked the data directory, to start
 // accepting requests.
-const startPatience = 20 * time.Second
+const startTimeout = 20 * time.Second
 
 // configure reads and checks the flags and arguments.
 func (p *publishing) configure() (cfg publish.Config, err error) {
@@ -232,7 +232,7 @@ func (p *publishing) listen(cfg publish.Config) (err error) {
 		done()
 	} else {
 		p.closers = append(p.closers, func() error { done(); return nil })
-		p.tasks = append(p.tasks, func(ctx context.Context) error { return p.takeOrders(ctx, orders) })
+		p.tasks = append(p.tasks, func(ctx context.Context) error { return p.serveOrders(ctx, orders) })
 	}
 	if p.g, err = p.gossip(cfg.Key, nil); err != nil || p.g == nil {
 		return err
@@ -339,7 +339,7 @@ func (p *publishing) work(ctx context.Context) error {
 		serving["p2p"] = text.All(p.g.Addrs())
 	}
 	p.say.event("serving", serving, "publisher %s serves at %s", p.pub.ID(), text.All(p.addrs)[0])
-	if err := p.carryOut(ctx, p.own, p.say); err != nil {
+	if err := p.execute(ctx, p.own, p.say); err != nil {
 		return err
 	}
 	for _, c := range p.pub.Contents() {

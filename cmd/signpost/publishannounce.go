@@ -18,11 +18,11 @@ import (
 // toGossip stands for the gossip topic in a list of announce receivers, whose other elements are URLs.
 const toGossip = "gossip"
 
-// gossipPatience is how long an announce waits for a gossip peer.
-const gossipPatience = 10 * time.Second
+// gossipTimeout is how long an announce waits for a gossip peer.
+const gossipTimeout = 10 * time.Second
 
-// passes reports whether an announce error is transient, for example because the receiver is down or overloaded.
-func passes(err error) bool {
+// isTransient reports whether an announce error is transient, for example because the receiver is down or overloaded.
+func isTransient(err error) bool {
 	if status, ok := errors.AsType[*message.StatusError](err); ok {
 		return status.Code >= http.StatusInternalServerError || status.Code == http.StatusTooManyRequests
 	}
@@ -36,7 +36,7 @@ func passes(err error) bool {
 // It returns an error in two cases:
 //   - All receivers fail, and --wait is set.
 //   - All receivers fail, and at least one failure is permanent.
-func (p *publishing) announceFor(ctx context.Context, o order, say *teller) error {
+func (p *publishing) announceFor(ctx context.Context, o order, say *reporter) error {
 	for _, to := range o.Announce {
 		p.answers.Delete(to)
 	}
@@ -50,20 +50,20 @@ func (p *publishing) announceFor(ctx context.Context, o order, say *teller) erro
 	return nil
 }
 
-func (t *teller) announced(head cid.Cid, to string) {
+func (t *reporter) announced(head cid.Cid, to string) {
 	t.event("announced", map[string]any{"head": head.String(), "to": to}, "announced head %s to %s", head, to)
 }
 
-func (t *teller) announcedAgain(err error) {
+func (t *reporter) announcedAgain(err error) {
 	t.event("trouble", map[string]any{"error": err.Error()}, "%s; retrying until the announce is accepted", errorText(err))
 }
 
-// announceEvery is the interval at which failed announces are retried.
-const announceEvery = 5 * time.Second
+// announceRetryInterval is the interval at which failed announces are retried.
+const announceRetryInterval = 5 * time.Second
 
 // keepAnnouncing periodically announces the newest head to the receivers that have not accepted it yet.
 func (p *publishing) keepAnnouncing(ctx context.Context) error {
-	for range wait.Ticks(ctx, announceEvery) {
+	for range wait.Ticks(ctx, announceRetryInterval) {
 		var all []string
 		p.answers.Range(func(to, _ any) bool { all = append(all, to.(string)); return true })
 		_, _ = p.announce(ctx, all, p.say, !p.own.Wait)
@@ -74,7 +74,7 @@ func (p *publishing) keepAnnouncing(ctx context.Context) error {
 // announce sends the newest head to the receivers that have not accepted it yet. It returns their errors, and whether
 // any of the errors is permanent. It reports each success to the user. If the parameter troubles is true, it also
 // reports each new error.
-func (p *publishing) announce(ctx context.Context, to []string, say *teller, troubles bool) (errs []error, refused bool) {
+func (p *publishing) announce(ctx context.Context, to []string, say *reporter, reportErrors bool) (errs []error, refused bool) {
 	head, err := p.pub.Head(ctx)
 	if err != nil { // nothing is published
 		return nil, false
@@ -89,8 +89,8 @@ func (p *publishing) announce(ctx context.Context, to []string, say *teller, tro
 		if u == toGossip {
 			err = p.announceGossip(ctx, a)
 		} else if err = sender.Send(ctx, u, a); err != nil {
-			refused = refused || !passes(err)
-			err = notAnnounced(u, err)
+			refused = refused || !isTransient(err)
+			err = explainAnnounceError(u, err)
 		}
 		if err == nil {
 			p.answers.Store(u, a.Head)
@@ -99,7 +99,7 @@ func (p *publishing) announce(ctx context.Context, to []string, say *teller, tro
 		}
 		errs = append(errs, err)
 		p.answers.Store(u, err.Error())
-		if troubles && before != err.Error() && ctx.Err() == nil {
+		if reportErrors && before != err.Error() && ctx.Err() == nil {
 			say.announcedAgain(err)
 		}
 	}
@@ -107,7 +107,7 @@ func (p *publishing) announce(ctx context.Context, to []string, say *teller, tro
 }
 
 func (p *publishing) announceGossip(ctx context.Context, a message.Announce) error {
-	ctx, cancel := context.WithTimeout(ctx, gossipPatience)
+	ctx, cancel := context.WithTimeout(ctx, gossipTimeout)
 	defer cancel()
 	if err := p.g.WaitForPeer(ctx); err != nil {
 		return fmt.Errorf("not announced by gossip: no peer: %w", err)

@@ -44,7 +44,7 @@ func TestAFrozenIndexDoesNotHaveWhatItLeavesOut(t *testing.T) {
 		done   bool
 	}{{done: true}, {before, time.Now(), false}, {head, time.Now(), true}} {
 		info.FrozenAt, info.FrozenAtTime = tc.frozen, tc.since
-		done, answers, err := watches[0].look(t.Context(), id, head)
+		done, answers, err := watches[0].checkHead(t.Context(), id, head)
 		if done != tc.done || !answers || (err == nil) != tc.done || err != nil && !strings.Contains(err.Error(), "ingests no new content") {
 			t.Errorf("frozen at %v: done %t, answers %t, %v", tc.frozen, done, answers, err)
 		}
@@ -115,7 +115,7 @@ func TestWaitUsesLongPolls(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			err = watches[0].until(t.Context(), id, head, func(context.Context) error { return nil })
+			err = watches[0].awaitHead(t.Context(), id, head, func(context.Context) error { return nil })
 			if late := time.Since(index.from); err != nil || late < 0 || late > watchInterval {
 				t.Errorf("%s: got %v, %v after the head was indexed; want success within %v", kind, err, late, watchInterval)
 			}

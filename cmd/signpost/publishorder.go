@@ -62,12 +62,12 @@ func socketIn(dir string) (addr *net.UnixAddr, done func(), err error) {
 	return addr, func() { _ = d.Close() }, err
 }
 
-// handOver forwards the requested work to the process that serves dir, and returns the exit code of that work. It also
+// forwardOrder forwards the requested work to the process that serves dir, and returns the exit code of that work. It also
 // passes this process's stdout and stderr, so that the other process can write to them.
 //
 // The result reached is false if no process accepted the connection. The result ended is false if the other process
 // closed the connection before it completed the work.
-func (p *publishing) handOver(dir string, o order) (code int, reached, ended bool) {
+func (p *publishing) forwardOrder(dir string, o order) (code int, connected, finished bool) {
 	addr, done, err := socketIn(dir)
 	if err != nil {
 		return 0, false, false
@@ -98,14 +98,14 @@ func (p *publishing) handOver(dir string, o order) (code int, reached, ended boo
 	return int(status[0]), true, err == nil
 }
 
-// takeOrders accepts and executes requests from other runs of signpost publish until ctx is done.
-func (p *publishing) takeOrders(ctx context.Context, ln *net.UnixListener) error {
+// serveOrders accepts and executes requests from other runs of signpost publish until ctx is done.
+func (p *publishing) serveOrders(ctx context.Context, ln *net.UnixListener) error {
 	defer context.AfterFunc(ctx, func() { _ = ln.Close() })()
 	for {
 		conn, err := ln.AcceptUnix()
 		switch {
 		case err == nil:
-			go p.take(ctx, conn)
+			go p.serveOrder(ctx, conn)
 		case ctx.Err() != nil:
 			return nil
 		default: // for example, out of file descriptors
@@ -114,9 +114,9 @@ func (p *publishing) takeOrders(ctx context.Context, ln *net.UnixListener) error
 	}
 }
 
-// take executes one request from another run of signpost publish, and replies with the exit code. It cancels the work
+// serveOrder executes one request from another run of signpost publish, and replies with the exit code. It cancels the work
 // if the sender exits.
-func (p *publishing) take(ctx context.Context, conn *net.UnixConn) {
+func (p *publishing) serveOrder(ctx context.Context, conn *net.UnixConn) {
 	defer conn.Close()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -151,7 +151,7 @@ func (p *publishing) take(ctx context.Context, conn *net.UnixConn) {
 			o.Announce = p.own.Announce
 		}
 		o.Find = cmp.Or(o.Find, p.own.Find)
-		err = p.carryOut(ctx, o, say)
+		err = p.execute(ctx, o, say)
 	}
 	if ctx.Err() != nil {
 		return
@@ -162,9 +162,9 @@ func (p *publishing) take(ctx context.Context, conn *net.UnixConn) {
 	_, _ = conn.Write([]byte{byte(exitCode(err, say.err))})
 }
 
-// carryOut executes the work that one run of signpost publish has requested. A path that fails does not prevent the
+// execute executes the work that one run of signpost publish has requested. A path that fails does not prevent the
 // other paths from being published.
-func (p *publishing) carryOut(ctx context.Context, o order, say *teller) error {
+func (p *publishing) execute(ctx context.Context, o order, say *reporter) error {
 	watches, err := newIndexWatches(o.Find, p.hc, say)
 	if err != nil {
 		return err
@@ -174,7 +174,7 @@ func (p *publishing) carryOut(ctx context.Context, o order, say *teller) error {
 	}
 	if o.Wait || o.stays {
 		for _, w := range watches {
-			w.compare(ctx, p.pub)
+			w.warnIfIndexIsAhead(ctx, p.pub)
 		}
 	}
 	failed, err := p.change(ctx, o, say)
@@ -212,7 +212,7 @@ func (p *publishing) carryOut(ctx context.Context, o order, say *teller) error {
 
 // change applies the requested changes in this order, each as one batch: addresses, removals, metadata, additions. The
 // first result describes content that was skipped. The second is an error that aborts the whole request.
-func (p *publishing) change(ctx context.Context, o order, say *teller) (failed, err error) {
+func (p *publishing) change(ctx context.Context, o order, say *reporter) (failed, err error) {
 	if len(o.Addrs) > 0 {
 		var addrs []multiaddr.Multiaddr
 		for _, a := range o.Addrs {
@@ -241,7 +241,7 @@ func (p *publishing) change(ctx context.Context, o order, say *teller) (failed, 
 
 // remove withdraws the content that o.Remove names. It tells the user if some content stays published because other
 // paths have it too.
-func (p *publishing) remove(ctx context.Context, o order, say *teller) error {
+func (p *publishing) remove(ctx context.Context, o order, say *reporter) error {
 	names, err := userinput.Published(p.pub, o.Dir, o.Remove)
 	if err != nil {
 		return fmt.Errorf("%w; nothing is removed", err)
@@ -270,7 +270,7 @@ func (p *publishing) remove(ctx context.Context, o order, say *teller) error {
 
 // add publishes the paths in o.Add. The first result describes content that was skipped. The second is an error that
 // aborts the whole request.
-func (p *publishing) add(ctx context.Context, o order, say *teller) (failed, err error) {
+func (p *publishing) add(ctx context.Context, o order, say *reporter) (failed, err error) {
 	paths := make([]string, len(o.Add))
 	given := make(map[string]string) // maps each absolute path to the path as the user typed it
 	for n, path := range o.Add {
@@ -320,7 +320,7 @@ func (p *publishing) add(ctx context.Context, o order, say *teller) (failed, err
 	return failed, nil
 }
 
-func (t *teller) added(path string, added publish.Added, elapsed time.Duration) {
+func (t *reporter) added(path string, added publish.Added, elapsed time.Duration) {
 	roots := text.All(added.Roots)
 	fields := map[string]any{
 		"path": path, "context": added.ContextID, "roots": roots, "multihashes": added.Multihashes,
@@ -338,7 +338,7 @@ func (t *teller) added(path string, added publish.Added, elapsed time.Duration) 
 }
 
 // list prints all published content, and the indexes that have it.
-func (p *publishing) list(ctx context.Context, say *teller, watches []*indexWatch) error {
+func (p *publishing) list(ctx context.Context, say *reporter, watches []*indexWatch) error {
 	contents, head := p.pub.Contents(), cid.Undef
 	if signed, err := p.pub.Head(ctx); err == nil {
 		head = signed.Head
@@ -349,7 +349,7 @@ func (p *publishing) list(ctx context.Context, say *teller, watches []*indexWatc
 		ads[n], indexed[n] = c.Ads[len(c.Ads)-1], []string{}
 	}
 	for _, w := range watches {
-		_, known, err := w.ask(ctx, p.pub.ProviderID(), head, ads)
+		_, known, err := w.fetchStatus(ctx, p.pub.ProviderID(), head, ads)
 		if err != nil {
 			say.trouble(err)
 		}

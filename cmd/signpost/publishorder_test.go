@@ -142,7 +142,7 @@ func TestAnOrderOfManyPathsIsAnnouncedOnce(t *testing.T) {
 	if code, said := publishes(t, args...); code != 0 {
 		t.Fatal(said)
 	}
-	if most := 2 + int32(time.Since(start)/announceEvery); announces.Load() > most {
+	if most := 2 + int32(time.Since(start)/announceRetryInterval); announces.Load() > most {
 		t.Errorf("%d announces, want at most %d", announces.Load(), most)
 	}
 }

@@ -10,32 +10,32 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 )
 
-// teller reports events, as text on stderr or, with --json, as JSON on stdout.
-type teller struct {
+// reporter reports events, as text on stderr or, with --json, as JSON on stdout.
+type reporter struct {
 	out, err io.Writer
 	json     *json.Encoder
 }
 
-func newTeller(stdout, stderr io.Writer, asJSON bool) *teller {
-	t := &teller{out: stdout, err: stderr}
+func newTeller(stdout, stderr io.Writer, asJSON bool) *reporter {
+	t := &reporter{out: stdout, err: stderr}
 	if asJSON {
 		t.json = json.NewEncoder(stdout)
 	}
 	return t
 }
 
-func (t *teller) trouble(err error) {
+func (t *reporter) trouble(err error) {
 	t.event("trouble", map[string]any{"error": err.Error()}, "%s", errorText(err))
 }
 
 // progress shows a status line that the next call replaces. An empty text clears it.
-func (t *teller) progress(text string) {
+func (t *reporter) progress(text string) {
 	if t.json == nil {
 		screen.Progress(t.err, text)
 	}
 }
 
-func (t *teller) event(name string, fields map[string]any, format string, args ...any) {
+func (t *reporter) event(name string, fields map[string]any, format string, args ...any) {
 	if t.json == nil {
 		fmt.Fprintf(t.err, format+"\n", args...)
 		return

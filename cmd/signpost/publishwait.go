@@ -28,13 +28,13 @@ const (
 	// longPollFor is the duration of one long poll. It is short because progress and errors are shown between the
 	// polls.
 	longPollFor = 2 * time.Second
-	// stillAfter is how long the command waits for indexing before it asks the pool to probe this publisher, to find
+	// firstProbeDelay is how long the command waits for indexing before it asks the pool to probe this publisher, to find
 	// the cause of the delay. stillEvery is the interval between further probes.
-	stillAfter = 5 * time.Second
-	stillEvery = 30 * time.Second
-	// silentLimit is how long the command tolerates an unresponsive --find server, for example while a frontend
+	firstProbeDelay = 5 * time.Second
+	probeInterval   = 30 * time.Second
+	// unresponsiveLimit is how long the command tolerates an unresponsive --find server, for example while a frontend
 	// restarts.
-	silentLimit = 20 * time.Second
+	unresponsiveLimit = 20 * time.Second
 )
 
 // indexWatch asks a frontend or indexer how far a provider's chain is indexed.
@@ -42,13 +42,13 @@ type indexWatch struct {
 	client *find.Client
 	http   *http.Client
 	ads    *adstatus.Pool
-	say    *teller
+	say    *reporter
 	text   string // the latest status message
 	heard  bool   // the index has answered at least once
 }
 
 // newIndexWatches returns a watch for each URL in a comma-separated list, or nil for "none".
-func newIndexWatches(urls string, hc *http.Client, say *teller) (all []*indexWatch, err error) {
+func newIndexWatches(urls string, hc *http.Client, say *reporter) (all []*indexWatch, err error) {
 	if urls == none || urls == "" {
 		return nil, nil
 	}
@@ -75,7 +75,7 @@ func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexW
 	var errs []error
 	for _, w := range watches {
 		start, id := time.Now(), p.pub.ProviderID()
-		err := w.until(ctx, id, head, func(ctx context.Context) error { return p.whyNot(ctx, o.Announce, head) })
+		err := w.awaitHead(ctx, id, head, func(ctx context.Context) error { return p.diagnose(ctx, o.Announce, head) })
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
 			errs = append(errs, fmt.Errorf("not indexed at %s within --%s %v: %s", w.client, flagWaitLimit, o.Limit, w.text))
@@ -88,7 +88,7 @@ func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexW
 		w.say.event("indexed", map[string]any{"head": head.String(), "at": w.client.String(), "seconds": took.Seconds()},
 			"indexed head %s in %v", head, took.Round(time.Millisecond))
 		// The indexer may have used an older address, so check that the announced one works too.
-		if cause := p.whyNot(ctx, o.Announce, head); errors.As(cause, new(unreachable)) {
+		if cause := p.diagnose(ctx, o.Announce, head); errors.As(cause, new(unreachableError)) {
 			w.say.event("trouble", map[string]any{"error": cause.Error()},
 				"indexed, but not reachable for new indexers and clients: %v", cause)
 		}
@@ -105,10 +105,10 @@ func (w *indexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderIn
 	return info, nil
 }
 
-// compare warns if the index knows a newer advertisement than the publisher has, for example after a backup was
+// warnIfIndexIsAhead warns if the index knows a newer advertisement than the publisher has, for example after a backup was
 // restored. It must be called before any change is published, because the index would then report the new head instead.
-func (w *indexWatch) compare(ctx context.Context, pub *publish.Publisher) {
-	ctx, cancel := context.WithTimeout(ctx, stillAfter)
+func (w *indexWatch) warnIfIndexIsAhead(ctx context.Context, pub *publish.Publisher) {
+	ctx, cancel := context.WithTimeout(ctx, firstProbeDelay)
 	defer cancel()
 	info, _ := w.provider(ctx, pub.ProviderID())
 	if info == nil || !info.LastAdvertisement.Defined() {
@@ -121,28 +121,28 @@ func (w *indexWatch) compare(ctx context.Context, pub *publish.Publisher) {
 	}
 }
 
-// until waits until the head and all advertisements before it are indexed. If that takes long, it calls the function
+// awaitHead waits until the head and all advertisements before it are indexed. If that takes long, it calls the function
 // why, which reports any problem with the publisher. It returns an error if the index stops responding or ctx is done.
 //
 // Between checks, it waits in a long poll for the head. If long polls turn out to be of no use, or while the index does
 // not respond, it checks every watchInterval instead.
-func (w *indexWatch) until(ctx context.Context, provider peer.ID, head cid.Cid, why func(context.Context) error) error {
+func (w *indexWatch) awaitHead(ctx context.Context, provider peer.ID, head cid.Cid, diagnose func(context.Context) error) error {
 	defer w.say.progress("")
-	shown, ask, heard := "", time.Now().Add(stillAfter), time.Now()
+	shown, ask, heard := "", time.Now().Add(firstProbeDelay), time.Now()
 	longPolls := true
 	for ctx.Err() == nil {
 		began := time.Now()
-		done, answers, err := w.look(ctx, provider, head)
+		done, answers, err := w.checkHead(ctx, provider, head)
 		if answers {
 			heard = time.Now()
-		} else if time.Since(heard) > silentLimit {
+		} else if time.Since(heard) > unresponsiveLimit {
 			return fmt.Errorf("cannot determine whether it is indexed: %w", err)
 		}
 		if !done && time.Now().After(ask) {
-			if cause := why(ctx); cause != nil {
+			if cause := diagnose(ctx); cause != nil {
 				err, w.text = cause, cause.Error()
 			}
-			ask = time.Now().Add(stillEvery)
+			ask = time.Now().Add(probeInterval)
 		}
 		w.say.progress("not indexed yet: " + w.text)
 		if !done && err != nil && ctx.Err() == nil && err.Error() != shown {
@@ -176,7 +176,7 @@ func (w *indexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
 	if err != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, d+stillAfter)
+	ctx, cancel := context.WithTimeout(ctx, d+firstProbeDelay)
 	defer cancel()
 	start := time.Now()
 	ask := fetch.Ask{Path: adstatus.Path + "ad/" + head.String(), Query: url.Values{"wait": {d.String()}}, Limit: 1 << 20}
@@ -184,10 +184,10 @@ func (w *indexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
 	return err == nil && header.Get(find.HeaderPartial) == "" && time.Since(start) >= d
 }
 
-// look queries the index once, and records the progress in w.text. It reports whether the head is indexed, and whether
+// checkHead queries the index once, and records the progress in w.text. It reports whether the head is indexed, and whether
 // the index responded.
-func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (done, answers bool, err error) {
-	info, ads, err := w.ask(ctx, provider, head, []cid.Cid{head})
+func (w *indexWatch) checkHead(ctx context.Context, provider peer.ID, head cid.Cid) (done, answers bool, err error) {
+	info, ads, err := w.fetchStatus(ctx, provider, head, []cid.Cid{head})
 	if errors.Is(err, errNoAdStatus) {
 		err = nil // fall back to the provider's record, which shows when the index has caught up
 	}
@@ -225,9 +225,9 @@ func (w *indexWatch) look(ctx context.Context, provider peer.ID, head cid.Cid) (
 // The find port of storetheindex behaves like this.
 var errNoAdStatus = errors.New("has not caught up with the newest advertisement, and did not report which older ones it has indexed")
 
-// ask returns the index's record of the provider, or nil if there is none, and the status of each advertisement. If the
+// fetchStatus returns the index's record of the provider, or nil if there is none, and the status of each advertisement. If the
 // record shows that everything up to the head is indexed, the advertisements are not queried individually.
-func (w *indexWatch) ask(
+func (w *indexWatch) fetchStatus(
 	ctx context.Context, provider peer.ID, head cid.Cid, ads []cid.Cid,
 ) (info *find.ProviderInfo, known []adstatus.Ad, err error) {
 	info, err = w.provider(ctx, provider)
@@ -239,7 +239,7 @@ func (w *indexWatch) ask(
 	if info.LastAdvertisement == head && (info.FrozenAtTime.IsZero() || info.FrozenAt == head) {
 		return info, slices.Repeat([]adstatus.Ad{{Indexed: true, Complete: true}}, len(ads)), nil
 	}
-	for some := range slices.Chunk(ads, adsAtOnce) {
+	for some := range slices.Chunk(ads, maxAdsPerRequest) {
 		told, err := w.ads.Ads(ctx, some)
 		if partial, ok := errors.AsType[*find.PartialError](err); ok && slices.Contains(partial.Missing, w.client.String()) {
 			err = fmt.Errorf("%s %w", w.client, errNoAdStatus) // the index is reachable, but has no ad status API
@@ -252,5 +252,5 @@ func (w *indexWatch) ask(
 	return info, known, nil
 }
 
-// adsAtOnce is the maximum number of advertisements in one status request.
-const adsAtOnce = 128
+// maxAdsPerRequest is the maximum number of advertisements in one status request.
+const maxAdsPerRequest = 128

@@ -12,10 +12,10 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// moreThreads doubles GOMAXPROCS, unless the environment sets it, and returns the original value. The Go scheduler
+// doubleMaxProcs doubles GOMAXPROCS, unless the environment sets it, and returns the original value. The Go scheduler
 // polls the network promptly only when a thread is idle. Ingest, or a frontend's loading of filters, can keep all CPUs
 // busy. Without spare threads, an incoming lookup could then go unnoticed for up to 10 ms.
-var moreThreads = sync.OnceValue(func() (processors int) {
+var doubleMaxProcs = sync.OnceValue(func() (processors int) {
 	processors = runtime.GOMAXPROCS(0)
 	if os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(2 * processors)
@@ -39,12 +39,12 @@ func limitMemory(bytes int64) {
 }
 
 const (
-	// leastHeap is the lowest memory limit that boundGarbage sets. At this limit, the garbage collector runs a few
+	// minMemoryLimit is the lowest memory limit that boundGarbage sets. At this limit, the garbage collector runs a few
 	// times per second under lookup load.
-	leastHeap = 128 << 20
-	// mostGarbage is the maximum amount by which the memory limit exceeds the live heap. It matters for a frontend with
+	minMemoryLimit = 128 << 20
+	// maxGarbage is the maximum amount by which the memory limit exceeds the live heap. It matters for a frontend with
 	// a large heap, which consists mostly of filters.
-	mostGarbage = 512 << 20
+	maxGarbage = 512 << 20
 )
 
 // boundGarbage adjusts the Go memory limit every second, so that the garbage stays smaller than the live heap. Without
@@ -54,7 +54,7 @@ func boundGarbage(ctx context.Context) error {
 	for range wait.Ticks(ctx, time.Second) {
 		metrics.Read(live)
 		used := int64(live[0].Value.Uint64())
-		limitMemory(max(leastHeap, min(2*used, used+mostGarbage)))
+		limitMemory(max(minMemoryLimit, min(2*used, used+maxGarbage)))
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func TestTablesFitATerminal(t *testing.T) {
 				FreezeSeconds: &full, MultihashesPerSecond: 0.5702, PendingAds: 12345, Error: refused,
 				Copies: []admin.Copy{{From: b, To: a, Publishers: 12345, Done: 0.5, SecondsLeft: full}}},
 			{Admin: "http://b:3002", State: assigner.StateUnknown, Usage: -1, Error: refused}}}, "1 critical, 2 warnings"),
-		"wishes": wishLines(assigner.IntentsPage{Intents: assigner.Intents{Drains: []assigner.Drain{{Indexer: a, Wish: wish}},
+		"wishes": intentLines(assigner.IntentsPage{Intents: assigner.Intents{Drains: []assigner.Drain{{Indexer: a, Wish: wish}},
 			Pins: []assigner.Pin{{Publisher: a, Indexers: []peer.ID{a, b}}}}}, now),
 		"publishers": publisherTable(s, []admin.Publisher{{ID: a, State: "inactive", LastContact: now.Add(-50 * time.Minute), LastAd: ad.String(), Pending: 12345,
 			LastError: refused, LastErrorTime: now.Add(-time.Minute)}}, now),
@@ -144,7 +144,7 @@ func TestShortPeerIDsAreTaken(t *testing.T) {
 	for twin[20]++; !strings.HasSuffix(peer.ID(twin).String(), end); twin[20]++ {
 	}
 	both := func() ([]peer.ID, error) { return []peer.ID{mustPeer(t, idA), peer.ID(twin), mustPeer(t, idA)}, nil }
-	if _, err := wholeID("12D3…"+end, both); err == nil || !strings.Contains(err.Error(), "2 peers have this short ID") {
+	if _, err := expandID("12D3…"+end, both); err == nil || !strings.Contains(err.Error(), "2 peers have this short ID") {
 		t.Errorf("two peers match: %v", err)
 	}
 }

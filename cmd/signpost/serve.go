@@ -41,11 +41,11 @@ type service struct {
 	reloads  []func()       // called on SIGHUP, after the settings are reloaded
 	closers  []func() error // called in reverse order
 	err      error          // the first error from opening a listener
-	// leaves is how long the tasks keep running after SIGTERM, so that an indexer can tell frontends that it is
+	// shutdownDelay is how long the tasks keep running after SIGTERM, so that an indexer can tell frontends that it is
 	// stopping. A call of service.end stops the tasks earlier.
-	leaves  time.Duration
-	end     func() // cancels the tasks' context; set before the tasks start
-	hangups chan os.Signal
+	shutdownDelay time.Duration
+	end           func() // cancels the tasks' context; set before the tasks start
+	hangups       chan os.Signal
 }
 
 // asService returns the action of a daemon's command. The given function runs the daemon, and must block until the
@@ -75,7 +75,7 @@ func asService(serve func(*service) error) cli.ActionFunc {
 // listen opens the listener that a flag configures. It returns nil if the flag is "none", or if this or an earlier call
 // failed. The error is recorded in s.err.
 func (s *service) listen(flag string) net.Listener {
-	if s.err != nil || s.c.String(flag) == none && !needed(flag) {
+	if s.err != nil || s.c.String(flag) == none && !isRequiredListener(flag) {
 		return nil
 	}
 	if s.err = checkListen(s.c, flag); s.err != nil {
@@ -121,11 +121,11 @@ func (s *service) gossip(key crypto.PrivKey, reg prometheus.Registerer) (*gossip
 
 // denylist opens the list that --denylist names and watches its file. It returns nil if the flag is not set. The
 // optional callback is called after each successful reload.
-func (s *service) denylist(taken func()) (*deny.List, error) {
-	list, err := openDenylist(s.c, s.log, taken)
+func (s *service) denylist(onReload func()) (*deny.List, error) {
+	list, err := openDenylist(s.c, s.log, onReload)
 	if list != nil {
 		s.tasks = append(s.tasks, list.Run)
-		s.reload("denylist", list.Reload)
+		s.onHangup("denylist", list.Reload)
 	}
 	return list, err
 }
@@ -143,9 +143,9 @@ func (s *service) traces(instance string) (*tracing.Provider, error) {
 	return p, nil
 }
 
-// reload registers a function that reloads something on SIGHUP. If the function fails, the previous version remains in
+// onHangup registers a function that reloads something on SIGHUP. If the function fails, the previous version remains in
 // effect.
-func (s *service) reload(what string, read func() error) {
+func (s *service) onHangup(what string, read func() error) {
 	s.reloads = append(s.reloads, func() {
 		if err := read(); err != nil {
 			s.log.Error("reload failed; the previous version remains in effect", "what", what, "err", err)
@@ -158,22 +158,22 @@ func (s *service) reload(what string, read func() error) {
 // serve prints the line that reports that the daemon is ready. It then runs the tasks until the context is done and the
 // drain period has passed.
 func (s *service) serve(ready readyLine, live settings.Live) error {
-	ctx, stop := lingering(s.c.Context, max(s.c.Duration(flagDrainFor), s.leaves))
+	ctx, stop := withDelayedCancel(s.c.Context, max(s.c.Duration(flagDrainFor), s.shutdownDelay))
 	defer stop()
 	s.end = stop
 	ready.print(s.c)
 	return s.run(ctx, live)
 }
 
-// once adds a task that ends by completing its work. Cancellation of this task is not an error. If the parameter last
+// addFiniteTask adds a task that ends by completing its work. Cancellation of this task is not an error. If the parameter last
 // is true, the daemon stops when the task succeeds.
-func (s *service) once(last bool, do task) {
+func (s *service) addFiniteTask(stopAfter bool, do task) {
 	s.tasks = append(s.tasks, func(ctx context.Context) error {
 		err := do(ctx)
 		if ctx.Err() != nil {
 			return nil // interrupted
 		}
-		if err == nil && last {
+		if err == nil && stopAfter {
 			s.end()
 		}
 		return err
@@ -217,20 +217,20 @@ func together(tasks ...task) task {
 	}
 }
 
-// every calls the given function immediately, and then at the given interval. It stops when the function returns true
+// pollUntil calls the given function immediately, and then at the given interval. It stops when the function returns true
 // or an error, or when ctx is done.
-func every(ctx context.Context, pause time.Duration, look func() (done bool, err error)) error {
-	for range wait.Ticks(ctx, pause) {
-		if done, err := look(); done || err != nil {
+func pollUntil(ctx context.Context, interval time.Duration, check func() (done bool, err error)) error {
+	for range wait.Ticks(ctx, interval) {
+		if done, err := check(); done || err != nil {
 			return err
 		}
 	}
 	return ctx.Err()
 }
 
-// lingering returns a context that is canceled when the duration d has passed after the cancellation of ctx. A second
+// withDelayedCancel returns a context that is canceled when the duration d has passed after the cancellation of ctx. A second
 // SIGTERM or interrupt cancels it immediately. The caller must call the returned function.
-func lingering(ctx context.Context, d time.Duration) (later context.Context, stop func()) {
+func withDelayedCancel(ctx context.Context, d time.Duration) (later context.Context, stop func()) {
 	if d <= 0 {
 		return ctx, func() {}
 	}

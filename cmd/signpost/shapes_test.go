@@ -33,7 +33,7 @@ func shapes(t *testing.T) string {
 		{"status", jsonFields(statusReport{}) + ", each as the API has it; with `--publisher` `GET /signpost/v1/publishers/PEERID`"},
 		{"find", "`{MultihashResults}`, as `GET /cid/CID`; for several CIDs also `Unknown`, those whose lookup was inconclusive; `Denied` has " + jsonFields(denied{})},
 		{"compare", jsonFields(comparison{})},
-		{"announce", "a line for each receiver: `{event, head, to}`; with `--probe` " + jsonFields(seen{})},
+		{"announce", "a line for each receiver: `{event, head, to}`; with `--probe` " + jsonFields(probeResult{})},
 		{"publish", "a line for each step, with its name in `event`"},
 		{"check", jsonFields(checkResult{})},
 		{"snapshot, restore", jsonFields(snapshotResult{}) + "; with `--list` a list of them"},

@@ -21,7 +21,7 @@ func guard(t *testing.T) {
 func TestASignalEndsTheDrain(t *testing.T) {
 	guard(t)
 	ctx, first := context.WithCancel(t.Context())
-	later, leave := lingering(ctx, time.Hour)
+	later, leave := withDelayedCancel(ctx, time.Hour)
 	defer leave()
 	first()
 	for began := time.Now(); later.Err() == nil; time.Sleep(time.Millisecond) {
@@ -36,7 +36,7 @@ func TestADrainEndsWhenItsTimeIsOver(t *testing.T) {
 	guard(t)
 	synctest.Test(t, func(t *testing.T) {
 		ctx, first := context.WithCancel(t.Context())
-		later, leave := lingering(ctx, time.Hour)
+		later, leave := withDelayedCancel(ctx, time.Hour)
 		defer leave()
 		first()
 		began := time.Now()

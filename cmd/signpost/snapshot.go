@@ -92,12 +92,12 @@ func takeSnapshot(c *cli.Context, client *admin.Client, point admin.Checkpoint, 
 	go func() {
 		pause := max(time.Duration(point.LeaseSeconds*float64(time.Second))/5, 10*time.Millisecond)
 		// A failed renewal is ignored here, because snapshot.Take checks the lease itself.
-		_ = every(ctx, pause, func() (bool, error) { _ = cfg.Held(ctx); return false, nil })
+		_ = pollUntil(ctx, pause, func() (bool, error) { _ = cfg.Held(ctx); return false, nil })
 	}()
 	defer func() {
 		stop()
 		// Release the checkpoint even if the command was interrupted.
-		end, cancel := context.WithTimeout(context.WithoutCancel(c.Context), endPatience)
+		end, cancel := context.WithTimeout(context.WithoutCancel(c.Context), releaseTimeout)
 		defer cancel()
 		if endErr := client.EndSnapshot(end, point.ID); endErr != nil && !errors.Is(endErr, admin.ErrNotFound) {
 			cfg.Logger.Warn("cannot release the indexer's checkpoint; the indexer will remove it automatically", "err", endErr)
@@ -122,8 +122,8 @@ func takeSnapshot(c *cli.Context, client *admin.Client, point admin.Checkpoint, 
 	return taken, err
 }
 
-// endPatience is the timeout for releasing a checkpoint.
-const endPatience = 30 * time.Second
+// releaseTimeout is the timeout for releasing a checkpoint.
+const releaseTimeout = 30 * time.Second
 
 // privateFiles returns the key files to include with --with-keys, as a map from name to path.
 func privateFiles(c *cli.Context, point admin.Checkpoint) (map[string]string, error) {

@@ -102,7 +102,7 @@ func runStatus(c *cli.Context) error {
 // showOrWatch calls the given function once. With --watch, it calls the function repeatedly.
 func showOrWatch(c *cli.Context, show func() error) error {
 	watch := c.Bool(flagWatch)
-	err := every(c.Context, followEvery, func() (bool, error) { return !watch, show() })
+	err := pollUntil(c.Context, watchPollInterval, func() (bool, error) { return !watch, show() })
 	if watch && c.Context.Err() != nil {
 		return nil
 	}
@@ -142,7 +142,7 @@ type statusSource struct {
 
 func openStatus(c *cli.Context) (from statusSource, err error) {
 	if c.String(flagAdmin) != "" {
-		if from.node, err = connected(c, admin.NewClient); err != nil {
+		if from.node, err = adminClient(c, admin.NewClient); err != nil {
 			return from, err
 		}
 	}
@@ -162,7 +162,7 @@ func (s statusSource) collect(c *cli.Context) (r statusReport, err error) {
 		if errors.As(err, &partial) {
 			r.Missing = partial.Missing
 		} else if err != nil {
-			return r, notAsked(c, err)
+			return r, explainLookupError(c, err)
 		}
 		r.Providers = slices.DeleteFunc(append([]find.ProviderInfo{}, infos...), func(p find.ProviderInfo) bool {
 			return s.only != "" && p.AddrInfo.ID != s.only && (p.Publisher == nil || p.Publisher.ID != s.only)
@@ -176,7 +176,7 @@ func (s statusSource) collect(c *cli.Context) (r statusReport, err error) {
 	}
 	st, err := s.node.Status(c.Context)
 	if err != nil {
-		return r, asked(c, "indexer", err)
+		return r, explainAdminError(c, "indexer", err)
 	}
 	r.Node = &st
 	if node, err := s.node.Node(c.Context); err == nil { // storetheindex does not have this route
@@ -199,7 +199,7 @@ func (s statusSource) peers(c *cli.Context) func() ([]peer.ID, error) {
 	return func() ([]peer.ID, error) {
 		infos, err := s.find.Providers(c.Context)
 		if err != nil && !errors.As(err, new(*find.PartialError)) {
-			return nil, notAsked(c, err)
+			return nil, explainLookupError(c, err)
 		}
 		return peersIn(nil, infos)
 	}
@@ -295,7 +295,7 @@ func runExplain(c *cli.Context, query string) error {
 		return misused("--%s: %v", flagFind, err)
 	}
 	if err := frontend.Identify(c.Context); err != nil {
-		return notAsked(c, err)
+		return explainLookupError(c, err)
 	}
 	r, status := adstatus.Explain(c.Context, frontend, adstatus.NewClient(frontend.String(), hc), query)
 	if c.Bool(flagJSON) || status != http.StatusBadRequest {

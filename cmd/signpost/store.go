@@ -34,7 +34,7 @@ func storeCommand() *cli.Command {
 			"doc/manual/recovery.md says how to repair a store and how to free disk space.",
 		Subcommands: []*cli.Command{
 			nodeCommand("status", "show the store's size, its garbage and its last job", "",
-				"store status", askIndexer(showing((*admin.Client).Store, storeText)), wideFlag()),
+				"store status", askIndexer(showAction((*admin.Client).Store, storeText)), wideFlag()),
 			nodeCommand("compact", "reclaim the disk space of removed content now", "",
 				"store compact\n\n"+
 					"The indexer reclaims it automatically once a fifth of the index is garbage.", storeJob(admin.JobCompact), detach),
@@ -129,7 +129,7 @@ func storeJob(kind admin.JobKind) cli.ActionFunc {
 			return err
 		}
 		if c.Bool(flagDetach) {
-			return tell(c, assigner.Done{Text: string(kind) + " started; signpost store status shows the progress"})
+			return printDone(c, assigner.Done{Text: string(kind) + " started; signpost store status shows the progress"})
 		}
 		status, err := awaitJob(c.Context, client, kind)
 		if err != nil {
@@ -158,7 +158,7 @@ func storeJob(kind admin.JobKind) cli.ActionFunc {
 
 // awaitJob polls the store's status until the job has ended.
 func awaitJob(ctx context.Context, client *admin.Client, kind admin.JobKind) (status admin.StoreStatus, err error) {
-	err = every(ctx, jobPoll, func() (bool, error) {
+	err = pollUntil(ctx, jobPoll, func() (bool, error) {
 		if status, err = client.Store(ctx); err != nil {
 			return false, err
 		}

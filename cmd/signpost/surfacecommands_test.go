@@ -128,7 +128,7 @@ func variables(pkgs []*packages.Package) map[string]bool {
 func upgradeVariables(t *testing.T) []string {
 	t.Helper()
 	var out bytes.Buffer
-	u := &follower{out: &out, words: []string{"env"}}
+	u := &follower{out: &out, restartCommand: []string{"env"}}
 	if err := u.run(t.Context(), assigner.Task{Settings: &assigner.UpgradeSettings{BackWithin: time.Minute}}, assigner.TaskStep{}); err != nil {
 		t.Fatal(err)
 	}

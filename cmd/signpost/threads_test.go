@@ -6,8 +6,8 @@ import (
 )
 
 func TestThreadsAreDoubledOnceForAllDaemonsOfAProcess(t *testing.T) {
-	processors, threads := moreThreads(), runtime.GOMAXPROCS(0)
-	if again := moreThreads(); again != processors || runtime.GOMAXPROCS(0) != threads {
+	processors, threads := doubleMaxProcs(), runtime.GOMAXPROCS(0)
+	if again := doubleMaxProcs(); again != processors || runtime.GOMAXPROCS(0) != threads {
 		t.Errorf("%d processors and %d threads, then %d and %d", processors, threads, again, runtime.GOMAXPROCS(0))
 	}
 }

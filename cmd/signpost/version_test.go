@@ -8,7 +8,7 @@ func TestWithoutAStampTheVersionIsWhatMakeWouldStamp(t *testing.T) {
 		"v0.0.0-20261220221923-0123456789ab":         "0123456789ab",
 		"v1.2.4-0.20261220221923-0123456789ab+dirty": "0123456789ab-dirty",
 	} {
-		if got := builtFrom(module); got != want {
+		if got := displayVersion(module); got != want {
 			t.Errorf("%s: %s, want %s", module, got, want)
 		}
 	}

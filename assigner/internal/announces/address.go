@@ -14,14 +14,14 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// addressEvery is the interval between checks for owners that do not know a publisher's address.
-const addressEvery = 5 * time.Second
+// addressCheckInterval is the interval between checks for owners that do not know a publisher's address.
+const addressCheckInterval = 5 * time.Second
 
 // findAddresses periodically finds owners that have fetched nothing from a publisher. It tells them to poll the
 // publisher at an address that another member knows. Without this, an owner would never learn the address of a
 // publisher that has not announced to this assigner.
 func (t *Table) findAddresses(ctx context.Context) {
-	for t.cfg.Standby.Wait(ctx) && wait.For(ctx, addressEvery) {
+	for t.cfg.Standby.Wait(ctx) && wait.For(ctx, addressCheckInterval) {
 		for id, addr := range t.cfg.Pool.Unfetched() {
 			if addr == nil || t.address(id) != nil {
 				continue

@@ -182,7 +182,7 @@ func (t *Table) Accept(ctx context.Context, an message.Announce) (err error) {
 	t.queueForPrimary(an.Publisher.ID)
 	ctx, cancel := context.WithTimeout(ctx, acceptTimeout)
 	defer cancel()
-	return t.awaitSafe(ctx, an.Publisher.ID, seq)
+	return t.awaitStored(ctx, an.Publisher.ID, seq)
 }
 
 // Hear handles an announce received from gossip. It does not wait for delivery.
@@ -201,7 +201,7 @@ func (t *Table) receive(an message.Announce) (seq uint64, err error) {
 		t.log.Debug("announce refused by the policy", "publisher", an.Publisher.ID)
 		return 0, message.ErrNotAllowed
 	}
-	seq, repeated, err := t.keep(an)
+	seq, repeated, err := t.storeAndQueue(an)
 	if err != nil {
 		return 0, err
 	}
@@ -214,8 +214,8 @@ func (t *Table) receive(an message.Announce) (seq uint64, err error) {
 	return seq, nil
 }
 
-// keep stores an announce in the table and queues it for the indexers that have the publisher.
-func (t *Table) keep(an message.Announce) (seq uint64, repeated bool, err error) {
+// storeAndQueue stores an announce in the table and queues it for the indexers that have the publisher.
+func (t *Table) storeAndQueue(an message.Announce) (seq uint64, repeated bool, err error) {
 	publisher := an.Publisher.ID
 	known := len(t.cfg.Having(publisher)) > 0
 	seq, repeated, isNew, err := t.put(an, known, time.Now())
@@ -251,15 +251,15 @@ func (t *Table) passToPrimary(ctx context.Context, an message.Announce) (respond
 		return true, nil
 	case errors.Is(err, message.ErrNotAllowed):
 		return true, message.ErrNotAllowed
-	case answered(err):
+	case isErrorResponse(err):
 		t.log.Debug("primary assigner refused an announce", "publisher", an.Publisher.ID, "err", err)
 		return true, errPassive
 	}
 	return false, nil
 }
 
-// answered reports whether err is an HTTP error response, as opposed to a transport error.
-func answered(err error) bool { return errors.As(err, new(*message.StatusError)) }
+// isErrorResponse reports whether err is an HTTP error response, as opposed to a transport error.
+func isErrorResponse(err error) bool { return errors.As(err, new(*message.StatusError)) }
 
 // URL returns the announce endpoint for an ingest URL. The ingest URL may have a path, for example if a proxy serves
 // several indexers.

@@ -92,8 +92,8 @@ func readHeader(b []byte) (s salt, err error) {
 	return s, nil
 }
 
-// next parses the record at the start of b. n is the record's total length, or 0 if it is incomplete or damaged.
-func (s salt) next(b []byte) (kind byte, payload []byte, n int) {
+// parseRecord parses the record at the start of b. n is the record's total length, or 0 if it is incomplete or damaged.
+func (s salt) parseRecord(b []byte) (kind byte, payload []byte, n int) {
 	if len(b) < recordHeader || !bytes.Equal(b[:4], s[:4]) {
 		return 0, nil, 0
 	}
@@ -110,15 +110,15 @@ func (s salt) next(b []byte) (kind byte, payload []byte, n int) {
 
 // scan calls found for each valid record in b, the contents of the file after the header. It returns the number of
 // damaged regions that are followed by a valid record, and the length of the torn tail in bytes.
-func (s salt) scan(b []byte, found func(kind byte, payload []byte)) (damaged, torn int) {
+func (s salt) scan(b []byte, visit func(kind byte, payload []byte)) (damaged, torn int) {
 	for len(b) > 0 {
-		kind, payload, n := s.next(b)
+		kind, payload, n := s.parseRecord(b)
 		if n > 0 {
 			if torn > 0 {
 				damaged++
 			}
 			torn = 0
-			found(kind, payload)
+			visit(kind, payload)
 			b = b[n:]
 			continue
 		}
@@ -151,11 +151,11 @@ func encode(an message.Announce, at time.Time) ([]byte, error) {
 	return append(b, body...), nil
 }
 
-// number sets the sequence number and flagUnassigned in a payload returned by encode.
-func number(put []byte, seq uint64, isUnassigned bool) {
-	binary.BigEndian.PutUint64(put, seq)
+// setSequence sets the sequence number and flagUnassigned in a payload returned by encode.
+func setSequence(payload []byte, seq uint64, isUnassigned bool) {
+	binary.BigEndian.PutUint64(payload, seq)
 	if isUnassigned {
-		put[16] |= flagUnassigned
+		payload[16] |= flagUnassigned
 	}
 }
 

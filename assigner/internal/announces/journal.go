@@ -21,7 +21,7 @@ const (
 	journalBytes = 64 << 20
 	// The idle constant is the maximum delay before the journal writes a record that no sender is waiting for. It is
 	// also the retry interval after a failed write.
-	idle = time.Second
+	flushInterval = time.Second
 
 	journalFile = "announces.journal"
 )
@@ -127,7 +127,7 @@ func (t *Table) loadRecords(s salt, b []byte) {
 		if kind == recordDone {
 			publisher, seq, ok := decodeDone(payload)
 			if e := t.by[publisher]; e != nil && e.seq <= seq {
-				e.part.remove(e)
+				e.partition.remove(e)
 				delete(t.by, publisher)
 			} else if !ok {
 				bad++
@@ -142,10 +142,10 @@ func (t *Table) loadRecords(s salt, b []byte) {
 		e.since = e.at
 		if old := t.by[e.Publisher.ID]; old != nil {
 			e.since = old.since
-			old.part.remove(old)
+			old.partition.remove(old)
 		}
 		t.by[e.Publisher.ID], t.seq = e, max(t.seq, e.seq)
-		t.partFor(!isUnassigned).add(e)
+		t.partitionFor(!isUnassigned).add(e)
 	})
 	if damaged+bad > 0 {
 		t.cfg.Metrics.damaged.Add(float64(damaged + bad))
@@ -168,7 +168,7 @@ func (t *Table) loadRecords(s salt, b []byte) {
 // write queues an announce to be written to the journal, if the table has a journal. The caller holds mu.
 func (t *Table) write(e *entry) {
 	if t.journal != nil {
-		number(e.record, e.seq, e.part == &t.unassigned)
+		setSequence(e.record, e.seq, e.partition == &t.unassigned)
 		t.addRecord(recordPut, e.record)
 		wait.Wake(t.journal.wake)
 	}
@@ -192,7 +192,7 @@ func (t *Table) addRecord(kind byte, payload []byte) {
 // undelivered returns the payloads of the announces that no owner has accepted, oldest first. The caller holds mu.
 func (t *Table) undelivered() [][]byte {
 	var records [][]byte
-	for _, p := range []*part{&t.unassigned, &t.waiting} {
+	for _, p := range []*partition{&t.unassigned, &t.waiting} {
 		for el := p.list.Front(); el != nil; el = el.Next() {
 			records = append(records, el.Value.(*entry).record)
 		}
@@ -210,15 +210,15 @@ func (t *Table) Close() {
 	<-t.journal.done
 }
 
-// gatherFor is the pause after each fsync of the journal. Under heavy load, the pause batches records into fewer syncs,
+// batchDelay is the pause after each fsync of the journal. Under heavy load, the pause batches records into fewer syncs,
 // which saves CPU time.
-const gatherFor = 2 * time.Millisecond
+const batchDelay = 2 * time.Millisecond
 
 // runJournal writes records until Close is called. Announces that arrive during one sync are batched into the next.
 func (t *Table) runJournal() {
 	j := t.journal
 	defer close(j.done)
-	tick := time.Tick(idle)
+	tick := time.Tick(flushInterval)
 	for {
 		wake := j.wake
 		if j.failed {
@@ -234,7 +234,7 @@ func (t *Table) runJournal() {
 		case <-wake:
 		}
 		t.sync()
-		time.Sleep(gatherFor)
+		time.Sleep(batchDelay)
 	}
 }
 

@@ -139,10 +139,10 @@ func TestJournalOfFormat1IsReadWhole(t *testing.T) {
 	}
 	e := c.by[announcetest.Publisher(2)]
 	an := announcetest.Of(e.Publisher.ID, "head 2")
-	if e.Key() != an.Key() || e.Direct || e.part != &c.unassigned || !e.at.Equal(time.Unix(1_766_000_003, 0)) {
+	if e.Key() != an.Key() || e.Direct || e.partition != &c.unassigned || !e.at.Equal(time.Unix(1_766_000_003, 0)) {
 		t.Errorf("publisher 2 announced %+v", e)
 	}
-	if e := c.by[announcetest.Publisher(3)]; !e.Direct || e.part != &c.waiting {
+	if e := c.by[announcetest.Publisher(3)]; !e.Direct || e.partition != &c.waiting {
 		t.Errorf("publisher 3 announced %+v", e)
 	}
 }
@@ -206,7 +206,7 @@ func TestHostileRecordsAreSkipped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	number(good, 3, false)
+	setSequence(good, 3, false)
 	file := s.appendHeader(nil)
 	for _, payload := range [][]byte{nil, good[:10], good[:30], append(slices.Clone(good[:17]), 0xff), bytes.Repeat([]byte{7}, 5000)} {
 		file = s.appendRecord(file, recordPut, payload)

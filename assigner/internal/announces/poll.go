@@ -19,10 +19,10 @@ const (
 	pollSpread = 40 * time.Second
 	// pollCheckInterval is the interval at which pollOwned checks whether it can start.
 	pollCheckInterval = 250 * time.Millisecond
-	// stuckEvery is the interval between the rounds in which pollStuck retries failed fetches. stuckPause is the
+	// stuckRetryInterval is the interval between the rounds in which pollStuck retries failed fetches. stuckPause is the
 	// interval between the requests of a round.
-	stuckEvery = 20 * time.Second
-	stuckPause = time.Second
+	stuckRetryInterval = 20 * time.Second
+	stuckPause         = time.Second
 )
 
 // pollOwned tells an indexer to poll the publishers that it owns. This makes up for announces that were missed while no
@@ -46,7 +46,7 @@ func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
 // pollStuck periodically tells an indexer to poll the publishers whose last fetch failed. Otherwise a storetheindex
 // indexer would wait for the publisher's next announce, and keep using the publisher's old address.
 func (t *Table) pollStuck(ctx context.Context, ix Indexer) {
-	for wait.For(ctx, stuckEvery) {
+	for wait.For(ctx, stuckRetryInterval) {
 		for _, publisher := range ix.Stuck() {
 			if !t.cfg.Standby.Wait(ctx) || !wait.For(ctx, stuckPause) {
 				return

@@ -19,14 +19,14 @@ import (
 const (
 	// workers is the number of concurrent deliveries to one receiver.
 	workers = 8
-	// retry and maxRetry are the initial and the maximum backoff after an error response.
-	retry    = time.Second
-	maxRetry = 5 * time.Minute
-	// pause is how long a worker waits after the receiver failed to respond.
-	pause = time.Second
-	// outsideTries is the maximum number of attempts to deliver an announce to a receiver outside the pool, if the
+	// minBackoff and maxRetry are the initial and the maximum backoff after an error response.
+	minBackoff = time.Second
+	maxBackoff = 5 * time.Minute
+	// noResponseDelay is how long a worker waits after the receiver failed to respond.
+	noResponseDelay = time.Second
+	// maxOutsideAttempts is the maximum number of attempts to deliver an announce to a receiver outside the pool, if the
 	// receiver keeps responding with a temporary error.
-	outsideTries = 12
+	maxOutsideAttempts = 12
 )
 
 // queue is the delivery queue of one receiver. It holds the publishers whose newest announce that receiver has not
@@ -121,7 +121,7 @@ func (t *Table) send(ix Indexer, publisher peer.ID, isNew bool) {
 	if e == nil {
 		return
 	}
-	if e.part == &t.unassigned && t.makeRoom(&t.waiting, nil, e.size, time.Now()) {
+	if e.partition == &t.unassigned && t.makeRoom(&t.waiting, nil, e.size, time.Now()) {
 		t.waiting.add(e)
 	}
 	t.queueOf(ix).add(publisher, isNew)
@@ -196,7 +196,7 @@ func (q *queue) next() (it *item, an message.Announce, seq uint64) {
 		it, q.ready = q.ready[0], q.ready[1:]
 		e := q.t.by[it.publisher]
 		it.poll = it.poll && e == nil
-		it.sending = it.poll || e != nil && (e.Direct || !q.gossip) && (q != q.t.primary || e.part != &q.t.delivered)
+		it.sending = it.poll || e != nil && (e.Direct || !q.gossip) && (q != q.t.primary || e.partition != &q.t.delivered)
 		switch {
 		case it.poll:
 			return it, message.Announce{Publisher: peer.AddrInfo{ID: it.publisher, Addrs: []multiaddr.Multiaddr{it.addr}}}, 0
@@ -234,7 +234,7 @@ func (q *queue) work(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		if !q.finish(it, seq, owner, err) && !wait.For(ctx, pause) {
+		if !q.finish(it, seq, owner, err) && !wait.For(ctx, noResponseDelay) {
 			return
 		}
 	}
@@ -250,7 +250,7 @@ func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bo
 	}
 	gone := errors.Is(err, pool.ErrNotHere)
 	// An error from gossip is about the announce, and does not mean that the receiver is down.
-	responds = err == nil || gone || answered(err) || q.gossip
+	responds = err == nil || gone || isErrorResponse(err) || q.gossip
 	switch {
 	case gone, it.poll:
 	case err == nil:
@@ -279,13 +279,13 @@ func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bo
 		q.push(it)
 	case err == nil || gone:
 		delete(q.items, it.publisher)
-	case q.outside && (it.refusals+1 == outsideTries || errors.Is(err, message.ErrNotAllowed) || errors.Is(err, message.ErrMalformed)):
+	case q.outside && (it.refusals+1 == maxOutsideAttempts || errors.Is(err, message.ErrNotAllowed) || errors.Is(err, message.ErrMalformed)):
 		q.results.WithLabelValues("dropped").Inc()
 		delete(q.items, it.publisher)
 	default:
 		it.refusals++
 		it.sending = false
-		it.retry = time.AfterFunc(wait.Backoff(it.refusals, retry, maxRetry), func() {
+		it.retry = time.AfterFunc(wait.Backoff(it.refusals, minBackoff, maxBackoff), func() {
 			q.t.mu.Lock()
 			defer q.t.mu.Unlock()
 			if it.retry != nil {

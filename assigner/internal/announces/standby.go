@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// checkEvery is the interval between health checks of the primary, and also their timeout.
-	checkEvery = time.Second
+	// checkInterval is the interval between health checks of the primary, and also their timeout.
+	checkInterval = time.Second
 	// checksNeeded is the number of consecutive failed health checks that make a standby active. The same number of
 	// consecutive successful checks make it passive again.
 	checksNeeded = 3
@@ -83,14 +83,14 @@ func (s *Standby) Wait(ctx context.Context) bool {
 func (s *Standby) run(ctx context.Context) {
 	log := s.cfg.Logger.With("primary", redacted(s.cfg.Primary))
 	log.Info("assigner is on standby: it takes over if the primary stops responding")
-	for range wait.Ticks(ctx, checkEvery) {
-		one, cancel := context.WithTimeout(ctx, checkEvery)
+	for range wait.Ticks(ctx, checkInterval) {
+		one, cancel := context.WithTimeout(ctx, checkInterval)
 		err := s.cfg.Healthy(one, s.cfg.Primary)
 		cancel()
 		if ctx.Err() != nil {
 			return
 		}
-		if s.checked(err == nil || strings.Contains(err.Error(), Leaving)) {
+		if s.recordCheck(err == nil || strings.Contains(err.Error(), Leaving)) {
 			// A primary that reports it is shutting down is considered healthy, because it stays active until it exits.
 			if s.Active() {
 				s.cfg.Metrics.passive.Set(0)
@@ -103,12 +103,12 @@ func (s *Standby) run(ctx context.Context) {
 	}
 }
 
-// checked records the result of a health check, and reports whether the state changed.
-func (s *Standby) checked(answered bool) (changed bool) {
+// recordCheck records the result of a health check, and reports whether the state changed.
+func (s *Standby) recordCheck(healthy bool) (changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.streak++
-	if answered != s.active {
+	if healthy != s.active {
 		s.streak = 0
 	}
 	if s.streak < checksNeeded {

@@ -18,7 +18,7 @@ func TestStandbyTakesOverAndYields(t *testing.T) {
 		s := NewStandby(StandbyConfig{Changed: func() {}, Metrics: NewMetrics(nil)})
 		var got strings.Builder
 		for _, check := range tc.checks {
-			s.checked(check == '+')
+			s.recordCheck(check == '+')
 			if s.Active() {
 				got.WriteByte('A')
 			} else {

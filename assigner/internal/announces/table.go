@@ -52,9 +52,9 @@ type Table struct {
 	queues map[Indexer]*queue
 	// Undelivered announces are split between two partitions, so that a flood of forged announces cannot displace the
 	// announces of assigned publishers.
-	unassigned part // undelivered announces from unassigned publishers
-	waiting    part // undelivered announces from assigned publishers
-	delivered  part // announces that an owner has accepted
+	unassigned partition // undelivered announces from unassigned publishers
+	waiting    partition // undelivered announces from assigned publishers
+	delivered  partition // announces that an owner has accepted
 
 	records []byte        // write buffer of the journal
 	onDisk  uint64        // all announces up to this sequence number are durable
@@ -64,38 +64,38 @@ type Table struct {
 // entry is the newest announce of a publisher.
 type entry struct {
 	message.Announce
-	seq     uint64 // sequence number, counted across all publishers
-	at      time.Time
-	since   time.Time // arrival time of the publisher's oldest undelivered announce
-	record  []byte    // journal payload; nil without a journal, or once an owner has accepted the announce
-	size    int       // size of the journal record in bytes
-	part    *part
-	element *list.Element
+	seq       uint64 // sequence number, counted across all publishers
+	at        time.Time
+	since     time.Time // arrival time of the publisher's oldest undelivered announce
+	record    []byte    // journal payload; nil without a journal, or once an owner has accepted the announce
+	size      int       // size of the journal record in bytes
+	partition *partition
+	element   *list.Element
 	// deliveredSeq is the sequence number of the publisher's newest announce that an owner has accepted since startup,
 	// or 0. The changed channel is closed when an owner accepts an announce. That channel is nil if no goroutine is
 	// waiting.
 	deliveredSeq uint64
-	changed      chan struct{}
+	accepted     chan struct{}
 }
 
 // The part type is a partition of the announce table. Each partition has its own size limit.
-type part struct {
-	most, bytes int
-	list        list.List // of *entry, the oldest first
+type partition struct {
+	maxBytes, bytes int
+	list            list.List // of *entry, the oldest first
 }
 
-func (p *part) add(e *entry) {
-	if e.part != nil {
-		e.part.remove(e)
+func (p *partition) add(e *entry) {
+	if e.partition != nil {
+		e.partition.remove(e)
 	}
-	e.part, e.element = p, p.list.PushBack(e)
+	e.partition, e.element = p, p.list.PushBack(e)
 	p.bytes += e.size
 }
 
-func (p *part) remove(e *entry) {
+func (p *partition) remove(e *entry) {
 	p.list.Remove(e.element)
 	p.bytes -= e.size
-	e.part = nil
+	e.partition = nil
 }
 
 // Open returns a table that contains the announces from the journal. The caller must call Close.
@@ -104,7 +104,7 @@ func Open(cfg Config) (*Table, error) {
 	t := &Table{
 		cfg: cfg, log: cfg.Logger, probes: make(chan struct{}, maxProbes), seen: message.NewSeen(seenAnnounces),
 		by: make(map[peer.ID]*entry), queues: make(map[Indexer]*queue),
-		unassigned: part{most: room / 3}, waiting: part{most: room - room/3}, delivered: part{most: deliveredBytes},
+		unassigned: partition{maxBytes: room / 3}, waiting: partition{maxBytes: room - room/3}, delivered: partition{maxBytes: deliveredBytes},
 	}
 	t.openQueues()
 	if cfg.Journal.Dir == "" {
@@ -123,7 +123,7 @@ func Open(cfg Config) (*Table, error) {
 // put stores an announce in place of the publisher's previous announce, and returns its sequence number. The second
 // result is true if the announce was seen before. The third result (isNew) is true if the announce must be delivered,
 // which can also apply to a repeated announce. If there is no room, put returns [ErrNoRoom] or [ErrJournalFull].
-func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64, repeated, isNew bool, err error) {
+func (t *Table) put(an message.Announce, assigned bool, now time.Time) (seq uint64, repeated, isNew bool, err error) {
 	an, size := trim(an)
 	var record []byte
 	if t.journal != nil {
@@ -137,10 +137,10 @@ func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64,
 	defer t.mu.Unlock()
 	e := t.by[an.Publisher.ID]
 	repeated = !t.seen.Add(key)
-	if repeated && e != nil && !t.resends(e, an, now) {
+	if repeated && e != nil && !t.shouldResend(e, an, now) {
 		return e.seq, true, false, nil
 	}
-	p := t.partFor(known)
+	p := t.partitionFor(assigned)
 	if !t.makeRoom(p, e, size, now) {
 		t.seen.Forget(key)
 		if t.journal != nil {
@@ -148,14 +148,14 @@ func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64,
 		}
 		return 0, false, false, ErrNoRoom
 	}
-	if e == nil || e.part == nil { // makeRoom may have evicted e
+	if e == nil || e.partition == nil { // makeRoom may have evicted e
 		e = &entry{since: now}
 		t.by[an.Publisher.ID] = e
 	} else {
-		if e.part == &t.delivered {
+		if e.partition == &t.delivered {
 			e.since = now
 		}
-		e.part.remove(e)
+		e.partition.remove(e)
 	}
 	t.seq++
 	e.Announce, e.seq, e.at, e.record, e.size = an, t.seq, now, record, size
@@ -164,20 +164,20 @@ func (t *Table) put(an message.Announce, known bool, now time.Time) (seq uint64,
 	return e.seq, repeated, true, nil
 }
 
-// resends reports whether a repeated announce should replace the stored announce e, and be sent to the indexers again.
-func (t *Table) resends(e *entry, an message.Announce, now time.Time) bool {
+// shouldResend reports whether a repeated announce should replace the stored announce e, and be sent to the indexers again.
+func (t *Table) shouldResend(e *entry, an message.Announce, now time.Time) bool {
 	if an.Head == e.Head && an.Key() != e.Key() {
 		return true // the publisher has moved back to an earlier address
 	}
 	// Deliver a repeated announce again, because the publisher may have fixed a problem that kept the owner from
 	// fetching. An early repeat over gossip is only an echo of the same announce.
-	return e.part == &t.delivered && (an.Direct || now.Sub(e.at) >= gossipEcho)
+	return e.partition == &t.delivered && (an.Direct || now.Sub(e.at) >= gossipEcho)
 }
 
-// partFor returns the partition for an undelivered announce. The argument is true if the publisher is assigned to an
+// partitionFor returns the partition for an undelivered announce. The argument is true if the publisher is assigned to an
 // indexer.
-func (t *Table) partFor(known bool) *part {
-	if known {
+func (t *Table) partitionFor(assigned bool) *partition {
+	if assigned {
 		return &t.waiting
 	}
 	return &t.unassigned
@@ -186,13 +186,13 @@ func (t *Table) partFor(known bool) *part {
 // makeRoom evicts the oldest announces from partition p until a new entry of the given size fits. e is the entry that
 // the new entry replaces; it may be nil or in another partition. makeRoom returns false if too few announces are old
 // enough to evict. The caller holds mu.
-func (t *Table) makeRoom(p *part, e *entry, size int, now time.Time) bool {
+func (t *Table) makeRoom(p *partition, e *entry, size int, now time.Time) bool {
 	for {
 		more := size
-		if e != nil && e.part == p {
+		if e != nil && e.partition == p {
 			more -= e.size
 		}
-		if more <= 0 || p.bytes+more <= p.most {
+		if more <= 0 || p.bytes+more <= p.maxBytes {
 			return true
 		}
 		front := p.list.Front()
@@ -216,12 +216,12 @@ func (t *Table) keepFor() time.Duration {
 
 // drop removes an announce from the table. The caller holds mu.
 func (t *Table) drop(e *entry) {
-	if e.part != &t.delivered {
+	if e.partition != &t.delivered {
 		t.cfg.Metrics.expired.Inc()
 		t.log.Debug("announce dropped before an owner accepted it", "publisher", e.Publisher.ID, "head", e.Head)
 		t.writeDone(e)
 	}
-	e.part.remove(e)
+	e.partition.remove(e)
 	delete(t.by, e.Publisher.ID)
 }
 
@@ -236,11 +236,11 @@ func (t *Table) setDelivered(publisher peer.ID, seq uint64) {
 		e.deliveredSeq = seq
 		e.since = e.at // any announce that is still undelivered is newer, so restart the wait time
 	}
-	if e.changed != nil {
-		close(e.changed)
-		e.changed = nil
+	if e.accepted != nil {
+		close(e.accepted)
+		e.accepted = nil
 	}
-	if e.seq == seq && e.part != &t.delivered {
+	if e.seq == seq && e.partition != &t.delivered {
 		t.cfg.Metrics.deliverySeconds.Observe(time.Since(e.at).Seconds())
 		t.writeDone(e)
 		t.makeRoom(&t.delivered, nil, e.size, time.Time{})
@@ -249,9 +249,9 @@ func (t *Table) setDelivered(publisher peer.ID, seq uint64) {
 	}
 }
 
-// awaitSafe waits until an owner or the journal has stored the publisher's announce with sequence number seq, or a
+// awaitStored waits until an owner or the journal has stored the publisher's announce with sequence number seq, or a
 // newer one. It returns [ErrNotTaken] if ctx is done first.
-func (t *Table) awaitSafe(ctx context.Context, publisher peer.ID, seq uint64) error {
+func (t *Table) awaitStored(ctx context.Context, publisher peer.ID, seq uint64) error {
 	for {
 		t.mu.Lock()
 		e := t.by[publisher]
@@ -259,10 +259,10 @@ func (t *Table) awaitSafe(ctx context.Context, publisher peer.ID, seq uint64) er
 			t.mu.Unlock()
 			return nil
 		}
-		if e.changed == nil {
-			e.changed = make(chan struct{})
+		if e.accepted == nil {
+			e.accepted = make(chan struct{})
 		}
-		delivered, synced := e.changed, t.synced
+		delivered, synced := e.accepted, t.synced
 		t.mu.Unlock()
 		select {
 		case <-ctx.Done():
@@ -296,7 +296,7 @@ func (t *Table) Backlog(now time.Time, minWait time.Duration) Backlog {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, p := range []*part{&t.unassigned, &t.waiting} {
+	for _, p := range []*partition{&t.unassigned, &t.waiting} {
 		for element := p.list.Front(); element != nil; element = element.Next() {
 			e := element.Value.(*entry)
 			waited := now.Sub(e.since)

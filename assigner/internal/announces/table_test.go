@@ -189,7 +189,7 @@ func TestFloodOfStrangersKeepsNobodyOut(t *testing.T) {
 func TestTakenAnnouncesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTableCase(t, JournalConfig{})
-		c.Table.delivered.most = 500
+		c.Table.delivered.maxBytes = 500
 		defer c.run()()
 		for i := range 10 {
 			c.mustHear(i, "h")
@@ -257,7 +257,7 @@ func TestWhatAnIndexerRefusesIsTriedAgain(t *testing.T) {
 		c.pool.set(&message.StatusError{Code: http.StatusInternalServerError})
 		c.mustHear(1, "1")
 		c.pool.expect(t, 1)
-		time.Sleep(2 * retry)
+		time.Sleep(2 * minBackoff)
 		c.pool.expect(t, 2)
 		time.Sleep(24 * time.Hour)
 		if n, _ := c.pool.sent(); n < 24*10 || n > 24*12+10 {
@@ -283,7 +283,7 @@ func TestReceiverThatDoesNotAnswerIsLeftAloneForAWhile(t *testing.T) {
 		time.Sleep(time.Minute - time.Millisecond)
 		c.pool.expect(t, 60*workers)
 		c.pool.set(nil)
-		time.Sleep(pause)
+		time.Sleep(noResponseDelay)
 		if _, got := c.pool.sent(); len(got) != 10 {
 			t.Errorf("it got %q", got)
 		}
@@ -291,7 +291,7 @@ func TestReceiverThatDoesNotAnswerIsLeftAloneForAWhile(t *testing.T) {
 }
 
 func TestReceiverOutsideThePoolMayRefuse(t *testing.T) {
-	for code, tries := range map[int]int{http.StatusForbidden: 1, http.StatusBadRequest: 1, http.StatusInternalServerError: outsideTries} {
+	for code, tries := range map[int]int{http.StatusForbidden: 1, http.StatusBadRequest: 1, http.StatusInternalServerError: maxOutsideAttempts} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newTableCase(t, JournalConfig{})
 			defer c.run()()

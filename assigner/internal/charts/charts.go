@@ -17,7 +17,7 @@ import (
 const (
 	// The constant named most is the maximum number of points in a chart. Each point initially covers one minute.
 	// Whenever the chart is full, that interval doubles, until the chart spans a day.
-	most        = 90
+	maxPoints   = 90
 	sampleEvery = time.Minute
 	day         = 24 * time.Hour
 	writeEvery  = 15 // number of samples between writes of the file
@@ -52,9 +52,9 @@ func Open(intentsFile string, log *slog.Logger) *Day {
 		var kept saved
 		if err := durable.ReadJSON(d.file, &kept); err != nil {
 			log.Warn("cannot read the charts of the pool page; starting with empty charts", "file", d.file, "err", err)
-		} else if kept.Every >= sampleEvery && kept.Count <= most && time.Until(kept.Next) <= kept.Every {
+		} else if kept.Every >= sampleEvery && kept.Count <= maxPoints && time.Until(kept.Next) <= kept.Every {
 			d.saved = kept
-			d.reach(time.Now())
+			d.extendTo(time.Now())
 		}
 	}
 	return d
@@ -81,7 +81,7 @@ func (d *Day) Run(ctx context.Context, samples func() map[string]float64) error 
 func (d *Day) Add(now time.Time, samples map[string]float64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.reach(now)
+	d.extendTo(now)
 	charts := make(map[string][]float32, len(samples))
 	for name, value := range samples {
 		c := d.Charts[name]
@@ -96,23 +96,23 @@ func (d *Day) Add(now time.Time, samples map[string]float64) {
 	d.Charts = charts
 }
 
-// reach extends the charts with empty points until the newest point covers the given time.
-func (d *Day) reach(now time.Time) {
+// extendTo extends the charts with empty points until the newest point covers the given time.
+func (d *Day) extendTo(now time.Time) {
 	if now.Sub(d.Next) > day {
 		d.saved = saved{Every: sampleEvery, Next: now.Truncate(sampleEvery)}
 	}
 	for ; !now.Before(d.Next); d.Next = d.Next.Add(d.Every) {
-		double := d.Count == most && most*d.Every < day
+		double := d.Count == maxPoints && maxPoints*d.Every < day
 		if double {
-			d.Every, d.Count = 2*d.Every, most/2
+			d.Every, d.Count = 2*d.Every, maxPoints/2
 		}
-		d.Count = min(d.Count+1, most)
+		d.Count = min(d.Count+1, maxPoints)
 		for name, c := range d.Charts {
 			if double {
 				c = halved(c)
 			}
 			c = append(c, -1)
-			d.Charts[name] = c[max(len(c)-most, 0):]
+			d.Charts[name] = c[max(len(c)-maxPoints, 0):]
 		}
 	}
 }

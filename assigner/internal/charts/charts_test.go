@@ -86,7 +86,7 @@ func TestAChartFitsItsData(t *testing.T) {
 		t.Errorf("after 100 minutes: %v, %v", c.Over, got)
 	}
 	add(3*24*60, func(minute int) float64 { return float64(minute % 16) })
-	if c, got := d.Of("a"), known(d, "a"); c.Over != day || len(got) != most || got[1] != 15 {
+	if c, got := d.Of("a"), known(d, "a"); c.Over != day || len(got) != maxPoints || got[1] != 15 {
 		t.Errorf("after days: %v, %v", c.Over, got)
 	}
 	if got := known(d, "nan"); len(got) != 0 {

@@ -77,14 +77,14 @@ func Open(path, statesPath string, dropped prometheus.Counter, log *slog.Logger)
 			l.seq = max(l.seq, kept[n-1].Seq)
 		}
 		if f.states {
-			l.states = last(slices.DeleteFunc(kept, func(e Event) bool { return e.State == "" }), maxStates)
+			l.states = lastEvents(slices.DeleteFunc(kept, func(e Event) bool { return e.State == "" }), maxStates)
 		}
 	}
 	return l, nil
 }
 
-// last returns the last elements of list, up to the given number.
-func last(list []Event, most int) []Event { return list[max(0, len(list)-most):] }
+// lastEvents returns the last elements of list, up to the given number.
+func lastEvents(list []Event, limit int) []Event { return list[max(0, len(list)-limit):] }
 
 // Run writes queued events to the files. When ctx is canceled, it flushes the queue and returns.
 func (l *Log) Run(ctx context.Context) error {
@@ -119,8 +119,8 @@ func (l *Log) write(e Event) {
 	}
 }
 
-// logged returns the log level and attributes for the event.
-func (e Event) logged() (level slog.Level, attrs []slog.Attr) {
+// logFields returns the log level and attributes for the event.
+func (e Event) logFields() (level slog.Level, attrs []slog.Attr) {
 	if e.Error != "" {
 		level = slog.LevelWarn
 	}
@@ -133,8 +133,8 @@ func (e Event) logged() (level slog.Level, attrs []slog.Attr) {
 // Add stores an event and logs it. Repeated failures of the same step are logged at debug level. Add sets the event's
 // Seq, and also its Time if Time is zero.
 func (l *Log) Add(e Event) {
-	level, attrs := e.logged()
-	if l.failing.repeats(e) {
+	level, attrs := e.logFields()
+	if l.failing.isRepeatedFailure(e) {
 		level = slog.LevelDebug
 	}
 	l.log.LogAttrs(context.Background(), level, e.Kind, attrs...)
@@ -145,9 +145,9 @@ func (l *Log) Add(e Event) {
 	if e.Time.IsZero() {
 		e.Time = time.Now()
 	}
-	l.events = last(append(l.events, e), maxEvents)
+	l.events = lastEvents(append(l.events, e), maxEvents)
 	if e.State != "" {
-		l.states = last(append(l.states, e), maxStates)
+		l.states = lastEvents(append(l.states, e), maxStates)
 	}
 	if len(l.files) == 0 {
 		return
@@ -180,7 +180,7 @@ func (l *Log) Find(q Query) (found []Event, newest uint64) {
 	if q.Since > l.seq {
 		q.Since = 0
 	}
-	all, at := l.events, "" // "at" tracks the admin URL that q.Indexer had at the time of each event
+	all, adminURL := l.events, "" // "at" tracks the admin URL that q.Indexer had at the time of each event
 	if q.States {
 		all = l.states
 	}
@@ -190,11 +190,11 @@ func (l *Log) Find(q Query) (found []Event, newest uint64) {
 		}
 		about := q.Indexer == "" || q.Indexer == e.Indexer || !q.States && q.Indexer == e.From
 		if about {
-			at = e.Admin
-		} else if q.States && e.Admin == at {
+			adminURL = e.Admin
+		} else if q.States && e.Admin == adminURL {
 			about = e.Indexer == ""
 			if !about { // another indexer had this URL earlier, so stop matching by URL
-				at = ""
+				adminURL = ""
 			}
 		}
 		if about && (q.States || q.Publisher == "" || q.Publisher == e.Publisher) {

@@ -20,8 +20,8 @@ type step struct {
 	publisher, indexer peer.ID
 }
 
-// repeats records the event e, and reports whether it is a repeated failure of the same step.
-func (f *failingSteps) repeats(e Event) bool {
+// isRepeatedFailure records the event e, and reports whether it is a repeated failure of the same step.
+func (f *failingSteps) isRepeatedFailure(e Event) bool {
 	if e.Publisher == "" || e.Indexer == "" {
 		return false
 	}

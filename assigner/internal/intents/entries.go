@@ -32,10 +32,10 @@ const (
 // "remove". A member therefore stays in the pool if one assigner added it while the other assigner removed it.
 var kinds = []string{"remove", "add", "drain", "replication", "pin", "name", "policy", "except", "rebalance", "exempt", "proposal"}
 
-// underDeny is a suffix that marks an "except" entry as made under "policy deny", where it allows a publisher. Under
+// allowedSuffix is a suffix that marks an "except" entry as made under "policy deny", where it allows a publisher. Under
 // the opposite policy, an exception denies the publisher. Each exception therefore applies only under the policy for
 // which it was made, so that a concurrent change of the policy cannot invert its meaning.
-const underDeny = " (allowed)"
+const allowedSuffix = " (allowed)"
 
 // values returns the operator settings as the key-value pairs that assigners replicate.
 func (in Requests) values() map[string]string {
@@ -50,7 +50,7 @@ func (in Requests) values() map[string]string {
 		case "except":
 			values[line] = line
 			if in.Policy.Deny {
-				values[line] += underDeny
+				values[line] += allowedSuffix
 			}
 		default:
 			values[words[0]+" "+words[1]] = line
@@ -94,11 +94,11 @@ func (s *Store) requestsOf(entries poolstate.Set, trusted []admin.PoolLine) Requ
 			}
 			switch kind {
 			case "add":
-				if l, ok := s.addedLine(rest, e.Proof, trusted); ok && addKey(l) == key {
+				if l, ok := s.parseAddedMember(rest, e.Proof, trusted); ok && addKey(l) == key {
 					_ = in.Add(l)
 				}
 			case "except":
-				if id, allowed := strings.CutSuffix(rest, underDeny); allowed == in.Policy.Deny {
+				if id, allowed := strings.CutSuffix(rest, allowedSuffix); allowed == in.Policy.Deny {
 					_ = in.read(kind, id)
 				}
 			default:
@@ -113,9 +113,9 @@ func (s *Store) requestsOf(entries poolstate.Set, trusted []admin.PoolLine) Requ
 	return in
 }
 
-// addedLine parses the pool line of an added member. It clears the line's token file, unless the line is in the trusted
+// parseAddedMember parses the pool line of an added member. It clears the line's token file, unless the line is in the trusted
 // list or the proof is a valid MAC of the line.
-func (s *Store) addedLine(text, proof string, trusted []admin.PoolLine) (admin.PoolLine, bool) {
+func (s *Store) parseAddedMember(text, proof string, trusted []admin.PoolLine) (admin.PoolLine, bool) {
 	l, err := admin.ParsePoolLine(text)
 	if err != nil || s.cfg.CheckMember != nil && s.cfg.CheckMember(l) != nil {
 		return l, false

@@ -148,7 +148,7 @@ func (in Requests) Removes(adminURL string, id peer.ID) bool {
 
 // The about interface is implemented by the operator settings that concern one indexer or publisher. Its method returns
 // that peer's ID. Each list in Intents has at most one element per peer ID.
-type about interface{ about() peer.ID }
+type peerSetting interface{ about() peer.ID }
 
 func (d Drain) about() peer.ID     { return d.Indexer }
 func (e Exemption) about() peer.ID { return e.Indexer }
@@ -156,11 +156,11 @@ func (c Copies) about() peer.ID    { return c.Publisher }
 func (p Pin) about() peer.ID       { return p.Publisher }
 func (n Name) about() peer.ID      { return n.Publisher }
 
-func search[T about](list []T, id peer.ID) (int, bool) {
+func search[T peerSetting](list []T, id peer.ID) (int, bool) {
 	return slices.BinarySearchFunc(list, id, func(t T, id peer.ID) int { return cmp.Compare(t.about(), id) })
 }
 
-func find[T about](list []T, id peer.ID) *T {
+func find[T peerSetting](list []T, id peer.ID) *T {
 	if i, ok := search(list, id); ok {
 		return &list[i]
 	}
@@ -219,12 +219,12 @@ func (in *Requests) Add(l admin.PoolLine) error {
 }
 
 // Unadd deletes the entries of Added for which the predicate returns true.
-func (in *Requests) Unadd(so func(admin.PoolLine) bool) { in.Added = without(in.Added, so) }
+func (in *Requests) Unadd(matches func(admin.PoolLine) bool) { in.Added = without(in.Added, matches) }
 
 // Remove removes a member: it deletes the member's entry in Added, its drain and its exemption. The last parameter must
 // be true if the pool file or a DNS name also lists the member. Remove then appends r to Removed, so that the assigner
 // ignores that listing.
-func (in *Requests) Remove(r Removal, elsewhere bool) error {
+func (in *Requests) Remove(r Removal, listedElsewhere bool) error {
 	if r.Admin == "" && r.Indexer == "" {
 		return fmt.Errorf("%w: name the indexer by its admin URL or its peer ID", admin.ErrBadRequest)
 	}
@@ -233,7 +233,7 @@ func (in *Requests) Remove(r Removal, elsewhere bool) error {
 		drop(&in.Drains, r.Indexer)
 		drop(&in.Exempt, r.Indexer)
 	}
-	if !elsewhere || in.Removes(r.Admin, r.Indexer) {
+	if !listedElsewhere || in.Removes(r.Admin, r.Indexer) {
 		return nil
 	}
 	if len(in.Removed) >= maxRequests {
@@ -374,7 +374,7 @@ var errFull = fmt.Errorf("%w: the limit of %d intents of this kind is reached: r
 
 // put inserts t into the sorted list, overwriting any element with the same peer ID. It modifies a copy of the list,
 // and stores the copy in *list.
-func put[T about](list *[]T, t T) error {
+func put[T peerSetting](list *[]T, t T) error {
 	i, found := search(*list, t.about())
 	if !found && len(*list) >= maxRequests {
 		return errFull
@@ -390,7 +390,7 @@ func put[T about](list *[]T, t T) error {
 
 // drop deletes the element with the given peer ID from the list, and reports whether there was such an element. It
 // modifies a copy of the list, and stores the copy in *list.
-func drop[T about](list *[]T, id peer.ID) bool {
+func drop[T peerSetting](list *[]T, id peer.ID) bool {
 	i, found := search(*list, id)
 	if found {
 		*list = slices.Delete(slices.Clone(*list), i, i+1)

@@ -207,7 +207,7 @@ func (s *Store) MergeMap(m *admin.PoolMap, tokenFile string) error {
 	old := s.now.Load()
 	var mapped Requests
 	for _, line := range m.Added {
-		l, ok := s.addedLine(line, "", nil)
+		l, ok := s.parseAddedMember(line, "", nil)
 		if !ok {
 			continue
 		}
@@ -249,16 +249,16 @@ func (s *Store) MergeMap(m *admin.PoolMap, tokenFile string) error {
 
 // commit writes the entries and the operator settings to disk, and then puts them into effect. The last parameter is
 // nil if the settings are unchanged. The caller holds mu.
-func (s *Store) commit(entries poolstate.Set, in *Requests) error {
+func (s *Store) commit(entries poolstate.Set, settings *Requests) error {
 	next := &state{s.Current(), entries, entries.Digest()}
-	if in != nil {
-		next.requests = *in
+	if settings != nil {
+		next.requests = *settings
 	}
 	if err := s.write(next); err != nil {
 		return fmt.Errorf("%w: the request was not applied, because it cannot be saved: intents file: %w", admin.ErrUnavailable, err)
 	}
 	s.now.Store(next)
-	if in != nil {
+	if settings != nil {
 		s.changes.Add(1)
 		close(*s.changed.Swap(new(make(chan struct{}))))
 	}

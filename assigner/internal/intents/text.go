@@ -164,8 +164,8 @@ func (in *Requests) readSwitch(line string) error {
 // field is one element of a line in the intents file. It is written as key=value, or as a bare value if the key is
 // empty. The value member points to the variable that is formatted or parsed.
 type field struct {
-	key   string
-	value any
+	key string
+	ptr any
 }
 
 // Each line method lists the fields that its type has in a line of the intents file. The list is used for both
@@ -211,7 +211,7 @@ func write[T any, P request[T]](w io.Writer, word string, list []T) {
 	for i := range list {
 		words := []string{word}
 		for _, f := range P(&list[i]).line() {
-			text := textOf(f.value)
+			text := textOf(f.ptr)
 			if text != "" && f.key != "" {
 				text = f.key + "=" + text
 			}
@@ -223,7 +223,7 @@ func write[T any, P request[T]](w io.Writer, word string, list []T) {
 }
 
 // read parses the fields of a line into a value of type T, and calls the change function with that value.
-func read[T any, P request[T]](rest string, change func(T) error) error {
+func read[T any, P request[T]](rest string, apply func(T) error) error {
 	var t T
 	fields := P(&t).line()
 	for rest != "" {
@@ -243,7 +243,7 @@ func read[T any, P request[T]](rest string, change func(T) error) error {
 		if n < 0 {
 			return fmt.Errorf("unknown field %q", cmp.Or(key, word))
 		}
-		if err := set(fields[n].value, text); err != nil {
+		if err := parseInto(fields[n].ptr, text); err != nil {
 			return err
 		}
 		fields = slices.Delete(fields, n, n+1)
@@ -252,7 +252,7 @@ func read[T any, P request[T]](rest string, change func(T) error) error {
 	if slices.ContainsFunc(fields, func(f field) bool { return f.key == "" }) {
 		return errors.New("a required field is missing")
 	}
-	return change(t)
+	return apply(t)
 }
 
 // cutValue splits the text after "key=" into the value, which may be a quoted Go string, and the rest of the line.
@@ -267,8 +267,8 @@ func cutValue(s string) (value, rest string, err error) {
 }
 
 // textOf formats the variable that the argument points to. It returns "" for a zero value, unless the type is int.
-func textOf(value any) string {
-	switch v := value.(type) {
+func textOf(ptr any) string {
+	switch v := ptr.(type) {
 	case *peer.ID:
 		return v.String()
 	case *[]peer.ID:
@@ -295,9 +295,9 @@ func textOf(value any) string {
 	return ""
 }
 
-// set parses text, and stores the result in the variable that the first argument points to.
-func set(value any, text string) (err error) {
-	switch v := value.(type) {
+// parseInto parses text, and stores the result in the variable that the first argument points to.
+func parseInto(ptr any, text string) (err error) {
+	switch v := ptr.(type) {
 	case *peer.ID:
 		*v, err = DecodePeer(text)
 	case *[]peer.ID:

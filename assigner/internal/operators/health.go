@@ -22,7 +22,7 @@ func (o *Operators) Checks() []health.Check {
 		{Code: health.PoolFileStale, Look: o.Roster.Stale},
 		{Code: health.AssignerNoRoom, Look: o.noRoom},
 		{Code: health.PoolMapFailed, Look: o.Pool.WriteFailures},
-		{Code: health.DrainStuck, Look: o.stuck},
+		{Code: health.DrainStuck, Look: o.stuckDrains},
 	}
 }
 
@@ -66,8 +66,8 @@ func (o *Operators) noRoom(now time.Time) string {
 	return strings.Join(summary, "; ")
 }
 
-// stuck describes the drains that cannot finish.
-func (o *Operators) stuck(now time.Time) string {
+// stuckDrains describes the drains that cannot finish.
+func (o *Operators) stuckDrains(now time.Time) string {
 	for _, m := range o.Pool.Members(now) {
 		if content := m.UnassignedContent(); content != "" && m.State == pool.StateDraining && m.Publishers() == 0 {
 			return fmt.Sprintf("indexer %s: %s", m.Name(), content)

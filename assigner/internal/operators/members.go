@@ -32,7 +32,7 @@ func (o *Operators) addMember(r *request) (Done, error) {
 	if err != nil {
 		return Done{}, fmt.Errorf("%w: %w", admin.ErrBadRequest, err)
 	}
-	if err := o.addable(l); err != nil {
+	if err := o.checkAddable(l); err != nil {
 		return Done{}, err
 	}
 	o.Pool.Asked("", l.Admin, r.origin())
@@ -56,11 +56,11 @@ func (o *Operators) updateRoster() error {
 	return nil
 }
 
-// addable returns an error if the member or DNS name in l cannot be added to the pool.
+// checkAddable returns an error if the member or DNS name in l cannot be added to the pool.
 //
 // The assigner sends the contents of l's token file to the new member, so an arbitrary path could leak any file. The
 // token file must therefore be named in the pool file, or be in the pool file's directory.
-func (o *Operators) addable(l admin.PoolLine) error {
+func (o *Operators) checkAddable(l admin.PoolLine) error {
 	if l.Name() == "" {
 		if err := roster.Validate([]admin.PoolMember{l.PoolMember}); err != nil {
 			return fmt.Errorf("%w: %w", admin.ErrBadRequest, err)
@@ -177,7 +177,7 @@ func (o *Operators) removeName(r *request, name string, dry bool) (Done, error) 
 // returns an error if the member serves content outside its assigned publishers.
 func (o *Operators) Removable(m pool.Seen) error {
 	if m.State == pool.StateStandalone {
-		if err := standaloneRemovable(m); err != nil {
+		if err := checkStandaloneRemovable(m); err != nil {
 			return err
 		}
 	}
@@ -200,9 +200,9 @@ func (o *Operators) Removable(m pool.Seen) error {
 		admin.ErrRefused, m.Name(), text.Count(len(needing), "publisher"), text.Some(needing, maxListed, ", "), first)
 }
 
-// standaloneRemovable checks a member that runs without --assigned-only, and returns an error if the member has content
+// checkStandaloneRemovable checks a member that runs without --assigned-only, and returns an error if the member has content
 // or may have content. Such a member reports no assigned publishers, but frontends still query it.
-func standaloneRemovable(m pool.Seen) error {
+func checkStandaloneRemovable(m pool.Seen) error {
 	operator, ok := m.Client.(admin.Operator)
 	if !ok {
 		return nil
@@ -225,7 +225,7 @@ func standaloneRemovable(m pool.Seen) error {
 
 // callMember returns a command handler that makes one call to an indexer. The first parameter is the text for the
 // response, such as "is frozen".
-func (o *Operators) callMember(done string, call func(pool.Client, context.Context) error) func(*request) (Done, error) {
+func (o *Operators) callMember(successText string, call func(pool.Client, context.Context) error) func(*request) (Done, error) {
 	return func(r *request) (Done, error) {
 		m := r.anyMember(r.value("indexer"))
 		if r.err != nil {
@@ -242,7 +242,7 @@ func (o *Operators) callMember(done string, call func(pool.Client, context.Conte
 			o.Pool.Asked(m.ID(), m.Admin, intents.Wish{})
 			return Done{}, fmt.Errorf("indexer %s: %w", m.Name(), pool.WithCause(err))
 		}
-		return Done{Text: fmt.Sprintf("indexer %s %s", m.Name(), done)}, nil
+		return Done{Text: fmt.Sprintf("indexer %s %s", m.Name(), successText)}, nil
 	}
 }
 

@@ -37,7 +37,7 @@ func TestStandaloneIndexerIsRemovableOnlyIfItIsEmptyStoppedOrNotSignpost(t *test
 			if err != nil {
 				t.Fatal(err)
 			}
-			err = standaloneRemovable(pool.Seen{PoolMember: member, Client: client})
+			err = checkStandaloneRemovable(pool.Seen{PoolMember: member, Client: client})
 			if (err == nil) != tc.removable {
 				t.Errorf("got error %v, want removable: %v", err, tc.removable)
 			}

@@ -89,7 +89,7 @@ type Config struct {
 type Operators struct {
 	Config
 	taskStore
-	began time.Time // process start; no downtime before this time is counted
+	startTime time.Time // process start; no downtime before this time is counted
 	// mapMerged is true after the first call of MergeMap. Only one goroutine calls MergeMap.
 	mapMerged bool
 
@@ -98,7 +98,7 @@ type Operators struct {
 
 // Open returns an Operators with the stored tasks. Run resumes them.
 func Open(cfg Config) (*Operators, error) {
-	o := &Operators{Config: cfg, began: time.Now()}
+	o := &Operators{Config: cfg, startTime: time.Now()}
 	return o, o.open(cfg.Requests, cfg.TasksFile)
 }
 
@@ -158,8 +158,8 @@ func (o *Operators) Routes(mux *http.ServeMux) {
 	mux.HandleFunc(ExplainPath, o.dispatch(methods{http.MethodGet: o.getExplain}))
 	mux.HandleFunc(AdvicePath, o.dispatch(methods{
 		http.MethodGet:    o.getAdvice,
-		http.MethodPut:    o.setting(exempt),
-		http.MethodDelete: o.setting(unexempt),
+		http.MethodPut:    o.settingHandler(exempt),
+		http.MethodDelete: o.settingHandler(unexempt),
 	}))
 	mux.HandleFunc(TasksPath, o.dispatch(methods{
 		http.MethodGet:  o.getTasks,
@@ -167,22 +167,22 @@ func (o *Operators) Routes(mux *http.ServeMux) {
 		http.MethodPut:  o.action(o.changeTask),
 	}))
 	mux.HandleFunc(MembersPath, o.dispatch(methods{http.MethodPost: o.action(o.addMember), http.MethodDelete: o.action(o.removeMember)}))
-	mux.HandleFunc(DrainPath, o.dispatch(methods{http.MethodPut: o.setting(drain), http.MethodDelete: o.setting(undrain)}))
+	mux.HandleFunc(DrainPath, o.dispatch(methods{http.MethodPut: o.settingHandler(drain), http.MethodDelete: o.settingHandler(undrain)}))
 	mux.HandleFunc(ProposalsPath, o.dispatch(methods{http.MethodPut: o.action(o.confirm), http.MethodDelete: o.action(o.withdraw)}))
 	mux.HandleFunc(FreezePath, o.dispatch(methods{http.MethodPut: o.action(o.callMember("is frozen", pool.Client.Freeze))}))
 	mux.HandleFunc(UnfreezePath, o.dispatch(methods{http.MethodPut: o.action(o.callMember("is unfrozen", pool.Client.Unfreeze))}))
 	mux.HandleFunc(CleanPath, o.dispatch(methods{http.MethodPut: o.action(o.clean)}))
-	mux.HandleFunc(ReplicationPath, o.dispatch(methods{http.MethodPut: o.setting(replication)}))
-	mux.HandleFunc(PinPath, o.dispatch(methods{http.MethodPut: o.setting(pin)}))
-	mux.HandleFunc(NamePath, o.dispatch(methods{http.MethodPut: o.setting(name)}))
-	mux.HandleFunc(PolicyPath, o.dispatch(methods{http.MethodPut: o.setting(policy)}))
-	mux.HandleFunc(RebalancePath, o.dispatch(methods{http.MethodPut: o.setting(rebalance)}))
+	mux.HandleFunc(ReplicationPath, o.dispatch(methods{http.MethodPut: o.settingHandler(replication)}))
+	mux.HandleFunc(PinPath, o.dispatch(methods{http.MethodPut: o.settingHandler(pin)}))
+	mux.HandleFunc(NamePath, o.dispatch(methods{http.MethodPut: o.settingHandler(name)}))
+	mux.HandleFunc(PolicyPath, o.dispatch(methods{http.MethodPut: o.settingHandler(policy)}))
+	mux.HandleFunc(RebalancePath, o.dispatch(methods{http.MethodPut: o.settingHandler(rebalance)}))
 }
 
 // dispatch returns an HTTP handler that calls the function for the request's method. The handler writes that function's
 // result as JSON, or else its error.
-func (o *Operators) dispatch(by methods) http.HandlerFunc {
-	allowed := slices.Sorted(maps.Keys(by))
+func (o *Operators) dispatch(handlers methods) http.HandlerFunc {
+	allowed := slices.Sorted(maps.Keys(handlers))
 	return func(w http.ResponseWriter, r *http.Request) {
 		if !api.Method(w, r, allowed...) {
 			return
@@ -192,7 +192,7 @@ func (o *Operators) dispatch(by methods) http.HandlerFunc {
 		if method == http.MethodHead {
 			method = http.MethodGet
 		}
-		v, err := by[method](r)
+		v, err := handlers[method](r)
 		if err == nil {
 			api.JSON(w, http.StatusOK, v)
 			return

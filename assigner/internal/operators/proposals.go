@@ -23,14 +23,14 @@ var errNeedsApproval = errors.New("this command requires a second operator")
 
 // requireApproval returns errNeedsApproval if r has to wait for a second operator.
 func (o *Operators) requireApproval(r *request) error {
-	if o.SecondApproval && r.confirmed == nil {
+	if o.SecondApproval && r.approval == nil {
 		return errNeedsApproval
 	}
 	return nil
 }
 
 // propose stores the request r as a proposal for another operator to confirm. The text parameter describes the command.
-func (o *Operators) propose(r *request, text string) (Done, error) {
+func (o *Operators) propose(r *request, description string) (Done, error) {
 	if admin.NameOf(r.Request) == "" {
 		return Done{}, fmt.Errorf("%w: this command requires two named operators, and your token has no name: "+
 			"use the token of a named operator in the assigner's --admin-token-file", admin.ErrRefused)
@@ -45,7 +45,7 @@ func (o *Operators) propose(r *request, text string) (Done, error) {
 	p := intents.Proposal{
 		ID:   strings.ToLower(rand.Text()[:6]),
 		Ask:  r.Method + " " + r.URL.Path + "?" + q.Encode(),
-		Text: text,
+		Text: description,
 		Wish: r.origin(),
 	}
 	err := o.changeIntents(r, func(in *intents.Requests) (err error) {
@@ -63,7 +63,7 @@ func (o *Operators) propose(r *request, text string) (Done, error) {
 func (o *Operators) confirm(r *request) (Done, error) {
 	override := r.value("override") == "true"
 	p, err := o.takeProposal(r, func(p intents.Proposal) error {
-		return confirmable(p, admin.NameOf(r.Request), override, r.value("reason"))
+		return checkConfirmable(p, admin.NameOf(r.Request), override, r.value("reason"))
 	})
 	if err != nil {
 		return Done{}, err
@@ -87,18 +87,18 @@ func (o *Operators) confirm(r *request) (Done, error) {
 
 // takeProposal removes and returns the proposal whose ID is in the request r. If the callback returns an error, the
 // proposal is not removed.
-func (o *Operators) takeProposal(r *request, refused func(intents.Proposal) error) (p intents.Proposal, err error) {
+func (o *Operators) takeProposal(r *request, check func(intents.Proposal) error) (p intents.Proposal, err error) {
 	err = o.changeIntents(r, func(in *intents.Requests) (err error) {
 		if p, err = in.TakeProposal(r.value("id")); err != nil {
 			return err
 		}
-		return refused(p)
+		return check(p)
 	})
 	return p, err
 }
 
-// confirmable returns an error if the named operator may not confirm p.
-func confirmable(p intents.Proposal, name string, override bool, reason string) error {
+// checkConfirmable returns an error if the named operator may not confirm p.
+func checkConfirmable(p intents.Proposal, name string, override bool, reason string) error {
 	switch {
 	case time.Since(p.Since) >= ProposalAge:
 		return fmt.Errorf("%w: the request from %s expired after a day: repeat the command", admin.ErrNotFound, p.By)
@@ -122,7 +122,7 @@ func (o *Operators) doProposal(r *request, p intents.Proposal, why intents.Wish)
 		return Done{}, fmt.Errorf("%w: %w", admin.ErrBadRequest, err)
 	}
 	r.Request = r.Clone(r.Context())
-	r.Method, r.URL, r.confirmed = method, u, &why
+	r.Method, r.URL, r.approval = method, u, &why
 	switch method + " " + u.Path {
 	case http.MethodPut + " " + DrainPath:
 		return o.set(r, drain)

@@ -31,18 +31,20 @@ func (o *Operators) reindex(ctx context.Context, t Task, s TaskStep, now time.Ti
 	if !asked && (s.State != StepPending || t.State != TaskRunning) {
 		return s
 	}
-	to := func(state StepState, format string, args ...any) TaskStep { return s.to(state, now, format, args...) }
+	to := func(state StepState, format string, args ...any) TaskStep {
+		return s.withState(state, now, format, args...)
+	}
 	if s.Since.IsZero() {
 		s.Since = now.UTC()
 	}
 	m, inPool := o.Pool.Find("", s.Indexer)
 	if !m.Up {
-		silent := m.Failing // when the indexer stopped responding; zero if it has not been polled yet
+		downSince := m.Failing // when the indexer stopped responding; zero if it has not been polled yet
 		if !inPool {
 			// The indexer has left the pool, or has not been polled successfully since this process started.
-			silent = o.began
+			downSince = o.startTime
 		}
-		if !silent.IsZero() && min(now.Sub(silent), now.Sub(s.Since)) > t.Reindex.BackWithin {
+		if !downSince.IsZero() && min(now.Sub(downSince), now.Sub(s.Since)) > t.Reindex.BackWithin {
 			return to(StepFailed, "the indexer has not responded for %v", t.Reindex.BackWithin)
 		}
 		return to(s.State, "the indexer is not responding")
@@ -73,11 +75,11 @@ func startReindex(ctx context.Context, m pool.Seen, s TaskStep, within time.Dura
 	switch {
 	case err == nil:
 		s.PassedOver = done.PassedOver
-		return s.to(StepRunning, now, "the indexer is reprocessing its ads")
+		return s.withState(StepRunning, now, "the indexer is reprocessing its ads")
 	case errors.Is(err, admin.ErrUnavailable) && now.Sub(s.Since) <= within:
-		return s.to(StepPending, now, "%s", intents.PlainText("cannot start the re-index: "+pool.Cause(err)))
+		return s.withState(StepPending, now, "%s", intents.PlainText("cannot start the re-index: "+pool.Cause(err)))
 	}
-	return s.to(StepFailed, now, "%s", intents.PlainText("the indexer refused the re-index: "+pool.Cause(err)))
+	return s.withState(StepFailed, now, "%s", intents.PlainText("the indexer refused the re-index: "+pool.Cause(err)))
 }
 
 // endReindex finishes a step if a fresh status request confirms that the indexer is done. The result of the last poll
@@ -94,12 +96,12 @@ func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSetting
 	}
 	switch {
 	case node.LostShare > s.Lost:
-		return s.to(StepFailed, now, "the indexer lost more postings during the re-index: "+
+		return s.withState(StepFailed, now, "the indexer lost more postings during the re-index: "+
 			"check its disk and repair the store before you retry")
 	case !set.MarkWhole:
-		return s.to(StepDone, now, "%s", skippedNote)
+		return s.withState(StepDone, now, "%s", skippedNote)
 	case skippedNote != "":
-		return s.to(StepFailed, now, "%s, so the index is not marked as complete; "+
+		return s.withState(StepFailed, now, "%s, so the index is not marked as complete; "+
 			"to mark it anyway, run signpost store mark-whole --force at that indexer", skippedNote)
 	}
 	// Force the indexer to mark its index as complete even if syncs are running. Those syncs are unrelated to the lost
@@ -109,7 +111,7 @@ func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSetting
 		if errors.Is(err, admin.ErrUnavailable) {
 			state = s.State
 		}
-		return s.to(state, now, "%s", intents.PlainText("cannot mark the index as complete: "+pool.Cause(err)))
+		return s.withState(state, now, "%s", intents.PlainText("cannot mark the index as complete: "+pool.Cause(err)))
 	}
-	return s.to(StepDone, now, "marked as complete")
+	return s.withState(StepDone, now, "marked as complete")
 }

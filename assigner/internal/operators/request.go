@@ -24,7 +24,7 @@ type request struct {
 	event          events.Event
 	changesIntents bool // the command changes operator settings or tasks, which must then be replicated
 	// The confirmed field is set only while an approved proposal is being executed. It names both operators.
-	confirmed *intents.Wish
+	approval *intents.Wish
 	// err is the first error from parsing the request's parameters. Handlers must check it before they act.
 	err error
 }
@@ -39,17 +39,17 @@ func (r *request) value(key string) string { return r.URL.Query().Get(key) }
 // origin returns who made the request, when and why. An authenticated caller's name takes precedence over the "by"
 // parameter.
 func (r *request) origin() intents.Wish {
-	if r.confirmed != nil {
-		return *r.confirmed
+	if r.approval != nil {
+		return *r.approval
 	}
 	return intents.Plain(intents.Wish{Since: time.Now(), By: cmp.Or(admin.NameOf(r.Request), r.value("by")), Reason: r.value("reason")})
 }
 
 // peer parses text as a peer ID. If that fails, it records an error in r.err, with the first argument as a prefix.
-func (r *request) peer(what, text string) peer.ID {
+func (r *request) peer(errPrefix, text string) peer.ID {
 	id, err := intents.DecodePeer(text)
 	if err != nil {
-		r.invalid("%s%w", what, err)
+		r.invalid("%s%w", errPrefix, err)
 	}
 	return id
 }

@@ -25,9 +25,9 @@ type setting struct {
 	needsApproval bool // requires a second operator if Config.SecondApproval is set
 }
 
-// setting returns the handler for a command that changes the operator settings. The given function parses the request.
-func (o *Operators) setting(read func(*request) setting) func(*http.Request) (any, error) {
-	return o.action(func(r *request) (Done, error) { return o.set(r, read) })
+// settingHandler returns the handler for a command that changes the operator settings. The given function parses the request.
+func (o *Operators) settingHandler(parse func(*request) setting) func(*http.Request) (any, error) {
+	return o.action(func(r *request) (Done, error) { return o.set(r, parse) })
 }
 
 func (o *Operators) set(r *request, read func(*request) setting) (Done, error) {
@@ -57,19 +57,19 @@ func drain(r *request) setting {
 	s.summary = fmt.Sprintf("indexer %s has no publishers, and will not be assigned any", m.Name())
 	if m.Publishers() > 0 {
 		s.summary = fmt.Sprintf("indexer %s hands off its %s%s; signpost pool list shows when it is drained",
-			m.Name(), text.Count(m.Publishers(), "publisher"), r.o.describeTargets(m.ID()))
+			m.Name(), text.Count(m.Publishers(), "publisher"), r.o.describeDrain(m.ID()))
 	}
 	return s
 }
 
-// describeTargets describes the effect of draining the given indexer now: which indexers would take over its
+// describeDrain describes the effect of draining the given indexer now: which indexers would take over its
 // publishers, and how much space they would have left.
-func (o *Operators) describeTargets(id peer.ID) string {
+func (o *Operators) describeDrain(id peer.ID) string {
 	v, to := o.Pool.Peek(time.Now()), make(map[peer.ID]int)
-	var each int64 // average bytes per publisher
+	var bytesEach int64 // average bytes per publisher
 	for i := range v.Indexers {
 		if ix := &v.Indexers[i]; ix.ID == id {
-			ix.Draining, each = true, ix.Stored/int64(max(len(ix.Held), 1))
+			ix.Draining, bytesEach = true, ix.Stored/int64(max(len(ix.Held), 1))
 		}
 	}
 	for _, s := range plan.Plan(v) {
@@ -82,7 +82,7 @@ func (o *Operators) describeTargets(id peer.ID) string {
 		if n := to[ix.ID]; n > 0 {
 			room := ""
 			if ix.Room >= 0 {
-				room = fmt.Sprintf(" (leaving %s until full)", humanize.IBytes(uint64(max(ix.Room-int64(n)*each, 0))))
+				room = fmt.Sprintf(" (leaving %s until full)", humanize.IBytes(uint64(max(ix.Room-int64(n)*bytesEach, 0))))
 			}
 			summary = append(summary, fmt.Sprintf("%d to %s%s", n, ix.ID, room))
 		}

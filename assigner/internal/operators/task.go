@@ -92,7 +92,7 @@ func (t Task) current() int {
 }
 
 // The to method returns a copy of the step s with the given state and formatted text.
-func (s TaskStep) to(state StepState, now time.Time, format string, args ...any) TaskStep {
+func (s TaskStep) withState(state StepState, now time.Time, format string, args ...any) TaskStep {
 	if s.State != state {
 		s.State, s.Since = state, now.UTC()
 	}
@@ -102,7 +102,7 @@ func (s TaskStep) to(state StepState, now time.Time, format string, args ...any)
 
 // The with method returns a copy of the task t in which step n is replaced by s. It does not modify t's steps, which
 // may be shared.
-func (t Task) with(n int, s TaskStep, now time.Time) Task {
+func (t Task) withStep(n int, s TaskStep, now time.Time) Task {
 	t.Steps = slices.Clone(t.Steps)
 	t.Steps[n] = s
 	return t.withDerivedState(now)

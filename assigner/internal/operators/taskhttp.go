@@ -33,10 +33,10 @@ func (o *Operators) beginTask(r *request) (Done, error) {
 	case TaskUpgrade:
 		t.Settings = &UpgradeSettings{
 			MaxDown: cmp.Or(r.value("max-down"), DefaultMaxDown), MinCopies: r.minCopies(), Exec: r.value("exec") == "true",
-			DownFor: r.time("down-for", DefaultDownFor), BackWithin: r.time("back-within", DefaultBackWithin),
+			DownFor: r.durationParam("down-for", DefaultDownFor), BackWithin: r.durationParam("back-within", DefaultBackWithin),
 		}
 	case TaskReindex:
-		t.Reindex = &ReindexSettings{MarkWhole: r.value("mark-whole") == "true", BackWithin: r.time("back-within", DefaultBackWithin)}
+		t.Reindex = &ReindexSettings{MarkWhole: r.value("mark-whole") == "true", BackWithin: r.durationParam("back-within", DefaultBackWithin)}
 	default:
 		r.invalid("kind=%.100q: want %s or %s", t.Kind, TaskUpgrade, TaskReindex)
 	}
@@ -47,7 +47,7 @@ func (o *Operators) beginTask(r *request) (Done, error) {
 	if err != nil {
 		return Done{}, err
 	}
-	text := fmt.Sprintf("%d indexers are %s, one after the other", len(t.Steps), taskBehaviors[t.Kind].done)
+	text := fmt.Sprintf("%d indexers are %s, one after the other", len(t.Steps), taskBehaviors[t.Kind].doneText)
 	if t.Kind == TaskUpgrade {
 		if err := o.requireApproval(r); err != nil {
 			return Done{Text: text}, err
@@ -69,9 +69,9 @@ func (r *request) minCopies() int {
 	return n
 }
 
-// time parses the duration parameter with the given key. The second argument is the default value.
-func (r *request) time(key string, or time.Duration) time.Duration {
-	text := cmp.Or(r.value(key), or.String())
+// durationParam parses the duration parameter with the given key. The second argument is the default value.
+func (r *request) durationParam(key string, defaultValue time.Duration) time.Duration {
+	text := cmp.Or(r.value(key), defaultValue.String())
 	d, err := time.ParseDuration(text)
 	if err != nil || d < time.Second || d > maxDuration {
 		r.invalid("%s=%q: want a duration from 1s to %v", key, text, maxDuration)

@@ -26,21 +26,21 @@ type taskBehavior struct {
 	advance func(o *Operators, ctx context.Context, t Task, s TaskStep, now time.Time) TaskStep
 	// These fields are message fragments. In order, they describe what the task does to indexers, the effect of pausing
 	// the task, and the effect of ending it early.
-	done, paused, ended string
+	doneText, pausedText, endedText string
 }
 
 var taskBehaviors = map[TaskKind]taskBehavior{
 	TaskUpgrade: {
-		advance: (*Operators).upgrade,
-		done:    "restarted",
-		paused:  "no further indexer will be restarted",
-		ended:   "the remaining indexers will not be restarted",
+		advance:    (*Operators).upgrade,
+		doneText:   "restarted",
+		pausedText: "no further indexer will be restarted",
+		endedText:  "the remaining indexers will not be restarted",
 	},
 	TaskReindex: {
-		advance: (*Operators).reindex,
-		done:    "re-indexed",
-		paused:  "no further indexer will start to re-index",
-		ended:   "an indexer that has started to re-index will still finish",
+		advance:    (*Operators).reindex,
+		doneText:   "re-indexed",
+		pausedText: "no further indexer will start to re-index",
+		endedText:  "an indexer that has started to re-index will still finish",
 	},
 }
 
@@ -75,7 +75,7 @@ func (o *Operators) AdvanceTask(ctx context.Context, now time.Time) {
 		if n >= len(t.Steps) || t.Steps[n] != was {
 			return t, errChanged
 		}
-		return t.with(n, s, now), nil
+		return t.withStep(n, s, now), nil
 	})
 	if errors.Is(err, errChanged) {
 		return
@@ -148,7 +148,7 @@ func (o *Operators) ChangeTask(id string, c TaskChange) (summary string, err err
 		switch c.Do {
 		case "pause", "resume":
 			from, to := TaskRunning, TaskPaused
-			summary = t.ID + " is paused: " + taskBehaviors[t.Kind].paused
+			summary = t.ID + " is paused: " + taskBehaviors[t.Kind].pausedText
 			if c.Do == "resume" {
 				from, to, summary = to, from, t.ID+" is resumed"
 			}
@@ -158,7 +158,7 @@ func (o *Operators) ChangeTask(id string, c TaskChange) (summary string, err err
 			t.State = to
 			return t.withDerivedState(now), nil
 		case "end":
-			summary = t.ID + " has ended: " + taskBehaviors[t.Kind].ended
+			summary = t.ID + " has ended: " + taskBehaviors[t.Kind].endedText
 			t.State, t.Ended = TaskEnded, now.UTC()
 			return t, nil
 		}
@@ -180,7 +180,7 @@ func (o *Operators) ChangeTask(id string, c TaskChange) (summary string, err err
 		default:
 			return t, fmt.Errorf("%w: do=%q: want pause, resume, retry, skip, end or command", admin.ErrBadRequest, c.Do)
 		}
-		return t.with(n, s, now), err
+		return t.withStep(n, s, now), err
 	})
 	return summary, err
 }
@@ -191,9 +191,9 @@ func (o *Operators) retry(s TaskStep, now time.Time) (TaskStep, error) {
 		return s, fmt.Errorf("%w: only a failed step can be retried, and the step of %s is %s", admin.ErrRefused, s.Indexer, s.State)
 	}
 	if m, _ := o.Pool.Find("", s.Indexer); s.restarted(m) {
-		return s.to(StepThawing, now, ""), nil
+		return s.withState(StepThawing, now, ""), nil
 	}
-	return s.to(StepPending, now, ""), nil
+	return s.withState(StepPending, now, ""), nil
 }
 
 // skip marks a step as skipped. A reason is required.
@@ -208,7 +208,7 @@ func (s TaskStep) skip(reason string, now time.Time) (TaskStep, error) {
 		return s, fmt.Errorf("%w: indexer %s is being restarted: wait until it is back, or the step has failed",
 			admin.ErrRefused, s.Indexer)
 	}
-	return s.to(StepSkipped, now, "%s", reason), nil
+	return s.withState(StepSkipped, now, "%s", reason), nil
 }
 
 // Tasks returns the tasks that operators requested, oldest first. It appends a task for each drain and each backfill,

@@ -62,7 +62,9 @@ func (s UpgradeSettings) maxDown(n int) (int, error) {
 func (o *Operators) upgrade(ctx context.Context, t Task, s TaskStep, now time.Time) TaskStep {
 	m, _ := o.Pool.Find("", s.Indexer)
 	set := *t.Settings
-	to := func(state StepState, format string, args ...any) TaskStep { return s.to(state, now, format, args...) }
+	to := func(state StepState, format string, args ...any) TaskStep {
+		return s.withState(state, now, format, args...)
+	}
 	switch {
 	case s.finished(), s.State == StepFailed:
 		return s
@@ -84,7 +86,7 @@ func (o *Operators) upgrade(ctx context.Context, t Task, s TaskStep, now time.Ti
 	}
 	waitingFor := "the indexer is not responding"
 	if m.Up {
-		waitingFor = o.blocked(m, set, now)
+		waitingFor = o.restartBlocker(m, set, now)
 	}
 	switch {
 	case waitingFor != "":
@@ -111,18 +113,18 @@ func (o *Operators) awaitReady(ctx context.Context, set UpgradeSettings, s TaskS
 		defer cancel()
 		err := o.Healthy(ctx, m.Find)
 		if err == nil {
-			return s.to(StepDone, now, "")
+			return s.withState(StepDone, now, "")
 		}
 		waitingFor = intents.PlainText("the indexer is not ready yet: " + pool.Cause(err))
 	}
 	if now.Sub(s.Since) > limit {
-		return s.to(StepFailed, now, "after %v: %s", limit, waitingFor)
+		return s.withState(StepFailed, now, "after %v: %s", limit, waitingFor)
 	}
-	return s.to(StepThawing, now, "%s", waitingFor)
+	return s.withState(StepThawing, now, "%s", waitingFor)
 }
 
-// blocked returns the reason why an indexer must not be restarted now, or "" if it may be.
-func (o *Operators) blocked(m pool.Seen, set UpgradeSettings, now time.Time) string {
+// restartBlocker returns the reason why an indexer must not be restarted now, or "" if it may be.
+func (o *Operators) restartBlocker(m pool.Seen, set UpgradeSettings, now time.Time) string {
 	members := o.Pool.Members(now)
 	most, err := set.maxDown(len(members))
 	others := slices.DeleteFunc(members, func(other pool.Seen) bool { return !other.Missing || other.ID() == m.ID() })
@@ -168,7 +170,7 @@ func (t Task) command(s TaskStep, result, text string, now time.Time) (TaskStep,
 	case t.Kind != TaskUpgrade || s.finished() || s.State == StepPending:
 		return s, fmt.Errorf("%w: indexer %s must not be restarted now: its step is %s", admin.ErrRefused, s.Indexer, s.State)
 	case result == CommandFailed:
-		return s.to(StepFailed, now, "%s", intents.PlainText("the command failed: "+text)), nil
+		return s.withState(StepFailed, now, "%s", intents.PlainText("the command failed: "+text)), nil
 	case result == CommandBegun || result == CommandLost:
 		return s, nil
 	}

@@ -43,7 +43,7 @@ func (v frontendView) name(find string) string { return v.members[find].Host() }
 // explain returns a frontend's health conditions, and adds the details that the frontend's report omits. It leaves out
 // conditions that are due to an indexer's planned restart. The last parameter lists the URLs of the pool's other
 // assigners.
-func (v frontendView) explain(f frontends.Frontend, others []string) []health.Condition {
+func (v frontendView) explain(f frontends.Frontend, otherAssigners []string) []health.Condition {
 	unplanned := slices.DeleteFunc(slices.Clone(f.Indexers), func(ix frontends.Indexer) bool { return v.members[ix.Find].Resting })
 	var all []health.Condition
 	for _, c := range f.Conditions {
@@ -62,12 +62,12 @@ func (v frontendView) explain(f frontends.Frontend, others []string) []health.Co
 		case health.LookupsFailing:
 			c.Detail = frontends.DescribeFailures(f.FailedShare, f.PartialShare, frontends.Cause(f.Indexers, v.name))
 		case health.AssignerSilent:
-			if len(others) == 0 {
+			if len(otherAssigners) == 0 {
 				// The condition can only be about this assigner. It is outdated, because the frontend's report has
 				// arrived.
 				continue
 			}
-			c.Detail = "it cannot reach " + strings.Join(others, " or ")
+			c.Detail = "it cannot reach " + strings.Join(otherAssigners, " or ")
 		}
 		all = append(all, c)
 	}

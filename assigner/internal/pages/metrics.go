@@ -37,7 +37,7 @@ func (ps *Pages) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (ps *Pages) Collect(ch chan<- prometheus.Metric) {
-	p := ps.current().full
+	p := ps.current().operator
 	ch <- prometheus.MustNewConstMetric(notFindable, prometheus.GaugeValue, float64(p.Lagging))
 	ch <- prometheus.MustNewConstMetric(fewReplicas, prometheus.GaugeValue, float64(p.UnderReplicated))
 	for _, s := range []health.Severity{health.Critical, health.Warning} {

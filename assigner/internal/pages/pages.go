@@ -44,26 +44,26 @@ type Config struct {
 type Pages struct {
 	Config
 	// The data field caches the page data. Its key is the time of the plan preview, so a new preview invalidates it.
-	data memo.Last[time.Time, views]
-	next memo.Last[struct{}, preview]
+	dataCache memo.Last[time.Time, views]
+	next      memo.Last[struct{}, preview]
 }
 
 // views holds two versions of the page data: the "full" version for operators, and the "open" version for the public.
-type views struct{ full, open *page.Pool }
+type views struct{ operator, public *page.Pool }
 
 // preview summarizes what a plan would do now.
 type preview struct {
-	steps  []page.Steps
-	more   int // number of omitted steps
-	advice plan.Advice
+	steps   []page.Steps
+	omitted int // number of omitted steps
+	advice  plan.Advice
 }
 
 // New returns the Pages for a pool.
 func New(cfg Config) *Pages {
 	return &Pages{
-		Config: cfg,
-		data:   memo.Last[time.Time, views]{Age: time.Second, Rest: 9},
-		next:   memo.Last[struct{}, preview]{Age: 10 * time.Second, Rest: 100},
+		Config:    cfg,
+		dataCache: memo.Last[time.Time, views]{Age: time.Second, Rest: 9},
+		next:      memo.Last[struct{}, preview]{Age: 10 * time.Second, Rest: 100},
 	}
 }
 
@@ -93,21 +93,21 @@ func (ps *Pages) Handler(access page.Access) http.Handler {
 // Page returns the page data: the operators' view if operate is true, and the public view otherwise.
 func (ps *Pages) Page(operate bool) *page.Pool {
 	if !operate {
-		return ps.current().open
+		return ps.current().public
 	}
 	if ps.Active() {
 		ps.next.Get(struct{}{}, ps.preview)
 	}
-	return ps.current().full
+	return ps.current().operator
 }
 
 // current returns the cached page data, including the most recent preview of the plan.
 func (ps *Pages) current() views {
 	next, made := ps.next.Kept()
-	return ps.data.Get(made, func(now time.Time) (v views) {
-		v.full, v.open = ps.Make(now)
-		v.full.Planned, v.full.Next, v.full.MoreNext = !made.IsZero() && !v.full.Passive, next.steps, next.more
-		v.full.Spare = spareOf(next.advice)
+	return ps.dataCache.Get(made, func(now time.Time) (v views) {
+		v.operator, v.public = ps.Make(now)
+		v.operator.Planned, v.operator.Next, v.operator.MoreNext = !made.IsZero() && !v.operator.Passive, next.steps, next.omitted
+		v.operator.Spare = spareOf(next.advice)
 		return v
 	})
 }
@@ -120,7 +120,7 @@ func (ps *Pages) preview(now time.Time) (p preview) {
 	for _, s := range steps {
 		groups.Add(s)
 	}
-	p.steps, p.more = groups.Largest(len(steps))
+	p.steps, p.omitted = groups.Largest(len(steps))
 	return p
 }
 

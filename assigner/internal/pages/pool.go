@@ -271,7 +271,7 @@ func (gs stepGroups) Add(s plan.Step) *page.Steps {
 
 // Largest returns the groups with the most steps. Its argument is the total number of steps. The second result is the
 // number of steps that are not in the returned groups.
-func (gs stepGroups) Largest(steps int) (all []page.Steps, more int) {
+func (gs stepGroups) Largest(totalSteps int) (all []page.Steps, omitted int) {
 	for _, g := range gs {
 		all = append(all, *g)
 	}
@@ -281,7 +281,7 @@ func (gs stepGroups) Largest(steps int) (all []page.Steps, more int) {
 	})
 	all = all[:min(len(all), StepsShown)]
 	for _, g := range all {
-		steps -= g.Total
+		totalSteps -= g.Total
 	}
-	return all, steps
+	return all, totalSteps
 }

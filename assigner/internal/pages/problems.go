@@ -143,13 +143,13 @@ func (ps *Pages) problems(now time.Time, known []pool.Seen, missing map[string]i
 // problemOf converts a problem to its page representation. It prefers the page's own descriptions, which are in the
 // cards map. Otherwise it uses the text from the daemon that reported the condition, because that daemon may know codes
 // that this release does not. The third parameter counts the unfindable publishers by indexer name.
-func problemOf(p health.Problem, cards map[health.Condition]card, missing map[string]int, details bool) page.Problem {
+func problemOf(p health.Problem, cards map[health.Condition]card, unfindable map[string]int, details bool) page.Problem {
 	shown := page.Problem{Severity: string(p.Severity), Code: string(p.Code), Remedy: p.Remedy, Since: p.Since}
 	for _, c := range p.At {
 		at, ok := cards[c]
 		at.Name = c.From
 		if ok {
-			at.Missing = missing[c.From]
+			at.Missing = unfindable[c.From]
 		} else if details {
 			at.Text = c.Detail
 		}

@@ -69,11 +69,11 @@ func summarizePublishers(members []pool.Seen, wanted func(publisher peer.ID, ind
 		if p.IndexSeconds > s.Slowest.IndexSeconds {
 			s.Slowest = p
 		}
-		if len(s.Worst) == WorstShown && worse(p, s.Worst[WorstShown-1]) >= 0 {
+		if len(s.Worst) == WorstShown && compareByUrgency(p, s.Worst[WorstShown-1]) >= 0 {
 			continue
 		}
 		p.Owners = ownersOf(readings)
-		n, _ := slices.BinarySearchFunc(s.Worst, p, worse)
+		n, _ := slices.BinarySearchFunc(s.Worst, p, compareByUrgency)
 		s.Worst = slices.Insert(s.Worst, n, p)
 		s.Worst = s.Worst[:min(len(s.Worst), WorstShown)]
 	}
@@ -114,8 +114,8 @@ func ownersOf(readings []judge.Reading) string {
 	return strings.Join(owners, " ")
 }
 
-// worse orders publishers so that those that most need attention come first.
-func worse(a, b page.Publisher) int {
+// compareByUrgency orders publishers so that those that most need attention come first.
+func compareByUrgency(a, b page.Publisher) int {
 	return cmp.Or(cmp.Compare(b.Standing.State.Need(), a.Standing.State.Need()), cmp.Compare(b.Lag, a.Lag),
 		cmp.Compare(b.IndexSeconds, a.IndexSeconds), cmp.Compare(a.ID, b.ID))
 }

@@ -100,7 +100,7 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 
 // storedReplicas counts the replicas of a chain, up to the desired number. A replica counts even if it ends where its
 // indexer froze. Such a replica is missing only new content, and shortfall.owners already reports that.
-func storedReplicas(parts []holdings.Part, wanted int) int {
+func storedReplicas(parts []holdings.Part, desired int) int {
 	continued := make(map[string]int)
 	for _, p := range parts {
 		for _, r := range p.Ranges {
@@ -114,7 +114,7 @@ func storedReplicas(parts []holdings.Part, wanted int) int {
 			parts[i].Ranges[last].To = ""
 		}
 	}
-	return holdings.Copies(parts, admin.Range{}, 0, wanted)
+	return holdings.Copies(parts, admin.Range{}, 0, desired)
 }
 
 // underReplicated summarizes the publishers that have had too few replicas for at least underReplicatedAfter.
@@ -138,7 +138,7 @@ type ReplicaWatch struct {
 	operators *operators.Operators
 	last      memo.Last[struct{}, underReplicated]
 	// The since map records when each current shortfall was first seen. The lock of the cache above guards it.
-	since map[peer.ID]time.Time
+	firstSeen map[peer.ID]time.Time
 }
 
 // NewReplicaWatch returns a ReplicaWatch for o's pool.
@@ -160,7 +160,7 @@ func (w *ReplicaWatch) update(short map[peer.ID]shortfall, now time.Time) underR
 	var u underReplicated
 	since := make(map[peer.ID]time.Time, len(short))
 	for id, s := range short {
-		start, known := w.since[id]
+		start, known := w.firstSeen[id]
 		if !known {
 			start = now
 		}
@@ -173,7 +173,7 @@ func (w *ReplicaWatch) update(short map[peer.ID]shortfall, now time.Time) underR
 			u.example, u.shortfall = id, s
 		}
 	}
-	w.since = since
+	w.firstSeen = since
 	return u
 }
 

@@ -31,13 +31,13 @@ func AccountOf(v View, p peer.ID) Account {
 	for _, e := range t.pinnedTo[p] {
 		a.Bound = append(a.Bound, e.ID)
 	}
-	a.Waiting = t.waiting(p)
+	a.Waiting = t.waitReason(p)
 	return a
 }
 
-// waiting returns the reason why a plan cannot do more for publisher p. To find out, it plans the steps for p, which
+// waitReason returns the reason why a plan cannot do more for publisher p. To find out, it plans the steps for p, which
 // modifies the tally.
-func (t *tally) waiting(p peer.ID) Reason {
+func (t *tally) waitReason(p peer.ID) Reason {
 	switch {
 	case t.denied[p]:
 		return waitsDenied
@@ -47,11 +47,11 @@ func (t *tally) waiting(p peer.ID) Reason {
 	s := t.shortageOf(p)
 	t.handOff(&s, nil)
 	t.assign(&s, nil)
-	t.fill(&s, nil)
+	t.backfill(&s, nil)
 	if s.surplus > 0 && slices.ContainsFunc(t.placements[p], func(c placement) bool { return t.owns(c) && !c.on.Reachable }) {
 		return WaitsOwner
 	}
-	if s.waiting == "" && t.drains(p) && len(t.release(&s, nil, make(map[peer.ID]int))) == 0 {
+	if s.waiting == "" && t.isOnDrainingIndexer(p) && len(t.release(&s, nil, make(map[peer.ID]int))) == 0 {
 		return waitsReplicas
 	}
 	return s.waiting

@@ -13,38 +13,38 @@ import (
 // multiples of participant.most, which is the greater of the share and the load of the pool's largest publisher: a
 // publisher cannot be split, so some indexer has to carry that much.
 const (
-	// highFill is the upper bound for balancing: moves reduce the load of an overloaded indexer to this level, and no
+	// maxLoad is the upper bound for balancing: moves reduce the load of an overloaded indexer to this level, and no
 	// move raises the load of another indexer above it.
-	highFill = 1.045
+	maxLoad = 1.045
 	// Balancing starts only when the load of some indexer is below lowTrigger or above highTrigger. If less than half
 	// of that indexer's load is measured reliably, the wider bounds lowDoubtful and highDoubtful apply instead. Moves
 	// raise the load of an underloaded indexer to lowTrigger.
-	lowTrigger, lowDoubtful   = 0.8, 0.6
-	highTrigger, highDoubtful = 1.05, 1.4
+	lowTrigger, lowTriggerUnreliable   = 0.8, 0.6
+	highTrigger, highTriggerUnreliable = 1.05, 1.4
 	// An indexer is excluded from balancing if the load is unknown for more than this fraction of its publishers.
 	maxUnmeasured = 0.25
-	// beyondShare is a fixed penalty for an indexer whose load is too high or too low. It is a fraction of the
+	// outOfBoundsPenalty is a fixed penalty for an indexer whose load is too high or too low. It is a fraction of the
 	// indexer's target load. See participant.imbalance.
-	beyondShare = 0.1
+	outOfBoundsPenalty = 0.1
 )
 
 // participant is the state of one indexer during balancing. Loads are scaled by loadUnit.
 type participant struct {
 	*entry
-	share float64 // target load; see setShares
-	// most is the target load, or the load of the pool's largest publisher if that is greater. The thresholds for
+	targetLoad float64 // target load; see setShares
+	// loadCeiling is the target load, or the load of the pool's largest publisher if that is greater. The thresholds for
 	// overload, such as highTrigger, are multiples of this value.
-	most  float64
-	rates float64
-	owned []owned
-	// gets holds the publishers that this plan moves to the indexer. It prevents a move of a second replica of the same
+	loadCeiling float64
+	rates       float64
+	owned       []owned
+	// incoming holds the publishers that this plan moves to the indexer. It prevents a move of a second replica of the same
 	// publisher to this indexer.
-	gets map[peer.ID]bool
+	incoming map[peer.ID]bool
 
-	// count is the number of publishers that the indexer owns. The field unknown counts those whose load has not been
+	// publishers is the number of publishers that the indexer owns. The field unknown counts those whose load has not been
 	// measured yet.
-	count, unknown int
-	reliableRates  float64 // the part of the indexer's load that is measured reliably
+	publishers, unmeasured int
+	reliableRates          float64 // the part of the indexer's load that is measured reliably
 }
 
 type owned struct {
@@ -72,11 +72,11 @@ func (t *tally) balance(steps []Step) []Step {
 	if len(participants) < 2 {
 		return steps
 	}
-	setShares(participants)
+	setTargetLoads(participants)
 	// Exclude unresponsive indexers only after computing the target loads. Such an indexer then keeps its share of the
 	// load until it is declared lost, so a short outage does not cause moves among the other indexers.
-	participants = slices.DeleteFunc(participants, func(s *participant) bool { return !s.candidate() })
-	if !slices.ContainsFunc(participants, (*participant).uneven) {
+	participants = slices.DeleteFunc(participants, func(s *participant) bool { return !s.isCandidate() })
+	if !slices.ContainsFunc(participants, (*participant).needsBalancing) {
 		return steps
 	}
 	for _, s := range participants {
@@ -96,7 +96,7 @@ func (t *tally) balance(steps []Step) []Step {
 		m.from.owned = slices.Delete(m.from.owned, m.n, m.n+1)
 		m.from.rates -= o.rate
 		m.to.rates += o.rate
-		m.to.gets[o.publisher] = true
+		m.to.incoming[o.publisher] = true
 		steps = append(steps, Step{Kind: Handoff, Publisher: o.publisher, Indexer: m.to.ID, From: m.from.ID, Why: ReasonBalance})
 	}
 	return steps
@@ -105,39 +105,39 @@ func (t *tally) balance(steps []Step) []Step {
 // bestMove returns the move that reduces the imbalance most. It considers only moves to the most underloaded indexer,
 // and moves from the most overloaded indexer. If the parameter back is true, a publisher may return to its previous
 // owner. If no move helps, best.to is nil.
-func (t *tally) bestMove(participants []*participant, back bool) (best move) {
+func (t *tally) bestMove(participants []*participant, allowReturn bool) (best move) {
 	best.gain = 1 // a smaller gain is a rounding error
 	leastLoaded, mostLoaded := participants[0], participants[0]
 	for _, s := range participants {
-		if s.rates-s.share < leastLoaded.rates-leastLoaded.share {
+		if s.rates-s.targetLoad < leastLoaded.rates-leastLoaded.targetLoad {
 			leastLoaded = s
 		}
-		if s.rates-s.most > mostLoaded.rates-mostLoaded.most {
+		if s.rates-s.loadCeiling > mostLoaded.rates-mostLoaded.loadCeiling {
 			mostLoaded = s
 		}
 	}
 	for _, s := range participants {
-		t.improve(&best, s, leastLoaded, back)
-		t.improve(&best, mostLoaded, s, back)
+		t.improve(&best, s, leastLoaded, allowReturn)
+		t.improve(&best, mostLoaded, s, allowReturn)
 	}
 	return best
 }
 
 // improve considers moving each publisher of the first indexer (from) to the second indexer (to). It updates *best
 // whenever such a move has a greater gain.
-func (t *tally) improve(best *move, from, to *participant, back bool) {
-	if from == to {
+func (t *tally) improve(best *move, source, dest *participant, allowReturn bool) {
+	if source == dest {
 		return
 	}
-	now := from.imbalance(0) + to.imbalance(0)
-	for n, o := range slices.Backward(from.owned) {
-		if to.rates+o.rate > highFill*to.most {
+	now := source.imbalance(0) + dest.imbalance(0)
+	for n, o := range slices.Backward(source.owned) {
+		if dest.rates+o.rate > maxLoad*dest.loadCeiling {
 			return // the remaining publishers are larger, so they do not fit either
 		}
-		gain := now - from.imbalance(-o.rate) - to.imbalance(o.rate)
-		if gain > best.gain && o.movable && (back || o.previousOwner != to.ID) && !to.gets[o.publisher] && !to.Plain &&
-			t.canAccept(to.entry, o.publisher) {
-			*best = move{from, to, n, gain}
+		gain := now - source.imbalance(-o.rate) - dest.imbalance(o.rate)
+		if gain > best.gain && o.movable && (allowReturn || o.previousOwner != dest.ID) && !dest.incoming[o.publisher] && !dest.Plain &&
+			t.canAccept(dest.entry, o.publisher) {
+			*best = move{source, dest, n, gain}
 		}
 	}
 }
@@ -145,13 +145,13 @@ func (t *tally) improve(best *move, from, to *participant, back bool) {
 // imbalance returns how far the indexer's load would be outside its lower and upper bounds after a change by the given
 // amount. Any load outside the bounds also incurs a fixed penalty, which favors moves that bring an indexer fully
 // within its bounds.
-func (s *participant) imbalance(more float64) float64 {
-	rates := s.rates + more
-	beyond := max(rates-highFill*s.most, lowTrigger*s.share-rates)
+func (s *participant) imbalance(delta float64) float64 {
+	rates := s.rates + delta
+	beyond := max(rates-maxLoad*s.loadCeiling, lowTrigger*s.targetLoad-rates)
 	if beyond <= 0 {
 		return 0
 	}
-	return beyond + beyondShare*s.share
+	return beyond + outOfBoundsPenalty*s.targetLoad
 }
 
 // participants returns the indexers that take part in balancing, each with its publishers in descending order of load.
@@ -160,24 +160,24 @@ func (t *tally) participants() []*participant {
 	by := make(map[*entry]*participant)
 	for _, e := range t.indexers {
 		if !e.Frozen && !e.Lost && !e.Draining && !e.NoNew && !e.Standby {
-			by[e] = &participant{entry: e, gets: make(map[peer.ID]bool)}
+			by[e] = &participant{entry: e, incoming: make(map[peer.ID]bool)}
 			participants = append(participants, by[e])
 		}
 	}
 	for p, cs := range t.placements {
-		if t.stale(p) {
+		if t.isStale(p) {
 			continue
 		}
-		r, weight := t.measured(p)
+		r, weight := t.measuredRate(p)
 		rate := float64(units(r))
 		for _, c := range cs {
 			s := by[c.on]
 			if s == nil || !t.owns(c) {
 				continue
 			}
-			s.count++
+			s.publishers++
 			if weight < minMeasured {
-				s.unknown++
+				s.unmeasured++
 			}
 			if rate > 0 {
 				s.owned = append(s.owned, owned{publisher: p, rate: rate, previousOwner: c.Continued})
@@ -188,7 +188,7 @@ func (t *tally) participants() []*participant {
 			}
 		}
 	}
-	participants = slices.DeleteFunc(participants, func(s *participant) bool { return float64(s.unknown) > maxUnmeasured*float64(s.count) })
+	participants = slices.DeleteFunc(participants, func(s *participant) bool { return float64(s.unmeasured) > maxUnmeasured*float64(s.publishers) })
 	for _, s := range participants {
 		slices.SortFunc(s.owned, func(a, b owned) int {
 			return cmp.Or(cmp.Compare(b.rate, a.rate), cmp.Compare(a.publisher, b.publisher))
@@ -197,14 +197,14 @@ func (t *tally) participants() []*participant {
 	return participants
 }
 
-// setShares computes each indexer's target load (its share) by dividing the total load in proportion to the indexers'
+// setTargetLoads computes each indexer's target load (its share) by dividing the total load in proportion to the indexers'
 // weights. The shares do not depend on which indexer owns which publisher.
 //
 // A publisher's load cannot be split. A publisher that is larger than an average share is therefore left out of the
 // calculation, together with one indexer of mean weight that would serve only that publisher. Otherwise the remaining
 // indexers would get shares that they cannot reach. They would all appear underloaded, and none would give publishers
 // to an empty indexer.
-func setShares(participants []*participant) {
+func setTargetLoads(participants []*participant) {
 	var load, weights float64
 	var rates []float64
 	for _, s := range participants {
@@ -225,23 +225,23 @@ func setShares(participants []*participant) {
 		top = rates[0]
 	}
 	for _, s := range participants {
-		s.share = max(load, 0) * s.weight / weights
-		s.most = max(s.share, top)
+		s.targetLoad = max(load, 0) * s.weight / weights
+		s.loadCeiling = max(s.targetLoad, top)
 	}
 }
 
-// uneven reports whether the indexer's load is far enough from its target to start balancing.
-func (s *participant) uneven() bool {
+// needsBalancing reports whether the indexer's load is far enough from its target to start balancing.
+func (s *participant) needsBalancing() bool {
 	if s.reliableRates < s.rates/2 {
-		return s.rates > highDoubtful*s.most || s.rates < lowDoubtful*s.share
+		return s.rates > highTriggerUnreliable*s.loadCeiling || s.rates < lowTriggerUnreliable*s.targetLoad
 	}
-	return s.rates > highTrigger*s.most || s.rates < lowTrigger*s.share
+	return s.rates > highTrigger*s.loadCeiling || s.rates < lowTrigger*s.targetLoad
 }
 
 // movable reports whether the given indexer can hand off publisher p to balance load. It returns false if p needs any
 // other step.
 func (t *tally) movable(p peer.ID, from *entry) bool {
-	if from.Plain || t.busy[p] || t.denied[p] || from.refused[p] || t.stale(p) {
+	if from.Plain || t.busy[p] || t.denied[p] || from.refused[p] || t.isStale(p) {
 		return false
 	}
 	owners := 0

@@ -15,13 +15,13 @@ import (
 // without the roles API has the publisher.
 func (t *tally) lacksReplicas(p peer.ID, desired int) bool {
 	cs := t.placements[p]
-	if len(cs) == 0 || t.v.Unread > 0 || slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain && c.counts() }) {
+	if len(cs) == 0 || t.v.Unread > 0 || slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain && c.countsAsReplica() }) {
 		return false
 	}
 	// planned is what each indexer will store once the steps planned so far are done and the owners have caught up.
 	var planned []holdings.Part
 	for _, c := range cs {
-		if c.counts() {
+		if c.countsAsReplica() {
 			planned = append(planned, c.part())
 		}
 	}
@@ -38,37 +38,37 @@ func (h Held) hasCompleteReplica() bool {
 	return holdings.Copies([]holdings.Part{{Ranges: h.Ranges}}, admin.Range{}, 0, 1) > 0
 }
 
-// drains reports whether a draining indexer is an owner or a holder of publisher p.
-func (t *tally) drains(p peer.ID) bool {
+// isOnDrainingIndexer reports whether a draining indexer is an owner or a holder of publisher p.
+func (t *tally) isOnDrainingIndexer(p peer.ID) bool {
 	return slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Draining && !c.on.Lost })
 }
 
 // hasUniqueOffChain reports whether c's indexer may have the only copy of content that the publisher does not serve,
 // such as an import or an abandoned branch of the chain. A copy on another indexer counts only if that indexer is
 // reachable, is neither lost nor draining, and is not in the set named leaving.
-func (t *tally) hasUniqueOffChain(c placement, leaving map[*entry]bool) bool {
+func (t *tally) hasUniqueOffChain(c placement, excluded map[*entry]bool) bool {
 	if !c.OffChain {
 		return false
 	}
 	var elsewhere []string
 	for _, d := range t.placements[c.Publisher] {
-		if d.on != c.on && d.was != nil && d.counts() && d.on.Reachable && !leaving[d.on] {
-			elsewhere = append(elsewhere, d.was.OffChainParts...)
+		if d.on != c.on && d.reported != nil && d.countsAsReplica() && d.on.Reachable && !excluded[d.on] {
+			elsewhere = append(elsewhere, d.reported.OffChainParts...)
 		}
 	}
 	return !holdings.OffChainCovered(c.OffChainParts, elsewhere)
 }
 
-// fillOffChain handles content that only a draining indexer has and that the publisher does not serve, such as an
+// backfillOffChain handles content that only a draining indexer has and that the publisher does not serve, such as an
 // import. It appends a backfill step, which makes an owner copy that content.
-func (t *tally) fillOffChain(s *shortage, steps []Step) []Step {
+func (t *tally) backfillOffChain(s *shortage, steps []Step) []Step {
 	cs := t.placements[s.publisher]
 	needsCopy := func(c placement) bool { return c.on.Draining && !c.on.Lost && t.hasUniqueOffChain(c, nil) }
 	if s.stale || !slices.ContainsFunc(cs, needsCopy) || isFilling(cs) {
 		return steps
 	}
 	at := slices.IndexFunc(cs, func(c placement) bool {
-		return c.was != nil && t.owns(c) && !c.on.Plain && c.on.Reachable && !c.on.refused[s.publisher]
+		return c.reported != nil && t.owns(c) && !c.on.Plain && c.on.Reachable && !c.on.refused[s.publisher]
 	})
 	if at < 0 {
 		return steps
@@ -78,11 +78,11 @@ func (t *tally) fillOffChain(s *shortage, steps []Step) []Step {
 }
 
 func isFilling(cs []placement) bool {
-	return slices.ContainsFunc(cs, func(c placement) bool { return c.Filling && c.counts() })
+	return slices.ContainsFunc(cs, func(c placement) bool { return c.Filling && c.countsAsReplica() })
 }
 
-// fill appends backfills for owners that are missing the start of the chain, until there will be enough replicas.
-func (t *tally) fill(s *shortage, steps []Step) []Step {
+// backfill appends backfills for owners that are missing the start of the chain, until there will be enough replicas.
+func (t *tally) backfill(s *shortage, steps []Step) []Step {
 	p := s.publisher
 	lacks := func() bool { return t.lacksReplicas(p, min(s.desired, s.owned)) }
 	if s.stale || !lacks() {
@@ -128,7 +128,7 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 		case s.stale:
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonStale})
 		case !c.on.Draining || s.stepped:
-		case t.replicasWithout(p, c, s.desired) >= s.desired, c.empty(c.on.Plain) && s.owned >= s.desired:
+		case t.replicasWithout(p, c, s.desired) >= s.desired, c.isEmpty(c.on.Plain) && s.owned >= s.desired:
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonDrain})
 		case s.owned < s.desired || t.beginningLost(p) || t.hasUniqueOffChain(c, nil) && !isFilling(t.placements[p]):
 			stuck[c.on.ID]++
@@ -141,19 +141,19 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 // is the case if each of these indexers has no roles API and got the publisher by a handoff, because such an indexer
 // cannot backfill older ads.
 func (t *tally) beginningLost(p peer.ID) bool {
-	return !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.counts() && (!c.on.Plain || c.Continued == "") })
+	return !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.countsAsReplica() && (!c.on.Plain || c.Continued == "") })
 }
 
 // replicasWithout returns the number of complete replicas of publisher p that lookups would find without c's indexer.
 // It counts reachable holders, and reachable owners that have caught up with that indexer. The last parameter caps the
 // result.
-func (t *tally) replicasWithout(p peer.ID, c placement, want int) int {
+func (t *tally) replicasWithout(p peer.ID, c placement, limit int) int {
 	if t.hasUniqueOffChain(c, nil) {
 		return 0
 	}
 	return t.replicasOn(p, func(d placement) bool {
 		return d.on != c.on && d.on.Reachable && d.caughtUpWith(c)
-	}, max(c.Height, c.Top), want)
+	}, max(c.Height, c.Top), limit)
 }
 
 // lacksBeginning reports whether the owner c will never have the start of the chain. That is the case if both of these
@@ -175,7 +175,7 @@ func (t *tally) lacksBeginning(c placement) bool {
 			return false
 		}
 		c = cs[from]
-		if !c.counts() {
+		if !c.countsAsReplica() {
 			return true
 		}
 		hasBeginning := slices.ContainsFunc(c.Ranges, func(r admin.Range) bool { return r.From == "" })
@@ -189,21 +189,21 @@ func (t *tally) lacksBeginning(c placement) bool {
 // caughtUpWith reports whether d's indexer has all ads that c's indexer has. The check is needed only if one of the two
 // has no roles API, and therefore reports no height. Otherwise caughtUpWith returns true, and replicasOn compares the
 // heights.
-func (d placement) caughtUpWith(c placement) bool {
+func (p placement) caughtUpWith(other placement) bool {
 	switch {
-	case d.on.Plain:
+	case p.on.Plain:
 		// Current alone is not enough: after a restart, such an indexer knows only the ads that it has applied.
-		return d.was.Current && d.was.Mark == c.Mark
-	case c.on.Plain:
-		return d.was.Current
+		return p.reported.Current && p.reported.Mark == other.Mark
+	case other.on.Plain:
+		return p.reported.Current
 	}
 	return true
 }
 
-// empty reports whether the indexer is known to have no content for the publisher. The argument is true for an indexer
+// isEmpty reports whether the indexer is known to have no content for the publisher. The argument is true for an indexer
 // without the roles API.
-func (h *Held) empty(plain bool) bool {
-	if plain {
+func (h *Held) isEmpty(noRolesAPI bool) bool {
+	if noRolesAPI {
 		return !h.Unsure
 	}
 	return h.Mark == "" && max(h.Height, h.Top) == 0 && !h.Loose
@@ -214,19 +214,19 @@ func (h *Held) empty(plain bool) bool {
 //
 // It uses the state that the indexers reported, and ignores planned steps. A range that is still being extended counts
 // only if its indexer has reached the given height.
-func (t *tally) replicasOn(p peer.ID, which func(placement) bool, height uint64, most int) int {
+func (t *tally) replicasOn(p peer.ID, include func(placement) bool, height uint64, limit int) int {
 	var parts []holdings.Part
 	for _, c := range t.placements[p] {
-		if c.was == nil || !c.counts() || !which(c) {
+		if c.reported == nil || !c.countsAsReplica() || !include(c) {
 			continue
 		}
-		part := c.was.part()
-		part.Leans = len(c.was.LeansOn) > 0
-		part.Empty = c.was.empty(c.on.Plain) || c.was.Loose && c.was.Pending > 0
-		if c.on.Plain && c.was.Current && c.was.Continued == "" && !c.on.Frozen {
+		part := c.reported.part()
+		part.Leans = len(c.reported.LeansOn) > 0
+		part.Empty = c.reported.isEmpty(c.on.Plain) || c.reported.Loose && c.reported.Pending > 0
+		if c.on.Plain && c.reported.Current && c.reported.Continued == "" && !c.on.Frozen {
 			part.Ranges, part.Height, part.Empty = []admin.Range{{}}, height, false
 		}
 		parts = append(parts, part)
 	}
-	return holdings.Copies(parts, admin.Range{}, height, most)
+	return holdings.Copies(parts, admin.Range{}, height, limit)
 }

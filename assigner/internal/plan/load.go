@@ -40,7 +40,7 @@ type scale struct{ load, lag, stored float64 }
 func (t *tally) weigh() {
 	var sum, activePublishers float64
 	for p := range t.placements {
-		if l, _ := t.measured(p); l > 0 {
+		if l, _ := t.measuredRate(p); l > 0 {
 			sum += float64(units(l))
 			activePublishers++
 		}
@@ -61,7 +61,7 @@ func (t *tally) weigh() {
 			e.load += t.loadOf(p)
 			e.publishers++
 		}
-		if !e.candidate() {
+		if !e.isCandidate() {
 			continue
 		}
 		n++
@@ -96,8 +96,8 @@ func (t *tally) loadIndex(e *entry) float64 {
 	return busy / e.weight
 }
 
-// credit adjusts the load and the publisher count of e, and recomputes its load index.
-func (t *tally) credit(e *entry, load int64, publishers int) {
+// addLoad adjusts the load and the publisher count of e, and recomputes its load index.
+func (t *tally) addLoad(e *entry, load int64, publishers int) {
 	e.load += load
 	e.publishers += publishers
 	e.index = t.loadIndex(e)
@@ -105,7 +105,7 @@ func (t *tally) credit(e *entry, load int64, publishers int) {
 
 // loadOf returns the load that p adds to its owner.
 func (t *tally) loadOf(p peer.ID) int64 {
-	rate, _ := t.measured(p)
+	rate, _ := t.measuredRate(p)
 	if units(rate) == 0 && !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.Weight > minMeasured }) {
 		return int64(t.mean)
 	}
@@ -120,9 +120,9 @@ const (
 	reliablyMeasured = 1.0 / 6
 )
 
-// measured returns the ingest rate of publisher p at a single owner, and the total weight of the measurements. The rate
+// measuredRate returns the ingest rate of publisher p at a single owner, and the total weight of the measurements. The rate
 // is the weighted mean of the measurements of all recent owners, so a handoff or a restart does not change it.
-func (t *tally) measured(p peer.ID) (rate, weight float64) {
+func (t *tally) measuredRate(p peer.ID) (rate, weight float64) {
 	var sum float64
 	for _, c := range t.placements[p] {
 		sum += c.Load * c.Weight

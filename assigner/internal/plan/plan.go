@@ -293,7 +293,7 @@ func Decide(v View) Decision {
 		}
 	}
 	for i := range short {
-		fills = t.fillOffChain(&short[i], t.fill(&short[i], fills))
+		fills = t.backfillOffChain(&short[i], t.backfill(&short[i], fills))
 		releases = t.release(&short[i], releases, d.Stuck)
 	}
 	d.Steps = append(append(append(d.Steps, closes...), fills...), releases...)

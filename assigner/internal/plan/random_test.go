@@ -77,7 +77,7 @@ func (v View) nameContinued(p peer.ID) {
 		if h == nil || len(h.Ranges) == 0 {
 			continue
 		}
-		from := h.Ranges[runOf(h.Ranges)].From
+		from := h.Ranges[lastRunStart(h.Ranges)].From
 		h.Continued = ""
 		for j := range v.Indexers {
 			o := v.Indexers[j].held(p)

@@ -45,7 +45,7 @@ func (t *tally) shortages() []shortage {
 		if t.busy[p] || t.denied[p] {
 			return
 		}
-		if s := t.shortageOf(p); s.missing > 0 || s.surplus > 0 || s.owned == 0 || s.stale || t.lacksReplicas(p, s.desired) || t.drains(p) {
+		if s := t.shortageOf(p); s.missing > 0 || s.surplus > 0 || s.owned == 0 || s.stale || t.lacksReplicas(p, s.desired) || t.isOnDrainingIndexer(p) {
 			short = append(short, s)
 		}
 	}
@@ -68,12 +68,12 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 		s.waiting = WaitsUnread
 		return s
 	}
-	if t.stale(p) {
+	if t.isStale(p) {
 		s.stale, s.owned = true, len(copies)
 		return s
 	}
 	s.missing = s.desired - t.v.Unread
-	continued := continued(copies)
+	continued := withSuccessor(copies)
 	for _, c := range copies {
 		switch {
 		case t.owns(c):
@@ -86,7 +86,7 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 			if !c.on.Plain || c.Continued == "" {
 				s.surplus++
 			}
-		case t.stopped(c) == "" || c.on.spent[p] || continued[c.on]:
+		case t.handoffReason(c) == "" || c.on.spent[p] || continued[c.on]:
 			// This indexer is not an active owner, and the publisher cannot be handed off from it.
 		case c.on.Reachable && (c.on.Plain || !c.on.refused[p]):
 			s.sources = append(s.sources, c)
@@ -120,14 +120,14 @@ func (t *tally) setUnprovenQuota() {
 	}
 }
 
-// stale reports whether publisher p has an owner, but has never served an advertisement and has no stored announce.
-func (t *tally) stale(p peer.ID) bool {
+// isStale reports whether publisher p has an owner, but has never served an advertisement and has no stored announce.
+func (t *tally) isStale(p peer.ID) bool {
 	cs := t.placements[p]
 	return len(cs) > 0 && !t.wanted[p] && !slices.ContainsFunc(cs, func(c placement) bool { return !c.Stale })
 }
 
-// stopped returns the reason why the publisher should be handed off from c's indexer, or "" if it should not.
-func (t *tally) stopped(c placement) Reason {
+// handoffReason returns the reason why the publisher should be handed off from c's indexer, or "" if it should not.
+func (t *tally) handoffReason(c placement) Reason {
 	_, holds := c.last()
 	switch {
 	case c.on.Lost || !holds && !c.on.Plain:
@@ -146,27 +146,27 @@ func (t *tally) stopped(c placement) Reason {
 	return ""
 }
 
-// continued returns the set of indexers that already have a successor for the publisher.
+// withSuccessor returns the set of indexers that already have a successor for the publisher.
 //
 // An indexer with the roles API reports the ad at which each of its ranges starts. It is the successor of an indexer
 // whose range ends at that ad. If several indexers stopped at the same ad, each needs a successor of its own. An
 // indexer without the roles API reports only the ID of its predecessor.
-func continued(copies []placement) map[*entry]bool {
+func withSuccessor(copies []placement) map[*entry]bool {
 	done := make(map[*entry]bool)
 	if len(copies) < 2 {
 		return done
 	}
 	sorted := slices.SortedFunc(slices.Values(copies), func(a, b placement) int { return cmp.Compare(a.on.ID, b.on.ID) })
-	ends := make(map[string][]*end)
+	ends := make(map[string][]*rangeEnd)
 	for _, c := range sorted {
 		for n, r := range c.Ranges {
 			if r.To != "" {
-				ends[r.To] = append(ends[r.To], &end{on: c.on, last: n == len(c.Ranges)-1})
+				ends[r.To] = append(ends[r.To], &rangeEnd{on: c.on, last: n == len(c.Ranges)-1})
 			}
 		}
 	}
 	for _, d := range sorted {
-		run := runOf(d.Ranges)
+		run := lastRunStart(d.Ranges)
 		for n, r := range d.Ranges {
 			if r.From == "" || d.on.Lost || n > 0 && d.Ranges[n-1].To == r.From {
 				continue
@@ -175,7 +175,7 @@ func continued(copies []placement) map[*entry]bool {
 			if n == run && slices.ContainsFunc(sorted, func(c placement) bool { return c.on.ID == d.Continued }) {
 				named = d.Continued
 			}
-			if e := match(ends[r.From], d.on, named); e != nil {
+			if e := findPredecessor(ends[r.From], d.on, named); e != nil {
 				e.continued = true
 				done[e.on] = done[e.on] || e.last
 			}
@@ -189,9 +189,9 @@ func continued(copies []placement) map[*entry]bool {
 	return done
 }
 
-// runOf returns the index of the first range in the last sequence of adjoining ranges. Ranges adjoin if an indexer
+// lastRunStart returns the index of the first range in the last sequence of adjoining ranges. Ranges adjoin if an indexer
 // stopped ingesting the publisher and later resumed at the same ad.
-func runOf(ranges []admin.Range) int {
+func lastRunStart(ranges []admin.Range) int {
 	n := max(len(ranges)-1, 0)
 	for n > 0 && ranges[n-1].To == ranges[n].From {
 		n--
@@ -199,22 +199,22 @@ func runOf(ranges []admin.Range) int {
 	return n
 }
 
-// end is the point at which one of an indexer's ranges of the chain ends.
-type end struct {
+// rangeEnd is the point at which one of an indexer's ranges of the chain ends.
+type rangeEnd struct {
 	on        *entry
 	last      bool // the indexer has no newer range
 	continued bool
 }
 
-// match finds the predecessor of the given indexer: it returns the range end at which that indexer took over, or nil.
+// findPredecessor finds the predecessor of the given indexer: it returns the range end at which that indexer took over, or nil.
 //
 // If a peer ID is given, the range end must belong to the indexer with that ID. The ID is empty if, for example, the
 // predecessor has left the pool. In that case match prefers a range end whose indexer also has newer ranges, because
 // some indexer must have continued from that end. Failing that, it returns the first eligible end.
-func match(ends []*end, from *entry, named peer.ID) *end {
-	var best *end
+func findPredecessor(ends []*rangeEnd, successor *entry, predecessorID peer.ID) *rangeEnd {
+	var best *rangeEnd
 	for _, e := range ends {
-		if e.continued || e.on == from || named != "" && e.on.ID != named {
+		if e.continued || e.on == successor || predecessorID != "" && e.on.ID != predecessorID {
 			continue
 		}
 		if best == nil || best.last && !e.last {
@@ -237,7 +237,7 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 			s.waiting = WaitsTarget
 			break
 		}
-		why := t.stopped(from)
+		why := t.handoffReason(from)
 		// Assign instead of handing off in two cases:
 		//   - The new owner is the previous owner, which resumes where it stopped.
 		//   - The new owner could not backfill the older ads later, so it must start at the beginning of the chain.
@@ -245,7 +245,7 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 			steps = append(steps, t.toAssign(s, e, why))
 			continue
 		}
-		t.give(e, s.publisher, from.on.ID)
+		t.addOwner(e, s.publisher, from.on.ID)
 		s.given()
 		steps = append(steps, Step{Kind: Handoff, Publisher: s.publisher, Indexer: e.ID, From: from.on.ID, Why: why})
 	}
@@ -279,7 +279,7 @@ func (t *tally) assign(s *shortage, steps []Step) []Step {
 		}
 		why := ReasonCopies
 		switch {
-		case s.owned == 0 && t.drains(s.publisher):
+		case s.owned == 0 && t.isOnDrainingIndexer(s.publisher):
 			why = ReasonDrain
 		case s.owned == 0:
 			why = ReasonNew
@@ -292,7 +292,7 @@ func (t *tally) assign(s *shortage, steps []Step) []Step {
 }
 
 func (t *tally) toAssign(s *shortage, e *entry, why Reason) Step {
-	t.give(e, s.publisher, "")
+	t.addOwner(e, s.publisher, "")
 	s.given()
 	return Step{Kind: Assign, Publisher: s.publisher, Indexer: e.ID, Why: why}
 }

@@ -113,22 +113,22 @@ func (ix *Indexer) load() (sum float64) {
 
 // daysLeft returns the number of days until the free space (room, in bytes) is used up at the given growth rate, in
 // bytes per second.
-func daysLeft(room, growth float64) float64 {
+func daysLeft(freeBytes, bytesPerSecond float64) float64 {
 	switch {
-	case room <= 0:
+	case freeBytes <= 0:
 		return 0
-	case growth <= 0:
+	case bytesPerSecond <= 0:
 		return math.Inf(1)
 	}
-	return room / growth / (24 * time.Hour).Seconds()
+	return freeBytes / bytesPerSecond / (24 * time.Hour).Seconds()
 }
 
 // adviceToDrain returns the Advice to drain indexer ix. The last parameter is the number of days for which the
 // remaining disks would last.
-func adviceToDrain(v View, ix *Indexer, days float64) Advice {
+func adviceToDrain(v View, ix *Indexer, diskDaysLeft float64) Advice {
 	a := Advice{Indexer: ix.ID}
-	if !math.IsInf(days, 1) {
-		a.FullDays = math.Floor(days)
+	if !math.IsInf(diskDaysLeft, 1) {
+		a.FullDays = math.Floor(diskDaysLeft)
 	}
 	its := make(map[peer.ID]bool, len(ix.Held))
 	for _, h := range ix.Held {

@@ -29,7 +29,7 @@ func (t *tally) publishersOn(indexer peer.ID, wanted func(placement) bool) (publ
 
 func (t *tally) needs(c placement) bool {
 	p, e := c.Publisher, c.on
-	if c.empty(e.Plain) {
+	if c.isEmpty(e.Plain) {
 		return !slices.ContainsFunc(t.placements[p], func(d placement) bool { return d.on != e && t.owns(d) })
 	}
 	desired := t.desiredReplicas(p)
@@ -87,7 +87,7 @@ func LackingCopies(v View, indexer peer.ID, copies int) (publishers []peer.ID) {
 	t := newTally(v)
 	others := func(d placement) bool { return d.on.ID != indexer && d.on.Reachable && !d.on.Plain }
 	return t.publishersOn(indexer, func(c placement) bool {
-		has := c.on.Plain || len(c.Ranges) > 0 && !c.empty(false)
+		has := c.on.Plain || len(c.Ranges) > 0 && !c.isEmpty(false)
 		return has && (c.Unsure || t.replicasOn(c.Publisher, others, max(c.Height, c.Top), copies) < copies)
 	})
 }

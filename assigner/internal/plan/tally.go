@@ -45,9 +45,9 @@ type entry struct {
 
 // placement describes one indexer as an owner or a holder of one publisher.
 type placement struct {
-	on   *entry
-	Held       // the state after the steps planned so far
-	was  *Held // the state that the indexer reported; nil if this plan creates the role
+	on       *entry
+	Held           // the state after the steps planned so far
+	reported *Held // the state that the indexer reported; nil if this plan creates the role
 }
 
 // owns reports whether c is an active owner: its indexer ingests the publisher's new ads, and will keep doing so.
@@ -55,8 +55,8 @@ func (t *tally) owns(c placement) bool {
 	return c.Role == admin.RoleOwner && !c.on.Frozen && !c.on.Lost && !c.on.Draining && t.allowed(c.on, c.Publisher)
 }
 
-// counts reports whether c's content counts toward replicas. The content counts unless the indexer is lost or draining.
-func (c placement) counts() bool { return !c.on.Lost && !c.on.Draining }
+// countsAsReplica reports whether c's content counts toward replicas. The content counts unless the indexer is lost or draining.
+func (c placement) countsAsReplica() bool { return !c.on.Lost && !c.on.Draining }
 
 // last returns the newest range of the chain that c's indexer stores. It reports false if there is none.
 func (c placement) last() (r admin.Range, ok bool) {
@@ -116,8 +116,8 @@ func (t *tally) allowed(e *entry, p peer.ID) bool {
 	return !t.pinned[p] || e.presets[p]
 }
 
-// candidate reports whether e can be given another publisher.
-func (e *entry) candidate() bool {
+// isCandidate reports whether e can be given another publisher.
+func (e *entry) isCandidate() bool {
 	return e.acceptsPublishers() && e.publishers < maxPublishers
 }
 
@@ -129,7 +129,7 @@ func (ix *Indexer) acceptsPublishers() bool {
 // canAccept reports whether indexer e can become an owner of publisher p. It cannot if it is one already. An indexer
 // without the roles API is an owner of every publisher that it has.
 func (t *tally) canAccept(e *entry, p peer.ID) bool {
-	return e.candidate() && !e.refused[p] && t.allowed(e, p) &&
+	return e.isCandidate() && !e.refused[p] && t.allowed(e, p) &&
 		!slices.ContainsFunc(t.placements[p], func(c placement) bool {
 			return c.on == e && (c.Role == admin.RoleOwner || e.Plain)
 		})
@@ -149,34 +149,34 @@ func (t *tally) choose(p peer.ID) *entry {
 func (t *tally) among(es []*entry, p peer.ID) *entry {
 	var best *entry
 	for _, e := range es {
-		if (best == nil || e.before(best)) && t.canAccept(e, p) {
+		if (best == nil || e.betterThan(best)) && t.canAccept(e, p) {
 			best = e
 		}
 	}
 	return best
 }
 
-// give records indexer e as an owner of publisher p. For a handoff, the last parameter is the previous owner, which
+// addOwner records indexer e as an owner of publisher p. For a handoff, the last parameter is the previous owner, which
 // becomes a holder; e then continues the chain where the previous owner stops. For an assignment, the last parameter is
 // empty.
-func (t *tally) give(e *entry, p, from peer.ID) {
+func (t *tally) addOwner(e *entry, p, previousOwner peer.ID) {
 	end := ""
 	cs := t.placements[p]
 	for i := range cs {
 		switch c := &cs[i]; {
-		case from == "" || c.on.ID != from:
+		case previousOwner == "" || c.on.ID != previousOwner:
 		case c.on.Plain: // without the roles API, the previous owner keeps ingesting unless it is frozen
-			end = whereStops(from)
+			end = placeholderEnd(previousOwner)
 		default:
 			end = t.stop(c)
 		}
 	}
-	h := Held{Publisher: p, Role: admin.RoleOwner, Continued: from, Ranges: []admin.Range{{From: end}}}
+	h := Held{Publisher: p, Role: admin.RoleOwner, Continued: previousOwner, Ranges: []admin.Range{{From: end}}}
 	if i := slices.IndexFunc(cs, func(c placement) bool { return c.on == e }); i >= 0 {
 		c := &cs[i]
 		h.Height, h.Filling, h.Load, h.Weight = c.Height, c.Filling, c.Load, c.Weight
 		h.Ranges = append(slices.Clone(c.Ranges), admin.Range{From: end})
-		if last, ok := c.last(); ok && from == "" {
+		if last, ok := c.last(); ok && previousOwner == "" {
 			// The indexer had this publisher before, and resumes where it stopped.
 			h.Ranges[len(h.Ranges)-1].From, h.Continued = last.To, c.Continued
 		}
@@ -184,14 +184,14 @@ func (t *tally) give(e *entry, p, from peer.ID) {
 	} else {
 		t.placements[p] = append(cs, placement{e, h, nil})
 	}
-	t.credit(e, t.loadOf(p), 1)
+	t.addLoad(e, t.loadOf(p), 1)
 }
 
 // stop records that c's indexer becomes a holder, and returns the ad at which it stops ingesting the chain. If the
 // indexer is still ingesting, the planner cannot know that ad, so stop returns a unique placeholder.
 func (t *tally) stop(c *placement) (end string) {
 	if c.Role == admin.RoleOwner {
-		t.credit(c.on, -t.loadOf(c.Publisher), -1)
+		t.addLoad(c.on, -t.loadOf(c.Publisher), -1)
 	}
 	c.Role = admin.RoleHolder
 	last, ok := c.last()
@@ -199,18 +199,18 @@ func (t *tally) stop(c *placement) (end string) {
 		return ""
 	}
 	if last.To == "" {
-		last.To = whereStops(c.on.ID)
+		last.To = placeholderEnd(c.on.ID)
 		c.Ranges = slices.Clone(c.Ranges)
 		c.Ranges[len(c.Ranges)-1] = last
 	}
 	return last.To
 }
 
-// whereStops returns a placeholder for the ad at which the indexer will stop.
-func whereStops(indexer peer.ID) string { return "where " + indexer.String() + " stops" }
+// placeholderEnd returns a placeholder for the ad at which the indexer will stop.
+func placeholderEnd(indexer peer.ID) string { return "where " + indexer.String() + " stops" }
 
-// before reports whether indexer e is a better choice for a new owner than indexer o.
-func (e *entry) before(o *entry) bool {
+// betterThan reports whether indexer e is a better choice for a new owner than indexer o.
+func (e *entry) betterThan(o *entry) bool {
 	switch {
 	case e.Standby != o.Standby:
 		return o.Standby

@@ -30,7 +30,7 @@ func (p *Pool) Having(publisher peer.ID) (found []*Member) {
 }
 
 // Want triggers a new plan, because a publisher needs an owner.
-func (p *Pool) Want() { wait.Wake(p.changed) }
+func (p *Pool) Want() { wait.Wake(p.replan) }
 
 // OwnerURL returns the ingest URL of an owner, preferably of one that is up.
 func (p *Pool) OwnerURL(publisher peer.ID) (url string, up bool) {
@@ -140,5 +140,5 @@ func (n *Member) Poll(ctx context.Context, publisher peer.ID, addr multiaddr.Mul
 
 // isOwner reports whether n ingests the publisher's new ads. The caller holds mu.
 func (n *Member) isOwner(publisher peer.ID) bool {
-	return n.facts != nil && !n.facts.Frozen && (n.facts.owns(publisher) || n.given(publisher))
+	return n.facts != nil && !n.facts.Frozen && (n.facts.owns(publisher) || n.becameOwner(publisher))
 }

@@ -15,13 +15,13 @@ import (
 // are on different branches.
 //
 // The answers are stored in f, the result of the current poll. The result of the previous poll (old) may be nil.
-func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts) {
+func (p *Pool) readBranches(ctx context.Context, w branch.Witness, previous, current *Facts) {
 	var questions []branch.Question
 	for _, other := range p.unavailableOrReleasing(time.Now()) {
-		for i := 0; i < len(other.Roles) && other.ID != f.ID; i++ {
-			if r := f.Role(other.Roles[i].Publisher); r != nil {
+		for i := 0; i < len(other.Roles) && other.ID != current.ID; i++ {
+			if r := current.Role(other.Roles[i].Publisher); r != nil {
 				questions = append(questions, branch.Question{
-					Own:     f.end(r),
+					Own:     current.end(r),
 					Other:   other.end(&other.Roles[i]),
 					Unasked: r.Role != admin.RoleOwner,
 					Parts:   r.OffChainParts,
@@ -30,12 +30,12 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, old, f *Facts
 		}
 	}
 	// Earlier answers are discarded after a restart, because the indexer may have been restored from a snapshot.
-	if old != nil && old.ID == f.ID && old.Node.Started.Equal(f.Node.Started) {
-		f.known = old.known
+	if previous != nil && previous.ID == current.ID && previous.Node.Started.Equal(current.Node.Started) {
+		current.branches = previous.branches
 	}
 	var err error
-	if f.known, err = f.known.Ask(ctx, w, questions); err != nil {
-		p.cfg.Logger.Debug("cannot check whether an indexer is on the same branch as the others", "indexer", f.ID, "err", err)
+	if current.branches, err = current.branches.Ask(ctx, w, questions); err != nil {
+		p.cfg.Logger.Debug("cannot check whether an indexer is on the same branch as the others", "indexer", current.ID, "err", err)
 	}
 }
 
@@ -67,6 +67,6 @@ func (p *Pool) mayBeForked(release plan.Step) bool {
 			return false
 		}
 		r := n.facts.Role(release.Publisher)
-		return r != nil && r.Role == admin.RoleOwner && r.Height >= has.Height && !n.facts.known.Has(n.facts.end(r), from.facts.end(has))
+		return r != nil && r.Role == admin.RoleOwner && r.Height >= has.Height && !n.facts.branches.Has(n.facts.end(r), from.facts.end(has))
 	})
 }

@@ -37,11 +37,11 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 	// function (plain) instead, unless that is nil.
 	batch := func(
 		f func(context.Context, []peer.ID) ([]admin.Outcome, error),
-		plain func(context.Context, peer.ID) error,
+		fallback func(context.Context, peer.ID) error,
 	) ([]error, error) {
 		done, err := f(ctx, ids)
-		if isUnsupported(err) && len(ids) == 1 && plain != nil {
-			return nil, plain(ctx, ids[0])
+		if isUnsupported(err) && len(ids) == 1 && fallback != nil {
+			return nil, fallback(ctx, ids[0])
 		}
 		return outcomesOf(ids, done), err
 	}
@@ -52,7 +52,7 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 		return c.handOff(ctx, ix, ids)
 	case plan.Close:
 		offers, err := ix.Close(ctx, ids)
-		return offered(ids, offers), err
+		return offerErrors(ids, offers), err
 	case plan.Backfill:
 		return batch(ix.Backfill, nil)
 	case plan.Release:
@@ -77,7 +77,7 @@ func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, e
 		return nil, &sourceError{fmt.Errorf("%w: so the previous owner, %s, did not close the publisher",
 			WithCause(err), c.Handoff.FrozenID)}
 	}
-	out := offered(ids, offers)
+	out := offerErrors(ids, offers)
 	var good []admin.Offer
 	for n, id := range ids {
 		if out[n] != nil {
@@ -110,9 +110,9 @@ type outcomeError string
 
 func (e outcomeError) Error() string { return string(e) }
 
-// offered returns the error that the previous owner reported in its handoff offer for each of ids, in order. A missing
+// offerErrors returns the error that the previous owner reported in its handoff offer for each of ids, in order. A missing
 // offer is an error.
-func offered(ids []peer.ID, offers []admin.Offer) []error {
+func offerErrors(ids []peer.ID, offers []admin.Offer) []error {
 	done := make([]admin.Outcome, len(offers))
 	for n, o := range offers {
 		done[n] = admin.Outcome{Publisher: o.Publisher, Error: o.Error}

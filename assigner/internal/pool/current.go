@@ -50,7 +50,7 @@ func (p *Pool) Complete() bool {
 	if p.lostOverflow || last.IsZero() || p.cfg.Pending() || p.cfg.Shared() && now.Sub(last) > p.staleAfter()+takeoverTime {
 		return false
 	}
-	return p.complete(func(n *Member) bool { return p.expected(n, now).IsZero() })
+	return p.hasAllSettings(func(n *Member) bool { return p.assumedRestartingUntil(n, now).IsZero() })
 }
 
 // AwaitCurrent waits for up to a second if an update of the member list is imminent. That is the case at startup, after

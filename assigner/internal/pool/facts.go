@@ -45,21 +45,21 @@ type Facts struct {
 	Frozen          bool
 	// HeldUntil is the time until which a restarting indexer has promised to ingest no new content (its maintenance
 	// hold). It is zero if there is no such promise.
-	HeldUntil  time.Time
-	Usage      float64 // percentage of its file system in use; -1 if unknown
-	Node       admin.NodeStatus
-	version    string                // the version of Roles
-	Roles      []admin.PublisherRole // sorted by publisher
-	index      map[peer.ID]int       // each publisher's index in Roles
-	Preferred  []peer.ID             // unassigned publishers of which it stores content; sorted
-	Unassigned *admin.Unassigned     // content outside its assigned publishers; nil if there is none
-	read       time.Time             // when Roles and Preferred were read
+	HeldUntil   time.Time
+	Usage       float64 // percentage of its file system in use; -1 if unknown
+	Node        admin.NodeStatus
+	version     string                // the version of Roles
+	Roles       []admin.PublisherRole // sorted by publisher
+	index       map[peer.ID]int       // each publisher's index in Roles
+	Preferred   []peer.ID             // unassigned publishers of which it stores content; sorted
+	Unassigned  *admin.Unassigned     // content outside its assigned publishers; nil if there is none
+	rolesReadAt time.Time             // when Roles and Preferred were read
 	// emptySince records when the indexer got each publisher for which it has no ads yet. The times are on the
 	// assigner's clock; see dateEmptyRoles.
 	emptySince map[peer.ID]time.Time
 	// The known field records whether the indexer's chains include the newest ads of the members that are unavailable
 	// or leaving.
-	known branch.Known
+	branches branch.Known
 }
 
 // Resting reports whether the indexer is briefly frozen for maintenance. Like an indexer that is down, it keeps its
@@ -128,10 +128,10 @@ func (f *Facts) Same(g *Facts) bool {
 //
 // The indexer's clock may be wrong. The time that the indexer reports is therefore used only if there is no previous
 // poll. The caller must not have shared f yet.
-func (f *Facts) dateEmptyRoles(old *Facts, now time.Time) {
+func (f *Facts) dateEmptyRoles(previous *Facts, now time.Time) {
 	var dated map[peer.ID]time.Time
-	if old != nil {
-		dated = old.emptySince
+	if previous != nil {
+		dated = previous.emptySince
 	}
 	f.emptySince = make(map[peer.ID]time.Time)
 	for _, r := range f.Roles {
@@ -140,8 +140,8 @@ func (f *Facts) dateEmptyRoles(old *Facts, now time.Time) {
 		}
 		since, ok := dated[r.Publisher]
 		switch {
-		case ok && old.Role(r.Publisher).Since.Equal(r.Since): // the same role as before
-		case old == nil:
+		case ok && previous.Role(r.Publisher).Since.Equal(r.Since): // the same role as before
+		case previous == nil:
 			since = wait.Past(r.Since, now)
 		default:
 			since = now
@@ -202,7 +202,7 @@ func (f *Facts) Owned() (n int) {
 // PlainFacts builds the Facts of an indexer without the roles API from its status and assignments. The progress of each
 // publisher is marked as unknown.
 func PlainFacts(st admin.Status, assigned []admin.Assignment) *Facts {
-	f := &Facts{ID: st.ID, Plain: true, Frozen: st.Frozen, Usage: st.Usage, read: time.Now()}
+	f := &Facts{ID: st.ID, Plain: true, Frozen: st.Frozen, Usage: st.Usage, rolesReadAt: time.Now()}
 	roles := make([]admin.PublisherRole, 0, len(assigned))
 	for _, as := range assigned {
 		roles = append(roles, admin.PublisherRole{Publisher: as.Publisher, Role: admin.RoleOwner, Continued: as.Continued, Unsure: true})

@@ -42,10 +42,10 @@ var errLostDisk = errors.New("it is gone, and other indexers have not fetched al
 
 func (n *Member) isLostDisk() bool { return strings.HasSuffix(n.Find, lostDisk) }
 
-// keepLost adds a placeholder member for an indexer that is gone. The placeholder lists only the publishers with
+// addLostMember adds a placeholder member for an indexer that is gone. The placeholder lists only the publishers with
 // content that the other members do not have. If there are no such publishers, keepLost adds nothing. The caller holds
 // mu.
-func (p *Pool) keepLost(f *Facts, now time.Time) {
+func (p *Pool) addLostMember(f *Facts, now time.Time) {
 	if p.byID(f.ID) != nil || p.givenUp(f.ID) {
 		return
 	}
@@ -76,14 +76,14 @@ func (p *Pool) keepLost(f *Facts, now time.Time) {
 	p.members = append(p.members, n)
 	p.note(events.Event{Kind: EventMember, Indexer: f.ID, State: StateLost, Admin: url,
 		Text: fmt.Sprintf("gone, with content of %s that other indexers have yet to fetch", text.Count(len(f.Roles), "publisher"))})
-	p.changes++
-	wait.Wake(p.changed)
-	wait.Wake(p.lost)
+	p.changeCount++
+	wait.Wake(p.replan)
+	wait.Wake(p.lostMemberAdded)
 }
 
-// keepForgotten handles an indexer that has fewer publishers after a restart, because it was restored from a snapshot.
+// trackRestoreLoss handles an indexer that has fewer publishers after a restart, because it was restored from a snapshot.
 // It adds a placeholder member that represents the content of the missing publishers. The caller holds mu.
-func (p *Pool) keepForgotten(n *Member, old, f *Facts, now time.Time) {
+func (p *Pool) trackRestoreLoss(n *Member, old, f *Facts, now time.Time) {
 	var roles []admin.PublisherRole
 	for _, r := range old.Roles {
 		released := n.underway[r.Publisher] != nil && n.underway[r.Publisher].Kind == plan.Release
@@ -99,18 +99,18 @@ func (p *Pool) keepForgotten(n *Member, old, f *Facts, now time.Time) {
 	}
 	lost := &Facts{ID: peer.ID(id), Frozen: true, Usage: -1}
 	lost.SetRoles(roles)
-	p.keepLost(lost, now)
+	p.addLostMember(lost, now)
 }
 
-// keepLostOf adds a placeholder member for each lost indexer that a pool map lists. If one of this pool's assigners
+// addLostMembersFromMap adds a placeholder member for each lost indexer that a pool map lists. If one of this pool's assigners
 // wrote the map, it also adds placeholders for the members that left the pool file or DNS while this assigner was not
 // running. The caller holds mu.
-func (p *Pool) keepLostOf(m *admin.PoolMap, now time.Time) {
+func (p *Pool) addLostMembersFromMap(m *admin.PoolMap, now time.Time) {
 	own := (m.Assigner == p.cfg.ID || p.cfg.Standby || p.ownMap) && p.cfg.Absent(now) == 0
 	for _, mm := range m.Members {
 		left := own && !slices.ContainsFunc(p.members, func(n *Member) bool { return n.Admin == mm.Admin })
 		if mm.ID != "" && (left || strings.HasSuffix(mm.Admin, lostDisk)) {
-			p.keepLost(FactsOf(mm), now)
+			p.addLostMember(FactsOf(mm), now)
 		}
 	}
 }
@@ -172,8 +172,8 @@ func (p *Pool) DropLost(id peer.ID, why string) bool {
 		Text:    "lost indexer dropped: " + why,
 	})
 	p.members = slices.Delete(slices.Clone(p.members), i, i+1)
-	p.changes++
-	wait.Wake(p.changed)
+	p.changeCount++
+	wait.Wake(p.replan)
 	return true
 }
 
@@ -206,28 +206,28 @@ func (p *Pool) Missed(id peer.ID, now time.Time) int {
 //
 // If byBranch is true, another member counts only if it is known to be on the same branch of the chain as that indexer.
 // The pool does not normally have this information while the indexer is up.
-func missingRoles(members []Seen, gone *Facts, byBranch bool) (roles []admin.PublisherRole) {
-	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == gone.ID })
+func missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (roles []admin.PublisherRole) {
+	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == departed.ID })
 	unread := Unread(others)
-	for _, r := range gone.Roles {
-		if !gone.read.IsZero() && !r.Unsure && r.Mark == "" && r.Multihashes == 0 && max(r.Height, r.Top) == 0 {
+	for _, r := range departed.Roles {
+		if !departed.rolesReadAt.IsZero() && !r.Unsure && r.Mark == "" && r.Multihashes == 0 && max(r.Height, r.Top) == 0 {
 			continue // the indexer had no content for this publisher
 		}
 		had := r // compare only what the indexer had stored, and ignore ads that it had not fetched yet
 		had.Pending, had.Gaps, had.LeftOut, had.Unsure = 0, 0, 0, false
 		readings := append(Readings(others, r.Publisher), judge.Reading{
-			Indexer:       gone.ID,
+			Indexer:       departed.ID,
 			Silent:        true,
-			Plain:         gone.Plain,
+			Plain:         departed.Plain,
 			PublisherRole: had,
 		})
-		for i := 0; i < len(readings) && !byBranch; i++ {
+		for i := 0; i < len(readings) && !requireSameBranch; i++ {
 			readings[i].Known = nil
 		}
 		// A departed owner may have ingested more ads after its last poll. Its content is therefore considered missing
 		// until another indexer owns the publisher.
-		takes := r.Role == admin.RoleOwner && slices.ContainsFunc(r.Ranges, func(r admin.Range) bool { return r.To == "" })
-		if s := judge.Publisher(readings, unread).State; !s.Found() || s == judge.Stopped && takes {
+		wasIngesting := r.Role == admin.RoleOwner && slices.ContainsFunc(r.Ranges, func(r admin.Range) bool { return r.To == "" })
+		if s := judge.Publisher(readings, unread).State; !s.Found() || s == judge.Stopped && wasIngesting {
 			roles = append(roles, r)
 		}
 	}

@@ -27,12 +27,12 @@ const mapReadCalls = 4
 //   - The other assigner has rewritten the map.
 //
 // The parameters old and f are the results of the previous and the current poll. After an error, the next poll retries.
-func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, old, f *Facts, oldMapUnread bool) {
-	version := f.Node.PoolMapVersion
+func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, previous, current *Facts, oldMapUnread bool) {
+	version := current.Node.PoolMapVersion
 	p.mu.Lock()
 	// An indexer that has just joined may store a map from another pool, so a higher version alone is no reason to read
 	// the map. But if the version changes between two polls, a running assigner has written the map.
-	n.mapRewritten = old != nil && old.ID == f.ID && (n.mapRewritten || version != old.Node.PoolMapVersion)
+	n.mapRewritten = previous != nil && previous.ID == current.ID && (n.mapRewritten || version != previous.Node.PoolMapVersion)
 	rewritten := n.mapRewritten && version > p.version && version != n.mapRead && !p.readingMap
 	if rewritten {
 		p.readingMap = true
@@ -100,7 +100,7 @@ func (p *Pool) adoptMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Ti
 	for _, n := range p.members {
 		p.applyMap(n)
 	}
-	wait.Wake(p.changed)
+	wait.Wake(p.replan)
 }
 
 // mergeNewestMap merges the operator settings and the lost indexers from a newly read pool map. It reports whether
@@ -116,7 +116,7 @@ func (p *Pool) mergeNewestMap() bool {
 	defer p.mu.Unlock()
 	p.mapMerged = true
 	if m != nil {
-		p.keepLostOf(m, time.Now())
+		p.addLostMembersFromMap(m, time.Now())
 	}
 	if p.unmergedMap == m {
 		p.unmergedMap = nil
@@ -130,18 +130,18 @@ func (p *Pool) Restarted() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.members {
-		n.oldMapUnread = n.moved == "" // an indexer that has moved keeps its map at its new address
+		n.oldMapUnread = n.movedID == "" // an indexer that has moved keeps its map at its new address
 	}
 	p.refresh(time.Now())
 }
 
-// expected handles a member that has never been polled, and that may be a known indexer which is restarting. In
+// assumedRestartingUntil handles a member that has never been polled, and that may be a known indexer which is restarting. In
 // Kubernetes, a restarted indexer returns at a different address. The result is the time until which the pool assumes
 // such a restart, or zero if it does not.
 //
 // The assumption is safe only if the member cannot have been given content. That is true if the member is not in the
 // newest pool map, or if it joined after this assigner started. The caller holds mu.
-func (p *Pool) expected(n *Member, now time.Time) (until time.Time) {
+func (p *Pool) assumedRestartingUntil(n *Member, now time.Time) (until time.Time) {
 	if n.facts != nil || n.oldMapUnread && p.newestMap == nil {
 		return until
 	}
@@ -163,12 +163,12 @@ func (p *Pool) expected(n *Member, now time.Time) (until time.Time) {
 	return until
 }
 
-// complete reports whether the assigner can assume that it has all operator settings. The result is false if the
+// hasAllSettings reports whether the assigner can assume that it has all operator settings. The result is false if the
 // intents file was lost and an unresponsive member, which no pool map lists, may store the only copy of the settings.
 // Only members that satisfy the predicate are considered. The caller holds mu.
-func (p *Pool) complete(waited func(*Member) bool) bool {
+func (p *Pool) hasAllSettings(include func(*Member) bool) bool {
 	return !p.cfg.Requests.Lost() || p.unmergedMap == nil && !slices.ContainsFunc(p.members, func(n *Member) bool {
-		return n.oldMapUnread && n.facts == nil && !n.isDuplicate() && stateAfter(n.err) == StateDown && waited(n)
+		return n.oldMapUnread && n.facts == nil && !n.isDuplicate() && stateAfter(n.err) == StateDown && include(n)
 	})
 }
 
@@ -182,7 +182,7 @@ func (p *Pool) applyMap(n *Member) {
 			// The last condition skips an ID that another member already has.
 			continue
 		}
-		n.facts, n.fromMap, n.moved = FactsOf(m), true, ""
+		n.facts, n.fromMap, n.movedID = FactsOf(m), true, ""
 		p.cfg.Logger.Info("indexer has not responded yet; using its roles from a pool map",
 			"indexer", m.ID, "url", m.Admin, "publishers", len(m.Publishers), "of", p.newestMap.Time)
 	}
@@ -194,7 +194,7 @@ func (p *Pool) noteMapped(members []Seen) {
 	defer p.mu.Unlock()
 	for _, m := range members {
 		if n := p.byID(m.ID()); n != nil && m.Up {
-			n.mapped = m.Facts.Node.Started
+			n.startedAtLastMap = m.Facts.Node.Started
 		}
 	}
 }
@@ -210,7 +210,7 @@ func (p *Pool) noteMapped(members []Seen) {
 func (p *Pool) hasUnmappedOffChain() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	unmapped := func(n *Member) bool { return n.up() && !n.mapped.Equal(n.facts.Node.Started) }
+	unmapped := func(n *Member) bool { return n.up() && !n.startedAtLastMap.Equal(n.facts.Node.Started) }
 	hasOffChain := func(n *Member) bool {
 		return n.up() && slices.ContainsFunc(n.facts.Roles, func(r admin.PublisherRole) bool { return r.OffChain })
 	}
@@ -221,5 +221,5 @@ func (p *Pool) hasUnmappedOffChain() bool {
 func (p *Pool) Version() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.changes + p.cfg.Requests.Changes()
+	return p.changeCount + p.cfg.Requests.Changes()
 }

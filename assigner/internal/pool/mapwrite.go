@@ -44,11 +44,11 @@ const (
 	finalMapTimeout = 2 * time.Second
 )
 
-// mapTarget is a member to which the pool map is sent.
-type mapTarget struct {
-	member *Member
-	client Client
-	old    bool // the member runs an older release, which accepts only complete, uncompressed maps
+// mapRecipient is a member to which the pool map is sent.
+type mapRecipient struct {
+	member     *Member
+	client     Client
+	oldRelease bool // the member runs an older release, which accepts only complete, uncompressed maps
 }
 
 // encodedMap is a pool map together with its JSON encoding, which all recipients share. The map is either uncompressed,
@@ -77,13 +77,13 @@ func (e *encodedMap) sendable() error {
 	return e.err
 }
 
-// formsOf returns the variant of the pool map to send to each target. A small pool sends the uncompressed map to all
+// encodeMapFor returns the variant of the pool map to send to each target. A small pool sends the uncompressed map to all
 // targets. In a large pool, the first mapKeepers targets that support compression get the compressed map, and later
 // ones get only a summary.
-func formsOf(m admin.PoolMap, targets []mapTarget) []*encodedMap {
+func encodeMapFor(m admin.PoolMap, recipients []mapRecipient) []*encodedMap {
 	plain := encodeMap(m)
-	forms := slices.Repeat([]*encodedMap{plain}, len(targets))
-	if plain.err != nil || len(plain.json)*len(targets) <= maxPlainTraffic {
+	forms := slices.Repeat([]*encodedMap{plain}, len(recipients))
+	if plain.err != nil || len(plain.json)*len(recipients) <= maxPlainTraffic {
 		return forms
 	}
 	for _, member := range m.Members {
@@ -97,9 +97,9 @@ func formsOf(m admin.PoolMap, targets []mapTarget) []*encodedMap {
 		packed.err = fmt.Errorf("its size is %d MiB, above the limit of %d MiB", len(plain.json)>>20, maxUnpackedMap>>20)
 	}
 	keepers := 0
-	for i, t := range targets {
+	for i, t := range recipients {
 		switch {
-		case t.old:
+		case t.oldRelease:
 		case keepers < mapKeepers:
 			forms[i] = packed
 			keepers++
@@ -157,9 +157,9 @@ func (p *Pool) distributeMaps(ctx context.Context) {
 				p.DistributeMap(end)
 			}
 			return
-		case <-p.lost:
+		case <-p.lostMemberAdded:
 			urgent = true
-		case <-p.planned:
+		case <-p.roundDone:
 		case <-tick:
 			p.DropReplaced(time.Now())
 		}
@@ -177,9 +177,9 @@ func (p *Pool) distributeMaps(ctx context.Context) {
 	}
 }
 
-// roster returns a string that identifies the current members. When the string changes, the indexers need a new pool
+// memberListKey returns a string that identifies the current members. When the string changes, the indexers need a new pool
 // map immediately. The caller holds mu.
-func (p *Pool) roster() string {
+func (p *Pool) memberListKey() string {
 	var b strings.Builder
 	for _, n := range p.members {
 		if n.facts != nil {
@@ -194,7 +194,7 @@ func (p *Pool) roster() string {
 func (p *Pool) mapState() (outdated, failed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	roster := p.roster()
+	roster := p.memberListKey()
 	for _, n := range p.members {
 		if n.up() && !n.facts.Plain {
 			outdated = outdated || n.sentRoster != roster
@@ -227,7 +227,7 @@ func (p *Pool) distributeMap(ctx context.Context, needed func() bool) (sent int,
 	}
 	var wg sync.WaitGroup
 	largest := 0
-	for i, form := range formsOf(m, targets) {
+	for i, form := range encodeMapFor(m, targets) {
 		largest = max(largest, len(form.json))
 		if form.sendable() == nil {
 			sent += len(form.json)
@@ -250,7 +250,7 @@ func (p *Pool) mapsRead(now time.Time) bool {
 }
 
 // writeMap writes the map to one member, and records the result.
-func (p *Pool) writeMap(ctx context.Context, t mapTarget, m *encodedMap) {
+func (p *Pool) writeMap(ctx context.Context, t mapRecipient, m *encodedMap) {
 	call, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout+time.Duration(len(m.json))*time.Second/mapBytesPerSecond)
 	defer cancel()
 	err := m.sendable()
@@ -274,10 +274,10 @@ func (p *Pool) writeMap(ctx context.Context, t mapTarget, m *encodedMap) {
 // newMap returns a new pool map and the members to send it to. It returns no members if the intents file was lost and
 // the pool is still waiting for members that may store the operator settings. Members whose last write failed come
 // last, because in a large pool only the first few members get the complete map.
-func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapTarget) {
+func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapRecipient) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.complete(func(n *Member) bool { return n.awaited(now, p.cfg.Grace) }) {
+	if !p.hasAllSettings(func(n *Member) bool { return n.awaited(now, p.cfg.Grace) }) {
 		return m, nil
 	}
 	for _, n := range p.members {
@@ -293,8 +293,8 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapTarget) {
 	for _, l := range p.requests().Added {
 		m.Added = append(m.Added, l.String())
 	}
-	roster := p.roster()
-	var failing []mapTarget
+	roster := p.memberListKey()
+	var failing []mapRecipient
 	for _, n := range p.members {
 		if n.facts == nil {
 			continue
@@ -308,7 +308,7 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapTarget) {
 			continue
 		}
 		n.sentRoster = roster
-		t := mapTarget{n, n.indexer, errors.Is(n.replica.err, errNoIntentStore)}
+		t := mapRecipient{n, n.indexer, errors.Is(n.replica.err, errNoIntentStore)}
 		if n.mapFailure.err != nil {
 			failing = append(failing, t)
 		} else {

@@ -56,12 +56,12 @@ type Member struct {
 	facts        *Facts // last known state; nil if there is none yet
 	fromMap      bool   // the state above came from a pool map, not from a poll
 	oldMapUnread bool   // it may store a pool map from before this assigner started, not read yet
-	// mapped is the start time of the indexer's process as of the last write of the pool map. It differs from the
+	// startedAtLastMap is the start time of the indexer's process as of the last write of the pool map. It differs from the
 	// current start time if the indexer has restarted since that write.
-	mapped time.Time
+	startedAtLastMap time.Time
 	// The moved field is set if the indexer that was at this address now responds at another member's address. It holds
 	// that indexer's ID.
-	moved        peer.ID
+	movedID      peer.ID
 	err          error     // error of the last poll
 	failures     int       // consecutive failed polls
 	failing      time.Time // when the polls started to fail; zero if the last poll succeeded
@@ -147,7 +147,7 @@ func (n *Member) forget() {
 // awaited reports whether the pool is still waiting to learn the state of member n. Until then, n may have any
 // publisher.
 func (n *Member) awaited(now time.Time, grace time.Duration) bool {
-	return n.facts == nil && !n.isDuplicate() && n.moved == "" && now.Sub(n.since) < grace
+	return n.facts == nil && !n.isDuplicate() && n.movedID == "" && now.Sub(n.since) < grace
 }
 
 // joining reports whether n has never been polled successfully and may still be starting. Failed polls are not reported
@@ -180,10 +180,10 @@ func (n *Member) slow(now time.Time) bool {
 	return !n.pollStart.IsZero() && now.Sub(n.pollStart) >= slowPoll
 }
 
-// unconfirmed reports whether the planner should stop waiting for the step u. That is the case if u is an assignment or
+// shouldStopWaiting reports whether the planner should stop waiting for the step u. That is the case if u is an assignment or
 // a handoff that got no response, and member n has the roles API and is still unresponsive. If the step did succeed, a
 // later plan closes the surplus owner.
-func (n *Member) unconfirmed(u *Underway, now time.Time) bool {
+func (n *Member) shouldStopWaiting(u *Underway, now time.Time) bool {
 	return u.State == StepUnsure && plan.Gives(u.Kind) && !n.facts.Plain && !n.acceptsSteps(now)
 }
 
@@ -223,11 +223,11 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 
 // has reports whether member n is an owner or a holder of the publisher, and should therefore get its announces.
 func (n *Member) has(publisher peer.ID) bool {
-	return n.facts != nil && !n.isLostDisk() && (n.facts.Role(publisher) != nil || n.given(publisher))
+	return n.facts != nil && !n.isLostDisk() && (n.facts.Role(publisher) != nil || n.becameOwner(publisher))
 }
 
-// given reports whether a successful step has made member n the publisher's owner, even if no poll has shown that yet.
-func (n *Member) given(publisher peer.ID) bool {
+// becameOwner reports whether a successful step has made member n the publisher's owner, even if no poll has shown that yet.
+func (n *Member) becameOwner(publisher peer.ID) bool {
 	u := n.underway[publisher]
 	return u != nil && u.State == StepDone && plan.Gives(u.Kind)
 }
@@ -267,7 +267,7 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 		}
 	}
 	for publisher, u := range n.underway {
-		if plan.Gives(u.Kind) && !n.unconfirmed(u, now) && !f.owns(publisher) {
+		if plan.Gives(u.Kind) && !n.shouldStopWaiting(u, now) && !f.owns(publisher) {
 			ix.Expected = append(ix.Expected, publisher)
 		}
 	}

@@ -108,11 +108,11 @@ type Pool struct {
 	// name identifies this process to the members.
 	name string
 	// The changed channel is signalled when a new plan may differ from the previous plan.
-	changed chan struct{}
+	replan chan struct{}
 	// The lost channel is signalled when a placeholder for a lost indexer is added to the members.
-	lost chan struct{}
+	lostMemberAdded chan struct{}
 	// The planned channel is signalled after each round of Run.
-	planned chan struct{}
+	roundDone chan struct{}
 	// writingMap is a semaphore that serializes writes of the pool map.
 	writingMap chan struct{}
 	// firstPlan is done when Run is ready to make its first plan. All members are known by then.
@@ -151,7 +151,7 @@ type Pool struct {
 	readingMap bool          // a poll is reading a pool map that the other assigner wrote
 	moves      *rate.Limiter // limits rebalancing moves
 	// The changes counter is incremented whenever the known state of a member changes.
-	changes uint64
+	changeCount uint64
 
 	last     plan.Decision           // the last plan
 	releases map[plan.Step]time.Time // for each release in the last plan, when it was first planned
@@ -162,8 +162,8 @@ func New(cfg Config) *Pool {
 	moves := rate.NewLimiter(rate.Every(time.Hour/time.Duration(max(cfg.Moves, 1))), max(cfg.Moves/60, 1))
 	return &Pool{
 		cfg: cfg, name: rand.Text(), moves: moves, lostRoleLimit: maxLostRoles,
-		changed: make(chan struct{}, 1), lost: make(chan struct{}, 1),
-		planned: make(chan struct{}, 1), writingMap: make(chan struct{}, 1),
+		replan: make(chan struct{}, 1), lostMemberAdded: make(chan struct{}, 1),
+		roundDone: make(chan struct{}, 1), writingMap: make(chan struct{}, 1),
 	}
 }
 
@@ -216,21 +216,21 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 		p.noteLeft(n, now)
 		n.leave()
 		if n.facts != nil {
-			p.keepLost(n.facts, now)
+			p.addLostMember(n.facts, now)
 		}
 	}
-	wait.Wake(p.changed)
+	wait.Wake(p.replan)
 }
 
-// noteGot calls Config.Got, unless member n has left the pool.
-func (p *Pool) noteGot(n *Member, publisher peer.ID) {
+// notifyAssigned calls Config.Got, unless member n has left the pool.
+func (p *Pool) notifyAssigned(n *Member, publisher peer.ID) {
 	if n.membership.Err() == nil {
 		p.cfg.Got(n, publisher)
 	}
 }
 
-// starting returns the members whose goroutines have not been started, and marks them as started.
-func (p *Pool) starting() []*Member {
+// takeUnstarted returns the members whose goroutines have not been started, and marks them as started.
+func (p *Pool) takeUnstarted() []*Member {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var ns []*Member
@@ -329,7 +329,7 @@ func (p *Pool) finishPoll(n *Member, seq uint64, f *Facts, err error, now time.T
 			n.failing = now
 		}
 		if n.failures == 1 {
-			wait.Wake(p.changed)
+			wait.Wake(p.replan)
 		}
 		p.noteOutage(n, now)
 		p.cfg.Metrics.pollFailures.Inc()
@@ -338,10 +338,10 @@ func (p *Pool) finishPoll(n *Member, seq uint64, f *Facts, err error, now time.T
 	if !wasUp {
 		n.stepsAfter = time.Time{}
 	}
-	n.failures, n.failing, n.lastSuccess, n.lastGoodPoll, n.moved = 0, time.Time{}, now, seq, ""
+	n.failures, n.failing, n.lastSuccess, n.lastGoodPoll, n.movedID = 0, time.Time{}, now, seq, ""
 	if p.updateFacts(n, seq, f, now) || !wasUp {
-		p.changes++
-		wait.Wake(p.changed)
+		p.changeCount++
+		wait.Wake(p.replan)
 	}
 	return p.cfg.PollInterval
 }
@@ -360,14 +360,14 @@ func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool 
 	if old != nil && old.ID != f.ID {
 		p.cfg.Logger.Warn("indexer has a new identity", "indexer", f.ID, "was", old.ID, "url", n.Admin)
 		n.forget()
-		p.keepLost(old, now)
+		p.addLostMember(old, now)
 		old = nil
 	}
 	for _, r := range f.Roles {
 		if n.fromMap || !n.has(r.Publisher) {
 			// A role that was known only from the pool map is treated as new, because announces that arrived before the
 			// map was read were not sent to n.
-			p.noteGot(n, r.Publisher)
+			p.notifyAssigned(n, r.Publisher)
 		}
 	}
 	restarted := old != nil && !n.fromMap && !f.Node.Started.Equal(old.Node.Started)
@@ -378,7 +378,7 @@ func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool 
 	}
 	n.facts, n.fromMap = f, false
 	if restarted {
-		p.keepForgotten(n, old, f, now)
+		p.trackRestoreLoss(n, old, f, now)
 	}
 	n.growth.add(now, f.Node.StoredBytes)
 	resolved := p.resolveSteps(n, seq)
@@ -482,14 +482,14 @@ func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
 			return fmt.Errorf("indexer %s is already in the pool, at %s: %w", f.ID, other.Admin, errDuplicate)
 		}
 		if !other.fromMap {
-			p.keepForgotten(other, other.facts, f, now)
+			p.trackRestoreLoss(other, other.facts, f, now)
 		}
 		if other.isLostDisk() { // the indexer was not lost after all; it has a new address
 			p.members = slices.DeleteFunc(slices.Clone(p.members), func(o *Member) bool { return o == other })
 			continue
 		}
 		other.forget()
-		other.moved = f.ID
+		other.movedID = f.ID
 	}
 	return nil
 }

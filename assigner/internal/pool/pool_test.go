@@ -71,7 +71,7 @@ func TestNoLostIndexerIsForgottenInSilence(t *testing.T) {
 		defer p.mu.Unlock()
 		f := &Facts{ID: peer.ID(fmt.Sprint("indexer ", i))}
 		f.SetRoles([]admin.PublisherRole{{Publisher: peer.ID(fmt.Sprint("publisher ", i)), Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}})
-		p.keepLost(f, time.Now())
+		p.addLostMember(f, time.Now())
 	}
 	for i := range many {
 		lose(i)

@@ -13,19 +13,19 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// checkpointsPause limits how often an indexer without the roles API is asked for its progress. The request is
+// checkpointsPauseFactor limits how often an indexer without the roles API is asked for its progress. The request is
 // expensive, because it lists all of the indexer's providers. The interval between requests is checkpointsPause times
 // the duration of the previous request.
-const checkpointsPause = 20
+const checkpointsPauseFactor = 20
 
 // RefreshFacts is the maximum age of the polled values that change continuously: the progress and load of publishers. A
 // change of roles is not delayed by this limit; the next poll reads it.
 const RefreshFacts = 15 * time.Second
 
-// refreshEach shortens RefreshFacts for an indexer with few publishers: the maximum age is then refreshEach times the
+// refreshPerPublisher shortens RefreshFacts for an indexer with few publishers: the maximum age is then refreshEach times the
 // number of publishers. Reading a few publishers is cheap, and new providers watch these values to see their first
 // advertisement being indexed.
-const refreshEach = 2 * time.Millisecond
+const refreshPerPublisher = 2 * time.Millisecond
 
 // read fetches an indexer's state, with one call timeout for all requests. It reuses data from the previous poll (old)
 // that is still current; old may be nil. Errors are wrapped by WithCause.
@@ -55,7 +55,7 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 		return nil, fmt.Errorf("read status: the indexer reports no valid peer ID: %w", err)
 	}
 	version := ""
-	if old != nil && old.ID == f.ID && time.Since(old.read) < min(RefreshFacts, time.Duration(len(old.Roles))*refreshEach) &&
+	if old != nil && old.ID == f.ID && time.Since(old.rolesReadAt) < min(RefreshFacts, time.Duration(len(old.Roles))*refreshPerPublisher) &&
 		old.Frozen == f.Frozen {
 		version = old.version
 	}
@@ -68,11 +68,11 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 	case roles == nil && version == "":
 		return nil, errors.New("read roles: the indexer responded \"not modified\" to an unconditional request")
 	case roles == nil:
-		f.version, f.Roles, f.index, f.Preferred, f.read = old.version, old.Roles, old.index, old.Preferred, old.read
+		f.version, f.Roles, f.index, f.Preferred, f.rolesReadAt = old.version, old.Roles, old.index, old.Preferred, old.rolesReadAt
 		f.Unassigned = old.Unassigned
 		return f, nil
 	}
-	f.version, f.read = roles.Version, time.Now()
+	f.version, f.rolesReadAt = roles.Version, time.Now()
 	f.SetRoles(roles.Publishers)
 	f.Unassigned = roles.Unassigned
 	p.readPreferred(ctx, ix, f)
@@ -96,7 +96,7 @@ func (p *Pool) readPlain(ctx context.Context, ix Client, old *Facts) (*Facts, er
 		return nil, fmt.Errorf("read assignments: %w", err)
 	}
 	f := PlainFacts(st, assigned)
-	if old == nil || old.ID != f.ID || time.Since(old.checkpointsAt) >= checkpointsPause*old.checkpointsTook {
+	if old == nil || old.ID != f.ID || time.Since(old.checkpointsAt) >= checkpointsPauseFactor*old.checkpointsTook {
 		p.readCheckpoints(ctx, ix, f)
 	} else {
 		f.keepCheckpoints(old)
@@ -175,16 +175,16 @@ func (p *Pool) readPreferred(ctx context.Context, ix Client, f *Facts) {
 //
 // If the hold has expired but the indexer is still frozen for maintenance, holdEnds returns its best estimate of when
 // the hold ended. If the indexer has no hold, it returns zero.
-func holdEnds(n admin.NodeStatus, old *Facts, asked time.Time) (at time.Time) {
+func holdEnds(n admin.NodeStatus, old *Facts, requestedAt time.Time) (at time.Time) {
 	switch {
 	case n.Frozen && n.HeldSeconds > 0:
-		return asked.Add(time.Duration(min(n.HeldSeconds, admin.MaxHold.Seconds()) * float64(time.Second)))
+		return requestedAt.Add(time.Duration(min(n.HeldSeconds, admin.MaxHold.Seconds()) * float64(time.Second)))
 	case !n.Frozen || n.FrozenBy != admin.FrozenByMaintenance:
 		return at
-	case old != nil && old.ID == n.ID && old.HeldUntil.Before(asked) && !old.HeldUntil.IsZero():
+	case old != nil && old.ID == n.ID && old.HeldUntil.Before(requestedAt) && !old.HeldUntil.IsZero():
 		return old.HeldUntil
 	}
-	return asked
+	return requestedAt
 }
 
 // isUnsupported reports whether err means that the indexer does not implement the requested API, as with storetheindex.

@@ -89,7 +89,7 @@ func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Kee
 		r.entries, r.digest = own, digest
 	case r.digest:
 	default:
-		accept, err := p.acceptable(n, stored)
+		accept, err := p.shouldMerge(n, stored)
 		if err != nil {
 			return err
 		}
@@ -117,14 +117,14 @@ func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Kee
 	return nil
 }
 
-// acceptable reports whether the operator settings that member n stores should be merged into this assigner's settings.
+// shouldMerge reports whether the operator settings that member n stores should be merged into this assigner's settings.
 // If it returns false without an error, the member's copy should be overwritten instead.
 //
 // An indexer that was moved from another pool must not bring that pool's members and settings with it. Such a copy has
 // a different pool identity. But so does the copy from an assigner of this pool that lost its disk, found only empty
 // indexers, and created a new identity. A copy with a different identity is therefore still merged if a running
 // assigner uses it and n is one of this assigner's initial members.
-func (p *Pool) acceptable(n *Member, stored poolstate.Copy) (bool, error) {
+func (p *Pool) shouldMerge(n *Member, stored poolstate.Copy) (bool, error) {
 	if own, _ := p.cfg.Requests.Entries(); !own.Foreign(stored.Entries) {
 		return true, nil
 	}

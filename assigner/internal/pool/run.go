@@ -30,14 +30,14 @@ func (p *Pool) Run(ctx context.Context) {
 	first, markReady := time.After(firstPollWait), sync.OnceFunc(p.firstPlan.Done)
 	defer markReady()
 	for {
-		for _, n := range p.starting() {
+		for _, n := range p.takeUnstarted() {
 			p.start(ctx, &wg, n)
 		}
 		if first != nil && (!p.allPolled() || p.cfg.Pending()) {
 			select {
 			case <-ctx.Done():
 				return
-			case <-p.changed: // for example, after a member's first poll
+			case <-p.replan: // for example, after a member's first poll
 			case <-time.After(firstPollWait / 20):
 			case <-first:
 				first = nil
@@ -60,14 +60,14 @@ func (p *Pool) Run(ctx context.Context) {
 			elapsed = time.Since(started)
 			p.cfg.Metrics.planSeconds.Observe(elapsed.Seconds())
 		}
-		wait.Wake(p.planned)
+		wait.Wake(p.roundDone)
 		if !wait.For(ctx, planPause*elapsed) {
 			return
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-p.changed:
+		case <-p.replan:
 		case <-changed:
 		case <-requested:
 		case <-tick:
@@ -84,7 +84,7 @@ func (p *Pool) AwaitFirstPlan() { p.firstPlan.Wait() }
 
 // Plan computes a plan and dispatches its steps.
 func (p *Pool) Plan(now time.Time) {
-	v := p.view(now)
+	v := p.plannerInput(now)
 	d := plan.Decide(v)
 	p.addSurplus(v, &d)
 	p.Dispatch(d, now)

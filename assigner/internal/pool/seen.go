@@ -116,7 +116,7 @@ func (p *Pool) snapshot(n *Member, now time.Time) Seen {
 	s := Seen{
 		PoolMember: n.PoolMember, At: now, Client: n.indexer, Facts: n.facts, State: p.state(n, now), Up: n.up(), Hinted: n.fromMap,
 		Joins: n.joining(now, p.cfg.Grace), LostDisk: n.isLostDisk(), Failing: n.failing, ReadAt: n.lastSuccess,
-		Steps: len(n.underway), Leaving: n.leaving, Expected: p.expected(n, now), Moved: n.moved,
+		Steps: len(n.underway), Leaving: n.leaving, Expected: p.assumedRestartingUntil(n, now), Moved: n.movedID,
 	}
 	s.New = p.discoveryLeft(n, now) > 0
 	s.Awaited = n.awaited(now, p.cfg.Grace) && s.Expected.IsZero()

@@ -33,13 +33,13 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 	var calls []*call
 	// Dispatch only one step per publisher. The exception is that a publisher may get several assignments and handoffs.
 	// This map holds the kind of step that each publisher got.
-	taken := make(map[peer.ID]plan.Kind)
+	dispatched := make(map[peer.ID]plan.Kind)
 	for _, s := range p.dropUnsafeReleases(d.Steps, now) {
 		n, from := byID[s.Indexer], byID[s.From]
 		if n == nil || s.Kind == plan.Handoff && from == nil || len(n.underway) >= maxUnderway {
 			continue
 		}
-		if k := taken[s.Publisher]; k != 0 && !(plan.Gives(k) && plan.Gives(s.Kind)) {
+		if k := dispatched[s.Publisher]; k != 0 && !(plan.Gives(k) && plan.Gives(s.Kind)) {
 			continue
 		}
 		single := n.facts.Plain || s.Kind == plan.Handoff && from.facts.Plain
@@ -55,7 +55,7 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 			calls = append(calls, t)
 		}
 		t.Steps = append(t.Steps, s)
-		taken[s.Publisher] = s.Kind
+		dispatched[s.Publisher] = s.Kind
 		n.underway[s.Publisher] = &Underway{Step: s}
 		if s.Why == plan.ReasonBalance {
 			p.moves.AllowN(now, 1)
@@ -69,12 +69,12 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 
 // newCall returns an empty batch for steps of the same kind as s. For a handoff, the second parameter is the previous
 // owner.
-func newCall(s plan.Step, from *Member) *call {
+func newCall(s plan.Step, previousOwner *Member) *call {
 	c := &call{Kind: s.Kind}
 	if s.Kind == plan.Handoff {
-		c.Handoff = admin.Handoff{FrozenID: s.From, FrozenURL: from.Find}
-		if !from.facts.Plain {
-			c.From = from.indexer
+		c.Handoff = admin.Handoff{FrozenID: s.From, FrozenURL: previousOwner.Find}
+		if !previousOwner.facts.Plain {
+			c.From = previousOwner.indexer
 		}
 	}
 	return c
@@ -100,7 +100,7 @@ func (p *Pool) startCall(n *Member, t call, active bool, now time.Time) (ix Clie
 	}
 	if len(steps) == 0 {
 		n.queued--
-		wait.Wake(p.changed)
+		wait.Wake(p.replan)
 	}
 	return n.indexer, steps
 }
@@ -110,7 +110,7 @@ func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Ti
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	n.queued--
-	wait.Wake(p.changed)
+	wait.Wake(p.replan)
 	failed := err != nil
 	var fromSource *sourceError
 	switch result := resultOf(err); {
@@ -152,7 +152,7 @@ func (p *Pool) finishStep(n *Member, s plan.Step, err error, now time.Time) {
 	case accepted, already:
 		u.State = StepDone
 		delete(n.refused, s.Publisher)
-		p.noteGot(n, s.Publisher)
+		p.notifyAssigned(n, s.Publisher)
 		p.noteStep(s, nil)
 	case noAnswer:
 		u.State, u.until = StepUnsure, now.Add(unconfirmedTimeouts*p.cfg.CallTimeout)

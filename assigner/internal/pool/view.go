@@ -11,9 +11,9 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// view expires old steps and refusals, and returns the planner's input, including the current quota of rebalancing
+// plannerInput expires old steps and refusals, and returns the planner's input, including the current quota of rebalancing
 // moves.
-func (p *Pool) view(now time.Time) plan.View {
+func (p *Pool) plannerInput(now time.Time) plan.View {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.members {
@@ -33,9 +33,9 @@ func (p *Pool) view(now time.Time) plan.View {
 func (p *Pool) viewNow(now time.Time) plan.View {
 	requests := p.requests()
 	v := plan.View{Replication: p.cfg.Replication, Wanted: p.cfg.Announced(), Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
-	// mayTake becomes true if an indexer that is not on standby is slow to respond, but may soon accept publishers.
+	// regularMayRecover becomes true if an indexer that is not on standby is slow to respond, but may soon accept publishers.
 	// Standby indexers then get no new publishers.
-	mayTake := false
+	regularMayRecover := false
 	for _, n := range p.members {
 		v.Bound = append(v.Bound, n.Preset...)
 		if n.facts == nil {
@@ -45,7 +45,7 @@ func (p *Pool) viewNow(now time.Time) plan.View {
 			continue
 		}
 		for publisher, u := range n.underway {
-			if !n.unconfirmed(u, now) {
+			if !n.shouldStopWaiting(u, now) {
 				v.Busy = append(v.Busy, publisher)
 			}
 		}
@@ -56,10 +56,10 @@ func (p *Pool) viewNow(now time.Time) plan.View {
 		ix.Exempt = requests.Exempts(ix.ID)
 		v.Indexers = append(v.Indexers, ix)
 		never := ix.Standby || ix.Frozen || ix.Resting || ix.Lost || ix.Crashing || ix.Draining || ix.NoNew
-		mayTake = mayTake || !never && n.up() && n.slow(now)
+		regularMayRecover = regularMayRecover || !never && n.up() && n.slow(now)
 	}
 	for i := range v.Indexers {
-		v.Indexers[i].NoNew = v.Indexers[i].NoNew || mayTake && v.Indexers[i].Standby
+		v.Indexers[i].NoNew = v.Indexers[i].NoNew || regularMayRecover && v.Indexers[i].Standby
 	}
 	addPublisherRequests(&v, requests)
 	return v
@@ -119,7 +119,7 @@ func (p *Pool) Peek(now time.Time) plan.View {
 // Clean makes subsequent plans release surplus replicas until none remain.
 func (p *Pool) Clean() {
 	p.cleaning.Store(true)
-	wait.Wake(p.changed)
+	wait.Wake(p.replan)
 }
 
 // addSurplus adds steps that delete surplus replicas to the plan d, if Clean was called.

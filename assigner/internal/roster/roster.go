@@ -19,8 +19,8 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/members"
 )
 
-// fileEvery is the interval between checks of the pool file.
-const fileEvery = 2 * time.Second
+// fileCheckInterval is the interval between checks of the pool file.
+const fileCheckInterval = 2 * time.Second
 
 // Config holds the settings and dependencies of a Roster.
 type Config struct {
@@ -81,7 +81,7 @@ func Open(ctx context.Context, cfg Config, lines []admin.PoolLine) (*Roster, err
 	}
 	use := func(lines []admin.PoolLine) error {
 		r.lines.Store(&lines)
-		r.names.LookUp(ctx, r.all())
+		r.names.LookUp(ctx, r.allLines())
 		return r.SetLines(lines)
 	}
 	if cfg.File == "" {
@@ -109,8 +109,10 @@ func (r *Roster) SetLines(lines []admin.PoolLine) error {
 // Lines returns the configured pool lines, which come from the pool file or from SetLines.
 func (r *Roster) Lines() []admin.PoolLine { return slices.Clone(*r.lines.Load()) }
 
-// all returns the configured pool lines, followed by the lines that operators have added.
-func (r *Roster) all() []admin.PoolLine { return append(r.Lines(), r.cfg.Requests.Current().Added...) }
+// allLines returns the configured pool lines, followed by the lines that operators have added.
+func (r *Roster) allLines() []admin.PoolLine {
+	return append(r.Lines(), r.cfg.Requests.Current().Added...)
+}
 
 // Elsewhere reports whether the member with the given admin URL comes from the configuration, or from a DNS name that
 // an operator has added.
@@ -200,7 +202,7 @@ func (r *Roster) Stale(time.Time) string { return r.file.Stale() }
 
 // Run updates the member list whenever the pool file, DNS or the operator settings change, until ctx is canceled.
 func (r *Roster) Run(ctx context.Context) error {
-	tick, lookedUp, refused := time.Tick(fileEvery), time.Time{}, ""
+	tick, lookedUp, refused := time.Tick(fileCheckInterval), time.Time{}, ""
 	// If the operator settings have changed since Open, start the first round immediately.
 	first := make(chan struct{})
 	close(first)
@@ -221,7 +223,7 @@ func (r *Roster) Run(ctx context.Context) error {
 		}
 		if time.Since(lookedUp) >= members.LookUpEvery || r.absent.Load().names > 0 {
 			lookedUp = time.Now()
-			r.names.LookUp(ctx, r.all())
+			r.names.LookUp(ctx, r.allLines())
 		}
 		text := ""
 		if err := r.Update(); err != nil {

@@ -209,11 +209,11 @@ func TestThePoolFollowsDNS(t *testing.T) {
 		rt.read("10.0.0.1", "X")
 
 		rt.dns.set("p", "10.0.0.1", "10.0.0.2")
-		expect(t, "one more", rt.after(members.LookUpEvery+fileEvery), "10.0.0.1 10.0.0.2 h")
+		expect(t, "one more", rt.after(members.LookUpEvery+fileCheckInterval), "10.0.0.1 10.0.0.2 h")
 		rt.read("10.0.0.2", "Y")
 		applied := rt.applied
 		rt.dns.set("p", "10.0.0.2")
-		expect(t, "one less", rt.after(members.LookUpEvery+fileEvery), "10.0.0.1 10.0.0.2 h")
+		expect(t, "one less", rt.after(members.LookUpEvery+fileCheckInterval), "10.0.0.1 10.0.0.2 h")
 		rt.dns.set("p")
 		expect(t, "none", rt.after(time.Minute), "10.0.0.1 10.0.0.2 h")
 		rt.dns.mu.Lock()
@@ -227,7 +227,7 @@ func TestThePoolFollowsDNS(t *testing.T) {
 		rt.dns.hangs["p"] = false
 		rt.dns.mu.Unlock()
 		rt.dns.set("p", "10.0.0.3", "10.0.0.1")
-		expect(t, "back with another", rt.after(members.LookUpEvery+members.LookUpTimeout+fileEvery), "10.0.0.1 10.0.0.2 10.0.0.3 h")
+		expect(t, "back with another", rt.after(members.LookUpEvery+members.LookUpTimeout+fileCheckInterval), "10.0.0.1 10.0.0.2 10.0.0.3 h")
 	})
 }
 
@@ -244,14 +244,14 @@ func TestAVanishedAddressOfWhichNothingIsKnownIsForgotten(t *testing.T) {
 		rt.after(3 * time.Second)
 		rt.read("10.0.0.1", "X")
 		rt.dns.set("p", "10.0.0.3")
-		expect(t, "moved", rt.after(members.LookUpEvery+fileEvery), "10.0.0.1 10.0.0.3")
+		expect(t, "moved", rt.after(members.LookUpEvery+fileCheckInterval), "10.0.0.1 10.0.0.3")
 		rt.read("10.0.0.1", "")
 		rt.read("10.0.0.3", "X") // it was X that moved
-		expect(t, "read elsewhere", rt.after(members.LookUpEvery+fileEvery), "10.0.0.3")
+		expect(t, "read elsewhere", rt.after(members.LookUpEvery+fileCheckInterval), "10.0.0.3")
 		rt.read("10.0.0.3", "drained")
-		expect(t, "drained", rt.after(members.LookUpEvery+fileEvery), "10.0.0.3")
+		expect(t, "drained", rt.after(members.LookUpEvery+fileCheckInterval), "10.0.0.3")
 		rt.dns.set("p", "10.0.0.4")
-		expect(t, "drained, and vanished", rt.after(members.LookUpEvery+fileEvery), "10.0.0.4")
+		expect(t, "drained, and vanished", rt.after(members.LookUpEvery+fileCheckInterval), "10.0.0.4")
 	})
 }
 
@@ -265,8 +265,8 @@ func TestThePoolFollowsItsFile(t *testing.T) {
 		defer rt.start(t)()
 		second := strings.ReplaceAll(urlLine, "h:", "h2:")
 		writeFile(t, file, urlLine+second)
-		expect(t, "just written", rt.after(fileEvery), "h")
-		expect(t, "written", rt.after(fileEvery), "h h2")
+		expect(t, "just written", rt.after(fileCheckInterval), "h")
+		expect(t, "written", rt.after(fileCheckInterval), "h h2")
 
 		writeFile(t, file, "find=h:1 inges")
 		expect(t, "damaged", rt.after(time.Minute), "h h2")
@@ -283,7 +283,7 @@ func TestThePoolFollowsItsFile(t *testing.T) {
 			t.Errorf("%d events, want one for the change and for each thing that was wrong: %q", n, rt.news)
 		}
 		writeFile(t, file, second)
-		expect(t, "back", rt.after(2*fileEvery), "h2")
+		expect(t, "back", rt.after(2*fileCheckInterval), "h2")
 		if why := rt.Stale(time.Now()); why != "" {
 			t.Errorf("the condition stays: %s", why)
 		}
@@ -297,14 +297,14 @@ func TestAnEmptyPoolFileIsEnoughIfTheOperatorAddedMembers(t *testing.T) {
 		writeFile(t, file, "# none")
 		rt := newRosterTest(t, file, poolLines(t, strings.ReplaceAll(urlLine, "h:", "h2:"))...)
 		defer rt.start(t)()
-		expect(t, "at first", rt.after(fileEvery), "h2")
+		expect(t, "at first", rt.after(fileCheckInterval), "h2")
 		if err := rt.Reload(); err != nil || rt.Stale(time.Now()) != "" {
 			t.Errorf("read again: %v, %q", err, rt.Stale(time.Now()))
 		}
 		writeFile(t, file, urlLine)
-		expect(t, "with a line", rt.after(2*fileEvery), "h h2")
+		expect(t, "with a line", rt.after(2*fileCheckInterval), "h h2")
 		writeFile(t, file, "# none")
-		expect(t, "empty again", rt.after(2*fileEvery), "h h2")
+		expect(t, "empty again", rt.after(2*fileCheckInterval), "h h2")
 		if rt.Stale(time.Now()) == "" {
 			t.Error("the assigner does not say that the file is not in force")
 		}
@@ -318,9 +318,9 @@ func TestGivenMembersStayWhenThePoolFileChanges(t *testing.T) {
 		writeFile(t, file, urlLine)
 		rt := openRosterTest(t, file, nil, poolLines(t, strings.ReplaceAll(urlLine, "h:", "given:")))
 		defer rt.start(t)()
-		expect(t, "at first", rt.after(fileEvery), "given h")
+		expect(t, "at first", rt.after(fileCheckInterval), "given h")
 		writeFile(t, file, strings.ReplaceAll(urlLine, "h:", "h2:"))
-		expect(t, "written", rt.after(2*fileEvery), "given h2")
+		expect(t, "written", rt.after(2*fileCheckInterval), "given h2")
 	})
 }
 
@@ -347,7 +347,7 @@ func TestThePoolFollowsTheOperator(t *testing.T) {
 		remove(intents.Removal{Indexer: "Y"})
 		expect(t, "removed by ID", rt.after(0), "10.0.0.1 h3")
 		rt.read("10.0.0.1", "Y")
-		expect(t, "read at another address", rt.after(fileEvery), "h3")
+		expect(t, "read at another address", rt.after(fileCheckInterval), "h3")
 		remove(intents.Removal{Admin: h3.Admin})
 		expect(t, "nobody left", rt.after(0), "")
 		rt.request(t, func(in *intents.Requests) error { return in.Add(poolLines(t, urlLine)[0]) })
@@ -374,7 +374,7 @@ func TestAPoolThatCannotBeAppliedIsTriedAgain(t *testing.T) {
 		rt.mu.Lock()
 		rt.refuse = nil
 		rt.mu.Unlock()
-		expect(t, "taken", rt.after(fileEvery), "h h3")
+		expect(t, "taken", rt.after(fileCheckInterval), "h h3")
 	})
 }
 
@@ -390,7 +390,7 @@ func TestANewTokenNeedsNoSignal(t *testing.T) {
 		rt.after(time.Minute)
 		before := rt.applied
 		writeFile(t, token, "newer")
-		rt.after(2 * fileEvery)
+		rt.after(2 * fileCheckInterval)
 		if n := rt.applied - before; n != 1 {
 			t.Errorf("the pool was applied %d times after a change of the token, want once", n)
 		}

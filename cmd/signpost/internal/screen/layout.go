@@ -59,11 +59,11 @@ func (s Layout) Lines(all string) string {
 }
 
 // Cut sanitizes untrusted text. On a terminal, it also truncates the text to the given number of characters.
-func (s Layout) Cut(all string, most int) string {
+func (s Layout) Cut(all string, limit int) string {
 	if s.Width == 0 {
-		most = 0
+		limit = 0
 	}
-	return api.PlainText(all, most)
+	return api.PlainText(all, limit)
 }
 
 // Cause formats an error message for a table cell.
@@ -93,15 +93,15 @@ func (s Layout) Paint(word string) string {
 //
 // Unprintable characters are removed from the cells. Line breaks in a cell become spaces, unless the cell's column has
 // been moved out of the table (see Below).
-func (s Layout) Table(head []string, rows [][]any) string {
-	if head != nil {
-		names := make([]any, len(head))
-		for n, name := range head {
+func (s Layout) Table(columns []string, rows [][]any) string {
+	if columns != nil {
+		names := make([]any, len(columns))
+		for n, name := range columns {
 			names[n] = strings.ToUpper(strings.TrimLeft(name, WideOnly+Below))
 		}
 		rows = append([][]any{names}, rows...)
 	}
-	marked := func(n int, marks string) bool { return n < len(head) && strings.ContainsAny(head[n][:1], marks) }
+	marked := func(n int, marks string) bool { return n < len(columns) && strings.ContainsAny(columns[n][:1], marks) }
 	cells, widths, apart := make([][]string, len(rows)), make(map[int]int), make(map[int]bool)
 	for r, row := range rows {
 		for n, cell := range row {

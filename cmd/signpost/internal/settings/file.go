@@ -112,9 +112,9 @@ func (f *File) checkTags(n *yaml.Node) (errs []error) {
 	return errs
 }
 
-// continues reports whether n is an unquoted value that spans several lines. YAML joins such lines, so a setting that
+// spansLines reports whether n is an unquoted value that spans several lines. YAML joins such lines, so a setting that
 // is indented too far would silently become part of the previous value.
-func (f *File) continues(n *yaml.Node) bool {
+func (f *File) spansLines(n *yaml.Node) bool {
 	return n.Kind == yaml.ScalarNode && n.Style == 0 && n.Line <= len(f.lines) && !strings.Contains(f.lines[n.Line-1], n.Value)
 }
 
@@ -169,7 +169,7 @@ func (f *File) readSection(r Role, body *yaml.Node, into map[string]fileValue) (
 			err = fmt.Errorf("%s.%s appears twice, first in line %d; remove one", r.Name, name, into[name].line)
 		case err != nil:
 			err = fmt.Errorf("%s.%s: %w", r.Name, name, err)
-		case !isList && f.continues(value):
+		case !isList && f.spansLines(value):
 			err = fmt.Errorf("%s.%s: the value continues on the next line; check the indentation there, or quote the value", r.Name, name)
 		}
 		if err != nil {

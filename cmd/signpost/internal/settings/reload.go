@@ -60,12 +60,12 @@ func (r *Reloader) Reload() {
 			tell := func() { r.log.Info("setting changed", "setting", name, "old", old, "new", new, "from", from) }
 			// The setting may be the log level itself. So log before applying the change if level Info is enabled, and
 			// otherwise afterwards. The message then appears if either the old or the new level allows it.
-			told := r.log.Enabled(context.Background(), slog.LevelInfo)
-			if told {
+			logFirst := r.log.Enabled(context.Background(), slog.LevelInfo)
+			if logFirst {
 				tell()
 			}
 			change(next.Ctx)
-			if !told {
+			if !logFirst {
 				tell()
 			}
 			r.running[name] = next

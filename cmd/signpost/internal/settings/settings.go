@@ -109,7 +109,7 @@ func (r Role) Resolve(parent *cli.Context, args []string, file *File, extra ...c
 	set.Visit(func(f *flag.Flag) { s.sources[f.Name] = "flag" })
 	s.Ctx = cli.NewContext(parent.App, set, parent)
 	s.Ctx.Command = cmd
-	if err := s.takeFile(); err != nil {
+	if err := s.applyFile(); err != nil {
 		return s, err
 	}
 	return s, s.Explain(ExpandPaths(s.Ctx))
@@ -125,9 +125,9 @@ func envOf(f cli.Flag) string {
 	return ""
 }
 
-// takeFile applies each value from the settings file, unless a flag or environment variable overrides it. It warns if
+// applyFile applies each value from the settings file, unless a flag or environment variable overrides it. It warns if
 // the file has sections only for other roles.
-func (s *Settings) takeFile() error {
+func (s *Settings) applyFile() error {
 	if s.File == nil {
 		return nil
 	}

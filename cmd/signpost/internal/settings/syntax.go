@@ -75,16 +75,16 @@ func causedByTabs(raw []byte, line int) bool {
 
 // syntaxError explains why a settings file is not valid YAML. The parameter raw is the file as it was saved, and text
 // is the same content after userinput.Clean.
-func syntaxError(path string, raw, text []byte) error {
+func syntaxError(path string, original, cleaned []byte) error {
 	line := 0
-	for l := range bytes.Lines(text) {
+	for l := range bytes.Lines(cleaned) {
 		line++
 		if !utf8.Valid(l) {
 			return fmt.Errorf("--%s: %s: it is not UTF-8 text in line %d: save it as UTF-8", FlagConfig, path, line)
 		}
 	}
-	line, problem := findSyntaxError(text)
-	if causedByTabs(raw, line) {
+	line, problem := findSyntaxError(cleaned)
+	if causedByTabs(original, line) {
 		return fmt.Errorf("%s, near line %d: the indentation mixes tabs and spaces; indent with spaces only", path, line)
 	}
 	return fmt.Errorf(

@@ -34,7 +34,7 @@ type Record struct {
 
 // Records calls fn for each live record, in ID order. fn must not retain the slices.
 func (d *Dir) Records(fn func(Record) error) error {
-	return d.each(Key{keyRecord}, Key{keyRecord + 1}, func(key Key, value []byte) error {
+	return d.scanRange(Key{keyRecord}, Key{keyRecord + 1}, func(key Key, value []byte) error {
 		r, ok := decodeRecord(key[1:], value)
 		if !ok {
 			return nil
@@ -53,9 +53,9 @@ func (d *Dir) Records(fn func(Record) error) error {
 	})
 }
 
-// each calls fn with each index key in the range [from, end), and with its value. The callback must not retain either
+// scanRange calls fn with each index key in the range [from, end), and with its value. The callback must not retain either
 // slice.
-func (d *Dir) each(from, end Key, fn func(key Key, value []byte) error) error {
+func (d *Dir) scanRange(from, end Key, fn func(key Key, value []byte) error) error {
 	it, err := d.index.iterate(from, end)
 	if err != nil {
 		return explain(d.paths[1], err)
@@ -117,7 +117,7 @@ func hash(b []byte) []byte {
 // exist. fn must not retain the slices.
 func (d *Dir) Multihashes(from, end Key, fn func(mh Key, ids []ID) error) error {
 	var ids []ID
-	return d.each(from, end, func(key Key, value []byte) error {
+	return d.scanRange(from, end, func(key Key, value []byte) error {
 		if !key.valid() {
 			return nil // not a multihash; storetheindex's health check writes such keys
 		}

@@ -26,26 +26,26 @@ type location struct {
 // If the directory is a copy, its configuration may still name the original stores. That happens if a path is absolute
 // or starts with "~" or "..". For such a path, locate prefers a store inside dir. It tries the suffixes of the path,
 // longest first, and then the store's default name. It returns the configured path only if dir has none of these.
-func locate(dir, setting, value, defaultName string) (location, error) {
-	l := location{setting: setting, configured: value}
+func locate(dir, setting, configuredPath, defaultName string) (location, error) {
+	l := location{setting: setting, configured: configuredPath}
 	switch {
-	case value == "~" || strings.HasPrefix(value, "~/"):
+	case configuredPath == "~" || strings.HasPrefix(configuredPath, "~/"):
 		// If the home directory is unknown, the path is not expanded. That matters only if dir has no copy of the
 		// store.
 		if home, err := os.UserHomeDir(); err == nil {
-			l.configured = filepath.Join(home, value[1:])
+			l.configured = filepath.Join(home, configuredPath[1:])
 		}
-	case strings.HasPrefix(value, "~"):
-		return l, fmt.Errorf("%s is %q, but storetheindex does not expand the home directories of other users", setting, value)
-	case filepath.IsLocal(value):
-		l.configured = filepath.Join(dir, value)
+	case strings.HasPrefix(configuredPath, "~"):
+		return l, fmt.Errorf("%s is %q, but storetheindex does not expand the home directories of other users", setting, configuredPath)
+	case filepath.IsLocal(configuredPath):
+		l.configured = filepath.Join(dir, configuredPath)
 		l.path = l.configured
 		return l, nil
-	case !filepath.IsAbs(value):
-		l.configured = filepath.Join(dir, value)
+	case !filepath.IsAbs(configuredPath):
+		l.configured = filepath.Join(dir, configuredPath)
 	}
 
-	for _, name := range append(localSuffixes(value), defaultName) {
+	for _, name := range append(localSuffixes(configuredPath), defaultName) {
 		candidate := filepath.Join(dir, name)
 		if isStore(candidate) {
 			l.path = candidate
