@@ -109,7 +109,8 @@ const (
 	StateFrozen  = pool.StateFrozen  // keeps its content, but ingests no new content
 	StateResting = pool.StateResting // frozen for a restart; keeps its publishers
 	StateStandby = pool.StateStandby // accepts publishers only when no other indexer can
-	// StateDown means that the last poll failed. The indexer is known from an earlier poll or a pool map.
+	// StateDown means that the last poll failed. The assigner still knows the indexer's roles, from an earlier poll or
+	// from the snapshot of the pool that other indexers store.
 	StateDown       = pool.StateDown
 	StateCrashing   = pool.StateCrashing   // in a crash loop; the assigner sends it no steps
 	StateUnknown    = pool.StateUnknown    // never polled successfully: joining or unreachable

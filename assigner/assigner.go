@@ -49,9 +49,9 @@ type Config struct {
 	Key crypto.PrivKey
 	// Listener serves announces and the read-only pages. Run closes it.
 	Listener net.Listener
-	// AdvertiseURL is the base URL at which frontends reach Listener. If it is empty, the URL is derived: the host is
-	// the source address of the assigner's connections to the indexers, and the port is that of Listener. Frontends can
-	// discover the assigner only if Key is set.
+	// AdvertiseURL is the base URL at which frontends reach Listener. If it is empty, the URL consists of the IP
+	// address from which the assigner connects to the indexers, and Listener's port. Frontends can discover the
+	// assigner only if Key is set.
 	AdvertiseURL string
 	// Gossip receives announces in addition to Listener. It may be nil. The caller
 	// closes it after Run has returned.
@@ -60,7 +60,7 @@ type Config struct {
 	// cancels Run's context. The assigner then asks clients to close their connections.
 	Draining <-chan struct{}
 	// Members lists the indexers of the pool. The members in Operating.PoolFile are added to this list. Members may be
-	// empty only if there is such a file.
+	// empty only if Operating.PoolFile is set.
 	Members []admin.PoolMember
 	// Operating configures the operator API and the assigner's files.
 	Operating Operating

@@ -127,9 +127,8 @@ func (c *Client) Reindex(ctx context.Context, s ReindexSettings, indexers []stri
 	}, nil)
 }
 
-// ChangeTask changes a task. The "do" parameter names the change. The values "pause", "resume" and "end" apply to the
-// whole task. The values "retry" and "skip" apply to the step of the given indexer, or to the current step if indexer
-// is empty.
+// ChangeTask changes a task. The changes "pause", "resume" and "end" apply to the whole task. The changes "retry" and
+// "skip" apply to the step of the given indexer, or to the current step if indexer is empty.
 func (c *Client) ChangeTask(ctx context.Context, id, change, indexer string, w Wish) (Done, error) {
 	return c.do(ctx, http.MethodPut, operators.TasksPath, w, neturl.Values{"id": {id}, "do": {change}, "indexer": {indexer}}, nil)
 }

@@ -17,8 +17,8 @@ import (
 // three health checks of the primary, and one heartbeat from each assigner.
 const handoverTime = 10 * time.Second
 
-// hasOtherAssigner reports whether the pool is known to have another assigner. It is called with the pool's lock held, so it must
-// not call a.standby, which takes its own lock before the pool's lock.
+// hasOtherAssigner reports whether the pool is known to have another assigner. It is called with the pool's lock held,
+// so it must not call a.standby, which takes its own lock before the pool's lock.
 func (a *Assigner) hasOtherAssigner() bool {
 	a.peers.mu.Lock()
 	defer a.peers.mu.Unlock()
@@ -26,9 +26,9 @@ func (a *Assigner) hasOtherAssigner() bool {
 	return a.cfg.Announces.StandbyFor != "" || slices.ContainsFunc(a.peers.known, isStandby)
 }
 
-// hasPendingMembers reports whether members that an operator has added are not in the pool yet. While that is true, frontends
-// respond to misses with 503. An unresolvable DNS name therefore counts only during the grace period, so that a typo
-// does not cause such responses forever.
+// hasPendingMembers reports whether an operator has added members that are not in the pool yet. While it is true,
+// frontends respond to misses with 503. A DNS name that does not resolve is ignored after the grace period, so that a
+// typo does not cause 503 responses forever.
 func (a *Assigner) hasPendingMembers() bool {
 	return a.operators.Roster.Pending() && a.operators.Roster.Absent(time.Now(), a.cfg.Grace) > 0
 }
@@ -52,9 +52,9 @@ func (a *Assigner) bothActiveCheck() health.Check {
 	}}
 }
 
-// checkPrimary returns an error if this standby should take over from the primary assigner. That includes a primary
-// that responds but cannot reach any indexer, because it cannot manage the pool and may not know the members. The
-// standby does not take over from such a primary if the standby cannot reach any indexer either.
+// checkPrimary returns an error if this standby should take over from the primary assigner. It should if the primary is
+// unhealthy. It also should if the standby can reach an indexer but the primary cannot, because the primary is then
+// unable to manage the pool, and may not know the members.
 func (a *Assigner) checkPrimary(ctx context.Context, baseURL string) error {
 	err := a.links.healthy(ctx, baseURL)
 	if errors.Is(err, announces.ErrCutOff) && a.pool.CutOff(time.Now()) {

@@ -39,12 +39,14 @@ func (a *Assigner) openFollower() (err error) {
 	return err
 }
 
-// followingSite implements follow.Site for a pool.
+// followingSite gives package follow access to the pool, so that the pool can keep up with other indexes. It implements
+// follow.Site.
 type followingSite struct{ a *Assigner }
 
 func (s followingSite) Active() bool { return s.a.active() }
 
-// Allows applies the pool's policy. The indexers decide for which providers a publisher may publish.
+// Allows reports whether the pool's policy accepts the publisher. It ignores the provider, because the indexers decide
+// for which providers a publisher may publish.
 func (s followingSite) Allows(publisher, _ peer.ID) bool {
 	return s.a.intents.Current().Policy.Allows(publisher)
 }

@@ -151,10 +151,10 @@ type PoolCoverage struct {
 
 // CoveredMember describes which parts of the publishers' chains one indexer stores. Publishers is empty in two cases:
 //
-//   - The assigner has never polled the indexer, and no pool map lists it.
+//   - The assigner has never polled the indexer, and no stored snapshot of the pool (pool map) lists it.
 //   - The indexer has moved to another address.
 //
-// For an indexer without the roles API, the publishers have no ranges.
+// An indexer without the roles API reports its publishers, but not which parts of their chains it stores.
 type CoveredMember struct {
 	ID    peer.ID `json:",omitempty"`
 	Find  string  // base URL of its find API
@@ -163,8 +163,9 @@ type CoveredMember struct {
 	// report which ranges of each chain it stores.
 	Known bool
 	Plain bool `json:",omitzero"`
-	// AsOf is when the indexer last reported this state. It is normally zero if the state comes only from a pool map.
-	// The exception is a restarting indexer that has promised to ingest nothing; AsOf is then the current time.
+	// AsOf is when the indexer last reported this state. It is zero if the assigner knows the state only from a stored
+	// snapshot of the pool. However, if the indexer is restarting and has promised to ingest nothing, that state is
+	// still valid, and AsOf is the current time.
 	AsOf time.Time `json:",omitzero"`
 	// Frozen is true if the indexer was frozen at the time AsOf. The indexer stays frozen for at least HeldSeconds
 	// after that time, even if it is unresponsive.
@@ -189,7 +190,8 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 		}
 		if f := s.Facts; f != nil {
 			if s.Hinted && now.Before(f.HeldUntil) {
-				// The state comes from a pool map, but is still current: the indexer has promised to ingest nothing.
+				// The indexer has promised to ingest nothing until HeldUntil, so its state in the pool map is still
+				// current.
 				m.AsOf = now
 			}
 			m.ID, m.Known, m.Plain, m.Frozen = f.ID, true, f.Plain, f.Frozen
@@ -203,8 +205,8 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 				m.Frozen = false // the promise to stay frozen has expired, so the indexer may resume at any moment
 			}
 			if s.LostDisk {
-				// A lost indexer will never ingest again. Report it as frozen, so that complete replicas on other
-				// indexers can stand in for it.
+				// A lost indexer will never ingest again, so report it as frozen. Frontends can then rely on complete
+				// replicas of its content on other indexers.
 				m.Frozen, m.HeldSeconds, m.AsOf = true, admin.MaxHold.Seconds(), now
 			}
 			for _, r := range f.Roles {

@@ -25,7 +25,7 @@ func NewNames(addr string) (*Names, error) {
 // name yields one member per address. There are at most 1,000 addresses in total.
 //
 // DNS lookups take at most five seconds. If a lookup fails, the host name keeps its previous addresses, and errs maps
-// that name to the error. The last parameter is how long an address is kept after it disappears from DNS.
+// that name to the error. An address that disappears from DNS is kept for the retention period.
 func (n *Names) Members(ctx context.Context, lines []admin.PoolLine, retention time.Duration) (found []admin.PoolMember, errs map[string]error) {
 	n.known.Keep = func(_ admin.PoolMember, gone time.Duration) bool { return gone < retention }
 	errs = n.known.LookUp(ctx, lines)

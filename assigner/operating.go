@@ -59,7 +59,7 @@ func (a *Assigner) openFiles() (err error) {
 	return err
 }
 
-// checkMember returns an error if the line's URLs are not valid for a member.
+// checkMember returns an error if a member's entry in the pool file format has invalid URLs.
 func checkMember(l admin.PoolLine) error {
 	if l.Name() != "" {
 		return nil
@@ -100,9 +100,8 @@ func (a *Assigner) openOperating() error {
 		},
 		Left: func(adminURL string) bool {
 			m, _ := a.pool.Find(adminURL, "")
-			// A drained indexer may leave even before the assigner has told it to release its publishers. A lost
-			// indexer can be dropped too, because the pool keeps a placeholder for it until other indexers have its
-			// content.
+			// A drained indexer may leave the pool even before the assigner has told it to delete its content. A lost
+			// indexer may leave too, because the pool keeps a placeholder for it until other indexers have its content.
 			released := m.Publishers() == 0 || m.State == StateLost ||
 				a.intents.Current().Drained(m.ID()) && a.operators.Removable(m) == nil
 			if m.ID() == "" || !released {
@@ -159,7 +158,8 @@ func (a *Assigner) Reload() error {
 	if err := a.operators.Roster.Reload(); err != nil || len(a.intents.Current().Added) == 0 {
 		return err
 	}
-	// Make an empty change. It renews the MACs that authenticate added members, if their tokens have changed.
+	// Apply a change that modifies no setting. As a side effect, Change recomputes the MAC of each added member whose
+	// token has changed.
 	return a.intents.Change(func(*intents.Requests) error { return nil })
 }
 

@@ -100,9 +100,9 @@ func (a *Assigner) sendHeartbeats(ctx context.Context, self assigners.Assigner, 
 	return slices.DeleteFunc(lists, func(list []assigners.Assigner) bool { return len(list) == 0 })
 }
 
-// update merges the lists of assigners that the indexers returned in one round of heartbeats. A known assigner that is
-// in no list is kept, because indexers forget their lists when they restart; its SilentSeconds grows. A round in which
-// no indexer returned a list is ignored.
+// update merges the lists of assigners that the indexers returned in one round of heartbeats. Indexers forget their
+// lists when they restart, so a known assigner is kept even if no list contains it. Its SilentSeconds then keeps
+// growing. If no indexer returned a list, update does nothing.
 func (p *peers) update(lists [][]assigners.Assigner) {
 	if len(lists) == 0 {
 		return

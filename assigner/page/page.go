@@ -1,7 +1,7 @@
 // Package page renders the pool page, the assigner's web UI. It shows the pool's problems, indexers, publishers, load
 // and events.
 //
-//	Config.Pool, Charts ──▶ see ─┐
+//	Config.Pool, Chart ──────────┐
 //	Config.Publisher, Find ──────┼─▶ templates ─▶ GET /            the page
 //	Config.Events ───────────────┘           └──▶ GET /?part=live  its dynamic part
 //
@@ -98,7 +98,7 @@ var (
 		webui.Link{URL: "#moves", Text: "Moves"}, webui.Link{URL: "#events", Text: "Events"})
 )
 
-// The shown type holds the data that is passed to the templates.
+// pageData holds the data that is passed to the templates.
 type pageData struct {
 	cfg    Config
 	Access Access
@@ -221,7 +221,7 @@ func (s *pageData) search() (status int) {
 	return http.StatusOK
 }
 
-// The part type holds the data for the template of one section of the page.
+// sectionData holds the data for the template of one section of the page.
 type sectionData struct {
 	*pageData
 	It any
@@ -230,7 +230,7 @@ type sectionData struct {
 // With pairs its argument with the page's data, so that both can be passed to a section's template.
 func (s *pageData) With(it any) sectionData { return sectionData{s, it} }
 
-// Line draws the named chart. The second argument describes the chart. The unit is "s", "%", or "" for plain numbers.
+// Line draws the named chart. The unit is "s", "%", or "" for plain numbers.
 func (s *pageData) Line(name, description, unit string) template.HTML {
 	if s.cfg.Chart == nil {
 		return ""

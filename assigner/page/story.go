@@ -45,8 +45,8 @@ var stepTemplates = map[string][2]string{
 	"release":  {"PUBLISHERS removed from ON", "removed from ON"},
 }
 
-// step describes a planned or running step. The first argument is the text that names the step's publishers. If that
-// text is empty, the result describes a finished step instead.
+// step describes a step of a plan. If publishers is not empty, it names the step's publishers, and the text describes a
+// planned or running step. Otherwise the text describes a finished step.
 func (p *Pool) step(publishers, kind string, on, from peer.ID) string {
 	text := stepTemplates[kind][0]
 	if publishers == "" {
@@ -65,8 +65,8 @@ type Line struct {
 	Text, Error string
 }
 
-// Tell formats events, which are ordered newest first, and merges similar events into one line. The last argument is
-// the maximum number of lines.
+// Tell formats events, which are ordered newest first, and merges similar events into one line. It returns at most
+// limit lines.
 func (p *Pool) Tell(events []Event, limit int) []*Line {
 	var lines []*Line
 	known := make(map[Event]*Line) // keyed by the fields that the merged events share

@@ -61,8 +61,8 @@ var templateFuncs = template.FuncMap{
 	"figure":      figure,
 }
 
-// state is the display style of an indexer's state. The need field is the sort key: indexers with a lower value need
-// more attention, and are listed first.
+// state is the display style of an indexer's state. Indexers with a lower sortKey need more attention, and are listed
+// first.
 type state struct {
 	sortKey int
 	Class   string // a class in webui.css
@@ -146,8 +146,7 @@ func headline(p *Pool) severityStyle {
 // cut reduces a string from an untrusted source to one line of at most maxText characters.
 func cut(s string) string { return api.PlainText(s[:min(len(s), utf8.UTFMax*maxText)], maxText) }
 
-// The breaks pattern matches the positions where URLs, host names and paths may wrap. Numbers and IP addresses are
-// never split.
+// wrapPoints matches the positions where URLs, host names and paths may wrap. Numbers and IP addresses are never split.
 var wrapPoints = regexp.MustCompile(`([./]+)([^./ 0-9])`)
 
 // wrappable escapes an external string, and allows line breaks after its dots and slashes.

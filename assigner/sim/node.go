@@ -28,8 +28,8 @@ type publisher struct {
 	before      uint64        // length of its chain at the time of its first announce
 	roles       []*role
 	hadLostNode bool // a node that had this publisher was lost
-	// The owned field is the last time at which the publisher had an owner. The few field is the last time at which the
-	// publisher had no surplus owner.
+	// lastOwned is the last time at which the publisher had an owner. lastWithoutSurplus is the last time at which it
+	// had no surplus owner.
 	lastOwned, lastWithoutSurplus time.Duration
 }
 
@@ -38,7 +38,7 @@ func (p *publisher) ads(now time.Duration) uint64 {
 	return p.before + uint64(max(now-p.born, 0)/adEvery)
 }
 
-// The at method returns the role of node n for the publisher, or nil if the node has no such role.
+// roleAt returns the role of node n for the publisher, or nil if the node has no such role.
 func (p *publisher) roleAt(n *node) *role {
 	if i := slices.IndexFunc(p.roles, func(r *role) bool { return r.n == n }); i >= 0 {
 		return p.roles[i]
@@ -46,11 +46,11 @@ func (p *publisher) roleAt(n *node) *role {
 	return nil
 }
 
-// AddPublishers adds count publishers. Their rates follow a Zipf distribution with exponent s, in random order, and the
-// parameter total is the sum of the rates, in multihashes per second.
+// AddPublishers adds count publishers. Their rates follow a Zipf distribution with exponent s, in random order, and add
+// up to totalRate multihashes per second.
 //
-// The history parameter is how long each publisher has already been publishing when it first announces. The last
-// parameter is the period, starting now, over which the first announces are spread evenly.
+// The publishers' first announces are spread evenly over announcePeriod, starting now. At its first announce, each
+// publisher has already been publishing for the duration of history.
 func (w *World) AddPublishers(count int, s, totalRate float64, history, announcePeriod time.Duration) {
 	rates, sum := make([]float64, count), 0.0
 	for k := range rates {
@@ -171,8 +171,8 @@ func (w *World) freeze(n *node) {
 	}
 }
 
-// growAndUnfreeze multiplies the node's disk size by the given factor, and unfreezes the node. The node resumes ingesting the
-// publishers that it still owns.
+// growAndUnfreeze multiplies the node's disk size by the given factor, and unfreezes the node. The node resumes
+// ingesting the publishers that it still owns.
 func (w *World) growAndUnfreeze(n *node, factor float64) {
 	n.disk *= factor
 	n.frozen = false
@@ -185,8 +185,8 @@ func (w *World) growAndUnfreeze(n *node, factor float64) {
 
 func (w *World) crash(n *node) { n.up, n.down = false, w.now }
 
-// The do method executes a step and reports whether it succeeded. A step fails if one of the nodes involved is down or
-// in the wrong state.
+// execute executes a step and reports whether it succeeded. A step fails if one of the nodes involved is down or in the
+// wrong state.
 func (w *World) execute(s assigner.Step) bool {
 	node := func(id peer.ID) *node {
 		i := slices.IndexFunc(w.nodes, func(n *node) bool { return n.id == id })

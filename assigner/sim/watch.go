@@ -15,7 +15,7 @@ type watch struct {
 	planning                         []time.Duration // real time that each plan took
 	moves                            int             // number of balancing moves
 	longestOwnerless, longestSurplus time.Duration
-	unexplained                      int // number of publishers with an unexplained loss of content; see World.chains
+	unexplained                      int // number of publishers with an unexplained loss of content; see World.checkChains
 }
 
 // sample is a snapshot of the pool. Loads are in multihashes per second.
@@ -30,9 +30,9 @@ type sample struct {
 
 func (w *watch) last() sample { return w.samples[len(w.samples)-1] }
 
-// balanceBound returns the upper bound that balancing guarantees for maxToMean, the ratio of the highest load to the mean load.
-// The bound is normally 1.05. If the largest publisher alone exceeds the mean load, the bound is 1.05 times the ratio
-// of that publisher's load to the mean.
+// balanceBound returns the upper bound that balancing guarantees for maxToMean, the ratio of the highest load to the
+// mean load. The bound is normally 1.05. If the largest publisher alone exceeds the mean load, the bound is 1.05 times
+// the ratio of that publisher's load to the mean.
 func (s sample) balanceBound() float64 {
 	return 1.05 * max(s.largest*s.maxToMean/slices.Max(s.loads), 1)
 }
@@ -99,7 +99,7 @@ func (w *World) checkChains() {
 	}
 }
 
-// The even method reports whether the load in the last sample is as well balanced as Plan guarantees.
+// isBalanced reports whether the load in the last sample is as well balanced as Plan guarantees.
 func (w *World) isBalanced() bool { return w.last().maxToMean <= w.last().balanceBound() }
 
 // allOwned reports whether every publisher had an active owner in the last sample.
@@ -165,8 +165,8 @@ func (w *World) fewestMoves() (moves int) {
 	return moves + countToReach(more, lacking)
 }
 
-// The most function sorts the rates in descending order, and returns how many of the largest rates are needed to add up
-// to the given sum. It returns len(rates) if all rates together are less than that sum.
+// countToReach sorts the rates in descending order, and returns how many of the largest rates are needed to add up to
+// the given sum. It returns len(rates) if all rates together are less than that sum.
 func countToReach(rates []float64, sum float64) (n int) {
 	slices.SortFunc(rates, func(a, b float64) int { return cmp.Compare(b, a) })
 	for ; n < len(rates) && sum > 0; n++ {

@@ -184,7 +184,7 @@ func sendProbe(ctx context.Context, sender *message.Sender, to string, a message
 	return v, nil
 }
 
-// probeResult is a probe result together with the machine that ran the probe: a receiver of the announce, or this machine.
+// probeResult is the outcome of a probe, and the machine that ran it: a receiver of the announce, or this machine.
 type probeResult struct {
 	From string
 	*ipnisync.Verdict

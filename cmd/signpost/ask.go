@@ -35,8 +35,8 @@ func tokenFlag() cli.Flag {
 	return stringFlag(flagAdminToken, "", "`FILE` with the token for the admin API")
 }
 
-// clientAction returns a command action that connects to the server at --admin and passes the client to the function ask. The
-// parameter role names the kind of server in error messages.
+// clientAction returns a command action that connects to the server at --admin and calls action with the client.
+// serverKind is "indexer" or "assigner", for use in error messages.
 func clientAction[C any](
 	serverKind string, connect func(url string, hc *http.Client, token string) (C, error), action func(*cli.Context, C) error,
 ) cli.ActionFunc {
@@ -78,8 +78,8 @@ func poolNames(ctx context.Context, client *assigner.Client) (names map[string]s
 	return names, err
 }
 
-// tellIndexer is like askIndexer, but for a command that changes something. The callback returns a description of the
-// change, which tellIndexer prints.
+// tellIndexer is like askIndexer, but for a command that changes something. It calls change, and prints the description
+// that change returns.
 func tellIndexer(change func(*cli.Context, *admin.Client) (description string, err error)) cli.ActionFunc {
 	return askIndexer(func(c *cli.Context, client *admin.Client) error {
 		said, err := change(c, client)
@@ -114,8 +114,8 @@ func readToken(file string) (string, error) {
 	return token, nil
 }
 
-// explainAdminError adds a hint to the error of an admin request if no server responds at --admin, or if the server is of the wrong
-// kind.
+// explainAdminError adds a hint to the error of an admin request if no server responds at --admin, or if the server is
+// of the wrong kind.
 func explainAdminError(c *cli.Context, role string, err error) error {
 	var status *api.StatusError
 	elsewhere := errors.As(err, &status) && status.Status == http.StatusNotFound &&
@@ -126,8 +126,7 @@ func explainAdminError(c *cli.Context, role string, err error) error {
 	return err
 }
 
-// show prints a result to stdout. It uses the given function to format the result as text, or prints JSON if --json is
-// set.
+// show prints a result to stdout: as JSON if --json is set, and otherwise as the text that format returns.
 func show(c *cli.Context, answer any, format func(screen.Layout) string) error {
 	if c.Bool(flagJSON) {
 		return json.NewEncoder(c.App.Writer).Encode(answer)
@@ -160,8 +159,8 @@ func nodeCommand(name, usage, args, example string, ask cli.ActionFunc, flags ..
 	return &cli.Command{Name: name, Usage: usage, ArgsUsage: args, Description: forIndexer + example, Flags: flags, Action: ask}
 }
 
-// showAction returns a command action that fetches a result with the first function, and prints it as text with the
-// second. With --json, the action prints JSON instead.
+// showAction returns a command action that calls query and prints the result. The output is JSON if --json is set, and
+// otherwise the text that format returns.
 func showAction[C, A any](query func(C, context.Context) (A, error), format func(screen.Layout, A) string) func(*cli.Context, C) error {
 	return func(c *cli.Context, client C) error {
 		answer, err := query(client, c.Context)

@@ -278,8 +278,8 @@ func (cr *comparer) compareProvider(id peer.ID, byIndex [][]find.ProviderResult)
 	return noDifference
 }
 
-// sameResults reports whether all lists contain the same results, in any order. Results are compared by the strings that the
-// function describe returns for them.
+// sameResults reports whether all lists contain the same results, in any order. Two results are the same if resultKey
+// returns the same string for both.
 func sameResults(lists [][]find.ProviderResult, resultKey func(find.ProviderResult) string) bool {
 	var first []string
 	for n, list := range lists {

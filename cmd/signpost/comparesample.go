@@ -22,15 +22,15 @@ import (
 )
 
 const (
-	// sampledPublishers is the number of publishers to sample. Many listed publishers are unreachable, so more may have
-	// to be tried. triedPublishers limits the number of publishers tried, and samplePatience is the timeout for each.
+	// sampledPublishers is the number of publishers to sample. Many listed publishers are unreachable, so up to
+	// maxTriedPublishers are tried, each for at most sampleTimeout.
 	sampledPublishers  = 20
 	maxTriedPublishers = 100
 	sampleTimeout      = 20 * time.Second
 )
 
-// sampleIndex samples the chains of random publishers of an index. Each sample starts at the last advertisement that the
-// index has applied.
+// sampleIndex samples the chains of random publishers of an index. Each sample starts at the last advertisement that
+// the index has applied.
 func sampleIndex(c *cli.Context, index *find.Client) ([]multihash.Multihash, error) {
 	infos, err := index.Providers(c.Context)
 	if err != nil && len(infos) == 0 {
@@ -84,8 +84,8 @@ func sampleIndex(c *cli.Context, index *find.Client) ([]multihash.Multihash, err
 	return sampleEvenly(keys, c.Int(flagSample)), nil
 }
 
-// sampleCandidates picks up to triedPublishers publishers at random. For each publisher, it returns the record of one
-// of its providers.
+// sampleCandidates picks up to maxTriedPublishers publishers at random. For each publisher, it returns the record of
+// one of its providers.
 func sampleCandidates(infos []find.ProviderInfo) []find.ProviderInfo {
 	rand.Shuffle(len(infos), func(i, j int) { infos[i], infos[j] = infos[j], infos[i] })
 	seen := make(map[peer.ID]bool)

@@ -26,8 +26,8 @@ const (
 	formatJSON = "json"
 )
 
-// configurableCommand returns the command with the given name, such as indexer or frontend. The command reads its settings
-// from flags, the environment and a file. Its errors name the source of an invalid value.
+// configurableCommand returns the command with the given name, such as indexer or frontend. The command reads its
+// settings from flags, the environment and a file. Its errors name the source of an invalid value.
 func configurableCommand(name string) *cli.Command {
 	r, _ := roles().Named(name)
 	cmd := r.Make()
@@ -177,7 +177,7 @@ func runConfigCheck(c *cli.Context, all []*settings.Settings) error {
 // checkedRole summarizes a role whose settings are valid.
 type checkedRole struct {
 	Role            string
-	Given, Settings int // numbers of settings that are set explicitly, and of all settings
+	Given, Settings int // the number of explicitly set settings, and the total number of settings
 }
 
 // strayVariables returns a note for each environment variable that starts with SIGNPOST_ but matches no setting. Such
@@ -276,9 +276,9 @@ func roles() settings.Roles {
 	}
 }
 
-// validator returns the validation function of a role such as indexer. Its argument is the function that parses the
-// role's own flags. The validation detects the errors that would prevent startup, except errors that appear only when
-// something is created or opened.
+// validator returns the function that validates the settings of a role such as indexer. That function calls parseFlags
+// and checks the flags that roles share. It detects the errors that would prevent startup, except those that appear
+// only when something is created or opened.
 func validator[T any](parseFlags func(*cli.Context) (T, error)) func(*cli.Context) error {
 	return func(c *cli.Context) error {
 		_, err := parseFlags(c)

@@ -23,7 +23,8 @@ import (
 
 const importedPoolFile = "pool.txt"
 
-// conversion collects the settings, pool lines and messages for one configuration file.
+// conversion collects the result of converting one configuration file: Signpost's settings, the contents of the pool
+// file, and messages for the operator.
 type conversion struct {
 	from     *storetheindex.Config
 	role     string

@@ -210,8 +210,7 @@ type denied struct {
 	Reason string
 }
 
-// printFound prints the results of a lookup. The map gives, for each multihash, the command-line argument that named
-// it.
+// printFound prints the results of a lookup. argByKey maps each multihash to the command-line argument that named it.
 func printFound(c *cli.Context, b find.Batch, argByKey map[string]string) error {
 	out := struct {
 		MultihashResults []find.MultihashResult `json:",omitzero"`

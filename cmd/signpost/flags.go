@@ -316,8 +316,8 @@ func denylistFlag() cli.Flag {
 		"denylist `FILE`: lookups of the listed content and providers return 410 (doc/manual/policy.md); reloaded when it changes")
 }
 
-// openDenylist opens the list that --denylist names, or returns nil if the flag is not set. The optional callback is
-// called after each successful reload.
+// openDenylist opens the list that --denylist names, or returns nil if the flag is not set. If onReload is not nil, it
+// is called after each successful reload.
 func openDenylist(c *cli.Context, log *slog.Logger, onReload func()) (*deny.List, error) {
 	file := c.String(flagDenylist)
 	if file == "" {

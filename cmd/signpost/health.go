@@ -213,8 +213,8 @@ func askLocal(ctx context.Context, hc *http.Client, token string) ([]daemon, err
 	return daemons, nil
 }
 
-// fetchHealth fetches the daemon's health report. Only one of the daemon's listeners serves the report, and the others may
-// accept a connection and never respond. It therefore queries all listeners concurrently.
+// fetchHealth fetches the daemon's health report. Only one of the daemon's listeners serves the report, and the others
+// may accept a connection and never respond. It therefore queries all listeners concurrently.
 func (d *daemon) fetchHealth(ctx context.Context, hc *http.Client, token string) {
 	d.Error = "none of its listeners serves a health report"
 	if len(d.listeners) == 0 {

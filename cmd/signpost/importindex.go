@@ -40,13 +40,13 @@ const (
 	importedAt = store.Position(1) << 32
 )
 
-// importPart is the value of --part, such as 2/3. The publishers are divided into parts by a hash of their ID, and only
-// one part is imported.
+// importPart is the value of --part, such as 2/3 for the second of three shards. The publishers are divided into shards
+// by a hash of their ID, and only the selected shard is imported.
 type importPart struct{ n, total int }
 
 func (p importPart) String() string { return fmt.Sprintf("%d/%d", p.n, p.total) }
 
-// has reports whether a publisher belongs to the part.
+// has reports whether a publisher belongs to the shard that --part selects.
 func (p importPart) has(publisher peer.ID) bool {
 	h := fnv.New64a()
 	h.Write([]byte(publisher))
@@ -163,8 +163,8 @@ func (im *indexImport) register(r *imported) error {
 	whole, silent := 0, 0
 	for id, p := range known.Publishers {
 		r.AnyPublisher = r.AnyPublisher || !p.Last
-		// Only the current publishers of providers are divided among the parts. Any other publisher is imported into
-		// every part, because it may remove the content of any provider.
+		// --part applies only to publishers that are the current publisher of some provider. Any other publisher is
+		// always imported, because it may remove the content of any provider.
 		if p.Last && !im.part.has(id) {
 			continue
 		}

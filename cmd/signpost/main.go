@@ -154,8 +154,9 @@ func noArgs(c *cli.Context) error {
 	return misused("%s takes no arguments, got %q; see signpost %s --help", c.Command.Name, c.Args().First(), c.Command.Name)
 }
 
-// withSharedBehavior adds the behavior that all commands share: --json, usage errors, a check of the argument count, expansion
-// of ~ in paths, and TLS flags for commands that call a server. A command without an action lists its subcommands.
+// withSharedBehavior adds the behavior that all commands share: --json, usage errors, a check of the argument count,
+// expansion of ~ in paths, and TLS flags for commands that call a server. A command without an action lists its
+// subcommands.
 func withSharedBehavior(commands ...*cli.Command) []*cli.Command {
 	for _, cmd := range commands {
 		withSharedBehavior(cmd.Subcommands...)
@@ -174,7 +175,8 @@ func withSharedBehavior(commands ...*cli.Command) []*cli.Command {
 			cmd.Flags = append(cmd.Flags, settings.JSONFlag())
 		}
 		cmd.BashComplete = func(c *cli.Context) {
-			// Every command has at least one subcommand, because package cli adds help.
+			// Offer completions only after a flag, or if the command has subcommands. Package cli adds help to every
+			// command, so one subcommand does not count.
 			if strings.HasPrefix(os.Args[len(os.Args)-2], "-") || len(cmd.Subcommands) > 1 {
 				cli.DefaultCompleteWithFlags(cmd)(c)
 			}

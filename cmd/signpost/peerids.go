@@ -20,8 +20,8 @@ import (
 // shortID matches an abbreviated peer ID as shown in tables, such as 12D3…aB3xY9.
 var shortID = regexp.MustCompile(`^([0-9A-Za-z]+)(?:…|\.\.\.)([0-9A-Za-z]+)$`)
 
-// expandID expands an abbreviated peer ID, and returns any other argument unchanged. The callback returns the peer IDs
-// that the abbreviation may stand for. It is called only if the argument is abbreviated.
+// expandID expands an abbreviated peer ID to the matching ID from knownPeers. Any other argument is returned unchanged,
+// without a call of knownPeers.
 func expandID(arg string, knownPeers func() ([]peer.ID, error)) (string, error) {
 	ends := shortID.FindStringSubmatch(arg)
 	if ends == nil {
@@ -46,7 +46,7 @@ func expandID(arg string, knownPeers func() ([]peer.ID, error)) (string, error) 
 	return "", misused("%q: %d peers have this short ID; give the full ID: %s", arg, len(found), strings.Join(found, " or "))
 }
 
-// expandIDs expands the abbreviated peer IDs among args, like wholeID. It calls the callback at most once.
+// expandIDs applies expandID to each argument. It calls knownPeers at most once.
 func expandIDs(args []string, knownPeers func() ([]peer.ID, error)) (expanded []string, err error) {
 	knownPeers = sync.OnceValues(knownPeers)
 	for _, arg := range args {

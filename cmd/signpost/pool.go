@@ -165,8 +165,8 @@ func requestOrigin(c *cli.Context) assigner.Wish {
 	return why
 }
 
-// withFirstArg returns a command action that calls the given client method with the command's first argument, which names an
-// indexer or a request.
+// withFirstArg returns a command action that calls the given client method with the command's first argument, which
+// names an indexer or a request.
 func withFirstArg(call func(*assigner.Client, context.Context, string, assigner.Wish) (assigner.Done, error)) func(*poolChange) (assigner.Done, error) {
 	return func(w *poolChange) (assigner.Done, error) { return call(w.client, w.ctx, w.args[0], w.why) }
 }

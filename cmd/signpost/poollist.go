@@ -273,8 +273,8 @@ func originText(w assigner.Wish, now time.Time) string {
 	return why
 }
 
-// askEvents returns a command action that prints the assigner's events. If the parameter states is true, the action
-// prints only the state changes of indexers.
+// askEvents returns a command action that prints the assigner's events. If statesOnly is true, the action prints only
+// the state changes of indexers.
 func askEvents(statesOnly bool, text func(screen.Layout, []assigner.Event) string) func(*cli.Context, *assigner.Client) error {
 	return func(c *cli.Context, client *assigner.Client) (err error) {
 		q := assigner.EventQuery{States: statesOnly, Since: c.Uint64(flagSince), Limit: c.Int(flagLimit)}

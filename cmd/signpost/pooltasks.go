@@ -190,8 +190,8 @@ func (f *follower) follow(ctx context.Context) error {
 	return err
 }
 
-// handleUpdate prints the task's steps whose state has changed, and runs the restart command if an indexer is ready to restart.
-// It returns true if the task has ended or failed.
+// handleUpdate prints the task's steps whose state has changed, and runs the restart command if an indexer is ready to
+// restart. It returns true if the task has ended or failed.
 func (f *follower) handleUpdate(ctx context.Context, t assigner.Task) (over bool, err error) {
 	for _, s := range t.Steps {
 		if f.printedStates[s.Indexer] != s.State && s.State != assigner.StepPending {

@@ -101,8 +101,8 @@ func homeDir(name string) string {
 }
 
 // publishing is the state of a signpost publish process. The process that holds the lock on the data directory serves
-// the chain and the content. It carries out its own command line (an order), and also the orders that other runs of the
-// command forward to it.
+// the chain and the content. It executes its own command line, and also the requests that later runs of the command
+// forward to it.
 type publishing struct {
 	*service
 	pub     *publish.Publisher
@@ -112,7 +112,7 @@ type publishing struct {
 	say     *reporter
 	g       *gossip.Node
 	streams net.Listener // libp2p listener on g's host; nil if the host does not listen
-	answers sync.Map     // by receiver: the last head that the receiver accepted, or the text of a later error
+	answers sync.Map     // maps each announce receiver to the last head that it accepted, or to its latest error text
 }
 
 func runPublish(s *service) error {
@@ -122,7 +122,7 @@ func runPublish(s *service) error {
 	if err != nil {
 		return err
 	}
-	handed := p.own // the order to forward; for unset flags, the serving process uses its own values
+	handed := p.own // the request to forward; for unset flags, the serving process uses its own values
 	if !c.IsSet(flagAnnounce) {
 		handed.Announce = nil
 	}

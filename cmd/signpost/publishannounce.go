@@ -72,8 +72,8 @@ func (p *publishing) keepAnnouncing(ctx context.Context) error {
 }
 
 // announce sends the newest head to the receivers that have not accepted it yet. It returns their errors, and whether
-// any of the errors is permanent. It reports each success to the user. If the parameter troubles is true, it also
-// reports each new error.
+// any of the errors is permanent. It reports each success to the user. If reportErrors is true, it also reports each
+// new error.
 func (p *publishing) announce(ctx context.Context, to []string, say *reporter, reportErrors bool) (errs []error, refused bool) {
 	head, err := p.pub.Head(ctx)
 	if err != nil { // nothing is published

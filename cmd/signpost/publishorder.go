@@ -62,11 +62,11 @@ func socketIn(dir string) (addr *net.UnixAddr, done func(), err error) {
 	return addr, func() { _ = d.Close() }, err
 }
 
-// forwardOrder forwards the requested work to the process that serves dir, and returns the exit code of that work. It also
+// forwardOrder forwards this run's work to the process that serves dir, and returns the exit code of that work. It also
 // passes this process's stdout and stderr, so that the other process can write to them.
 //
-// The result reached is false if no process accepted the connection. The result ended is false if the other process
-// closed the connection before it completed the work.
+// connected is false if no process accepted the connection. finished is false if the other process closed the
+// connection before it completed the work.
 func (p *publishing) forwardOrder(dir string, o order) (code int, connected, finished bool) {
 	addr, done, err := socketIn(dir)
 	if err != nil {
@@ -114,8 +114,8 @@ func (p *publishing) serveOrders(ctx context.Context, ln *net.UnixListener) erro
 	}
 }
 
-// serveOrder executes one request from another run of signpost publish, and replies with the exit code. It cancels the work
-// if the sender exits.
+// serveOrder executes one request from another run of signpost publish, and replies with the exit code. It cancels the
+// work if the requesting process exits.
 func (p *publishing) serveOrder(ctx context.Context, conn *net.UnixConn) {
 	defer conn.Close()
 	ctx, cancel := context.WithCancel(ctx)
@@ -141,10 +141,10 @@ func (p *publishing) serveOrder(ctx context.Context, conn *net.UnixConn) {
 	if err != nil {
 		err = fmt.Errorf("the running publisher is a different version, restart it: %w", err)
 	} else if p.own.Wait && !o.Wait && !o.List {
-		return // this process is about to exit, so the sender must serve the content itself
+		return // this process is about to exit, so the requesting process must serve its content itself
 	} else {
 		go func() {
-			_, _ = io.Copy(io.Discard, conn) // returns when the sender exits
+			_, _ = io.Copy(io.Discard, conn) // returns when the requesting process exits
 			cancel()
 		}()
 		if o.Announce == nil {

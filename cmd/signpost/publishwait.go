@@ -28,8 +28,8 @@ const (
 	// longPollFor is the duration of one long poll. It is short because progress and errors are shown between the
 	// polls.
 	longPollFor = 2 * time.Second
-	// firstProbeDelay is how long the command waits for indexing before it asks the pool to probe this publisher, to find
-	// the cause of the delay. stillEvery is the interval between further probes.
+	// firstProbeDelay is how long the command waits for indexing before it asks the pool to probe this publisher, to
+	// find the cause of the delay. probeInterval is the interval between further probes.
 	firstProbeDelay = 5 * time.Second
 	probeInterval   = 30 * time.Second
 	// unresponsiveLimit is how long the command tolerates an unresponsive --find server, for example while a frontend
@@ -87,7 +87,8 @@ func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexW
 		took := time.Since(start)
 		w.say.event("indexed", map[string]any{"head": head.String(), "at": w.client.String(), "seconds": took.Seconds()},
 			"indexed head %s in %v", head, took.Round(time.Millisecond))
-		// The indexer may have used an older address, so check that the announced one works too.
+		// The head is indexed, but the indexer may have fetched it from an address in an earlier announce. Check that
+		// the current address works too.
 		if cause := p.diagnose(ctx, o.Announce, head); errors.As(cause, new(unreachableError)) {
 			w.say.event("trouble", map[string]any{"error": cause.Error()},
 				"indexed, but not reachable for new indexers and clients: %v", cause)
@@ -105,8 +106,9 @@ func (w *indexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderIn
 	return info, nil
 }
 
-// warnIfIndexIsAhead warns if the index knows a newer advertisement than the publisher has, for example after a backup was
-// restored. It must be called before any change is published, because the index would then report the new head instead.
+// warnIfIndexIsAhead warns if the index knows a newer advertisement than the publisher has, for example after a backup
+// was restored. It must be called before any change is published, because the index would then report the new head
+// instead.
 func (w *indexWatch) warnIfIndexIsAhead(ctx context.Context, pub *publish.Publisher) {
 	ctx, cancel := context.WithTimeout(ctx, firstProbeDelay)
 	defer cancel()
@@ -121,11 +123,12 @@ func (w *indexWatch) warnIfIndexIsAhead(ctx context.Context, pub *publish.Publis
 	}
 }
 
-// awaitHead waits until the head and all advertisements before it are indexed. If that takes long, it calls the function
-// why, which reports any problem with the publisher. It returns an error if the index stops responding or ctx is done.
+// awaitHead blocks until the head and all advertisements before it are indexed. If that takes longer than
+// firstProbeDelay, it periodically calls diagnose to find a problem with the publisher. It returns an error if the
+// index stops responding or ctx is done.
 //
-// Between checks, it waits in a long poll for the head. If long polls turn out to be of no use, or while the index does
-// not respond, it checks every watchInterval instead.
+// Between checks, it waits in a long poll. It checks every watchInterval instead if a long poll has failed or returned
+// early, and while the index does not respond.
 func (w *indexWatch) awaitHead(ctx context.Context, provider peer.ID, head cid.Cid, diagnose func(context.Context) error) error {
 	defer w.say.progress("")
 	shown, ask, heard := "", time.Now().Add(firstProbeDelay), time.Now()
@@ -184,8 +187,8 @@ func (w *indexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
 	return err == nil && header.Get(find.HeaderPartial) == "" && time.Since(start) >= d
 }
 
-// checkHead queries the index once, and records the progress in w.text. It reports whether the head is indexed, and whether
-// the index responded.
+// checkHead queries the index once, and records the progress in w.text. It reports whether the head is indexed, and
+// whether the index responded.
 func (w *indexWatch) checkHead(ctx context.Context, provider peer.ID, head cid.Cid) (done, answers bool, err error) {
 	info, ads, err := w.fetchStatus(ctx, provider, head, []cid.Cid{head})
 	if errors.Is(err, errNoAdStatus) {
@@ -225,8 +228,9 @@ func (w *indexWatch) checkHead(ctx context.Context, provider peer.ID, head cid.C
 // The find port of storetheindex behaves like this.
 var errNoAdStatus = errors.New("has not caught up with the newest advertisement, and did not report which older ones it has indexed")
 
-// fetchStatus returns the index's record of the provider, or nil if there is none, and the status of each advertisement. If the
-// record shows that everything up to the head is indexed, the advertisements are not queried individually.
+// fetchStatus returns the index's record of the provider, or nil if there is none, and the status of each
+// advertisement. If the record shows that everything up to the head is indexed, the advertisements are not queried
+// individually.
 func (w *indexWatch) fetchStatus(
 	ctx context.Context, provider peer.ID, head cid.Cid, ads []cid.Cid,
 ) (info *find.ProviderInfo, known []adstatus.Ad, err error) {

@@ -21,7 +21,7 @@ const (
 	flagAuditLog = "audit-log"
 )
 
-// tlsFlags returns the TLS flags. Its argument describes the certificate in the help text.
+// tlsFlags returns the TLS flags. The help text describes the certificate with the given purpose.
 func tlsFlags(purpose string) []cli.Flag {
 	return []cli.Flag{
 		stringFlag(flagTLSCert, "", "PEM `FILE` with a "+purpose),

@@ -119,8 +119,8 @@ func (s *service) gossip(key crypto.PrivKey, reg prometheus.Registerer) (*gossip
 	return g, err
 }
 
-// denylist opens the list that --denylist names and watches its file. It returns nil if the flag is not set. The
-// optional callback is called after each successful reload.
+// denylist opens the list that --denylist names and watches its file. It returns nil if the flag is not set. If
+// onReload is not nil, it is called after each successful reload.
 func (s *service) denylist(onReload func()) (*deny.List, error) {
 	list, err := openDenylist(s.c, s.log, onReload)
 	if list != nil {
@@ -143,8 +143,8 @@ func (s *service) traces(instance string) (*tracing.Provider, error) {
 	return p, nil
 }
 
-// onHangup registers a function that reloads something on SIGHUP. If the function fails, the previous version remains in
-// effect.
+// onHangup registers a function that reloads something on SIGHUP. If the function fails, the previous version remains
+// in effect.
 func (s *service) onHangup(what string, read func() error) {
 	s.reloads = append(s.reloads, func() {
 		if err := read(); err != nil {
@@ -165,7 +165,7 @@ func (s *service) serve(ready readyLine, live settings.Live) error {
 	return s.run(ctx, live)
 }
 
-// addFiniteTask adds a task that ends by completing its work. Cancellation of this task is not an error. If the parameter last
+// addFiniteTask adds a task that ends by completing its work. Cancellation of this task is not an error. If stopAfter
 // is true, the daemon stops when the task succeeds.
 func (s *service) addFiniteTask(stopAfter bool, do task) {
 	s.tasks = append(s.tasks, func(ctx context.Context) error {
@@ -217,8 +217,8 @@ func together(tasks ...task) task {
 	}
 }
 
-// pollUntil calls the given function immediately, and then at the given interval. It stops when the function returns true
-// or an error, or when ctx is done.
+// pollUntil calls check immediately, and then at the given interval. It stops when check returns true or an error, or
+// when ctx is done.
 func pollUntil(ctx context.Context, interval time.Duration, check func() (done bool, err error)) error {
 	for range wait.Ticks(ctx, interval) {
 		if done, err := check(); done || err != nil {
@@ -228,8 +228,8 @@ func pollUntil(ctx context.Context, interval time.Duration, check func() (done b
 	return ctx.Err()
 }
 
-// withDelayedCancel returns a context that is canceled when the duration d has passed after the cancellation of ctx. A second
-// SIGTERM or interrupt cancels it immediately. The caller must call the returned function.
+// withDelayedCancel returns a context that is canceled d after ctx is canceled. A second SIGTERM or interrupt cancels
+// it immediately. The caller must call the returned function.
 func withDelayedCancel(ctx context.Context, d time.Duration) (later context.Context, stop func()) {
 	if d <= 0 {
 		return ctx, func() {}

@@ -59,7 +59,8 @@ const acceptTimeout = 4 * time.Second
 // Config holds the settings and dependencies of a Table.
 type Config struct {
 	Pool Pool
-	// Having returns the indexers that have the publisher.
+	// Having returns the indexers to which the publisher is assigned, including former owners that still store its
+	// content.
 	Having func(publisher peer.ID) []Indexer
 	// Allowed returns false if the operator denies the publisher.
 	Allowed     func(publisher peer.ID) bool
@@ -89,8 +90,8 @@ type Pool interface {
 	Want()
 	// OwnerURL returns the ingest URL of an owner, preferably of one that is up.
 	OwnerURL(publisher peer.ID) (url string, up bool)
-	// Unfetched returns the publishers that have an owner which has not fetched anything from them yet. The map's value
-	// is the publisher's last known address, or nil.
+	// Unfetched returns the publishers whose owner has not fetched anything from them yet. It maps each publisher to
+	// its last known address, or to nil.
 	Unfetched() map[peer.ID]multiaddr.Multiaddr
 }
 

@@ -108,8 +108,8 @@ func (s salt) parseRecord(b []byte) (kind byte, payload []byte, n int) {
 	return kind, payload, recordHeader + int(length)
 }
 
-// scan calls found for each valid record in b, the contents of the file after the header. It returns the number of
-// damaged regions that are followed by a valid record, and the length of the torn tail in bytes.
+// scan calls visit for each valid record in b, which holds the journal file without its header. It returns the number
+// of damaged regions between valid records, and the number of invalid bytes at the end of the file.
 func (s salt) scan(b []byte, visit func(kind byte, payload []byte)) (damaged, torn int) {
 	for len(b) > 0 {
 		kind, payload, n := s.parseRecord(b)
@@ -132,8 +132,8 @@ func (s salt) scan(b []byte, visit func(kind byte, payload []byte)) (damaged, to
 	return damaged, torn
 }
 
-// encode returns the payload of a journal record that stores the announce. The caller must pass the payload to the
-// number function, which fills in the sequence number.
+// encode returns the payload of a journal record that stores the announce. The caller must fill in the sequence number
+// with setSequence.
 func encode(an message.Announce, at time.Time) ([]byte, error) {
 	m := message.Message{Cid: an.Head, Addrs: an.Publisher.Addrs, OrigPeer: an.Publisher.ID.String()}
 	body, err := m.EncodeCBOR()

@@ -19,7 +19,7 @@ const (
 	// rewrite creates a second file before it deletes the old one. Undelivered announces may fill three quarters of the
 	// file. The free quarter keeps rewrites infrequent.
 	journalBytes = 64 << 20
-	// The idle constant is the maximum delay before the journal writes a record that no sender is waiting for. It is
+	// flushInterval is the maximum delay before the journal writes a record that no HTTP request is waiting for. It is
 	// also the retry interval after a failed write.
 	flushInterval = time.Second
 
@@ -49,7 +49,7 @@ type journal struct {
 	size   int
 	failed bool // the last write failed
 
-	wake    chan struct{} // signalled when a sender is waiting for a record to be synced
+	wake    chan struct{} // signalled when an HTTP request is waiting for a record to be synced
 	closing chan struct{}
 	done    chan struct{}
 }
@@ -210,8 +210,8 @@ func (t *Table) Close() {
 	<-t.journal.done
 }
 
-// batchDelay is the pause after each fsync of the journal. Under heavy load, the pause batches records into fewer syncs,
-// which saves CPU time.
+// batchDelay is the pause after each fsync of the journal. Under heavy load, the pause batches records into fewer
+// syncs, which saves CPU time.
 const batchDelay = 2 * time.Millisecond
 
 // runJournal writes records until Close is called. Announces that arrive during one sync are batched into the next.
@@ -239,7 +239,7 @@ func (t *Table) runJournal() {
 }
 
 // sync writes the buffered records to the journal, or rewrites the file if it is full or the last write failed. It then
-// wakes the senders whose announces have become durable.
+// wakes the HTTP requests whose announces have become durable.
 func (t *Table) sync() {
 	j, m := t.journal, t.cfg.Metrics
 	t.mu.Lock()

@@ -19,8 +19,8 @@ const (
 	pollSpread = 40 * time.Second
 	// pollCheckInterval is the interval at which pollOwned checks whether it can start.
 	pollCheckInterval = 250 * time.Millisecond
-	// stuckRetryInterval is the interval between the rounds in which pollStuck retries failed fetches. stuckPause is the
-	// interval between the requests of a round.
+	// stuckRetryInterval is how often pollStuck retries all failed fetches. stuckPause is the pause between two of its
+	// requests.
 	stuckRetryInterval = 20 * time.Second
 	stuckPause         = time.Second
 )

@@ -19,13 +19,13 @@ import (
 const (
 	// workers is the number of concurrent deliveries to one receiver.
 	workers = 8
-	// minBackoff and maxRetry are the initial and the maximum backoff after an error response.
+	// minBackoff and maxBackoff are the initial and the maximum retry delay after an error response.
 	minBackoff = time.Second
 	maxBackoff = 5 * time.Minute
 	// noResponseDelay is how long a worker waits after the receiver failed to respond.
 	noResponseDelay = time.Second
-	// maxOutsideAttempts is the maximum number of attempts to deliver an announce to a receiver outside the pool, if the
-	// receiver keeps responding with a temporary error.
+	// maxOutsideAttempts is the maximum number of attempts to deliver an announce to a receiver outside the pool, if
+	// the receiver keeps responding with a temporary error.
 	maxOutsideAttempts = 12
 )
 
@@ -112,8 +112,8 @@ func (t *Table) queueForPrimary(publisher peer.ID) {
 // no announce is stored.
 func (t *Table) Send(ix Indexer, publisher peer.ID) { t.send(ix, publisher, true) }
 
-// send queues the publisher's announce for an indexer. If isNew is false, it queues nothing new, and only makes a
-// pending retry happen immediately.
+// send queues the publisher's announce for an indexer. If isNew is false, the announce is a duplicate. In that case,
+// send only skips the backoff of a delivery that is waiting for a retry.
 func (t *Table) send(ix Indexer, publisher peer.ID, isNew bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -249,7 +249,7 @@ func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bo
 		q.t.setDelivered(it.publisher, seq)
 	}
 	gone := errors.Is(err, pool.ErrNotHere)
-	// An error from gossip is about the announce, and does not mean that the receiver is down.
+	// The gossip network never counts as unresponsive, because an error from it concerns only the one announce.
 	responds = err == nil || gone || isErrorResponse(err) || q.gossip
 	switch {
 	case gone, it.poll:

@@ -91,7 +91,8 @@ func (s *Standby) run(ctx context.Context) {
 			return
 		}
 		if s.recordCheck(err == nil || strings.Contains(err.Error(), Leaving)) {
-			// A primary that reports it is shutting down is considered healthy, because it stays active until it exits.
+			// The assigner has switched between active and passive. A primary that is shutting down counts as healthy
+			// above, because it stays active until it exits.
 			if s.Active() {
 				s.cfg.Metrics.passive.Set(0)
 				log.Warn("assigner becomes active: the primary is not responding", "err", pool.Cause(err))
@@ -114,8 +115,8 @@ func (s *Standby) recordCheck(healthy bool) (changed bool) {
 	if s.streak < checksNeeded {
 		return false
 	}
-	// Call the hook before the state changes, so that the pool rereads the pool maps before it plans. The primary may
-	// have written newer maps.
+	// Call Changed before switching, so that the pool rereads the state that is stored at the indexers before it plans.
+	// The primary assigner may have updated that state.
 	s.cfg.Changed()
 	s.active, s.streak = !s.active, 0
 	close(s.changed)

@@ -72,13 +72,13 @@ type entry struct {
 	partition *partition
 	element   *list.Element
 	// deliveredSeq is the sequence number of the publisher's newest announce that an owner has accepted since startup,
-	// or 0. The changed channel is closed when an owner accepts an announce. That channel is nil if no goroutine is
-	// waiting.
+	// or 0.
 	deliveredSeq uint64
-	accepted     chan struct{}
+	// accepted is closed when an owner accepts one of the publisher's announces. It is nil if no goroutine is waiting.
+	accepted chan struct{}
 }
 
-// The part type is a partition of the announce table. Each partition has its own size limit.
+// partition is a subset of the announce table with its own size limit.
 type partition struct {
 	maxBytes, bytes int
 	list            list.List // of *entry, the oldest first
@@ -164,7 +164,8 @@ func (t *Table) put(an message.Announce, assigned bool, now time.Time) (seq uint
 	return e.seq, repeated, true, nil
 }
 
-// shouldResend reports whether a repeated announce should replace the stored announce e, and be sent to the indexers again.
+// shouldResend reports whether a repeated announce should replace the stored announce e, and be sent to the indexers
+// again.
 func (t *Table) shouldResend(e *entry, an message.Announce, now time.Time) bool {
 	if an.Head == e.Head && an.Key() != e.Key() {
 		return true // the publisher has moved back to an earlier address
@@ -174,8 +175,8 @@ func (t *Table) shouldResend(e *entry, an message.Announce, now time.Time) bool 
 	return e.partition == &t.delivered && (an.Direct || now.Sub(e.at) >= gossipEcho)
 }
 
-// partitionFor returns the partition for an undelivered announce. The argument is true if the publisher is assigned to an
-// indexer.
+// partitionFor returns the partition for an undelivered announce, which depends on whether its publisher is assigned to
+// an indexer.
 func (t *Table) partitionFor(assigned bool) *partition {
 	if assigned {
 		return &t.waiting
@@ -234,7 +235,7 @@ func (t *Table) setDelivered(publisher peer.ID, seq uint64) {
 	}
 	if seq > e.deliveredSeq {
 		e.deliveredSeq = seq
-		e.since = e.at // any announce that is still undelivered is newer, so restart the wait time
+		e.since = e.at // the older announces no longer wait, so measure the wait from the newest one
 	}
 	if e.accepted != nil {
 		close(e.accepted)
@@ -255,7 +256,7 @@ func (t *Table) awaitStored(ctx context.Context, publisher peer.ID, seq uint64) 
 	for {
 		t.mu.Lock()
 		e := t.by[publisher]
-		if e == nil || e.deliveredSeq >= seq || t.onDisk >= seq { // a nil entry was delivered and then evicted
+		if e == nil || e.deliveredSeq >= seq || t.onDisk >= seq { // if the entry is missing, the announce was delivered and then evicted
 			t.mu.Unlock()
 			return nil
 		}

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// The constant named most is the maximum number of points in a chart. Each point initially covers one minute.
-	// Whenever the chart is full, that interval doubles, until the chart spans a day.
+	// maxPoints is the maximum number of points in a chart. Each point initially covers one minute. Whenever the chart
+	// is full, that interval doubles, until the chart spans a day.
 	maxPoints   = 90
 	sampleEvery = time.Minute
 	day         = 24 * time.Hour

@@ -83,7 +83,7 @@ func Open(path, statesPath string, dropped prometheus.Counter, log *slog.Logger)
 	return l, nil
 }
 
-// lastEvents returns the last elements of list, up to the given number.
+// lastEvents returns up to limit events from the end of list.
 func lastEvents(list []Event, limit int) []Event { return list[max(0, len(list)-limit):] }
 
 // Run writes queued events to the files. When ctx is canceled, it flushes the queue and returns.
@@ -172,15 +172,17 @@ type Query struct {
 }
 
 // Find returns the events that match q, oldest first, and the sequence number of the newest event in the log. If
-// q.Since is greater than that number, it must come from before a restart, and is treated as 0. A query for an
-// indexer's state changes also returns the changes that were recorded under its admin URL before its peer ID was known.
+// q.Since is greater than that number, it must come from before a restart, and is treated as 0.
+//
+// Until an indexer's peer ID is known, its state changes are recorded under its admin URL. A query for the indexer's
+// state changes returns those events too.
 func (l *Log) Find(q Query) (found []Event, newest uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if q.Since > l.seq {
 		q.Since = 0
 	}
-	all, adminURL := l.events, "" // "at" tracks the admin URL that q.Indexer had at the time of each event
+	all, adminURL := l.events, "" // adminURL is the URL that q.Indexer had at the time of each event
 	if q.States {
 		all = l.states
 	}

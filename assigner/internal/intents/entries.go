@@ -32,9 +32,9 @@ const (
 // "remove". A member therefore stays in the pool if one assigner added it while the other assigner removed it.
 var kinds = []string{"remove", "add", "drain", "replication", "pin", "name", "policy", "except", "rebalance", "exempt", "proposal"}
 
-// allowedSuffix is a suffix that marks an "except" entry as made under "policy deny", where it allows a publisher. Under
-// the opposite policy, an exception denies the publisher. Each exception therefore applies only under the policy for
-// which it was made, so that a concurrent change of the policy cannot invert its meaning.
+// allowedSuffix marks an "except" entry that was made under "policy deny", and that therefore allows a publisher. Under
+// "policy allow", the same exception would deny the publisher. Each exception applies only under the policy for which
+// it was made, so that a concurrent change of the policy cannot invert its meaning.
 const allowedSuffix = " (allowed)"
 
 // values returns the operator settings as the key-value pairs that assigners replicate.
@@ -113,8 +113,8 @@ func (s *Store) requestsOf(entries poolstate.Set, trusted []admin.PoolLine) Requ
 	return in
 }
 
-// parseAddedMember parses the pool line of an added member. It clears the line's token file, unless the line is in the trusted
-// list or the proof is a valid MAC of the line.
+// parseAddedMember parses the description of a member that an operator has added, in the pool file's format. It clears
+// the member's token file, unless the member is in the trusted list or proof is a valid MAC of the description.
 func (s *Store) parseAddedMember(text, proof string, trusted []admin.PoolLine) (admin.PoolLine, bool) {
 	l, err := admin.ParsePoolLine(text)
 	if err != nil || s.cfg.CheckMember != nil && s.cfg.CheckMember(l) != nil {
@@ -129,8 +129,8 @@ func (s *Store) parseAddedMember(text, proof string, trusted []admin.PoolLine) (
 	return l, true
 }
 
-// proof returns an HMAC of the member's pool line, with the member's token as the key. It returns "" if there is no
-// readable token.
+// proof returns an HMAC of the member's line in the pool file format, with the member's token as the key. It returns ""
+// if there is no readable token.
 func (s *Store) proof(l admin.PoolLine) string {
 	if l.TokenFile == "" || s.cfg.ReadToken == nil {
 		return ""

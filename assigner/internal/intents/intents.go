@@ -146,8 +146,8 @@ func (in Requests) Removes(adminURL string, id peer.ID) bool {
 	})
 }
 
-// The about interface is implemented by the operator settings that concern one indexer or publisher. Its method returns
-// that peer's ID. Each list in Intents has at most one element per peer ID.
+// peerSetting is an operator setting that concerns one indexer or publisher. Each list in Intents has at most one
+// setting per peer ID.
 type peerSetting interface{ about() peer.ID }
 
 func (d Drain) about() peer.ID     { return d.Indexer }
@@ -221,8 +221,8 @@ func (in *Requests) Add(l admin.PoolLine) error {
 // Unadd deletes the entries of Added for which the predicate returns true.
 func (in *Requests) Unadd(matches func(admin.PoolLine) bool) { in.Added = without(in.Added, matches) }
 
-// Remove removes a member: it deletes the member's entry in Added, its drain and its exemption. The last parameter must
-// be true if the pool file or a DNS name also lists the member. Remove then appends r to Removed, so that the assigner
+// Remove removes a member: it deletes the member's entry in Added, its drain and its exemption. listedElsewhere must be
+// true if the pool file or a DNS name also lists the member. Remove then appends r to Removed, so that the assigner
 // ignores that listing.
 func (in *Requests) Remove(r Removal, listedElsewhere bool) error {
 	if r.Admin == "" && r.Indexer == "" {

@@ -22,8 +22,8 @@ import (
 type Config struct {
 	// File is the path of the file that stores the operator settings. If it is empty, the Store is in memory only.
 	File string
-	// Standby is true if this assigner is a standby. Settings that are found in its file but have no stored version
-	// then get a lower version number than at the primary assigner, so the primary's file wins a conflict.
+	// Standby is true if this assigner is a standby. It decides conflicts between lines that were added to the two
+	// assigners' files by hand: a standby gives such lines a lower version number, so the primary's file wins.
 	Standby bool
 	// ReadToken returns the token in a member's token file. It may be nil.
 	ReadToken func(file string) (string, error)
@@ -196,11 +196,11 @@ func (s *Store) Identify() error {
 const reasonOfMap = "known from an indexer's pool map"
 
 // MergeMap merges the added members and the drains from a pool map, the snapshot of the pool that is stored at the
-// indexers. Older releases do not replicate operator settings, and share only these two kinds, through the map.
-// Settings from a map have the lowest precedence, and are withdrawn if a later map omits them.
+// indexers. Older releases do not replicate operator settings, and share only added members and drains, through the
+// map. Settings from a map have the lowest precedence, and are withdrawn if a later map omits them.
 //
-// The parameter tokenFile is the token file of the indexer that stored the map. An added member keeps its own token
-// file only if that is the same file.
+// tokenFile is the token file of the indexer that stored the map. If an added member names any other token file, that
+// name is discarded.
 func (s *Store) MergeMap(m *admin.PoolMap, tokenFile string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -247,8 +247,8 @@ func (s *Store) MergeMap(m *admin.PoolMap, tokenFile string) error {
 	return s.commit(merged, new(s.requestsOf(merged, old.requests.Added)))
 }
 
-// commit writes the entries and the operator settings to disk, and then puts them into effect. The last parameter is
-// nil if the settings are unchanged. The caller holds mu.
+// commit writes the entries and the operator settings to disk, and then puts them into effect. If settings is nil, the
+// settings are unchanged. The caller holds mu.
 func (s *Store) commit(entries poolstate.Set, settings *Requests) error {
 	next := &state{s.Current(), entries, entries.Digest()}
 	if settings != nil {

@@ -162,14 +162,14 @@ func (in *Requests) readSwitch(line string) error {
 }
 
 // field is one element of a line in the intents file. It is written as key=value, or as a bare value if the key is
-// empty. The value member points to the variable that is formatted or parsed.
+// empty. ptr points to the variable that is formatted or parsed.
 type field struct {
 	key string
 	ptr any
 }
 
-// Each line method lists the fields that its type has in a line of the intents file. The list is used for both
-// formatting and parsing.
+// The methods named line return the fields with which a setting is written in the intents file. The same list is used
+// for formatting and for parsing.
 
 func (r *Removal) line() []field {
 	return append([]field{{"admin", (*url)(&r.Admin)}, {"indexer", &r.Indexer}}, r.Wish.line()...)
@@ -222,7 +222,7 @@ func write[T any, P request[T]](w io.Writer, word string, list []T) {
 	}
 }
 
-// read parses the fields of a line into a value of type T, and calls the change function with that value.
+// read parses the fields of a line into a value of type T, and passes that value to apply.
 func read[T any, P request[T]](rest string, apply func(T) error) error {
 	var t T
 	fields := P(&t).line()
@@ -266,7 +266,7 @@ func cutValue(s string) (value, rest string, err error) {
 	return value, s[len(quoted):], err
 }
 
-// textOf formats the variable that the argument points to. It returns "" for a zero value, unless the type is int.
+// textOf formats the variable that ptr points to. It returns "" for a zero value, unless the type is int.
 func textOf(ptr any) string {
 	switch v := ptr.(type) {
 	case *peer.ID:
@@ -295,7 +295,7 @@ func textOf(ptr any) string {
 	return ""
 }
 
-// parseInto parses text, and stores the result in the variable that the first argument points to.
+// parseInto parses text, and stores the result in the variable that ptr points to.
 func parseInto(ptr any, text string) (err error) {
 	switch v := ptr.(type) {
 	case *peer.ID:

@@ -176,7 +176,7 @@ func (o *Operators) Explain(id peer.ID) Explanation {
 	x.Refused = o.Pool.Refusals(id, now)
 	switch plan.Reason(x.Waiting) {
 	case plan.WaitsUnread, plan.WaitsSource, plan.WaitsTarget, plan.WaitsOwner:
-		// Each of these reasons means waiting for an indexer, so name the unusable indexers.
+		// The publisher is waiting for an indexer, so add the list of unusable indexers to the explanation.
 		if silent := o.unusableMembers(now); silent != "" {
 			x.Waiting += "; " + silent
 		}

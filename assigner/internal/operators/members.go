@@ -174,7 +174,7 @@ func (o *Operators) removeName(r *request, name string, dry bool) (Done, error) 
 }
 
 // Removable returns an error if removing the member would leave a publisher with too few complete replicas. It also
-// returns an error if the member serves content outside its assigned publishers.
+// returns an error if the member serves content that belongs to none of the publishers assigned to it.
 func (o *Operators) Removable(m pool.Seen) error {
 	if m.State == pool.StateStandalone {
 		if err := checkStandaloneRemovable(m); err != nil {
@@ -200,8 +200,8 @@ func (o *Operators) Removable(m pool.Seen) error {
 		admin.ErrRefused, m.Name(), text.Count(len(needing), "publisher"), text.Some(needing, maxListed, ", "), first)
 }
 
-// checkStandaloneRemovable checks a member that runs without --assigned-only, and returns an error if the member has content
-// or may have content. Such a member reports no assigned publishers, but frontends still query it.
+// checkStandaloneRemovable returns an error if a member that runs without --assigned-only has or may have content. Such
+// a member reports no assigned publishers, but frontends still query it.
 func checkStandaloneRemovable(m pool.Seen) error {
 	operator, ok := m.Client.(admin.Operator)
 	if !ok {
@@ -223,8 +223,8 @@ func checkStandaloneRemovable(m pool.Seen) error {
 		"restart it with --assigned-only and drain it, or stop it to abandon that content", admin.ErrRefused, m.Name())
 }
 
-// callMember returns a command handler that makes one call to an indexer. The first parameter is the text for the
-// response, such as "is frozen".
+// callMember returns a command handler that makes one call to an indexer. successText is the text for the response,
+// such as "is frozen".
 func (o *Operators) callMember(successText string, call func(pool.Client, context.Context) error) func(*request) (Done, error) {
 	return func(r *request) (Done, error) {
 		m := r.anyMember(r.value("indexer"))

@@ -89,7 +89,7 @@ type Config struct {
 type Operators struct {
 	Config
 	taskStore
-	startTime time.Time // process start; no downtime before this time is counted
+	startTime time.Time // when the process started; an indexer's downtime is counted from this time at the earliest
 	// mapMerged is true after the first call of MergeMap. Only one goroutine calls MergeMap.
 	mapMerged bool
 

@@ -29,7 +29,7 @@ func (o *Operators) requireApproval(r *request) error {
 	return nil
 }
 
-// propose stores the request r as a proposal for another operator to confirm. The text parameter describes the command.
+// propose stores the request r and its description as a proposal for another operator to confirm.
 func (o *Operators) propose(r *request, description string) (Done, error) {
 	if admin.NameOf(r.Request) == "" {
 		return Done{}, fmt.Errorf("%w: this command requires two named operators, and your token has no name: "+
@@ -85,8 +85,8 @@ func (o *Operators) confirm(r *request) (Done, error) {
 	return done, err
 }
 
-// takeProposal removes and returns the proposal whose ID is in the request r. If the callback returns an error, the
-// proposal is not removed.
+// takeProposal removes and returns the proposal whose ID is in the request r. If check returns an error, the proposal
+// is not removed.
 func (o *Operators) takeProposal(r *request, check func(intents.Proposal) error) (p intents.Proposal, err error) {
 	err = o.changeIntents(r, func(in *intents.Requests) (err error) {
 		if p, err = in.TakeProposal(r.value("id")); err != nil {

@@ -23,7 +23,7 @@ type request struct {
 	o              *Operators
 	event          events.Event
 	changesIntents bool // the command changes operator settings or tasks, which must then be replicated
-	// The confirmed field is set only while an approved proposal is being executed. It names both operators.
+	// approval is set only while an approved proposal is being executed. It names both operators.
 	approval *intents.Wish
 	// err is the first error from parsing the request's parameters. Handlers must check it before they act.
 	err error
@@ -45,7 +45,7 @@ func (r *request) origin() intents.Wish {
 	return intents.Plain(intents.Wish{Since: time.Now(), By: cmp.Or(admin.NameOf(r.Request), r.value("by")), Reason: r.value("reason")})
 }
 
-// peer parses text as a peer ID. If that fails, it records an error in r.err, with the first argument as a prefix.
+// peer parses text as a peer ID. If that fails, it sets r.err to an error that starts with errPrefix.
 func (r *request) peer(errPrefix, text string) peer.ID {
 	id, err := intents.DecodePeer(text)
 	if err != nil {

@@ -25,7 +25,8 @@ type setting struct {
 	needsApproval bool // requires a second operator if Config.SecondApproval is set
 }
 
-// settingHandler returns the handler for a command that changes the operator settings. The given function parses the request.
+// settingHandler returns the handler for a command that changes the operator settings. It calls parse to get the change
+// from the request.
 func (o *Operators) settingHandler(parse func(*request) setting) func(*http.Request) (any, error) {
 	return o.action(func(r *request) (Done, error) { return o.set(r, parse) })
 }
@@ -93,8 +94,8 @@ func (o *Operators) describeDrain(id peer.ID) string {
 func undrain(r *request) setting {
 	id, err := intents.DecodePeer(r.value("indexer"))
 	if err != nil {
-		// The parameter is an admin URL. A peer ID is not looked up, so it works even after the indexer has left the
-		// pool.
+		// The parameter is not a peer ID, so look it up as an admin URL. A peer ID needs no lookup, and therefore works
+		// even after the indexer has left the pool.
 		id = r.indexer().ID()
 	}
 	r.event.Indexer = id
@@ -143,9 +144,9 @@ func replication(r *request) setting {
 
 // pin pins a publisher to indexers, or unpins it.
 //
-// With the "from" parameter, it moves one replica instead. It starts with the indexers to which the publisher is
-// pinned, or with its owners if it is not pinned. In that list it replaces the "from" indexer with the one in the
-// "indexer" parameter, and pins the publisher to the result.
+// If the request has the query parameter "from", pin moves one replica instead. It takes the indexers to which the
+// publisher is pinned, or else the publisher's owners. In that list, it replaces the source of the move with the
+// destination, and it pins the publisher to the result.
 func pin(r *request) setting {
 	publisher, to := r.publisher(), r.indexers()
 	if from := r.value("from"); from != "" {

@@ -91,7 +91,7 @@ func (t Task) current() int {
 	return slices.IndexFunc(t.Steps, func(s TaskStep) bool { return !s.finished() })
 }
 
-// The to method returns a copy of the step s with the given state and formatted text.
+// withState returns a copy of the step s with the given state and formatted text.
 func (s TaskStep) withState(state StepState, now time.Time, format string, args ...any) TaskStep {
 	if s.State != state {
 		s.State, s.Since = state, now.UTC()
@@ -100,8 +100,8 @@ func (s TaskStep) withState(state StepState, now time.Time, format string, args 
 	return s
 }
 
-// The with method returns a copy of the task t in which step n is replaced by s. It does not modify t's steps, which
-// may be shared.
+// withStep returns a copy of the task t in which step n is replaced by s. It does not modify t's steps, which may be
+// shared.
 func (t Task) withStep(n int, s TaskStep, now time.Time) Task {
 	t.Steps = slices.Clone(t.Steps)
 	t.Steps[n] = s

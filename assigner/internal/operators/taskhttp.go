@@ -69,7 +69,7 @@ func (r *request) minCopies() int {
 	return n
 }
 
-// durationParam parses the duration parameter with the given key. The second argument is the default value.
+// durationParam parses the query parameter with the given key as a duration. An absent parameter yields defaultValue.
 func (r *request) durationParam(key string, defaultValue time.Duration) time.Duration {
 	text := cmp.Or(r.value(key), defaultValue.String())
 	d, err := time.ParseDuration(text)

@@ -24,8 +24,8 @@ type taskBehavior struct {
 	// advance checks a step, performs any action that is due, and returns the updated step. It relies only on state
 	// that is stored in the task or at the indexer, so the step can resume after a crash.
 	advance func(o *Operators, ctx context.Context, t Task, s TaskStep, now time.Time) TaskStep
-	// These fields are message fragments. In order, they describe what the task does to indexers, the effect of pausing
-	// the task, and the effect of ending it early.
+	// These fields are used in messages to the operator. doneText says what the task does to an indexer, such as
+	// "restarted". pausedText and endedText describe the effect of pausing the task and of ending it early.
 	doneText, pausedText, endedText string
 }
 
@@ -127,9 +127,9 @@ func (o *Operators) NewTask(t Task, only []peer.ID) (Task, error) {
 	return t, fmt.Errorf("%w: there is no such indexer", admin.ErrBadRequest)
 }
 
-// TaskChange is an operator's change to a task. Do names the change. The values "pause", "resume" and "end" apply to
-// the whole task. The values "retry", "skip" and "command" apply to the step of Indexer, or to the current step if
-// Indexer is empty.
+// TaskChange is an operator's change to a task. The field Do holds the kind of change. The values "pause", "resume" and
+// "end" apply to the whole task. The values "retry", "skip" and "command" apply to the step of Indexer, or to the
+// current step if Indexer is empty.
 type TaskChange struct {
 	Do      string
 	Indexer peer.ID
@@ -248,9 +248,9 @@ func drainTask(d intents.Drain, members []pool.Seen) Task {
 // behindAds is the number of pending ads above which an owner is considered to be catching up with a chain.
 const behindAds = 64
 
-// fillTask returns a task that shows the progress of members[i] in fetching content that other members have or had. It
-// reports false if the member is not fetching such content. For each publisher, progress is measured against the member
-// that has the most multihashes of that publisher.
+// fillTask returns a task that shows how far members[i] has got in fetching older ads. It reports false if the member
+// is not fetching older ads. For each publisher, progress is the member's multihash count relative to the highest count
+// on any other member.
 func fillTask(members []pool.Seen, i int) (t Task, ok bool) {
 	n := members[i]
 	if n.Facts == nil {

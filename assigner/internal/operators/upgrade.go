@@ -141,8 +141,8 @@ func (o *Operators) restartBlocker(m pool.Seen, set UpgradeSettings, now time.Ti
 	for _, ix := range v.Indexers {
 		for n := range ix.Held {
 			if ix.ID == m.ID() {
-				// Ignore the indexer's newest ads. When it shuts down, the indexer itself waits until they are
-				// replicated.
+				// Lower the height of the indexer that is to be restarted, so that its newest ads need no replicas yet.
+				// When the indexer shuts down, it waits until those ads are replicated.
 				h := &ix.Held[n]
 				h.Height, h.Top, h.Unsure = h.Height-min(h.Height, behindAds), 0, false
 			}
@@ -159,7 +159,7 @@ func (o *Operators) restartBlocker(m pool.Seen, set UpgradeSettings, now time.Ti
 
 // Results that a client reports for the command that restarts an indexer.
 const (
-	CommandBegun  = "begun" // this result does not change the step, and neither does CommandLost
+	CommandBegun  = "begun" // like CommandLost, this result does not change the step
 	CommandFailed = "failed"
 	CommandLost   = "lost"
 )

@@ -41,8 +41,7 @@ func (ps *Pages) frontendView(now time.Time, known []pool.Seen) frontendView {
 func (v frontendView) name(find string) string { return v.members[find].Host() }
 
 // explain returns a frontend's health conditions, and adds the details that the frontend's report omits. It leaves out
-// conditions that are due to an indexer's planned restart. The last parameter lists the URLs of the pool's other
-// assigners.
+// conditions that are due to an indexer's planned restart. otherAssigners lists the URLs of the pool's other assigners.
 func (v frontendView) explain(f frontends.Frontend, otherAssigners []string) []health.Condition {
 	unplanned := slices.DeleteFunc(slices.Clone(f.Indexers), func(ix frontends.Indexer) bool { return v.members[ix.Find].Resting })
 	var all []health.Condition
@@ -63,8 +62,8 @@ func (v frontendView) explain(f frontends.Frontend, otherAssigners []string) []h
 			c.Detail = frontends.DescribeFailures(f.FailedShare, f.PartialShare, frontends.Cause(f.Indexers, v.name))
 		case health.AssignerSilent:
 			if len(otherAssigners) == 0 {
-				// The condition can only be about this assigner. It is outdated, because the frontend's report has
-				// arrived.
+				// The frontend says that it cannot reach this assigner. That is outdated, because its report has
+				// arrived here.
 				continue
 			}
 			c.Detail = "it cannot reach " + strings.Join(otherAssigners, " or ")

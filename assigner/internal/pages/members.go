@@ -35,8 +35,8 @@ type PoolPage struct {
 	Following []admin.Followed `json:",omitempty"`
 	// Passive is true while the assigner is a standby and the primary is healthy.
 	Passive bool `json:",omitzero"`
-	// Incomplete is true if the member list may be incomplete. The assigner has then not yet read the current operator
-	// settings from the indexers, or has not applied them yet.
+	// Incomplete is true if members may be missing from the list. This happens until the assigner has read the current
+	// operator settings from the indexers and applied them.
 	Incomplete bool `json:",omitzero"`
 }
 
@@ -47,7 +47,7 @@ type Member struct {
 	Ingest     string
 	Admin      string
 	State      pool.State
-	Publishers int // number of publishers for which it is an owner or a holder
+	Publishers int // number of publishers that it owns, or for which it keeps older content
 	Owned      int // number of publishers that it owns
 	// Unfetched is the number of publishers whose head the indexer has tried to fetch, but never successfully.
 	Unfetched int     `json:",omitzero"`

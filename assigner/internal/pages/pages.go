@@ -43,12 +43,12 @@ type Config struct {
 // building the data to a tenth of one CPU.
 type Pages struct {
 	Config
-	// The data field caches the page data. Its key is the time of the plan preview, so a new preview invalidates it.
+	// dataCache caches the page data. Its key is the time of the plan preview, so a new preview invalidates it.
 	dataCache memo.Last[time.Time, views]
 	next      memo.Last[struct{}, preview]
 }
 
-// views holds two versions of the page data: the "full" version for operators, and the "open" version for the public.
+// views holds two versions of the page data, one for operators and one for the public.
 type views struct{ operator, public *page.Pool }
 
 // preview summarizes what a plan would do now.

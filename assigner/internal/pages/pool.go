@@ -269,8 +269,8 @@ func (gs stepGroups) Add(s plan.Step) *page.Steps {
 	return g
 }
 
-// Largest returns the groups with the most steps. Its argument is the total number of steps. The second result is the
-// number of steps that are not in the returned groups.
+// Largest returns the groups with the most steps. It also returns how many of the plan's totalSteps are not in those
+// groups.
 func (gs stepGroups) Largest(totalSteps int) (all []page.Steps, omitted int) {
 	for _, g := range gs {
 		all = append(all, *g)

@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/page"
 )
 
-// problemText holds the texts for a problem that affects indexers. The field One is for a single indexer, and is
-// appended to its name. The field Many is for several indexers, and is a format string for their number.
+// problemText holds the texts for a problem that affects indexers. If one indexer is affected, the text One is appended
+// to its name. If several are affected, the format string Many is applied to their number.
 type problemText struct{ One, Many, Remedy string }
 
 // stateProblems holds the problem texts for the states in which the pool cannot use an indexer.
@@ -140,9 +140,11 @@ func (ps *Pages) problems(now time.Time, known []pool.Seen, missing map[string]i
 	return shown
 }
 
-// problemOf converts a problem to its page representation. It prefers the page's own descriptions, which are in the
-// cards map. Otherwise it uses the text from the daemon that reported the condition, because that daemon may know codes
-// that this release does not. The third parameter counts the unfindable publishers by indexer name.
+// problemOf converts a problem to its page representation. It takes the description from cards if there is one.
+// Otherwise it uses the text from the daemon that reported the condition, because that daemon may know health codes
+// that this release does not.
+//
+// unfindable maps an indexer's name to the number of publishers that cannot be found because of that indexer.
 func problemOf(p health.Problem, cards map[health.Condition]card, unfindable map[string]int, details bool) page.Problem {
 	shown := page.Problem{Severity: string(p.Severity), Code: string(p.Code), Remedy: p.Remedy, Since: p.Since}
 	for _, c := range p.At {
@@ -187,7 +189,7 @@ func effectsOf(p health.Problem, details bool) []string {
 	var effects []string
 	told := map[health.Code]bool{
 		p.Code:                true,
-		health.BackendDown:    true, // not a consequence, but the same problem as frontends report it
+		health.BackendDown:    true, // this only repeats the problem from a frontend's point of view
 		health.BackendFailing: true,
 		health.AssignerSilent: true,
 		health.NoSpace:        true, // the problem's description already has the disk figures

@@ -98,8 +98,8 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 	return short
 }
 
-// storedReplicas counts the replicas of a chain, up to the desired number. A replica counts even if it ends where its
-// indexer froze. Such a replica is missing only new content, and shortfall.owners already reports that.
+// storedReplicas counts the replicas of a chain, up to the desired number. The content of a frozen indexer counts as a
+// replica, although it lacks the newest ads. That lack is reported separately, as a missing owner.
 func storedReplicas(parts []holdings.Part, desired int) int {
 	continued := make(map[string]int)
 	for _, p := range parts {
@@ -137,7 +137,7 @@ func (u underReplicated) headline() string {
 type ReplicaWatch struct {
 	operators *operators.Operators
 	last      memo.Last[struct{}, underReplicated]
-	// The since map records when each current shortfall was first seen. The lock of the cache above guards it.
+	// firstSeen records when each current shortfall was first seen. The lock of the cache above guards it.
 	firstSeen map[peer.ID]time.Time
 }
 

@@ -9,15 +9,14 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// These constants bound the load of an indexer. Lower bounds are multiples of participant.share. Upper bounds are
-// multiples of participant.most, which is the greater of the share and the load of the pool's largest publisher: a
-// publisher cannot be split, so some indexer has to carry that much.
+// These constants bound the load of an indexer. Lower bounds are multiples of participant.targetLoad, and upper bounds
+// are multiples of participant.loadCeiling.
 const (
 	// maxLoad is the upper bound for balancing: moves reduce the load of an overloaded indexer to this level, and no
 	// move raises the load of another indexer above it.
 	maxLoad = 1.045
 	// Balancing starts only when the load of some indexer is below lowTrigger or above highTrigger. If less than half
-	// of that indexer's load is measured reliably, the wider bounds lowDoubtful and highDoubtful apply instead. Moves
+	// of that indexer's load is measured reliably, the wider bounds with the suffix Unreliable apply instead. Moves
 	// raise the load of an underloaded indexer to lowTrigger.
 	lowTrigger, lowTriggerUnreliable   = 0.8, 0.6
 	highTrigger, highTriggerUnreliable = 1.05, 1.4
@@ -31,17 +30,17 @@ const (
 // participant is the state of one indexer during balancing. Loads are scaled by loadUnit.
 type participant struct {
 	*entry
-	targetLoad float64 // target load; see setShares
-	// loadCeiling is the target load, or the load of the pool's largest publisher if that is greater. The thresholds for
-	// overload, such as highTrigger, are multiples of this value.
+	targetLoad float64 // the indexer's share of the total load; see setTargetLoads
+	// loadCeiling is the base of the thresholds for overload, such as highTrigger. It is the greater of targetLoad and
+	// the load of the pool's largest publisher. A publisher cannot be split, so some indexer has to carry that much.
 	loadCeiling float64
 	rates       float64
 	owned       []owned
-	// incoming holds the publishers that this plan moves to the indexer. It prevents a move of a second replica of the same
-	// publisher to this indexer.
+	// incoming holds the publishers that this plan moves to the indexer. It prevents a move of a second replica of the
+	// same publisher to this indexer.
 	incoming map[peer.ID]bool
 
-	// publishers is the number of publishers that the indexer owns. The field unknown counts those whose load has not been
+	// publishers is the number of publishers that the indexer owns. unmeasured counts those whose load has not been
 	// measured yet.
 	publishers, unmeasured int
 	reliableRates          float64 // the part of the indexer's load that is measured reliably
@@ -103,8 +102,8 @@ func (t *tally) balance(steps []Step) []Step {
 }
 
 // bestMove returns the move that reduces the imbalance most. It considers only moves to the most underloaded indexer,
-// and moves from the most overloaded indexer. If the parameter back is true, a publisher may return to its previous
-// owner. If no move helps, best.to is nil.
+// and moves from the most overloaded indexer. If allowReturn is true, a publisher may return to its previous owner. If
+// no move helps, best.to is nil.
 func (t *tally) bestMove(participants []*participant, allowReturn bool) (best move) {
 	best.gain = 1 // a smaller gain is a rounding error
 	leastLoaded, mostLoaded := participants[0], participants[0]
@@ -123,8 +122,8 @@ func (t *tally) bestMove(participants []*participant, allowReturn bool) (best mo
 	return best
 }
 
-// improve considers moving each publisher of the first indexer (from) to the second indexer (to). It updates *best
-// whenever such a move has a greater gain.
+// improve considers moving each publisher from source to dest. It updates *best whenever such a move has a greater
+// gain.
 func (t *tally) improve(best *move, source, dest *participant, allowReturn bool) {
 	if source == dest {
 		return
@@ -142,9 +141,8 @@ func (t *tally) improve(best *move, source, dest *participant, allowReturn bool)
 	}
 }
 
-// imbalance returns how far the indexer's load would be outside its lower and upper bounds after a change by the given
-// amount. Any load outside the bounds also incurs a fixed penalty, which favors moves that bring an indexer fully
-// within its bounds.
+// imbalance returns how far the indexer's load would be outside its bounds if the load changed by delta. A load outside
+// the bounds also incurs a fixed penalty, which favors moves that bring an indexer fully within its bounds.
 func (s *participant) imbalance(delta float64) float64 {
 	rates := s.rates + delta
 	beyond := max(rates-maxLoad*s.loadCeiling, lowTrigger*s.targetLoad-rates)
@@ -197,13 +195,12 @@ func (t *tally) participants() []*participant {
 	return participants
 }
 
-// setTargetLoads computes each indexer's target load (its share) by dividing the total load in proportion to the indexers'
-// weights. The shares do not depend on which indexer owns which publisher.
+// setTargetLoads divides the total load among the indexers in proportion to their weights. The result does not depend
+// on which indexer owns which publisher.
 //
-// A publisher's load cannot be split. A publisher that is larger than an average share is therefore left out of the
-// calculation, together with one indexer of mean weight that would serve only that publisher. Otherwise the remaining
-// indexers would get shares that they cannot reach. They would all appear underloaded, and none would give publishers
-// to an empty indexer.
+// A publisher's load cannot be split. A publisher that exceeds the average target load is therefore left out of the
+// calculation, together with one average indexer to serve it. Otherwise the other indexers would get targets that they
+// cannot reach. They would all appear underloaded, and none would give publishers to an empty indexer.
 func setTargetLoads(participants []*participant) {
 	var load, weights float64
 	var rates []float64

@@ -28,7 +28,7 @@ func (t *tally) lacksReplicas(p peer.ID, desired int) bool {
 	return holdings.Copies(planned, admin.Range{}, 0, desired) < desired
 }
 
-// part converts h to the form that holdings.Copies expects.
+// part returns the ranges and the height of h in the form that holdings.Copies needs to count replicas.
 func (h Held) part() holdings.Part {
 	return holdings.Part{Ranges: h.Ranges, Height: h.Height}
 }
@@ -38,14 +38,14 @@ func (h Held) hasCompleteReplica() bool {
 	return holdings.Copies([]holdings.Part{{Ranges: h.Ranges}}, admin.Range{}, 0, 1) > 0
 }
 
-// isOnDrainingIndexer reports whether a draining indexer is an owner or a holder of publisher p.
+// isOnDrainingIndexer reports whether a draining indexer owns publisher p or keeps older content of it.
 func (t *tally) isOnDrainingIndexer(p peer.ID) bool {
 	return slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Draining && !c.on.Lost })
 }
 
-// hasUniqueOffChain reports whether c's indexer may have the only copy of content that the publisher does not serve,
-// such as an import or an abandoned branch of the chain. A copy on another indexer counts only if that indexer is
-// reachable, is neither lost nor draining, and is not in the set named leaving.
+// hasUniqueOffChain reports whether the indexer in c may have the only copy of off-chain content. That is content which
+// the publisher does not serve, such as an import or an abandoned branch of the chain. Copies on unreachable, lost,
+// draining or excluded indexers do not count.
 func (t *tally) hasUniqueOffChain(c placement, excluded map[*entry]bool) bool {
 	if !c.OffChain {
 		return false
@@ -114,10 +114,11 @@ func (t *tally) backfill(s *shortage, steps []Step) []Step {
 	return steps
 }
 
-// release appends Release steps in two cases: for a publisher that never served an ad, and for draining indexers that
-// have the publisher. A draining indexer keeps its content until other indexers report that they have that content;
-// steps that are only planned do not count. If the drain cannot make progress, release increments the indexer's entry
-// in the stuck map.
+// release appends Release steps, which delete a publisher's content from an indexer. It does so if the publisher never
+// served an ad, or if the indexer is draining.
+//
+// A draining indexer keeps its content until other indexers report that they have it too; steps that are only planned
+// do not count. If the drain cannot make progress, release increments the indexer's counter in stuck.
 //
 // On an indexer without the roles API, a release only stops the syncing of the publisher.
 func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step {
@@ -137,16 +138,14 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 	return steps
 }
 
-// beginningLost reports whether the start of p's chain cannot be fetched by any indexer that keeps the publisher. That
-// is the case if each of these indexers has no roles API and got the publisher by a handoff, because such an indexer
-// cannot backfill older ads.
+// beginningLost reports whether none of the remaining indexers of publisher p can fetch the start of its chain. An
+// indexer cannot do so if it got the publisher by a handoff and has no roles API, which backfills require.
 func (t *tally) beginningLost(p peer.ID) bool {
 	return !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.countsAsReplica() && (!c.on.Plain || c.Continued == "") })
 }
 
-// replicasWithout returns the number of complete replicas of publisher p that lookups would find without c's indexer.
-// It counts reachable holders, and reachable owners that have caught up with that indexer. The last parameter caps the
-// result.
+// replicasWithout counts, up to limit, the complete replicas of publisher p that lookups would find without the indexer
+// in c. Only reachable indexers count, and an owner counts only if it has caught up with the indexer in c.
 func (t *tally) replicasWithout(p peer.ID, c placement, limit int) int {
 	if t.hasUniqueOffChain(c, nil) {
 		return 0
@@ -162,8 +161,8 @@ func (t *tally) replicasWithout(p peer.ID, c placement, limit int) int {
 //   - The owner has no roles API, so it cannot backfill older ads.
 //   - The older ads are on a previous owner that is lost or draining.
 //
-// If the previous owner is a holder without the start of the chain, the search continues with that holder's
-// predecessor, because holders do not backfill either.
+// If the previous owner does not have the start of the chain either, the search follows the handoffs further back,
+// because former owners do not backfill.
 func (t *tally) lacksBeginning(c placement) bool {
 	if !c.on.Plain {
 		return false
@@ -186,13 +185,14 @@ func (t *tally) lacksBeginning(c placement) bool {
 	return false
 }
 
-// caughtUpWith reports whether d's indexer has all ads that c's indexer has. The check is needed only if one of the two
-// has no roles API, and therefore reports no height. Otherwise caughtUpWith returns true, and replicasOn compares the
-// heights.
+// caughtUpWith reports whether this indexer has applied all ads that the other indexer has. It handles only indexers
+// without the roles API, which report no height. If both indexers report a height, it returns true and leaves the
+// comparison to replicasOn.
 func (p placement) caughtUpWith(other placement) bool {
 	switch {
 	case p.on.Plain:
-		// Current alone is not enough: after a restart, such an indexer knows only the ads that it has applied.
+		// Compare the checkpoints too. After a restart, an indexer without the roles API knows only the ads that it has
+		// applied, so it appears to be up to date even if it is behind.
 		return p.reported.Current && p.reported.Mark == other.Mark
 	case other.on.Plain:
 		return p.reported.Current
@@ -200,8 +200,7 @@ func (p placement) caughtUpWith(other placement) bool {
 	return true
 }
 
-// isEmpty reports whether the indexer is known to have no content for the publisher. The argument is true for an indexer
-// without the roles API.
+// isEmpty reports whether the indexer is known to have no content for the publisher.
 func (h *Held) isEmpty(noRolesAPI bool) bool {
 	if noRolesAPI {
 		return !h.Unsure
@@ -209,11 +208,11 @@ func (h *Held) isEmpty(noRolesAPI bool) bool {
 	return h.Mark == "" && max(h.Height, h.Top) == 0 && !h.Loose
 }
 
-// replicasOn counts the complete replicas of publisher p on the indexers that the predicate selects. Lost and draining
-// indexers never count. The last parameter caps the result.
+// replicasOn counts, up to limit, the complete replicas of publisher p on the indexers for which include returns true.
+// Lost and draining indexers never count.
 //
-// It uses the state that the indexers reported, and ignores planned steps. A range that is still being extended counts
-// only if its indexer has reached the given height.
+// It uses the state that the indexers reported, and ignores planned steps. An indexer that is still ingesting the chain
+// counts only if it has reached the given height.
 func (t *tally) replicasOn(p peer.ID, include func(placement) bool, height uint64, limit int) int {
 	var parts []holdings.Part
 	for _, c := range t.placements[p] {

@@ -120,8 +120,8 @@ const (
 	reliablyMeasured = 1.0 / 6
 )
 
-// measuredRate returns the ingest rate of publisher p at a single owner, and the total weight of the measurements. The rate
-// is the weighted mean of the measurements of all recent owners, so a handoff or a restart does not change it.
+// measuredRate returns the rate at which one owner ingests publisher p, and the total weight of the measurements. The
+// rate is the weighted mean over all recent owners, so a handoff or a restart does not change it.
 func (t *tally) measuredRate(p peer.ID) (rate, weight float64) {
 	var sum float64
 	for _, c := range t.placements[p] {

@@ -22,7 +22,7 @@
 //  1. Close surplus owners (closeSurplus).
 //  2. Replace stopped owners by handoff (handOff).
 //  3. Assign the owners that are still missing (assign).
-//  4. Backfill incomplete replicas (fill, fillOffChain), and release what is no longer needed (release).
+//  4. Backfill incomplete replicas (backfill, backfillOffChain), and release what is no longer needed (release).
 //  5. Move publishers to even out the load (balance).
 //
 // # Invariants
@@ -49,15 +49,15 @@ type View struct {
 	// Indexers are the pool members whose state is known. The state comes from the last poll, or from the pool map, a
 	// snapshot of all roles that is stored at the indexers. IDs are unique.
 	Indexers []Indexer
-	// Wanted are the publishers that have been announced. Publishers that an indexer already has are planned for too,
-	// and need not be listed.
+	// Wanted lists the publishers that have been announced. It may omit publishers that an indexer already has, because
+	// the plan always covers those.
 	Wanted []peer.ID
-	// Busy are the publishers with steps in progress. The plan has no steps for them.
+	// Busy lists the publishers with steps in progress. The plan has no steps for them.
 	Busy []peer.ID
-	// Bound are the publishers that are pinned to specific indexers. It includes those pinned to members that have not
-	// been polled yet. A pinned publisher is assigned only to indexers whose Presets list it.
+	// Bound lists the publishers that are pinned to specific indexers, even if those indexers have not been polled yet.
+	// A pinned publisher is assigned only to indexers whose Presets list it.
 	Bound []peer.ID
-	// Denied are the publishers that policy does not allow. The plan has no steps for them.
+	// Denied lists the publishers that the policy does not allow. The plan has no steps for them.
 	Denied []peer.ID
 	// Replication is the number of owners that each publisher should have, at least 1. Copies overrides it for
 	// individual publishers. If too few indexers can accept a publisher, it is assigned to all that can.
@@ -99,24 +99,25 @@ type Indexer struct {
 	// Draining is true if the operator is retiring the indexer. Its publishers and all its content move to other
 	// indexers.
 	Draining bool
-	// NoNew is true if the indexer keeps its publishers but gets no new ones. It is set while a drain is paused, and
-	// for a standby indexer that may not be needed.
+	// NoNew is true if the indexer keeps its publishers but gets no new ones. It is set while a drain is paused. It is
+	// also set for a standby indexer while a regular indexer may soon be able to accept publishers.
 	NoNew bool
 	// Plain is true for an indexer without Signpost's roles API, such as storetheindex. Such an indexer cannot execute
 	// Close or Backfill steps. A Release only makes it stop syncing the publisher.
 	Plain bool
 	// Held lists the indexer's roles (owner or holder), with one entry per publisher.
 	Held []Held
-	// Expected are the publishers that the indexer will own when the steps in progress finish.
+	// Expected lists the publishers that the indexer will own when the steps in progress finish.
 	Expected []peer.ID
-	// Preferred are the publishers that are not assigned to the indexer, but of which it already stores content.
+	// Preferred lists the publishers that are not assigned to the indexer, although it already stores some of their
+	// content.
 	Preferred []peer.ID
 	// Presets are the publishers that the configuration pins to the indexer.
 	Presets []peer.ID
-	// Refused are the publishers for which the indexer recently rejected a step, such as an assignment.
+	// Refused lists the publishers for which the indexer recently rejected a step, such as an assignment.
 	Refused []peer.ID
-	// Spent are the publishers that must not be handed off from this indexer again. An earlier handoff was accepted but
-	// had no effect, because this indexer had no content for the publisher.
+	// Spent lists the publishers that must not be handed off from this indexer again. An earlier handoff was accepted
+	// but had no effect, because this indexer had no content for the publisher.
 	Spent []peer.ID
 	// Room is the number of bytes that the indexer can store before it freezes, or negative if unknown. Stored is the
 	// number of bytes in use.
@@ -140,8 +141,8 @@ type Held struct {
 	Role      admin.Role
 	Continued peer.ID
 	Ranges    []admin.Range
-	// LeansOn is set if this indexer is missing some of the content within Ranges. It lists the indexers that store the
-	// missing content. Only an indexer with data from an older release reports any.
+	// LeansOn lists other indexers that store content which belongs within Ranges, but which this indexer is missing.
+	// It is empty unless the indexer has data from an older release.
 	LeansOn []peer.ID
 	Height  uint64 // number of ads up to and including the checkpoint (Mark)
 	// Top is the height that another indexer must reach to have all of this indexer's content. It applies only if it is
@@ -259,7 +260,7 @@ func Plan(v View) []Step {
 // Decision is a plan together with the problems that it cannot solve.
 type Decision struct {
 	Steps      []Step
-	Publishers int // number of publishers that have an owner or a holder
+	Publishers int // number of publishers that are assigned to at least one indexer
 	// Unplaced is the number of wanted publishers that have no active owner, even after Steps.
 	Unplaced int
 	// Homeless lists the first few of the unplaced publishers.

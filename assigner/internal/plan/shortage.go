@@ -87,7 +87,7 @@ func (t *tally) shortageOf(p peer.ID) shortage {
 				s.surplus++
 			}
 		case t.handoffReason(c) == "" || c.on.spent[p] || continued[c.on]:
-			// This indexer is not an active owner, and the publisher cannot be handed off from it.
+			// Skip this indexer: it is not an active owner, and the publisher cannot be handed off from it.
 		case c.on.Reachable && (c.on.Plain || !c.on.refused[p]):
 			s.sources = append(s.sources, c)
 		default:
@@ -146,11 +146,11 @@ func (t *tally) handoffReason(c placement) Reason {
 	return ""
 }
 
-// withSuccessor returns the set of indexers that already have a successor for the publisher.
+// withSuccessor returns the set of indexers from which another indexer has already taken the publisher over.
 //
-// An indexer with the roles API reports the ad at which each of its ranges starts. It is the successor of an indexer
-// whose range ends at that ad. If several indexers stopped at the same ad, each needs a successor of its own. An
-// indexer without the roles API reports only the ID of its predecessor.
+// An indexer with the roles API reports the ad after which it started to ingest. It is the successor of an indexer that
+// stopped at that ad. If several indexers stopped at the same ad, each needs a successor of its own. An indexer without
+// the roles API reports only the ID of its predecessor.
 func withSuccessor(copies []placement) map[*entry]bool {
 	done := make(map[*entry]bool)
 	if len(copies) < 2 {
@@ -189,8 +189,8 @@ func withSuccessor(copies []placement) map[*entry]bool {
 	return done
 }
 
-// lastRunStart returns the index of the first range in the last sequence of adjoining ranges. Ranges adjoin if an indexer
-// stopped ingesting the publisher and later resumed at the same ad.
+// lastRunStart returns the index at which the last run of adjoining ranges starts. Two ranges of a chain adjoin if the
+// indexer stopped ingesting the publisher and later resumed at the same ad.
 func lastRunStart(ranges []admin.Range) int {
 	n := max(len(ranges)-1, 0)
 	for n > 0 && ranges[n-1].To == ranges[n].From {
@@ -199,18 +199,18 @@ func lastRunStart(ranges []admin.Range) int {
 	return n
 }
 
-// rangeEnd is the point at which one of an indexer's ranges of the chain ends.
+// rangeEnd is a point at which an indexer stopped ingesting a chain.
 type rangeEnd struct {
 	on        *entry
-	last      bool // the indexer has no newer range
+	last      bool // the indexer has not ingested any later part of the chain
 	continued bool
 }
 
-// findPredecessor finds the predecessor of the given indexer: it returns the range end at which that indexer took over, or nil.
+// findPredecessor returns the element of ends from which successor continued the chain, or nil.
 //
-// If a peer ID is given, the range end must belong to the indexer with that ID. The ID is empty if, for example, the
-// predecessor has left the pool. In that case match prefers a range end whose indexer also has newer ranges, because
-// some indexer must have continued from that end. Failing that, it returns the first eligible end.
+// If predecessorID is set, only that indexer's elements are eligible. The ID is empty if, for example, the predecessor
+// has left the pool. An indexer that later resumed the chain is then preferred, because some other indexer must have
+// continued in between. Otherwise the first eligible element is returned.
 func findPredecessor(ends []*rangeEnd, successor *entry, predecessorID peer.ID) *rangeEnd {
 	var best *rangeEnd
 	for _, e := range ends {

@@ -26,9 +26,9 @@ type Advice struct {
 	Admin   string  `json:",omitempty"` // the indexer's admin URL
 	// Why explains why no indexer can be removed. It is empty if Indexer is set.
 	Why string `json:",omitempty"`
-	// Owned and Held are the numbers of publishers for which the indexer is an owner and a holder. Fetched is the
-	// number of these publishers whose content other indexers would have to fetch. Bytes is an upper bound on the size
-	// of that content.
+	// Owned is the number of publishers that the indexer owns, and Held is the number for which it only keeps older
+	// content. Fetched is the number of these publishers whose content other indexers would have to fetch. Bytes is an
+	// upper bound on the size of that content.
 	Owned   int   `json:",omitzero"`
 	Held    int   `json:",omitzero"`
 	Fetched int   `json:",omitzero"`
@@ -111,8 +111,7 @@ func (ix *Indexer) load() (sum float64) {
 	return sum
 }
 
-// daysLeft returns the number of days until the free space (room, in bytes) is used up at the given growth rate, in
-// bytes per second.
+// daysLeft returns the number of days until the free space is used up at the given growth rate.
 func daysLeft(freeBytes, bytesPerSecond float64) float64 {
 	switch {
 	case freeBytes <= 0:
@@ -123,8 +122,8 @@ func daysLeft(freeBytes, bytesPerSecond float64) float64 {
 	return freeBytes / bytesPerSecond / (24 * time.Hour).Seconds()
 }
 
-// adviceToDrain returns the Advice to drain indexer ix. The last parameter is the number of days for which the
-// remaining disks would last.
+// adviceToDrain returns the Advice to drain indexer ix. diskDaysLeft is the number of days for which the remaining
+// disks would last.
 func adviceToDrain(v View, ix *Indexer, diskDaysLeft float64) Advice {
 	a := Advice{Indexer: ix.ID}
 	if !math.IsInf(diskDaysLeft, 1) {

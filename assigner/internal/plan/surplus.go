@@ -37,8 +37,9 @@ func (t *tally) needs(c placement) bool {
 	return left == 0 || left < desired && (e.Plain || left < t.replicasOn(p, func(placement) bool { return true }, 0, desired))
 }
 
-// Surplus returns the Release steps that delete redundant content from holders. Content is redundant if other indexers
-// have enough complete replicas of it. An operator has to request these steps; Plan never removes surplus content.
+// Surplus returns the Release steps that delete redundant content from former owners. Content is redundant if other
+// indexers have enough complete replicas of it. An operator has to request these steps; Plan never removes surplus
+// content.
 func Surplus(v View) []Step {
 	t := newTally(v)
 	var steps []Step
@@ -54,8 +55,8 @@ func Surplus(v View) []Step {
 	return steps
 }
 
-// surplus appends a Release step for each redundant holder of publisher p, starting with the holder that has the least
-// free space.
+// surplus appends a Release step for each former owner of publisher p whose content is redundant, starting with the
+// indexer that has the least free space.
 func (t *tally) surplus(p peer.ID, steps []Step) []Step {
 	holders := slices.DeleteFunc(slices.Clone(t.placements[p]), func(c placement) bool {
 		return c.Role != admin.RoleHolder || !c.on.Reachable || c.on.refused[p]

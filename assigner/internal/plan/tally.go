@@ -17,7 +17,7 @@ const maxPublishers = 200_000
 type tally struct {
 	v          View
 	indexers   []*entry                // sorted by ID
-	placements map[peer.ID][]placement // each publisher's owners and holders, sorted by indexer ID
+	placements map[peer.ID][]placement // each publisher's current and former owners, sorted by indexer ID
 	pinned     map[peer.ID]bool
 	denied     map[peer.ID]bool
 	busy       map[peer.ID]bool
@@ -43,7 +43,7 @@ type entry struct {
 	index      float64 // see loadIndex
 }
 
-// placement describes one indexer as an owner or a holder of one publisher.
+// placement describes one indexer's role for one publisher: it is either an owner, or a former owner (holder).
 type placement struct {
 	on       *entry
 	Held           // the state after the steps planned so far
@@ -55,7 +55,8 @@ func (t *tally) owns(c placement) bool {
 	return c.Role == admin.RoleOwner && !c.on.Frozen && !c.on.Lost && !c.on.Draining && t.allowed(c.on, c.Publisher)
 }
 
-// countsAsReplica reports whether c's content counts toward replicas. The content counts unless the indexer is lost or draining.
+// countsAsReplica reports whether c's content counts toward replicas. The content counts unless the indexer is lost or
+// draining.
 func (c placement) countsAsReplica() bool { return !c.on.Lost && !c.on.Draining }
 
 // last returns the newest range of the chain that c's indexer stores. It reports false if there is none.
@@ -156,9 +157,8 @@ func (t *tally) among(es []*entry, p peer.ID) *entry {
 	return best
 }
 
-// addOwner records indexer e as an owner of publisher p. For a handoff, the last parameter is the previous owner, which
-// becomes a holder; e then continues the chain where the previous owner stops. For an assignment, the last parameter is
-// empty.
+// addOwner records indexer e as an owner of publisher p. In a handoff, previousOwner stops ingesting the chain, and e
+// continues from that point. In an assignment, previousOwner is empty.
 func (t *tally) addOwner(e *entry, p, previousOwner peer.ID) {
 	end := ""
 	cs := t.placements[p]
@@ -187,8 +187,8 @@ func (t *tally) addOwner(e *entry, p, previousOwner peer.ID) {
 	t.addLoad(e, t.loadOf(p), 1)
 }
 
-// stop records that c's indexer becomes a holder, and returns the ad at which it stops ingesting the chain. If the
-// indexer is still ingesting, the planner cannot know that ad, so stop returns a unique placeholder.
+// stop records that the indexer in c stops ingesting the chain, and returns the ad at which it stops. If the indexer is
+// still ingesting, the planner cannot know that ad, so stop returns a unique placeholder.
 func (t *tally) stop(c *placement) (end string) {
 	if c.Role == admin.RoleOwner {
 		t.addLoad(c.on, -t.loadOf(c.Publisher), -1)

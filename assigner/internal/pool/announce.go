@@ -14,10 +14,11 @@ import (
 
 // This file has the methods that package announces calls on the pool and its members.
 
-// ErrNotHere is returned by Announce if the member is neither an owner nor a holder of the publisher.
+// ErrNotHere is returned by Announce if the publisher is not assigned to the member.
 var ErrNotHere = errors.New("the indexer does not have the publisher")
 
-// Having returns the members that should receive the publisher's announces: its owners and holders.
+// Having returns the members that should receive the publisher's announces: its owners, and the former owners that
+// still store its content.
 func (p *Pool) Having(publisher peer.ID) (found []*Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -44,8 +45,8 @@ func (p *Pool) OwnerURL(publisher peer.ID) (url string, up bool) {
 	return url, up
 }
 
-// Unfetched returns the publishers that have an owner which has not fetched anything from them yet. The map's value is
-// an address of the publisher, or nil if none is known. The address may come from any member, even a lost one.
+// Unfetched returns the publishers whose owner has not fetched anything from them yet. It maps each publisher to one of
+// its addresses, or to nil if none is known. The address may come from any member, even a lost one.
 func (p *Pool) Unfetched() map[peer.ID]multiaddr.Multiaddr {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -10,11 +10,11 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
-// readBranches detects forks of publishers' chains. For each member that is unavailable or about to delete content, it
-// asks the polled indexer whether its chains include that member's newest ads. If a chain does not, the two indexers
-// are on different branches.
+// readBranches detects forks of publishers' chains. It takes the newest ads of the members that are unavailable or
+// about to delete content, and asks the polled indexer whether its own chains include those ads. If a chain does not,
+// the two indexers are on different branches.
 //
-// The answers are stored in f, the result of the current poll. The result of the previous poll (old) may be nil.
+// The answers are stored in current, the result of this poll. previous is the result of the last poll, or nil.
 func (p *Pool) readBranches(ctx context.Context, w branch.Witness, previous, current *Facts) {
 	var questions []branch.Question
 	for _, other := range p.unavailableOrReleasing(time.Now()) {
@@ -29,7 +29,7 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, previous, cur
 			}
 		}
 	}
-	// Earlier answers are discarded after a restart, because the indexer may have been restored from a snapshot.
+	// Reuse the previous answers only if the indexer has not restarted. A restart may have restored it from a snapshot.
 	if previous != nil && previous.ID == current.ID && previous.Node.Started.Equal(current.Node.Started) {
 		current.branches = previous.branches
 	}

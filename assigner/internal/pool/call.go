@@ -33,8 +33,8 @@ func (c call) Do(ctx context.Context, ix Client) ([]error, error) {
 	for n, s := range c.Steps {
 		ids[n] = s.Publisher
 	}
-	// batch calls f, a method of the roles API. If the indexer does not support that API, batch calls the fallback
-	// function (plain) instead, unless that is nil.
+	// batch calls f, a method of the roles API. If the indexer does not support that API, batch calls fallback instead,
+	// unless fallback is nil.
 	batch := func(
 		f func(context.Context, []peer.ID) ([]admin.Outcome, error),
 		fallback func(context.Context, peer.ID) error,
@@ -110,8 +110,8 @@ type outcomeError string
 
 func (e outcomeError) Error() string { return string(e) }
 
-// offerErrors returns the error that the previous owner reported in its handoff offer for each of ids, in order. A missing
-// offer is an error.
+// offerErrors returns one error per publisher in ids, taken from the previous owner's response to a handoff. A
+// publisher that is missing from the response gets an error too.
 func offerErrors(ids []peer.ID, offers []admin.Offer) []error {
 	done := make([]admin.Outcome, len(offers))
 	for n, o := range offers {

@@ -85,8 +85,8 @@ func (p *Pool) updating(now time.Time) bool {
 // is likely to succeed. The caller holds mu.
 func (p *Pool) outdated(now time.Time) bool {
 	age := now.Sub(p.lastContact())
-	// Members that appear to be down may still respond, because polls also time out while this process is suspended. A
-	// new poll is therefore worthwhile for as long as Complete would still report the old member list as complete.
+	// A new poll is worthwhile if a member is up, or if contact was lost only recently. In the second case, the polls
+	// may have timed out only because this process was suspended.
 	mayRespond := slices.ContainsFunc(p.members, (*Member).up) || age <= p.staleAfter()+takeoverTime
 	return mayRespond && age > p.staleAfter() && p.cfg.Shared()
 }

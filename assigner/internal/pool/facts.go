@@ -52,13 +52,13 @@ type Facts struct {
 	Roles       []admin.PublisherRole // sorted by publisher
 	index       map[peer.ID]int       // each publisher's index in Roles
 	Preferred   []peer.ID             // unassigned publishers of which it stores content; sorted
-	Unassigned  *admin.Unassigned     // content outside its assigned publishers; nil if there is none
+	Unassigned  *admin.Unassigned     // content that belongs to no publisher assigned to the indexer; may be nil
 	rolesReadAt time.Time             // when Roles and Preferred were read
 	// emptySince records when the indexer got each publisher for which it has no ads yet. The times are on the
 	// assigner's clock; see dateEmptyRoles.
 	emptySince map[peer.ID]time.Time
-	// The known field records whether the indexer's chains include the newest ads of the members that are unavailable
-	// or leaving.
+	// branches records whether this indexer is on the same branch of each chain as the members that are unavailable or
+	// leaving.
 	branches branch.Known
 }
 
@@ -123,8 +123,8 @@ func (f *Facts) Same(g *Facts) bool {
 		})
 }
 
-// dateEmptyRoles records since when the indexer has owned each publisher for which it has neither ads nor content. The
-// result of the previous poll (old) may be nil.
+// dateEmptyRoles finds the publishers for which the indexer has neither ads nor content, and records since when it has
+// owned each. previous is the result of the last poll, or nil.
 //
 // The indexer's clock may be wrong. The time that the indexer reports is therefore used only if there is no previous
 // poll. The caller must not have shared f yet.

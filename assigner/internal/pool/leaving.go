@@ -6,7 +6,7 @@ import "time"
 // started to drain. The progress of the handoffs is shown relative to these counts.
 type Leaving struct {
 	Since       time.Time // zero if the member is neither frozen nor draining
-	Owned, Held int       // number of publishers that it owned, and that it had as an owner or a holder
+	Owned, Held int       // Owned counts the publishers that it owned; Held adds those with only older content
 }
 
 // noteLeaving updates each member's baseline for the progress of handoffs (see Leaving). The caller holds mu.

@@ -31,8 +31,9 @@ import (
 const lostDisk = holdings.LostSuffix
 
 // maxLostRoles limits the total number of publisher roles that the pool remembers for lost indexers. Without a limit, a
-// pool map could add any number of lost indexers, and so could a faulty indexer with a new identity at each poll.
-// Frontends query every lost indexer, so each one is charged lostMemberCost additional roles.
+// faulty indexer that reports a new identity at each poll could add any number of lost indexers. So could a pool map.
+//
+// Frontends query every lost indexer, so each one counts as lostMemberCost additional roles.
 const (
 	maxLostRoles   = 100_000
 	lostMemberCost = 100
@@ -43,7 +44,7 @@ var errLostDisk = errors.New("it is gone, and other indexers have not fetched al
 func (n *Member) isLostDisk() bool { return strings.HasSuffix(n.Find, lostDisk) }
 
 // addLostMember adds a placeholder member for an indexer that is gone. The placeholder lists only the publishers with
-// content that the other members do not have. If there are no such publishers, keepLost adds nothing. The caller holds
+// content that the other members do not have. If there are no such publishers, it adds nothing. The caller holds
 // mu.
 func (p *Pool) addLostMember(f *Facts, now time.Time) {
 	if p.byID(f.ID) != nil || p.givenUp(f.ID) {
@@ -81,8 +82,8 @@ func (p *Pool) addLostMember(f *Facts, now time.Time) {
 	wait.Wake(p.lostMemberAdded)
 }
 
-// trackRestoreLoss handles an indexer that has fewer publishers after a restart, because it was restored from a snapshot.
-// It adds a placeholder member that represents the content of the missing publishers. The caller holds mu.
+// trackRestoreLoss handles an indexer that has fewer publishers after a restart, because it was restored from a
+// snapshot. It adds a placeholder member that represents the content of the missing publishers. The caller holds mu.
 func (p *Pool) trackRestoreLoss(n *Member, old, f *Facts, now time.Time) {
 	var roles []admin.PublisherRole
 	for _, r := range old.Roles {
@@ -102,9 +103,9 @@ func (p *Pool) trackRestoreLoss(n *Member, old, f *Facts, now time.Time) {
 	p.addLostMember(lost, now)
 }
 
-// addLostMembersFromMap adds a placeholder member for each lost indexer that a pool map lists. If one of this pool's assigners
-// wrote the map, it also adds placeholders for the members that left the pool file or DNS while this assigner was not
-// running. The caller holds mu.
+// addLostMembersFromMap adds a placeholder member for each lost indexer that a pool map lists. If one of this pool's
+// assigners wrote the map, it also adds placeholders for the members that left the pool file or DNS while this assigner
+// was not running. The caller holds mu.
 func (p *Pool) addLostMembersFromMap(m *admin.PoolMap, now time.Time) {
 	own := (m.Assigner == p.cfg.ID || p.cfg.Standby || p.ownMap) && p.cfg.Absent(now) == 0
 	for _, mm := range m.Members {
@@ -201,11 +202,11 @@ func (p *Pool) Missed(id peer.ID, now time.Time) int {
 	return len(missingRoles(p.snapshots(now), n.facts, !n.up()))
 }
 
-// missingRoles returns the publisher roles of an indexer that has left or is leaving, if clients cannot find their
-// content on the other members.
+// missingRoles returns the roles of a departed indexer for the publishers whose content the other members do not have.
+// It is also used for an indexer that is about to leave.
 //
-// If byBranch is true, another member counts only if it is known to be on the same branch of the chain as that indexer.
-// The pool does not normally have this information while the indexer is up.
+// If requireSameBranch is true, another member counts only if it is known to be on the same branch of the chain as the
+// departed indexer. The pool does not normally know that while the indexer is still up.
 func missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (roles []admin.PublisherRole) {
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == departed.ID })
 	unread := Unread(others)

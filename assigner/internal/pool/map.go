@@ -26,7 +26,7 @@ const mapReadCalls = 4
 //   - The map may date from before this assigner started (oldMapUnread is true).
 //   - The other assigner has rewritten the map.
 //
-// The parameters old and f are the results of the previous and the current poll. After an error, the next poll retries.
+// previous and current are the results of the member's last two polls. After an error, the next poll retries.
 func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, previous, current *Facts, oldMapUnread bool) {
 	version := current.Node.PoolMapVersion
 	p.mu.Lock()
@@ -71,8 +71,8 @@ func (p *Pool) ignoreMap(n *Member) {
 	n.oldMapUnread, n.mapRewritten = false, false
 }
 
-// adoptMap uses the pool map that was read from member n, if it is the newest map so far. The map must also date from
-// before this assigner started, or have been rewritten by the other assigner.
+// adoptMap starts to use the pool map that was read from member n, if it is the newest map so far. It accepts only a
+// map that dates from before this assigner started, or that the other assigner has written.
 func (p *Pool) adoptMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,8 +84,8 @@ func (p *Pool) adoptMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Ti
 	if !oldMapUnread && !rewritten || m.Version <= known || m.Version >= maxMapVersion {
 		return
 	}
-	// The map says until when restarting indexers have promised to ingest nothing (HeldUntil). If the writer's clock is
-	// ahead of this assigner's clock, these promises may already have expired.
+	// The map contains the times until which restarting indexers have promised to ingest nothing. Discard those times
+	// if the map is dated in the future: the writer's clock is then ahead, and the promises may already have expired.
 	fromTheFuture := m.Time.After(now.Add(holdJitter))
 	for i := range m.Members {
 		until := &m.Members[i].HeldUntil
@@ -135,9 +135,9 @@ func (p *Pool) Restarted() {
 	p.refresh(time.Now())
 }
 
-// assumedRestartingUntil handles a member that has never been polled, and that may be a known indexer which is restarting. In
-// Kubernetes, a restarted indexer returns at a different address. The result is the time until which the pool assumes
-// such a restart, or zero if it does not.
+// assumedRestartingUntil returns the time until which the pool assumes that member n is a known indexer that is
+// restarting, or zero if it does not assume that. This applies only to a member that has never been polled. In
+// Kubernetes, a restarted indexer returns at a different address, and so looks like a new member.
 //
 // The assumption is safe only if the member cannot have been given content. That is true if the member is not in the
 // newest pool map, or if it joined after this assigner started. The caller holds mu.
@@ -163,9 +163,9 @@ func (p *Pool) assumedRestartingUntil(n *Member, now time.Time) (until time.Time
 	return until
 }
 
-// hasAllSettings reports whether the assigner can assume that it has all operator settings. The result is false if the
-// intents file was lost and an unresponsive member, which no pool map lists, may store the only copy of the settings.
-// Only members that satisfy the predicate are considered. The caller holds mu.
+// hasAllSettings reports whether the assigner can assume that it has all operator settings. If its intents file was
+// lost, an unresponsive member may store the only copy. The result is then false until that member responds or is found
+// in a pool map. Members for which include returns false are ignored. The caller holds mu.
 func (p *Pool) hasAllSettings(include func(*Member) bool) bool {
 	return !p.cfg.Requests.Lost() || p.unmergedMap == nil && !slices.ContainsFunc(p.members, func(n *Member) bool {
 		return n.oldMapUnread && n.facts == nil && !n.isDuplicate() && stateAfter(n.err) == StateDown && include(n)
@@ -179,7 +179,7 @@ func (p *Pool) applyMap(n *Member) {
 	}
 	for _, m := range p.newestMap.Members {
 		if m.Admin != n.Admin || m.ID == "" || cmp.Or(p.byID(m.ID), n) != n {
-			// The last condition skips an ID that another member already has.
+			// Skip entries for other members, entries without an ID, and IDs that another member already has.
 			continue
 		}
 		n.facts, n.fromMap, n.movedID = FactsOf(m), true, ""

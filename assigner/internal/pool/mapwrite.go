@@ -77,9 +77,9 @@ func (e *encodedMap) sendable() error {
 	return e.err
 }
 
-// encodeMapFor returns the variant of the pool map to send to each target. A small pool sends the uncompressed map to all
-// targets. In a large pool, the first mapKeepers targets that support compression get the compressed map, and later
-// ones get only a summary.
+// encodeMapFor returns the variant of the pool map to send to each recipient. A small pool sends the uncompressed map
+// to all of them. In a large pool, the first mapKeepers recipients that support compression get the compressed map, and
+// later ones get only a summary.
 func encodeMapFor(m admin.PoolMap, recipients []mapRecipient) []*encodedMap {
 	plain := encodeMap(m)
 	forms := slices.Repeat([]*encodedMap{plain}, len(recipients))
@@ -177,8 +177,8 @@ func (p *Pool) distributeMaps(ctx context.Context) {
 	}
 }
 
-// memberListKey returns a string that identifies the current members. When the string changes, the indexers need a new pool
-// map immediately. The caller holds mu.
+// memberListKey returns a string that identifies the current members. When the string changes, the indexers need a new
+// pool map immediately. The caller holds mu.
 func (p *Pool) memberListKey() string {
 	var b strings.Builder
 	for _, n := range p.members {
@@ -207,9 +207,8 @@ func (p *Pool) mapState() (outdated, failed bool) {
 // DistributeMap writes the pool map to all responding indexers. A passive assigner writes none.
 func (p *Pool) DistributeMap(ctx context.Context) { p.distributeMap(ctx, nil) }
 
-// distributeMap implements DistributeMap. It first waits for any write in progress. If the callback is not nil, it then
-// writes the map only if the callback returns true. It returns the number of bytes sent, and whether it attempted a
-// write.
+// distributeMap implements DistributeMap. It first waits for any write in progress. It then skips the write if needed
+// is not nil and returns false. It returns the number of bytes sent, and whether it attempted a write.
 func (p *Pool) distributeMap(ctx context.Context, needed func() bool) (sent int, tried bool) {
 	select {
 	case p.writingMap <- struct{}{}:
@@ -271,9 +270,10 @@ func (p *Pool) writeMap(ctx context.Context, t mapRecipient, m *encodedMap) {
 	t.member.mapFailure.note(err)
 }
 
-// newMap returns a new pool map and the members to send it to. It returns no members if the intents file was lost and
-// the pool is still waiting for members that may store the operator settings. Members whose last write failed come
-// last, because in a large pool only the first few members get the complete map.
+// newMap returns a new pool map and the members to send it to. In a large pool, only the first few members get the
+// complete map, so members whose last write failed come last.
+//
+// It returns no members while the assigner is still recovering a lost intents file from the members.
 func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapRecipient) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

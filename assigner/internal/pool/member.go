@@ -56,11 +56,11 @@ type Member struct {
 	facts        *Facts // last known state; nil if there is none yet
 	fromMap      bool   // the state above came from a pool map, not from a poll
 	oldMapUnread bool   // it may store a pool map from before this assigner started, not read yet
-	// startedAtLastMap is the start time of the indexer's process as of the last write of the pool map. It differs from the
-	// current start time if the indexer has restarted since that write.
+	// startedAtLastMap is the start time that the indexer's process had when the pool map was last written. If the
+	// current start time differs, the indexer has restarted since then.
 	startedAtLastMap time.Time
-	// The moved field is set if the indexer that was at this address now responds at another member's address. It holds
-	// that indexer's ID.
+	// movedID is the ID of the indexer that was at this address, if that indexer now responds at another member's
+	// address.
 	movedID      peer.ID
 	err          error     // error of the last poll
 	failures     int       // consecutive failed polls
@@ -73,7 +73,7 @@ type Member struct {
 	crashes      crashes
 	outage       State // the state that an event reported for the current outage; otherwise empty
 
-	sentRoster     string // the member list (Pool.roster) in the last pool map sent to it
+	sentRoster     string // identifies the member list in the last pool map that was sent to it
 	mapRewritten   bool   // the pool map that it stores has changed since it joined
 	mapRead        uint64 // version of the pool map that was last read from it
 	mapFailure     failure
@@ -180,9 +180,9 @@ func (n *Member) slow(now time.Time) bool {
 	return !n.pollStart.IsZero() && now.Sub(n.pollStart) >= slowPoll
 }
 
-// shouldStopWaiting reports whether the planner should stop waiting for the step u. That is the case if u is an assignment or
-// a handoff that got no response, and member n has the roles API and is still unresponsive. If the step did succeed, a
-// later plan closes the surplus owner.
+// shouldStopWaiting reports whether the planner should stop waiting for the step u. That is the case if u is an
+// assignment or a handoff that got no response, and member n has the roles API and is still unresponsive. If the step
+// did succeed, a later plan closes the surplus owner.
 func (n *Member) shouldStopWaiting(u *Underway, now time.Time) bool {
 	return u.State == StepUnsure && plan.Gives(u.Kind) && !n.facts.Plain && !n.acceptsSteps(now)
 }
@@ -210,8 +210,9 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 	}
 	at := since.Add(grace)
 	if f := n.facts; f != nil && f.Frozen && !n.isLostDisk() {
-		// Frontends rely on the last report of a frozen indexer for some time, so do not declare the indexer lost
-		// before then. If a publisher has restarted its chain, another owner may have less of the publisher's content.
+		// Frontends keep relying on a frozen indexer's last report for some time, so delay declaring the indexer lost
+		// until that time ends. Its replacement may have less of a publisher's content, if the publisher has restarted
+		// its chain.
 		for _, relied := range []time.Time{f.HeldUntil, since.Add(holdings.ReliedOn)} {
 			if relied.After(at) {
 				at = relied
@@ -221,21 +222,24 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 	return at
 }
 
-// has reports whether member n is an owner or a holder of the publisher, and should therefore get its announces.
+// has reports whether member n owns the publisher or keeps its older content, and should therefore get its announces.
 func (n *Member) has(publisher peer.ID) bool {
 	return n.facts != nil && !n.isLostDisk() && (n.facts.Role(publisher) != nil || n.becameOwner(publisher))
 }
 
-// becameOwner reports whether a successful step has made member n the publisher's owner, even if no poll has shown that yet.
+// becameOwner reports whether a successful step has made member n the publisher's owner, even if no poll has shown that
+// yet.
 func (n *Member) becameOwner(publisher peer.ID) bool {
 	u := n.underway[publisher]
 	return u != nil && u.State == StepDone && plan.Gives(u.Kind)
 }
 
-// expire removes two kinds of timed-out records: steps that got no response, and refusals.
+// expire stops waiting for steps whose call got no response, once their deadline has passed. It also forgets old
+// rejections of steps.
 func (n *Member) expire(now time.Time) {
 	maps.DeleteFunc(n.underway, func(_ peer.ID, u *Underway) bool { return u.State == StepUnsure && !now.Before(u.until) })
-	// Keep an expired refusal for a while, so that another refusal for the same publisher gets a longer backoff.
+	// Remember a rejection for a while after its backoff has ended, so that the next rejection for the same publisher
+	// gets a longer backoff.
 	maps.DeleteFunc(n.refused, func(_ peer.ID, r *refusal) bool { return now.Sub(r.until) > maxRefusal })
 }
 

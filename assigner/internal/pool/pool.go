@@ -107,11 +107,11 @@ type Pool struct {
 	cfg Config
 	// name identifies this process to the members.
 	name string
-	// The changed channel is signalled when a new plan may differ from the previous plan.
+	// replan is signalled when a new plan may differ from the previous plan.
 	replan chan struct{}
-	// The lost channel is signalled when a placeholder for a lost indexer is added to the members.
+	// lostMemberAdded is signalled when a placeholder for a lost indexer is added to the members.
 	lostMemberAdded chan struct{}
-	// The planned channel is signalled after each round of Run.
+	// roundDone is signalled after each round of Run.
 	roundDone chan struct{}
 	// writingMap is a semaphore that serializes writes of the pool map.
 	writingMap chan struct{}
@@ -150,7 +150,7 @@ type Pool struct {
 	version    uint64        // version of the newest pool map
 	readingMap bool          // a poll is reading a pool map that the other assigner wrote
 	moves      *rate.Limiter // limits rebalancing moves
-	// The changes counter is incremented whenever the known state of a member changes.
+	// changeCount is incremented whenever the known state of a member changes.
 	changeCount uint64
 
 	last     plan.Decision           // the last plan
@@ -294,9 +294,8 @@ func (p *Pool) startPoll(n *Member, now time.Time) (seq uint64, ix Client, old *
 	return n.pollCount, n.indexer, n.facts, n.oldMapUnread
 }
 
-// finishPoll records the result of a poll and returns the time until the next poll. It ignores the result if the member
-// left the pool during the poll. Otherwise the result would remove the placeholder that tracks the departed member's
-// content.
+// finishPoll records the result of a poll and returns the time until the next poll. If the member left the pool during
+// the poll, the result is ignored. Recording it would remove the placeholder that tracks the departed member's content.
 func (p *Pool) finishPoll(n *Member, seq uint64, f *Facts, err error, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -365,8 +364,8 @@ func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool 
 	}
 	for _, r := range f.Roles {
 		if n.fromMap || !n.has(r.Publisher) {
-			// A role that was known only from the pool map is treated as new, because announces that arrived before the
-			// map was read were not sent to n.
+			// Send n the publisher's stored announce. Do so even if the role was already known from the pool map,
+			// because announces that arrived before the map was read were not sent to n.
 			p.notifyAssigned(n, r.Publisher)
 		}
 	}
@@ -425,7 +424,8 @@ func (p *Pool) resolveSteps(n *Member, seq uint64) bool {
 		switch {
 		case u.State == StepUnsure && plan.Gives(u.Kind) && owned:
 		case u.State == StepUnsure && seq > u.lastPoll && !n.facts.Plain:
-			// The call got no response, so the indexer may still execute the step later. That is harmless.
+			// The call got no response, and a later poll has finished, so stop tracking the step. The indexer may still
+			// execute it later, which is harmless.
 		case u.State == StepDone && seq > u.lastPoll:
 			if u.Kind == plan.Handoff && n.facts.Role(publisher) == nil {
 				p.noteSpentHandoff(u.Step)

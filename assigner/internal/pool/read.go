@@ -14,21 +14,21 @@ import (
 )
 
 // checkpointsPauseFactor limits how often an indexer without the roles API is asked for its progress. The request is
-// expensive, because it lists all of the indexer's providers. The interval between requests is checkpointsPause times
-// the duration of the previous request.
+// expensive, because it lists all of the indexer's providers. The interval between requests is this factor times the
+// duration of the previous request.
 const checkpointsPauseFactor = 20
 
 // RefreshFacts is the maximum age of the polled values that change continuously: the progress and load of publishers. A
 // change of roles is not delayed by this limit; the next poll reads it.
 const RefreshFacts = 15 * time.Second
 
-// refreshPerPublisher shortens RefreshFacts for an indexer with few publishers: the maximum age is then refreshEach times the
-// number of publishers. Reading a few publishers is cheap, and new providers watch these values to see their first
+// refreshPerPublisher shortens RefreshFacts for an indexer with few publishers: the maximum age is this duration times
+// the number of publishers. Reading a few publishers is cheap, and new providers watch these values to see their first
 // advertisement being indexed.
 const refreshPerPublisher = 2 * time.Millisecond
 
-// read fetches an indexer's state, with one call timeout for all requests. It reuses data from the previous poll (old)
-// that is still current; old may be nil. Errors are wrapped by WithCause.
+// read fetches an indexer's state, with one call timeout for all requests. It reuses data that is still current from
+// the previous poll's result, which may be nil. Errors are wrapped by WithCause.
 func (p *Pool) read(ctx context.Context, ix Client, old *Facts) (*Facts, error) {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
 	defer cancel()
@@ -171,7 +171,7 @@ func (p *Pool) readPreferred(ctx context.Context, ix Client, f *Facts) {
 }
 
 // holdEnds returns the earliest time at which an indexer's maintenance hold can end. During a hold, the indexer
-// promises to ingest no new content. The last parameter is the time at which the status n was requested.
+// promises to ingest no new content. requestedAt is the time at which the status n was requested.
 //
 // If the hold has expired but the indexer is still frozen for maintenance, holdEnds returns its best estimate of when
 // the hold ended. If the indexer has no hold, it returns zero.

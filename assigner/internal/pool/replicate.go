@@ -117,13 +117,15 @@ func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Kee
 	return nil
 }
 
-// shouldMerge reports whether the operator settings that member n stores should be merged into this assigner's settings.
-// If it returns false without an error, the member's copy should be overwritten instead.
+// shouldMerge reports whether the operator settings that member n stores should be merged into this assigner's
+// settings. If it returns false without an error, the member's settings should be overwritten instead.
 //
-// An indexer that was moved from another pool must not bring that pool's members and settings with it. Such a copy has
-// a different pool identity. But so does the copy from an assigner of this pool that lost its disk, found only empty
-// indexers, and created a new identity. A copy with a different identity is therefore still merged if a running
-// assigner uses it and n is one of this assigner's initial members.
+// Settings with a different pool identity are normally not merged, because an indexer that was moved from another pool
+// must not bring that pool's members with it.
+//
+// There is one exception. An assigner creates a new identity if it has lost its disk and finds only empty indexers, so
+// the two assigners of one pool can have different identities. The settings are therefore merged if another assigner is
+// still polling them, and n has been a member since this assigner started.
 func (p *Pool) shouldMerge(n *Member, stored poolstate.Copy) (bool, error) {
 	if own, _ := p.cfg.Requests.Entries(); !own.Foreign(stored.Entries) {
 		return true, nil
@@ -150,8 +152,8 @@ func (p *Pool) Replicate(ctx context.Context) (stored int) {
 		_, ok := n.indexer.(poolstate.Keeper)
 		return !ok || n.isDuplicate() || n.facts != nil && n.facts.Plain
 	})
-	// Wait for all healthy members, which this map holds. Wait for unhealthy members only while no member has stored
-	// the settings.
+	// awaited holds the healthy members. Wait for all of them. Wait for the unhealthy members only until some member
+	// has stored the settings.
 	awaited := make(map[*Member]bool)
 	for _, n := range members {
 		if n.up() && !n.slow(time.Now()) {

@@ -42,7 +42,7 @@ type Seen struct {
 	// Expected is set for a member that has never been polled, and that may be a known indexer restarting at a new
 	// address. It is the time until which the pool makes that assumption.
 	Expected time.Time
-	Moved    peer.ID // ID of the indexer that was at this address, if it has moved to another member's
+	Moved    peer.ID // ID of the indexer that was at this address, if it now has another member's address
 }
 
 // ID returns the indexer's peer ID, or "" if it is unknown.
@@ -61,7 +61,7 @@ func (s Seen) Name() string {
 	return s.Facts.ID.String()
 }
 
-// Publishers returns the number of publishers for which the member is an owner or a holder.
+// Publishers returns the number of publishers that the member owns, or for which it keeps older content.
 func (s Seen) Publishers() int {
 	if s.Facts == nil {
 		return 0

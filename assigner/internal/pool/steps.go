@@ -31,8 +31,8 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 	}
 	open := make(map[group]*call)
 	var calls []*call
-	// Dispatch only one step per publisher. The exception is that a publisher may get several assignments and handoffs.
-	// This map holds the kind of step that each publisher got.
+	// dispatched holds the kind of step that each publisher has got so far. A publisher gets only one step, unless all
+	// of its steps are assignments or handoffs.
 	dispatched := make(map[peer.ID]plan.Kind)
 	for _, s := range p.dropUnsafeReleases(d.Steps, now) {
 		n, from := byID[s.Indexer], byID[s.From]
@@ -67,8 +67,7 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 	p.noteOutcome(d, now)
 }
 
-// newCall returns an empty batch for steps of the same kind as s. For a handoff, the second parameter is the previous
-// owner.
+// newCall returns an empty batch for steps of the same kind as s. previousOwner is used only for a handoff.
 func newCall(s plan.Step, previousOwner *Member) *call {
 	c := &call{Kind: s.Kind}
 	if s.Kind == plan.Handoff {
@@ -91,7 +90,7 @@ func (p *Pool) startCall(n *Member, t call, active bool, now time.Time) (ix Clie
 		u := n.underway[s.Publisher]
 		switch {
 		case u == nil || u.Step != s:
-			// Member.forget reset the member after the step was queued.
+			// Skip the step, because Member.forget has reset the member since the step was queued.
 		case good && n.facts.ID == s.Indexer:
 			steps = append(steps, s)
 		default:

@@ -10,8 +10,8 @@ import (
 // unassignedNamed limits the number of peer IDs in each list in the result of Seen.UnassignedContent.
 const unassignedNamed = 3
 
-// UnassignedContent describes content that a running member stores outside its assigned publishers, and that the pool
-// therefore cannot move. The text includes the remedy. It is empty if there is no such content.
+// UnassignedContent describes content on a running member that belongs to none of the publishers assigned to that
+// member. The pool cannot move such content. The text includes the remedy, and is empty if there is no such content.
 func (s Seen) UnassignedContent() string {
 	if !s.Up || s.Facts.Unassigned == nil {
 		return ""

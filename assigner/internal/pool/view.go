@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// plannerInput expires old steps and refusals, and returns the planner's input, including the current quota of rebalancing
-// moves.
+// plannerInput returns the input for the next plan, including the number of rebalancing moves that are allowed now. It
+// first calls Member.expire for each member, to discard records that have timed out.
 func (p *Pool) plannerInput(now time.Time) plan.View {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -33,8 +33,8 @@ func (p *Pool) plannerInput(now time.Time) plan.View {
 func (p *Pool) viewNow(now time.Time) plan.View {
 	requests := p.requests()
 	v := plan.View{Replication: p.cfg.Replication, Wanted: p.cfg.Announced(), Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
-	// regularMayRecover becomes true if an indexer that is not on standby is slow to respond, but may soon accept publishers.
-	// Standby indexers then get no new publishers.
+	// regularMayRecover becomes true if a regular indexer is slow to respond, but may soon accept publishers. Standby
+	// indexers then get no new publishers.
 	regularMayRecover := false
 	for _, n := range p.members {
 		v.Bound = append(v.Bound, n.Preset...)

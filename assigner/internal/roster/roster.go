@@ -65,8 +65,8 @@ type absence struct {
 	since time.Time
 }
 
-// Open creates a Roster from the given lines and the pool file, and applies the members. It waits for up to
-// members.LookUpTimeout to resolve names.
+// Open creates a Roster from the pool file and the given lines, which are in the same format. It passes the members to
+// Config.Apply. It waits for up to members.LookUpTimeout to resolve names.
 func Open(ctx context.Context, cfg Config, lines []admin.PoolLine) (*Roster, error) {
 	r := &Roster{cfg: cfg}
 	r.lines.Store(new([]admin.PoolLine))
@@ -95,8 +95,8 @@ func Open(ctx context.Context, cfg Config, lines []admin.PoolLine) (*Roster, err
 	return r, err
 }
 
-// SetLines replaces the configured pool lines, each of which describes a member or a DNS name, and applies the
-// resulting member list. After an error, the pool is unchanged.
+// SetLines replaces the configured members, and applies the resulting member list. Each line describes a member or a
+// DNS name, as in the pool file. After an error, the pool is unchanged.
 func (r *Roster) SetLines(lines []admin.PoolLine) error {
 	old := r.lines.Swap(&lines)
 	err := r.update(true)
@@ -106,10 +106,10 @@ func (r *Roster) SetLines(lines []admin.PoolLine) error {
 	return err
 }
 
-// Lines returns the configured pool lines, which come from the pool file or from SetLines.
+// Lines returns the configured members and DNS names, which come from the pool file or from SetLines.
 func (r *Roster) Lines() []admin.PoolLine { return slices.Clone(*r.lines.Load()) }
 
-// allLines returns the configured pool lines, followed by the lines that operators have added.
+// allLines returns the configured members and DNS names, followed by those that operators have added.
 func (r *Roster) allLines() []admin.PoolLine {
 	return append(r.Lines(), r.cfg.Requests.Current().Added...)
 }

@@ -88,8 +88,8 @@ func (s Layout) Paint(word string) string {
 	return word
 }
 
-// Table formats rows as a table that ends with a newline. The parameter head holds the column names, or is nil for a
-// table without a header. Each name may have the prefix WideOnly or Below.
+// Table formats rows as a table that ends with a newline. If columns is nil, the table has no header. Each column name
+// may have the prefix WideOnly or Below.
 //
 // Unprintable characters are removed from the cells. Line breaks in a cell become spaces, unless the cell's column has
 // been moved out of the table (see Below).

@@ -20,7 +20,7 @@ type Reloader struct {
 	start    *Settings // the settings at startup
 	log      *slog.Logger
 	live     Live
-	running  map[string]*Settings // by flag, if it was reloaded: the settings that supplied its current value
+	running  map[string]*Settings // for each reloaded flag, the settings that supplied its current value
 }
 
 // NewReloader returns a Reloader for a process that started with the settings s.
@@ -58,8 +58,9 @@ func (r *Reloader) Reload() {
 			r.log.Warn("setting changed in the file, but requires a restart", "setting", name, "running", old, "new", new, "from", from)
 		default:
 			tell := func() { r.log.Info("setting changed", "setting", name, "old", old, "new", new, "from", from) }
-			// The setting may be the log level itself. So log before applying the change if level Info is enabled, and
-			// otherwise afterwards. The message then appears if either the old or the new level allows it.
+			// The changed setting may be the log level itself. If level Info is enabled now, log the change before
+			// applying it, and otherwise afterwards. The message then appears if either the old or the new level allows
+			// it.
 			logFirst := r.log.Enabled(context.Background(), slog.LevelInfo)
 			if logFirst {
 				tell()

@@ -82,9 +82,9 @@ func (s *Settings) Given() (n int) {
 	return n
 }
 
-// Resolve combines the command line, the environment and the settings file into the role's settings. The parameter args
-// holds the arguments after the command's name. The file may be nil. The extra flags are accepted in addition to the
-// role's own, for commands that inspect the role's settings.
+// Resolve combines the command line, the environment and the settings file into the role's settings. args holds the
+// arguments after the command's name. The file may be nil. The extra flags are accepted in addition to the role's own,
+// for commands that inspect the role's settings.
 func (r Role) Resolve(parent *cli.Context, args []string, file *File, extra ...cli.Flag) (*Settings, error) {
 	cmd := r.Make()
 	cmd.HelpName = parent.Command.HelpName

@@ -73,8 +73,8 @@ func causedByTabs(raw []byte, line int) bool {
 	})
 }
 
-// syntaxError explains why a settings file is not valid YAML. The parameter raw is the file as it was saved, and text
-// is the same content after userinput.Clean.
+// syntaxError explains why a settings file is not valid YAML. It needs both the original content of the file and the
+// cleaned content that userinput.Clean returned.
 func syntaxError(path string, original, cleaned []byte) error {
 	line := 0
 	for l := range bytes.Lines(cleaned) {

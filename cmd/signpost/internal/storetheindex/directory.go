@@ -32,7 +32,7 @@ type Dir struct {
 }
 
 // Open opens the data directory of storetheindex, or a copy of it. If storetheindex keeps its index in a relayx server,
-// the second argument is the directory of that server.
+// relayx is the directory of that server.
 func Open(path, relayx string) (*Dir, error) {
 	file := filepath.Join(path, "config")
 	text, err := userinput.ReadFile(file, MaxConfigBytes)

@@ -53,8 +53,8 @@ func (d *Dir) Records(fn func(Record) error) error {
 	})
 }
 
-// scanRange calls fn with each index key in the range [from, end), and with its value. The callback must not retain either
-// slice.
+// scanRange calls fn with each index key in the range [from, end), and with its value. The callback must not retain
+// either slice.
 func (d *Dir) scanRange(from, end Key, fn func(key Key, value []byte) error) error {
 	it, err := d.index.iterate(from, end)
 	if err != nil {

@@ -20,8 +20,8 @@ type location struct {
 	outside bool
 }
 
-// locate finds the datastore or the value store for the configuration in dir. The parameter value is the store's path
-// as it is written in the configuration.
+// locate finds the datastore or the value store for the configuration in dir. configuredPath is the store's path as it
+// is written in the configuration.
 //
 // If the directory is a copy, its configuration may still name the original stores. That happens if a path is absolute
 // or starts with "~" or "..". For such a path, locate prefers a store inside dir. It tries the suffixes of the path,

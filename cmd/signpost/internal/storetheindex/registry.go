@@ -66,12 +66,13 @@ func (d *Dir) Registry() (Registry, error) {
 	}))
 	slices.SortStableFunc(r.Providers, func(a, b store.Provider) int { return a.LastAdTime.Compare(b.LastAdTime) })
 
-	// A frozen storetheindex processes advertisements without storing their content. A chain must therefore resume from
-	// the last advertisement before the freeze, which is the provider's FrozenAt. Ignore a FrozenAt that belongs to the
-	// chain of the provider's former publisher.
+	// Collect each publisher's FrozenAt advertisements, starting with the most recent freeze. A frozen storetheindex
+	// processes advertisements without storing their content, so a chain must resume from FrozenAt, the last
+	// advertisement before the freeze.
 	slices.SortStableFunc(rows, func(a, b providerRow) int { return b.FrozenAtTime.Compare(a.FrozenAtTime) })
 	frozenAt := make(map[peer.ID][]cid.Cid)
 	for _, row := range rows {
+		// Skip a FrozenAt that belongs to the chain of the provider's former publisher.
 		if row.FrozenAt.Defined() && cmp.Or(whose[row.FrozenAt], row.Publisher) == row.Publisher {
 			frozenAt[row.Publisher] = append(frozenAt[row.Publisher], row.FrozenAt)
 		}
