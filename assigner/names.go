@@ -26,7 +26,9 @@ func NewNames(addr string) (*Names, error) {
 //
 // DNS lookups take at most five seconds. If a lookup fails, the host name keeps its previous addresses, and errs maps
 // that name to the error. An address that disappears from DNS is kept for the retention period.
-func (n *Names) Members(ctx context.Context, lines []admin.PoolLine, retention time.Duration) (found []admin.PoolMember, errs map[string]error) {
+func (n *Names) Members(
+	ctx context.Context, lines []admin.PoolLine, retention time.Duration,
+) (found []admin.PoolMember, errs map[string]error) {
 	n.known.Keep = func(_ admin.PoolMember, gone time.Duration) bool { return gone < retention }
 	errs = n.known.LookUp(ctx, lines)
 	return n.known.Members(lines), errs

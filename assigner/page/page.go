@@ -138,7 +138,10 @@ func Handler(cfg Config) http.Handler {
 		if r.URL.Path != "/" {
 			webui.SetHeaders(w.Header())
 			w.WriteHeader(http.StatusNotFound)
-			_ = pageTemplate.ExecuteTemplate(w, "lost", pageData{Head: head, Top: webui.Top(r.URL.Path, webui.Link{URL: "/", Text: "Pool"})})
+			_ = pageTemplate.ExecuteTemplate(w, "lost", pageData{
+				Head: head,
+				Top:  webui.Top(r.URL.Path, webui.Link{URL: "/", Text: "Pool"}),
+			})
 			return
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), renderWait)

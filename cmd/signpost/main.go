@@ -121,7 +121,8 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			"This runs a complete pool, publishes the current directory into it and finds it again. The\n" +
 			"manual begins with doc/manual/quickstart.md.",
 		Commands: withSharedBehavior(
-			configurableCommand("dev"), configurableCommand("indexer"), configurableCommand("assigner"), configurableCommand("frontend"), configurableCommand("publish"),
+			configurableCommand("dev"), configurableCommand("indexer"), configurableCommand("assigner"),
+			configurableCommand("frontend"), configurableCommand("publish"),
 			findCommand(), announceCommand(), statusCommand(), compareCommand(), adCommand(), storeCommand(),
 			policyCommand(), poolCommand(),
 			snapshotCommand(), restoreCommand(), importCommand(), checkCommand(), healthCommand(),

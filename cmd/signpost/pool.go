@@ -78,7 +78,8 @@ func poolCommand() *cli.Command {
 			changeCommand("freeze", "stop an indexer from ingesting new content", "INDEXER",
 				"freeze 12D3KooW...\n\nThis does the same as signpost freeze at that indexer.", withFirstArg((*assigner.Client).Freeze)),
 			changeCommand("unfreeze", "let a frozen indexer ingest new content again", "INDEXER",
-				"unfreeze 12D3KooW...\n\nThis does the same as signpost unfreeze at that indexer.", withFirstArg((*assigner.Client).Unfreeze)),
+				"unfreeze 12D3KooW...\n\nThis does the same as signpost unfreeze at that indexer.",
+				withFirstArg((*assigner.Client).Unfreeze)),
 			changeCommand("assign", "pin a publisher to the given indexers, or unpin it", "PUBLISHER [INDEXER...]",
 				"assign 12D3KooWpublisher... 12D3KooWindexer...\n\n"+
 					"The publisher is then assigned to no other indexer. Without INDEXER, the publisher is unpinned\n"+
@@ -86,7 +87,8 @@ func poolCommand() *cli.Command {
 					return w.client.Pin(w.ctx, id, w.args[1:], w.why)
 				})),
 			changeCommand("move", "move a publisher from one indexer to another, and pin it there", "PUBLISHER FROM TO",
-				"move 12D3KooWpublisher... 12D3KooWfrom... 12D3KooWto...", withPublisher(func(w *poolChange, id peer.ID) (assigner.Done, error) {
+				"move 12D3KooWpublisher... 12D3KooWfrom... 12D3KooWto...",
+				withPublisher(func(w *poolChange, id peer.ID) (assigner.Done, error) {
 					return w.client.Move(w.ctx, id, w.args[1], w.args[2], w.why)
 				})),
 			changeCommand("replication", "set a publisher's number of replicas", "PUBLISHER COPIES",
@@ -167,7 +169,9 @@ func requestOrigin(c *cli.Context) assigner.Wish {
 
 // withFirstArg returns a command action that calls the given client method with the command's first argument, which
 // names an indexer or a request.
-func withFirstArg(call func(*assigner.Client, context.Context, string, assigner.Wish) (assigner.Done, error)) func(*poolChange) (assigner.Done, error) {
+func withFirstArg(
+	call func(*assigner.Client, context.Context, string, assigner.Wish) (assigner.Done, error),
+) func(*poolChange) (assigner.Done, error) {
 	return func(w *poolChange) (assigner.Done, error) { return call(w.client, w.ctx, w.args[0], w.why) }
 }
 

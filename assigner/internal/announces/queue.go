@@ -279,7 +279,8 @@ func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bo
 		q.push(it)
 	case err == nil || gone:
 		delete(q.items, it.publisher)
-	case q.outside && (it.refusals+1 == maxOutsideAttempts || errors.Is(err, message.ErrNotAllowed) || errors.Is(err, message.ErrMalformed)):
+	case q.outside && (it.refusals+1 == maxOutsideAttempts ||
+		errors.Is(err, message.ErrNotAllowed) || errors.Is(err, message.ErrMalformed)):
 		q.results.WithLabelValues("dropped").Inc()
 		delete(q.items, it.publisher)
 	default:

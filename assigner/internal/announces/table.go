@@ -104,7 +104,9 @@ func Open(cfg Config) (*Table, error) {
 	t := &Table{
 		cfg: cfg, log: cfg.Logger, probes: make(chan struct{}, maxProbes), seen: message.NewSeen(seenAnnounces),
 		by: make(map[peer.ID]*entry), queues: make(map[Indexer]*queue),
-		unassigned: partition{maxBytes: room / 3}, waiting: partition{maxBytes: room - room/3}, delivered: partition{maxBytes: deliveredBytes},
+		unassigned: partition{maxBytes: room / 3},
+		waiting:    partition{maxBytes: room - room/3},
+		delivered:  partition{maxBytes: deliveredBytes},
 	}
 	t.openQueues()
 	if cfg.Journal.Dir == "" {

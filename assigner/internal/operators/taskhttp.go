@@ -36,7 +36,10 @@ func (o *Operators) beginTask(r *request) (Done, error) {
 			DownFor: r.durationParam("down-for", DefaultDownFor), BackWithin: r.durationParam("back-within", DefaultBackWithin),
 		}
 	case TaskReindex:
-		t.Reindex = &ReindexSettings{MarkWhole: r.value("mark-whole") == "true", BackWithin: r.durationParam("back-within", DefaultBackWithin)}
+		t.Reindex = &ReindexSettings{
+			MarkWhole:  r.value("mark-whole") == "true",
+			BackWithin: r.durationParam("back-within", DefaultBackWithin),
+		}
 	default:
 		r.invalid("kind=%.100q: want %s or %s", t.Kind, TaskUpgrade, TaskReindex)
 	}

@@ -186,7 +186,9 @@ func (t *tally) participants() []*participant {
 			}
 		}
 	}
-	participants = slices.DeleteFunc(participants, func(s *participant) bool { return float64(s.unmeasured) > maxUnmeasured*float64(s.publishers) })
+	participants = slices.DeleteFunc(participants, func(s *participant) bool {
+		return float64(s.unmeasured) > maxUnmeasured*float64(s.publishers)
+	})
 	for _, s := range participants {
 		slices.SortFunc(s.owned, func(a, b owned) int {
 			return cmp.Or(cmp.Compare(b.rate, a.rate), cmp.Compare(a.publisher, b.publisher))

@@ -141,7 +141,9 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 // beginningLost reports whether none of the remaining indexers of publisher p can fetch the start of its chain. An
 // indexer cannot do so if it got the publisher by a handoff and has no roles API, which backfills require.
 func (t *tally) beginningLost(p peer.ID) bool {
-	return !slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.countsAsReplica() && (!c.on.Plain || c.Continued == "") })
+	return !slices.ContainsFunc(t.placements[p], func(c placement) bool {
+		return c.countsAsReplica() && (!c.on.Plain || c.Continued == "")
+	})
 }
 
 // replicasWithout counts, up to limit, the complete replicas of publisher p that lookups would find without the indexer

@@ -45,7 +45,8 @@ func (t *tally) shortages() []shortage {
 		if t.busy[p] || t.denied[p] {
 			return
 		}
-		if s := t.shortageOf(p); s.missing > 0 || s.surplus > 0 || s.owned == 0 || s.stale || t.lacksReplicas(p, s.desired) || t.isOnDrainingIndexer(p) {
+		s := t.shortageOf(p)
+		if s.missing > 0 || s.surplus > 0 || s.owned == 0 || s.stale || t.lacksReplicas(p, s.desired) || t.isOnDrainingIndexer(p) {
 			short = append(short, s)
 		}
 	}
