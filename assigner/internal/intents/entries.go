@@ -33,7 +33,7 @@ const (
 var kinds = []string{"remove", "add", "drain", "replication", "pin", "name", "policy", "except", "rebalance", "exempt", "proposal"}
 
 // allowedSuffix marks an "except" entry that was made under "policy deny", and that therefore allows a publisher. Under
-// "policy allow", the same exception would deny the publisher. Each exception applies only under the policy for which
+// the default policy, the same exception denies the publisher. Each exception applies only under the policy for which
 // it was made, so that a concurrent change of the policy cannot invert its meaning.
 const allowedSuffix = " (allowed)"
 
