@@ -26,6 +26,11 @@ type entry struct {
 	progressedAt time.Time // when Progress.Done last increased; initially, the time of the first announce
 	surveyed     bool      // the three Progress values above have been recorded
 
+	// unconfirmed is set if the site has the signed head, but not all listed advertisements. A cache may have served an
+	// old head, so the head is fetched again, up to maxRechecks times.
+	unconfirmed bool
+	rechecks    int
+
 	checking  bool      // the publisher's head is being fetched
 	checked   bool      // the head was fetched after the followed index last changed its entry
 	announced cid.Cid   // the head that was announced after that change, if any
@@ -42,6 +47,8 @@ func (e *entry) setHint(h *hint, now time.Time) {
 	}
 	e.hint = h
 	e.caughtUp = false
+	e.unconfirmed = false
+	e.rechecks = 0
 	e.checked = false
 	e.announced = cid.Undef
 	e.retryAt = time.Time{}
@@ -68,6 +75,8 @@ func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 	// that the head is applied once the checkpoint has advanced and no work is left.
 	hasSigned := p.has(e.announced) || p.Passed == nil && e.announced.Defined() && advanced && !p.busy()
 	e.caughtUp = e.caughtUp || hasListed || hasSigned
+	lacksListed := slices.ContainsFunc(e.hint.providers, func(l listedProvider) bool { return l.ad.Defined() && !p.has(l.ad) })
+	e.unconfirmed = e.caughtUp && lacksListed && e.rechecks < maxRechecks
 	if oldest := now.Add(-p.Lag); advanced && oldest.After(e.behindSince) {
 		// The local index is making progress. Move the start of the lag forward, so that the lag equals the time for
 		// which ads have been pending. Otherwise the lag would grow forever for a busy publisher that the index never
@@ -86,7 +95,7 @@ func (e *entry) needsCheck(p Progress, now time.Time) bool {
 		return true // the publisher may be unlisted because it removed all of its content
 	case e.caughtUp:
 		moved := len(e.hint.addrs) > 0 && !slices.Contains(e.hint.addrs, e.addr)
-		return moved && !e.checked
+		return e.unconfirmed || moved && (!e.checked || e.failures > 0)
 	}
 	return !e.announced.Defined() || !p.busy() // repeat an announce that had no effect
 }

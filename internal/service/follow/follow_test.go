@@ -522,3 +522,106 @@ func TestASiteErrorCountsOnlyIfItPersists(t *testing.T) {
 		t.Errorf("after two minutes: got %+v and the log %s, want an unreachable publisher and its error", s, &log)
 	}
 }
+
+// stepper returns a function that gives a tracker the world's list, and runs all checks that are due at the given time
+// after the start.
+func (w *world) stepper(t *testing.T) func(at time.Duration) {
+	f, err := New(Config{URLs: []string{"http://index.invalid"}, Site: w, Head: w.head})
+	if err != nil {
+		t.Fatal(err)
+	}
+	tracker, start := f.trackers[0], time.Now()
+	return func(at time.Duration) {
+		now := start.Add(at)
+		tracker.apply(update{hints: listOf(w.listed), complete: true}, now)
+		tracker.survey(now)
+		tracker.dispatch(t.Context())
+		for tracker.running > 0 {
+			tracker.finish(<-tracker.results, now)
+		}
+		tracker.survey(now)
+	}
+}
+
+func TestACachedHeadIsFetchedAgain(t *testing.T) {
+	t.Parallel()
+	w := newWorld()
+	for n := range 2 {
+		w.publish(n, 2)
+		w.heads[idOf(n)] = adOf(n, 1)
+	}
+	step := w.stepper(t)
+	for minute := range 24 * 60 {
+		if minute == 10 {
+			w.heads[idOf(0)] = adOf(0, 2) // the cache expires
+		}
+		step(time.Duration(minute) * time.Minute)
+		if minute == 30 && !w.has(0, 2) {
+			t.Error("the site lacks the listed advertisement 20 minutes after the publisher began to serve it")
+		}
+	}
+	if got := w.fetches[idOf(1)]; got > 10 {
+		t.Errorf("got %d fetches in a day for an advertisement that the publisher never serves, want at most 10", got)
+	}
+}
+
+func TestAMovedPublisherIsRetried(t *testing.T) {
+	t.Parallel()
+	w := newWorld()
+	timedOut := make(chan struct{})
+	close(timedOut)
+	w.timeOut = timedOut
+	w.listed = []find.ProviderInfo{infoOf(1, 1)}
+	w.marks[idOf(1)] = adOf(1, 1)
+	w.addrs[idOf(1)] = "/dns/old.invalid/tcp/80/http"
+	step := w.stepper(t)
+	step(0) // neither address responds
+	w.heads[idOf(1)] = adOf(1, 1)
+	step(time.Minute)
+	if got, want := w.addrs[idOf(1)], w.listed[0].Publisher.Addrs[0].String(); got != want {
+		t.Errorf("the site has the address %s, want %s", got, want)
+	}
+}
+
+func TestReadsTheListWhileTheFeedFails(t *testing.T) {
+	t.Parallel()
+	w := newWorld()
+	w.publish(1, 1)
+	index := NewFeed(w.providers).Handler(w)
+	var broken atomic.Bool
+	broken.Store(true)
+	srv := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == FeedPath && broken.Load() {
+			rw.WriteHeader(http.StatusGatewayTimeout)
+			return
+		}
+		index.ServeHTTP(rw, r)
+	}))
+	defer srv.Close()
+	bases, err := parseURLs([]string{srv.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := newSource(bases[0], time.Minute)
+	lists := 0
+	for elapsed := time.Duration(0); elapsed < time.Hour; {
+		u, pause := s.poll(t.Context())
+		if len(u.hints) > 0 {
+			lists++
+		}
+		if u.err != nil && elapsed > time.Minute {
+			t.Fatalf("after %v: got %v, want no error because the provider list works", elapsed, u.err)
+		}
+		elapsed += pause
+	}
+	if lists < 40 || lists > 70 {
+		t.Errorf("read the list %d times in an hour, want about once per minute", lists)
+	}
+	broken.Store(false)
+	first, _ := s.poll(t.Context())
+	if !first.live {
+		if second, _ := s.poll(t.Context()); !second.live {
+			t.Errorf("got %+v and %+v, want the feed to be used again", first, second)
+		}
+	}
+}

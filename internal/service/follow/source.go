@@ -33,7 +33,10 @@ const (
 	// feedRefusedIntervals is the number of polling intervals for which a feed is not used after it has refused a
 	// request.
 	feedRefusedIntervals = 10
-	maxRedirects         = 5
+	// After maxFeedFailures consecutive failures of the feed, each further attempt is followed by a request for the
+	// provider list. A proxy may time out or reset only the long poll.
+	maxFeedFailures = 3
+	maxRedirects    = 5
 )
 
 // update is the result of one request to the followed index.
@@ -42,8 +45,8 @@ type update struct {
 	complete bool // the update covers every publisher of the index
 	invalid  int  // number of records that were skipped
 	live     bool // the update came from a feed
-	// refused is true if the request for the feed was refused. The state of the index is then unknown until its
-	// provider list has been read.
+	// refused is true if the request for the feed was refused or keeps failing. The state of the index is then unknown
+	// until its provider list has been read.
 	refused bool
 	err     error
 }
@@ -58,7 +61,9 @@ type source struct {
 	hasFeed            bool      // the index has advertised a feed
 	cursor             string    // position in the feed
 	feedAfter          time.Time // the feed is not used before this time
-	failures           int       // consecutive failed requests
+	failures           int       // consecutive requests whose failure was reported in an update
+	feedFailures       int       // consecutive failed requests for the feed
+	listNext           bool      // the next request reads the provider list, because the feed keeps failing
 }
 
 func newSource(base *url.URL, interval time.Duration) *source {
@@ -96,7 +101,9 @@ func (s *source) run(ctx context.Context, isActive func() bool, updates chan<- u
 
 // poll makes one request to the followed index. It returns the result and the delay before the next request.
 func (s *source) poll(ctx context.Context) (u update, pause time.Duration) {
-	u.live = s.useFeed()
+	fallback := s.listNext
+	s.listNext = false
+	u.live = s.useFeed() && !fallback
 	var retryAfter time.Duration
 	resp, err := s.request(ctx, u.live)
 	if err == nil {
@@ -109,18 +116,31 @@ func (s *source) poll(ctx context.Context) (u update, pause time.Duration) {
 			return update{refused: true}, max(retryAfter, feedRetry)
 		}
 	}
+	if u.live && err == nil {
+		s.feedFailures = 0
+	} else if u.live {
+		s.feedFailures++
+		if s.feedFailures >= maxFeedFailures {
+			s.listNext = true
+			return update{refused: true}, max(retryAfter, feedPause)
+		}
+	}
+	feedBackoff := wait.Backoff(s.feedFailures, feedRetry, max(s.interval, feedRetry))
 	if err != nil {
 		s.failures++
 		pause = wait.Backoff(s.failures, s.interval, maxBackoffIntervals*s.interval)
-		if u.live {
-			pause = wait.Backoff(s.failures, feedRetry, max(s.interval, feedRetry))
+		if u.live || fallback {
+			pause = feedBackoff
 		}
 		return update{err: err}, max(pause, retryAfter)
 	}
+	recovered := s.failures > 0
 	s.failures = 0
 	switch {
 	case !s.useFeed():
 		return u, s.interval
+	case fallback && !recovered: // after an outage of the whole index, the feed is tried again immediately
+		return u, feedBackoff
 	case u.live && u.complete:
 		return u, fullFeedPause
 	}

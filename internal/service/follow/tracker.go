@@ -42,6 +42,9 @@ const (
 	checkRetryMax = time.Hour
 	// reannounceDelay is the time after which an announce is repeated if the local index has not acted on it.
 	reannounceDelay = 2 * time.Minute
+	// maxRechecks limits how often the head is fetched again while a listed advertisement is missing. The delay doubles
+	// from reannounceDelay, so the attempts span about two hours.
+	maxRechecks = 6
 
 	maxErrorLength   = 300
 	logProgressEvery = time.Minute
@@ -182,7 +185,7 @@ func (t *tracker) survey(now time.Time) {
 	for id, e := range t.entries {
 		allowed := slices.ContainsFunc(e.hint.providers, func(p listedProvider) bool { return t.site.Allows(id, p.id) })
 		var p Progress
-		if allowed && !e.caughtUp {
+		if allowed && (!e.caughtUp || e.unconfirmed) {
 			p = progressOf(id)
 			sum.finished += e.observe(p, now)
 		}
@@ -296,6 +299,10 @@ func (t *tracker) finish(c *check, now time.Time) {
 		// Start a grace period in which sync errors are ignored. A pool reports an error for a new publisher until the
 		// publisher's owner has received the announce.
 		e.progressedAt = now
+	}
+	if e.unconfirmed && c.err == nil {
+		e.rechecks++
+		delay = wait.Backoff(e.rechecks+1, reannounceDelay, checkRetryMax)
 	}
 	e.checked = true
 	e.announced = c.head
