@@ -27,8 +27,8 @@ func (a *Assigner) hasOtherAssigner() bool {
 }
 
 // hasPendingMembers reports whether an operator has added members that are not in the pool yet. While it is true,
-// frontends respond to misses with 503. A DNS name that does not resolve is ignored after the grace period, so that a
-// typo does not cause 503 responses forever.
+// frontends respond to misses with 503. A DNS name that does not resolve, or a member that cannot be applied, is
+// ignored after the grace period, so that a typo does not cause 503 responses forever.
 func (a *Assigner) hasPendingMembers() bool {
 	return a.operators.Roster.Pending() && a.operators.Roster.Absent(time.Now(), a.cfg.Grace) > 0
 }

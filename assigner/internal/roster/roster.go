@@ -58,11 +58,11 @@ type Roster struct {
 	applied  []admin.PoolMember // guarded by applying
 }
 
-// absence records the number of DNS names that have never resolved, and the time since which that number has been above
-// zero.
+// absence records what the member list lacked at the start of the last update.
 type absence struct {
-	names int
-	since time.Time
+	names   int       // number of DNS names that have never resolved
+	pending bool      // added members were not in effect
+	since   time.Time // start of the grace period
 }
 
 // Open creates a Roster from the pool file and the given lines, which are in the same format. It passes the members to
@@ -136,7 +136,8 @@ func (r *Roster) MembersOf(name string) []admin.PoolMember {
 // because each may resolve to indexers that already have those publishers. The wait ends after the grace period, and
 // Absent then returns 0.
 //
-// If all names have resolved but members that an operator added are not in the pool yet, Absent returns 1.
+// If all names have resolved but members that an operator added are not in the pool yet, Absent returns 1 until the
+// grace period ends.
 func (r *Roster) Absent(now time.Time, grace time.Duration) int {
 	a := r.absent.Load()
 	if now.Sub(a.since) >= grace {
@@ -158,8 +159,8 @@ func (r *Roster) update(force bool) error {
 	defer r.applying.Unlock()
 	added := r.cfg.Requests.Current().Added
 	lines := append(r.Lines(), added...)
-	absent := &absence{r.names.Unanswered(lines), time.Now()}
-	if before := r.absent.Load(); before.names > 0 {
+	absent := &absence{names: r.names.Unanswered(lines), pending: r.Pending(), since: time.Now()}
+	if before := r.absent.Load(); before.names > 0 || before.pending && absent.pending {
 		absent.since = before.since
 	}
 	r.absent.Store(absent)

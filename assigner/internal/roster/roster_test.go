@@ -400,3 +400,22 @@ func TestANewTokenNeedsNoSignal(t *testing.T) {
 		}
 	})
 }
+
+func TestAnAddedMemberThatCannotBeAppliedIsAwaitedOnlyForTheGracePeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const grace = time.Minute
+		rt := openRosterTest(t, "", nil, poolLines(t, urlLine))
+		rt.refuse = errors.New("no token")
+		defer rt.start(t)()
+		rt.after(time.Hour)
+		rt.request(t, func(in *intents.Requests) error { return in.Add(poolLines(t, "find=h3:1 ingest=h3:2 admin=h3:3")[0]) })
+		rt.after(grace - time.Second)
+		if got := rt.Absent(time.Now(), grace); got != 1 {
+			t.Errorf("during the grace period: Absent = %d, want 1", got)
+		}
+		rt.after(2 * time.Second)
+		if got := rt.Absent(time.Now(), grace); got != 0 {
+			t.Errorf("after the grace period: Absent = %d, want 0", got)
+		}
+	})
+}
