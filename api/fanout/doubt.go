@@ -31,7 +31,7 @@ func newSpotCheckLimits() spotCheckLimits {
 }
 
 // spotCheck tests the filters for false negatives. It does so only for a random sample of its calls. The test queries
-// backends whose filters exclude mh, returns their results, and notifies each filter that was wrong.
+// backends whose filters exclude mh, returns their results without duplicates, and notifies each filter that was wrong.
 func (f *Finder) spotCheck(ctx context.Context, mh multihash.Multihash) (found []find.ProviderResult) {
 	if f.filters == nil || rand.Uint32N(f.spotChecks.oneIn) > 0 {
 		return nil
@@ -56,11 +56,20 @@ func (f *Finder) spotCheck(ctx context.Context, mh multihash.Multihash) (found [
 		}
 		return results, nil
 	})
+	seen := make(map[fingerprint]bool) // replicas return the same results
 	for i, results := range answers {
 		if wrong, ok := left[i].filter.(Doubted); ok && len(results) > 0 {
 			wrong.Found(key)
 		}
-		found = append(found, results...)
+		for _, r := range results {
+			if r.Provider == nil || r.Provider.ID == "" {
+				continue
+			}
+			if fp := fingerprintOf(&r); !seen[fp] {
+				seen[fp] = true
+				found = append(found, r)
+			}
+		}
 	}
 	return found
 }

@@ -114,3 +114,24 @@ func TestWhatAFilterDeniesIsDoubtedNowAndThen(t *testing.T) {
 		}
 	})
 }
+
+func TestASpotCheckReturnsEachResultOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backends := []Backend{
+			{Name: "first", Finder: &actor{steps: []string{"P/a/x"}}},
+			{Name: "second", Finder: &actor{steps: []string{"P/a/x"}}},
+		}
+		f := New(Config{Backends: backends, Filters: lacking{"first": true, "second": true}})
+		f.spotChecks.oneIn = 1
+		results := 0
+		for _, err := range f.Find(t.Context(), mh) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			results++
+		}
+		if results != 1 {
+			t.Errorf("got %d results from two replicas, want 1", results)
+		}
+	})
+}
