@@ -222,10 +222,15 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 		if p.ChainPart, ok, err = bulk.Of(h.Store).PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft); err != nil {
 			return a, err
 		}
-		if role, _, err := h.Store.RoleState(p.Publisher); ok && err == nil {
-			p.Multihashes = role.Multihashes
-			a.Parts = append(a.Parts, p)
+		if !ok {
+			continue
 		}
+		role, _, err := h.Store.RoleState(p.Publisher)
+		if err != nil {
+			return a, err
+		}
+		p.Multihashes = role.Multihashes
+		a.Parts = append(a.Parts, p)
 	}
 	return a, nil
 }

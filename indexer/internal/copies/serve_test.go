@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/gob"
+	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -11,6 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -66,5 +71,36 @@ func TestRetriedCopyReplacesTheAbandonedOne(t *testing.T) {
 	}
 	if got := len(h.Served()); got != 1 {
 		t.Errorf("%d copies are reported as running, want 1", got)
+	}
+}
+
+// closingStore closes the store after it has found a part.
+type closingStore struct {
+	bulk.Store
+	close func() error
+}
+
+func (s closingStore) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (bulk.ChainPart, bool, error) {
+	part, ok, err := s.Store.PartTo(publisher, top, mark, left)
+	return part, ok, errors.Join(err, s.close())
+}
+
+// The receiver abandons a part that the source no longer lists, whereas it resumes the copy after an error.
+func TestAReadErrorIsNotReportedAsAMissingPart(t *testing.T) {
+	s, err := store.Open(store.Config{Dir: t.TempDir(), MemoryBytes: 128 << 20, Secret: []byte("the secret of this test")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if err := fill(s, 1); err != nil {
+		t.Fatal(err)
+	}
+	original := bulk.Of
+	defer func() { bulk.Of = original }()
+	bulk.Of = func(of any) bulk.Store { return closingStore{original(of), s.Close} }
+	h := &Handler{Store: s}
+	answer, err := h.availableParts([]Part{{Publisher: benchPublisher, Top: benchTop.Ad}})
+	if !errors.Is(err, store.ErrClosed) {
+		t.Errorf("got %d parts and the error %v, want %v", len(answer.Parts), err, store.ErrClosed)
 	}
 }
