@@ -87,7 +87,8 @@ func (p *Publisher) Add(ctx context.Context, path string, progress func(Progress
 //  2. An advertisement for the content, or several if it has more than Config.MaxAdEntries multihashes.
 //
 // If path itself is a symbolic link, it is followed. Symbolic links inside a directory are not. A published CAR is not
-// read again if its size and modification time are unchanged.
+// read again if its size and modification time are unchanged. Content that is already published keeps its metadata; a
+// note reports if o.Metadata differs from it.
 //
 // The progress callback may be nil. It is called on the caller's goroutine at the start of each stage, for each note,
 // and otherwise at most ten times per second.
@@ -140,6 +141,10 @@ func (p *Publisher) AddMultihashes(
 				} else if metadata == nil || bytes.Equal(known.Metadata, metadata) {
 					a = known.added(c.Sources[0], true)
 					return nil
+				} else { // only the metadata changes, so any files that provide the blocks are kept
+					c.Sources = known.Sources
+					c.Blocks = known.Blocks
+					c.Bytes = known.Bytes
 				}
 			}
 			if err == nil {

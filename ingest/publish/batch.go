@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -64,6 +65,7 @@ func (p *Publisher) AddAll(ctx context.Context, paths []string, o Options, progr
 		}
 		for _, add := range batch {
 			if add.Err == nil {
+				p.noteUnusedMetadata(add, o.Metadata)
 				add.meter.stage(StageDone)
 			}
 			if done != nil {
@@ -73,6 +75,14 @@ func (p *Publisher) AddAll(ctx context.Context, paths []string, o Options, progr
 		paths = paths[len(batch):]
 	}
 	return nil
+}
+
+// noteUnusedMetadata tells the user if the requested metadata had no effect because the content was already published.
+func (p *Publisher) noteUnusedMetadata(add *pendingAdd, requested []byte) {
+	c := p.current.Load().contents[string(add.Added.ContextID)]
+	if add.Added.Unchanged && requested != nil && c != nil && !bytes.Equal(c.Metadata, requested) {
+		add.meter.note("%s is already published and keeps its metadata; --update-metadata changes the metadata of all content", add.Path)
+	}
 }
 
 // addBatch reads paths until none are left or the interval p.commitEvery has passed. It then commits the paths that it

@@ -293,3 +293,38 @@ func TestAProgramListsItsMultihashes(t *testing.T) {
 		}
 	}
 }
+
+func TestNewMetadataForTheMultihashesOfAFileKeepsTheFile(t *testing.T) {
+	p := open(t, testConfig(t.TempDir()))
+	file := add(t, p, filepath.Join(write(t, map[string]string{"a": "content"}), "a"))
+	want := p.Contents()[0]
+	md := []byte{0x80, 0x12}
+	_, err := p.AddMultihashes(t.Context(), file.ContextID, md, func(yield func(multihash.Multihash, error) bool) {
+		yield(file.Roots[0].Hash(), nil)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := p.Contents()[0]
+	if !bytes.Equal(got.Metadata, md) || !slices.Equal(got.Paths, want.Paths) || got.Bytes != want.Bytes || len(got.Problems) > 0 {
+		t.Errorf("got %+v, want the metadata %x and otherwise %+v", got, md, want)
+	}
+}
+
+func TestMetadataThatDoesNotTakeEffectIsNoted(t *testing.T) {
+	p := open(t, testConfig(t.TempDir()))
+	dir := write(t, map[string]string{"file": "content", "a.car": string(carV1([]byte("block")))})
+	first, other := []byte{0x80, 0x12}, []byte{0x80, 0x12, 0}
+	for _, name := range []string{"file", "a.car"} {
+		for n, md := range [][]byte{first, first, nil, other} {
+			var notes string
+			_, err := p.AddWith(t.Context(), filepath.Join(dir, name), Options{Metadata: md}, func(p Progress) { notes += p.Note })
+			if err != nil {
+				t.Fatal(err)
+			}
+			if want := bytes.Equal(md, other); strings.Contains(notes, "--update-metadata") != want {
+				t.Errorf("%s, call %d: got the notes %q; want a note about the metadata: %t", name, n+1, notes, want)
+			}
+		}
+	}
+}
