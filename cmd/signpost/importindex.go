@@ -203,8 +203,8 @@ func (r *imported) note(holds bool, text string) {
 	}
 }
 
-// records creates the records in the new store, and fills im.ids.
-func (im *indexImport) records(*imported) error {
+// records creates the records in the new store, and fills im.ids. It notes how many records it had to skip.
+func (im *indexImport) records(result *imported) error {
 	im.ids, im.seed = make(map[uint64]uint64), maphash.MakeSeed()
 	var batch []bulk.LoadRecord
 	var keys []uint64
@@ -219,10 +219,15 @@ func (im *indexImport) records(*imported) error {
 		batch, keys = batch[:0], keys[:0]
 		return err
 	}
+	oversized := 0
 	err := im.from.Records(func(r storetheindex.Record) error {
 		publisher := im.publisher[r.Provider]
-		if publisher == "" || len(r.ContextID) > store.MaxContextIDBytes || len(r.Metadata) > store.MaxMetadataBytes {
+		if publisher == "" {
 			return nil // skip the record; storetheindex does not return unregistered providers either
+		}
+		if len(r.ContextID) > store.MaxContextIDBytes || len(r.Metadata) > store.MaxMetadataBytes {
+			oversized++
+			return nil
 		}
 		batch = append(batch, bulk.LoadRecord{Publisher: publisher, Provider: r.Provider,
 			ContextID: bytes.Clone(r.ContextID), Metadata: bytes.Clone(r.Metadata)})
@@ -235,6 +240,9 @@ func (im *indexImport) records(*imported) error {
 	if err != nil {
 		return err
 	}
+	undecoded := int(im.from.UndecodedRecords.Load())
+	result.note(undecoded > 0, "skipped "+text.Count(undecoded, "context")+" that could not be decoded")
+	result.note(oversized > 0, "skipped "+text.Count(oversized, "context")+" with an oversized ID or oversized metadata")
 	return add()
 }
 

@@ -24,11 +24,12 @@ type Dir struct {
 	Config *Config
 	// Notes has a message for each store that is read from an unexpected place, such as a copy, a symbolic link or a
 	// path outside the directory.
-	Notes     []string
-	Undecoded atomic.Int64 // number of multihashes skipped because their values cannot be decoded
-	paths     [2]string    // paths of the datastore and the index
-	rows      *leveldb.DB
-	index     index
+	Notes            []string
+	Undecoded        atomic.Int64 // number of multihashes skipped because their values cannot be decoded
+	UndecodedRecords atomic.Int64 // number of records skipped for the same reason
+	paths            [2]string    // paths of the datastore and the index
+	rows             *leveldb.DB
+	index            index
 }
 
 // Open opens the data directory of storetheindex, or a copy of it. If storetheindex keeps its index in a relayx server,

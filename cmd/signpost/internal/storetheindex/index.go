@@ -37,6 +37,7 @@ func (d *Dir) Records(fn func(Record) error) error {
 	return d.scanRange(Key{keyRecord}, Key{keyRecord + 1}, func(key Key, value []byte) error {
 		r, ok := decodeRecord(key[1:], value)
 		if !ok {
+			d.UndecodedRecords.Add(1)
 			return nil
 		}
 		// Newer versions of storetheindex give a context a new token if it is added again after a removal. Only the
