@@ -227,27 +227,37 @@ func TestQueryIsNoBucket(t *testing.T) {
 	}
 }
 
-// TestAQueryInATableIsDamage: it is refused by compactions and lookups.
+// TestAQueryInATableIsDamage checks that lookups report a stored query as corruption, regardless of which process wrote it.
 func TestAQueryInATableIsDamage(t *testing.T) {
-	x := openTest(t, memConfig())
-	fill(t, x, 3)
-	h := testHash(5)
-	b := x.newTables()
-	w, err := b.writer()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := w.Merge(bucketKey(nil, &h, minWidth), appendQuery(nil, 0, 5)); err != nil {
-		t.Fatal(err)
-	}
-	if err := x.ingest(b, x.meta.Load()); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := x.Find(h); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("find: %v", err)
-	}
-	if _, err := x.FindBatch([]Hash{h}, 0); !errors.Is(err, ErrCorrupt) {
-		t.Errorf("batch: %v", err)
+	own := appendQuery(nil, 0, 5)
+	foreign := slices.Clone(own)
+	foreign[1]++ // changes the token
+	for name, query := range map[string][]byte{"of this process": own, "of another process": foreign} {
+		t.Run(name, func(t *testing.T) {
+			cfg := memConfig()
+			// A salvage would execute a query with the token of this process, and so replace it between the two lookups.
+			cfg.LeaveDamage = slices.Equal(query, own)
+			x := openTest(t, cfg)
+			fill(t, x, 3)
+			h := testHash(5)
+			b := x.newTables()
+			w, err := b.writer()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := w.Merge(bucketKey(nil, &h, minWidth), query); err != nil {
+				t.Fatal(err)
+			}
+			if err := x.ingest(b, x.meta.Load()); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := x.Find(h); !errors.Is(err, ErrCorrupt) {
+				t.Errorf("find: %v", err)
+			}
+			if _, err := x.FindBatch([]Hash{h}, 0); !errors.Is(err, ErrCorrupt) {
+				t.Errorf("batch: %v", err)
+			}
+		})
 	}
 }
 
