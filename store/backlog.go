@@ -21,8 +21,9 @@ func (s *Store) SetTrouble(publisher peer.ID, ad AdRef, trouble Trouble) error {
 	return s.chains.SetTrouble(publisher, ad, trouble)
 }
 
-// AddScanned records the progress of a chain walk. It adds the visited ads as pending, like AddPending, and stores the
-// walk's new resume point. The ads must be ordered newest first.
+// AddScanned saves the state of a chain walk, which follows a publisher's chain backward from its head. It adds the
+// visited ads as pending, like AddPending, and stores the point at which the walk resumes. The ads must be ordered
+// newest first.
 //
 // resumePos is the position of the previous resume point, or 0 for a new walk. next is the new resume point, or nil if
 // the walk has finished. A walk whose resume point is at or below the progress mark is also finished.
@@ -39,8 +40,9 @@ func (s *Store) SetScanTrouble(publisher peer.ID, pos Position, trouble Trouble)
 	return s.chains.SetScanTrouble(publisher, pos, trouble)
 }
 
-// DropScan deletes the chain walk that resumes at pos, if there is one. The ads that the walk has already visited
-// remain pending.
+// DropScan deletes the saved state of an unfinished chain walk, so that the walk is not resumed. pos is the position at
+// which it would resume. The ads that the walk has found so far still wait to be applied. DropScan does nothing if
+// there is no such walk.
 func (s *Store) DropScan(publisher peer.ID, pos Position) error {
 	return s.chains.DropScan(publisher, pos)
 }

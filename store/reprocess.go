@@ -18,17 +18,18 @@ func (s *Store) Revisit(publisher peer.ID) (request Revisit, ok bool, err error)
 // Revisits returns the publishers that have an unfinished reprocessing request, in ascending order.
 func (s *Store) Revisits() ([]peer.ID, error) { return s.chains.Revisits() }
 
-// RevisitWalked records that the chain walk for a reprocessing request has finished, so AddAgain has queued all
-// requested ads. requestNumber identifies the request (see Revisit.Number). The request remains stored until the queued
-// ads are applied.
+// RevisitWalked records that all ads of a reprocessing request have been found in the chain and queued with AddAgain.
+// requestNumber identifies the request (see Revisit.Number). The request remains stored until the queued ads are
+// applied.
 func (s *Store) RevisitWalked(publisher peer.ID, requestNumber uint64) error {
 	return s.chains.RevisitWalked(publisher, requestNumber)
 }
 
-// RevisitGivenUp abandons the chain walk for the reprocessing request with the given number. The store then reports the
-// progress mark as the publisher's progress, even if skipped ads below the mark were never applied (see Revisit.Floor).
-// The publisher's ranges do not change. Ads that are already queued, including those for Revisit.Follow, are still
-// applied.
+// RevisitGivenUp stops the search for further ads of the reprocessing request with the given number. Ads that are
+// already queued are still applied, including those for Revisit.Follow.
+//
+// The store then reports the publisher's progress mark as its progress, instead of Revisit.Floor. It does so even if
+// some skipped ads below the mark were never applied. The publisher's ranges do not change.
 func (s *Store) RevisitGivenUp(publisher peer.ID, number uint64) error {
 	return s.chains.RevisitGivenUp(publisher, number)
 }

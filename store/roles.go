@@ -53,15 +53,15 @@ func (s *Store) Open(publishers []peer.ID, at time.Time) []error {
 	return s.roles.Open(publishers, at)
 }
 
-// TakeOver makes the store the owner of publishers that another indexer is handing off. The store continues each chain
-// after the ad Takeover.Mark. The role, range, progress mark, height and providers of a publisher are written
-// atomically. TakeOver is idempotent: it skips a publisher if the store already owns the publisher and knows one of its
-// ads.
+// TakeOver makes the store the owner of publishers that another indexer is handing off. Takeover.Mark is the handoff
+// point in each chain: the store ingests the ads that follow it. The role, range, progress mark, height and providers
+// of a publisher are written atomically. TakeOver is idempotent: it skips a publisher if the store already owns the
+// publisher and knows one of its ads.
 //
-// The store may know a chain from an earlier assignment. In that case, it reprocesses any ads above Takeover.Mark that
-// it has skipped. If the store knows the chain but not the ad Takeover.Mark, it resets its progress and starts at that
-// ad. Unprocessed ads below Takeover.Mark are applied only for their removals and updates of existing records (see
-// Revisit.Follow).
+// The store may know a chain from an earlier assignment. In that case, it reprocesses any ads after the handoff point
+// that it has skipped. If the store knows the chain but not the handoff point, it resets its progress and starts at
+// that point. Of the unprocessed ads before the handoff point, it applies only removals and updates of existing records
+// (see Revisit.Follow).
 //
 // TakeOver returns one error per publisher, such as ErrFrozen or ErrInvalid. The change is durable for each
 // publisher whose error is nil.
@@ -75,9 +75,9 @@ func (s *Store) TakeOver(batch []Takeover) []error { return s.roles.TakeOver(bat
 // Backfill returns ErrNotFound if the store does not own the publisher, and ErrFrozen if the store is frozen.
 func (s *Store) Backfill(publisher peer.ID) error { return s.roles.Backfill(publisher) }
 
-// CloseRoles closes publishers for handoff, changing the store's role from owner to holder. Afterward no Put
-// succeeds for their ads, even on existing writers. For a publisher that is already closed, it returns the same
-// result as before.
+// CloseRoles stops the ingestion of publishers, so that they can be handed off to another indexer. The store's role
+// changes from owner to holder (former owner). Afterward no Put succeeds for their ads, even on existing writers. For a
+// publisher that is already closed, CloseRoles returns the same result as before.
 //
 // Each publisher's last range ends at the progress that the store reports for the publisher. If the store is frozen,
 // the range ends at the progress at the time of the freeze. When CloseRoles returns nil, the new role and all content

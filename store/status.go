@@ -22,6 +22,6 @@ func (s *Store) Stats() (Stats, error) { return s.records.Stats() }
 // store is closed.
 func (s *Store) DiskUsage() int64 { return s.engine.DiskUsage() }
 
-// MinFree returns the number of bytes that must be free on the store's file system to guarantee that it accepts
-// content. This is slightly more than the reserve, or 0 if there is no reserve.
+// MinFree returns the number of bytes that must be free on the store's file system to guarantee that the store accepts
+// content. This is slightly more than Config.ReserveBytes, or 0 if that reserve is disabled.
 func (s *Store) MinFree() int64 { return s.engine.MinFree() }

@@ -104,7 +104,7 @@ type (
 	ChainID = rows.ChainID
 	// Revisit is a persistent request to reprocess ads that already have an outcome.
 	Revisit = rows.Revisit
-	// Announced is a publisher's most recently announced head, which the indexer has not processed yet.
+	// Announced is the latest head that a publisher has announced. It is stored until the indexer has processed it.
 	Announced = rows.Announced
 	// PublisherState is the state that determines how a publisher is polled.
 	PublisherState = rows.PublisherState
@@ -135,10 +135,10 @@ type (
 	RoleState = roles.RoleState
 	// Range is a part of a chain, from one ad (exclusive) to another (inclusive).
 	Range = rows.Range
-	// Stand is the progress that the store reports for a publisher. It identifies an ad that is done, along with all
-	// older ads.
+	// Stand is the point in a publisher's chain that the store reports as its progress. The ad at that point and all
+	// older ads are done.
 	Stand = rows.Stand
-	// Lack identifies ads whose content only another indexer has, although they are in this store's part of the chain.
+	// Lack lists ads whose content is missing from this store's part of a chain. Only another indexer has that content.
 	Lack = rows.Lack
 	// Closed is the point in a publisher's chain at which the store stopped ingesting, to hand the publisher off.
 	Closed = roles.Closed
@@ -151,8 +151,8 @@ type (
 const (
 	// RoleOwner means that the store ingests the publisher's new content.
 	RoleOwner = rows.RoleOwner
-	// RoleHolder means that the store keeps the publisher's existing content. Put fails, but removals and
-	// updates are still applied.
+	// RoleHolder means that the store has handed the publisher off to another indexer. The store keeps the existing
+	// content and still applies removals and updates, but Put fails.
 	RoleHolder = rows.RoleHolder
 )
 
@@ -185,7 +185,7 @@ const (
 	MaxBatch = records.MaxBatch
 	// MaxListed is the maximum length of each list in a Progress or a Provider.
 	MaxListed = records.MaxListed
-	// MaxCursorBytes is the maximum length of a cursor passed to PutTo.
+	// MaxCursorBytes is the maximum length of the resume point (cursor) that PutTo stores.
 	MaxCursorBytes = rows.MaxCursorBytes
 	// MaxRevisitAds is the maximum number of ads that one Revisit can list.
 	MaxRevisitAds = rows.MaxRevisitAds

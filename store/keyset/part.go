@@ -12,7 +12,8 @@ import (
 // ErrMalformed is returned by ParsePart for an invalid encoding.
 var ErrMalformed = errors.New("malformed part of a key set")
 
-// stride is the spacing of the directory Part.dir, which has one entry for every stride values of the high bits.
+// stride is the spacing of the entries in the search directory Part.dir. The directory has an entry for each high part
+// (see numHighParts) that is a multiple of stride.
 const stride = 256
 
 // Part is an immutable set of integers below a bound called its width. A nil *Part is the empty set. The zero Part

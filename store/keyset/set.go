@@ -24,7 +24,7 @@ type Set struct {
 	mu sync.Mutex // serializes writers
 }
 
-// The hash table holds 1/128 of the set's values, within these bounds.
+// The hash table is sized for 1/128 of the set's values, but for at least leastTable and at most mostTable.
 const (
 	leastTable = 1 << 12
 	mostTable  = 1 << 22

@@ -19,8 +19,8 @@ type arena struct {
 }
 
 // slab holds entries of one memtable partition, in insertion order. For entry i, low[i] is the low 64 bits of the hash.
-// high[i] packs two values. Its upper bits are the part of the hash's top 16 bits that the partition does not imply.
-// Its lower bits are the compact number that represents the record ID (see memtable.number).
+// The hash's top 16 bits start with the partition number, which is not stored. The rest of those 16 bits are in the
+// upper bits of high[i]. The lower bits of high[i] hold the record ID in compact form (see memtable.number).
 type slab struct {
 	low  [slabEntries]uint64
 	high [slabEntries]uint32

@@ -33,7 +33,8 @@ func (x *Index) FindBatch(hs []Hash, limit int) (answers [][]uint64, damaged err
 	return answers, damaged
 }
 
-// readAhead is the result of reading a hash's bucket in advance. It is valid only while the region still uses pageFile.
+// readAhead is the result of reading a hash's bucket in advance. It becomes invalid if a compaction replaces pageFile,
+// the page file of the hash's region at the time of the read.
 type readAhead struct {
 	read     bool
 	pageFile *pageFile

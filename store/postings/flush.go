@@ -134,9 +134,9 @@ func (x *Index) write(f *flushJob) error {
 // waitForCompaction blocks while level 0 has too many sublevels. The limit is maxSublevels while lookups are arriving
 // and a compaction is running. Otherwise it is the higher deepSublevels.
 //
-// If no compaction is running, none may start for a long time, so waiting at the lower limit could stall flushes.
-// Pebble v2.1.7 postpones compactions for minutes after a read error (problemSpans). It also notices that more
-// compactions are allowed only after a flush.
+// The lower limit does not apply if no compaction is running, because flushes might then wait for a long time. Pebble
+// v2.1.7 can be slow to start a compaction for two reasons. It postpones compactions for minutes after a read error
+// (problemSpans). And if the allowed number of compactions rises, Pebble does not notice until the next flush.
 func (x *Index) waitForCompaction() error {
 	start := time.Now()
 	defer func() { x.metrics.throttled.Add(time.Since(start).Seconds()) }()

@@ -79,9 +79,9 @@ func (r *regionMeta) bucketEntries() uint64 { return r.entries - r.pageEntries }
 // formatNumber is the newest supported format of keys and values. The meta row is written with the lowest format that
 // can represent the index:
 //
-//	1  buckets of Rice-coded runs, 256 regions
-//	2  the meta row has lost spans; written only if there are some
-//	3  some regions are in pages
+//	1  all postings are in Rice-coded buckets, and the hash space has 256 regions
+//	2  the meta row also lists hash ranges in which postings were lost
+//	3  some postings are in page files
 const formatNumber = 3
 
 // encode returns the meta row in this layout:

@@ -42,7 +42,7 @@ func (p *pieces) inRegion(region int) bool {
 // span is the range of hashes whose first 64 bits are in [first, last].
 type span struct{ first, last uint64 }
 
-// spans returns the set as sorted, non-adjacent spans.
+// spans returns the set as a sorted list of hash ranges. Adjacent pieces are merged into one range.
 func (p *pieces) spans() (ss []span) {
 	for n := uint64(0); n < pieceCount; n++ {
 		if !p.has(n) {

@@ -23,8 +23,8 @@ const (
 	pageBytes = 4 << 10
 	sumBytes  = 4
 	runHeader = 4 + 1 + 2
-	// runEntries is the usual maximum number of entries in a run (a bucket within a page). A lookup decodes half a run
-	// on average. minFreeBytes is the number of free bytes that a page needs for another run to be added.
+	// runEntries is the usual maximum number of postings in a run, the unit in which a page's postings are encoded. A
+	// lookup decodes half a run on average. Another run is added to a page only if at least minFreeBytes are free.
 	runEntries   = 128
 	minFreeBytes = 128
 	// aheadPages is the number of pages that a scan prefetches at a time. The kernel does no readahead, because the
@@ -132,7 +132,7 @@ type page [pageBytes]byte
 
 var pagePool = sync.Pool{New: func() any { return new(page) }}
 
-// read reads a page into the given buffer, verifies the page's checksum, and returns the page's encoded runs (buckets).
+// read reads a page into the given buffer and verifies its checksum. It returns the bytes that follow the checksum.
 func (p *pageFile) read(to *page, number int) ([]byte, error) {
 	if p.file == nil {
 		return nil, p.fileErr
@@ -156,16 +156,17 @@ func (p *pageFile) read(to *page, number int) ([]byte, error) {
 	return to[sumBytes:], nil
 }
 
-// A run is a bucket within a page. Each hash is stored as a suffix of run.width bits. The suffix is the hash's offset
-// from a base hash, which consists of the 32 bits of run.start followed by zeros.
+// A run is a group of consecutive postings in a page. The bucket field holds them, in the same encoding as a bucket.
+// Each hash is stored as an offset of run.width bits from a base hash. The base hash consists of the 32 bits of
+// run.start, followed by zeros.
 type run struct {
 	start  uint32
 	width  uint
 	bucket []byte
 }
 
-// nextRun decodes the first run (a bucket within a page) in b and returns the remaining bytes. At the end of the page,
-// the run's bucket is nil.
+// nextRun decodes the first run (group of postings) in b, and returns it with the remaining bytes. At the end of the
+// page, it returns the zero run.
 func nextRun(b []byte) (r run, rest []byte, err error) {
 	if len(b) < runHeader {
 		return r, nil, nil
@@ -293,9 +294,9 @@ func (w *pagesWriter) inBackground() (add func(top uint16, ps []posting), added 
 	return add, func() error { close(calls); return <-ended }
 }
 
-// addRun adds one run (a bucket within a page) to the current page. It encodes as many postings from the start of ps as
-// there is room for, and returns their number. Postings with the same 32-bit hash prefix stay in one page. If they
-// exceed a page, they are spread over consecutive pages that all start with that prefix.
+// addRun encodes postings from the start of ps as one group (a run), and adds the group to the current page. It returns
+// the number of postings that it added. Postings with the same 32-bit hash prefix stay in one page. If they exceed a
+// page, they are spread over consecutive pages that all start with that prefix.
 func (w *pagesWriter) addRun(top uint16, ps []posting) int {
 	room, fresh := pageBytes-len(w.page)-runHeader, len(w.page) == sumBytes
 	if room < minFreeBytes {

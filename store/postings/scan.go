@@ -7,7 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Regions is the number of regions in the hash space. The first byte of a hash is its region.
+// Regions is the number of equal parts into which the hash space is divided. The first byte of a hash is the number of
+// its region.
 const Regions = regions
 
 // Entries returns the approximate number of postings on disk, including duplicates and the postings of removed records.
@@ -121,9 +122,9 @@ func (x *Index) forEachPrefix(from uint16, damageLog *losses, fn func(top uint16
 			x.scheduleSalvage()
 		}
 	}()
-	// Create the iterator first and read the region's state second, so that a concurrent compaction into pages cannot
-	// hide postings. After a later compaction, the iterator still sees the old buckets. After a compaction between the
-	// two steps, r.pages contains all postings of those buckets.
+	// A concurrent compaction may move postings from buckets to pages. To see those postings, the iterator must be
+	// created before the region's state is read. If the compaction falls between these two steps, r.pages contains the
+	// postings. If it comes later, the iterator still sees the old buckets.
 	r, _ := x.region(region)
 	defer r.release()
 	buckets, pages := bucketReader{it: it, region: region, width: r.width, lost: damageLog}, pageReader{region: region, lost: damageLog}
@@ -226,8 +227,8 @@ type pageReader struct {
 	region  int
 	lost    *losses
 	page    page
-	rest    []byte // the runs (buckets) of the current page that have not been read yet
-	run     run    // the next run to consume; its bucket is nil if there is none
+	rest    []byte // the unread bytes of the current page
+	run     run    // the next group of postings to decode; run.bucket is nil if there is none
 	scratch []posting
 }
 

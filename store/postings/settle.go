@@ -22,23 +22,24 @@ import (
 // leaves either the old or the new state, and Open deletes page files that the meta row does not refer to.
 
 const (
-	// bucketFill is the average number of entries per bucket at which a region's buckets are considered full.
+	// bucketFill is the target size of a bucket, in entries. The buckets of a region are full when they reach this size
+	// on average.
 	bucketFill = 400
 	widthStep  = 2
-	// firstFlushEntries is the number of entries that one flush should add to each bucket.
+	// firstFlushEntries is the preferred minimum number of entries that one flush adds to each bucket; see widthFor.
 	firstFlushEntries = 24
-	// minFlushEntries is the minimum number of entries that one flush should add to each bucket. It applies instead of
-	// firstFlushEntries if a region has many entries in pages. With fewer entries per bucket, the overhead of writing
-	// separate buckets outweighs their benefit.
+	// minFlushEntries is the absolute minimum number of entries that one flush adds to each bucket. A large index needs
+	// many buckets, so widthFor may go below firstFlushEntries, down to this limit. Below it, the overhead of writing
+	// separate buckets would outweigh their benefit.
 	minFlushEntries = 2
 	// fileEntries is the target number of entries in a page file. Writing that many takes about 0.1 s. postingBytes
 	// is an upper bound for the size of one entry.
 	fileEntries  = 4 << 20
 	postingBytes = 16
 
-	// These constants control the compaction of an idle index into pages. The index must have been unchanged for
-	// quietTime, and must have more than quietEntries entries. A region is then compacted if the entries in its buckets
-	// exceed 1/quietShare of the entries in its pages.
+	// These constants control when an idle index moves postings from buckets to page files. The index must have been
+	// unchanged for quietTime, and must have more than quietEntries entries. A region is then rewritten if its buckets
+	// hold more than 1/quietShare as many entries as its page file.
 	quietTime    = 10 * time.Second
 	quietShare   = 16
 	quietEntries = 1 << 17
@@ -52,8 +53,9 @@ func (x *Index) flushEntries() uint64 {
 // widthFor chooses the bucket width (the number of hash bits in a bucket key) for a region that has no buckets.
 // pageEntries is the number of entries in the region's page file.
 //
-// The aim is that full buckets hold half as many entries as the pages. The constants firstFlushEntries and
-// minFlushEntries limit the width, so that a flush does not write many tiny buckets.
+// Each additional bit doubles the number of buckets. The aim is to have enough buckets that, when full, they hold half
+// of pageEntries. firstFlushEntries and minFlushEntries limit the width, so that a flush does not write many tiny
+// buckets.
 func (x *Index) widthFor(pageEntries uint64) uint {
 	width := uint(minWidth)
 	for ; width+widthStep <= maxWidth; width += widthStep {
@@ -157,8 +159,8 @@ func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 	}
 	entries := uint64(0)
 	add, added := w.inBackground()
-	// When salvaging, also add the next region if its first block is corrupt, because the buckets of a range can be
-	// deleted only if the adjacent blocks are readable (see checkAdjacentBuckets).
+	// When salvaging, also include the next region if its first block is corrupt. Pebble can safely delete a range of
+	// buckets only if the blocks next to the range are readable (see checkAdjacentBuckets).
 	for end = region; err == nil && end < regions &&
 		(entries < fileEntries || lost != nil && x.checkAdjacentBuckets(bucketsOf(region, end)) != nil); end++ {
 		r := &next.regions[end]

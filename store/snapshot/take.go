@@ -115,8 +115,8 @@ func (t *taker) take(ctx context.Context) (err error) {
 	if err := t.place.put(ctx, bytes.NewReader(b), func(string) string { return manifestName(m.ID) }); err != nil {
 		return err
 	}
-	// Check the lease again: a Take that started in the meantime may have pruned files that this manifest
-	// references.
+	// Check that the caller still has its lease on the checkpoint. If not, another Take may have started, and may have
+	// pruned files that this manifest references.
 	if err := errors.Join(t.place.flush(), t.cfg.Held(ctx)); err != nil {
 		return errors.Join(err, t.place.Remove(context.WithoutCancel(ctx), manifestName(m.ID)))
 	}

@@ -35,9 +35,9 @@ func (l *Log) load() error {
 	err := l.forEachHeader(func(s segment, last bool, err error) error {
 		l.number = s.number
 		if errors.Is(err, errTorn) {
-			// A crash interrupted the creation of this segment, so ignore the file and reuse its number. If this is the
-			// only segment, it must be number 1: a segment is never dropped before its successor has been fully
-			// created, so any later segment would still have a predecessor.
+			// A crash interrupted the creation of this segment, so ignore the file and reuse its number. This is
+			// plausible only if the segment is number 1 or has a predecessor, because a segment is never dropped before
+			// its successor has been fully created.
 			if last && (len(l.segments) > 0 || s.number == 1) {
 				return nil
 			}

@@ -27,7 +27,7 @@ type AdWriter struct {
 
 	dependsOn  peer.ID         // another publisher whose chain already supplied the ad's content; set by Plan
 	prepared   bool            // true once prepare has set w.generation
-	generation records.Written // generation.ID is 0 if a newer ad has removed the record
+	generation records.Written // the postings put so far; the ID is 0 if a newer ad removed the record
 	// resumable is true if a cursor row exists for the ad. The row stores the resume point within the ad. If the row
 	// later disappears, multihashes that were already put may have been lost.
 	resumable bool

@@ -19,19 +19,19 @@ type Plan struct {
 	// Effect is the effect to pass to Commit, after the caller has added the ad's ProviderUpdate. If Effect.Kind is
 	// EffectContent, the caller must first put the ad's multihashes.
 	Effect records.Effect
-	// Cursor is the cursor of the last PutTo in an earlier attempt at this ad. The multihashes up to the cursor are
-	// already stored. If Cursor is nil, all multihashes must be put.
+	// Cursor is the resume point that an earlier attempt at this ad last stored with PutTo. The multihashes up to that
+	// point are already stored. If Cursor is nil, all multihashes must be put.
 	Cursor []byte
-	// Passed is true if there is nothing to do, because the ad is at or below the progress mark, or predates a reset of
-	// the publisher's progress.
+	// Passed is true if there is nothing to do. Either the publisher's checkpoint (progress mark) already covers the
+	// ad, or the ad got its position before the publisher's progress was reset.
 	Passed bool
 	// KnownFrom is set if the store has already applied the same ad in another publisher's chain, and is the ID of that
 	// publisher. Otherwise it is empty.
 	KnownFrom peer.ID
 }
 
-// Plan returns the work that remains for an ad, given the effect that the ad would normally have. Set reprocessing to
-// true if the ad came from AgainBacklog. Plan must be called before the first Put.
+// Plan returns the work that remains for an ad. normalEffect is the effect that the ad asks for; the plan may reduce
+// it. Set reprocessing to true if the ad came from AgainBacklog. Plan must be called before the first Put.
 func (w *AdWriter) Plan(normalEffect records.EffectKind, reprocessing bool) (p Plan, err error) {
 	if w.prepared {
 		return p, errEnded

@@ -24,9 +24,9 @@ import (
 // by moving them to the reprocessing queue. An unfinished walk along the old branch delays the move, but only until the
 // walk has failed twice: the publisher may no longer have those ads, so the walk might never finish.
 
-// afterGap reports whether an ad follows a gap in the chain, because an operator has given up on fetching its
-// predecessors. Such an ad is stored with itself as its predecessor. The progress mark advances to the ad when all
-// known older ads are done.
+// afterGap reports whether an ad follows a gap in the chain. A gap arises when an operator gives up on fetching the
+// ad's predecessors, and is recorded by making the ad its own predecessor. The progress mark advances to the ad when
+// all known older ads are done.
 func afterGap(ad rows.AdRef) bool { return ad.Prev.Equals(ad.Ad) }
 
 // startsBranch reports whether an ad above the progress mark is the first ad of a new branch.

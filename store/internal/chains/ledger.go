@@ -35,10 +35,12 @@ func Ledger(t *state.Tx, ad cid.Cid) (w rows.Ledger, by peer.ID, ok bool, err er
 
 // NoteImported records that the content of the advertisement with this ledger key was imported.
 //
-// storetheindex does not store which chain an advertisement belongs to, so the entry is attributed to the pseudo
-// publisher rows.Imported. Only AdState returns such an entry. Transactions ignore the entry, and replace it when the
-// advertisement is found in a chain. If the import has set a progress mark to this advertisement, an entry already
-// exists, and keeps its publisher and position.
+// storetheindex does not store which chain an advertisement belongs to, so a new entry names the pseudo publisher
+// rows.Imported. Only AdState returns these entries. Transactions ignore them, and overwrite them when the
+// advertisement is found in a chain.
+//
+// An entry already exists if the import has made this advertisement a publisher's progress mark. That entry keeps its
+// publisher and position.
 func NoteImported(t *state.Tx, key []byte) error {
 	entry, _, known, err := LedgerAt(t, key)
 	if err != nil || known && entry.Verdict != rows.MarkedDone {
@@ -110,8 +112,8 @@ func (c *Store) InChain(publisher peer.ID, ad cid.Cid) (found bool, err error) {
 	return found, engine.Named("read state of ad", ad, err)
 }
 
-// readAdState reads an ad's status from r. If SetMark has skipped a pending ad, or DropAgain has dequeued the ad, the
-// ledger entry still says Pending. readAdState detects these cases and reports MarkedDone instead.
+// readAdState reads an ad's status from r. It corrects one case: the ledger entry still says Pending after SetMark has
+// skipped the ad or DropAgain has dequeued it. readAdState then reports MarkedDone.
 func readAdState(s *state.State, r engine.Reader, ad cid.Cid) (AdState, bool, error) {
 	if rows.CheckCID("ad", ad) != nil {
 		return AdState{}, false, nil
@@ -198,8 +200,8 @@ func AppliedByOther(t *state.Tx, pub peer.ID, ad cid.Cid, entry rows.Ledger, ent
 	return isAbove(t, entryPublisher, rows.AdRef{Ad: ad, Pos: entry.Pos})
 }
 
-// ledgerPending sets the outcome of an ad that is queued for reprocessing to Pending. It keeps an Applied outcome, and
-// an outcome that belongs to another publisher (see AppliedByOther).
+// ledgerPending sets an ad's outcome to Pending when the ad is queued for reprocessing. It changes nothing if the
+// outcome is Applied, or if AppliedByOther reports true for the ad.
 func ledgerPending(t *state.Tx, pub peer.ID, ad rows.AdRef) error {
 	w, by, _, err := Ledger(t, ad.Ad)
 	if err != nil || w.Verdict == rows.Applied {
@@ -224,7 +226,7 @@ type AdState struct {
 	Pos       rows.Position
 	Verdict   rows.Verdict
 	Reason    string
-	// Time is when the status last changed. It is zero if the ad is MarkedDone because the mark was set past it.
+	// Time is when the status last changed. It is zero if the ad is MarkedDone because SetMark skipped it.
 	Time time.Time
 
 	Trouble rows.Trouble // retry state, if the ad is waiting to be applied

@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// A background task advances a publisher's progress mark (its checkpoint in the chain) in two cases: when the move is
-// too long for one transaction, and when a chain walk has blocked the move. A transaction schedules the task with
-// Tx.ScheduleMove.
+// A publisher's checkpoint (progress mark) normally advances in the transaction that completes an ad. A background task
+// advances it in two other cases: if there are too many completed ads for one transaction, and if the checkpoint had to
+// wait for an unfinished chain walk. A transaction schedules the task with Tx.ScheduleMove.
 
 // ResumeMoves finds the progress marks that were still advancing when the process crashed, and schedules the background
 // task to advance them further.

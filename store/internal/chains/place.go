@@ -23,9 +23,11 @@ import (
 //
 // If there are more than rows.maxRuns runs, the oldest are dropped.
 
-// advanceHeight updates a publisher's height and its mapping from positions to heights (rows.Runs), when the progress
-// mark advances to an ad. The ad either follows the mark or starts a new branch. The ads of an abandoned branch are
-// removed from the mapping, because the new branch reuses their heights.
+// advanceHeight updates a publisher's height and its mapping from positions to heights (rows.Runs). It is called when
+// the publisher's checkpoint (progress mark) advances to the given ad.
+//
+// The ad either directly follows the checkpoint or starts a new branch of the chain. A new branch reuses the heights of
+// the old branch, so the old branch's heights are removed from the mapping.
 func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	if passed := t.State.Config.Passed; passed != nil {
 		t.After(func() { passed(pub, to) })
@@ -63,7 +65,7 @@ func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	if place.Height > 0 {
 		p.Progress.Height = place.Height
 	}
-	if a := t.Publisher(pub).Assignment; last <= a.Tail { // the abandoned branch predates this store's part of the chain
+	if a := t.Publisher(pub).Assignment; last <= a.Tail { // the old branch ends before this store's ranges start
 		p.Runs = p.Runs.Before(pos+1, last)
 	} else if !afterGap(to) {
 		name, after := rows.ChainID{}, to.Prev
@@ -79,9 +81,9 @@ func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	return nil
 }
 
-// lastBetween returns the last position that may belong to the branch that the progress mark is leaving. If any ad
-// between the mark and the given ad is completed or queued for reprocessing, the result is to.Pos-1. Otherwise it is
-// the position of the mark.
+// lastBetween returns an upper bound for the positions of the old branch, when the progress mark moves to the given ad.
+// Normally the result is the position of the mark. It is to.Pos-1 if any ad between the mark and the given ad is
+// completed or queued for reprocessing.
 func lastBetween(t *state.Tx, pub peer.ID, to rows.AdRef) (last rows.Position, err error) {
 	last = t.Progress(pub).Mark.Pos
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixAgain} {
@@ -106,8 +108,8 @@ func noteUnknownHeight(t *state.Tx, pub peer.ID, to rows.AdRef) {
 	}
 }
 
-// SetPlace records the place (chain ID and height) of the ad at pos, which must be the progress mark. The place comes
-// from another indexer.
+// SetPlace records a chain ID and height that another indexer has supplied for the ad at pos. That ad must be the
+// publisher's checkpoint (progress mark).
 func SetPlace(t *state.Tx, pub peer.ID, pos rows.Position, place rows.Place) {
 	if place.Height == 0 || place.Height > uint64(rows.MaxPosition)/2 {
 		return // unknown or implausible height

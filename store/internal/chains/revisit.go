@@ -48,7 +48,7 @@ func mergeRequest(w *rows.Revisit, newer rows.Revisit) {
 		w.Fill, w.Copied, w.Top = true, newer.Copied, newer.Top
 	}
 	if newer.Follow {
-		if !w.Follow { // an unfinished earlier request keeps its own lower bound, w.Until
+		if !w.Follow { // if an earlier Follow request is unfinished, keep its lower bound
 			w.Until = newer.Until
 		}
 		w.Follow, w.Since = true, newer.Since
@@ -175,9 +175,9 @@ func (c *Store) endRevisit(publisher peer.ID, number uint64, change func(*rows.R
 	})
 }
 
-// completeRevisit completes a publisher's reprocessing request after the reprocessing queue has become empty. After a
-// backfill, it records that the store has the chain from its first ad. It keeps a request for any work that remains: a
-// backfill that is being copied from another indexer, or ads that could not be reprocessed.
+// completeRevisit ends a publisher's reprocessing request when no more ads are queued. If the request was a backfill,
+// it records that the store now has the chain from its first ad. Two kinds of work may remain, and are stored as a new
+// request: a backfill that is being copied from another indexer, and ads that could not be reprocessed.
 //
 // completeRevisit does nothing until the request's chain walk has finished. Freezing the store or handing the publisher
 // off restarts that walk, so skipped ads stay requested until the store accepts content again.
@@ -206,8 +206,9 @@ func completeRevisit(t *state.Tx, pub peer.ID) error {
 // completeBackfill records that a backfill has reached the first ad of the chain. lastRequested is the newest ad that
 // the backfill requested.
 //
-// If that ad was not applied, the publisher may have abandoned the ad's branch. The ad is then removed from the
-// assignment and the ledger. Otherwise other components would assume that this store has the previous owner's content.
+// If that ad was not applied, it may be on a branch that the publisher has abandoned. completeBackfill then removes the
+// ad from the assignment and the ledger. If the ad stayed, other components would wrongly assume that this store has
+// the previous owner's content.
 func completeBackfill(t *state.Tx, a rows.Assignment, lastRequested cid.Cid) error {
 	entry, known, err := LedgerEntry(t, a.Publisher, lastRequested)
 	if err != nil {
@@ -225,9 +226,9 @@ func completeBackfill(t *state.Tx, a rows.Assignment, lastRequested cid.Cid) err
 	return errors.Join(err, t.Assign(a.Filled(cid.Undef)))
 }
 
-// MissAgain removes an ad from the reprocessing queue without reprocessing it, provided that the ad was applied before.
-// The existing content is kept. The reprocessing request records that an ad was missed, because some of the ad's
-// postings may still be lost. entriesGone is true if the publisher no longer serves the ad's entries.
+// MissAgain gives up reprocessing an ad that was applied before. It removes the ad from the reprocessing queue, and
+// keeps the ad's content. Some of the ad's postings may still be lost, so it notes the failure in the reprocessing
+// request. entriesGone is true if the publisher no longer serves the ad's entries.
 //
 // If the ad is not queued or was never applied, MissAgain changes nothing and returns false.
 func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, entriesGone bool) (bool, error) {
@@ -241,7 +242,7 @@ func MissAgain(t *state.Tx, pub peer.ID, ad rows.AdRef, entriesGone bool) (bool,
 	}
 	w := t.Revisit(pub)
 	if !w.All {
-		// The request may be missing, because an earlier release may have deleted it while ads were still queued.
+		// There may be no request, because earlier releases could delete it while ads were still queued.
 		w.All, w.Walked = true, w.Walked || rows.EmptyRevisit(w)
 	}
 	w.Missed, w.Lost = w.Missed || !entriesGone, w.Lost || entriesGone
@@ -280,7 +281,8 @@ func NoteLeaning(t *state.Tx, publisher, dependency peer.ID) error {
 	return t.Set(key, nil)
 }
 
-// RevisitLeaning requests reprocessing of all publishers that depend on the content of a removed publisher.
+// RevisitLeaning is called when a publisher is removed. It requests reprocessing of every other publisher that relied
+// on the removed publisher's content (see NoteLeaning).
 func RevisitLeaning(t *state.Tx, retired peer.ID) error {
 	return engine.ScanPrefix(t.Batch, rows.PeerKey(rows.PrefixLeans, retired), func(k, _ []byte) error {
 		_, p, err := rows.ParseLeansKey(k)

@@ -102,8 +102,9 @@ func moveScan(t *state.Tx, pub peer.ID, oldPos rows.Position, newScan *rows.Scan
 	return setRow(t, rows.PrefixScan, pub, newScan.Pos, known, newScan)
 }
 
-// recheckMove asks the background task to check whether the progress mark can now move to a new branch. It is called
-// when a chain walk ends, or when an ad or walk fails, because that walk or ad may have been blocking the move.
+// recheckMove asks the background task to check whether a publisher's checkpoint (progress mark) can now move to a new
+// branch. An unfinished chain walk or ad can block that move, so recheckMove is called when a walk ends or fails, and
+// when an ad fails.
 func recheckMove(t *state.Tx, pub peer.ID) {
 	if t.Progress(pub).Above > 0 {
 		t.ScheduleMove(pub)

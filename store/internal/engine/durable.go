@@ -30,7 +30,7 @@ type syncer struct {
 	s *DB
 
 	syncMu   sync.Mutex // serializes syncs
-	followed uint64     // all frontends that copy the index keys have the keys numbered below this; guarded by syncMu
+	followed uint64     // number of index keys that frontends are known to have received; guarded by syncMu
 
 	seq         Seq // last commit; guarded by DB.txMu
 	unsynced    atomic.Int64
@@ -40,7 +40,7 @@ type syncer struct {
 
 	mu             sync.RWMutex
 	durable        Seq
-	waiting        time.Time     // time of the oldest commit not covered by a started sync; zero if none
+	waiting        time.Time     // time of the oldest commit that is waiting for a sync to start; zero if none
 	syncing        time.Time     // time of the oldest commit covered by the running sync; zero if none
 	durableChanged chan struct{} // closed and replaced when y.durable advances
 	stopped        bool          // the store is closed, so no further commit will become durable
@@ -163,8 +163,8 @@ func (y *syncer) Sync() error {
 	return y.publish(seq, snap).Close()
 }
 
-// capture returns the last commit and a snapshot of the rows for a sync to cover. Every change in the snapshot
-// has already been appended to the log.
+// capture returns the state that the next sync will make durable: the last commit, and a snapshot of the rows. Every
+// change in the snapshot has already been appended to the log.
 func (y *syncer) capture() (Seq, *pebble.Snapshot) {
 	y.s.txMu.Lock()
 	defer y.s.txMu.Unlock()

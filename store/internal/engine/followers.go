@@ -32,13 +32,14 @@ const (
 	keepTail     = 10 * time.Minute
 	maxReply     = 256 << 10
 	keyBatchSize = 64 << 10 // when this many new keys are waiting, they are sent immediately
-	// Maximum delay for a batch of fewer than keyBatchSize keys, unless a sync is waiting for the batch.
+	// keysWait is the longest time that FollowKeys waits for a batch of keys to fill up. A partial batch is sent
+	// immediately if a log sync is waiting for its keys.
 	keysWait = 500 * time.Millisecond
 )
 
 // Keys describes where a follower (a frontend that copies the index keys) starts in the stream of keys.
 type Keys struct {
-	Epoch   string // random ID that changes with each Open
+	Epoch   string // identifies the stream of keys; chosen at random each time the store is opened
 	From    uint64 // the offset to pass to the first call to FollowKeys
 	Entries uint64 // approximate number of keys in the index
 }
@@ -121,7 +122,7 @@ type tail struct {
 	mu          sync.Mutex
 	first, next uint64 // the keys numbered in [first, next) are retained
 	ring        [maxTail / tailChunk]*[tailChunk]uint64
-	urgent      uint64 // a sync is waiting for followers to get the keys numbered below this
+	urgent      uint64 // keys numbered below this are sent without delay, because a log sync waits for them
 	followers   map[string]*follower
 	lastRequest time.Time     // time of the last request from any follower
 	closed      bool          // the store is closing, so waitForRoom returns without waiting
@@ -194,14 +195,15 @@ func (t *tail) add(hs []postings.Hash) {
 	}
 }
 
-// open registers a follower that starts at the next key to be added.
+// open registers a follower, which will receive all keys that are added from now on.
 func (t *tail) open(name string) (from uint64, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.next, t.join(name, t.next)
 }
 
-// resume registers a follower that starts at an earlier key, which must still be retained.
+// resume registers a follower, which will receive the keys from the given number on. It returns ErrKeysGone if that key
+// has been discarded.
 func (t *tail) resume(name string, from uint64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -215,7 +217,7 @@ func (t *tail) keysGoneError(from uint64) error {
 	return fmt.Errorf("fingerprints from %d were requested, but only %d to %d are available: %w", from, t.first, t.next, ErrKeysGone)
 }
 
-// join registers a follower at the given offset. The caller must hold t.mu.
+// join registers a follower whose next key has the given number. The caller must hold t.mu.
 func (t *tail) join(name string, at uint64) error {
 	if name == "" || len(name) > maxFollowerNameBytes {
 		return fmt.Errorf("a follower's name must have 1 to %d bytes: %w", maxFollowerNameBytes, rows.ErrInvalid)
@@ -303,9 +305,9 @@ func (t *tail) await(before uint64, quit <-chan struct{}) bool {
 	}
 }
 
-// waitForRoom waits while any follower lags by more than half the capacity of the ring buffer, so that keys are not
-// overwritten before they are sent. It drops unresponsive followers, and returns early if quit is closed or the store
-// is closing.
+// waitForRoom keeps writers from overwriting keys that have not been sent. It waits while any follower (a frontend that
+// copies the keys) is more than half the ring buffer behind. It drops unresponsive followers, and returns early if quit
+// is closed or the store is closing.
 func (t *tail) waitForRoom(quit <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -9,9 +9,11 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// idAllocator allocates record IDs, starting at 1. It reserves IDs in blocks, and logs each reservation no later than
-// the first use of the block. Recovery replays a prefix of the log, so if a use of an ID survives a crash, the
-// reservation does too. An ID that is on disk is therefore never allocated again. DB.txMu guards the allocator.
+// idAllocator allocates record IDs, starting at 1. An ID that is on disk is never allocated again, even after a crash.
+//
+// IDs are reserved in blocks, and each reservation is logged before or together with the first use of the block.
+// Recovery replays a prefix of the log, so if a use of an ID survives a crash, the reservation does too. DB.txMu guards
+// the allocator.
 type idAllocator struct {
 	next, reserved uint64
 }

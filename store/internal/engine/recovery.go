@@ -125,8 +125,8 @@ func (s *DB) tryRecovery(cause error, reopens *wait.Streak) bool {
 	return true
 }
 
-// probe checks that the disk accepts writes again. If the failure was caused by a full disk, it also checks
-// that the reserve is free.
+// probe checks that the disk accepts writes again. If the failure was caused by a full disk, it also checks that at
+// least Config.ReserveBytes are free.
 func (s *DB) probe(cause error) error {
 	if vfs.IsNoSpaceError(cause) {
 		if err := s.Space.remeasure(); err != nil {

@@ -17,9 +17,9 @@ import (
 const (
 	spaceParts = 64
 	spaceEvery = 250 * time.Millisecond
-	// hysteresisDivisor provides hysteresis. After space has run low, an extra 1/hysteresisDivisor of the reserve must
-	// be free before content is accepted again. Otherwise the state would flip whenever an sstable is created or
-	// deleted.
+	// After free space has fallen below the reserve (Config.ReserveBytes), content is accepted again only when the
+	// reserve plus 1/hysteresisDivisor of it is free. Without this margin, the store would switch between accepting and
+	// rejecting content whenever an sstable is created or deleted.
 	hysteresisDivisor = 16
 )
 

@@ -41,8 +41,8 @@ func (s *DB) TruncateLog(ctx context.Context, force bool) error {
 				return err
 			}
 		}
-		// Log an empty frame of postings. The index's flushed position advances only with frames of postings, so
-		// without this frame it would not reach the end of the log if only rows had changed.
+		// Log an empty frame of postings, so that the flush moves the index's flushed position to the end of the log.
+		// Only frames of postings advance that position, and the log may end with frames of rows.
 		if err := errors.Join(s.putLogged(0, make([]byte, 8), nil), s.Index.Flush(ctx)); err != nil {
 			return err
 		}

@@ -16,14 +16,14 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Adopting a publisher gives the store a role for content that it already has. The role gets one range, which starts at
-// the first advertisement of the chain.
+// Adoption makes the store the owner of a publisher whose content it already has. The store then claims one range of
+// the publisher's chain, starting at the first advertisement.
 //
-// The range is exact if the store has applied the chain from its first advertisement. For other content it is only an
+// That claim is exact if the store has applied the chain from its first advertisement. Otherwise it is an
 // approximation: an imported index may be missing the start of a chain, and may contain records that no chain provides
-// any more. Such content is therefore also recorded, under a unique name, as an off-chain part: content that other
-// indexers cannot fetch from the publisher. The pool releases an off-chain part only after another indexer has copied
-// it.
+// any more. In that case the content is also recorded, under a unique name, as an "off-chain part". Other indexers
+// cannot fetch an off-chain part from the publisher, so the pool lets this store delete it only after another indexer
+// has copied it.
 
 const (
 	// batchSize is the number of publishers or records in one transaction.
@@ -70,8 +70,8 @@ func (c Store) publishers(match func(*state.Publisher) bool) (ids []peer.ID) {
 	return ids
 }
 
-// isAdoptable reports whether the store can become a publisher's owner by adoption. The store must know the publisher,
-// must have no role for it, and must not have released it.
+// isAdoptable reports whether Adopt may make the store the owner of a publisher. The store must know the publisher, the
+// publisher must have no assignment, and isReleased must be false.
 func isAdoptable(p *state.Publisher) bool {
 	if p.Assignment.Role != 0 || isReleased(p) {
 		return false
@@ -79,8 +79,8 @@ func isAdoptable(p *state.Publisher) bool {
 	return p.Progress.Chain() || p.Progress.Multihashes > 0 || len(p.Info.Addrs) > 0
 }
 
-// isReleased reports whether Store.Release has ended the role for a publisher, and no part of the publisher's chain has
-// been recorded since.
+// isReleased reports whether Store.Release has ended a publisher's assignment, and the store has recorded no ad of that
+// publisher since.
 func isReleased(p *state.Publisher) bool {
 	return p.Assignment.Role == 0 && p.Progress.Epoch > 0 && !p.Progress.Chain()
 }
@@ -105,8 +105,8 @@ func adoptAll(t *state.Tx, publishers []peer.ID, a bulk.Adoption) error {
 func becomeOwner(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 	assignment := rows.Assignment{Publisher: id, Role: rows.RoleOwner, Time: a.Time}.WithRange(rows.Range{}, 0)
 	if p := t.Publisher(id); t.Committed().Frozen() && (p.Progress.Mark.Pos > p.Info.Frozen.Pos || p.Progress.Above > 0) {
-		// An owner on a frozen store must record whether it has content above the progress mark. The freeze did not
-		// record that for this publisher, which the store did not own then, so record it now.
+		// The store is frozen, and has ads that are newer than its progress at the freeze. Record one of them in
+		// Assignment.Above. The freeze did this only for the publishers that the store owned at the time.
 		above, err := chains.ListRefs(t.Batch, rows.PrefixAbove, id, p.Progress.Mark.Pos, 1)
 		if err != nil {
 			return err
@@ -117,8 +117,8 @@ func becomeOwner(t *state.Tx, id peer.ID, a bulk.Adoption) error {
 	return t.Assign(assignment)
 }
 
-// markOffChain records all of a publisher's content in this store as one off-chain part. That is content that other
-// indexers cannot fetch from the publisher, and must copy instead.
+// markOffChain records that other indexers cannot fetch this store's content of a publisher from the chain, and must
+// copy it from this store instead. All of that content gets one name (see RoleState.OffChainParts).
 //
 // Handoffs and copies identify content by the advertisement at which it ends. If nothing is known about the chain,
 // markOffChain therefore sets the progress mark to a placeholder advertisement. When the publisher later serves its
@@ -170,9 +170,9 @@ func (c Store) adoptRelayed(ctx context.Context, a bulk.Adoption) (adopted []pee
 	return adopted, nil
 }
 
-// convert turns a provider's relayed records (see store.Store.Relay) into ordinary records of the provider's publisher,
-// and returns the publisher. It returns an empty ID, and changes nothing, if the publisher is blocked or was
-// unassigned. The role is written first, so the conversion can be interrupted and repeated.
+// convert turns the records that store.Store.Relay has stored for a provider into ordinary records of the provider's
+// publisher, and returns the publisher. It returns an empty ID, and changes nothing, if the publisher is blocked or was
+// unassigned. The assignment is written before the records, so the conversion can be interrupted and repeated.
 func (c Store) convert(ctx context.Context, provider peer.ID, a bulk.Adoption) (publisher peer.ID, err error) {
 	_, err = c.s.Update(func(t *state.Tx) error {
 		if publisher, err = records.RegisterRelayed(t, provider); err != nil {

@@ -1,8 +1,8 @@
-// Package inventory implements [bulk.Inventory], which keeps the records of a store and its roles in
-// agreement.
+// Package inventory implements [bulk.Inventory], which reconciles the records in a store with the publishers that are
+// assigned to the store.
 //
-// The invariant is that the store has a role (owner or holder) for the publisher of every record. Records and roles can
-// diverge in three ways:
+// The invariant is that the store has a role, owner or former owner, for the publisher of every record. Records and
+// roles can diverge in three ways:
 //
 //  1. Content arrives for a publisher that has no role. This happens in an import, through a relay, or while the
 //     indexer runs standalone. Adopt creates the roles (adopt.go).

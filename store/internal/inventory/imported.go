@@ -15,8 +15,9 @@ func (c Store) EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, 
 	return p.Progress.Mark.Ad, p.Progress.Height, hasEstimatedHeight(p)
 }
 
-// hasEstimatedHeight reports whether the height of a publisher's progress mark is only an estimate. That is the case if
-// the mark was once set explicitly to an ad of unknown height, even if the mark has advanced since.
+// hasEstimatedHeight reports whether the store has only an estimate of a publisher's chain height. This happens when
+// the publisher's checkpoint (progress mark) is set explicitly to an ad of unknown height. The heights of later ads are
+// then unknown too.
 func hasEstimatedHeight(p *state.Publisher) bool {
 	return p.Progress.Mark.Ad.Defined() && p.Runs.At(p.Progress.Mark.Pos).Height == 0
 }

@@ -20,16 +20,16 @@ func hasRole(p *state.Publisher) bool {
 	return p.Assignment.Role == rows.RoleOwner || p.Assignment.Role == rows.RoleHolder
 }
 
-// mayBeUnassigned reports whether the store has no role for a publisher, but may still have records of that publisher.
-// SweepReleased resets the publisher's multihash count when no records remain. A nonzero count therefore means that a
-// sweep is still needed, even after a restart.
+// mayBeUnassigned reports whether the store may still have records of a publisher, although it is neither the owner nor
+// a former owner. It checks the publisher's multihash count, which SweepReleased resets only when no records remain.
+// The answer is therefore valid after a restart too.
 func mayBeUnassigned(p *state.Publisher) bool { return !hasRole(p) && p.Progress.Multihashes > 0 }
 
-// sweep is one pass over all records, which deletes the content of released publishers.
+// sweep is one pass over all records. It deletes the content that remains of publishers after Store.Release.
 type sweep struct {
 	s *state.State
-	// suspects contains the publishers that had no role when the pass started, with their state at that time. If the
-	// pass finds a record of such a publisher that must be kept, it deletes the publisher from the map.
+	// suspects contains the publishers for which mayBeUnassigned was true when the pass started, with their state at
+	// that time. A publisher is taken out of the map if the pass finds that one of its records must be kept.
 	suspects map[peer.ID]*state.Publisher
 }
 
@@ -57,8 +57,8 @@ func (c Store) SweepReleased(ctx context.Context) error {
 	return pass.finish()
 }
 
-// findReleased scans records starting at the given ID, and returns the IDs of the records that a released publisher has
-// written to. It also returns the ID at which to continue, or 0 after the last record.
+// findReleased scans records starting at the given ID. It returns the IDs of those that have postings from a publisher
+// for which isReleased is true. It also returns the ID at which to continue, or 0 after the last record.
 func (w sweep) findReleased(from uint64) (released []uint64, next uint64, err error) {
 	err = w.s.ReadSnapshot("find records of released publishers", nil, func(r engine.Reader) error {
 		removed := *w.s.Peers.Removed.Load()
@@ -94,8 +94,8 @@ func (w sweep) findReleased(from uint64) (released []uint64, next uint64, err er
 	return slices.Compact(released), next, err
 }
 
-// dropReleased deletes the content of released publishers from the given records. It checks each publisher again within
-// the transaction, because the publisher may have been assigned since the pass started.
+// dropReleased deletes from the given records the content of each publisher for which isReleased is true. It repeats
+// that check within the transaction, because the publisher may have been assigned since the pass started.
 func (w sweep) dropReleased(ids []uint64) error {
 	change := func(t *state.Tx) error {
 		released := func(publisher peer.ID) bool { return isReleased(t.Publisher(publisher)) }

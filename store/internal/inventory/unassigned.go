@@ -13,16 +13,18 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// maxExamined is the maximum number of providers for which the Unassigned method reads a record. The assigner waits for
-// the result whenever it reads the roles, so the time must not grow with the number of providers.
+// maxExamined is the maximum number of providers that the Unassigned method examines. The assigner waits for that
+// method whenever it reads the store's roles, so the method's cost must be bounded.
 const maxExamined = 20_000
 
 // Unassigned implements bulk.Inventory.
 //
-// It finds content for which the store has no role, in two independent ways. First, the multihash counts identify every
-// publisher that may have records. Released publishers are excluded, because other indexers have their content. Second,
-// as a safeguard against wrong counts, Unassigned reads one record of each provider. That is enough to detect a store
-// that has content but no roles.
+// It looks for content whose publisher is not assigned to this store, either as owner or as former owner. The main
+// check lists the unassigned publishers that have a nonzero multihash count. It skips a publisher after Store.Release,
+// because other indexers have their content.
+//
+// In case the counts are wrong, Unassigned also checks the publisher of one record per provider. This sample can miss a
+// publisher, but it does detect a store that has content and no assignments at all.
 func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u bulk.Unassigned, err error) {
 	u.Publishers = c.publishers(func(p *state.Publisher) bool { return mayBeUnassigned(p) && !isReleased(p) })
 	u.Publishers = slices.DeleteFunc(u.Publishers, func(id peer.ID) bool { return !allowed(id) })
@@ -41,8 +43,8 @@ func (c Store) Unassigned(ctx context.Context, allowed func(peer.ID) bool) (u bu
 	return u, err
 }
 
-// eachProvider calls fn for each provider that lookups can find, up to the given limit. It also passes the publisher of
-// one of the provider's records. A provider that has both ordinary and relayed records is reported twice.
+// eachProvider calls fn for each provider that lookups can find, up to the given limit. It passes the provider and the
+// publisher of one of its records. A provider is reported twice if it has both records from ads and records from Relay.
 func (c Store) eachProvider(ctx context.Context, limit int, fn func(provider, publisher peer.ID, relayed bool)) error {
 	return c.s.ReadSnapshot("list providers with records", nil, func(r engine.Reader) error {
 		removed := *c.s.Peers.Removed.Load()

@@ -12,9 +12,8 @@ import (
 )
 
 // A store can backfill the older part of a publisher's chain by copying it from another store (FillByCopy). The newest
-// ad that the backfill requests is called the top. The source must have a complete part of the chain that ends at the
-// top, and reports where that part starts. Unless the part starts at the first ad, the request continues with the older
-// ads:
+// ad that the backfill requests is called the top. The source store must have a contiguous part of the chain that ends
+// at the top, and reports where that part starts. If there are still older ads, the backfill continues with them:
 //
 //	target, before                 ├──────► growing    the top is the ad after which the range starts
 //	source          ├─────────────────────┤            everything up to the top is copied
@@ -62,7 +61,7 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p bulk.ChainPart, since ci
 			epoch, at := t.Progress(publisher).Epoch, t.Revisit(publisher).Top.Pos
 			a.Tail = epoch + (at-epoch)/4*3 // reserve positions for the ads of the copied part
 			if p.From.Defined() && !a.Run()[0].From.Equals(p.From) {
-				a.Tail = 0 // unknown, unless positionOf finds it: the copy has reached a part that this store already had
+				a.Tail = 0 // the copy has reached a range that this store already had, so look up the position
 				tail, err := positionOf(t, a, p.From)
 				if err != nil {
 					return err

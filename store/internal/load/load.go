@@ -172,8 +172,8 @@ func (l *loader) Removed(provider peer.ID) (removed bool, err error) {
 	return removed, err
 }
 
-// wasRemoved reports whether a provider has been removed since the load started. Removal gives a provider a new peer
-// number, so it suffices to check whether the provider got a new number after the load started.
+// wasRemoved reports whether a provider has been removed since the load started. A removal gives the provider a new
+// peer number, and numbers are allocated in order, so the provider's current number shows when it was last removed.
 func (l *loader) wasRemoved(t *state.Tx, provider peer.ID) (bool, error) {
 	first, err := t.Number(provider)
 	now, nowErr := t.ProviderNumber(provider)

@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Limits on the sample that the Metering method takes. meteredPostings limits the postings that are read. meteredShared
-// limits the postings that are kept in memory, namely those whose hash occurs in several records.
+// Limits on the sample that the Metering method takes. It keeps a posting in memory only if its hash occurs in several
+// records. It stops once it has read meteredPostings postings, or has kept meteredShared.
 const (
 	meteredPostings = 1 << 26
 	meteredShared   = 1 << 19

@@ -105,8 +105,7 @@ func inNewestRanges(t *state.Tx, a rows.Assignment, pos rows.Position) (bool, er
 	return tail > 0 && pos > tail, err
 }
 
-// positionOf returns the position of the given ad, which is the exclusive start of a range. It returns 0 if the
-// position is unknown.
+// positionOf returns the position of the ad just before a range (Range.From), or 0 if the position is unknown.
 func positionOf(t *state.Tx, a rows.Assignment, from cid.Cid) (rows.Position, error) {
 	if a.Tail > 0 && from.Equals(a.Run()[0].From) {
 		return a.Tail, nil

@@ -18,7 +18,7 @@ type Change struct {
 	Counted    bool // the ad's postings are already included in the totals
 }
 
-// Written describes the multihashes that an ad's writer has put.
+// Written describes the multihashes that an AdWriter has stored with Put.
 type Written struct {
 	ID    uint64        // the record ID in the postings of these multihashes, which identifies their generation
 	First rows.Position // position of the oldest ad in that generation
@@ -90,8 +90,8 @@ func (c *Change) countPostings(w Written) error {
 	if !ok || gen.ID != w.ID {
 		return engine.ErrConflict
 	}
-	// Do not count the postings of a reprocessed ad twice. There is one exception: if the generation contains only this
-	// ad and its posting count is zero, the generation was just created, so the postings are new.
+	// Do not count the postings of a reprocessed ad twice. However, a generation that has only this ad and a count of
+	// zero was just created. Its postings are new, and must be counted.
 	if c.Counted && !(gen.First == gen.Last && gen.Postings == 0) {
 		return nil
 	}
@@ -104,8 +104,8 @@ func (c *Change) countPostings(w Written) error {
 	return setGeneration(c.Tx, c.ID, &c.Rec, gen)
 }
 
-// dropAttempt removes the postings that an earlier, uncommitted attempt at this ad left behind. It does so by ending
-// their generation, and does nothing if another ad shares that generation.
+// dropAttempt removes the postings that an earlier, uncommitted attempt at this ad left behind. Postings can be removed
+// only as a whole generation (group with one record ID), so it does nothing if another ad is in the same generation.
 func (c *Change) dropAttempt() error {
 	gen, ok, err := Generation(c.Tx, c.ID, c.Rec, c.pub, c.Ad.Pos)
 	if err != nil || !ok || gen.Last != c.Ad.Pos {

@@ -12,13 +12,13 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// convertedPos is the position that a relayed record gets when it is converted to an ordinary record. The position is
-// below that of every advertisement, so all updates and removals apply to the converted record.
+// convertedPos is the position given to a record from Relay when it is converted to an ordinary record. Every
+// advertisement has a higher position, so all updates and removals apply to the converted record.
 const convertedPos = rows.Position(1)
 
-// RegisterRelayed returns the publisher to which the relayed records of a provider belong, and adds the provider to the
-// registry if necessary. Calls to Relay do not specify a publisher, so a provider is treated as its own publisher,
-// unless the registry names a different publisher.
+// RegisterRelayed chooses the publisher for the records that Relay has stored for a provider. Relay does not record a
+// publisher, so RegisterRelayed returns the one in the provider's registry entry. If there is none, it registers the
+// provider as its own publisher.
 func RegisterRelayed(t *state.Tx, provider peer.ID) (publisher peer.ID, err error) {
 	entry, _, err := engine.Get[rows.Provider](t.Batch, provider)
 	if err != nil || entry.Last.Publisher != "" {
@@ -55,9 +55,9 @@ func ConvertRelayed(t *state.Tx, provider, publisher peer.ID, resumeKey []byte, 
 	return next, err
 }
 
-// convertRecord converts one relayed record to an ordinary record. If advertisements have already written or removed
-// the same context, they take precedence, and the relayed record is deleted. The caller must delete the relayed
-// record's context row.
+// convertRecord turns one record that Relay has stored into an ordinary record. If advertisements have already written
+// or removed the same context, they take precedence, and the record is deleted instead. The caller must delete the old
+// row that maps the context to this record.
 func convertRecord(t *state.Tx, id uint64, provider, publisher peer.ID) error {
 	rec, ok, err := recordOf(t, id)
 	if err != nil || !ok {

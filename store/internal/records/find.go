@@ -149,7 +149,7 @@ type lookup struct {
 	changes     uint64              // value of DB.Changes at the start of the attempt
 	snap        *engine.Snapshot    // nil as long as all records came from the cache
 	rowsChanged bool                // rows changed between the start of the attempt and the snapshot
-	removed     [2]*map[uint32]bool // the set of removed providers' numbers, as loaded before and after the snapshot
+	removed     [2]*map[uint32]bool // numbers of removed providers, loaded before and after the snapshot
 	ids         []uint64
 }
 
@@ -224,8 +224,8 @@ func (l *lookup) appendValues(dst []Value, ids []uint64) ([]Value, error) {
 	return dst, nil
 }
 
-// valueOf returns the lookup result for a record. For a relayed record, the provider argument is a pseudo peer ID (see
-// rows.Relayed).
+// valueOf returns the lookup result for a record. If Relay wrote the record, the provider argument is a pseudo peer ID
+// (see rows.Relayed), and the result contains the real ID instead.
 func valueOf(provider, publisher peer.ID, pos rows.Position, contextID, metadata []byte) Value {
 	if p, ok := rows.CutRelayed(provider); ok {
 		return Value{Provider: p, ContextID: contextID, Metadata: metadata, Relayed: true}
@@ -233,7 +233,8 @@ func valueOf(provider, publisher peer.ID, pos rows.Position, contextID, metadata
 	return Value{Provider: provider, ContextID: contextID, Metadata: metadata, Publisher: publisher, Pos: pos}
 }
 
-// peersOf resolves the peer numbers of a record's provider and publisher. A relayed record has no publisher.
+// peersOf converts the peer numbers of a record's provider and publisher to peer IDs. The publisher is empty if Relay
+// wrote the record.
 func peersOf(s *state.State, r engine.Reader, providerNumber, publisherNumber uint32) (provider, publisher peer.ID, err error) {
 	if provider, err = s.Peers.Name(r, providerNumber); err != nil {
 		return "", "", err
@@ -271,8 +272,8 @@ func (l *lookup) liveRecord(id uint64) (*state.CachedRecord, error) {
 	return rec, nil
 }
 
-// resolveID reads the record for a posting's ID. If the row of that ID is a forward (a pointer to another record row),
-// resolveID reads the target. ok is false if the postings with this ID have been removed.
+// resolveID reads the record for a posting's ID. The row of that ID is either the record or a pointer to the record,
+// which resolveID follows. ok is false if the postings with this ID have been removed.
 func resolveID(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bool, err error) {
 	recID = id
 	row, ok, err := engine.GetRow(r, rows.IDKey(rows.PrefixRecord, id), func(b []byte) (rec rows.Record, err error) {
@@ -297,9 +298,9 @@ func resolveID(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bo
 	return recID, row, ok, err
 }
 
-// isProviderRemoved reports whether the provider with the given number had been removed at the lookup's point in time.
-// The in-memory sets of removed providers are not updated atomically with the snapshot, so they only identify
-// candidates. For a candidate, the row in the snapshot decides.
+// isProviderRemoved reports whether the provider with the given number is removed, as of the lookup's snapshot. The
+// in-memory sets in l.removed may be slightly older or newer than the snapshot, so they serve only as a filter. If
+// either set contains the provider, isProviderRemoved checks the snapshot.
 func (l *lookup) isProviderRemoved(provider uint32) (bool, error) {
 	if !(*l.removed[0])[provider] && !(*l.removed[1])[provider] {
 		return false, nil

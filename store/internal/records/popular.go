@@ -37,8 +37,8 @@ const (
 	// budget, that is enough for half a million records. A single larger summary is still cached, until another
 	// multihash is looked up.
 	popularMemoryShare = 16
-	// entryBytes is the size that is counted for each cache entry, in addition to the size of its summary. Because each
-	// entry watches one hash, this overhead also limits the number of watched hashes.
+	// entryBytes is the fixed cost of a cache entry, which is added to the size of its summary. It limits the number of
+	// entries, and therefore the number of hashes in engine.Watches.
 	entryBytes = 4 << 10
 )
 
@@ -55,7 +55,7 @@ type popularEntry struct {
 // cachedSummary is a summary with the information needed to check that it is still valid.
 type cachedSummary struct {
 	*summary
-	update      uint64        // value of popularEntry.updates for the update that produced this summary
+	update      uint64        // number of the update that built this summary; see popularEntry.updates
 	incarnation uint64        // value of DB.Incarnation
 	puts        uint64        // value of Watch.Puts before the postings were read
 	checked     atomic.Uint64 // the summary reflects all modifications below this position in engine.RecordLog

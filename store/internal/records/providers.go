@@ -110,8 +110,8 @@ func (c *Store) RegisterProvider(p Provider) error {
 	return c.s.Change("register provider", p.ID, func(t *state.Tx) error { return TakeOverProvider(t, p, 0) })
 }
 
-// TakeOverProvider imports a provider's entry from another indexer. The entry is valid at the given position in the
-// publisher's chain. Older ads in that chain cannot overwrite the entry afterward.
+// TakeOverProvider imports a provider's entry from another indexer. The entry describes the provider as of the given
+// position in the publisher's chain, so older ads of that chain cannot overwrite it afterward.
 func TakeOverProvider(t *state.Tx, p Provider, at rows.Position) error {
 	if p.Publisher == "" {
 		at = 0
@@ -174,8 +174,8 @@ func TakeOverProvider(t *state.Tx, p Provider, at rows.Position) error {
 // future than this.
 const clockTolerance = time.Minute
 
-// supersedes reports whether p, a provider entry from another indexer, should replace this store's entry. validAt is
-// the position in the publisher's chain at which p is valid, or 0 if that is unknown.
+// supersedes reports whether the provider entry p, which comes from another indexer, should replace this store's entry.
+// p describes the provider as of position validAt in the publisher's chain. validAt is 0 if that is unknown.
 //
 // If the order of the two entries in the chain is known, that order decides. Timestamps are only a fallback, because
 // they come from different clocks.
@@ -279,8 +279,8 @@ func (c *Store) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 	})
 }
 
-// readProvider builds a Provider from its row. It adds the extended providers, and the publisher's addresses, last
-// error and progress at the time of the freeze or handoff.
+// readProvider builds a Provider from its row, and adds the extended providers. It also adds what the store knows about
+// the provider's publisher: its addresses, its last error, and where a freeze or handoff stopped its ingestion.
 func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) (Provider, error) {
 	p := Provider{ID: id, Addrs: w.Addrs, LastAd: w.LastAd, LastAdTime: w.LastAdTime, Publisher: w.Last.Publisher}
 	err := engine.ScanPrefix(r, rows.PeerKey(rows.PrefixExtended, id), func(k, v []byte) error {
@@ -328,7 +328,8 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 	case revisit.Skipped:
 		p.SkippedAbove = &revisit.Floor
 	case known.Revisit.Skipped:
-		// The store has just been unfrozen, so the request to fetch the skipped ads exists only in the in-memory state.
+		// The store has just been unfrozen. The request to fetch the skipped ads is not durable yet, so take it from
+		// the in-memory state.
 		p.SkippedAbove = new(known.Revisit.Floor)
 	}
 	if a.Role != rows.RoleHolder { // a former owner reports no skipped ads, because the new owner ingests them

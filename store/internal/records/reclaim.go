@@ -156,9 +156,9 @@ func scheduleTombstoneCleanup(t *state.Tx, id uint64) error {
 	return t.Set(key, []byte{0})
 }
 
-// deleteObsoleteTombstone deletes a tombstone record that is no longer needed. That is the case when each publisher's
-// progress mark has reached the removals in the tombstone, so no older ad can restore the record. stillNeeded is true
-// if the record is a tombstone that is still needed.
+// deleteObsoleteTombstone deletes a record if it is a tombstone that is no longer needed. A tombstone keeps older ads
+// from restoring a removed record, so it is needed until each publisher's checkpoint (progress mark) has reached the
+// removal. stillNeeded is true if the tombstone had to be kept.
 func deleteObsoleteTombstone(t *state.Tx, id uint64) (stillNeeded bool, err error) {
 	rec, ok, err := recordOf(t, id)
 	if err != nil || !ok || !rec.OnlyRemembers() {

@@ -57,8 +57,8 @@ func Record(t *state.Tx, provider peer.ID, ctx []byte) (uint64, rows.Record, err
 	return id, rec, err
 }
 
-// recordOfWriter returns the ad's record, like the Record function. If the ad's multihashes were put under the record's
-// own ID, it reads the record by that ID. This saves reading the row that maps the context to the ID.
+// recordOfWriter returns the ad's record, like the Record function, but can often save one read. The ID in the ad's
+// postings (w.ID) is usually the ID of the record itself, so it tries that ID before it looks up the context.
 func recordOfWriter(t *state.Tx, ad Ad, w Written) (uint64, rows.Record, error) {
 	if n, err := t.ProviderNumber(ad.Provider); err == nil && w.ID != 0 {
 		if rec, ok, err := recordOf(t, w.ID); err == nil && ok && rec.Own.ID == w.ID && rec.Provider == n {

@@ -10,10 +10,10 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// Relayed records belong to a storetheindex daemon that keeps its index in this store. They do not come from
-// ads, and changes to them take effect in the order of the calls. They use a pseudo peer ID (rows.Relayed) as
-// both provider and publisher, which isolates them from the records of ads. A relayed record has a single
-// generation, and its removal leaves no tombstone.
+// A relayed record is a record that store.Store.Relay stores for a storetheindex daemon, which keeps its index in this
+// store. Relayed records do not come from ads, and changes to them take effect in the order of the calls. They use a
+// pseudo peer ID (rows.Relayed) as both provider and publisher, which isolates them from the records of ads. All
+// postings of a relayed record have the same record ID, and removing the record leaves no tombstone.
 
 // relayedPos is the position used for all relayed records.
 const relayedPos = rows.Position(1 << 32)
@@ -26,9 +26,9 @@ func RelayedAd(provider peer.ID, contextID, metadata []byte) Ad {
 
 // SetRelayed replaces the metadata of a relayed record, and increases the record's posting count by the given count.
 //
-// putID is the record ID under which the caller put multihashes. It is 0 if no multihashes were put, and SetRelayed
-// then updates the record only if the record already has metadata. SetRelayed does nothing if the record was removed
-// after the multihashes were put, because the removal is the later operation.
+// putID is the record ID under which the caller put multihashes, or 0 if it put none. If putID is 0, SetRelayed updates
+// the record only if it already has metadata. If the record was removed after the multihashes were put, the removal
+// wins, and SetRelayed does nothing.
 func SetRelayed(t *state.Tx, ad Ad, putID, count uint64) error {
 	now, rec, err := Record(t, ad.Provider, ad.ContextID)
 	if err != nil || now == 0 || putID != now && (putID != 0 || !rec.Held()) {

@@ -136,7 +136,7 @@ func (sc *scan) addPosting(id uint64, row []byte) error {
 	}
 	var head rows.RecordHead
 	if err := head.Decode(row); err != nil || !head.HasOwn {
-		// The postings that use the record's own ID may have been removed, although the row still exists.
+		// Without HasOwn, the row still exists, but the postings with this ID have been removed.
 		return err
 	}
 	return sc.add(id, &head)

@@ -22,15 +22,15 @@ import (
 // not been deleted yet. A summary is immutable. The zero value describes a multihash without postings.
 type summary struct {
 	ids      []uint64  // the IDs in all postings of the multihash, ascending, including IDs without a record
-	forwards []forward // the IDs that refer to a record indirectly, sorted by the record's ID
+	forwards []forward // the IDs that differ from their record's ID, sorted by the record's ID
 	keys     []groupKey
 	groups   []bulk.Group[Value] // groups[i] has the key keys[i]
 }
 
-// forward maps the ID in a posting to the ID of the posting's record, for postings in which the two differ.
+// forward maps the ID in a posting to the ID of its record. It is needed only if the two IDs differ.
 type forward struct{ id, record uint64 }
 
-// groupKey holds the properties that the records of a group share.
+// groupKey identifies a group of records in a summary. Records are in the same group if all of these fields are equal.
 type groupKey struct {
 	provider  uint32
 	protocols string // the protocol codes in the metadata, as uvarints
@@ -149,8 +149,8 @@ func (m *summary) bytes() int64 {
 	return int64(n)
 }
 
-// readRefs reads records in key order, bypassing the record cache. The i-th result belongs to refs[i], and is nil if
-// the reader r does not contain the version of the record that refs[i] describes.
+// readRefs reads the records that refs point to. It reads them in key order, and bypasses the record cache. The i-th
+// result belongs to refs[i]. It is nil if r does not contain the record, or contains a different version of it.
 func readRefs(s *state.State, r engine.Reader, refs []bulk.Ref) ([]*Value, error) {
 	if len(refs) == 0 {
 		return nil, nil

@@ -86,14 +86,14 @@ type Provider struct {
 	PublisherAddrs []string
 	Extended       *rows.ExtendedSet // the extended providers of the whole chain; nil if there are none
 	Contextual     []ContextualSet   // the extended providers of individual contexts; at most MaxListed sets
-	FrozenAt       cid.Cid           // publisher's durable progress at the freeze or handoff; undefined if none
+	FrozenAt       cid.Cid           // last ad that was durably done at the freeze or handoff; undefined if none
 	FrozenAtTime   time.Time
 	LeftOut        uint64 // number of ads whose content was skipped because the store is frozen
 	LastError      string
 	LastErrorTime  time.Time
-	// SkippedAbove is set if the store skipped some of the publisher's ads during a freeze or handoff, and has not
-	// fetched their content yet. It is set only once the store accepts the publisher's content again. Its value is the
-	// progress just before the skipped ads.
+	// SkippedAbove is the point in the publisher's chain after which the store skipped ads, during a freeze or after a
+	// handoff. It is set from when the store accepts the publisher's content again until the content of those ads has
+	// been fetched. Otherwise it is nil.
 	SkippedAbove *rows.Stand
 }
 

@@ -121,8 +121,8 @@ func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Da
 	case has("rows", false):
 		return true, replaceStore(c, q, aside)
 	case has("postings", true):
-		// Set the index aside. The next check then finds that the log cannot rebuild the whole index, and salvages the
-		// log.
+		// Move the index to the quarantine directory. On the next pass, the check finds that the log is too short to
+		// rebuild the whole index, and the log is then salvaged.
 		return false, setAside("postings", "postings")
 	case has("log", false):
 		err := engine.SalvageLog(ctx, c, func() error { return setAside("log", "log") })

@@ -122,8 +122,8 @@ func (c *Store) Backfill(publisher peer.ID) error {
 	})
 }
 
-// revisitSkipped requests reprocessing of the skipped ads that are newer than the given progress. It does nothing if no
-// newer ad has been processed, because none can have been skipped.
+// revisitSkipped requests reprocessing of the ads that were skipped after the given point in a publisher's chain. It
+// does nothing if the store has processed no ad after that point.
 func revisitSkipped(t *state.Tx, id peer.ID, at rows.Stand) error {
 	if w := t.Progress(id); w.Mark.Pos <= at.Pos && w.Above == 0 {
 		return nil

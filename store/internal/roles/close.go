@@ -58,8 +58,8 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 		return a, err
 	}
 	a = a.Ended(a.Stop)
-	// The publisher's progress in this store is now final, so cancel any request to fetch skipped ads or to backfill. A
-	// request that only applies removals and updates (Revisit.Follow) stays.
+	// The store will ingest no more content from this publisher, so cancel any request to fetch skipped ads or to
+	// backfill. Keep a request that only applies removals and updates (Revisit.Follow).
 	if w := t.Revisit(pub); !rows.EmptyRevisit(w) {
 		w.Skipped, w.Fill, w.Copied, w.Walked, w.Floor, w.Top = false, false, w.Copied && w.Follow, false, rows.Stand{}, rows.AdRef{}
 		w.Number++
@@ -70,9 +70,9 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 	return a, t.Assign(a)
 }
 
-// noteAbove updates Assignment.Above for an owned publisher. On a freeze, it records whether the store has applied any
-// ad beyond the progress that it reports. This must be recorded now, because the progress mark keeps advancing over
-// skipped ads during the freeze. On an unfreeze, noteAbove clears the field.
+// noteAbove updates Assignment.Above when the store freezes or unfreezes, if the store owns the publisher. On a freeze,
+// it records whether any applied ad is newer than the reported progress. This cannot be determined later, because the
+// progress mark keeps advancing over skipped ads during the freeze. On an unfreeze, it clears the field.
 func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	if a.Role != rows.RoleOwner {
 		return nil
@@ -88,8 +88,8 @@ func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	return t.Assign(a)
 }
 
-// doneAbove returns one ad that the store may have applied beyond the progress that it reports for a publisher. It
-// returns nil if there is no such ad.
+// doneAbove looks for an ad that may be applied although it is newer than the publisher's reported progress. It returns
+// one such ad, or nil if there is none.
 func doneAbove(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
 	mark := t.Progress(pub).Mark
 	if t.Stand(pub).Pos < mark.Pos {

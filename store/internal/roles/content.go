@@ -31,8 +31,8 @@ func (c *Store) Passed(publisher peer.ID, pos rows.Position) bool {
 	return c.s.Known(publisher).Progress.Passed(pos)
 }
 
-// CheckTakes verifies at commit time that an ad's effect agrees with whether the store currently accepts
-// content. It returns:
+// CheckTakes is called when an ad is committed. It detects that the store has stopped or resumed accepting content
+// since the caller chose the ad's effect. It returns:
 //
 //   - ErrFrozen if the ad adds content, but the store is frozen or has closed the publisher for handoff. The next owner
 //     continues from the progress that this store has reported, and would not know about the later content.

@@ -11,9 +11,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// The store is frozen, and accepts no content, while the rows.Latch row exists. The transaction that writes
-// this row also records each publisher's current progress in rows.Publisher, so a crash preserves both or
-// neither.
+// The store is frozen, and accepts no content, while the rows.Latch row exists. The same transaction writes this row
+// and saves each publisher's current progress in rows.Publisher, so a crash cannot separate the two.
 
 // Frozen implements store.Store.Frozen.
 func (c *Store) Frozen() bool { return c.s.Frozen.Load() }
@@ -36,8 +35,8 @@ func (c *Store) FreezeFor(at time.Time, why string) error {
 	return c.setFrozen("freeze", true, func(t *state.Tx) error {
 		for id, p := range t.Committed().Publishers() {
 			err := errors.Join(setFrozenAt(t, id, t.Stand(id)), noteAbove(t, p.Assignment, true))
-			// Ads that are reprocessed during the freeze are skipped. Reset the chain walk of the reprocessing request,
-			// so that the ads are queued again when the store accepts content again.
+			// During the freeze, the store skips the content of reprocessed ads too. Mark the reprocessing request as
+			// not walked, so that its ads are queued again after the freeze.
 			if w := p.Revisit; rows.BearsOnMark(w) {
 				w.Walked = false
 				w.Number++

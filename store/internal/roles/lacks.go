@@ -11,12 +11,12 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// FetchLacking migrates a data directory in which some ads are listed as missing, although they are within the store's
-// ranges (see rows.Lack). store.Open calls FetchLacking after opening the store.
+// FetchLacking migrates a data directory that contains rows.Lack entries. These list ads whose content is missing from
+// the store's ranges. store.Open calls FetchLacking after opening the store.
 //
-// The missing ads are requested in the same way as skipped ads. Until they are applied, the store reports a lower
-// progress for the publisher: the start of the newest contiguous part of the chain that the store has. As a result, no
-// frontend mistakes an empty result for a definite "not found".
+// FetchLacking requests the missing ads in the same way as skipped ads. Until they are applied, the store reports a
+// lower progress for the publisher: the start of the newest contiguous part of the chain that the store has. Frontends
+// therefore know that content is missing, and do not mistake an empty result for a definite "not found".
 func FetchLacking(s *state.State) error {
 	return s.Administer("fetch what another indexer has", func() error {
 		_, err := s.Update(func(t *state.Tx) error {

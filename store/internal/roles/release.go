@@ -87,13 +87,13 @@ func resetProgress(t *state.Tx, pub peer.ID) error {
 	p := t.ChangePublisher(pub)
 	w := &p.Progress
 	p.Runs = p.Runs.Ended(w.Mark.Pos)
-	// Set the epoch above every position in use. A running chain walk may already have assigned positions up to
-	// resetStride beyond the highest stored one.
+	// Set the epoch above every position in use. Add resetStride, because a running chain walk may have given ads
+	// positions that are not stored yet. Those are at most resetStride above the highest stored position.
 	*w = rows.Progress{Epoch: top + resetStride, Multihashes: w.Multihashes}
 	return errors.Join(chains.DropCursors(t, pub, top), t.SetRevisit(pub, rows.Revisit{}))
 }
 
-// resetStride is the number of positions that are left free after a reset of a publisher's progress, between
-// Progress.Epoch and the next progress mark. They are reserved for older ads. The value equals the gap that package
-// ingest leaves between two chain walks.
+// resetStride is the number of positions to leave unused when a publisher's progress is reset, so that older ads can be
+// added later. The unused positions lie between Progress.Epoch and the next progress mark. Package ingest leaves the
+// same gap between two chain walks.
 const resetStride = rows.Position(1) << 32

@@ -42,8 +42,9 @@ type Assignment struct {
 // Deprecated: use Ranges.
 func (a Assignment) Lacks() []rows.Lack { return nil }
 
-// Also returns ads that are newer than the last range, but whose content the store has. The store ingested these ads
-// before it closed the publisher for handoff. The list may be incomplete. The caller must not modify the slice.
+// Also returns extra ads whose content the store has, although they are newer than its last range. Ads finish out of
+// order, so the store may have applied them before it handed the publisher off. The list may be incomplete. The caller
+// must not modify the slice.
 func (a Assignment) Also() []cid.Cid { return a.also }
 
 // assignmentOf converts an assignment row to the public type.
@@ -111,27 +112,27 @@ type RoleState struct {
 	Gaps    int // number of chain walks that are blocked by a failure
 	Walks   int // number of unfinished chain walks, including the blocked ones
 	Filling bool
-	// Behind is true if ads newer than the reported progress (Stand) were skipped and still have to be reprocessed.
+	// Behind is true if the store has skipped ads and still has to reprocess them. Stand is then older than those ads.
 	Behind bool
-	// Top and Unsure are set only for an owner on a frozen store, which reports its progress as of the freeze. Ads
-	// finish out of order, so some newer ads may already be applied. Top is an upper bound on their height, or 0 if
-	// there are none. Unsure is true if Top is not final yet.
+	// Top and Unsure are set only if the store is frozen and owns the publisher. Stand is then the progress at the time
+	// of the freeze. Ads finish out of order, so some ads newer than Stand may already be applied. Top is an upper
+	// bound on the height of those ads, or 0 if there are none. Unsure is true if Top is not final yet.
 	Top    uint64
 	Unsure bool
-	// LeftOut is the number of ads whose content the owner has skipped because it is frozen. RoleState.Passed
-	// identifies the newest skipped ad, or a later ad.
+	// LeftOut is the number of ads whose content was skipped because the store is frozen. Passed is how far the store
+	// has advanced in the chain while skipping them. Both are set only if the store owns the publisher.
 	LeftOut uint64
 	Passed  rows.Stand
-	// OffChain is true if the store has content from ads that are no longer in the publisher's chain. OffChainParts
-	// lists one name for each part of that content, such as an abandoned branch. If a store lists a name, it has all
-	// the content of the named part. An empty name represents content that cannot be identified.
+	// OffChain is true if the store has content from ads that are no longer in the publisher's chain. That content
+	// consists of parts, such as abandoned branches, and OffChainParts lists their names. A store that lists a name has
+	// the complete part. An empty name means that the part cannot be identified.
 	OffChain      bool
 	OffChainParts []string
 	Multihashes   uint64 // number of multihashes added by committed ads
 	Addrs         []string
 	LastError     string
-	// AppliedAbove is the number of advertisements that an owner has applied beyond the reported progress (Stand). The
-	// number is only an upper bound if RoleState.Behind or RoleState.Unsure is true.
+	// AppliedAbove is the number of applied advertisements that are newer than Stand. It is set only if the store owns
+	// the publisher. If Behind or Unsure is true, the number is only an upper bound.
 	AppliedAbove uint64
 }
 
@@ -215,8 +216,8 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 			st.Passed, st.Stand = st.Stand, at
 		}
 		if len(a.Above) > 0 {
-			// Some ads were applied beyond the reported progress. Once no ad is pending, the progress mark has passed
-			// them all, so the mark's height is an upper bound on their heights.
+			// Some ads newer than st.Stand were applied. When no ad is pending any more, the progress mark has passed
+			// all of these ads. The height of the mark is then an upper bound on their heights.
 			st.Top, st.Unsure = w.Height, w.Pending > 0 || w.Scans > 0
 		}
 		st.LeftOut = known.LeftOut

@@ -17,12 +17,12 @@ import (
 type Takeover struct {
 	Publisher, From peer.ID
 	Time            time.Time
-	// Mark is the ad after which this store continues. If it is undefined, the store ingests the whole chain. The
-	// caller chooses Mark.Pos as if the store knew nothing about the publisher. The store adjusts the position if
-	// necessary.
+	// Mark is the handoff point: this store ingests the ads that follow it. If Mark is undefined, the store ingests the
+	// whole chain. The caller chooses Mark.Pos as if the store knew nothing about the publisher. The store adjusts the
+	// position if necessary.
 	Mark      rows.AdRef
 	Height    uint64
-	Place     rows.Place // chain ID and height of the ad Takeover.Mark, if known
+	Place     rows.Place // chain ID and height of Mark, if known
 	Applied   []cid.Cid  // ignored, because the store ingests all ads after Mark
 	Providers []records.Provider
 	Addrs     []string // publisher's addresses; used only if the store has none
@@ -64,8 +64,8 @@ func takeOver(t *state.Tx, o Takeover) error {
 		}
 		a.Ranges, a.Tail = nil, 0 // the store has no ads of the publisher yet
 	}
-	// If the publisher was unassigned, its last range is still open. End the range at the progress that the store
-	// reports.
+	// Unassign leaves the publisher's last range without an end. In that case, end the range at the publisher's current
+	// progress.
 	a = a.Ended(t.Stand(pub))
 	at, err := continueAt(t, o)
 	if err != nil {
@@ -127,8 +127,7 @@ func continueAt(t *state.Tx, o Takeover) (rows.Stand, error) {
 		rows.Revisit{Follow: true, Since: rows.AdRef{Ad: at.Ad, Pos: at.Pos}, Until: rows.AdRef{Ad: until}})
 }
 
-// continueAtKnown implements continueAt for the case that the store already knows the ad at which the handoff takes
-// place. pos is the position of that ad.
+// continueAtKnown implements continueAt when the store already knows the ad in o.Mark. pos is the position of that ad.
 func continueAtKnown(t *state.Tx, o Takeover, at rows.Stand, pos rows.Position) (rows.Stand, error) {
 	pub := o.Publisher
 	at.Pos = pos

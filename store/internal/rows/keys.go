@@ -14,8 +14,8 @@ import (
 const (
 	PrefixAbove      = 'a' // a peer pos8           completed ad above the publisher's progress mark
 	PrefixAssignment = 'c' // c peer                the store's role and ranges for a publisher
-	PrefixGeneration = 'd' // d id8 num4 pos8       extra generation of postings, by record, publisher, first position
-	PrefixPublisher  = 'e' // e peer                publisher's addresses, last error and progress when frozen
+	PrefixGeneration = 'd' // d id8 num4 pos8       additional Generation, keyed by record, publisher, first position
+	PrefixPublisher  = 'e' // e peer                publisher's addresses, last error, and progress at the freeze
 	PrefixProvider   = 'g' // g peer                provider's registry entry
 	PrefixCursor     = 'h' // h peer pos8           resume point within a publisher's uncommitted ad
 	PrefixRecord     = 'i' // i id8                 record, or pointer from a posting's ID to its record
@@ -30,12 +30,12 @@ const (
 	PrefixRevisit    = 'r' // r peer                request to reprocess a publisher's ads
 	PrefixScan       = 's' // s peer pos8           resume point of a walk along a publisher's chain
 	PrefixTombstone  = 't' // t peer pos8 peer ctx  obsolete: removal that awaits cleanup
-	PrefixRenumbered = 'v' // v peer                current number of a provider that has been removed before
+	PrefixRenumbered = 'v' // v peer                new peer number that a provider got when it was removed
 	PrefixPending    = 'w' // w peer pos8           publisher's ad that is waiting to be applied
 	PrefixExtended   = 'x' // x peer ctx            extended providers of a context; chain-level if ctx is empty
 	PrefixDead       = 'y' // y id8                 removed record ID whose postings or tombstone await cleanup
-	PrefixRemoved    = 'z' // z num4                number of a removed provider whose records await deletion
-	PrefixLeans      = 'L' // L peer peer           the second publisher depends on content of the first
+	PrefixRemoved    = 'z' // z num4                marks a removed provider whose records await deletion
+	PrefixLeans      = 'L' // L peer peer           the second publisher relies on content stored for the first
 	PrefixState      = 'S' // S peer                publisher's liveness and polling state
 	PrefixPlaces     = 'H' // H peer                mapping from a publisher's positions to chain heights
 	PrefixRegistered = 'R' // R peer                sequence number of a provider's last register request

@@ -31,9 +31,9 @@ type Run struct {
 	Place            // chain ID and height of the run's first ad; Height is 0 if the heights are unknown
 }
 
-// Runs maps one publisher's positions to places (chain ID and height), and also records the abandoned branches of the
-// publisher's chain. The runs are sorted by position. A Runs value is immutable: methods that change it return a new
-// slice.
+// Runs maps the positions of one publisher's ads to their chain ID and height. It also records abandoned branches,
+// which consist of ads that are no longer in the publisher's chain. The elements are sorted by position. A Runs value
+// is immutable: methods that change it return a new slice.
 type Runs []Run
 
 // At returns the place (chain ID and height) of the ad at pos, which must be at or below the progress mark. It returns
@@ -54,8 +54,8 @@ func (rs Runs) At(pos Position) Place {
 	return r.Place
 }
 
-// Ended returns rs with the last run ending at the given position, which is that of the progress mark. If the last run
-// already has an end, rs is returned unchanged.
+// Ended returns rs with its last Run closed, so that this Run covers no position above mark. The caller passes the
+// position of the publisher's checkpoint (progress mark). If the last Run is already closed, rs is returned unchanged.
 func (rs Runs) Ended(mark Position) Runs {
 	n := len(rs)
 	if n == 0 || rs[n-1].lastPos != 0 {
@@ -66,8 +66,8 @@ func (rs Runs) Ended(mark Position) Runs {
 	return rs
 }
 
-// With returns rs with the run r appended. It first ends the last run at the position of the progress mark. r must
-// cover a single position above the mark. If the heights of both r and the last run are unknown, r is not appended.
+// With closes the last Run at the position mark (see Ended), appends r, and returns the result. r must cover a single
+// position greater than mark. r is not appended if neither r nor the last Run has a known height.
 func (rs Runs) With(mark Position, r Run) Runs {
 	rs = rs.Ended(mark)
 	if len(rs) > 0 && r.Height == 0 && rs[len(rs)-1].Height == 0 {
@@ -76,8 +76,8 @@ func (rs Runs) With(mark Position, r Run) Runs {
 	return append(rs.makeRoom(1), r)
 }
 
-// makeRoom evicts runs from rs until n more can be added without exceeding maxRuns, and returns the result. It evicts
-// the oldest runs first. If possible, it keeps the runs that describe abandoned branches.
+// makeRoom returns rs with enough elements removed that n more fit within maxRuns. It removes the oldest first, but
+// keeps those that describe abandoned branches if it can.
 func (rs Runs) makeRoom(n int) Runs {
 	for len(rs)+n > maxRuns {
 		i := max(slices.IndexFunc(rs, func(r Run) bool { return !rs.isAbandoned(r) && !r.isName() }), 0)
@@ -112,8 +112,8 @@ func (rs Runs) Next(prevPos, pos Position) Runs {
 	return rs.With(prevPos, Run{Pos: pos, Place: place})
 }
 
-// Before returns rs truncated to the positions below pos. markPos is the position of the progress mark, and pos must
-// not exceed it.
+// Before returns rs truncated to the positions below pos. markPos is the position of the publisher's checkpoint
+// (progress mark). If the last remaining Run is still growing, it is closed at markPos or pos-1, whichever is lower.
 func (rs Runs) Before(pos, markPos Position) Runs {
 	n := len(rs)
 	for n > 0 && rs[n-1].Pos >= pos {
@@ -130,18 +130,19 @@ func (rs Runs) Before(pos, markPos Position) Runs {
 	return rs
 }
 
-// abandonedBranch is a sentinel ChainID for a run that covers an abandoned branch: ads that are no longer in the
-// publisher's chain. Such a run has height 0, so that earlier releases treat its places as unknown.
+// abandonedBranch is a special ChainID. A Run with this ID covers ads that are no longer in the publisher's chain. Its
+// Height is 0, so that earlier releases treat the heights of these ads as unknown.
 //
-// A branch may have a name, which is the same in all stores that have the branch's content. The name is stored as the
-// ChainID of the next run in the list, which covers a single unused position.
+// An abandoned branch may have a name, which is the same in all stores that have the branch's content. The name is
+// stored in the ChainID of an extra Run. The extra Run follows the branch's Run, and covers one unused position.
 var abandonedBranch = ChainID{1}
 
 func (r Run) isName() bool {
 	return r.Height == 0 && r.Chain != ChainID{} && r.Chain != abandonedBranch
 }
 
-// LeftNames returns the names of the chain's abandoned branches. An unnamed branch is reported as the zero ChainID.
+// LeftNames returns one name for each abandoned branch, that is, each sequence of ads that the publisher has dropped
+// from its chain. The name identifies the branch's content, or is the zero ChainID if the branch has no name.
 func (rs Runs) LeftNames() (names []ChainID) {
 	for n, r := range rs {
 		if !rs.isAbandoned(r) {
@@ -179,8 +180,8 @@ func (rs Runs) Leave(forkPos, lastPos, nextPos Position, branchName ChainID) Run
 		return kept
 	}
 	left := append(kept.makeRoom(2), Run{Pos: forkPos + 1, lastPos: lastPos, Place: Place{Chain: abandonedBranch}})
-	// The branch's name is stored in a run of its own, so it needs an unused position between the end of the branch and
-	// the next ad.
+	// The branch's name is stored in a separate Run. That Run needs an unused position between the end of the branch
+	// and the next ad.
 	branchName = joinNames(append(rs[len(kept):].LeftNames(), branchName))
 	if branchName != (ChainID{}) && lastPos+1 < nextPos {
 		left = append(left, Run{Pos: lastPos + 1, lastPos: lastPos + 1, Place: Place{Chain: branchName}})
@@ -188,12 +189,12 @@ func (rs Runs) Leave(forkPos, lastPos, nextPos Position, branchName ChainID) Run
 	return left
 }
 
-// maxBranchNames is the maximum number of abandoned branches whose names WithLeft stores separately. If there are more,
-// WithLeft combines the names into one.
+// maxBranchNames limits the number of branch names that WithLeft stores. If there are more, WithLeft combines them into
+// one name.
 const maxBranchNames = 64
 
-// WithLeft returns rs with additional abandoned branches whose positions are unknown. The runs for these branches use
-// the lowest positions, starting at 1, which are never assigned to ads.
+// WithLeft returns rs with an abandoned branch added for each name. It is for branches whose real positions are
+// unknown. They are stored at the lowest positions, starting at 1, which are never assigned to ads.
 func (rs Runs) WithLeft(names []ChainID) Runs {
 	known, n := rs.LeftNames(), 0
 	names = slices.DeleteFunc(slices.Clone(names), func(c ChainID) bool { return slices.Contains(known, c) })

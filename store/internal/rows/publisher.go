@@ -7,8 +7,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Publisher is the row that holds a publisher's addresses, its last error, and its progress at the time when the store
-// was frozen.
+// Publisher is the row that holds a publisher's addresses and last error. While the store is frozen, the row also
+// records how much of the publisher's chain was applied when the store was frozen.
 type Publisher struct {
 	Addrs         []string
 	LastError     string
@@ -90,7 +90,7 @@ func (w *PublisherState) fields(c *codec) {
 	c.cid(&w.LastAd)
 }
 
-// Announced is a publisher's most recently announced head, which the indexer has not processed yet.
+// Announced is the latest head that a publisher has announced. It is stored until the indexer has processed it.
 type Announced struct {
 	Publisher peer.ID // stored in the row's key
 	Head      cid.Cid

@@ -6,9 +6,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Seen is the history that a row keeps for one publisher, so that ads can be applied out of order. Seen.Last is the
-// highest position of an ad that touched the row, and Seen.Removed is the highest position covered by a removal. The
-// publisher's ads at or below Removed no longer have any effect. Removed ≤ Last.
+// Seen is the history that a row keeps for one publisher, so that ads can be applied out of order. Last is the position
+// of the newest ad that was applied to the row. Removed is the position up to which a removal has canceled the
+// publisher's ads: ads at or below it no longer have any effect. Removed ≤ Last.
 type Seen struct {
 	Publisher     peer.ID
 	Last, Removed Position

@@ -14,7 +14,7 @@ const (
 	loadPrefix    = "\x81\x00"
 )
 
-// Relayed returns the pseudo peer ID under which a provider's relayed records are stored.
+// Relayed returns the pseudo peer ID that replaces a provider's ID in the records written by store.Store.Relay.
 func Relayed(provider peer.ID) peer.ID { return relayedPrefix + provider }
 
 // CutRelayed is the inverse of Relayed. ok is false if p was not produced by Relayed.

@@ -17,30 +17,30 @@ type Revisit struct {
 	// ads.
 	All   bool
 	Depth int
-	// Missed is true if the request is for all ads, but some queued ads were not reprocessed because the store did not
-	// accept content. The chain walk restarts when the store accepts content again.
+	// Missed is true if some queued ads could not be reprocessed, because the store did not accept content. It is set
+	// only together with All. The ads are queued again when the store accepts content again.
 	Missed bool
-	// Lost is true if the request is for all ads, but some queued ads were not reprocessed because the publisher no
-	// longer serves them. Once the other ads are applied, the request remains only to report this loss.
+	// Lost is true if some queued ads could not be reprocessed, because the publisher no longer serves them. It is set
+	// only together with All. Once the other ads are applied, the request remains only to report this loss.
 	Lost bool
 	// Ads lists rejected ads that should be retried.
 	Ads []cid.Cid
-	// Skipped is true if the request is for the ads that were skipped while the store was frozen or had handed the
-	// publisher off. Floor is the progress just before those ads. Until the ads are applied, the store reports Floor as
-	// the publisher's progress.
+	// Skipped is true if the request is for ads whose content the store skipped, during a freeze or after a handoff.
+	// Floor is the point in the chain just before those ads. Until they are applied, the store reports Floor as the
+	// publisher's progress.
 	Skipped bool
 	Floor   Stand
 	// Fill is true if the request is for a backfill: all missing ads from the start of the chain up to the ad
 	// Revisit.Top. See store.Store.Backfill.
 	Fill bool
 	Top  AdRef
-	// Copied is true if the backfill is copied from another indexer (see FillByCopy), so the chain walk skips its
-	// content. If that indexer is behind, the copy may restore removed records. Revisit.Follow is then set, to apply
-	// the removals again.
+	// Copied is true if the content for the backfill is copied from another indexer (see FillByCopy), instead of being
+	// fetched from the publisher. If that indexer is behind this one, the copy may restore removed records. Follow is
+	// then set, to apply the removals again.
 	Copied bool
-	// Follow requests only the removals and updates of the ads in (Revisit.Until, Revisit.Since]. They are applied to
-	// records that this store already has. This is needed after the store took the publisher over at Revisit.Since:
-	// another indexer has the content of the earlier ads.
+	// Follow is true if the request is only for removals and updates, which are applied to records that this store
+	// already has. It covers the ads after Until, up to and including Since. This is needed when the store takes a
+	// publisher over at Since, because another indexer has the content of those ads.
 	//
 	// If Until.Ad is undefined, the range starts at the first ad of the chain. Until.Pos is 0 if the position is
 	// unknown.
@@ -116,8 +116,8 @@ func BearsOnMark(w Revisit) bool {
 	return w.Skipped || w.Fill || w.Follow || (w.All || len(w.Ads) > 0) && !w.Walked
 }
 
-// Follows reports whether the reprocessing request w applies the queued ad at pos for its removals and updates only.
-// Another indexer has the content of such an ad, so this store does not ingest it.
+// Follows reports whether the request w asks for only the removals and updates of the queued ad at pos. The store does
+// not ingest that ad's content, because another indexer has it.
 func Follows(w Revisit, pos Position) bool {
 	return w.Follow && !w.Fill && w.Until.Pos < pos && pos <= w.Since.Pos
 }

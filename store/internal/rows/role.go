@@ -14,8 +14,8 @@ type Role uint8
 const (
 	// RoleOwner means that the store ingests the publisher's new content.
 	RoleOwner Role = iota + 1
-	// RoleHolder means that the store keeps the publisher's existing content. Put fails, but removals and
-	// updates are still applied.
+	// RoleHolder means that the store has handed the publisher off to another indexer. The store keeps the existing
+	// content and still applies removals and updates, but Put fails.
 	RoleHolder
 	// RoleLeft means that the publisher was unassigned. The store keeps its content but no longer tracks its
 	// chain.
@@ -29,8 +29,8 @@ type Range struct{ From, To cid.Cid }
 // adjoins reports whether the next range starts exactly where the range r ends.
 func (r Range) adjoins(next Range) bool { return r.To.Defined() && r.To.Equals(next.From) }
 
-// Stand is the progress that the store reports for a publisher. It identifies an ad that is done, along with all older
-// ads. Height is the number of ads up to and including that ad.
+// Stand is the point in a publisher's chain that the store reports as its progress. The ad at that point and all older
+// ads are done. Height is the number of these ads.
 type Stand struct {
 	Ad     cid.Cid // undefined if no ad is done
 	Pos    Position
@@ -53,8 +53,8 @@ func StandOf(w Progress, r Revisit) Stand {
 	return Stand{Ad: w.Mark.Ad, Pos: w.Mark.Pos, Height: w.Height}
 }
 
-// Lack identifies ads that are within the store's ranges, but whose content only the publisher's previous owner has.
-// The store never creates such entries, but may find them in an existing data directory; see roles.FetchLacking.
+// Lack lists ads whose content is missing from the store's ranges. Only the publisher's previous owner has that
+// content. The store never writes this type, but may find one in an existing data directory; see roles.FetchLacking.
 type Lack struct {
 	From peer.ID
 	Ads  []cid.Cid
@@ -72,13 +72,14 @@ type Assignment struct {
 	Time      time.Time
 	Role      Role
 	Ranges    []Range // oldest first; immutable
-	// Tail is the position of the ad after which the store's newest contiguous part of the chain starts. It is 0 if
-	// that part starts at the first ad of the chain, or if the position is unknown.
+	// Tail marks the start of the newest contiguous part of the chain that the store has. It is the position of the ad
+	// just before that part. It is 0 if the part starts at the first ad of the chain, or if the position is unknown.
 	Tail Position
 
 	Stop Stand // progress when the publisher was closed for handoff; zero while it is not closed
-	// Above records whether the store has applied any ad beyond the progress at which it stopped ingesting, at a
-	// handoff or a freeze. If so, the list contains one such ad. Otherwise it is empty.
+	// Above is set when a handoff or a freeze stops ingestion. Ads finish out of order, so the store may already have
+	// applied ads that are newer than the progress it reports. If so, Above contains one of them. Otherwise it is
+	// empty.
 	Above []cid.Cid
 	Lacks []Lack // content missing from Ranges; always empty after the store has been opened
 }
@@ -109,7 +110,8 @@ func (a Assignment) Open() bool {
 	return n > 0 && !a.Ranges[n-1].To.Defined()
 }
 
-// Run returns the longest suffix of Ranges that forms one contiguous part of the chain.
+// Run returns the newest ranges that adjoin each other. Together they are the newest contiguous part of the chain that
+// the store has.
 func (a Assignment) Run() []Range {
 	n := max(len(a.Ranges)-1, 0)
 	for n > 0 && a.Ranges[n-1].adjoins(a.Ranges[n]) {
@@ -144,8 +146,8 @@ func (a Assignment) WithRange(r Range, fromPos Position) Assignment {
 	return a
 }
 
-// Ended returns a copy of the assignment in which the open range ends at the given ad. If this makes the range empty,
-// the range is dropped.
+// Ended returns a copy of the assignment whose last range ends at the given ad. If this makes the range empty, the
+// range is dropped. If the last range already has an end, the assignment is returned unchanged.
 func (a Assignment) Ended(at Stand) Assignment {
 	if !a.Open() {
 		return a

@@ -14,11 +14,14 @@ func (t *Tx) CursorAdded() { t.After(func() { t.State.cursors++ }) }
 // CursorDeleted counts the deletion of a row under PrefixCursor.
 func (t *Tx) CursorDeleted() { t.After(func() { t.State.cursors-- }) }
 
-// UnknownAnnounced returns the number of unknown publishers that have a committed row under PrefixAnnounced.
+// UnknownAnnounced returns the number of unknown publishers whose announced head is stored (see chains.MaxAnnounced).
+// It does not include this transaction's changes.
 func (t *Tx) UnknownAnnounced() int { return len(t.State.announced) }
 
-// UnknownAnnouncedAdded counts a new row under PrefixAnnounced for an unknown publisher.
+// UnknownAnnouncedAdded adds a publisher to the count that UnknownAnnounced returns. Call it when storing the announced
+// head of an unknown publisher.
 func (t *Tx) UnknownAnnouncedAdded(pub peer.ID) { t.After(func() { t.State.announced[pub] = true }) }
 
-// AnnouncedDeleted counts the deletion of a row under PrefixAnnounced, whether or not its publisher was unknown.
+// AnnouncedDeleted removes a publisher from the count that UnknownAnnounced returns, if it was included. Call it when
+// deleting any publisher's announced head.
 func (t *Tx) AnnouncedDeleted(pub peer.ID) { t.After(func() { delete(t.State.announced, pub) }) }

@@ -49,7 +49,7 @@ type State struct {
 
 	// Guarded by the transaction lock.
 	moving    map[peer.ID]bool // publishers whose progress mark the background task (Moves) must advance
-	announced map[peer.ID]bool // unknown publishers with a row under PrefixAnnounced
+	announced map[peer.ID]bool // unknown publishers whose announced head is stored; see chains.MaxAnnounced
 	cursors   int              // number of rows under PrefixCursor
 	rowCache  *rowcache.Cache
 }

@@ -46,9 +46,10 @@ func (s *State) Known(id peer.ID) (p *Publisher) {
 	return p
 }
 
-// Takes reports whether the store accepts content from a publisher. The result reflects committed changes that may not
-// be durable yet. This is safe because content accepted after such a change is logged after the change. A crash that
-// loses the change therefore loses the content too.
+// Takes reports whether the store accepts content from a publisher.
+//
+// The answer may depend on an unfreeze or role change that is committed but not durable yet. This is safe, because any
+// content that is accepted as a result comes later in the log. A crash that loses the change also loses the content.
 func (s *State) Takes(publisher peer.ID) (takes bool) {
 	s.ReadView(func() { takes = !s.freezeCommitted && s.publisher(publisher).Assignment.Role != rows.RoleHolder })
 	return takes
