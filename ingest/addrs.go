@@ -36,7 +36,7 @@ const (
 	maxAskedAddrs = maxPublisherAddrs + 2*maxAnnouncedAddrs
 	// hedgeDelay is how long fetchHead waits for a publisher's first address before it tries the other addresses too.
 	hedgeDelay = time.Second
-	// reinstateWithin is how long a failed primary address remains eligible to be reinstated.
+	// reinstateWithin is how long after a failover the old primary address can become primary again by recovering.
 	reinstateWithin = 24 * time.Hour
 )
 
@@ -62,11 +62,11 @@ func (s *session) fetchHeadAt(ctx context.Context, addr multiaddr.Multiaddr) hea
 }
 
 // fetchHead returns the head from the first address that serves one. It starts with one address, and asks all the
-// others when that address has failed or after hedgeDelay.
+// others when that address has failed or after hedgeDelay. If all addresses fail, the result contains their errors.
 //
-// Stored addresses take precedence over announced ones, so fetchHead waits for a stored address however slow it is. It
-// does not wait if the previous attempt failed at all addresses. If all addresses fail, the result contains their
-// errors.
+// Stored addresses take precedence over announced ones, so fetchHead waits for a slow stored address even if an
+// announced one has responded. The exception is when the previous attempt failed at all addresses. The first successful
+// response then wins.
 func (s *session) fetchHead(ctx context.Context, stored, announced []multiaddr.Multiaddr) headResult {
 	addrs := mergeAddrs(stored, announced)
 	if len(addrs) == 0 {
@@ -119,8 +119,8 @@ func (s *session) fetchHead(ctx context.Context, stored, announced []multiaddr.M
 	}
 }
 
-// firstSuccess returns the first result without an error, or nil if there is none. The first numPreferred requests take
-// precedence: while one of them is in flight, all later results are ignored.
+// firstSuccess returns the first result without an error, or nil if there is none. A nil element is a request that is
+// still in flight. If one of the first numPreferred elements is nil, the results after it are ignored.
 func firstSuccess(results []*headResult, numPreferred int) *headResult {
 	for n, r := range results {
 		if r == nil && n < numPreferred {
@@ -258,7 +258,7 @@ type addrState struct {
 // row, only the original primary address can be reinstated.
 func (a *addrState) failedOver(from, to multiaddr.Multiaddr) {
 	switch {
-	case a.reinstates(to), !isHTTP(to): // libp2p authenticates the peer, so a libp2p address cannot be forged
+	case a.reinstates(to), !isHTTP(to): // a libp2p address is trusted, because libp2p authenticates the peer
 		a.replaced = nil
 	case !a.reinstates(a.replaced):
 		a.replaced = from
@@ -266,8 +266,9 @@ func (a *addrState) failedOver(from, to multiaddr.Multiaddr) {
 	}
 }
 
-// reinstates reports whether addr becomes the primary address again as soon as it serves the head. Without this rule,
-// a forged address could remain primary after a short outage.
+// reinstates reports whether addr is a former primary address that failed within reinstateWithin. Such an address
+// becomes primary again as soon as it serves the head. Otherwise an attacker could announce an address during a short
+// outage, and that address would stay primary.
 func (a *addrState) reinstates(addr multiaddr.Multiaddr) bool {
 	return a.replaced != nil && a.replaced.Equal(addr) && time.Since(a.replacedAt) < reinstateWithin
 }

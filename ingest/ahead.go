@@ -37,7 +37,7 @@ type prefetcher struct {
 	unlistedAds int                     // consecutive ads loaded without prefetching
 	noLists     bool                    // do not ask the publisher for lists
 	list        []cid.Cid               // ads still to be prefetched, in walk order
-	last        cid.Cid                 // where the next list request starts; undefined if none is needed
+	last        cid.Cid                 // the next list request continues from this ad; undefined if none is needed
 	started     map[cid.Cid]chan []byte // prefetches by ad; a channel yields nil if its prefetch failed
 }
 
@@ -136,7 +136,7 @@ func (a *prefetcher) extendList(ctx context.Context, stopsAt func(cid.Cid) (bool
 		ads, _ = others(ctx, a.s.publisher, before) // without a list, the walk loads ads one by one
 	}
 	end := len(ads)
-	if stopsAt != nil { // the ancestors of a known ad are usually known too, so binary search applies
+	if stopsAt != nil { // find the first known ad by binary search, because the ads after it are usually known too
 		end = sort.Search(len(ads), func(n int) bool { is, err := stopsAt(ads[n]); return is || err != nil })
 	}
 	if end > 0 && end == len(ads) {

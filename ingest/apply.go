@@ -123,9 +123,9 @@ func (l *lane) apply(ctx context.Context, j job) (err error) {
 	return nil
 }
 
-// rolesWait is the delay before an ad is restarted because the store has started or stopped accepting its content.
-// AdWriter.Plan sees that change immediately, but AdWriter.Put sees it only after a disk sync. Without the delay, the
-// two could disagree again.
+// rolesWait is how long to wait before restarting an ad when the store has started or stopped accepting the ad's
+// content. AdWriter.Plan sees such a change immediately, but AdWriter.Put sees it only after a disk sync. Without the
+// wait, the restarted ad could fail for the same reason.
 const rolesWait = 10 * time.Millisecond
 
 // shouldRestart reports whether an ad that failed with err should be restarted immediately, because its store.Plan is
@@ -217,7 +217,9 @@ func (l *lane) applyAd(ctx context.Context, j job) (verdict store.Verdict, mhs i
 		return 0, 0, err
 	}
 	if plan.Passed {
-		l.feed.noteOnDisk() // the ad needs reprocessing if the publisher has abandoned its branch of the chain
+		// The ad is already behind the checkpoint. If it is on a branch that the publisher has abandoned, it needs
+		// reprocessing, so make the feed read the backlog again.
+		l.feed.noteOnDisk()
 		return store.MarkedDone, 0, nil
 	}
 	if plan.KnownFrom != "" {
@@ -228,7 +230,7 @@ func (l *lane) applyAd(ctx context.Context, j job) (verdict store.Verdict, mhs i
 		mhs, err = l.putEntries(ctx, j, w, plan)
 		return w.Verdict(), mhs, err
 	}
-	if kind == store.EffectContent { // the ad's entries were not fetched, so they cannot be mirrored
+	if kind == store.EffectContent { // the store skips the entries, so they are not fetched and cannot be mirrored
 		_, err = w.Commit(plan.Effect)
 		return w.Verdict(), 0, err
 	}
@@ -240,7 +242,8 @@ func (l *lane) applyAd(ctx context.Context, j job) (verdict store.Verdict, mhs i
 	return w.Verdict(), 0, err
 }
 
-// effectOf returns the effect that an ad asks for. The store may reduce it, for example if the ad is superseded.
+// effectOf returns the kind of change that an ad makes to the index. The store may do less, for example if a newer
+// removal supersedes the ad.
 func effectOf(ad *schema.Advertisement) store.EffectKind {
 	switch {
 	case ad.IsRm:
@@ -361,11 +364,11 @@ func (l *lane) countRepeated(w *store.AdWriter, mhs int) {
 	}
 }
 
-// registryUpdate returns the provider information in an ad, without malformed addresses.
+// registryUpdate returns the provider information in an ad, without malformed addresses. The publisher's address is
+// stored separately, by session.usePublisher.
 //
 // As the specification requires, an extended provider that has no address is omitted. The exception is the ad's own
-// provider, however its peer ID is encoded. The publisher's address is not part of the update; see
-// session.usePublisher.
+// provider. It is recognized by its decoded peer ID, because one ID has several text forms.
 func registryUpdate(ad *schema.Advertisement) *store.ProviderUpdate {
 	u := &store.ProviderUpdate{Addrs: validAddrs(ad.Addresses), Time: time.Now()}
 	if ad.ExtendedProvider == nil {

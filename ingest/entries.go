@@ -60,9 +60,9 @@ func (l *lane) fetchEntries(ctx context.Context, from entriesCursor, put putFunc
 // are a HAMT, because reading a HAMT cannot be resumed. The slice and its elements are valid only during the call.
 type putFunc func([]multihash.Multihash, *entriesCursor) error
 
-// chunkBuffers holds the pooled buffers for decoding one chunk. They are used only while a CPU slot is held, so there
-// are about as many sets as CPUs. To limit memory, they are not returned to the pool after decoding a block of at least
-// maxPooled bytes (twice the size of a typical chunk).
+// chunkBuffers holds the buffers for decoding one chunk. They come from a pool and are used only while a CPU slot is
+// held, so about one chunkBuffers exists per CPU. To limit memory, the buffers are discarded after decoding a block of
+// at least maxPooled bytes, which is twice the size of a typical chunk.
 type chunkBuffers struct {
 	decoder *schema.ChunkDecoder
 	mhs     []multihash.Multihash

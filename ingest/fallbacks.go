@@ -34,7 +34,7 @@ const (
 // fallbackChecks is the state that limits how often one publisher's fallback addresses are checked.
 type fallbackChecks struct {
 	limiter   *rate.Limiter
-	checked   []multiaddr.Multiaddr // the announced addresses of the last complete check
+	checked   []multiaddr.Multiaddr // the announced addresses that the last complete check covered
 	checkedAt time.Time
 }
 
@@ -84,8 +84,8 @@ func (s *session) checkFallbacks(ctx context.Context, t *syncRequest, primary he
 	reinstated := slices.IndexFunc(results, func(r headResult) bool { return r.serves(primary.head) && s.st.addrs.reinstates(r.addr) })
 	switch {
 	case newer != nil:
-		// The other address may be a proxy that delayed its response until the publisher had a newer head. Ask the
-		// primary address again before switching.
+		// The primary address may only seem to be behind. The other address could be a proxy for it that delayed its
+		// response until a new head was published. Ask the primary address again before switching.
 		again := s.fetchHeadAt(ctx, current)
 		if again.err == nil && again.head != primary.head {
 			primary = again
@@ -106,7 +106,7 @@ func (s *session) checkFallbacks(ctx context.Context, t *syncRequest, primary he
 func (s *session) needsCheck(t *syncRequest, primary headResult, stored, announced []multiaddr.Multiaddr) bool {
 	isMissing := func(n notice) bool { return n.head != primary.head && s.isNews(n) }
 	switch {
-	case len(t.notices) == 0: // a poll: the primary address may have gone stale
+	case len(t.notices) == 0: // without an announce, only another address can show that the primary one is behind
 		return true
 	case slices.ContainsFunc(t.notices, isMissing):
 		return true
@@ -154,11 +154,12 @@ func (s *session) askFallbacks(
 	return results, nil, true
 }
 
-// isNewer reports whether a fallback address (other) has served a newer head than the primary address. It is not enough
-// that the head is unknown: an indexer that took over a publisher does not know the older ads of the chain either. The
-// head must also meet one of these conditions:
+// isNewer reports whether a fallback address (other) has served a newer head than the primary address. The fallback's
+// head must be unknown to this indexer, and must also meet one of these conditions:
 //   - It descends from the head at the primary address.
-//   - It was announced, and the primary address does not have it.
+//   - It was announced, and the primary address does not have its block.
+//
+// An unknown head alone proves nothing. After a handoff, the indexer does not know the old ads of the chain either.
 func (s *session) isNewer(ctx context.Context, t *syncRequest, other, primary headResult) bool {
 	if other.head == primary.head || !s.isNews(notice{head: other.head}) {
 		return false

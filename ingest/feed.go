@@ -17,8 +17,8 @@ const (
 	// beyond the limit are read from the backlog on disk later.
 	maxFresh      = 4096
 	maxFreshBytes = 16 << 20
-	// maxEarlyRetries is the maximum number of early retries that announces can trigger per Config.AdRetryMin. It is
-	// also the burst size.
+	// maxEarlyRetries limits how often a publisher's announces can make failed work skip its retry backoff. It is the
+	// number of times per Config.AdRetryMin, and also the burst size.
 	maxEarlyRetries = 16
 )
 
@@ -63,7 +63,7 @@ type feed struct {
 	fresh      []job
 	freshBytes int
 	pass       backlogPass
-	missed     bool // ads were written that the current pass may have missed
+	missed     bool // the backlog must be read again, because it changed after the current pass started
 	hurried    bool // the next pass ignores retry times
 	err        error
 }
@@ -71,13 +71,13 @@ type feed struct {
 // busyAd is the state of an ad that is being applied.
 type busyAd struct {
 	again bool // the ad is being reprocessed
-	noted bool // check the ad again after the current attempt has finished
+	noted bool // read the backlog again after this attempt, in case the ad needs another one
 }
 
-// backlogPass is one scan over the two backlogs on disk. The first holds the ads that were never applied, and the
-// second holds the ads to reprocess.
+// backlogPass is one scan over the ads that wait on disk. They are stored in two lists, the backlogs. The pass first
+// reads the backlog of ads that were never applied, and then the backlog of ads to reprocess.
 type backlogPass struct {
-	page    []store.PendingAd // read but not yet examined, sorted by position
+	page    []store.PendingAd // ads read from the store but not yet examined, sorted by position
 	again   bool              // the pass is reading the backlog of ads to reprocess
 	after   store.Position    // position of the last ad read from the current backlog
 	ended   bool              // both backlogs have been read
@@ -92,7 +92,8 @@ func (p *backlogPass) noteRetry(due time.Time) {
 	}
 }
 
-// drop removes a finished ad from the page, which may have been read while the ad was still pending.
+// drop removes a finished ad from p.page, so that it is not handed out again. The page may have been read from the
+// store before the ad was finished.
 func (p *backlogPass) drop(done store.PendingAd) {
 	n, found := slices.BinarySearchFunc(p.page, done.Pos,
 		func(a store.PendingAd, pos store.Position) int { return cmp.Compare(a.Pos, pos) })
@@ -140,8 +141,9 @@ func (f *feed) push(jobs []job, atFront bool) {
 	f.wakeLanes()
 }
 
-// noteOnDisk tells the feed that the backlog on disk has new ads that are not queued in memory. The arguments list any
-// new ads that must be reprocessed. If one of those is being applied right now, the feed checks it again afterwards.
+// noteOnDisk tells the feed that ads were added to a backlog on disk without being queued in memory. The arguments are
+// the added ads that must be reprocessed, if any. If one of them is being applied right now, the feed reads the backlog
+// again when that attempt has finished.
 func (f *feed) noteOnDisk(again ...store.AdRef) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -160,7 +162,7 @@ func (f *feed) skipBackoff() {
 	defer f.mu.Unlock()
 	f.missed, f.hurried = true, true
 	for _, b := range f.busy {
-		b.noted = true // the attempt in progress may predate the publisher's fix
+		b.noted = true // the attempt in progress may have started before the publisher fixed the problem
 	}
 	f.wakeLanes()
 }
@@ -227,8 +229,9 @@ func (f *feed) hasMany() bool {
 	return len(f.fresh) >= maxFresh/4 || f.freshBytes >= maxFreshBytes/4
 }
 
-// fromBacklog returns the next ad that is due in the current pass over the backlog. When the pass ends, fromBacklog
-// starts another pass if ads may have been missed. The caller must hold mu.
+// fromBacklog returns the next ad from the backlogs on disk. It skips ads that are being applied, and ads that are
+// waiting for their retry time. At the end of the backlogs, it starts over if they have changed in the meantime (see
+// feed.missed). The caller must hold mu.
 func (f *feed) fromBacklog() (job, bool, error) {
 	for {
 		for len(f.pass.page) > 0 {

@@ -60,8 +60,8 @@ var (
 	ErrUnknownPublisher = errors.New("no address known for publisher")
 	// ErrNotRejected is returned by Requeue unless the ad was rejected, or was marked done without being applied.
 	ErrNotRejected = errors.New("advertisement is not rejected")
-	// ErrNotPending is returned by Skip unless the ad is pending, or is the missing or undecodable ad at a gap in its
-	// chain.
+	// ErrNotPending is returned by Skip if the ad cannot be skipped. Only pending ads can be skipped, and ads that
+	// interrupt their chain because they are missing or cannot be decoded.
 	ErrNotPending = errors.New("advertisement is not waiting")
 	// ErrNotInChain means that the announced CID is neither the signed head nor one of its ancestors.
 	ErrNotInChain = errors.New("announced advertisement is not in the publisher's chain")
@@ -138,9 +138,9 @@ type Config struct {
 	// List returns the CIDs of some ads that precede the given one in a publisher's chain, newest first. It is used
 	// for prefetching if the publisher does not serve lists itself (ipnihttp.ListPath). It may be nil.
 	List func(ctx context.Context, publisher peer.ID, before cid.Cid) ([]cid.Cid, error)
-	// Walked is called for each ad, from newest to oldest, when an entire chain is reprocessed or backfilled. Its last
-	// argument is the ad's successor in the chain, or cid.Undef for the newest ad. Walked must not block. It may be
-	// nil.
+	// Walked is called for each ad, from newest to oldest, when the ingester goes through an entire chain to reprocess
+	// it or to fetch its missing ads. Its last argument is the ad's successor in the chain, or cid.Undef for the newest
+	// ad. Walked must not block. It may be nil.
 	Walked func(publisher peer.ID, ad, after cid.Cid)
 	// MemoryBytes limits the total memory of running syncs. 0 means DefaultMemoryBytes.
 	MemoryBytes int64
@@ -346,8 +346,8 @@ func (i *Ingester) Announce(ctx context.Context, info peer.AddrInfo, head cid.Ci
 	return i.cfg.Store.WaitDurable(ctx, seq)
 }
 
-// flush makes committed writes survive a kill of the process. The error is ignored because a failed store reports it
-// again at the next write.
+// flush writes earlier commits to the operating system, so that they survive a crash of the process. The error is
+// ignored, because a failed store returns it again from the next write.
 func (i *Ingester) flush() { _ = i.cfg.Store.Flush() }
 
 // toMirror returns block if it must be kept for the mirror, and nil otherwise.

@@ -19,7 +19,7 @@ type lane struct {
 	file    *mirrorFiles // mirror files of the current ad; may be nil
 	entries []byte       // first entries block of the current ad; nil if not fetched yet
 	cpuSlot *slot        // nil unless a CPU slot is held
-	paced   store.Turn   // held together with cpuSlot; gives lookups priority
+	paced   store.Turn   // acquired with cpuSlot; pauses the lane so that lookups get the CPU first
 }
 
 const (
@@ -29,8 +29,8 @@ const (
 	// spareCPUSlots is the number of CPU slots in addition to one per CPU. The extra slots keep the CPUs busy when a
 	// goroutine that holds a slot is blocked in the store.
 	spareCPUSlots = 2
-	// smallEntries is a size in bytes. Ads are processed in batches only if their average entries block is at most this
-	// large.
+	// smallEntries is the threshold, in bytes, for processing ads in batches. Batches are used only if the average size
+	// of the publisher's entries blocks is at most smallEntries.
 	smallEntries = 4 << 10
 )
 

@@ -151,8 +151,8 @@ func (s *session) mirrorAd(ctx context.Context, c cid.Cid) ([]byte, bool) {
 	return b, true
 }
 
-// mirrorHead updates the head of the publisher's chain in the mirror. The new head is the durable checkpoint: the
-// newest ad such that it and all older ads are done.
+// mirrorHead updates the head of the publisher's chain in the mirror. It writes the newest ad that is done and has no
+// unfinished ads before it, counting only durable progress.
 func (s *session) mirrorHead(ctx context.Context) {
 	if s.i.cfg.Mirror == nil {
 		return

@@ -37,10 +37,10 @@ func busyIfFull(err error) error {
 	return err
 }
 
-// Skip rejects an ad for the given reason. The ad must be pending, or be the missing or undecodable ad at a gap in its
-// chain. For any other ad, Skip returns ErrNotPending.
+// Skip rejects an ad for the given reason. The ad must be pending, or be a gap: an ad that interrupts its chain because
+// it is missing or cannot be decoded. For any other ad, Skip returns ErrNotPending.
 //
-// Skipping a gap also treats all older ads as done, except for ads that another walk has already found.
+// Skipping a gap also treats all older ads as done, except for those that the indexer has already found.
 func (i *Ingester) Skip(publisher peer.ID, ad cid.Cid, reason string) error {
 	ref, gap, err := i.findSkippable(publisher, ad)
 	if err != nil {

@@ -24,8 +24,9 @@ const maxRevisitRemoved = 500_000
 // way.
 var errTooLong = errors.New("too many advertisements to reprocess; give a depth")
 
-// errOlder ends a reprocessing walk that cannot reach the ads from before a handoff. It is reported only if the index
-// is damaged, because the multihashes of those ads may then be lost.
+// errOlder ends a reprocessing walk that has reached ads which another indexer ingested before a handoff. Those ads
+// cannot be reprocessed here. The error is reported only if the index is damaged, because their multihashes may then be
+// lost.
 var errOlder = errors.New("advertisements from before another indexer owned the publisher cannot be reprocessed")
 
 // contextOf returns a hash of the ad's provider and context ID.
@@ -39,19 +40,19 @@ func contextOf(ad *schema.Advertisement) (key [16]byte) {
 	return key
 }
 
-// revisit is the state of a request to reprocess ads. Processing walks back from the newest ad that this indexer knows
-// in the publisher's chain. It queues the requested ads (see revisit.selects) to be applied again at their existing
-// positions.
+// revisit is a reprocessing walk, which carries out a request to apply ads again. It follows the publisher's chain
+// backward from the newest ad that this indexer knows. It queues the requested ads (see revisit.selects), which keep
+// their positions.
 //
-// The walk goes from new to old, so it can omit ads that a newer removal supersedes. The queued ads can therefore be
-// applied in any order.
+// The walk sees newer ads first, so it can omit the ads that a newer removal supersedes. The queued ads can therefore
+// be applied in any order.
 //
-// The request and the queued ads are stored on disk, but the position of the walk is not. After a restart, the walk
+// The request and the queued ads are stored on disk, but the progress of the walk is not. After a restart, the walk
 // starts again from the newest ad.
 //
 // Only the worker's goroutine or its session's scanner uses a revisit.
 type revisit struct {
-	request     store.Revisit  // what remains of the request; see maySelectOlder
+	request     store.Revisit  // the request; maySelectOlder clears the flags of its completed parts
 	pending     bool           // queued ads are reported as pending until they are applied
 	entireChain bool           // the walk covers the entire chain
 	last        cid.Cid        // the ad examined last
@@ -63,7 +64,7 @@ type revisit struct {
 	again       []store.AdRef     // ads to reprocess that are not yet on disk
 	trouble     store.Trouble     // retry state of the ad to examine next
 	began       cid.Cid           // the ad at which the walk started
-	missing     cid.Cid           // the missing ad that caused a restart of the walk, if any
+	missing     cid.Cid           // the ad that could not be loaded, if that made the walk restart
 }
 
 // dueRevisit returns the publisher's reprocessing walk if the walk can make progress now, and nil otherwise.
@@ -73,7 +74,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 	if err != nil {
 		return nil, err
 	}
-	if wish.Copied { // the backfill is done by copying from another indexer
+	if wish.Copied { // the missing ads are copied from another indexer, so the walk need not fetch them
 		wish.Fill = false
 	}
 	ok = ok && (wish.All || wish.Skipped || wish.Fill || wish.Follow || len(wish.Ads) > 0)
@@ -92,7 +93,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !ok { // the indexer may not know any ad yet
+		if !ok { // the indexer knows no ad of this chain yet
 			newest.Pos = 0
 		}
 		rv = &revisit{request: wish, pending: wish.Fill || wish.Skipped || wish.Follow,
@@ -177,8 +178,9 @@ type visitedAd struct {
 	bare  bool // the ad has no multihashes: it is a removal or a metadata update
 }
 
-// maySelectOlder reports whether the reprocessing request may apply to ads that the walk has not reached yet. It also
-// clears the request's flags All, Skipped and Follow once the walk has passed the ads that they cover.
+// maySelectOlder reports whether the walk must continue, because the request may include older ads. The request's flags
+// All, Skipped and Follow each select a range of the chain. maySelectOlder clears a flag once the walk has left its
+// range.
 func (rv *revisit) maySelectOlder() bool {
 	w := &rv.request
 	w.All = w.All && (w.Depth == 0 || rv.n < w.Depth)
@@ -187,8 +189,8 @@ func (rv *revisit) maySelectOlder() bool {
 	return w.All || w.Skipped || w.Follow || w.Fill || len(rv.wanted) > 0
 }
 
-// selects reports whether the reprocessing request selects an ad. It ignores ads that were requested by CID, which are
-// in rv.wanted.
+// selects reports whether an ad matches one of the request's flags: All, Skipped, Follow or Fill. Ads that were
+// requested by CID are handled separately, through rv.wanted.
 func (rv *revisit) selects(at visitedAd, publisher peer.ID) bool {
 	w, verdict := rv.request, at.state.Verdict
 	elsewhere := !at.known || at.state.Publisher != publisher
@@ -209,13 +211,14 @@ func (rv *revisit) position(at visitedAd, publisher peer.ID) store.Position {
 	case w.Fill && at.ad == w.Top.Ad:
 		return w.Top.Pos
 	case at.known && at.state.Publisher == publisher:
-		return min(at.state.Pos, rv.above-1) // ads copied from another indexer share one position
+		// Ads that were copied from another indexer all have the same stored position. Keep each below its successor.
+		return min(at.state.Pos, rv.above-1)
 	}
 	return rv.above - 1
 }
 
-// examine queues an ad for reprocessing if it was requested and no newer removal supersedes it. If the ad is a valid
-// removal, examine remembers its context in rv.removed.
+// examine queues an ad for reprocessing if the request includes the ad and no newer removal supersedes it. If the ad is
+// a valid removal, examine adds the ad's provider and context ID to rv.removed.
 func (rv *revisit) examine(s *session, ref store.AdRef, ad *schema.Advertisement, all bool) error {
 	key := contextOf(ad)
 	superseded := rv.removed[key] && !ad.IsRm
@@ -312,9 +315,9 @@ func (rv *revisit) handleLoadError(ctx context.Context, s *session, err error) e
 	return s.i.cfg.Store.SetError(s.publisher, "reprocessing ads: "+err.Error(), now)
 }
 
-// hasOtherBranch reports whether the publisher's newest ad has changed since the reprocessing walk rv started. If so,
-// it restarts the walk, because the ad that the walk could not load may be on a branch that the publisher has
-// abandoned. The walk restarts only once for each missing ad.
+// hasOtherBranch is called when the reprocessing walk rv cannot load an ad. It reports whether the publisher's newest
+// ad has changed since rv started. If so, the missing ad may be on a branch that the publisher has abandoned, and
+// hasOtherBranch restarts the walk from the newest ad. The walk restarts only once for each missing ad.
 func (s *session) hasOtherBranch(rv *revisit) bool {
 	newest, _, err := s.i.cfg.Store.Newest(s.publisher)
 	if err != nil || newest.Ad == rv.began {

@@ -68,7 +68,7 @@ func (s *session) waitForWork(ctx context.Context) bool {
 			return true
 		case <-s.recovered:
 			return s.checkNotRecovered() != nil
-		case <-time.After(growEvery): // the goroutines that apply ads cannot add more while they are blocked
+		case <-time.After(growEvery): // start more lanes from here, because the running ones may all be blocked
 			s.addLanes(ctx)
 		case <-s.w.wake:
 		}
@@ -79,9 +79,13 @@ func (s *session) waitForWork(ctx context.Context) bool {
 	return false
 }
 
-// loadStopAds fills s.known with the ads at which a walk must always stop: the checkpoint, the newest ad, and the ads
-// at which unfinished walks resume. The store may have no other record of these ads. loadStopAds returns the unfinished
-// walks, newest first.
+// loadStopAds fills s.known with the ads at which a walk must always stop, even if the store has no other record of
+// them:
+//   - the checkpoint, which is the newest ad such that it and all older ads are done;
+//   - the newest known ad;
+//   - the next ad of each unfinished walk.
+//
+// It returns the unfinished walks, newest first.
 func (s *session) loadStopAds() ([]store.Scan, error) {
 	st := s.i.cfg.Store
 	clear(s.known)
@@ -228,8 +232,8 @@ func (s *session) checkAnnounced(t *syncRequest, head cid.Cid) error {
 	return fmt.Errorf("%w: announced %s, signed head is %s", ErrNotInChain, left[0].head, head)
 }
 
-// skipBackoff retries delayed ads, gaps and reprocessing walks without waiting for their backoff. It is called when the
-// publisher announces again, and is rate-limited; see maxEarlyRetries.
+// skipBackoff ends the retry backoff of the publisher's failed ads and stalled walks, including a reprocessing walk. It
+// is called when the publisher announces again, and is rate-limited; see maxEarlyRetries.
 func (s *session) skipBackoff() {
 	if !s.w.earlyRetries.Allow() {
 		return

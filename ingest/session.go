@@ -21,9 +21,9 @@ const (
 	// needs two round trips, one for the ad and one for its entries. At 64 ms per round trip, the limit allows 2,000
 	// ads per second.
 	maxLanes = 256
-	// laneBytes limits the total size of the blocks that a session processes concurrently. It therefore also limits the
-	// number of lanes (goroutines that apply ads). firstWeight is the assumed size of an entries block until one has
-	// been fetched, and adBytes is the minimum size assumed for an ad.
+	// laneBytes limits the total size of the blocks that a session processes concurrently. Dividing it by the estimated
+	// size of an ad's entries block gives the limit on the number of lanes (goroutines that apply ads). The estimate is
+	// firstWeight until a block has been fetched, and is never less than adBytes.
 	laneBytes   = 32 << 20
 	firstWeight = 1 << 20
 	adBytes     = 10 << 10
@@ -39,8 +39,8 @@ const (
 	contendedWaiters        = 32
 	contendedWaitersBatched = 8
 	firstLanes              = 4
-	// freshLanes is the number of extra goroutines (lanes) that may apply ads after each new head, up to maxFreshLanes
-	// in total. They keep new content from waiting behind a slow backlog.
+	// freshLanes is how much each new head raises the session's limit on lanes (goroutines that apply ads). The total
+	// increase is at most maxFreshLanes. The extra lanes keep new ads from waiting behind slow older ones.
 	freshLanes    = 4
 	maxFreshLanes = 16
 	// growEvery is the interval at which a session checks whether it can start more goroutines to apply ads.
@@ -72,8 +72,8 @@ type session struct {
 	used      account // CPU time that the session has used; see type slots
 
 	known map[cid.Cid]bool // ads at which walks stop (see session.loadStopAds); used only by the scanner
-	// skipBackoffBelow is a position in the chain. Gaps below it are retried immediately instead of after their
-	// backoff. It is reset when a retry fails. Only the scanner goroutine uses it.
+	// skipBackoffBelow is a position in the chain. Unfinished walks that stopped below it resume immediately, without
+	// waiting for their backoff. It is set to 0 when a walk fails to load an ad. Only the scanner goroutine uses it.
 	skipBackoffBelow store.Position
 
 	gaveUp bool // reprocessing has failed; used only by the scanner goroutine
@@ -85,7 +85,7 @@ type session struct {
 
 	mu       sync.Mutex // guards the fields below
 	lanes    int
-	fresh    int // extra goroutines allowed for new heads; see freshLanes
+	fresh    int // how much new heads have raised the limit on lanes; see freshLanes
 	weight   int // moving average of the size of an entries block, in bytes
 	wg       sync.WaitGroup
 	failures int  // consecutive transport errors
@@ -197,7 +197,7 @@ func (s *session) run(ctx context.Context) (out outcome) {
 	s.fetches.Wait()
 	s.feed.stop()
 	s.w.pub = s.pub.Load()
-	s.i.syncShortly() // other components see only durable state
+	s.i.syncShortly() // make the session's writes durable, because other components see only durable state
 	s.mirrorHead(ctx)
 	out = s.outcome(ctx, err)
 	s.st.end(out.err)
@@ -220,7 +220,7 @@ func (s *session) outcome(ctx context.Context, err error) outcome {
 		out.err = cause
 	}
 	out.err = cmp.Or(out.err, ferr)
-	if _, err := s.dueRevisit(); err != nil { // the last applied ad may have caused a reprocessing request
+	if _, err := s.dueRevisit(); err != nil { // applying the last ad may have created a request to reprocess ads
 		out.err = errors.Join(out.err, err)
 	}
 	if rv := s.w.revisit; rv != nil {
@@ -301,7 +301,8 @@ func (s *session) nextBatchSize(left bool) int {
 	return s.batchSize()
 }
 
-// allowFreshLanes raises the session's concurrency limit, so that the ads of a new head do not wait for the backlog.
+// allowFreshLanes raises the session's limit on lanes by freshLanes, so that newly found ads do not wait for older
+// ones.
 func (s *session) allowFreshLanes() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

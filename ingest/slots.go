@@ -60,8 +60,9 @@ type slots struct {
 	free     int
 	queue    accountHeap // the accounts that have waiters
 	arrivals uint64      // number of waiters enqueued so far
-	// virtualTime is the highest usage (account.used) that any account had when it was granted a slot. A new or idle
-	// account starts slightly below this value instead of at zero, so that it cannot monopolize the slots.
+	// virtualTime is the baseline for the usage of new and idle accounts. It is the highest account.used that any
+	// account had when it was granted a slot. New and idle accounts start slightly below it. If they started at zero,
+	// they would get every slot until they had caught up.
 	virtualTime time.Duration
 }
 
@@ -117,12 +118,12 @@ type slot struct {
 	released atomic.Bool   // the slot has been released
 }
 
-// idleCredit limits the scheduling advantage of a new or idle publisher. Its recorded usage may be at most this far
-// below slots.virtualTime.
+// idleCredit is how far below slots.virtualTime a new or idle account starts. It limits the head start of that account
+// over busy ones.
 const idleCredit = 100 * time.Millisecond
 
-// overtimePerSlot, multiplied by the number of slots, is the number of slow sessions that may keep running after they
-// have lost their slot.
+// overtimePerSlot limits the slow sessions that keep running after slot.supervise has released their slot. The limit is
+// overtimePerSlot times the number of slots.
 const overtimePerSlot = 4
 
 // errTooManySlow ends a session that has exceeded its time slice, if too many other sessions are already running past
@@ -230,10 +231,12 @@ func (s *slot) release() {
 	s.s.serve()
 }
 
-// supervise keeps a session with a slow publisher from blocking other sessions, because a single request may take
-// minutes. If the session overruns its time slice while others are waiting, supervise releases its slot. The session
-// may still finish its current ads, unless too many sessions are already doing so. In that case, supervise cancels the
-// returned context.
+// supervise keeps a session with a slow publisher from blocking other sessions. A single request to that publisher may
+// take minutes.
+//
+// If the session overruns its time slice while others are waiting, supervise releases its slot, but lets the session
+// finish its current ads. If too many sessions are already running without a slot, supervise cancels the returned
+// context instead.
 //
 // The caller must call cleanup when the session ends.
 func (s *slot) supervise(ctx context.Context) (_ context.Context, cleanup func()) {
@@ -246,7 +249,7 @@ func (s *slot) supervise(ctx context.Context) (_ context.Context, cleanup func()
 				return
 			}
 		}
-		if !wait.For(ctx, grace) { // a responsive publisher's session ends within this time
+		if !wait.For(ctx, grace) { // give the session time to end, which it does if its publisher is responsive
 			return
 		}
 		if !s.s.overtime.TryAcquire(1) {

@@ -146,8 +146,8 @@ func (i *Ingester) IndexSeconds(publisher peer.ID) (seconds float64) {
 }
 
 // Awaited reports whether a known publisher has announced a new ad, but the indexer has been unable to fetch the
-// publisher's head since then. Announces that the signed head contradicts are ignored, because any peer can forge an
-// announce.
+// publisher's head since then. Once the head is fetched, the result is false even if the announced ad is not in the
+// chain, because any peer can forge an announce.
 func (i *Ingester) Awaited(publisher peer.ID) bool {
 	e, ok := i.status.Get(publisher)
 	return ok && e.awaited.Load()

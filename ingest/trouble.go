@@ -21,8 +21,8 @@ const (
 	kindLocal errorKind = iota
 	// kindTransport is a transport error: the publisher is unreachable or responded with 429.
 	kindTransport
-	// kindBlock means that the publisher responded, but not with a usable block. That may persist, so the indexer
-	// continues with other ads.
+	// kindBlock means that the publisher responded, but not with a usable block. The block may stay unavailable for a
+	// long time, so the indexer continues with other ads.
 	kindBlock
 )
 

@@ -25,18 +25,18 @@ const (
 	// their attempts per minute at any one host.
 	triesASecond     = 10
 	hostTriesAMinute = 6
-	// hostsLimited is the size of the LRU cache of per-host rate limiters. Evicting a limiter resets it, so the cache
-	// must be large. At triesASecond, it takes more than a minute to try this many hosts, and after a minute a limiter
-	// has refilled anyway.
+	// hostsLimited is the size of the LRU cache of per-host rate limiters. An evicted limiter starts again with all its
+	// tokens, so it must not be evicted before it has refilled, which takes a minute. At triesASecond, filling the
+	// cache takes longer than that.
 	hostsLimited = 10_000
 	// tryUnverifiedFor is how long the indexer retries an unverified publisher after its last announce.
 	tryUnverifiedFor = 24 * time.Hour
 	// maxRecheckDelay is the maximum time that a newly announced publisher waits before it checks the rate limits
 	// again. Tokens can become available early, because a successful attempt by another publisher refunds its token.
 	maxRecheckDelay = time.Second
-	// announcedSpread keeps newly announced publishers from all checking the rate limits at the same moment. Each check
-	// is delayed by a random time of up to announcedSpread per unverified publisher. The value can be small, because
-	// successful attempts refund their tokens and so make new ones available early.
+	// announcedSpread keeps newly announced publishers from all checking the rate limits at the same moment. The
+	// maximum random delay of a check is announcedSpread times the number of unverified publishers. The delay can be
+	// short, because each successful attempt returns its token, which the next publisher can use immediately.
 	announcedSpread = 2 * time.Millisecond
 	// lookupTimeout limits the DNS lookups for a publisher's addresses.
 	lookupTimeout = 5 * time.Second
@@ -101,8 +101,9 @@ func (l *tryLimits) refund(ctx context.Context, addr multiaddr.Multiaddr) {
 	}
 }
 
-// hostsOf returns the IP addresses that addrs resolve to, plus any host names that do not resolve. The rate limits
-// apply to IP addresses, because an attacker can point any number of names at one victim.
+// hostsOf returns the IP addresses that addrs resolve to, plus any host names that do not resolve. These are the keys
+// of the per-host rate limits. Limits per name would not work, because an attacker can point any number of names at one
+// victim.
 func (l *tryLimits) hostsOf(ctx context.Context, addrs []multiaddr.Multiaddr) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()

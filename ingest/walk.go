@@ -21,12 +21,15 @@ const (
 	// minWalkAds is the minimum number of ads that a walk loads before it yields to other work. This guarantees
 	// progress even under a constant stream of announces.
 	minWalkAds = 16
-	// maxScans limits the number of gaps stored for one chain.
+	// maxScans limits the number of unfinished walks that are stored for one chain. Each missing or undecodable ad
+	// leaves one unfinished walk.
 	maxScans = 1000
 )
 
-// walkFromHead walks back along the chain from the given head, unless the head is already known. The head's position is
-// the publisher's highest known position plus positionStride, and older ads are numbered downward from there.
+// walkFromHead walks back along the chain from the given head, unless the head is already known.
+//
+// The walk gives each ad a position, a number that increases along the chain. The head gets the publisher's highest
+// position so far plus positionStride. Each older ad gets one less than its successor.
 func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t syncRequest) error {
 	if t.explicit {
 		s.w.limit = t.limit
@@ -52,7 +55,7 @@ func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t syncRequest)
 type walk struct {
 	s    *session
 	at   store.Scan     // the cursor: the next ad to load
-	row  store.Position // position of the cursor stored on disk; 0 if there is none
+	row  store.Position // the Pos of the cursor that was last saved to the store; 0 if there is none
 	last bool           // the depth limit has been reached
 
 	fromHead bool // the walk started at a head, not at a stored cursor
@@ -60,7 +63,7 @@ type walk struct {
 	lane    *lane // used to apply removals during the walk
 	jobs    []job // ads loaded but not yet stored, newest first
 	flushed time.Time
-	streams bool // an earlier batch of this walk has already been queued
+	streams bool // the walk has already passed a batch of ads to the feed
 }
 
 func (s *session) newWalk(at store.Scan) *walk {
@@ -76,8 +79,9 @@ func (s *session) resumeWalk(sc store.Scan) *walk {
 	return w
 }
 
-// run performs the walk. If an ad is missing or cannot be decoded, the walk stops at this gap and is retried later. The
-// walk also pauses when the time slice ends or a new sync request is due. In all these cases, run returns nil.
+// run performs the walk. It stops early at a gap in the chain, which is an ad that is missing or cannot be decoded. It
+// also stops early when the time slice ends or a new sync request is due. In all these cases, run returns nil and the
+// walk resumes later.
 func (w *walk) run(ctx context.Context) error {
 	s := w.s
 	for n := 0; ; n++ {

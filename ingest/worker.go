@@ -29,8 +29,9 @@ const (
 	lagDivisor = 60
 )
 
-// handoffLagTimeout replaces headLagTimeout if this indexer took over the publisher from another indexer. It is short
-// because the announced ad may predate the handoff. This indexer would never find such an ad in the chain.
+// handoffLagTimeout replaces headLagTimeout if this indexer took over the publisher from another indexer. This indexer
+// does not know the ads from before the handoff, so it would never find one of those if it were announced. The timeout
+// is therefore short.
 const handoffLagTimeout = time.Minute
 
 // worker runs the sessions of one publisher, and sleeps between them. Its goroutine starts with the first sync request,
@@ -59,8 +60,8 @@ type worker struct {
 	tries   int        // failed attempts for the current sync request
 	failed  time.Time  // time of the last failed attempt
 	retryAt time.Time  // time of the retry, unless an announce arrives earlier
-	revisit *revisit   // the reprocessing walk in progress; its request is stored on disk
-	limit   depthLimit // depth limit of the last explicit sync, until a walk applies it
+	revisit *revisit   // progress of the current request to reprocess ads; nil if there is none
+	limit   depthLimit // depth limit of the last explicit sync; cleared when a walk reaches limit.from
 
 	// Only the first failure of each streak is logged as a warning.
 	headFailures    wait.Streak // ends when the publisher serves its head
@@ -69,14 +70,15 @@ type worker struct {
 	overQuota       wait.Streak // ends when nothing is left to do
 
 	// Used only by the worker's goroutine.
-	mirrored            cid.Cid               // the head last written to the mirror
-	pub                 *source               // the client used last, kept in case no address is stored; may be nil
+	mirrored cid.Cid // the head last written to the mirror
+	// pub is the last session's client for the publisher, or nil. The next session uses it if no address is stored.
+	pub                 *source
 	diskWorkDue         time.Time             // when the work on disk is due; a sync request can start a session earlier
 	left                bool                  // work remains on disk
 	unreachableSessions int                   // consecutive sessions that could not reach the publisher
 	pausedUntil         time.Time             // no session starts before this time, because of a quota or rate limit
-	hosts               map[string]bool       // the hosts whose rate limits apply to an unverified publisher; see worker.admit
-	hostsOf             []multiaddr.Multiaddr // the addresses that were resolved to get hosts
+	hosts               map[string]bool       // IP addresses or names of an unverified publisher; see worker.admit
+	hostsOf             []multiaddr.Multiaddr // the addresses from which the field hosts was computed
 	earlyRetries        *rate.Limiter         // limits early retries; see maxEarlyRetries
 }
 

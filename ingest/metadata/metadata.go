@@ -104,8 +104,8 @@ func payloadBytes(code Code, b []byte) (size int, ok bool) {
 		return cborBytes(b)
 	case IPFSGatewayHTTP, FilecoinPieceHTTP:
 		if len(b) == 0 {
-			// Read literally, the specification gives these protocols no length byte. Accept that form at the end of
-			// the metadata, where it is unambiguous.
+			// The length byte is missing, which a literal reading of the specification allows for these protocols.
+			// Accept that only at the end of the metadata, where no other record follows.
 			return 0, true
 		}
 	}

@@ -83,7 +83,7 @@ func writeLayoutIfEmpty(dir string) error {
 	return durable.Replace(filepath.Join(dir, layoutFile), text, 0o644)
 }
 
-// readLayout returns how the directory is sharded (see spread.split), or nil if the directory has no layout file.
+// readLayout returns how the directory is sharded (see shardedFiles.split), or nil if the directory has no layout file.
 func readLayout(dir string) (split []int, err error) {
 	l := layout{Version: layoutVersion}
 	if err := durable.ReadJSON(filepath.Join(dir, layoutFile), &l); err != nil {

@@ -90,7 +90,7 @@ func (c Config) withDefaults() (Config, error) {
 
 const (
 	// missingAds and missingFor are the capacity and the TTL of the cache of advertisements that the mirror does not
-	// have. After a miss for an advertisement, the cache avoids a second request for its entries.
+	// have. An advertisement and its entries are in the same file, so the cache avoids requesting a missing file twice.
 	missingAds = 16_384
 	missingFor = time.Minute
 )

@@ -141,7 +141,7 @@ func (p *Publisher) AddMultihashes(
 				} else if metadata == nil || bytes.Equal(known.Metadata, metadata) {
 					a = known.added(c.Sources[0], true)
 					return nil
-				} else { // only the metadata changes, so any files that provide the blocks are kept
+				} else { // only the metadata changes, so keep serving the blocks from the same files
 					c.Sources = known.Sources
 					c.Blocks = known.Blocks
 					c.Bytes = known.Bytes
@@ -178,8 +178,8 @@ func (p *Publisher) withTempDir(ctx context.Context, name string, fn func(ctx co
 // read imports the file or directory src. For a CAR file it builds an index, and for anything else it builds a new CAR.
 // The new file is written to the given work directory.
 //
-// The returned content refers to src, which the caller still has to open. read returns ErrEmpty if there is nothing to
-// advertise.
+// The returned content has src as its only source. The caller must still call src.open. read returns ErrEmpty if there
+// is nothing to advertise.
 func (p *Publisher) read(ctx context.Context, src *source, work string, o Options, m *meter) (*content, error) {
 	info, err := os.Stat(src.place)
 	if err != nil {

@@ -168,8 +168,9 @@ type Removal struct {
 	KeptBy []string
 }
 
-// RemoveAll removes each name as [Publisher.Remove] does, in one atomic change. Several names may refer to the same
-// content. The results are in the order of the names, and describe the final state.
+// RemoveAll is like [Publisher.Remove] for several paths, root CIDs or context IDs, and makes one atomic change.
+// Several of these names may refer to the same content. The results are in the order of the names, and describe the
+// state after all the removals.
 func (p *Publisher) RemoveAll(ctx context.Context, names []string) ([]Removal, error) {
 	removals := make([]Removal, len(names))
 	err := p.change("remove", func(d *draft) error {
@@ -187,7 +188,7 @@ func (p *Publisher) RemoveAll(ctx context.Context, names []string) ([]Removal, e
 			id := string(c.ContextID)
 			contexts[n] = id
 			switch {
-			case ads[id].Defined(): // an earlier name has removed the content
+			case ads[id].Defined(): // an earlier element of names has already removed this content
 			case src != nil:
 				ads[id], err = d.drop(d.next.contents[id], src)
 			default:

@@ -65,8 +65,8 @@ func isCAR(f *os.File) (bool, error) {
 // carName matches the name of a CAR file, with or without a compression suffix.
 var carName = regexp.MustCompile(`(?i)\.car(\.(gz|zst|xz|bz2|lz4|zip))?$`)
 
-// unpaddedUnit is the number of payload bytes in each 128 bytes of a Filecoin piece. Each part of a piece starts at a
-// multiple of unpaddedUnit. The same is true of the index that some aggregators append after the last part.
+// unpaddedUnit is the alignment, in bytes, of the parts of a Filecoin piece. A piece holds 127 bytes of payload in
+// every 128 bytes. The index that some aggregators append after the last part has the same alignment.
 const unpaddedUnit = 127
 
 // A carReader reads the blocks of a CAR file sequentially. The file may contain several CARs, either concatenated
@@ -79,7 +79,7 @@ type carReader struct {
 	block []byte            // the most recently read section
 
 	inside     bool  // a CAR header has been read, so blocks are expected next
-	end, after int64 // end offsets of the current CARv2's data and index; else the file size
+	end, after int64 // where the current CARv2's data and its index end; the file size outside a CARv2
 	unfinished bool  // the CARv2 header is blank because its writer was interrupted
 
 	roots  []cid.Cid
@@ -197,14 +197,15 @@ func (r *carReader) readHeader(ahead []byte, offset int64) error {
 }
 
 // presentRoots returns the CAR's roots whose blocks are present. The second result is a warning for the user if the CAR
-// has no roots, or if a root is missing or is a placeholder.
+// has no roots, or if a root is missing or is a placeholder (an identity CID without data).
 func (r *carReader) presentRoots() (roots []cid.Cid, odd string) {
 	if len(r.roots) == 0 {
 		odd = "it names no root"
 	}
 	for _, root := range r.roots {
 		switch {
-		case !r.absent[string(root.Hash())], isIdentity(root) && len(root.Hash()) > 2: // the CID embeds its data
+		// A root is also present if it is an identity CID with data, because the CID contains the block.
+		case !r.absent[string(root.Hash())], isIdentity(root) && len(root.Hash()) > 2:
 			if !slices.Contains(roots, root) {
 				roots = append(roots, root)
 			}

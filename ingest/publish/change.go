@@ -47,7 +47,7 @@ func (p *Publisher) edit(fn func(d *draft) error) error {
 	return nil
 }
 
-// change runs edit as one operation, which Close waits for. Errors are prefixed with errPrefix.
+// change calls p.edit(fn), and makes Close wait until it returns. Errors are prefixed with errPrefix.
 func (p *Publisher) change(errPrefix string, fn func(d *draft) error) error {
 	return p.operate(errPrefix, func() error { return p.edit(fn) })
 }
@@ -149,10 +149,11 @@ func (p *Publisher) tidy(s *state) error {
 	return err
 }
 
-// advertise adds newly read content to the draft. The content's files are in the given work directory.
+// advertise adds the newly read content b to the draft. The files that were built for b are in the given work
+// directory. If b's path had different content before, that content is dropped.
 //
-// Any content that the same path had before is dropped. If the same content was published from CAR files that no longer
-// exist, advertise assumes that they were moved to the new path, and forgets their old paths.
+// If b is already published from CAR files that no longer exist, advertise assumes that they were moved to b's path,
+// and forgets the old paths.
 func (d *draft) advertise(ctx context.Context, b *content, work string, m *meter) (a Added, err error) {
 	read, known := b.Sources[0], d.next.contents[string(b.ContextID)]
 	if known != nil && read.CAR != "" {

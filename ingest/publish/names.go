@@ -21,7 +21,7 @@ import (
 type catalog struct {
 	*state
 	// byPath maps each published path to context IDs. A path is listed both as it was given and with symbolic links
-	// resolved. While a change is being drafted, the map may also list contexts from which the path has been removed.
+	// resolved. Entries are only added, so the map may be stale for a path that the current draft has removed.
 	byPath map[string][]string
 }
 

@@ -92,7 +92,8 @@ func (s *source) problem() error {
 	if err != nil {
 		return err
 	}
-	// Ignore the modification time of a CAR in cars/, because the state directory may have been copied.
+	// Compare the modification time only for a user's CAR file. The time of a CAR in cars/ changes if the state
+	// directory is copied.
 	if st.Size() != s.Size || s.CAR == "" && !st.ModTime().Equal(s.ModTime) {
 		return fmt.Errorf("%s has changed since it was published", s.carPath)
 	}
@@ -136,7 +137,7 @@ func (s *source) block(k cid.Cid) ([]byte, error) {
 		err = checkBlock(k, data)
 	}
 	if err != nil {
-		// Use %v so that callers cannot mistake the cause for an error in the request.
+		// Use %v to hide the cause from errors.Is. Callers could otherwise blame the request for a damaged file.
 		return nil, fmt.Errorf("%s has changed since it was published: %v", s.carPath, err)
 	}
 	return data, nil

@@ -50,7 +50,7 @@ func (s *state) files() map[string]bool {
 			used[src.CAR], used[src.Index] = true, true
 		}
 	}
-	delete(used, "") // most sources set only one of CAR and Index
+	delete(used, "") // an unset CAR or Index field is not a file name
 	return used
 }
 
@@ -73,8 +73,8 @@ func (s *state) change(p *Publisher, before *state) change {
 	return c
 }
 
-// A content is everything that is published under one context ID, together with the paths that provide it. It is
-// immutable once committed.
+// A content is everything that is published under one context ID, together with the paths from which it is published.
+// It is immutable once committed.
 type content struct {
 	ContextID   []byte    `json:"context"`
 	Ads         []cid.Cid `json:"ads"`     // advertisements that carry the entries, oldest first

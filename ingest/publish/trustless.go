@@ -61,7 +61,8 @@ func newGateway(p *Publisher) (http.Handler, error) {
 		MaxRequestDuration:    gatewayDuration,
 		MetricsRegistry:       p.cfg.Registerer,
 	}, localBackend{backend, merkledag.NewDAGService(service)})
-	return gateway.NewHeaders(nil).ApplyCors().Wrap(trustlessGateway{store, boxo}), nil // browsers fetch and verify too
+	// Enable CORS, so that browsers can fetch and verify content too.
+	return gateway.NewHeaders(nil).ApplyCors().Wrap(trustlessGateway{store, boxo}), nil
 }
 
 // headRequest is the context key that marks a HEAD request.

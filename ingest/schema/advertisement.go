@@ -78,8 +78,8 @@ type Provider struct {
 	ID string
 	// Addresses are multiaddrs as text. An entry without addresses has no effect.
 	Addresses []string
-	// Metadata describes how to retrieve content from this provider. If it is empty, the metadata of the advertisement
-	// that matches a lookup is used.
+	// Metadata describes how to retrieve content from this provider. If it is empty, a lookup returns the metadata with
+	// which the content itself was advertised.
 	Metadata []byte
 	// Signature is a libp2p envelope signed with this provider's key. See [Advertisement.Verify].
 	Signature []byte

@@ -176,8 +176,8 @@ func (r *reader) text() ([]byte, bool) {
 // plainBytes returns the number of bytes before the first quote, backslash, control character or non-ASCII byte.
 func plainBytes(b []byte) (n int) {
 	const each = 0x0101010101010101
-	// Test 8 bytes at a time. Each term sets the high bit of the first byte that matches its condition and of no
-	// earlier byte, so the lowest set bit locates the first match.
+	// Test 8 bytes at a time. The expression has one term for each of the four kinds of byte. A term sets the high bit
+	// of the first byte of its kind, and of no earlier byte. The lowest set bit therefore locates the first match.
 	for ; len(b)-n >= 8; n += 8 {
 		w := binary.LittleEndian.Uint64(b[n:])
 		if found := (((w ^ each*'"') - each) | ((w ^ each*'\\') - each) | (w - each*' ') | w) & (each * 0x80); found != 0 {

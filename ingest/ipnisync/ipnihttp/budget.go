@@ -11,7 +11,7 @@ import (
 )
 
 // freeBytes is how much memory each response body may use without charging the budget. It is enough for almost every
-// advertisement. A very slow response stays within this amount, so it does not tie up the budget.
+// advertisement. A response that trickles in takes a long time to exceed it, and holds none of the budget until then.
 const freeBytes = 64 << 10
 
 // Budget limits the total memory of response bodies across all fetches that share it, regardless of publisher. It is
@@ -42,8 +42,9 @@ type Budget struct {
 // slot.
 const recheckInterval = 50 * time.Millisecond
 
-// NewBudget returns a budget of the given size in bytes. Of this size, schema.MaxBlockBytes are set aside for the
-// overflow slot (see [Budget]). If the size is smaller than that, only one body at a time can exceed 64 KiB.
+// NewBudget returns a budget of the given size in bytes. It sets aside schema.MaxBlockBytes of the size, so that one
+// fetch at a time can always complete (see [Budget]). All fetches share the rest. If nothing is left to share, only one
+// body at a time can grow beyond its first 64 KiB, which are not counted.
 func NewBudget(bytes int64) *Budget {
 	return &Budget{common: semaphore.NewWeighted(max(bytes-schema.MaxBlockBytes, 0)), overflow: semaphore.NewWeighted(1)}
 }
@@ -82,8 +83,8 @@ func (r *reservation) grow(ctx context.Context, total int64) error {
 	return nil
 }
 
-// tryGrow tries to grow the reservation to the given total size from Budget.common, without blocking. It reports
-// whether it succeeded.
+// tryGrow grows the reservation to the given total size if Budget.common has enough free memory, and reports whether it
+// did. It does not block.
 func (r *reservation) tryGrow(total int64) bool {
 	more := total - r.bytes
 	if !r.b.common.TryAcquire(more) {
@@ -114,8 +115,9 @@ func (r *reservation) leaveOverflow() {
 	}
 }
 
-// finish is called with the final size when the body is complete. If the body occupies the budget's overflow slot,
-// finish tries to reserve common memory for the body instead. That frees the slot for other fetches.
+// finish is called with the final size when the body is complete. If the body is using the memory that the budget sets
+// aside for one fetch (Budget.overflow), finish tries to charge it to Budget.common instead. Another fetch can then use
+// Budget.overflow.
 func (r *reservation) finish(total int64) {
 	if r != nil && r.inOverflow && r.tryGrow(total) {
 		r.leaveOverflow()

@@ -81,9 +81,9 @@ func (e *endpoint) ask(ctx context.Context, r request) (*response, error) {
 		return a, shortErr
 	case errors.Is(err, ErrNotFound) &&
 		(!gotResponse(shortErr) || statusOf(shortErr) >= http.StatusForbidden && !errors.Is(shortErr, ErrNotFound)):
-		// The request with Path returned 404, but the request without Path failed in another way. This suggests an old
-		// publisher that does not use Path and has a temporary problem, so report the second error. Any other publisher
-		// would have answered the second request with 404, 400 or an unrelated page.
+		// The URL that includes /ipni/v1/ad returned 404, and the URL without it failed in another way. This is
+		// probably an old publisher that serves the shorter URL and has a temporary problem, so report the second
+		// error. Any other publisher would have answered the shorter URL with 404, 400 or an unrelated page.
 		return nil, shortErr
 	}
 	return nil, err

@@ -22,8 +22,9 @@ type request struct {
 	hint       Hint   // may be empty
 	limitBytes int64
 	budget     *Budget // may be nil
-	// forHead marks a request for the signed head. Such a request has its own timeout. Its address may come from a
-	// forged announce, so it is exempt from the publisher's concurrency limit and cannot lower that limit.
+	// forHead marks a request for the signed head. Head requests have their own timeout, and neither count toward the
+	// publisher's concurrency limit nor lower it. They may go to an address from a forged announce, so an attacker
+	// could otherwise slow down the requests to the real publisher.
 	forHead bool
 	// check returns an error if the body cannot be the requested resource. It is used only while the client discovers
 	// which address and path work. For later responses, verification is left to the caller.

@@ -21,8 +21,8 @@ const (
 	// The maximum of 128 sustains 4,000 blocks per second at a round-trip time of 32 ms.
 	minInFlight, firstInFlight, maxInFlight = 4, 32, 128
 	responsesPerSlot                        = 16
-	// failureDelay is how long a failed request keeps its slot once the concurrency limit is at its minimum. The delay
-	// slows down requests to a failing publisher even further.
+	// failureDelay is how long a failed request still counts against the concurrency limit, once that limit is at its
+	// minimum. The delay slows down requests to a failing publisher even further.
 	failureDelay = 5 * time.Second
 )
 
@@ -30,12 +30,12 @@ const (
 // concurrent use.
 type peerState struct {
 	limiter *rate.Limiter       // limits the bytes read per second
-	slots   *semaphore.Weighted // maxInFlight request slots, some of which are withheld
+	slots   *semaphore.Weighted // one slot per request in flight; its capacity is maxInFlight
 
 	headTimeout, blockTimeout adaptiveTimeout
 
 	mu       sync.Mutex // guards the two counters below
-	withheld int        // number of slots withheld to lower the concurrency limit
+	withheld int        // number of slots that are kept acquired, to lower the limit below maxInFlight
 	answers  int
 	// manyServed is set when the publisher signals that it supports BlocksPath. manyRefused is set when a batch request
 	// is rejected or gets an invalid response, for example from a proxy in front of the publisher.

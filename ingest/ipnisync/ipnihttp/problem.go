@@ -25,7 +25,7 @@ const (
 	ProblemTLS            Problem = "tls"               // invalid certificate or failed handshake
 	ProblemNotHTTP        Problem = "not-http"          // the server does not speak HTTP
 	ProblemNoStreamHTTP   Problem = "no-stream-http"    // the libp2p peer does not support this protocol
-	ProblemRedirects      Problem = "redirects"         // too many redirects, or one that leaves libp2p
+	ProblemRedirects      Problem = "redirects"         // too many redirects, or a redirect away from a libp2p peer
 	ProblemNotFound       Problem = "not-found"         // the head request got 404 or 403 at every URL tried
 	ProblemStatus         Problem = "status"            // any other unexpected HTTP status
 	ProblemStalled        Problem = "stalled"           // the response arrived too slowly

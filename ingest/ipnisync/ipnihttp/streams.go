@@ -69,8 +69,8 @@ func (e *DialError) Error() string {
 
 func (e *DialError) Unwrap() error { return e.Err }
 
-// Is makes a DialError with [ProblemNoStreamHTTP] match the error for failed protocol discovery. Both mean that the
-// peer does not serve its chain over streams.
+// Is reports whether e and target both mean that the peer does not serve its chain over streams. That is the case if
+// e.Problem is [ProblemNoStreamHTTP] and target is the error for failed protocol discovery.
 func (e *DialError) Is(target error) bool {
 	return target == errNoStreamHTTP && e.Problem == ProblemNoStreamHTTP
 }
@@ -95,9 +95,9 @@ func (t *streamTarget) address() multiaddr.Multiaddr {
 	return *cmp.Or(t.used.Load(), &t.addrs[0])
 }
 
-// connectedTo records which address works, given the remote address of the connection. Normally this is the matching
-// element of t.addrs. However, libp2p may use a connection or an address from an earlier request. If no element of
-// t.addrs matches, the remote address itself is recorded.
+// connectedTo records which address works, given the remote address of a connection. It records the element of t.addrs
+// that matches the remote address. If none matches, it records the remote address itself. That happens when libp2p
+// reuses a connection or an address from an earlier request.
 func (t *streamTarget) connectedTo(remote multiaddr.Multiaddr) {
 	n := slices.IndexFunc(t.addrs, remote.Equal)
 	if n < 0 {
@@ -197,7 +197,7 @@ func refuseLeavingTheStream(req *http.Request, via []*http.Request) error {
 func (e *endpoint) discover(ctx context.Context, forHead bool) (long, short *url.URL, err error) {
 	root := &url.URL{Scheme: "http", Host: e.to.id.String(), Path: "/"}
 	r := request{limitBytes: maxProtocolsBytes, forHead: forHead}
-	var first error // the error from the current well-known URL takes precedence
+	var first error // the error to report if both URLs fail
 	for _, r.resource = range []string{".well-known/libp2p/protocols", ".well-known/libp2p"} {
 		a, err := e.get(ctx, root, r)
 		if err == nil {

@@ -69,7 +69,8 @@ func (a *adaptiveTimeout) expired(used timeouts) timeouts {
 	return a.raisedTo(a.raised)
 }
 
-// succeeded extends the lifetime of a raised timeout, if a successful request was slow enough to need the raised value.
+// succeeded records how long a successful request took. If the timeout has been raised and the request took at least
+// stallWindow, the timeout stays raised for another timeoutMemory.
 func (a *adaptiveTimeout) succeeded(took time.Duration) {
 	if took < stallWindow {
 		return
