@@ -143,7 +143,8 @@ func sampleEvenly(keys []multihash.Multihash, n int) []multihash.Multihash {
 	return out
 }
 
-// sampleFile returns the multihashes of a manifest: all of them, unless --sample is set.
+// sampleFile returns the multihashes that the --manifest file lists, one per line. If --sample is set, it returns an
+// evenly spaced sample of them.
 func sampleFile(c *cli.Context, file string) ([]multihash.Multihash, error) {
 	var text []byte
 	var err error

@@ -26,12 +26,12 @@ const (
 	maxProviderRequests = 32
 	// maxExamples limits the number of multihashes that a comparison lists as examples of differences.
 	maxExamples = 5
-	// answerTooLarge is the name in Batch.Missing that marks results which did not fit into the response.
+	// answerTooLarge appears in Batch.Missing if some results did not fit into the response.
 	answerTooLarge = "too-many-results"
 )
 
-// comparison is the result that signpost compare prints with --json. A list with one element per index has the same
-// order as the field URLs.
+// comparison is the result that signpost compare prints with --json. URLs lists the compared indexes. Other slices with
+// one element per index, such as FoundBy, are in the same order.
 type comparison struct {
 	URLs      []string
 	Asked     int   // multihashes that were looked up

@@ -29,8 +29,8 @@ const (
 	sampleTimeout      = 20 * time.Second
 )
 
-// sampleIndex samples the chains of random publishers of an index. Each sample starts at the last advertisement that
-// the index has applied.
+// sampleIndex picks random publishers that an index lists, and samples multihashes from their chains. It reads each
+// chain backward from the last advertisement that the index has applied.
 func sampleIndex(c *cli.Context, index *find.Client) ([]multihash.Multihash, error) {
 	infos, err := index.Providers(c.Context)
 	if err != nil && len(infos) == 0 {

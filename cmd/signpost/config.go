@@ -35,7 +35,7 @@ func configurableCommand(name string) *cli.Command {
 	action := cmd.Action
 	cmd.Action = func(c *cli.Context) error {
 		hangups := make(chan os.Signal, 1)
-		if !r.Terminal { // subscribe before loading the settings, so that no reload is missed
+		if !r.Terminal { // catch SIGHUP before loading the settings, so that no reload request is missed
 			signal.Notify(hangups, syscall.SIGHUP)
 		}
 		defer signal.Stop(hangups) // deferred so that SIGHUP cannot kill the process during shutdown
@@ -92,8 +92,8 @@ func configCommand() *cli.Command {
 }
 
 // configRoles returns a subcommand of signpost config. By default, the subcommand applies to every role (indexer,
-// assigner and so on) in the settings file. If the user names a role, it applies only to that role, and also accepts
-// the role's flags.
+// assigner and so on) in the settings file. If the user names a role, the subcommand applies only to that role, and
+// also accepts the role's flags.
 func configRoles(name, usage string, do func(*cli.Context, []*settings.Settings) error, extra ...cli.Flag) *cli.Command {
 	cmd := &cli.Command{
 		Name: name, Usage: usage, ArgsUsage: "[ROLE [FLAGS OF THE ROLE...]]",

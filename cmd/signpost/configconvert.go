@@ -17,9 +17,11 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// This file converts the settings of storetheindex and its assigner that have a counterpart in Signpost.
-// It works with effective values, so defaults are converted too. A conversion never relaxes one of Signpost's
-// security defaults (private addresses, publishing for others, an open admin port); it reports them instead.
+// This file converts the settings of storetheindex and its assigner that have a counterpart in Signpost. It works with
+// effective values, so defaults are converted too.
+//
+// Settings that would make Signpost less secure are reported to the operator instead of being converted. These are the
+// settings that allow private addresses, publishing for other providers, or remote access to the admin port.
 
 const importedPoolFile = "pool.txt"
 
@@ -186,9 +188,9 @@ func (conv *conversion) fetchTimeout() {
 	conv.settings[flagFetchTimeout] = max(time.Duration(timeout), time.Second).String()
 }
 
-// mirror converts the mirror settings to --mirror-from, the mirror that Signpost reads. This may be the mirror that
-// storetheindex writes. The conversion never makes Signpost write to that mirror, because two writers would overwrite
-// each other's head files.
+// mirror converts Ingest.AdvertisementMirror to --mirror-from, so that Signpost reads a mirror that storetheindex reads
+// or writes. It never sets --mirror, because two daemons that write to one location would overwrite each other's head
+// files.
 func (conv *conversion) mirror() {
 	const setting = "Ingest.AdvertisementMirror"
 	m := conv.from.Ingest.AdvertisementMirror

@@ -20,7 +20,8 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// poolLinePrefix starts each YAML comment in the output that holds one line of the pool file.
+// poolLinePrefix is the prefix with which config import prints each line of the pool file. It turns the line into a
+// YAML comment.
 const poolLinePrefix = "# " + importedPoolFile + ": "
 
 func configImportCommand() *cli.Command {

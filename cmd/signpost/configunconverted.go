@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// This file reports the settings of storetheindex and its assigner that config import does not convert.
-// A setting is named by its path in the JSON file, and the name of a section stands for everything in it.
-// TestTheReferenceListsEverySetting keeps doc/reference/storetheindex.md in line with both lists.
+// This file reports the settings of storetheindex and its assigner that config import does not convert. The lists
+// convertedSettings and reportedSettings name each setting by its path in the JSON file. The name of a section stands
+// for everything in it. TestTheReferenceListsEverySetting checks doc/reference/storetheindex.md against both lists.
 
 // convertedSettings lists the storetheindex settings that configconvert.go converts. That file also reports any value
 // that it cannot convert.
@@ -24,8 +24,8 @@ var convertedSettings = []string{
 	"Assignment.ForwardAnnounceURLs", "Assignment.ResendPubsub", "Assignment.ResendHttp",
 }
 
-// mirrorSettings lists the keys of Ingest.AdvertisementMirror that are not reported as unconverted. Compress is among
-// them because Signpost reads both compressed and uncompressed files.
+// mirrorSettings lists the keys of Ingest.AdvertisementMirror that the conversion handles. Other keys are reported to
+// the operator. Compress needs no conversion, because Signpost reads both compressed and uncompressed files.
 var mirrorSettings = []string{"Read", "Write", "Compress", "Retrieval", "Storage", "LocalMode", "Local", "External"}
 
 // reportedSettings lists the storetheindex settings that have no equivalent in Signpost. Each is reported to the

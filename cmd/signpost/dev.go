@@ -41,7 +41,7 @@ const (
 	poolWait          = 30 * time.Second // time for the assigner to poll all indexers
 	preferredFindPort = "3000"
 	preferredAnnounce = "3001"
-	preferredAdmin    = "3004" // the default of the pool commands
+	preferredAdmin    = "3004" // the port that signpost pool commands connect to by default
 	preferredDemo     = "3105" // next to 3104, the default of signpost publish
 )
 
@@ -130,8 +130,8 @@ func runDev(s *service) error {
 	if err := p.openPool(); err != nil {
 		return err
 	}
-	// The frontend gets its indexers from the assigner, which polls them, so the assigner and the indexers start first.
-	// They also stop last, because the frontend would warn about losing them.
+	// Start the assigner and the indexers before the frontend, because the frontend gets its list of indexers from the
+	// assigner. Stop them after the frontend, which would otherwise warn that they are unreachable.
 	poolCtx, stopPool := context.WithCancel(context.WithoutCancel(c.Context))
 	defer stopPool()
 	poolTasks := p.tasks
@@ -219,8 +219,8 @@ func (p *devPool) openAssigner() error {
 	return err
 }
 
-// openFrontend opens the frontend once the assigner has polled the whole pool. Before that, the frontend could not
-// answer any lookup with "not found".
+// openFrontend waits until the assigner has polled every indexer, and then opens the frontend. With an incomplete list
+// of indexers, the frontend could not answer any lookup with "not found".
 func (p *devPool) openFrontend(ctx context.Context) error {
 	ln := p.listenPreferred(flagListen, preferredFindPort)
 	client, err := assigner.NewClient(p.ready.Assigner.Admin, nil, "")

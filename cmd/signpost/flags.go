@@ -276,8 +276,8 @@ func drainFlag(drain time.Duration, what string) cli.Flag {
 		"a second SIGTERM stops the daemon immediately")
 }
 
-// clientConfig parses the flags that clientFlags defines. The returned channel is closed when the drain period after
-// SIGTERM starts. It is nil if there is no drain period.
+// clientConfig parses the flags that clientFlags defines. The returned channel is closed on SIGTERM, when the daemon
+// starts to drain (see --drain-for). It is nil if --drain-for is 0.
 func clientConfig(c *cli.Context) (limit api.LimitConfig, draining <-chan struct{}, err error) {
 	limit.Rate = c.Float64(flagClientRate)
 	if limit.Rate < 0 || limit.Rate > maxClientRate || math.IsNaN(limit.Rate) {

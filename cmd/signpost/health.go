@@ -188,7 +188,7 @@ const (
 type daemon struct {
 	Role string
 	PID  int
-	URL  string `json:",omitempty"` // base URL of its health report
+	URL  string `json:",omitempty"` // base URL at which the daemon serves its health report
 	health.Report
 	Note  string `json:",omitempty"` // why the report is incomplete
 	Error string `json:",omitempty"`
@@ -226,7 +226,7 @@ func (d *daemon) fetchHealth(ctx context.Context, hc *http.Client, token string)
 		url string
 		health.Report
 		err   error
-		plain bool // the listener served only a frontend's /health for load balancers
+		plain bool // the listener has no health report, but is a frontend that answers /health
 	}
 	answers := make(chan answer, len(d.listeners))
 	for _, at := range d.listeners {

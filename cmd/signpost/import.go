@@ -125,8 +125,9 @@ func importValues(c *cli.Context) (cfg store.Config, part importPart, err error)
 	return cfg, part, err
 }
 
-// begunImport is the persistent state of an import. Stamp and Part identify the import. Done is set once all data has
-// been loaded into the new store.
+// begunImport is the persistent state of an import. Stamp is a fingerprint of storetheindex's files, and Part is the
+// value of --part. An import resumes only if both are unchanged. Done is set once all data has been loaded into the new
+// store.
 type begunImport struct {
 	Stamp, Part string
 	Done        *imported

@@ -30,10 +30,10 @@ import (
 )
 
 const (
-	importBatch        = 1 << 16 // records or postings per batch
+	importBatch        = 1 << 16 // records, or (multihash, record) pairs, per batch
 	importSample       = 1000    // multihashes to look up in both indexes
 	minShrinkRatio     = 3       // minimum ratio of the old index's size to the new one's
-	checkpointKeyBytes = 21      // bytes of each key stored in the checkpoint; a resumed import rereads a few keys
+	checkpointKeyBytes = 21      // keys in a checkpoint are truncated to this; a resumed import rereads a few keys
 	maxRecordsFound    = 16_384  // maximum records that the store returns for a multihash
 	// importedAt is the position that the store gives to the last imported advertisement of a chain. Positions increase
 	// along a chain, so the large value leaves room to add older advertisements later.
@@ -115,7 +115,7 @@ func (im *indexImport) fill() (err error) {
 			return err
 		}
 	}
-	im.ids = nil // free this memory for loader.End
+	im.ids = nil // let the map be garbage collected, to leave more memory for loader.End
 	if err := im.loader.End(); err != nil {
 		return err
 	}
@@ -138,7 +138,8 @@ func (im *indexImport) checkSpace(*imported) error {
 	return nil
 }
 
-// register imports the providers, the position in each publisher's chain, and the settings that the store keeps.
+// register imports the providers, the last processed advertisement of each publisher, and the settings that are kept in
+// the store.
 func (im *indexImport) register(r *imported) error {
 	known, err := im.from.Registry()
 	if err != nil {
@@ -151,7 +152,7 @@ func (im *indexImport) register(r *imported) error {
 			continue
 		}
 		err := im.to.RegisterProvider(p)
-		if errors.Is(err, store.ErrInvalid) { // retry with fewer fields; the next ad restores the others
+		if errors.Is(err, store.ErrInvalid) { // retry with only the essential fields; the next ad sets the others
 			err = im.to.RegisterProvider(store.Provider{ID: p.ID, Publisher: p.Publisher, PublisherAddrs: p.PublisherAddrs})
 		}
 		if err == nil {
@@ -163,8 +164,8 @@ func (im *indexImport) register(r *imported) error {
 	whole, silent := 0, 0
 	for id, p := range known.Publishers {
 		r.AnyPublisher = r.AnyPublisher || !p.Last
-		// --part applies only to publishers that are the current publisher of some provider. Any other publisher is
-		// always imported, because it may remove the content of any provider.
+		// Skip a publisher that belongs to another shard (--part), but only if some provider currently uses it. The
+		// other publishers are imported into every shard, because they may remove the content of any provider.
 		if p.Last && !im.part.has(id) {
 			continue
 		}
@@ -346,7 +347,7 @@ func (im *indexImport) compare(r *imported) error {
 	return nil
 }
 
-// progress returns a progress message. The percentage refers to the bytes of the old index.
+// progress returns a progress message. Its percentage is the share of the old index's bytes that have been read.
 func (im *indexImport) progress() string {
 	im.mu.Lock()
 	at, put, elapsed, before := slices.Clone(im.at), im.put, time.Since(im.reading), im.before

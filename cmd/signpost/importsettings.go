@@ -74,11 +74,11 @@ func isPrivateAddr(addr string) bool {
 	return err == nil && !manet.IsPublicAddr(parsed)
 }
 
-// storedRules returns the policy that a Signpost indexer should store in place of storetheindex's.
+// storedRules converts the policy of storetheindex to the policy that the Signpost indexer stores.
 //
 // By default, storetheindex lets anyone publish for any provider, and therefore also remove that provider's content.
-// This default is not stored, so that the operator can decide whether to enable it with --any-publisher. If the rule
-// has exceptions, it is stored, because the flag cannot express exceptions.
+// storedRules turns this permission off, and the operator can turn it on again with --any-publisher. If the permission
+// has exceptions, storedRules keeps it, because the flag cannot express exceptions.
 func storedRules(policy storetheindex.Policy) admin.Policy {
 	rules := policy.Rules()
 	rules.Publish = rules.Publish && len(rules.PublishExcept) > 0
@@ -90,8 +90,8 @@ func isDefaultPolicy(rules admin.Policy) bool {
 	return rules.Allow && !rules.Publish && len(rules.AllowExcept)+len(rules.PublishExcept)+len(rules.Publishers) == 0
 }
 
-// carryPolicy stores the policy of storetheindex. On entry, r.AnyPublisher must say whether any publisher has
-// published for another provider.
+// carryPolicy writes the policy of storetheindex to the new store. The caller must first set r.AnyPublisher if any
+// publisher has published for another provider.
 func (im *indexImport) carryPolicy(r *imported) error {
 	policy := im.from.Config.Discovery.Policy
 	rules := storedRules(policy)

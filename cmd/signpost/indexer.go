@@ -335,8 +335,8 @@ const (
 )
 
 // relayToken returns a function that yields the current token for --listen-relay, or nil if there is no token. It
-// returns an error if the relay has no token although other machines can reach it, or if the indexer is a member of a
-// pool.
+// returns an error in two cases: other machines can reach the relay but no token is set, or the relay is enabled on a
+// member of a pool.
 func relayToken(c *cli.Context, log *slog.Logger) (func() string, error) {
 	addr, file := c.String(flagListenRelay), c.String(flagRelayToken)
 	if addr == none {

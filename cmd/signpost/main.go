@@ -146,7 +146,7 @@ func noArgs(c *cli.Context) error {
 	for _, s := range c.Command.Subcommands {
 		below = append(below, s.Name)
 	}
-	if len(below) > 1 { // more than one, because package cli adds help to every command
+	if len(below) > 1 { // a single subcommand does not count, because package cli adds "help" to every command
 		above := strings.TrimPrefix(c.Command.HelpName+" ", "signpost ")
 		return misused(
 			"unknown command %q; did you mean %s%s? %s --help lists all commands",
@@ -249,7 +249,7 @@ func flagsFirst(app *cli.App, args []string) []string {
 		}
 		rest = rest[n:]
 	}
-	if len(rest) > 0 { // move "--" before the first argument, or the parser would treat it as an argument
+	if len(rest) > 0 { // put "--" before all positional arguments, or the parser would treat it as one of them
 		flags, rest = append(flags, "--"), rest[1:]
 	}
 	return slices.Concat(args[:1], names, flags, others, rest)

@@ -346,7 +346,7 @@ func historyTable(s screen.Layout, states []assigner.Event) string {
 		return "the assigner has recorded no states for this indexer\n"
 	}
 	var rows [][]any
-	ended := make(map[string]time.Time) // by admin URL: when the indexer's next state started
+	ended := make(map[string]time.Time) // by indexer's admin URL: when the state being formatted ended
 	for _, e := range slices.Backward(states) {
 		end, over := ended[e.Admin]
 		if !over {

@@ -297,7 +297,8 @@ func runUpgrade(c *cli.Context, client *assigner.Client) error {
 	})
 }
 
-// command runs the restart command for one indexer that is ready, and reports a failure to the assigner.
+// command runs the restart command for one indexer that is ready to restart. If the command fails, it tells the
+// assigner.
 func (f *follower) command(ctx context.Context, t assigner.Task) {
 	n := slices.IndexFunc(t.Steps, func(s assigner.TaskStep) bool { return s.State == assigner.StepReady && !f.ran[s.Indexer] })
 	if len(f.restartCommand) == 0 || t.State != assigner.TaskRunning || n < 0 {
@@ -307,7 +308,8 @@ func (f *follower) command(ctx context.Context, t assigner.Task) {
 	f.ran[s.Indexer] = true
 	if failed := f.run(ctx, t, s); failed != nil { // the command failed or was interrupted
 		err := f.client.Command(context.WithoutCancel(ctx), t.ID, s.Indexer.String(), assigner.CommandFailed, failed.Error())
-		f.ran[s.Indexer] = !errors.Is(err, admin.ErrUnavailable) // run it again if the failure could not be reported
+		// If the assigner could not be told of the failure, run the command again later.
+		f.ran[s.Indexer] = !errors.Is(err, admin.ErrUnavailable)
 	}
 }
 

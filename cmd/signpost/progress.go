@@ -102,7 +102,7 @@ func runProgress(c *cli.Context, client *admin.Client, publisher peer.ID) error 
 		if err != nil {
 			return explainAdminError(c, "indexer", err)
 		}
-		story := progressStory(p, begin) // a fixed time, so that only real changes differ from the last output
+		story := progressStory(p, begin) // use a fixed time, so that the text changes only if the progress does
 		if story == shown {
 			return nil
 		}

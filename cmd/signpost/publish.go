@@ -138,7 +138,7 @@ func runPublish(s *service) error {
 		switch {
 		case ended:
 			return true, cli.Exit("", code)
-		case reached: // the other process is exiting, or will exit when its own work is done
+		case reached: // the other process declined or abandoned the request; wait until it exits
 			begin = time.Now()
 			if !told {
 				told = true

@@ -98,7 +98,8 @@ func isListItem(flag, arg string) bool {
 		_, err := metadata.ParseNames(arg)
 		return err == nil
 	case flagAnnounce, flagFind, flagPublisherAddr, flagProviderAddr, flagGossipPeer:
-		// Require a slash or a colon, because a bare host name is indistinguishable from the name of a missing file.
+		// Accept only an address with a leading slash or a colon. A bare host name could just as well be a mistyped
+		// file name.
 		_, err := parseAddr(arg)
 		return err == nil && (strings.HasPrefix(arg, "/") || strings.Contains(arg, ":"))
 	}

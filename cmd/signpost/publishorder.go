@@ -24,9 +24,8 @@ import (
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
-// order is the work that one run of signpost publish requests. If another process is serving the data directory, the
-// run forwards its order to that process. In a forwarded order, a nil or empty field means that the serving process
-// uses its own setting.
+// order is the work that one invocation of signpost publish requests. If another process is already serving the data
+// directory, the order is forwarded to that process. That process uses its own settings for nil or empty fields.
 type order struct {
 	Dir         string // base of relative paths
 	Add, Remove []string
@@ -40,7 +39,7 @@ type order struct {
 	Limit    time.Duration
 	JSON     bool
 
-	stays bool // the requesting process continues to serve afterwards
+	stays bool // this is the serving process's own order, and the process keeps serving afterwards
 }
 
 // maxOrder is the maximum size of an encoded request from another run of signpost publish. It is enough for several
@@ -141,7 +140,7 @@ func (p *publishing) serveOrder(ctx context.Context, conn *net.UnixConn) {
 	if err != nil {
 		err = fmt.Errorf("the running publisher is a different version, restart it: %w", err)
 	} else if p.own.Wait && !o.Wait && !o.List {
-		return // this process is about to exit, so the requesting process must serve its content itself
+		return // this process exits when its own work is done, so it cannot serve the requested content
 	} else {
 		go func() {
 			_, _ = io.Copy(io.Discard, conn) // returns when the requesting process exits
@@ -197,7 +196,7 @@ func (p *publishing) execute(ctx context.Context, o order, say *reporter) error 
 	if o.Wait || o.stays {
 		err = p.waitIndexed(ctx, o, watches, head.Head)
 	}
-	if o.stays { // keep serving despite errors, so that clients can fetch the rest
+	if o.stays { // keep running despite errors, so that clients can fetch the content that was published
 		if err != nil && ctx.Err() == nil {
 			say.trouble(err)
 		}
@@ -211,7 +210,7 @@ func (p *publishing) execute(ctx context.Context, o order, say *reporter) error 
 }
 
 // change applies the requested changes in this order, each as one batch: addresses, removals, metadata, additions. The
-// first result describes content that was skipped. The second is an error that aborts the whole request.
+// first error lists the paths and files that were skipped. The second error aborts the whole request.
 func (p *publishing) change(ctx context.Context, o order, say *reporter) (failed, err error) {
 	if len(o.Addrs) > 0 {
 		var addrs []multiaddr.Multiaddr
@@ -268,7 +267,7 @@ func (p *publishing) remove(ctx context.Context, o order, say *reporter) error {
 	return nil
 }
 
-// add publishes the paths in o.Add. The first result describes content that was skipped. The second is an error that
+// add publishes the paths in o.Add. The first error lists the paths and files that were skipped. The second error
 // aborts the whole request.
 func (p *publishing) add(ctx context.Context, o order, say *reporter) (failed, err error) {
 	paths := make([]string, len(o.Add))

@@ -106,9 +106,9 @@ func (w *indexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderIn
 	return info, nil
 }
 
-// warnIfIndexIsAhead warns if the index knows a newer advertisement than the publisher has, for example after a backup
-// was restored. It must be called before any change is published, because the index would then report the new head
-// instead.
+// warnIfIndexIsAhead warns if the index has an advertisement that the publisher does not have, for example because the
+// publisher was restored from a backup. It must be called before any change is published. Afterwards, the index would
+// report the publisher's new head as its last advertisement.
 func (w *indexWatch) warnIfIndexIsAhead(ctx context.Context, pub *publish.Publisher) {
 	ctx, cancel := context.WithTimeout(ctx, firstProbeDelay)
 	defer cancel()
@@ -164,13 +164,13 @@ func (w *indexWatch) awaitHead(ctx context.Context, provider peer.ID, head cid.C
 	return ctx.Err()
 }
 
-// longPoll waits up to longPollFor until the index reports the head as findable or refused. It reports whether another
-// long poll is useful. That is the case only if this poll lasted its full duration and all indexers contributed to the
-// response. An index that does not support long polls responds immediately, or with an error.
+// longPoll waits up to longPollFor until the index reports the head as findable or refused. It returns true if the
+// caller should use another long poll: this one lasted its full duration, and the response is not partial. An index
+// that does not support long polls responds immediately, or with an error.
 func (w *indexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
 	d := longPollFor
 	if deadline, ok := ctx.Deadline(); ok {
-		d = min(d, time.Until(deadline)/2) // leave time for a last check, which supplies the error message
+		d = min(d, time.Until(deadline)/2) // leave time for one more status check, so that a timeout can be explained
 	}
 	if d < watchInterval {
 		return false

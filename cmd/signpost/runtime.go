@@ -42,12 +42,12 @@ const (
 	// minMemoryLimit is the lowest memory limit that boundGarbage sets. At this limit, the garbage collector runs a few
 	// times per second under lookup load.
 	minMemoryLimit = 128 << 20
-	// maxGarbage is the maximum amount by which the memory limit exceeds the live heap. It matters for a frontend with
-	// a large heap, which consists mostly of filters.
+	// maxGarbage is the maximum amount by which the memory limit exceeds the live heap. A frontend's filters can make
+	// its live heap large. Without this maximum, the limit would allow as much memory again for garbage.
 	maxGarbage = 512 << 20
 )
 
-// boundGarbage adjusts the Go memory limit every second, so that the garbage stays smaller than the live heap. Without
+// boundGarbage adjusts the Go memory limit every second, so that the heap grows to at most twice its live size. Without
 // the limit, reading a very long response from an indexer would use several times the response's size in memory.
 func boundGarbage(ctx context.Context) error {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}

@@ -21,7 +21,7 @@ const (
 	flagAuditLog = "audit-log"
 )
 
-// tlsFlags returns the TLS flags. The help text describes the certificate with the given purpose.
+// tlsFlags returns the TLS flags. purpose describes the certificate in the help text of --tls-cert.
 func tlsFlags(purpose string) []cli.Flag {
 	return []cli.Flag{
 		stringFlag(flagTLSCert, "", "PEM `FILE` with a "+purpose),

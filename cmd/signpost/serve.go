@@ -155,8 +155,8 @@ func (s *service) onHangup(what string, read func() error) {
 	})
 }
 
-// serve prints the line that reports that the daemon is ready. It then runs the tasks until the context is done and the
-// drain period has passed.
+// serve prints the ready line (see readyLine) and runs the daemon's tasks. After the command's context is canceled, the
+// tasks keep running for --drain-for or s.shutdownDelay, whichever is longer.
 func (s *service) serve(ready readyLine, live settings.Live) error {
 	ctx, stop := withDelayedCancel(s.c.Context, max(s.c.Duration(flagDrainFor), s.shutdownDelay))
 	defer stop()
@@ -165,8 +165,8 @@ func (s *service) serve(ready readyLine, live settings.Live) error {
 	return s.run(ctx, live)
 }
 
-// addFiniteTask adds a task that ends by completing its work. Cancellation of this task is not an error. If stopAfter
-// is true, the daemon stops when the task succeeds.
+// addFiniteTask adds a task that returns when its work is done, instead of running until shutdown. Cancellation of this
+// task is not an error. If stopAfter is true, the daemon stops when the task succeeds.
 func (s *service) addFiniteTask(stopAfter bool, do task) {
 	s.tasks = append(s.tasks, func(ctx context.Context) error {
 		err := do(ctx)

@@ -84,8 +84,8 @@ func runSnapshot(c *cli.Context, client *admin.Client) error {
 	return printSnapshot(c, taken)
 }
 
-// takeSnapshot copies the indexer's checkpoint, and renews the checkpoint's lease in the meantime. It then releases the
-// checkpoint.
+// takeSnapshot copies a checkpoint that the indexer has made of its store, and then releases the checkpoint. The
+// indexer deletes a checkpoint whose lease expires, so takeSnapshot renews the lease while it copies.
 func takeSnapshot(c *cli.Context, client *admin.Client, point admin.Checkpoint, cfg snapshot.TakeConfig) (taken snapshot.Taken, err error) {
 	ctx, stop := context.WithCancel(c.Context)
 	cfg.Held = func(ctx context.Context) error { return client.RenewSnapshot(ctx, point.ID) }

@@ -125,9 +125,11 @@ func checkConfig(c *cli.Context, dir string) (cfg store.Config, err error) {
 	if !errors.Is(err, os.ErrNotExist) || c.IsSet(flagIndexSecret) {
 		return cfg, err
 	}
-	// There is no secret file, but the store may have been created without a secret. Assume so only if the store
-	// rejects a random secret and does not reject an empty one. A badly damaged store cannot detect a wrong secret.
-	// Every row would then look damaged, and --quarantine would move all rows aside.
+	// There is no secret file, but the store may have been created without a secret. Test that: the store must reject a
+	// random secret and accept an empty one.
+	//
+	// The first test is needed because a badly damaged store accepts any secret. If it were checked with the wrong one,
+	// every row would look damaged, and --quarantine would move all rows aside.
 	refuses := func(secret []byte) bool {
 		probe := cfg
 		probe.Secret = secret

@@ -20,7 +20,7 @@ type Reloader struct {
 	start    *Settings // the settings at startup
 	log      *slog.Logger
 	live     Live
-	running  map[string]*Settings // for each reloaded flag, the settings that supplied its current value
+	running  map[string]*Settings // by flag name: the settings from the last reload that changed the flag
 }
 
 // NewReloader returns a Reloader for a process that started with the settings s.

@@ -93,7 +93,7 @@ func (r Role) Resolve(parent *cli.Context, args []string, file *File, extra ...c
 	set.SetOutput(parent.App.ErrWriter)
 	set.Usage = func() {}
 	for _, f := range slices.Concat(cmd.Flags, []cli.Flag{ConfigFlag(), JSONFlag()}, extra) {
-		if set.Lookup(f.Names()[0]) != nil { // publish has its own --json
+		if set.Lookup(f.Names()[0]) != nil { // already defined; for example, signpost publish has its own --json
 			continue
 		}
 		if err := f.Apply(set); err != nil {

@@ -46,8 +46,8 @@ func syntaxProblem(text []byte) string {
 // findSyntaxError returns the first syntax error in text and its line number. The line number is 0 if there is no
 // error.
 //
-// The parser often reports the start of the enclosing section, or no line at all. The line is therefore found by
-// bisection, as the end of the shortest prefix that has the same error.
+// The parser often reports the start of the enclosing section, or no line at all. findSyntaxError therefore does a
+// binary search for the fewest leading lines that produce the same error. The error is in the last of those lines.
 func findSyntaxError(text []byte) (line int, problem string) {
 	problem = syntaxProblem(text)
 	if problem == "" {

@@ -34,7 +34,7 @@ type Config struct {
 	Addresses struct{ Admin, Finder, Ingest, P2PAddr string }
 	Bootstrap struct {
 		Peers        PeerList
-		MinimumPeers int // 0 disables Peers
+		MinimumPeers int // if it is 0, Peers is ignored
 	}
 	Datastore struct{ Dir string }
 	Discovery Discovery
@@ -172,9 +172,8 @@ type Assignment struct {
 	ResendPubsub                   bool
 }
 
-// ParseConfig reads a configuration the way storetheindex does. Keys are case-insensitive. Absent keys keep their
-// defaults, and most zero values are then replaced too. For some settings, a zero value is replaced by something other
-// than the default for an absent key.
+// ParseConfig reads a configuration the way storetheindex does. Keys are case-insensitive. An absent setting gets its
+// default, and so do most settings with a zero value. For some settings, these two defaults differ.
 func ParseConfig(text []byte) (*Config, error) {
 	c := new(Config)
 	c.Bootstrap.MinimumPeers = 4
@@ -219,9 +218,9 @@ func (c *Config) replaceZeroValues() {
 
 // resolvePolling replaces the configured polling times with the times that storetheindex actually uses:
 //   - Zero selects a default, and never disables a feature.
-//   - Content is not removed before it has been deactivated.
+//   - PollStopAfter is at least DeactivateAfter.
 //   - Retries are at least a minute apart.
-//   - A negative time has always elapsed, so it becomes the shortest time that Signpost accepts.
+//   - A negative time means "immediately", so it becomes the shortest time that Signpost accepts.
 func (d *Discovery) resolvePolling() {
 	const (
 		shortest      = admin.Duration(time.Second)

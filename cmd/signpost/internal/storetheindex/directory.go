@@ -26,7 +26,7 @@ type Dir struct {
 	// path outside the directory.
 	Notes            []string
 	Undecoded        atomic.Int64 // number of multihashes skipped because their values cannot be decoded
-	UndecodedRecords atomic.Int64 // number of records skipped for the same reason
+	UndecodedRecords atomic.Int64 // number of records skipped because they cannot be decoded
 	paths            [2]string    // paths of the datastore and the index
 	rows             *leveldb.DB
 	index            index

@@ -16,13 +16,14 @@ import (
 const (
 	keyMultihash = 1 // multihash → log of record IDs; see idsOf
 	keyRecord    = 2 // ID → provider, context ID and metadata
-	keyContext   = 6 // hashes of provider and context ID → token
+	keyContext   = 6 // hashes of provider and context ID → token (see ID)
 )
 
 // halfID is the length in bytes of each half of an ID.
 const halfID = 10
 
-// ID identifies a record. It consists of a hash of the provider and a token for the context ID.
+// ID identifies a record. Its first half is a hash of the provider. Its second half, the token, stands for the context
+// ID. The token is a hash of the context ID, unless a keyContext entry holds a different one.
 type ID [2 * halfID]byte
 
 // Record is the index entry for one provider and context ID.
@@ -40,8 +41,8 @@ func (d *Dir) Records(fn func(Record) error) error {
 			d.UndecodedRecords.Add(1)
 			return nil
 		}
-		// Newer versions of storetheindex give a context a new token if it is added again after a removal. Only the
-		// record with the current token is live.
+		// Newer versions of storetheindex give a record a new token (the second half of its ID) if its context ID is
+		// removed and then added again. Only the record with the current token is live.
 		id := idOf(r.Provider, r.ContextID)
 		token, err := d.get(keyContext, id[:])
 		if token != nil {
@@ -194,7 +195,7 @@ func (d *Dir) RecordsOf(mh multihash.Multihash) (all []Record, err error) {
 	return all, nil
 }
 
-// Key is the index key of a multihash, or a boundary between such keys.
+// Key is a key in the multihash part of the index. It is either the key of a multihash or the bound of a key range.
 type Key []byte
 
 // Multihash returns the multihash in k. The result aliases k.

@@ -14,7 +14,8 @@ type location struct {
 	setting    string // the name of the setting
 	configured string // the path that storetheindex would open
 	path       string // the path to read
-	// copied is true if the store is configured to be elsewhere, but is read from a copy in the imported directory.
+	// copied is true if the configuration names a store outside the imported directory, but a copy inside that
+	// directory is read instead.
 	copied bool
 	// outside is true if the imported directory does not contain the store.
 	outside bool

@@ -23,8 +23,8 @@ type Registry struct {
 	Publishers map[peer.ID]Publisher
 	// Frozen is true if storetheindex had stopped ingesting content.
 	Frozen bool
-	// Continued lists the frozen indexers that handed publishers off to this storetheindex. Those indexers still have
-	// the older content of the publishers.
+	// Continued lists the frozen indexers from which this storetheindex took over publishers. Those indexers still have
+	// the content that was published before the handoff.
 	Continued []peer.ID
 }
 
@@ -33,7 +33,7 @@ type Publisher struct {
 	// At is the last advertisement that storetheindex fully processed. It is undefined if the chain has to be applied
 	// from the first advertisement.
 	At      cid.Cid
-	Last    bool // the publisher is the most recent publisher of some provider
+	Last    bool // at least one provider currently uses this publisher
 	Reached bool // the publisher's address is known
 }
 
@@ -66,9 +66,9 @@ func (d *Dir) Registry() (Registry, error) {
 	}))
 	slices.SortStableFunc(r.Providers, func(a, b store.Provider) int { return a.LastAdTime.Compare(b.LastAdTime) })
 
-	// Collect each publisher's FrozenAt advertisements, starting with the most recent freeze. A frozen storetheindex
-	// processes advertisements without storing their content, so a chain must resume from FrozenAt, the last
-	// advertisement before the freeze.
+	// A frozen storetheindex processes advertisements without storing their content. A chain must therefore resume from
+	// the last advertisement before the freeze, which each provider's row has in FrozenAt. Collect these advertisements
+	// by publisher, most recent freeze first.
 	slices.SortStableFunc(rows, func(a, b providerRow) int { return b.FrozenAtTime.Compare(a.FrozenAtTime) })
 	frozenAt := make(map[peer.ID][]cid.Cid)
 	for _, row := range rows {
@@ -138,8 +138,8 @@ type extended struct {
 	Metadata []byte
 }
 
-// contexts holds a provider's extended providers for each context ID. It is decoded from the values of a JSON object.
-// The object's keys are ignored, because two contexts can have the same key.
+// contexts holds a provider's extended providers for each context ID. It is decoded from a JSON object, but as a list
+// of the object's values, because the object may have duplicate keys.
 type contexts []struct {
 	Providers []extended
 	Override  bool
