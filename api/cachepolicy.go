@@ -28,8 +28,8 @@ var defaultCacheValues = newCacheValues(DefaultHitLifetime, DefaultMissLifetime)
 
 func newCacheValues(hit, miss time.Duration) *cacheValues {
 	v := &cacheValues{hit: cacheControl(hit), hitOrStale: cacheControl(hit), miss: cacheControl(miss)}
-	// The stale periods are capped, however long the lifetime of hits is. A cache may serve removed content until they
-	// end, so longer periods would delay removals further.
+	// Cap the time for which a cache may serve an expired response, even if hits have a long lifetime. Removed content
+	// stays visible during that time.
 	if stale := min(hit, DefaultHitLifetime) / time.Second; stale > 0 {
 		v.hitOrStale += fmt.Sprintf(", stale-while-revalidate=%d, stale-if-error=%d", stale, 2*stale)
 	}

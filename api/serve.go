@@ -179,8 +179,8 @@ func (g *gate) Close() error {
 	return g.Listener.Close()
 }
 
-// connState releases a connection's slot when the connection is closed or hijacked. Exactly one of these two states is
-// reported for each connection, either by net/http or by the fast path.
+// connState frees a connection's place in g.slots when the connection is closed or hijacked. Exactly one of these two
+// states is reported for each connection, either by net/http or by package fastpath.
 func (g *gate) connState(_ net.Conn, state http.ConnState) {
 	if state == http.StateClosed || state == http.StateHijacked {
 		<-g.slots

@@ -14,7 +14,7 @@ const HeaderError = "X-Signpost-Error"
 
 // Sentinel errors. Their texts match those of storetheindex where it has an equivalent.
 var (
-	// ErrNotAssigner means that the indexer chooses its own publishers.
+	// ErrNotAssigner means that the indexer is not configured to accept assignments from an assigner.
 	ErrNotAssigner = errors.New("not configured to work with assigner service")
 	// ErrAlreadyAssigned means that the publisher is already assigned to the indexer.
 	ErrAlreadyAssigned = errors.New("publisher already assigned to this indexer")

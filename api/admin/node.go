@@ -67,7 +67,8 @@ type NodeStatus struct {
 	HeldSeconds float64 `json:",omitzero"`
 	// PoolMapVersion is the version of the PoolMap that the indexer stores, or 0 if it has none.
 	PoolMapVersion uint64 `json:",omitzero"`
-	// Replicas is the pool's number of replicas, under the conditions described at Coverage.Replicas.
+	// Replicas is the pool's number of replicas. It is 0 if the pool is not replicated, or while the indexer is
+	// catching up after a restore from a snapshot.
 	Replicas int `json:",omitzero"`
 	// FrozenSince is when the indexer froze, and FrozenBy is the reason. FrozenWhy describes the reason as text, which
 	// includes current figures if a disk or the quota caused the freeze. Each field is empty if its value is unknown.
@@ -79,8 +80,8 @@ type NodeStatus struct {
 	FreezePercent float64
 	// Usage is the highest usage of any disk or the quota, in percent, or -1 if it is unknown.
 	Usage float64
-	// NearFreeze is true if the indexer is expected to freeze within a day, or will freeze once another tenth of the
-	// disk is used.
+	// NearFreeze is true if the indexer is expected to freeze within a day, or if less than a tenth of the disk is left
+	// before it freezes.
 	NearFreeze bool
 	// FreezeSeconds is the estimated time until the indexer freezes, at the growth rate of the last hour. It is nil if
 	// the data is not growing.
@@ -125,7 +126,7 @@ type Copy struct {
 	Publishers           int
 	Since                time.Time // start of the transfer, or of the process if that is later
 	Done                 float64   // fraction of the index that has been read, 0 to 1
-	Multihashes          uint64    // number of multihashes copied so far, counted from the start time above
+	Multihashes          uint64    // number of multihashes copied after the time in Since
 	MultihashesPerSecond float64
 	SecondsLeft          float64 `json:",omitzero"`
 }
@@ -145,7 +146,7 @@ type Disk struct {
 	UsedBytes  uint64
 	TotalBytes uint64
 	FreeBytes  uint64 // space that is available to the node
-	// MinFreeBytes is the reserve. The node freezes when less than this is free.
+	// MinFreeBytes is the space that must stay free (the reserve). The node freezes when less than this is free.
 	MinFreeBytes uint64
 	Usage        float64 // percent
 	// GrowthBytesPerSecond is the growth rate over the last minute. It is negative if usage is shrinking.

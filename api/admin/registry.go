@@ -92,7 +92,7 @@ type Publisher struct {
 	Silent Duration `json:",omitzero"`
 	// NextPoll is when the publisher will be polled, unless it makes contact first.
 	NextPoll time.Time `json:",omitzero"`
-	// Polling holds the overrides for this publisher.
+	// Polling holds this publisher's own polling settings, which override the indexer's defaults.
 	Polling Polling `json:",omitzero"`
 	// LastAd is the newest known ad of the chain. Mark is the checkpoint: the newest ad such that it and all older ads
 	// are applied and durable. MarkTime is when Mark last advanced.

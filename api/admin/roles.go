@@ -14,8 +14,8 @@ type Role string
 const (
 	// RoleOwner ingests new ads. A frozen indexer keeps the role but ingests no content.
 	RoleOwner Role = "owner"
-	// RoleHolder keeps part of the publisher's chain. It serves lookups and applies removals and updates to that part,
-	// but ingests no new content.
+	// RoleHolder stores part of the publisher's chain, but ingests no new content. The indexer still serves lookups for
+	// that part, and applies removals and updates to it.
 	RoleHolder Role = "holder"
 )
 
@@ -70,25 +70,27 @@ type PublisherRole struct {
 	// OffChain is true if the indexer has content that other indexers may be unable to fetch from the publisher. This
 	// happens if the publisher restored a backup or restarted its chain, or if the content was imported.
 	OffChain bool `json:",omitzero"`
-	// OffChainParts has a name for each part of the content that the publisher no longer serves, such as an import or
-	// an abandoned branch. Indexers that report the same name have the same content for that part. A part that cannot
-	// be identified has an empty name. If OffChain is true and the list is empty, there is one such part.
+	// OffChainParts identifies the content that the publisher no longer serves. It has one name for each part of that
+	// content, such as an import or an abandoned branch of the chain. Indexers that report the same name have the same
+	// content for that part. A part that cannot be identified has an empty name. If OffChain is true and the list is
+	// empty, there is one unidentified part.
 	OffChainParts []string `json:",omitempty"`
 	// Pending is the number of known ads that are not processed yet. Gaps is the number of missing sections in the
 	// chain.
 	Pending int
 	Gaps    int `json:",omitzero"`
-	// LeansOn lists other indexers that this indexer depends on, because they store content that is missing from its
-	// ranges. The field is set only for data written by an older release, until the indexer has fetched that content.
+	// LeansOn lists other indexers that store content that is missing from this indexer's Ranges. Only data written by
+	// an older release has such holes. The field is cleared when this indexer has fetched the missing content.
 	LeansOn []peer.ID `json:",omitempty"`
 	// Filling is true while the indexer is fetching missing content. See RoleKeeper.Backfill.
 	Filling bool `json:",omitzero"`
 	// MultihashesPerSecond is the ingest rate, as an exponentially decaying average over twelve hours. It covers only
 	// the time during which the indexer was ingesting the publisher's new ads.
 	//
-	// RateWeight is the fraction of the twelve hours that the average covers, from 0 to 1. It decays in the same way.
+	// RateWeight is the fraction of those twelve hours during which the rate was measured, from 0 to 1. Older time
+	// counts less, as it does in the average.
 	//
-	// Multihashes is the total number ingested since the indexer was created.
+	// Multihashes is the total number of multihashes ingested since the indexer was created.
 	MultihashesPerSecond float64
 	RateWeight           float64
 	Multihashes          uint64
@@ -136,8 +138,8 @@ type Offer struct {
 	// empty, the next owner ingests the whole chain. Height is the same as in PublisherRole.
 	Mark   string `json:",omitempty"`
 	Height uint64
-	// Chain and ChainHeight are the position of Mark, if it is known. They are the same on all indexers; see
-	// find.Position.
+	// Chain and ChainHeight identify the chain that contains the ad Mark, and the ad's height in that chain, if known.
+	// They are the same on all indexers; see find.Position.
 	Chain       []byte `json:",omitempty"`
 	ChainHeight uint64 `json:",omitzero"`
 	// Applied is always empty, and is ignored in offers from older indexers. The next owner fetches everything after
@@ -175,8 +177,8 @@ type PoolMap struct {
 	Replicas int `json:",omitzero"`
 	// Summary replaces Members in the map of a large pool. It lists the members without their publishers.
 	Summary []MemberSummary `json:",omitempty"`
-	// Packed is the full map, including Members, as gzipped JSON. In a large pool, only a few indexers store it in
-	// addition to Summary.
+	// Packed is the full PoolMap, including Members, as gzipped JSON. In a large pool, a few indexers store both Packed
+	// and Summary, and the others store only Summary.
 	Packed []byte `json:",omitempty"`
 }
 
@@ -228,11 +230,11 @@ type Coverage struct {
 	// HeldSeconds is the time after AsOf for which the indexer is guaranteed to stay frozen, whether or not it is
 	// running. See Node.Hold.
 	HeldSeconds float64 `json:",omitzero"`
-	// Replicas is the pool's number of replicas. It is set only if the pool has at least 2 replicas, and the Publishers
-	// list describes all of the indexer's content.
+	// Replicas is the pool's number of replicas. It is set only if both of these are true: the pool has at least 2
+	// replicas, and the Publishers list describes all of the indexer's content.
 	//
-	// If Replicas is set, the pool reports content as indexed only when the content is replicated or appears in a
-	// recent Coverage. A frontend may therefore rely on this Coverage after the indexer has stopped responding.
+	// If Replicas is set, the pool reports content as indexed only after other indexers have it too, or after a recent
+	// Coverage lists it. A frontend may therefore keep using this Coverage when the indexer stops responding.
 	Replicas   int                `json:",omitzero"`
 	Publishers []CoveredPublisher // sorted by publisher
 }
@@ -263,10 +265,10 @@ type CoveredPublisher struct {
 	// OffChain and OffChainParts are the same as in PublisherRole.
 	OffChain      bool     `json:",omitzero"`
 	OffChainParts []string `json:",omitempty"`
-	// Lacks lists ads within Ranges whose content is stored only on another indexer. It is set only for data written by
-	// an older release, until the indexer has fetched that content.
+	// Lacks lists ads that are within Ranges, but whose content is stored only on another indexer. Only data written by
+	// an older release has such ads. The field is cleared when this indexer has fetched their content.
 	//
-	// The next field (Also) lists further ads whose content this indexer stores. They are newer than the ads in Ranges.
+	// Also lists ads that are newer than Ranges, but whose content this indexer stores.
 	Lacks []Lack   `json:",omitempty"`
 	Also  []string `json:",omitempty"`
 }

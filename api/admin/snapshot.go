@@ -7,11 +7,13 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// SnapshotPath is the path for creating a checkpoint. SnapshotPath/ID renews or ends one. It is a Signpost extension.
+// SnapshotPath is the path for creating a Checkpoint, a point-in-time copy of the store. SnapshotPath/ID renews its
+// lease or deletes it. The path is a Signpost extension.
 const SnapshotPath = "/signpost/v1/snapshot"
 
-// Snapshotter leases checkpoints of an indexer's store to a process on the same machine. Both the indexer and Client
-// implement it. It is safe for concurrent use.
+// Snapshotter creates point-in-time copies of an indexer's store (see Checkpoint) for a process on the same machine.
+// Each copy has a lease, and is deleted unless that process renews the lease. Both the indexer and Client implement
+// Snapshotter. It is safe for concurrent use.
 type Snapshotter interface {
 	// BeginSnapshot creates a checkpoint. The caller must renew it within LeaseSeconds, and end it after use. It
 	// returns ErrBusy while another checkpoint is in use.
@@ -39,7 +41,8 @@ type Checkpoint struct {
 	Marks        []CheckpointMark `json:",omitempty"`
 }
 
-// CheckpointMark is a publisher's progress in a checkpoint: Ad and all older advertisements are done.
+// CheckpointMark records how much of a publisher's chain a Checkpoint contains. Ad and all older advertisements had
+// been processed when the Checkpoint was created.
 type CheckpointMark struct {
 	Publisher peer.ID
 	Ad        string

@@ -52,7 +52,7 @@ const (
 
 // StoreStatus is the response to GET /signpost/v1/store. Sizes are bytes on disk.
 type StoreStatus struct {
-	Postings         uint64  // multihashes that were stored and not removed
+	Postings         uint64  // index entries (multihash and record pairs) that were not removed
 	Records          uint64  // (provider, context ID) pairs
 	Garbage          uint64  // index entries of removed records, not yet reclaimed
 	Multihashes      uint64  // distinct, estimated

@@ -48,8 +48,8 @@ func confirmed(answers []Ad, has func(Ad) bool) bool {
 		case !has(a):
 			lagging = lagging || a.State == Pending
 		case a.Recent == nil:
-			// An indexer omits Recent if the advertisement is old, or if frontends never answer without this indexer.
-			// In both cases, no other indexer has to confirm the status.
+			// An indexer omits Recent if the advertisement is old, or if the pool is not replicated. In both cases, no
+			// other indexer has to confirm the status.
 			return true
 		default:
 			indexers[a.Recent.Indexer] = true

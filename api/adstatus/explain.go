@@ -33,7 +33,7 @@ type Report struct {
 	Known bool `json:",omitempty"`
 	// Partial is a notice that an indexer did not respond, or empty.
 	Partial string `json:",omitempty"`
-	missing string // the indexers that did not answer
+	missing string // comma-separated addresses of the indexers that did not respond
 
 	mood       mood
 	indexTimes []indexTime
@@ -191,8 +191,9 @@ func (s syncStatus) lastRun() *run {
 	return s.Scan
 }
 
-// explainState determines the publisher's state and adds it to the report r. info is nil if none of the publisher's
-// content is indexed, or if the publisher is hidden from lookups.
+// explainState determines the publisher's state and adds it to the report r. info is the provider's record. It is nil
+// if none of the publisher's content is indexed, or if the publisher is hidden from lookups. unread is the number of
+// indexers that did not respond.
 func (s syncStatus) explainState(info *find.ProviderInfo, unread int, r *Report) {
 	readings := s.Readings
 	if !judge.Readable(readings) {
@@ -230,7 +231,7 @@ func (r *Report) publisher(ctx context.Context, finder find.Finder, source Sourc
 	var raw json.RawMessage
 	var unread error
 	var asked sync.WaitGroup
-	asked.Go(func() { raw, unread = source.Publisher(ctx, id) }) // assume that id is also the publisher, as is usual
+	asked.Go(func() { raw, unread = source.Publisher(ctx, id) }) // id is usually the provider's publisher as well
 	info, err := finder.Provider(early, id)
 	cancel()
 	asked.Wait()

@@ -60,7 +60,7 @@ type Pool struct {
 	client     *http.Client
 	timeout    time.Duration // timeout of a query
 	querySlots chan struct{} // semaphore for queries in progress
-	direct     bool          // the Pool queries a single server (see NewClient), so statuses need no confirmation
+	direct     bool          // set by NewClient: one server is queried, and its statuses are returned without confirm
 	timedOut   sync.Map      // the find URLs of indexers whose last request timed out
 }
 
@@ -152,8 +152,8 @@ func withState(a Ad) Ad {
 	return a
 }
 
-// Publisher returns the status from the indexer that synced the publisher most recently, with the Readings of all
-// indexers.
+// Publisher returns the sync status from the indexer that synced the publisher most recently. The Readings field of the
+// JSON holds every indexer's report about the publisher.
 func (p *Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, error) {
 	type status struct {
 		raw      json.RawMessage
@@ -229,9 +229,11 @@ func (p *Pool) mergeProvider(records []*find.ProviderInfo) find.ProviderInfo {
 	return judge.Provider(records)
 }
 
-// askAll queries all indexers concurrently, and returns the successful responses in indexer order. The error is nil or
-// a *find.PartialError. It lists the indexers whose request failed, and the indexers that a queried frontend reported
-// as missing.
+// askAll queries all indexers concurrently, and returns the successful responses in indexer order. If any request
+// failed, it also returns a *find.PartialError that lists the failed indexers.
+//
+// The queried server can also be a frontend (see NewClient). If its response is partial, the error lists the indexers
+// that the frontend could not reach.
 func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Indexer) (T, error)) (answers []T, partial error) {
 	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()

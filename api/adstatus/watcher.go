@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// pollInterval is the minimum time between the starts of two polls. It bounds the load on the source. If one poll
-	// can cover all waiting requests, each request learns of a change within this interval.
+	// pollInterval is the minimum time between the starts of two polls. It bounds the load on the Source. If all long
+	// polls together wait for at most maxAds advertisements, each of them learns of a change within this interval.
 	pollInterval = 100 * time.Millisecond
 	// maxWaiters limits the number of concurrent long polls, so that most of a listener's 8,000 connections remain
 	// available for other requests.

@@ -39,25 +39,25 @@ type coverage struct {
 	// supply lists, for each publisher, the content that each backend stores. It includes only backends whose reports
 	// are recent.
 	supply map[peer.ID][]*holding
-	// These maps give, by backend name, the content that other backends must have for a lookup to be complete without
-	// that backend. One map is for frozen backends, and the other for replicated backends.
+	// frozen and replicated hold, by backend name, the requirement for answering lookups without that backend. A
+	// backend that is both frozen and replicated is in both maps, and meeting either requirement is enough.
 	frozen, replicated map[string]requirement
 	// verdicts caches the result of verdictOn for each set of unresponsive backends.
 	verdicts sync.Map
 }
 
-// requirement describes the content of one backend that other backends must have for a lookup to be complete without
-// it.
+// requirement is the condition for a lookup to be complete without one backend. It lists that backend's content, all of
+// which the other backends must have.
 type requirement struct {
 	content []holding
-	until   time.Time // expiry; afterward, lookups are incomplete without the backend
-	// replicas is the pool's number of replicas. It is 0 if the backend cannot have content that is newer than its
-	// report.
+	until   time.Time // when the requirement expires; after that, it cannot be met
+	// replicas is the pool's number of replicas. Fewer backends than this may have failed recently. It is 0 if this
+	// backend is exempt from that limit, because it is frozen or has been unreachable for a minute.
 	replicas int
 }
 
-// verdict records whether the responding backends can replace each backend in a set of unresponsive backends. An
-// element has one result for each kind of requirement: coverage.frozen and coverage.replicated.
+// verdict is the result of verdictOn, with one element for each unresponsive backend. The two fields report whether the
+// responding backends meet that backend's requirement in coverage.frozen and in coverage.replicated.
 type verdict []struct{ frozen, replicated bool }
 
 // holding describes the part of one publisher's content that one backend stores.
@@ -92,8 +92,9 @@ func newCoverage(all []Holdings, now time.Time) *coverage {
 	for _, h := range all {
 		if n := h.Coverage.Replicas; n > 1 {
 			if now.Sub(h.AsOf) > holdings.RelayedAfter {
-				// Even the assigner has not reached the backend for a minute. Stop counting the backend as a recent
-				// failure. Otherwise it would count against the number of replicas until an operator removes it.
+				// Neither this frontend nor the assigner has reached the backend for a minute, so its failure is no
+				// longer recent. Otherwise the pool would tolerate one failure fewer until an operator removes the
+				// backend.
 				n = 0
 			}
 			// The requirement expires so that it is not trusted indefinitely if the polling loop stalls, as it does in
@@ -127,7 +128,7 @@ func (c *coverage) completeWithout(unresponsive []string, now time.Time) bool {
 			return false
 		}
 	}
-	var replicas []int // replica counts of the unresponsive backends that may have newer content
+	var replicas []int // requirement.replicas of each backend that has failed recently
 	for i, met := range c.verdictOn(unresponsive) {
 		frozen, replicated := c.frozen[unresponsive[i]], c.replicated[unresponsive[i]]
 		switch {

@@ -329,12 +329,12 @@ func (g *gathering) queryBackend(
 	return omitted, err
 }
 
-// needsLongTimeout reports whether a slow backend gets the longer timeout initialTimeout instead of the adaptive
-// timeout. It returns true in two cases:
+// needsLongTimeout reports whether a slow backend gets initialTimeout instead of the shorter adaptive timeout. It
+// returns true in two cases:
 //
 //   - No backend has answered yet, so the whole pool may be slow.
-//   - The pool is replicated, and another backend has not finished either. A short pause of the remaining replica would
-//     otherwise make the answer inconclusive.
+//   - The pool is replicated, and at least two backends have not finished. One of them may be down, and the other may
+//     be its only replica. A short pause of that replica must not make the answer inconclusive.
 func (g *gathering) needsLongTimeout() bool {
 	missing := len(g.backends) - int(g.finished.Load())
 	return g.arrived.Load() == 0 || missing > 1 && len(g.coverage.replicated) > 0

@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// ConfirmedFor is how long a backend's report of its content (Holdings) is considered current. During that time a
-// frozen backend is assumed to stay frozen, and the reporting backend can substitute for another backend with the same
-// content.
+// ConfirmedFor is how long a backend's report of its content (Holdings) is considered current. During that time, a
+// backend that was frozen is assumed to stay frozen. Lookups also rely on the backend to serve the reported content
+// when another backend with that content is down.
 const ConfirmedFor = holdings.ReliedOn
 
 // Holdings is one backend's report of which parts of which publishers' chains it stores. AsOf is the time at which the
@@ -28,7 +28,7 @@ type Holdings struct {
 	HeldFor  time.Duration
 	Coverage admin.Coverage
 	// Rough is true if the report comes from the assigner instead of the backend itself. The assigner knows only the
-	// chain ranges, so other backends can replace this backend only if they have a complete replica.
+	// chain ranges. Other backends can therefore replace this backend only if together they have the complete chain.
 	Rough bool
 
 	// known records which other backends are confirmed to be on the same branch of a chain as this backend.
@@ -71,13 +71,13 @@ func (h Holdings) baseline() Holdings {
 	return h
 }
 
-// withPrevious returns a copy of h that remembers the report of the previous polling round, for use as its baseline. A
-// previous report that is too old is ignored, because the pool assumes that frontends use recent reports (see
-// holdings.ReportedAfter).
+// withPrevious returns a copy of h that remembers the report of the previous polling round (see baseline). It ignores a
+// previous report that is too old. The pool may report an advertisement as indexed after holdings.ReportedAfter, and
+// assumes that every frontend's reports include the advertisement by then.
 func (h Holdings) withPrevious(previous Holdings) Holdings {
 	recent := h.AsOf.Sub(previous.AsOf) <= holdingsEvery+time.Second
 	if h.Rough || previous.Rough {
-		// The assigner polls the backend on its own schedule, so the reports that it relays are unevenly spaced.
+		// A report from the assigner can be older than one round, because the assigner polls on its own schedule.
 		recent = time.Since(previous.AsOf) <= ConfirmedFor
 	}
 	if recent && previous.Coverage.Replicas > 1 && previous.Coverage.ID == h.Coverage.ID {
@@ -87,10 +87,9 @@ func (h Holdings) withPrevious(previous Holdings) Holdings {
 	return h
 }
 
-// withProgressOf updates the assigner's report h with the progress in a report that came directly from the backend. It
-// uses the backend's entry for a publisher if that entry has the same chain ranges and more progress. This helps
-// because the assigner reads the progress of a large indexer less often than frontends do, although it notices new
-// roles promptly.
+// withProgressOf returns the assigner's report h, updated from a report that came directly from the backend. For each
+// publisher, it uses the direct report's entry if that entry has the same chain ranges and more applied ads. The direct
+// report can be ahead, because the assigner reads the progress of a large indexer less often than frontends do.
 func (h Holdings) withProgressOf(direct Holdings) Holdings {
 	if direct.Coverage.ID != h.Coverage.ID || len(direct.Coverage.Publishers) == 0 {
 		return h
@@ -130,8 +129,8 @@ func (f *Finder) Complete() bool {
 	return len(unresponsive) < len(links) && f.coverage.Load().completeWithout(unresponsive, time.Now())
 }
 
-// updateCoverage recomputes which content the given backends store, from their last reports. They are either the
-// current backends or about to replace them. The caller must hold f.updateMu.
+// updateCoverage recomputes which content the given backends store, from their last reports. The set is either the
+// Finder's current set of backends, or the set that is about to replace it. The caller must hold f.updateMu.
 func (f *Finder) updateCoverage(set *links) {
 	links, now := set.all, time.Now()
 	var all []Holdings
@@ -147,8 +146,8 @@ func (f *Finder) updateCoverage(set *links) {
 			h.previous = nil
 		}
 		if outdated(h) {
-			// The backend answers lookups but not polls, so the report h is outdated. The pool may have reported
-			// content as indexed that h does not list, so do not rely on replicas to replace this backend.
+			// The backend has answered lookups long after the report h, so it may have ingested content that h does not
+			// list. Other backends might not have that content, so do not let replicas replace this backend.
 			h.Coverage.Replicas = 0
 		}
 		if id := h.Coverage.ID; id != "" && h.AsOf.After(newest[id]) {

@@ -11,9 +11,8 @@ import (
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
-// checkedResults is the number of results from each backend that are checked for newer versions. Checking only the
-// first results is enough for most clients, because backends put the results that clients try first at the start of
-// their answers.
+// checkedResults is the number of results from each backend that are checked for newer versions. Backends send the best
+// results first, and most clients use only those.
 const checkedResults = 1024
 
 // recordID identifies a record across its versions.
@@ -63,7 +62,7 @@ func (g *gathering) newerVersions(ctx context.Context, mh multihash.Multihash) (
 }
 
 // possiblyOutdated returns the results that other backends returned and backend i did not. Backend i may have omitted a
-// newer version of each of them. A result is listed first if its provider also appears in the answer of backend i.
+// newer version of each of them. The list starts with the results of providers that backend i also returned.
 func (g *gathering) possiblyOutdated(i int) []*find.ProviderResult {
 	seen := make(map[recordID]bool)
 	providers := make(map[peer.ID]bool)

@@ -66,9 +66,9 @@ func (f *Finder) FollowHoldings(ctx context.Context, assignerReports func(contex
 
 // awaitRound waits until the next polling round is due, and returns false if ctx ends first.
 //
-// A round starts early if a circuit breaker closes and some backend did not answer in the last round. Once a recovered
-// backend answers lookups, its old report is no longer valid. If the backend then failed again before sending a new
-// report, misses would turn into errors.
+// A round starts early when a backend recovers (its circuit breaker closes), if any backend did not answer in the last
+// round. The recovered backend's old report becomes invalid as soon as the backend answers lookups. Without a new
+// report, replicas could not replace the backend if it failed again, and misses would turn into errors.
 func (f *Finder) awaitRound(ctx context.Context, tick <-chan time.Time, last map[string]Holdings) bool {
 	for {
 		select {
@@ -123,7 +123,7 @@ func chooseReports(own map[string]Holdings, relayed []Holdings, previous map[str
 		known, reported := current[name]
 		switch {
 		case h.Coverage.Replicas > 1 && h.AsOf.Sub(known.AsOf) > holdingsEvery:
-			current[name] = h // the previous round had a newer report, which the assigner no longer relays
+			current[name] = h // keep the previous round's report, which is newer than any available now
 		case !reported:
 			// There is no report for this backend, for example because its indexer has moved and the assigner has
 			// forgotten the old address. Keep the indexer's ID, so that the indexer is recognized if it responds at a
@@ -172,9 +172,9 @@ func (f *Finder) askHoldings(ctx context.Context, last map[string]Holdings) map[
 	})
 }
 
-// askBranches checks that backends have the same version of each chain, because a publisher's chain can fork. It asks
-// each responding backend whether it is on the same branch as the backends that it may have to replace. It returns the
-// results by backend name, for the backends that support such questions.
+// askBranches checks that backends are on the same branch of each chain, because a publisher's chain can fork. Each
+// responding backend is compared with the frozen and replicated backends, which it may have to replace in lookups. The
+// results are by backend name, and are nil for a backend whose Teller is not a branch.Witness.
 func (f *Finder) askBranches(ctx context.Context, current, previous map[string]Holdings) map[string]branch.Known {
 	needed := make(map[peer.ID][]branch.End)
 	add := func(h Holdings) {
@@ -216,8 +216,8 @@ func (h Holdings) branchQuestions(ends map[peer.ID][]branch.End, lastRound Holdi
 			if other.Indexer == own.Indexer || other.Ad == own.Ad {
 				continue
 			}
-			// Also compare the other indexer with this backend's report from the previous round. The two often end at
-			// the same advertisement, which proves without a request that they are on the same branch.
+			// Also compare with this backend's newest advertisement of the previous round. It is often the same as the
+			// other indexer's newest advertisement, which proves without a request that both are on the same branch.
 			if q := previous()[p.Publisher]; q != nil && lastRound.Coverage.ID == own.Indexer {
 				questions = append(questions, branch.Question{Own: lastRound.end(q), Other: other, Unasked: true})
 			}

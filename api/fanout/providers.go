@@ -33,7 +33,7 @@ func (f *Finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, 
 	var first denial
 	for _, k := range found {
 		if k.denied != nil {
-			first.add(k.denied.Reason, k.denied) // comparing reasons instead of names keeps the choice deterministic
+			first.add(k.denied.Reason, k.denied) // of several denials, report the one whose reason sorts first
 		}
 		if k.info != nil {
 			records = append(records, k.info)

@@ -26,7 +26,7 @@ type directory struct {
 
 	mu    sync.Mutex // guards the fields below, and changes to m
 	nodes map[string]*member
-	until time.Time // after this time, saved indexers that are not in the pool are dropped
+	until time.Time // end of the keepUnfollowed grace period
 }
 
 // member is the state of one indexer in the on-disk map. The map's entries identify the indexer by the Number field.

@@ -121,9 +121,9 @@ type resumer interface {
 	ResumeKeys(epoch, follower string, from uint64) (Opened, error)
 }
 
-// Ratio determines the false-positive rate of a new set, which is 1 in Ratio. The set hashes its fingerprints into a
-// space that has Ratio possible values for each fingerprint. A set is rebuilt when it has grown so much that the rate
-// exceeds 1 in worstRatio.
+// Ratio determines the false-positive rate of a new set, which is 1 in Ratio. A set of n fingerprints maps them to
+// n*Ratio possible values. The rate rises as the set grows, and the set is rebuilt when the rate exceeds 1 in
+// worstRatio.
 const (
 	Ratio      = 128
 	worstRatio = 50

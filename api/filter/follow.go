@@ -74,8 +74,9 @@ func (f *Filter) Lacks(key uint64) bool {
 	return h != nil && h.regions.has(key) && clock() < h.until && !h.Has(key)
 }
 
-// Found tells the filter that the indexer returned results for a key that the filter had excluded. If the content is
-// new, the next poll delivers its fingerprint. Otherwise the set has a false negative, and is downloaded again.
+// Found tells the filter that it was contradicted: it had excluded key, but the indexer returned results for key. If
+// the indexer has only just ingested the key, the next poll delivers the fingerprint. If the fingerprint is still
+// missing after that poll, the set has a false negative, and is downloaded again.
 func (f *Filter) Found(key uint64) {
 	if h := f.leased.Load(); h != nil && h.regions.has(key) && !h.Has(key) {
 		select {
@@ -187,8 +188,8 @@ func (s *session) begin(ctx context.Context) (known regions, err error) {
 		m, at, known = s.pool.dir.progressOf(s.url)
 		known = known.intersect(s.wanted)
 	}
-	// The indexer must flush its fingerprints before regions are downloaded. It does not flush for a request that
-	// resumes from a position, so first send a request without one.
+	// A download of regions is complete only if the indexer has first flushed its new fingerprints to those regions.
+	// The indexer does not flush when a subscription is resumed, so first subscribe without a position.
 	if known != s.wanted || known == (regions{}) {
 		if s.opened, err = s.client.open(ctx, s.follower, streamPosition{}); err != nil {
 			return known, err
@@ -289,8 +290,8 @@ func (s *session) follow(ctx context.Context) error {
 			continue
 		}
 		if lease > 0 {
-			// A lease means that the set has every fingerprint that the indexer had when the request was sent. The set
-			// must therefore contain each suspected false negative that Filter.Found reported before the request.
+			// The indexer grants a lease only if the set has every fingerprint that existed when the request was sent.
+			// Filter.Found reported these keys before the request, so a key that is still missing is a false negative.
 			if slices.ContainsFunc(found, func(key uint64) bool { return whole.has(key) && !s.known.Has(key) }) {
 				return errors.Join(errFalseNegative, s.discardPosition())
 			}

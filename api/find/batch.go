@@ -58,8 +58,8 @@ func FindBatch(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch
 		return findIndividually(ctx, f, keys)
 	}
 	if !selection.IsSource(f) {
-		// Remove the query from the context, so that f applies no limit from it. A limit could go unnoticed, because f
-		// may not pass Batch.Truncated on.
+		// Remove the query, and with it the limit on results, from the context. f may be a wrapper that drops
+		// Batch.Truncated, so the caller would not notice that a limit had been applied.
 		ctx = selection.WithBatchQuery(ctx, selection.Query{})
 	}
 	answer, err := b.FindBatch(ctx, keys)

@@ -66,8 +66,8 @@ func (h *handler) selectBatch(ctx context.Context, keys []multihash.Multihash, q
 		if omitted == selection.Truncated {
 			truncated[string(r.Multihash)] = true
 		}
-		// The key already has the maximum number of results, so an indexer does not look it up again. A frontend still
-		// does, because a batch does not check for outdated records, and the lookup of a single key does.
+		// The key has as many results as the query allows, so an indexer need not look it up again. A frontend must
+		// still do so, because only the lookup of a single key checks for outdated records.
 		if !h.cfg.Frontend && len(chosen) == q.Max() {
 			delete(incomplete, string(r.Multihash))
 		}

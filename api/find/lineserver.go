@@ -32,9 +32,9 @@ const (
 	// the process may just have been descheduled.
 	slowBatch        = time.Millisecond
 	offloadedLookups = 256
-	// maxAnonymousLines is the maximum number of open multiplexed connections from clients without the token. All these
-	// connections together run fewer concurrent lookups than a listener allows over HTTP. maxAnonymousBacklog limits
-	// the bytes queued for each such connection, in place of maxLineBacklog.
+	// maxAnonymousLines is the maximum number of open multiplexed connections from clients without the token. It is low
+	// enough that these clients cannot run more concurrent lookups than they could over HTTP. maxAnonymousBacklog
+	// replaces maxLineBacklog for their connections.
 	maxAnonymousLines   = 32
 	maxAnonymousBacklog = 1 << 20
 )
@@ -135,7 +135,7 @@ func (l *servedLine) serve(ctx context.Context, r *bufio.Reader) {
 			timeout = heartbeatTimeout
 		}
 		_ = l.conn.SetReadDeadline(time.Now().Add(timeout))
-		if ended.Err() != nil { // setting the read deadline may have overwritten the deadline that shutdown set
+		if ended.Err() != nil { // shutting down: restore the expired deadline, which the call above may have replaced
 			_ = l.conn.SetReadDeadline(time.Unix(1, 0))
 		}
 		most := maxLineBatch

@@ -178,8 +178,8 @@ func (a *pageAnswer) setResults(results []ProviderResult, size *pageSize) {
 	}
 	rows := pageRows(a.CID, results, advertised)
 	if a.truncated {
-		// Find the highest record count of any provider. A truncated answer takes records from the providers in
-		// round-robin order, so only providers within one of this count can have lost records.
+		// A truncated answer takes records from the providers in round-robin order. A provider can therefore have lost
+		// records only if it has the highest record count, or one record fewer.
 		most := slices.MaxFunc(rows, func(a, b pageRow) int { return a.records - b.records }).records
 		for i := range rows {
 			rows[i].atLeast = rows[i].records >= most-1
@@ -289,7 +289,7 @@ func newPageRow(info *peer.AddrInfo, advertised time.Time) pageRow {
 	return row
 }
 
-// addProtocols adds to the row the retrieval protocols that the metadata of the result r lists.
+// addProtocols adds the retrieval protocols in r.Metadata to the row.
 func (row *pageRow) addProtocols(c cid.Cid, r ProviderResult) {
 	records, _ := metadata.Parse(r.Metadata)
 	for _, record := range records {

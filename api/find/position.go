@@ -14,9 +14,9 @@ import (
 // enables it. Clients of the reference implementation do not send it.
 const HeaderPosition = "X-Signpost-Position"
 
-// Position identifies the version of a result, as the location of an advertisement in its publisher's chain. Normally
-// this is the advertisement that wrote the result's metadata. For an extended provider, it is the advertisement that
-// listed the provider, if that advertisement is newer.
+// Position identifies the version of a result. It is the location of an advertisement in its publisher's chain,
+// normally of the advertisement that wrote the result's metadata. For an extended provider, the advertisement that
+// listed the provider is used instead if it is newer.
 //
 // A result has the same Position on all nodes. If two results have the same provider, context ID, Chain and Extended,
 // the one with the lower Height is outdated. The zero Position means that the position is unknown.

@@ -7,8 +7,9 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// ReplicaProgress is the recent progress of one indexer's replica of a chain. Frontends and assigners combine the
-// progress of all replicas, so that the LastAdvertisement that a pool reports stays valid if any one indexer crashes.
+// ReplicaProgress describes how far one indexer has applied a chain in a replicated pool. Frontends and assigners
+// combine the progress of all replicas to choose the LastAdvertisement that the pool reports. They choose an
+// advertisement that stays indexed if any one indexer crashes.
 type ReplicaProgress struct {
 	Indexer peer.ID
 	// Replicas is the number of replicas that the pool keeps.

@@ -24,8 +24,9 @@ const indexersPerRound = 8
 // discover updates the discovered assigners, and reports whether there are new ones. It must not be called
 // concurrently.
 func (s *assignerSet) discover(ctx context.Context) bool {
-	// While a configured assigner responds, use only the lists from configured assigners. Otherwise a discovered
-	// assigner could keep itself in the list, even after it has moved to another pool.
+	// Each assigner reports the assigners that it knows, including itself. While a configured assigner responds, ignore
+	// the reports of discovered assigners. Otherwise a discovered assigner that has moved to another pool would never
+	// be dropped, because it keeps reporting itself.
 	links := s.configured
 	if !slices.ContainsFunc(statesOf(links), assignerState.responds) {
 		links = s.links()
@@ -116,8 +117,8 @@ func (s *assignerSet) setDiscovered(named []assigners.Assigner) (added bool) {
 	for _, a := range s.discovered {
 		switch {
 		case slices.Contains(links, a):
-		// Keep an assigner that was listed recently and still responds. The assigner that listed it may have restarted,
-		// and needs a moment to learn of it again.
+		// This assigner is no longer listed, but keep it for a while if it still responds. The other assigner, which
+		// used to list it, may have just restarted and not have heard from it yet.
 		case a.state().responds() && time.Since(a.listedAt) < failoverGrace:
 			links = append(links, a)
 		case a.stop != nil:

@@ -24,9 +24,9 @@ const (
 	// vanishedFor is how long a frontend without an assigner keeps querying an indexer that has disappeared from DNS.
 	// It matches the time for which an assigner waits for an indexer that is down.
 	vanishedFor = 5 * time.Minute
-	// confirmedRetention is how long a frontend keeps querying an indexer that has disappeared from DNS, if an assigner
-	// supplies complete member lists. It spans several polls of the assigner. The frontend therefore drops the address
-	// only after it has a member list that is newer than the DNS change.
+	// confirmedRetention is how long a frontend keeps querying an indexer that has disappeared from DNS, while an
+	// assigner is sending complete member lists. The frontend polls the assigner several times in this period. By the
+	// time it drops the address, it therefore has a member list that is newer than the DNS change.
 	confirmedRetention = 5 * time.Second
 	// filePollInterval is the interval at which the pool file is checked and its host names are resolved again. It is
 	// short because an indexer gets a new address when Kubernetes restarts it.
@@ -53,7 +53,7 @@ func (f *Frontend) findMembers(ctx context.Context) error {
 			f.assigned = []adstatus.Indexer{{Find: incompleteListURL}}
 		}
 		fromFile := f.members()
-		f.asked.Store(&fromFile) // discovery may ask these indexers for an assigner that responds
+		f.asked.Store(&fromFile) // if no assigner responds, discovery asks these indexers for other assigners
 		f.assigners.open(ctx)
 		f.useAssigners()
 	}
@@ -118,11 +118,12 @@ func (f *Frontend) applyPoolFile(ctx context.Context, lines []admin.PoolLine) er
 }
 
 // vanishedFor returns how long the frontend keeps querying an indexer whose address has disappeared from DNS. The
-// indexer may just be down, and content that only it has must not be reported as "not found".
+// indexer may just be down, and its content must not be reported as "not found".
 //
 // With an assigner the time is short, because the assigner keeps listing an indexer that is down. It is shortest if the
-// assigner has just sent a complete list. This avoids 503 responses when the pool scales down: an indexer that shuts
-// down promises to ingest nothing for a while, and the frontend drops its address before that promise expires.
+// assigner has just sent a complete list. The short time avoids 503 responses when the pool scales down. An indexer
+// that shuts down promises to ingest nothing for a while, so lookups can be complete without it. The frontend must drop
+// the address before that promise expires.
 func (f *Frontend) vanishedFor() time.Duration {
 	switch {
 	case len(f.assigned) == 0:
@@ -143,8 +144,8 @@ func (f *Frontend) useAssigners() {
 		f.completeAt = now
 	case now.Sub(f.completeAt) < failoverGrace:
 		// An assigner that has just restarted may report an incomplete pool for a few seconds. Omit the
-		// incompleteListURL placeholder during that time, so that misses do not become 503. The list still includes the
-		// last complete set of members, so this is as safe as when an assigner does not respond.
+		// incompleteListURL placeholder during that time, so that misses do not become 503. The frontend still queries
+		// every indexer of the last complete list, just as it does when no assigner responds.
 		f.assigned = known
 	}
 }
@@ -192,7 +193,7 @@ func (f *Frontend) setIndexers(indexers []adstatus.Indexer) {
 func (f *Frontend) disconnectOthers(set *backendSet, backends []fanout.Backend) {
 	if set.keepOnly(backends) {
 		f.closeIdle()
-		time.AfterFunc(fanout.DefaultTimeout, f.closeIdle) // again, for connections that are still in use now
+		time.AfterFunc(fanout.DefaultTimeout, f.closeIdle) // also close the connections that are busy now
 	}
 }
 

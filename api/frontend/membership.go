@@ -43,8 +43,8 @@ func assignedIndexers(all []assignerState, previous []adstatus.Indexer, now time
 		complete = complete || trusted && !s.pool.Incomplete
 		justFailed := !s.responds() && !s.pool.Passive && now.Sub(s.respondedAt) < failoverGrace
 		for _, m := range s.pool.Members {
-			// A passive assigner may still list a member that was removed. From an assigner that the frontend does not
-			// rely on, add only the members that currently serve content.
+			// The list of a standby assigner may still contain an indexer that was removed from the pool. So if the
+			// frontend does not rely on this assigner, it adds only the indexers that respond and have publishers.
 			serving := s.responds() && m.Error == "" && m.Publishers > 0
 			if trusted || justFailed || serving {
 				named = append(named, adstatus.Indexer{Find: strings.TrimRight(m.Find, "/"), Ingest: m.Ingest})

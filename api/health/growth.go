@@ -15,7 +15,7 @@ type Growth struct {
 	Counters []prometheus.Collector
 
 	grew         time.Time // time of the last increase
-	before, last float64   // the sum before the current series of increases, and the latest sum
+	before, last float64   // the counters' sum at the start of the measurement, and their latest sum
 }
 
 // Lately returns how much the counters have increased recently. The measurement restarts whenever the counters stay

@@ -231,10 +231,10 @@ func validMultihashes(entries [][]byte) []multihash.Multihash {
 
 // remove deletes the value for one provider and context ID.
 //
-// A request without a context ID is ambiguous: storetheindex sends it both to delete a whole provider and to delete the
-// empty context ID. Any advertisement can cause the deletion of the empty context ID, so remove always assumes that
-// meaning. A deleted provider's values are still cleaned up, because storetheindex removes each of them when a lookup
-// returns it.
+// A request without a context ID is ambiguous. storetheindex sends it to delete a whole provider, and also to delete
+// only the value with the empty context ID. remove always assumes the second meaning, because any advertisement can
+// cause that request. The other values of a deleted provider are still cleaned up: storetheindex removes each of them
+// when a lookup returns it.
 func (h *handler) remove(w http.ResponseWriter, r *http.Request) {
 	v, err := parseRecord(r)
 	if err != nil {

@@ -21,9 +21,9 @@ type query struct {
 	err error  // set if the query string is invalid
 }
 
-// parseQuery returns the query for a providers request. The query asks for more providers than a JSON response holds,
-// so that responses from a cached answer can rotate among the providers. It asks for two results per provider, because
-// a JSON record combines the protocols of several results.
+// parseQuery returns the query for a providers request. The query asks for more providers than fit in a JSON response,
+// so that successive responses from the cache can list different providers. It asks for twice as many results as
+// providers, because a JSON record combines the protocols of several results.
 func parseQuery(raw string) *query {
 	values, _ := url.ParseQuery(raw) // malformed parameters are ignored, as in URL.Query
 	filter, err := selection.ParseFilter(values)

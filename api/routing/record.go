@@ -55,8 +55,8 @@ func group(results []find.ProviderResult) []record {
 	type peerRecords struct {
 		addrs   []multiaddr.Multiaddr
 		records []record
-		counts  map[metadata.Code]int // the first counts[code] records of the peer have that protocol
-		placed  map[string]bool       // the values already added, including their protocol codes
+		counts  map[metadata.Code]int // by protocol: how many of the peer's records have it
+		placed  map[string]bool       // the metadata values that are already in a record, by their encoding
 	}
 	var peers []*peerRecords
 	byID := make(map[peer.ID]*peerRecords)

@@ -101,8 +101,8 @@ func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b f
 		switch {
 		case first == nil:
 		case truncated && selection.BatchQuery(ctx).Limit != 0:
-			// Denied records may have filled the limit and displaced better ones. Drop the results: the caller looks up
-			// each truncated key again.
+			// Denied records may have used up the limit and crowded out allowed ones. It is safe to drop the results,
+			// because the caller looks up each truncated key again.
 			r.ProviderResults = nil
 		case len(r.ProviderResults) > 0:
 		case truncated:

@@ -57,9 +57,9 @@ func idOf(r *find.ProviderResult) resultID {
 	return resultID{r.Provider.ID, string(r.ContextID), string(r.Metadata), r.Position}
 }
 
-// run performs the lookup. If denied records may have displaced allowed ones, it repeats the request and excludes the
-// providers of the denied records. Some of those providers may have only certain contexts denied, so run then requests
-// all records of each such provider separately.
+// run performs the lookup. Denied records can use up the query's limit and crowd out allowed records. In that case, run
+// repeats the request without the providers of the denied records. A provider that is denied only for some context IDs
+// may have allowed records too, so run requests that provider's records separately.
 func (l *lookup) run(ctx context.Context, q selection.Query) (selection.Omitted, error) {
 	omitted := l.ask(ctx, q)
 	if q.AllOrNothing {
@@ -76,8 +76,8 @@ func (l *lookup) run(ctx context.Context, q selection.Query) (selection.Omitted,
 		if omitted == selection.Truncated {
 			displacing = l.deniedProviders
 		}
-		// With Distinct, the Finder omits contexts that repeat the same metadata. It may therefore have returned a
-		// denied context in place of an older one that is allowed.
+		// With Distinct, the Finder returns only the newest of a provider's records with the same metadata. If that
+		// record's context ID is denied, an older record that was omitted may still be allowed.
 		if omitted == selection.Truncated || omitted == selection.Unwanted && q.Distinct {
 			displacing = slices.Concat(displacing, l.deniedContexts)
 			separate = append(separate, l.deniedContexts...)

@@ -56,7 +56,7 @@ const (
 // doubleForms records which forms of double hash occur in a list, so that lookups compute only those.
 type doubleForms struct {
 	salted, legacy bool
-	functions      []uint64 // multihash codes of the functions applied to the base58 text
+	functions      []uint64 // multihash codes of the hash functions that IPIP-383 double hashes use
 }
 
 // A double hash has one of three forms:

@@ -89,8 +89,8 @@ func (e *entry[R]) validFor(arrived time.Time, state selection.CacheState) bool 
 type cache[R any] struct {
 	mu      sync.Mutex
 	flights map[key]*flight[R]
-	// entries maps a key to nil if its answer was large but has expired. The next lookup of that key is then expected
-	// to be large.
+	// entries holds the cached answers. When an answer expires, its key stays in the cache with a nil value. This tells
+	// the next lookup of that key to expect a large answer.
 	entries *simplelru.LRU[key, *entry[R]]
 	weight  int
 }
@@ -140,9 +140,9 @@ func (c *cache[R]) join(ctx context.Context, k key, state selection.CacheState) 
 		if f.entry.validFor(arrived, state) {
 			return f.entry, nil
 		}
-		// The lookup that this request waited for has failed, or started too early to be valid for this request. Do not
-		// keep waiting after a failure. The waiting requests would otherwise retry one at a time, which could take
-		// arbitrarily long.
+		// The lookup that this request waited for produced no usable entry. Stop waiting if the lookup failed and
+		// maxSharedWait has passed, or if the Finder's cache state differs from the entry's. Otherwise the waiting
+		// requests could retry one at a time, which could take arbitrarily long.
 		if f.entry == nil && time.Since(arrived) > maxSharedWait || f.entry != nil && f.entry.until.After(arrived) {
 			return nil, nil
 		}

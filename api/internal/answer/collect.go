@@ -67,8 +67,8 @@ func newThrottle() *throttle {
 // of the whole process.
 var clientThrottle, frontendThrottle = newThrottle(), newThrottle()
 
-// throttleFor returns the limits that apply to a query: those for frontends if the query has a seed, and otherwise
-// those for clients. Only frontends send a seed, so q must be the query as it was received.
+// throttleFor returns frontendThrottle if the query has a Seed, which only frontends send, and otherwise
+// clientThrottle. Call it before the server sets a Seed of its own in q.
 func throttleFor(q *selection.Query) *throttle {
 	if q.Seed != 0 {
 		return frontendThrottle
@@ -111,7 +111,7 @@ type collector[R any, P selection.Record[R]] struct {
 	flight   *flight[R]    // may be nil
 	stream   *stream[R, P] // nil unless the response may be streamed
 
-	mu      sync.Mutex // guards the next three fields against the stream's timer
+	mu      sync.Mutex // guards the next three fields, which the stream's timer callback also uses
 	results []R
 	read    int  // number of results that the Finder has yielded
 	busy    bool // waiting for a semaphore slot or the CPU, not for the Finder

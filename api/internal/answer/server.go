@@ -13,8 +13,9 @@ import (
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
-// rotationPool is the minimum number of records that a lookup requests from the Finder. If the client's limit is lower,
-// successive responses from the cached answer can then return different records.
+// rotationPool is the minimum number of records that a lookup requests from the Finder, even if the client asked for
+// fewer. The extra records are cached too. Responses from the cache shuffle equally ranked providers, so clients with a
+// low limit do not all get the same providers.
 const rotationPool = 64
 
 // Server looks up multihashes in a Finder and builds the responses. R is find.ProviderResult. It is safe for concurrent
@@ -79,7 +80,7 @@ func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Reques
 	state := selection.CacheStateOf(s.Finder)
 
 	if req.Query.Seed != 0 {
-		// A query with a seed comes from a frontend, which caches the answer itself. Do not cache the answer here too,
+		// Only frontends send a Seed, and a frontend caches the answer itself. Do not cache the answer here too,
 		// because removed content would then stay visible for twice as long.
 		c.query.Fresh = req.Query.Narrows()
 	} else {

@@ -29,8 +29,8 @@ type stream[R any, P selection.Record[R]] struct {
 
 	mu       sync.Mutex // serializes the timer's callback and the end of the lookup
 	stopped  bool
-	lastRead int // collector.read at the previous tick
-	sentRead int // collector.read when results were last sent
+	lastRead int // number of results that had arrived at the previous tick
+	sentRead int // number of results that had arrived when the stream last sent any
 
 	appendLine func([]byte, *R) ([]byte, bool) // nil until the header is written
 	first      map[peer.ID]selection.Item      // the record that was sent early for each provider

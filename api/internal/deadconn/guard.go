@@ -64,8 +64,8 @@ func (g *Guard) attempt(r *http.Request) (resp *http.Response, discarded bool, e
 		}
 	}
 	resp, err = g.transport.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
-	// Record the failure, unless the caller canceled the request without a cause. Such a cancellation says nothing
-	// about the connection.
+	// Record the failure, unless the caller simply canceled the request, which says nothing about the connection. Any
+	// cause other than context.Canceled, such as a timeout, is a failure.
 	if err != nil && !reusedAt.IsZero() && !errors.Is(context.Cause(r.Context()), context.Canceled) {
 		g.noteFailure(r.URL.Host, reusedAt)
 	}

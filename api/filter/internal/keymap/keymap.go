@@ -33,9 +33,9 @@ type Config struct {
 	MemoryBytes int64
 	// Entries is the expected number of entries, which determines the size of a new map.
 	Entries uint64
-	// State returns the caller's state, which is saved atomically with all entries added before the call. live[n]
-	// reports whether the entries of node n are still needed, either by the running caller or by the returned state.
-	// Merges drop the entries of all other nodes. State must not call the map.
+	// State returns the caller's state, which is saved atomically with all entries added before the call. live[n] must
+	// be true if the caller still uses node n, or if the returned state refers to node n. Merges drop the entries of
+	// all other nodes. State must not call the map.
 	State  func() (state []byte, live []bool)
 	Logger *slog.Logger
 }
@@ -62,9 +62,9 @@ type Map struct {
 
 	adding sync.Mutex // serializes changes to the table
 
-	mu      sync.Mutex // guards changes to runs and the manifest; acquired after adding
+	mu      sync.Mutex // guards changes to runs and the manifest; lock order: m.adding, then m.mu
 	state   []byte     // Config.State's result at the last flush
-	live    []bool     // the nodes whose entries the saved state needs
+	live    []bool     // by node number: whether the node was in use when m.state was saved
 	merging bool
 	closing atomic.Bool
 	merges  sync.WaitGroup

@@ -67,8 +67,8 @@ func (m *Map) merge() {
 // mergeBatchSize is the approximate number of entries that a merge holds in memory at a time.
 const mergeBatchSize = 1 << 19
 
-// mergeRuns merges the given runs into one. It keeps the entries of a node if either the running caller or the saved
-// state needs them. live[n] is true if the saved state needs node n.
+// mergeRuns merges the given runs into one, and drops the entries of nodes that are no longer in use. A node is in use
+// if Config.State now reports it as live, or if it was live in the last saved state (the live argument).
 func (m *Map) mergeRuns(runs []*run, live []bool) error {
 	n, wide := uint64(0), uint8(0)
 	for _, r := range runs {
