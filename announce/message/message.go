@@ -43,8 +43,8 @@ const MaxMessageBytes = 1 << 20
 var ErrMalformed = errors.New("malformed announce message")
 
 // malformed wraps an error so that it matches ErrMalformed without changing its text. The text becomes the body of the
-// 400 response. It uses the reference implementation's wording where there is one, because publishers' logs and tests
-// expect it.
+// 400 response. If the reference implementation has the same error, use its text, because publishers' logs and tests
+// expect that wording.
 type malformed struct{ error }
 
 func (e malformed) Unwrap() []error { return []error{ErrMalformed, e.error} }
@@ -61,8 +61,8 @@ type Message struct {
 	// ExtraData is opaque data intended for gateways. Indexers ignore it and do not forward it. Empty and absent are
 	// equivalent.
 	ExtraData []byte
-	// OrigPeer is the publisher's peer ID as text, set only by an indexer or
-	// assigner that re-publishes a direct announce on gossip.
+	// OrigPeer is the publisher's peer ID as text. It is set only when an indexer or assigner has received the announce
+	// over HTTP and republishes it over gossip.
 	OrigPeer string
 }
 
@@ -138,7 +138,7 @@ func (m *Message) Gossiped(from peer.ID) (Announce, error) {
 // directMessage converts an announce to the message that is sent over HTTP. It appends /p2p/<publisher> to every
 // address. If there are no addresses, that component becomes the only address.
 func directMessage(a Announce) (*Message, error) {
-	// Build the component from bytes. peer.AddrInfoToP2pAddrs would need two more base58 conversions.
+	// Build the /p2p/<publisher> multiaddr from bytes. peer.AddrInfoToP2pAddrs would need two more base58 conversions.
 	publisher, addrs := a.Publisher.ID, []multiaddr.Multiaddr(nil)
 	p2p, err := multiaddr.NewMultiaddrBytes(append(binary.AppendUvarint(multiaddr.CodeToVarint(multiaddr.P_P2P), uint64(len(publisher))),
 		publisher...))
