@@ -99,8 +99,8 @@ func coversSnapshot(part copies.Part, own store.RoleState) bool {
 	return includesMark && !part.From.Defined()
 }
 
-// hasOffChainOf reports whether another member's replica includes all of this indexer's off-chain content: content that
-// the publisher no longer serves, such as an abandoned branch.
+// hasOffChainOf reports whether another member's replica includes everything that this indexer stores but the publisher
+// no longer serves, such as an abandoned branch of the chain.
 func hasOffChainOf(part copies.Part, own store.RoleState) bool {
 	var names []string
 	for _, name := range part.LeftNames {

@@ -88,7 +88,7 @@ type copier struct {
 type poolMembers struct {
 	version    uint64             // version of the pool map
 	replicas   int                // the pool's default number of replicas
-	find       map[peer.ID]string // base URLs of their find APIs
+	find       map[peer.ID]string // base URL of each other member's find API
 	publishers map[peer.ID]bool   // publishers that are assigned to at least one other member
 	summary    bool               // the map does not list publishers, so any member may have any of them
 	alone      bool               // this indexer is the only member
@@ -173,8 +173,7 @@ func (c *copier) offers() func(peer.ID) *admin.Offer {
 }
 
 // requestBackfill requests the content of a publisher's older ads, which this indexer does not store yet. If the
-// indexer already has the whole chain, it instead requests the content that the publisher no longer serves (off-chain
-// content).
+// indexer already has the whole chain, it instead requests any content that the publisher no longer serves.
 func (c *copier) requestBackfill(publisher peer.ID) error {
 	defer wait.Wake(c.wake)
 	if err := c.ix.store.Backfill(publisher); err != nil {
@@ -276,7 +275,7 @@ func (c *copier) askMembers(ctx context.Context, within time.Duration, wanted []
 // copy.
 func (c *copier) planCopy(ctx context.Context) *copies.Copy {
 	cp := &copies.Copy{Number: rand.Uint64(), Since: time.Now()}
-	var failing []peer.ID // unavailable publishers, which may never have been fetched
+	var failing []peer.ID // owned publishers that are unavailable; this indexer may have none of their ads
 	for _, a := range c.ix.store.Assignments() {
 		if a.Role == store.RoleOwner && c.publisherUnavailable(a.Publisher) {
 			failing = append(failing, a.Publisher)
@@ -304,7 +303,7 @@ func (c *copier) planCopy(ctx context.Context) *copies.Copy {
 	for _, w := range wanted {
 		var err error
 		switch {
-		case ctx.Err() != nil || w.OnlyLeft && silent: // an unresponsive member may have the off-chain content
+		case ctx.Err() != nil || w.OnlyLeft && silent: // a member that did not respond may have the content, so wait
 		case had[w.Publisher]:
 			err = bulk.Of(c.ix.store).FillByCopy(w.Publisher, w.Top, true)
 		case w.OnlyLeft:
@@ -378,9 +377,9 @@ func (c *copier) runCopy(ctx context.Context, cp *copies.Copy) {
 	wait.Wake(c.wake) // check for further backfill requests, or for another source
 }
 
-// requestEnded reports whether the backfill request that p was created for no longer exists. A new request after the
-// publisher was closed or released does not count as the same request, because the running copy would miss the changes
-// made in between.
+// requestEnded reports whether the backfill request for the chain part p no longer exists. If the indexer has given up
+// the publisher and become its owner again, an identical request is still a new one. The running copy would miss the
+// changes that were made in between.
 func (c *copier) requestEnded(p copies.Part) bool {
 	w, _, err := c.ix.store.Revisit(p.Publisher)
 	a, _ := c.ix.store.Assignment(p.Publisher)

@@ -37,8 +37,8 @@ func (r local) coverage() (admin.Coverage, error) {
 	frozen := r.ix.disk.Frozen()
 	held := max(frozen.Held-coverageAge, 0) // allow for the age of the cached result
 	c := admin.Coverage{ID: r.ix.id, AsOf: time.Now().UTC(), HeldSeconds: held.Seconds()}
-	// Frontends trust a report that the indexer is frozen for some time (holdings.ReliedOn). If a maintenance hold will
-	// end before that time is up, do not report the indexer as frozen.
+	// After the indexer reports that it is frozen, frontends assume that it stays frozen for holdings.ReliedOn. Do not
+	// report a freeze for maintenance that will end sooner than that.
 	c.Frozen = frozen.Frozen && (held > holdings.ReliedOn || frozen.By != admin.FrozenByMaintenance)
 	version, states, err := r.states("")
 	if err != nil {
@@ -67,8 +67,8 @@ func (r local) coverage() (admin.Coverage, error) {
 			p.Passed = passed
 		}
 		p.Also = text.All(st.Also())
-		// A frozen indexer reports no gaps. It skips the content of every ad after its reported progress, so those ads
-		// are not gaps.
+		// A frozen indexer reports no gaps. A gap is content that is not stored yet, whereas a frozen indexer skips the
+		// content of all further ads.
 		if !c.Frozen && st.Role == store.RoleOwner && (st.Pending > 0 || st.Walks > 0) {
 			r.gaps(&p)
 		}

@@ -56,9 +56,9 @@ func (s followingSite) progress(publisher peer.ID) follow.Progress {
 	return p
 }
 
-// Announce implements follow.Site. If the publisher has no stored address, Announce stores the announced one, which has
-// already served a signed head. A stored address exempts the publisher from the limits that protect against forged
-// announces.
+// Announce implements follow.Site. If the publisher has no stored address, Announce stores the announced address. That
+// is safe because the follower has just fetched a signed head from there. Ingest then treats the publisher as verified,
+// and does not apply the rate limits that unverified publishers share.
 func (s followingSite) Announce(ctx context.Context, a message.Announce) error {
 	id := a.Publisher.ID
 	if err := s.ix.policy.Admit(id); err != nil {

@@ -97,8 +97,8 @@ func (ix *Indexer) takeOver(batch []store.Takeover, infos []peer.AddrInfo) []err
 			continue
 		}
 		ix.liveness.Assigned(t.Publisher)
-		// Cancel any sync that started before the takeover. That sync would place new ads before the new checkpoint, so
-		// they would be skipped as already done.
+		// Cancel any sync that started before the takeover. That sync would give the ads that it finds lower positions
+		// than the checkpoint that was just stored. The ads would then be skipped as already done.
 		ix.ingester.Forget(t.Publisher)
 		ix.log.Info("publisher taken over", "publisher", t.Publisher, "from", t.From, "height", t.Height, "providers", len(t.Providers))
 		ix.liveness.Sync(infos[n])

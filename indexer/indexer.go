@@ -95,7 +95,7 @@ type Config struct {
 	Find, Ingest, Admin net.Listener
 	Metrics             net.Listener   // if nil, metrics are served only on the admin listener
 	Mirror              net.Listener   // serves MirrorTo, or else MirrorFrom, to other indexers; may be nil
-	Relay               net.Listener   // serves as the index store of a storetheindex daemon; may be nil
+	Relay               net.Listener   // a storetheindex daemon keeps its index here; may be nil
 	Gossip              *gossip.Config // nil disables gossip
 
 	// RelayToken returns the password that clients of the Relay listener must send. If RelayToken is nil, only local
@@ -160,10 +160,11 @@ type Config struct {
 	// Draining signals an upcoming shutdown, and may be nil. If the caller closes it some time before canceling Run's
 	// context, lookup clients are asked to close their connections.
 	Draining <-chan struct{}
-	// AwayFor is how long frontends may answer lookups without this indexer after Draining is closed. They do so only
-	// if other indexers have all of its content. Zero disables the feature.
+	// AwayFor is the time allowed for a restart, counted from when Draining is closed. During that time, the indexer
+	// stays frozen. Frontends may then answer lookups without it, provided that other indexers have all of its content.
+	// Zero disables the feature.
 	//
-	// Left is a callback that the indexer calls once the frontends have been informed. The caller may then cancel Run's
+	// Left is called once the frontends have had time to learn of the restart. The caller may then cancel Run's
 	// context. Left may be nil if AwayFor is zero.
 	AwayFor time.Duration
 	Left    func()

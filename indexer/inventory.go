@@ -40,9 +40,9 @@ type inventory struct {
 	report     memo.Last[string, *admin.Unassigned]
 }
 
-// openInventory creates the inventory. If the indexer is a pool member, openInventory also makes it the owner of the
-// publishers whose content it stores. This happens before the indexer serves anything, so the assigner never sees the
-// content without its roles. If the store cannot be written, the indexer still starts, and the run method retries.
+// openInventory creates the inventory. In a pool, the indexer also becomes the owner of every publisher whose content
+// is already in the store. This happens before the indexer serves any request, so the assigner never sees content that
+// has no owner. If the store cannot be written, the indexer still starts, and the run method retries.
 func openInventory(st *store.Store, cfg Config, allowed func(peer.ID) bool, log *slog.Logger) *inventory {
 	v := &inventory{
 		store:    bulk.InventoryOf(st),
@@ -64,8 +64,7 @@ func (v *inventory) adoptSoon() {
 	wait.Wake(v.wake)
 }
 
-// sweepSoon schedules the deletion of leftover records. It is called after publishers are released or a provider is
-// removed.
+// sweepSoon schedules the deletion of the records that remain after the indexer has removed a publisher or a provider.
 func (v *inventory) sweepSoon() { wait.Wake(v.wake) }
 
 // run performs the scheduled adoptions and sweeps until ctx ends. It always sweeps once at the start, because a restart
@@ -112,8 +111,8 @@ func (v *inventory) unassigned(ctx context.Context, rolesVersion string) *admin.
 		// The report is cached for other callers, so it must not depend on this caller's deadline.
 		found, err := v.store.Unassigned(context.WithoutCancel(ctx), v.adoption.Allowed)
 		if err != nil {
-			// Report the failure without failing the request. The roles are still valid, and the assigner needs them to
-			// replace a damaged indexer.
+			// Flag the report as unreadable instead of returning an error. The same response lists the indexer's roles,
+			// which are still valid. The assigner needs those roles to replace a damaged indexer.
 			return &admin.Unassigned{Unreadable: true}
 		}
 		if len(found.Publishers)+len(found.Relayed) == 0 {

@@ -120,8 +120,9 @@ func (o local) MarkWhole(_ context.Context, force bool) error {
 
 // checkRestoreComplete returns ErrBusy if lost content may not have been restored yet.
 func (ix *Indexer) checkRestoreComplete() error {
-	// After a restore from a snapshot, ignore running syncs unless the store is also damaged. The operator uses this
-	// request to stop waiting for publishers that are gone, and their syncs would never finish.
+	// After a restore from a snapshot, ignore running syncs unless the store is also damaged. An operator marks the
+	// store as complete in order to stop waiting for publishers that are gone. The syncs of those publishers would
+	// never finish.
 	onlyRestored := ix.restored.missError() != nil && ix.store.Condition().LostShare == 0
 	_, passedOver, err := ix.reindexing()
 	switch n := len(ix.ingester.Syncing()); {

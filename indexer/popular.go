@@ -102,8 +102,8 @@ type wantedProvider struct {
 	results int // a lower bound on the number of its results
 }
 
-// resultSource records that each record in a group yields a result for a provider. Both are identified by their index
-// in the popularLookup.
+// resultSource links a group of records to a provider: each record in the group yields one result for the provider. The
+// fields group and provider are indexes into the slices of the popularLookup.
 type resultSource struct {
 	group, provider int
 	// sameMetadata is true if all these results carry the extended provider's own metadata, instead of the metadata of
@@ -205,8 +205,8 @@ func wantedRefs(refs []bulk.Ref, contexts map[uint32]bool, q *selection.Query) [
 	for i := 0; i < len(refs) && len(wanted) <= limit; i++ {
 		ref := &refs[i]
 		if len(contexts) > 0 {
-			// A matching context fingerprint may be a false positive. Do not deduplicate by metadata yet, or a false
-			// match could displace a true one.
+			// The fingerprint of a context ID can match by accident, so this record may not be wanted after all. Do not
+			// deduplicate by metadata yet, because that could keep this record and drop a wanted one.
 			if contexts[ref.Context] {
 				wanted = append(wanted, *ref)
 			}
@@ -246,7 +246,7 @@ func (l *popularLookup) chooseProviders() {
 		case s.sameMetadata:
 			n = 1
 			fallthrough
-		default: // groups may duplicate each other, so count only the largest
+		default: // two groups may yield the same results, so count only the largest group
 			p.results = max(p.results, n)
 		}
 		g.needed = max(g.needed, n)

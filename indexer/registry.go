@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// markStride is the distance by which MarkAdProcessed places an unknown ad beyond the publisher's highest known
-// position. Ingest leaves the same distance between two walks of a chain.
+// markStride is the increment for the position of an unknown ad. MarkAdProcessed adds it to the highest position that
+// the store knows for the publisher. Ingest leaves the same distance between the positions from two walks of a chain.
 const markStride = store.Position(1) << 32
 
 // Limits of the polling overrides for a publisher.

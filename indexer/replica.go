@@ -17,7 +17,7 @@ import (
 // In a replicated pool, advertisement statuses and provider records say how long ago the indexer processed an ad.
 // Frontends and assigners use that age to decide what the pool may report as indexed; see holdings.Confirmed.
 
-// replicas returns the number of replicas that the pool keeps, or 0 if no assigner has said so.
+// replicas returns the number of replicas that the pool keeps, or 0 if no assigner has reported that number.
 func (ix *Indexer) replicas() int { return ix.copier.members.Load().replicas }
 
 // reliableReplicas returns the value of admin.Coverage.Replicas. It returns 0 if the pool is not replicated, or if the
@@ -65,8 +65,8 @@ func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
 	if ix.replicas() < 2 {
 		return info
 	}
-	// If the role cannot be read, continue with an empty state. The record then lists no checkpoints, so it is not used
-	// as evidence that any ad is indexed.
+	// If the role cannot be read, continue with the zero RoleState. The provider record then lists no checkpoints, so
+	// frontends do not conclude from it that any ad is indexed.
 	st, known, err := ix.store.RoleState(info.Publisher.ID)
 	if err == nil && (!known || st.Role != store.RoleOwner) {
 		return info

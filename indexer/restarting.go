@@ -62,7 +62,7 @@ func (ix *Indexer) prepareRestart(ctx context.Context) {
 // unreplicatedPublishers lists the publishers with content that, according to the pool map, no other indexer has.
 func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) (publishers []peer.ID) {
 	if m.Summary != nil {
-		return nil // a summary does not list publishers
+		return nil // this short form of the pool map does not list publishers
 	}
 	others := make(map[peer.ID][]holdings.Part)
 	for _, m := range m.Members {
@@ -110,8 +110,8 @@ func (ix *Indexer) ready() (ready bool, text string) {
 		return true, ""
 	}
 	c, err := local{ix}.Coverage(context.Background())
-	// Also check Passed. The cached report may date from when the indexer was frozen, and a frozen indexer reports
-	// skipped ads in Passed instead of More.
+	// More is set if the indexer is missing more ads than its report can list. Check Passed as well, because the cached
+	// report may date from the freeze. A frozen indexer reports the ads that it has skipped in Passed instead of More.
 	behind := func(p admin.CoveredPublisher) bool { return p.Role == admin.RoleOwner && (p.More || p.Passed != "") }
 	if err == nil && slices.ContainsFunc(c.Publishers, behind) {
 		return false, "it is catching up with content that was published during its restart"

@@ -82,7 +82,7 @@ func (r *restoreTracker) updateWaiting() {
 		r.end("it has caught up with all publishers")
 		return
 	}
-	r.waiting.CompareAndSwap(before, &left) // fails if an operator has ended the wait
+	r.waiting.CompareAndSwap(before, &left) // does nothing if an operator has just ended the catch-up
 }
 
 // caughtUp reports whether the indexer has caught up with a publisher, or no longer needs to.

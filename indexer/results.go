@@ -137,9 +137,9 @@ func expand(dst []find.ProviderResult, v *store.Value, info *peer.AddrInfo, chai
 	return dst
 }
 
-// appendResults appends a result for each extended provider of the record v. If the set also lists the record's main
-// provider, that entry is skipped unless its metadata differs from the record's. Its addresses default to those of
-// mainProvider.
+// appendResults appends a result for each extended provider of the record v. The set may list the record's main
+// provider too. That entry yields a result only if its metadata differs from the record's. If the entry has no
+// addresses, the result uses those of mainProvider.
 func (set *parsedSet) appendResults(
 	dst []find.ProviderResult, v *store.Value, mainProvider *peer.AddrInfo, at store.Place,
 ) []find.ProviderResult {

@@ -163,7 +163,7 @@ func (r local) Release(ctx context.Context, publishers []peer.ID) ([]admin.Outco
 	return r.outcomes(publishers, errs), nil
 }
 
-// releaseAll ends the roles for some publishers and deletes their content. It returns the errors by publisher.
+// releaseAll makes the indexer give up the publishers and delete their content. It returns the errors by publisher.
 func (r local) releaseAll(ctx context.Context, publishers []peer.ID) (map[peer.ID]error, error) {
 	byPublisher, err := r.ix.store.ProvidersByPublisher()
 	if err != nil {

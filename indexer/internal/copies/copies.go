@@ -41,7 +41,8 @@ const Path = "/signpost/v1/copy"
 const (
 	// stallTimeout is how long the source or the target of a copy waits for the other side before it gives up.
 	stallTimeout = 2 * time.Minute
-	// maxRecords is the maximum number of record IDs in one pass. The target uses idBytes of memory for each.
+	// maxRecords is the maximum number of record IDs that one request covers. A larger copy takes several requests
+	// (passes). The target indexer uses idBytes of memory for each ID.
 	maxRecords = 8 << 20
 	idBytes    = 40
 	// recordsAtOnce, postingsAtOnce and providersAtOnce are the approximate numbers of items per frame. The number of
@@ -61,7 +62,7 @@ type Part struct {
 	Since     store.AdRef  // the target's checkpoint
 	Opened    time.Time    // when the target became the publisher's owner
 	OnlyLeft  bool         // copy only content that the publisher no longer serves
-	Offer     *admin.Offer // how to resume the chain; set only if the request had no Top
+	Offer     *admin.Offer // how to resume the chain; set only if Top was undefined in the request
 	// CurrentFor is how long the source indexer has owned the publisher. It is 0 if the source does not ingest the
 	// chain, or has advertisements left to apply. It is set together with Offer.
 	CurrentFor time.Duration
@@ -75,16 +76,16 @@ type Request struct {
 	From  peer.ID // the target indexer
 	Ask   bool    // only report which parts are available, without sending content
 	Parts []Part
-	// Most is the maximum number of record IDs in a pass. If it is 0, maxRecords applies.
+	// Most is the maximum number of record IDs that this request covers. If it is 0, maxRecords applies.
 	Most uint64
-	// Taken tells the source indexer how much off-chain content (content that the publisher no longer serves) has been
-	// copied. It maps each publisher to the chain position that the copy has reached.
+	// Taken acknowledges an earlier copy of content that the publishers no longer serve (see Part.OnlyLeft). It maps
+	// each publisher to the chain position up to which the target indexer now has that content.
 	Taken map[peer.ID]uint64
 	Place
 }
 
-// Place is the point at which an interrupted copy resumes. It identifies a pass by its range of record IDs, and a hash
-// within that pass.
+// Place is the point at which an interrupted copy resumes. A copy consists of one or more passes over the source's
+// index, each for a range of record IDs. A Place holds the range of the current pass, and the hash that it has reached.
 type Place struct {
 	Record, Until uint64        // the pass covers IDs [Record, Until); if Until is 0, the source chooses it
 	Hash          postings.Hash // the hash at which the postings resume

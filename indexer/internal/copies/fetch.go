@@ -53,9 +53,11 @@ var (
 	errFrame   = errors.New("malformed response")
 )
 
-// Ask asks another indexer which of the wanted chain parts it stores. base is the URL of that indexer's find API.
+// Ask asks another indexer which of the wanted sections of publishers' chains it stores. base is the URL of that
+// indexer's find API.
 //
-// The optional map confirms that off-chain content is durable in this store; see [Request.Taken].
+// acknowledged may be nil. It tells the other indexer that the content from an earlier copy is durable in this store;
+// see [Request.Taken].
 func (c *Client) Ask(ctx context.Context, base string, wanted []Part, acknowledged map[peer.ID]uint64) (a Answer, err error) {
 	err = c.open(ctx, base, Request{Ask: true, Parts: wanted, Taken: acknowledged}, func(f frame) (bool, error) {
 		if f.Has == nil {
@@ -118,8 +120,8 @@ const loadName = "copy"
 // Run copies content until all of it is durable. After an error, calling Run again resumes the copy. Parts that the
 // source no longer has are dropped from cp, and Run returns ErrNothing if none remain.
 func (c *Client) Run(ctx context.Context, cp *Copy, p *Progress) error {
-	// Before a new copy starts, end any unfinished earlier bulk load. A bulk load skips the content of providers that
-	// were removed while it was open, even if they have returned since.
+	// Before a new copy starts, end any unfinished earlier bulk load. Resuming that load could omit content: a load
+	// skips every provider that was removed after the load started, even if the provider has since returned.
 	if !cp.Begun {
 		if err := c.End(); err != nil {
 			return err
@@ -210,9 +212,9 @@ func (in *incoming) updateParts(a Answer) error {
 	if cp.Begun {
 		cp.Parts = slices.DeleteFunc(cp.Parts, func(p Part) bool {
 			has, ok := now[p.Publisher]
-			// Drop the entry if the source indexer no longer has the same content. This includes a source that has
-			// newly fallen behind this indexer: it was restored from a snapshot, so removed content may have reappeared
-			// in it.
+			// Drop the part if the source indexer no longer has the same content. Also drop it if the source has fallen
+			// behind this indexer since the first list. The source was then restored from a snapshot, and may again
+			// have content that was removed.
 			return !ok || has.Life != p.Life || has.Behind && !p.Behind || has.From.Defined() && !has.From.Equals(p.From)
 		})
 	} else {

@@ -35,7 +35,7 @@ type Handler struct {
 	// Offers reads the provider registry and returns a function that describes how another indexer can resume a
 	// publisher's chain. That function returns nil if this indexer has no progress for the publisher.
 	Offers func() func(peer.ID) *admin.Offer
-	// CurrentFor returns Part.CurrentFor of a publisher. It may be nil.
+	// CurrentFor returns the value of the field Part.CurrentFor for a publisher. The function may be nil.
 	CurrentFor func(peer.ID) time.Duration
 	Log        *slog.Logger
 	// Ended is closed when the indexer stops.
@@ -108,8 +108,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // admit registers a copy that is served to the given indexer, and returns the function that unregisters it. If a copy
 // to that indexer is already running, admit aborts it. An indexer runs one copy at a time, so it must have abandoned
-// the earlier copy, perhaps on a dropped connection. The abandoned copy would otherwise keep its slot until a write
-// times out.
+// the earlier copy, perhaps on a dropped connection. The abandoned copy would otherwise count toward maxServed until a
+// write times out.
 func (h *Handler) admit(to peer.ID, c *servedCopy) (release func(), err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 type volume struct {
 	dirs    []string // directories on the volume; the first is used as its name
 	quota   bool
-	minFree uint64 // the reserve in bytes; 0 for a quota
+	minFree uint64 // bytes that must stay free (the reserve); 0 for a quota
 
 	usage  disk.UsageStat // in bytes
 	known  bool           // usage was measured
@@ -92,10 +92,13 @@ const checkInterval = 250 * time.Millisecond
 
 // Thresholds for the warning that a volume is near its limit. The warning starts when little space or time is left. It
 // clears only when somewhat more is left, so that it does not flap.
+//
+// The time threshold is nearTime at first. It becomes nearDay once there are enough samples for a longer forecast. The
+// required sampling period also equals nearTime.
 const (
-	nearPart  = 0.10 // remaining room, as a fraction of the size
+	nearPart  = 0.10 // space left, as a fraction of the volume's size
 	nearTime  = 10 * time.Minute
-	nearDay   = 24 * time.Hour // replaces nearTime once growth has been observed for nearTime
+	nearDay   = 24 * time.Hour // time left, for a forecast from enough samples
 	clearPart = 0.12
 	clearMore = 2 // multiplies the time threshold while the warning is active
 )

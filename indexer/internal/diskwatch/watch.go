@@ -146,8 +146,9 @@ type measurement struct {
 	done    chan struct{} // closed after the result is stored in the volume
 }
 
-// measure updates the usage of all volumes. It waits for each measurement until that measurement is statTimeout old. A
-// hung measurement is not restarted, so it delays only the first call of measure. The caller must not hold mu.
+// measure updates the usage of all volumes. It waits for each measurement for at most statTimeout, counted from the
+// start of that measurement. A hung measurement is not restarted, so it delays only one call of measure. The caller
+// must not hold mu.
 func (w *Watch) measure() {
 	w.mu.Lock()
 	var running []*measurement

@@ -17,9 +17,9 @@ const (
 	SampleInterval = time.Minute
 )
 
-// Rates tracks a moving average of each publisher's multihashes per second. It samples only the steady state, in which
-// the indexer only ingests newly published ads. Initial syncs and backfills do not predict future load. The averages
-// are not persisted. It is safe for concurrent use.
+// Rates tracks a moving average of each publisher's multihashes per second. It takes samples only in the steady state,
+// when the indexer ingests nothing but the publisher's new ads. Initial syncs and backfills are excluded, because they
+// do not predict future load. The averages are not persisted. Rates is safe for concurrent use.
 type Rates struct {
 	mu    sync.Mutex
 	known map[peer.ID]publisherRate

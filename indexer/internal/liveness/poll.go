@@ -52,8 +52,8 @@ func (c PollConfig) withOverrides(st store.PublisherState) PollConfig {
 	return c
 }
 
-// contactWindow returns how far back contacts with publishers are considered when judging this indexer's own
-// connectivity. The window is long enough for every publisher to be polled and retried once, even with some delay.
+// contactWindow returns the period over which the indexer counts attempts to reach publishers, in order to judge its
+// own connectivity. The period is long enough for every publisher to be polled and retried once, even with some delay.
 func (c PollConfig) contactWindow() time.Duration {
 	return c.Interval + c.Retry + 3*minPassInterval
 }

@@ -69,9 +69,9 @@ func (t *Tracker) review(ctx context.Context, now time.Time) time.Time {
 	return l.next
 }
 
-// decide applies any phase change that is due for one publisher, and returns the action that is due. The caller must
-// carry out pollAsk, at the returned addresses, and pollReindex. If stopSync is true, the publisher's sync keeps
-// failing. The caller must then stop it, so that polling takes over.
+// decide applies any phase change that is due for one publisher, and returns the action that is due. For pollAsk, the
+// caller must poll the publisher at the returned addresses. For pollReindex, it must start the reindex. If stopSync is
+// true, the publisher's sync keeps failing, and the caller must stop it so that polling takes over.
 func (t *Tracker) decide(l *pass, id peer.ID) (action pollAction, addrs []string, stopSync bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -151,7 +151,8 @@ func (t *Tracker) reindex(id peer.ID, now time.Time) {
 	if err == nil {
 		t.reindexFailures.End()
 	}
-	if err != nil && !errors.Is(err, ingest.ErrUnknownPublisher) { // the address will be stored shortly
+	// ErrUnknownPublisher needs no delay and no warning, because the publisher's address is about to be stored.
+	if err != nil && !errors.Is(err, ingest.ErrUnknownPublisher) {
 		e.notBefore = now.Add(reindexRetry)
 		level := t.reindexFailures.Fail(slog.LevelWarn)
 		t.log.Log(context.Background(), level,
@@ -171,8 +172,8 @@ func (t *Tracker) remove(ctx context.Context, ids []peer.ID, now time.Time) {
 	}
 	for _, id := range ids {
 		gone := func(p peer.ID) bool { return p == id || t.State(p).Phase == store.PhaseRemoved }
-		// Also consider the providers of publishers that were removed earlier. Some of them were kept only because the
-		// current publisher published for them too.
+		// Also consider the providers of publishers that were removed earlier. Some of those providers were kept only
+		// because the publisher that is being removed now published for them too.
 		var candidates []peer.ID
 		for p, providers := range byPublisher {
 			if gone(p) {
@@ -190,7 +191,7 @@ func (t *Tracker) remove(ctx context.Context, ids []peer.ID, now time.Time) {
 	t.removeFailures.End()
 }
 
-// ServedOnlyBy returns those candidate providers for which all publishers are gone, according to isGone.
+// ServedOnlyBy returns the candidate providers that have no publisher left. isGone reports whether a publisher is gone.
 func ServedOnlyBy(ctx context.Context, st *store.Store, candidates []peer.ID, isGone func(peer.ID) bool) (providers []peer.ID, err error) {
 	for _, p := range candidates {
 		only, err := st.ServedOnlyBy(ctx, p, isGone)

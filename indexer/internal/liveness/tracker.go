@@ -30,9 +30,10 @@ import (
 )
 
 const (
-	// maxPolls limits the concurrent polls. If a poll has no result after pollTimeout, it has probably turned into a
-	// sync, and is excluded from the limit. After twice that time, the publisher may be polled again.
-	maxPolls    = 32
+	// maxPolls limits the concurrent polls.
+	maxPolls = 32
+	// pollTimeout is how long a poll without a result counts toward maxPolls. By then, ingest has probably moved on to
+	// syncing the publisher's chain. After twice pollTimeout, the publisher may be polled again.
 	pollTimeout = 2 * time.Minute
 	// maxSyncFailures is the number of consecutive failures after which the sync of an unresponsive publisher is
 	// stopped. Polling then takes over, which is cheaper: it retries every PollConfig.Retry, whereas a sync retries
@@ -77,7 +78,7 @@ type Tracker struct {
 	log     *slog.Logger
 	metrics *pollMetrics
 	now     func() time.Time
-	wake    chan struct{} // capacity 1; triggers another pass
+	wake    chan struct{} // capacity 1; triggers another pass over all publishers
 
 	// inactive is the set of publishers whose content is hidden. failing is the set of publishers that did not respond
 	// to the last attempt. Lookups read both sets without locking mu.
@@ -288,9 +289,9 @@ func (t *Tracker) State(publisher peer.ID) (st store.PublisherState) {
 	return st
 }
 
-// IsReachable reports whether a publisher is active and responded to the last attempt. For any other publisher, the
-// indexer processes even an announce that contains nothing new, because the announce may mean that the publisher is
-// back.
+// IsReachable reports whether a publisher is active and responded to the last attempt to reach it. If not, the indexer
+// processes the publisher's announces even if they contain nothing new, because an announce may mean that the publisher
+// is back.
 func (t *Tracker) IsReachable(publisher peer.ID) bool {
 	st := t.State(publisher)
 	return st.Phase == store.PhaseActive && !Unanswered(st)
@@ -337,7 +338,7 @@ func (t *Tracker) SetSilence(id peer.ID, silent time.Duration) {
 }
 
 // NextPoll returns when a publisher in the given state is polled next. It returns the zero time if the publisher is
-// never polled again, or if a phase change is due first.
+// never polled again, or if another action, such as hiding or removing the publisher, is due instead.
 func (t *Tracker) NextPoll(st store.PublisherState, now time.Time) time.Time {
 	action, when := nextPoll(st, t.cfg.withOverrides(st), now)
 	if action != pollWait && action != pollAsk {
@@ -460,9 +461,9 @@ func (t *Tracker) Run(ctx context.Context) error {
 	}
 }
 
-// minPause returns the minimum time between two passes, regardless of signals on the wake channel. The pause grows with
-// the number of publishers. Each pass visits every publisher, and after a restart every publisher triggers a pass, so a
-// constant pause would make the total cost quadratic.
+// minPause returns the minimum time between two passes over all publishers, even if the wake channel is signaled. The
+// pause grows with the number of publishers. After a restart, the first contact with each publisher triggers a pass, so
+// a constant pause would make the total cost quadratic.
 func (t *Tracker) minPause() time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()

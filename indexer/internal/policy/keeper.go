@@ -61,8 +61,8 @@ func Open(cfg Config) (*Keeper, error) {
 		}
 	}
 	if cfg.AnyPublisher && !rules.Publish {
-		// PublishExcept lists the exceptions to Publish. So far it has listed the peers that may publish for others.
-		// Once Publish is true, it would ban exactly those peers, so clear it.
+		// PublishExcept lists the exceptions to Publish. While Publish is false, those are the peers that may publish
+		// for others. With Publish set to true, the list would ban exactly those peers, so clear it.
 		rules.Publish = true
 		rules.PublishExcept = nil
 	}
