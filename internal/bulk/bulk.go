@@ -24,9 +24,9 @@ type Store interface {
 	// Loader starts a bulk load, or resumes the unfinished load with the same name. At most one Loader per name may be
 	// in use at a time.
 	//
-	// The store treats a publisher's loaded content as if it came from a single old advertisement. If a backfill was
-	// requested (Revisit.Fill), this is the newest advertisement of the backfill. Otherwise it is the publisher's
-	// checkpoint. Newer advertisements, removals and updates therefore take precedence, whether they arrive before or
+	// The store treats a publisher's loaded content as if it came from a single old advertisement. That is the newest
+	// advertisement of the requested backfill (Revisit.Fill), or the publisher's checkpoint if no backfill was
+	// requested. Removals and updates in newer advertisements therefore take precedence, whether they arrive before or
 	// after the load. To load while the publisher's advertisements are being applied, request the backfill first, so
 	// that the store remembers the removals in those advertisements.
 	//
@@ -34,8 +34,8 @@ type Store interface {
 	Loader(name string) (Loader, error)
 
 	// RecordsOf appends one page of records to dst, in order of record ID. The page has about limit records, possibly
-	// slightly more. The include function selects records by their publisher, and by the positions of the first and
-	// last advertisement that added to them.
+	// slightly more. The include function selects records. It receives a record's publisher, and the positions of the
+	// first and the last advertisement that added multihashes to the record.
 	//
 	// The page starts at startID. The returned ID is the start of the next page, or 0 if the scan is complete. A page
 	// may be empty even if the scan is not complete.
@@ -61,14 +61,13 @@ type Store interface {
 	// if no complete section ends there. If offChainOnly is true, the result covers only content that the publisher no
 	// longer serves. The checkpoint is that of the requesting store, and is used to set ChainPart.Behind.
 	PartTo(publisher peer.ID, lastAd, checkpoint cid.Cid, offChainOnly bool) (p ChainPart, ok bool, err error)
-	// LeftElsewhere records that another store has a copy of the publisher's off-chain content, up to the given
-	// position. Off-chain content is content that the publisher no longer serves. This store then stops reporting that
-	// content.
+	// LeftElsewhere records that another store has copied the content that the publisher no longer serves, up to the
+	// given position. This store then stops reporting that content as off-chain.
 	LeftElsewhere(publisher peer.ID, to uint64) error
 
-	// FillLeft requests a backfill, from other stores, of content that the publisher no longer serves (off-chain
-	// content). It is for a publisher whose complete chain is already in this store. FillByCopy selects how the request
-	// is fulfilled. The backfilled content is treated as older than all other content.
+	// FillLeft requests a backfill of the content that the publisher no longer serves. That content can come only from
+	// other stores. FillLeft is for a publisher whose complete chain is already in this store. FillByCopy selects how
+	// the request is fulfilled. The backfilled content is treated as older than all other content.
 	FillLeft(publisher peer.ID) error
 	// FillByCopy selects how the publisher's backfill request that ends at lastAd is fulfilled. If byCopy is true, the
 	// caller must load the content with a Loader, and then call [Store.Filled]. Otherwise the ingester fetches the
@@ -84,10 +83,14 @@ type Store interface {
 	// advertisements. The call has no effect if the section is no longer requested.
 	Filled(publisher peer.ID, lastAd cid.Cid, p ChainPart, checkpoint cid.Cid, checkpointPos uint64) error
 
-	// Metering returns the counts for each provider, and the total number of multihashes. It reads all records and
-	// samples up to 67 million postings, or fewer if many of them share a multihash. From the sample it estimates how
-	// many multihashes appear in several contexts of a provider. The standard error of an estimated Count.Multihashes
-	// is a few percent for a million multihashes, and smaller for more.
+	// Metering returns the counts for each provider, and the total number of multihashes.
+	//
+	// It reads all records, and a sample of up to 67 million postings. It keeps the postings with a repeated multihash
+	// in memory, and ends the sample early if there are too many of them. From the sample, it estimates how many
+	// multihashes appear in several contexts of a provider.
+	//
+	// The standard error of an estimated Count.Multihashes is a few percent for a million multihashes, and smaller for
+	// more.
 	Metering(ctx context.Context) (counts map[peer.ID]Count, multihashes uint64, err error)
 }
 
@@ -97,8 +100,8 @@ type Store interface {
 // A call that fails with ErrFrozen or ErrNoSpace can be retried later, even if it was partly applied. After ErrFailed,
 // the caller must restart the load.
 type Loader interface {
-	// Cursor returns the point from which to resume the load. This is the cursor of the most recent Put call that is
-	// durable, together with all earlier calls. It is nil if no call is durable yet.
+	// Cursor returns the point from which to resume the load. This is the cursor that was passed to the last durable
+	// Put call; all earlier calls are durable too. It is nil if no call is durable yet.
 	Cursor() []byte
 	// Hash returns the keyed hash of a multihash. It is the same in all stores that share an index secret.
 	Hash(mh multihash.Multihash) postings.Hash
@@ -109,8 +112,8 @@ type Loader interface {
 	// IDs are valid only for this Loader, so a resumed load must add its records again.
 	Add(records []LoadRecord) (ids []uint64, err error)
 	// Put writes postings, which may be visible to lookups immediately. They can be in any order, but hash order is
-	// cheaper. cursor tells the caller where to resume after a crash, and is limited to MaxCursorBytes. A nil cursor
-	// keeps the previous one.
+	// cheaper. Put also stores cursor, which the Cursor method returns after a crash so that the caller can resume. A
+	// cursor is limited to MaxCursorBytes. A nil cursor keeps the previous one.
 	Put(ps []postings.Posting, cursor []byte) error
 	// Flush returns when all preceding calls to Add and Put are durable.
 	Flush() error
@@ -142,8 +145,8 @@ type ChainPart struct {
 	// Left is the position of the newest stored advertisement that the publisher no longer serves, or 0 if there is
 	// none. The value may be rounded up, to just before the position of the next advertisement.
 	Left uint64
-	// LeftNames lists the known identifiers of the part's off-chain content, such as abandoned branches (see
-	// RoleState.OffChainParts).
+	// LeftNames identifies the content that the publisher no longer serves, with one name for each abandoned branch or
+	// import. An unknown name is all zeros. See RoleState.OffChainParts.
 	LeftNames [][16]byte
 	// Behind is true if the requesting store has applied removals that this store has not. Mark is the newest
 	// advertisement up to which this store has applied removals.
@@ -153,8 +156,8 @@ type ChainPart struct {
 	// advertisement.
 	Life uint64
 
-	// Has reports whether content of a record belongs to the part. The arguments are the positions of the first and the
-	// last advertisement that added that content.
+	// Has reports whether a record's multihashes belong to this part of the chain. The arguments are the positions of
+	// the first and the last advertisement that added those multihashes.
 	Has func(first, last uint64) bool `json:"-"`
 	// HasAd reports whether the advertisement at position pos belongs to this part of the chain. Not every
 	// advertisement in the store's ledger does: some are newer than the part, and some older ones are still being

@@ -15,20 +15,21 @@ import (
 // InventoryOf returns the Inventory of a *store.Store. It is set by package store.
 var InventoryOf func(store any) Inventory
 
-// Inventory finds and fixes records whose publisher is not assigned to the store in any role. The assigner knows only
-// about roles, so such records are never replicated and receive no removals. An Inventory is safe for concurrent use.
+// Inventory finds and fixes records whose publisher is not assigned to the store. The assigner knows only about
+// assigned publishers, so these records are never replicated and receive no removals. An Inventory is safe for
+// concurrent use.
 type Inventory interface {
-	// Adopt makes the store the owner of every publisher for which it has content but no role, and returns those
-	// publishers. It also works on a frozen store. The roles are durable when Adopt returns. Publishers that were
-	// unassigned or released are not adopted.
+	// Adopt makes the store the owner of every publisher whose content it has without an assignment, and returns those
+	// publishers. It skips publishers that were deliberately given up with Store.Unassign or Store.Release. It also
+	// works on a frozen store. The assignments are durable when Adopt returns.
 	Adopt(ctx context.Context, a Adoption) ([]peer.ID, error)
 
-	// SweepReleased deletes the remaining records of released publishers. Records can remain because Release keeps
-	// providers that another publisher shares. If such records may exist, SweepReleased reads all records. Otherwise it
-	// returns immediately.
+	// SweepReleased deletes the records that Store.Release leaves behind when it removes a publisher. Release keeps a
+	// provider's records if another publisher also publishes for that provider. If leftover records may exist,
+	// SweepReleased reads all records. Otherwise it returns immediately.
 	SweepReleased(ctx context.Context) error
 
-	// Unassigned reports the content for whose publishers the store has no role. It ignores peers that isAllowed
+	// Unassigned reports the content whose publishers are not assigned to the store. It ignores peers that isAllowed
 	// rejects, because lookups do not return their content. It reads one record of each provider.
 	Unassigned(ctx context.Context, isAllowed func(peer.ID) bool) (Unassigned, error)
 
@@ -58,9 +59,10 @@ type Adoption struct {
 	NamePart func(end cid.Cid) [16]byte
 }
 
-// Unassigned describes content that lookups return although the store has no pool role for it. Both lists are sorted.
+// Unassigned describes content that lookups return although its publisher is not assigned to the store. Both lists are
+// sorted.
 type Unassigned struct {
-	Publishers []peer.ID // publishers without a role
+	Publishers []peer.ID // publishers that are not assigned to the store
 	Relayed    []peer.ID // providers with records stored for a storetheindex daemon
 }
 

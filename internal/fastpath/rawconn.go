@@ -32,9 +32,9 @@ func RawConn(c net.Conn) net.Conn {
 	return rc
 }
 
-// ordinaryEvery is the interval, in reads, at which a read uses an ordinary system call instead of a raw one. These
-// calls keep the runtime's sysmon thread awake. That is needed because a connection's goroutine never blocks if the
-// client sends requests continuously, and only sysmon can then preempt it.
+// ordinaryEvery is the number of reads per ordinary system call; the other reads use raw system calls. The ordinary
+// calls keep the runtime's sysmon thread awake. If a client sends requests continuously, the connection's goroutine
+// never blocks, and only sysmon can preempt it.
 const ordinaryEvery = 64
 
 // rawConn tries a raw system call first. It falls back to the wrapped connection for the rare cases: EOF, expired
@@ -65,7 +65,7 @@ func (d *direction) call(trap, fd uintptr) syscall.Errno {
 // Write method of the syscall.RawConn.
 func (d *direction) transfer(with func(func(uintptr) bool) error, b []byte) int {
 	d.b, d.n, d.errno = b, 0, 0
-	_ = with(d.try) // the fallback call reports the same error
+	_ = with(d.try) // on an error, the caller retries on the wrapped connection, which reports it
 	d.b = nil
 	return d.n
 }

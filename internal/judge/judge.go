@@ -24,8 +24,7 @@ type Reading struct {
 	Frozen bool `json:",omitzero"`
 	// Plain is true if the indexer does not report ranges and heights.
 	Plain bool `json:",omitzero"`
-	// Known records which other indexers' last advertisements this indexer is confirmed to have, which shows that they
-	// are on the same branch of the chain.
+	// Known lists the other indexers that are confirmed to be on the same branch of the chain as this indexer.
 	Known branch.Known `json:"-"`
 	admin.PublisherRole
 }
@@ -153,8 +152,8 @@ func Publisher(readings []Reading, numUnreported int) Judgement {
 		if j.Cause != "" {
 			j.State, j.At = Unreached, takers
 			if len(indexersWhere(readings, func(r *Reading) bool { return taking(r) && !r.Silent && r.Awaited })) == len(takers) {
-				// The publisher has announced an ad that no indexer can fetch, so at least one ad is missing. The state
-				// stays the same, because announces are unsigned and prove nothing.
+				// The publisher has announced an ad that no indexer can fetch, so report one missing ad. Keep the state
+				// Unreached, because announces are unsigned and the ad may not exist.
 				j.Missing = 1
 			}
 		}
@@ -196,9 +195,9 @@ func unresponsiveWithOffChain(readings []Reading) []peer.ID {
 	})
 }
 
-// partsOnBranch returns the chain ranges that each responsive indexer stores, for counting the replicas of the branch
-// that ends at branchEnd. An indexer on another branch is marked as having no ads. Its newest range has no end, and
-// would otherwise appear to cover this branch too.
+// partsOnBranch returns the chain ranges that each responsive indexer stores. The caller uses them to count the
+// replicas of the branch that ends at branchEnd. An indexer on another branch is marked as having no ads. Otherwise its
+// newest range, which is open-ended, would appear to cover this branch too.
 func partsOnBranch(readings []Reading, all []holdings.Part, branchEnd branch.End) (parts []holdings.Part) {
 	for i, part := range all {
 		if r := &readings[i]; !r.Silent {
@@ -291,9 +290,9 @@ func (r *Reading) hasUnappliedAds() bool {
 // progressUnknown reports whether the indexer has not reported its progress.
 func (r *Reading) progressUnknown() bool { return r.Plain && r.Unsure && r.Mark == "" }
 
-// storedPart returns the part of the chain that an indexer stores. If an indexer has stopped ingesting, its last range
-// has an end. As long as no newer advertisement exists, storedPart removes that end, so that the range reaches the head
-// of the chain.
+// storedPart returns the part of the chain that an indexer stores. If the indexer has stopped ingesting, its last range
+// ends at a fixed advertisement. As long as no newer advertisement exists, storedPart makes that range open-ended, so
+// that it reaches the head of the chain.
 func (n newestAd) storedPart(r *Reading) holdings.Part {
 	p := holdings.Part{Ranges: r.Ranges, Height: r.Height, Empty: r.Mark == "" && max(r.Height, r.Top) == 0, Leans: len(r.LeansOn) > 0}
 	if r.Mark != "" && r.Mark == n.ad {

@@ -41,9 +41,9 @@ type reading struct {
 // Rate is a lookup rate and its 99th percentile latency in seconds, interpolated as Prometheus does.
 type Rate struct{ PerSecond, Seconds99 float64 }
 
-// Look returns the rate over the last minute. It returns nil until it has two readings from that minute. If the latest
-// interval was slower than the whole minute, Seconds99 is that of the interval, so that earlier fast lookups do not
-// hide a new problem.
+// Look returns the rate over the last minute. It returns nil until it has two readings from that minute. Seconds99 is
+// the greater of two latencies: that of the whole minute, and that between the last two readings. Earlier fast lookups
+// thus do not hide a new problem.
 func (r *Lookups) Look(now time.Time) *Rate {
 	r.mu.Lock()
 	defer r.mu.Unlock()

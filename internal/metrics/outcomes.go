@@ -8,8 +8,8 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// Counters is a snapshot of the metrics that show how well a frontend serves lookups. Deriving the figures from
-// existing metrics keeps their cost off the lookup path.
+// Counters is a snapshot of a frontend's Prometheus metrics for lookups. Two snapshots yield the Outcomes between them.
+// Reusing these metrics avoids extra work in each lookup.
 type Counters struct {
 	at                        time.Time
 	requests, failed, partial float64
@@ -66,7 +66,7 @@ func (c *Counters) add(name string, m *dto.Metric) {
 		c.partial += value
 	case "signpost_routing_answers_total":
 		c.requests += value
-		switch label { // "failed" is not counted, because it includes clients that disconnected
+		switch label { // ignore the label "failed", which includes clients that disconnected
 		case "undecided":
 			c.failed += value
 		case "partial":

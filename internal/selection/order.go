@@ -189,9 +189,9 @@ func (p *provider) sortEntries(distinct bool) {
 	}
 	slices.SortFunc(p.entries, newestFirst)
 	if distinct {
-		// Include the rank in the key for duplicates. An extended provider can have the same metadata from several
-		// publishers. If the record from an unreachable publisher replaced the record from a responsive one, the
-		// provider's rank would get worse.
+		// Two records are duplicates only if their ranks are equal too. An extended provider can have the same metadata
+		// from several publishers. If the record from an unreachable publisher replaced the record from a responsive
+		// one, the provider's rank would get worse.
 		type key struct {
 			metadata string
 			rank     int

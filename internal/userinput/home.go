@@ -12,8 +12,9 @@ import (
 // because no shell expands it in configuration files, in most environment files, or in --flag=~/x. A name such as
 // "~draft.txt", which matches no user and has no slash, is returned unchanged.
 //
-// If the path exists literally, under a directory named ~, ExpandHome logs a warning and returns the path with a "./"
-// prefix. Such a directory may hold a daemon's data, which must not be abandoned for an empty directory.
+// If the unexpanded path exists, for example in a directory that is really named "~", ExpandHome logs a warning and
+// returns that path with a "./" prefix. A daemon may have its data there, and expanding the path would make the daemon
+// start with an empty directory.
 func ExpandHome(path string) (string, error) {
 	rest, found := strings.CutPrefix(path, "~")
 	if !found {

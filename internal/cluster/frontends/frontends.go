@@ -128,9 +128,8 @@ func (rs *Reports) makeRoom(now time.Time) bool {
 // prune drops expired entries. It also drops a dead frontend that has been replaced, as when Kubernetes starts a pod
 // at a new address.
 //
-// A running frontend is taken as the replacement if two conditions hold. Its first report came after the dead
-// frontend's last report, and it was still reporting more than downAfter later. Each frontend replaces at most one
-// other.
+// A running frontend is considered the replacement if it first reported after the dead frontend's last report, and was
+// still reporting more than downAfter after that last report. Each frontend replaces at most one other.
 func (rs *Reports) prune(now time.Time) {
 	for address, e := range rs.known {
 		silent := now.Sub(e.last)

@@ -42,7 +42,7 @@ const (
 // indexerStates lists the states, the worst first.
 var indexerStates = []string{IndexerUnreachable, IndexerFailing, IndexerOK}
 
-// Indexer is one indexer as one frontend has measured it in the last 15 seconds.
+// Indexer holds a frontend's measurements of one indexer over the last 15 seconds.
 type Indexer struct {
 	Find        string  // base URL of its find API
 	State       string  // "ok", "failing" or "unreachable"

@@ -137,7 +137,7 @@ func resolveSRV(ctx context.Context, r Resolver, name string) ([]endpoint, error
 		if err != nil {
 			return endpoint{}, err
 		}
-		return es[0], nil // a target is one indexer, even if it has several addresses
+		return es[0], nil // an SRV target is one indexer, even if it has several addresses
 	})
 	found = slices.DeleteFunc(found, func(e endpoint) bool { return e.Port() == 0 })
 	if len(found) == 0 {

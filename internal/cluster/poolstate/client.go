@@ -20,8 +20,8 @@ type Copy struct {
 	Digest string
 	// Entries is the content of the pool state. It is omitted if the assigner already has this version.
 	Entries Set `json:",omitempty"`
-	// UnusedSeconds is the time since another assigner last used this copy of the pool state. An assigner uses the copy
-	// if it polls the indexer and already has the same version. The field is omitted if no other assigner has done so.
+	// UnusedSeconds is the time since another assigner last polled this indexer while it had the same version of the
+	// pool state as the indexer. The field is omitted if that has never happened.
 	UnusedSeconds *float64 `json:",omitempty"`
 }
 

@@ -44,7 +44,8 @@ type Entry struct {
 	Stamp uint64
 	// Value is empty if the key was deleted. Such an entry is a tombstone.
 	Value string `json:",omitempty"`
-	// Proof authenticates a value that refers to a secret.
+	// Proof is set if the value refers to a secret, such as a token file. It is an HMAC that shows that the writer knew
+	// the secret.
 	Proof string `json:",omitempty"`
 }
 

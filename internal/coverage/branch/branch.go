@@ -50,27 +50,28 @@ func EndOf(indexer peer.ID, ranges []admin.Range, mark, passed string) End {
 // ads.
 func (e End) key() End { return End{Indexer: e.Indexer, Ad: e.Ad} }
 
-// Known records which other indexers are on the same branch of a chain as one particular indexer. Each key is the last
-// ad of another indexer, which this indexer is confirmed to have. A Known is immutable.
+// Known belongs to one indexer, and lists the other indexers that are on the same branch of a chain. Each key is
+// another indexer's last ad. A key is present if the first indexer is confirmed to have that ad too. A Known is
+// immutable.
 //
 // A nil Known represents an indexer that cannot be queried. That indexer is assumed to be on every branch, so only
 // heights are compared.
 type Known map[End]bool
 
-// Has reports whether the indexer that k describes is on the same branch as another indexer. The arguments are the last
-// ads of the two indexers, in that order.
+// Has reports whether two indexers are on the same branch. own is the last ad of the indexer that k belongs to, and
+// other is the last ad of the second indexer.
 func (k Known) Has(own, other End) bool {
 	return k == nil || other.Ad == "" || own.Ad == other.Ad || own.Ad == other.Passed || k[other.key()]
 }
 
 // Question asks whether two indexers are on the same branch of a chain. Own and Other are their last ads.
 //
-// If Unasked is set, the first indexer is not queried, and only existing knowledge is used. This is for an indexer that
-// is unresponsive, or that processes new ads without storing their content (admin.RoleHolder).
+// If Unasked is set, Known.Ask answers the question without sending a request to the first indexer. This is for an
+// indexer that is unresponsive, or that processes new ads without storing their content (admin.RoleHolder).
 type Question struct {
 	Own, Other End
 	Unasked    bool
-	// Parts identifies the indexer's off-chain content, which the publisher no longer serves, such as an import or an
+	// Parts names the first indexer's content that the publisher no longer serves, with one name for each import or
 	// abandoned branch.
 	Parts []string
 }
@@ -143,8 +144,8 @@ func (c Client) Done(ctx context.Context, ads []string) (done []bool, err error)
 		fetch.Ask{Method: http.MethodPost, Path: "/sync/status/ad", Header: http.Header{"Accept": {"application/json"}},
 			Body: map[string][]string{"Ads": ads}, Limit: maxAnswer}, &answer)
 	for _, s := range answer.Statuses {
-		// Do not count an imported advertisement unless it is complete. An indexer lists such advertisements even if
-		// their content is on another indexer.
+		// An indexer reports an imported advertisement as Indexed even if the content is on another indexer. An
+		// imported advertisement is therefore done only if it is also Complete.
 		done = append(done, s.Indexed && !s.Imported || s.Complete)
 	}
 	return done, err

@@ -10,13 +10,14 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// An indexer that imported a chain knows only the advertisement at which the import ended. If the publisher is gone, no
-// other indexer can reach that advertisement by syncing the chain. Another indexer can only copy the imported content,
-// as a named unit (an off-chain part). The first half of the name is derived from the advertisement. The name thus
-// shows that an indexer with this part has all content up to that advertisement.
+// An indexer that imported a chain knows only the advertisement at which the import ended. If the publisher is gone,
+// other indexers cannot reach that advertisement by syncing the chain. They can only copy the imported content as a
+// whole.
+//
+// Each import has a name, which is copied with its content. The first half of the name is derived from the import's
+// last advertisement. An indexer that reports the name therefore has all content up to that advertisement.
 
-// endBytes is the number of leading bytes in the name of imported content that identify the import's last
-// advertisement.
+// endBytes is the length of the prefix of an import's name that is derived from the import's last advertisement.
 const endBytes = 8
 
 // NamePart returns a new name for one indexer's imported content of a chain, up to and including the given

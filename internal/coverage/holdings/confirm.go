@@ -8,8 +8,8 @@ import "time"
 //
 //  1. At least as many indexers have the advertisement as the pool has replicas. Frontends tolerate fewer failed
 //     indexers than that, so at least one indexer that has the advertisement still responds.
-//  2. The advertisement is old enough to be in the coverage report that frontends use. Frontends then know that the
-//     other indexers do not have it.
+//  2. The advertisement is old enough to be in the coverage report that frontends use. If the only indexer with it is
+//     down, frontends then know that the responding indexers are missing content.
 const (
 	// ReportedAfter is a delay from the time when an advertisement is indexed. After this delay, every frontend has a
 	// coverage report that includes the advertisement. The delay allows for two polling rounds, the timeout of a round,

@@ -18,7 +18,7 @@ const ReliedOn = 10 * time.Second
 type Part struct {
 	Ranges []admin.Range
 	Height uint64 // number of ads in the chain up to the indexer's checkpoint
-	Empty  bool   // the publisher is assigned to the indexer, which has no ad yet
+	Empty  bool   // the indexer is assigned the publisher, but has no ad yet
 	// Leans is true if some content is missing from the ranges and is stored on another indexer; see
 	// admin.PublisherRole.LeansOn.
 	Leans bool
@@ -80,10 +80,10 @@ func augment(edges []edge, want edge, seen map[point]bool) bool {
 	return false
 }
 
-// OffChainCovered reports whether other indexers store all of one indexer's off-chain content, which is content that
-// the publisher no longer serves. The first list names that indexer's content (see admin.PublisherRole.OffChainParts),
-// and the second list names the content of the other indexers. Content without a name cannot be compared, and is never
-// covered.
+// OffChainCovered reports whether one indexer's off-chain content is also stored on other indexers. Off-chain content
+// is content that the publisher no longer serves. names identifies the first indexer's content (see
+// admin.PublisherRole.OffChainParts), and elsewhere identifies the content of the other indexers. The result is false
+// if any content has no name, because it cannot be compared.
 func OffChainCovered(names, elsewhere []string) bool {
 	missing := func(name string) bool { return name == "" || !slices.Contains(elsewhere, name) }
 	return len(names) > 0 && !slices.ContainsFunc(names, missing)

@@ -13,8 +13,8 @@
 //
 //  1. The followed index supplies only hints. The local index receives nothing but heads that their publishers have
 //     signed and are serving, and it ingests them like any other announce.
-//  2. Dead publishers never reach the local index. They therefore use up none of the local index's limits against
-//     forged announces, and a pool does not assign them.
+//  2. A publisher that does not serve a signed head is never announced to the local index. It therefore does not count
+//     toward that index's limits on unverified publishers, and a pool does not assign it.
 //  3. A list that is missing, empty or malformed changes nothing at the local index, and the last valid list stays in
 //     effect.
 //  4. Indexes that follow each other do not loop, because a publisher is contacted only if the list has something that

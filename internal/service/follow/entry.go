@@ -26,14 +26,15 @@ type entry struct {
 	progressedAt time.Time // when Progress.Done last increased; initially, the time of the first announce
 	surveyed     bool      // the three Progress values above have been recorded
 
-	// unconfirmed is set if the site has the signed head, but not all listed advertisements. A cache may have served an
-	// old head, so the head is fetched again, up to maxRechecks times.
+	// unconfirmed is set if the local index has applied the publisher's signed head, but is still missing an
+	// advertisement from the provider list. A cache may have served an old head, so the head is fetched again, up to
+	// maxRechecks times.
 	unconfirmed bool
 	rechecks    int
 
 	checking  bool      // the publisher's head is being fetched
-	checked   bool      // the head was fetched after the followed index last changed its entry
-	announced cid.Cid   // the head that was announced after that change, if any
+	checked   bool      // the head was fetched after the last change of hint
+	announced cid.Cid   // the head that was announced after the last change of hint, if any
 	failures  int       // consecutive failures to fetch the head
 	err       string    // why the last fetch of the head failed
 	retryAt   time.Time // the earliest time to fetch the head again
@@ -71,8 +72,8 @@ func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 	// The advertisement in the provider list may be stale or invented. The local index has therefore also caught up if
 	// it has applied the signed head that was announced to it.
 	//
-	// Some indexes cannot report whether they have applied a given advertisement (p.Passed is nil). For those, assume
-	// that the head is applied once the checkpoint has advanced and no work is left.
+	// Some local indexes cannot report whether they have applied a given advertisement (p.Passed is nil). In that case,
+	// assume that the head is applied once the checkpoint has advanced and no work is left.
 	hasSigned := p.has(e.announced) || p.Passed == nil && e.announced.Defined() && advanced && !p.busy()
 	e.caughtUp = e.caughtUp || hasListed || hasSigned
 	lacksListed := slices.ContainsFunc(e.hint.providers, func(l listedProvider) bool { return l.ad.Defined() && !p.has(l.ad) })
@@ -92,7 +93,9 @@ func (e *entry) needsCheck(p Progress, now time.Time) bool {
 	case e.checking || now.Before(e.retryAt):
 		return false
 	case e.unlisted:
-		return true // the publisher may be unlisted because it removed all of its content
+		// Fetch the head one last time. The publisher may have left the list because it removed all of its content, and
+		// the local index needs those removals too.
+		return true
 	case e.caughtUp:
 		moved := len(e.hint.addrs) > 0 && !slices.Contains(e.hint.addrs, e.addr)
 		return e.unconfirmed || moved && (!e.checked || e.failures > 0)

@@ -196,7 +196,7 @@ func (s *feedState) withList(hints list, partial bool) *feedState {
 		case partial:
 			hints[id] = h
 		default:
-			cursors = nil // force a full response: only that can show that a publisher is gone
+			cursors = nil // a list of changes cannot show that a publisher is gone, so force a full response
 		}
 	}
 	var digest uint64

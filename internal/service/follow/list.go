@@ -102,7 +102,8 @@ func (l list) addRecord(raw []byte) bool {
 	if err != nil {
 		return false
 	}
-	updated, _ := time.Parse(time.RFC3339, r.LastAdvertisementTime) // ignore errors: the time only orders the work
+	// Ignore an invalid time. It only affects the order in which heads are fetched.
+	updated, _ := time.Parse(time.RFC3339, r.LastAdvertisementTime)
 	l.add(publisher, listedProvider{provider, r.LastAdvertisement}, r.Publisher.Addrs, updated, r.Inactive || r.LastError != "")
 	return true
 }

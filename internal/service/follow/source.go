@@ -33,8 +33,8 @@ const (
 	// feedRefusedIntervals is the number of polling intervals for which a feed is not used after it has refused a
 	// request.
 	feedRefusedIntervals = 10
-	// After maxFeedFailures consecutive failures of the feed, each further attempt is followed by a request for the
-	// provider list. A proxy may time out or reset only the long poll.
+	// maxFeedFailures is the number of consecutive feed failures after which the source alternates between the feed and
+	// the provider list. The list may still work, because a proxy may break only long polls.
 	maxFeedFailures = 3
 	maxRedirects    = 5
 )
@@ -61,7 +61,7 @@ type source struct {
 	hasFeed            bool      // the index has advertised a feed
 	cursor             string    // position in the feed
 	feedAfter          time.Time // the feed is not used before this time
-	failures           int       // consecutive requests whose failure was reported in an update
+	failures           int       // consecutive failed requests that were reported to the tracker
 	feedFailures       int       // consecutive failed requests for the feed
 	listNext           bool      // the next request reads the provider list, because the feed keeps failing
 }
@@ -139,7 +139,9 @@ func (s *source) poll(ctx context.Context) (u update, pause time.Duration) {
 	switch {
 	case !s.useFeed():
 		return u, s.interval
-	case fallback && !recovered: // after an outage of the whole index, the feed is tried again immediately
+	// Only the feed is failing, so back off before the next attempt. If the provider list was failing too, the whole
+	// index was down, and the feed is retried without a backoff.
+	case fallback && !recovered:
 		return u, feedBackoff
 	case u.live && u.complete:
 		return u, fullFeedPause
@@ -171,8 +173,8 @@ func (s *source) request(ctx context.Context, feed bool) (*http.Response, error)
 	return s.http.Do(req)
 }
 
-// read decodes a response into u. Only if the response is valid does it save the cache validators or the feed cursor
-// for the next request.
+// read decodes a response into u. If the response is valid, read also saves the cache validators or the feed cursor for
+// the next request.
 func (s *source) read(resp *http.Response, u *update) (err error) {
 	if resp.StatusCode == http.StatusNotModified && !u.live {
 		return nil

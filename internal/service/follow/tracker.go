@@ -61,7 +61,7 @@ type tracker struct {
 	status  atomic.Pointer[admin.Followed] // never nil
 
 	entries map[peer.ID]*entry
-	index   admin.Followed // the fields of the status that describe the index itself
+	index   admin.Followed // the status fields that describe the followed index, not its publishers
 	empty   bool           // the last list had no publishers
 	rate    adRate
 	logged  time.Time // when the progress of the initial sync was last logged
@@ -136,7 +136,7 @@ func (t *tracker) apply(u update, now time.Time) {
 		e := t.entries[id]
 		if e == nil {
 			if len(t.entries) >= 2*maxProviders {
-				continue // limit the number of entries, because an incomplete list never removes any
+				continue // bound the number of entries, because only a complete list removes any
 			}
 			e = &entry{publisher: id, initial: first}
 			t.entries[id] = e
