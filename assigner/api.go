@@ -39,7 +39,7 @@ const (
 	// Handoff makes the indexer an owner of the publisher. It continues the chain where the previous owner (Step.From)
 	// stops.
 	Handoff = plan.Handoff
-	// Close turns a surplus owner into a holder, which keeps its content but ingests no new content.
+	// Close tells a surplus owner to stop ingesting new content. The indexer keeps the content that it has.
 	Close = plan.Close
 	// Backfill makes the indexer fetch the ads that are older than the part of the chain that it stores.
 	Backfill = plan.Backfill
@@ -114,7 +114,7 @@ const (
 	StateDown       = pool.StateDown
 	StateCrashing   = pool.StateCrashing   // in a crash loop; the assigner sends it no steps
 	StateUnknown    = pool.StateUnknown    // never polled successfully: joining or unreachable
-	StateLost       = pool.StateLost       // down or crashing beyond the grace period; publishers are reassigned
+	StateLost       = pool.StateLost       // down or crashing for longer than the grace period; publishers move
 	StateDraining   = pool.StateDraining   // its publishers and content are moving to other indexers
 	StateDrained    = pool.StateDrained    // the drain is complete: it has no publishers and no content
 	StateStandalone = pool.StateStandalone // started without --assigned-only

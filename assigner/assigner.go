@@ -82,9 +82,9 @@ type Config struct {
 	ReadToken func(file string) (string, error)
 	// Announces configures how announces are stored and forwarded.
 	Announces AnnounceConfig
-	// Follow lists the base URLs of other IPNI indexes to keep up with. When the provider list of such an index shows a
-	// new head for a publisher, the pool syncs that publisher. With this option, the assigner itself fetches signed
-	// heads from publishers.
+	// Follow lists the base URLs of other IPNI indexes to keep up with. The assigner watches their provider lists. When
+	// a list shows a new head for a publisher, the pool syncs that publisher. If Follow is set, the assigner also
+	// fetches signed heads directly from publishers.
 	Follow []string
 	// FollowInterval is the interval between reads of the provider list of each index in Follow. Zero means one minute.
 	FollowInterval time.Duration

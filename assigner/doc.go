@@ -1,6 +1,7 @@
-// Package assigner implements the daemon that distributes publishers across a pool of indexers. It receives announces
-// and forwards each to the indexers that have the publisher. It decides which indexers own each publisher, and finds
-// new owners for the publishers of frozen indexers.
+// Package assigner implements the daemon that distributes publishers across a pool of indexers. An indexer can have one
+// of two roles for a publisher. An owner ingests the publisher's new advertisements. A former owner (a "holder") only
+// keeps older content. The assigner receives announces and forwards them to the indexers in both roles. It decides
+// which indexers own each publisher, and finds new owners for the publishers of frozen indexers.
 //
 //	announce (HTTP, gossip) ─▶ table: newest per publisher ─▶ one queue per indexer ─▶ indexer /announce
 //	                                   │ wanted publishers
@@ -11,9 +12,10 @@
 // This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
 // recommended packages.
 //
-// The indexers store their own roles, and the assigner polls them. After a restart, the assigner therefore only has to
-// tell the owners to check their publishers for missed announces. On disk it stores the operator settings ([Intents])
-// and the progress of each [Task]. If it has a journal, it also stores the announces that no owner has accepted yet.
+// Each indexer stores its own roles, and the assigner reads them by polling. A restarted assigner therefore loses no
+// assignments. It only has to tell the owners to check their publishers for missed announces. On disk, the assigner
+// stores the operator settings ([Intents]) and the progress of each [Task]. If it has a journal, it also stores the
+// announces that no owner has accepted yet.
 //
 //	pool file ─┐
 //	DNS ───────┼─▶ roster ─▶ members of the pool
@@ -25,8 +27,9 @@
 //
 //   - [Plan] is a pure function. internal/plan/plan.go lists the properties of a plan.
 //   - No publisher is assigned twice by mistake. An indexer that has never responded delays new assignments for up to
-//     [Config.Grace], and an indexer that is down keeps its publishers for that long. A call with an unknown outcome is
-//     assumed to have succeeded until the indexer reports otherwise, or for three call timeouts.
+//     [Config.Grace], and an indexer that is down keeps its publishers for that long. If a call gets no response, the
+//     assigner assumes that it succeeded. That assumption ends when the indexer reports otherwise, and at the latest
+//     after three call timeouts.
 //   - Each indexer has its own bounded goroutines, queues and backoff. No lock is held during a call, so a hung indexer
 //     does not delay the others.
 //   - An announce succeeds once an owner has accepted it or it is durable in the journal. Otherwise the sender gets a

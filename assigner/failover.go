@@ -26,9 +26,9 @@ func (a *Assigner) hasOtherAssigner() bool {
 	return a.cfg.Announces.StandbyFor != "" || slices.ContainsFunc(a.peers.known, isStandby)
 }
 
-// hasPendingMembers reports whether an operator has added members that are not in the pool yet. While it is true,
-// frontends respond to misses with 503. A DNS name that does not resolve, or a member that cannot be applied, is
-// ignored after the grace period, so that a typo does not cause 503 responses forever.
+// hasPendingMembers reports whether an operator has added members that are not in the pool yet. Until they are,
+// frontends respond with 503 to lookups that find nothing. After the grace period, hasPendingMembers ignores a DNS name
+// that does not resolve and a member that cannot be added. Otherwise a typo would cause 503 responses forever.
 func (a *Assigner) hasPendingMembers() bool {
 	return a.operators.Roster.Pending() && a.operators.Roster.Absent(time.Now(), a.cfg.Grace) > 0
 }
@@ -52,9 +52,9 @@ func (a *Assigner) bothActiveCheck() health.Check {
 	}}
 }
 
-// checkPrimary returns an error if this standby should take over from the primary assigner. It should if the primary is
-// unhealthy. It also should if the standby can reach an indexer but the primary cannot, because the primary is then
-// unable to manage the pool, and may not know the members.
+// checkPrimary returns an error if this standby should take over from the primary assigner. The standby takes over if
+// the primary is unhealthy. It also takes over if it can reach an indexer while the primary can reach none. The primary
+// then cannot manage the pool, and may not know the members.
 func (a *Assigner) checkPrimary(ctx context.Context, baseURL string) error {
 	err := a.links.healthy(ctx, baseURL)
 	if errors.Is(err, announces.ErrCutOff) && a.pool.CutOff(time.Now()) {

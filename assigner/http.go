@@ -31,9 +31,9 @@ const (
 	EventsPath      = operators.EventsPath
 )
 
-// FrontendHeader is the request header in which a frontend reports on itself when it fetches the pool's members. The
-// value lists the frontend's lookup port, the codes of its health conditions, and its measurements. These are separated
-// by spaces, as in "3000 backend-down".
+// FrontendHeader is the request header that carries a frontend's status. The frontend sends it when it fetches the
+// pool's members. The value lists the frontend's lookup port, the codes of its health conditions, and its measurements,
+// separated by spaces. An example is "3000 backend-down".
 const FrontendHeader = frontends.Header
 
 // handler returns the public handler, which serves announces, /health and the read-only pages.
@@ -92,8 +92,8 @@ func (a *Assigner) servePool(w http.ResponseWriter, r *http.Request, operate boo
 	}
 }
 
-// noOptions rejects OPTIONS requests with 405. This matches storetheindex's assigner, although storetheindex's indexer
-// accepts such requests.
+// noOptions rejects OPTIONS requests with 405, as storetheindex's assigner does. (A storetheindex indexer accepts
+// them.)
 func noOptions(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodOptions {
@@ -151,7 +151,7 @@ type PoolCoverage struct {
 
 // CoveredMember describes which parts of the publishers' chains one indexer stores. Publishers is empty in two cases:
 //
-//   - The assigner has never polled the indexer, and no stored snapshot of the pool (pool map) lists it.
+//   - The assigner has never polled the indexer, and has not found it in a stored snapshot of the pool (a pool map).
 //   - The indexer has moved to another address.
 //
 // An indexer without the roles API reports its publishers, but not which parts of their chains it stores.
@@ -159,13 +159,13 @@ type CoveredMember struct {
 	ID    peer.ID `json:",omitempty"`
 	Find  string  // base URL of its find API
 	State State
-	// Known is true if the assigner knows which content the indexer stores. Plain is true if the indexer does not
-	// report which ranges of each chain it stores.
+	// Known is true if the assigner knows which content the indexer stores. Plain is true if the indexer has no roles
+	// API, and so does not report which parts of each chain it stores.
 	Known bool
 	Plain bool `json:",omitzero"`
-	// AsOf is when the indexer last reported this state. It is zero if the assigner knows the state only from a stored
-	// snapshot of the pool. However, if the indexer is restarting and has promised to ingest nothing, that state is
-	// still valid, and AsOf is the current time.
+	// AsOf is when the indexer last reported this state. It is zero if the assigner has only read the state from a
+	// stored snapshot of the pool. There is one exception: AsOf is the current time while the indexer is restarting and
+	// has promised to ingest nothing, because the snapshot is then still accurate.
 	AsOf time.Time `json:",omitzero"`
 	// Frozen is true if the indexer was frozen at the time AsOf. The indexer stays frozen for at least HeldSeconds
 	// after that time, even if it is unresponsive.
@@ -190,8 +190,8 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 		}
 		if f := s.Facts; f != nil {
 			if s.Hinted && now.Before(f.HeldUntil) {
-				// The indexer has promised to ingest nothing until HeldUntil, so its state in the pool map is still
-				// current.
+				// The indexer has promised to ingest nothing until HeldUntil. The state that was read from the pool map
+				// therefore cannot have changed.
 				m.AsOf = now
 			}
 			m.ID, m.Known, m.Plain, m.Frozen = f.ID, true, f.Plain, f.Frozen
@@ -202,7 +202,7 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 				m.HeldSeconds = max(f.HeldUntil.Sub(m.AsOf), 0).Seconds()
 			}
 			if m.HeldSeconds == 0 && f.Node.FrozenBy == admin.FrozenByMaintenance {
-				m.Frozen = false // the promise to stay frozen has expired, so the indexer may resume at any moment
+				m.Frozen = false // the maintenance freeze has expired, so the indexer may resume at any moment
 			}
 			if s.LostDisk {
 				// A lost indexer will never ingest again, so report it as frozen. Frontends can then rely on complete

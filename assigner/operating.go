@@ -158,7 +158,7 @@ func (a *Assigner) Reload() error {
 	if err := a.operators.Roster.Reload(); err != nil || len(a.intents.Current().Added) == 0 {
 		return err
 	}
-	// Apply a change that modifies no setting. As a side effect, Change recomputes the MAC of each added member whose
+	// Call Change without modifying any setting. This makes the store recompute the MAC of each added member whose
 	// token has changed.
 	return a.intents.Change(func(*intents.Requests) error { return nil })
 }

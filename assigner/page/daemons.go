@@ -16,8 +16,8 @@ type Daemon struct {
 	Cause                     string  // names the indexers whose lookups fail at this frontend
 }
 
-// Measured holds one frontend's measurements of an indexer. They come from the frontend that reports the worst results
-// for that indexer.
+// Measured holds the lookup measurements for one indexer. If several frontends measure the indexer, the values are from
+// the frontend with the worst results.
 type Measured struct {
 	Frontend    string  // host and port; empty if no frontend has a measurement
 	State       string  // "ok", "failing" or "unreachable"

@@ -91,14 +91,14 @@ type Vitals struct {
 	// AllFullIn is the time until all ingesting indexers are full. It assumes that the publishers of a full indexer
 	// move to the other indexers. It is 0 if no indexer is growing, and is capped at a year.
 	AllFullIn time.Duration `json:",omitzero"`
-	// FullNow is the number of indexers that are full. PoolFull is true if, in addition, no other indexer can ingest
-	// content.
+	// FullNow is the number of indexers that are full. PoolFull is true if some indexers are full and none of the
+	// others can ingest content.
 	FullNow  int  `json:",omitzero"`
 	PoolFull bool `json:",omitzero"`
 	// UnderReplicated is the number of publishers that have fewer replicas than configured.
 	UnderReplicated int `json:",omitzero"`
-	// WaitingAnnounces is the number of publishers with an announce that no indexer has accepted. If it is positive,
-	// LongestIndex is the longest wait so far.
+	// WaitingAnnounces is the number of publishers with an announce that no indexer has accepted. These waits are also
+	// included in LongestIndex.
 	WaitingAnnounces int `json:",omitzero"`
 }
 
@@ -211,9 +211,9 @@ type Leaving struct {
 	Drained bool // the indexer is draining, so its stored content must move too
 	Since   time.Time
 	Why     string
-	// Owned is the number of publishers that the indexer still owns. Held also includes the publishers for which it
-	// only keeps older content. OwnedTotal and HeldTotal are the same counts from when the move started, or from when
-	// this assigner first observed the move.
+	// Owned is the number of publishers that the indexer still owns. Held is Owned plus the publishers for which it
+	// only keeps older content. OwnedTotal and HeldTotal are the initial values of these two counts, from when this
+	// assigner first saw the indexer frozen or draining.
 	Owned, OwnedTotal, Held, HeldTotal int
 }
 
@@ -295,7 +295,8 @@ type Detail struct {
 	ID       peer.ID
 	Places   []Place
 	Standing judge.Judgement
-	// Explained is true if the planner was consulted. Only then are its results set in the fields below.
+	// Explained is true if the planner was run for this publisher. The fields below that come from the planner are set
+	// only in that case.
 	Explained     bool
 	Wished, Whole int // desired and actual number of complete replicas; Whole is -1 if unknown
 	Bound         []peer.ID

@@ -90,8 +90,8 @@ func (w *World) checkChains() {
 			parts = append(parts, holdings.Part{Ranges: r.ranges})
 			top = max(top, r.height)
 		}
-		// A replica is complete if its last node is still ingesting, or if it ends at the newest ad that any node has
-		// ingested.
+		// A replica is complete if the node with its newest range is still ingesting. It is also complete if it ends at
+		// the newest ad that any node has ingested.
 		replicas := holdings.Copies(parts, admin.Range{}, 0, 1) + holdings.Copies(parts, admin.Range{To: name(top)}, 0, 1)
 		if top > 0 && !p.hadLostNode && replicas == 0 {
 			w.unexplained++
@@ -112,8 +112,8 @@ const lowShare, highShare = 0.8, 1.045
 // computed in this way:
 //
 //   - Each overloaded node gives up its largest publishers that fit on another node.
-//   - The largest of the remaining publishers then fill the underloaded nodes. One move contributes at most the load
-//     that the least loaded node is missing.
+//   - The largest of the remaining publishers then move to the underloaded nodes. A move is never credited with more
+//     load than the least loaded node needs.
 //   - A publisher that is larger than the mean load is assumed to have a node to itself.
 func (w *World) fewestMoves() (moves int) {
 	loads, total, nodes := make([][]float64, len(w.nodes)), 0.0, 0.0

@@ -167,9 +167,8 @@ func (a *Assigner) planAndExecute() {
 	a.seen = a.view()
 }
 
-// view returns the assigner's view of the pool. The assigner knows nothing about a node that has been down since before
-// the assigner started. Such a node is reported as lost, and is also counted in View.Unread until the grace period
-// ends.
+// view returns the assigner's view of the pool. If a node went down before the assigner started, the assigner has never
+// polled it. The view shows that node as lost, and also counts it in View.Unread until the grace period ends.
 func (a *Assigner) view() assigner.View {
 	w := a.w
 	v := assigner.View{Replication: w.cfg.Replication, Indexers: make([]assigner.Indexer, len(w.nodes))}

@@ -17,9 +17,9 @@ import (
 // addressCheckInterval is the interval between checks for owners that do not know a publisher's address.
 const addressCheckInterval = 5 * time.Second
 
-// findAddresses periodically finds owners that have fetched nothing from a publisher. It tells them to poll the
-// publisher at an address that another member knows. Without this, an owner would never learn the address of a
-// publisher that has not announced to this assigner.
+// findAddresses periodically looks for owners that have fetched nothing from one of their publishers. If another member
+// knows the publisher's address, findAddresses tells the owner to fetch from that address. Otherwise the owner would
+// learn the address only when the publisher announces to this assigner.
 func (t *Table) findAddresses(ctx context.Context) {
 	for t.cfg.Standby.Wait(ctx) && wait.For(ctx, addressCheckInterval) {
 		for id, addr := range t.cfg.Pool.Unfetched() {

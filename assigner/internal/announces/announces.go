@@ -90,8 +90,8 @@ type Pool interface {
 	Want()
 	// OwnerURL returns the ingest URL of an owner, preferably of one that is up.
 	OwnerURL(publisher peer.ID) (url string, up bool)
-	// Unfetched returns the publishers whose owner has not fetched anything from them yet. It maps each publisher to
-	// its last known address, or to nil.
+	// Unfetched returns the publishers that have an owner, but from which that owner has fetched nothing yet. It maps
+	// each publisher to its last known address, or to nil.
 	Unfetched() map[peer.ID]multiaddr.Multiaddr
 }
 
@@ -223,8 +223,8 @@ func (t *Table) storeAndQueue(an message.Announce) (seq uint64, repeated bool, e
 	if err != nil {
 		return 0, false, err
 	}
-	// Query the pool again, because an indexer may have been given the publisher since the first query. That indexer
-	// may have checked the table before this announce was stored, and would then never get the announce.
+	// Query the pool again, because an indexer may have been given the publisher since the first query. If that
+	// happened before the announce was stored, nothing has queued the announce for that indexer.
 	indexers := t.cfg.Having(publisher)
 	for _, ix := range indexers {
 		t.send(ix, publisher, isNew)
@@ -238,8 +238,8 @@ func (t *Table) storeAndQueue(an message.Announce) (seq uint64, repeated bool, e
 // passToPrimary forwards an announce from a passive standby to the primary assigner, because publishers may announce to
 // either assigner. The first result is false if the primary does not respond.
 //
-// Concurrent calls for the same announce share one request. This prevents a forwarding loop between two assigners that
-// are each other's standby: they only wait until the request times out.
+// Concurrent calls for the same announce share one request. This prevents an endless forwarding loop if two assigners
+// are each other's standby. The announce that comes back joins the request in progress, which then times out.
 func (t *Table) passToPrimary(ctx context.Context, an message.Announce) (responds bool, err error) {
 	key := an.Key()
 	_, err, _ = t.passing.Do(string(key[:]), func() (any, error) {

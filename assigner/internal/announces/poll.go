@@ -19,14 +19,14 @@ const (
 	pollSpread = 40 * time.Second
 	// pollCheckInterval is the interval at which pollOwned checks whether it can start.
 	pollCheckInterval = 250 * time.Millisecond
-	// stuckRetryInterval is how often pollStuck retries all failed fetches. stuckPause is the pause between two of its
-	// requests.
+	// stuckRetryInterval is how often pollStuck retries all failed fetches. stuckPause is the pause before each retry.
 	stuckRetryInterval = 20 * time.Second
 	stuckPause         = time.Second
 )
 
-// pollOwned tells an indexer to poll the publishers that it owns. This makes up for announces that were missed while no
-// assigner was running. It first waits until the pool has polled the indexer and this assigner is active.
+// pollOwned tells an indexer to fetch the head of each publisher that the indexer owns. This makes up for announces
+// that were missed while no assigner was running. Before it starts, pollOwned waits until the indexer's list of
+// publishers is known and this assigner is active.
 func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
 	owned, read := ix.Owned()
 	for ; !read || !t.cfg.Standby.Active(); owned, read = ix.Owned() {

@@ -29,8 +29,8 @@ const (
 	maxOutsideAttempts = 12
 )
 
-// queue is the delivery queue of one receiver. It holds the publishers whose newest announce that receiver has not
-// accepted yet. Table.mu guards the queue.
+// queue is the delivery queue of one receiver. A publisher stays in the queue until the receiver has accepted the
+// publisher's newest announce. Table.mu guards the queue.
 type queue struct {
 	t       *Table
 	name    string
@@ -112,8 +112,8 @@ func (t *Table) queueForPrimary(publisher peer.ID) {
 // no announce is stored.
 func (t *Table) Send(ix Indexer, publisher peer.ID) { t.send(ix, publisher, true) }
 
-// send queues the publisher's announce for an indexer. If isNew is false, the announce is a duplicate. In that case,
-// send only skips the backoff of a delivery that is waiting for a retry.
+// send queues the publisher's announce for an indexer. If isNew is false, the announce is a duplicate and is not queued
+// again. But if its delivery is waiting for a retry, that retry happens immediately.
 func (t *Table) send(ix Indexer, publisher peer.ID, isNew bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -249,7 +249,7 @@ func (q *queue) finish(it *item, seq uint64, owner bool, err error) (responds bo
 		q.t.setDelivered(it.publisher, seq)
 	}
 	gone := errors.Is(err, pool.ErrNotHere)
-	// The gossip network never counts as unresponsive, because an error from it concerns only the one announce.
+	// The gossip network never counts as unresponsive. A failure to publish one announce says nothing about the next.
 	responds = err == nil || gone || isErrorResponse(err) || q.gossip
 	switch {
 	case gone, it.poll:

@@ -91,8 +91,8 @@ func (s *Standby) run(ctx context.Context) {
 			return
 		}
 		if s.recordCheck(err == nil || strings.Contains(err.Error(), Leaving)) {
-			// The assigner has switched between active and passive. A primary that is shutting down counts as healthy
-			// above, because it stays active until it exits.
+			// The assigner has switched between active and passive. The condition above treats a primary that is
+			// shutting down as healthy, because the primary stays active until it exits.
 			if s.Active() {
 				s.cfg.Metrics.passive.Set(0)
 				log.Warn("assigner becomes active: the primary is not responding", "err", pool.Cause(err))

@@ -122,9 +122,9 @@ func Open(cfg Config) (*Table, error) {
 	return t, nil
 }
 
-// put stores an announce in place of the publisher's previous announce, and returns its sequence number. The second
-// result is true if the announce was seen before. The third result (isNew) is true if the announce must be delivered,
-// which can also apply to a repeated announce. If there is no room, put returns [ErrNoRoom] or [ErrJournalFull].
+// put stores an announce in place of the publisher's previous announce, and returns its sequence number. repeated is
+// true if the announce was seen before. isNew is true if the announce must be delivered. Both can be true (see
+// shouldResend). If there is no room, put returns [ErrNoRoom] or [ErrJournalFull].
 func (t *Table) put(an message.Announce, assigned bool, now time.Time) (seq uint64, repeated, isNew bool, err error) {
 	an, size := trim(an)
 	var record []byte
@@ -173,7 +173,7 @@ func (t *Table) shouldResend(e *entry, an message.Announce, now time.Time) bool 
 		return true // the publisher has moved back to an earlier address
 	}
 	// Deliver a repeated announce again, because the publisher may have fixed a problem that kept the owner from
-	// fetching. An early repeat over gossip is only an echo of the same announce.
+	// fetching. A repeat that arrives over gossip within gossipEcho is not a retry by the publisher, so ignore it.
 	return e.partition == &t.delivered && (an.Direct || now.Sub(e.at) >= gossipEcho)
 }
 

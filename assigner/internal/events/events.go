@@ -35,8 +35,8 @@ type Event struct {
 	From      peer.ID `json:",omitempty"` // the source of a handoff
 	Text      string  `json:",omitempty"` // description of what happened
 	Error     string  `json:",omitempty"` // why the operation failed
-	// State is the new state of the member whose admin URL is Admin. It is empty if the event is not a state change. By
-	// names the operator who requested the state, and Reason is the reason that the operator gave.
+	// State is the member's new state, or empty if the event is not a state change. Admin is the member's admin URL. If
+	// an operator requested the change, By is the operator's name and Reason is the reason that they gave.
 	State  State  `json:",omitempty"`
 	Admin  string `json:",omitempty"`
 	By     string `json:",omitempty"`
@@ -171,8 +171,8 @@ type Query struct {
 	States    bool    // only state changes, which have a longer history
 }
 
-// Find returns the events that match q, oldest first, and the sequence number of the newest event in the log. If
-// q.Since is greater than that number, it must come from before a restart, and is treated as 0.
+// Find returns the events that match q, oldest first. It also returns the sequence number of the newest event in the
+// log. A q.Since above that number can only come from before a restart, so Find treats it as 0.
 //
 // Until an indexer's peer ID is known, its state changes are recorded under its admin URL. A query for the indexer's
 // state changes returns those events too.

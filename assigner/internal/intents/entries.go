@@ -17,8 +17,8 @@ import (
 // This file converts between Requests and the entries that assigners replicate. Each line of the intents file is one
 // entry. Its key names the subject, such as "drain 12D3KooW...", and its value is the line.
 //
-// Each entry has a version number, called its stamp, and the higher stamp wins a conflict. Stamps fall into three
-// ranges, so that an entry from a more reliable source always wins:
+// Each entry has a version number, called its stamp. If two entries conflict, the higher stamp wins. The range of a
+// stamp depends on where the entry came from, so that the more reliable source always wins:
 //
 //	below stampOfFile   inferred from a pool map; the stamp is the map's version
 //	from stampOfFile    found in an intents file, at an unknown time
@@ -32,9 +32,9 @@ const (
 // "remove". A member therefore stays in the pool if one assigner added it while the other assigner removed it.
 var kinds = []string{"remove", "add", "drain", "replication", "pin", "name", "policy", "except", "rebalance", "exempt", "proposal"}
 
-// allowedSuffix marks an "except" entry that was made under "policy deny", and that therefore allows a publisher. Under
-// the default policy, the same exception denies the publisher. Each exception applies only under the policy for which
-// it was made, so that a concurrent change of the policy cannot invert its meaning.
+// allowedSuffix marks an "except" entry that allows a publisher. An exception allows its publisher under "policy deny",
+// but denies the publisher under the default policy. The suffix records which policy was in effect when the exception
+// was made. The exception is ignored under the other policy, so a concurrent policy change cannot invert its meaning.
 const allowedSuffix = " (allowed)"
 
 // values returns the operator settings as the key-value pairs that assigners replicate.
@@ -113,8 +113,8 @@ func (s *Store) requestsOf(entries poolstate.Set, trusted []admin.PoolLine) Requ
 	return in
 }
 
-// parseAddedMember parses the description of a member that an operator has added, in the pool file's format. It clears
-// the member's token file, unless the member is in the trusted list or proof is a valid MAC of the description.
+// parseAddedMember parses text, which describes an added member in the pool file's format. The result keeps its token
+// file only if the member is in the trusted list, or if proof is a valid MAC of the member's line.
 func (s *Store) parseAddedMember(text, proof string, trusted []admin.PoolLine) (admin.PoolLine, bool) {
 	l, err := admin.ParsePoolLine(text)
 	if err != nil || s.cfg.CheckMember != nil && s.cfg.CheckMember(l) != nil {

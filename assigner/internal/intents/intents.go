@@ -137,8 +137,8 @@ func (in Requests) DrainOf(indexer peer.ID) (d Drain, ok bool) {
 func (in Requests) Exempts(indexer peer.ID) bool { return find(in.Exempt, indexer) != nil }
 
 // Removes reports whether an operator has removed the member with the given admin URL or peer ID. The peer ID may be
-// empty. If an operator has added the URL, the result is always false, even if the same indexer was removed at another
-// address.
+// empty. The result is always false for a URL that is listed in Added. An operator can therefore remove an indexer, and
+// add it again at a new address.
 func (in Requests) Removes(adminURL string, id peer.ID) bool {
 	added := slices.ContainsFunc(in.Added, func(l admin.PoolLine) bool { return l.Admin != "" && l.Admin == adminURL })
 	return !added && slices.ContainsFunc(in.Removed, func(r Removal) bool {

@@ -22,8 +22,8 @@ import (
 type Config struct {
 	// File is the path of the file that stores the operator settings. If it is empty, the Store is in memory only.
 	File string
-	// Standby is true if this assigner is a standby. It decides conflicts between lines that were added to the two
-	// assigners' files by hand: a standby gives such lines a lower version number, so the primary's file wins.
+	// Standby is true if this assigner is a standby. The field matters if both assigners' intents files were edited by
+	// hand, and the edits conflict. A standby gives edited lines a lower version number, so the primary's edits win.
 	Standby bool
 	// ReadToken returns the token in a member's token file. It may be nil.
 	ReadToken func(file string) (string, error)
@@ -88,9 +88,9 @@ func OpenConfig(cfg Config) (*Store, error) {
 	return s, s.load(in)
 }
 
-// load combines the settings from the intents file with their versions from the versions file. A manually edited line
-// gets the lowest version number that supersedes the original line. Any command that the other assigner has received in
-// the meantime therefore takes precedence over the edit.
+// load combines the settings from the intents file with their version numbers from the versions file. If a line was
+// edited by hand, its version number is raised just enough to replace the original line. The edit therefore loses to
+// any conflicting command that the other assigner has received in the meantime.
 func (s *Store) load(in Requests) error {
 	var entries poolstate.Set
 	file := s.cfg.File + versionsSuffix
@@ -101,8 +101,8 @@ func (s *Store) load(in Requests) error {
 	if s.cfg.Standby {
 		stamp = stampOfFile
 		if entries == nil {
-			// There is no versions file. The standby's intents file may then contain drains that were copied from a
-			// pool map and have since ended, so discard all drains that came from a map.
+			// There is no versions file, so it is unknown how old the drains are. A drain that was copied from a pool
+			// map may have ended since, so discard all drains that came from a map.
 			in.Drains = without(in.Drains, func(d Drain) bool { return d.Reason == reasonOfMap })
 		}
 	}
@@ -195,9 +195,10 @@ func (s *Store) Identify() error {
 // reasonOfMap is the Reason text of a drain that the assigner learned from a pool map, not from an operator.
 const reasonOfMap = "known from an indexer's pool map"
 
-// MergeMap merges the added members and the drains from a pool map, the snapshot of the pool that is stored at the
-// indexers. Older releases do not replicate operator settings, and share only added members and drains, through the
-// map. Settings from a map have the lowest precedence, and are withdrawn if a later map omits them.
+// MergeMap merges the added members and the drains from a pool map. A pool map is a snapshot of the pool, which
+// assigners store at the indexers. Older releases do not replicate operator settings; the map is their only way to
+// share these two kinds of setting. A setting from a map has the lowest precedence, and is deleted if a later map omits
+// it.
 //
 // tokenFile is the token file of the indexer that stored the map. If an added member names any other token file, that
 // name is discarded.

@@ -115,8 +115,8 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 		done.Note = fmt.Sprintf("other indexers take over its %s", text.Count(m.Publishers(), "publisher"))
 	}
 	if dry {
-		// Fail the dry run while the indexer is still draining, because scripts repeat it to wait for the end of the
-		// drain. The Helm chart does so before it stops the pod.
+		// Fail the dry run while the indexer is still draining. Scripts wait for the end of a drain by repeating the
+		// dry run until it succeeds. The Helm chart does this before it stops the pod.
 		if m.Up && m.Publishers() > 0 && o.Requests.Current().Drained(m.ID()) {
 			return done, fmt.Errorf("%w: indexer %s is still draining: it owns or holds %s",
 				admin.ErrRefused, m.Name(), text.Count(m.Publishers(), "publisher"))
@@ -249,8 +249,8 @@ func (o *Operators) callMember(successText string, call func(pool.Client, contex
 // MergeMap merges the operator settings from a pool map. tokenFile is the token file of the indexer that stored the
 // map.
 //
-// If the intents file was lost, the first call also looks for indexers that have content according to the map, but are
-// not in the pool. It records an event for each of them.
+// If the intents file was lost, the record of added members may be lost too. The first call then records an event for
+// each indexer that has publishers in the map but is missing from the pool.
 func (o *Operators) MergeMap(m *admin.PoolMap, tokenFile string) {
 	err := o.Requests.MergeMap(m, tokenFile)
 	if err == nil {

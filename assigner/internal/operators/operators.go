@@ -89,7 +89,7 @@ type Config struct {
 type Operators struct {
 	Config
 	taskStore
-	startTime time.Time // when the process started; an indexer's downtime is counted from this time at the earliest
+	startTime time.Time // when the process started; downtime of indexers before then is not counted
 	// mapMerged is true after the first call of MergeMap. Only one goroutine calls MergeMap.
 	mapMerged bool
 
@@ -259,9 +259,9 @@ func (o *Operators) catchUp(ctx context.Context) {
 	}
 }
 
-// replicate stores the effect of a command at the indexers, so that it survives the loss of this assigner. In a pool
-// with two assigners, it is an error if no indexer stores the command, because the other assigner would not learn of
-// it.
+// replicate stores the changed settings and tasks at the indexers, so that a command survives the loss of this
+// assigner. In a pool with two assigners, replicate returns an error if no indexer stores the change, because the other
+// assigner would not learn of it.
 func (o *Operators) replicate(ctx context.Context) (note string, err error) {
 	stored := o.Pool.Replicate(ctx)
 	if o.Pool.NeedsMap() {

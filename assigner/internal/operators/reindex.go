@@ -104,8 +104,8 @@ func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSetting
 		return s.withState(StepFailed, now, "%s, so the index is not marked as complete; "+
 			"to mark it anyway, run signpost store mark-whole --force at that indexer", skippedNote)
 	}
-	// Force the indexer to mark its index as complete even if syncs are running. Those syncs are unrelated to the lost
-	// index entries.
+	// Tell the indexer to mark its index as complete. Use force, so that running syncs do not prevent this. The
+	// re-index has finished, so those syncs have nothing to do with the lost index entries.
 	if err := m.Client.MarkWhole(ctx, true); err != nil {
 		state := StepFailed
 		if errors.Is(err, admin.ErrUnavailable) {

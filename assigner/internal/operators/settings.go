@@ -144,9 +144,9 @@ func replication(r *request) setting {
 
 // pin pins a publisher to indexers, or unpins it.
 //
-// If the request has the query parameter "from", pin moves one replica instead. It takes the indexers to which the
-// publisher is pinned, or else the publisher's owners. In that list, it replaces the source of the move with the
-// destination, and it pins the publisher to the result.
+// If the request has the query parameter "from", pin moves one replica instead. It starts with the indexers to which
+// the publisher is pinned, or with the publisher's owners if there is no pin. It replaces the indexer "from" with the
+// destination, and pins the publisher to the resulting list.
 func pin(r *request) setting {
 	publisher, to := r.publisher(), r.indexers()
 	if from := r.value("from"); from != "" {

@@ -123,7 +123,7 @@ func (t Task) withDerivedState(now time.Time) Task {
 	return t
 }
 
-// check returns an error if this release cannot execute a stored task.
+// check returns an error if this version of the assigner cannot execute a stored task.
 func (t Task) check() error {
 	switch {
 	case t.Kind != TaskUpgrade && t.Kind != TaskReindex:

@@ -248,9 +248,9 @@ func drainTask(d intents.Drain, members []pool.Seen) Task {
 // behindAds is the number of pending ads above which an owner is considered to be catching up with a chain.
 const behindAds = 64
 
-// fillTask returns a task that shows how far members[i] has got in fetching older ads. It reports false if the member
-// is not fetching older ads. For each publisher, progress is the member's multihash count relative to the highest count
-// on any other member.
+// fillTask returns a task that shows the progress of members[i] in fetching older ads. It reports false if the member
+// is not fetching older ads. To measure progress, it compares the member's multihash count for each publisher with the
+// highest count on any other member.
 func fillTask(members []pool.Seen, i int) (t Task, ok bool) {
 	n := members[i]
 	if n.Facts == nil {

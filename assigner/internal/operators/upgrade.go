@@ -141,8 +141,8 @@ func (o *Operators) restartBlocker(m pool.Seen, set UpgradeSettings, now time.Ti
 	for _, ix := range v.Indexers {
 		for n := range ix.Held {
 			if ix.ID == m.ID() {
-				// Lower the height of the indexer that is to be restarted, so that its newest ads need no replicas yet.
-				// When the indexer shuts down, it waits until those ads are replicated.
+				// Do not require replicas of the indexer's newest ads: pretend that it has behindAds fewer ads. This is
+				// safe, because the indexer waits for those ads to be replicated when it shuts down.
 				h := &ix.Held[n]
 				h.Height, h.Top, h.Unsure = h.Height-min(h.Height, behindAds), 0, false
 			}

@@ -74,8 +74,8 @@ func (v frontendView) explain(f frontends.Frontend, otherAssigners []string) []h
 }
 
 // conditions returns the health conditions of all frontends, and reports whether lookups are known to be at risk. Any
-// client can forge a frontend's report. A condition therefore becomes critical only if the assigner itself also finds
-// an indexer unresponsive.
+// client can forge a frontend's report. A reported condition therefore becomes critical only if the assigner's own
+// polls confirm that an indexer is unresponsive.
 func (v frontendView) conditions(known []pool.Seen) (all []health.Condition, urgent bool) {
 	confirmed := slices.ContainsFunc(known, unresponsive)
 	for _, f := range v.all {

@@ -145,8 +145,11 @@ func (ps *Pages) Summary(now time.Time, operate bool) PoolPage {
 	return p
 }
 
-// Placement is one row of GET /signpost/v1/assignments. Indexer is an owner or a holder of Publisher. Continued is the
-// previous owner, if Indexer got the publisher by a handoff. State is the indexer's state, or StatePending.
+// Placement is one row of GET /signpost/v1/assignments. It states that Indexer owns Publisher, or keeps older content
+// of Publisher.
+//
+// Continued is the previous owner, if Indexer got the publisher by a handoff. State is the indexer's state, or
+// StatePending if the indexer does not list the assignment yet.
 type Placement struct {
 	Publisher peer.ID
 	Indexer   peer.ID

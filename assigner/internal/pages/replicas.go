@@ -31,7 +31,7 @@ type shortfall struct {
 // default number of replicas.
 //
 // An owner is counted even if it is lagging or in a planned restart. An indexer that has not been polled yet is assumed
-// to be a replica of every publisher, as in the planner.
+// to have one replica of every publisher. The planner makes the same assumption.
 func shortfalls(members []pool.Seen, replication int, requests intents.Requests) map[peer.ID]shortfall {
 	type replicas struct {
 		owners     int
@@ -99,7 +99,7 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 }
 
 // storedReplicas counts the replicas of a chain, up to the desired number. The content of a frozen indexer counts as a
-// replica, although it lacks the newest ads. That lack is reported separately, as a missing owner.
+// replica even though the newest ads are missing. That problem is reported separately, as a missing owner.
 func storedReplicas(parts []holdings.Part, desired int) int {
 	continued := make(map[string]int)
 	for _, p := range parts {

@@ -35,8 +35,8 @@ func AccountOf(v View, p peer.ID) Account {
 	return a
 }
 
-// waitReason returns the reason why a plan cannot do more for publisher p. To find out, it plans the steps for p, which
-// modifies the tally.
+// waitReason returns what the next step for publisher p is waiting for. To find out, it plans the steps for p, so it
+// modifies t.
 func (t *tally) waitReason(p peer.ID) Reason {
 	switch {
 	case t.denied[p]:

@@ -16,8 +16,8 @@ const (
 	// move raises the load of another indexer above it.
 	maxLoad = 1.045
 	// Balancing starts only when the load of some indexer is below lowTrigger or above highTrigger. If less than half
-	// of that indexer's load is measured reliably, the wider bounds with the suffix Unreliable apply instead. Moves
-	// raise the load of an underloaded indexer to lowTrigger.
+	// of that indexer's load has been measured reliably, lowTriggerUnreliable and highTriggerUnreliable apply instead.
+	// Balancing aims to raise the load of an underloaded indexer to lowTrigger.
 	lowTrigger, lowTriggerUnreliable   = 0.8, 0.6
 	highTrigger, highTriggerUnreliable = 1.05, 1.4
 	// An indexer is excluded from balancing if the load is unknown for more than this fraction of its publishers.
@@ -31,13 +31,13 @@ const (
 type participant struct {
 	*entry
 	targetLoad float64 // the indexer's share of the total load; see setTargetLoads
-	// loadCeiling is the base of the thresholds for overload, such as highTrigger. It is the greater of targetLoad and
-	// the load of the pool's largest publisher. A publisher cannot be split, so some indexer has to carry that much.
+	// loadCeiling is the load that maxLoad and highTrigger are multiplied by. It is targetLoad, or the load of the
+	// pool's largest publisher if that is greater. A publisher cannot be split, so some indexer has to carry that much.
 	loadCeiling float64
 	rates       float64
 	owned       []owned
-	// incoming holds the publishers that this plan moves to the indexer. It prevents a move of a second replica of the
-	// same publisher to this indexer.
+	// incoming holds the publishers that this plan moves to the indexer. It is used to avoid moving two replicas of one
+	// publisher to the same indexer.
 	incoming map[peer.ID]bool
 
 	// publishers is the number of publishers that the indexer owns. unmeasured counts those whose load has not been
@@ -72,8 +72,8 @@ func (t *tally) balance(steps []Step) []Step {
 		return steps
 	}
 	setTargetLoads(participants)
-	// Exclude unresponsive indexers only after computing the target loads. Such an indexer then keeps its share of the
-	// load until it is declared lost, so a short outage does not cause moves among the other indexers.
+	// Exclude unresponsive indexers only after computing the target loads. An unresponsive indexer then keeps its share
+	// of the load until it is declared lost. A short outage therefore does not change the other indexers' targets.
 	participants = slices.DeleteFunc(participants, func(s *participant) bool { return !s.isCandidate() })
 	if !slices.ContainsFunc(participants, (*participant).needsBalancing) {
 		return steps
@@ -122,8 +122,8 @@ func (t *tally) bestMove(participants []*participant, allowReturn bool) (best mo
 	return best
 }
 
-// improve considers moving each publisher from source to dest. It updates *best whenever such a move has a greater
-// gain.
+// improve evaluates moving each publisher from source to dest. If one of these moves reduces the imbalance more than
+// *best does, it replaces *best.
 func (t *tally) improve(best *move, source, dest *participant, allowReturn bool) {
 	if source == dest {
 		return
@@ -200,9 +200,9 @@ func (t *tally) participants() []*participant {
 // setTargetLoads divides the total load among the indexers in proportion to their weights. The result does not depend
 // on which indexer owns which publisher.
 //
-// A publisher's load cannot be split. A publisher that exceeds the average target load is therefore left out of the
-// calculation, together with one average indexer to serve it. Otherwise the other indexers would get targets that they
-// cannot reach. They would all appear underloaded, and none would give publishers to an empty indexer.
+// A publisher's load cannot be split. If one publisher exceeds the average target load, it is assumed to have an
+// average indexer to itself. Both are then left out of the calculation. Without this rule, the other indexers would get
+// targets that they cannot reach. They would all appear underloaded, so none would give publishers to an empty indexer.
 func setTargetLoads(participants []*participant) {
 	var load, weights float64
 	var rates []float64

@@ -43,9 +43,9 @@ func (t *tally) isOnDrainingIndexer(p peer.ID) bool {
 	return slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Draining && !c.on.Lost })
 }
 
-// hasUniqueOffChain reports whether the indexer in c may have the only copy of off-chain content. That is content which
-// the publisher does not serve, such as an import or an abandoned branch of the chain. Copies on unreachable, lost,
-// draining or excluded indexers do not count.
+// hasUniqueOffChain reports whether the indexer in c may have the only copy of content that cannot be fetched from the
+// publisher. Examples are an import and an abandoned branch of the chain. Copies on unreachable, lost, draining or
+// excluded indexers do not count.
 func (t *tally) hasUniqueOffChain(c placement, excluded map[*entry]bool) bool {
 	if !c.OffChain {
 		return false
@@ -81,7 +81,8 @@ func isFilling(cs []placement) bool {
 	return slices.ContainsFunc(cs, func(c placement) bool { return c.Filling && c.countsAsReplica() })
 }
 
-// backfill appends backfills for owners that are missing the start of the chain, until there will be enough replicas.
+// backfill appends Backfill steps for owners that are missing the start of the chain. It stops as soon as the planned
+// backfills will produce enough replicas.
 func (t *tally) backfill(s *shortage, steps []Step) []Step {
 	p := s.publisher
 	lacks := func() bool { return t.lacksReplicas(p, min(s.desired, s.owned)) }
@@ -138,8 +139,9 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 	return steps
 }
 
-// beginningLost reports whether none of the remaining indexers of publisher p can fetch the start of its chain. An
-// indexer cannot do so if it got the publisher by a handoff and has no roles API, which backfills require.
+// beginningLost reports whether the start of publisher p's chain is out of reach for all of p's indexers, ignoring lost
+// and draining ones. It is out of reach for an indexer that got p by a handoff and has no roles API, because a backfill
+// requires that API.
 func (t *tally) beginningLost(p peer.ID) bool {
 	return !slices.ContainsFunc(t.placements[p], func(c placement) bool {
 		return c.countsAsReplica() && (!c.on.Plain || c.Continued == "")
@@ -163,8 +165,8 @@ func (t *tally) replicasWithout(p peer.ID, c placement, limit int) int {
 //   - The owner has no roles API, so it cannot backfill older ads.
 //   - The older ads are on a previous owner that is lost or draining.
 //
-// If the previous owner does not have the start of the chain either, the search follows the handoffs further back,
-// because former owners do not backfill.
+// The previous owner may itself have got the publisher by a handoff, and be missing the start of the chain. A former
+// owner never backfills, so lacksBeginning then checks the owner before that one, and so on.
 func (t *tally) lacksBeginning(c placement) bool {
 	if !c.on.Plain {
 		return false
@@ -193,8 +195,8 @@ func (t *tally) lacksBeginning(c placement) bool {
 func (p placement) caughtUpWith(other placement) bool {
 	switch {
 	case p.on.Plain:
-		// Compare the checkpoints too. After a restart, an indexer without the roles API knows only the ads that it has
-		// applied, so it appears to be up to date even if it is behind.
+		// Current is not enough, so compare the checkpoints too. After a restart, an indexer without the roles API
+		// forgets the ads that it has not applied yet. It then appears to be up to date even if it is behind.
 		return p.reported.Current && p.reported.Mark == other.Mark
 	case other.on.Plain:
 		return p.reported.Current

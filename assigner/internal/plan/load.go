@@ -19,7 +19,7 @@ const (
 	rateShare   = 1.0
 	lagShare    = 0.25
 	storedShare = 0.05
-	maxLag      = 4.0 // caps the backlog of a stalled indexer, as a multiple of the mean
+	maxLag      = 4.0 // upper limit for the backlog term, as a multiple of the mean backlog
 
 	minWeight = 0.5
 	maxWeight = 2.0
@@ -112,9 +112,10 @@ func (t *tally) loadOf(p peer.ID) int64 {
 	return max(units(rate), int64(t.mean*idleShare))
 }
 
-// These thresholds are fractions of the twelve-hour window over which load is averaged. A rate is averaged over at
-// least 15 minutes (minMeasured), so that a short burst is not mistaken for a high load. A rate is considered reliable
-// only after two hours (reliablyMeasured), because many publishers publish only a few times per hour.
+// These thresholds are durations, given as fractions of the twelve-hour window over which load is averaged. A rate is
+// averaged over at least 15 minutes (minMeasured), so that a short burst is not mistaken for a high load. A rate is
+// considered reliable only after two hours (reliablyMeasured), because many publishers publish only a few times per
+// hour.
 const (
 	minMeasured      = 1.0 / 48
 	reliablyMeasured = 1.0 / 6

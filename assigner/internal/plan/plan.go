@@ -14,22 +14,22 @@
 //
 // # Design
 //
-// The planner keeps no state between plans. Each plan is computed from the roles that the indexers have stored, so
-// the assigner recovers from a failed step or a restart by planning again. [Decide] indexes the View in a tally, and
-// lists the publishers that need attention as shortages. It then runs these phases, updating the tally so that each
-// phase sees the effect of the earlier ones:
+// The planner keeps no state between plans. Each plan is computed from the roles that the indexers have stored, so the
+// assigner recovers from a failed step or a restart by planning again. [Decide] copies the View into a working model
+// (type tally), and lists the publishers that need a step (type shortage). It then runs the following phases. Each
+// phase updates the model, so later phases see its effect.
 //
-//  1. Close surplus owners (closeSurplus).
+//  1. Stop surplus owners (closeSurplus).
 //  2. Replace stopped owners by handoff (handOff).
 //  3. Assign the owners that are still missing (assign).
-//  4. Backfill incomplete replicas (backfill, backfillOffChain), and release what is no longer needed (release).
+//  4. Backfill incomplete replicas (backfill, backfillOffChain), and delete content that is not needed (release).
 //  5. Move publishers to even out the load (balance).
 //
 // # Invariants
 //
 //   - The package is pure: it calls no indexer, reads no clock, and does not modify the View.
 //   - The result does not depend on the order of the lists in the View.
-//   - Content is released only if other indexers have reported that they have it. A planned step is not enough.
+//   - Content is deleted only if other indexers have reported that they have it. A planned step is not enough.
 //   - An unreachable indexer keeps its roles until it is lost, so a short outage does not move its publishers.
 //
 // [Plan] lists the properties of the resulting steps.
@@ -63,12 +63,12 @@ type View struct {
 	// individual publishers. If too few indexers can accept a publisher, it is assigned to all that can.
 	Replication int
 	Copies      map[peer.ID]int
-	// Unread is the number of members whose first report the assigner is still waiting for. Such a member may already
-	// have any publisher. While Unread is positive, a plan therefore does not assign a publisher that no known indexer
-	// has. For every other publisher, it counts each unread member as one more replica.
+	// Unread is the number of members that have not reported their state yet. Any publisher may already be assigned to
+	// one of them. While Unread is positive, a plan therefore does not assign a publisher unless a known indexer
+	// already has it. In that case, the plan assumes that each of these members has one more replica.
 	Unread int
-	// MaxStrangers limits the number of assigned publishers that have never served an ad to any indexer. Zero means no
-	// limit.
+	// MaxStrangers limits how many publishers may be assigned although no indexer has fetched an ad from them yet. Zero
+	// means no limit.
 	MaxStrangers int
 	// Moves limits the number of publishers that are moved to balance load. A negative value means no limit.
 	Moves int
@@ -78,13 +78,13 @@ type View struct {
 	Fills int
 }
 
-// Indexer is the assigner's knowledge of one indexer. An indexer stores its roles on disk, so they remain valid while
-// it is unreachable, until it is Lost.
+// Indexer is what the assigner knows about one indexer. An indexer stores its roles on disk, so an outage does not
+// change them. The planner relies on the last known roles until the indexer is Lost.
 type Indexer struct {
 	ID peer.ID
 	// Reachable is true if the indexer answered the last poll. A plan contains steps only for reachable indexers.
 	Reachable bool
-	// Resting is true during a planned restart for maintenance. The indexer is then neither Frozen nor Reachable.
+	// Resting is true during a planned restart for maintenance. Frozen and Reachable are then both false.
 	Resting bool
 	// Crashing is true if the indexer is in a crash loop. It is then not Reachable, and becomes Lost after the grace
 	// period.
@@ -105,7 +105,7 @@ type Indexer struct {
 	// Plain is true for an indexer without Signpost's roles API, such as storetheindex. Such an indexer cannot execute
 	// Close or Backfill steps. A Release only makes it stop syncing the publisher.
 	Plain bool
-	// Held lists the indexer's roles (owner or holder), with one entry per publisher.
+	// Held has one entry for each publisher that the indexer owns, or for which it keeps older content.
 	Held []Held
 	// Expected lists the publishers that the indexer will own when the steps in progress finish.
 	Expected []peer.ID
@@ -116,14 +116,14 @@ type Indexer struct {
 	Presets []peer.ID
 	// Refused lists the publishers for which the indexer recently rejected a step, such as an assignment.
 	Refused []peer.ID
-	// Spent lists the publishers that must not be handed off from this indexer again. An earlier handoff was accepted
-	// but had no effect, because this indexer had no content for the publisher.
+	// Spent lists the publishers that must not be handed off from this indexer again. For each of them, an earlier
+	// handoff had no effect, because this indexer had no content for the publisher.
 	Spent []peer.ID
 	// Room is the number of bytes that the indexer can store before it freezes, or negative if unknown. Stored is the
 	// number of bytes in use.
 	Room, Stored int64
-	// Growth is the recent growth of Stored, in bytes per second. It is reliable only if Watched is true, which
-	// requires a day of observation.
+	// Growth is the recent growth of Stored, in bytes per second. Watched is true once the growth has been observed for
+	// a day. Until then, Growth is not reliable.
 	Growth  float64
 	Watched bool
 	// Exempt is true if the operator wants to keep the indexer even if the pool does not need it.
@@ -141,14 +141,14 @@ type Held struct {
 	Role      admin.Role
 	Continued peer.ID
 	Ranges    []admin.Range
-	// LeansOn lists other indexers that store content which belongs within Ranges, but which this indexer is missing.
-	// It is empty unless the indexer has data from an older release.
+	// LeansOn is set if some content within Ranges is missing from this indexer. It lists the indexers that store the
+	// missing content. Only data that an older release wrote can be in this state.
 	LeansOn []peer.ID
 	Height  uint64 // number of ads up to and including the checkpoint (Mark)
-	// Top is the height that another indexer must reach to have all of this indexer's content. It applies only if it is
-	// greater than Height.
+	// Top is set if the indexer has content beyond its checkpoint. Another indexer must then reach the height Top to
+	// have all of that content. Top is ignored unless it is greater than Height.
 	Top     uint64
-	Unsure  bool   // the extent of the indexer's content is unknown
+	Unsure  bool   // it is unknown up to which ad the indexer has content
 	Mark    string // checkpoint: the newest ad such that it and all older ads are processed
 	Current bool   // the indexer knows at least one ad, and has applied every known ad
 	// Loose is true if the indexer has content but no checkpoint, because the start of the chain is missing. Pending is
@@ -175,10 +175,10 @@ const (
 	// Assign makes the indexer an owner of the publisher. It starts at the beginning of the chain, or resumes where
 	// it stopped earlier.
 	Assign Kind = iota + 1
-	// Handoff makes the indexer an owner, which continues the chain where the previous owner (Step.From) stops. The
-	// previous owner becomes a holder: it keeps its content, but ingests no new content.
+	// Handoff makes the indexer an owner. It continues the chain where the previous owner (Step.From) stops. The
+	// previous owner keeps its content, but ingests no new content.
 	Handoff
-	// Close turns a surplus owner into a holder, which keeps its content but ingests no new content.
+	// Close tells a surplus owner to stop ingesting new content. The indexer keeps the content that it has.
 	Close
 	// Backfill makes the indexer fetch the ads that are older than the part of the chain that it stores.
 	Backfill
@@ -230,26 +230,26 @@ type Step struct {
 // that balance the load. It is pure, and the same input in any order produces the same plan. The plan has these
 // properties:
 //
-//  1. No publisher is given to an indexer that is frozen, unreachable, draining or lost, that refuses the
-//     publisher, or that already owns it. A pinned publisher is given only to indexers whose presets list it.
-//  2. A missing owner is created by a handoff if there is a source. A source is an indexer that has stopped ingesting
-//     the publisher and has no successor yet. It may be frozen, closed or draining, or the publisher may be pinned
-//     elsewhere. A completed handoff is therefore never repeated or reversed. If the source is unreachable, the plan
-//     waits until it returns or is lost. Without a source, the owner is created by assignment. An indexer without the
-//     roles API also gets an assignment if the source is draining, because it could not fetch the older ads after a
-//     handoff.
+//  1. No publisher is given to an indexer that is frozen, unreachable, draining or lost. Nor is it given to an indexer
+//     that refuses it or already owns it. A pinned publisher is given only to indexers whose Presets list it.
+//  2. A missing owner is created by a handoff if there is a source, and otherwise by an assignment. A source is an
+//     indexer that has to give the publisher up: it is frozen or draining, a Close step has stopped it, or the
+//     publisher is pinned elsewhere. An indexer is no longer a source once another indexer has taken over from it, so a
+//     completed handoff is never repeated or reversed. If the source is unreachable, the plan waits until it returns or
+//     is lost. If the source is draining and the new owner has no roles API, the plan uses an assignment, because the
+//     new owner could not fetch the older ads after a handoff.
 //  3. The new owner is chosen by these criteria, in order: not on standby, preferred, lowest load index
 //     (including what this plan gives it; see loadIndex), fewest publishers, lowest ID.
-//  4. If there are too many owners and all are reachable, those with the greatest height remain and the others
-//     are closed. Among equal heights, the lowest ID remains.
+//  4. If there are too many owners and all are reachable, those furthest along the chain remain, and the others get a
+//     Close step. In a tie, the owner with the lowest ID remains.
 //  5. If the indexers that are neither lost nor draining have too few complete replicas, an owner that is missing
 //     the start of the chain backfills it.
-//  6. A release happens in only two cases: on a draining indexer, once the others have enough complete replicas,
-//     and for a publisher that never had an advertisement.
+//  6. A Release step is planned in only two cases: for a draining indexer, once the other indexers have enough complete
+//     replicas, and for a publisher that never had an advertisement.
 //  7. Load moves from the most loaded to the least loaded indexers, in few moves, until all are near their
 //     share. See balance.
-//  8. Plans converge. If every step succeeds, the next plan contains only releases on draining indexers, and the
-//     one after that is empty, until the indexers report that a backfill has ended or that they have caught up.
+//  8. Plans converge. If every step succeeds, the next plan contains only Release steps for draining indexers. Later
+//     plans are empty until an indexer reports that it has finished a backfill or caught up.
 //
 // The steps are ordered by kind: handoffs, assignments, closes, backfills and releases, each sorted by publisher.
 // Balancing moves come last, the largest first.

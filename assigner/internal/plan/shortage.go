@@ -15,8 +15,8 @@ type shortage struct {
 	desired   int
 	missing   int // number of owners to add
 	owned     int // number of active owners, including those that this plan adds
-	// sources are the former owners from which the publisher can be handed off. They have stopped ingesting it and have
-	// no successor yet. The source with the greatest height is first.
+	// sources are the former owners from which the publisher can be handed off. No other indexer has taken over from
+	// them yet. The one that is furthest along the chain is first.
 	sources []placement
 	partial int    // number of owners that will never have the start of the chain
 	surplus int    // number of owners beyond the desired number
@@ -105,9 +105,9 @@ func highestFirst(a, b placement) int {
 	return cmp.Or(cmp.Compare(b.Height, a.Height), cmp.Compare(a.on.ID, b.on.ID))
 }
 
-// setUnprovenQuota computes how many more unproven publishers may be assigned, and sets t.unprovenQuota to that number,
-// or to -1 if there is no limit. A publisher is unproven until it has served an advertisement. Publishers on an indexer
-// without the roles API do not use up the quota, because such an indexer reports no height.
+// setUnprovenQuota sets t.unprovenQuota. A publisher is unproven until an indexer has fetched an ad from it, and each
+// assigned publisher that is still unproven uses up one unit of the quota. A publisher on an indexer without the roles
+// API does not count, because that indexer does not report how many ads it has.
 func (t *tally) setUnprovenQuota() {
 	t.unprovenQuota = -1
 	if t.v.MaxStrangers == 0 {
@@ -149,9 +149,9 @@ func (t *tally) handoffReason(c placement) Reason {
 
 // withSuccessor returns the set of indexers from which another indexer has already taken the publisher over.
 //
-// An indexer with the roles API reports the ad after which it started to ingest. It is the successor of an indexer that
-// stopped at that ad. If several indexers stopped at the same ad, each needs a successor of its own. An indexer without
-// the roles API reports only the ID of its predecessor.
+// An indexer with the roles API reports the ad after which it started to ingest. It has therefore taken over from an
+// indexer that stopped at that ad. If several indexers stopped at the same ad, each needs a different successor. An
+// indexer without the roles API reports no ad, only the ID of the indexer that it took over from.
 func withSuccessor(copies []placement) map[*entry]bool {
 	done := make(map[*entry]bool)
 	if len(copies) < 2 {
@@ -190,8 +190,8 @@ func withSuccessor(copies []placement) map[*entry]bool {
 	return done
 }
 
-// lastRunStart returns the index at which the last run of adjoining ranges starts. Two ranges of a chain adjoin if the
-// indexer stopped ingesting the publisher and later resumed at the same ad.
+// lastRunStart returns the smallest index n such that ranges[n:] covers a part of the chain without gaps. An indexer
+// has two ranges with no gap between them if it stopped ingesting the publisher and later resumed at the same ad.
 func lastRunStart(ranges []admin.Range) int {
 	n := max(len(ranges)-1, 0)
 	for n > 0 && ranges[n-1].To == ranges[n].From {
@@ -207,11 +207,12 @@ type rangeEnd struct {
 	continued bool
 }
 
-// findPredecessor returns the element of ends from which successor continued the chain, or nil.
+// findPredecessor determines from which indexer successor took over the chain. ends lists the indexers that stopped at
+// the ad where successor started. The result is one of these, or nil.
 //
-// If predecessorID is set, only that indexer's elements are eligible. The ID is empty if, for example, the predecessor
-// has left the pool. An indexer that later resumed the chain is then preferred, because some other indexer must have
-// continued in between. Otherwise the first eligible element is returned.
+// If predecessorID is set, only that indexer is considered. The ID may be empty, for example if the predecessor has
+// left the pool. findPredecessor then prefers an indexer that also stores a later part of the chain, because some other
+// indexer must have ingested the part in between. In a tie, it returns the first candidate.
 func findPredecessor(ends []*rangeEnd, successor *entry, predecessorID peer.ID) *rangeEnd {
 	var best *rangeEnd
 	for _, e := range ends {
@@ -298,7 +299,8 @@ func (t *tally) toAssign(s *shortage, e *entry, why Reason) Step {
 	return Step{Kind: Assign, Publisher: s.publisher, Indexer: e.ID, Why: why}
 }
 
-// closeSurplus appends steps that turn surplus owners into holders, starting with the owner that is furthest behind.
+// closeSurplus appends Close steps, which make surplus owners stop ingesting. It starts with the owner that is furthest
+// behind.
 func (t *tally) closeSurplus(s *shortage, steps []Step) []Step {
 	if s.surplus <= 0 {
 		return steps

@@ -26,9 +26,11 @@ type Advice struct {
 	Admin   string  `json:",omitempty"` // the indexer's admin URL
 	// Why explains why no indexer can be removed. It is empty if Indexer is set.
 	Why string `json:",omitempty"`
-	// Owned is the number of publishers that the indexer owns, and Held is the number for which it only keeps older
-	// content. Fetched is the number of these publishers whose content other indexers would have to fetch. Bytes is an
-	// upper bound on the size of that content.
+	// Owned is the number of publishers that the indexer owns. Held is the number of publishers for which it only keeps
+	// older content.
+	//
+	// Fetched is the number of publishers, of either kind, whose content other indexers would have to fetch during a
+	// drain. Bytes is an upper bound on the size of that content.
 	Owned   int   `json:",omitzero"`
 	Held    int   `json:",omitzero"`
 	Fetched int   `json:",omitzero"`

@@ -10,7 +10,8 @@ import (
 )
 
 // Needing returns the publishers that would have too few complete replicas without the indexer. If there are any, the
-// indexer must be drained before it leaves the pool. Only content that the other indexers have reported counts.
+// indexer must be drained before it leaves the pool. Needing uses what the other indexers have reported, and ignores
+// content that they have yet to fetch.
 func Needing(v View, indexer peer.ID) []peer.ID {
 	t := newTally(v)
 	return t.publishersOn(indexer, func(c placement) bool { return !c.on.Lost && t.needs(c) })
@@ -79,8 +80,9 @@ func (t *tally) surplus(p peer.ID, steps []Step) []Step {
 }
 
 // LackingCopies returns the publishers that would have fewer than the given number of complete replicas if the indexer
-// went down. It considers only publishers for which the indexer has content. A replica counts if it is on other
-// reachable indexers and extends to this indexer's newest ad. Frontends count replicas in the same way.
+// went down. It considers only publishers for which the indexer has content. A replica counts only if it is stored on
+// other, reachable indexers and includes the newest ad that the given indexer has. Frontends count replicas in the same
+// way.
 func LackingCopies(v View, indexer peer.ID, copies int) (publishers []peer.ID) {
 	if copies == 0 {
 		return nil

@@ -13,7 +13,8 @@ import (
 // unbounded number of assignments.
 const maxPublishers = 200_000
 
-// tally is a View indexed for planning. It is updated to reflect the steps planned so far.
+// tally is the planner's working model of the pool. It holds the data of a View in maps for fast access, and is updated
+// to reflect the steps planned so far.
 type tally struct {
 	v          View
 	indexers   []*entry                // sorted by ID
@@ -43,7 +44,8 @@ type entry struct {
 	index      float64 // see loadIndex
 }
 
-// placement describes one indexer's role for one publisher: it is either an owner, or a former owner (holder).
+// placement describes one indexer's role for one publisher. The indexer is either an owner, or a former owner that
+// keeps older content.
 type placement struct {
 	on       *entry
 	Held           // the state after the steps planned so far

@@ -10,9 +10,9 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
-// readBranches detects forks of publishers' chains. It takes the newest ads of the members that are unavailable or
-// about to delete content, and asks the polled indexer whether its own chains include those ads. If a chain does not,
-// the two indexers are on different branches.
+// readBranches detects forks of publishers' chains. From each member that is unavailable or about to delete content, it
+// takes the newest ad of each publisher. It then asks the indexer that is being polled whether its copy of the chain
+// includes that ad. If not, the two indexers are on different branches.
 //
 // The answers are stored in current, the result of this poll. previous is the result of the last poll, or nil.
 func (p *Pool) readBranches(ctx context.Context, w branch.Witness, previous, current *Facts) {
@@ -29,7 +29,8 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, previous, cur
 			}
 		}
 	}
-	// Reuse the previous answers only if the indexer has not restarted. A restart may have restored it from a snapshot.
+	// Reuse the previous answers only if the indexer has not restarted. During a restart, its store may have been
+	// restored from a snapshot.
 	if previous != nil && previous.ID == current.ID && previous.Node.Started.Equal(current.Node.Started) {
 		current.branches = previous.branches
 	}
@@ -53,9 +54,9 @@ func (p *Pool) unavailableOrReleasing(now time.Time) (facts []*Facts) {
 	return facts
 }
 
-// mayBeForked reports whether a Release step must wait because the publisher's chain may have forked. A fork is
-// suspected if an owner is at least as far along the chain as the releasing indexer, but is not known to be on the same
-// branch. The caller holds mu.
+// mayBeForked reports whether a Release step must wait because the publisher's chain may have forked. It compares each
+// owner with the indexer that would delete its content. It suspects a fork if the owner is at least as far along the
+// chain, but is not known to be on the same branch. The caller holds mu.
 func (p *Pool) mayBeForked(release plan.Step) bool {
 	from := p.byID(release.Indexer)
 	if from == nil || from.facts.Plain || from.facts.Role(release.Publisher) == nil {

@@ -19,8 +19,8 @@ import (
 type call struct {
 	Kind  plan.Kind
 	Steps []plan.Step // at most admin.MaxBatch; exactly one for an indexer without the roles API
-	// From is the previous owner in a handoff. It is nil for other kinds of step, and if the previous owner has no
-	// roles API.
+	// From is the client of the previous owner in a handoff. It is nil if the steps are not handoffs, or if the
+	// previous owner has no roles API.
 	From Client
 	// Handoff is the request that is sent if the previous or the new owner has no roles API.
 	Handoff admin.Handoff

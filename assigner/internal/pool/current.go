@@ -106,8 +106,9 @@ func (p *Pool) refresh(since time.Time) {
 	}
 }
 
-// mayPlan reports whether the members were polled recently enough for a plan. Without this check, the first member to
-// respond after a network partition would get the publishers of all other members.
+// mayPlan reports whether the members were polled recently enough for a plan. After a network partition, all members
+// appear lost until they are polled again. Without this check, the first member to respond would get the publishers of
+// all the others.
 func (p *Pool) mayPlan(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

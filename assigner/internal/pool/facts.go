@@ -15,9 +15,9 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// staleAfter is how long an indexer keeps a publisher that has served no ad. The assigner then unassigns the publisher,
-// unless it still stores an announce from that publisher. Without this limit, forged announces would fill the pool with
-// publishers.
+// staleAfter is how long an indexer keeps a publisher from which it has never fetched an ad. After that time, the
+// assigner unassigns the publisher, unless the announce table still has an announce from it. Without this limit, forged
+// announces would fill the pool with publishers.
 const staleAfter = time.Hour
 
 // holdJitter is the tolerance for comparing the end times of a maintenance hold, the period in which a restarting
@@ -34,8 +34,8 @@ const (
 	maxError   = 1000 // characters of an error text, which pages and responses to frontends repeat
 )
 
-// Facts is the state of an indexer. It comes from one poll, or from the pool map, a snapshot of the pool that is stored
-// at other indexers. Once shared, a Facts value is immutable; each poll creates a new one.
+// Facts is the state of an indexer. It normally comes from one poll. If the indexer has not responded yet, it may come
+// from the pool map (see map.go). Once shared, a Facts value is immutable; each poll creates a new one.
 type Facts struct {
 	ID    peer.ID
 	Plain bool // the indexer has no roles API
@@ -51,7 +51,7 @@ type Facts struct {
 	version     string                // the version of Roles
 	Roles       []admin.PublisherRole // sorted by publisher
 	index       map[peer.ID]int       // each publisher's index in Roles
-	Preferred   []peer.ID             // unassigned publishers of which it stores content; sorted
+	Preferred   []peer.ID             // publishers with content here, but not assigned here; sorted
 	Unassigned  *admin.Unassigned     // content that belongs to no publisher assigned to the indexer; may be nil
 	rolesReadAt time.Time             // when Roles and Preferred were read
 	// emptySince records when the indexer got each publisher for which it has no ads yet. The times are on the
@@ -123,8 +123,8 @@ func (f *Facts) Same(g *Facts) bool {
 		})
 }
 
-// dateEmptyRoles finds the publishers for which the indexer has neither ads nor content, and records since when it has
-// owned each. previous is the result of the last poll, or nil.
+// dateEmptyRoles sets f.emptySince. It finds the publishers that the indexer owns but has no ads or content for, and
+// records when the indexer got each of them. previous is the result of the last poll, or nil.
 //
 // The indexer's clock may be wrong. The time that the indexer reports is therefore used only if there is no previous
 // poll. The caller must not have shared f yet.
@@ -140,7 +140,7 @@ func (f *Facts) dateEmptyRoles(previous *Facts, now time.Time) {
 		}
 		since, ok := dated[r.Publisher]
 		switch {
-		case ok && previous.Role(r.Publisher).Since.Equal(r.Since): // the same role as before
+		case ok && previous.Role(r.Publisher).Since.Equal(r.Since): // not reassigned since the last poll
 		case previous == nil:
 			since = wait.Past(r.Since, now)
 		default:

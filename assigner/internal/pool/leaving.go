@@ -2,14 +2,15 @@ package pool
 
 import "time"
 
-// Leaving records the highest publisher counts that this assigner has observed on a member since the member froze or
-// started to drain. The progress of the handoffs is shown relative to these counts.
+// Leaving records how many publishers a member had when it froze or started to drain, as far as this assigner has
+// observed. The counts are raised if the member later reports more. They are the totals against which the progress of
+// the handoffs is shown.
 type Leaving struct {
 	Since       time.Time // zero if the member is neither frozen nor draining
-	Owned, Held int       // Owned counts the publishers that it owned; Held adds those with only older content
+	Owned, Held int       // Owned counts owned publishers; Held also counts those for which it keeps older content
 }
 
-// noteLeaving updates each member's baseline for the progress of handoffs (see Leaving). The caller holds mu.
+// noteLeaving updates the Leaving record of each member. The caller holds mu.
 func (p *Pool) noteLeaving(now time.Time) {
 	requests := p.requests()
 	for _, n := range p.members {

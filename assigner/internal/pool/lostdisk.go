@@ -22,18 +22,19 @@ import (
 
 // This file tracks indexers whose content the pool has lost.
 //
-// When a service restarts with an empty disk, a new indexer responds at the old address, and the old content may be on
-// no member. The same happens when an indexer is removed too early. Until other indexers have that content, the pool
-// keeps a placeholder for the old indexer, called a lost member. The placeholder has an address that never responds.
-// Frontends query that address like any other, so they report a partial result instead of "not found".
+// If an indexer restarts with an empty disk, it responds at its old address with a new identity. Its old content may
+// then be missing from the pool. The same happens when an indexer is removed too early. Until other indexers have that
+// content, the pool keeps a placeholder for the old indexer, called a lost member. The placeholder has an address that
+// never responds. Frontends query that address like any other, so they report a partial result instead of "not found".
 
 // lostDisk is the URL suffix that marks a member as the placeholder for a lost indexer.
 const lostDisk = holdings.LostSuffix
 
 // maxLostRoles limits the total number of publisher roles that the pool remembers for lost indexers. Without a limit, a
-// faulty indexer that reports a new identity at each poll could add any number of lost indexers. So could a pool map.
+// faulty indexer could add any number of lost indexers by reporting a new identity at each poll. A faulty pool map
+// could also list any number of them.
 //
-// Frontends query every lost indexer, so each one counts as lostMemberCost additional roles.
+// Each lost indexer also adds a request to every lookup, so it counts as lostMemberCost additional roles.
 const (
 	maxLostRoles   = 100_000
 	lostMemberCost = 100
@@ -103,9 +104,9 @@ func (p *Pool) trackRestoreLoss(n *Member, old, f *Facts, now time.Time) {
 	p.addLostMember(lost, now)
 }
 
-// addLostMembersFromMap adds a placeholder member for each lost indexer that a pool map lists. If one of this pool's
-// assigners wrote the map, it also adds placeholders for the members that left the pool file or DNS while this assigner
-// was not running. The caller holds mu.
+// addLostMembersFromMap adds a placeholder member for each lost indexer that a pool map lists. The map may also list
+// members that were removed from the pool file or DNS while this assigner was not running. They get placeholders too,
+// but only if one of this pool's assigners wrote the map. The caller holds mu.
 func (p *Pool) addLostMembersFromMap(m *admin.PoolMap, now time.Time) {
 	own := (m.Assigner == p.cfg.ID || p.cfg.Standby || p.ownMap) && p.cfg.Absent(now) == 0
 	for _, mm := range m.Members {
@@ -202,11 +203,12 @@ func (p *Pool) Missed(id peer.ID, now time.Time) int {
 	return len(missingRoles(p.snapshots(now), n.facts, !n.up()))
 }
 
-// missingRoles returns the roles of a departed indexer for the publishers whose content the other members do not have.
-// It is also used for an indexer that is about to leave.
+// missingRoles finds the publishers for which some content is only on the departed indexer, and returns that indexer's
+// roles for them. It is also used for an indexer that is about to leave.
 //
-// If requireSameBranch is true, another member counts only if it is known to be on the same branch of the chain as the
-// departed indexer. The pool does not normally know that while the indexer is still up.
+// If requireSameBranch is true, another member's content counts only if that member is known to be on the same branch
+// of the chain as the departed indexer. The pool normally compares branches only after an indexer has become
+// unavailable.
 func missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (roles []admin.PublisherRole) {
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == departed.ID })
 	unread := Unread(others)

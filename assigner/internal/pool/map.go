@@ -30,8 +30,8 @@ const mapReadCalls = 4
 func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, previous, current *Facts, oldMapUnread bool) {
 	version := current.Node.PoolMapVersion
 	p.mu.Lock()
-	// An indexer that has just joined may store a map from another pool, so a higher version alone is no reason to read
-	// the map. But if the version changes between two polls, a running assigner has written the map.
+	// A new member may store a map from another pool, so a high version number alone is no reason to read its map. But
+	// if the version changes between two polls, the map is current: a running assigner has just written it.
 	n.mapRewritten = previous != nil && previous.ID == current.ID && (n.mapRewritten || version != previous.Node.PoolMapVersion)
 	rewritten := n.mapRewritten && version > p.version && version != n.mapRead && !p.readingMap
 	if rewritten {
@@ -71,8 +71,9 @@ func (p *Pool) ignoreMap(n *Member) {
 	n.oldMapUnread, n.mapRewritten = false, false
 }
 
-// adoptMap starts to use the pool map that was read from member n, if it is the newest map so far. It accepts only a
-// map that dates from before this assigner started, or that the other assigner has written.
+// adoptMap starts to use the pool map that was read from member n, if it is the newest map so far. It ignores maps that
+// this process has written. A map is accepted only if it was written before this assigner started, or by the other
+// assigner.
 func (p *Pool) adoptMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -84,8 +85,9 @@ func (p *Pool) adoptMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Ti
 	if !oldMapUnread && !rewritten || m.Version <= known || m.Version >= maxMapVersion {
 		return
 	}
-	// The map contains the times until which restarting indexers have promised to ingest nothing. Discard those times
-	// if the map is dated in the future: the writer's clock is then ahead, and the promises may already have expired.
+	// For each restarting indexer, the map says until when the indexer has promised to ingest nothing. Discard these
+	// times if the map is dated in the future. The writer's clock is then ahead, so the times may really be in the
+	// past.
 	fromTheFuture := m.Time.After(now.Add(holdJitter))
 	for i := range m.Members {
 		until := &m.Members[i].HeldUntil
@@ -130,17 +132,18 @@ func (p *Pool) Restarted() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.members {
-		n.oldMapUnread = n.movedID == "" // an indexer that has moved keeps its map at its new address
+		n.oldMapUnread = n.movedID == "" // if the indexer has moved, its map is read at the new address
 	}
 	p.refresh(time.Now())
 }
 
-// assumedRestartingUntil returns the time until which the pool assumes that member n is a known indexer that is
-// restarting, or zero if it does not assume that. This applies only to a member that has never been polled. In
-// Kubernetes, a restarted indexer returns at a different address, and so looks like a new member.
+// assumedRestartingUntil handles a member n that has never been polled successfully. In Kubernetes, a restarted indexer
+// returns at a different address, and so looks like a new member. While a known indexer is in a planned restart, the
+// pool therefore assumes that n is that indexer. The result is the time at which this assumption ends, or zero if it
+// does not apply.
 //
-// The assumption is safe only if the member cannot have been given content. That is true if the member is not in the
-// newest pool map, or if it joined after this assigner started. The caller holds mu.
+// The assumption is safe only if n cannot have any content of its own. That is certain if n is not in the newest pool
+// map, or if n joined after this assigner started. The caller holds mu.
 func (p *Pool) assumedRestartingUntil(n *Member, now time.Time) (until time.Time) {
 	if n.facts != nil || n.oldMapUnread && p.newestMap == nil {
 		return until
@@ -163,9 +166,10 @@ func (p *Pool) assumedRestartingUntil(n *Member, now time.Time) (until time.Time
 	return until
 }
 
-// hasAllSettings reports whether the assigner can assume that it has all operator settings. If its intents file was
-// lost, an unresponsive member may store the only copy. The result is then false until that member responds or is found
-// in a pool map. Members for which include returns false are ignored. The caller holds mu.
+// hasAllSettings reports whether the assigner can assume that it has all operator settings. If the intents file was
+// lost, the only copy of the settings may be on an unresponsive member. In that case, hasAllSettings returns false
+// until that member responds or is found in a pool map. It ignores members for which include returns false. The caller
+// holds mu.
 func (p *Pool) hasAllSettings(include func(*Member) bool) bool {
 	return !p.cfg.Requests.Lost() || p.unmergedMap == nil && !slices.ContainsFunc(p.members, func(n *Member) bool {
 		return n.oldMapUnread && n.facts == nil && !n.isDuplicate() && stateAfter(n.err) == StateDown && include(n)
@@ -202,11 +206,11 @@ func (p *Pool) noteMapped(members []Seen) {
 // hasUnmappedOffChain reports whether the pool map must be written before an assignment. That is the case if both of
 // these are true:
 //
-//   - The pool has content that its publisher does not serve, such as an import.
-//   - A member has started since the pool map was last written.
+//   - Some member has content that cannot be fetched from the publisher, such as an import.
+//   - Some member has started or restarted since the pool map was last written.
 //
-// A new owner learns from the map that it can copy a publisher from another indexer. Without the map, it would only
-// fetch the chain from the publisher, and miss that content.
+// The map tells a new owner which indexers it can copy a publisher's content from. Without the map, the new owner would
+// only fetch the chain from the publisher, and would miss the imported content.
 func (p *Pool) hasUnmappedOffChain() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -207,8 +207,9 @@ func (p *Pool) mapState() (outdated, failed bool) {
 // DistributeMap writes the pool map to all responding indexers. A passive assigner writes none.
 func (p *Pool) DistributeMap(ctx context.Context) { p.distributeMap(ctx, nil) }
 
-// distributeMap implements DistributeMap. It first waits for any write in progress. It then skips the write if needed
-// is not nil and returns false. It returns the number of bytes sent, and whether it attempted a write.
+// distributeMap implements DistributeMap. It first waits for any write in progress. It then calls the function needed,
+// unless that is nil, and skips the write if the result is false. It returns the number of bytes sent, and whether it
+// attempted a write.
 func (p *Pool) distributeMap(ctx context.Context, needed func() bool) (sent int, tried bool) {
 	select {
 	case p.writingMap <- struct{}{}:

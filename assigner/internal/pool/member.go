@@ -28,8 +28,8 @@ const (
 	maxPollBackoff = 4 * time.Second
 	maxStepBackoff = time.Minute
 	maxRefusal     = 5 * time.Minute
-	// unconfirmedTimeouts applies to a step whose call got no response. The pool assumes that the step succeeded for
-	// this many call timeouts, which is long enough for the indexer to restart and report its roles.
+	// unconfirmedTimeouts is how long the pool assumes that a step succeeded if the call got no response. It is a
+	// multiple of the call timeout, and is long enough for the indexer to restart and report its roles.
 	unconfirmedTimeouts = 3
 	// slowPoll is how long a poll may run before its indexer stops getting new steps. Without it, a hung indexer would
 	// be detected only after the call timeout.
@@ -55,12 +55,11 @@ type Member struct {
 
 	facts        *Facts // last known state; nil if there is none yet
 	fromMap      bool   // the state above came from a pool map, not from a poll
-	oldMapUnread bool   // it may store a pool map from before this assigner started, not read yet
+	oldMapUnread bool   // a pool map from before this assigner started may still have to be read from it
 	// startedAtLastMap is the start time that the indexer's process had when the pool map was last written. If the
 	// current start time differs, the indexer has restarted since then.
 	startedAtLastMap time.Time
-	// movedID is the ID of the indexer that was at this address, if that indexer now responds at another member's
-	// address.
+	// movedID is set if the indexer at this address has moved to another member's address. It is that indexer's ID.
 	movedID      peer.ID
 	err          error     // error of the last poll
 	failures     int       // consecutive failed polls
@@ -71,10 +70,10 @@ type Member struct {
 	lastSuccess  time.Time // end of the last successful poll
 	polled       time.Time // start of the last finished poll, successful or not
 	crashes      crashes
-	outage       State // the state that an event reported for the current outage; otherwise empty
+	outage       State // the state last reported in an event during this outage; empty if none was reported
 
 	sentRoster     string // identifies the member list in the last pool map that was sent to it
-	mapRewritten   bool   // the pool map that it stores has changed since it joined
+	mapRewritten   bool   // the version of the pool map that it stores has changed between two polls
 	mapRead        uint64 // version of the pool map that was last read from it
 	mapFailure     failure
 	intentsFailure failure
@@ -82,7 +81,7 @@ type Member struct {
 	underway     map[peer.ID]*Underway // by publisher
 	queued       int                   // calls queued or running
 	stepFailures int                   // consecutive calls without a response
-	stepsAfter   time.Time             // no steps are sent before this time; backoff for stepFailures
+	stepsAfter   time.Time             // end of the backoff after failed calls; no steps are sent before then
 	refused      map[peer.ID]*refusal
 	spent        map[peer.ID]struct{}
 	leaving      Leaving
@@ -180,9 +179,12 @@ func (n *Member) slow(now time.Time) bool {
 	return !n.pollStart.IsZero() && now.Sub(n.pollStart) >= slowPoll
 }
 
-// shouldStopWaiting reports whether the planner should stop waiting for the step u. That is the case if u is an
-// assignment or a handoff that got no response, and member n has the roles API and is still unresponsive. If the step
-// did succeed, a later plan closes the surplus owner.
+// shouldStopWaiting reports whether the planner should stop waiting for the step u, and may choose another indexer.
+// That is the case if all of these are true:
+//
+//   - u is an assignment or a handoff, and its call got no response.
+//   - Member n is still unresponsive.
+//   - Member n has the roles API, so a later Close step can stop it if u did succeed.
 func (n *Member) shouldStopWaiting(u *Underway, now time.Time) bool {
 	return u.State == StepUnsure && plan.Gives(u.Kind) && !n.facts.Plain && !n.acceptsSteps(now)
 }
@@ -210,9 +212,9 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 	}
 	at := since.Add(grace)
 	if f := n.facts; f != nil && f.Frozen && !n.isLostDisk() {
-		// Frontends keep relying on a frozen indexer's last report for some time, so delay declaring the indexer lost
-		// until that time ends. Its replacement may have less of a publisher's content, if the publisher has restarted
-		// its chain.
+		// Frontends keep using a frozen indexer's last report for a while, so do not declare the indexer lost before
+		// they stop. Declaring it lost gives its publishers to new owners. If a publisher has restarted its chain, its
+		// new owner may get less content than the frozen indexer has.
 		for _, relied := range []time.Time{f.HeldUntil, since.Add(holdings.ReliedOn)} {
 			if relied.After(at) {
 				at = relied

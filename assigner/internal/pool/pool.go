@@ -33,7 +33,7 @@
 //   - Only a poll that started after a step's call returned can show that the step had no effect (resolveSteps).
 //   - A passive assigner polls and replicates intents, but executes no steps and writes no pool map.
 //   - After the assigner was suspended or cut off, it polls all members again before it plans (current.go).
-//   - Content is released only after lookups that may depend on it have finished (release.go).
+//   - Content is deleted only after the lookups that may depend on it have finished (release.go).
 package pool
 
 import (
@@ -89,7 +89,7 @@ type Config struct {
 	//   - Announce sends an announce to the indexer at the given ingest URL.
 	//   - SendAnnounces delivers a member's announces until ctx is canceled.
 	//   - Announced returns the publishers that have a stored announce.
-	//   - Got is called when a member becomes an owner or a holder of a publisher.
+	//   - Got is called when a member becomes an owner of a publisher, or is found to keep older content of it.
 	//
 	// Announce and SendAnnounces are called without the pool's lock.
 	Announce      func(ctx context.Context, ingest string, an message.Announce) error
@@ -126,12 +126,13 @@ type Pool struct {
 	mu      sync.Mutex
 	members []*Member // in the order of the configuration
 
-	// firstPlanned is the time of the first plan. Frontends need time to discover members that join later.
+	// firstPlanned is the time of the first plan. A member that joins later gets no steps until frontends have had time
+	// to discover it.
 	firstPlanned time.Time
 
 	// lostRoleLimit limits the total number of roles kept for lost indexers. It is maxLostRoles, except in tests.
 	lostRoleLimit int
-	lostOverflow  bool // a lost indexer is not tracked, because lostRoleLimit was reached
+	lostOverflow  bool // lostRoleLimit was reached, so some lost indexer has no placeholder
 
 	departed   []*Member // the members that left most recently
 	departedAt time.Time
@@ -141,9 +142,10 @@ type Pool struct {
 
 	addRequest  addRequest
 	newestMap   *admin.PoolMap // the newest pool map read from an indexer
-	unmergedMap *admin.PoolMap // newestMap until mergeNewestMap has processed it, then nil
+	unmergedMap *admin.PoolMap // same as newestMap; nil after mergeNewestMap has processed it
 	tokenFile   string         // token file of the indexer that stored newestMap
-	// ownMap is true if newestMap belongs to this pool, because its indexer also stores this pool's operator settings.
+	// ownMap is true if newestMap is known to belong to this pool. That is known if the map was read from an indexer
+	// that also stores this pool's operator settings.
 	ownMap bool
 	// mapMerged is true once mergeNewestMap has run. Members that join later are treated as new to the pool.
 	mapMerged  bool
@@ -154,7 +156,7 @@ type Pool struct {
 	changeCount uint64
 
 	last     plan.Decision           // the last plan
-	releases map[plan.Step]time.Time // for each release in the last plan, when it was first planned
+	releases map[plan.Step]time.Time // when each Release step in the last plan was first planned
 }
 
 // New returns a pool without members.
@@ -294,8 +296,9 @@ func (p *Pool) startPoll(n *Member, now time.Time) (seq uint64, ix Client, old *
 	return n.pollCount, n.indexer, n.facts, n.oldMapUnread
 }
 
-// finishPoll records the result of a poll and returns the time until the next poll. If the member left the pool during
-// the poll, the result is ignored. Recording it would remove the placeholder that tracks the departed member's content.
+// finishPoll records the result of a poll and returns the time until the next poll. It ignores the result if the member
+// left the pool during the poll. The pool may have replaced that member with a placeholder for its content, and
+// recording the result would remove the placeholder.
 func (p *Pool) finishPoll(n *Member, seq uint64, f *Facts, err error, now time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -364,8 +367,8 @@ func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool 
 	}
 	for _, r := range f.Roles {
 		if n.fromMap || !n.has(r.Publisher) {
-			// Send n the publisher's stored announce. Do so even if the role was already known from the pool map,
-			// because announces that arrived before the map was read were not sent to n.
+			// Send n the publisher's stored announce. Do this even if the pool map already showed that n has the
+			// publisher, because an announce that arrived before the map was read has not been sent to n.
 			p.notifyAssigned(n, r.Publisher)
 		}
 	}
@@ -406,8 +409,8 @@ func (p *Pool) noteRestart(n *Member, now time.Time) {
 	}
 }
 
-// resolveSteps stops tracking the steps on member n whose outcome is now known from the poll with sequence number seq.
-// It reports whether there were any such steps.
+// resolveSteps stops tracking each step on member n whose outcome the latest poll has shown. seq is that poll's
+// sequence number. It reports whether it stopped tracking any step.
 //
 // A step is considered to have had no effect only if the poll started after the step's call returned. An earlier poll
 // may have read the state from before the step.
@@ -458,9 +461,9 @@ func (p *Pool) byID(id peer.ID) *Member {
 	return nil
 }
 
-// noteSpentHandoff records that a handoff had no effect. This happens if the frozen previous owner lists no provider
-// for the publisher: a storetheindex indexer then accepts the handoff, but does nothing. The next plan uses an ordinary
-// assignment instead, and the chain is ingested from the start.
+// noteSpentHandoff records that a handoff had no effect. This happens if the previous owner has no content for the
+// publisher, and so lists no provider for it. A storetheindex indexer then accepts the handoff, but does nothing. The
+// next plan uses an ordinary assignment instead, and the chain is ingested from the start.
 func (p *Pool) noteSpentHandoff(s plan.Step) {
 	p.cfg.Metrics.spentHandoffs.Inc()
 	p.cfg.Logger.Warn("handoff had no effect, because the previous owner has no content; assigning the publisher from scratch",

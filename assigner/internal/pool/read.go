@@ -22,9 +22,9 @@ const checkpointsPauseFactor = 20
 // change of roles is not delayed by this limit; the next poll reads it.
 const RefreshFacts = 15 * time.Second
 
-// refreshPerPublisher shortens RefreshFacts for an indexer with few publishers: the maximum age is this duration times
-// the number of publishers. Reading a few publishers is cheap, and new providers watch these values to see their first
-// advertisement being indexed.
+// refreshPerPublisher lowers the maximum age below RefreshFacts for an indexer with few publishers. The maximum age is
+// then this duration times the number of publishers. Reading the progress of a few publishers is cheap, and fresh
+// values let a new provider watch its first advertisement being indexed.
 const refreshPerPublisher = 2 * time.Millisecond
 
 // read fetches an indexer's state, with one call timeout for all requests. It reuses data that is still current from
@@ -170,8 +170,8 @@ func (p *Pool) readPreferred(ctx context.Context, ix Client, f *Facts) {
 	f.Preferred = slices.Sorted(slices.Values(preferred))
 }
 
-// holdEnds returns the earliest time at which an indexer's maintenance hold can end. During a hold, the indexer
-// promises to ingest no new content. requestedAt is the time at which the status n was requested.
+// holdEnds returns the earliest time at which an indexer's maintenance hold can end. A hold is the indexer's promise to
+// ingest no new content for a given time. n is the indexer's status, and requestedAt is when it was requested.
 //
 // If the hold has expired but the indexer is still frozen for maintenance, holdEnds returns its best estimate of when
 // the hold ended. If the indexer has no hold, it returns zero.

@@ -12,11 +12,12 @@ const lookupTime = 6 * time.Second
 
 // dropUnsafeReleases returns the given steps without the Release steps that are not safe yet. The caller holds mu.
 //
-// A release must have been in every plan for lookupTime. Otherwise one lookup could miss the content everywhere: at the
-// other indexers before they have it, and at the releasing indexer after the deletion.
+// A Release step must wait until every plan has contained it for at least lookupTime. Otherwise a slow lookup could
+// miss the content everywhere. It might query the other indexers before they have the content, and query the deleting
+// indexer after the deletion.
 //
-// A release also waits while an owner may be on another branch of the chain. The releasing indexer may then have the
-// only copy of an abandoned branch, and not have detected that yet.
+// A Release step also waits while an owner may be on another branch of the chain. The deleting indexer may then have
+// the only copy of an abandoned branch, without knowing it yet.
 func (p *Pool) dropUnsafeReleases(steps []plan.Step, now time.Time) []plan.Step {
 	since := make(map[plan.Step]time.Time)
 	steps = slices.DeleteFunc(slices.Clone(steps), func(s plan.Step) bool {

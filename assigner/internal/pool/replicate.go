@@ -123,9 +123,9 @@ func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Kee
 // Settings with a different pool identity are normally not merged, because an indexer that was moved from another pool
 // must not bring that pool's members with it.
 //
-// There is one exception. An assigner creates a new identity if it has lost its disk and finds only empty indexers, so
-// the two assigners of one pool can have different identities. The settings are therefore merged if another assigner is
-// still polling them, and n has been a member since this assigner started.
+// There is one exception, because the two assigners of one pool can end up with different identities. An assigner
+// creates a new identity if it has lost its disk and finds only empty indexers. Settings with a different identity are
+// therefore merged if another assigner is still using them, and n has been a member since this assigner started.
 func (p *Pool) shouldMerge(n *Member, stored poolstate.Copy) (bool, error) {
 	if own, _ := p.cfg.Requests.Entries(); !own.Foreign(stored.Entries) {
 		return true, nil
@@ -152,8 +152,8 @@ func (p *Pool) Replicate(ctx context.Context) (stored int) {
 		_, ok := n.indexer.(poolstate.Keeper)
 		return !ok || n.isDuplicate() || n.facts != nil && n.facts.Plain
 	})
-	// awaited holds the healthy members. Wait for all of them. Wait for the unhealthy members only until some member
-	// has stored the settings.
+	// awaited holds the healthy members. Replicate waits for all of these. It waits for an unhealthy member only as
+	// long as no member has stored the settings.
 	awaited := make(map[*Member]bool)
 	for _, n := range members {
 		if n.up() && !n.slow(time.Now()) {
@@ -211,9 +211,9 @@ func (p *Pool) NeedsMap() bool {
 	})
 }
 
-// identify creates the pool's random identity, once it is certain that no member already stores an identity. Saving the
-// identity also creates the intents file if it is missing, so that the assigner does not conclude after a restart that
-// the file was lost.
+// identify creates the pool's random identity, once it is certain that no member already stores one. Saving the
+// identity also creates the intents file if it is missing. Without that file, the assigner would conclude at its next
+// start that the file was lost.
 func (p *Pool) identify(now time.Time) {
 	p.mu.Lock()
 	unread := func(n *Member) bool {

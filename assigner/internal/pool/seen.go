@@ -21,15 +21,14 @@ type Seen struct {
 	Up     bool // the last poll succeeded
 	Hinted bool // Facts came from a pool map, not from a poll
 	Joins  bool // it has never been polled successfully, and may still be starting
-	// Awaited is true while the pool is waiting to learn the member's state. It is false for a member that is assumed
-	// to be a restarting indexer (see Expected).
+	// Awaited is true while the pool is waiting to learn the member's state. It is always false while Expected is set.
 	Awaited bool
 	New     bool // frontends may not know the member yet
 	Resting bool // it is frozen for a restart, and keeps its publishers
 	// LostDisk is true if the member is a placeholder for an indexer that is gone. Other indexers have not fetched all
 	// of that indexer's content yet.
 	LostDisk bool
-	// Missing is true if it is currently unavailable: down, restarting or in a crash loop.
+	// Missing is true if the member is down, restarting or in a crash loop.
 	Missing bool
 	Error   string    // why it is unhealthy; empty if it is healthy
 	Failing time.Time // when its polls started to fail; zero if the last one succeeded
@@ -39,10 +38,10 @@ type Seen struct {
 	Bound   bool
 	Steps   int // number of steps in progress
 	Leaving Leaving
-	// Expected is set for a member that has never been polled, and that may be a known indexer restarting at a new
-	// address. It is the time until which the pool makes that assumption.
+	// Expected is set if the member has never been polled successfully, and the pool assumes that it is a known indexer
+	// restarting at a new address. Expected is the time at which that assumption ends.
 	Expected time.Time
-	Moved    peer.ID // ID of the indexer that was at this address, if it now has another member's address
+	Moved    peer.ID // if the indexer here has moved to another member's address, that indexer's ID
 }
 
 // ID returns the indexer's peer ID, or "" if it is unknown.

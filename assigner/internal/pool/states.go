@@ -52,8 +52,9 @@ func (n *Member) event(text string) events.Event {
 	return events.Event{Kind: EventMember, Indexer: Seen{Facts: n.facts}.ID(), Text: text}
 }
 
-// noteJoined records an event for a new member, and puts the member into StateJoining. It keeps the last recorded state
-// instead if the event log shows that the member was already in the pool, for example after a restart of the assigner.
+// noteJoined records an event for a new member, and sets the member's reported state to StateJoining. After a restart
+// of the assigner, the event log may show that the member was already in the pool. The member then keeps the last state
+// in the log.
 func (p *Pool) noteJoined(n *Member, now time.Time) {
 	e := n.event("indexer at " + n.Admin + " joins the pool")
 	n.reportedState = p.cfg.Events.LastState(n.Admin)
@@ -81,8 +82,8 @@ func (p *Pool) RecordStates(now time.Time) {
 	}
 }
 
-// recordEvents records an event for each message in n.pendingEvents. If the member's state has changed, the last of
-// these events carries the new state. The caller holds mu.
+// recordEvents records an event for each message in n.pendingEvents. If the member's state has changed, it sets the
+// State field of the last event to the new state. The caller holds mu.
 func (p *Pool) recordEvents(n *Member, now time.Time) {
 	s := p.historyState(n, now)
 	if s != n.reportedState && len(n.pendingEvents) == 0 {

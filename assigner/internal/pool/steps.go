@@ -31,8 +31,8 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 	}
 	open := make(map[group]*call)
 	var calls []*call
-	// dispatched holds the kind of step that each publisher has got so far. A publisher gets only one step, unless all
-	// of its steps are assignments or handoffs.
+	// dispatched maps each publisher to the kind of step that this call has queued for it. A publisher gets only one
+	// step per plan, except that it can get several assignments and handoffs.
 	dispatched := make(map[peer.ID]plan.Kind)
 	for _, s := range p.dropUnsafeReleases(d.Steps, now) {
 		n, from := byID[s.Indexer], byID[s.From]
@@ -178,9 +178,9 @@ func (p *Pool) noteStep(s plan.Step, err error) {
 	p.note(e)
 }
 
-// refuse starts a backoff period in which member n gets no steps for the publisher of s. There are two exceptions for
-// handoffs. If the previous owner failed, the backoff applies to the previous owner instead. If the previous owner had
-// nothing to hand off, there is no backoff.
+// refuse starts a backoff period after step s has failed. During that period, member n gets no steps for the same
+// publisher. There are two exceptions for handoffs. If the previous owner failed, the backoff applies to the previous
+// owner instead. If the previous owner had nothing to hand off, there is no backoff.
 func (p *Pool) refuse(n *Member, s plan.Step, err error, now time.Time) {
 	if s.Kind == plan.Handoff && errors.Is(err, admin.ErrNotFound) {
 		p.noteSpentHandoff(s)

@@ -12,7 +12,7 @@ import (
 )
 
 // plannerInput returns the input for the next plan, including the number of rebalancing moves that are allowed now. It
-// first calls Member.expire for each member, to discard records that have timed out.
+// first calls Member.expire for each member, to discard unconfirmed steps and rejections that have timed out.
 func (p *Pool) plannerInput(now time.Time) plan.View {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -116,7 +116,7 @@ func (p *Pool) Peek(now time.Time) plan.View {
 	return v
 }
 
-// Clean makes subsequent plans release surplus replicas until none remain.
+// Clean makes subsequent plans delete surplus replicas until none remain.
 func (p *Pool) Clean() {
 	p.cleaning.Store(true)
 	wait.Wake(p.replan)

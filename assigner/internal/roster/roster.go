@@ -33,7 +33,8 @@ type Config struct {
 	// is true if the pool is still waiting for the member's first successful poll.
 	Known func(adminURL string) (id peer.ID, waited bool)
 	// Left is called for a member whose address has disappeared from DNS. It reports whether the pool can drop the
-	// member without losing content. If so, Left also ends the member's drain, because the indexer may return.
+	// member without losing content. If so, Left also ends the member's drain. Otherwise the indexer would still be
+	// draining if it joined again.
 	Left func(adminURL string) bool
 	// NoteFile and NoteName receive messages about the pool file and about DNS names.
 	NoteFile, NoteName func(text string, err error)
@@ -44,24 +45,25 @@ type Config struct {
 // Roster computes the member list: the configured members, plus those that operators have added, minus those that
 // operators have removed. It is safe for concurrent use.
 //
-// An address that disappears from DNS remains a member, like an indexer that is down. The address is dropped in two
-// cases: the pool neither knows nor expects an indexer there, or the pool no longer needs that indexer's content.
+// An address that disappears from DNS remains a member, and is treated like an indexer that is down. It is dropped when
+// the pool no longer needs that indexer's content. It is also dropped if no indexer is known at the address and the
+// pool has stopped waiting for one to respond.
 type Roster struct {
 	cfg    Config
 	names  *members.Names
 	file   *members.File // nil without a pool file
 	lines  atomic.Pointer[[]admin.PoolLine]
 	absent atomic.Pointer[absence]
-	added  atomic.Pointer[[]admin.PoolLine] // the operators' additions that are in effect
+	added  atomic.Pointer[[]admin.PoolLine] // added members and DNS names that are in the applied list
 
 	applying sync.Mutex         // serializes computing and applying the member list
 	applied  []admin.PoolMember // guarded by applying
 }
 
-// absence records what the member list lacked at the start of the last update.
+// absence records which members were missing from the member list at the start of the last update.
 type absence struct {
 	names   int       // number of DNS names that have never resolved
-	pending bool      // added members were not in effect
+	pending bool      // an operator had added members that were not in the pool yet
 	since   time.Time // start of the grace period
 }
 
