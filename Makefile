@@ -34,7 +34,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist deb image release units chart help build test modules std quick unit race lint fuzz bench side-by-side rollback bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist deb image release units chart help build test modules std quick unit race long checks lint tidy fuzz bench side-by-side rollback bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -77,81 +77,78 @@ units: ## verify the systemd units; requires systemd
 chart: ## check and render the Helm chart with Helm; building Helm first takes a few minutes
 	@test -x bin/helm-$(HELM) || { tmp=$$(mktemp -d) && GOBIN=$$tmp $(GO) install helm.sh/helm/v4/cmd/helm@$(HELM) && \
 	  mkdir -p bin && mv $$tmp/helm bin/helm-$(HELM) && rmdir $$tmp; }
-	SIGNPOST_HELM=$(CURDIR)/bin/helm-$(HELM) $(GO) test -count 1 -run Helm -v ./cmd/signpost
+	SIGNPOST_HELM=$(CURDIR)/bin/helm-$(HELM) $(GO) test -C e2e -count 1 -run Helm -v
 
 demo: build ## start a pool, publish this directory, find and fetch it, and keep running
 	bin/signpost dev --demo .
 
 PLAIN = -gcflags=all=-dwarf=false
+CPUS  = $(shell getconf _NPROCESSORS_ONLN)
 
-# Tests spend about half of their time waiting, so two packages run per CPU. The test binaries
-# are stripped because they are not debugged, and vet is off because lint runs it.
-TEST = $(GO) test -p $$(expr 2 '*' $$(getconf _NPROCESSORS_ONLN)) -ldflags '-s -w' -vet=off
-# UNITS is all packages except e2e, in reverse order so that the slow store tests start first.
-# NO_RACE matches the packages that gain nothing from the race detector, because they start
-# no goroutines of their own.
-UNITS   = $$($(GO) list ./... | grep -v '/e2e$$' | sort -r)
-NO_RACE = api/openapi|api/routing|api/tracing|assigner/page|assigner/sim|doc|e2e/internal/mix|e2e/sidebyside|ingest/metadata|ingest/schema|internal/(coverage/branch|coverage/holdings|durable|filestamp|httpath|judge|text|userinput|webui)|store/internal/pagecache|store/objects
-# REST is the packages that make test runs with unit, because race does not cover them fully: NO_RACE, and
-# LONG, whose tests have a short form or are skipped under the race detector (internal/testutil/race).
-LONG    = $$(grep -rlE 'testing\.Short\(\)|race\.(SkipSequential|Enabled)' --include='*_test.go' . | grep -v '^./e2e/' | xargs -n 1 dirname | sort -u)
-REST    = $$({ $(GO) list ./... | grep -E '/($(NO_RACE))$$'; $(GO) list $(LONG); } | sort -ru)
+# Test binaries are stripped because they are not debugged, and vet is off because lint runs it.
+TEST = $(GO) test -ldflags '-s -w' -vet=off
+# Unit tests spend about half of their time waiting, so two packages run per CPU.
+UNIT = $(TEST) -p $$((2 * $(CPUS)))
+# All packages of the root module. Those whose tests take longest start first.
+PACKAGES = ./cmd/signpost ./indexer ./ingest ./store/... ./assigner ./...
 
 # These targets use the same build flags, so checks, tests and the processes that tests start share
 # one build cache. cgo is off, as in releases. Omitting debug information saves a sixth of the
 # compile time.
-quick lint unit e2e kubernetes debian interop golden: export CGO_ENABLED := 0
-quick lint unit e2e kubernetes debian interop golden: export GOFLAGS += -trimpath $(PLAIN)
+quick lint unit long checks e2e kubernetes debian interop golden: export CGO_ENABLED := 0
+quick lint unit long checks e2e kubernetes debian interop golden: export GOFLAGS += -trimpath $(PLAIN)
 
-# The steps run sequentially. On two CPUs, the end-to-end tests and the race detector would compete
-# for CPU time, so running them in parallel would be no faster.
+# The steps run sequentially. Each of them keeps two CPUs busy, so overlapping them would save no time,
+# and would make timing-sensitive tests fail.
 test: ## run everything: lint, unit tests, race detector, real processes, interop
 	@$(MAKE) -j 4 tools modules std helia
 	@$(MAKE) lint
 	@$(MAKE) race
-	@$(MAKE) unit UNITS="$$(echo $(REST))"
+	@$(MAKE) long
+	@$(MAKE) checks
 	@$(MAKE) e2e
 	@$(MAKE) interop
 
 modules: # download all modules up front, which takes a third of the time of fetching them during builds
 	@$(GO) mod download
+	@cd e2e && $(GO) mod download
 	@cd e2e/interop && $(GO) mod download
 
 std: # build the standard library while the CPUs are idle during the module download
 	@CGO_ENABLED=0 $(GO) build -trimpath $(PLAIN) std
 	@$(GO) build -race $(PLAIN) std
 
-# The slowest of the short tests, as patterns for -skip. Only quick skips them; race or unit runs each of them.
-SLOW  = TestCommandLine/^(config|misuse)$$
-SLOW += TestWhatIsReportedAsIndexedIsNeverLacked TestManyExpiringAtOnceAcrossAKill
-SLOW += TestAnIndexerWithManyPublishersLeavesInTime TestARestoredIndexerWaitsForNoPublisherInVain
-SLOW += TestOwnersPollAllTheyOwnWithinAMinuteOfAStart TestAnUpgradeGoesOnAfterAnyKill
-SLOW += TestAReindexTakesOneIndexerAfterTheOtherAfterAnyKill TestJournalTornAtAnyByteKeepsAllWholeRecords
-SLOW += TestAListedChainIsFetchedManyAtOnce TestSmallAdsTakeFewRequests TestAReindexIsNotOverWhileContentIsNotTaken
-SLOW += TestSmallBlocksComeTogether/^(most_large|refused|nonsense|cut_off)$$
-SLOW += TestCrashBetweenTheWritesOfAChange TestKilledProcessLeavesAWholeChain
-SLOW += TestFailedWriteNeverLeadsToAWrongState TestLoadGoesOnAfterPowerLoss TestAMissingPartIsNoEmptyIndex
-SLOW += TestDamagedPagesAreSalvagedAndRemembered/^(first_page|last_page|index|empty|gone|unreadable)$$
-SLOW += TestLookupsBesideSettling TestLookupsWriteNothing
-SLOW += TestEachNodeIsNamedForItsKeys/^(in_memory|on_disk)$$ TestNoOrderOfEventsLosesAKey/^seed_[12]$$ TestRegionsComeInPages
-
-# Linking takes about half of the time. The packages whose tests wait longest start first, and more
-# packages run concurrently than in other targets. The higher GOGC avoids most garbage collections.
-quick: ## run before a commit: gofmt, vet, and the short unit tests except SLOW; about a minute on two idle cores
+# Linking takes about half of the time, so more packages run concurrently than in other targets.
+# The higher GOGC avoids most garbage collections.
+quick: ## run before a commit: gofmt, vet, and the short unit tests; about a minute on two idle cores
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'gofmt -w the files above'; exit 1; }
 	$(GO) vet ./...
-	@GOGC=400 $(TEST) -p $$(expr 3 '*' $$(getconf _NPROCESSORS_ONLN)) -parallel 8 -short -skip "$$(echo '$(SLOW)' | tr ' ' '|')" ./indexer ./cmd/signpost $(UNITS)
+	cd e2e && $(GO) vet ./...
+	GOGC=400 $(TEST) -p $$((3 * $(CPUS))) -parallel 8 -short $(PACKAGES)
+	@GOGC=400 $(MAKE) checks
 
-unit: ## run the tests of all packages except e2e
-	$(TEST) -timeout 10m $(UNITS)
+unit: ## run all unit tests in full, without the race detector
+	$(UNIT) -timeout 10m $(PACKAGES)
 
-race: ## run the short tests of packages with concurrency under the race detector
-	$(TEST) $(PLAIN) -race -short -timeout 20m $$($(GO) list ./... | grep -vE '/($(NO_RACE)|e2e)$$' | sort -r)
+race: ## run the unit tests with -short under the race detector
+	$(UNIT) $(PLAIN) -race -short -timeout 20m $(PACKAGES)
 
+long: ## run in full the unit tests that race skips or shortens
+	selection=$$($(GO) run ./internal/testutil/longtests) && $(UNIT) -timeout 10m $$selection
+
+checks: ## run the tests in the subpackages of e2e: the promised interfaces, the OpenAPI document, the benchmark's tools
+	cd e2e && $(UNIT) -timeout 10m $$($(GO) list ./... | grep -v '/e2e$$')
+
+# staticcheck is a tool of the e2e module, so that importers of the root module do not inherit its requirements.
 lint: ## run gofmt, vet and staticcheck
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'gofmt -w the files above'; exit 1; }
-	$(GO) vet ./...
-	$(GO) tool staticcheck ./...
+	cd e2e && $(GO) build -o ../bin/ honnef.co/go/tools/cmd/staticcheck
+	$(GO) vet ./... && bin/staticcheck ./...
+	cd e2e && $(GO) vet ./... && ../bin/staticcheck ./...
+
+tidy: ## update go.mod and go.sum of both modules after a change of dependencies
+	$(GO) mod tidy
+	cd e2e && $(GO) mod tidy
 
 fuzz: ## run each fuzz test for FUZZTIME
 	@for pkg in $$($(GO) list ./...); do \
@@ -164,12 +161,13 @@ bench: ## print the figures of doc/reference/benchmarks.md on this machine
 	$(GO) test -run '^$$' -bench . -benchmem -count $(COUNT) ./ingest/schema
 	$(GO) test -run '^$$' -bench . -benchmem -count $(COUNT) ./store
 	$(GO) test -count 1 -timeout 0 -run '^TestFigures$$' -v ./store -figures '$(BENCH_CASES)'
-	SIGNPOST_BENCH=1 $(GO) test -count 1 -timeout 30m -run '^TestBench(WholeWay|Announces|Pool|PoolCost|Popular|Beside|Snapshot)$$' -v ./e2e
+	SIGNPOST_BENCH=1 $(GO) test -C e2e -count 1 -timeout 30m -run '^TestBench(WholeWay|Announces|Pool|PoolCost|Popular|Beside|Snapshot)$$' -v
 	@$(MAKE) side-by-side
 
 side-by-side: export CGO_ENABLED := 0
 side-by-side: ## compare with storetheindex on the production mix; FLAGS=-h lists the options
-	$(GO) build -trimpath -ldflags '-s -w' -o bin/bench/ ./cmd/signpost ./e2e/sidebyside
+	$(GO) build -trimpath -ldflags '-s -w' -o bin/bench/ ./cmd/signpost
+	cd e2e && $(GO) build -trimpath -ldflags '-s -w' -o ../bin/bench/ ./sidebyside
 	cd e2e/interop && $(GO) build -trimpath -ldflags '-s -w' -o ../../bin/bench/ github.com/ipni/storetheindex github.com/ipni/indexstar
 ifneq ($(OTHER),)
 	@git cat-file -e '$(OTHER)^{commit}' || { echo 'this clone lacks commit $(OTHER): run git fetch --unshallow'; exit 1; }
@@ -184,17 +182,18 @@ rollback: ## test rolling a pool back to the commit OLDER, as doc/manual/upgrade
 	rm -rf bin/older && mkdir -p bin/older && git archive $(OLDER) | tar -x -C bin/older
 	cd bin/older && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../signpost-older ./cmd/signpost
 	rm -rf bin/older
-	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -count 1 -parallel 4 -run '^TestRollback' ./e2e
+	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -C e2e -count 1 -parallel 4 -run '^TestRollback'
 
 bench-long: ## benchmark stores of 200M and 1e9 multihashes; prints the required resources first
 	$(GO) test -count 1 -timeout 0 -run '^TestFigures$$' -v ./store -figures '$(BENCH_LONG_CASES)'
 
 soak: export SIGNPOST_SEED ?= random
 soak: tools kubo ## run the long forms of all tests, all unit tests under the race detector, and the Kubo tests
-	$(GO) test -race -count 1 -timeout 4h $(UNITS)
+	$(GO) test -race -count 1 -timeout 4h $(PACKAGES)
 	$(GO) test -count 1 -timeout 4h ./store -soak
 	$(GO) test -count 1 -timeout 4h ./store/wal -soak
-	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 4h ./assigner ./indexer ./ingest ./e2e
+	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 4h ./assigner ./indexer ./ingest
+	SIGNPOST_SOAK=1 $(GO) test -C e2e -count 1 -timeout 4h ./...
 	cd e2e/interop && SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 1h ./...
 	@$(MAKE) rollback
 	@$(MAKE) debian
@@ -223,16 +222,17 @@ tools: ## install the programs that e2e needs, or print how to: Chromium, curl, 
 	fi
 
 e2e: tools ## run end-to-end tests with real Signpost processes and a real browser
-	$(GO) test -count 1 -timeout 20m -parallel 12 ./e2e
+	cd e2e && $(TEST) -count 1 -timeout 20m -parallel 12 .
 
 kubernetes: ## test the Helm chart in a real two-node cluster; requires root, and micromamba to install the cluster's programs
-	e2e/testdata/kubernetes/cluster.sh bin/kubernetes $(GO) test -vet=off -count 1 -timeout 20m -run '^TestKubernetes$$' -v ./e2e
+	e2e/testdata/kubernetes/cluster.sh bin/kubernetes $(GO) test -C e2e -vet=off -count 1 -timeout 20m -run '^TestKubernetes$$' -v
 
 debian: ## install, upgrade and remove the Debian package under a real systemd; requires root, mmdebstrap and systemd-nspawn
-	e2e/testdata/debian.sh $(GO) test -vet=off -count 1 -timeout 20m -run '^TestDebian$$' -v ./e2e
+	e2e/testdata/debian.sh $(GO) test -C e2e -vet=off -count 1 -timeout 20m -run '^TestDebian$$' -v
 
+# These tests mostly wait, so more of them run concurrently than there are CPUs.
 interop: helia ## test the reference implementation and Helia against Signpost (a separate Go module)
-	cd e2e/interop && $(GO) vet ./... && SIGNPOST_HELIA=$$(ls $(CURDIR)/bin/helia-$(HELIA).js 2>/dev/null) $(GO) test -count 1 -timeout 20m ./...
+	cd e2e/interop && $(GO) vet ./... && SIGNPOST_HELIA=$$(ls $(CURDIR)/bin/helia-$(HELIA).js 2>/dev/null) $(TEST) -count 1 -timeout 20m -parallel 6 ./...
 
 helia: # bundle Helia for the browser test; without npm, that test does nothing
 	@test -f bin/helia-$(HELIA).js || ! command -v npm >/dev/null || { mkdir -p bin && tmp=$$(mktemp -d) && cp e2e/interop/testdata/helia.js $$tmp && cd $$tmp && \
@@ -256,8 +256,10 @@ vuln: ## check dependencies and the release toolchain for known vulnerabilities;
 	$(GO) test -count 1 -run '^TestKnownHoles' ./doc -vuln $(CURDIR)/bin/vuln.json
 
 golden: ## regenerate the golden files in dependency order; review the diff afterwards
-	SIGNPOST_GOLDEN=write $(GO) test -count 1 ./api/openapi
+	SIGNPOST_GOLDEN=write $(GO) test -C e2e -count 1 ./openapi
 	SIGNPOST_GOLDEN=write $(GO) test -count 1 ./cmd/signpost
+	SIGNPOST_GOLDEN=write $(GO) test -C e2e -count 1 ./surface
+	SIGNPOST_GOLDEN=write $(GO) test -C e2e -count 1 -run '^TestKustomizeFilesAreTheChart$$'
 	SIGNPOST_GOLDEN=write $(GO) test -count 1 ./doc
 
 ci: test ## run what CI runs: all tests, then a check that the working tree is clean

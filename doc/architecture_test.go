@@ -63,10 +63,11 @@ type goPackage struct {
 	Imports, TestImports, XTestImports []string
 }
 
-func listPackages(t *testing.T) []goPackage {
+// listPackages returns the packages of the module in dir.
+func listPackages(t *testing.T, dir string) []goPackage {
 	t.Helper()
 	cmd := exec.Command("go", "list", "-json=ImportPath,Imports,TestImports,XTestImports", "./...")
-	cmd.Dir = ".."
+	cmd.Dir = dir
 	out, err := cmd.Output()
 	if err != nil {
 		t.Fatalf("go list: %v", err)
@@ -88,7 +89,7 @@ func listPackages(t *testing.T) []goPackage {
 func TestPackageTableMatchesImports(t *testing.T) {
 	table := readPackageTable(t)
 	seen := make(map[string]bool)
-	for _, p := range listPackages(t) {
+	for _, p := range slices.Concat(listPackages(t, ".."), listPackages(t, "../e2e")) {
 		name := cmp.Or(strings.TrimPrefix(strings.TrimPrefix(p.ImportPath, module), "/"), ".")
 		r, ok := table[name]
 		if !ok {

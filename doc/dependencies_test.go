@@ -2,50 +2,95 @@ package doc
 
 import (
 	"encoding/json"
-	"os"
 	"os/exec"
 	"regexp"
-	"slices"
+	"strings"
 	"testing"
 )
 
-// TestEachDependencyIsExplained holds decisions/dependencies.md against go.mod, both ways.
-func TestEachDependencyIsExplained(t *testing.T) {
-	cmd := exec.Command("go", "mod", "edit", "-json")
-	cmd.Dir = ".."
-	out, err := cmd.Output()
+// goMod is the part of a go.mod file that these tests check.
+type goMod struct {
+	Require []struct {
+		Path, Version string
+		Indirect      bool
+	}
+	Replace, Tool []any
+}
+
+func readGoMod(t *testing.T, file string) goMod {
+	t.Helper()
+	read(t, file) // makes the cached test result depend on the file
+	out, err := exec.Command("go", "mod", "edit", "-json", file).Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	var mod struct {
-		Require []struct {
-			Path     string
-			Indirect bool
-		}
-	}
+	var mod goMod
 	if err := json.Unmarshal(out, &mod); err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("engineers/decisions/dependencies.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var explained []string
-	for _, m := range regexp.MustCompile(`(?m)^\| ([a-z][^ ]*/[^ ]*) \|`).FindAllSubmatch(page, -1) {
-		explained = append(explained, string(m[1]))
-	}
-	for _, r := range mod.Require {
-		k := slices.Index(explained, r.Path)
-		if r.Indirect {
-			continue
+	return mod
+}
+
+// direct returns the paths of the direct requirements.
+func (m goMod) direct() map[string]bool {
+	paths := make(map[string]bool)
+	for _, r := range m.Require {
+		if !r.Indirect {
+			paths[r.Path] = true
 		}
-		if k < 0 {
-			t.Errorf("%s has no line in decisions/dependencies.md", r.Path)
-			continue
-		}
-		explained = slices.Delete(explained, k, k+1)
 	}
-	for _, path := range explained {
-		t.Errorf("decisions/dependencies.md explains %s, which go.mod does not require directly", path)
+	return paths
+}
+
+// TestEachDependencyIsExplained compares the tables of decisions/dependencies.md with the go.mod files, in both directions.
+func TestEachDependencyIsExplained(t *testing.T) {
+	const heading = "## In the e2e module only"
+	rootText, e2eText, ok := strings.Cut(read(t, "engineers/decisions/dependencies.md"), heading)
+	if !ok {
+		t.Fatalf("decisions/dependencies.md has no heading %q", heading)
+	}
+	root := readGoMod(t, "../go.mod").direct()
+	e2e := readGoMod(t, "../e2e/go.mod").direct()
+	delete(e2e, module)
+	for path := range root {
+		delete(e2e, path)
+	}
+	checkExplained(t, "go.mod", root, rootText)
+	checkExplained(t, "e2e/go.mod", e2e, e2eText)
+}
+
+func checkExplained(t *testing.T, file string, required map[string]bool, text string) {
+	t.Helper()
+	for _, m := range regexp.MustCompile(`(?m)^\| ([a-z][^ ]*/[^ ]*) \|`).FindAllStringSubmatch(text, -1) {
+		if !required[m[1]] {
+			t.Errorf("decisions/dependencies.md lists %s for %s, which does not require it directly", m[1], file)
+		}
+		delete(required, m[1])
+	}
+	for path := range required {
+		t.Errorf("%s requires %s, which has no row in its section of decisions/dependencies.md", file, path)
+	}
+}
+
+// TestModulesRequireTheSameVersions ensures that the e2e module tests the libraries that are released, and compiles none of them again.
+func TestModulesRequireTheSameVersions(t *testing.T) {
+	versions := make(map[string]string)
+	for _, r := range readGoMod(t, "../go.mod").Require {
+		versions[r.Path] = r.Version
+	}
+	for _, r := range readGoMod(t, "../e2e/go.mod").Require {
+		if want, ok := versions[r.Path]; ok && r.Version != want {
+			t.Errorf("e2e/go.mod requires %s %s, and go.mod requires %s; use the newer version in both, and run make tidy", r.Path, r.Version, want)
+		}
+	}
+}
+
+func TestRootModuleHasNoReplacementsOrTools(t *testing.T) {
+	mod := readGoMod(t, "../go.mod")
+	if len(mod.Replace) > 0 {
+		t.Errorf("go.mod replaces %v, which breaks go install", mod.Replace)
+	}
+	if len(mod.Tool) > 0 {
+		t.Errorf("go.mod lists the tools %v, whose requirements importers would inherit; list them in e2e/go.mod", mod.Tool)
 	}
 }

@@ -23,7 +23,7 @@ func TestMonitoringNamesMetricsThatExist(t *testing.T) {
 	}
 }
 
-// metricNames reads surface/metrics.txt, which a test of cmd/signpost holds against
+// metricNames reads surface/metrics.txt, which a test in e2e/surface holds against
 // the code.
 func metricNames(t *testing.T) (names []string) {
 	t.Helper()

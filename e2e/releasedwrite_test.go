@@ -34,7 +34,7 @@ const oldHost = "127.0.0.8"
 //
 //	git worktree add /tmp/release COMMIT
 //	(cd /tmp/release && go build -o /tmp/signpost-release ./cmd/signpost)
-//	SIGNPOST_WRITE_RELEASE=/tmp/signpost-release go test -count 1 -run TestWriteReleasedData ./e2e
+//	SIGNPOST_WRITE_RELEASE=/tmp/signpost-release go test -C e2e -count 1 -run TestWriteReleasedData
 //
 // doc/manual/upgrade.md says which commit each folder is of.
 func TestWriteReleasedData(t *testing.T) {

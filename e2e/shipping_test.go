@@ -46,7 +46,9 @@ func TestWhatIsShippedIsStaticAndRuns(t *testing.T) {
 	for from, to := range map[string]string{"..": dist, copied: filepath.Join(dir, "again")} {
 		// By the Go that is here: the one that ships may have to be downloaded.
 		build := exec.Command("make", "release", "TOOLCHAIN=local", "VERSION="+shippedVersion, "RELEASE="+to, "DIST_ARCHS="+strings.Join(archs, " "))
-		build.Dir, build.Env = from, append(os.Environ(), "SOURCE_DATE_EPOCH=1")
+		build.Dir = from
+		// The default compression level would take half of this test's CPU time.
+		build.Env = append(os.Environ(), "SOURCE_DATE_EPOCH=1", "DPKG_DEB_COMPRESSOR_LEVEL=1")
 		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/filter"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/keyset"
 )
@@ -25,6 +26,7 @@ import (
 // TestWhatIsReportedAsIndexedIsNeverLacked has random events happen to a store and a frontend that
 // follows its keys. As soon as an ad is durable, the frontend knows all its keys, and for good.
 func TestWhatIsReportedAsIndexedIsNeverLacked(t *testing.T) {
+	slowtest.Mark(t)
 	seeds := 6
 	if testing.Short() {
 		seeds = 2

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -50,6 +51,7 @@ func (f *failFrom) MaybeError(op errorfs.Op) error {
 // every n that a run of some operations makes, and then looks at what a
 // restart and what a power loss would find.
 func TestFailedWriteNeverLeadsToAWrongState(t *testing.T) {
+	slowtest.Mark(t)
 	race.SkipSequential(t)
 	for _, all := range []bool{false, true} {
 		t.Run(fmt.Sprintf("all-after=%v", all), func(t *testing.T) {

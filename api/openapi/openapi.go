@@ -5,9 +5,9 @@
 // This package is supported, but not recommended for new use. See [github.com/signpost-index/signpost] for the
 // recommended packages.
 //
-// Tests check the document against the code: it must contain every path that a handler registers, each operation must
-// be served by the listeners in its tags, and its schemas must match the Go types. Run the tests with
-// SIGNPOST_GOLDEN=write to regenerate the schemas.
+// The tests in e2e/openapi check the document against the code: it must contain every path that a handler registers,
+// each operation must be served by the listeners in its tags, and its schemas must match the Go types. Run
+// `make golden` to regenerate the schemas.
 package openapi
 
 import (

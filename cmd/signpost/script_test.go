@@ -2,16 +2,18 @@ package main
 
 import (
 	"bytes"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
+	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
 func TestMain(m *testing.M) {
@@ -32,7 +34,9 @@ func ranAside(t *testing.T) bool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), self, "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=5m", fmt.Sprint("-test.short=", testing.Short()))
+	// Calling testing.Short here would make `make long` run all callers a second time.
+	short := "-test.short=" + flag.Lookup("test.short").Value.String()
+	cmd := exec.CommandContext(t.Context(), self, "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=5m", short)
 	cmd.Env = append(os.Environ(), variable+"="+t.Name())
 	if out, err := cmd.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name()+" ")) {
 		t.Errorf("%v:\n%s", err, out)
@@ -45,6 +49,12 @@ func ranAside(t *testing.T) bool {
 func TestCommandLine(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script", RequireExplicitExec: true,
+		Condition: func(name string) (bool, error) {
+			if name != "quick" {
+				return false, fmt.Errorf("unknown condition %q", name)
+			}
+			return slowtest.Skipped(), nil
+		},
 		Setup: func(e *testscript.Env) error {
 			// How full the disk of this machine is, is no matter.
 			e.Setenv("SIGNPOST_FREEZE_AT", "-1")
@@ -80,7 +90,7 @@ func TestHelpIsInTheDocs(t *testing.T) {
 		}
 		fmt.Fprintf(&doc, "\n## %s\n\n```\n%s```\n", strings.Join(args, " "), trimLines(out.String()))
 	}
-	holdPage(t, "reference/commands.md", doc.String())
+	surfacetest.CheckPage(t, "reference/commands.md", doc.String())
 	holdManPage(t)
 }
 
@@ -100,26 +110,7 @@ func holdManPage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	holdPage(t, "../cmd/signpost/deploy/debian/signpost.1", trimLines(page))
-}
-
-// holdPage compares a page of doc that is made from the code with that, or writes it.
-func holdPage(t *testing.T, name, text string) {
-	t.Helper()
-	file := filepath.Join("..", "..", "doc", name)
-	if os.Getenv("SIGNPOST_GOLDEN") == "write" {
-		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		return
-	}
-	page, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff(string(page), text); diff != "" {
-		t.Errorf("doc/%s differs from the code (-doc +code); run make golden and read the diff:\n%s", name, diff)
-	}
+	surfacetest.CheckPage(t, "../cmd/signpost/deploy/debian/signpost.1", trimLines(page))
 }
 
 func trimLines(s string) string {

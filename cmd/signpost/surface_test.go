@@ -1,173 +1,169 @@
 package main
 
 import (
-	"errors"
+	"bytes"
+	"cmp"
 	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"io"
 	"io/fs"
-	"maps"
-	"os"
+	"path"
 	"path/filepath"
 	"regexp"
-	"slices"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/google/go-cmp/cmp"
+	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
-// promise is one thing that programs may rely on: a line in a file of doc/surface.
-type promise struct {
-	line       string
-	deprecated bool
-	text       string // what users read about it, if it is deprecated
-	name       string // what the documents call it; "" if too short to look for
-}
-
-// told is a promise that is deprecated if its text begins with that word.
-func told(line, name, text string) promise {
-	return promise{line: line, name: name, text: text, deprecated: strings.HasPrefix(text, "Deprecated")}
-}
-
-const (
-	deprecatedMark = " //deprecated"
-	optionalMark   = " optional" // on what an answer may lack
-)
-
-// better is what a line may become without breaking a program: an answer always has
-// the field, a method needs no pointer, a struct has a promoted field itself, a string setting accepts a list.
-func better(line string) string {
-	if strings.HasSuffix(line, " string") && (strings.HasPrefix(line, "signpost ") || strings.HasPrefix(line, "setting ")) {
-		return line + "slice"
-	}
-	line = strings.TrimSuffix(line, optionalMark)
-	return strings.NewReplacer(", method (*", ", method (", " struct, promoted ", " struct, ").Replace(line)
-}
-
-// useInstead finds what replaces a deprecated name: one word.
-var useInstead = regexp.MustCompile(`Deprecated: use \[?([^\s\]]*[^\s\].,;:])`)
-
-// merge adds what is offered now, with its marks, to the lines of a list. Lost are
-// the lines that are offered no more; they stay.
-func merge(list []string, now []promise) (merged, lost []string) {
-	all, offered := make(map[string]string), make(map[string]bool)
-	for _, line := range list {
-		all[strings.TrimSuffix(line, deprecatedMark)] = line
-	}
-	for _, p := range now {
-		offered[p.line] = true
-		all[p.line] = p.line
-		if p.deprecated {
-			all[p.line] += deprecatedMark
+// TestCommandsStay holds doc/surface/commands.txt: commands and flags, settings of
+// the configuration file, and environment variables.
+func TestCommandsStay(t *testing.T) {
+	app := newApp(io.Discard, io.Discard)
+	app.Setup()
+	now := flagPromises("signpost", app.Flags)
+	var walk func(string, []*cli.Command)
+	walk = func(above string, commands []*cli.Command) {
+		for _, c := range commands {
+			for _, name := range c.Names() {
+				now = append(now, surfacetest.Described(above+" "+name, above+" "+name, c.Usage))
+			}
+			now = append(now, flagPromises(above+" "+c.Name, c.Flags)...)
+			walk(above+" "+c.Name, c.Subcommands)
 		}
 	}
-	for _, line := range slices.Sorted(maps.Keys(all)) {
-		merged = append(merged, all[line])
-		if !offered[line] && !offered[better(line)] {
-			lost = append(lost, line)
+	walk(app.Name, app.Commands)
+	for _, r := range roles() {
+		for name, f := range r.Flags() {
+			usage := f.(cli.DocGenerationFlag).GetUsage()
+			now = append(now, surfacetest.Described("setting "+r.Name+"."+name+" "+flagKind(f), r.Name+"."+name, usage))
 		}
 	}
-	return merged, lost
+	for name := range variables(t) {
+		now = append(now, surfacetest.Promise{Line: "variable " + name})
+	}
+	for _, name := range upgradeVariables(t) {
+		now = append(now, surfacetest.Promise{Line: "signpost pool upgrade --exec command gets " + name})
+	}
+	surfacetest.Check(t, "commands.txt", now)
 }
 
-// readSurface reads a list of doc/surface; none if there is no such file yet.
-func readSurface(t *testing.T, file string) []string {
+// flagPromises are the names of a command's flags with what they take, and the
+// variables that stand for them.
+func flagPromises(command string, flags []cli.Flag) (all []surfacetest.Promise) {
+	for _, f := range flags {
+		doc := f.(cli.DocGenerationFlag)
+		for _, name := range f.Names() {
+			name = strings.Repeat("-", min(len(name), 2)) + name
+			all = append(all, surfacetest.Described(command+" "+name+" "+flagKind(f), name, doc.GetUsage()))
+		}
+		for _, name := range doc.GetEnvVars() {
+			all = append(all, surfacetest.Described(command+" variable "+name+" "+flagKind(f), name, doc.GetUsage()))
+		}
+	}
+	return all
+}
+
+// flagKind is what a flag takes; how many bits that has does not count.
+func flagKind(f cli.Flag) string {
+	if _, list := f.(*settings.List); list {
+		return "stringslice"
+	}
+	kind := strings.TrimSuffix(strings.TrimPrefix(fmt.Sprintf("%T", f), "*cli."), "Flag")
+	return strings.ToLower(strings.TrimRight(kind, "0123456789"))
+}
+
+// libraryVariables are what a library reads when it is used by this name. They are
+// those that the documents name, and AWS's own.
+var libraryVariables = map[string][]string{
+	"credentials.EnvAWS":             {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"},
+	"credentials.FileAWSCredentials": {"AWS_SHARED_CREDENTIALS_FILE", "AWS_PROFILE"},
+	"credentials.IAM":                {"AWS_ROLE_ARN", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"},
+	"trace.NewTracerProvider":        {"OTEL_TRACES_SAMPLER", "OTEL_TRACES_SAMPLER_ARG"},
+}
+
+var variableName = regexp.MustCompile(`^[A-Z][A-Z0-9_]{3,}$`)
+
+// variables returns the environment variables that the binary reads, apart from those of its flags.
+func variables(t *testing.T) map[string]bool {
 	t.Helper()
-	raw, err := os.ReadFile(filepath.Join("..", "..", "doc", "surface", file))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		t.Fatal(err)
-	}
-	return strings.FieldsFunc(string(raw), func(r rune) bool { return r == '\n' })
-}
-
-// holdSurface holds a list of doc/surface against what is offered now.
-func holdSurface(t *testing.T, file string, now []promise) {
-	t.Helper()
-	list := readSurface(t, file)
-	merged, lost := merge(list, now)
-	if os.Getenv("SIGNPOST_GOLDEN") == "write" {
-		if err := os.WriteFile(filepath.Join("..", "..", "doc", "surface", file), []byte(strings.Join(merged, "\n")+"\n"), 0o644); err != nil {
-			t.Fatal(err)
+	const root = "../.."
+	found := make(map[string]bool)
+	err := filepath.WalkDir(root, func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
 		}
-	} else if !slices.Equal(list, merged) {
-		added := slices.DeleteFunc(merged, func(line string) bool { return slices.Contains(list, line) })
-		t.Errorf("doc/surface/%s is not what make golden writes; run it. It lacks:\n\t%s", file, strings.Join(added, "\n\t"))
-	}
-	if len(lost) > 0 {
-		t.Errorf("doc/surface/%s: this was promised to users and is gone or changed:\n\t%s\n"+
-			"Keep it working and mark it deprecated, as doc/engineers/architecture.md says. "+
-			"If it was wrong and is corrected, delete its line from the list by hand and say why in the commit.", file, strings.Join(lost, "\n\t"))
-	}
-	pages := readPages(t)
-	for _, p := range now {
-		for _, wrong := range misleading(p, pages) {
-			t.Error(wrong)
+		if entry.IsDir() && name != root && notInBinary.MatchString(entry.Name()) {
+			return fs.SkipDir
 		}
-	}
-}
-
-// readPages reads the documents for users, by name.
-func readPages(t *testing.T) map[string]string {
-	t.Helper()
-	files, err := filepath.Glob("../../doc/*/*.md")
+		if !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
+			return nil
+		}
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution)
+		if err != nil {
+			return err
+		}
+		for _, variable := range fileVariables(file) {
+			found[variable] = true
+		}
+		return nil
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	pages := make(map[string]string)
-	for _, file := range append(files, "../../README.md") {
-		raw, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		pages[filepath.Base(file)] = string(raw)
-	}
-	return pages
+	return found
 }
 
-// misleading says where a reader learns of a deprecated name and not what to use
-// instead.
-func misleading(p promise, pages map[string]string) (wrong []string) {
-	if !p.deprecated {
-		return nil
+// notInBinary matches the names of directories that contain no code of the binary.
+var notInBinary = regexp.MustCompile(`^(\..*|bin|e2e|testdata|testutil|.*test)$`)
+
+// fileVariables returns the variables that the libraries used by a file read. If the file reads the environment itself, it
+// also returns the string literals that look like names of variables.
+func fileVariables(file *ast.File) []string {
+	renamed := make(map[string]string) // from the name of a renamed import to the last element of its path
+	for _, spec := range file.Imports {
+		if spec.Name != nil {
+			renamed[spec.Name.Name] = path.Base(strings.Trim(spec.Path.Value, `"`))
+		}
 	}
-	instead := useInstead.FindStringSubmatch(p.text)
-	if instead == nil {
-		return []string{p.line + `: it is deprecated; begin its text with "Deprecated: use X", where X is one word that replaces it`}
-	}
-	if p.name == "" {
-		return nil
-	}
-	named := regexp.MustCompile(`(^|[^\w/-])` + regexp.QuoteMeta(p.name) + `($|[^\w/-])`)
-	for _, file := range slices.Sorted(maps.Keys(pages)) {
-		for n, line := range strings.Split(pages[file], "\n") {
-			if named.MatchString(line) && !strings.Contains(line, instead[1]) {
-				wrong = append(wrong, fmt.Sprintf("%s:%d: %s is deprecated; name %s in this line, or instead of it", file, n+1, p.name, instead[1]))
+	var found, literals []string
+	readsEnvironment := false
+	ast.Inspect(file, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.BasicLit:
+			if text, err := strconv.Unquote(n.Value); err == nil && variableName.MatchString(text) {
+				literals = append(literals, text)
 			}
+		case *ast.SelectorExpr:
+			qualifier := types.ExprString(n.X)
+			name := cmp.Or(renamed[qualifier], qualifier) + "." + n.Sel.Name
+			readsEnvironment = readsEnvironment || name == "os.Getenv" || name == "os.LookupEnv"
+			found = append(found, libraryVariables[name]...)
 		}
+		return true
+	})
+	if readsEnvironment {
+		return append(found, literals...)
 	}
-	return wrong
+	return found
 }
 
-func TestListKeepsWhatIsGone(t *testing.T) {
-	list := []string{"a", "b", "c //deprecated", "d optional"}
-	now := []promise{{line: "b", deprecated: true}, {line: "c"}, {line: "d"}, {line: "e"}}
-	merged, lost := merge(list, now)
-	if diff := cmp.Diff([]string{"a", "b //deprecated", "c", "d", "d optional", "e"}, merged); diff != "" {
-		t.Errorf("merged (-want +got):\n%s", diff)
+// upgradeVariables are what the command of an upgrade is given.
+func upgradeVariables(t *testing.T) []string {
+	t.Helper()
+	var out bytes.Buffer
+	u := &follower{out: &out, restartCommand: []string{"env"}}
+	if err := u.run(t.Context(), assigner.Task{Settings: &assigner.UpgradeSettings{BackWithin: time.Minute}}, assigner.TaskStep{}); err != nil {
+		t.Fatal(err)
 	}
-	if diff := cmp.Diff([]string{"a"}, lost); diff != "" {
-		t.Errorf("lost (-want +got):\n%s", diff)
-	}
-}
-
-func TestDeprecatedNamesSayWhatToUse(t *testing.T) {
-	pages := map[string]string{"a.md": "Give --old.\n--old-one is fine.\n--old is deprecated: use --new.\n"}
-	for text, want := range map[string]int{
-		"`FILE` with peers":               0,
-		"Deprecated: use --new. The peer": 1, // a.md:1
-		"Deprecated, it was slow":         1, // the text itself
-	} {
-		if wrong := misleading(told("signpost --old", "--old", text), pages); len(wrong) != want {
-			t.Errorf("%q: %q, want %d", text, wrong, want)
-		}
-	}
+	return regexp.MustCompile(`(?m)^UPGRADE_\w+`).FindAllString(out.String(), -1)
 }

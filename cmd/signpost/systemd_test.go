@@ -7,11 +7,35 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/coreos/go-systemd/v22/unit"
 )
 
 const unitDir = "deploy/systemd"
+
+// readService returns the options in the Service section of a unit file. It does not support continuation lines, which
+// our units do not use. `make units` checks the files with systemd itself.
+func readService(t *testing.T, file string) map[string]string {
+	t.Helper()
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	options := make(map[string]string)
+	section := ""
+	for line := range strings.Lines(string(text)) {
+		line = strings.TrimSpace(line)
+		name, value, isOption := strings.Cut(line, "=")
+		switch {
+		case line == "" || strings.HasPrefix(line, "#"):
+		case strings.HasPrefix(line, "[") && strings.HasSuffix(line, "]"):
+			section = line
+		case !isOption || section == "" || strings.HasSuffix(line, `\`):
+			t.Errorf("%s: cannot parse %q", file, line)
+		case section == "[Service]":
+			options[name] = value
+		}
+	}
+	return options
+}
 
 // TestUnitsStartOurDaemons: each unit parses, is shut in, and starts its role with
 // flags that are there, writing only where the unit lets it; and its settings file
@@ -19,21 +43,7 @@ const unitDir = "deploy/systemd"
 func TestUnitsStartOurDaemons(t *testing.T) {
 	for _, role := range []string{"indexer", "assigner", "frontend", "publisher"} {
 		command := strings.Replace(role, "publisher", "publish", 1)
-		f, err := os.Open(filepath.Join(unitDir, "signpost-"+role+".service"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		options, err := unit.DeserializeOptions(f)
-		_ = f.Close()
-		if err != nil {
-			t.Fatal(err)
-		}
-		service := make(map[string]string)
-		for _, o := range options {
-			if o.Section == "Service" {
-				service[o.Name] = o.Value
-			}
-		}
+		service := readService(t, filepath.Join(unitDir, "signpost-"+role+".service"))
 		wanted := map[string]string{
 			"User": "signpost", "EnvironmentFile": "-/etc/signpost/" + role + ".env", "Restart": "always", "KillSignal": "SIGTERM",
 			"NoNewPrivileges": "yes", "ProtectSystem": "strict", "ProtectHome": "yes", "PrivateTmp": "yes", "CapabilityBoundingSet": "",

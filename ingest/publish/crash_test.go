@@ -17,6 +17,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // A change, and the state directory as it was between its writes.
@@ -38,6 +39,7 @@ func (s *snapshots) take(step string) {
 // What is on disk at any moment of a change opens as the state before it or the
 // one after it, and doing the change again leads to the latter.
 func TestCrashBetweenTheWritesOfAChange(t *testing.T) {
+	slowtest.Mark(t)
 	race.SkipSequential(t)
 	content := write(t, map[string]string{"a": "hello", "b": randomBytes(1, 300_000)})
 	other := tempFile(t, "other", []byte("other"))
@@ -333,6 +335,7 @@ func TestRootLeavesADirectoryToItsUser(t *testing.T) {
 // A process that is killed while it adds and removes leaves a chain that
 // verifies, holds all that it said was done, and is served.
 func TestKilledProcessLeavesAWholeChain(t *testing.T) {
+	slowtest.Mark(t)
 	race.SkipSequential(t)
 	state := t.TempDir()
 	for round := range 4 {

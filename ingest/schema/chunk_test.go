@@ -12,6 +12,8 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/internal/testutil/race"
 )
 
 // decodeBoth decodes a block with d and, unless that finds another fault than its shape, with
@@ -315,6 +317,7 @@ func TestEncodeRefusesWhatCannotBeRead(t *testing.T) {
 }
 
 func TestDecodingAChunkAllocatesNothingPerMultihash(t *testing.T) {
+	race.SkipSequential(t)
 	d := NewChunkDecoder(DefaultLimits)
 	for _, codec := range []Codec{DagJSON, DagCBOR} {
 		c, block := encoded(t, codec, randomChunk(5000))

@@ -20,6 +20,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 func damagedConfig() Config {
@@ -269,6 +270,9 @@ func TestDamagedPagesAreSalvagedAndRemembered(t *testing.T) {
 		{"unreadable", 1, 1.01, func(b []byte) []byte { return b }},
 	} {
 		t.Run(d.name, func(t *testing.T) {
+			if d.name != "some pages" && d.name != "cut" {
+				slowtest.Mark(t)
+			}
 			cfg, unreadable := damagedConfig(), ""
 			cfg.FS = errorfs.Wrap(cfg.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
 				if op.Kind == errorfs.OpOpen && op.Path == unreadable {

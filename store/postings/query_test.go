@@ -14,6 +14,7 @@ import (
 
 	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // findPlainly is the plain way: have Pebble unite the bucket, decode all of it and all pages of the region.
@@ -121,6 +122,7 @@ func TestLookupsAgreeWithThePlainWay(t *testing.T) {
 // TestLookupsWriteNothing: readers are used again, with batches that stay
 // small, and the database never learns of them.
 func TestLookupsWriteNothing(t *testing.T) {
+	slowtest.Mark(t)
 	x := openTest(t, memConfig())
 	fill(t, x, 50)
 	before := x.db.Metrics()
@@ -149,6 +151,7 @@ func TestLookupsWriteNothing(t *testing.T) {
 
 // TestLookupsBesideSettling: a lookup finds what moves from buckets to pages at its instant, alone and in batches.
 func TestLookupsBesideSettling(t *testing.T) {
+	slowtest.Mark(t)
 	x := openTest(t, memConfig())
 	const records = 30
 	fill(t, x, records)

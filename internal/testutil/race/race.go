@@ -4,10 +4,10 @@ package race
 
 import "testing"
 
-// SkipSequential skips the test if the race detector is enabled. `make unit` runs such tests without the detector.
+// SkipSequential skips the test if the race detector is enabled. `make long` runs such tests without the detector.
 func SkipSequential(t testing.TB) {
 	t.Helper()
 	if Enabled {
-		t.Skip("one thing after another: nothing to race")
+		t.Skip("this test has no concurrency for the race detector to check")
 	}
 }

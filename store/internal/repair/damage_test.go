@@ -13,6 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/open"
@@ -151,6 +152,7 @@ func TestADamagedLogCostsOnlyWhatWasDamaged(t *testing.T) {
 // TestAMissingPartIsNoEmptyIndex: files of the databases are missing or have lost their content. What
 // is not found any more is no miss.
 func TestAMissingPartIsNoEmptyIndex(t *testing.T) {
+	slowtest.Mark(t)
 	race.SkipSequential(t)
 	rng := storetest.Rand(t)
 	w := writeSome(t, rng)

@@ -1,4 +1,4 @@
-package main
+package surface
 
 import (
 	"fmt"
@@ -14,17 +14,20 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/tools/go/packages"
+
+	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
 // TestMetricsStay holds doc/surface/metrics.txt (name, type and labels) and doc/reference/metrics.md.
 // It reads the code that makes metrics, because a registry shows no vector that has no
 // series yet.
 func TestMetricsStay(t *testing.T) {
-	var now []promise
+	var now []surfacetest.Promise
 	rows := make(map[string]string) // by name
 	add := func(m metric) {
 		rows[m.name] = fmt.Sprintf("| `%s` | %s | %s | %s |\n", m.name, m.kind, strings.Join(m.labels, ", "), strings.ReplaceAll(m.help, "|", "\\|"))
-		now = append(now, told(strings.Join(append([]string{m.name, m.kind}, m.labels...), " "), m.name, m.help))
+		line := strings.Join(append([]string{m.name, m.kind}, m.labels...), " ")
+		now = append(now, surfacetest.Described(line, m.name, m.help))
 	}
 	for _, p := range loadGo(t).pkgs {
 		s := newMetricSource(p)
@@ -52,7 +55,7 @@ func TestMetricsStay(t *testing.T) {
 			})
 		}
 	}
-	holdSurface(t, "metrics.txt", now)
+	surfacetest.Check(t, "metrics.txt", now)
 
 	var page strings.Builder
 	page.WriteString("# Metrics\n\nEvery metric with its help text; a test writes this page (`make golden`). Those to watch are in [monitoring.md](monitoring.md).\n")
@@ -64,7 +67,7 @@ func TestMetricsStay(t *testing.T) {
 		}
 		page.WriteString(rows[name])
 	}
-	holdPage(t, "reference/metrics.md", page.String())
+	surfacetest.CheckPage(t, "reference/metrics.md", page.String())
 }
 
 type metric struct {

@@ -1,4 +1,4 @@
-package main
+package surface
 
 import (
 	"cmp"
@@ -13,6 +13,8 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 	"golang.org/x/tools/go/packages"
 	"golang.org/x/tools/go/types/typeutil"
+
+	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
 // TestHTTPStays holds doc/surface/http.txt. It reads the API's document, which tests of
@@ -36,7 +38,7 @@ func TestHTTPStays(t *testing.T) {
 	for pattern := range patterns(loadGo(t).pkgs) {
 		s.add("pattern "+pattern, pattern, false, "")
 	}
-	holdSurface(t, "http.txt", s.now)
+	surfacetest.Check(t, "http.txt", s.now)
 }
 
 // patterns are what the program gives to any http.ServeMux.
@@ -63,10 +65,10 @@ func patterns(pkgs []*packages.Package) map[string]bool {
 	return found
 }
 
-type httpSurface struct{ now []promise }
+type httpSurface struct{ now []surfacetest.Promise }
 
 func (s *httpSurface) add(line, name string, deprecated bool, text string) {
-	s.now = append(s.now, promise{line: line, name: name, deprecated: deprecated, text: text})
+	s.now = append(s.now, surfacetest.Promise{Line: line, Name: name, Deprecated: deprecated, Text: text})
 }
 
 // operation lists who serves it, what lets a client in, what it takes and answers.
@@ -136,7 +138,7 @@ func (f *fields) walk(path string, ref *openapi3.SchemaRef, optional bool) {
 	}
 	line += " " + kindOf(schema)
 	if optional && !f.request {
-		line += optionalMark
+		line += surfacetest.OptionalMark
 	}
 	f.s.add(line, "", schema.Deprecated, schema.Description)
 	if slices.Contains(f.within, schema) {

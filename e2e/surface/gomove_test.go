@@ -1,4 +1,4 @@
-package main
+package surface
 
 import (
 	"os"
@@ -8,13 +8,15 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/rogpeppe/go-internal/txtar"
+
+	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
 // TestNamesMayMoveBehindAliases lists a module, and again after its package store has
 // become aliases and wrappers of an internal one.
 func TestNamesMayMoveBehindAliases(t *testing.T) {
 	list := listModule(t, "before", nil)
-	want, err := os.ReadFile("testdata/surface/before.txt")
+	want, err := os.ReadFile("testdata/before.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,34 +41,36 @@ package inner
 type T struct{ Field FIELD }
 -- p/p.go --
 package p
-import "example.com/m/internal/inner"
+import (
+	"example.com/m/internal/inner"
+)
 type Unexported struct{ field FIELD }
 type Nested struct{ Inner inner.T }
 type Array [2]inner.T
 type Pointer struct{ Inner *inner.T }
 `, "FIELD", fieldType)))
 	}
-	list, _ := merge(nil, promisesOf(t, module("string"), nil))
-	_, lost := merge(list, promisesOf(t, module("[]byte"), list))
+	list, _ := surfacetest.Merge(nil, promisesOf(t, module("string"), nil))
+	_, lost := surfacetest.Merge(list, promisesOf(t, module("[]byte"), list))
 	want := []string{"pkg p, type Array is comparable", "pkg p, type Nested is comparable", "pkg p, type Unexported is comparable"}
 	if diff := cmp.Diff(want, lost); diff != "" {
 		t.Errorf("broken promises (-want +got):\n%s", diff)
 	}
 }
 
-// listModule lists the module in testdata/surface/NAME.txtar.
+// listModule lists the module in testdata/NAME.txtar.
 func listModule(t *testing.T, name string, list []string) []string {
 	t.Helper()
-	files, err := txtar.ParseFile("testdata/surface/" + name + ".txtar")
+	files, err := txtar.ParseFile("testdata/" + name + ".txtar")
 	if err != nil {
 		t.Fatal(err)
 	}
-	lines, _ := merge(nil, promisesOf(t, files, list))
+	lines, _ := surfacetest.Merge(nil, promisesOf(t, files, list))
 	return lines
 }
 
 // promisesOf returns the Go API of the module in files. Types keep the names that they have in list.
-func promisesOf(t *testing.T, files *txtar.Archive, list []string) []promise {
+func promisesOf(t *testing.T, files *txtar.Archive, list []string) []surfacetest.Promise {
 	t.Helper()
 	dir := t.TempDir()
 	if err := txtar.Write(files, dir); err != nil {

@@ -1,4 +1,4 @@
-package main
+package surface
 
 import (
 	"cmp"
@@ -7,9 +7,7 @@ import (
 	"go/constant"
 	"go/token"
 	"go/types"
-	"math"
 	"regexp"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -17,7 +15,7 @@ import (
 
 	"golang.org/x/tools/go/packages"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
 // goSource is a module's packages, without tests.
@@ -32,9 +30,6 @@ var thisModule = sync.OnceValues(func() (*goSource, error) { return readGo("../.
 // loadGo reads this module once for all tests.
 func loadGo(t *testing.T) *goSource {
 	t.Helper()
-	race.SkipSequential(t)
-	// The daemon of an earlier test left a limit that the syntax trees pass: the collector would never rest.
-	debug.SetMemoryLimit(math.MaxInt64)
 	src, err := thisModule()
 	if err != nil {
 		t.Fatal(err)
@@ -87,12 +82,12 @@ func (s *goSource) readDoc(n ast.Node) bool {
 
 // TestGoAPIStays holds doc/surface/go.txt: what other modules can use of this one.
 func TestGoAPIStays(t *testing.T) {
-	holdSurface(t, "go.txt", goPromises(loadGo(t), readSurface(t, "go.txt")))
+	surfacetest.Check(t, "go.txt", goPromises(loadGo(t), surfacetest.Read(t, "go.txt")))
 }
 
 // goPromises lists the exported names of all public packages. A type is called by a
 // name under which list has it already, wherever it is declared now.
-func goPromises(src *goSource, list []string) []promise {
+func goPromises(src *goSource, list []string) []surfacetest.Promise {
 	s := &goSurface{goSource: src, names: make(map[string]typeName)}
 	s.nameTypes(list)
 	for _, p := range src.pkgs {
@@ -116,7 +111,7 @@ type goSurface struct {
 	*goSource
 	names map[string]typeName // by keys of types
 	pkg   string              // that is being listed
-	now   []promise
+	now   []surfacetest.Promise
 }
 
 func (s *goSurface) ours(p *types.Package) bool {
@@ -186,9 +181,9 @@ func originOf(t *types.Named) string {
 
 // add lists a line about what is declared at pos.
 func (s *goSurface) add(pos token.Pos, format string, args ...any) {
-	p := promise{line: "pkg " + s.pkg + ", " + fmt.Sprintf(format, args...)}
+	p := surfacetest.Promise{Line: "pkg " + s.pkg + ", " + fmt.Sprintf(format, args...)}
 	if _, text, found := strings.Cut("\n"+s.docs[pos], "\nDeprecated"); found {
-		p.deprecated, p.text = true, "Deprecated"+text
+		p.Deprecated, p.Text = true, "Deprecated"+text
 	}
 	s.now = append(s.now, p)
 }

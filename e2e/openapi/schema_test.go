@@ -146,7 +146,7 @@ func TestSchemasAreTheGoTypes(t *testing.T) {
 	if err := enc.Encode(doc); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile("openapi.json", b.Bytes(), 0o644); err != nil {
+	if err := os.WriteFile("../../api/openapi/openapi.json", b.Bytes(), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }

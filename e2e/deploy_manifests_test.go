@@ -1,9 +1,8 @@
-package main
+package e2e
 
 import (
 	"bufio"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,7 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/urfave/cli/v2"
 	appsv1 "k8s.io/api/apps/v1"
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
 	batchv1 "k8s.io/api/batch/v1"
@@ -31,7 +29,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-const manifestDir = "deploy/kubernetes"
+const manifestDir = "../cmd/signpost/deploy/kubernetes"
 
 // manifests are all documents of deploy/kubernetes.
 type manifests struct {
@@ -292,33 +290,11 @@ func (m *manifests) checkPod(t *testing.T, w workload) {
 	}
 }
 
-// parsedFlags are the values that arguments give to the flags of their command.
-func parsedFlags(t *testing.T, args []string) map[string]string {
-	t.Helper()
-	cmd := newApp(io.Discard, io.Discard).Command(args[0])
-	if cmd == nil {
-		t.Fatalf("no command %q", args[0])
-	}
-	set := flag.NewFlagSet(args[0], flag.ContinueOnError)
-	set.SetOutput(io.Discard)
-	for _, f := range cmd.Flags {
-		if err := f.Apply(set); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := set.Parse(args[1:]); err != nil || set.NArg() > 0 {
-		t.Errorf("%q: %v, left %q", args, err, set.Args())
-	}
-	values := make(map[string]string)
-	set.VisitAll(func(f *flag.Flag) { values[f.Name] = f.Value.String() })
-	return values
-}
-
 // listenFlags are the flags that open the ports of a pod, by the name of the port.
 var listenFlags = map[string]map[string]string{
-	"indexer":  {"find": flagListenFind, "ingest": flagListenIngest, "admin": flagListenAdmin, "metrics": flagMetrics},
-	"assigner": {"announce": flagListen, "p2p": flagListenP2P, "admin": flagListenAdmin, "metrics": flagMetrics},
-	"frontend": {"http": flagListen, "metrics": flagMetrics},
+	"indexer":  {"find": "listen-find", "ingest": "listen-ingest", "admin": "listen-admin", "metrics": "listen-metrics"},
+	"assigner": {"announce": "listen", "p2p": "listen-p2p", "admin": "listen-admin", "metrics": "listen-metrics"},
+	"frontend": {"http": "listen", "metrics": "listen-metrics"},
 }
 
 // TestManifestsSayWhatOurCommandsKnow: flags, the ports they open, whom they ask, and
@@ -337,7 +313,7 @@ func TestManifestsSayWhatOurCommandsKnow(t *testing.T) {
 		if len(w.container().Ports) != len(listenFlags[role]) {
 			t.Errorf("%s has ports that no flag opens", w.name)
 		}
-		for _, of := range []string{flagAssigner, flagStandbyFor} {
+		for _, of := range []string{"assigner", "standby-for"} {
 			for u := range strings.SplitSeq(flags[of], ",") {
 				if u != "" && !m.serves(u) {
 					t.Errorf("%s: --%s %s is no service", w.name, of, u)
@@ -359,8 +335,8 @@ func TestManifestsSayWhatOurCommandsKnow(t *testing.T) {
 				t.Errorf("%s: port %s is %d, in the pool %d", w.name, name, p, number)
 			}
 		}
-		if f := parsedFlags(t, w.container().Args); f[flagAdminToken] != lines[0].TokenFile {
-			t.Errorf("%s takes the token %s, the pool has %s", w.name, f[flagAdminToken], lines[0].TokenFile)
+		if f := parsedFlags(t, w.container().Args); f["admin-token-file"] != lines[0].TokenFile {
+			t.Errorf("%s takes the token %s, the pool has %s", w.name, f["admin-token-file"], lines[0].TokenFile)
 		}
 	}
 }
@@ -382,21 +358,15 @@ func (m *manifests) serves(u string) bool {
 // TestProbesAreServed: a daemon that runs answers each probe of its pod; the liveness
 // probes of an indexer that knows nobody and an assigner that reaches nobody too.
 func TestProbesAreServed(t *testing.T) {
-	if ranAside(t) {
-		return
-	}
-	const any = "127.0.0.1:0"
-	dir := t.TempDir()
-	ix := startApp(t, "indexer", "--data", filepath.Join(dir, "data"), "--listen-find", any, "--listen-ingest", any, "--listen-admin", any,
-		"--listen-p2p", none, "--store-memory", "64MiB", "--ingest-memory", "32MiB")
-	pool := filepath.Join(dir, "pool.txt")
-	if err := os.WriteFile(pool, []byte("find="+ix.Find+" ingest="+ix.Ingest+" admin="+ix.Admin+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	as := startApp(t, "assigner", "--listen", any, "--pool", pool, "--listen-p2p", none, "--listen-admin", none)
-	fe := startApp(t, "frontend", "--listen", any, "--pool", pool, "--drain-for", "0s")
+	t.Parallel()
+	dir := workDir(t)
+	ix := startIndexer(t, dir, "indexer")
+	poolFile := writePool(t, dir, ix)
+	as := spawn(t, dir, "assigner", "assigner", "--listen", anyPort, "--pool", poolFile,
+		"--identity", filepath.Join(dir, "assigner.key"), "--listen-p2p", "none", "--listen-admin", "none").ready()
+	frontend := startFrontend(t, dir, poolFile)
 	urls := map[string]map[string]string{
-		"indexer": {"find": ix.Find, "ingest": ix.Ingest}, "assigner": {"announce": as.HTTP}, "frontend": {"http": fe.HTTP},
+		"indexer": {"find": ix.Find, "ingest": ix.Ingest}, "assigner": {"announce": as.HTTP}, "frontend": {"http": frontend},
 	}
 	for _, w := range readManifests(t).workloads() {
 		c := w.container()
@@ -415,7 +385,7 @@ func TestProbesAreServed(t *testing.T) {
 				t.Errorf("%s is probed at port %v", w.name, p.HTTPGet.Port)
 				continue
 			}
-			resp, err := http.Get(u + p.HTTPGet.Path)
+			resp, err := client.Get(u + p.HTTPGet.Path)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -425,14 +395,4 @@ func TestProbesAreServed(t *testing.T) {
 			}
 		}
 	}
-}
-
-// commandVariables are the environment variables of a command.
-func commandVariables(role string) (names []string) {
-	for _, f := range newApp(io.Discard, io.Discard).Command(role).Flags {
-		if d, ok := f.(cli.DocGenerationFlag); ok {
-			names = append(names, d.GetEnvVars()...)
-		}
-	}
-	return names
 }

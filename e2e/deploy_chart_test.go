@@ -1,4 +1,4 @@
-package main
+package e2e
 
 import (
 	"bytes"
@@ -24,7 +24,7 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-const chartDir = "deploy/helm/signpost"
+const chartDir = "../cmd/signpost/deploy/helm/signpost"
 
 // chartFuncs are the functions of Helm that the chart uses.
 var chartFuncs = template.FuncMap{
@@ -252,14 +252,14 @@ func TestChartTakesValues(t *testing.T) {
 			t.Errorf("%s: secret %+v", w.name, last)
 		}
 		flags := parsedFlags(t, c.Args)
-		if c.Args[0] == "assigner" && flags[flagReplication] != "2" {
-			t.Errorf("%s: --%s is %s", w.name, flagReplication, flags[flagReplication])
+		if c.Args[0] == "assigner" && flags["replication"] != "2" {
+			t.Errorf("%s: --replication is %s", w.name, flags["replication"])
 		}
 		if c.Args[0] != "indexer" {
 			continue
 		}
 		claim := w.claims[0].Spec
-		if flags[flagStoreMemory] != "4GiB" || flags[flagMirror] != "s3://ads" || c.Env[0].ValueFrom.SecretKeyRef.Name != "aws" || w.pod.Spec.PriorityClassName != "high" ||
+		if flags["store-memory"] != "4GiB" || flags["mirror"] != "s3://ads" || c.Env[0].ValueFrom.SecretKeyRef.Name != "aws" || w.pod.Spec.PriorityClassName != "high" ||
 			c.Resources.Limits.Memory().String() != "16Gi" || claim.Resources.Requests.Storage().String() != "4Ti" || *claim.StorageClassName != "fast" {
 			t.Errorf("%s: %+v, %+v", w.name, c, claim)
 		}
@@ -292,7 +292,7 @@ func TestAFrontendScalesByLoad(t *testing.T) {
 
 // TestPrometheusRulesAreTheAlerts of doc/reference, and one monitor finds the metrics of all pods.
 func TestPrometheusRulesAreTheAlerts(t *testing.T) {
-	raw, err := os.ReadFile("../../doc/reference/alerts.yml")
+	raw, err := os.ReadFile("../doc/reference/alerts.yml")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -421,7 +421,7 @@ func TestOnlyNewSmallPoolsStartWithoutFilters(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		args := parseManifests(t, files).deploys[0].Spec.Template.Spec.Containers[0].Args
-		if got := parsedFlags(t, args)[flagFilterMemory]; got != c.want {
+		if got := parsedFlags(t, args)["filter-memory"]; got != c.want {
 			t.Errorf("%s: got --filter-memory=%s, want %s", name, got, c.want)
 		}
 	}
