@@ -1,23 +1,45 @@
-// Package e2e tells whole-cluster stories against real processes of our
-// binary: publishers, an assigner, indexers and a frontend that talk over
-// loopback as they would over a network, are killed, frozen, lied to and
-// started again. Each test is named for the promise it holds.
+// Package e2e tests real Signpost processes. Publishers, assigners, indexers and frontends communicate over loopback, and
+// the tests kill, freeze, deceive and restart them. The package contains only tests, each named for the promise that it checks.
 //
-// One test types what README.md and the pages of doc show, from top to bottom.
+// This directory is a separate Go module. Run all tests with `make e2e`, or one with `go test -C e2e -run NAME`.
 //
-// The package ships nothing. TestMain builds cmd/signpost once, as it is
-// shipped. Each test has a directory of its own for data and logs. A test that fails
-// keeps it and prints its path.
+// # Subjects
 //
-// The tests use what a user has: flags, the ready line, HTTP, signals, a browser
-// (Chromium), a load balancer (HAProxy), a cache (nginx), and promtool, which evaluates the alert rules of
-// doc/reference over what daemons with a fault show. `make tools` installs these. Screenshots
-// go where SIGNPOST_ARTEFACTS says, an absolute path, or to the test's artefacts
-// (go test -artifacts), never into the repository.
+// The name of each file starts with its subject:
 //
-// The tests run at the same time and have to pass on a busy machine. So they wait for a
-// state and not for a time, and a limit of time holds in the long forms only.
-// SIGNPOST_SOAK=1 runs those. SIGNPOST_BENCH=1 gives the figures of doc/reference/benchmarks.md:
-// the whole way, of the cases that SIGNPOST_BENCH_CASES names or of all, announces, and
-// pools of the sizes in SIGNPOST_BENCH_POOL.
+//	alerts_    alert rules and health conditions, checked on daemons with real faults
+//	assigner_  assignment, and the restart and failover of assigners
+//	bench_     benchmarks; they run only if an environment variable requests them
+//	compat_    data of earlier releases, upgrades and rollbacks
+//	deploy_    release artifacts, the Debian package, the Kubernetes manifests and the Helm chart
+//	docs_      the commands in README.md and doc, run as written
+//	faults_    crashes, hangs, full disks and network failures
+//	harness_   helpers that start processes, publish chains and make lookups; TestMain
+//	history_   random histories of a pool, checked against a model
+//	ingest_    announces, syncs, mirrors and following another index
+//	lookup_    lookups through frontends: filters, caches, large and partial responses
+//	operate_   the command line, settings, metrics and traces
+//	pages_     web pages and the dashboard, in a real browser
+//	pool_      membership, freezing, handoffs and replicas
+//	publish_   signpost publish
+//	recovery_  snapshots, reindexing and a second site
+//	security_  TLS, secrets, limits, denylists and hostile publishers
+//
+// The subjects share one package, so that TestMain builds the binary only once, and so that a single -parallel flag limits
+// the load on the machine.
+//
+// # Writing tests
+//
+// The tests use only what a user has: flags, the ready line, HTTP, signals, Chromium, HAProxy, nginx and promtool.
+// `make tools` installs these programs. Each test has its own directory for data and logs. A failing test keeps that
+// directory and prints its path. Screenshots are written to the absolute path in SIGNPOST_ARTEFACTS, or else to the
+// test's artifact directory (go test -artifacts).
+//
+// The tests run in parallel and must pass on a busy machine. They therefore wait for a state instead of sleeping, and only
+// their long forms check time limits. SIGNPOST_SOAK=1 selects the long forms.
+//
+// # Benchmarks
+//
+// SIGNPOST_BENCH=1 enables the benchmarks, which produce the figures in doc/reference/benchmarks.md. SIGNPOST_BENCH_CASES
+// selects the cases of TestBenchWholeWay, and SIGNPOST_BENCH_POOL selects the pool sizes.
 package e2e
