@@ -255,7 +255,8 @@ func GuardLocal(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !localHost(r.Host) {
 			Error(w, http.StatusForbidden,
-				"this address answers only to localhost: use http://127.0.0.1 on that machine, or start the daemon with a token file")
+				"this address answers only to localhost: use http://127.0.0.1 on the daemon's machine, "+
+					"or start the daemon with a token file")
 			return
 		}
 		for _, origin := range r.Header.Values("Origin") {

@@ -225,7 +225,7 @@ func TestRemovalOfAnIndexerThatRunsDoesNotCallItDown(t *testing.T) {
 	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), Wish{}); err != nil {
 		t.Fatal(err)
 	}
-	if done, err := ot.client.Remove(t.Context(), ot.x.id.String(), true, Wish{}); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "it owns or holds 1 publisher") {
+	if done, err := ot.client.Remove(t.Context(), ot.x.id.String(), true, Wish{}); !errors.Is(err, admin.ErrRefused) || !strings.Contains(err.Error(), "it still has 1 publisher") {
 		t.Errorf("before its drain is over: %+v, %v", done, err)
 	}
 }

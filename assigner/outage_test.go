@@ -195,7 +195,7 @@ func TestErrorsOfCallsBeginWithTheCause(t *testing.T) {
 		{gone.URL, "", "connection refused"},
 		{answers(hangs), "", "request timed out"},
 		{answers(indexer), "wrong", "it rejects the assigner's token: set token-file"},
-		{answers(says(http.StatusForbidden, "not you")), "", "a proxy or firewall in front of it responds with 403 Forbidden: allow"},
+		{answers(says(http.StatusForbidden, "not you")), "", "a proxy or firewall in front of the indexer responds with 403 Forbidden: allow"},
 		{answers(indexer), "right", "it was started without --assigned-only: restart"},
 		{answers(says(http.StatusInternalServerError, "broken disk")), "", "broken disk (500 Internal Server Error from http://"},
 		{answers(says(http.StatusInternalServerError, "")), "", "500 Internal Server Error from http://"},

@@ -157,7 +157,7 @@ func TestTheAlarmNamesWhomNoIndexerTakes(t *testing.T) {
 		ot.pool.Plan(time.Now())
 		return ot.says(health.AssignerNoRoom, time.Now())
 	}
-	if got, want := look(), ot.p.String()+" is pinned, and "+ot.x.id.String()+" is frozen: unpin it with signpost pool assign "+ot.p.String(); !strings.Contains(got, want) {
+	if got, want := look(), ot.p.String()+" is pinned, and "+ot.x.id.String()+" is frozen: unpin the publisher with signpost pool assign "+ot.p.String(); !strings.Contains(got, want) {
 		t.Errorf("bound to a frozen indexer: %q, want %q", got, want)
 	}
 	if err := ot.SetPool(ot.cfg.Members); err != nil {

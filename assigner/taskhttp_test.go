@@ -223,7 +223,7 @@ func TestDrainsAreTasks(t *testing.T) {
 			t.Fatal(err)
 		}
 		p, err := c.Tasks(ctx)
-		if err != nil || len(p.Tasks) != 1 || p.Tasks[0].ID != id || p.Tasks[0].State != state || p.Tasks[0].Steps[0].Text != "the indexer still owns 1 publisher and holds content of 0 more" {
+		if err != nil || len(p.Tasks) != 1 || p.Tasks[0].ID != id || p.Tasks[0].State != state || p.Tasks[0].Steps[0].Text != "the indexer still owns 1 publisher and stores older content of 0 more" {
 			t.Errorf("%s: %+v, %v", do, p, err)
 		}
 		s, err := intents.Open(file)

@@ -268,7 +268,7 @@ func (s *poolPageStory) drainHasProgress(t *testing.T) {
 	s.visit(tb, s.announce, "")
 	s.asks(t, "drain", s.other.ID)
 	s.state(tb, s.other, "draining")
-	tells(tb, `(content of [0-9]+ of [0-9]+ is elsewhere|it is empty and can be removed)`)
+	tells(tb, `(content of [0-9]+ of [0-9]+ publishers is on other indexers|it is empty and can be removed)`)
 	s.asks(t, "undrain", s.other.ID)
 	s.state(tb, s.other, "active")
 	tb.stayedAt(s.announce)

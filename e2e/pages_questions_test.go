@@ -191,8 +191,8 @@ func TestEachScreenAnswersTheFourQuestions(t *testing.T) {
 		says("signpost pool list", p.command(t, "list").stdout, `health +`+verdict+`\n`, `first full: `+p.filling.ID+`, in `, `the whole pool is full: (in|not within) `,
 			`slowest publisher is `+gone+`, waiting for `, `p99 latency `+slow+`; no answer from `+hung, gone+` +not reached +\w+ +1 `)
 		panels, err := p.dashboard()
-		says("the dashboard", panels, `Is all well\? \| critical \| 1\n`, `Is all well\? \| warnings \| `+warnings+`\n`, `First indexer full \| `+filling+` \| [1-9]`,
-			`When is the pool full\? \| the whole pool \| [1-9]`, `Slowest publisher \| Example Storage \| [1-9]`, `Why are lookups slow\? \| `+p.hung.Find+` does not answer \| [0-9]`,
+		says("the dashboard", panels, `Problems \| critical \| 1\n`, `Problems \| warnings \| `+warnings+`\n`, `First indexer full \| `+filling+` \| [1-9]`,
+			`Time until full \| the whole pool \| [1-9]`, `Slowest publisher \| Example Storage \| [1-9]`, `Lookup latency by indexer \| `+p.hung.Find+` does not answer \| [0-9]`,
 			`Publishers that lag for more than half an hour \| `+filling+` \| 0\n`)
 		return errors.Join(append(errs, err)...)
 	})

@@ -118,7 +118,7 @@ func (r *restoreTracker) replace(ctx context.Context, publishers []peer.ID) {
 		err = r.ix.inventory.store.SweepReleased(ctx)
 	}
 	if err != nil {
-		r.ix.log.Error("outdated replicas were not replaced", "publishers", len(publishers), "err", err)
+		r.ix.log.Error("cannot replace outdated replicas", "publishers", len(publishers), "err", err)
 		return
 	}
 	publishers = slices.DeleteFunc(publishers, func(id peer.ID) bool { return errs[id] != nil })

@@ -120,7 +120,7 @@ func newCopier(ix *Indexer) *copier {
 		return 0
 	}))
 	if err := os.RemoveAll(filepath.Join(ix.cfg.DataDir, "lists")); err != nil { // left by earlier releases
-		ix.log.Warn("cannot remove obsolete chain lists", "err", err)
+		ix.log.Warn("cannot remove obsolete lists of advertisements", "err", err)
 	}
 	return c
 }
@@ -259,7 +259,7 @@ func (c *copier) askMembers(ctx context.Context, within time.Duration, wanted []
 			if _, known := c.unresponsive.Swap(id, true); known {
 				level = slog.LevelDebug
 			}
-			c.ix.log.Log(ctx, level, "cannot ask an indexer what can be copied from it", "from", id, "err", errs[n])
+			c.ix.log.Log(ctx, level, "cannot ask another indexer which content it offers for copying", "from", id, "err", errs[n])
 			anyFailed = true
 			continue
 		}

@@ -112,7 +112,7 @@ func (r local) parseOffer(from peer.ID, o admin.Offer) (t store.Takeover, info p
 	info.ID = o.Publisher
 	switch {
 	case o.Error != "":
-		return t, info, fmt.Errorf("%w: the offer reports an error: %s", admin.ErrBadRequest, o.Error)
+		return t, info, fmt.Errorf("%w: the previous indexer's handoff data reports an error: %s", admin.ErrBadRequest, o.Error)
 	case o.Publisher.Validate() != nil:
 		return t, info, fmt.Errorf("%w: offer without publisher", admin.ErrBadRequest)
 	case !r.ix.policy.Allowed(o.Publisher):

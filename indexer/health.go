@@ -64,7 +64,7 @@ func (ix *Indexer) storeDamaged(time.Time) string {
 	if share == 0 {
 		return ix.restored.text()
 	}
-	return fmt.Sprintf("a fraction of %.4g of all multihashes may have lost index entries", share)
+	return fmt.Sprintf("index entries may be lost for a fraction of all multihashes (%.4g)", share)
 }
 
 func (ix *Indexer) storeSlow(time.Time) string {

@@ -82,7 +82,8 @@ func (v *inventory) run(ctx context.Context) error {
 		var retry <-chan time.Time
 		level := failures.Level(err, slog.LevelError)
 		if err != nil && ctx.Err() == nil {
-			v.log.Log(ctx, level, "stored content could not be reconciled with the roles; retrying", "in", inventoryRetry, "err", err)
+			v.log.Log(ctx, level, "cannot reconcile the stored content with this indexer's publisher "+
+				"assignments; retrying", "in", inventoryRetry, "err", err)
 			retry = time.After(inventoryRetry)
 		}
 		select {
@@ -99,7 +100,8 @@ func (v *inventory) adopt(ctx context.Context) error {
 	adoption.Time = time.Now()
 	adopted, err := v.store.Adopt(ctx, adoption)
 	if err == nil && len(adopted) > 0 {
-		v.log.Info("adopted the publishers of stored content", "publishers", len(adopted), "elapsed", time.Since(adoption.Time))
+		v.log.Info("took on unassigned publishers whose content is already "+
+			"in the store", "publishers", len(adopted), "elapsed", time.Since(adoption.Time))
 	}
 	return err
 }

@@ -9,8 +9,8 @@ import (
 func newAnnounceMetrics(r prometheus.Registerer) *prometheus.CounterVec {
 	m := promauto.With(r).NewCounterVec(prometheus.CounterOpts{
 		Name: "signpost_indexer_announces_total",
-		Help: "Announces received by this indexer, by way (direct, which is HTTP, or gossip) and result: " +
-			"taken (accepted), repeated, refused or unavailable.",
+		Help: "Announces received by this indexer, by way and result. The way is direct (HTTP) or gossip. " +
+			"The result is taken (accepted), repeated, refused or unavailable.",
 	}, []string{"way", "result"})
 	for _, way := range []string{"direct", "gossip"} {
 		for _, result := range []string{"taken", "repeated", "refused", "unavailable"} {

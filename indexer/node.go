@@ -37,7 +37,7 @@ func (n local) Node(ctx context.Context) (admin.NodeStatus, error) {
 	if err == nil {
 		s.Reindexing, s.ReindexPassedOver = &left, passedOver
 	} else {
-		n.ix.log.Log(ctx, level, "the progress of reindexing cannot be read", "err", err)
+		n.ix.log.Log(ctx, level, "cannot read the progress of the re-index", "err", err)
 	}
 	return s, nil
 }

@@ -102,7 +102,7 @@ func (ix *Indexer) cannotReindex(p peer.ID) error {
 	return ix.policy.Admit(p)
 }
 
-var errClosedHere = errors.New("this indexer only holds the publisher, and ingests none of its content")
+var errClosedHere = errors.New("this indexer only keeps the publisher's older content, and ingests no new content from it")
 
 func (o local) MarkWhole(_ context.Context, force bool) error {
 	if !force {
@@ -129,8 +129,8 @@ func (ix *Indexer) checkRestoreComplete() error {
 	case err != nil:
 		return err
 	case passedOver > 0:
-		return fmt.Errorf("%w: the lost postings of %s cannot be restored, because this indexer only holds them or they no longer serve "+
-			"the content; use force to accept the loss",
+		return fmt.Errorf("%w: the lost postings of %s cannot be restored, because this indexer no longer ingests from those "+
+			"publishers, or they no longer serve the content; use force to accept the loss",
 			admin.ErrBusy, text.Count(passedOver, "publisher"))
 	case n > 0 && !onlyRestored:
 		return fmt.Errorf("%w: %d publishers are still being synced", admin.ErrBusy, n)

@@ -21,7 +21,8 @@ func (ix *Indexer) poolMapPath() string { return filepath.Join(ix.cfg.DataDir, p
 func (ix *Indexer) readPoolMap() admin.PoolMap {
 	var m admin.PoolMap
 	if err := durable.ReadJSON(ix.poolMapPath(), &m); err != nil {
-		ix.log.Warn("cannot read the pool map; continuing without one until an assigner sends it", "err", err)
+		ix.log.Warn("cannot read the saved publisher assignments (pool map); "+
+			"continuing without them until an assigner sends them", "err", err)
 		return admin.PoolMap{}
 	}
 	return m
@@ -64,7 +65,7 @@ const poolStateFile = "poolstate.json"
 func (ix *Indexer) openPoolState() http.Handler {
 	state, err := poolstate.Open(filepath.Join(ix.cfg.DataDir, poolStateFile))
 	if err != nil {
-		ix.log.Warn("cannot read the copy of the pool's intents; the assigner will replace it", "err", err)
+		ix.log.Warn("cannot read the saved operators' requests (intents); the assigner will send them again", "err", err)
 	}
 	return state
 }

@@ -79,7 +79,7 @@ func (r *restoreTracker) updateWaiting() {
 	states := r.ix.liveness.Snapshot()
 	left := slices.DeleteFunc(slices.Clone(r.all), func(id peer.ID) bool { return r.caughtUp(id, states[id].Phase) })
 	if len(left) == 0 {
-		r.end("it has caught up with all publishers")
+		r.end("the indexer has caught up with all publishers")
 		return
 	}
 	r.waiting.CompareAndSwap(before, &left) // does nothing if an operator has just ended the catch-up

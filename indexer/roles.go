@@ -175,7 +175,7 @@ func (r local) releaseAll(ctx context.Context, publishers []peer.ID) (map[peer.I
 	}
 	r.ix.inventory.sweepSoon()
 	if err := r.ix.liveness.SyncRevisits(); err != nil {
-		r.ix.log.Warn("cannot start reprocessing the publishers that depended on released ones; will retry", "err", err)
+		r.ix.log.Warn("cannot start reprocessing the chains that share advertisements with released publishers; will retry", "err", err)
 	}
 	return errs, nil
 }
@@ -197,7 +197,8 @@ func (r local) release(ctx context.Context, id peer.ID, candidates []peer.ID) er
 		if !known {
 			if released {
 				r.ix.log.Info(
-					"publisher released, with the providers that only it published for", "publisher", id, "providers", len(providers))
+					"publisher released; its providers are removed unless they have "+
+						"another publisher", "publisher", id, "providers", len(providers))
 			}
 			return nil
 		}

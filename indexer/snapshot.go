@@ -63,7 +63,8 @@ func (c *checkpoints) BeginSnapshot(context.Context) (admin.Checkpoint, error) {
 	c.lent = id
 	c.timer = time.AfterFunc(c.lease, func() {
 		if err := c.EndSnapshot(context.Background(), id); !errors.Is(err, admin.ErrNotFound) {
-			c.ix.log.Warn("checkpoint removed: its lease was not renewed", "checkpoint", id, "lease", c.lease, "err", err)
+			c.ix.log.Warn("snapshot checkpoint removed, "+
+				"because its lease was not renewed", "checkpoint", id, "lease", c.lease, "err", err)
 		}
 	})
 	c.ix.log.Info(

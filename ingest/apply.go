@@ -273,7 +273,7 @@ func (s *session) validateAd(ad *schema.Advertisement) (peer.ID, error) {
 		return "", reject("signed by %s, which may not publish for provider %s", signer, provider)
 	}
 	if !s.i.cfg.MayPublish(s.publisher, provider) {
-		return "", reject("in the chain of %s, which may not publish for provider %s", s.publisher, provider)
+		return "", reject("published by %s, which may not publish for provider %s", s.publisher, provider)
 	}
 	return provider, nil
 }

@@ -53,7 +53,7 @@ import (
 var (
 	// ErrBusy means that nothing was queued, because too many publishers have work waiting or the publisher already
 	// has an explicit sync in progress.
-	ErrBusy = errors.New("too much work waiting")
+	ErrBusy = errors.New("too much ingest work is waiting")
 	// ErrClosed means that the ingester has stopped.
 	ErrClosed = errors.New("ingester is closed")
 	// ErrUnknownPublisher means that no address was given and none is stored for the publisher.
@@ -210,7 +210,7 @@ func Open(cfg Config) (*Ingester, error) {
 	cfg.MemoryBytes = cmp.Or(cfg.MemoryBytes, DefaultMemoryBytes)
 	if cfg.MemoryBytes < minMemoryBytes {
 		return nil, fmt.Errorf(
-			"open ingester: ingest memory of %d bytes is below the %d that one block may need", cfg.MemoryBytes, minMemoryBytes)
+			"open ingester: ingest memory of %d bytes is below the %d bytes that one block may need", cfg.MemoryBytes, minMemoryBytes)
 	}
 	cfg.Processors = cmp.Or(cfg.Processors, runtime.GOMAXPROCS(0))
 	cfg.RetryMin = cmp.Or(cfg.RetryMin, 500*time.Millisecond)

@@ -53,11 +53,11 @@ func newIngestMetrics(reg prometheus.Registerer) *ingestMetrics {
 		}),
 		adsWalked: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_ingest_ads_walked_total",
-			Help: "Advertisements scanned while walking back along chains.",
+			Help: "Advertisements read while walking publishers' chains backwards from the head.",
 		}),
 		gaps: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_ingest_gaps_total",
-			Help: "Walks back along a chain that ended at an advertisement that is missing or cannot be decoded. " +
+			Help: "Chain walks that stopped early, because an advertisement is missing or cannot be decoded. " +
 				"signpost ad skip skips such an advertisement.",
 		}),
 		blocksFetched: factory.NewCounter(prometheus.CounterOpts{
@@ -80,13 +80,13 @@ func newIngestMetrics(reg prometheus.Registerer) *ingestMetrics {
 		}),
 		maybeRepeated: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_ingest_maybe_repeated_multihashes_total",
-			Help: "Upper bound of multihashes that this indexer and a publisher's former owner both store, because an update " +
-				"repeated its entries.",
+			Help: "Multihashes that may be stored twice, here and on the publisher's previous indexer, " +
+				"because an update repeated earlier entries. This is an upper bound.",
 		}),
 		overAllowance: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_ingest_over_allowance_total",
 			Help: "Times a publisher was paused because it exceeded --publisher-ads or --publisher-bytes. " +
-				"Its last error says when it resumes.",
+				"The publisher's last error says when ingestion resumes.",
 		}),
 		syncsDone: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_ingest_syncs_done_total",
@@ -104,8 +104,8 @@ func newIngestMetrics(reg prometheus.Registerer) *ingestMetrics {
 		}),
 		stageSeconds: factory.NewHistogramVec(prometheus.HistogramOpts{
 			Name: "signpost_ingest_stage_seconds",
-			Help: "Seconds an advertisement took from one stage to another, by stage: announced to scanned, scanned to " +
-				"fetched, fetched to indexed, announced to indexed.",
+			Help: "Seconds that an advertisement spent between two ingest stages. The stage label is \"announced to scanned\", " +
+				"\"scanned to fetched\", \"fetched to indexed\" or \"announced to indexed\".",
 			Buckets: prometheus.ExponentialBuckets(0.001, 4, 12),
 		}, []string{"stage"}),
 		mirrorFiles: factory.NewCounter(prometheus.CounterOpts{
@@ -114,7 +114,7 @@ func newIngestMetrics(reg prometheus.Registerer) *ingestMetrics {
 		}),
 		mirrorFailed: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_ingest_mirror_failed_total",
-			Help: "Failed writes to --mirror: these advertisements are missing there. Check its directory or bucket.",
+			Help: "Failed writes to --mirror: these advertisements are missing from the mirror. Check its directory or bucket.",
 		}),
 		mirrorBlocks: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_ingest_mirror_blocks_total",

@@ -27,7 +27,8 @@ var errTooLong = errors.New("too many advertisements to reprocess; give a depth"
 // errOlder ends a reprocessing walk that has reached ads which another indexer ingested before a handoff. Those ads
 // cannot be reprocessed here. The error is reported only if the index is damaged, because their multihashes may then be
 // lost.
-var errOlder = errors.New("advertisements from before another indexer owned the publisher cannot be reprocessed")
+var errOlder = errors.New("older advertisements cannot be reprocessed, because they precede a part of the chain that another " +
+	"indexer ingested")
 
 // contextOf returns a hash of the ad's provider and context ID.
 func contextOf(ad *schema.Advertisement) (key [16]byte) {
@@ -151,7 +152,7 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 	}
 	at.pos = rv.position(at, s.publisher)
 	if at.pos == 0 {
-		return false, fmt.Errorf("%w: no lower positions are available", errTooLong)
+		return false, fmt.Errorf("%w: no sequence numbers are left for older advertisements", errTooLong)
 	}
 	ad, _, err := s.prefetcher.loadAd(ctx, rv.next, nil)
 	if err != nil {

@@ -128,7 +128,7 @@ const overtimePerSlot = 4
 
 // errTooManySlow ends a session that has exceeded its time slice, if too many other sessions are already running past
 // theirs.
-var errTooManySlow = errors.New("the publisher responds slowly, and the indexer is waiting for too many slow publishers")
+var errTooManySlow = errors.New("the publisher responds slowly, and the indexer is already waiting for too many slow publishers")
 
 func newSlots(n int, slice time.Duration) *slots {
 	return &slots{slice: slice, free: n, overtime: semaphore.NewWeighted(int64(n) * overtimePerSlot)}

@@ -289,7 +289,7 @@ func (g *Node) Publish(ctx context.Context, m *message.Message) error {
 // has no ExtraData. Republish returns an error for an announce that arrived by gossip.
 func (g *Node) Republish(ctx context.Context, a message.Announce) error {
 	if !a.Direct {
-		return fmt.Errorf("republish announce of %s: it was received by gossip", a.Head)
+		return fmt.Errorf("cannot republish the announce of %s, because it was received by gossip", a.Head)
 	}
 	return g.Publish(ctx, &message.Message{Cid: a.Head, Addrs: a.Publisher.Addrs, OrigPeer: a.Publisher.ID.String()})
 }

@@ -36,8 +36,8 @@ func newGossipMetrics(peers func() int) *gossipMetrics {
 		}, []string{"outcome"}),
 		dropped: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_announce_gossip_dropped_messages_total",
-			Help: "Announces received by gossip and dropped because this daemon was busy. " +
-				"If it grows, look for slow indexers or a slow disk.",
+			Help: "Announces received by gossip and dropped because this daemon was busy. If the count grows, " +
+				"look for slow indexers or a slow disk.",
 		}),
 		dialFailures: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_announce_gossip_dial_failures_total",

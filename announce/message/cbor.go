@@ -71,11 +71,11 @@ func checkLimits(head cid.Cid, addrs int, origPeer string) error {
 	case !head.Defined():
 		return errors.New("announce message has no Cid")
 	case head.ByteLen() >= maxCidBytes:
-		return fmt.Errorf("announce message has a Cid of %d bytes", head.ByteLen())
+		return fmt.Errorf("announce message has a Cid of %d bytes, which is too long", head.ByteLen())
 	case addrs > maxAddrs:
 		return fmt.Errorf("announce message has %d addresses, more than %d", addrs, maxAddrs)
 	case len(origPeer) > maxTextBytes:
-		return fmt.Errorf("announce message has an OrigPeer of %d bytes", len(origPeer))
+		return fmt.Errorf("announce message has an OrigPeer of %d bytes, which is too long", len(origPeer))
 	}
 	return nil
 }

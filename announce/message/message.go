@@ -149,7 +149,7 @@ func directMessage(a Announce) (*Message, error) {
 	for _, addr := range a.Publisher.Addrs {
 		transport, id := peer.SplitAddr(addr)
 		if id != "" && id != publisher {
-			return nil, fmt.Errorf("announce %s: address %s is not of publisher %s", a.Head, addr, publisher)
+			return nil, fmt.Errorf("announce %s: address %s does not belong to publisher %s", a.Head, addr, publisher)
 		}
 		addrs = append(addrs, slices.Concat(transport, p2p))
 	}

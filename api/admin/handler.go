@@ -243,7 +243,7 @@ func syncOptions(r *http.Request) (o SyncOptions, err error) {
 	query := r.URL.Query()
 	depth, err := strconv.ParseInt(cmp.Or(query.Get("depth"), "0"), 10, 32)
 	if err != nil || depth < -1 {
-		return o, cmp.Or(err, fmt.Errorf("depth %d: want -1 for no limit, 0 for the configured one, or more", depth))
+		return o, cmp.Or(err, fmt.Errorf("depth %d: want -1 for no limit, 0 for the configured depth, or a positive number", depth))
 	}
 	o.Depth = int(depth)
 	if o.Resync, err = strconv.ParseBool(cmp.Or(query.Get("resync"), "false")); err != nil {

@@ -276,7 +276,7 @@ func (l *PoolLine) checkFields(given map[string]bool, required requiredAPIs) err
 	want, refuse, form, value := urls, ports, required.form(), "URL"
 	switch {
 	case l.DNS != "" && l.SRV != "":
-		return fmt.Errorf("dns and srv in one line: want %s, or %s", nameForm, srvForm)
+		return fmt.Errorf("the line has both dns and srv: want %s, or %s", nameForm, srvForm)
 	case l.DNS != "":
 		want, refuse, form, value = ports, urls, nameForm, "N"
 	case l.SRV != "":

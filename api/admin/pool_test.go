@@ -93,7 +93,7 @@ func TestParsePoolLines(t *testing.T) {
 		{"no find port", "srv=p ingest-port=2", nil, "line 1: no find-port: add find-port=N"},
 		{"ports with URLs", "find=a:1 ingest=a:2 admin=a:3 find-port=1", nil, "line 1: find-port conflicts with"},
 		{"URLs with a name", "dns=p find-port=1 ingest-port=2 admin-port=3 find=a:1", nil, "line 1: find conflicts with"},
-		{"two names", "dns=p srv=q find-port=1 ingest-port=2", nil, "line 1: dns and srv in one line"},
+		{"two names", "dns=p srv=q find-port=1 ingest-port=2", nil, "line 1: the line has both dns and srv"},
 		{"one port for all", "dns=p find-port=1 ingest-port=1 admin-port=1", nil, "line 1: two ports are the same"},
 		{"port 0", "dns=p find-port=0", nil, "line 1: find-port: \"0\": want a port"},
 		{"port 65536", "dns=p find-port=65536", nil, "line 1: find-port: \"65536\": want a port"},

@@ -61,7 +61,8 @@ func checkBatch[T any](list []T) error {
 func checkTakeOver(t TakeOver) error {
 	for _, o := range t.Offers {
 		if len(o.Applied) > MaxOfferedAds {
-			return fmt.Errorf("%d applied advertisements of %s, want at most %d", len(o.Applied), o.Publisher, MaxOfferedAds)
+			return fmt.Errorf("the request lists %d applied advertisements of %s, "+
+				"want at most %d", len(o.Applied), o.Publisher, MaxOfferedAds)
 		}
 	}
 	return checkBatch(t.Offers)

@@ -105,7 +105,7 @@ func (j StoreJob) MarshalJSON() ([]byte, error) {
 func (h *handler) removeProvider(r *http.Request, provider peer.ID) (any, error) {
 	block, err := boolParam(r, "block")
 	if block && h.cfg.Registry == nil {
-		err = kindError{ErrNotSupported, "this indexer cannot block a provider: remove it without block"}
+		err = kindError{ErrNotSupported, "this indexer cannot block a provider: repeat the removal without the block parameter"}
 	} else if block {
 		err = h.cfg.Registry.Block(r.Context(), provider)
 	}

@@ -126,7 +126,7 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	a := states[0]
 	switch {
 	case a.Imported:
-		r.setOutcome(isIndexed, "It was processed by storetheindex, whose index this pool imported. "+
+		r.setOutcome(isIndexed, "The advertisement was processed by storetheindex, and this pool imported that index. "+
 			"Clients find the content that storetheindex had.")
 	case a.Indexed:
 		line := "It is indexed"
@@ -142,10 +142,11 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 		r.say(refusalRemedy(a.SkipReason))
 	case a.Frozen:
 		r.setOutcome(isWaiting,
-			"It arrived while the indexer was frozen. Another indexer will fetch it, or this one will when it is unfrozen.")
+			"The advertisement arrived while the indexer was frozen. It will be fetched when another indexer takes over, "+
+				"or after the freeze ends.")
 	case a.Replicating:
-		r.setOutcome(isWaiting, "An indexer has it. The pool reports it as indexed when the other replicas have it too, "+
-			"or in a minute at the latest.")
+		r.setOutcome(isWaiting, "One indexer has applied the advertisement. The pool reports it as indexed once the other replicas "+
+			"have caught up, or in a minute at the latest.")
 	case a.State == Pending:
 		r.setOutcome(isWaiting, "It is waiting to be indexed.")
 		if a.Reason != "" {
@@ -157,8 +158,8 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	case r.Partial != "":
 		r.setOutcome(isOpen, "Try again in a few seconds.")
 	default:
-		r.setOutcome(isUnknown, "No indexer has a record of it. If it is new, announce it. "+
-			"If the publisher's chain no longer contains it, it will not be indexed.")
+		r.setOutcome(isUnknown, "No indexer has a record of this advertisement. If it is new, announce it. "+
+			"An advertisement that is no longer in the publisher's chain will not be indexed.")
 	}
 }
 
@@ -307,13 +308,12 @@ func (r *Report) explainContent(ctx context.Context, finder find.Finder, c cid.C
 		case errors.As(err, &denied):
 			r.setOutcome(isDenied, "It was taken down: "+api.PlainText(denied.Reason, maxText)+".")
 		default:
-			r.setOutcome(isOpen, "An indexer that may have it did not respond. Try again in a few seconds.")
+			r.setOutcome(isOpen, "An indexer that may have this content did not respond. Try again in a few seconds.")
 		}
 		return
 	}
-	r.setOutcome(isUnknown, "No provider is known. Check that its provider has published it. "+
-		"An advertisement is normally indexed soon after its announce. "+
-		"To see what is delaying it, look up the provider's peer ID.")
+	r.setOutcome(isUnknown, "No provider is known. Check that the content has been published. "+
+		"An advertisement is normally indexed soon after its announce. To see the cause of a delay, look up the provider's peer ID.")
 }
 
 // formatDueTime formats the time of a scheduled event, which may be overdue.

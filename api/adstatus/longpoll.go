@@ -31,7 +31,7 @@ func requestedWait(w http.ResponseWriter, r *http.Request) (d time.Duration, ok 
 	case len(values) == 1:
 		d, err = parseWait(values[0])
 	case len(values) > 1:
-		err = errors.New("it is given more than once")
+		err = errors.New("the parameter is given more than once")
 	case err == nil || !strings.Contains(r.URL.RawQuery, "wait"):
 		return 0, true
 	}

@@ -185,6 +185,6 @@ func drawIndexTimes(times []indexTime, now time.Time) template.HTML {
 		}
 		longest[n] = t.Longest
 	}
-	return webui.Spark("from announce to indexed, longest time in each six hours of the last week", "s",
+	return webui.Spark("longest time from announce to indexed, for each six-hour period of the last week", "s",
 		indexPeriods*indexPeriod, 0, text.Seconds, longest)
 }

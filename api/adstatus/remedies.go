@@ -17,12 +17,14 @@ var remedies = map[string]string{
 	"tls": "The TLS certificate is not accepted. Check that it has not expired, matches the host name, " +
 		"and includes the complete certificate chain.",
 	"not-http":       "The server at that address does not speak HTTP. Announce the publisher's port.",
-	"no-stream-http": "The libp2p host there does not serve the chain. Announce the host of the publisher.",
+	"no-stream-http": "The libp2p host at that address does not serve the chain. Announce the address of the publisher's host.",
 	"redirects":      "The server redirects too often. Announce the address that serves the chain.",
-	"not-found":      "The server has no chain there. Correct the path, or enable the publisher.",
-	"status":         "The server responds with an error. If it is behind a proxy, the proxy must forward /ipni/v1/ad/ unchanged.",
-	"stalled":        "The server responds too slowly. Indexers retry with longer timeouts. Check its load and its connection.",
-	"too-large":      "The response is too large. If it is behind a proxy, the proxy must forward /ipni/v1/ad/ unchanged.",
+	"not-found":      "The server has no chain at that path. Correct the path, or enable the publisher.",
+	"status": "The server responds with an error. If the server is behind a proxy, " +
+		"the proxy must forward /ipni/v1/ad/ unchanged.",
+	"stalled": "The server responds too slowly. Indexers retry with longer timeouts. " +
+		"Check the server's load and network connection.",
+	"too-large":      "The response is too large. If the server is behind a proxy, the proxy must forward /ipni/v1/ad/ unchanged.",
 	"empty":          "The chain is empty. Publish something first.",
 	"bad-head":       "The signed head is malformed. Restart or update the publisher.",
 	"head-signature": "The signature of the head is wrong. Restart or update the publisher.",
@@ -52,7 +54,7 @@ func refusalRemedy(reason string) string {
 			return r.remedy
 		}
 	}
-	return "Correct the cause and publish the content again, or ask the operator of the pool to try it again."
+	return "Correct the cause and publish the content again, or ask the operator of the pool to retry the advertisement."
 }
 
 // remedy returns the advice for a problem, or a generic text for an unknown problem from a newer indexer.

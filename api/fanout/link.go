@@ -97,7 +97,7 @@ const (
 )
 
 // errOpen is the error for a request that was skipped because the backend's circuit breaker is open.
-var errOpen = errors.New("its circuit breaker is open after recent failures; it is retried once a second")
+var errOpen = errors.New("the indexer's circuit breaker is open after recent failures; the frontend retries once a second")
 
 func newLink(b Backend, trips func(name string, from, to gobreaker.State, failure error)) *link {
 	s := new(state)

@@ -41,22 +41,23 @@ func newFinderMetrics(reg prometheus.Registerer) *finderMetrics {
 		}, []string{"backend"}),
 		open: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_fanout_backend_open",
-			Help: "1 while an indexer's circuit breaker is open, so that this frontend queries it only once a second, by " +
-				"backend (the indexer's find URL).",
+			Help: "1 while an indexer's circuit breaker is open, by backend (the indexer's find URL). " +
+				"This frontend then queries the indexer only once a second.",
 		}, []string{"backend"}),
 		spare: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "signpost_fanout_spare_backends",
-			Help: "Indexers any one of which can fail without making answers partial, because other indexers have all of its " +
-				"content. With two complete replicas, these are all indexers.",
+			Help: "Indexers whose content is all replicated on other indexers. " +
+				"The failure of one such indexer does not make responses partial. With two complete replicas, every indexer is counted.",
 		}),
 		spared: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_fanout_spared_total",
-			Help: "Requests that this frontend did not send to an indexer because its filter shows that " +
-				"the indexer does not have the multihash.",
+			Help: "Requests to indexers that this frontend skipped, because the indexer's filter showed that it does not have " +
+				"the multihash.",
 		}),
 		doubted: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_fanout_doubted_total",
-			Help: "Requests that this frontend sent to an indexer to verify its filter, for one in a thousand lookups that found nothing.",
+			Help: "Requests that this frontend sent to verify an indexer's filter. " +
+				"It verifies one in a thousand lookups that found nothing.",
 		}),
 		again: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "signpost_fanout_again_total",

@@ -46,7 +46,7 @@ func (c client) open(ctx context.Context, follower string, at streamPosition) (o
 	}
 	_, err = c.Do(ctx, fetch.Ask{Method: http.MethodPost, Path: openPath, Query: q, Limit: maxOpenBytes}, &o)
 	if err == nil && o.Epoch == "" {
-		err = fmt.Errorf("open keys at %s: malformed response", c)
+		err = fmt.Errorf("subscribe to the fingerprints of %s: malformed response", c)
 	}
 	return o, err
 }
@@ -65,7 +65,7 @@ func (c client) fetchPage(ctx context.Context, space keyset.Space, region int, f
 	next = space.Width()
 	if text := h.Get(headerNext); text != "" {
 		if next, err = strconv.ParseUint(text, 10, 64); err != nil || next <= from || next >= space.Width() {
-			return nil, 0, fmt.Errorf("keys of %s: malformed response", c)
+			return nil, 0, fmt.Errorf("fingerprints of %s: malformed response", c)
 		}
 	}
 	p, err = keyset.ParsePart(b, space.Width())
@@ -92,7 +92,7 @@ func (c client) fetchTail(
 	next, err2 := strconv.ParseUint(h.Get(headerNext), 10, 64)
 	given := uint64(len(b) / 8)
 	if err != nil || err2 != nil || len(b)%8 != 0 || next < from+given || of == allRegions && next != from+given {
-		return nil, 0, 0, fmt.Errorf("keys of %s: malformed response", c)
+		return nil, 0, 0, fmt.Errorf("fingerprints of %s: malformed response", c)
 	}
 	for ; len(b) > 0; b = b[8:] {
 		if key := binary.LittleEndian.Uint64(b); of.has(key) { // an indexer may ignore the regions parameter

@@ -146,7 +146,7 @@ func (f *Filter) fail(err error) {
 	if before := f.failed.Load(); before != nil {
 		now.Since = before.Since
 	} else {
-		f.log.Warn("no filter for this indexer; it is queried in every lookup", "err", err)
+		f.log.Warn("no filter for this indexer; the indexer is queried in every lookup", "err", err)
 	}
 	f.failed.Store(&now)
 }
@@ -155,7 +155,8 @@ func (f *Filter) fail(err error) {
 var errFalseNegative = errors.New("the filter lacked a multihash that the indexer has")
 
 // errReconfigured ends a session because the pool's regions have changed or the on-disk map was replaced.
-var errReconfigured = errors.New("the filter's regions or on-disk map have changed")
+var errReconfigured = errors.New("the filter must be reloaded, because this frontend's shard has changed or the filter files " +
+	"were replaced")
 
 // session runs one subscription until it fails. It downloads the regions that the pool tracks. A region is skipped if
 // the on-disk map already has it and the indexer can resume from the saved position.

@@ -44,7 +44,7 @@ func newPoolMetrics(reg prometheus.Registerer, p *Pool) *poolMetrics {
 		}),
 		wrong: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_filter_wrong_total",
-			Help: "Times that this frontend found that its filter lacked a multihash that an indexer has. " +
+			Help: "Times that a filter was wrong: an indexer had a multihash that was missing from its filter. " +
 				"The frontend then reloaded that indexer's filter.",
 		}),
 	}

@@ -51,7 +51,7 @@ func TestDeniedIsGoneWithTheReason(t *testing.T) {
 							h.Get("Retry-After") != "" || h.Get(HeaderPartial) != "" || h.Get("Access-Control-Allow-Origin") != "*" || !strings.HasPrefix(h.Get("Content-Type"), "text/plain") {
 							t.Errorf("%d %q %v", resp.StatusCode, got, h)
 						}
-						if err := testutil.GatherAndCompare(reg, strings.NewReader("# HELP signpost_find_denied_total Keys answered with 410, or aborted in a stream, because the denylist of this daemon or of an indexer denies them.\n# TYPE signpost_find_denied_total counter\nsignpost_find_denied_total 1\n"),
+						if err := testutil.GatherAndCompare(reg, strings.NewReader("# HELP signpost_find_denied_total Lookups of keys that are on the denylist of this daemon or of an indexer. They return 410, or abort a streamed response.\n# TYPE signpost_find_denied_total counter\nsignpost_find_denied_total 1\n"),
 							"signpost_find_denied_total"); err != nil {
 							t.Error(err)
 						}

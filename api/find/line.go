@@ -121,7 +121,7 @@ func readBinary(b []byte) ([]ProviderResult, error) {
 		}
 	}
 	if r.invalid {
-		return nil, fmt.Errorf("%w: an answer of %d bytes", ErrMalformed, len(b))
+		return nil, fmt.Errorf("%w: cannot decode a response of %d bytes", ErrMalformed, len(b))
 	}
 	return results, nil
 }

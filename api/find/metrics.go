@@ -61,7 +61,8 @@ func newHandlerMetrics(reg prometheus.Registerer) *handlerMetrics {
 		}),
 		denied: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_find_denied_total",
-			Help: "Keys answered with 410, or aborted in a stream, because the denylist of this daemon or of an indexer denies them.",
+			Help: "Lookups of keys that are on the denylist of this daemon or of an indexer. They return 410, " +
+				"or abort a streamed response.",
 		}),
 	}
 	m.line = m.seconds.WithLabelValues("line")

@@ -114,7 +114,7 @@ func readKey(s string) (cid.Cid, error) {
 		}
 	}
 	if c.Type() == cid.Libp2pKey {
-		return cid.Undef, errors.New("a peer ID: it names a provider or publisher, not content")
+		return cid.Undef, errors.New("a peer ID, which names a provider or publisher, not content")
 	}
 	return c, nil
 }
@@ -156,7 +156,7 @@ func cutKey(s string) (key, below string, err error) {
 		return "", "", errors.New("a URL without /ipfs/CID")
 	case "":
 		if _, err := multiaddr.NewMultiaddr(s); err == nil {
-			return "", "", errors.New("a multiaddr: it is the address of a peer, and does not identify content")
+			return "", "", errors.New("a multiaddr, which is the address of a peer and does not identify content")
 		}
 	}
 	if n := strings.IndexAny(words[0], "?#"); n >= 0 {

@@ -152,7 +152,7 @@ func (s *assignerSet) pollHoldings(ctx context.Context, a *assignerLink) {
 		return
 	}
 	if err := a.pollHoldings(ctx); err != nil {
-		s.log.Debug("assigner did not report what the indexers hold", "assigner", a.url(), "err", err)
+		s.log.Debug("assigner did not report which content the indexers store", "assigner", a.url(), "err", err)
 	}
 }
 

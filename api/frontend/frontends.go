@@ -181,7 +181,8 @@ func (f *Frontend) shareKeys(self string, others []string) {
 	f.filters.Keep(f.shared.SetFrontends(self, backends))
 	f.disconnectOthers(&f.frontends, backends)
 	if self == "" {
-		f.log.Warn("this frontend is not listed in --frontends; it forwards all lookups to those that are", "frontends", len(backends))
+		f.log.Warn("this frontend is not listed in --frontends; "+
+			"it forwards all lookups to the listed frontends", "frontends", len(backends))
 		return
 	}
 	f.log.Info("filters are sharded across frontends", "self", self, "others", len(backends))

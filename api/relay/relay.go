@@ -105,8 +105,8 @@ func NewHandler(s Store, cfg Config) http.Handler {
 	h := &handler{store: s, cfg: cfg, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), bodies: semaphore.NewWeighted(maxBodies)}
 	h.requests = promauto.With(cfg.Registerer).NewCounterVec(prometheus.CounterOpts{
 		Name: "signpost_relay_requests_total",
-		Help: "Requests from storetheindex to --listen-relay, by method and status. " +
-			"If the count for 500 grows, storetheindex makes no progress: the indexer is frozen, or its log says why.",
+		Help: "Requests from storetheindex to --listen-relay, by method and status. If the count for 500 grows, " +
+			"storetheindex makes no progress. Check whether the indexer is frozen, and read its log.",
 	}, []string{"method", "status"})
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /ipni/v0/relay/find/{multihash}", h.find)
@@ -165,7 +165,7 @@ func (h *handler) find(w http.ResponseWriter, r *http.Request) {
 // parseKey parses a base58 multihash or a CID.
 func parseKey(text string) (multihash.Multihash, error) {
 	if len(text) > maxKey {
-		return nil, fmt.Errorf("a multihash of %d characters", len(text))
+		return nil, fmt.Errorf("the multihash is too long: %d characters", len(text))
 	}
 	if mh, err := multihash.FromB58String(text); err == nil {
 		return mh, nil

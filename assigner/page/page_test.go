@@ -252,7 +252,7 @@ func TestProgressIsTold(t *testing.T) {
 		Leaving: []Leaving{{Node: a, Drained: true, Since: time.Now(), Owned: 3, OwnedTotal: 10, Held: 12, HeldTotal: 20}, {Node: b, Since: time.Now(), Owned: 1, OwnedTotal: 1}},
 		Steps:   []Steps{{Kind: "handoff", Why: "its owner is none of those it is bound to", On: b, From: a, Total: 1234, Done: 5, Unsure: 1}},
 	}, nil, "part=live"))
-	for _, want := range []string{"7 of 10 publishers moved; content of 8 of 20 is elsewhere", "0 of 1 publisher moved", `data-do="DELETE /d" data-ask="">Undrain`,
+	for _, want := range []string{"7 of 10 publishers moved; content of 8 of 20 publishers is on other indexers", "0 of 1 publisher moved", `data-do="DELETE /d" data-ask="">Undrain`,
 		"1,234 publishers from a:3002 to b:3002: it is pinned to other indexers", "5 done", "1 unconfirmed"} {
 		if !strings.Contains(body, want) {
 			t.Errorf("no %q in\n%s", want, body)

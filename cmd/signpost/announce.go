@@ -60,7 +60,7 @@ func runAnnounce(c *cli.Context) error {
 	defer done()
 	head, err := announcedHead(c, client, info)
 	if err != nil && c.Bool(flagProbe) { // a probe explains the failure in more detail
-		err = cmp.Or(printVerdict(c, "this machine, nothing was announced", new(client.Probe(c.Context, info))), err)
+		err = cmp.Or(printVerdict(c, "this machine (nothing was announced)", new(client.Probe(c.Context, info))), err)
 	}
 	if err != nil {
 		return err
@@ -95,7 +95,7 @@ func publisherFlags(c *cli.Context) (info peer.AddrInfo, err error) {
 		return info, misused("--%s %q: give the publisher's peer ID, such as 12D3KooW...", flagPublisher, c.String(flagPublisher))
 	}
 	if info.Addrs, err = addrFlag(c, flagAddr); err == nil && len(info.Addrs) == 0 {
-		err = misused("--%s is required: where the publisher serves its chain", flagAddr)
+		err = misused("--%s is required: give the address at which the publisher serves its chain", flagAddr)
 	}
 	return info, err
 }

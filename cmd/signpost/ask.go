@@ -121,7 +121,8 @@ func explainAdminError(c *cli.Context, role string, err error) error {
 	elsewhere := errors.As(err, &status) && status.Status == http.StatusNotFound &&
 		slices.Contains([]string{"404 page not found", "Not Found"}, status.Body)
 	if elsewhere || errors.Is(err, admin.ErrUnavailable) && status == nil {
-		return fmt.Errorf("ask %s: %w; is an %s running with its --%s at --%s?", c.String(flagAdmin), err, role, flagListenAdmin, flagAdmin)
+		return fmt.Errorf("ask %s: %w; is an %s running, "+
+			"and does its --%s match --%s?", c.String(flagAdmin), err, role, flagListenAdmin, flagAdmin)
 	}
 	return err
 }

@@ -53,12 +53,12 @@ func assignerCommand() *cli.Command {
 				"base `URL` at which frontends reach --listen; needed behind NAT or with TLS (default: the address that indexers see)"),
 			stringFlag(flagPool, "", "pool `FILE` with one line per indexer (required)"),
 			resolverFlag(),
-			stringFlag(flagIntents, "", "`FILE` that stores the changes requested with signpost pool, created if missing; without it, "+
-				"only the indexers store them"),
+			stringFlag(flagIntents, "", "`FILE` that stores the changes requested with signpost pool, created if missing; "+
+				"without this file, the changes are stored only on the indexers"),
 			stringFlag(flagEvents, "", "`FILE` to which each event is appended as a JSON line; rotated to FILE.old at 16 MiB"),
 			stringFlag(flagListenAdmin, "127.0.0.1:3004", "`ADDR` to listen on for signpost pool and the pool page, or none"),
 			&cli.IntFlag{Name: flagReplication, Value: 1, EnvVars: settings.Env(flagReplication), Usage: "number of replicas: " +
-				"`N` indexers own each publisher"},
+				"each publisher is assigned to `N` indexers"},
 			durationFlag(flagPollInterval, defaultPoll, "`DURATION` between polls of each indexer's state"),
 			durationFlag(flagGrace, assigner.DefaultGrace,
 				"`DURATION` for which an unresponsive indexer keeps its publishers before they are reassigned (doc/manual/pool.md)"),
@@ -76,9 +76,10 @@ func assignerCommand() *cli.Command {
 			boolFlag(flagForwardGossip, "republish announces received over HTTP on the gossip topic"),
 			settings.ListFlag(flagForwardAnnounce,
 				"base `URL` of a receiver outside the pool to which every announce is forwarded; repeatable"),
-			stringFlag(flagStandbyFor, "", "base `URL` of the pool's primary assigner; this one becomes a standby, "+
+			stringFlag(flagStandbyFor, "", "base `URL` of the pool's primary assigner; makes this assigner a standby, "+
 				"which acts only while the primary is unresponsive"),
-			boolFlag(flagAllowPrivate, "with --follow: accept publishers at private and loopback addresses; indexers need it too"),
+			boolFlag(flagAllowPrivate, "with --follow: accept publishers at private and loopback addresses; "+
+				"set this flag on the indexers too"),
 		}, slices.Concat(followFlags(), adminServerFlags(), gossipFlags(":3003"))...),
 		Action: asService(runAssigner),
 	}

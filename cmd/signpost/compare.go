@@ -38,7 +38,7 @@ func compareCommand() *cli.Command {
 		Name:      "compare",
 		Usage:     "show where the results of two or more indexes differ",
 		ArgsUsage: "URL URL...",
-		Description: "For operators who move to another index, or doubt a copy. Example:\n" +
+		Description: "For operators who move to another index, or want to verify a copy. Example:\n" +
 			"  signpost compare http://OLD:3000 http://NEW:3000\n" +
 			"  signpost compare http://OLD:3000 http://NEW:3000 --publisher 12D3KooW... --addr https://pub.example.com\n" +
 			"  signpost compare http://OLD:3000 http://NEW:3000 --manifest cids.txt\n\n" +
@@ -54,7 +54,7 @@ func compareCommand() *cli.Command {
 			stringFlag(flagPublisher, "", "`PEERID` of the publisher whose newest advertisements are sampled"),
 			settings.ListFlag(flagAddr, "with --publisher: `ADDR` (multiaddr or URL) of its chain; repeatable"),
 			&cli.IntFlag{Name: flagSample, Value: defaultPublisherSample, EnvVars: settings.Env(flagSample),
-				DefaultText: "the whole manifest, or else 1000", Usage: "maximum `NUMBER` of multihashes to look up"},
+				DefaultText: "all with --manifest, otherwise 1000", Usage: "maximum `NUMBER` of multihashes to look up"},
 			boolFlag(flagAllowPrivate, "also sample publishers that the first index lists at private and loopback addresses"),
 			wideFlag(),
 		},

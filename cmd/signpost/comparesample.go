@@ -38,7 +38,7 @@ func sampleIndex(c *cli.Context, index *find.Client) ([]multihash.Multihash, err
 	}
 	candidates := sampleCandidates(infos)
 	if len(candidates) == 0 {
-		problem := fmt.Sprintf("%s lists no publishers to sample: name the fuller index first, or give --%s", index, flagManifest)
+		problem := fmt.Sprintf("%s lists no publishers to sample: list the more complete index first, or give --%s", index, flagManifest)
 		return nil, cli.Exit(problem, exitUnknown)
 	}
 	streams, err := ipnisync.OpenStreams(c.Bool(flagAllowPrivate))
@@ -77,7 +77,7 @@ func sampleIndex(c *cli.Context, index *find.Client) ([]multihash.Multihash, err
 		failure = fmt.Errorf("%w; to sample such publishers, add --%s", failure, flagAllowPrivate)
 	}
 	if sampled == 0 {
-		failure = cmp.Or(failure, errors.New("their newest advertisements have no entries"))
+		failure = cmp.Or(failure, errors.New("the publishers' newest advertisements have no entries"))
 		return nil, cli.Exit("no publisher could be sampled: "+api.PlainText(failure.Error(), 0), exitUnknown)
 	}
 	fmt.Fprintf(c.App.ErrWriter, "sampled %d of %s tried\n", sampled, text.Count(tried, "publisher"))

@@ -55,7 +55,8 @@ func (conv *conversion) convertIndexer() {
 	conv.restrictAdmin()
 	conv.gossip("Addresses.P2PAddr", cfg.Addresses.P2PAddr)
 	if cfg.Addresses.P2PAddr == none {
-		conv.note("Addresses.P2PAddr", "without libp2p storetheindex did not ingest at all; Signpost only turns gossip off")
+		conv.note("Addresses.P2PAddr", "with libp2p disabled, storetheindex did not ingest at all; Signpost still ingests, "+
+			"and only turns gossip off")
 	}
 	conv.logLevel()
 
@@ -67,7 +68,7 @@ func (conv *conversion) convertIndexer() {
 	}
 	if !cfg.Discovery.FilterIPs {
 		conv.note("Discovery.FilterIPs",
-			"it is false, but Signpost ignores private and loopback addresses unless you set %s", flagAllowPrivate)
+			"this setting is false, but Signpost ignores private and loopback addresses unless you set %s", flagAllowPrivate)
 	}
 	conv.indexerPolicy()
 
@@ -111,7 +112,7 @@ func (conv *conversion) restrictAdmin() {
 	}
 	conv.settings[flagListenAdmin] = net.JoinHostPort("127.0.0.1", port)
 	conv.todo("Addresses.Admin", "the admin API now listens on loopback only. If an assigner or other machines must reach it, "+
-		"set %s to %q and add %s, or \"%s: true\" for callers that cannot send a token, such as storetheindex's assigner",
+		"set %s to %q and add %s. Use \"%s: true\" instead of a token if a caller cannot send one, as with storetheindex's assigner",
 		flagListenAdmin, addr, flagAdminToken, flagInsecureAdmin)
 }
 
@@ -127,7 +128,8 @@ func (conv *conversion) gossip(setting, addr string) {
 		peers = bootstrap.Peers.Addrs
 		if !bootstrap.Peers.Given {
 			conv.note("Bootstrap.Peers",
-				"it is absent, so storetheindex used its built-in peers; Signpost has none, so set %s", flagGossipPeer)
+				"this setting is absent, so storetheindex used its built-in peers; "+
+					"Signpost has no built-in peers, so set %s", flagGossipPeer)
 		}
 	}
 	peers = withoutRepeats(slices.Concat(peers, conv.from.Peering.Peers))
@@ -153,7 +155,7 @@ func (conv *conversion) logLevel() {
 	case "warning":
 		level = "warn"
 	case "dpanic", "panic", "fatal":
-		conv.note("Logging.Level", "Signpost has no level above error")
+		conv.note("Logging.Level", "Signpost has no log level above error")
 		level = "error"
 	}
 	conv.settings[flagLogLevel] = level
@@ -172,7 +174,7 @@ func (conv *conversion) indexerPolicy() {
 		return
 	}
 	encoded, _ := json.Marshal(rules) // Peer IDs always marshal.
-	conv.todo("Discovery.Policy", "signpost import carries it over. On an indexer that starts empty, "+
+	conv.todo("Discovery.Policy", "signpost import carries the policy over. On an indexer that starts empty, "+
 		"send PUT /signpost/v1/policy to the admin port before any announces arrive, with the body %s", encoded)
 }
 
@@ -182,7 +184,8 @@ func (conv *conversion) indexerPolicy() {
 func (conv *conversion) fetchTimeout() {
 	timeout := conv.from.Ingest.HTTPSyncTimeout
 	if timeout == storetheindex.DefaultSyncTimeout || timeout < 0 {
-		conv.note("Ingest.HttpSyncTimeout", "instead of %s, Signpost waits longer with each retry, up to %s", timeout, flagFetchTimeout)
+		conv.note("Ingest.HttpSyncTimeout", "instead of a fixed timeout of %s, Signpost waits longer with each retry, "+
+			"up to the %s setting", timeout, flagFetchTimeout)
 		return
 	}
 	conv.settings[flagFetchTimeout] = max(time.Duration(timeout), time.Second).String()
@@ -285,7 +288,7 @@ func (conv *conversion) poolLines() {
 		}
 		conv.pool = append(conv.pool, parsed.String())
 	}
-	conv.todo("Assignment.IndexerPool", "create the pool file from the output, if you saved that as signpost.yaml: "+
+	conv.todo("Assignment.IndexerPool", "save the output as signpost.yaml, then create the pool file from it: "+
 		"sed -n 's/^%s//p' signpost.yaml > %s", poolLinePrefix, importedPoolFile)
 	if _, err := admin.ParsePoolLines(strings.NewReader(strings.Join(conv.pool, "\n"))); err != nil {
 		conv.todo(importedPoolFile, "%v", err)
@@ -296,7 +299,8 @@ func (conv *conversion) replication() {
 	a := conv.from.Assignment
 	replication := a.Replication
 	if size := len(a.IndexerPool); size > 0 && replication > size {
-		conv.note("Assignment.Replication", "storetheindex limits it to the size of the pool, so it is %d instead of %d", size, replication)
+		conv.note("Assignment.Replication", "storetheindex limits replication to the size of the pool, "+
+			"so the converted value is %d instead of %d", size, replication)
 		replication = size
 	}
 	conv.settings[flagReplication] = replication
@@ -327,7 +331,8 @@ func (conv *conversion) forwarding() {
 		conv.settings[flagForwardGossip] = true
 	}
 	if !a.ResendHTTP {
-		conv.note("Assignment.ResendHttp", "it is false, but Signpost's assigner always forwards announces to its indexers over HTTP")
+		conv.note("Assignment.ResendHttp", "this setting is false, but Signpost's assigner always forwards announces to its "+
+			"indexers over HTTP")
 	}
 }
 

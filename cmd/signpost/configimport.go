@@ -153,6 +153,6 @@ func (conv *conversion) avoidPortsInUse() {
 			other = net.JoinHostPort(host, strconv.Itoa(n))
 		}
 		conv.settings[flag] = other
-		conv.note("port "+port, "it is in use on this machine, so %s is %s", flag, other)
+		conv.note("port "+port, "this port is in use on this machine, so %s is set to %s", flag, other)
 	}
 }

@@ -37,37 +37,52 @@ var reportedSettings = []struct {
 	{[]string{"Identity"}, "Signpost creates its own identity; update gossip peers that name the old peer ID"},
 	{
 		[]string{"Datastore", "Indexer.ValueStoreDir", "Indexer.ValueStoreType"},
-		"Signpost has its own directory, which you set as data; signpost import fills it",
+		"Signpost has its own directory, given by the data setting; signpost import fills it",
 	},
-	{[]string{"Addresses.CarMirror"}, "Signpost serves a mirror that it writes; set mirror and listen-mirror"},
+	{[]string{"Addresses.CarMirror"}, "Signpost serves only a mirror that it writes itself; set mirror and listen-mirror"},
 	{[]string{"Addresses.ReverseIndexer", "ReverseIndexer"}, "Signpost has no reverse index"},
 	{[]string{"Addresses.NoResourceManager", "Daemon.NoResourceManager"}, "libp2p's resource limits are not configurable"},
 	{[]string{"Discovery.IgnoreBadAdsTime"}, "a bad advertisement does not block its publisher"},
 	{
 		[]string{"Discovery.PollOverrides"},
-		"signpost import carries over Interval and RetryAfter, or set them with PUT /signpost/v1/publishers/PEERID; " +
+		"signpost import carries over Interval and RetryAfter; you can also set them with PUT /signpost/v1/publishers/PEERID; " +
 			"deactivate-after and remove-after apply to all providers",
 	},
-	{[]string{"Discovery.UnassignedPublishers", "Discovery.RemoveOldAssignments"}, "the assigner asks each indexer what it has"},
-	{[]string{"Finder.ApiReadTimeout", "Finder.ApiWriteTimeout", "Finder.MaxConnections"}, "fixed at 30s, 30s and 8,000 connections"},
+	{
+		[]string{"Discovery.UnassignedPublishers", "Discovery.RemoveOldAssignments"},
+		"the assigner asks each indexer which publishers it has",
+	},
+	{
+		[]string{"Finder.ApiReadTimeout", "Finder.ApiWriteTimeout", "Finder.MaxConnections"},
+		"the read and write timeouts are fixed at 30s, and the limit is 8,000 connections",
+	},
 	{[]string{"Finder.Webpage"}, "the find port has its own search page"},
 	{[]string{"Indexer.CacheSize", "Indexer.PebbleBlockCacheSize"}, "store-memory sets all memory of the store, including caches"},
-	{[]string{"Indexer.PebbleDisableWAL", "Indexer.PebbleFormatMajorVersion"}, "Signpost has its own store format and always writes a log"},
+	{
+		[]string{"Indexer.PebbleDisableWAL", "Indexer.PebbleFormatMajorVersion"},
+		"Signpost has its own store format and always uses a write-ahead log",
+	},
 	{[]string{"Indexer.ConfigCheckInterval"}, "Signpost reloads its settings on SIGHUP"},
-	{[]string{"Indexer.ShutdownTimeout"}, "Signpost serves for drain-for after SIGTERM, and then gives requests 5s to finish"},
+	{
+		[]string{"Indexer.ShutdownTimeout"},
+		"after SIGTERM, Signpost keeps serving for the time set in drain-for, and then gives requests 5s to finish",
+	},
 	{[]string{"Indexer.UnfreezeOnStart"}, "run signpost unfreeze, which needs no restart"},
 	{
 		[]string{"Indexer.DHStoreURL", "Indexer.DHStoreClusterURLs", "Indexer.DHBatchSize", "Indexer.DHStoreHttpClientTimeout"},
 		"Signpost has no double-hashed lookups",
 	},
-	{[]string{"Indexer.RelayX"}, "Signpost stores its index itself; listen-relay lets it store that of a storetheindex"},
+	{
+		[]string{"Indexer.RelayX"},
+		"Signpost always stores its index locally; with listen-relay, it can also act as the value store of a storetheindex daemon",
+	},
 	{
 		[]string{"Ingest.AdvertisementDepthLimit", "Ingest.EntriesDepthLimit", "Ingest.FirstSyncDepth"},
-		"Signpost ingests whole chains; publisher-ads and publisher-bytes limit what a publisher may cost",
+		"Signpost ingests whole chains; publisher-ads and publisher-bytes limit how much is ingested from each publisher per hour",
 	},
 	{
 		[]string{"Ingest.IngestWorkerCount", "Ingest.MaxAsyncConcurrency", "Ingest.SyncSegmentDepthLimit"},
-		"concurrency follows from ingest-memory and the number of CPUs",
+		"concurrency is determined by ingest-memory and the number of CPUs",
 	},
 	{
 		[]string{
@@ -83,7 +98,8 @@ var reportedSettings = []struct {
 	{[]string{"Assignment.FilterIPs"}, "the assigner forwards all addresses; Signpost's indexers filter them unless allow-private is set"},
 	{
 		[]string{"Assignment.PollInterval"},
-		"Signpost's assigner polls its indexers every " + defaultPoll.String() + " because drains wait for it; poll-interval changes that",
+		"Signpost's assigner polls its indexers every " + defaultPoll.String() + ", because drains depend on these polls; " +
+			"set poll-interval to change the interval",
 	},
 }
 

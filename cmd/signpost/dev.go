@@ -65,7 +65,7 @@ func devCommand() *cli.Command {
 			stringFlag(flagListenAnnounce, "", "`ADDR` to listen on for announces (default: 127.0.0.1:3001 or any free port)"),
 			stringFlag(flagDemo, "", "`PATH` to publish into the pool, find and fetch"),
 			boolFlag(flagExit, "with --demo: exit after the demo"),
-			boolFlag(flagAllowPrivate, "with --follow: accept the followed index's publishers at private and loopback addresses"),
+			boolFlag(flagAllowPrivate, "with --follow: accept the other index's publishers at private and loopback addresses"),
 			cacheFlag(),
 			hitMaxAgeFlag(),
 			missMaxAgeFlag(),

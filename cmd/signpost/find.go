@@ -120,7 +120,7 @@ func runFind(c *cli.Context) error {
 		fmt.Fprintf(c.App.ErrWriter, "the answer may be incomplete: %v\n", &find.PartialError{Missing: b.Missing})
 	}
 	for _, mh := range b.Truncated {
-		fmt.Fprintf(c.App.ErrWriter, "%s has more records than are shown; --%s shows those of one provider\n",
+		fmt.Fprintf(c.App.ErrWriter, "%s has more records than are shown; use --%s to see the records of one provider\n",
 			asked[string(mh)], flagFindProvider)
 	}
 	if err := errors.Join(notFound(b, keys, asked), bad); err != nil || !c.Bool(flagFetch) {

@@ -20,9 +20,11 @@ const (
 
 func followFlags() []cli.Flag {
 	return []cli.Flag{
-		settings.ListFlag(flagFollow, "base `URL` of another IPNI index whose publishers to sync (doc/manual/follow.md); repeatable"),
+		settings.ListFlag(flagFollow, "base `URL` of another IPNI index; ingest the publishers that it lists "+
+			"(doc/manual/follow.md); repeatable"),
 		durationFlag(flagFollowInterval, follow.DefaultInterval,
-			"`TIME` between two reads of a followed index's provider list; a Signpost reports its changes immediately"),
+			"`TIME` between polls of the provider list of an index in --follow; if that index runs Signpost, "+
+				"changes arrive immediately instead"),
 	}
 }
 

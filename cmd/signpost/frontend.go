@@ -37,15 +37,16 @@ func frontendCommand() *cli.Command {
 			stringFlag(flagPool, "",
 				"pool `FILE` with a find=URL line for each indexer, reloaded when it changes (this or --assigner is required)"),
 			settings.ListFlag(flagAssigner,
-				"`URL` of an assigner, whose indexers are added to those of --pool; repeatable; the other assigner is also discovered"),
+				"`URL` of an assigner, whose indexers are added to those of --pool; "+
+					"the pool's other assigner is discovered automatically; repeatable"),
 			resolverFlag(),
-			stringFlag(flagIndexSecret, "", "`FILE` with the pool's index secret, which lets the frontend query only the indexers that "+
-				"may have a multihash; created if missing"),
+			stringFlag(flagIndexSecret, "", "`FILE` with the pool's index secret, created if missing; "+
+				"the secret lets the frontend skip indexers that do not have a multihash"),
 			stringFlag(flagFilterMemory, defaultFilterMemory, "`BYTES` of memory for the filters of the indexers' multihashes: "+
 				"about 1.3 bytes per multihash, or 0.03 with --filter-dir; 0 to query every indexer in every lookup"),
 			stringFlag(flagFilterDir, "",
 				"`DIR` that stores the filters across restarts, at about 2 bytes per multihash; without it, they are kept in memory only"),
-			settings.ListFlag(flagFrontends, "`URL` of each frontend across which the filters are sharded, including this one; "+
+			settings.ListFlag(flagFrontends, "shard the filters across frontends: give the `URL` of each frontend, including this one; "+
 				"a DNS name stands for all of its addresses"),
 			cacheFlag(),
 			hitMaxAgeFlag(),

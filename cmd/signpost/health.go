@@ -216,9 +216,9 @@ func askLocal(ctx context.Context, hc *http.Client, token string) ([]daemon, err
 // fetchHealth fetches the daemon's health report. Only one of the daemon's listeners serves the report, and the others
 // may accept a connection and never respond. It therefore queries all listeners concurrently.
 func (d *daemon) fetchHealth(ctx context.Context, hc *http.Client, token string) {
-	d.Error = "none of its listeners serves a health report"
+	d.Error = "none of the daemon's listeners serves a health report"
 	if len(d.listeners) == 0 {
-		d.Error = "its listeners are not visible to this user: run this command as root, or as the daemon's user"
+		d.Error = "the daemon's listeners are not visible to this user: run this command as root, or as the daemon's user"
 	}
 	ctx, cancel := context.WithTimeout(ctx, localTimeout)
 	defer cancel()

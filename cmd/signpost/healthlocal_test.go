@@ -51,7 +51,7 @@ func TestOnlyTheAdminAPIRefusesOurToken(t *testing.T) {
 	for _, tc := range []struct {
 		asked *httptest.Server
 		want  string
-	}{{relay, "none of its listeners"}, {locked, "rejected the token"}} {
+	}{{relay, "none of the daemon's listeners"}, {locked, "rejected the token"}} {
 		d := daemon{Role: "indexer", listeners: []string{tc.asked.Listener.Addr().String()}}
 		if d.fetchHealth(t.Context(), api.NewHTTPClient(), ""); !strings.HasPrefix(d.Error, tc.want) {
 			t.Errorf("error %q, want %q", d.Error, tc.want)

@@ -29,11 +29,11 @@ const (
 func importCommand() *cli.Command {
 	return &cli.Command{
 		Name:      "import",
-		Usage:     "create an indexer's data directory from that of storetheindex",
+		Usage:     "create an indexer's data directory from a storetheindex directory",
 		ArgsUsage: "DIR",
 		Description: "For operators who move to Signpost. Example:\n" +
 			"  signpost import /var/lib/storetheindex --data /var/lib/signpost-indexer\n\n" +
-			"Stop storetheindex first, or stop it while you copy its directory, and give the copy. The\n" +
+			"Stop storetheindex first. To shorten its downtime, copy its directory and import the copy. The\n" +
 			"import does not modify the source. It prefers stores inside DIR to absolute paths in the\n" +
 			"configuration. If the import is interrupted, run it again to resume. At the end it prints the\n" +
 			"command that starts the indexer. doc/manual/migrate.md has the other steps.",
@@ -161,7 +161,8 @@ func (im *indexImport) begin() (whole bool, err error) {
 		return false, fmt.Errorf("%s already contains an index; give --%s a new directory", im.data, flagData)
 	case begun && !same:
 		return false, fmt.Errorf(
-			"%s contains a different, unfinished import: storetheindex has run since, or --%s was %s. To start over, remove %[1]s",
+			"%s contains a different, unfinished import: either storetheindex has run since that import started, or --%s was %s. "+
+				"To start over, remove %[1]s",
 			im.work(), flagPart, im.Part)
 	case begun:
 		return false, nil
@@ -185,7 +186,7 @@ func printImported(c *cli.Context, data string, r *imported) error {
 		return fmt.Sprintf("imported %s multihashes in %s of %s, in %s\n", humanize.Comma(int64(r.Multihashes)),
 			text.Count(int(r.Records), "context"),
 			text.Count(r.Providers, "provider"), time.Duration(r.Seconds*float64(time.Second)).Round(time.Second/10)) +
-			fmt.Sprintf("looked up %s in both: %s equal answers\n- %s\n", text.Count(r.Sampled, "multihash"),
+			fmt.Sprintf("looked up %s in both indexes: %s equal answers\n- %s\n", text.Count(r.Sampled, "multihash"),
 				humanize.Comma(int64(r.Equal)), strings.Join(r.Notes, "\n- "))
 	})
 	if err != nil {

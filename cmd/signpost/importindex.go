@@ -132,7 +132,7 @@ func (im *indexImport) checkSpace(*imported) error {
 	}
 	need := int64(im.from.Left(storetheindex.Places()))/minShrinkRatio/int64(im.part.total) - im.to.DiskUsage() + im.to.MinFree()
 	if int64(usage.Free) < need {
-		return fmt.Errorf("the disk of %s has %s free, and the import needs about %s: give a larger one, or import a part with --%s",
+		return fmt.Errorf("the disk of %s has %s free, and the import needs about %s: use a larger disk, or import a part with --%s",
 			im.data, bytesText(int64(usage.Free)), bytesText(need), flagPart)
 	}
 	return nil
@@ -191,10 +191,11 @@ func (im *indexImport) register(r *imported) error {
 	r.Providers = len(im.publisher)
 	r.Notes = append(r.Notes, im.from.Notes...)
 	r.note(whole > 0, text.Count(whole, "publisher")+" without a sync position: the indexer will ingest their complete chains")
-	r.note(silent > 0, text.Count(silent, "publisher")+" without an address: the indexer follows them once they announce")
+	r.note(silent > 0, text.Count(silent, "publisher")+" without an address: the indexer syncs them once they announce")
 	r.note(known.Frozen, "storetheindex was frozen: the indexer will fetch the content that it skipped")
 	r.note(len(known.Continued) > 0,
-		"frozen indexers have the older content of some publishers; import these too: "+strings.Join(text.All(known.Continued), ", "))
+		"frozen indexers have the older content of some publishers; "+
+			"import these indexers too: "+strings.Join(text.All(known.Continued), ", "))
 	return im.carrySettings(r, known)
 }
 

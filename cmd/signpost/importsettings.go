@@ -64,7 +64,8 @@ func (im *indexImport) carrySettings(r *imported, known storetheindex.Registry) 
 	if cfg.Indexer.PebbleDisableWAL || cfg.Indexer.DisableWAL {
 		lostWrites = "storetheindex ran without a write-ahead log, so it may have lost its last writes at each stop"
 	}
-	r.note(true, lostWrites+", and its data does not show which: signpost ad resync PEERID restores a publisher's content")
+	r.note(true, lostWrites+", and its data does not show which writes were lost: "+
+		"signpost ad resync PEERID restores a publisher's content")
 	r.note(true, "signpost config import converts the other settings, such as listen addresses, gossip peers and the mirror")
 	return nil
 }
@@ -99,8 +100,8 @@ func (im *indexImport) carryPolicy(r *imported) error {
 	if policy.Publish && !rules.Publish {
 		r.note(r.AnyPublisher,
 			"some publishers publish for other providers, which needs --"+flagAnyPublisher+", or signpost policy publish")
-		r.note(!r.AnyPublisher, "storetheindex let any publisher publish for other providers, but none did; "+
-			"the indexer allows that only with --"+flagAnyPublisher)
+		r.note(!r.AnyPublisher, "storetheindex let any publisher publish for other providers, but no publisher did so; "+
+			"the indexer allows this only with --"+flagAnyPublisher)
 	}
 	blocked := 0
 	for provider := range im.publisher {

@@ -159,7 +159,7 @@ func TestImportReadsTheCopy(t *testing.T) {
 		"copied with parents":  {"$O/datastore", "$O/valuestore", [2]string{"$N/datastore", "$N/valuestore"}, inCopy, "instead of"},
 		"default names":        {"/mnt/a/db", "/mnt/b/db", [2]string{"datastore", "valuestore"}, inCopy, "instead of"},
 		"one absolute path":    {"datastore", "$O/valuestore", [2]string{"datastore", "valuestore"}, inCopy, "instead of"},
-		"incomplete copy":      {"$O/datastore", "$O/valuestore", [2]string{"datastore", ""}, 0, "copy that too"},
+		"incomplete copy":      {"$O/datastore", "$O/valuestore", [2]string{"datastore", ""}, 0, "copy the missing store too"},
 		"not a copy":           {"~/datastore", "$O/valuestore", [2]string{}, inOriginal, "outside"},
 		"stores are missing":   {"$O/gone/datastore", "$O/gone/valuestore", [2]string{}, 0, "copy it to"},
 	} {

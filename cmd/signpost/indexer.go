@@ -86,14 +86,14 @@ func indexerCommand() *cli.Command {
 			stringFlag(flagMirror, "",
 				"`URL` of a directory or bucket (s3://BUCKET/PREFIX) to which the indexer copies each "+
 					"applied advertisement with its entries"),
-			stringFlag(flagMirrorFrom, "", "`URL` of a mirror, or of another indexer's --listen-mirror, "+
-				"which the indexer tries before it fetches from the publisher"),
+			stringFlag(flagMirrorFrom, "", "`URL` of a mirror to try before fetching from the publisher; "+
+				"may be another indexer's --listen-mirror"),
 			stringFlag(flagListenMirror, none,
 				"`ADDR` that serves --mirror over HTTP to other indexers, including storetheindex, or none"),
 			denylistFlag(),
 			freezeFlag(),
-			stringFlag(flagDiskQuota, "0", "`BYTES` of disk for the store, such as 500GiB: the indexer freezes when usage reaches "+
-				"--freeze-at percent of it; 0 for the entire disk"),
+			stringFlag(flagDiskQuota, "0", "`BYTES` of disk for the store, such as 500GiB: "+
+				"the indexer freezes when usage reaches --freeze-at percent of this quota; 0 for the entire disk"),
 			stringFlag(flagDiskReserve, reserveAuto, "`BYTES` to keep free on the store's disk: below this, "+
 				"the indexer ingests no new content (doc/manual/pool.md); 0 for none, auto for 4 times --store-memory plus 256MiB"),
 			stringFlag(flagStoreMemory, defaultStoreMemory, "`BYTES` of memory for the store, at least 64MiB"),
@@ -101,22 +101,23 @@ func indexerCommand() *cli.Command {
 			&cli.StringFlag{Name: flagIndexSecret, DefaultText: "index-secret in --data", EnvVars: settings.Env(flagIndexSecret),
 				Usage: "`FILE` with the pool's index secret; created if missing"},
 			traceFlag(),
-			durationFlag(flagAwayFor, 30*time.Second, "`TIME` that a restart may take: for this long after SIGTERM, "+
-				"lookups skip this indexer if others in its pool have all of its content"),
-			boolFlag(flagNoFilter, "do not send frontends a filter of this indexer's multihashes; they then query it in every lookup"),
+			durationFlag(flagAwayFor, 30*time.Second, "`TIME` that a restart may take; for this long after SIGTERM, "+
+				"lookups skip this indexer, provided that its content is replicated on other indexers"),
+			boolFlag(flagNoFilter, "do not send frontends a filter of this indexer's multihashes; "+
+				"frontends then query this indexer in every lookup"),
 			logLevelFlag(),
 			durationFlag(flagPollInterval, indexer.DefaultPollInterval, "`TIME` without contact after which the indexer polls a "+
-				"publisher; 0 disables polling, and with it deactivation and removal"),
+				"publisher; 0 disables polling, and therefore also --deactivate-after and --remove-after"),
 			durationFlag(flagPollRetry, indexer.DefaultPollRetry,
 				"`TIME` between polls of an unresponsive publisher; 0 to use --poll-interval"),
 			durationFlag(flagDeactivateAfter, indexer.DefaultDeactivateAfter,
-				"`TIME` of failed polls after which lookups omit the publisher's providers; 0 for never"),
+				"omit a publisher's providers from lookups after its polls have failed for this `TIME`; 0 for never"),
 			durationFlag(flagRemoveAfter, indexer.DefaultRemoveAfter,
-				"`TIME` of failed polls after which the indexer removes the publisher's content; 0 for never"),
+				"remove a publisher's content after its polls have failed for this `TIME`; 0 for never"),
 			stringFlag(flagListenRelay, none,
 				"`ADDR` on which to serve as the remote value store of a storetheindex daemon (doc/reference/storetheindex.md), or none"),
 			stringFlag(flagRelayToken, "", "`FILE` with the password that the client of --listen-relay must put in its URL; "+
-				"required unless that address is loopback"),
+				"required unless --listen-relay is a loopback address"),
 		}, slices.Concat(followFlags(), adminServerFlags(), clientFlags(0), gossipFlags(":3003"))...),
 		Action: asService(runIndexer),
 	}

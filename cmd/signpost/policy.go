@@ -76,7 +76,7 @@ func policyText(s screen.Layout, p admin.Policy) string {
 			text += fmt.Sprintf("publishers for %s: anyone except %v\n", l.Provider, l.Except)
 			continue
 		}
-		text += fmt.Sprintf("publishers for %s, besides itself: %v\n", l.Provider, l.Publishers)
+		text += fmt.Sprintf("other publishers allowed for provider %s: %v\n", l.Provider, l.Publishers)
 	}
 	return text
 }
@@ -111,7 +111,7 @@ func runPolicyPublish(c *cli.Context, client *admin.Client) (string, error) {
 		p.Publishers = append(p.Publishers, admin.PublisherList{Provider: ids[0], Publishers: ids[1:]})
 	}
 	return fmt.Sprintf(
-		"%s: allowed to publish for it, besides itself: %s", ids[0], text.Count(len(ids)-1, "publisher")), client.SetPolicy(c.Context, p)
+		"provider %s now allows %s to publish on its behalf", ids[0], text.Count(len(ids)-1, "publisher")), client.SetPolicy(c.Context, p)
 }
 
 func freezeCommand() *cli.Command {
@@ -132,10 +132,10 @@ func unfreezeCommand() *cli.Command {
 			if err := client.Unfreeze(c.Context); err != nil {
 				return "", err
 			}
-			next := "it now fetches the content that it skipped while frozen"
+			next := "the indexer now fetches the content that it skipped while frozen"
 			if node, err := client.Node(c.Context); err == nil && node.Publishers == 0 {
-				next = "it has no publishers; a storetheindex that uses it as a value store must resync its own publishers " +
-					"(doc/reference/storetheindex.md)"
+				next = "it has no publishers; if a storetheindex daemon uses this indexer as its value store, " +
+					"that daemon must resync its own publishers (doc/reference/storetheindex.md)"
 			}
 			return client.String() + " ingests new content again; " + next, nil
 		}))

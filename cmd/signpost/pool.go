@@ -52,7 +52,7 @@ func poolCommand() *cli.Command {
 					"states; 0 for all that the assigner retains"}),
 			askCommand("plan", "show what the assigner would do now, and why", "", "plan", showAction((*assigner.Client).Plan, planText)),
 			askCommand("explain",
-				"show which indexers have a publisher, why, and what it is waiting for",
+				"explain where a publisher is assigned and why, and what the publisher is waiting for",
 				"PUBLISHER", "explain 12D3KooW...", runPoolExplain),
 			changeCommand("add", "add an indexer, or all addresses of a DNS name", "LINE",
 				"add find=http://INDEXER:3000 ingest=http://INDEXER:3001 admin=http://INDEXER:3002\n\n"+
@@ -64,7 +64,7 @@ func poolCommand() *cli.Command {
 				func(w *poolChange) (assigner.Done, error) {
 					return w.client.Remove(w.ctx, w.args[0], w.Bool(flagDryRun), w.why)
 				},
-				boolFlag(flagDryRun, "only report whether the assigner would remove it")),
+				boolFlag(flagDryRun, "only report whether the assigner would remove the indexer")),
 			changeCommand("drain", "move an indexer's publishers and content to other indexers", "INDEXER",
 				"drain 12D3KooW... --reason 'disk is dying'\n\n"+
 					"The drain is complete when signpost pool list shows that the indexer owns and holds nothing.",
@@ -235,7 +235,7 @@ func planText(_ screen.Layout, p assigner.PlanPage) string {
 		t.Line("new publishers are waiting: the assigner has not yet polled %s", text.Count(p.Unread, "indexer"))
 	}
 	if p.Unplaced > 0 {
-		t.Line("no indexer ingests the ads of %s, and none is able to", text.Count(p.Unplaced, "publisher"))
+		t.Line("the ads of %s are not being ingested, because no indexer can accept them", text.Count(p.Unplaced, "publisher"))
 	}
 	for _, s := range p.Underway {
 		t.Line("in progress: %s", stepText(s))
@@ -275,7 +275,7 @@ func explainText(s screen.Layout, x assigner.Explanation, now time.Time) string 
 	whole := fmt.Sprintf("complete replicas of its chain: %d", x.Whole)
 	t.Line("%s: %s", strings.ToLower(x.Standing.State.Word()), x.Standing.Sentence())
 	if x.Whole < 0 {
-		whole = "number of replicas unknown, because an indexer does not report what it holds"
+		whole = "number of replicas unknown, because an indexer does not report what it stores"
 	}
 	t.Line("publisher %s: %s requested; %s", x.Publisher, text.Count(x.Wished, "owner"), whole)
 	if len(x.Bound) > 0 {
@@ -287,7 +287,7 @@ func explainText(s screen.Layout, x assigner.Explanation, now time.Time) string 
 			t.Line("  continues from %s", p.Continued)
 		}
 		if p.Plain {
-			t.Line("  does not report what it holds, because it has no roles API")
+			t.Line("  does not report what it stores, because it has no roles API")
 		} else {
 			t.Line(
 				"  %s done, %s waiting, %s multihashes per second",
@@ -338,7 +338,7 @@ func adviceCommand() *cli.Command {
 			"criteria.", showAction((*assigner.Client).Advice, adviceText))
 	cmd.Subcommands = []*cli.Command{
 		changeCommand("exempt",
-			"exclude an indexer from the advice", "INDEXER", "advice exempt 12D3KooW... --reason 'it is new'", exempt(true)),
+			"never suggest removing an indexer", "INDEXER", "advice exempt 12D3KooW... --reason 'it is new'", exempt(true)),
 		changeCommand("include", "cancel an exemption", "INDEXER", "advice include 12D3KooW...", exempt(false)),
 	}
 	return cmd
@@ -351,18 +351,19 @@ func adviceText(_ screen.Layout, a assigner.Advice) string {
 		return t.String()
 	}
 	t.Line("The pool could do without indexer %s at %s.", a.Indexer, a.Admin)
-	t.Line("A drain would move %s that it owns, and older parts of %s.", text.Count(a.Owned, "publisher"), humanize.Comma(int64(a.Held)))
+	t.Line("A drain would move %s that it owns, and the older content of %s more.",
+		text.Count(a.Owned, "publisher"), humanize.Comma(int64(a.Held)))
 	if a.Fetched > 0 {
 		t.Line(
-			"Other indexers would fetch the content of %s, at most %s.",
+			"Other indexers would fetch the content of %s, a download of at most %s.",
 			text.Count(a.Fetched, "publisher"), humanize.IBytes(uint64(max(a.Bytes, 0))))
 	} else {
 		t.Line("Other indexers already have all of its content.")
 	}
 	if a.FullDays > 0 {
-		t.Line("Their disks would then be full in %.0f days.", a.FullDays)
+		t.Line("The remaining disks would then be full in %.0f days.", a.FullDays)
 	} else {
-		t.Line("Their disk usage is not growing.")
+		t.Line("The disk usage of the remaining indexers is not growing.")
 	}
 	return t.String()
 }

@@ -210,7 +210,7 @@ func TestPoolHistoryHasStatesWithTheirTimes(t *testing.T) {
 func TestPoolAdviceSaysWhatADrainCosts(t *testing.T) {
 	for answer, want := range map[string][]string{
 		fmt.Sprintf(`{"Indexer":%q,"Admin":"http://a:3","Owned":1200,"Held":3,"Fetched":7,"Bytes":2147483648,"FullDays":290}`, idA): {
-			"without indexer " + idA + " at http://a:3.", "1,200 publishers", "of 7 publishers, at most 2.0 GiB", "290 days"},
+			"without indexer " + idA + " at http://a:3.", "1,200 publishers", "of 7 publishers, a download of at most 2.0 GiB", "290 days"},
 		`{"Why":"no indexer has room"}`: {"The assigner advises keeping all indexers: no indexer has room."},
 	} {
 		url, _ := servePool(t, map[string]string{"/signpost/v1/pool/advice": answer})
@@ -313,7 +313,7 @@ func TestAWrongPortIsNamed(t *testing.T) {
 	for _, args := range []string{"store status", "status", "pool list"} {
 		var out, errs bytes.Buffer
 		code := run(append([]string{"signpost"}, append(strings.Fields(args), "--admin", url)...), &out, &errs)
-		if code != exitFailed || !strings.Contains(errs.String(), "running with its --listen-admin at --admin?") {
+		if code != exitFailed || !strings.Contains(errs.String(), "running, and does its --listen-admin match --admin?") {
 			t.Errorf("%s: status %d, %s", args, code, errs.String())
 		}
 	}

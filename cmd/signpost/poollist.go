@@ -249,7 +249,7 @@ func intentLines(p assigner.IntentsPage, now time.Time) string {
 		t.Line("waiting    for a second operator; confirm with signpost pool confirm %s: %s%s", w.ID, w.Text, originText(w.Wish, now))
 	}
 	if t.Len() > 0 && !p.Kept {
-		t.Line("None of this is kept when the assigner ends: it has no --intents file.")
+		t.Line("The assigner does not save these requests to disk, because it has no --intents file.")
 	}
 	return t.String()
 }

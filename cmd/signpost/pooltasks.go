@@ -145,7 +145,7 @@ func (f *follower) fetchTask(ctx context.Context) (found assigner.Task, err erro
 // progress until the task ends.
 func (f *follower) resume(c *cli.Context) error {
 	if c.Args().Present() {
-		return misused("--%s takes no indexers: it continues with those that were given originally", flagResume)
+		return misused("--%s takes no indexers: the task continues with its original list of indexers", flagResume)
 	}
 	ctx, why := c.Context, requestOrigin(c)
 	t, err := f.fetchTask(ctx)
@@ -185,7 +185,8 @@ func (f *follower) follow(ctx context.Context) error {
 	})
 	if errors.Is(err, context.Canceled) {
 		return fmt.Errorf(
-			"%s continues at the assigner as far as possible; run signpost pool %s --%s to follow it again", f.id, f.kind, flagResume)
+			"%s continues at the assigner as far as it can without this command; "+
+				"run signpost pool %s --%s to reattach", f.id, f.kind, flagResume)
 	}
 	return err
 }
@@ -212,7 +213,7 @@ func (f *follower) handleUpdate(ctx context.Context, t assigner.Task) (over bool
 		for _, s := range t.Steps {
 			if s.State == assigner.StepFailed {
 				return true, fmt.Errorf("%s has stopped at indexer %s: %s; signpost pool %s --%s retries the step, "+
-					"signpost pool tasks skip %s --reason TEXT skips that indexer",
+					"and signpost pool tasks skip %s --reason TEXT skips that indexer",
 					t.ID, s.Indexer, api.PlainText(s.Text, 0), f.kind, flagResume, t.ID)
 			}
 		}
@@ -233,7 +234,7 @@ func reindexCommand() *cli.Command {
 		runPoolReindex,
 		boolFlag(flagThenMarkWhole, "run signpost store mark-whole for each indexer that finishes"),
 		boolFlag(flagDetach, "do not wait for completion; signpost pool tasks shows the progress"),
-		boolFlag(flagResume, "follow the re-index that is in progress, and retry its failed step"),
+		boolFlag(flagResume, "wait for the re-index that is in progress, and retry its failed step"),
 		durationFlag(flagBackWithin, assigner.DefaultBackWithin,
 			"`TIME` for which an indexer may be unresponsive before the re-index stops"),
 		reasonFlag())
@@ -277,7 +278,7 @@ func upgradeCommand() *cli.Command {
 		stringFlag(flagMaxDown, assigner.DefaultMaxDown, "at most `N` indexers out of service at a time, or a percentage such as 25%; "+
 			"includes indexers that are down for other reasons"),
 		&cli.IntFlag{Name: flagMinCopies, Value: assigner.DefaultMinCopies, EnvVars: settings.Env(flagMinCopies),
-			Usage: "`N` complete replicas of an indexer's content that must exist elsewhere before it restarts; with 0, " +
+			Usage: "restart an indexer only if other indexers have `N` complete replicas of its content; with 0, " +
 				"lookups may fail during the restart"},
 		durationFlag(flagDownFor, assigner.DefaultDownFor, "additional `TIME` for an indexer to catch up after its restart"),
 		durationFlag(flagBackWithin, assigner.DefaultBackWithin,

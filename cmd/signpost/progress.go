@@ -97,7 +97,7 @@ func runProgress(c *cli.Context, client *admin.Client, publisher peer.ID) error 
 	return showOrWatch(c, func() error {
 		p, err := client.Progress(c.Context, publisher)
 		if errors.Is(err, admin.ErrNotFound) {
-			return fmt.Errorf("this indexer has no publisher %s; signpost pool explain says which one has it", publisher)
+			return fmt.Errorf("this indexer has no publisher %s; signpost pool explain shows which indexer has the publisher", publisher)
 		}
 		if err != nil {
 			return explainAdminError(c, "indexer", err)

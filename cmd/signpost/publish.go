@@ -74,9 +74,10 @@ func publishCommand() *cli.Command {
 				"`ADDR` (multiaddr or URL) from which clients fetch the content; repeatable (default: same as --publisher-addr)"),
 			stringFlag(flagMetadata, "", "`NAMES` of the protocols to advertise, such as bitswap,ipfs-gateway-http, "+
 				"or metadata as base64:... (default: ipfs-gateway-http)"),
-			stringFlag(flagUpdateMetadata, "", "`NAMES` of protocols, as for --metadata, to advertise for everything that is published"),
+			stringFlag(flagUpdateMetadata, "", "change the advertised protocols of all published content to `NAMES` (same format "+
+				"as --metadata)"),
 			settings.NameListFlag(flagRemove, "`PATH`, context ID (base64) or root CID of content to remove from the index; repeatable"),
-			boolFlag(flagList, "list what is published, and which --find has indexed it"),
+			boolFlag(flagList, "list the published content, and whether each index in --find has indexed it"),
 			boolFlag(flagWait, "exit once the pool has indexed everything"),
 			durationFlag(flagWaitLimit, 0, "fail if not everything is indexed after this `DURATION`; 0 for no limit"),
 			boolFlag(flagHidden, "include files whose names begin with a dot"),
@@ -348,7 +349,8 @@ func (p *publishing) work(ctx context.Context) error {
 		}
 		for n, problem := range c.Problems {
 			p.say.event("trouble", map[string]any{"error": problem},
-				"clients cannot fetch the content published from %s: %s; publish it again from its current location, or --%s it",
+				"clients cannot fetch the content published from %s: %s; publish it again from its current location, "+
+					"or withdraw it with --%s",
 				c.Paths[n], problem, flagRemove)
 		}
 	}

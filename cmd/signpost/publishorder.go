@@ -156,7 +156,7 @@ func (p *publishing) serveOrder(ctx context.Context, conn *net.UnixConn) {
 		return
 	}
 	if err == nil && !o.List {
-		say.event("ended", nil, "done by the running publisher, process %d", os.Getpid())
+		say.event("ended", nil, "the change was applied by the running publisher, process %d", os.Getpid())
 	}
 	_, _ = conn.Write([]byte{byte(exitCode(err, say.err))})
 }

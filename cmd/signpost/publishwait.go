@@ -91,7 +91,7 @@ func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexW
 		// the current address works too.
 		if cause := p.diagnose(ctx, o.Announce, head); errors.As(cause, new(unreachableError)) {
 			w.say.event("trouble", map[string]any{"error": cause.Error()},
-				"indexed, but not reachable for new indexers and clients: %v", cause)
+				"indexed, but the publisher is not reachable for new indexers and clients: %v", cause)
 		}
 	}
 	return errors.Join(errs...)
@@ -208,7 +208,7 @@ func (w *indexWatch) checkHead(ctx context.Context, provider peer.ID, head cid.C
 	case ads[0].Complete: // the head is indexed, even if the index knows a newer one
 		return true, true, nil
 	case ads[0].Frozen:
-		w.text = "the indexer that fetched it ingests no new content because its disk is nearly full: another indexer must take over"
+		w.text = "the publisher's indexer ingests no new content because its disk is nearly full: another indexer must take over"
 		return false, true, errors.New(w.text)
 	}
 	w.text = "the index has not caught up with the newest advertisement"

@@ -93,7 +93,7 @@ func mustPeer(t *testing.T, text string) peer.ID {
 // TestExplainSaysOfWhomNothingIsKnown, in place of "holds nothing".
 func TestExplainSaysOfWhomNothingIsKnown(t *testing.T) {
 	text := explainText(screen.Layout{}, assigner.Explanation{Whole: -1, Places: []assigner.Place{{Indexer: "theirs", Role: admin.RoleOwner, Plain: true}}}, time.Now())
-	if strings.Contains(text, "nothing") || !strings.Contains(text, "does not report what it holds") {
+	if strings.Contains(text, "nothing") || !strings.Contains(text, "does not report what it stores") {
 		t.Error(text)
 	}
 }

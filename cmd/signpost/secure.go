@@ -40,7 +40,8 @@ func adminServerFlags() []cli.Flag {
 		stringFlag(flagClientCA, "",
 			"PEM `FILE` with certificate authorities whose client certificates the admin API accepts instead of a token"),
 		stringFlag(flagAuditLog, "",
-			"`FILE` to which each admin API action and refusal is appended as a JSON line; rotated at 16 MiB, keeping the last eight"),
+			"`FILE` to which each admin API action and refusal is appended as a JSON line; rotated at 16 MiB, "+
+				"keeping the last eight files"),
 		boolFlag(flagInsecureAdmin, "serve the admin API without a token on any address, not only on loopback"),
 	)
 }
@@ -86,7 +87,7 @@ func adminCallers(c *cli.Context, log *slog.Logger) (callers *admin.Callers, err
 	}
 	if n := callers.Operators(); c.Bool(flagSecondApproval) && n < 2 {
 		return nil, misused("--%s: nobody could confirm a request, because only %d operators have names; "+
-			"give --%s a file with a line for each of them, such as: operator alice token=…", flagSecondApproval, n, flagAdminToken)
+			"give --%s a file with a line for each operator, such as: operator alice token=…", flagSecondApproval, n, flagAdminToken)
 	}
 	if c.String(flagClientCA) != "" && callers == nil {
 		return nil, misused(

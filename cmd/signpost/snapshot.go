@@ -161,7 +161,8 @@ func printSnapshot(c *cli.Context, taken snapshot.Taken) error {
 	if err := show(c, r, func(screen.Layout) string { return r.Snapshot + "\n" }); err != nil || c.Bool(flagJSON) {
 		return err
 	}
-	fmt.Fprintf(c.App.ErrWriter, "%d files of %s, of which %s in %d files were copied, in %s; %d older snapshots were removed\n",
+	fmt.Fprintf(c.App.ErrWriter, "the snapshot has %d files (%s); copied %s in %d files, which took %s; "+
+		"%d older snapshots were removed\n",
 		r.Files, bytesText(r.Bytes), bytesText(r.CopiedBytes), r.CopiedFiles, taken.Elapsed.Round(time.Millisecond), r.Removed)
 	if m.Private() {
 		fmt.Fprintln(c.App.ErrWriter, "the snapshot contains the indexer's private key and the index secret, unencrypted: "+
@@ -248,7 +249,8 @@ func printRestored(c *cli.Context, cfg snapshot.RestoreConfig, done snapshot.Res
 			"the indexer will create a new identity when it starts, and the pool will see a new indexer. To keep the identity %s,\n"+
 				"put its identity.key into %s first\n", m.Node, cfg.Dir)
 	case identity != "" && identity != m.Node:
-		fmt.Fprintf(c.App.ErrWriter, "the identity is %s, but the snapshot was taken of %s\n", identity, m.Node)
+		fmt.Fprintf(c.App.ErrWriter, "the restored indexer has the identity %s, "+
+			"but the snapshot was taken of indexer %s\n", identity, m.Node)
 	}
 	return nil
 }

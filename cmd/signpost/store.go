@@ -69,7 +69,7 @@ func storeText(layout screen.Layout, s admin.StoreStatus) string {
 	rows := [][]any{
 		{"postings", humanize.Comma(int64(s.Postings)), "multihashes added and not removed"},
 		{"multihashes", humanize.Comma(int64(s.Multihashes)), fmt.Sprintf("distinct, estimated to %.1f %%", 100*s.MultihashesError)},
-		{"records", humanize.Comma(int64(s.Records)), "of a provider and context ID"},
+		{"records", humanize.Comma(int64(s.Records)), "pairs of provider and context ID"},
 		{"garbage", humanize.Comma(int64(s.Garbage)), garbageNote(s)},
 		{"on disk", bytesText(s.Bytes.Total), perPosting(s)},
 		{"  postings", bytesText(s.Bytes.Postings), ""},
@@ -81,7 +81,8 @@ func storeText(layout screen.Layout, s admin.StoreStatus) string {
 	}
 	out := layout.Table(nil, rows)
 	if s.LostShare > 0 {
-		out += fmt.Sprintf("postings of %.4f %% of all multihashes were lost to damage: lookups of those fail if they find nothing;\n"+
+		out += fmt.Sprintf("postings of %.4f %% of all multihashes were lost to damage: "+
+			"lookups of the affected multihashes fail if they find nothing;\n"+
 			"signpost store reindex restores them\n", 100*s.LostShare)
 	}
 	if s.Job != nil {
@@ -91,7 +92,7 @@ func storeText(layout screen.Layout, s admin.StoreStatus) string {
 }
 
 func garbageNote(s admin.StoreStatus) string {
-	note := "of removed records, space not yet reclaimed"
+	note := "postings of removed records, space not yet reclaimed"
 	if all := s.Garbage + s.Postings; all > 0 {
 		note = fmt.Sprintf("%.1f %% of the index; ", 100*float64(s.Garbage)/float64(all)) + note
 	}
@@ -168,7 +169,7 @@ func awaitJob(ctx context.Context, client *admin.Client, kind admin.JobKind) (st
 		return !status.Job.Running(), nil
 	})
 	if err != nil && ctx.Err() != nil {
-		err = fmt.Errorf("no longer waiting, the %s continues: %w", kind, ctx.Err())
+		err = fmt.Errorf("stopped waiting, but the %s continues: %w", kind, ctx.Err())
 	}
 	return status, err
 }
@@ -180,7 +181,7 @@ func runReindex(c *cli.Context, client *admin.Client) (string, error) {
 		text.Count(done.Publishers, "publisher"))
 	if done.PassedOver > 0 {
 		said += fmt.Sprintf(". Skipped because they are not assigned or have no known address: %s. "+
-			"Their lost postings are restored only after you assign them again; the indexer's log names them",
+			"The indexer's log names these publishers. Assign them again to restore their lost postings",
 			text.Count(done.PassedOver, "publisher"))
 	}
 	return said, err

@@ -169,7 +169,8 @@ func checkedText(r checkResult, repaired bool) string {
 			"run signpost store mark-whole")
 	case r.LostShare > 0:
 		t.Line(
-			"postings of %.4f %% of all multihashes may be lost, and lookups of these fail if they find nothing. When it starts, the",
+			"postings of %.4f %% of all multihashes may be lost, and lookups of those multihashes fail if they find nothing. "+
+				"On its next start, the",
 			100*r.LostShare)
 		t.Line("indexer re-indexes the publishers below. When none of them is lagging, run signpost store mark-whole")
 	case !slices.ContainsFunc(r.Damage, isLog):
@@ -182,7 +183,7 @@ func checkedText(r checkResult, repaired bool) string {
 		t.Line("to be re-indexed: %s", p)
 	}
 	for _, p := range r.GivenUp {
-		t.Line("only part of the chain is held here, so it is not fetched again: %s", p)
+		t.Line("not fetched again, because this indexer stores only part of the chain: %s", p)
 	}
 	return t.String()
 }

@@ -24,7 +24,7 @@ groups:
         annotations:
           code: disk-filling
           doc: doc/reference/health.md#disk-filling
-          summary: "the indexer will freeze within a day, or after another tenth of its disk is used"
+          summary: "the indexer is close to freezing: less than a day, or less than 10 % of its disk, is left"
           remedy: "free disk space, or add an indexer with signpost pool add"
       - alert: SignpostFrozen
         expr: signpost_health_condition{code="frozen"} == 1
@@ -70,7 +70,7 @@ groups:
           code: store-damaged
           doc: doc/reference/health.md#store-damaged
           summary: "index entries may be missing, so lookups that find nothing fail"
-          remedy: "follow the detail, or replace the failing disk and run signpost store reindex and mark-whole"
+          remedy: "do what the condition's detail says, or replace the failing disk and run signpost store reindex and mark-whole"
       - alert: SignpostStoreSlow
         expr: signpost_health_condition{code="store-slow"} == 1
         for: 2m
@@ -88,7 +88,7 @@ groups:
           code: publisher-gap
           doc: doc/reference/health.md#publisher-gap
           summary: "a publisher's chain has a gap: an advertisement cannot be fetched"
-          remedy: "ask the publisher to serve it, or skip it with signpost ad skip"
+          remedy: "ask the publisher to serve the advertisement, or skip it with signpost ad skip"
       - alert: SignpostPublisherLagging
         expr: signpost_health_condition{code="publisher-lagging"} == 1
         for: 2m
@@ -97,7 +97,7 @@ groups:
           code: publisher-lagging
           doc: doc/reference/health.md#publisher-lagging
           summary: "a publisher's advertisements have been pending for half an hour"
-          remedy: "run signpost status --publisher ID to see its server's response"
+          remedy: "run signpost status --publisher ID to see the response of the publisher's server"
       - alert: SignpostPublishersUnreachable
         expr: signpost_health_condition{code="publishers-unreachable"} == 1
         for: 2m
@@ -142,7 +142,7 @@ groups:
           code: denylist-shrunk
           doc: doc/reference/health.md#denylist-shrunk
           summary: "the denylist file has lost most of its entries, so the previous list is still in effect"
-          remedy: "restore the file, or confirm the shorter list with the line that the detail names"
+          remedy: "restore the file, or confirm the shorter list by adding the line that the condition's detail shows"
       - alert: SignpostFollowFailing
         expr: signpost_health_condition{code="follow-failing"} == 1
         for: 2m
@@ -150,7 +150,7 @@ groups:
         annotations:
           code: follow-failing
           doc: doc/reference/health.md#follow-failing
-          summary: "a followed index is down, empty or invalid, so changes may be missed"
+          summary: "an index given in --follow is down, empty or invalid, so changes may be missed"
           remedy: "check the URL in --follow and the network; indexed content is kept, and the daemon retries automatically"
       - alert: SignpostFollowBehind
         expr: signpost_health_condition{code="follow-behind"} == 1
@@ -159,7 +159,7 @@ groups:
         annotations:
           code: follow-behind
           doc: doc/reference/health.md#follow-behind
-          summary: "the site is more than ten minutes behind a followed index, or reaches none of its publishers"
+          summary: "this pool or indexer is more than ten minutes behind an index given in --follow, or cannot reach any of that index's publishers"
           remedy: "wait if the initial sync is running; otherwise check for frozen or overloaded indexers, and check the network"
       - alert: SignpostLookupsFailing
         expr: signpost_health_condition{code="lookups-failing"} == 1
@@ -187,7 +187,7 @@ groups:
           code: backend-down
           doc: doc/reference/health.md#backend-down
           summary: "an indexer is not responding, so lookups may be incomplete"
-          remedy: "restart it; if it is permanently gone, run signpost pool remove, which frontends with --assigner follow"
+          remedy: "restart the indexer; if it is permanently gone, run signpost pool remove, so that frontends with --assigner stop querying it"
       - alert: SignpostNoQuorum
         expr: signpost_health_condition{code="no-quorum"} == 1
         for: 1m
@@ -204,8 +204,8 @@ groups:
         annotations:
           code: filter-wrong
           doc: doc/reference/health.md#filter-wrong
-          summary: "the frontend lacked a fingerprint of an indexer, so lookups may have wrongly returned \"not found\""
-          remedy: "report the bug with the frontend's log; the frontend reloads that indexer's fingerprints automatically"
+          summary: "the frontend's filter of an indexer's multihashes was incomplete, so lookups may have wrongly returned \"not found\""
+          remedy: "report the bug with the frontend's log; the frontend reloads the filter automatically"
       - alert: SignpostFilterFailed
         expr: signpost_health_condition{code="filter-failed"} == 1
         for: 2m
@@ -213,8 +213,8 @@ groups:
         annotations:
           code: filter-failed
           doc: doc/reference/health.md#filter-failed
-          summary: "an indexer's fingerprints cannot be loaded, so every lookup queries it"
-          remedy: "follow the detail; the usual causes are --index-secret, --tls-ca, and too little --filter-memory without --filter-dir"
+          summary: "the filter of an indexer's multihashes cannot be loaded, so every lookup queries that indexer"
+          remedy: "see the condition's detail; the usual causes are a wrong --index-secret or --tls-ca, or too little --filter-memory without --filter-dir"
       - alert: SignpostAssignerSilent
         expr: signpost_health_condition{code="assigner-silent"} == 1
         for: 2m
@@ -241,7 +241,7 @@ groups:
           code: pool-node-silent
           doc: doc/reference/health.md#pool-node-silent
           summary: "the assigner cannot use some indexers"
-          remedy: "follow the detail for each indexer, or restart it; if it is permanently gone, run signpost pool remove"
+          remedy: "do what the condition's detail says for each indexer, or restart the indexer; if it is permanently gone, run signpost pool remove"
       - alert: SignpostAssignerDown
         expr: signpost_health_condition{code="assigner-down"} == 1
         for: 2m
@@ -250,7 +250,7 @@ groups:
           code: assigner-down
           doc: doc/reference/health.md#assigner-down
           summary: "the pool's other assigner is down, so there is no standby"
-          remedy: "restart it, or check its network; until then another failure stops announces and repairs"
+          remedy: "restart the other assigner, or check its network; if this assigner fails too, announces and repairs stop"
       - alert: SignpostFrontendDown
         expr: signpost_health_condition{code="frontend-down"} == 1
         for: 2m
@@ -259,7 +259,7 @@ groups:
           code: frontend-down
           doc: doc/reference/health.md#frontend-down
           summary: "a frontend has stopped reporting, so it is dead, hung or cut off from this assigner"
-          remedy: "restart it, or check its network; the warning ends when it or a new frontend reports, or after an hour"
+          remedy: "restart the frontend, or check its network; the warning ends when that frontend or a new one reports, or after an hour"
       - alert: SignpostPoolFileStale
         expr: signpost_health_condition{code="pool-file-stale"} == 1
         for: 2m
@@ -312,7 +312,7 @@ groups:
         annotations:
           code: pool-map-failed
           doc: doc/reference/health.md#pool-map-failed
-          summary: "indexers do not store the pool map or the intents"
+          summary: "the assigner cannot save its publisher assignments (pool map) or the operators' requests (intents) on some indexers"
           remedy: "check the disk and the log of the indexers that the detail names"
       - alert: SignpostAssignersBothActive
         expr: signpost_health_condition{code="assigners-both-active"} == 1

@@ -142,7 +142,7 @@ func Encode(codes ...Code) ([]byte, error) {
 			md = append(md, varint.ToUvarint(uint64(code))...)
 			md = append(md, 0)
 		default:
-			return nil, fmt.Errorf("encode metadata: %s requires parameters, so its code is not enough", code)
+			return nil, fmt.Errorf("encode metadata: %s requires parameters, so the protocol code alone is not enough", code)
 		}
 	}
 	return md, nil

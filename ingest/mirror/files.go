@@ -90,7 +90,7 @@ func readLayout(dir string) (split []int, err error) {
 		return nil, err
 	}
 	if l.Version != layoutVersion || len(l.PathSplit) > maxSplits {
-		return nil, fmt.Errorf("%s: version %q with %d splits is not known", layoutFile, l.Version, len(l.PathSplit))
+		return nil, fmt.Errorf("%s: unsupported layout: version %q with %d path splits", layoutFile, l.Version, len(l.PathSplit))
 	}
 	for _, n := range l.PathSplit {
 		if n < 1 || n > maxName {

@@ -176,6 +176,6 @@ func (h *Handler) listOne(ctx context.Context, name string) iter.Seq2[objects.In
 
 func (h *Handler) failed(r *http.Request, err error) {
 	if r.Context().Err() == nil {
-		h.log.Warn("the mirror could not be read for a client", "path", r.URL.Path, "err", err)
+		h.log.Warn("cannot read the mirror to serve a request", "path", r.URL.Path, "err", err)
 	}
 }

@@ -208,7 +208,7 @@ func (m *Mirror) names(ad cid.Cid) ([]string, error) {
 	}
 	plain := ad.String() + carSuffix
 	if len(plain) > maxName {
-		return nil, fmt.Errorf("ad with a CID of %d characters: %w", len(plain), ErrNotFound)
+		return nil, fmt.Errorf("the ad's CID is too long (%d characters): %w", len(plain), ErrNotFound)
 	}
 	if m.cfg.Uncompressed {
 		return []string{plain, plain + gzipSuffix}, nil

@@ -105,7 +105,7 @@ func (w *Writer) block(c cid.Cid, block []byte) error {
 	case w.blocks == 0 && c != w.ad:
 		return fmt.Errorf("first block is %s", c)
 	case w.blocks == 1 && c != w.entries:
-		return fmt.Errorf("second block is %s, entries are %s", c, w.entries)
+		return fmt.Errorf("second block is %s, want the ad's entries block %s", c, w.entries)
 	case w.blocks == maxBlocks:
 		return fmt.Errorf("%w: more than %d blocks", ErrTooLarge, maxBlocks)
 	case len(block) > maxBlockBytes(w.blocks):

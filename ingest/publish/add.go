@@ -246,7 +246,7 @@ func (p *Publisher) buildUnixFS(ctx context.Context, b *content, work string, o 
 		m.note("%s: %d hidden files and directories are skipped; --hidden includes them", src.Path, im.left)
 	}
 	if im.cars > 0 {
-		m.note("%s: %d CARs in it are published as files; give the CARs themselves, as in %s/*.car, to publish their blocks",
+		m.note("%s: %d CARs in this directory are published as files; give the CARs themselves, as in %s/*.car, to publish their blocks",
 			src.Path, im.cars, src.Path)
 	}
 	m.p.Blocks = b.Blocks
@@ -307,7 +307,7 @@ func (p *Publisher) buildCAR(ctx context.Context, b *content, f *os.File, work s
 		m.note("%s: %s; its %d blocks are published", src.Path, odd, b.Blocks)
 	}
 	if st, err := f.Stat(); err != nil || st.Size() != src.Size || !st.ModTime().Equal(src.ModTime) {
-		return errors.New("it changed while it was read")
+		return errors.New("the file changed while it was read")
 	}
 	m.p.Bytes = src.Size
 	m.stage(StageIndexing)

@@ -139,7 +139,7 @@ func (p *Publisher) prepare(ctx context.Context, published *catalog, add *pendin
 		return err
 	}
 	if !utf8.ValidString(abs) {
-		return errors.New("its path is not in UTF-8: rename it, or give a symbolic link to it")
+		return errors.New("the path is not in UTF-8: rename the file, or publish a symbolic link to it")
 	}
 	probe := sourceAt(abs)
 	for _, c := range published.publishedFrom(probe) {

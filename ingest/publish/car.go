@@ -141,16 +141,16 @@ func (r *carReader) next() (k cid.Cid, data []byte, offset int64, err error) {
 			r.left = fmt.Sprintf("the data at byte %d is not a CAR", offset)
 			return cid.Undef, nil, 0, io.EOF
 		default:
-			err = errors.New("the data there is not a CAR")
+			err = errors.New("the data at that offset is not a CAR")
 		}
 		switch {
 		case err == nil:
 		case r.unfinished:
-			r.left = fmt.Sprintf("its writer was interrupted: there is no complete block after byte %d", offset)
+			r.left = fmt.Sprintf("the program that wrote the CAR was interrupted: there is no complete block after byte %d", offset)
 			return cid.Undef, nil, 0, io.EOF
 		case errors.Is(err, io.ErrUnexpectedEOF):
 			return cid.Undef, nil, 0, fmt.Errorf(
-				"%w: it is truncated in the block at byte %d: download or create the file again", ErrBadCAR, offset)
+				"%w: the file is truncated in the block at byte %d: download or create the file again", ErrBadCAR, offset)
 		default:
 			return cid.Undef, nil, 0, fmt.Errorf("%w: at byte %d: %w", ErrBadCAR, offset, err)
 		}
@@ -163,7 +163,7 @@ func (r *carReader) readHeader(ahead []byte, offset int64) error {
 	if bytes.HasPrefix(ahead, carv2.Pragma) {
 		var h carv2.Header
 		if rest := ahead[carv2.PragmaSize:]; len(rest) == carv2.HeaderSize && len(bytes.Trim(rest, "\x00")) == 0 {
-			r.unfinished, r.left = true, "its writer was interrupted"
+			r.unfinished, r.left = true, "the program that wrote the CAR was interrupted"
 			r.seek(offset + int64(len(ahead)))
 			return nil
 		} else if _, err := h.ReadFrom(bytes.NewReader(rest)); err != nil {
@@ -171,7 +171,7 @@ func (r *carReader) readHeader(ahead []byte, offset int64) error {
 		}
 		r.end = offset + int64(h.DataOffset+h.DataSize)
 		if r.end > r.size || r.end < offset {
-			return fmt.Errorf("its data ends beyond the %d bytes of the file", r.size)
+			return fmt.Errorf("the CAR header declares more data than the %d bytes of the file", r.size)
 		}
 		r.after = r.end
 		if h.HasIndex() {
@@ -200,7 +200,7 @@ func (r *carReader) readHeader(ahead []byte, offset int64) error {
 // has no roots, or if a root is missing or is a placeholder (an identity CID without data).
 func (r *carReader) presentRoots() (roots []cid.Cid, odd string) {
 	if len(r.roots) == 0 {
-		odd = "it names no root"
+		odd = "the CAR names no root"
 	}
 	for _, root := range r.roots {
 		switch {
@@ -210,9 +210,9 @@ func (r *carReader) presentRoots() (roots []cid.Cid, odd string) {
 				roots = append(roots, root)
 			}
 		case isIdentity(root):
-			odd = "its root is a placeholder"
+			odd = "the CAR's root is a placeholder"
 		default:
-			odd = fmt.Sprintf("its root %s is not in it", root)
+			odd = fmt.Sprintf("the CAR does not contain its root block %s", root)
 		}
 	}
 	return roots, odd

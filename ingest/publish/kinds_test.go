@@ -79,7 +79,7 @@ func TestCARsAsPeopleHaveThem(t *testing.T) {
 		says   string
 	}{
 		{"whole", a, 20, 1, ""},
-		{"root elsewhere", rooted(t, []cid.Cid{rawCID([]byte("elsewhere"))}, one...), 20, 0, "its root bafk"},
+		{"root elsewhere", rooted(t, []cid.Cid{rawCID([]byte("elsewhere"))}, one...), 20, 0, "its root block bafk"},
 		{"placeholder", rooted(t, []cid.Cid{placeholder}, one...), 20, 0, "placeholder"},
 		{"no root", rooted(t, nil, one...), 20, 0, "no root"},
 		{"one root of two", rooted(t, []cid.Cid{rawCID(one[0]), placeholder}, one...), 20, 1, "placeholder"},

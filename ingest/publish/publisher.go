@@ -34,7 +34,7 @@ var (
 	ErrLocked = errors.New("state directory is in use")
 	// ErrOtherIdentity means that the chain in the state directory belongs to a different publisher or provider. Its
 	// content can be withdrawn only under the original identity.
-	ErrOtherIdentity = errors.New("chain has another identity")
+	ErrOtherIdentity = errors.New("chain belongs to another identity")
 	// ErrClosed means that the publisher has been closed.
 	ErrClosed = errors.New("publisher is closed")
 	// ErrBadCAR means that a file starts with a CAR header but is truncated or corrupt.
@@ -45,7 +45,7 @@ var (
 	ErrNotPublished = errors.New("not published")
 	// ErrAmbiguous means that the given root CID was published under several context IDs. Use a context ID or a path
 	// instead.
-	ErrAmbiguous = errors.New("more than one content")
+	ErrAmbiguous = errors.New("more than one published item")
 	// ErrNoAddress means that no provider address is configured. Indexers reject a provider without an address.
 	ErrNoAddress = errors.New("no provider address")
 )
@@ -198,8 +198,8 @@ func (p *Publisher) openDir(dir string) error {
 	lock := filepath.Join(dir, "lock")
 	var st unix.Stat_t
 	if err := unix.Stat(lock, &st); err == nil && os.Geteuid() == 0 && st.Uid != 0 {
-		return fmt.Errorf("publish: %s: %w by user %d: run this command as that user, because files that root creates there would not "+
-			"be writable for that user", dir, ErrLocked, st.Uid)
+		return fmt.Errorf("publish: %s: %w by user %d: run this command as that user, "+
+			"who would be unable to write to files created by root", dir, ErrLocked, st.Uid)
 	}
 	p.chain = chain{filepath.Join(dir, "chain")}
 	p.cars = filepath.Join(dir, "cars")
@@ -272,7 +272,7 @@ func (p *Publisher) start(s *state, last change, lines int) error {
 			return fmt.Errorf("publish: head of the chain: %w", err)
 		}
 		if last.Publisher != p.id.String() || last.Provider != p.provider.String() {
-			return fmt.Errorf("publish: %w: it belongs to publisher %s for provider %s, but this is %s for %s",
+			return fmt.Errorf("publish: %w: it was created by publisher %s for provider %s, but this is publisher %s for provider %s",
 				ErrOtherIdentity, last.Publisher, last.Provider, p.id, p.provider)
 		}
 	}

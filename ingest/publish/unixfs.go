@@ -74,7 +74,7 @@ func (im *importer) add(ctx context.Context, path string, info fs.FileInfo) (for
 		return im.file(ctx, path)
 	case mode.IsDir():
 		if im.leavesOut(info) {
-			im.skip(path, "it contains Signpost's own data")
+			im.skip(path, "the directory contains Signpost's own data")
 			return nil, nil
 		}
 		return im.directory(ctx, path)

@@ -195,13 +195,13 @@ func TestSignRefusesWhatNobodyWouldAccept(t *testing.T) {
 		{"long metadata", func(ad *Advertisement) { ad.Metadata = make([]byte, 1025) }, false, nil, "metadata of 1025 bytes"},
 		{"no entries", func(ad *Advertisement) { ad.Entries = cid.Undef }, false, nil, "no entries link"},
 		{"no provider", func(ad *Advertisement) { ad.Provider = "" }, false, nil, "peer ID"},
-		{"Sign with extended providers", withExtended(Provider{ID: id.String()}), false, nil, "whose keys must sign"},
+		{"Sign with extended providers", withExtended(Provider{ID: id.String()}), false, nil, "their keys are required"},
 		{"SignWithExtended without", func(*Advertisement) {}, true, noKey, "no extended providers"},
 		{"removal with extended providers", func(ad *Advertisement) {
 			withExtended(Provider{ID: id.String()})(ad)
 			ad.IsRm = true
-		}, true, noKey, "on a removal"},
-		{"own provider missing", withExtended(Provider{ID: other.String()}), true, noKey, "without the ad's own"},
+		}, true, noKey, "must not have extended providers"},
+		{"own provider missing", withExtended(Provider{ID: other.String()}), true, noKey, "do not include the ad's own"},
 		{"bad extended ID", withExtended(Provider{ID: id.String()}, Provider{ID: "x"}), true, noKey, "peer ID"},
 		{"key unknown", withExtended(Provider{ID: id.String()}, Provider{ID: other.String()}), true, noKey, "no key of"},
 		{"key of another", withExtended(Provider{ID: id.String()}, Provider{ID: other.String()}), true, stranger, "belongs to another peer"},

@@ -323,7 +323,7 @@ func (r *reader) linkText(dst *cid.Cid) bool {
 		return false
 	}
 	if len(text) > maxLinkText {
-		return r.fail(fmt.Sprintf("no link of %d characters", len(text)))
+		return r.fail(fmt.Sprintf("a shorter link, not a link of %d characters", len(text)))
 	}
 	c, err := cid.Decode(string(text))
 	return r.setLink(dst, c, err)
@@ -334,7 +334,7 @@ func (r *reader) setLink(dst *cid.Cid, c cid.Cid, err error) bool {
 		return r.fail("a CID: " + err.Error())
 	}
 	if n := c.ByteLen(); n > maxLinkBytes {
-		return r.fail(fmt.Sprintf("no link of %d bytes", n))
+		return r.fail(fmt.Sprintf("a shorter link, not a link of %d bytes", n))
 	}
 	*dst = c
 	return true

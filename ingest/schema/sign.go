@@ -30,7 +30,7 @@ const (
 // advertisement with extended providers, use [Advertisement.SignWithExtended].
 func (a *Advertisement) Sign(key crypto.PrivKey) error {
 	if a.ExtendedProvider != nil {
-		return errors.New("sign ad: it has extended providers, whose keys must sign too")
+		return errors.New("sign ad: the ad has extended providers, so their keys are required too")
 	}
 	return a.sign(key)
 }

@@ -47,7 +47,7 @@ func (a *Advertisement) validateExtended(main peer.ID) error {
 	if a.IsRm {
 		// Reject the advertisement, as the reference implementation does. The specification says to ignore extended
 		// providers on a removal, but publishers cannot rely on that in practice.
-		return fmt.Errorf("%w: extended providers on a removal", ErrMalformed)
+		return fmt.Errorf("%w: a removal advertisement must not have extended providers", ErrMalformed)
 	}
 	found := len(xp.Providers) == 0 // an empty list is valid: it removes all extended providers
 	for i := range xp.Providers {
@@ -62,7 +62,7 @@ func (a *Advertisement) validateExtended(main peer.ID) error {
 		found = found || id == main
 	}
 	if !found {
-		return fmt.Errorf("%w: extended providers without the ad's own %s", ErrMalformed, a.Provider)
+		return fmt.Errorf("%w: the extended providers do not include the ad's own provider %s", ErrMalformed, a.Provider)
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func restrict(file string) error {
 	if err := os.Chmod(file, mode.Perm()&^forbiddenMode); err != nil {
 		return fmt.Errorf("%s: other users can read it; run: chmod 600 %s", file, file)
 	}
-	slog.Warn("a secret file was readable by other users until now; replace the secret if they may have read it", "file", file)
+	slog.Warn("a secret file was readable by other users until now; replace the secret if someone else may have read it", "file", file)
 	return nil
 }
 

@@ -26,8 +26,8 @@ func ExpandHome(path string) (string, error) {
 		return path, nil
 	}
 	if _, statErr := os.Lstat(path); statErr == nil {
-		slog.Warn("a path that begins with ~ exists in the working directory and is used instead of the home directory; "+
-			"move it, or put ./ in front", "path", path)
+		slog.Warn("~ is not expanded to the home directory, because the working directory has an entry with that literal name; "+
+			"move the entry, or start the path with ./", "path", path)
 		return "./" + path, nil
 	}
 	if err != nil {

@@ -190,7 +190,7 @@ func ParsePart(b []byte, width uint64) (*Part, error) {
 	b = b[n:]
 	if p.n == 0 {
 		if len(b) > 0 {
-			return nil, fmt.Errorf("%w: %d bytes after an empty one", ErrMalformed, len(b))
+			return nil, fmt.Errorf("%w: %d extra bytes after an empty part", ErrMalformed, len(b))
 		}
 		return nil, nil
 	}

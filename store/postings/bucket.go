@@ -197,10 +197,10 @@ func parse(b []byte) (h header, err error) {
 	}
 	if n&1 == 1 {
 		if h.shared, b, ok = uvarint(b); !ok || h.shared == 0 {
-			return h, corrupt("count of shared hashes")
+			return h, corrupt("invalid count of shared hashes")
 		}
 		if extra, b, ok = uvarint(b); !ok || extra > uint64(len(b)) {
-			return h, corrupt("length of shared hashes")
+			return h, corrupt("invalid length of shared hashes")
 		}
 	}
 	cut := uint64(len(b)) - extra
@@ -279,7 +279,7 @@ func (h *header) decodeShared(dst []posting, width uint) ([]posting, error) {
 	for i := range h.shared {
 		v := next + r.rice(k)
 		if v < next || v > limit || i > 0 && next == 0 {
-			return dst, corrupt("suffix of a shared hash")
+			return dst, corrupt("invalid suffix of a shared hash")
 		}
 		next = v + 1
 		n, idK, _, ok := h.listHeader(&r)
@@ -297,7 +297,7 @@ func (h *header) decodeShared(dst []posting, width uint) ([]posting, error) {
 		}
 	}
 	if !r.atEnd() {
-		return dst, corrupt("stream of shared hashes")
+		return dst, corrupt("invalid encoding of shared hashes")
 	}
 	return dst, nil
 }
@@ -362,7 +362,7 @@ func find(dst []uint64, b []byte, width uint, suffix uint64, want *filter) ([]ui
 	r := bitReader{buf: h.sharedStream}
 	dst, err = h.findShared(dst, &r, width, suffix, want)
 	if err == nil && r.overrun() {
-		err = corrupt("stream of shared hashes")
+		err = corrupt("invalid encoding of shared hashes")
 	}
 	return dst, err
 }

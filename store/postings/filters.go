@@ -116,7 +116,7 @@ func (x *Index) filterLoop() {
 		}
 		pause := filterPause
 		if err := x.buildFilters(); err != nil {
-			x.cfg.Logger.Debug("cannot build a filter, so lookups search the buckets", "err", err)
+			x.cfg.Logger.Debug("cannot build an in-memory filter; lookups will search the index without it", "err", err)
 			pause = quietTime
 		}
 		wait.For(x.halted, pause)

@@ -400,7 +400,7 @@ func (x *Index) begin(pos uint64) error {
 	case pos < x.lastPos || pos <= x.sealed:
 		return fmt.Errorf("%w: put at %d after %d", ErrPosition, pos, max(x.lastPos, x.sealed))
 	case x.partialPut && pos != x.lastPos:
-		return fmt.Errorf("%w: put at %d while the put at %d must be repeated", ErrPosition, pos, x.lastPos)
+		return fmt.Errorf("%w: cannot put at position %d until the failed put at position %d is repeated", ErrPosition, pos, x.lastPos)
 	}
 	x.lastPos = pos
 	return nil

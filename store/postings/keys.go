@@ -133,7 +133,7 @@ func decodeMeta(b []byte) (*meta, error) {
 		return nil, bad
 	}
 	if format > formatNumber {
-		return nil, fmt.Errorf("%w: %d, but this binary supports up to %d", ErrNewerFormat, format, formatNumber)
+		return nil, fmt.Errorf("%w: format %d, but this binary supports up to %d", ErrNewerFormat, format, formatNumber)
 	}
 	if format < 1 || len(b) < 8 {
 		return nil, bad

@@ -33,8 +33,7 @@ func newMetrics(x *Index) *indexMetrics {
 		}),
 		splits: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_postings_splits_total",
-			Help: "Files of sorted pages that the index has written. A lookup reads one page for the postings that are " +
-				"stored in such files.",
+			Help: "Page files that the index has written. They store compacted postings, so that a lookup reads only one page.",
 		}),
 		throttled: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_postings_throttled_seconds_total",
@@ -55,7 +54,8 @@ func newMetrics(x *Index) *indexMetrics {
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_postings_bytes", Help: "Bytes of the index on disk."},
 			func() float64 { return float64(x.DiskBytes()) }),
 		prometheus.NewCounterFunc(prometheus.CounterOpts{Name: "signpost_postings_paced_seconds_total", Help: "Seconds that ingest, " +
-			"flushes and compactions spent yielding to lookups, summed over workers. They always keep half of the CPUs."},
+			"flushes and compactions spent yielding to lookups, summed over workers. " +
+			"This background work can always use half of the CPUs."},
 			x.pace.pausedSeconds),
 		prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_postings_lost_ratio", Help: "Fraction of the index, from 0 to 1, " +
 			"in which postings were lost to disk damage. A lookup that finds nothing in that part fails. Replace a failing disk, " +

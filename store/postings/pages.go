@@ -147,7 +147,7 @@ func (p *pageFile) read(to *page, number int) ([]byte, error) {
 	if n == pageBytes {
 		err = nil
 		if crc32.Checksum(to[sumBytes:], castagnoli) != binary.BigEndian.Uint32(to[:]) {
-			err = corrupt("checksum of a page")
+			err = corrupt("page checksum mismatch")
 		}
 	}
 	if err != nil {

@@ -59,7 +59,7 @@ type finder struct {
 // begin initializes the finder from an encoded query. It does not retain the query's bytes.
 func (f *finder) begin(query []byte, width uint, alive func(uint64) bool) error {
 	if len(query) != queryBytes || binary.LittleEndian.Uint64(query[1:]) != queryToken {
-		return fmt.Errorf("%w: a lookup query is stored among the buckets", ErrCorrupt)
+		return fmt.Errorf("%w: the database contains a lookup query where a bucket of postings was expected", ErrCorrupt)
 	}
 	f.width, f.found = width, f.found[:0]
 	f.want = filter{alive: alive, limit: int(min(binary.LittleEndian.Uint64(query[9:]), math.MaxInt))}
@@ -75,7 +75,7 @@ func (f *finder) MergeOlder(value []byte) (err error) {
 
 // MergeNewer implements pebble.ValueMerger. A query is always the newest operand, so a call indicates corruption.
 func (f *finder) MergeNewer([]byte) error {
-	return fmt.Errorf("%w: a lookup query is stored among the buckets", ErrCorrupt)
+	return fmt.Errorf("%w: the database contains a lookup query where a bucket of postings was expected", ErrCorrupt)
 }
 
 // Finish implements pebble.ValueMerger.

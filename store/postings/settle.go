@@ -105,7 +105,7 @@ func (x *Index) settleWhere(shouldCompact func(region int, r *regionMeta) bool) 
 	_, err := x.settleEach(x.halted, nil, func(region int, r *regionMeta) (bool, error) { return shouldCompact(region, r), nil })
 	if err != nil && x.halted.Err() == nil && !errors.Is(err, errNoRoom) {
 		x.metrics.flushErrors.Inc()
-		x.cfg.Logger.Warn("cannot compact buckets into pages; will retry", "err", err)
+		x.cfg.Logger.Warn("cannot compact postings into page files; will retry", "err", err)
 	}
 }
 
@@ -184,7 +184,7 @@ func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 	}
 	if err == nil {
 		x.metrics.splits.Inc()
-		x.cfg.Logger.Debug("buckets compacted into pages", "region", region, "end", end, "entries", entries)
+		x.cfg.Logger.Debug("postings compacted into page files", "region", region, "end", end, "entries", entries)
 	}
 	x.deleteUnusedPages(old, &next)
 	return end, err

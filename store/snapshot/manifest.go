@@ -118,7 +118,7 @@ func decodeManifest(r io.Reader, id string) (m Manifest, err error) {
 			"manifest version %d, but this binary supports up to %d: %w", m.Version, manifestVersion, store.ErrNewerFormat)
 	}
 	if m.ID != id {
-		return m, fmt.Errorf("manifest %s says it is %q: %w", id, m.ID, ErrDamaged)
+		return m, fmt.Errorf("manifest %s contains a different snapshot ID, %q: %w", id, m.ID, ErrDamaged)
 	}
 	return m, m.check()
 }

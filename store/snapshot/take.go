@@ -81,7 +81,7 @@ func Take(ctx context.Context, cfg TakeConfig) (Taken, error) {
 		return t.taken, fmt.Errorf("take snapshot: %w", err)
 	}
 	if err := t.prune(ctx); err != nil {
-		return t.taken, fmt.Errorf("snapshot %s is complete; remove older ones: %w", t.taken.Manifest.ID, err)
+		return t.taken, fmt.Errorf("snapshot %s is complete, but older snapshots could not be removed: %w", t.taken.Manifest.ID, err)
 	}
 	t.taken.Elapsed = time.Since(start)
 	return t.taken, nil

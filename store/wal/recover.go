@@ -86,11 +86,13 @@ func (l *Log) findEnds() error {
 	for i := range l.segments[:last] {
 		s, next := &l.segments[i], &l.segments[i+1]
 		if next.first < s.first {
-			return corrupt(next.number, 16, fmt.Sprintf("position %d is below %d of the previous segment", next.first, s.first))
+			return corrupt(next.number, 16, fmt.Sprintf("the segment starts at position %d, "+
+				"before the previous segment's start at %d", next.first, s.first))
 		}
 		s.end = next.first
 		if s.size < s.offset(s.end) {
-			return corrupt(s.number, s.size, fmt.Sprintf("file ends, the next begins at position %d, offset %d", s.end, s.offset(s.end)))
+			return corrupt(s.number, s.size, fmt.Sprintf("the segment is truncated: it should extend to position %d (offset %d), "+
+				"where the next segment begins", s.end, s.offset(s.end)))
 		}
 	}
 	s := &l.segments[last]
@@ -119,7 +121,8 @@ func (l *Log) findEnd(file vfs.File, s *segment) error {
 			"dir", l.cfg.Dir, "file", segmentName(s.number), "offset", scan.off, "bytes", s.size-scan.off)
 		return file.Sync()
 	case before > s.end && (errors.Is(err, errTorn) || errors.Is(err, io.EOF)):
-		return corrupt(s.number, scan.off, fmt.Sprintf("ends at position %d, was durable up to %d", s.end, before))
+		return corrupt(s.number, scan.off, fmt.Sprintf("the log ends at position %d, although it was durable up "+
+			"to position %d", s.end, before))
 	case errors.Is(err, errTorn):
 		mark, err := scan.findMark(func(durable Pos) bool { return durable > s.end })
 		if err != nil {
@@ -172,7 +175,7 @@ func covers(segments []segment, from Pos) error {
 		first, end = segments[0].first, segments[len(segments)-1].end
 	}
 	if from != 0 && (from < first || from > end) {
-		return fmt.Errorf("replay log from %d: %w: it covers %d to %d", from, ErrMissing, first, end)
+		return fmt.Errorf("replay log from %d: %w: the log covers positions %d to %d", from, ErrMissing, first, end)
 	}
 	return nil
 }

@@ -45,7 +45,7 @@ func checkVersion(line string) error {
 	if !ok || version == "" || version == "1" {
 		return nil
 	}
-	return fmt.Errorf("version %s of IPFS's denylist format; want version 1", quoteForError(version))
+	return fmt.Errorf("version %s of IPFS's denylist format is not supported; want version 1", quoteForError(version))
 }
 
 // isRule reports whether line is a rule in the compact format.

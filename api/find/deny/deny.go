@@ -153,7 +153,7 @@ func (l *List) reload() error {
 	l.now.Store(next)
 	if before.sum == next.sum {
 		if was != "" {
-			l.log.Info("denylist is readable again and matches the active one", "file", l.file, "sha256", next.sum)
+			l.log.Info("denylist file is readable again and matches the list in effect", "file", l.file, "sha256", next.sum)
 		}
 		return nil
 	}

@@ -27,7 +27,7 @@ func newListMetrics() *listMetrics {
 		}, []string{"kind"}),
 		denied: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "signpost_denylist_denied_total",
-			Help: "Lookups of keys and peers that this daemon's denylist denied, by kind of entry.",
+			Help: "Lookups refused because the key or peer is on this daemon's denylist, by kind of entry.",
 		}, []string{"kind"}),
 		leftOut: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "signpost_denylist_left_out_results_total",

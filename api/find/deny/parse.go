@@ -216,7 +216,7 @@ func (p *parser) add(k kind, d digest, e entry, reason string) error {
 	}
 	reason = api.PlainText(reason, 0)
 	if len(reason) > maxReason {
-		return fmt.Errorf("reason of %d bytes; shorten it to %d", len(reason), maxReason)
+		return fmt.Errorf("the reason has %d bytes; shorten it to %d", len(reason), maxReason)
 	}
 	old, twice := p.set.entries[k][d]
 	if twice && old.rank >= e.rank {

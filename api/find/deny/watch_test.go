@@ -176,7 +176,7 @@ func TestABrokenListChangesNothing(t *testing.T) {
 			}
 			b.write(multihashLine("a", ""))
 			within()
-			if log := b.log.take(); strings.Count(log, "\n") != 1 || !strings.Contains(log, "matches the active one") {
+			if log := b.log.take(); strings.Count(log, "\n") != 1 || !strings.Contains(log, "matches the list in effect") {
 				t.Errorf("%d: mended: %s", n, log)
 			}
 			if testutil.ToFloat64(b.list.metrics.stale) != 0 {

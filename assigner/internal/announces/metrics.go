@@ -45,13 +45,13 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}),
 		Unavailable: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "signpost_assigner_announces_unavailable_total",
-			Help: "Announces refused with 503, by reason. not_taken: indexers are slow or down, and there is no journal; " +
-				"journal_full, no_room: they have been slow or down for a long time; passive: this assigner is a standby, " +
-				"and the primary cannot accept them.",
+			Help: "Announces refused with 503, by reason. not_taken means that indexers are slow or down, and there is no journal. " +
+				"journal_full and no_room mean that indexers have been slow or down for a long time. " +
+				"passive means that this assigner is a standby, and the primary cannot accept announces.",
 		}, []string{"reason"}),
 		expired: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_assigner_announces_expired_total",
-			Help: "Stored announces that the assigner evicted to free space before an owner accepted them.",
+			Help: "Stored announces that the assigner evicted to free space before an indexer accepted them.",
 		}),
 		forwarded: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "signpost_assigner_announces_forwarded_total",
@@ -59,18 +59,19 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}, []string{"result"}),
 		passed: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "signpost_assigner_announces_passed_on_total",
-			Help: "Announces forwarded outside the pool, by way (gossip, url, or primary from a standby) and result: accepted, " +
-				"failed (a retry counts again), dropped. If dropped grows, the receiver is too slow or refuses them.",
+			Help: "Announces forwarded to receivers other than the pool's indexers. The label way is gossip, url, " +
+				"or primary (a standby forwards to its primary). The result is accepted, failed (each attempt counts) or dropped. " +
+				"If dropped grows, the receiver is too slow or refuses announces.",
 		}, []string{"way", "result"}),
 		Polls: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "signpost_assigner_polls_total",
-			Help: "Publishers that owners were asked to poll after the assigner started, by result: asked, running, heard (an " +
-				"announce arrived first), failed (the log has the cause).",
+			Help: "After it starts, the assigner asks indexers to poll their publishers. This counts those publishers, by result: " +
+				"asked, running, heard (an announce arrived first), failed (the log has the cause).",
 		}, []string{"result"}),
 		deliverySeconds: factory.NewHistogram(prometheus.HistogramOpts{
 			Name: "signpost_assigner_announce_taken_seconds",
-			Help: "Seconds from receiving an announce until an owner has accepted it, including the time to assign its " +
-				"publisher. If it grows, indexers are slow, or publishers are waiting to be assigned.",
+			Help: "Seconds from receiving an announce until an indexer has accepted it, including the time to assign its publisher. " +
+				"If it grows, indexers are slow, or publishers are waiting to be assigned.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 4, 10),
 		}),
 		passive: factory.NewGauge(prometheus.GaugeOpts{
@@ -79,12 +80,12 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}),
 		publishers: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "signpost_assigner_journal_publishers",
-			Help: "Publishers with an announce in the journal that no owner has accepted yet. " +
-				"If it keeps growing, signpost pool list shows which indexers are down or slow.",
+			Help: "Publishers with an announce in the journal that no indexer has accepted yet. If the number keeps growing, " +
+				"signpost pool list shows which indexers are down or slow.",
 		}),
 		bytes: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "signpost_assigner_journal_live_bytes",
-			Help: "Bytes of the announces in the journal that no owner has accepted yet.",
+			Help: "Bytes of the announces in the journal that no indexer has accepted yet.",
 		}),
 		damaged: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_assigner_journal_damaged_total",

@@ -131,7 +131,7 @@ const Leaving = "assigner shutting down"
 const CutOffHeader = "X-Signpost-Cut-Off"
 
 // ErrCutOff is returned by Healthy for an assigner that responds with CutOffHeader.
-var ErrCutOff = errors.New("it cannot reach any indexer")
+var ErrCutOff = errors.New("the assigner cannot reach any indexer")
 
 // Healthy returns an error unless the daemon at baseURL reports that it is healthy. It returns ErrCutOff for an
 // assigner that cannot reach any indexer.

@@ -221,7 +221,7 @@ func (t *Table) keepFor() time.Duration {
 func (t *Table) drop(e *entry) {
 	if e.partition != &t.delivered {
 		t.cfg.Metrics.expired.Inc()
-		t.log.Debug("announce dropped before an owner accepted it", "publisher", e.Publisher.ID, "head", e.Head)
+		t.log.Debug("announce dropped before an indexer accepted it", "publisher", e.Publisher.ID, "head", e.Head)
 		t.writeDone(e)
 	}
 	e.partition.remove(e)

@@ -370,7 +370,7 @@ func (in *Requests) TakeProposal(id string) (Proposal, error) {
 	return p, nil
 }
 
-var errFull = fmt.Errorf("%w: the limit of %d intents of this kind is reached: remove some first", admin.ErrRefused, maxRequests)
+var errFull = fmt.Errorf("%w: the limit of %d stored requests of this kind is reached: remove some first", admin.ErrRefused, maxRequests)
 
 // put inserts t into the sorted list, overwriting any element with the same peer ID. It modifies a copy of the list,
 // and stores the copy in *list.

@@ -291,7 +291,7 @@ func TestHostileIntentsFilesAreRefused(t *testing.T) {
 		"copies":             {head + "replication " + id + " 0", "line 2: replication:"},
 		"pin to nobody":      {head + "pin " + id, "line 2: pin:"},
 		"bad pool line":      {head + "add find=a:1", "line 2: add: no ingest"},
-		"late policy":        {head + "except " + id + "\npolicy deny", "line 3: policy: the policy must precede"},
+		"late policy":        {head + "except " + id + "\npolicy deny", "line 3: policy: the policy line must come before"},
 		"long line":          {head + strings.Repeat("x", MaxLine+1), "line 2: longer than"},
 		"binary":             {"\xff\x01\x00", "line 1:"},
 		"UTF-16":             {"\xff\xfe#\x00 \x00", "save it as UTF-8"},

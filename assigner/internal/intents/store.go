@@ -81,7 +81,8 @@ func OpenConfig(cfg Config) (*Store, error) {
 	defer f.Close()
 	in, err := parse(f)
 	if err != nil {
-		return nil, fmt.Errorf("intents file %s: %w; correct the line, or move the file away to restore the intents from the indexers",
+		return nil, fmt.Errorf("intents file %s: %w; correct the line, or move the file away to restore the operators' requests from "+
+			"the indexers",
 			cfg.File, err)
 	}
 	s.lost = false
@@ -95,7 +96,7 @@ func (s *Store) load(in Requests) error {
 	var entries poolstate.Set
 	file := s.cfg.File + versionsSuffix
 	if err := errors.Join(durable.ReadJSON(file, &entries), entries.Validate()); err != nil {
-		return fmt.Errorf("versions of the intents: %w; delete %s to restore them from the indexers", err, file)
+		return fmt.Errorf("read the version numbers for the intents file: %w; delete %s to restore them from the indexers", err, file)
 	}
 	stamp := uint64(stampOfFile + 1)
 	if s.cfg.Standby {

@@ -135,7 +135,7 @@ func (in *Requests) read(word, rest string) error {
 	case "proposal":
 		return read(rest, func(p Proposal) error {
 			if p.Ask == "" || p.By == "" || p.Since.IsZero() {
-				return errors.New("want an ID, ask, since and by")
+				return errors.New("want an ID and the fields ask, since and by")
 			}
 			_, err := in.Propose(p)
 			return err
@@ -150,7 +150,7 @@ func (in *Requests) readSwitch(line string) error {
 	switch line {
 	case "policy allow", "policy deny":
 		if len(in.Policy.Except) > 0 {
-			return errors.New("the policy must precede its except lines")
+			return errors.New("the policy line must come before the except lines")
 		}
 		in.Policy.Deny = line == "policy deny"
 	case "rebalance on", "rebalance off":

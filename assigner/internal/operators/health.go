@@ -59,7 +59,7 @@ func (o *Operators) noRoom(now time.Time) string {
 			}
 		}
 		if len(pinned) > 0 {
-			summary = append(summary, fmt.Sprintf("%s is pinned, and %s: unpin it with signpost pool assign %[1]s",
+			summary = append(summary, fmt.Sprintf("%s is pinned, and %s: unpin the publisher with signpost pool assign %[1]s",
 				id, strings.Join(pinned, ", ")))
 		}
 	}

@@ -77,8 +77,8 @@ func (o *Operators) checkAddable(l admin.PoolLine) error {
 	poolFile, err := filepath.Abs(o.PoolFile)
 	beside := err == nil && o.PoolFile != "" && filepath.IsAbs(l.TokenFile) && filepath.Dir(l.TokenFile) == filepath.Dir(poolFile)
 	if !beside && !slices.ContainsFunc(o.Roster.Lines(), func(f admin.PoolLine) bool { return f.TokenFile == l.TokenFile }) {
-		return fmt.Errorf("%w: token-file %s: "+
-			"use the absolute path of a file that is in the pool file's directory or is named in the pool file",
+		return fmt.Errorf("%w: token-file %s: use an absolute path; the token file must be in the same directory as the pool file, "+
+			"or be named in the pool file",
 			admin.ErrNotAllowed, l.TokenFile)
 	}
 	if o.ReadToken == nil {
@@ -108,7 +108,7 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 	missed := o.Pool.Missed(m.ID(), time.Now())
 	switch {
 	case m.LostDisk:
-		done.Note = fmt.Sprintf("the pool abandons the content of %s that only this indexer had", text.Count(missed, "publisher"))
+		done.Note = fmt.Sprintf("the pool abandons content that only this indexer had, which affects %s", text.Count(missed, "publisher"))
 	case missed > 0:
 		done.Note = missedNote(missed)
 	case m.Publishers() > 0:
@@ -118,7 +118,7 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 		// Fail the dry run while the indexer is still draining. Scripts wait for the end of a drain by repeating the
 		// dry run until it succeeds. The Helm chart does this before it stops the pod.
 		if m.Up && m.Publishers() > 0 && o.Requests.Current().Drained(m.ID()) {
-			return done, fmt.Errorf("%w: indexer %s is still draining: it owns or holds %s",
+			return done, fmt.Errorf("%w: indexer %s is still draining: it still has %s",
 				admin.ErrRefused, m.Name(), text.Count(m.Publishers(), "publisher"))
 		}
 		return done, nil
@@ -138,9 +138,9 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 
 // missedNote explains what happens to publishers that have content only on removed indexers.
 func missedNote(publishers int) string {
-	return fmt.Sprintf("some content of %s is only on a removed indexer, and other indexers are now fetching it; until they have it, "+
-		"signpost pool list shows the removed indexer as lost, and lookups that find nothing return 503; "+
-		"to abandon that content, remove the indexer again",
+	return fmt.Sprintf("some content of %s is only on a removed indexer, and other indexers are now fetching it. Until they finish, "+
+		"signpost pool list shows the removed indexer as lost, and lookups that find nothing return 503. To abandon that content, "+
+		"remove the indexer again",
 		text.Count(publishers, "publisher"))
 }
 
@@ -194,7 +194,7 @@ func (o *Operators) Removable(m pool.Seen) error {
 	first := "drain it first (signpost pool drain), and remove it when it is drained"
 	if !m.Up {
 		first = "it is not responding, so its publishers move to other indexers at " + pool.Clock(m.LostAt) +
-			": remove it after that, or restart it to keep them there"
+			": remove the indexer after that time, or restart it so that it keeps its publishers"
 	}
 	return fmt.Errorf("%w: removing indexer %s would leave too few replicas of %s (%s): %s",
 		admin.ErrRefused, m.Name(), text.Count(len(needing), "publisher"), text.Some(needing, maxListed, ", "), first)
@@ -257,7 +257,7 @@ func (o *Operators) MergeMap(m *admin.PoolMap, tokenFile string) {
 		err = o.updateRoster()
 	}
 	if err != nil {
-		o.Logger.Warn("cannot add the members from a pool map yet", "err", err)
+		o.Logger.Warn("cannot yet add the members that the indexers' saved pool map lists", "err", err)
 	}
 	for _, mm := range m.Members {
 		_, member := o.Pool.Find(mm.Admin, mm.ID)
@@ -265,7 +265,7 @@ func (o *Operators) MergeMap(m *admin.PoolMap, tokenFile string) {
 			continue
 		}
 		o.Events.Add(events.Event{Kind: pool.EventMember, Indexer: mm.ID, Text: fmt.Sprintf(
-			"an indexer with %s is in the pool map but not in the pool: "+
+			"an indexer with %s is listed in the saved assignments (pool map), but is not a member of the pool: "+
 				"if it is still running, add it with signpost pool add find=%s ingest=URL admin=%s",
 			text.Count(len(mm.Publishers), "publisher"), mm.Find, mm.Admin)})
 	}

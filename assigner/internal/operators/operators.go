@@ -271,8 +271,8 @@ func (o *Operators) replicate(ctx context.Context) (note string, err error) {
 	case stored > 0:
 		return "", nil
 	case o.Shared() && o.Pool.CanReplicate():
-		return "", fmt.Errorf("%w: no indexer has stored the command: it applies at this assigner, "+
-			"and reaches the other one only when an indexer responds", admin.ErrUnavailable)
+		return "", fmt.Errorf("%w: no indexer has stored the command: it is in effect at this assigner, "+
+			"but the other assigner will not get it until an indexer responds", admin.ErrUnavailable)
 	case o.Shared():
 		return "no indexer is recent enough to store the command: repeat it at the other assigner", nil
 	case !o.Requests.Kept():

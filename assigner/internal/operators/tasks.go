@@ -56,7 +56,7 @@ func (o *Operators) Run(ctx context.Context) error {
 }
 
 // errChanged means that an operator changed the step concurrently.
-var errChanged = errors.New("the step has changed")
+var errChanged = errors.New("the task's step was changed concurrently")
 
 // AdvanceTask checks the current step of the active task once, and stores any progress.
 func (o *Operators) AdvanceTask(ctx context.Context, now time.Time) {
@@ -175,7 +175,7 @@ func (o *Operators) ChangeTask(id string, c TaskChange) (summary string, err err
 			summary = fmt.Sprintf("%s: indexer %s is skipped", t.ID, s.Indexer)
 			s, err = s.skip(c.Reason, now)
 		case "command":
-			summary = fmt.Sprintf("%s: the command for indexer %s: %s", t.ID, s.Indexer, c.Result)
+			summary = fmt.Sprintf("%s: result of the restart command for indexer %s: %s", t.ID, s.Indexer, c.Result)
 			s, err = t.command(s, c.Result, c.Text, now)
 		default:
 			return t, fmt.Errorf("%w: do=%q: want pause, resume, retry, skip, end or command", admin.ErrBadRequest, c.Do)
@@ -237,7 +237,8 @@ func drainTask(d intents.Drain, members []pool.Seen) Task {
 		m := members[at]
 		s, owned := &t.Steps[0], m.Facts.Owned()
 		s.Admin = m.Admin
-		s.Text = fmt.Sprintf("the indexer still owns %s and holds content of %d more", text.Count(owned, "publisher"), m.Publishers()-owned)
+		s.Text = fmt.Sprintf("the indexer still owns %s and stores older "+
+			"content of %d more", text.Count(owned, "publisher"), m.Publishers()-owned)
 		if m.Up && m.Publishers() == 0 {
 			t.State, s.State = TaskDone, StepDone
 		}

@@ -49,8 +49,8 @@ func (s UpgradeSettings) maxDown(n int) (int, error) {
 		most = n * most / 100
 	}
 	if !valid || most < 1 {
-		return 0, fmt.Errorf("%w: max-down=%q of %d indexers: "+
-			"want a positive number, or a percentage up to 100%% that is at least one indexer",
+		return 0, fmt.Errorf("%w: max-down=%q of %d indexers: want a positive number, or a percentage up to 100%%; "+
+			"the percentage is rounded down, and must allow at least one indexer to be down",
 			admin.ErrBadRequest, s.MaxDown, n)
 	}
 	return most, nil

@@ -37,7 +37,7 @@ func nodeActions(m pool.Seen) (as []page.Action) {
 	switch {
 	case m.State == pool.StateDraining, m.State == pool.StateDrained:
 		add("Undrain", http.MethodDelete, operators.DrainPath,
-			"Cancel the drain of "+host+"? It accepts publishers again. Those that have already moved do not return.")
+			"Cancel the drain of "+host+"? The indexer will accept publishers again. Publishers that have already moved do not return.")
 	case answers:
 		add("Drain", http.MethodPut, operators.DrainPath, "Drain "+host+"? All its publishers and content move to other indexers.")
 	}
@@ -59,7 +59,7 @@ func taskActions(t operators.Task) (as []page.Action) {
 	}
 	switch t.State {
 	case operators.TaskRunning:
-		add("Pause", "pause", "Pause "+t.ID+"? It starts no further indexer until you resume it.")
+		add("Pause", "pause", "Pause "+t.ID+"? The task will not move on to another indexer until you resume it.")
 	case operators.TaskPaused:
 		add("Resume", "resume", "Resume "+t.ID+"?")
 	case operators.TaskFailed:
@@ -141,7 +141,7 @@ func spareOf(a plan.Advice) *page.Spare {
 			{Label: "Drain", Do: actionRequest(http.MethodPut, operators.DrainPath, "indexer", name),
 				Ask: "Drain this indexer? All its publishers and content move to other indexers."},
 			{Label: "Keep it", Do: actionRequest(http.MethodPut, operators.AdvicePath, "indexer", name),
-				Ask: "Keep this indexer? It will not be suggested again."},
+				Ask: "Keep this indexer? It will not be suggested for removal again."},
 		},
 	}
 }

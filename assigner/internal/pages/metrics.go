@@ -17,13 +17,14 @@ var (
 		"Publishers whose new or older content has fewer replicas than configured. Above 0: restart, unfreeze or add indexers.",
 		nil, nil)
 	problems = prometheus.NewDesc("signpost_assigner_problems",
-		"Problems of the whole pool, by severity, as the pool page and signpost health count them.", []string{"severity"}, nil)
+		"Problems of the whole pool, by severity. The pool page and signpost health show the same counts.", []string{"severity"}, nil)
 	allFull = prometheus.NewDesc("signpost_assigner_pool_full_seconds",
-		"Seconds until all indexers are full at the current growth rate, at most a year. 0 if they are full now; absent while none grows.",
+		"Seconds until all indexers are full at the current growth rate, at most a year. 0 if they are full now; "+
+			"absent while no indexer's disk usage is growing.",
 		nil, nil)
 	slowest = prometheus.NewDesc("signpost_assigner_slowest_publisher_seconds",
-		"Seconds from announce to indexed for the slowest publisher, or its wait so far. "+
-			"The label name is its display name or its peer ID.",
+		"Seconds from announce to indexed for the slowest publisher; if it is still waiting, the wait so far. "+
+			"The name label has the publisher's display name or peer ID.",
 		[]string{"publisher", "name"}, nil)
 )
 

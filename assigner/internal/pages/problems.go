@@ -33,7 +33,7 @@ var (
 	joining = problemText{" has not responded yet", "%d indexers have not responded yet",
 		"wait a minute; it may still be starting"}
 	frozenByOperator = problemText{" is frozen and ingests no new content", "%d indexers are frozen and ingest no new content",
-		"run signpost pool unfreeze when it may ingest again"}
+		"run signpost pool unfreeze when you want ingestion to resume"}
 	frozenFull = problemText{" is full and ingests no new content", "%d indexers are full and ingest no new content",
 		"add an indexer, or free disk space and run signpost pool unfreeze"}
 	frozenWithRoom = problemText{" is still frozen, although it has room again",

@@ -81,7 +81,7 @@ func Advise(v View) Advice {
 		}
 	case load/float64(others) > max(most, minCapacity):
 		return Advice{
-			Why: fmt.Sprintf("each remaining indexer would have to ingest %.0f multihashes per second, more than any does now",
+			Why: fmt.Sprintf("each remaining indexer would have to ingest %.0f multihashes per second, more than any indexer ingests now",
 				load/float64(others)),
 		}
 	}

@@ -36,7 +36,8 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, previous, cur
 	}
 	var err error
 	if current.branches, err = current.branches.Ask(ctx, w, questions); err != nil {
-		p.cfg.Logger.Debug("cannot check whether an indexer is on the same branch as the others", "indexer", current.ID, "err", err)
+		p.cfg.Logger.Debug("cannot check whether an indexer is on the same branch of a forked chain as the "+
+			"other indexers", "indexer", current.ID, "err", err)
 	}
 }
 

@@ -74,7 +74,7 @@ func (c call) handOff(ctx context.Context, ix Client, ids []peer.ID) ([]error, e
 	}
 	offers, err := c.From.Close(ctx, ids)
 	if err != nil {
-		return nil, &sourceError{fmt.Errorf("%w: so the previous owner, %s, did not close the publisher",
+		return nil, &sourceError{fmt.Errorf("%w: as a result, the previous owner, %s, did not hand off the publisher",
 			WithCause(err), c.Handoff.FrozenID)}
 	}
 	out := offerErrors(ids, offers)

@@ -70,12 +70,12 @@ func whyRefused(err error) string {
 	case errors.Is(err, admin.ErrForbidden):
 		return "the assigner's token has only viewer rights: set token-file in the indexer's pool line to a file with an operator's token"
 	case !errors.As(err, &status), strings.Contains(status.Body, admin.ErrUnauthorized.Error()):
-		return "it rejects the assigner's token: " +
-			"set token-file in its pool line to a file with the token from the indexer's --admin-token-file"
+		return "it rejects the assigner's token: set token-file in its pool line to a copy of the token from the indexer's " +
+			"--admin-token-file"
 	case strings.Contains(status.Body, "answers only to localhost"):
-		return "it accepts only requests for localhost: start it with --admin-token-file and add token-file to its pool line, " +
-			"or use 127.0.0.1 in that line if it is on this machine"
+		return "it accepts only requests for localhost: start it with --admin-token-file and add token-file to its pool line. " +
+			"If the indexer is on this machine, you can use 127.0.0.1 in that line instead"
 	}
-	return fmt.Sprintf("a proxy or firewall in front of it responds with %d %s: allow the assigner to access %s",
+	return fmt.Sprintf("a proxy or firewall in front of the indexer responds with %d %s: allow the assigner to access %s",
 		status.Status, http.StatusText(status.Status), status.URL)
 }

@@ -40,7 +40,8 @@ const (
 	lostMemberCost = 100
 )
 
-var errLostDisk = errors.New("it is gone, and other indexers have not fetched all of its content yet: to abandon that content, remove it")
+var errLostDisk = errors.New("it is gone, and other indexers have not fetched all of its content yet: to abandon that content, " +
+	"remove the indexer")
 
 func (n *Member) isLostDisk() bool { return strings.HasSuffix(n.Find, lostDisk) }
 

@@ -47,12 +47,12 @@ func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, previous, curr
 	read := err == nil || isUnsupported(err)
 	if read {
 		if m, err = unpack(m); err != nil {
-			p.cfg.Logger.Warn("ignoring a damaged pool map", "url", n.url, "err", err)
+			p.cfg.Logger.Warn("ignoring a damaged pool map (the saved publisher assignments)", "url", n.url, "err", err)
 			m = admin.PoolMap{}
 		}
 		p.adoptMap(n, &m, rewritten, time.Now())
 	} else {
-		p.cfg.Logger.Debug("cannot read the pool map", "url", n.url, "err", err)
+		p.cfg.Logger.Debug("cannot read the pool map (the saved publisher assignments)", "url", n.url, "err", err)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -187,7 +187,7 @@ func (p *Pool) applyMap(n *Member) {
 			continue
 		}
 		n.facts, n.fromMap, n.movedID = FactsOf(m), true, ""
-		p.cfg.Logger.Info("indexer has not responded yet; using its roles from a pool map",
+		p.cfg.Logger.Info("indexer has not responded yet; using its saved publisher assignments from the pool map",
 			"indexer", m.ID, "url", m.Admin, "publishers", len(m.Publishers), "of", p.newestMap.Time)
 	}
 }

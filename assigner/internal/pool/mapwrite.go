@@ -72,7 +72,7 @@ func encodeMap(m admin.PoolMap) *encodedMap {
 // sendable returns an error if indexers would refuse the map.
 func (e *encodedMap) sendable() error {
 	if e.err == nil && len(e.json) >= admin.MaxPoolMapBytes {
-		return fmt.Errorf("its size is %d MiB, above the indexer's limit of %d MiB", len(e.json)>>20, admin.MaxPoolMapBytes>>20)
+		return fmt.Errorf("the map's size is %d MiB, above the indexer's limit of %d MiB", len(e.json)>>20, admin.MaxPoolMapBytes>>20)
 	}
 	return e.err
 }
@@ -94,7 +94,8 @@ func encodeMapFor(m admin.PoolMap, recipients []mapRecipient) []*encodedMap {
 	m.Packed = compress(plain.json)
 	packed := encodeMap(m)
 	if len(plain.json) > maxUnpackedMap {
-		packed.err = fmt.Errorf("its size is %d MiB, above the limit of %d MiB", len(plain.json)>>20, maxUnpackedMap>>20)
+		packed.err = fmt.Errorf("the map's uncompressed size is %d MiB, "+
+			"above the limit of %d MiB", len(plain.json)>>20, maxUnpackedMap>>20)
 	}
 	keepers := 0
 	for i, t := range recipients {

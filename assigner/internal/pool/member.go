@@ -121,7 +121,7 @@ type refusal struct {
 }
 
 // errDuplicate means that two members of the pool are the same indexer.
-var errDuplicate = errors.New("remove one of the two")
+var errDuplicate = errors.New("remove one of the two entries")
 
 func newMember(now time.Time) *Member {
 	n := &Member{

@@ -33,13 +33,13 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}, []string{"step", "result"}),
 		spentHandoffs: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_assigner_handoffs_spent_total",
-			Help: "Handoffs that had no effect, because the previous owner had no content. " +
+			Help: "Publisher handoffs that had no effect, because the previous indexer had none of the publisher's content. " +
 				"The assigner assigns these publishers from scratch.",
 		}),
 		indexers: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_assigner_indexers",
-			Help: "Indexers of the pool, by state. Check signpost pool list if any is down, crashing, lost, standalone or " +
-				"refusing-token, or is still unknown after the first minute.",
+			Help: "Indexers of the pool, by state. The states down, crashing, lost, standalone and refusing-token need attention, " +
+				"as does unknown after the first minute: run signpost pool list.",
 		}, []string{"state"}),
 		publishers: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "signpost_assigner_publishers",
@@ -47,7 +47,7 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}),
 		unplaced: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "signpost_assigner_publishers_unplaced",
-			Help: "Publishers that have no active owner, and that no indexer can accept now. Above 0: add an indexer.",
+			Help: "Publishers whose new content is not ingested, because no indexer can accept them now. Above 0: add an indexer.",
 		}),
 		pollFailures: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_assigner_look_failures_total",
@@ -55,15 +55,18 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}),
 		preferredFailures: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_assigner_preferred_failures_total",
-			Help: "Failed reads of the list of publishers for which an indexer already has content. The plan is correct without it.",
+			Help: "Failed attempts to ask an indexer which publishers it already has content for. " +
+				"Assignment works correctly without this information.",
 		}),
 		mapFailures: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_assigner_pool_map_failures_total",
-			Help: "Failed attempts to store the pool map or the intents at an indexer. If they persist, signpost health names the cause.",
+			Help: "Failed attempts to save the publisher assignments (pool map) or the operators' requests (intents) on an indexer. " +
+				"If the failures persist, signpost health names the cause.",
 		}),
 		mapBytes: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "signpost_assigner_pool_map_bytes",
-			Help: "Size of the largest form of the pool map in the last write. Indexers accept up to 64 MiB.",
+			Help: "Size in bytes of the publisher assignments (pool map) that the assigner last saved on the indexers. " +
+				"If it sent several encodings, this is the largest. Indexers accept up to 64 MiB.",
 		}),
 		pollSeconds: factory.NewHistogram(prometheus.HistogramOpts{
 			Name:    "signpost_assigner_look_seconds",

@@ -404,7 +404,7 @@ func (p *Pool) noteRestart(n *Member, now time.Time) {
 	n.pendingEvents = append(n.pendingEvents, "restarted")
 	if n.crashes.Restarted(now) {
 		n.pendingEvents = append(n.pendingEvents,
-			n.crashes.Text()+": it gets no steps until it has stayed up for that long, "+
+			n.crashes.Text()+": the assigner does not change its assignments until it has stayed up for that long, "+
 				"and its publishers move to other indexers at "+Clock(n.lostAt(now, p.cfg.Grace)))
 	}
 }

@@ -123,7 +123,7 @@ func (p *Pool) readCheckpoints(ctx context.Context, ix Client, f *Facts) {
 	infos, err := ix.Providers(ctx)
 	f.checkpointsAt, f.checkpointsTook = began, time.Since(began)
 	if err != nil {
-		p.cfg.Logger.Debug("cannot read an indexer's providers; drains wait for them", "indexer", f.ID, "err", err)
+		p.cfg.Logger.Debug("cannot read an indexer's providers; drains wait until the providers can be read", "indexer", f.ID, "err", err)
 		return
 	}
 	for n := range f.Roles {

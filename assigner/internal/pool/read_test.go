@@ -57,11 +57,11 @@ func TestARefusalIsToldWithItsCause(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, h := range map[string]http.Handler{
-		"it rejects the assigner's token: set token-file in its pool line":         admin.Protect(nil, admin.Access{Token: "another token of ours"}),
-		"the assigner's token has only viewer rights: set token-file":              admin.Protect(nil, admin.Access{Callers: callers}),
-		"it accepts only requests for localhost: start it with --admin-token-file": admin.Protect(nil, admin.Access{}),
-		"a proxy or firewall in front of it responds with 403 Forbidden: allow":    refuse(http.StatusForbidden),
-		"a proxy or firewall in front of it responds with 401 Unauthorized: allow": refuse(http.StatusUnauthorized),
+		"it rejects the assigner's token: set token-file in its pool line":                  admin.Protect(nil, admin.Access{Token: "another token of ours"}),
+		"the assigner's token has only viewer rights: set token-file":                       admin.Protect(nil, admin.Access{Callers: callers}),
+		"it accepts only requests for localhost: start it with --admin-token-file":          admin.Protect(nil, admin.Access{}),
+		"a proxy or firewall in front of the indexer responds with 403 Forbidden: allow":    refuse(http.StatusForbidden),
+		"a proxy or firewall in front of the indexer responds with 401 Unauthorized: allow": refuse(http.StatusUnauthorized),
 	} {
 		srv := httptest.NewServer(h)
 		defer srv.Close()

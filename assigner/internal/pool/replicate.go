@@ -19,8 +19,9 @@ import (
 const stragglerWait = time.Second
 
 var (
-	errNoIntentStore  = errors.New("it cannot store intents")
-	errForeignIntents = errors.New("it stores the intents of another pool: remove it from one of the two pools")
+	errNoIntentStore  = errors.New("the indexer cannot store the operators' requests (intents)")
+	errForeignIntents = errors.New("the indexer stores the operators' requests (intents) of another pool: " +
+		"remove it from one of the two pools")
 )
 
 // replica is what the pool knows about a member's copy of the operator settings.
@@ -94,7 +95,8 @@ func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Kee
 			return err
 		}
 		if !accept {
-			p.cfg.Logger.Warn("indexer comes from another pool; replacing its copy of the intents", "url", n.url)
+			p.cfg.Logger.Warn("indexer comes from another pool; replacing the operators' requests that it stores with those "+
+				"of this pool", "url", n.url)
 			p.ignoreMap(n)
 			update.Replace, stored.Entries, stored.Digest = stored.Digest, nil, ""
 		}

@@ -69,7 +69,7 @@ func (s Seen) Publishers() int {
 }
 
 // PinnedNote is the note that is shown for an unhealthy member with pinned publishers (see Seen.Bound).
-const PinnedNote = "publishers that are pinned to it stay until you unpin them with signpost pool assign"
+const PinnedNote = "publishers that are pinned to it stay assigned until you unpin them with signpost pool assign"
 
 // Trouble describes the member's problem: the cause, the remedy if one is known, and when the member's publishers will
 // be reassigned.

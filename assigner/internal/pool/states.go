@@ -119,7 +119,7 @@ func (p *Pool) stateText(n *Member, s State, now time.Time) string {
 		seen.State = s
 		return seen.Trouble()
 	case StateDrained:
-		return "drained: it owns and holds nothing"
+		return "drained: the indexer has no publishers left"
 	case StateFrozen, StateResting:
 		if why := n.facts.Node.FrozenWhy; why != "" {
 			return string(s) + ": " + why

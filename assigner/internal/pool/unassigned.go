@@ -22,8 +22,8 @@ func (s Seen) UnassignedContent() string {
 	var causes []string
 	if ids := s.Facts.Unassigned.Publishers; len(ids) > 0 {
 		causes = append(causes, fmt.Sprintf("it stores content of publishers that are not assigned to it (%s); "+
-			"if they were just released, wait until it has deleted that content; "+
-			"otherwise undrain it and assign them to it with signpost pool assign", text.Some(ids, unassignedNamed, ", ")))
+			"if those publishers were just released, wait until their content is deleted; otherwise undrain the indexer, "+
+			"and assign the publishers to it with signpost pool assign", text.Some(ids, unassignedNamed, ", ")))
 	}
 	if ids := s.Facts.Unassigned.Relayed; len(ids) > 0 {
 		causes = append(causes, fmt.Sprintf("it stores the index of a storetheindex daemon (providers %s); "+

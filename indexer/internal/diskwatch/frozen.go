@@ -53,7 +53,7 @@ func (w *Watch) freeze(why string) error {
 func (w *Watch) Freeze() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.freeze(string(admin.FrozenByRequest) + ": an operator asked for it")
+	return w.freeze(string(admin.FrozenByRequest) + ": an operator requested the freeze")
 }
 
 // Unfreeze unfreezes the indexer. It fails during a maintenance hold, if the usage of a volume cannot be measured, or

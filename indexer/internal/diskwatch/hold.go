@@ -31,7 +31,8 @@ func readHold(path string, log *slog.Logger) (hold, error) {
 	h := hold{path: path}
 	if err := durable.ReadJSON(path, &h); err != nil {
 		return h, fmt.Errorf(
-			"read the end time of the indexer's maintenance hold: %w; if there was no hold within the last hour, delete the file", err)
+			"read the end time of the indexer's maintenance freeze: %w; if the indexer was not frozen for maintenance within the last "+
+				"hour, delete the file", err)
 	}
 	if h.Length <= 0 || h.Length > admin.MaxHold {
 		h.Length = admin.MaxHold
@@ -41,10 +42,11 @@ func readHold(path string, log *slog.Logger) (hold, error) {
 		h.Until = wait.Rebase(h.Until, now)
 		return h, nil
 	}
-	log.Warn("the clock was set back since the indexer was held, so the hold is shortened", "stored", h.Until, "left", h.Length)
+	log.Warn("the clock was set back during a maintenance freeze; "+
+		"moving the end of the freeze earlier", "stored", h.Until, "left", h.Length)
 	h.Until = now.Add(h.Length)
 	if err := durable.ReplaceJSON(path, h); err != nil {
-		log.Warn("the shortened hold is not saved, so the next start repeats it", "err", err)
+		log.Warn("cannot save the new end of the maintenance freeze; the next start will repeat the freeze", "err", err)
 	}
 	return h, nil
 }
@@ -76,9 +78,10 @@ func (w *Watch) HoldFor(length time.Duration, reason string) error {
 		return nil
 	}
 	if err := durable.ReplaceJSON(h.path, h); err != nil {
-		return fmt.Errorf("%w: the indexer is frozen, but its maintenance hold could not be saved: %w", admin.ErrUnavailable, err)
+		return fmt.Errorf("%w: the indexer is frozen, but the end time of the maintenance freeze could not "+
+			"be saved: %w", admin.ErrUnavailable, err)
 	}
 	w.hold = h
-	w.log.Info("maintenance hold started: the indexer stays frozen until it ends", "for", length, "reason", reason)
+	w.log.Info("maintenance freeze started: the indexer cannot be unfrozen before the end time", "for", length, "reason", reason)
 	return nil
 }

@@ -24,8 +24,8 @@ func newMetrics(registerer prometheus.Registerer) *watchMetrics {
 	m := &watchMetrics{
 		usage: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "signpost_indexer_disk_usage_percent",
-			Help: "Disk usage in percent: of the fullest file system that the indexer writes to, or of --disk-quota if that " +
-				"figure is higher.",
+			Help: "Disk usage in percent of the fullest file system that the indexer writes to. " +
+				"If the used percentage of --disk-quota is higher, that is reported instead.",
 		}),
 		limit: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "signpost_indexer_freeze_percent",
@@ -34,19 +34,18 @@ func newMetrics(registerer prometheus.Registerer) *watchMetrics {
 		}),
 		left: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "signpost_indexer_freeze_forecast_seconds",
-			Help: "Seconds until the indexer freezes at the growth rate of the last hour, or of the last minute if 20 minutes " +
-				"or less are left; 0 if it is full, +Inf if usage is not growing. Add an indexer when this is less than the " +
-				"time you need to provision one.",
+			Help: "Estimated seconds until the indexer freezes: 0 if it is full, +Inf if usage is not growing. " +
+				"The estimate uses the growth rate of the last hour, or of the last minute once 20 minutes or less are left. " +
+				"Add an indexer when this is less than the time you need to provision one.",
 		}),
 		near: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "signpost_indexer_freeze_near",
-			Help: "1 when the indexer is within 10% of the disk, or within a day, of freezing. Free disk space, or add an " +
-				"indexer.",
+			Help: "1 when the indexer is close to freezing: less than a day, or less than 10% of the disk, is left. Free disk space, " +
+				"or add an indexer.",
 		}),
 		failed: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "signpost_indexer_disk_watch_failed",
-			Help: "1 while the indexer cannot measure disk usage, or cannot write a freeze to disk. The log names the " +
-				"directory.",
+			Help: "1 while the indexer cannot measure disk usage, or cannot save its frozen state. The log names the directory.",
 		}),
 		used: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_indexer_disk_used_bytes",

@@ -55,7 +55,7 @@ func (r *report) frozenWhy() string {
 	}
 	v := r.tightest()
 	if v == nil {
-		return "it was full, and has no limit now"
+		return "the disk was full, but no usage limit is set now"
 	}
 	_, description := v.describe(r.limit)
 	if v.bytesUntilLimit(r.limit) > 0 {

@@ -142,7 +142,7 @@ func (v lagReport) describeLagging() string {
 		return ""
 	}
 	b := v.behind[0]
-	return fmt.Sprintf("%s; longest %s, for %s, with %s waiting", text.Count(n, "publisher"), b.publisher,
+	return fmt.Sprintf("%s; %s has lagged the longest, for %s, with %s waiting", text.Count(n, "publisher"), b.publisher,
 		b.lag.Round(time.Minute), text.Count(b.pending, "advertisement"))
 }
 

@@ -18,8 +18,8 @@ func newMetrics(registerer prometheus.Registerer) *lagMetrics {
 	return &lagMetrics{
 		longest: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_indexer_publisher_lag_seconds",
-			Help: "Seconds for which a publisher has made no progress while advertisements are waiting, by publisher, for the " +
-				"20 longest. signpost status --publisher says why.",
+			Help: "Seconds for which a publisher has made no progress while advertisements are waiting, by publisher. " +
+				"Only the 20 publishers with the longest lag are reported. signpost status --publisher says why.",
 		}, []string{"publisher"}),
 		all: factory.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "signpost_indexer_publishers_lag_seconds",

@@ -24,7 +24,7 @@ func newMetrics(registerer prometheus.Registerer) *pollMetrics {
 		}, []string{"state"}),
 		polls: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_indexer_polls_total",
-			Help: "Polls of publishers that have not been heard from.",
+			Help: "Polls sent to publishers that have had no recent contact with this indexer.",
 		}),
 		removed: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_indexer_publishers_removed_total",

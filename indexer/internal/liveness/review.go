@@ -227,7 +227,7 @@ func (t *Tracker) removeOne(ctx context.Context, id peer.ID, candidates []peer.I
 	}
 	t.metrics.removed.Inc()
 	t.log.Warn(
-		"unresponsive publisher removed, with the providers that only it published for",
+		"unresponsive publisher removed; its providers are removed unless they have another publisher",
 		"publisher", id, "providers", len(providers), "lastContact", st.Contact)
 	t.mu.Lock()
 	e := t.entry(id, now)

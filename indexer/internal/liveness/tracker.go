@@ -236,7 +236,8 @@ func (t *Tracker) updateMajority(now time.Time) {
 	switch {
 	case !ok && !t.majorityReachableSince.IsZero():
 		t.log.Warn(
-			"fewer than half of the contacted publishers were reachable; publishers are not deactivated or removed until that changes")
+			"fewer than half of the contacted publishers were reachable; deactivation and removal of publishers are suspended until " +
+				"more are reachable")
 		t.majorityReachableSince = time.Time{}
 	case ok && t.majorityReachableSince.IsZero():
 		t.majorityReachableSince = now

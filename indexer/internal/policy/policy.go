@@ -59,7 +59,7 @@ func checkSize(rules admin.Policy) error {
 		n += 1 + len(l.Publishers) + len(l.Except)
 	}
 	if n > admin.MaxPolicyEntries {
-		return fmt.Errorf("%w: policy of %d peers, at most %d", admin.ErrBadRequest, n, admin.MaxPolicyEntries)
+		return fmt.Errorf("%w: the policy lists %d peers, want at most %d", admin.ErrBadRequest, n, admin.MaxPolicyEntries)
 	}
 	return nil
 }

@@ -96,7 +96,7 @@ func (v *Verdict) summarise(numIgnored int) {
 		good++
 		v.Head = cmp.Or(v.Head, a.Head)
 		if a.Head != v.Head && bad == nil {
-			bad = &AddressVerdict{Address: a.Address, Text: "it serves a different head, " + a.Head}
+			bad = &AddressVerdict{Address: a.Address, Text: "this address serves a different head, " + a.Head}
 		}
 	}
 	v.OK = good > 0
@@ -234,7 +234,8 @@ func (p *probe) advertisement(ctx context.Context, pub *Publisher, c cid.Cid) *s
 	}
 	switch {
 	case errors.Is(err, schema.ErrHashMismatch):
-		p.fail(ProblemAdHash, "the bytes served for advertisement %s do not match that CID: are they sent exactly as they were hashed?", c)
+		p.fail(ProblemAdHash, "the bytes served for advertisement %s do not match that CID: "+
+			"does the server send exactly the bytes that were hashed?", c)
 	case errors.Is(err, schema.ErrBadSignature):
 		p.fail(ProblemAdSignature, "the signature of advertisement %s is invalid: %v", c, err)
 	case err != nil:
@@ -243,8 +244,8 @@ func (p *probe) advertisement(ctx context.Context, pub *Publisher, c cid.Cid) *s
 		if provider, err := peer.Decode(ad.Provider); err == nil && signer == provider && p.id == provider {
 			return ad
 		}
-		p.fail(ProblemNotProvider, "advertisement %s is for provider %s, signed by %s and published by %s: "+
-			"indexers accept it only if all three are the same, unless they allow any publisher", c, ad.Provider, signer, p.id)
+		p.fail(ProblemNotProvider, "advertisement %s is for provider %s, signed by %s and published by %s: by default, "+
+			"indexers require all three to be the same peer", c, ad.Provider, signer, p.id)
 	}
 	return nil
 }

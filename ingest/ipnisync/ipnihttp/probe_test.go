@@ -313,7 +313,7 @@ func TestProbeSumsUp(t *testing.T) {
 		{at(), false, "", "no address: announce where"},
 		{at(good.URL), true, head.String(), "all is well: head "},
 		{at(deadURL(t), good.URL), true, head.String(), "1 of 2 addresses serve the chain; /ip4/127.0.0.1/tcp/"},
-		{at(good.URL, behind.URL), true, head.String(), "it serves a different head"},
+		{at(good.URL, behind.URL), true, head.String(), "this address serves a different head"},
 		{at(deadURL(t), deadURL(t)), false, "", "0 of 2 addresses serve the chain; /ip4/127.0.0.1/tcp/"},
 		{c.Probe(t.Context(), peer.AddrInfo{}), false, "", "no peer ID"},
 	} {

@@ -65,8 +65,8 @@ func (p *probe) recordFetchError(resourceName string, e *endpoint, err error) {
 	case errors.Is(err, errNoStreamHTTP):
 		p.fail(ProblemNoStreamHTTP, "the peer is reachable, but: %v; make the publisher serve HTTP", err)
 	case errors.Is(err, ErrPrivateAddress):
-		p.fail(ProblemPrivate, "the address, or the target of its DNS name or redirect, is not on the public Internet: "+
-			"announce a public one, or start the indexer with --allow-private if it is on the same machine or private network")
+		p.fail(ProblemPrivate, "the address is not on the public Internet, or it resolves or redirects to a private address: "+
+			"announce a public one, or start the indexer with --allow-private if the publisher is on the same machine or private network")
 	case dial.Problem == ProblemOtherKey:
 		p.fail(ProblemOtherKey,
 			"peer %s responds there, but %s was announced: the address belongs to another peer, or the peer ID is wrong", dial.Peer, p.id)
@@ -97,7 +97,8 @@ func (p *probe) recordFetchError(resourceName string, e *endpoint, err error) {
 		p.fail(ProblemUnreachable, "%s is unreachable: %v", at, err)
 	case strings.Contains(err.Error(), "malformed HTTP"), strings.Contains(err.Error(), spokeFirst):
 		p.fail(ProblemNotHTTP,
-			"that port does not serve HTTP: %v; if it serves libp2p, announce the address without /http; if it serves HTTPS, with /https",
+			"that port does not serve HTTP: %v; if it serves libp2p, announce the address without /http; if it serves HTTPS, "+
+				"announce the address with /https",
 			err)
 	case errors.Is(err, errImplausible):
 		p.fail(ProblemHead, "the response to the request for %s has unexpected content: %v", resourceName, err)

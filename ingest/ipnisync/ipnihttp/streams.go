@@ -186,7 +186,7 @@ func (s *Streams) transport() *http.Transport {
 // refuseLeavingTheStream is the redirect policy for streams. It allows only redirects to the same libp2p peer.
 func refuseLeavingTheStream(req *http.Request, via []*http.Request) error {
 	if req.URL.Scheme != "http" || req.URL.Host != via[0].URL.Host {
-		return fmt.Errorf("%w: from a libp2p stream to %s", errRedirects, req.URL)
+		return fmt.Errorf("%w: a request over libp2p was redirected to %s", errRedirects, req.URL)
 	}
 	return boundRedirects(req, via)
 }
@@ -230,7 +230,7 @@ func streamBases(root *url.URL, body []byte) (long, short *url.URL, err error) {
 	}
 	p, ok := protocols[Path]
 	if !ok {
-		return nil, nil, fmt.Errorf("%w: it does not list %s", errImplausible, Path)
+		return nil, nil, fmt.Errorf("%w: the peer's protocol list does not include %s", errImplausible, Path)
 	}
 	base := root.JoinPath(p.Path)
 	if strings.HasSuffix(strings.TrimSuffix(base.Path, "/"), Path) {

@@ -93,7 +93,7 @@ func (e *slowError) Error() string {
 	if e.RetryWaitsLonger() {
 		return e.error.Error() + "; the next attempt waits up to " + e.next.answer.String()
 	}
-	return e.error.Error() + "; the fetch timeout allows no longer wait"
+	return e.error.Error() + "; this is the longest wait that the fetch timeout allows"
 }
 
 func (e *slowError) Unwrap() error { return e.error }

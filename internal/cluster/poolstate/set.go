@@ -126,7 +126,7 @@ func (s Set) Digest() string {
 func (s Set) Validate() error {
 	for key, e := range s {
 		if e.Stamp == 0 || e.Stamp >= maxStamp {
-			return fmt.Errorf("entry %.100q has the invalid stamp %d", key, e.Stamp)
+			return fmt.Errorf("entry %.100q has the invalid version number %d", key, e.Stamp)
 		}
 	}
 	return nil

@@ -90,11 +90,12 @@ func (s *Store) UpdateState(_ context.Context, u Update) error {
 		return err
 	}
 	if len(b) > MaxBytes {
-		return fmt.Errorf("%w: the pool's intents would take %d bytes, above the limit of %d", admin.ErrBadRequest, len(b), MaxBytes)
+		return fmt.Errorf("%w: the operators' requests (intents) would take %d bytes, "+
+			"above the limit of %d", admin.ErrBadRequest, len(b), MaxBytes)
 	}
 	if s.file != "" {
 		if err := durable.Replace(s.file, b, 0o600); err != nil {
-			return fmt.Errorf("%w: store the pool's intents: %w", admin.ErrUnavailable, err)
+			return fmt.Errorf("%w: save the operators' requests (intents): %w", admin.ErrUnavailable, err)
 		}
 	}
 	digest := merged.Digest()

@@ -68,6 +68,6 @@ func (c *check) run(ctx context.Context, fetchHead HeadFunc, site Site) {
 		}
 	}
 	if errors.Is(c.err, ipnisync.ErrPrivateAddress) {
-		c.err = fmt.Errorf("%w; to follow such publishers, add --allow-private", c.err)
+		c.err = fmt.Errorf("%w; to ingest from such publishers, add --allow-private", c.err)
 	}
 }

@@ -100,7 +100,7 @@ func (f *Feed) serve(w http.ResponseWriter, r *http.Request) {
 	case f.requests <- struct{}{}:
 		defer func() { <-f.requests }()
 	default:
-		api.Error(w, http.StatusTooManyRequests, "too many followers are waiting: poll /providers instead")
+		api.Error(w, http.StatusTooManyRequests, "too many clients are waiting for changes: poll /providers instead")
 		return
 	}
 	after := r.URL.Query().Get("after")

@@ -24,19 +24,19 @@ func newFollowMetrics(reg prometheus.Registerer) *followMetrics {
 	return &followMetrics{
 		publishers: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_follow_publishers",
-			Help: "Publishers of a followed index, by state: caught_up, behind, unreachable, or excluded by the policy.",
+			Help: "Publishers listed by an index in --follow, by state: caught_up, behind, unreachable, or excluded by the policy.",
 		}, []string{"index", "state"}),
 		lag: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_follow_lag_seconds",
-			Help: "Longest time for which a reachable publisher of a followed index has been behind.",
+			Help: "Longest time, among reachable publishers, for which ingestion has been behind an index in --follow.",
 		}, []string{"index"}),
 		pending: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_follow_pending_ads",
-			Help: "Known advertisements that remain to be applied for the publishers that are behind a followed index.",
+			Help: "Known advertisements that must still be applied to catch up with an index in --follow.",
 		}, []string{"index"}),
 		rate: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_follow_ads_per_second",
-			Help: "Advertisements applied per second to catch up with a followed index, averaged over a minute.",
+			Help: "Advertisements applied per second to catch up with an index in --follow, averaged over a minute.",
 		}, []string{"index"}),
 		done: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_follow_initial_sync_ratio",
@@ -48,7 +48,7 @@ func newFollowMetrics(reg prometheus.Registerer) *followMetrics {
 		}, []string{"index"}),
 		requests: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "signpost_follow_requests_total",
-			Help: "Requests to a followed index, by result: ok or failed.",
+			Help: "Requests to an index in --follow, by result: ok or failed.",
 		}, []string{"index", "result"}),
 	}
 }

@@ -71,7 +71,7 @@ func newSource(base *url.URL, interval time.Duration) *source {
 	hc.Timeout = listTimeout
 	hc.CheckRedirect = func(r *http.Request, via []*http.Request) error {
 		if r.URL.Hostname() != base.Hostname() || len(via) > maxRedirects {
-			return fmt.Errorf("redirected to %s; if you trust that address, follow it instead", r.URL.Redacted())
+			return fmt.Errorf("redirected to %s; if you trust that address, give it in --follow instead", r.URL.Redacted())
 		}
 		return nil
 	}

@@ -282,7 +282,7 @@ func (t *tracker) finish(c *check, now time.Time) {
 		e.failures++
 		e.err = api.PlainText(text.Cause(c.err.Error()), maxErrorLength)
 		delay = wait.Backoff(e.failures, checkRetryMin, checkRetryMax)
-		t.log.Debug("listed publisher is unreachable", "publisher", c.publisher, "in", delay, "err", c.err)
+		t.log.Debug("publisher listed by the followed index is unreachable", "publisher", c.publisher, "in", delay, "err", c.err)
 	} else {
 		e.failures = 0
 		e.err = ""
@@ -292,7 +292,7 @@ func (t *tracker) finish(c *check, now time.Time) {
 	}
 	if c.refused != nil {
 		e.retryAt = now.Add(wait.Backoff(1, checkRetryMin, checkRetryMax))
-		t.log.Debug("announce of a listed publisher was not accepted", "publisher", c.publisher, "err", c.refused)
+		t.log.Debug("cannot start syncing a publisher that the followed index lists", "publisher", c.publisher, "err", c.refused)
 		return
 	}
 	if e.progressedAt.IsZero() && c.head.Defined() {

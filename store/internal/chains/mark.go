@@ -164,7 +164,7 @@ func CheckMark(publisher peer.ID, mark rows.AdRef) error {
 	}
 	if !mark.Ad.Defined() {
 		if mark != (rows.AdRef{}) {
-			return fmt.Errorf("mark at %d without ad: %w", mark.Pos, rows.ErrInvalid)
+			return fmt.Errorf("progress mark at position %d names no ad: %w", mark.Pos, rows.ErrInvalid)
 		}
 		return nil
 	}

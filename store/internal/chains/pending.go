@@ -65,7 +65,7 @@ func (c *Store) AddAgain(publisher peer.ID, ads []rows.AdRef, setPending bool) e
 		return err
 	}
 	return c.s.Change(
-		"queue for reprocessing ads of", publisher, func(t *state.Tx) error { return addAgain(t, publisher, ads, setPending) })
+		"schedule reprocessing for ads of", publisher, func(t *state.Tx) error { return addAgain(t, publisher, ads, setPending) })
 }
 
 func addAgain(t *state.Tx, pub peer.ID, ads []rows.AdRef, setPending bool) error {
@@ -105,7 +105,7 @@ func (c *Store) AgainBacklog(publisher peer.ID, after rows.Position, limit int) 
 }
 
 func (c *Store) backlog(prefix byte, publisher peer.ID, after rows.Position, limit int) (ads []rows.PendingAd, err error) {
-	err = c.s.ReadSnapshot("list ads to be applied of", publisher, func(r engine.Reader) error {
+	err = c.s.ReadSnapshot("list the unapplied ads of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher) // the in-memory copy may be older than the snapshot
 		if prefix == rows.PrefixPending {
 			after = max(after, w.Mark.Pos)

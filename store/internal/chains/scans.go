@@ -65,7 +65,8 @@ func checkScanned(ads []rows.AdRef, next *rows.Scan) error {
 	}
 	for i := range ads[min(1, len(ads)):] {
 		if ads[i+1].Pos >= ads[i].Pos {
-			return fmt.Errorf("scanned ad at %d after one at %d: %w", ads[i+1].Pos, ads[i].Pos, rows.ErrInvalid)
+			return fmt.Errorf("scanned ads must have decreasing positions, "+
+				"but position %d follows %d: %w", ads[i+1].Pos, ads[i].Pos, rows.ErrInvalid)
 		}
 	}
 	if next == nil {
@@ -78,7 +79,8 @@ func checkScanned(ads []rows.AdRef, next *rows.Scan) error {
 		return fmt.Errorf("scan of depth %d: %w", next.Depth, rows.ErrInvalid)
 	}
 	if n := len(ads); n > 0 && next.Pos >= ads[n-1].Pos {
-		return fmt.Errorf("scan continues at %d after an ad at %d: %w", next.Pos, ads[n-1].Pos, rows.ErrInvalid)
+		return fmt.Errorf("the scan's next position %d must be below the last scanned "+
+			"position %d: %w", next.Pos, ads[n-1].Pos, rows.ErrInvalid)
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ var (
 	ErrInUse       = errors.New("directory is in use")
 	ErrNoSpace     = errors.New("no space for content")
 	ErrFailed      = errors.New("store stopped after a failed write")
-	ErrOtherSecret = errors.New("store belongs to another secret")
+	ErrOtherSecret = errors.New("store was created with another secret")
 	ErrConflict    = errors.New("record was removed concurrently by another publisher")
 	ErrLost        = postings.ErrLost
 	ErrTaken       = errors.New("the publisher's content is no longer being skipped")

@@ -214,7 +214,8 @@ func (t *tail) resume(name string, from uint64) error {
 }
 
 func (t *tail) keysGoneError(from uint64) error {
-	return fmt.Errorf("fingerprints from %d were requested, but only %d to %d are available: %w", from, t.first, t.next, ErrKeysGone)
+	return fmt.Errorf("fingerprints from sequence number %d were requested, "+
+		"but only %d to %d are available: %w", from, t.first, t.next, ErrKeysGone)
 }
 
 // join registers a follower whose next key has the given number. The caller must hold t.mu.

@@ -58,7 +58,7 @@ func CheckFormat(number int) error {
 	switch {
 	case number < OldestFormat:
 		return fmt.Errorf(
-			"format %d of a development version: remove the directory, and the publishers' chains will be fetched again: %w",
+			"format %d was written by a development version: remove the directory, and the publishers' chains will be fetched again: %w",
 			number, ErrOldFormat)
 	case number > FormatNumber:
 		return fmt.Errorf("format %d, but this binary supports up to %d: %w", number, FormatNumber, ErrNewerFormat)

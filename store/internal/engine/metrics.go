@@ -84,13 +84,12 @@ func newMetrics() *storeMetrics {
 		}),
 		durableSeconds: factory.NewHistogram(prometheus.HistogramOpts{
 			Name:    "signpost_store_durable_seconds",
-			Help:    "Age in seconds of the oldest commit in each sync, at the time it became durable.",
+			Help:    "Seconds from a commit until it was durable, measured for the oldest commit in each sync of the write-ahead log.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 14),
 		}),
 		followSeconds: factory.NewHistogram(prometheus.HistogramOpts{
-			Name: "signpost_store_follow_seconds",
-			Help: "Seconds that a sync waited for all frontends with a filter of this indexer to acknowledge the new " +
-				"fingerprints.",
+			Name:    "signpost_store_follow_seconds",
+			Help:    "Seconds that each sync of the store waited for frontends to acknowledge updates to their filters.",
 			Buckets: prometheus.ExponentialBuckets(0.0005, 2, 14),
 		}),
 	}
@@ -114,7 +113,7 @@ func (m *storeMetrics) register(s *DB) error {
 			"Age in seconds of the oldest commit that is not durable. Above 5, the disk is not keeping up.",
 			func() float64 { return s.Syncer.lag().Seconds() }),
 		gauge("followers",
-			"Frontends that keep a filter of this indexer's multihashes, and so query it only for those that it may have.",
+			"Frontends that keep a filter of this indexer's multihashes. They skip this indexer in lookups of other multihashes.",
 			func() float64 { return float64(s.tail.count(time.Now())) }),
 		gauge("garbage_postings", "Postings of removed records whose space is not yet reclaimed. "+
 			"If it stays above a fifth of signpost_store_postings, reclaiming is failing: see the log.",

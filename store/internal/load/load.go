@@ -44,7 +44,7 @@ type pendingCursor struct {
 // Loader implements bulk.Store.
 func (c Store) Loader(name string) (bulk.Loader, error) {
 	if name == "" || len(name) > rows.MaxLoadName {
-		return nil, fmt.Errorf("name of a load has %d bytes, 1 to %d are allowed: %w", len(name), rows.MaxLoadName, rows.ErrInvalid)
+		return nil, fmt.Errorf("the name of the bulk load has %d bytes, want 1 to %d: %w", len(name), rows.MaxLoadName, rows.ErrInvalid)
 	}
 	l := &loader{s: c.s, name: name}
 	begin := func(t *state.Tx) error {
@@ -95,7 +95,7 @@ func (l *loader) drop(t *state.Tx, id uint64) error {
 func (l *loader) runWrite(operation string, fn func() error) error {
 	return l.s.Write(operation+" load "+l.name, nil, func() error {
 		if l.incarnation != l.s.Incarnation {
-			return fmt.Errorf("the store has recovered since it started, start it again: %w", engine.ErrFailed)
+			return fmt.Errorf("the store recovered from a failure during the bulk load; start the load again: %w", engine.ErrFailed)
 		}
 		if err := fn(); err != nil {
 			return cmp.Or(l.s.Disk.Err(), err)

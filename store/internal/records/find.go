@@ -293,7 +293,7 @@ func resolveID(r engine.Reader, id uint64) (recID uint64, rec rows.Record, ok bo
 	}
 	row, ok, err = ReadRecord(r, recID)
 	if err == nil && !ok {
-		err = fmt.Errorf("record %d, for ID %d, is missing: %w", recID, id, rows.ErrCorrupt)
+		err = fmt.Errorf("record %d is missing, although ID %d refers to it: %w", recID, id, rows.ErrCorrupt)
 	}
 	return recID, row, ok, err
 }

@@ -102,7 +102,7 @@ func endGeneration(t *state.Tx, recID uint64, rec *rows.Record, gen rows.Generat
 		return nil
 	}
 	if rec.Others == 0 {
-		return fmt.Errorf("record %d has more generations than its count says: %w", recID, rows.ErrCorrupt)
+		return fmt.Errorf("record %d has more generations than its stored count: %w", recID, rows.ErrCorrupt)
 	}
 	rec.Others--
 	if err := t.Delete(rows.IDKey(rows.PrefixRecord, gen.ID)); err != nil {

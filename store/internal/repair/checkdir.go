@@ -103,8 +103,9 @@ func reportLost(s *state.State, fn func(Damage) error) error {
 	if lost == 0 {
 		return nil
 	}
-	return fn(Damage{Part: partLost, What: fmt.Sprintf("postings of %.4f %% of all multihashes, to earlier damage", 100*lost),
-		Err: errors.New("lookups of these fail if they find nothing, until you re-index and run signpost store mark-whole")})
+	return fn(Damage{Part: partLost, What: fmt.Sprintf("postings of %.4f %% of all multihashes, lost to earlier damage", 100*lost),
+		Err: errors.New("lookups of the affected multihashes fail if they find nothing, " +
+			"until you re-index and run signpost store mark-whole")})
 }
 
 func isMissing(err error) bool { return errors.Is(err, fs.ErrNotExist) }

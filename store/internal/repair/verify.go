@@ -149,7 +149,7 @@ func (v *verifier) checkerFor(prefix byte) func(k, value []byte) error {
 // checkPeerNumber checks that a peer number has been allocated.
 func (v *verifier) checkPeerNumber(_ []byte, n uint32, _ peer.ID) error {
 	if n > v.lastPeer {
-		return corruptf("number %d was never allocated", n)
+		return corruptf("peer number %d was never allocated", n)
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (v *verifier) checkCounters(_ []byte, pub peer.ID, w rows.Progress) error {
 			return err
 		}
 		if n == 0 && want > 0 {
-			return corruptf("counts %d rows %q, but there are none", want, prefix)
+			return corruptf("the stored count is %d for rows with prefix %q, but there are no such rows", want, prefix)
 		}
 	}
 	return nil
@@ -176,7 +176,7 @@ func (v *verifier) checkCounters(_ []byte, pub peer.ID, w rows.Progress) error {
 func (v *verifier) progress(pub peer.ID) (rows.Progress, error) {
 	w, ok, err := engine.Get[rows.Progress](v.r, pub)
 	if err == nil && !ok {
-		err = corruptf("the publisher has no progress")
+		err = corruptf("the publisher has no progress row")
 	}
 	return w, err
 }
@@ -199,7 +199,7 @@ func (v *verifier) checkChainRow(k, value []byte) error {
 		_, err = rows.DecodeAd(k, value)
 	}
 	if err == nil && k[0] != rows.PrefixAgain && pos <= w.Mark.Pos {
-		err = corruptf("position %d at or below mark %d", pos, w.Mark.Pos)
+		err = corruptf("position %d must be above the progress mark at %d", pos, w.Mark.Pos)
 	}
 	if err != nil || k[0] != rows.PrefixAgain {
 		return err
@@ -241,7 +241,7 @@ func (v *verifier) checkRecord(k, value []byte) error {
 		return err
 	}
 	if back, _, err := engine.GetRow(v.r, v.s.KeySecret.RecordIDKey(rec.Provider, rec.ContextID), rows.DecodeID); err != nil || back != id {
-		return errors.Join(err, corruptf("its context points to record %d", back))
+		return errors.Join(err, corruptf("the record's context points to a different record, %d", back))
 	}
 	others := uint64(0)
 	err = engine.ScanPrefix(v.r, rows.IDKey(rows.PrefixGeneration, id), func(_, _ []byte) error { others++; return nil })
@@ -249,7 +249,8 @@ func (v *verifier) checkRecord(k, value []byte) error {
 		return err
 	}
 	if others != rec.Others || rec.Empty() || rec.Own.First > rec.Own.Last {
-		return corruptf("%d other generations, but its count is %d; empty %v", others, rec.Others, rec.Empty())
+		return corruptf("the record is inconsistent: found %d other generations, "+
+			"stored count %d, empty: %v", others, rec.Others, rec.Empty())
 	}
 	if rec.Own.ID != 0 {
 		if err := v.checkNotRemoved(id); err != nil {
@@ -275,16 +276,16 @@ func (v *verifier) checkGeneration(k, value []byte) error {
 		return err
 	}
 	if gen.Last < gen.First {
-		return corruptf("ends at %d, before it begins", gen.Last)
+		return corruptf("the generation ends at position %d, before its start", gen.Last)
 	}
 	v.generations++
 	v.counted.Postings += gen.Postings
 	if _, ok, err := records.ReadRecord(v.r, recID); err != nil || !ok {
-		return errors.Join(err, corruptf("generation of record %d, which is missing", recID))
+		return errors.Join(err, corruptf("the generation belongs to record %d, which is missing", recID))
 	}
 	back, _, err := engine.GetRow(v.r, rows.IDKey(rows.PrefixRecord, gen.ID), rows.DecodeForward)
 	if err == nil && back != recID {
-		err = corruptf("its ID %d points to record %d", gen.ID, back)
+		err = corruptf("the generation's ID %d points to a different record, %d", gen.ID, back)
 	}
 	return errors.Join(err, v.checkNotRemoved(gen.ID))
 }
@@ -329,11 +330,12 @@ func (v *verifier) checkTotals() error {
 		return v.report([]byte(rows.KeyTotals), err)
 	}
 	if v.forwards != v.generations {
-		return v.report([]byte{rows.PrefixGeneration}, corruptf("%d generations, but %d IDs point to them", v.generations, v.forwards))
+		return v.report([]byte{rows.PrefixGeneration}, corruptf("the number of generations (%d) differs from the number of IDs that "+
+			"point to them (%d)", v.generations, v.forwards))
 	}
 	t.LastPeer = 0
 	if t != v.counted {
-		return v.report([]byte(rows.KeyTotals), corruptf("counts are %+v, rows say %+v", t, v.counted))
+		return v.report([]byte(rows.KeyTotals), corruptf("the stored totals are %+v, but the rows add up to %+v", t, v.counted))
 	}
 	return nil
 }

@@ -114,7 +114,7 @@ func (c *Store) Backfill(publisher peer.ID) error {
 		if top.Pos == 0 {
 			entry, known, err := chains.LedgerEntry(t, publisher, top.Ad)
 			if err != nil || !known {
-				return errors.Join(err, fmt.Errorf("the start of the last range is unknown: %w", rows.ErrInvalid))
+				return errors.Join(err, fmt.Errorf("the start of the last stored range of the chain is unknown: %w", rows.ErrInvalid))
 			}
 			top.Pos = entry.Pos
 		}

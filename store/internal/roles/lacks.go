@@ -18,7 +18,7 @@ import (
 // lower progress for the publisher: the start of the newest contiguous part of the chain that the store has. Frontends
 // therefore know that content is missing, and do not mistake an empty result for a definite "not found".
 func FetchLacking(s *state.State) error {
-	return s.Administer("fetch what another indexer has", func() error {
+	return s.Administer("request the ads that are listed as missing", func() error {
 		_, err := s.Update(func(t *state.Tx) error {
 			result := engine.ErrStop
 			for _, p := range t.Committed().Publishers() {

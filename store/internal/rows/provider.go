@@ -93,7 +93,7 @@ func (w *Number) fields(c *codec) { c.number((*uint32)(w)) }
 // DecodePeer decodes the row that maps a peer number to a peer ID.
 func DecodePeer(b []byte) (peer.ID, error) {
 	if len(b) == 0 || len(b) > MaxPeerBytes {
-		return "", fmt.Errorf("decode peer of %d bytes: %w", len(b), ErrCorrupt)
+		return "", fmt.Errorf("decode peer ID of %d bytes: %w", len(b), ErrCorrupt)
 	}
 	return peer.ID(b), nil
 }

@@ -156,7 +156,7 @@ func EncodeForward(record uint64) []byte { return binary.AppendUvarint([]byte{0}
 
 func DecodeForward(b []byte) (record uint64, err error) {
 	if !IsForward(b) {
-		return 0, fmt.Errorf("decode forward to record: %w", ErrCorrupt)
+		return 0, fmt.Errorf("decode the pointer from an ID to its record: %w", ErrCorrupt)
 	}
 	return DecodeID(b[1:])
 }

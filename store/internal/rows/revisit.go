@@ -55,10 +55,10 @@ type Revisit struct {
 // CheckRevisit returns ErrInvalid if a request is empty or malformed, and ErrFull if it lists too many ads.
 func CheckRevisit(w Revisit) error {
 	if w.Depth < 0 || EmptyRevisit(w) || (w.Fill && !w.Top.Ad.Defined()) || (w.Follow && !w.Since.Ad.Defined()) {
-		return fmt.Errorf("revisit of nothing: %w", ErrInvalid)
+		return fmt.Errorf("empty reprocessing request: %w", ErrInvalid)
 	}
 	if len(w.Ads) > MaxRevisitAds {
-		return fmt.Errorf("revisit of more than %d named ads: %w", MaxRevisitAds, ErrFull)
+		return fmt.Errorf("the reprocessing request lists more than %d ads: %w", MaxRevisitAds, ErrFull)
 	}
 	for _, ad := range w.Ads {
 		if err := CheckCID("ad", ad); err != nil {

@@ -34,7 +34,7 @@ func (w *Why) fields(c *codec)   { text(c, &w.Text, maxRowString) }
 // DecodeSeq decodes a row that holds an 8-byte counter: the next record ID, or the sequence number of a batch.
 func DecodeSeq(b []byte) (uint64, error) {
 	if len(b) != 8 || binary.BigEndian.Uint64(b) == 0 {
-		return 0, fmt.Errorf("decode %d bytes of a number: %w", len(b), ErrCorrupt)
+		return 0, fmt.Errorf("decode a counter of %d bytes: %w", len(b), ErrCorrupt)
 	}
 	return binary.BigEndian.Uint64(b), nil
 }

@@ -21,7 +21,7 @@ import (
 
 // ErrOutgrown means that the map has far more entries than it was sized for, so its false-positive rate is too
 // high. The caller should discard it and open a larger one.
-var ErrOutgrown = errors.New("there are too many keys for this map")
+var ErrOutgrown = errors.New("there are too many fingerprints for the on-disk filter")
 
 const manifestName = "manifest.json"
 
@@ -101,7 +101,7 @@ func (m *Map) load() error {
 		return err
 	}
 	if f.Format != format || f.Bits < leastBits || f.Bits > mostBits || outgrown(f.Bits, m.cfg.Entries) {
-		return fmt.Errorf("format %d, %d bits for %d keys", f.Format, f.Bits, m.cfg.Entries)
+		return fmt.Errorf("unsupported format or size: format %d, %d bits, %d fingerprints expected", f.Format, f.Bits, m.cfg.Entries)
 	}
 	var runs []*run
 	for _, name := range f.Runs {

@@ -146,7 +146,7 @@ func (r *run) readIndex(valueBits uint8) error {
 	n, read := binary.Uvarint(body)
 	body = body[max(read, 0):]
 	if len(body) < 2 || body[0] > valueBits || body[1] > nodeBits || uint64(len(body)-2) < 1<<(valueBits-body[0]) {
-		return fmt.Errorf("%w: the index does not match this map", ErrDamaged)
+		return fmt.Errorf("%w: the file's index does not match the filter's parameters", ErrDamaged)
 	}
 	r.n, r.shift, r.nodeWidth, body = n, body[0], body[1], body[2:]
 	blocks := uint64(1) << (valueBits - r.shift)
@@ -157,7 +157,7 @@ func (r *run) readIndex(valueBits uint8) error {
 		r.index.add(length)
 	}
 	if len(body) > 0 || r.index.size != begin {
-		return fmt.Errorf("%w: the index does not match this map", ErrDamaged)
+		return fmt.Errorf("%w: the file's index does not match the filter's parameters", ErrDamaged)
 	}
 	return nil
 }

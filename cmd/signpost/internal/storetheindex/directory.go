@@ -109,7 +109,7 @@ func checkIndexType(kind, relayx string) error {
 		return errors.New("this storetheindex keeps its index in a dhstore, whose hashed keys cannot be imported: " +
 			"let Signpost fetch the chains instead")
 	case kind == "relayx" && relayx == "":
-		return errors.New("this storetheindex keeps its index in a relayx server: stop that too, " +
+		return errors.New("this storetheindex keeps its index in a relayx server: stop the relayx server too, " +
 			"and give the directory of its --pebblePath with --relayx")
 	case kind != "relayx" && relayx != "":
 		return errors.New("this storetheindex stores its index locally: omit --relayx")

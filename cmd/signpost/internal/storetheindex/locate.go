@@ -98,7 +98,7 @@ func checkComplete(dir string, stores []location) error {
 	for _, copied := range stores {
 		for _, missing := range stores {
 			if copied.copied && missing.outside {
-				return fmt.Errorf("%s has a copy of %s but none of %s: copy that too while storetheindex is stopped, "+
+				return fmt.Errorf("%s has a copy of %s but none of %s: copy the missing store too while storetheindex is stopped, "+
 					"or move %s away if it is not a copy", dir, copied.configured, missing.configured, copied.path)
 			}
 		}
