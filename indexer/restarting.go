@@ -110,7 +110,7 @@ func (ix *Indexer) ready() (ready bool, text string) {
 		return true, ""
 	}
 	c, err := local{ix}.Coverage(context.Background())
-	// More is set if the indexer is missing more ads than its report can list. Check Passed as well, because the cached
+	// More is set while the indexer still has to index the ads that it skipped. Check Passed as well, because the cached
 	// report may date from the freeze. A frozen indexer reports the ads that it has skipped in Passed instead of More.
 	behind := func(p admin.CoveredPublisher) bool { return p.Role == admin.RoleOwner && (p.More || p.Passed != "") }
 	if err == nil && slices.ContainsFunc(c.Publishers, behind) {

@@ -252,7 +252,7 @@ type CoveredPublisher struct {
 	// it is greater than Height.
 	//
 	// Gaps lists up to MaxOfferedAds missing ads. A missing section of the chain is represented by its newest ad. More
-	// is true if Gaps is truncated.
+	// is true if the indexer is missing ads that Gaps does not list, because Gaps is truncated or Unsure is set.
 	Top  uint64   `json:",omitzero"`
 	Gaps []string `json:",omitempty"`
 	More bool     `json:",omitzero"`
