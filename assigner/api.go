@@ -163,8 +163,10 @@ type (
 	EventPage = operators.EventPage
 )
 
-// Kinds of events. In addition, an event about a step of a plan uses the name of the step's Kind, such as "assign". An
-// event about a step of a task uses the task's kind.
+// Values of Event.Kind. Events about steps can have other values:
+//
+//   - An event about a planned step has the name of the step's kind, such as "assign".
+//   - An event about a step of a task has the task's kind.
 const (
 	EventOperator = operators.EventOperator
 	EventOverride = operators.EventOverride

@@ -40,7 +40,8 @@ const (
 	maxPopularTries = 3
 )
 
-// selectPopular returns the results of a popular multihash that are candidates for the answer to the query q.
+// selectPopular looks up a popular multihash, which has many records. It returns only the results that the query q may
+// select, and reports what it has omitted.
 func (f localFinder) selectPopular(
 	ctx context.Context, mh multihash.Multihash, q selection.Query,
 ) ([]find.ProviderResult, selection.Omitted, error) {
@@ -113,7 +114,9 @@ type resultSource struct {
 
 func (l *popularLookup) omit(o selection.Omitted) { l.omitted = max(l.omitted, o) }
 
-// filterGroups finds the groups of records, and the providers, whose results pass the policy and the query's filters.
+// filterGroups fills in l.groups and l.providers. A group is a set of records that have the same provider, publisher,
+// protocols and extended providers. A group is kept only if some of its results pass both the policy and the query's
+// filters. The providers of those results are added to l.providers.
 func (l *popularLookup) filterGroups() error {
 	groups := l.records.Groups()
 	l.groups = make([]wantedGroup, 0, len(groups))

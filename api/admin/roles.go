@@ -87,8 +87,8 @@ type PublisherRole struct {
 	// MultihashesPerSecond is the ingest rate, as an exponentially decaying average over twelve hours. It covers only
 	// the time during which the indexer was ingesting the publisher's new ads.
 	//
-	// RateWeight is the fraction of those twelve hours during which the rate was measured, from 0 to 1. Older time
-	// counts less, as it does in the average.
+	// RateWeight says how much of the recent past the measurements of that rate cover, from 0 (none) to 1 (all). Like
+	// the average, it gives recent periods more weight than older ones.
 	//
 	// Multihashes is the total number of multihashes ingested since the indexer was created.
 	MultihashesPerSecond float64

@@ -232,7 +232,8 @@ func (r *Report) publisher(ctx context.Context, finder find.Finder, source Sourc
 	var raw json.RawMessage
 	var unread error
 	var asked sync.WaitGroup
-	asked.Go(func() { raw, unread = source.Publisher(ctx, id) }) // id is usually the provider's publisher as well
+	// Most providers publish their own advertisements, so query the publisher with the provider's ID in parallel.
+	asked.Go(func() { raw, unread = source.Publisher(ctx, id) })
 	info, err := finder.Provider(early, id)
 	cancel()
 	asked.Wait()

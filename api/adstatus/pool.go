@@ -60,7 +60,7 @@ type Pool struct {
 	client     *http.Client
 	timeout    time.Duration // timeout of a query
 	querySlots chan struct{} // semaphore for queries in progress
-	direct     bool          // set by NewClient: one server is queried, and its statuses are returned without confirm
+	direct     bool          // set by NewClient: one server is queried, and no other has to confirm its statuses
 	timedOut   sync.Map      // the find URLs of indexers whose last request timed out
 }
 

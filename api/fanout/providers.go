@@ -14,8 +14,9 @@ import (
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
-// Provider returns the merged record of a provider. It returns ErrNotFound only if the answer is complete, and a
-// denial if any backend denies the provider.
+// Provider returns the merged record of a provider. If any backend denies the provider, Provider returns that backend's
+// *find.DeniedError. It returns ErrNotFound only if all backends responded, or if the responding backends have all the
+// content of the others.
 func (f *Finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, error) {
 	type known struct {
 		info   *find.ProviderInfo

@@ -77,7 +77,7 @@ const (
 // Prefix is the common prefix of the paths that NewHandler serves.
 const Prefix = "/signpost/v1/keys/"
 
-// mediaKeys is the content type of region and tail responses.
+// mediaKeys is the content type of the responses that carry fingerprints, from regionPath and tailPath.
 const mediaKeys = "application/octet-stream"
 
 // Response headers: the lease duration in milliseconds, and the "from" parameter for the next tail or region

@@ -145,7 +145,7 @@ func runAssigner(s *service) error {
 	cfg.Logger, cfg.Registerer = s.log, reg
 	a, ready, err := s.openAssigner(cfg)
 	switch {
-	case errors.Is(err, admin.ErrNotFound): // neither the pool file nor signpost pool add has named an indexer
+	case errors.Is(err, admin.ErrNotFound): // no indexer is in the pool file, and no operator has added one
 		return misused("--%s: %v", flagPool, err)
 	case err != nil:
 		return err

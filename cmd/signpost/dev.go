@@ -142,7 +142,8 @@ func runDev(s *service) error {
 	})...)(poolCtx)
 }
 
-// runFrontend runs the frontend and the demo until ctx is done, the command is interrupted, or the demo ends it.
+// runFrontend runs the frontend and the demo. It returns when ctx is done or the command is interrupted. With --exit,
+// it also returns when the demo has finished.
 func (p *devPool) runFrontend(ctx context.Context) error {
 	c := p.c
 	ctx, p.end = context.WithCancel(ctx)

@@ -332,8 +332,8 @@ func localIPFacing(urls []string) net.IP {
 	return net.IPv4(127, 0, 0, 1)
 }
 
-// work makes the changes that this process's own command line requests. It then tells the user whether the process
-// continues to serve.
+// work makes the changes that were given on this process's command line, as opposed to changes that other processes
+// forward to it. It then tells the user whether the process continues to serve.
 func (p *publishing) work(ctx context.Context) error {
 	serving := map[string]any{"id": p.pub.ID().String(), "addrs": text.All(p.addrs)}
 	if p.streams != nil {

@@ -86,8 +86,8 @@ func adminCallers(c *cli.Context, log *slog.Logger) (callers *admin.Callers, err
 		}
 	}
 	if n := callers.Operators(); c.Bool(flagSecondApproval) && n < 2 {
-		return nil, misused("--%s: nobody could confirm a request, because only %d operators have names; "+
-			"give --%s a file with a line for each operator, such as: operator alice token=…", flagSecondApproval, n, flagAdminToken)
+		return nil, misused("--%s: at least 2 named operators are required, but the number configured is %d; "+
+			"list each operator in the --%s file, such as: operator alice token=…", flagSecondApproval, n, flagAdminToken)
 	}
 	if c.String(flagClientCA) != "" && callers == nil {
 		return nil, misused(

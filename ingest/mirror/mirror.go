@@ -55,8 +55,8 @@ type Config struct {
 	//
 	// For a bucket, the optional endpoint E selects a server other than Amazon S3, and enables path-style addressing.
 	// It is a base URL, or host:port for HTTPS. The region R defaults to AWS_REGION, then AWS_DEFAULT_REGION.
-	// Credentials are taken from the first available of the environment (AWS_ACCESS_KEY_ID etc.), the shared
-	// configuration files (AWS_PROFILE etc.) and the machine's IAM role.
+	// The mirror looks for credentials first in the environment (AWS_ACCESS_KEY_ID etc.), then in the shared
+	// configuration files (AWS_PROFILE etc.), and finally in the machine's IAM role.
 	URL string
 	// SpoolDir is the directory in which files are written before they become visible. If it is empty, the mirror is
 	// read-only. The directory must be exclusive to this Mirror. If the mirror is itself a directory, SpoolDir should

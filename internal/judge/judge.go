@@ -290,9 +290,11 @@ func (r *Reading) hasUnappliedAds() bool {
 // progressUnknown reports whether the indexer has not reported its progress.
 func (r *Reading) progressUnknown() bool { return r.Plain && r.Unsure && r.Mark == "" }
 
-// storedPart returns the part of the chain that an indexer stores. If the indexer has stopped ingesting, its last range
-// ends at a fixed advertisement. As long as no newer advertisement exists, storedPart makes that range open-ended, so
-// that it reaches the head of the chain.
+// storedPart returns the ranges of the chain that an indexer stores, and the indexer's height.
+//
+// An indexer that has stopped ingesting reports the advertisement at which its last range ends. If that advertisement
+// is still the newest in the chain, the indexer is missing nothing after it. storedPart then clears the end of the
+// range (Range.To), which means that the range reaches the head of the chain.
 func (n newestAd) storedPart(r *Reading) holdings.Part {
 	p := holdings.Part{Ranges: r.Ranges, Height: r.Height, Empty: r.Mark == "" && max(r.Height, r.Top) == 0, Leans: len(r.LeansOn) > 0}
 	if r.Mark != "" && r.Mark == n.ad {

@@ -30,8 +30,8 @@ func Cut(cfg Config, aside string) (changed []string, err error) {
 		if err != nil {
 			return changed, fmt.Errorf("cut log %s: %w", cfg.Dir, err)
 		}
-		// Remove the newest segment first, so that an interruption leaves a log with the same corruption and no
-		// gap.
+		// Remove segments from newest to oldest. If Cut is interrupted, the remaining segments are then still
+		// consecutive, and the next call finds the corruption again and continues.
 		last := numbers[len(numbers)-1]
 		err = vfs.LinkOrCopy(l.fs, l.path(last), l.fs.PathJoin(aside, segmentName(last)))
 		if err == nil {

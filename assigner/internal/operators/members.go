@@ -257,7 +257,7 @@ func (o *Operators) MergeMap(m *admin.PoolMap, tokenFile string) {
 		err = o.updateRoster()
 	}
 	if err != nil {
-		o.Logger.Warn("cannot yet add the members that the indexers' saved pool map lists", "err", err)
+		o.Logger.Warn("cannot yet add the members that are listed in the saved pool map", "err", err)
 	}
 	for _, mm := range m.Members {
 		_, member := o.Pool.Find(mm.Admin, mm.ID)

@@ -203,7 +203,8 @@ func (s TaskStep) skip(reason string, now time.Time) (TaskStep, error) {
 	case reason == "":
 		return s, fmt.Errorf("%w: skipping a step requires a reason", admin.ErrBadRequest)
 	case s.finished():
-		return s, fmt.Errorf("%w: the step of %s is %s", admin.ErrRefused, s.Indexer, s.State)
+		return s, fmt.Errorf("%w: cannot skip the step for indexer %s, because the step is already %s",
+			admin.ErrRefused, s.Indexer, s.State)
 	case s.State == StepAway || s.State == StepThawing:
 		return s, fmt.Errorf("%w: indexer %s is being restarted: wait until it is back, or the step has failed",
 			admin.ErrRefused, s.Indexer)

@@ -11,8 +11,10 @@ import (
 )
 
 // lacksReplicas reports whether publisher p will have fewer complete replicas than desired. Lost and draining indexers
-// do not count. It returns false if the answer is unknown, because a member has not been polled yet or an indexer
-// without the roles API has the publisher.
+// do not count. It returns false in two cases in which the number of replicas is unknown:
+//
+//   - A member has not been polled yet.
+//   - One of p's replicas is on an indexer that does not report what it stores, because it has no roles API.
 func (t *tally) lacksReplicas(p peer.ID, desired int) bool {
 	cs := t.placements[p]
 	if len(cs) == 0 || t.v.Unread > 0 || slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain && c.countsAsReplica() }) {

@@ -59,7 +59,8 @@ type Member struct {
 	// startedAtLastMap is the start time that the indexer's process had when the pool map was last written. If the
 	// current start time differs, the indexer has restarted since then.
 	startedAtLastMap time.Time
-	// movedID is set if the indexer at this address has moved to another member's address. It is that indexer's ID.
+	// movedID is the ID of an indexer that used to run at this member's address, and now responds at a different
+	// address in the pool. It is empty if no indexer has moved away.
 	movedID      peer.ID
 	err          error     // error of the last poll
 	failures     int       // consecutive failed polls
@@ -212,9 +213,14 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 	}
 	at := since.Add(grace)
 	if f := n.facts; f != nil && f.Frozen && !n.isLostDisk() {
-		// Frontends keep using a frozen indexer's last report for a while, so do not declare the indexer lost before
-		// they stop. Declaring it lost gives its publishers to new owners. If a publisher has restarted its chain, its
-		// new owner may get less content than the frozen indexer has.
+		// Frontends rely on a frozen indexer's last report until its maintenance hold ends, or otherwise for
+		// holdings.ReliedOn. During that time, they do not require the indexer if other indexers seem to have its
+		// content. Declaring the indexer lost would give its publishers to new owners, so wait until the report has
+		// expired.
+		//
+		// This is a second safeguard. If a publisher has restarted its chain, a new owner has a complete chain without
+		// the old content. Frontends normally detect that case (see package branch), but they compare only heights if
+		// they cannot query the new owner about ads or do not know the frozen indexer's newest ad.
 		for _, relied := range []time.Time{f.HeldUntil, since.Add(holdings.ReliedOn)} {
 			if relied.After(at) {
 				at = relied

@@ -17,7 +17,7 @@ func (s Seen) UnassignedContent() string {
 		return ""
 	}
 	if s.Facts.Unassigned.Unreadable {
-		return "its store cannot be read; run signpost store check at the indexer, or stop it to abandon its content"
+		return "its store cannot be read; run signpost store check at the indexer, or stop the indexer to abandon its content"
 	}
 	var causes []string
 	if ids := s.Facts.Unassigned.Publishers; len(ids) > 0 {

@@ -54,7 +54,9 @@ type Roster struct {
 	file   *members.File // nil without a pool file
 	lines  atomic.Pointer[[]admin.PoolLine]
 	absent atomic.Pointer[absence]
-	added  atomic.Pointer[[]admin.PoolLine] // added members and DNS names that are in the applied list
+	// added holds the members and DNS names that operators had added as of the last successful update. It omits DNS
+	// names that have never resolved.
+	added atomic.Pointer[[]admin.PoolLine]
 
 	applying sync.Mutex         // serializes computing and applying the member list
 	applied  []admin.PoolMember // guarded by applying

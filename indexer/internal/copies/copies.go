@@ -58,7 +58,7 @@ const (
 // Opened and OnlyLeft in its request, and the source fills in the other fields.
 type Part struct {
 	Publisher peer.ID
-	Top       cid.Cid      // last ad of the part; if undefined, the source uses its checkpoint
+	Top       cid.Cid      // newest ad to copy; if undefined, the source indexer uses its checkpoint
 	Since     store.AdRef  // the target's checkpoint
 	Opened    time.Time    // when the target became the publisher's owner
 	OnlyLeft  bool         // copy only content that the publisher no longer serves

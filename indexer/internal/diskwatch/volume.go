@@ -36,7 +36,7 @@ func (v *volume) size() float64 {
 	return float64(v.usage.Used) + float64(v.usage.Free)
 }
 
-// percent returns the usage in percent. Only a quota can exceed 100.
+// percent returns the usage in percent. The result can exceed 100 only if the usage is measured against a quota.
 func (v *volume) percent() float64 {
 	if v.size() == 0 {
 		return 100

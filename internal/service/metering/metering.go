@@ -108,8 +108,9 @@ type indexerCounts struct {
 // Merge combines the reports of a pool's indexers into one report. Content that is replicated on several indexers is
 // counted once.
 //
-// Indexers cannot tell which multihashes they have in common. The totals therefore assume that providers share
-// multihashes at the same rate in the whole pool as within each indexer.
+// Several providers can have the same multihash, and indexers cannot tell which multihashes they have in common. The
+// number of distinct multihashes in the pool is therefore an estimate. It assumes that the fraction of duplicates is
+// the same in the whole pool as within the individual indexers.
 func Merge(members []*Member) *Report {
 	type source struct{ provider, publisher string }
 	shares := make(map[source][]indexerCounts)

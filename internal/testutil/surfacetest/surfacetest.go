@@ -30,7 +30,7 @@ const (
 type Promise struct {
 	Line       string
 	Deprecated bool
-	Text       string // the description that users read; only needed if the promise is deprecated
+	Text       string // the description that users read; if Deprecated is true, it must name the replacement
 	Name       string // the name that the docs use; empty if it is too short to search for
 }
 

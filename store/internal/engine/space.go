@@ -11,9 +11,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Free space is measured every spaceEvery, and also whenever the hashes put since the last measurement add up to
-// 1/spaceParts of the reserve (Config.ReserveBytes). A hash occupies 10 bytes in the log, 10 in an sstable and up to
-// about 30 more during compaction, so Puts consume less than a tenth of the reserve between two measurements.
+// Free space is measured every spaceEvery. It is also measured whenever the total size of the hashes put since the last
+// measurement reaches 1/spaceParts of the reserve (Config.ReserveBytes).
+//
+// A hash is 10 bytes long, but needs up to about five times as much disk space: 10 bytes in the log, 10 in an sstable
+// and 30 more during compaction. Between two measurements, Puts therefore consume at most about 5/64 of the reserve.
 const (
 	spaceParts = 64
 	spaceEvery = 250 * time.Millisecond

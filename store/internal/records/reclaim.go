@@ -117,9 +117,11 @@ func changeEach(ctx context.Context, s *state.State, r engine.Reader, prefix byt
 	return change()
 }
 
-// cleanUpDeadID cleans up a row under PrefixDead after all postings with the row's ID have been dropped. If the record
-// is a tombstone that is still needed, the row is kept with a posting count of zero, so that a later pass deletes the
-// tombstone.
+// cleanUpDeadID finishes the removal of a record whose postings have all been dropped. k and v are the key and value of
+// the row under PrefixDead that lists the record's ID for cleanup. That row is normally deleted.
+//
+// A removed record can remain as a tombstone, which cleanUpDeadID also deletes. If the tombstone cannot be deleted yet,
+// the row is kept with a posting count of zero, so that a later pass tries again.
 func cleanUpDeadID(t *state.Tx, k, v []byte) error {
 	id, err := rows.ParseIDKey(rows.PrefixDead, k)
 	postings, countErr := rows.DecodeCount(v)

@@ -106,7 +106,7 @@ func (rs Runs) Next(prevPos, pos Position) Runs {
 	}
 	place := rs.At(prevPos)
 	place.Height++
-	if place.Height == 1 { // the predecessor's height is unknown, because no run covers its position
+	if place.Height == 1 { // At returned height 0 (unknown) for the predecessor, so this ad's height is unknown too
 		place = Place{}
 	}
 	return rs.With(prevPos, Run{Pos: pos, Place: place})
