@@ -154,24 +154,31 @@ func (r replyRecord) provider() string { return r.ID + r.Provider.ID }
 
 func (r reply) truncated() bool { return r.header.Get(find.HeaderLeftOut) != "" }
 
-// lookUp sends a request to h. The target "/cid" with optional parameters is a batch. On a busy machine indexers
-// are slow, so it uses HTTP/1.0, which is never streamed, and repeats a lookup whose answer is partial.
+// lookUp is like lookUpOnce, but repeats the lookup if some or all indexers time out, as they may on a busy machine.
 func lookUp(t *testing.T, h http.Handler, target, accept string) reply {
 	t.Helper()
-	var w *httptest.ResponseRecorder
-	for range 20 {
-		r := httptest.NewRequest(http.MethodGet, target, nil)
-		if r.URL.Path == "/cid" {
-			r = httptest.NewRequest(http.MethodPost, target, strings.NewReader(`{"Cids":["`+cidRoute[len("/cid/"):]+`"]}`))
+	for attempt := 1; ; attempt++ {
+		got := lookUpOnce(t, h, target, accept)
+		timedOut := got.status == http.StatusServiceUnavailable || strings.Contains(got.header.Get(find.HeaderPartial), "indexer")
+		if !timedOut || attempt == 20 {
+			return got
 		}
-		r.ProtoMinor = 0
-		r.Header.Set("Accept", accept)
-		w = httptest.NewRecorder()
-		h.ServeHTTP(w, r)
-		if !strings.Contains(w.Header().Get(find.HeaderPartial), "indexer") {
-			break
-		}
+		time.Sleep(100 * time.Millisecond) // repeated timeouts open an indexer's circuit breaker for a second
 	}
+}
+
+// lookUpOnce sends a request to h. The target "/cid" with optional parameters is a batch. It uses HTTP/1.0, so that the
+// response is not streamed when indexers are slow.
+func lookUpOnce(t *testing.T, h http.Handler, target, accept string) reply {
+	t.Helper()
+	r := httptest.NewRequest(http.MethodGet, target, nil)
+	if r.URL.Path == "/cid" {
+		r = httptest.NewRequest(http.MethodPost, target, strings.NewReader(`{"Cids":["`+cidRoute[len("/cid/"):]+`"]}`))
+	}
+	r.ProtoMinor = 0
+	r.Header.Set("Accept", accept)
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
 	got := reply{status: w.Code, header: w.Header(), size: w.Body.Len()}
 	for decoder := json.NewDecoder(w.Body); w.Code == http.StatusOK && decoder.More(); {
 		var v struct {
@@ -348,7 +355,7 @@ func TestDeniedRecordsNeverCauseAMiss(t *testing.T) {
 	}
 	h := frontendOf(denied(t, poolOf(0, storeOf(records...)), true, lines.String()))
 	for _, target := range []string{cidRoute, "/cid", routingRoute} {
-		if got := lookUp(t, h, target, api.MediaJSON); got.status != http.StatusServiceUnavailable {
+		if got := lookUpOnce(t, h, target, api.MediaJSON); got.status != http.StatusServiceUnavailable {
 			t.Errorf("%s: got status %d, want 503", target, got.status)
 		}
 	}
