@@ -616,3 +616,54 @@ func TestABackfillOfAnotherBranchDoesNotClaimTheOldOne(t *testing.T) {
 		}
 	}
 }
+
+// TestABackfillContinuesBelowAnOlderRange returns a publisher to an indexer that owned it before. The first copy closes
+// the gap between the indexer's two ranges. The rest of the backfill must add all older content, without undoing the
+// removals and updates in the older range.
+func TestABackfillContinuesBelowAnOlderRange(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ followed, walk bool }{
+		"copy":               {followed: true},
+		"walk":               {followed: true, walk: true},
+		"copy after a reset": {},
+		"walk after a reset": {walk: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			nodes, a := inOnePool(t, 3), newAuthor(t)
+			first, returning, interim := nodes[0], nodes[1], nodes[2]
+			a.own(first)
+			for _, context := range []string{"oldest", "older", "removed", "updated"} {
+				a.publish(context, "old")
+			}
+			a.index(first)
+			first.handOff(returning, a.info.ID)
+			a.publish("updated", "new")
+			a.publish("removed", "")
+			a.publish("middle", "new")
+			a.index(returning)
+			returning.handOff(interim, a.info.ID)
+			a.publish("gap", "new")
+			a.index(interim)
+			if c.followed { // otherwise the takeover is at an unknown ad, which resets the publisher's progress
+				a.index(returning)
+			}
+			if c.walk { // no other indexer has the start of the chain
+				first.stop()
+			}
+
+			idle := func() bool {
+				_, pending, err := returning.ix.store.Revisit(a.info.ID)
+				return err == nil && !pending && len(returning.ix.ingester.Syncing()) == 0
+			}
+			interim.handOff(returning, a.info.ID)
+			returning.eventually("the takeover has finished", idle) // a running sync could fetch the gap before it is copied
+			out, err := returning.roleClient().Backfill(t.Context(), []peer.ID{a.info.ID})
+			wantAll(t, out, err)
+			returning.whole(a.info.ID)
+			returning.eventually("all reprocessing has finished", idle)
+			want := map[string]string{"oldest": "old", "older": "old", "updated": "new", "middle": "new", "gap": "new"}
+			returning.wantFound(want, "oldest", "older", "removed", "updated", "middle", "gap")
+		})
+	}
+}

@@ -58,17 +58,9 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p bulk.ChainPart, since ci
 		w.Fill, w.Top = false, rows.AdRef{}
 		w.Number++
 		if !a.Whole() {
-			epoch, at := t.Progress(publisher).Epoch, t.Revisit(publisher).Top.Pos
-			a.Tail = epoch + (at-epoch)/4*3 // reserve positions for the ads of the copied part
-			if p.From.Defined() && !a.Run()[0].From.Equals(p.From) {
-				a.Tail = 0 // the copy has reached a range that this store already had, so look up the position
-				tail, err := positionOf(t, a, p.From)
-				if err != nil {
-					return err
-				}
-				a.Tail = min(tail, at)
+			if err := continueBackfill(t, &a, &w, p.From); err != nil {
+				return err
 			}
-			w.Fill, w.Top = true, rows.AdRef{Ad: a.Run()[0].From, Pos: max(a.Tail, epoch+2)}
 		}
 		if p.Left > 0 {
 			if len(p.LeftNames) == 0 {
@@ -76,6 +68,11 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p bulk.ChainPart, since ci
 			}
 			known := t.ChangePublisher(publisher)
 			known.Runs = known.Runs.WithLeft(namesOf[rows.ChainID](p.LeftNames))
+		}
+		if p.Behind && w.Follow {
+			if err := extendFollow(t, publisher, &w, p.Mark); err != nil {
+				return err
+			}
 		}
 		if err := t.SetRevisit(publisher, w); err != nil {
 			return err
@@ -88,6 +85,68 @@ func (c Store) Filled(publisher peer.ID, top cid.Cid, p bulk.ChainPart, since ci
 		}
 		return t.Assign(a)
 	})
+}
+
+// unplacedTail is the distance from Progress.Epoch at which a backfill continues if its newest ad has no known position.
+// It is small compared with the 2^32 positions that a takeover leaves free, so the ad sorts below the ads that the store
+// has. It still leaves room for the longest chain walk.
+const unplacedTail rows.Position = 1 << 28
+
+// continueBackfill makes w request the ads that are still missing after a copy, and sets a.Tail to the position of the
+// newest of them. The copied part starts just after the ad from, and a must already include it.
+func continueBackfill(t *state.Tx, a *rows.Assignment, w *rows.Revisit, from cid.Cid) error {
+	epoch := t.Progress(a.Publisher).Epoch
+	copiedTop := t.Revisit(a.Publisher).Top.Pos
+	belowCopy := epoch + (copiedTop-epoch)/4*3 // reserves positions for the ads of the copied part
+	next := a.Run()[0].From
+	a.Tail = belowCopy
+	if !next.Equals(from) {
+		// The copy has reached an older range of this store. The missing ads must sort below that whole range. Otherwise
+		// they would override its removals and updates.
+		start, startKnown, err := chains.LedgerEntry(t, a.Publisher, next)
+		if err != nil {
+			return err
+		}
+		_, endKnown, err := chains.LedgerEntry(t, a.Publisher, from)
+		if err != nil {
+			return err
+		}
+		a.Tail = epoch + min((belowCopy-epoch)/2, unplacedTail)
+		switch {
+		case startKnown:
+			a.Tail = min(start.Pos, copiedTop)
+		case !endKnown:
+			// The range was ingested before the publisher's progress was reset, so no usable position is below it. Reapply
+			// its ads at new positions instead.
+			if !w.Follow {
+				w.Follow, w.Since = true, rows.AdRef{Ad: from, Pos: belowCopy}
+				w.Until = rows.AdRef{Ad: next}
+			} else if w.Until.Ad.Defined() {
+				w.Until = rows.AdRef{Ad: next}
+			}
+			w.Walked = false
+		}
+	}
+	w.Fill, w.Top = true, rows.AdRef{Ad: next, Pos: max(a.Tail, epoch+2)}
+	return nil
+}
+
+// extendFollow moves the lower bound of the unfinished Follow request w back to sourceMark, if the ledger shows that
+// sourceMark is older. Successive copies bring ever older parts of the chain, and their sources may be further behind.
+func extendFollow(t *state.Tx, publisher peer.ID, w *rows.Revisit, sourceMark cid.Cid) error {
+	if !w.Until.Ad.Defined() || !sourceMark.Defined() {
+		w.Until = rows.AdRef{} // the start of the chain
+		return nil
+	}
+	bound, boundKnown, err := chains.LedgerEntry(t, publisher, w.Until.Ad)
+	if err != nil {
+		return err
+	}
+	mark, markKnown, err := chains.LedgerEntry(t, publisher, sourceMark)
+	if boundKnown && markKnown && mark.Pos < bound.Pos {
+		w.Until = rows.AdRef{Ad: sourceMark}
+	}
+	return err
 }
 
 // FillByCopy implements bulk.Store.

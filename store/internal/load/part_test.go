@@ -64,6 +64,33 @@ func TestACopyCountsWhenItIsWhole(t *testing.T) {
 	}
 }
 
+// TestRemovalsAreReappliedFromTheOldestSourceMark copies two parts of a chain from sources that are both behind. The
+// request to reapply removals is still open after the first copy, and must also cover what the second source has missed.
+func TestRemovalsAreReappliedFromTheOldestSourceMark(t *testing.T) {
+	s := storetest.Open(t, vfs.NewMem())
+	c := storetest.NewChain("pub", "prov")
+	var ads []records.Ad
+	for range 5 {
+		ad := c.Next("a", "m")
+		ad.Pos += 1 << 32
+		ads = append(ads, ad)
+	}
+	r, l := roles.On(s), load.On(s)
+	storetest.Must(t, r.TakeOver([]roles.Takeover{{Publisher: "pub", From: "before", Time: storetest.Time, Mark: ads[1].AdRef}})[0])
+	for n, ad := range ads[2:] {
+		storetest.Write(t, s, ad, storetest.Content, storetest.MH(uint64(n)))
+	}
+	storetest.Must(t, r.Backfill("pub"), l.FillByCopy("pub", ads[1].Ad, true))
+	newer := bulk.ChainPart{From: ads[0].Ad, Behind: true, Mark: ads[3].Ad}
+	storetest.Must(t, l.Filled("pub", ads[1].Ad, newer, ads[4].Ad, uint64(ads[4].Pos)))
+	older := bulk.ChainPart{Behind: true, Mark: ads[2].Ad}
+	storetest.Must(t, l.Filled("pub", ads[0].Ad, older, ads[4].Ad, uint64(ads[4].Pos)))
+	w, _, err := chains.On(s).Revisit("pub")
+	if err != nil || !w.Follow || !w.Until.Ad.Equals(older.Mark) {
+		t.Errorf("got request %+v, %v; want removals to be reapplied after %s", w, err, older.Mark)
+	}
+}
+
 // TestTheLedgerOfAPartHasItsAdsOnly: a walk stops at an ad that the ledger has. So an ad of which the content
 // was not copied, as the other store was just fetching that, must not be there.
 func TestTheLedgerOfAPartHasItsAdsOnly(t *testing.T) {
