@@ -49,6 +49,8 @@ type testChain struct {
 	fault func(c cid.Cid, hint ipnihttp.Hint) error // may refuse a block
 	asked map[cid.Cid]int
 	heads atomic.Int32 // requests for the head
+
+	onHead atomic.Pointer[func()] // called during each request for the head
 }
 
 func newTestChain(t testing.TB) *testChain {
@@ -157,6 +159,9 @@ func (c *testChain) remove(ctxID string) cid.Cid {
 // Head and Block make the chain an ipnihttp.Source with faults.
 func (c *testChain) Head(ctx context.Context) (*schema.SignedHead, error) {
 	c.heads.Add(1)
+	if onHead := c.onHead.Load(); onHead != nil {
+		(*onHead)()
+	}
 	return c.mem.Head(ctx)
 }
 

@@ -14,16 +14,25 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
+// maxConsecutiveSyncs is the number of sync requests after which a session gives its other work a turn. Without this
+// limit, a publisher that announces more often than once per round trip would never have its older ads indexed.
+const maxConsecutiveSyncs = 2
+
 // scanner is the main loop of a session. It does three kinds of work, in order of priority: it syncs to new heads,
 // resumes unfinished walks, and queues ads for reprocessing. It returns when no work is left, the time slice ends, or
 // an error ends the session.
 func (s *session) scanner(ctx context.Context) error {
 	var err error
+	syncs := 0
 	for err == nil && ctx.Err() == nil && !s.feed.sliceEnded() {
-		if t, ok := s.w.takeRequest(); ok {
-			err = s.runSyncRequest(ctx, t)
-			continue
+		if syncs < maxConsecutiveSyncs {
+			if t, ok := s.w.takeRequest(); ok {
+				err = s.runSyncRequest(ctx, t)
+				syncs++
+				continue
+			}
 		}
+		syncs = 0
 		var walks []store.Scan
 		if walks, err = s.dueWalks(); err != nil {
 			break
@@ -39,6 +48,9 @@ func (s *session) scanner(ctx context.Context) error {
 		}
 		if again != nil {
 			err = again.run(ctx, s)
+			continue
+		}
+		if s.w.requestIsDue() {
 			continue
 		}
 		if !s.feed.setState(feedDraining) || !s.waitForWork(ctx) {

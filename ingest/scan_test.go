@@ -1,0 +1,43 @@
+package ingest
+
+import (
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/httpath"
+)
+
+var busyAddrs = httpath.Parse([]string{"/ip4/127.0.0.1/tcp/1/http"})
+
+// announceContinuously makes the chain's next announce arrive during each request for its head. A sync request is then
+// always due, as it is for a publisher that announces more often than once per round trip.
+func announceContinuously(t *testing.T, n *testNode, c *testChain) {
+	announce := func() { _ = n.i.Notify(peer.AddrInfo{ID: c.id(), Addrs: busyAddrs}, cid.Undef) }
+	c.onHead.Store(&announce)
+	t.Cleanup(func() { c.onHead.Store(nil) })
+}
+
+func TestFrequentAnnouncesDoNotStarveTheBacklog(t *testing.T) {
+	t.Parallel()
+	c, _ := longChain(t, 5*minWalkAds)
+	n := openNode(t, vfs.NewMem(), c)
+	announceContinuously(t, n, c)
+	n.notify(c, c.head)
+	n.until("the whole chain is applied", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
+}
+
+func TestFrequentAnnouncesDoNotStarveReprocessing(t *testing.T) {
+	t.Parallel()
+	c, ads := longChain(t, 5*minWalkAds)
+	n := openNode(t, vfs.NewMem(), c)
+	n.sync(c)
+	before := c.timesAsked(ads[0])
+	announceContinuously(t, n, c)
+	if err := n.i.Sync(c.id(), SyncOptions{Addrs: busyAddrs, Resync: true}); err != nil {
+		t.Fatal(err)
+	}
+	n.until("the oldest advertisement is fetched again", func() bool { return c.timesAsked(ads[0]) > before })
+}
