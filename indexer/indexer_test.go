@@ -502,17 +502,11 @@ func TestHandoffGoesOnWhereTheFrozenNodeStopped(t *testing.T) {
 
 func TestFreezesAtTheLimit(t *testing.T) {
 	n := startNode(t, func(c *Config) { c.FreezePercent, c.DiskQuotaBytes = 1, 1 })
-	deadline := time.Now().Add(testWait)
-	for !n.ix.store.Frozen() {
-		if time.Now().After(deadline) {
-			t.Fatal("not frozen at a quota of one byte")
-		}
-		<-time.After(5 * time.Millisecond)
-	}
-	st, err := n.ix.Admin().Status(context.Background())
-	if err != nil || !st.Frozen || st.Usage < 100 {
-		t.Errorf("status %+v, %v", st, err)
-	}
+	// The usage is published shortly after the freeze, so wait for both.
+	n.eventually("it is frozen at a quota of one byte", func() bool {
+		st, err := n.ix.Admin().Status(t.Context())
+		return err == nil && st.Frozen && st.Usage >= 100
+	})
 }
 
 func TestDataDirectoryIsBoundToItsSecret(t *testing.T) {
