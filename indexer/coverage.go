@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
@@ -56,14 +57,14 @@ func (r local) coverage() (admin.Coverage, error) {
 			continue // its content was removed and is not reindexed yet
 		}
 		p := admin.CoveredPublisher{
-			Publisher: st.Publisher, Role: roleOf(st.Role), Ranges: rangesOf(st.Ranges),
-			Mark: cidText(st.Ad), Height: st.Height, Top: st.Top, More: st.Behind || st.Unsure,
+			Publisher: st.Publisher, Role: apiform.Role(st.Role), Ranges: apiform.Ranges(st.Ranges),
+			Mark: apiform.CID(st.Ad), Height: st.Height, Top: st.Top, More: st.Behind || st.Unsure,
 			OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, Unsure: st.Behind || st.Unsure,
 		}
 		if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {
 			p.Mark = p.Ranges[n-1].To // the content of later ads was skipped
 		}
-		if passed := cmp.Or(cidText(st.Passed.Ad), cidText(st.Ad)); passed != p.Mark {
+		if passed := cmp.Or(apiform.CID(st.Passed.Ad), apiform.CID(st.Ad)); passed != p.Mark {
 			p.Passed = passed
 		}
 		p.Also = text.All(st.Also())
@@ -89,9 +90,9 @@ func (r local) gaps(p *admin.CoveredPublisher) {
 		p.Gaps = append(p.Gaps, ad)
 	}
 	for _, sc := range progress.Scans {
-		add(cidText(sc.Next))
+		add(apiform.CID(sc.Next))
 	}
 	for _, ad := range progress.Holes {
-		add(cidText(ad.Ad))
+		add(apiform.CID(ad.Ad))
 	}
 }

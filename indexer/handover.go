@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
@@ -47,7 +48,7 @@ func (r local) Close(_ context.Context, publishers []peer.ID) ([]admin.Offer, er
 }
 
 func (r local) offer(c store.Closed, providers []peer.ID) (admin.Offer, error) {
-	o := admin.Offer{Publisher: c.Publisher, Addrs: r.ix.store.PublisherAddrs(c.Publisher), Mark: cidText(c.Ad), Height: c.Height}
+	o := admin.Offer{Publisher: c.Publisher, Addrs: r.ix.store.PublisherAddrs(c.Publisher), Mark: apiform.CID(c.Ad), Height: c.Height}
 	if at := r.ix.store.PlaceOf(c.Publisher, c.Pos); at.Height > 0 {
 		o.Chain, o.ChainHeight = at.Chain[:], at.Height
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/store"
@@ -45,7 +46,7 @@ func (c *copier) alignHeights(ctx context.Context) {
 	for _, coverage := range coverages {
 		for _, other := range coverage.Publishers {
 			own, ok := estimated[other.Publisher]
-			if !ok || other.Role != admin.RoleOwner || other.Mark != cidText(own.Ad) || other.Height <= own.Height {
+			if !ok || other.Role != admin.RoleOwner || other.Mark != apiform.CID(own.Ad) || other.Height <= own.Height {
 				continue
 			}
 			err := bulk.InventoryOf(c.ix.store).RaiseHeight(other.Publisher, own.Ad, other.Height)

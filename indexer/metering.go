@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/service/metering"
 )
@@ -106,7 +107,7 @@ func (m *meter) chainOf(provider peer.ID) (metering.Chain, error) {
 	}
 	role, ok, err := m.jobs.store.RoleState(publisher)
 	if ok {
-		chain.Ranges = rangesOf(role.Ranges)
+		chain.Ranges = apiform.Ranges(role.Ranges)
 	}
 	return chain, err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/store"
 )
@@ -21,7 +22,7 @@ func (o local) Progress(_ context.Context, publisher peer.ID) (admin.Progress, e
 	p := st.ProgressSummary(publisher)
 	out := admin.Progress{
 		Publisher: publisher, Addrs: st.PublisherAddrs(publisher),
-		Mark: cidText(p.Mark.Ad), MarkTime: p.MarkTime, Durable: cidText(st.DurableProgressSummary(publisher).Mark.Ad),
+		Mark: apiform.CID(p.Mark.Ad), MarkTime: p.MarkTime, Durable: apiform.CID(st.DurableProgressSummary(publisher).Mark.Ad),
 		Above: p.AppliedCount, Pending: p.Pending,
 	}
 	out.LastError, out.LastErrorTime = st.PublisherError(publisher)
@@ -71,13 +72,6 @@ func session(s ingest.SyncStatus) *admin.Session {
 
 func trouble(ad cid.Cid, t store.Trouble) admin.Trouble {
 	return admin.Trouble{Ad: ad.String(), Attempts: int(t.Attempts), Since: t.Since, Next: t.Next, Reason: t.Reason}
-}
-
-func cidText(c cid.Cid) string {
-	if !c.Defined() {
-		return ""
-	}
-	return c.String()
 }
 
 func (o local) Requeue(_ context.Context, ad cid.Cid) error {

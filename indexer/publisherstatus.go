@@ -4,6 +4,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/store"
@@ -25,7 +26,7 @@ func (ix *Indexer) publisherStatus(id peer.ID, syncs ingest.SyncStatus) publishe
 	}
 	reading := judge.Reading{Indexer: ix.id, Frozen: ix.store.Frozen()}
 	if role, known, err := ix.store.RoleState(id); err == nil && known {
-		reading.PublisherRole = ix.publisherRole(role)
+		reading.PublisherRole = apiform.PublisherRole(role, ix.ingester.Awaited(role.Publisher))
 		status.Readings = []judge.Reading{reading}
 		return status
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/store"
 )
@@ -69,7 +70,7 @@ func (ix *Indexer) publisherInfo(id peer.ID, st store.PublisherState, now time.T
 		Addrs:       ix.store.PublisherAddrs(id),
 		LastContact: st.Contact.UTC(), LastFailure: st.Tried.UTC(), Silent: admin.Duration(st.Silent),
 		Polling: admin.Polling{Interval: admin.Duration(st.PollInterval), Retry: admin.Duration(st.PollRetry)},
-		Mark:    cidText(progress.Mark.Ad), MarkTime: progress.MarkTime.UTC(), Pending: progress.Pending,
+		Mark:    apiform.CID(progress.Mark.Ad), MarkTime: progress.MarkTime.UTC(), Pending: progress.Pending,
 		Removed: st.Removed.UTC(), Removals: st.Removals,
 		LastError: text, LastErrorTime: at.UTC(),
 	}
@@ -86,7 +87,7 @@ func (ix *Indexer) publisherInfo(id peer.ID, st store.PublisherState, now time.T
 	if newest, ok, err := ix.store.Newest(id); err == nil && ok {
 		last = newest.Ad
 	}
-	p.LastAd = cidText(last)
+	p.LastAd = apiform.CID(last)
 	if p.Pending > 0 || ix.ingester.Awaited(id) {
 		p.Lag = admin.Duration(ix.lag.Of(id).Round(time.Second))
 	}

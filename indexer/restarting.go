@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -74,7 +75,7 @@ func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) 
 	}
 	for _, a := range ix.store.Assignments() {
 		lacks := func(r admin.Range) bool { return holdings.Copies(others[a.Publisher], r, 0, 1) == 0 }
-		if ctx.Err() != nil || !lacks(admin.Range{}) || !slices.ContainsFunc(rangesOf(a.Ranges), lacks) {
+		if ctx.Err() != nil || !lacks(admin.Range{}) || !slices.ContainsFunc(apiform.Ranges(a.Ranges), lacks) {
 			continue
 		}
 		if st, _, err := ix.store.RoleState(a.Publisher); err == nil && (st.Ad.Defined() || max(st.Height, st.Top) > 0) {

@@ -13,6 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/store"
 )
@@ -31,7 +32,7 @@ func (r local) Roles(ctx context.Context, version string) (*admin.Roles, error) 
 	out := &admin.Roles{Version: now, Publishers: make([]admin.PublisherRole, 0, len(states))}
 	out.Unassigned = r.ix.inventory.unassigned(ctx, now)
 	for _, st := range states {
-		role := r.ix.publisherRole(st)
+		role := apiform.PublisherRole(st, r.ix.ingester.Awaited(st.Publisher))
 		role.MultihashesPerSecond, role.RateWeight = r.ix.rates.Rate(st.Publisher)
 		role.IndexSeconds = max(r.ix.lag.Of(st.Publisher).Seconds(), r.ix.ingester.IndexSeconds(st.Publisher))
 		if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
@@ -40,22 +41,6 @@ func (r local) Roles(ctx context.Context, version string) (*admin.Roles, error) 
 		out.Publishers = append(out.Publishers, role)
 	}
 	return out, nil
-}
-
-// publisherRole converts a stored role to its API representation.
-func (ix *Indexer) publisherRole(st store.RoleState) admin.PublisherRole {
-	role := admin.PublisherRole{
-		Publisher: st.Publisher, Role: roleOf(st.Role), Since: st.Time.UTC(), Continued: st.Continued,
-		Ranges: rangesOf(st.Ranges), Mark: cidText(st.Ad), Height: st.Height, Top: st.Top, Unsure: st.Behind || st.Unsure,
-		LeftOut: int(st.LeftOut), Passed: cidText(st.Passed.Ad), PassedHeight: st.Passed.Height,
-		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Pending: st.Pending, Gaps: st.Gaps,
-		Filling: st.Filling, Multihashes: st.Multihashes, LastError: st.LastError,
-		Awaited: ix.ingester.Awaited(st.Publisher), Above: st.AppliedAbove,
-	}
-	if len(st.Addrs) > 0 {
-		role.Addr = st.Addrs[0]
-	}
-	return role
 }
 
 // addUnfetched explains in role.LastError why nothing was ever fetched from the publisher. It does nothing if the
@@ -79,21 +64,6 @@ func (r local) states(version string) (string, []store.RoleState, error) {
 	now, states, err := r.ix.store.RoleStates(strings.TrimPrefix(version, prefix))
 	slices.SortFunc(states, func(a, b store.RoleState) int { return cmp.Compare(a.Publisher, b.Publisher) })
 	return prefix + now, states, err
-}
-
-func roleOf(r store.Role) admin.Role {
-	if r == store.RoleHolder {
-		return admin.RoleHolder
-	}
-	return admin.RoleOwner
-}
-
-func rangesOf(ranges []store.Range) []admin.Range {
-	out := make([]admin.Range, len(ranges))
-	for i, g := range ranges {
-		out[i] = admin.Range{From: cidText(g.From), To: cidText(g.To)}
-	}
-	return out
 }
 
 // batchMode checks the preconditions of a batch call with n publishers.

@@ -1,0 +1,50 @@
+// Package apiform converts values of the store to their form in the admin API.
+package apiform
+
+import (
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/store"
+)
+
+// CID returns the text of c, or "" if c is undefined.
+func CID(c cid.Cid) string {
+	if !c.Defined() {
+		return ""
+	}
+	return c.String()
+}
+
+// Role converts a stored role.
+func Role(r store.Role) admin.Role {
+	if r == store.RoleHolder {
+		return admin.RoleHolder
+	}
+	return admin.RoleOwner
+}
+
+// Ranges converts stored ranges of advertisements.
+func Ranges(ranges []store.Range) []admin.Range {
+	out := make([]admin.Range, len(ranges))
+	for i, g := range ranges {
+		out[i] = admin.Range{From: CID(g.From), To: CID(g.To)}
+	}
+	return out
+}
+
+// PublisherRole converts a stored role to its API representation. awaited is the result of Ingester.Awaited.
+func PublisherRole(st store.RoleState, awaited bool) admin.PublisherRole {
+	role := admin.PublisherRole{
+		Publisher: st.Publisher, Role: Role(st.Role), Since: st.Time.UTC(), Continued: st.Continued,
+		Ranges: Ranges(st.Ranges), Mark: CID(st.Ad), Height: st.Height, Top: st.Top, Unsure: st.Behind || st.Unsure,
+		LeftOut: int(st.LeftOut), Passed: CID(st.Passed.Ad), PassedHeight: st.Passed.Height,
+		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Pending: st.Pending, Gaps: st.Gaps,
+		Filling: st.Filling, Multihashes: st.Multihashes, LastError: st.LastError,
+		Awaited: awaited, Above: st.AppliedAbove,
+	}
+	if len(st.Addrs) > 0 {
+		role.Addr = st.Addrs[0]
+	}
+	return role
+}
