@@ -8,15 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multiaddr"
-	manet "github.com/multiformats/go-multiaddr/net"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/store"
 )
@@ -104,16 +99,6 @@ func (f localFinder) yieldAll(values []store.Value, yield func(find.ProviderResu
 	return found, nil
 }
 
-// dialableAddrs parses a provider's addresses, and returns those that clients can dial. The result may be empty.
-func (ix *Indexer) dialableAddrs(texts []string) []multiaddr.Multiaddr {
-	return slices.DeleteFunc(httpath.Parse(texts), func(a multiaddr.Multiaddr) bool {
-		if ip, err := manet.ToIP(a); err == nil && ip.To4() != nil {
-			a, _ = manet.FromIP(ip) // normalize an IPv4-mapped IPv6 address
-		}
-		return manet.IsIPUnspecified(a) || !ix.cfg.AllowPrivate && manet.IsPrivateAddr(a)
-	})
-}
-
 // Providers returns the providers that this indexer serves. An indexer that an assigner manages omits providers whose
 // publishers are not assigned to it.
 func (f localFinder) Providers(context.Context) ([]find.ProviderInfo, error) {
@@ -123,8 +108,8 @@ func (f localFinder) Providers(context.Context) ([]find.ProviderInfo, error) {
 	}
 	out := make([]find.ProviderInfo, 0, len(all))
 	for _, p := range all {
-		if f.ix.listed(p) {
-			out = append(out, f.ix.withReplica(f.ix.providerInfo(p)))
+		if f.ix.catalog.Listed(p) {
+			out = append(out, f.ix.withReplica(f.ix.catalog.ProviderInfo(p)))
 		}
 	}
 	return out, nil
@@ -136,13 +121,13 @@ func (f localFinder) Provider(_ context.Context, id peer.ID) (*find.ProviderInfo
 	if err != nil {
 		return nil, err
 	}
-	if !ok || !f.ix.listed(p) || f.ix.isHidden(id, p.Publisher) {
+	if !ok || !f.ix.catalog.Listed(p) || f.ix.catalog.IsHidden(id, p.Publisher) {
 		if info, err := f.extended(id); info != nil || err != nil {
 			return info, err
 		}
 		return nil, cmp.Or(f.ix.restored.missError(), find.ErrNotFound)
 	}
-	return new(f.ix.withReplica(f.ix.providerInfo(p))), nil
+	return new(f.ix.withReplica(f.ix.catalog.ProviderInfo(p))), nil
 }
 
 // extendedFor is how long the set of extended providers is cached. Building it scans all providers, and requests for
@@ -169,10 +154,10 @@ func (f localFinder) allExtended() extendedPeers {
 	all := make(map[peer.ID]find.ProviderInfo)
 	providers, err := f.ix.store.Providers()
 	for _, p := range providers {
-		if p.Extended == nil && len(p.Contextual) == 0 || !f.ix.listed(p) || f.ix.isHidden(p.ID, p.Publisher) {
+		if p.Extended == nil && len(p.Contextual) == 0 || !f.ix.catalog.Listed(p) || f.ix.catalog.IsHidden(p.ID, p.Publisher) {
 			continue
 		}
-		info := f.ix.providerInfo(p)
+		info := f.ix.catalog.ProviderInfo(p)
 		peers := slices.Clone(info.ExtendedProviders.Providers)
 		for _, c := range info.ExtendedProviders.Contextual {
 			peers = append(peers, c.Providers...)
@@ -195,85 +180,4 @@ func (f localFinder) Stats(context.Context) (find.Stats, error) {
 		EntriesEstimate: int64(s.Postings), EntriesCount: int64(s.Postings),
 		IndexSeconds: f.ix.ingester.IndexTime().Seconds(),
 	}, nil
-}
-
-// isHidden reports whether a provider is omitted from lookup results, because the policy does not allow it or its
-// publisher is inactive.
-func (ix *Indexer) isHidden(provider, publisher peer.ID) bool {
-	return !ix.policy.Allowed(provider) || ix.liveness.IsInactive(publisher)
-}
-
-func (ix *Indexer) listed(p store.Provider) bool {
-	return p.Publisher == "" || ix.policy.Responsible(p.Publisher)
-}
-
-// providerInfo converts a registry entry to its API form. LastAdvertisement is the publisher's durable checkpoint: that
-// advertisement and all older ones are applied and on disk.
-func (ix *Indexer) providerInfo(p store.Provider) find.ProviderInfo {
-	info := find.ProviderInfo{
-		AddrInfo:     peer.AddrInfo{ID: p.ID, Addrs: ix.dialableAddrs(p.Addrs)},
-		FrozenAt:     p.FrozenAt,
-		FrozenAtTime: p.FrozenAtTime,
-		LastError:    p.LastError, LastErrorTime: p.LastErrorTime,
-	}
-	if p.Publisher == "" {
-		// The reference implementation crashes during a handoff if a record has no publisher.
-		info.Publisher = &peer.AddrInfo{ID: p.ID}
-	} else {
-		info.Inactive = ix.liveness.IsInactive(p.Publisher)
-		progress := ix.store.DurableProgressSummary(p.Publisher)
-		info.LastAdvertisement = progress.Mark.Ad
-		info.LastAdvertisementTime = progress.MarkTime
-		info.Lag = progress.Pending + int(p.LeftOut)
-		if floor := p.SkippedAbove; floor != nil && floor.Pos < progress.Mark.Pos {
-			// The checkpoint has moved past skipped advertisements, whose content lookups cannot find yet. Report the
-			// last advertisement before the skipped ones.
-			info.LastAdvertisement = floor.Ad
-			info.Lag = max(info.Lag, 1)
-		}
-		info.Publisher = &peer.AddrInfo{ID: p.Publisher}
-		addrs := ix.store.PublisherAddrs(p.Publisher)
-		if len(addrs) == 0 {
-			addrs = p.PublisherAddrs
-		}
-		if len(addrs) > 0 {
-			info.Publisher.Addrs = httpath.Parse(addrs[:1])
-		}
-	}
-	// Hide placeholder CIDs, which stand for an unknown position in a chain. Other implementations would try to fetch
-	// them from the publisher.
-	for _, ad := range []*cid.Cid{&info.LastAdvertisement, &info.FrozenAt} {
-		if bulk.IsPlaceholder(*ad) {
-			*ad = cid.Undef
-		}
-	}
-	info.ExtendedProviders = ix.extendedInfo(p)
-	return info
-}
-
-func (ix *Indexer) extendedInfo(p store.Provider) *find.ExtendedProviders {
-	if p.Extended == nil && len(p.Contextual) == 0 {
-		return nil
-	}
-	out := &find.ExtendedProviders{}
-	if p.Extended != nil {
-		out.Providers, out.Metadatas = ix.extendedLists(p.Extended)
-	}
-	for _, c := range p.Contextual {
-		providers, metadatas := ix.extendedLists(&c.ExtendedSet)
-		out.Contextual = append(out.Contextual, find.ContextualExtendedProviders{
-			Override: c.Override, ContextID: string(c.ContextID),
-			Providers: providers, Metadatas: metadatas,
-		})
-	}
-	return out
-}
-
-// extendedLists returns the providers of a set and their metadata. Clients rely on both lists having the same length.
-func (ix *Indexer) extendedLists(set *store.ExtendedSet) (providers []peer.AddrInfo, metadatas [][]byte) {
-	for _, x := range set.Providers {
-		providers = append(providers, peer.AddrInfo{ID: x.ID, Addrs: ix.dialableAddrs(x.Addrs)})
-		metadatas = append(metadatas, x.Metadata)
-	}
-	return providers, metadatas
 }

@@ -60,7 +60,7 @@ func (r local) offer(c store.Closed, providers []peer.ID) (admin.Offer, error) {
 		if !ok || p.Publisher != c.Publisher {
 			continue // the provider has changed since it was listed
 		}
-		b, err := json.Marshal(r.ix.providerInfo(p))
+		b, err := json.Marshal(r.ix.catalog.ProviderInfo(p))
 		if err != nil {
 			return o, fmt.Errorf("offer provider %s: %w", id, err)
 		}

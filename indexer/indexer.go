@@ -48,6 +48,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/relay"
 	"github.com/signpost-index/signpost/api/tracing"
+	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
@@ -240,6 +241,7 @@ type Indexer struct {
 	checkpoints   *checkpoints
 	liveness      *liveness.Tracker
 	restored      *restoreTracker
+	catalog       catalog.View
 	policy        *policy.Keeper
 	probes        chan struct{}                      // semaphore for running probes
 	tried         *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
@@ -339,6 +341,7 @@ func (ix *Indexer) open() error {
 	if err != nil {
 		return err
 	}
+	ix.catalog = ix.newCatalog()
 	if err := ix.openMirrors(); err != nil {
 		return err
 	}

@@ -58,8 +58,8 @@ func (f localFinder) provider(id peer.ID) (*seenProvider, error) {
 		version:    version,
 		known:      view.Known,
 		publisher:  view.Publisher,
-		info:       &peer.AddrInfo{ID: id, Addrs: f.ix.dialableAddrs(view.Addrs)},
-		chain:      parseExtended(view.Chain, f.ix.dialableAddrs),
+		info:       &peer.AddrInfo{ID: id, Addrs: f.ix.catalog.DialableAddrs(view.Addrs)},
+		chain:      parseExtended(view.Chain, f.ix.catalog.DialableAddrs),
 		contextual: view.Contextual,
 	}
 	f.ix.seenProviders.Add(id, seen)
@@ -92,7 +92,7 @@ func (f localFinder) originOf(v *store.Value) (recordOrigin, error) {
 		return recordOrigin{visible: f.ix.policy.Allowed(v.Provider), info: p.info}, nil
 	}
 	return recordOrigin{
-		visible:     p.known && !f.ix.isHidden(v.Provider, p.publisher),
+		visible:     p.known && !f.ix.catalog.IsHidden(v.Provider, p.publisher),
 		unreachable: f.ix.liveness.IsFailing(p.publisher),
 		info:        p.info,
 		chain:       p.chain,
@@ -108,7 +108,7 @@ func (f localFinder) appendResults(dst []find.ProviderResult, v *store.Value, or
 		if err != nil {
 			return dst, err
 		}
-		contextual = parseExtended(set, f.ix.dialableAddrs)
+		contextual = parseExtended(set, f.ix.catalog.DialableAddrs)
 	}
 	first := len(dst)
 	dst = expand(dst, v, origin.info, origin.chain, contextual, f.ix.store.PlaceOf)
