@@ -115,7 +115,7 @@ func (r *restoreTracker) replace(ctx context.Context, publishers []peer.ID) {
 	self := local{r.ix}
 	errs, err := self.releaseAll(ctx, publishers)
 	if err == nil {
-		err = r.ix.inventory.store.SweepReleased(ctx)
+		err = r.ix.inventory.Sweep(ctx)
 	}
 	if err != nil {
 		r.ix.log.Error("cannot replace outdated replicas", "publishers", len(publishers), "err", err)

@@ -2,6 +2,7 @@ package indexer
 
 import (
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
+	"github.com/signpost-index/signpost/indexer/internal/inventory"
 )
 
 // This file passes each component the settings and the other components that it needs. Indexer.open calls these
@@ -13,5 +14,15 @@ func (ix *Indexer) newCatalog() catalog.View {
 		Store:        ix.store,
 		Policy:       ix.policy,
 		Liveness:     ix.liveness,
+	})
+}
+
+func (ix *Indexer) openInventory() *inventory.Inventory {
+	return inventory.Open(inventory.Config{
+		Store:        ix.store,
+		Allowed:      ix.policy.Allowed,
+		AssignedOnly: ix.cfg.AssignedOnly,
+		AdoptRelayed: ix.cfg.Relay == nil,
+		Log:          ix.log,
 	})
 }

@@ -48,7 +48,7 @@ func (r local) coverage() (admin.Coverage, error) {
 	c.Version, c.Frozen = version, c.Frozen && r.ix.store.Frozen()
 	if r.ix.replicas() > 1 {
 		r.ix.reported.record(states, time.Now())
-		if r.ix.inventory.unassigned(context.Background(), version) == nil {
+		if r.ix.inventory.Unassigned(context.Background(), version) == nil {
 			c.Replicas = r.ix.reliableReplicas()
 		}
 	}

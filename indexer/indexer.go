@@ -52,6 +52,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
+	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
@@ -228,7 +229,7 @@ type Indexer struct {
 	since     time.Time  // when Open was called
 	mapping   sync.Mutex // guards the pool map file
 	copier    *copier
-	inventory *inventory
+	inventory *inventory.Inventory
 	covered   memo.Last[struct{}, cachedCoverage]
 	reported  checkpointHistory
 	// records finds the records of multihashes in the store.
@@ -330,7 +331,7 @@ func (ix *Indexer) open() error {
 	if err != nil {
 		return err
 	}
-	ix.inventory = openInventory(st, ix.cfg, ix.policy.Allowed, ix.log)
+	ix.inventory = ix.openInventory()
 	ix.liveness, err = liveness.Open(liveness.Config{
 		Store:      st,
 		Admit:      ix.policy.Admit,
@@ -446,7 +447,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	g.Go(func() error { return ix.follower.Run(ctx) })
 	g.Go(func() error { return ix.disk.Run(ctx) })
 	if ix.cfg.AssignedOnly {
-		g.Go(func() error { return ix.inventory.run(ctx) })
+		g.Go(func() error { return ix.inventory.Run(ctx) })
 		g.Go(func() error { return runPeriodically(ctx, alignEvery, func() { ix.copier.alignHeights(ctx) }) })
 		g.Go(func() error { return runPeriodically(ctx, catchUpEvery, func() { ix.restored.catchUp(ctx) }) })
 	}
@@ -522,7 +523,7 @@ func (ix *Indexer) closeComponents() (err error) {
 // policyChanged reacts to a change of the policy. It cancels the syncs of newly blocked publishers. It also schedules a
 // scan for newly unblocked publishers, so that the indexer becomes the owner of those whose content it stores.
 func (ix *Indexer) policyChanged(change policy.Change) {
-	ix.inventory.adoptSoon()
+	ix.inventory.AdoptSoon()
 	for _, id := range change.Blocked(maps.Keys(ix.liveness.Snapshot())) {
 		ix.liveness.Forget(id)
 	}

@@ -45,7 +45,7 @@ func (o local) RemoveProvider(_ context.Context, provider peer.ID) error {
 	if !known {
 		return fmt.Errorf("provider %w", admin.ErrNotFound)
 	}
-	o.ix.inventory.sweepSoon()
+	o.ix.inventory.SweepSoon()
 	o.ix.log.Warn("provider removed on request, with all its content", "provider", provider)
 	return nil
 }

@@ -30,7 +30,7 @@ func (r local) Roles(ctx context.Context, version string) (*admin.Roles, error) 
 		return nil, err
 	}
 	out := &admin.Roles{Version: now, Publishers: make([]admin.PublisherRole, 0, len(states))}
-	out.Unassigned = r.ix.inventory.unassigned(ctx, now)
+	out.Unassigned = r.ix.inventory.Unassigned(ctx, now)
 	for _, st := range states {
 		role := apiform.PublisherRole(st, r.ix.ingester.Awaited(st.Publisher))
 		role.MultihashesPerSecond, role.RateWeight = r.ix.rates.Rate(st.Publisher)
@@ -143,7 +143,7 @@ func (r local) releaseAll(ctx context.Context, publishers []peer.ID) (map[peer.I
 	for _, id := range publishers {
 		errs[id] = r.release(ctx, id, byPublisher[id])
 	}
-	r.ix.inventory.sweepSoon()
+	r.ix.inventory.SweepSoon()
 	if err := r.ix.liveness.SyncRevisits(); err != nil {
 		r.ix.log.Warn("cannot start reprocessing the chains that share advertisements with released publishers; will retry", "err", err)
 	}

@@ -1,4 +1,5 @@
-package indexer
+// Package inventory reconciles the content in an indexer's store with the publishers that are assigned to the indexer.
+package inventory
 
 import (
 	"context"
@@ -26,11 +27,20 @@ const (
 	unassignedCacheFactor = 20
 )
 
-// inventory ensures that the pool knows about all content that this indexer stores. It has three tasks:
+// Config configures an Inventory.
+type Config struct {
+	Store        *store.Store
+	Allowed      func(peer.ID) bool // reports whether the policy allows a publisher
+	AssignedOnly bool               // the indexer is a member of a pool
+	AdoptRelayed bool               // see bulk.Adoption.Relayed
+	Log          *slog.Logger
+}
+
+// Inventory ensures that the pool knows about all content that this indexer stores. It has three tasks:
 //   - Adoption makes the indexer the owner of publishers whose content is already in the store.
 //   - A sweep deletes the records that released publishers leave behind.
 //   - A report lists any remaining content whose publisher is not assigned to the indexer.
-type inventory struct {
+type Inventory struct {
 	store    bulk.Inventory
 	adoption bulk.Adoption
 	log      *slog.Logger
@@ -40,36 +50,36 @@ type inventory struct {
 	report     memo.Last[string, *admin.Unassigned]
 }
 
-// openInventory creates the inventory. In a pool, the indexer also becomes the owner of every publisher whose content
+// Open creates the inventory. In a pool, the indexer also becomes the owner of every publisher whose content
 // is already in the store. This happens before the indexer serves any request, so the assigner never sees content that
-// has no owner. If the store cannot be written, the indexer still starts, and the run method retries.
-func openInventory(st *store.Store, cfg Config, allowed func(peer.ID) bool, log *slog.Logger) *inventory {
-	v := &inventory{
-		store:    bulk.InventoryOf(st),
-		adoption: bulk.Adoption{Allowed: allowed, Relayed: cfg.Relay == nil, NamePart: branch.NamePart},
-		log:      log,
+// has no owner. If the store cannot be written, the indexer still starts, and the Run method retries.
+func Open(cfg Config) *Inventory {
+	v := &Inventory{
+		store:    bulk.InventoryOf(cfg.Store),
+		adoption: bulk.Adoption{Allowed: cfg.Allowed, Relayed: cfg.AdoptRelayed, NamePart: branch.NamePart},
+		log:      cfg.Log,
 		wake:     make(chan struct{}, 1),
 	}
 	v.report.Rest = unassignedCacheFactor
 	if cfg.AssignedOnly && v.adopt(context.Background()) != nil {
-		v.adoptSoon()
+		v.AdoptSoon()
 	}
 	return v
 }
 
-// adoptSoon schedules a scan for stored publishers that the indexer should own. It is called after a policy change,
+// AdoptSoon schedules a scan for stored publishers that the indexer should own. It is called after a policy change,
 // which may have unblocked publishers.
-func (v *inventory) adoptSoon() {
+func (v *Inventory) AdoptSoon() {
 	v.shouldScan.Store(true)
 	wait.Wake(v.wake)
 }
 
-// sweepSoon schedules the deletion of the records that remain after the indexer has removed a publisher or a provider.
-func (v *inventory) sweepSoon() { wait.Wake(v.wake) }
+// SweepSoon schedules the deletion of the records that remain after the indexer has removed a publisher or a provider.
+func (v *Inventory) SweepSoon() { wait.Wake(v.wake) }
 
-// run performs the scheduled adoptions and sweeps until ctx ends. It always sweeps once at the start, because a restart
+// Run performs the scheduled adoptions and sweeps until ctx ends. It always sweeps once at the start, because a restart
 // may have interrupted a sweep.
-func (v *inventory) run(ctx context.Context) error {
+func (v *Inventory) Run(ctx context.Context) error {
 	var failures wait.Streak
 	for {
 		var err error
@@ -95,7 +105,7 @@ func (v *inventory) run(ctx context.Context) error {
 	}
 }
 
-func (v *inventory) adopt(ctx context.Context) error {
+func (v *Inventory) adopt(ctx context.Context) error {
 	adoption := v.adoption
 	adoption.Time = time.Now()
 	adopted, err := v.store.Adopt(ctx, adoption)
@@ -106,9 +116,9 @@ func (v *inventory) adopt(ctx context.Context) error {
 	return err
 }
 
-// unassigned reports stored content whose publishers are not assigned to this indexer, or returns nil if there is none.
+// Unassigned reports stored content whose publishers are not assigned to this indexer, or returns nil if there is none.
 // The report is cached under the key rolesVersion.
-func (v *inventory) unassigned(ctx context.Context, rolesVersion string) *admin.Unassigned {
+func (v *Inventory) Unassigned(ctx context.Context, rolesVersion string) *admin.Unassigned {
 	return v.report.Get(rolesVersion, func(time.Time) *admin.Unassigned {
 		// The report is cached for other callers, so it must not depend on this caller's deadline.
 		found, err := v.store.Unassigned(context.WithoutCancel(ctx), v.adoption.Allowed)
@@ -126,3 +136,6 @@ func (v *inventory) unassigned(ctx context.Context, rolesVersion string) *admin.
 		}
 	})
 }
+
+// Sweep deletes the records of released publishers, and returns when it has finished.
+func (v *Inventory) Sweep(ctx context.Context) error { return v.store.SweepReleased(ctx) }
