@@ -17,16 +17,11 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
 )
 
 // handoffTimeout is the timeout for fetching the frozen indexer's providers.
 const handoffTimeout = 30 * time.Second
-
-// handoffPosition is the position that an indexer gives to the ad from which it takes over a chain. That ad becomes the
-// chain's checkpoint, and newer ads get higher positions.
-const handoffPosition = store.Position(1) << 32
 
 // local implements the interfaces of package admin for an Indexer.
 type local struct{ ix *Indexer }
@@ -150,10 +145,10 @@ func (a local) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff) 
 	}
 	t := store.Takeover{Publisher: publisher, From: h.FrozenID, Time: time.Now()}
 	var addrs []multiaddr.Multiaddr
-	if t.Providers, t.Mark, addrs, err = a.ix.convertProviders(publisher, infos); err != nil {
+	if t.Providers, t.Mark, addrs, err = a.ix.handover.ConvertProviders(publisher, infos); err != nil {
 		return err
 	}
-	return frozenKind(a.ix.takeOver([]store.Takeover{t}, []peer.AddrInfo{{ID: publisher, Addrs: addrs}})[0])
+	return frozenKind(a.ix.handover.TakeOver([]store.Takeover{t}, []peer.AddrInfo{{ID: publisher, Addrs: addrs}})[0])
 }
 
 // frozenProviders fetches the providers of publisher from a frozen indexer. The handoff protocol uses only the scheme
@@ -174,18 +169,6 @@ func frozenProviders(ctx context.Context, frozenURL string, publisher peer.ID) (
 	return slices.DeleteFunc(all, func(p find.ProviderInfo) bool {
 		return p.Publisher == nil || p.Publisher.ID != publisher
 	}), nil
-}
-
-func extendedSet(override bool, providers []peer.AddrInfo, metadatas [][]byte) store.ExtendedSet {
-	set := store.ExtendedSet{Override: override}
-	for n, p := range providers {
-		x := store.ExtendedProvider{ID: p.ID, Addrs: text.All(p.Addrs)}
-		if n < len(metadatas) {
-			x.Metadata = metadatas[n]
-		}
-		set.Providers = append(set.Providers, x)
-	}
-	return set
 }
 
 func (a local) Freeze(context.Context) error {

@@ -112,8 +112,7 @@ func hasOffChainOf(part copies.Part, own store.RoleState) bool {
 // replace discards the replicas of some publishers and copies them from other members. If replace is interrupted, the
 // assigner notices the missing replicas and assigns the publishers again.
 func (r *restoreTracker) replace(ctx context.Context, publishers []peer.ID) {
-	self := local{r.ix}
-	errs, err := self.releaseAll(ctx, publishers)
+	errs, err := r.ix.handover.ReleaseAll(ctx, publishers)
 	if err == nil {
 		err = r.ix.inventory.Sweep(ctx)
 	}

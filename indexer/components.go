@@ -2,6 +2,7 @@ package indexer
 
 import (
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
+	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
 )
 
@@ -24,5 +25,17 @@ func (ix *Indexer) openInventory() *inventory.Inventory {
 		AssignedOnly: ix.cfg.AssignedOnly,
 		AdoptRelayed: ix.cfg.Relay == nil,
 		Log:          ix.log,
+	})
+}
+
+func (ix *Indexer) newHandover() *handover.Handover {
+	return handover.New(handover.Config{
+		Store:     ix.store,
+		Policy:    ix.policy,
+		Liveness:  ix.liveness,
+		Ingester:  ix.ingester,
+		Catalog:   ix.catalog,
+		Inventory: ix.inventory,
+		Log:       ix.log,
 	})
 }

@@ -164,7 +164,7 @@ func (c *copier) offers() func(peer.ID) *admin.Offer {
 		if registryErr != nil || err != nil || !ok || !st.Ad.Defined() {
 			return nil
 		}
-		o, err := local{c.ix}.offer(store.Closed{Publisher: publisher, Stand: st.Stand}, byPublisher[publisher])
+		o, err := c.ix.handover.Offer(store.Closed{Publisher: publisher, Stand: st.Stand}, byPublisher[publisher])
 		if err != nil {
 			return nil
 		}
@@ -452,12 +452,12 @@ func (c *copier) adopt(ctx context.Context, within time.Duration, ids []peer.ID)
 	var batch []store.Takeover
 	var infos []peer.AddrInfo
 	for id, o := range best {
-		if t, info, err := (local{c.ix}).parseOffer(from[id], *o); err == nil {
+		if t, info, err := c.ix.handover.ParseOffer(from[id], *o); err == nil {
 			batch, infos = append(batch, t), append(infos, info)
 		}
 	}
 	adopted := make(map[peer.ID]bool)
-	for n, err := range c.ix.takeOver(batch, infos) {
+	for n, err := range c.ix.handover.TakeOver(batch, infos) {
 		adopted[batch[n].Publisher] = err == nil && c.requestBackfill(batch[n].Publisher) == nil
 	}
 	return adopted

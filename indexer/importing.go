@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/text"
@@ -22,8 +23,6 @@ const (
 	importTimeout = 60 * time.Second
 	// maxImported is the maximum number of providers that one request imports.
 	maxImported = 10_000
-	// maxImportedAddrs is the maximum number of addresses that are imported for a publisher.
-	maxImportedAddrs = 4
 	// maxImportedBytes limits the provider list, which is read into memory. It allows about 3 KB for each of
 	// maxImported providers.
 	maxImportedBytes = 32 << 20
@@ -99,7 +98,7 @@ func (ix *Indexer) importProvider(info find.ProviderInfo) (taken bool, err error
 	}
 	entry := store.Provider{ID: id, Addrs: text.All(info.AddrInfo.Addrs), Publisher: publisher.ID}
 	if len(ix.store.PublisherAddrs(publisher.ID)) == 0 { // never replace verified addresses
-		entry.PublisherAddrs = text.All(publisher.Addrs[:min(len(publisher.Addrs), maxImportedAddrs)])
+		entry.PublisherAddrs = text.All(publisher.Addrs[:min(len(publisher.Addrs), handover.MaxImportedAddrs)])
 	}
 	err = ix.store.RegisterProvider(entry)
 	if errors.Is(err, store.ErrInvalid) {

@@ -52,6 +52,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
+	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
@@ -243,6 +244,7 @@ type Indexer struct {
 	liveness      *liveness.Tracker
 	restored      *restoreTracker
 	catalog       catalog.View
+	handover      *handover.Handover
 	policy        *policy.Keeper
 	probes        chan struct{}                      // semaphore for running probes
 	tried         *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
@@ -391,6 +393,7 @@ func (ix *Indexer) open() error {
 		}
 		ix.closers = append(ix.closers, ix.gossip.Close)
 	}
+	ix.handover = ix.newHandover()
 	ix.restored = openRestored(ix)
 	ix.copier = newCopier(ix)
 	if ix.follower, err = ix.newFollower(); err != nil {

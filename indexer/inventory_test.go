@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/snapshot"
 )
@@ -115,7 +116,7 @@ func TestImportedHeightsFollowAnotherOwner(t *testing.T) {
 	for _, context := range []string{"1", "2", "3"} {
 		a.publish(context, "metadata")
 	}
-	if err := nodes[0].ix.store.SetMark(a.info.ID, store.AdRef{Ad: a.head, Pos: handoffPosition}); err != nil {
+	if err := nodes[0].ix.store.SetMark(a.info.ID, store.AdRef{Ad: a.head, Pos: handover.Position}); err != nil {
 		t.Fatal(err)
 	}
 	a.own(nodes...)

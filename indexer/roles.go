@@ -14,7 +14,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
-	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -126,54 +125,11 @@ func (r local) Release(ctx context.Context, publishers []peer.ID) ([]admin.Outco
 	if err := r.batchMode(len(publishers)); err != nil {
 		return nil, err
 	}
-	errs, err := r.releaseAll(ctx, publishers)
+	errs, err := r.ix.handover.ReleaseAll(ctx, publishers)
 	if err != nil {
 		return nil, err
 	}
 	return r.outcomes(publishers, errs), nil
-}
-
-// releaseAll makes the indexer give up the publishers and delete their content. It returns the errors by publisher.
-func (r local) releaseAll(ctx context.Context, publishers []peer.ID) (map[peer.ID]error, error) {
-	byPublisher, err := r.ix.store.ProvidersByPublisher()
-	if err != nil {
-		return nil, err
-	}
-	errs := make(map[peer.ID]error, len(publishers))
-	for _, id := range publishers {
-		errs[id] = r.release(ctx, id, byPublisher[id])
-	}
-	r.ix.inventory.SweepSoon()
-	if err := r.ix.liveness.SyncRevisits(); err != nil {
-		r.ix.log.Warn("cannot start reprocessing the chains that share advertisements with released publishers; will retry", "err", err)
-	}
-	return errs, nil
-}
-
-// release removes one publisher. It first cancels the publisher's sync, which could otherwise add a provider during the
-// removal. A new sync may start before the removal is complete, so the steps are repeated until nothing remains.
-func (r local) release(ctx context.Context, id peer.ID, candidates []peer.ID) error {
-	r.ix.liveness.Forget(id)
-	gone := func(p peer.ID) bool { return p == id }
-	providers, err := liveness.ServedOnlyBy(ctx, r.ix.store, candidates, gone)
-	if err != nil {
-		return err
-	}
-	for released := false; ; released = true {
-		known, err := r.ix.store.Release(id, providers, gone)
-		if err != nil {
-			return err
-		}
-		if !known {
-			if released {
-				r.ix.log.Info(
-					"publisher released; its providers are removed unless they have "+
-						"another publisher", "publisher", id, "providers", len(providers))
-			}
-			return nil
-		}
-		r.ix.liveness.Forget(id)
-	}
 }
 
 // outcomes converts errors to outcomes, in the order of publishers. Internal errors are logged, and their details are
