@@ -111,7 +111,7 @@ func newCopier(ix *Indexer) *copier {
 		Store: ix.store, Self: ix.id, Token: token,
 		Offers: c.offers, CurrentFor: ix.restored.currentFor, Log: ix.log,
 	}
-	c.setMap(ix.readPoolMap())
+	c.setMap(ix.poolMap.Read())
 	ix.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_indexer_copy_ratio",
 		Help: "Progress of the current copy of content from another indexer, from 0 to 1; 0 if no copy is in progress."}, func() float64 {
 		if p := c.now.Load(); p != nil {

@@ -57,6 +57,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
@@ -245,6 +246,7 @@ type Indexer struct {
 	restored      *restoreTracker
 	catalog       catalog.View
 	handover      *handover.Handover
+	poolMap       poolmap.File
 	policy        *policy.Keeper
 	probes        chan struct{}                      // semaphore for running probes
 	tried         *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
@@ -394,6 +396,7 @@ func (ix *Indexer) open() error {
 		ix.closers = append(ix.closers, ix.gossip.Close)
 	}
 	ix.handover = ix.newHandover()
+	ix.poolMap = poolmap.File{DataDir: ix.cfg.DataDir, Log: ix.log}
 	ix.restored = openRestored(ix)
 	ix.copier = newCopier(ix)
 	if ix.follower, err = ix.newFollower(); err != nil {

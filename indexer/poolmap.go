@@ -8,31 +8,13 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
-	"github.com/signpost-index/signpost/internal/durable"
 )
-
-// poolMapFile, in the data directory, stores the assigner's pool map. The map is only a hint, so an unreadable file is
-// treated as missing.
-const poolMapFile = "poolmap.json"
-
-func (ix *Indexer) poolMapPath() string { return filepath.Join(ix.cfg.DataDir, poolMapFile) }
-
-// readPoolMap returns the stored map, or one with version 0 if there is none.
-func (ix *Indexer) readPoolMap() admin.PoolMap {
-	var m admin.PoolMap
-	if err := durable.ReadJSON(ix.poolMapPath(), &m); err != nil {
-		ix.log.Warn("cannot read the saved publisher assignments (pool map); "+
-			"continuing without them until an assigner sends them", "err", err)
-		return admin.PoolMap{}
-	}
-	return m
-}
 
 func (r local) PoolMap(context.Context) (admin.PoolMap, error) {
 	if err := r.assignerMode(); err != nil {
 		return admin.PoolMap{}, err
 	}
-	m := r.ix.readPoolMap()
+	m := r.ix.poolMap.Read()
 	if m.Version == 0 {
 		return m, fmt.Errorf("pool map %w", admin.ErrNotFound)
 	}
@@ -48,10 +30,10 @@ func (r local) SetPoolMap(_ context.Context, m admin.PoolMap) error {
 	defer r.ix.mapping.Unlock()
 	// Skip the write only if both the map in memory and the file are up to date. Checking the file lets m replace a
 	// damaged one.
-	if r.ix.copier.members.Load().version >= m.Version && r.ix.readPoolMap().Version >= m.Version {
+	if r.ix.copier.members.Load().version >= m.Version && r.ix.poolMap.Read().Version >= m.Version {
 		return nil
 	}
-	if err := durable.ReplaceJSON(r.ix.poolMapPath(), m); err != nil {
+	if err := r.ix.poolMap.Write(m); err != nil {
 		return fmt.Errorf("%w: store the pool map: %w", admin.ErrUnavailable, err)
 	}
 	r.ix.copier.setMap(m)

@@ -48,7 +48,7 @@ func (ix *Indexer) prepareRestart(ctx context.Context) {
 	}
 	err, told := ix.disk.HoldFor(ix.cfg.AwayFor, "it is being restarted"), time.Now().Add(holdNoticeDelay)
 	const lacking = "lookups that find nothing return 503 until this indexer is back"
-	if only := ix.unreplicatedPublishers(ctx, ix.readPoolMap()); len(only) > 0 { // only a warning, because the map may be stale
+	if only := ix.unreplicatedPublishers(ctx, ix.poolMap.Read()); len(only) > 0 { // only a warning, because the map may be stale
 		ix.log.Warn(lacking+", unless other indexers have all of its content",
 			"publishers", len(only), "such as", only[:min(len(only), 3)])
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/store"
 )
@@ -382,7 +383,7 @@ func TestPoolMapOfTheNewestVersionIsKept(t *testing.T) {
 	if got, err := c.PoolMap(ctx); err != nil || got.Version != 7 {
 		t.Errorf("after a restart: %+v, %v", got, err)
 	}
-	if err := os.WriteFile(filepath.Join(dir, poolMapFile), []byte(`{"Version":`), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, poolmap.FileName), []byte(`{"Version":`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.PoolMap(ctx); !errors.Is(err, admin.ErrNotFound) {
