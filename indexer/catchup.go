@@ -8,6 +8,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/store"
@@ -59,7 +60,7 @@ func (r *restoreTracker) catchUp(ctx context.Context) {
 	ix := r.ix
 	var wanted []copies.Part
 	for _, id := range *waiting {
-		if _, done := r.replicated.Load(id); !done && ix.copier.publisherUnavailable(id) {
+		if _, done := r.replicated.Load(id); !done && ix.copier.PublisherUnavailable(id) {
 			wanted = append(wanted, copies.Part{Publisher: id, Since: ix.store.ProgressSummary(id).Mark})
 		}
 	}
@@ -67,7 +68,7 @@ func (r *restoreTracker) catchUp(ctx context.Context) {
 		return
 	}
 	restoredFor := time.Since(r.since)
-	sources, _ := ix.copier.askMembers(ctx, askWithin, wanted)
+	sources, _ := ix.copier.AskMembers(ctx, backfill.AskWithin, wanted)
 	var outdated []peer.ID
 	for _, source := range sources {
 		for _, part := range source.Parts {
@@ -78,7 +79,7 @@ func (r *restoreTracker) catchUp(ctx context.Context) {
 			if _, done := r.replicated.LoadOrStore(part.Publisher, true); done {
 				continue
 			}
-			ix.log.Info("another indexer has a current replica of an unreachable publisher", "publisher", part.Publisher, "at", source.id)
+			ix.log.Info("another indexer has a current replica of an unreachable publisher", "publisher", part.Publisher, "at", source.ID)
 			if !part.Top.Equals(own.Ad) && hasOffChainOf(part, own) {
 				outdated = append(outdated, part.Publisher)
 			}
@@ -121,6 +122,6 @@ func (r *restoreTracker) replace(ctx context.Context, publishers []peer.ID) {
 		return
 	}
 	publishers = slices.DeleteFunc(publishers, func(id peer.ID) bool { return errs[id] != nil })
-	adopted := r.ix.copier.adopt(ctx, askWithin, publishers)
+	adopted := r.ix.copier.Adopt(ctx, backfill.AskWithin, publishers)
 	r.ix.log.Info("outdated replicas are being copied from other indexers", "publishers", len(adopted))
 }

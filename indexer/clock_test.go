@@ -52,7 +52,7 @@ func TestAnOutdatedReplicaDoesNotEndTheWaitAfterARestore(t *testing.T) {
 	}
 	n, other := startNode(t, first), startNode(t, second)
 	meet(t, 1, n, other)
-	n.eventually("the publisher is unreachable", func() bool { return n.ix.copier.publisherUnavailable(g.info.ID) })
+	n.eventually("the publisher is unreachable", func() bool { return n.ix.copier.PublisherUnavailable(g.info.ID) })
 	n.ix.restored.catchUp(t.Context())
 	if waiting := n.ix.restored.waiting.Load(); waiting == nil || !slices.Contains(*waiting, g.info.ID) {
 		t.Fatal("the indexer does not wait for the publisher")

@@ -1,6 +1,7 @@
 package indexer
 
 import (
+	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
@@ -37,5 +38,22 @@ func (ix *Indexer) newHandover() *handover.Handover {
 		Catalog:   ix.catalog,
 		Inventory: ix.inventory,
 		Log:       ix.log,
+	})
+}
+
+func (ix *Indexer) newCopier() *backfill.Copier {
+	return backfill.New(backfill.Config{
+		Self:        ix.id,
+		DataDir:     ix.cfg.DataDir,
+		IndexSecret: ix.cfg.IndexSecret,
+		StoreMemory: ix.cfg.StoreMemory,
+		Store:       ix.store,
+		Policy:      ix.policy,
+		Liveness:    ix.liveness,
+		Handover:    ix.handover,
+		PoolMap:     ix.poolMap,
+		CurrentFor:  ix.restored.currentFor,
+		Log:         ix.log,
+		Registerer:  ix.registry,
 	})
 }

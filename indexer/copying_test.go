@@ -25,11 +25,11 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -205,7 +205,7 @@ func (n *node) whole(ids ...peer.ID) {
 	n.eventually("it has the whole chains", func() bool {
 		return !slices.ContainsFunc(ids, func(id peer.ID) bool {
 			st, ok, err := n.ix.store.RoleState(id)
-			return err != nil || !ok || st.Filling || !isCompleteChain(st.Ranges)
+			return err != nil || !ok || st.Filling || !backfill.IsCompleteChain(st.Ranges)
 		})
 	})
 }
@@ -409,7 +409,7 @@ func TestHalfACopyCountsForNothing(t *testing.T) {
 	if st, known, err := nodes[1].ix.store.AdState(a.ads[0]); err != nil || known {
 		t.Errorf("state of an ad that was not copied whole: %+v, %v", st, err)
 	}
-	if st, _, err := nodes[1].ix.store.RoleState(a.info.ID); err != nil || !st.Filling || isCompleteChain(st.Ranges) {
+	if st, _, err := nodes[1].ix.store.RoleState(a.info.ID); err != nil || !st.Filling || backfill.IsCompleteChain(st.Ranges) {
 		t.Errorf("half a copy counts: %+v, %v", st, err)
 	}
 	a.away.Store(false) // and serves what the other node no longer does
@@ -438,7 +438,7 @@ func TestACopyLacksWhatCameWhileThePublisherWasClosed(t *testing.T) {
 	wantAll(t, out, err)
 	out, err = to.Backfill(t.Context(), id)
 	wantAll(t, out, err)
-	cp := &copies.Copy{Parts: nodes[1].ix.copier.pendingBackfills()}
+	cp := &copies.Copy{Parts: nodes[1].ix.copier.PendingBackfills()}
 	if _, err := to.Close(t.Context(), id); err != nil {
 		t.Fatal(err)
 	}
@@ -446,10 +446,10 @@ func TestACopyLacksWhatCameWhileThePublisherWasClosed(t *testing.T) {
 	wantAll(t, out, err)
 	out, err = to.Backfill(t.Context(), id)
 	wantAll(t, out, err)
-	if err := nodes[1].ix.copier.finish(t.Context(), cp); err != nil {
+	if err := nodes[1].ix.copier.Finish(t.Context(), cp); err != nil {
 		t.Fatal(err)
 	}
-	if st, _, err := nodes[1].ix.store.RoleState(a.info.ID); err != nil || !st.Filling || isCompleteChain(st.Ranges) {
+	if st, _, err := nodes[1].ix.store.RoleState(a.info.ID); err != nil || !st.Filling || backfill.IsCompleteChain(st.Ranges) {
 		t.Errorf("a copy of before counts: %+v, %v", st, err)
 	}
 }
@@ -457,7 +457,7 @@ func TestACopyLacksWhatCameWhileThePublisherWasClosed(t *testing.T) {
 // TestCopiesAreForThePool: who does not have its secret gets nothing.
 func TestCopiesAreForThePool(t *testing.T) {
 	n := inOnePool(t, 1)[0]
-	for token, want := range map[string]int{"": http.StatusUnauthorized, copyToken([]byte("another")): http.StatusUnauthorized, copyToken([]byte("of this pool")): http.StatusBadRequest} {
+	for token, want := range map[string]int{"": http.StatusUnauthorized, backfill.Token([]byte("another")): http.StatusUnauthorized, backfill.Token([]byte("of this pool")): http.StatusBadRequest} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, n.find+copies.Path, http.NoBody)
 		if err != nil {
 			t.Fatal(err)
@@ -519,7 +519,7 @@ func TestWithoutASecretNothingIsCopied(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.Header.Set("Authorization", "Bearer "+copyToken(secret))
+		r.Header.Set("Authorization", "Bearer "+backfill.Token(secret))
 		resp, err := http.DefaultClient.Do(r)
 		if err != nil {
 			t.Fatal(err)
@@ -534,9 +534,9 @@ func TestWithoutASecretNothingIsCopied(t *testing.T) {
 // TestWhatAPublisherNoLongerServesIsCopied, although the publisher answers, and is so small that the new owner
 // asks it first. The owner would reject the advertisement after six hours, and pass for a whole copy.
 func TestWhatAPublisherNoLongerServesIsCopied(t *testing.T) {
-	large, reads := largeSource, sourceReads
-	t.Cleanup(func() { largeSource, sourceReads = large, reads })
-	largeSource, sourceReads = 0, 1
+	large, reads := backfill.LargeSource, backfill.SourceReads
+	t.Cleanup(func() { backfill.LargeSource, backfill.SourceReads = large, reads })
+	backfill.LargeSource, backfill.SourceReads = 0, 1
 	nodes, small, other := inOnePool(t, 2), newAuthor(t), newAuthor(t)
 	for name, a := range map[string]*author{"small": small, "other": other} {
 		out, err := nodes[0].roleClient().Open(t.Context(), []peer.ID{a.info.ID})
@@ -555,7 +555,7 @@ func TestWhatAPublisherNoLongerServesIsCopied(t *testing.T) {
 		text, _ := nodes[1].ix.store.PublisherError(small.info.ID)
 		return text != ""
 	})
-	wait.Wake(nodes[1].ix.copier.wake) // as after recheckInterval
+	nodes[1].ix.copier.Wake() // as after recheckInterval
 	nodes[1].whole(small.info.ID)
 	nodes[1].wantFound(map[string]string{"small old": "first", "small new": "first"}, "small old", "small new")
 	nodes[1].eventually("nothing is missed", func() bool {

@@ -48,6 +48,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/relay"
 	"github.com/signpost-index/signpost/api/tracing"
+	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
@@ -230,7 +231,7 @@ type Indexer struct {
 	rates     growth.Rates
 	since     time.Time  // when Open was called
 	mapping   sync.Mutex // guards the pool map file
-	copier    *copier
+	copier    *backfill.Copier
 	inventory *inventory.Inventory
 	covered   memo.Last[struct{}, cachedCoverage]
 	reported  checkpointHistory
@@ -398,7 +399,7 @@ func (ix *Indexer) open() error {
 	ix.handover = ix.newHandover()
 	ix.poolMap = poolmap.File{DataDir: ix.cfg.DataDir, Log: ix.log}
 	ix.restored = openRestored(ix)
-	ix.copier = newCopier(ix)
+	ix.copier = ix.newCopier()
 	if ix.follower, err = ix.newFollower(); err != nil {
 		return err
 	}
@@ -449,12 +450,12 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	serve(ix.cfg.Metrics, ix.board.Beside(metrics))
 	serve(ix.cfg.Mirror, ix.mirrorHandler)
 	g.Go(func() error { return ix.ingester.Run(ctx) })
-	g.Go(func() error { return ix.copier.run(ctx) })
+	g.Go(func() error { return ix.copier.Run(ctx) })
 	g.Go(func() error { return ix.follower.Run(ctx) })
 	g.Go(func() error { return ix.disk.Run(ctx) })
 	if ix.cfg.AssignedOnly {
 		g.Go(func() error { return ix.inventory.Run(ctx) })
-		g.Go(func() error { return runPeriodically(ctx, alignEvery, func() { ix.copier.alignHeights(ctx) }) })
+		g.Go(func() error { return runPeriodically(ctx, backfill.AlignEvery, func() { ix.copier.AlignHeights(ctx) }) })
 		g.Go(func() error { return runPeriodically(ctx, catchUpEvery, func() { ix.restored.catchUp(ctx) }) })
 	}
 	g.Go(func() error { return runPeriodically(ctx, minPause, ix.unfreezeAfterHold) })
@@ -494,8 +495,7 @@ func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 	h = api.Below(adstatus.Path, status, api.Below(adstatus.ProbePath, status, h))
 	if ix.cfg.AssignedOnly {
 		if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token
-			ix.copier.served.Ended = ctx.Done()
-			h = api.Below(copies.Path, ix.copier.served, h)
+			h = api.Below(copies.Path, ix.copier.Handler(ctx.Done()), h)
 		}
 		h = api.Below(assigners.Path, &ix.assigners, h)
 		h = api.Below(admin.CoveragePath, admin.NewCoverageHandler(ix.Roles(), admin.HandlerConfig{Logger: ix.log}), h)

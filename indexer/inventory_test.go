@@ -123,7 +123,7 @@ func TestImportedHeightsFollowAnotherOwner(t *testing.T) {
 	a.index(nodes[1])
 	meet(t, 2, nodes...)
 	nodes[0].eventually("the heights are equal", func() bool {
-		nodes[0].ix.copier.alignHeights(t.Context())
+		nodes[0].ix.copier.AlignHeights(t.Context())
 		return nodes[0].roles().Publishers[0].Height == 3
 	})
 }
@@ -211,7 +211,7 @@ func TestARestoredIndexerDistrustsOutdatedReplicas(t *testing.T) {
 	meet(t, 2, restored, restores[1](), behind, frozen, late)
 	a.own(late) // copies the state of the snapshot
 	late.whole(a.info.ID)
-	restored.eventually("the publisher has failed", func() bool { return restored.ix.copier.publisherUnavailable(a.info.ID) })
+	restored.eventually("the publisher has failed", func() bool { return restored.ix.copier.PublisherUnavailable(a.info.ID) })
 	restored.ix.restored.catchUp(t.Context())
 	if _, ok := restored.ix.restored.replicated.Load(a.info.ID); ok || !slices.Contains(*restored.ix.restored.waiting.Load(), a.info.ID) {
 		t.Error("the indexer no longer waits for the publisher, although no replica has its last advertisement")

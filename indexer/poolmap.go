@@ -30,13 +30,13 @@ func (r local) SetPoolMap(_ context.Context, m admin.PoolMap) error {
 	defer r.ix.mapping.Unlock()
 	// Skip the write only if both the map in memory and the file are up to date. Checking the file lets m replace a
 	// damaged one.
-	if r.ix.copier.members.Load().version >= m.Version && r.ix.poolMap.Read().Version >= m.Version {
+	if r.ix.copier.MapVersion() >= m.Version && r.ix.poolMap.Read().Version >= m.Version {
 		return nil
 	}
 	if err := r.ix.poolMap.Write(m); err != nil {
 		return fmt.Errorf("%w: store the pool map: %w", admin.ErrUnavailable, err)
 	}
-	r.ix.copier.setMap(m)
+	r.ix.copier.SetMap(m)
 	return nil
 }
 

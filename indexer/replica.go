@@ -18,7 +18,7 @@ import (
 // Frontends and assigners use that age to decide what the pool may report as indexed; see holdings.Confirmed.
 
 // replicas returns the number of replicas that the pool keeps, or 0 if no assigner has reported that number.
-func (ix *Indexer) replicas() int { return ix.copier.members.Load().replicas }
+func (ix *Indexer) replicas() int { return ix.copier.Replicas() }
 
 // reliableReplicas returns the value of admin.Coverage.Replicas. It returns 0 if the pool is not replicated, or if the
 // indexer is still catching up after a restore from a snapshot. Such an indexer does not know what content it had

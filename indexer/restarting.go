@@ -42,7 +42,7 @@ func (ix *Indexer) prepareRestart(ctx context.Context) {
 		return
 	case <-ix.cfg.Draining:
 	}
-	if ix.copier.members.Load().alone {
+	if ix.copier.Alone() {
 		ix.cfg.Left()
 		return
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
+	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -90,7 +91,7 @@ func (r local) open(ctx context.Context, publishers []peer.ID) map[peer.ID]error
 			allowed = append(allowed, id)
 		}
 	}
-	adopted := r.ix.copier.adopt(ctx, openWithin, allowed)
+	adopted := r.ix.copier.Adopt(ctx, backfill.OpenWithin, allowed)
 	allowed = slices.DeleteFunc(allowed, func(id peer.ID) bool {
 		if adopted[id] {
 			errs[id] = nil
@@ -114,7 +115,7 @@ func (r local) Backfill(_ context.Context, publishers []peer.ID) ([]admin.Outcom
 	}
 	errs := make(map[peer.ID]error, len(publishers))
 	for _, id := range publishers {
-		if errs[id] = r.ix.copier.requestBackfill(id); errs[id] == nil {
+		if errs[id] = r.ix.copier.RequestBackfill(id); errs[id] == nil {
 			r.ix.log.Info("fetching older ads on request", "publisher", id)
 		}
 	}

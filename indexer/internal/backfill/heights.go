@@ -1,4 +1,4 @@
-package indexer
+package backfill
 
 import (
 	"context"
@@ -17,22 +17,22 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// alignEvery is the interval at which an indexer compares its estimated heights with other members.
-const alignEvery = 10 * time.Second
+// AlignEvery is the interval at which an indexer compares its estimated heights with other members.
+const AlignEvery = 10 * time.Second
 
-// alignHeights corrects the heights of imported chains.
+// AlignHeights corrects the heights of imported chains.
 //
 // The pool compares replicas by the height of their checkpoints, which is the number of ads from the start of the
 // chain. An import does not know the length of a chain, so it counts from the imported checkpoint. The imported replica
 // would look less advanced than a replica that was fetched from the first ad, and would never be considered complete.
 // So if another owner is at the same checkpoint and reports a greater height, this indexer adopts that height.
-func (c *copier) alignHeights(ctx context.Context) {
+func (c *Copier) AlignHeights(ctx context.Context) {
 	members := c.members.Load()
 	estimated := c.estimatedMarks(members)
 	if len(estimated) == 0 {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	ctx, cancel := context.WithTimeout(ctx, AskWithin)
 	defer cancel()
 	urls := slices.Collect(maps.Values(members.find))
 	// A member that does not answer contributes nothing, and is asked again in the next round.
@@ -49,10 +49,10 @@ func (c *copier) alignHeights(ctx context.Context) {
 			if !ok || other.Role != admin.RoleOwner || other.Mark != apiform.CID(own.Ad) || other.Height <= own.Height {
 				continue
 			}
-			err := bulk.InventoryOf(c.ix.store).RaiseHeight(other.Publisher, own.Ad, other.Height)
+			err := bulk.InventoryOf(c.cfg.Store).RaiseHeight(other.Publisher, own.Ad, other.Height)
 			level := c.heightFailures.Level(err, slog.LevelWarn)
 			if err != nil {
-				c.ix.log.Log(ctx, level, "the height of an imported chain was not corrected; retrying later", "err", err)
+				c.cfg.Log.Log(ctx, level, "the height of an imported chain was not corrected; retrying later", "err", err)
 				return
 			}
 		}
@@ -66,8 +66,8 @@ type estimatedMark struct {
 
 // estimatedMarks returns the checkpoints whose height is only an estimate, because it was not counted from the first
 // advertisement. It considers only publishers that this indexer owns and that another pool member may store too.
-func (c *copier) estimatedMarks(members *poolMembers) map[peer.ID]estimatedMark {
-	st := c.ix.store
+func (c *Copier) estimatedMarks(members *poolMembers) map[peer.ID]estimatedMark {
+	st := c.cfg.Store
 	marks := make(map[peer.ID]estimatedMark)
 	for _, a := range st.Assignments() {
 		if a.Role != store.RoleOwner || !members.mayHave(a.Publisher) {

@@ -1,4 +1,6 @@
-package indexer
+// Package backfill adds the older content of a chain to an indexer that took over the publisher in the middle of that
+// chain. It decides what to copy, and from which member of the pool. Package copies implements the transfer.
+package backfill
 
 import (
 	"cmp"
@@ -10,6 +12,7 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,7 +26,10 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
+	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/internal/fetch"
@@ -40,11 +46,11 @@ const (
 	// unfulfilled requests are reconsidered.
 	batchDelay      = 2 * time.Second
 	recheckInterval = 30 * time.Second
-	// askWithin is the timeout for querying all members.
-	askWithin = 10 * time.Second
-	// openWithin is the shorter timeout for querying all members while the assigner is waiting for this indexer's
+	// AskWithin is the timeout for querying all members.
+	AskWithin = 10 * time.Second
+	// OpenWithin is the shorter timeout for querying all members while the assigner is waiting for this indexer's
 	// response.
-	openWithin = 2 * time.Second
+	OpenWithin = 2 * time.Second
 	// A copy from another indexer counts as stalled after copyTries attempts without progress. A stalled copy is
 	// abandoned immediately if another indexer has the content too. Otherwise it is abandoned once the stall has lasted
 	// as long as the copy had run before it, or after copyPatience at the latest.
@@ -54,23 +60,39 @@ const (
 
 // These values decide whether content is copied from another indexer or fetched from its publishers. A copy scans the
 // source indexer's whole index, so fetching is faster for a small part of a large index. An index is large if it has
-// more than largeSource postings. Fetching one multihash takes about as long as scanning sourceReads postings. Tests
+// more than LargeSource postings. Fetching one multihash takes about as long as scanning SourceReads postings. Tests
 // change both values.
-var largeSource, sourceReads uint64 = 50_000_000, 64
+var LargeSource, SourceReads uint64 = 50_000_000, 64
 
-// copier performs backfills. An indexer that takes over a publisher in the middle of its chain lacks the older content,
+// Config holds the settings and components that a Copier uses.
+type Config struct {
+	Self        peer.ID
+	DataDir     string
+	IndexSecret []byte // the pool's secret, or empty
+	StoreMemory int64  // bytes, 0 for the store's default
+	Store       *store.Store
+	Policy      *policy.Keeper
+	Liveness    *liveness.Tracker
+	Handover    *handover.Handover
+	PoolMap     poolmap.File
+	CurrentFor  func(peer.ID) time.Duration // see copies.Handler
+	Log         *slog.Logger
+	Registerer  prometheus.Registerer
+}
+
+// Copier performs backfills. An indexer that takes over a publisher in the middle of its chain lacks the older content,
 // and a backfill adds that content. The copier copies it from other members of the pool. If no member has it, or if
 // fetching from the publisher is faster than copying, the copier leaves the work to the ingester.
 //
 // Each backfill request asks for one part of a chain, that is, a run of consecutive ads. Requests are stored durably
-// (see requestBackfill). A single goroutine repeats these steps:
+// (see RequestBackfill). A single goroutine repeats these steps:
 //
 //  1. planCopy asks all members which requested parts they have, and selects the member with the most.
 //  2. runCopy transfers those parts, and retries after errors. It saves its state in copyFile, so that the copy resumes
 //     after a restart.
-//  3. finish marks the requests as fulfilled, except those that have changed in the meantime.
-type copier struct {
-	ix     *Indexer
+//  3. Finish marks the requests as fulfilled, except those that have changed in the meantime.
+type Copier struct {
+	cfg    Config
 	client *copies.Client
 	served *copies.Handler
 	path   string        // path of copyFile
@@ -84,87 +106,54 @@ type copier struct {
 	planFailures   wait.Streak
 }
 
-// poolMembers describes the other members of the pool, according to the pool map.
-type poolMembers struct {
-	version    uint64             // version of the pool map
-	replicas   int                // the pool's default number of replicas
-	find       map[peer.ID]string // base URL of each other member's find API
-	publishers map[peer.ID]bool   // publishers that are assigned to at least one other member
-	summary    bool               // the map does not list publishers, so any member may have any of them
-	alone      bool               // this indexer is the only member
-}
-
-// mayHave reports whether another member may have content of the publisher.
-func (m *poolMembers) mayHave(publisher peer.ID) bool { return m.summary || m.publishers[publisher] }
-
-func newCopier(ix *Indexer) *copier {
-	token := copyToken(ix.cfg.IndexSecret)
+// New returns a Copier that knows the members in the stored pool map.
+func New(cfg Config) *Copier {
+	token := Token(cfg.IndexSecret)
 	hc := httpclients.Member()
 	hc.Timeout = 0
-	c := &copier{ix: ix, wake: make(chan struct{}, 1), path: filepath.Join(ix.cfg.DataDir, copyFile)}
+	c := &Copier{cfg: cfg, wake: make(chan struct{}, 1), path: filepath.Join(cfg.DataDir, copyFile)}
 	c.client = &copies.Client{
-		Store: ix.store, HTTP: hc, Token: token, Self: ix.id, MemoryBytes: uint64(cmp.Or(ix.cfg.StoreMemory, store.DefaultMemoryBytes)) / 8,
-		MayPublish: ix.policy.MayPublish,
-		Save:       func(cp *copies.Copy) error { return durable.ReplaceJSON(c.path, cp) },
+		Store: c.cfg.Store, HTTP: hc, Token: token, Self: c.cfg.Self,
+		MemoryBytes: uint64(cmp.Or(c.cfg.StoreMemory, store.DefaultMemoryBytes)) / 8,
+		MayPublish:  c.cfg.Policy.MayPublish,
+		Save:        func(cp *copies.Copy) error { return durable.ReplaceJSON(c.path, cp) },
 	}
 	c.served = &copies.Handler{
-		Store: ix.store, Self: ix.id, Token: token,
-		Offers: c.offers, CurrentFor: ix.restored.currentFor, Log: ix.log,
+		Store: c.cfg.Store, Self: c.cfg.Self, Token: token,
+		Offers: c.offers, CurrentFor: c.cfg.CurrentFor, Log: c.cfg.Log,
 	}
-	c.setMap(ix.poolMap.Read())
-	ix.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_indexer_copy_ratio",
+	c.SetMap(c.cfg.PoolMap.Read())
+	c.cfg.Registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_indexer_copy_ratio",
 		Help: "Progress of the current copy of content from another indexer, from 0 to 1; 0 if no copy is in progress."}, func() float64 {
 		if p := c.now.Load(); p != nil {
 			return p.Now().Done
 		}
 		return 0
 	}))
-	if err := os.RemoveAll(filepath.Join(ix.cfg.DataDir, "lists")); err != nil { // left by earlier releases
-		ix.log.Warn("cannot remove obsolete lists of advertisements", "err", err)
+	if err := os.RemoveAll(filepath.Join(c.cfg.DataDir, "lists")); err != nil { // left by earlier releases
+		c.cfg.Log.Warn("cannot remove obsolete lists of advertisements", "err", err)
 	}
 	return c
 }
 
-// copyToken returns the token with which an indexer proves that it knows the pool's index secret. The proof is required
+// Token returns the token with which an indexer proves that it knows the pool's index secret. The proof is required
 // because copied hashes are valid only in a store with the same secret.
-func copyToken(secret []byte) string {
+func Token(secret []byte) string {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte("signpost copy"))
 	return hex.EncodeToString(mac.Sum(nil))
 }
 
-// setMap records the version and the members of the pool map.
-func (c *copier) setMap(poolMap admin.PoolMap) {
-	mapped := slices.Clip(poolMap.Members)
-	for _, s := range poolMap.Summary {
-		mapped = append(mapped, admin.MappedMember{ID: s.ID, Find: s.Find, Plain: s.Plain})
-	}
-	m := &poolMembers{find: make(map[peer.ID]string), publishers: make(map[peer.ID]bool), alone: len(mapped) == 1}
-	m.version, m.replicas = poolMap.Version, poolMap.Replicas
-	m.summary = poolMap.Summary != nil
-	for _, one := range mapped {
-		if one.ID == c.ix.id || one.Find == "" || one.Plain {
-			continue
-		}
-		m.find[one.ID] = one.Find
-		for _, p := range one.Publishers {
-			m.publishers[p.Publisher] = true
-		}
-	}
-	c.members.Store(m)
-	wait.Wake(c.wake)
-}
-
 // offers returns a function that builds an admin.Offer for a publisher. The offer lets another indexer resume the
-// publisher's chain from this indexer's progress. Unlike Close, offers does not change this indexer's role.
-func (c *copier) offers() func(peer.ID) *admin.Offer {
-	byPublisher, registryErr := c.ix.store.ProvidersByPublisher()
+// publisher's chain from this indexer's progress. Unlike RoleKeeper.Close, offers does not change this indexer's role.
+func (c *Copier) offers() func(peer.ID) *admin.Offer {
+	byPublisher, registryErr := c.cfg.Store.ProvidersByPublisher()
 	return func(publisher peer.ID) *admin.Offer {
-		st, ok, err := c.ix.store.RoleState(publisher)
+		st, ok, err := c.cfg.Store.RoleState(publisher)
 		if registryErr != nil || err != nil || !ok || !st.Ad.Defined() {
 			return nil
 		}
-		o, err := c.ix.handover.Offer(store.Closed{Publisher: publisher, Stand: st.Stand}, byPublisher[publisher])
+		o, err := c.cfg.Handover.Offer(store.Closed{Publisher: publisher, Stand: st.Stand}, byPublisher[publisher])
 		if err != nil {
 			return nil
 		}
@@ -172,27 +161,27 @@ func (c *copier) offers() func(peer.ID) *admin.Offer {
 	}
 }
 
-// requestBackfill requests the content of a publisher's older ads, which this indexer does not store yet. If the
+// RequestBackfill requests the content of a publisher's older ads, which this indexer does not store yet. If the
 // indexer already has the whole chain, it instead requests any content that the publisher no longer serves.
-func (c *copier) requestBackfill(publisher peer.ID) error {
+func (c *Copier) RequestBackfill(publisher peer.ID) error {
 	defer wait.Wake(c.wake)
-	if err := c.ix.store.Backfill(publisher); err != nil {
+	if err := c.cfg.Store.Backfill(publisher); err != nil {
 		return err
 	}
-	w, _, err := c.ix.store.Revisit(publisher)
+	w, _, err := c.cfg.Store.Revisit(publisher)
 	if err != nil || !w.Fill {
-		return errors.Join(err, bulk.Of(c.ix.store).FillLeft(publisher))
+		return errors.Join(err, bulk.Of(c.cfg.Store).FillLeft(publisher))
 	}
-	return bulk.Of(c.ix.store).FillByCopy(publisher, w.Top.Ad, true)
+	return bulk.Of(c.cfg.Store).FillByCopy(publisher, w.Top.Ad, true)
 }
 
-// run executes copies, one at a time, until ctx is done.
-func (c *copier) run(ctx context.Context) error {
+// Run executes copies, one at a time, until ctx is done.
+func (c *Copier) Run(ctx context.Context) error {
 	defer c.client.HTTP.CloseIdleConnections()
 	for ctx.Err() == nil {
 		cp := new(copies.Copy)
 		if err := durable.ReadJSON(c.path, cp); err != nil {
-			c.ix.log.Warn("cannot read the state of an interrupted copy; it will start over", "err", err)
+			c.cfg.Log.Warn("cannot read the state of an interrupted copy; it will start over", "err", err)
 		}
 		if len(cp.Parts) == 0 && wait.Or(ctx, recheckInterval, c.wake) && wait.For(ctx, batchDelay) {
 			cp = c.planCopy(ctx)
@@ -204,33 +193,33 @@ func (c *copier) run(ctx context.Context) error {
 	return nil
 }
 
-// pendingBackfills lists the pending backfill requests that should be fulfilled by copying from another indexer. A
+// PendingBackfills lists the pending backfill requests that should be fulfilled by copying from another indexer. A
 // request is listed if it is marked for copying, or if its publisher is unavailable.
-func (c *copier) pendingBackfills() (all []copies.Part) {
-	st := c.ix.store
+func (c *Copier) PendingBackfills() (all []copies.Part) {
+	st := c.cfg.Store
 	ids, err := st.Revisits()
 	if err != nil || st.Frozen() {
 		return nil
 	}
 	for _, id := range ids {
 		w, _, err := st.Revisit(id)
-		if a, ok := st.Assignment(id); err == nil && ok && a.Role == store.RoleOwner && w.Fill && (w.Copied || c.publisherUnavailable(id)) {
+		if a, ok := st.Assignment(id); err == nil && ok && a.Role == store.RoleOwner && w.Fill && (w.Copied || c.PublisherUnavailable(id)) {
 			mark := st.ProgressSummary(id).Mark
-			all = append(all, copies.Part{Publisher: id, Top: w.Top.Ad, Since: mark, Opened: a.Time, OnlyLeft: isCompleteChain(a.Ranges)})
+			all = append(all, copies.Part{Publisher: id, Top: w.Top.Ad, Since: mark, Opened: a.Time, OnlyLeft: IsCompleteChain(a.Ranges)})
 		}
 	}
 	return all
 }
 
-// publisherUnavailable reports whether a publisher cannot be relied on to serve its content, because it did not
+// PublisherUnavailable reports whether a publisher cannot be relied on to serve its content, because it did not
 // respond, failed to serve a block, or has no known address.
-func (c *copier) publisherUnavailable(publisher peer.ID) bool {
-	failure, _ := c.ix.store.PublisherError(publisher)
-	return failure != "" || liveness.Unanswered(c.ix.liveness.State(publisher)) || len(c.ix.store.PublisherAddrs(publisher)) == 0
+func (c *Copier) PublisherUnavailable(publisher peer.ID) bool {
+	failure, _ := c.cfg.Store.PublisherError(publisher)
+	return failure != "" || liveness.Unanswered(c.cfg.Liveness.State(publisher)) || len(c.cfg.Store.PublisherAddrs(publisher)) == 0
 }
 
-// isCompleteChain reports whether the stored ranges of ads cover the chain from its first ad, without gaps.
-func isCompleteChain(ranges []store.Range) bool {
+// IsCompleteChain reports whether the stored ranges of ads cover the chain from its first ad, without gaps.
+func IsCompleteChain(ranges []store.Range) bool {
 	for n, r := range slices.Backward(ranges) {
 		if !r.From.Defined() || n == 0 || !ranges[n-1].To.Equals(r.From) {
 			return !r.From.Defined()
@@ -239,15 +228,15 @@ func isCompleteChain(ranges []store.Range) bool {
 	return false
 }
 
-// source is another pool member, together with its report of which requested content it can provide for copying.
-type source struct {
-	id peer.ID
+// Source is another pool member, together with its report of which requested content it can provide for copying.
+type Source struct {
+	ID peer.ID
 	copies.Answer
 }
 
-// askMembers concurrently asks all other pool members which of the requested chain parts they store. It returns the
+// AskMembers concurrently asks all other pool members which of the requested chain parts they store. It returns the
 // members that responded, those with the most parts first. anyFailed is true if any member did not respond.
-func (c *copier) askMembers(ctx context.Context, within time.Duration, wanted []copies.Part) (all []source, anyFailed bool) {
+func (c *Copier) AskMembers(ctx context.Context, within time.Duration, wanted []copies.Part) (all []Source, anyFailed bool) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	find := c.members.Load().find
@@ -259,43 +248,43 @@ func (c *copier) askMembers(ctx context.Context, within time.Duration, wanted []
 			if _, known := c.unresponsive.Swap(id, true); known {
 				level = slog.LevelDebug
 			}
-			c.ix.log.Log(ctx, level, "cannot ask another indexer which content it offers for copying", "from", id, "err", errs[n])
+			c.cfg.Log.Log(ctx, level, "cannot ask another indexer which content it offers for copying", "from", id, "err", errs[n])
 			anyFailed = true
 			continue
 		}
 		c.unresponsive.Delete(id)
-		all = append(all, source{id, answers[n]})
+		all = append(all, Source{id, answers[n]})
 	}
-	slices.SortFunc(all, func(a, b source) int { return cmp.Or(cmp.Compare(len(b.Parts), len(a.Parts)), cmp.Compare(a.id, b.id)) })
+	slices.SortFunc(all, func(a, b Source) int { return cmp.Or(cmp.Compare(len(b.Parts), len(a.Parts)), cmp.Compare(a.ID, b.ID)) })
 	return all, anyFailed
 }
 
 // planCopy plans a copy from the pool member that can fulfill the most backfill requests. Requests that no member can
 // fulfill are left to the ingester, which fetches from the publisher. The result has no Parts if there is nothing to
 // copy.
-func (c *copier) planCopy(ctx context.Context) *copies.Copy {
+func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 	cp := &copies.Copy{Number: rand.Uint64(), Since: time.Now()}
 	var failing []peer.ID // owned publishers that are unavailable; this indexer may have none of their ads
-	for _, a := range c.ix.store.Assignments() {
-		if a.Role == store.RoleOwner && c.publisherUnavailable(a.Publisher) {
+	for _, a := range c.cfg.Store.Assignments() {
+		if a.Role == store.RoleOwner && c.PublisherUnavailable(a.Publisher) {
 			failing = append(failing, a.Publisher)
 		}
 	}
-	c.adopt(ctx, askWithin, failing)
-	wanted := c.pendingBackfills()
+	c.Adopt(ctx, AskWithin, failing)
+	wanted := c.PendingBackfills()
 	if len(wanted) == 0 {
 		return cp
 	}
-	all, silent := c.askMembers(ctx, askWithin, wanted)
+	all, silent := c.AskMembers(ctx, AskWithin, wanted)
 	had := make(map[peer.ID]bool)
 	for n, from := range all {
 		slow := slowerThanFetching(from.Answer)
 		for _, p := range from.Parts {
-			if slow && p.Left == 0 && !c.publisherUnavailable(p.Publisher) {
+			if slow && p.Left == 0 && !c.PublisherUnavailable(p.Publisher) {
 				continue // fetching from the publisher is faster than copying
 			}
 			if had[p.Publisher] = true; n == 0 {
-				cp.From, cp.Find, cp.Parts = from.id, c.members.Load().find[from.id], append(cp.Parts, p)
+				cp.From, cp.Find, cp.Parts = from.ID, c.members.Load().find[from.ID], append(cp.Parts, p)
 			}
 		}
 	}
@@ -305,16 +294,16 @@ func (c *copier) planCopy(ctx context.Context) *copies.Copy {
 		switch {
 		case ctx.Err() != nil || w.OnlyLeft && silent: // a member that did not respond may have the content, so wait
 		case had[w.Publisher]:
-			err = bulk.Of(c.ix.store).FillByCopy(w.Publisher, w.Top, true)
+			err = bulk.Of(c.cfg.Store).FillByCopy(w.Publisher, w.Top, true)
 		case w.OnlyLeft:
-			err = bulk.Of(c.ix.store).Filled(w.Publisher, w.Top, bulk.ChainPart{}, cid.Undef, 0)
+			err = bulk.Of(c.cfg.Store).Filled(w.Publisher, w.Top, bulk.ChainPart{}, cid.Undef, 0)
 		default:
-			err = bulk.Of(c.ix.store).FillByCopy(w.Publisher, w.Top, false)
-			c.ix.liveness.Sync(peer.AddrInfo{ID: w.Publisher})
+			err = bulk.Of(c.cfg.Store).FillByCopy(w.Publisher, w.Top, false)
+			c.cfg.Liveness.Sync(peer.AddrInfo{ID: w.Publisher})
 		}
 		if err != nil {
 			failed = true
-			c.ix.log.Log(ctx, c.planFailures.Fail(slog.LevelError),
+			c.cfg.Log.Log(ctx, c.planFailures.Fail(slog.LevelError),
 				"cannot plan the backfill of older content; will retry", "publisher", w.Publisher, "err", err)
 		}
 	}
@@ -331,20 +320,20 @@ func slowerThanFetching(a copies.Answer) bool {
 	for _, p := range a.Parts {
 		multihashes += p.Multihashes
 	}
-	return a.Postings > largeSource && multihashes < a.Postings/sourceReads
+	return a.Postings > LargeSource && multihashes < a.Postings/SourceReads
 }
 
 // runCopy runs a copy with retries, until it is complete or another source must be chosen.
-func (c *copier) runCopy(ctx context.Context, cp *copies.Copy) {
-	log := c.ix.log.With("from", cp.From)
-	p := copies.NewProgress(cp.From, c.ix.id, len(cp.Parts))
+func (c *Copier) runCopy(ctx context.Context, cp *copies.Copy) {
+	log := c.cfg.Log.With("from", cp.From)
+	p := copies.NewProgress(cp.From, c.cfg.Self, len(cp.Parts))
 	c.now.Store(p)
 	defer c.now.Store(nil)
 	log.Info("copying content from another indexer", "publishers", len(cp.Parts))
 	had, moved := uint64(0), time.Now()
 	var failures wait.Streak
 	for tries := 1; ; tries++ {
-		for c.ix.store.Frozen() && wait.For(ctx, recheckInterval) {
+		for c.cfg.Store.Frozen() && wait.For(ctx, recheckInterval) {
 			moved = time.Now()
 		}
 		cp.Parts = slices.DeleteFunc(cp.Parts, c.requestEnded)
@@ -353,7 +342,7 @@ func (c *copier) runCopy(ctx context.Context, cp *copies.Copy) {
 		}
 		err := c.client.Run(ctx, cp, p)
 		if err == nil {
-			err = c.finish(ctx, cp)
+			err = c.Finish(ctx, cp)
 		}
 		if ctx.Err() != nil {
 			return // the copy resumes after the next start
@@ -380,60 +369,60 @@ func (c *copier) runCopy(ctx context.Context, cp *copies.Copy) {
 // requestEnded reports whether the backfill request for the chain part p no longer exists. If the indexer has given up
 // the publisher and become its owner again, an identical request is still a new one. The running copy would miss the
 // changes that were made in between.
-func (c *copier) requestEnded(p copies.Part) bool {
-	w, _, err := c.ix.store.Revisit(p.Publisher)
-	a, _ := c.ix.store.Assignment(p.Publisher)
+func (c *Copier) requestEnded(p copies.Part) bool {
+	w, _, err := c.cfg.Store.Revisit(p.Publisher)
+	a, _ := c.cfg.Store.Assignment(p.Publisher)
 	return err == nil && !(w.Fill && w.Copied && w.Top.Ad.Equals(p.Top) && (p.Opened.IsZero() || p.Opened.Equal(a.Time)))
 }
 
 // hasOtherSource reports whether another pool member could replace the source indexer of cp, because it stores all the
 // content being copied.
-func (c *copier) hasOtherSource(ctx context.Context, cp *copies.Copy) bool {
-	all, _ := c.askMembers(ctx, askWithin, cp.Parts)
-	return slices.ContainsFunc(all, func(s source) bool { return s.id != cp.From && len(s.Parts) == len(cp.Parts) })
+func (c *Copier) hasOtherSource(ctx context.Context, cp *copies.Copy) bool {
+	all, _ := c.AskMembers(ctx, AskWithin, cp.Parts)
+	return slices.ContainsFunc(all, func(s Source) bool { return s.ID != cp.From && len(s.Parts) == len(cp.Parts) })
 }
 
-// finish marks the backfill requests of a completed copy as fulfilled.
-func (c *copier) finish(ctx context.Context, cp *copies.Copy) error {
+// Finish marks the backfill requests of a completed copy as fulfilled.
+func (c *Copier) Finish(ctx context.Context, cp *copies.Copy) error {
 	taken := make(map[peer.ID]uint64)
 	for _, p := range cp.Parts {
 		if c.requestEnded(p) {
 			continue
 		}
-		if err := bulk.Of(c.ix.store).Filled(p.Publisher, p.Top, p.ChainPart, p.Since.Ad, uint64(p.Since.Pos)); err != nil {
+		if err := bulk.Of(c.cfg.Store).Filled(p.Publisher, p.Top, p.ChainPart, p.Since.Ad, uint64(p.Since.Pos)); err != nil {
 			return err
 		}
 		if p.OnlyLeft {
 			taken[p.Publisher] = p.Left
 		}
 		if p.Behind { // the source indexer may have missed removals, so sync with the publisher
-			c.ix.liveness.Sync(peer.AddrInfo{ID: p.Publisher})
+			c.cfg.Liveness.Sync(peer.AddrInfo{ID: p.Publisher})
 		}
 	}
-	c.ix.log.Info("finished copying content", "from", cp.From, "publishers", len(cp.Parts))
+	c.cfg.Log.Info("finished copying content", "from", cp.From, "publishers", len(cp.Parts))
 	if len(taken) > 0 {
 		// If this acknowledgement fails, the assigner requests the copy again.
 		if _, err := c.client.Ask(ctx, cp.Find, nil, taken); err != nil {
-			c.ix.log.Warn("cannot notify the source indexer that its content was copied", "from", cp.From, "err", err)
+			c.cfg.Log.Warn("cannot notify the source indexer that its content was copied", "from", cp.From, "err", err)
 		}
 	}
 	return nil
 }
 
-// adopt makes this indexer an additional owner of the given publishers, without fetching their chains from the start.
+// Adopt makes this indexer an additional owner of the given publishers, without fetching their chains from the start.
 // For each publisher, it continues from the checkpoint of the most advanced pool member, and requests a backfill of the
 // older content. That member keeps its own role.
 //
-// adopt skips publishers that no member stores, and those for which this indexer already has ads. It returns the
+// Adopt skips publishers that no member stores, and those for which this indexer already has ads. It returns the
 // adopted publishers.
-func (c *copier) adopt(ctx context.Context, within time.Duration, ids []peer.ID) map[peer.ID]bool {
+func (c *Copier) Adopt(ctx context.Context, within time.Duration, ids []peer.ID) map[peer.ID]bool {
 	var wanted []copies.Part
 	members := c.members.Load()
 	for _, id := range ids {
-		if ctx.Err() != nil || c.ix.store.Frozen() { // stop early during shutdown, because the list may be long
+		if ctx.Err() != nil || c.cfg.Store.Frozen() { // stop early during shutdown, because the list may be long
 			return nil
 		}
-		if _, known, err := c.ix.store.Newest(id); err == nil && !known && members.mayHave(id) {
+		if _, known, err := c.cfg.Store.Newest(id); err == nil && !known && members.mayHave(id) {
 			wanted = append(wanted, copies.Part{Publisher: id})
 		}
 	}
@@ -441,33 +430,43 @@ func (c *copier) adopt(ctx context.Context, within time.Duration, ids []peer.ID)
 		return nil
 	}
 	best, from := make(map[peer.ID]*admin.Offer), make(map[peer.ID]peer.ID)
-	all, _ := c.askMembers(ctx, within, wanted)
+	all, _ := c.AskMembers(ctx, within, wanted)
 	for _, s := range all {
 		for _, p := range s.Parts {
 			if known := best[p.Publisher]; p.Offer != nil && (known == nil || p.Offer.Height > known.Height) {
-				best[p.Publisher], from[p.Publisher] = p.Offer, s.id
+				best[p.Publisher], from[p.Publisher] = p.Offer, s.ID
 			}
 		}
 	}
 	var batch []store.Takeover
 	var infos []peer.AddrInfo
 	for id, o := range best {
-		if t, info, err := c.ix.handover.ParseOffer(from[id], *o); err == nil {
+		if t, info, err := c.cfg.Handover.ParseOffer(from[id], *o); err == nil {
 			batch, infos = append(batch, t), append(infos, info)
 		}
 	}
 	adopted := make(map[peer.ID]bool)
-	for n, err := range c.ix.handover.TakeOver(batch, infos) {
-		adopted[batch[n].Publisher] = err == nil && c.requestBackfill(batch[n].Publisher) == nil
+	for n, err := range c.cfg.Handover.TakeOver(batch, infos) {
+		adopted[batch[n].Publisher] = err == nil && c.RequestBackfill(batch[n].Publisher) == nil
 	}
 	return adopted
 }
 
-// progress returns the progress of all running copies, both outgoing and incoming.
-func (c *copier) progress() []admin.Copy {
+// Progress returns the progress of all running copies, both outgoing and incoming.
+func (c *Copier) Progress() []admin.Copy {
 	all := c.served.Served()
 	if p := c.now.Load(); p != nil {
 		all = append(all, p.Now())
 	}
 	return all
+}
+
+// Wake makes the copier reconsider the pending backfill requests.
+func (c *Copier) Wake() { wait.Wake(c.wake) }
+
+// Handler returns the handler from which other indexers copy content. Its transfers stop when ended is closed. Handler
+// must be called only once, before any request is served.
+func (c *Copier) Handler(ended <-chan struct{}) http.Handler {
+	c.served.Ended = ended
+	return c.served
 }
