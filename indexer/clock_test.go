@@ -4,9 +4,10 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/indexer/internal/restore"
 )
 
 const year = 365 * day
@@ -47,17 +48,17 @@ func TestAnOutdatedReplicaDoesNotEndTheWaitAfterARestore(t *testing.T) {
 	var cfg Config
 	first(&cfg)
 	ahead := time.Now().Add(year)
-	if err := os.Chtimes(filepath.Join(cfg.DataDir, restoredFile), ahead, ahead); err != nil {
+	if err := os.Chtimes(filepath.Join(cfg.DataDir, restore.MarkerFile), ahead, ahead); err != nil {
 		t.Fatal(err)
 	}
 	n, other := startNode(t, first), startNode(t, second)
 	meet(t, 1, n, other)
 	n.eventually("the publisher is unreachable", func() bool { return n.ix.copier.PublisherUnavailable(g.info.ID) })
-	n.ix.restored.catchUp(t.Context())
-	if waiting := n.ix.restored.waiting.Load(); waiting == nil || !slices.Contains(*waiting, g.info.ID) {
+	n.ix.restored.CatchUp(t.Context(), n.ix.copier)
+	if !n.ix.restored.Waiting(g.info.ID) {
 		t.Fatal("the indexer does not wait for the publisher")
 	}
-	if _, done := n.ix.restored.replicated.Load(g.info.ID); done {
+	if n.ix.restored.Replicated(g.info.ID) {
 		t.Error("a replica that is as old as the snapshot counts as current")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
+	"github.com/signpost-index/signpost/indexer/internal/restore"
 )
 
 // This file passes each component the settings and the other components that it needs. Indexer.open calls these
@@ -52,8 +53,21 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 		Liveness:    ix.liveness,
 		Handover:    ix.handover,
 		PoolMap:     ix.poolMap,
-		CurrentFor:  ix.restored.currentFor,
+		CurrentFor:  ix.restored.CurrentFor,
 		Log:         ix.log,
 		Registerer:  ix.registry,
+	})
+}
+
+func (ix *Indexer) openRestored() *restore.Tracker {
+	return restore.Open(restore.Config{
+		DataDir:   ix.cfg.DataDir,
+		Store:     ix.store,
+		Policy:    ix.policy,
+		Liveness:  ix.liveness,
+		Ingester:  ix.ingester,
+		Inventory: ix.inventory,
+		Handover:  ix.handover,
+		Log:       ix.log,
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/store"
 )
@@ -63,10 +64,10 @@ func (f localFinder) Select(
 		}
 	}
 	if errors.Is(err, store.ErrLost) {
-		err = inconclusiveError("postings lost to damage")
+		err = restore.InconclusiveError("postings lost to damage")
 	}
 	if err == nil && !found && !f.forRelay {
-		err = f.ix.restored.missError()
+		err = f.ix.restored.MissError()
 	}
 	return omitted, err
 }
@@ -125,7 +126,7 @@ func (f localFinder) Provider(_ context.Context, id peer.ID) (*find.ProviderInfo
 		if info, err := f.extended(id); info != nil || err != nil {
 			return info, err
 		}
-		return nil, cmp.Or(f.ix.restored.missError(), find.ErrNotFound)
+		return nil, cmp.Or(f.ix.restored.MissError(), find.ErrNotFound)
 	}
 	return new(f.ix.withReplica(f.ix.catalog.ProviderInfo(p))), nil
 }

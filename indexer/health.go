@@ -62,7 +62,7 @@ func errorString(err error) string {
 func (ix *Indexer) storeDamaged(time.Time) string {
 	share := ix.store.Condition().LostShare
 	if share == 0 {
-		return ix.restored.text()
+		return ix.restored.Detail()
 	}
 	return fmt.Sprintf("index entries may be lost for a fraction of all multihashes (%.4g)", share)
 }

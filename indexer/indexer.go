@@ -59,6 +59,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
+	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
@@ -244,7 +245,7 @@ type Indexer struct {
 	meter         *meter
 	checkpoints   *checkpoints
 	liveness      *liveness.Tracker
-	restored      *restoreTracker
+	restored      *restore.Tracker
 	catalog       catalog.View
 	handover      *handover.Handover
 	poolMap       poolmap.File
@@ -398,7 +399,7 @@ func (ix *Indexer) open() error {
 	}
 	ix.handover = ix.newHandover()
 	ix.poolMap = poolmap.File{DataDir: ix.cfg.DataDir, Log: ix.log}
-	ix.restored = openRestored(ix)
+	ix.restored = ix.openRestored()
 	ix.copier = ix.newCopier()
 	if ix.follower, err = ix.newFollower(); err != nil {
 		return err
@@ -456,7 +457,9 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	if ix.cfg.AssignedOnly {
 		g.Go(func() error { return ix.inventory.Run(ctx) })
 		g.Go(func() error { return runPeriodically(ctx, backfill.AlignEvery, func() { ix.copier.AlignHeights(ctx) }) })
-		g.Go(func() error { return runPeriodically(ctx, catchUpEvery, func() { ix.restored.catchUp(ctx) }) })
+		g.Go(func() error {
+			return runPeriodically(ctx, restore.CatchUpEvery, func() { ix.restored.CatchUp(ctx, ix.copier) })
+		})
 	}
 	g.Go(func() error { return runPeriodically(ctx, minPause, ix.unfreezeAfterHold) })
 	if ix.cfg.AwayFor > 0 {
@@ -464,7 +467,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	}
 	g.Go(func() error { return ix.board.Run(ctx) })
 	g.Go(func() error { return ix.liveness.Run(ctx) })
-	g.Go(func() error { return runPeriodically(ctx, minPause, ix.restored.updateWaiting) })
+	g.Go(func() error { return runPeriodically(ctx, minPause, ix.restored.UpdateWaiting) })
 	g.Go(func() error {
 		var taken growth.Forecast
 		return runPeriodically(ctx, lag.Interval, func() {

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"path/filepath"
 	"reflect"
-	"slices"
 	"testing"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -212,8 +211,8 @@ func TestARestoredIndexerDistrustsOutdatedReplicas(t *testing.T) {
 	a.own(late) // copies the state of the snapshot
 	late.whole(a.info.ID)
 	restored.eventually("the publisher has failed", func() bool { return restored.ix.copier.PublisherUnavailable(a.info.ID) })
-	restored.ix.restored.catchUp(t.Context())
-	if _, ok := restored.ix.restored.replicated.Load(a.info.ID); ok || !slices.Contains(*restored.ix.restored.waiting.Load(), a.info.ID) {
+	restored.ix.restored.CatchUp(t.Context(), restored.ix.copier)
+	if restored.ix.restored.Replicated(a.info.ID) || !restored.ix.restored.Waiting(a.info.ID) {
 		t.Error("the indexer no longer waits for the publisher, although no replica has its last advertisement")
 	}
 }

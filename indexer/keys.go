@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/filter"
+	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/keyset"
 )
@@ -14,13 +15,13 @@ import (
 // localKeys adapts the store to filter.Source.
 type localKeys struct {
 	*store.Store
-	restored *restoreTracker
+	restored *restore.Tracker
 }
 
 // OpenKeys implements filter.Source. It fails while the indexer is catching up after a restore from a snapshot, because
 // a frontend would wrongly treat a missing fingerprint as proof that the content does not exist.
 func (k localKeys) OpenKeys(ctx context.Context, follower string) (filter.Opened, error) {
-	if err := k.restored.missError(); err != nil {
+	if err := k.restored.MissError(); err != nil {
 		return filter.Opened{}, fmt.Errorf("%w: %w", filter.ErrGone, err)
 	}
 	o, err := k.Store.OpenKeys(ctx, follower)

@@ -18,6 +18,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/filter"
+	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/keyset"
@@ -113,7 +114,7 @@ func (f *followed) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, errors.New("the frontend is cut off")
 	}
 	w := httptest.NewRecorder()
-	filter.NewHandler(roomy{localKeys{f.store, new(restoreTracker)}, f.more.Load()},
+	filter.NewHandler(roomy{localKeys{f.store, new(restore.Tracker)}, f.more.Load()},
 		filter.HandlerConfig{Token: keyset.Token(keysSecret)}).ServeHTTP(w, r)
 	if err := r.Context().Err(); err != nil {
 		return nil, err

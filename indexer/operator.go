@@ -113,7 +113,7 @@ func (o local) MarkWhole(_ context.Context, force bool) error {
 	if err := o.ix.store.MarkWhole(); err != nil {
 		return err
 	}
-	o.ix.restored.end("marked as complete")
+	o.ix.restored.End("marked as complete")
 	o.ix.log.Warn("store marked as complete on request: lookups without results report a normal miss again")
 	return nil
 }
@@ -123,7 +123,7 @@ func (ix *Indexer) checkRestoreComplete() error {
 	// After a restore from a snapshot, ignore running syncs unless the store is also damaged. An operator marks the
 	// store as complete in order to stop waiting for publishers that are gone. The syncs of those publishers would
 	// never finish.
-	onlyRestored := ix.restored.missError() != nil && ix.store.Condition().LostShare == 0
+	onlyRestored := ix.restored.MissError() != nil && ix.store.Condition().LostShare == 0
 	_, passedOver, err := ix.reindexing()
 	switch n := len(ix.ingester.Syncing()); {
 	case err != nil:

@@ -24,7 +24,7 @@ func (ix *Indexer) replicas() int { return ix.copier.Replicas() }
 // indexer is still catching up after a restore from a snapshot. Such an indexer does not know what content it had
 // before the restore, so frontends must not rely on its coverage.
 func (ix *Indexer) reliableReplicas() int {
-	if n := ix.replicas(); n > 1 && ix.restored.missError() == nil {
+	if n := ix.replicas(); n > 1 && ix.restored.MissError() == nil {
 		return n
 	}
 	return 0

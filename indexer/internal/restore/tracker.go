@@ -1,9 +1,11 @@
-package indexer
+// Package restore tracks how an indexer catches up after its data directory was restored from a snapshot.
+package restore
 
 import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,25 +17,41 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/indexer/internal/handover"
+	"github.com/signpost-index/signpost/indexer/internal/inventory"
+	"github.com/signpost-index/signpost/indexer/internal/liveness"
+	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
-// restoredFile is an empty marker file in the data directory. signpost restore creates it, and the indexer removes it
+// MarkerFile is an empty marker file in the data directory. signpost restore creates it, and the indexer removes it
 // when it has caught up. The name must match that in package store/snapshot.
-const restoredFile = "restored"
+const MarkerFile = "restored"
 
-// restoreTracker tracks the catch-up of an indexer whose data directory was restored from a snapshot. The indexer may
+// Config holds the settings and components that a Tracker uses.
+type Config struct {
+	DataDir   string
+	Store     *store.Store
+	Policy    *policy.Keeper
+	Liveness  *liveness.Tracker
+	Ingester  *ingest.Ingester
+	Inventory *inventory.Inventory
+	Handover  *handover.Handover
+	Log       *slog.Logger
+}
+
+// Tracker tracks the catch-up of an indexer whose data directory was restored from a snapshot. The indexer may
 // have reported content as indexed after the snapshot was taken, and that content is now missing. A lookup that finds
 // nothing is therefore inconclusive until the indexer has caught up with all publishers. A restart resets the tracking,
 // because the indexer then fetches all heads again.
-type restoreTracker struct {
-	ix   *Indexer
+type Tracker struct {
+	cfg  Config
 	path string
 	all  []peer.ID // the publishers in the store when it was opened
-	// heads holds the first head that was fetched from each publisher. Only updateWaiting uses it.
+	// heads holds the first head that was fetched from each publisher. Only UpdateWaiting uses it.
 	heads map[peer.ID]cid.Cid
 	// waiting lists the publishers with which the indexer has not caught up yet, or is nil if there are none. The slice
 	// is sorted and immutable.
@@ -44,9 +62,9 @@ type restoreTracker struct {
 	replicated sync.Map
 }
 
-// openRestored starts tracking the catch-up if the data directory was restored.
-func openRestored(ix *Indexer) *restoreTracker {
-	r := &restoreTracker{ix: ix, path: filepath.Join(ix.cfg.DataDir, restoredFile), heads: make(map[peer.ID]cid.Cid)}
+// Open starts tracking the catch-up if the data directory was restored.
+func Open(cfg Config) *Tracker {
+	r := &Tracker{cfg: cfg, path: filepath.Join(cfg.DataDir, MarkerFile), heads: make(map[peer.ID]cid.Cid)}
 	file, err := os.Stat(r.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return r
@@ -54,48 +72,48 @@ func openRestored(ix *Indexer) *restoreTracker {
 	if err == nil {
 		r.since = wait.Past(file.ModTime(), time.Now())
 	}
-	for _, a := range ix.store.Assignments() { // includes publishers that were never fetched
+	for _, a := range r.cfg.Store.Assignments() { // includes publishers that were never fetched
 		r.all = append(r.all, a.Publisher)
 	}
-	for id, st := range ix.liveness.Snapshot() {
+	for id, st := range r.cfg.Liveness.Snapshot() {
 		r.all = append(r.all, id)
 		if err == nil && st.Phase == store.PhaseActive && st.Contact.Before(file.ModTime()) {
-			ix.liveness.Assigned(id) // do not count the time since the snapshot against the publisher
+			r.cfg.Liveness.Assigned(id) // do not count the time since the snapshot against the publisher
 		}
 	}
 	slices.Sort(r.all)
 	r.all = slices.Compact(r.all)
 	r.waiting.Store(&r.all)
-	r.updateWaiting()
+	r.UpdateWaiting()
 	return r
 }
 
-// updateWaiting updates the list of publishers with which the indexer has not caught up.
-func (r *restoreTracker) updateWaiting() {
+// UpdateWaiting updates the list of publishers with which the indexer has not caught up.
+func (r *Tracker) UpdateWaiting() {
 	before := r.waiting.Load()
 	if before == nil {
 		return
 	}
-	states := r.ix.liveness.Snapshot()
+	states := r.cfg.Liveness.Snapshot()
 	left := slices.DeleteFunc(slices.Clone(r.all), func(id peer.ID) bool { return r.caughtUp(id, states[id].Phase) })
 	if len(left) == 0 {
-		r.end("the indexer has caught up with all publishers")
+		r.End("the indexer has caught up with all publishers")
 		return
 	}
 	r.waiting.CompareAndSwap(before, &left) // does nothing if an operator has just ended the catch-up
 }
 
 // caughtUp reports whether the indexer has caught up with a publisher, or no longer needs to.
-func (r *restoreTracker) caughtUp(id peer.ID, phase store.Phase) bool {
-	if _, ok := r.replicated.Load(id); ok {
+func (r *Tracker) caughtUp(id peer.ID, phase store.Phase) bool {
+	if r.Replicated(id) {
 		return true
 	}
-	st := r.ix.store
+	st := r.cfg.Store
 	a, _ := st.Assignment(id)
-	if r.ix.policy.Admit(id) != nil || a.Role == store.RoleHolder || phase == store.PhaseInactive || phase == store.PhaseRemoved {
+	if r.cfg.Policy.Admit(id) != nil || a.Role == store.RoleHolder || phase == store.PhaseInactive || phase == store.PhaseRemoved {
 		return true
 	}
-	status, _ := r.ix.ingester.Status(id)
+	status, _ := r.cfg.Ingester.Status(id)
 	mark := st.DurableProgressSummary(id).Mark
 	head, none := headOf(status)
 	if !head.Defined() {
@@ -128,40 +146,56 @@ func headOf(s ingest.SyncStatus) (head cid.Cid, emptyChain bool) {
 	return cid.Undef, len(s.ScanHistory) > 0 && s.ScanHistory[0].Error == "" && s.NextTry.IsZero()
 }
 
-// end finishes the catch-up. Afterwards, a miss is reported as a plain "not found" again.
-func (r *restoreTracker) end(why string) {
+// End finishes the catch-up. Afterwards, a miss is reported as a plain "not found" again.
+func (r *Tracker) End(why string) {
 	if r.waiting.Swap(nil) == nil {
 		return
 	}
-	r.ix.log.Info("recovery from a snapshot has ended: lookups without results report a normal miss again", "why", why)
+	r.cfg.Log.Info("recovery from a snapshot has ended: lookups without results report a normal miss again", "why", why)
 	if err := os.Remove(r.path); err != nil {
-		r.ix.log.Warn("cannot record the end of the recovery; the next start waits for all publishers again", "err", err)
+		r.cfg.Log.Warn("cannot record the end of the recovery; the next start waits for all publishers again", "err", err)
 	}
 }
 
-// missError returns the error for a lookup that found nothing. It is nil unless the indexer is catching up.
-func (r *restoreTracker) missError() error {
+// MissError returns the error for a lookup that found nothing. It is nil unless the indexer is catching up.
+func (r *Tracker) MissError() error {
 	if r.waiting.Load() == nil {
 		return nil
 	}
-	return inconclusiveError("publishers since the restored snapshot")
+	return InconclusiveError("publishers since the restored snapshot")
 }
 
-// inconclusiveError returns the error for a lookup that found nothing while content may be missing. Frontends treat it
+// InconclusiveError returns the error for a lookup that found nothing while content may be missing. Frontends treat it
 // as a partial result instead of a failure, and continue to query the indexer.
-func inconclusiveError(missing string) error {
+func InconclusiveError(missing string) error {
 	return &find.PartialError{Missing: []string{"(" + missing + ")"}}
 }
 
 // namedWaiting is the maximum number of publishers that the health condition of a restored indexer names.
 const namedWaiting = 5
 
-// text returns the detail of the health condition, or "" if the indexer has caught up.
-func (r *restoreTracker) text() string {
+// Detail returns the detail of the health condition, or "" if the indexer has caught up.
+func (r *Tracker) Detail() string {
 	waiting := r.waiting.Load()
 	if waiting == nil {
 		return ""
 	}
 	return fmt.Sprintf("restored from a snapshot, and not caught up yet with %s: %s; signpost store mark-whole ends the wait",
 		text.Count(len(*waiting), "publisher"), text.Some(*waiting, namedWaiting, ", "))
+}
+
+// Waiting reports whether the indexer has yet to catch up with a publisher.
+func (r *Tracker) Waiting(id peer.ID) bool {
+	waiting := r.waiting.Load()
+	if waiting == nil {
+		return false
+	}
+	_, found := slices.BinarySearch(*waiting, id)
+	return found
+}
+
+// Replicated reports whether CatchUp has found an up-to-date replica of a publisher's chain at another pool member.
+func (r *Tracker) Replicated(id peer.ID) bool {
+	_, ok := r.replicated.Load(id)
+	return ok
 }

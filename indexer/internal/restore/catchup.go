@@ -1,4 +1,4 @@
-package indexer
+package restore
 
 import (
 	"context"
@@ -29,64 +29,62 @@ import (
 // records, so the outdated replica would keep the content that was withdrawn after the snapshot. During the copy, the
 // member answers the lookups, as it does during any backfill.
 
-// catchUpEvery is the interval at which a restored indexer asks other members about unreachable publishers.
-const catchUpEvery = 2 * time.Second
+// CatchUpEvery is the interval at which a restored indexer asks other members about unreachable publishers.
+const CatchUpEvery = 2 * time.Second
 
-// currentFor returns how long this indexer has owned a publisher, provided that the indexer's replica is up to date. It
+// CurrentFor returns how long this indexer has owned a publisher, provided that the indexer's replica is up to date. It
 // returns 0 if the indexer does not ingest the chain, has ads left to apply, or is still catching up after a restore.
-func (r *restoreTracker) currentFor(id peer.ID) time.Duration {
-	if waiting := r.waiting.Load(); waiting != nil {
-		if _, found := slices.BinarySearch(*waiting, id); found {
-			return 0
-		}
+func (r *Tracker) CurrentFor(id peer.ID) time.Duration {
+	if r.Waiting(id) {
+		return 0
 	}
-	role, ok, err := r.ix.store.RoleState(id)
+	role, ok, err := r.cfg.Store.RoleState(id)
 	if err != nil || !ok || role.Role != store.RoleOwner || role.Pending > 0 || role.Walks > 0 || role.Behind {
 		return 0
 	}
-	if !r.ix.store.Takes(id) || r.ix.policy.Admit(id) != nil {
+	if !r.cfg.Store.Takes(id) || r.cfg.Policy.Admit(id) != nil {
 		return 0
 	}
 	return max(time.Since(role.Time), 0)
 }
 
-// catchUp stops waiting for an unreachable publisher if another pool member has an up-to-date replica of its chain. If
-// that replica is ahead, catchUp replaces the local replica with a copy.
-func (r *restoreTracker) catchUp(ctx context.Context) {
+// CatchUp stops waiting for an unreachable publisher if another pool member has an up-to-date replica of its chain. If
+// that replica is ahead, CatchUp replaces the local replica with a copy.
+func (r *Tracker) CatchUp(ctx context.Context, copier *backfill.Copier) {
 	waiting := r.waiting.Load()
 	if waiting == nil {
 		return
 	}
-	ix := r.ix
 	var wanted []copies.Part
 	for _, id := range *waiting {
-		if _, done := r.replicated.Load(id); !done && ix.copier.PublisherUnavailable(id) {
-			wanted = append(wanted, copies.Part{Publisher: id, Since: ix.store.ProgressSummary(id).Mark})
+		if !r.Replicated(id) && copier.PublisherUnavailable(id) {
+			wanted = append(wanted, copies.Part{Publisher: id, Since: r.cfg.Store.ProgressSummary(id).Mark})
 		}
 	}
 	if len(wanted) == 0 {
 		return
 	}
 	restoredFor := time.Since(r.since)
-	sources, _ := ix.copier.AskMembers(ctx, backfill.AskWithin, wanted)
+	sources, _ := copier.AskMembers(ctx, backfill.AskWithin, wanted)
 	var outdated []peer.ID
 	for _, source := range sources {
 		for _, part := range source.Parts {
-			own, ok, err := ix.store.RoleState(part.Publisher)
+			own, ok, err := r.cfg.Store.RoleState(part.Publisher)
 			if err != nil || !ok || part.CurrentFor <= restoredFor || !coversSnapshot(part, own) {
 				continue
 			}
 			if _, done := r.replicated.LoadOrStore(part.Publisher, true); done {
 				continue
 			}
-			ix.log.Info("another indexer has a current replica of an unreachable publisher", "publisher", part.Publisher, "at", source.ID)
+			r.cfg.Log.Info("another indexer has a current replica of an unreachable publisher",
+				"publisher", part.Publisher, "at", source.ID)
 			if !part.Top.Equals(own.Ad) && hasOffChainOf(part, own) {
 				outdated = append(outdated, part.Publisher)
 			}
 		}
 	}
-	if len(outdated) > 0 && !ix.store.Frozen() {
-		r.replace(ctx, outdated)
+	if len(outdated) > 0 && !r.cfg.Store.Frozen() {
+		r.replace(ctx, copier, outdated)
 	}
 }
 
@@ -112,16 +110,16 @@ func hasOffChainOf(part copies.Part, own store.RoleState) bool {
 
 // replace discards the replicas of some publishers and copies them from other members. If replace is interrupted, the
 // assigner notices the missing replicas and assigns the publishers again.
-func (r *restoreTracker) replace(ctx context.Context, publishers []peer.ID) {
-	errs, err := r.ix.handover.ReleaseAll(ctx, publishers)
+func (r *Tracker) replace(ctx context.Context, copier *backfill.Copier, publishers []peer.ID) {
+	errs, err := r.cfg.Handover.ReleaseAll(ctx, publishers)
 	if err == nil {
-		err = r.ix.inventory.Sweep(ctx)
+		err = r.cfg.Inventory.Sweep(ctx)
 	}
 	if err != nil {
-		r.ix.log.Error("cannot replace outdated replicas", "publishers", len(publishers), "err", err)
+		r.cfg.Log.Error("cannot replace outdated replicas", "publishers", len(publishers), "err", err)
 		return
 	}
 	publishers = slices.DeleteFunc(publishers, func(id peer.ID) bool { return errs[id] != nil })
-	adopted := r.ix.copier.Adopt(ctx, backfill.AskWithin, publishers)
-	r.ix.log.Info("outdated replicas are being copied from other indexers", "publishers", len(adopted))
+	adopted := copier.Adopt(ctx, backfill.AskWithin, publishers)
+	r.cfg.Log.Info("outdated replicas are being copied from other indexers", "publishers", len(adopted))
 }
