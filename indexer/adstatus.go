@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/httpath"
@@ -46,7 +47,7 @@ func (s localStatus) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error
 			}
 			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= mark
 			if !out[n].Imported && (out[n].Indexed || out[n].Complete) {
-				out[n].Recent = s.ix.recent(st.Time)
+				out[n].Recent = s.ix.replica.Recent(st.Time)
 			}
 		}
 		if stages, ok := s.ix.ingester.Stages(c); ok {
@@ -58,7 +59,7 @@ func (s localStatus) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error
 
 // completeUpTo returns the highest chain position at which a publisher's advertisements may be reported as complete.
 func (s localStatus) completeUpTo(publisher peer.ID) store.Position {
-	if a, _ := s.ix.store.Assignment(publisher); s.ix.replicas() > 1 && justTakenOver(a) {
+	if a, _ := s.ix.store.Assignment(publisher); s.ix.copier.Replicas() > 1 && replica.JustTakenOver(a) {
 		return 0
 	}
 	mark := s.ix.store.DurableProgressSummary(publisher).Mark.Pos

@@ -5,6 +5,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
+	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 )
 
@@ -69,5 +70,14 @@ func (ix *Indexer) openRestored() *restore.Tracker {
 		Inventory: ix.inventory,
 		Handover:  ix.handover,
 		Log:       ix.log,
+	})
+}
+
+func (ix *Indexer) newReplicaReporter() *replica.Reporter {
+	return replica.New(replica.Config{
+		Self:     ix.id,
+		Store:    ix.store,
+		Restored: ix.restored,
+		Replicas: ix.copier.Replicas,
 	})
 }

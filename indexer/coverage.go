@@ -46,10 +46,10 @@ func (r local) coverage() (admin.Coverage, error) {
 		return c, err
 	}
 	c.Version, c.Frozen = version, c.Frozen && r.ix.store.Frozen()
-	if r.ix.replicas() > 1 {
-		r.ix.reported.record(states, time.Now())
+	if r.ix.copier.Replicas() > 1 {
+		r.ix.replica.Reported(states, time.Now())
 		if r.ix.inventory.Unassigned(context.Background(), version) == nil {
-			c.Replicas = r.ix.reliableReplicas()
+			c.Replicas = r.ix.replica.ReliableReplicas()
 		}
 	}
 	for _, st := range states {

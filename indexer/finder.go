@@ -110,7 +110,7 @@ func (f localFinder) Providers(context.Context) ([]find.ProviderInfo, error) {
 	out := make([]find.ProviderInfo, 0, len(all))
 	for _, p := range all {
 		if f.ix.catalog.Listed(p) {
-			out = append(out, f.ix.withReplica(f.ix.catalog.ProviderInfo(p)))
+			out = append(out, f.ix.replica.WithReplica(f.ix.catalog.ProviderInfo(p)))
 		}
 	}
 	return out, nil
@@ -128,7 +128,7 @@ func (f localFinder) Provider(_ context.Context, id peer.ID) (*find.ProviderInfo
 		}
 		return nil, cmp.Or(f.ix.restored.MissError(), find.ErrNotFound)
 	}
-	return new(f.ix.withReplica(f.ix.catalog.ProviderInfo(p))), nil
+	return new(f.ix.replica.WithReplica(f.ix.catalog.ProviderInfo(p))), nil
 }
 
 // extendedFor is how long the set of extended providers is cached. Building it scans all providers, and requests for
@@ -146,7 +146,7 @@ type extendedPeers struct {
 func (f localFinder) extended(id peer.ID) (*find.ProviderInfo, error) {
 	known := f.ix.extendedPeers.Get(struct{}{}, func(time.Time) extendedPeers { return f.allExtended() })
 	if info, ok := known.all[id]; ok && f.ix.policy.Allowed(id) {
-		return new(f.ix.withReplica(info)), nil
+		return new(f.ix.replica.WithReplica(info)), nil
 	}
 	return nil, known.err
 }

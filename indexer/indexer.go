@@ -59,6 +59,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
+	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
@@ -235,7 +236,6 @@ type Indexer struct {
 	copier    *backfill.Copier
 	inventory *inventory.Inventory
 	covered   memo.Last[struct{}, cachedCoverage]
-	reported  checkpointHistory
 	// records finds the records of multihashes in the store.
 	records bulk.Lookups[store.Value]
 	// seenProviders caches the registry entries that lookups have read recently.
@@ -249,6 +249,7 @@ type Indexer struct {
 	catalog       catalog.View
 	handover      *handover.Handover
 	poolMap       poolmap.File
+	replica       *replica.Reporter
 	policy        *policy.Keeper
 	probes        chan struct{}                      // semaphore for running probes
 	tried         *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
@@ -401,6 +402,7 @@ func (ix *Indexer) open() error {
 	ix.poolMap = poolmap.File{DataDir: ix.cfg.DataDir, Log: ix.log}
 	ix.restored = ix.openRestored()
 	ix.copier = ix.newCopier()
+	ix.replica = ix.newReplicaReporter()
 	if ix.follower, err = ix.newFollower(); err != nil {
 		return err
 	}

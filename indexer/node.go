@@ -22,7 +22,7 @@ func (n local) Node(ctx context.Context) (admin.NodeStatus, error) {
 	n.ix.disk.Describe(&s)
 	s.Lookups = (*admin.Lookups)(n.ix.lookups.Look(time.Now()))
 	s.PoolMapVersion = n.ix.copier.MapVersion()
-	s.Replicas = n.ix.reliableReplicas()
+	s.Replicas = n.ix.replica.ReliableReplicas()
 	s.Copies = n.ix.copier.Progress()
 	s.Following = n.ix.follower.Status()
 	publishers := st.Publishers()

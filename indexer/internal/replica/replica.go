@@ -1,4 +1,5 @@
-package indexer
+// Package replica reports the progress of an indexer's replicas in advertisement statuses and provider records.
+package replica
 
 import (
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/store"
@@ -17,27 +19,46 @@ import (
 // In a replicated pool, advertisement statuses and provider records say how long ago the indexer processed an ad.
 // Frontends and assigners use that age to decide what the pool may report as indexed; see holdings.Confirmed.
 
-// replicas returns the number of replicas that the pool keeps, or 0 if no assigner has reported that number.
-func (ix *Indexer) replicas() int { return ix.copier.Replicas() }
+// Config holds the settings and components that a Reporter uses.
+type Config struct {
+	Self     peer.ID
+	Store    *store.Store
+	Restored *restore.Tracker
+	Replicas func() int // the number of replicas that the pool keeps, or 0 if unknown
+}
 
-// reliableReplicas returns the value of admin.Coverage.Replicas. It returns 0 if the pool is not replicated, or if the
+// Reporter describes the progress of this indexer's replicas. It is safe for concurrent use.
+type Reporter struct {
+	cfg      Config
+	reported checkpointHistory
+}
+
+// New returns a new Reporter.
+func New(cfg Config) *Reporter {
+	return &Reporter{cfg: cfg}
+}
+
+// Reported records the checkpoints of a coverage report, so that provider records can list them later.
+func (r *Reporter) Reported(states []store.RoleState, now time.Time) { r.reported.record(states, now) }
+
+// ReliableReplicas returns the value of admin.Coverage.Replicas. It returns 0 if the pool is not replicated, or if the
 // indexer is still catching up after a restore from a snapshot. Such an indexer does not know what content it had
 // before the restore, so frontends must not rely on its coverage.
-func (ix *Indexer) reliableReplicas() int {
-	if n := ix.replicas(); n > 1 && ix.restored.MissError() == nil {
+func (r *Reporter) ReliableReplicas() int {
+	if n := r.cfg.Replicas(); n > 1 && r.cfg.Restored.MissError() == nil {
 		return n
 	}
 	return 0
 }
 
-// recent returns the Recent field for the status of an advertisement that was processed at the given time. It returns
+// Recent returns the Recent field for the status of an advertisement that was processed at the given time. It returns
 // nil if the pool is not replicated, or if the advertisement is no longer recent.
-func (ix *Indexer) recent(processed time.Time) *adstatus.Recent {
+func (r *Reporter) Recent(processed time.Time) *adstatus.Recent {
 	age := ageOf(processed)
-	if ix.replicas() < 2 || age >= holdings.RelayedAfter {
+	if r.cfg.Replicas() < 2 || age >= holdings.RelayedAfter {
 		return nil
 	}
-	return &adstatus.Recent{Indexer: ix.id, Replicas: ix.replicas(), AgeSeconds: age.Seconds()}
+	return &adstatus.Recent{Indexer: r.cfg.Self, Replicas: r.cfg.Replicas(), AgeSeconds: age.Seconds()}
 }
 
 // ageOf returns the age of a stored time, capped at holdings.RelayedAfter. If the time is further in the future than
@@ -50,34 +71,34 @@ func ageOf(stored time.Time) time.Duration {
 	return max(age, 0).Truncate(time.Millisecond)
 }
 
-// justTakenOver reports whether this indexer very recently took over a publisher in the middle of its chain. The older
+// JustTakenOver reports whether this indexer very recently took over a publisher in the middle of its chain. The older
 // content may then exist on only one other indexer, and may not appear in that indexer's coverage reports yet.
-func justTakenOver(a store.Assignment) bool {
+func JustTakenOver(a store.Assignment) bool {
 	if a.Role != store.RoleOwner || len(a.Ranges) == 0 {
 		return false
 	}
 	return a.Ranges[len(a.Ranges)-1].From.Defined() && ageOf(a.Time) < holdings.ReportedAfter
 }
 
-// withReplica adds the progress of this indexer's replica to a provider record, if the indexer owns the publisher in a
+// WithReplica adds the progress of this indexer's replica to a provider record, if the indexer owns the publisher in a
 // replicated pool.
-func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
-	if ix.replicas() < 2 {
+func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
+	if r.cfg.Replicas() < 2 {
 		return info
 	}
 	// If the role cannot be read, continue with the zero RoleState. The provider record then lists no checkpoints, so
 	// frontends do not conclude from it that any ad is indexed.
-	st, known, err := ix.store.RoleState(info.Publisher.ID)
+	st, known, err := r.cfg.Store.RoleState(info.Publisher.ID)
 	if err == nil && (!known || st.Role != store.RoleOwner) {
 		return info
 	}
-	info.Replica = &find.ReplicaProgress{Indexer: ix.id, Replicas: ix.replicas(), Partial: justTakenOver(st.Assignment)}
+	info.Replica = &find.ReplicaProgress{Indexer: r.cfg.Self, Replicas: r.cfg.Replicas(), Partial: JustTakenOver(st.Assignment)}
 	if !st.Ad.Defined() || bulk.IsPlaceholder(st.Ad) {
 		return info
 	}
 	// Read the checkpoint's time after the role state. In the opposite order, the time could belong to an older
 	// checkpoint than the one in st.
-	progress := ix.store.DurableProgressSummary(st.Publisher)
+	progress := r.cfg.Store.DurableProgressSummary(st.Publisher)
 	reached := progress.MarkTime
 	age := ageOf(reached)
 	current := find.Checkpoint{Ad: st.Ad, Height: st.Height, Time: reached.UTC().Truncate(time.Second), AgeSeconds: age.Seconds()}
@@ -91,7 +112,8 @@ func (ix *Indexer) withReplica(info find.ProviderInfo) find.ProviderInfo {
 			previous.Ad, previous.Height = mark.Prev, st.Height-1
 			info.Replica.Checkpoints = append(info.Replica.Checkpoints, previous)
 		}
-		info.Replica.Checkpoints = append(info.Replica.Checkpoints, ix.reported.earlierCheckpoints(st.Publisher, st.Height, time.Now())...)
+		info.Replica.Checkpoints = append(info.Replica.Checkpoints,
+			r.reported.earlierCheckpoints(st.Publisher, st.Height, time.Now())...)
 	}
 	return info
 }
