@@ -5,6 +5,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
+	"github.com/signpost-index/signpost/indexer/internal/lookup"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 )
@@ -79,5 +80,17 @@ func (ix *Indexer) newReplicaReporter() *replica.Reporter {
 		Store:    ix.store,
 		Restored: ix.restored,
 		Replicas: ix.copier.Replicas,
+	})
+}
+
+func (ix *Indexer) newFinder() lookup.Finder {
+	return lookup.New(lookup.Config{
+		Store:    ix.store,
+		Policy:   ix.policy,
+		Liveness: ix.liveness,
+		Ingester: ix.ingester,
+		Catalog:  ix.catalog,
+		Restored: ix.restored,
+		Replica:  ix.replica,
 	})
 }

@@ -27,7 +27,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
@@ -57,6 +56,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
+	"github.com/signpost-index/signpost/indexer/internal/lookup"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
@@ -64,7 +64,6 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
-	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/memo"
@@ -213,46 +212,42 @@ func (c Config) OffHeapBytes() int64 { return store.OffHeapBytes(c.StoreMemory) 
 
 // Indexer is one indexer daemon. It is safe for concurrent use.
 type Indexer struct {
-	cfg       Config
-	log       *slog.Logger
-	id        peer.ID
-	store     *store.Store
-	ingester  *ingest.Ingester
-	client    *ipnisync.Client
-	gossip    *gossip.Node
-	follower  *follow.Follower
-	registry  *prometheus.Registry
-	disk      *diskwatch.Watch
-	clients   *api.Limit // rate limiter for lookup clients
-	lag       *lag.Watch
-	board     *health.Board
-	assigners assigners.Registry
-	announces *prometheus.CounterVec // counts announces by transport and result
-	taken     atomic.Uint64          // multihashes per second over the last minute, as math.Float64bits
-	lookups   metrics.Lookups
-	rates     growth.Rates
-	since     time.Time  // when Open was called
-	mapping   sync.Mutex // guards the pool map file
-	copier    *backfill.Copier
-	inventory *inventory.Inventory
-	covered   memo.Last[struct{}, cachedCoverage]
-	// records finds the records of multihashes in the store.
-	records bulk.Lookups[store.Value]
-	// seenProviders caches the registry entries that lookups have read recently.
-	seenProviders *lru.Cache[peer.ID, *seenProvider]
-	extendedPeers memo.Last[struct{}, extendedPeers]
-	jobs          *storeJobs
-	meter         *meter
-	checkpoints   *checkpoints
-	liveness      *liveness.Tracker
-	restored      *restore.Tracker
-	catalog       catalog.View
-	handover      *handover.Handover
-	poolMap       poolmap.File
-	replica       *replica.Reporter
-	policy        *policy.Keeper
-	probes        chan struct{}                      // semaphore for running probes
-	tried         *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
+	cfg         Config
+	log         *slog.Logger
+	id          peer.ID
+	store       *store.Store
+	ingester    *ingest.Ingester
+	client      *ipnisync.Client
+	gossip      *gossip.Node
+	follower    *follow.Follower
+	registry    *prometheus.Registry
+	disk        *diskwatch.Watch
+	clients     *api.Limit // rate limiter for lookup clients
+	lag         *lag.Watch
+	board       *health.Board
+	assigners   assigners.Registry
+	announces   *prometheus.CounterVec // counts announces by transport and result
+	taken       atomic.Uint64          // multihashes per second over the last minute, as math.Float64bits
+	lookups     metrics.Lookups
+	rates       growth.Rates
+	since       time.Time  // when Open was called
+	mapping     sync.Mutex // guards the pool map file
+	copier      *backfill.Copier
+	inventory   *inventory.Inventory
+	covered     memo.Last[struct{}, cachedCoverage]
+	jobs        *storeJobs
+	meter       *meter
+	checkpoints *checkpoints
+	liveness    *liveness.Tracker
+	restored    *restore.Tracker
+	catalog     catalog.View
+	handover    *handover.Handover
+	poolMap     poolmap.File
+	replica     *replica.Reporter
+	finder      lookup.Finder
+	policy      *policy.Keeper
+	probes      chan struct{}                      // semaphore for running probes
+	tried       *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
 	// mirror receives the applied ads, and mirrorFrom supplies blocks. Either may be nil, and both may be the same
 	// object.
 	mirror, mirrorFrom *mirror.Mirror
@@ -287,12 +282,10 @@ func Open(cfg Config) (*Indexer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open indexer: %w", err)
 	}
-	seenProviders, _ := lru.New[peer.ID, *seenProvider](maxSeenProviders) // fails only for sizes below 1
 	ix := &Indexer{
 		cfg: cfg, log: cfg.Logger.With("indexer", id), id: id,
-		seenProviders: seenProviders,
-		tried:         memo.New(maxTried, func(peer.ID) *rate.Limiter { return rate.NewLimiter(rate.Every(triedFor), 1) }),
-		registry:      prometheus.NewRegistry(),
+		tried:    memo.New(maxTried, func(peer.ID) *rate.Limiter { return rate.NewLimiter(rate.Every(triedFor), 1) }),
+		registry: prometheus.NewRegistry(),
 		client: ipnisync.NewClient(ipnisync.ClientConfig{
 			AllowPrivate: cfg.AllowPrivate, RateBytes: cfg.PublisherRate, MaxTimeout: cfg.FetchTimeout, Streams: streams, Roots: cfg.Roots,
 		}),
@@ -301,7 +294,7 @@ func Open(cfg Config) (*Indexer, error) {
 	}
 	ix.closers = []func() error{streams.Close, func() error { ix.client.Close(); return nil }}
 	ix.close = sync.OnceValue(ix.closeComponents)
-	ix.lookups.From, ix.covered.Age, ix.extendedPeers.Age = ix.registry, coverageAge, extendedFor
+	ix.lookups.From, ix.covered.Age = ix.registry, coverageAge
 	ix.announces = newAnnounceMetrics(ix.registry)
 	ix.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	limit := cfg.ClientLimit
@@ -323,7 +316,6 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.store = st
-	ix.records = bulk.NewLookups(st).(bulk.Lookups[store.Value])
 	ix.jobs = newStoreJobs(st, ix.log)
 	ix.meter = &meter{jobs: ix.jobs}
 	ix.checkpoints = openCheckpoints(ix)
@@ -403,6 +395,7 @@ func (ix *Indexer) open() error {
 	ix.restored = ix.openRestored()
 	ix.copier = ix.newCopier()
 	ix.replica = ix.newReplicaReporter()
+	ix.finder = ix.newFinder()
 	if ix.follower, err = ix.newFollower(); err != nil {
 		return err
 	}
@@ -413,6 +406,9 @@ func (ix *Indexer) open() error {
 
 // ID returns the indexer's peer ID.
 func (ix *Indexer) ID() peer.ID { return ix.id }
+
+// Finder returns a find.Finder that reads the indexer's store.
+func (ix *Indexer) Finder() find.Finder { return ix.finder }
 
 // P2PAddrs returns the addresses of the gossip host, including /p2p/. It returns nil if gossip is disabled.
 func (ix *Indexer) P2PAddrs() []multiaddr.Multiaddr {

@@ -99,7 +99,7 @@ func TestLastAdvertisementWaitsForContentSkippedDuringAFreeze(t *testing.T) {
 		t.Fatal(err)
 	}
 	record := func() *find.ProviderInfo {
-		info, err := localFinder{ix: n.ix}.Provider(t.Context(), a.provider)
+		info, err := n.ix.Finder().Provider(t.Context(), a.provider)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -312,8 +312,7 @@ func BenchmarkPopular(b *testing.B) {
 				})
 			}
 			run("first", routing, func() {
-				ix.records = bulk.NewLookups(ix.store).(bulk.Lookups[store.Value])
-				ix.seenProviders.Purge()
+				ix.finder = ix.newFinder()
 			})
 			run("repeated", routing, func() {})
 			run("in-full", selection.Query{Seed: 1}, func() {})

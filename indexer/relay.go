@@ -19,7 +19,7 @@ type relayStore struct{ ix *Indexer }
 
 // Find returns the values for mh, except for those that the denylist blocks.
 func (r relayStore) Find(ctx context.Context, mh multihash.Multihash) (values []relay.Value, err error) {
-	for p, err := range r.ix.cfg.Denylist.Finder(localFinder{ix: r.ix, forRelay: true}, false).Find(ctx, mh) {
+	for p, err := range r.ix.cfg.Denylist.Finder(r.ix.finder.ForRelay(), false).Find(ctx, mh) {
 		if _, denied := errors.AsType[*find.DeniedError](err); denied {
 			return nil, nil
 		}

@@ -28,7 +28,7 @@ func TestANewOwnerIsNoReplicaOfOlderContent(t *testing.T) {
 	a.publish("new", "metadata")
 	a.index(to)
 
-	info, err := localFinder{ix: to.ix}.Provider(t.Context(), a.provider)
+	info, err := to.ix.Finder().Provider(t.Context(), a.provider)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package indexer
+package lookup
 
 import (
 	"bytes"
@@ -42,11 +42,11 @@ const (
 
 // selectPopular looks up a popular multihash, which has many records. It returns only the results that the query q may
 // select, and reports what it has omitted.
-func (f localFinder) selectPopular(
+func (f Finder) selectPopular(
 	ctx context.Context, mh multihash.Multihash, q selection.Query,
 ) ([]find.ProviderResult, selection.Omitted, error) {
 	for try := 1; ; try++ {
-		records, err := f.ix.records.FindPopular(ctx, mh)
+		records, err := f.records.FindPopular(ctx, mh)
 		if err != nil {
 			return nil, selection.Nothing, err
 		}
@@ -76,7 +76,7 @@ func (f localFinder) selectPopular(
 
 // popularLookup is one attempt to select results of a popular multihash.
 type popularLookup struct {
-	finder  localFinder
+	finder  Finder
 	query   *selection.Query
 	records bulk.Popular[store.Value]
 	omitted selection.Omitted

@@ -1,4 +1,4 @@
-package indexer
+package lookup
 
 import (
 	"bytes"
@@ -45,12 +45,12 @@ func parseExtended(set *store.ExtendedSet, shown func([]string) []multiaddr.Mult
 }
 
 // provider returns a provider's registry entry. It reads the store only if the entry is not cached or has changed.
-func (f localFinder) provider(id peer.ID) (*seenProvider, error) {
-	if seen, ok := f.ix.seenProviders.Get(id); ok && !f.ix.records.ProviderChanged(id, seen.version) {
+func (f Finder) provider(id peer.ID) (*seenProvider, error) {
+	if seen, ok := f.seenProviders.Get(id); ok && !f.records.ProviderChanged(id, seen.version) {
 		return seen, nil
 	}
-	version := f.ix.records.ProviderVersion()
-	view, err := f.ix.store.ProviderView(id)
+	version := f.records.ProviderVersion()
+	view, err := f.cfg.Store.ProviderView(id)
 	if err != nil {
 		return nil, err
 	}
@@ -58,11 +58,11 @@ func (f localFinder) provider(id peer.ID) (*seenProvider, error) {
 		version:    version,
 		known:      view.Known,
 		publisher:  view.Publisher,
-		info:       &peer.AddrInfo{ID: id, Addrs: f.ix.catalog.DialableAddrs(view.Addrs)},
-		chain:      parseExtended(view.Chain, f.ix.catalog.DialableAddrs),
+		info:       &peer.AddrInfo{ID: id, Addrs: f.cfg.Catalog.DialableAddrs(view.Addrs)},
+		chain:      parseExtended(view.Chain, f.cfg.Catalog.DialableAddrs),
 		contextual: view.Contextual,
 	}
-	f.ix.seenProviders.Add(id, seen)
+	f.seenProviders.Add(id, seen)
 	return seen, nil
 }
 
@@ -80,7 +80,7 @@ type recordOrigin struct {
 //
 // Records stored for a storetheindex daemon (relayed records) are an exception. Their providers are usually unknown
 // here, so only the policy decides their visibility. Only storetheindex knows their extended providers.
-func (f localFinder) originOf(v *store.Value) (recordOrigin, error) {
+func (f Finder) originOf(v *store.Value) (recordOrigin, error) {
 	if f.forRelay {
 		return recordOrigin{visible: v.Relayed, info: &peer.AddrInfo{ID: v.Provider}}, nil
 	}
@@ -89,11 +89,11 @@ func (f localFinder) originOf(v *store.Value) (recordOrigin, error) {
 		return recordOrigin{}, err
 	}
 	if v.Relayed {
-		return recordOrigin{visible: f.ix.policy.Allowed(v.Provider), info: p.info}, nil
+		return recordOrigin{visible: f.cfg.Policy.Allowed(v.Provider), info: p.info}, nil
 	}
 	return recordOrigin{
-		visible:     p.known && !f.ix.catalog.IsHidden(v.Provider, p.publisher),
-		unreachable: f.ix.liveness.IsFailing(p.publisher),
+		visible:     p.known && !f.cfg.Catalog.IsHidden(v.Provider, p.publisher),
+		unreachable: f.cfg.Liveness.IsFailing(p.publisher),
 		info:        p.info,
 		chain:       p.chain,
 		contextual:  p.contextual,
@@ -101,17 +101,17 @@ func (f localFinder) originOf(v *store.Value) (recordOrigin, error) {
 }
 
 // appendResults appends the results of a visible record to dst.
-func (f localFinder) appendResults(dst []find.ProviderResult, v *store.Value, origin recordOrigin) ([]find.ProviderResult, error) {
+func (f Finder) appendResults(dst []find.ProviderResult, v *store.Value, origin recordOrigin) ([]find.ProviderResult, error) {
 	var contextual *parsedSet
 	if origin.contextual && len(v.ContextID) > 0 {
-		_, set, err := f.ix.store.Extended(v.Provider, v.ContextID)
+		_, set, err := f.cfg.Store.Extended(v.Provider, v.ContextID)
 		if err != nil {
 			return dst, err
 		}
-		contextual = parseExtended(set, f.ix.catalog.DialableAddrs)
+		contextual = parseExtended(set, f.cfg.Catalog.DialableAddrs)
 	}
 	first := len(dst)
-	dst = expand(dst, v, origin.info, origin.chain, contextual, f.ix.store.PlaceOf)
+	dst = expand(dst, v, origin.info, origin.chain, contextual, f.cfg.Store.PlaceOf)
 	for i := first; i < len(dst); i++ {
 		dst[i].Unreachable = origin.unreachable
 	}

@@ -1,4 +1,6 @@
-package indexer
+// Package lookup answers lookups from an indexer's store. It turns the records of a multihash into results, and omits
+// those that the policy or an inactive publisher hides.
+package lookup
 
 import (
 	"cmp"
@@ -8,33 +10,70 @@ import (
 	"slices"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/indexer/internal/catalog"
+	"github.com/signpost-index/signpost/indexer/internal/liveness"
+	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
+	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/store"
 )
 
-// localFinder serves lookups from this indexer's store. It never writes.
-type localFinder struct {
-	ix *Indexer
+// Config holds the settings and components that a Finder uses.
+type Config struct {
+	Store    *store.Store
+	Policy   *policy.Keeper
+	Liveness *liveness.Tracker
+	Ingester *ingest.Ingester
+	Catalog  catalog.View
+	Restored *restore.Tracker
+	Replica  *replica.Reporter
+}
+
+// Finder serves lookups from this indexer's store. It never writes.
+type Finder struct {
+	*shared
 	// forRelay restricts lookups to the records stored for a storetheindex daemon (relayed records). The indexer's
 	// policy does not apply to these records, because storetheindex has its own policy.
 	forRelay bool
 }
 
-// Finder returns a find.Finder that reads the indexer's store.
-func (ix *Indexer) Finder() find.Finder { return localFinder{ix: ix} }
+// shared is the state that a Finder shares with the result of its ForRelay method.
+type shared struct {
+	cfg Config
+	// records finds the records of multihashes in the store.
+	records bulk.Lookups[store.Value]
+	// seenProviders caches the registry entries that lookups have read recently.
+	seenProviders *lru.Cache[peer.ID, *seenProvider]
+	extendedPeers memo.Last[struct{}, extendedPeers]
+}
+
+// New returns a Finder with empty caches.
+func New(cfg Config) Finder {
+	s := &shared{cfg: cfg, records: bulk.NewLookups(cfg.Store).(bulk.Lookups[store.Value])}
+	s.seenProviders, _ = lru.New[peer.ID, *seenProvider](maxSeenProviders) // fails only for sizes below 1
+	s.extendedPeers.Age = extendedFor
+	return Finder{shared: s}
+}
+
+// ForRelay returns a Finder that finds only relayed records.
+func (f Finder) ForRelay() Finder { return Finder{shared: f.shared, forRelay: true} }
 
 // Find yields the results of Select for a query without restrictions.
-func (f localFinder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
+func (f Finder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
 	return selection.All(ctx, f, mh)
 }
 
 // Selects implements selection.Source.
-func (f localFinder) Selects(other any) bool { return other == any(f) }
+func (f Finder) Selects(other any) bool { return other == any(f) }
 
 // Select implements selection.Source. For each visible record that contains mh, it yields the record's provider and
 // then its extended providers. It applies the query q only if the multihash is popular, that is, if it has very many
@@ -42,11 +81,11 @@ func (f localFinder) Selects(other any) bool { return other == any(f) }
 //
 // A miss is reported as an error if postings for mh may have been lost, or if the indexer was restored from a snapshot
 // and has not caught up yet.
-func (f localFinder) Select(
+func (f Finder) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (omitted selection.Omitted, err error) {
 	found := false
-	values, popular, err := f.ix.records.FindFew(mh)
+	values, popular, err := f.records.FindFew(mh)
 	switch {
 	case err != nil:
 	case !popular:
@@ -67,13 +106,13 @@ func (f localFinder) Select(
 		err = restore.InconclusiveError("postings lost to damage")
 	}
 	if err == nil && !found && !f.forRelay {
-		err = f.ix.restored.MissError()
+		err = f.cfg.Restored.MissError()
 	}
 	return omitted, err
 }
 
 // yieldAll yields the results of all visible records, and reports whether there were any.
-func (f localFinder) yieldAll(values []store.Value, yield func(find.ProviderResult) bool) (found bool, err error) {
+func (f Finder) yieldAll(values []store.Value, yield func(find.ProviderResult) bool) (found bool, err error) {
 	var origin recordOrigin
 	var buffer [4]find.ProviderResult
 	for i := range values {
@@ -102,33 +141,33 @@ func (f localFinder) yieldAll(values []store.Value, yield func(find.ProviderResu
 
 // Providers returns the providers that this indexer serves. An indexer that an assigner manages omits providers whose
 // publishers are not assigned to it.
-func (f localFinder) Providers(context.Context) ([]find.ProviderInfo, error) {
-	all, err := f.ix.store.Providers()
+func (f Finder) Providers(context.Context) ([]find.ProviderInfo, error) {
+	all, err := f.cfg.Store.Providers()
 	if err != nil {
 		return nil, err
 	}
 	out := make([]find.ProviderInfo, 0, len(all))
 	for _, p := range all {
-		if f.ix.catalog.Listed(p) {
-			out = append(out, f.ix.replica.WithReplica(f.ix.catalog.ProviderInfo(p)))
+		if f.cfg.Catalog.Listed(p) {
+			out = append(out, f.cfg.Replica.WithReplica(f.cfg.Catalog.ProviderInfo(p)))
 		}
 	}
 	return out, nil
 }
 
 // Provider returns one provider, or find.ErrNotFound.
-func (f localFinder) Provider(_ context.Context, id peer.ID) (*find.ProviderInfo, error) {
-	p, ok, err := f.ix.store.Provider(id)
+func (f Finder) Provider(_ context.Context, id peer.ID) (*find.ProviderInfo, error) {
+	p, ok, err := f.cfg.Store.Provider(id)
 	if err != nil {
 		return nil, err
 	}
-	if !ok || !f.ix.catalog.Listed(p) || f.ix.catalog.IsHidden(id, p.Publisher) {
+	if !ok || !f.cfg.Catalog.Listed(p) || f.cfg.Catalog.IsHidden(id, p.Publisher) {
 		if info, err := f.extended(id); info != nil || err != nil {
 			return info, err
 		}
-		return nil, cmp.Or(f.ix.restored.MissError(), find.ErrNotFound)
+		return nil, cmp.Or(f.cfg.Restored.MissError(), find.ErrNotFound)
 	}
-	return new(f.ix.replica.WithReplica(f.ix.catalog.ProviderInfo(p))), nil
+	return new(f.cfg.Replica.WithReplica(f.cfg.Catalog.ProviderInfo(p))), nil
 }
 
 // extendedFor is how long the set of extended providers is cached. Building it scans all providers, and requests for
@@ -143,22 +182,22 @@ type extendedPeers struct {
 
 // extended returns the provider record of a peer that is listed as an extended provider, or nil for any other peer. The
 // record's advertisement and publisher fields are copied from the main provider that lists the peer.
-func (f localFinder) extended(id peer.ID) (*find.ProviderInfo, error) {
-	known := f.ix.extendedPeers.Get(struct{}{}, func(time.Time) extendedPeers { return f.allExtended() })
-	if info, ok := known.all[id]; ok && f.ix.policy.Allowed(id) {
-		return new(f.ix.replica.WithReplica(info)), nil
+func (f Finder) extended(id peer.ID) (*find.ProviderInfo, error) {
+	known := f.extendedPeers.Get(struct{}{}, func(time.Time) extendedPeers { return f.allExtended() })
+	if info, ok := known.all[id]; ok && f.cfg.Policy.Allowed(id) {
+		return new(f.cfg.Replica.WithReplica(info)), nil
 	}
 	return nil, known.err
 }
 
-func (f localFinder) allExtended() extendedPeers {
+func (f Finder) allExtended() extendedPeers {
 	all := make(map[peer.ID]find.ProviderInfo)
-	providers, err := f.ix.store.Providers()
+	providers, err := f.cfg.Store.Providers()
 	for _, p := range providers {
-		if p.Extended == nil && len(p.Contextual) == 0 || !f.ix.catalog.Listed(p) || f.ix.catalog.IsHidden(p.ID, p.Publisher) {
+		if p.Extended == nil && len(p.Contextual) == 0 || !f.cfg.Catalog.Listed(p) || f.cfg.Catalog.IsHidden(p.ID, p.Publisher) {
 			continue
 		}
-		info := f.ix.catalog.ProviderInfo(p)
+		info := f.cfg.Catalog.ProviderInfo(p)
 		peers := slices.Clone(info.ExtendedProviders.Providers)
 		for _, c := range info.ExtendedProviders.Contextual {
 			peers = append(peers, c.Providers...)
@@ -172,13 +211,14 @@ func (f localFinder) allExtended() extendedPeers {
 	return extendedPeers{all, err}
 }
 
-func (f localFinder) Stats(context.Context) (find.Stats, error) {
-	s, err := f.ix.store.Counts()
+// Stats returns the size of the index, and the time that indexing takes.
+func (f Finder) Stats(context.Context) (find.Stats, error) {
+	s, err := f.cfg.Store.Counts()
 	if err != nil {
 		return find.Stats{}, err
 	}
 	return find.Stats{
 		EntriesEstimate: int64(s.Postings), EntriesCount: int64(s.Postings),
-		IndexSeconds: f.ix.ingester.IndexTime().Seconds(),
+		IndexSeconds: f.cfg.Ingester.IndexTime().Seconds(),
 	}, nil
 }
