@@ -6,6 +6,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
+	"github.com/signpost-index/signpost/indexer/internal/relaystore"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 )
@@ -92,5 +93,13 @@ func (ix *Indexer) newFinder() lookup.Finder {
 		Catalog:  ix.catalog,
 		Restored: ix.restored,
 		Replica:  ix.replica,
+	})
+}
+
+func (ix *Indexer) newRelayStore() *relaystore.Store {
+	return relaystore.New(relaystore.Config{
+		Denylist: ix.cfg.Denylist,
+		Store:    ix.store,
+		Finder:   ix.finder.ForRelay(),
 	})
 }

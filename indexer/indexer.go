@@ -445,7 +445,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	}))))
 	relayMetering := http.StripPrefix(relay.Path, ix.meter.handler(http.NotFoundHandler()))
 	serve(ix.cfg.Relay, api.Below(relay.Path+metering.Path, relayMetering,
-		relay.NewHandler(relayStore{ix}, relay.Config{Token: ix.cfg.RelayToken, Logger: ix.log, Registerer: ix.registry})))
+		relay.NewHandler(ix.newRelayStore(), relay.Config{Token: ix.cfg.RelayToken, Logger: ix.log, Registerer: ix.registry})))
 	serve(ix.cfg.Metrics, ix.board.Beside(metrics))
 	serve(ix.cfg.Mirror, ix.mirrorHandler)
 	g.Go(func() error { return ix.ingester.Run(ctx) })

@@ -257,7 +257,7 @@ func TestNoProviderIsLostBeyondTheLimit(t *testing.T) {
 		large.write(store.EffectContent, fmt.Sprint(i), bitswapMetadata, nil, mh)
 	}
 	small.write(store.EffectContent, "newest", bitswapMetadata, nil, mh)
-	if err := (relayStore{ix}).Put(t.Context(), relay.Value{Provider: relayed, Metadata: bitswapMetadata}, []multihash.Multihash{mh}); err != nil {
+	if err := ix.newRelayStore().Put(t.Context(), relay.Value{Provider: relayed, Metadata: bitswapMetadata}, []multihash.Multihash{mh}); err != nil {
 		t.Fatal(err)
 	}
 	check := func(wantOmitted selection.Omitted, want ...peer.ID) {
@@ -273,7 +273,7 @@ func TestNoProviderIsLostBeyondTheLimit(t *testing.T) {
 		}
 	}
 	check(selection.Truncated, large.provider, small.provider, extended, relayed)
-	if values, err := (relayStore{ix}).Find(t.Context(), mh); err != nil || len(values) != 1 || values[0].Provider != relayed {
+	if values, err := ix.newRelayStore().Find(t.Context(), mh); err != nil || len(values) != 1 || values[0].Provider != relayed {
 		t.Errorf("the relay found %v, %v; want the relayed record", values, err)
 	}
 	if err := ix.policy.SetAllowed(large.provider, false); err != nil {

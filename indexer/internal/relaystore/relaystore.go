@@ -1,0 +1,71 @@
+// Package relaystore keeps the index of a storetheindex daemon in an indexer's store.
+package relaystore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/find/deny"
+	"github.com/signpost-index/signpost/api/relay"
+	"github.com/signpost-index/signpost/store"
+)
+
+// Config holds the settings and components that a Store uses.
+type Config struct {
+	Denylist *deny.List // may be nil
+	Store    *store.Store
+	Finder   find.Finder // finds only relayed records
+}
+
+// Store implements relay.Store with the records that the store keeps for a storetheindex daemon. The indexer's
+// policy does not apply to these records, because storetheindex has its own policy.
+type Store struct{ cfg Config }
+
+// New returns a new Store.
+func New(cfg Config) *Store { return &Store{cfg} }
+
+// Find returns the values for mh, except for those that the denylist blocks.
+func (r *Store) Find(ctx context.Context, mh multihash.Multihash) (values []relay.Value, err error) {
+	for p, err := range r.cfg.Denylist.Finder(r.cfg.Finder, false).Find(ctx, mh) {
+		if _, denied := errors.AsType[*find.DeniedError](err); denied {
+			return nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		values = append(values, relay.Value{Provider: p.Provider.ID, ContextID: p.ContextID, Metadata: p.Metadata})
+	}
+	return values, nil
+}
+
+// Put adds the multihashes to a record, and returns when the change is durable.
+func (r *Store) Put(ctx context.Context, v relay.Value, mhs []multihash.Multihash) error {
+	seq, err := r.cfg.Store.Relay(v.Provider, v.ContextID, v.Metadata, mhs)
+	switch {
+	case errors.Is(err, store.ErrFrozen):
+		return fmt.Errorf("%w: the indexer is frozen; free disk space, then run signpost unfreeze", relay.ErrNoContent)
+	case errors.Is(err, store.ErrNoSpace):
+		return fmt.Errorf("%w: %w", relay.ErrNoContent, err)
+	}
+	return r.durable(ctx, seq, err)
+}
+
+// Remove removes a record, and returns when the change is durable.
+func (r *Store) Remove(ctx context.Context, provider peer.ID, contextID []byte) error {
+	seq, err := r.cfg.Store.RemoveRelayed(provider, contextID)
+	return r.durable(ctx, seq, err)
+}
+
+// durable waits until the commit seq is durable. If err is not nil, it returns err immediately.
+func (r *Store) durable(ctx context.Context, seq store.Seq, err error) error {
+	if err != nil {
+		return err
+	}
+	r.cfg.Store.SyncSoon()
+	return r.cfg.Store.WaitDurable(ctx, seq)
+}
