@@ -61,6 +61,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
+	"github.com/signpost-index/signpost/indexer/internal/storejobs"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
@@ -235,7 +236,7 @@ type Indexer struct {
 	copier      *backfill.Copier
 	inventory   *inventory.Inventory
 	covered     memo.Last[struct{}, cachedCoverage]
-	jobs        *storeJobs
+	jobs        *storejobs.Runner
 	meter       *meter
 	checkpoints *checkpoints
 	liveness    *liveness.Tracker
@@ -316,10 +317,10 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.store = st
-	ix.jobs = newStoreJobs(st, ix.log)
-	ix.meter = &meter{jobs: ix.jobs}
+	ix.jobs = storejobs.New(st, ix.log)
+	ix.meter = &meter{store: st, ctx: ix.jobs.Context()}
 	ix.checkpoints = openCheckpoints(ix)
-	ix.closers = append(ix.closers, st.Close, ix.checkpoints.close, ix.jobs.close)
+	ix.closers = append(ix.closers, st.Close, ix.checkpoints.close, ix.jobs.Close)
 	ix.policy, err = policy.Open(policy.Config{
 		Store:        st,
 		AnyPublisher: ix.cfg.AnyPublisher,

@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/store"
 )
 
 // meteringCacheFactor is how long the providers' multihash counts are cached, as a multiple of the time needed to
@@ -24,8 +25,9 @@ const meteringCacheFactor = 20
 // meter counts the multihashes of each provider on demand. Like the provider list, the counts require no token, because
 // public statistics sites read them.
 type meter struct {
-	jobs *storeJobs
-	last atomic.Pointer[metering.Member] // nil before the first count
+	store *store.Store
+	ctx   context.Context                 // ends when the indexer is closed
+	last  atomic.Pointer[metering.Member] // nil before the first count
 
 	counting sync.Mutex // held while counting; concurrent requests get the previous counts
 	fresh    time.Time  // when the cached counts expire
@@ -74,11 +76,11 @@ func (m *meter) count() error {
 	if start.Before(m.fresh) {
 		return nil
 	}
-	counts, multihashes, err := bulk.Of(m.jobs.store).Metering(m.jobs.ctx)
+	counts, multihashes, err := bulk.Of(m.store).Metering(m.ctx)
 	if err != nil {
 		return err
 	}
-	stats, err := m.jobs.store.Stats()
+	stats, err := m.store.Stats()
 	if err != nil {
 		return err
 	}
@@ -100,12 +102,12 @@ func (m *meter) count() error {
 // chainOf returns which ads of a provider's chain the indexer stores. If the publisher is not assigned to the indexer,
 // chainOf returns the whole chain.
 func (m *meter) chainOf(provider peer.ID) (metering.Chain, error) {
-	_, publisher, _, err := m.jobs.store.ProviderEntry(provider)
+	_, publisher, _, err := m.store.ProviderEntry(provider)
 	chain := metering.Chain{Publisher: publisher.String(), Ranges: []admin.Range{{}}}
 	if err != nil || publisher == "" {
 		return chain, err
 	}
-	role, ok, err := m.jobs.store.RoleState(publisher)
+	role, ok, err := m.store.RoleState(publisher)
 	if ok {
 		chain.Ranges = apiform.Ranges(role.Ranges)
 	}

@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"sync"
-	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -29,12 +26,12 @@ func (o local) Store(context.Context) (admin.StoreStatus, error) {
 			Ledger: s.LedgerBytes, Log: s.LogBytes, Obsolete: s.ObsoleteBytes,
 		},
 		RemovedProviders: s.RemovedProviders, LostShare: s.LostShare,
-		Job: o.ix.jobs.last(),
+		Job: o.ix.jobs.Last(),
 	}, nil
 }
 
 func (o local) StartJob(_ context.Context, kind admin.JobKind) error {
-	return o.ix.jobs.start(kind)
+	return o.ix.jobs.Start(kind)
 }
 
 func (o local) RemoveProvider(_ context.Context, provider peer.ID) error {
@@ -136,90 +133,4 @@ func (ix *Indexer) checkRestoreComplete() error {
 		return fmt.Errorf("%w: %d publishers are still being synced", admin.ErrBusy, n)
 	}
 	return nil
-}
-
-// storeJobs runs background jobs on the whole store, one at a time.
-type storeJobs struct {
-	store  *store.Store
-	log    *slog.Logger
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-
-	mu  sync.Mutex
-	job *admin.StoreJob // the running or last job; replaced, never modified
-}
-
-func newStoreJobs(st *store.Store, log *slog.Logger) *storeJobs {
-	j := &storeJobs{store: st, log: log}
-	j.ctx, j.cancel = context.WithCancel(context.Background())
-	return j
-}
-
-// close cancels any running job and waits for it.
-func (j *storeJobs) close() error {
-	j.cancel()
-	j.wg.Wait()
-	return nil
-}
-
-func (j *storeJobs) last() *admin.StoreJob {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.job
-}
-
-func (j *storeJobs) start(kind admin.JobKind) error {
-	work := map[admin.JobKind]func(*admin.StoreJob) error{
-		admin.JobCompact: func(*admin.StoreJob) error { return j.store.Compact(j.ctx) },
-		admin.JobCheck:   j.check,
-		admin.JobRepair:  j.repair,
-	}[kind]
-	if work == nil {
-		return fmt.Errorf("%w: no job %q", admin.ErrBadRequest, kind)
-	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.job.Running() {
-		return fmt.Errorf("%w: %s has been running since %s", admin.ErrBusy, j.job.Kind, j.job.Started.UTC().Format(time.RFC3339))
-	}
-	if err := j.ctx.Err(); err != nil {
-		return fmt.Errorf("%w: the indexer is stopping", admin.ErrUnavailable)
-	}
-	begun := admin.StoreJob{Kind: kind, Started: time.Now()}
-	j.job = &begun
-	j.wg.Go(func() { j.run(begun, work) })
-	return nil
-}
-
-func (j *storeJobs) run(job admin.StoreJob, work func(*admin.StoreJob) error) {
-	j.log.Info("store job started", "job", job.Kind)
-	err := work(&job)
-	job.Ended = time.Now()
-	if err != nil {
-		job.Error = err.Error()
-		j.log.Warn("store job failed", "job", job.Kind, "elapsed", job.Ended.Sub(job.Started), "err", err)
-	} else {
-		j.log.Info("store job done", "job", job.Kind, "elapsed", job.Ended.Sub(job.Started))
-	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.job = &job
-}
-
-func (j *storeJobs) check(job *admin.StoreJob) error {
-	return j.store.Check(j.ctx, func(d store.Damage) error {
-		if job.Damages++; job.Damages <= admin.MaxDamage {
-			job.Damage = append(job.Damage, d.String())
-			j.log.Error("store is damaged", "part", d.Part, "what", d.What, "err", d.Err)
-		}
-		return nil
-	})
-}
-
-func (j *storeJobs) repair(job *admin.StoreJob) error {
-	taken, err := j.store.Repair(j.ctx)
-	job.Damages = len(taken)
-	job.Damage = append(job.Damage, text.All(taken[:min(len(taken), admin.MaxDamage)])...)
-	return err
 }

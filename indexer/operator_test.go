@@ -122,22 +122,24 @@ func TestOneStoreJobAtATime(t *testing.T) {
 	n := startNode(t, nil)
 	begun, release := make(chan struct{}), make(chan struct{})
 	jobs := n.ix.jobs
-	jobs.mu.Lock()
-	jobs.job = &admin.StoreJob{Kind: admin.JobCheck, Started: time.Now()}
-	jobs.mu.Unlock()
-	jobs.wg.Go(func() {
-		jobs.run(*jobs.last(), func(*admin.StoreJob) error { close(begun); <-release; return jobs.ctx.Err() })
-	})
+	work := func(*admin.StoreJob) error {
+		close(begun)
+		<-release
+		return jobs.Context().Err()
+	}
+	if err := jobs.StartFunc(admin.JobCheck, work); err != nil {
+		t.Fatal(err)
+	}
 	<-begun
 	if status, header, body := n.call(http.MethodPost, n.admin+"/signpost/v1/store/compact", ""); status != http.StatusConflict || header.Get(admin.HeaderError) != "busy" {
 		t.Errorf("second job: %d %s, want 409", status, body)
 	}
 	close(release)
 	n.stop()
-	if job := jobs.last(); job.Running() {
+	if job := jobs.Last(); job.Running() {
 		t.Errorf("job %+v runs after the node was closed", job)
 	}
-	if err := jobs.start(admin.JobCheck); !errors.Is(err, admin.ErrUnavailable) {
+	if err := jobs.Start(admin.JobCheck); !errors.Is(err, admin.ErrUnavailable) {
 		t.Errorf("job of a closed node: %v", err)
 	}
 }
