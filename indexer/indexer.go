@@ -57,6 +57,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
+	"github.com/signpost-index/signpost/indexer/internal/meter"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
@@ -237,7 +238,7 @@ type Indexer struct {
 	inventory   *inventory.Inventory
 	covered     memo.Last[struct{}, cachedCoverage]
 	jobs        *storejobs.Runner
-	meter       *meter
+	meter       *meter.Meter
 	checkpoints *checkpoints
 	liveness    *liveness.Tracker
 	restored    *restore.Tracker
@@ -318,7 +319,7 @@ func (ix *Indexer) open() error {
 	}
 	ix.store = st
 	ix.jobs = storejobs.New(st, ix.log)
-	ix.meter = &meter{store: st, ctx: ix.jobs.Context()}
+	ix.meter = meter.New(ix.jobs.Context(), st)
 	ix.checkpoints = openCheckpoints(ix)
 	ix.closers = append(ix.closers, st.Close, ix.checkpoints.close, ix.jobs.Close)
 	ix.policy, err = policy.Open(policy.Config{
@@ -436,7 +437,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	}
 	serve(ix.cfg.Ingest, ix.ingestHandler())
 	status := ix.syncStatus()
-	serve(ix.cfg.Admin, api.Below("/sync/", status, ix.meter.handler(admin.NewHandler(ix.Admin(), admin.HandlerConfig{
+	serve(ix.cfg.Admin, api.Below("/sync/", status, ix.meter.Handler(admin.NewHandler(ix.Admin(), admin.HandlerConfig{
 		Token: ix.cfg.Access.Token, Callers: ix.cfg.Access.Callers, Insecure: ix.cfg.Access.Insecure, Audit: ix.cfg.Access.Audit,
 		Check:    func(context.Context) error { return ix.store.Probe() },
 		Operator: ix.Operator(), Registry: ix.Registry(), LogLevel: ix.cfg.LogLevel, Reload: ix.cfg.Reload,
@@ -444,7 +445,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		Snapshots: ix.Snapshots(), Health: ix.board, Assigners: ix.assigners.AdminHandler(), PoolState: ix.openPoolState(),
 		Metrics: metrics, Pprof: true, Logger: ix.log,
 	}))))
-	relayMetering := http.StripPrefix(relay.Path, ix.meter.handler(http.NotFoundHandler()))
+	relayMetering := http.StripPrefix(relay.Path, ix.meter.Handler(http.NotFoundHandler()))
 	serve(ix.cfg.Relay, api.Below(relay.Path+metering.Path, relayMetering,
 		relay.NewHandler(ix.newRelayStore(), relay.Config{Token: ix.cfg.RelayToken, Logger: ix.log, Registerer: ix.registry})))
 	serve(ix.cfg.Metrics, ix.board.Beside(metrics))
@@ -493,7 +494,7 @@ func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 	})
 	h = tracing.Handler(h, ix.cfg.Tracers, false, tracing.Lookups)
 	h = follow.NewFeed(ix.cfg.Denylist.Finder(ix.Finder(), false).Providers).Handler(h)
-	h = api.Below(metering.MemberPath, http.HandlerFunc(ix.meter.serveMember), ix.meter.handler(h))
+	h = api.Below(metering.MemberPath, http.HandlerFunc(ix.meter.ServeMember), ix.meter.Handler(h))
 	h = api.Below(adstatus.Path, status, api.Below(adstatus.ProbePath, status, h))
 	if ix.cfg.AssignedOnly {
 		if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token

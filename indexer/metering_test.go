@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/meter"
 	"github.com/signpost-index/signpost/internal/service/metering"
 )
 
@@ -25,11 +26,11 @@ func TestAnybodyCanReadTheCounts(t *testing.T) {
 		}
 		return m
 	}
-	// Counts stay for meteringCacheFactor times as long as it took to make them, which is long on a busy machine.
+	// Counts stay for meter.CacheFactor times as long as it took to make them, which is long on a busy machine.
 	await := func(what string, so func(metering.Report) bool) {
 		t.Helper()
 		for start := time.Now(); !so(counts()); <-time.After(5 * time.Millisecond) {
-			if within := testWait + meteringCacheFactor*longest; time.Since(start) > within {
+			if within := testWait + meter.CacheFactor*longest; time.Since(start) > within {
 				t.Fatalf("not within %v: %s", within, what)
 			}
 		}

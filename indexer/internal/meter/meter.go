@@ -1,4 +1,5 @@
-package indexer
+// Package meter counts the multihashes of each provider in an indexer's store, and serves the counts.
+package meter
 
 import (
 	"context"
@@ -17,14 +18,14 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// meteringCacheFactor is how long the providers' multihash counts are cached, as a multiple of the time needed to
+// CacheFactor is how long the providers' multihash counts are cached, as a multiple of the time needed to
 // compute them. Counting thus uses at most 5 % of one CPU regardless of the index size, and no CPU while there are no
 // requests.
-const meteringCacheFactor = 20
+const CacheFactor = 20
 
-// meter counts the multihashes of each provider on demand. Like the provider list, the counts require no token, because
+// Meter counts the multihashes of each provider on demand. Like the provider list, the counts require no token, because
 // public statistics sites read them.
-type meter struct {
+type Meter struct {
 	store *store.Store
 	ctx   context.Context                 // ends when the indexer is closed
 	last  atomic.Pointer[metering.Member] // nil before the first count
@@ -33,8 +34,11 @@ type meter struct {
 	fresh    time.Time  // when the cached counts expire
 }
 
+// New returns a Meter for st. Counting stops when ctx ends.
+func New(ctx context.Context, st *store.Store) *Meter { return &Meter{store: st, ctx: ctx} }
+
 // current returns the multihash counts. It returns nil while another request is computing them for the first time.
-func (m *meter) current() (*metering.Member, error) {
+func (m *Meter) current() (*metering.Member, error) {
 	if m.counting.TryLock() {
 		defer m.counting.Unlock()
 		if err := m.count(); err != nil {
@@ -44,8 +48,8 @@ func (m *meter) current() (*metering.Member, error) {
 	return m.last.Load(), nil
 }
 
-// handler serves the counts in storetheindex's format, and passes other requests to next.
-func (m *meter) handler(next http.Handler) http.Handler {
+// Handler serves the counts in storetheindex's format, and passes other requests to next.
+func (m *Meter) Handler(next http.Handler) http.Handler {
 	return metering.Handler(func(context.Context, http.Header) (*metering.Report, error) {
 		counts, err := m.current()
 		if counts == nil {
@@ -55,8 +59,8 @@ func (m *meter) handler(next http.Handler) http.Handler {
 	}, next)
 }
 
-// serveMember serves the counts to frontends.
-func (m *meter) serveMember(w http.ResponseWriter, r *http.Request) {
+// ServeMember serves the counts to frontends.
+func (m *Meter) ServeMember(w http.ResponseWriter, r *http.Request) {
 	if !api.Method(w, r, http.MethodGet) {
 		return
 	}
@@ -71,7 +75,7 @@ func (m *meter) serveMember(w http.ResponseWriter, r *http.Request) {
 }
 
 // count recomputes the counts if they have expired. The caller holds m.counting.
-func (m *meter) count() error {
+func (m *Meter) count() error {
 	start := time.Now()
 	if start.Before(m.fresh) {
 		return nil
@@ -95,13 +99,13 @@ func (m *meter) count() error {
 	}
 	now.SortProviders()
 	m.last.Store(now)
-	m.fresh = time.Now().Add(meteringCacheFactor * time.Since(start))
+	m.fresh = time.Now().Add(CacheFactor * time.Since(start))
 	return nil
 }
 
 // chainOf returns which ads of a provider's chain the indexer stores. If the publisher is not assigned to the indexer,
 // chainOf returns the whole chain.
-func (m *meter) chainOf(provider peer.ID) (metering.Chain, error) {
+func (m *Meter) chainOf(provider peer.ID) (metering.Chain, error) {
 	_, publisher, _, err := m.store.ProviderEntry(provider)
 	chain := metering.Chain{Publisher: publisher.String(), Ranges: []admin.Range{{}}}
 	if err != nil || publisher == "" {
