@@ -206,3 +206,6 @@ func (ix *Indexer) isAssigned(publisher peer.ID) bool {
 	_, ok := ix.store.Assignment(publisher)
 	return ok
 }
+
+// Snapshots returns the API that leases checkpoints of the store.
+func (ix *Indexer) Snapshots() admin.Snapshotter { return ix.checkpoints }

@@ -3,6 +3,7 @@ package indexer
 import (
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
+	"github.com/signpost-index/signpost/indexer/internal/checkpoints"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
@@ -101,5 +102,15 @@ func (ix *Indexer) newRelayStore() *relaystore.Store {
 		Denylist: ix.cfg.Denylist,
 		Store:    ix.store,
 		Finder:   ix.finder.ForRelay(),
+	})
+}
+
+func (ix *Indexer) openCheckpoints() *checkpoints.Manager {
+	return checkpoints.Open(checkpoints.Config{
+		Self:        ix.id,
+		DataDir:     ix.cfg.DataDir,
+		StoreSecret: ix.storeSecret,
+		Store:       ix.store,
+		Log:         ix.log,
 	})
 }

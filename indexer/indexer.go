@@ -49,6 +49,7 @@ import (
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
+	"github.com/signpost-index/signpost/indexer/internal/checkpoints"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
@@ -239,7 +240,7 @@ type Indexer struct {
 	covered     memo.Last[struct{}, cachedCoverage]
 	jobs        *storejobs.Runner
 	meter       *meter.Meter
-	checkpoints *checkpoints
+	checkpoints *checkpoints.Manager
 	liveness    *liveness.Tracker
 	restored    *restore.Tracker
 	catalog     catalog.View
@@ -320,8 +321,8 @@ func (ix *Indexer) open() error {
 	ix.store = st
 	ix.jobs = storejobs.New(st, ix.log)
 	ix.meter = meter.New(ix.jobs.Context(), st)
-	ix.checkpoints = openCheckpoints(ix)
-	ix.closers = append(ix.closers, st.Close, ix.checkpoints.close, ix.jobs.Close)
+	ix.checkpoints = ix.openCheckpoints()
+	ix.closers = append(ix.closers, st.Close, ix.checkpoints.Close, ix.jobs.Close)
 	ix.policy, err = policy.Open(policy.Config{
 		Store:        st,
 		AnyPublisher: ix.cfg.AnyPublisher,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/checkpoints"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -75,7 +76,7 @@ func TestACheckpointIsLentToOne(t *testing.T) {
 // TestACheckpointNobodyRenewsGoes: its space comes back, and others get theirs.
 func TestACheckpointNobodyRenewsGoes(t *testing.T) {
 	n, client := snapshotNode(t)
-	n.ix.checkpoints.lease = 10 * time.Millisecond
+	n.ix.checkpoints.Lease = 10 * time.Millisecond
 	point, err := client.BeginSnapshot(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +97,7 @@ func TestACheckpointNobodyRenewsGoes(t *testing.T) {
 // TestWhatAKilledNodeLentGoesAtItsStart: and at an orderly end.
 func TestWhatAKilledNodeLentGoesAtItsStart(t *testing.T) {
 	dir, key := t.TempDir(), newKey(t)
-	left := filepath.Join(dir, checkpointDir, "ID", "rows")
+	left := filepath.Join(dir, checkpoints.Dir, "ID", "rows")
 	if err := os.MkdirAll(left, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +114,7 @@ func TestWhatAKilledNodeLentGoesAtItsStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.stop()
-	if _, err := os.Stat(filepath.Join(dir, checkpointDir)); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(dir, checkpoints.Dir)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("after the end: %v", err)
 	}
 }

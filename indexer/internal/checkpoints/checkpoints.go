@@ -1,59 +1,70 @@
-package indexer
+// Package checkpoints leases on-disk checkpoints of an indexer's store to clients that take snapshots.
+package checkpoints
 
 import (
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/store"
 )
 
 const (
-	// checkpointDir is the directory for checkpoints of the store. It is inside the data directory, so that a
+	// Dir is the directory for checkpoints of the store. It is inside the data directory, so that a
 	// checkpoint can use hard links to the store's files.
-	checkpointDir = "checkpoint"
+	Dir = "checkpoint"
 	// checkpointLease is how long a checkpoint survives without renewal. It is short because a checkpoint keeps
 	// obsolete tables on disk.
 	checkpointLease = 5 * time.Minute
 )
 
-// checkpoints creates on-disk checkpoints of the store for snapshots, and leases them to clients, one at a time.
-type checkpoints struct {
-	ix    *Indexer
+// Config holds the settings and components that a Manager uses.
+type Config struct {
+	Self        peer.ID
+	DataDir     string
+	StoreSecret []byte // the store's hash key
+	Store       *store.Store
+	Log         *slog.Logger
+}
+
+// Manager creates on-disk checkpoints of the store for snapshots, and leases them to clients, one at a time.
+type Manager struct {
+	cfg   Config
 	dir   string
-	lease time.Duration
+	Lease time.Duration // must not be changed after the first call of a method
 
 	mu    sync.Mutex  // held while a checkpoint is made or removed
 	lent  string      // ID of the current checkpoint, or ""
 	timer *time.Timer // fires when the lease expires
 }
 
-// openCheckpoints returns the checkpoint manager, after trying to remove any checkpoint left by an earlier process.
-func openCheckpoints(ix *Indexer) *checkpoints {
-	c := &checkpoints{ix: ix, dir: filepath.Join(ix.cfg.DataDir, checkpointDir), lease: checkpointLease}
+// Open returns the checkpoint manager, after trying to remove any checkpoint left by an earlier process.
+func Open(cfg Config) *Manager {
+	c := &Manager{cfg: cfg, dir: filepath.Join(cfg.DataDir, Dir), Lease: checkpointLease}
 	if err := os.RemoveAll(c.dir); err != nil {
-		c.ix.log.Warn("an old checkpoint could not be removed", "dir", c.dir, "err", err)
+		c.cfg.Log.Warn("an old checkpoint could not be removed", "dir", c.dir, "err", err)
 	}
 	return c
 }
 
-// Snapshots returns the API that leases checkpoints of the store.
-func (ix *Indexer) Snapshots() admin.Snapshotter { return ix.checkpoints }
-
-func (c *checkpoints) BeginSnapshot(context.Context) (admin.Checkpoint, error) {
+// BeginSnapshot implements admin.Snapshotter.
+func (c *Manager) BeginSnapshot(context.Context) (admin.Checkpoint, error) {
 	free := c.mu.TryLock()
 	if free {
 		defer c.mu.Unlock()
 	}
 	if !free || c.lent != "" {
 		return admin.Checkpoint{}, fmt.Errorf(
-			"%w: another snapshot is in progress; an abandoned one expires after %s", admin.ErrBusy, c.lease)
+			"%w: another snapshot is in progress; an abandoned one expires after %s", admin.ErrBusy, c.Lease)
 	}
 	start, id := time.Now(), rand.Text()
 	point, err := c.make(id)
@@ -61,27 +72,27 @@ func (c *checkpoints) BeginSnapshot(context.Context) (admin.Checkpoint, error) {
 		return point, errors.Join(err, os.RemoveAll(c.dir))
 	}
 	c.lent = id
-	c.timer = time.AfterFunc(c.lease, func() {
+	c.timer = time.AfterFunc(c.Lease, func() {
 		if err := c.EndSnapshot(context.Background(), id); !errors.Is(err, admin.ErrNotFound) {
-			c.ix.log.Warn("snapshot checkpoint removed, "+
-				"because its lease was not renewed", "checkpoint", id, "lease", c.lease, "err", err)
+			c.cfg.Log.Warn("snapshot checkpoint removed, "+
+				"because its lease was not renewed", "checkpoint", id, "lease", c.Lease, "err", err)
 		}
 	})
-	c.ix.log.Info(
+	c.cfg.Log.Info(
 		"checkpoint created for a snapshot",
 		"checkpoint", id, "records", point.Records, "mhs", point.Postings, "elapsed", time.Since(start))
 	return point, nil
 }
 
-func (c *checkpoints) make(id string) (admin.Checkpoint, error) {
-	st := c.ix.store
+func (c *Manager) make(id string) (admin.Checkpoint, error) {
+	st := c.cfg.Store
 	stats, err := st.Stats()
 	if err != nil {
 		return admin.Checkpoint{}, err
 	}
 	point := admin.Checkpoint{
-		ID: id, Dir: filepath.Join(c.dir, id), DataDir: c.ix.cfg.DataDir, LeaseSeconds: c.lease.Seconds(), Time: time.Now().UTC(),
-		Node: c.ix.id, Format: store.FormatNumber, Secret: store.SecretID(c.ix.storeSecret),
+		ID: id, Dir: filepath.Join(c.dir, id), DataDir: c.cfg.DataDir, LeaseSeconds: c.Lease.Seconds(), Time: time.Now().UTC(),
+		Node: c.cfg.Self, Format: store.FormatNumber, Secret: store.SecretID(c.cfg.StoreSecret),
 		Postings: stats.Postings, Records: stats.Records,
 	}
 	for _, dir := range []*string{&point.Dir, &point.DataDir} {
@@ -102,17 +113,19 @@ func (c *checkpoints) make(id string) (admin.Checkpoint, error) {
 
 var errNoCheckpoint = fmt.Errorf("checkpoint %w", admin.ErrNotFound)
 
-func (c *checkpoints) RenewSnapshot(_ context.Context, id string) error {
+// RenewSnapshot implements admin.Snapshotter.
+func (c *Manager) RenewSnapshot(_ context.Context, id string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.lent != id || id == "" || !c.timer.Stop() {
 		return errNoCheckpoint
 	}
-	c.timer.Reset(c.lease)
+	c.timer.Reset(c.Lease)
 	return nil
 }
 
-func (c *checkpoints) EndSnapshot(_ context.Context, id string) error {
+// EndSnapshot implements admin.Snapshotter.
+func (c *Manager) EndSnapshot(_ context.Context, id string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.lent != id || id == "" {
@@ -122,7 +135,7 @@ func (c *checkpoints) EndSnapshot(_ context.Context, id string) error {
 }
 
 // end deletes the current checkpoint, if any. The caller holds mu.
-func (c *checkpoints) end() error {
+func (c *Manager) end() error {
 	if c.timer != nil {
 		c.timer.Stop()
 	}
@@ -130,7 +143,8 @@ func (c *checkpoints) end() error {
 	return os.RemoveAll(c.dir)
 }
 
-func (c *checkpoints) close() error {
+// Close deletes the current checkpoint, if any.
+func (c *Manager) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.end()
