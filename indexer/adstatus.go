@@ -126,7 +126,7 @@ func (s localStatus) Probe(ctx context.Context, id peer.ID) (found adstatus.Prob
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeWithin)
 	defer cancel()
-	answer, err := s.ix.probe(ctx, message.Announce{Publisher: peer.AddrInfo{ID: id, Addrs: addrs}})
+	answer, err := s.ix.intake.Probe(ctx, message.Announce{Publisher: peer.AddrInfo{ID: id, Addrs: addrs}})
 	if err != nil {
 		return found, err
 	}

@@ -5,6 +5,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/checkpoints"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
+	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
 	"github.com/signpost-index/signpost/indexer/internal/relaystore"
@@ -112,5 +113,17 @@ func (ix *Indexer) openCheckpoints() *checkpoints.Manager {
 		StoreSecret: ix.storeSecret,
 		Store:       ix.store,
 		Log:         ix.log,
+	})
+}
+
+func (ix *Indexer) newIntake() *intake.Receiver {
+	return intake.New(intake.Config{
+		Store:      ix.store,
+		Policy:     ix.policy,
+		Liveness:   ix.liveness,
+		Ingester:   ix.ingester,
+		Client:     ix.client,
+		Log:        ix.log,
+		Registerer: ix.registry,
 	})
 }

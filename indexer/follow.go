@@ -69,6 +69,6 @@ func (s followingSite) Announce(ctx context.Context, a message.Announce) error {
 			return err
 		}
 	}
-	_, err := s.ix.takeAnnounce(ctx, a)
+	_, err := s.ix.intake.TakeAnnounce(ctx, a)
 	return err
 }

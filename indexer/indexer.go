@@ -54,6 +54,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
+	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
@@ -229,8 +230,7 @@ type Indexer struct {
 	lag         *lag.Watch
 	board       *health.Board
 	assigners   assigners.Registry
-	announces   *prometheus.CounterVec // counts announces by transport and result
-	taken       atomic.Uint64          // multihashes per second over the last minute, as math.Float64bits
+	taken       atomic.Uint64 // multihashes per second over the last minute, as math.Float64bits
 	lookups     metrics.Lookups
 	rates       growth.Rates
 	since       time.Time  // when Open was called
@@ -248,8 +248,8 @@ type Indexer struct {
 	poolMap     poolmap.File
 	replica     *replica.Reporter
 	finder      lookup.Finder
+	intake      *intake.Receiver
 	policy      *policy.Keeper
-	probes      chan struct{}                      // semaphore for running probes
 	tried       *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
 	// mirror receives the applied ads, and mirrorFrom supplies blocks. Either may be nil, and both may be the same
 	// object.
@@ -292,13 +292,11 @@ func Open(cfg Config) (*Indexer, error) {
 		client: ipnisync.NewClient(ipnisync.ClientConfig{
 			AllowPrivate: cfg.AllowPrivate, RateBytes: cfg.PublisherRate, MaxTimeout: cfg.FetchTimeout, Streams: streams, Roots: cfg.Roots,
 		}),
-		probes: make(chan struct{}, maxProbes),
-		since:  time.Now().UTC(),
+		since: time.Now().UTC(),
 	}
 	ix.closers = []func() error{streams.Close, func() error { ix.client.Close(); return nil }}
 	ix.close = sync.OnceValue(ix.closeComponents)
 	ix.lookups.From, ix.covered.Age = ix.registry, coverageAge
-	ix.announces = newAnnounceMetrics(ix.registry)
 	ix.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	limit := cfg.ClientLimit
 	limit.Registerer = ix.registry
@@ -399,6 +397,7 @@ func (ix *Indexer) open() error {
 	ix.copier = ix.newCopier()
 	ix.replica = ix.newReplicaReporter()
 	ix.finder = ix.newFinder()
+	ix.intake = ix.newIntake()
 	if ix.follower, err = ix.newFollower(); err != nil {
 		return err
 	}
@@ -481,7 +480,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		return runPeriodically(ctx, growth.SampleInterval, func() { ix.rates.Update(time.Now(), ix.store.PutCounts()) })
 	})
 	if ix.gossip != nil {
-		g.Go(func() error { return ix.gossip.Run(ctx, ix.receiveAnnounce) })
+		g.Go(func() error { return ix.gossip.Run(ctx, ix.intake.ReceiveAnnounce) })
 	}
 	return g.Wait()
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -51,7 +52,7 @@ func TestRegisterVectors(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		rec, err := readRegister(body)
+		rec, err := intake.ReadRegister(body)
 		if v.Error != "" {
 			if err == nil || err.Error() != v.Error {
 				t.Errorf("%s: %v, want %s", v.Name, err, v.Error)
@@ -104,7 +105,7 @@ func TestRegisterSetsAddresses(t *testing.T) {
 	try(n, "too old", registerBody(t, key, with(now-uint64(49*time.Hour), addr)), 400, "sequence too small")
 	try(n, "from the future", registerBody(t, key, with(now+uint64(49*time.Hour), addr)), 400, "future")
 	try(n, "no address", registerBody(t, key, with(now)), 400, "missing address")
-	try(n, "too large", strings.Repeat("x", maxRegisterBytes+1), 400, "too large")
+	try(n, "too large", strings.Repeat("x", intake.MaxRegisterBytes+1), 400, "too large")
 	if n.providers() != 0 {
 		t.Fatal("a refused request has left something")
 	}

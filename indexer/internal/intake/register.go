@@ -1,4 +1,4 @@
-package indexer
+package intake
 
 import (
 	"errors"
@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	maxRegisterBytes = 1 << 20
+	MaxRegisterBytes = 1 << 20
 	maxRegisterAddrs = 64
 	// registerWindow is the maximum difference between the current time and a request's sequence number, which is a
 	// Unix time in nanoseconds.
@@ -26,26 +26,26 @@ const (
 	registerExpiry = 30 * 24 * time.Hour
 )
 
-// register handles POST /register, whose body is a signed peer record with a provider's addresses.
-func (ix *Indexer) register(w http.ResponseWriter, r *http.Request) {
+// Register handles POST /register, whose body is a signed peer record with a provider's addresses.
+func (in *Receiver) Register(w http.ResponseWriter, r *http.Request) {
 	if !api.Method(w, r, http.MethodPost) {
 		return
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRegisterBytes))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, MaxRegisterBytes))
 	var rec *peer.PeerRecord
 	if err == nil {
-		rec, err = readRegister(body)
+		rec, err = ReadRegister(body)
 	}
 	if err != nil {
 		api.Error(w, http.StatusBadRequest, "cannot read register request: "+err.Error())
 		return
 	}
 	now := time.Now()
-	if err := ix.checkRegister(rec, now); err != nil {
+	if err := in.checkRegister(rec, now); err != nil {
 		api.Error(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	err = ix.store.Register(rec.PeerID, text.All(rec.Addrs), rec.Seq, uint64(now.Add(-registerExpiry).UnixNano()))
+	err = in.cfg.Store.Register(rec.PeerID, text.All(rec.Addrs), rec.Seq, uint64(now.Add(-registerExpiry).UnixNano()))
 	switch {
 	case errors.Is(err, store.ErrOldSequence):
 		api.Error(w, http.StatusBadRequest, store.ErrOldSequence.Error())
@@ -55,13 +55,13 @@ func (ix *Indexer) register(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Retry-After", "3600")
 		api.Error(w, http.StatusServiceUnavailable, store.ErrTooMany.Error())
 	case err != nil:
-		ix.log.Error("register request failed", "provider", rec.PeerID, "err", err)
+		in.cfg.Log.Error("register request failed", "provider", rec.PeerID, "err", err)
 		api.Error(w, http.StatusInternalServerError, "")
 	}
 }
 
-// readRegister decodes the envelope of a peer record, and verifies that the peer itself signed it.
-func readRegister(body []byte) (*peer.PeerRecord, error) {
+// ReadRegister decodes the envelope of a peer record, and verifies that the peer itself signed it.
+func ReadRegister(body []byte) (*peer.PeerRecord, error) {
 	envelope, rec, err := record.ConsumeEnvelope(body, peer.PeerRecordEnvelopeDomain)
 	if err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ func readRegister(body []byte) (*peer.PeerRecord, error) {
 }
 
 // checkRegister validates a request, except for replays, which the store detects. The error texts match storetheindex.
-func (ix *Indexer) checkRegister(rec *peer.PeerRecord, now time.Time) error {
+func (in *Receiver) checkRegister(rec *peer.PeerRecord, now time.Time) error {
 	switch {
 	case rec.Seq < uint64(now.Add(-registerWindow).UnixNano()):
 		return errors.New("sequence too small")
@@ -87,9 +87,9 @@ func (ix *Indexer) checkRegister(rec *peer.PeerRecord, now time.Time) error {
 		return errors.New("missing address")
 	case len(rec.Addrs) > maxRegisterAddrs:
 		return fmt.Errorf("%d addresses, at most %d", len(rec.Addrs), maxRegisterAddrs)
-	case !ix.policy.Allowed(rec.PeerID):
+	case !in.cfg.Policy.Allowed(rec.PeerID):
 		return errors.New("peer not allowed by policy")
-	case ix.store.Frozen():
+	case in.cfg.Store.Frozen():
 		return errors.New("indexer is frozen")
 	}
 	return nil

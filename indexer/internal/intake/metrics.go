@@ -1,4 +1,4 @@
-package indexer
+package intake
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
