@@ -4,6 +4,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/checkpoints"
+	"github.com/signpost-index/signpost/indexer/internal/following"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
@@ -11,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/relaystore"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
+	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
 // This file passes each component the settings and the other components that it needs. Indexer.open calls these
@@ -125,5 +127,19 @@ func (ix *Indexer) newIntake() *intake.Receiver {
 		Client:     ix.client,
 		Log:        ix.log,
 		Registerer: ix.registry,
+	})
+}
+
+// newFollower returns the component that tracks the other indexes listed in Config.Follow. The list may be empty.
+func (ix *Indexer) newFollower() (*follow.Follower, error) {
+	site := following.New(following.Config{
+		Store:  ix.store,
+		Policy: ix.policy,
+		Lag:    ix.lag,
+		Intake: ix.intake,
+	})
+	return follow.New(follow.Config{
+		URLs: ix.cfg.Follow, Interval: ix.cfg.FollowInterval, Site: site, Head: follow.HeadsFrom(ix.client),
+		Logger: ix.log, Registerer: ix.registry,
 	})
 }

@@ -1,0 +1,85 @@
+// Package following connects a standalone indexer to package follow, so that the indexer keeps up with other indexes.
+package following
+
+import (
+	"context"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/indexer/internal/intake"
+	"github.com/signpost-index/signpost/indexer/internal/lag"
+	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/store"
+)
+
+// Config holds the settings and components that a Site uses.
+type Config struct {
+	Store  *store.Store
+	Policy *policy.Keeper
+	Lag    *lag.Watch
+	Intake *intake.Receiver
+}
+
+// Site implements follow.Site for a standalone indexer.
+type Site struct{ cfg Config }
+
+// New returns a new Site.
+func New(cfg Config) *Site { return &Site{cfg} }
+
+// Active implements follow.Site.
+func (*Site) Active() bool { return true }
+
+// Allows implements follow.Site.
+func (s *Site) Allows(publisher, provider peer.ID) bool {
+	return s.cfg.Policy.MayPublish(publisher, provider)
+}
+
+// Progress implements follow.Site.
+func (s *Site) Progress() func(peer.ID) follow.Progress { return s.progress }
+
+func (s *Site) progress(publisher peer.ID) follow.Progress {
+	st := s.cfg.Store
+	addrs := st.PublisherAddrs(publisher)
+	mark, height, _ := bulk.InventoryOf(st).EstimatedHeight(publisher)
+	if len(addrs) == 0 && !mark.Defined() {
+		return follow.Progress{} // return early, to avoid store reads for many dead publishers
+	}
+	progress := st.ProgressSummary(publisher)
+	p := follow.Progress{
+		Mark:    progress.Mark.Ad,
+		Done:    height + uint64(progress.AppliedCount),
+		Pending: progress.Pending,
+		Walking: len(progress.Scans) > 0,
+		Lag:     s.cfg.Lag.Of(publisher),
+		Passed: func(ad cid.Cid) bool {
+			state, known, err := st.AdState(ad)
+			return err == nil && known && state.Publisher == publisher && state.Pos <= progress.Mark.Pos
+		},
+	}
+	p.Error, _ = st.PublisherError(publisher)
+	if len(addrs) > 0 {
+		p.Addr = addrs[0]
+	}
+	return p
+}
+
+// Announce implements follow.Site. If the publisher has no stored address, Announce stores the announced address. That
+// is safe because the follower has just fetched a signed head from there. Ingest then treats the publisher as verified,
+// and does not apply the rate limits that unverified publishers share.
+func (s *Site) Announce(ctx context.Context, a message.Announce) error {
+	id := a.Publisher.ID
+	if err := s.cfg.Policy.Admit(id); err != nil {
+		return err
+	}
+	if len(s.cfg.Store.PublisherAddrs(id)) == 0 {
+		if err := s.cfg.Store.SetPublisherAddrs(id, []string{a.Publisher.Addrs[0].String()}); err != nil {
+			return err
+		}
+	}
+	_, err := s.cfg.Intake.TakeAnnounce(ctx, a)
+	return err
+}
