@@ -3,6 +3,7 @@ package indexer
 import (
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
+	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
 	"github.com/signpost-index/signpost/indexer/internal/checkpoints"
 	"github.com/signpost-index/signpost/indexer/internal/following"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
@@ -141,5 +142,18 @@ func (ix *Indexer) newFollower() (*follow.Follower, error) {
 	return follow.New(follow.Config{
 		URLs: ix.cfg.Follow, Interval: ix.cfg.FollowInterval, Site: site, Head: follow.HeadsFrom(ix.client),
 		Logger: ix.log, Registerer: ix.registry,
+	})
+}
+
+func (ix *Indexer) newStatus() *chainstatus.Source {
+	return chainstatus.New(chainstatus.Config{
+		Self:     ix.id,
+		Store:    ix.store,
+		Policy:   ix.policy,
+		Liveness: ix.liveness,
+		Ingester: ix.ingester,
+		Copier:   ix.copier,
+		Replica:  ix.replica,
+		Intake:   ix.intake,
 	})
 }

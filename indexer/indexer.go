@@ -35,7 +35,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/api"
@@ -49,6 +48,7 @@ import (
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
+	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
 	"github.com/signpost-index/signpost/indexer/internal/checkpoints"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
@@ -249,8 +249,8 @@ type Indexer struct {
 	replica     *replica.Reporter
 	finder      lookup.Finder
 	intake      *intake.Receiver
+	status      *chainstatus.Source
 	policy      *policy.Keeper
-	tried       *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
 	// mirror receives the applied ads, and mirrorFrom supplies blocks. Either may be nil, and both may be the same
 	// object.
 	mirror, mirrorFrom *mirror.Mirror
@@ -287,7 +287,6 @@ func Open(cfg Config) (*Indexer, error) {
 	}
 	ix := &Indexer{
 		cfg: cfg, log: cfg.Logger.With("indexer", id), id: id,
-		tried:    memo.New(maxTried, func(peer.ID) *rate.Limiter { return rate.NewLimiter(rate.Every(triedFor), 1) }),
 		registry: prometheus.NewRegistry(),
 		client: ipnisync.NewClient(ipnisync.ClientConfig{
 			AllowPrivate: cfg.AllowPrivate, RateBytes: cfg.PublisherRate, MaxTimeout: cfg.FetchTimeout, Streams: streams, Roots: cfg.Roots,
@@ -398,6 +397,7 @@ func (ix *Indexer) open() error {
 	ix.replica = ix.newReplicaReporter()
 	ix.finder = ix.newFinder()
 	ix.intake = ix.newIntake()
+	ix.status = ix.newStatus()
 	if ix.follower, err = ix.newFollower(); err != nil {
 		return err
 	}

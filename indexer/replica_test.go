@@ -35,7 +35,7 @@ func TestANewOwnerIsNoReplicaOfOlderContent(t *testing.T) {
 	if info.Replica == nil || !info.Replica.Partial {
 		t.Errorf("got the replica %+v, want a partial one", info.Replica)
 	}
-	statuses, err := localStatus{to.ix}.Ads(t.Context(), []cid.Cid{a.head})
+	statuses, err := to.ix.status.Ads(t.Context(), []cid.Cid{a.head})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package indexer
+package chainstatus
 
 import (
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -19,26 +19,26 @@ type publisherStatus struct {
 }
 
 // publisherStatus extends a publisher's sync status with the details that explain why its content may not be found.
-func (ix *Indexer) publisherStatus(id peer.ID, syncs ingest.SyncStatus) publisherStatus {
+func (s *Source) publisherStatus(id peer.ID, syncs ingest.SyncStatus) publisherStatus {
 	status := publisherStatus{SyncStatus: syncs}
-	if phase := ix.liveness.State(id).Phase; phase == store.PhaseInactive || phase == store.PhaseRemoved {
+	if phase := s.cfg.Liveness.State(id).Phase; phase == store.PhaseInactive || phase == store.PhaseRemoved {
 		status.Hidden = phase.String()
 	}
-	reading := judge.Reading{Indexer: ix.id, Frozen: ix.store.Frozen()}
-	if role, known, err := ix.store.RoleState(id); err == nil && known {
-		reading.PublisherRole = apiform.PublisherRole(role, ix.ingester.Awaited(role.Publisher))
+	reading := judge.Reading{Indexer: s.cfg.Self, Frozen: s.cfg.Store.Frozen()}
+	if role, known, err := s.cfg.Store.RoleState(id); err == nil && known {
+		reading.PublisherRole = apiform.PublisherRole(role, s.cfg.Ingester.Awaited(role.Publisher))
 		status.Readings = []judge.Reading{reading}
 		return status
 	}
 	// For a publisher that is not assigned to this indexer, clients derive the status from the provider record. That
 	// record does not exist until the first advertisement is applied, so report the progress here until then.
-	progress := ix.store.ProgressSummary(id)
-	if ix.policy.Admit(id) == nil && !progress.Mark.Ad.Defined() && progress.AppliedCount == 0 {
+	progress := s.cfg.Store.ProgressSummary(id)
+	if s.cfg.Policy.Admit(id) == nil && !progress.Mark.Ad.Defined() && progress.AppliedCount == 0 {
 		reading.Plain = true
 		reading.PublisherRole = admin.PublisherRole{
 			Publisher: id, Role: admin.RoleOwner, Pending: progress.Pending, Gaps: len(progress.Scans),
 		}
-		reading.LastError, _ = ix.store.PublisherError(id)
+		reading.LastError, _ = s.cfg.Store.PublisherError(id)
 		status.Readings = []judge.Reading{reading}
 	}
 	return status

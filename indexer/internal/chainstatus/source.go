@@ -1,39 +1,65 @@
-package indexer
+// Package chainstatus reports the status of advertisements and publishers at one indexer.
+package chainstatus
 
 import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"net/http"
 	"time"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/indexer/internal/backfill"
+	"github.com/signpost-index/signpost/indexer/internal/intake"
+	"github.com/signpost-index/signpost/indexer/internal/liveness"
+	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
+	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/store"
 )
 
 // maxSkipReason is the maximum length of a skip reason, as in storetheindex.
 const maxSkipReason = 256
 
-// adStatus returns the handler for the status of advertisements, which the find and ingest ports serve.
-func (ix *Indexer) adStatus() http.Handler { return adstatus.NewHandler(localStatus{ix}, ix.log) }
+// Config holds the settings and components that a Source uses.
+type Config struct {
+	Self     peer.ID
+	Store    *store.Store
+	Policy   *policy.Keeper
+	Liveness *liveness.Tracker
+	Ingester *ingest.Ingester
+	Copier   *backfill.Copier
+	Replica  *replica.Reporter
+	Intake   *intake.Receiver
+}
 
-// localStatus implements adstatus.Source for this indexer.
-type localStatus struct{ ix *Indexer }
+// Source implements adstatus.Source for an indexer.
+type Source struct {
+	cfg   Config
+	tried *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
+}
 
-func (s localStatus) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
+// New returns a new Source.
+func New(cfg Config) *Source {
+	tried := memo.New(maxTried, func(peer.ID) *rate.Limiter { return rate.NewLimiter(rate.Every(triedFor), 1) })
+	return &Source{cfg: cfg, tried: tried}
+}
+
+// Ads implements adstatus.Source.
+func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 	out := make([]adstatus.Ad, len(ads))
 	marks := make(map[peer.ID]store.Position)
 	for n, c := range ads {
-		st, known, err := s.ix.store.AdState(c)
+		st, known, err := s.cfg.Store.AdState(c)
 		if err != nil {
 			return nil, err
 		}
@@ -47,10 +73,10 @@ func (s localStatus) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error
 			}
 			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= mark
 			if !out[n].Imported && (out[n].Indexed || out[n].Complete) {
-				out[n].Recent = s.ix.replica.Recent(st.Time)
+				out[n].Recent = s.cfg.Replica.Recent(st.Time)
 			}
 		}
-		if stages, ok := s.ix.ingester.Stages(c); ok {
+		if stages, ok := s.cfg.Ingester.Stages(c); ok {
 			out[n].Stages = new(adstatus.Stages(stages))
 		}
 	}
@@ -58,12 +84,12 @@ func (s localStatus) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error
 }
 
 // completeUpTo returns the highest chain position at which a publisher's advertisements may be reported as complete.
-func (s localStatus) completeUpTo(publisher peer.ID) store.Position {
-	if a, _ := s.ix.store.Assignment(publisher); s.ix.copier.Replicas() > 1 && replica.JustTakenOver(a) {
+func (s *Source) completeUpTo(publisher peer.ID) store.Position {
+	if a, _ := s.cfg.Store.Assignment(publisher); s.cfg.Copier.Replicas() > 1 && replica.JustTakenOver(a) {
 		return 0
 	}
-	mark := s.ix.store.DurableProgressSummary(publisher).Mark.Pos
-	revisit, _, err := s.ix.store.Revisit(publisher)
+	mark := s.cfg.Store.DurableProgressSummary(publisher).Mark.Pos
+	revisit, _, err := s.cfg.Store.Revisit(publisher)
 	switch {
 	case err != nil:
 		return 0
@@ -98,12 +124,13 @@ func describe(a *adstatus.Ad, st store.AdState) {
 	}
 }
 
-func (s localStatus) Publisher(_ context.Context, id peer.ID) (json.RawMessage, error) {
-	st, ok := s.ix.ingester.Status(id)
+// Publisher implements adstatus.Source.
+func (s *Source) Publisher(_ context.Context, id peer.ID) (json.RawMessage, error) {
+	st, ok := s.cfg.Ingester.Status(id)
 	if !ok {
 		return nil, nil
 	}
-	return json.Marshal(s.ix.publisherStatus(id, st))
+	return json.Marshal(s.publisherStatus(id, st))
 }
 
 // Limits of the publisher probes that web pages request:
@@ -116,17 +143,18 @@ const (
 	maxTried    = 10_000
 )
 
-func (s localStatus) Probe(ctx context.Context, id peer.ID) (found adstatus.Probed, err error) {
-	addrs := httpath.Parse(s.ix.store.PublisherAddrs(id)) // only addresses that have served a signed head
+// Probe implements adstatus.Source.
+func (s *Source) Probe(ctx context.Context, id peer.ID) (found adstatus.Probed, err error) {
+	addrs := httpath.Parse(s.cfg.Store.PublisherAddrs(id)) // only addresses that have served a signed head
 	if len(addrs) == 0 {
 		return found, adstatus.ErrNoAddress
 	}
-	if !s.ix.tried.Of(id).Allow() {
+	if !s.tried.Of(id).Allow() {
 		return found, adstatus.ErrTooSoon
 	}
 	ctx, cancel := context.WithTimeout(ctx, probeWithin)
 	defer cancel()
-	answer, err := s.ix.intake.Probe(ctx, message.Announce{Publisher: peer.AddrInfo{ID: id, Addrs: addrs}})
+	answer, err := s.cfg.Intake.Probe(ctx, message.Announce{Publisher: peer.AddrInfo{ID: id, Addrs: addrs}})
 	if err != nil {
 		return found, err
 	}

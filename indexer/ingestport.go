@@ -63,3 +63,6 @@ func (ix *Indexer) syncStatuses(w http.ResponseWriter, r *http.Request) {
 	}
 	api.JSON(w, http.StatusOK, out)
 }
+
+// adStatus returns the handler for the status of advertisements, which the find and ingest ports serve.
+func (ix *Indexer) adStatus() http.Handler { return adstatus.NewHandler(ix.status, ix.log) }
