@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/indexer/internal/registry"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/store"
 )
@@ -24,25 +25,28 @@ import (
 const handoffTimeout = 30 * time.Second
 
 // local implements the interfaces of package admin for an Indexer.
-type local struct{ ix *Indexer }
+type local struct {
+	*registry.Registry
+	ix *Indexer
+}
 
 // Admin returns the part of the admin API that storetheindex also has.
-func (ix *Indexer) Admin() admin.Indexer { return local{ix} }
+func (ix *Indexer) Admin() admin.Indexer { return ix.admin }
 
 // Roles returns the API through which the assigner assigns and withdraws publishers.
-func (ix *Indexer) Roles() admin.RoleKeeper { return local{ix} }
+func (ix *Indexer) Roles() admin.RoleKeeper { return ix.admin }
 
 // Node returns the API that reports the indexer's overall state, starts a maintenance hold, and unfreezes the indexer.
-func (ix *Indexer) Node() admin.Node { return local{ix} }
+func (ix *Indexer) Node() admin.Node { return ix.admin }
 
 // Operator returns the API for maintaining the indexer's store.
-func (ix *Indexer) Operator() admin.Operator { return local{ix} }
+func (ix *Indexer) Operator() admin.Operator { return ix.admin }
 
 // Registry returns the API for the indexer's publishers, providers and policy.
-func (ix *Indexer) Registry() admin.Registry { return local{ix} }
+func (ix *Indexer) Registry() admin.Registry { return ix.admin }
 
 // IngestOperator returns the API for inspecting and controlling the progress of each chain.
-func (ix *Indexer) IngestOperator() admin.IngestOperator { return local{ix} }
+func (ix *Indexer) IngestOperator() admin.IngestOperator { return ix.admin }
 
 func (a local) Status(context.Context) (admin.Status, error) {
 	return admin.Status{Frozen: a.ix.store.Frozen(), ID: a.ix.id, Usage: a.ix.disk.Percent()}, nil

@@ -18,7 +18,7 @@ func TestAHoldWrittenWhileTheClockWasAheadEnds(t *testing.T) {
 	key, dir := newKey(t), t.TempDir()
 	member := func(cfg *Config) { cfg.Key, cfg.DataDir, cfg.AssignedOnly = key, dir, true }
 	n := startNode(t, member)
-	if err := (local{n.ix}).Hold(t.Context(), 2*time.Second, "it is being restarted"); err != nil {
+	if err := n.ix.admin.Hold(t.Context(), 2*time.Second, "it is being restarted"); err != nil {
 		t.Fatal(err)
 	}
 	n.stop()

@@ -10,6 +10,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
+	"github.com/signpost-index/signpost/indexer/internal/registry"
 	"github.com/signpost-index/signpost/indexer/internal/relaystore"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
@@ -155,5 +156,18 @@ func (ix *Indexer) newStatus() *chainstatus.Source {
 		Copier:   ix.copier,
 		Replica:  ix.replica,
 		Intake:   ix.intake,
+	})
+}
+
+func (ix *Indexer) newRegistry() *registry.Registry {
+	return registry.New(registry.Config{
+		AssignedOnly: ix.cfg.AssignedOnly,
+		Store:        ix.store,
+		Policy:       ix.policy,
+		Liveness:     ix.liveness,
+		Ingester:     ix.ingester,
+		Client:       ix.client,
+		Lag:          ix.lag,
+		Log:          ix.log,
 	})
 }

@@ -250,6 +250,7 @@ type Indexer struct {
 	finder      lookup.Finder
 	intake      *intake.Receiver
 	status      *chainstatus.Source
+	admin       local
 	policy      *policy.Keeper
 	// mirror receives the applied ads, and mirrorFrom supplies blocks. Either may be nil, and both may be the same
 	// object.
@@ -402,6 +403,10 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.board = ix.newBoard()
+	ix.admin = local{
+		Registry: ix.newRegistry(),
+		ix:       ix,
+	}
 	ix.log.Info("opened", "data", ix.cfg.DataDir, "frozen", st.Frozen(), "publishers", len(st.Publishers()), "elapsed", time.Since(start))
 	return nil
 }

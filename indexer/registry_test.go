@@ -24,6 +24,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
+	"github.com/signpost-index/signpost/indexer/internal/registry"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -166,7 +167,7 @@ func TestImportedProvidersAreSynced(t *testing.T) {
 	}
 
 	endless := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, "["+strings.Repeat(" ", maxImportedBytes)+"]")
+		_, _ = io.WriteString(w, "["+strings.Repeat(" ", registry.MaxImportedBytes)+"]")
 	}))
 	defer endless.Close()
 	if err := client.ImportProviders(t.Context(), endless.URL); !errors.Is(err, admin.ErrUnavailable) {

@@ -91,7 +91,7 @@ func (ix *Indexer) unfreezeAfterHold() {
 		return
 	}
 	ctx := context.Background()
-	err := local{ix}.Unfreeze(ctx)
+	err := ix.admin.Unfreeze(ctx)
 	switch {
 	case err == nil:
 		ix.unfreezeFailures.End()
@@ -110,7 +110,7 @@ func (ix *Indexer) ready() (ready bool, text string) {
 	if time.Since(ix.disk.HeldUntil()) > catchUpWithin {
 		return true, ""
 	}
-	c, err := local{ix}.Coverage(context.Background())
+	c, err := ix.admin.Coverage(context.Background())
 	// More is set while the indexer still has to index the ads that it skipped. Check Passed as well, because the cached
 	// report may date from the freeze. A frozen indexer reports the ads that it has skipped in Passed instead of More.
 	behind := func(p admin.CoveredPublisher) bool { return p.Role == admin.RoleOwner && (p.More || p.Passed != "") }

@@ -57,7 +57,7 @@ func TestARestartedIndexerTakesNothingUntilItsHoldIsOver(t *testing.T) {
 	n.stop()
 
 	n = startNode(t, member)
-	c, err := local{n.ix}.Coverage(t.Context())
+	c, err := n.ix.admin.Coverage(t.Context())
 	if err != nil || !c.Frozen || c.HeldSeconds < 1 {
 		t.Errorf("after the restart frontends hear %+v, %v; want that it is held", c, err)
 	}
@@ -95,13 +95,13 @@ func TestHealthFailsUntilSkippedContentIsIndexed(t *testing.T) {
 		}
 	}
 	commit(1, store.Effect{Kind: store.EffectContent, Verdict: store.Applied})
-	if err := (local{n.ix}).Hold(t.Context(), 10*time.Minute, "test"); err != nil {
+	if err := n.ix.admin.Hold(t.Context(), 10*time.Minute, "test"); err != nil {
 		t.Fatal(err)
 	}
 	commit(2, store.Effect{Kind: store.EffectNone, Verdict: store.SkippedFrozen})
 
 	n.ix.covered.Age = time.Hour
-	if _, err := (local{n.ix}).Coverage(t.Context()); err != nil {
+	if _, err := n.ix.admin.Coverage(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.ix.store.Unfreeze(); err != nil {
@@ -153,7 +153,7 @@ func TestAnIndexerWithManyPublishersLeavesInTime(t *testing.T) {
 	}
 	self := other
 	self.ID, self.Admin, self.Find = n.ix.id, n.admin, n.find
-	if err := (local{n.ix}).SetPoolMap(t.Context(), admin.PoolMap{Version: 1, Members: []admin.MappedMember{self, other}}); err != nil {
+	if err := n.ix.admin.SetPoolMap(t.Context(), admin.PoolMap{Version: 1, Members: []admin.MappedMember{self, other}}); err != nil {
 		t.Fatal(err)
 	}
 	frontend, err := admin.NewClient(n.find, http.DefaultClient, "")

@@ -1,4 +1,4 @@
-package indexer
+package registry
 
 import (
 	"context"
@@ -23,18 +23,18 @@ const (
 	importTimeout = 60 * time.Second
 	// maxImported is the maximum number of providers that one request imports.
 	maxImported = 10_000
-	// maxImportedBytes limits the provider list, which is read into memory. It allows about 3 KB for each of
+	// MaxImportedBytes limits the provider list, which is read into memory. It allows about 3 KB for each of
 	// maxImported providers.
-	maxImportedBytes = 32 << 20
+	MaxImportedBytes = 32 << 20
 )
 
-// shortBodies is a transport that limits response bodies to maxImportedBytes.
+// shortBodies is a transport that limits response bodies to MaxImportedBytes.
 type shortBodies struct{ http.RoundTripper }
 
 func (s shortBodies) RoundTrip(r *http.Request) (*http.Response, error) {
 	resp, err := s.RoundTripper.RoundTrip(r)
 	if err == nil {
-		resp.Body = http.MaxBytesReader(nil, resp.Body, maxImportedBytes)
+		resp.Body = http.MaxBytesReader(nil, resp.Body, MaxImportedBytes)
 	}
 	return resp, err
 }
@@ -42,18 +42,17 @@ func (s shortBodies) RoundTrip(r *http.Request) (*http.Response, error) {
 // ImportProviders reads another indexer's provider list, registers the providers that are unknown here, and syncs their
 // publishers. It does not trust the advertisement CIDs and extended providers in that list. The syncs obtain that
 // information from the publishers' chains.
-func (r local) ImportProviders(ctx context.Context, baseURL string) error {
-	ix := r.ix
-	if ix.cfg.AssignedOnly {
+func (r *Registry) ImportProviders(ctx context.Context, baseURL string) error {
+	if r.cfg.AssignedOnly {
 		return fmt.Errorf("%w: with --assigned-only this indexer accepts publishers only from its assigner; "+
 			"add it to the assigner's pool, or start it without --assigned-only", admin.ErrUnavailable)
 	}
-	if ix.store.Frozen() {
+	if r.cfg.Store.Frozen() {
 		return admin.ErrFrozen
 	}
 	ctx, cancel := context.WithTimeout(ctx, importTimeout)
 	defer cancel()
-	hc := *ix.client.HTTP()
+	hc := *r.cfg.Client.HTTP()
 	hc.Transport = shortBodies{hc.Transport}
 	client, err := find.NewClient(baseURL, &hc)
 	if err != nil {
@@ -64,7 +63,7 @@ func (r local) ImportProviders(ctx context.Context, baseURL string) error {
 		if errors.Is(err, ipnisync.ErrPrivateAddress) {
 			err = fmt.Errorf("%w; to query it, start this indexer with --allow-private", err)
 		}
-		ix.log.Warn("cannot import providers", "indexer", client, "err", err)
+		r.cfg.Log.Warn("cannot import providers", "indexer", client, "err", err)
 		return fmt.Errorf("%w: %w", admin.ErrUnavailable, err)
 	}
 	registered, waiting := 0, 0
@@ -72,7 +71,7 @@ func (r local) ImportProviders(ctx context.Context, baseURL string) error {
 		if registered == maxImported {
 			break
 		}
-		taken, err := ix.importProvider(info)
+		taken, err := r.importProvider(info)
 		switch {
 		case errors.Is(err, ingest.ErrBusy):
 			waiting++ // the publisher is polled later
@@ -83,29 +82,29 @@ func (r local) ImportProviders(ctx context.Context, baseURL string) error {
 			registered++
 		}
 	}
-	ix.log.Info("providers imported on request", "indexer", client, "listed", len(infos), "registered", registered, "waiting", waiting)
+	r.cfg.Log.Info("providers imported on request", "indexer", client, "listed", len(infos), "registered", registered, "waiting", waiting)
 	return nil
 }
 
 // importProvider registers a provider if it is new and the policy allows it, and starts a sync of its publisher.
-func (ix *Indexer) importProvider(info find.ProviderInfo) (taken bool, err error) {
+func (r *Registry) importProvider(info find.ProviderInfo) (taken bool, err error) {
 	id, publisher := info.AddrInfo.ID, info.Publisher
-	if id == "" || publisher == nil || len(publisher.Addrs) == 0 || !ix.policy.MayPublish(publisher.ID, id) {
+	if id == "" || publisher == nil || len(publisher.Addrs) == 0 || !r.cfg.Policy.MayPublish(publisher.ID, id) {
 		return false, nil
 	}
-	if _, _, known, err := ix.store.ProviderEntry(id); err != nil || known {
+	if _, _, known, err := r.cfg.Store.ProviderEntry(id); err != nil || known {
 		return false, err
 	}
 	entry := store.Provider{ID: id, Addrs: text.All(info.AddrInfo.Addrs), Publisher: publisher.ID}
-	if len(ix.store.PublisherAddrs(publisher.ID)) == 0 { // never replace verified addresses
+	if len(r.cfg.Store.PublisherAddrs(publisher.ID)) == 0 { // never replace verified addresses
 		entry.PublisherAddrs = text.All(publisher.Addrs[:min(len(publisher.Addrs), handover.MaxImportedAddrs)])
 	}
-	err = ix.store.RegisterProvider(entry)
+	err = r.cfg.Store.RegisterProvider(entry)
 	if errors.Is(err, store.ErrInvalid) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	return true, ix.ingester.Notify(peer.AddrInfo{ID: publisher.ID, Addrs: publisher.Addrs}, cid.Undef)
+	return true, r.cfg.Ingester.Notify(peer.AddrInfo{ID: publisher.ID, Addrs: publisher.Addrs}, cid.Undef)
 }

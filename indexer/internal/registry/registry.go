@@ -1,9 +1,11 @@
-package indexer
+// Package registry implements the part of the admin API that manages an indexer's publishers, providers and policy.
+package registry
 
 import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -12,9 +14,35 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
+	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
+	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/store"
 )
+
+// Config holds the settings and components that a Registry uses.
+type Config struct {
+	AssignedOnly bool // the indexer is a member of a pool
+	Store        *store.Store
+	Policy       *policy.Keeper
+	Liveness     *liveness.Tracker
+	Ingester     *ingest.Ingester
+	Client       *ipnisync.Client
+	Lag          *lag.Watch
+	Log          *slog.Logger
+}
+
+// Registry implements admin.Registry.
+type Registry struct {
+	cfg Config
+}
+
+// New returns a new Registry.
+func New(cfg Config) *Registry {
+	return &Registry{cfg: cfg}
+}
 
 // markStride is the increment for the position of an unknown ad. MarkAdProcessed adds it to the highest position that
 // the store knows for the publisher. Ingest leaves the same distance between the positions from two walks of a chain.
@@ -26,48 +54,54 @@ const (
 	maxPolling = admin.Duration(10 * 365 * 24 * time.Hour)
 )
 
-func (r local) Policy(context.Context) (admin.Policy, error) {
-	return r.ix.policy.Rules(), nil
+// Policy implements admin.Registry.
+func (r *Registry) Policy(context.Context) (admin.Policy, error) {
+	return r.cfg.Policy.Rules(), nil
 }
 
-func (r local) SetPolicy(_ context.Context, rules admin.Policy) error {
-	return r.ix.policy.SetRules(rules)
+// SetPolicy implements admin.Registry.
+func (r *Registry) SetPolicy(_ context.Context, rules admin.Policy) error {
+	return r.cfg.Policy.SetRules(rules)
 }
 
-func (r local) Allow(_ context.Context, id peer.ID) error {
-	return r.ix.policy.SetAllowed(id, true)
+// Allow implements admin.Registry.
+func (r *Registry) Allow(_ context.Context, id peer.ID) error {
+	return r.cfg.Policy.SetAllowed(id, true)
 }
 
-func (r local) Block(_ context.Context, id peer.ID) error {
-	return r.ix.policy.SetAllowed(id, false)
+// Block implements admin.Registry.
+func (r *Registry) Block(_ context.Context, id peer.ID) error {
+	return r.cfg.Policy.SetAllowed(id, false)
 }
 
-func (r local) Publishers(context.Context) ([]admin.Publisher, error) {
-	states := r.ix.liveness.Snapshot()
+// Publishers implements admin.Registry.
+func (r *Registry) Publishers(context.Context) ([]admin.Publisher, error) {
+	states := r.cfg.Liveness.Snapshot()
 	out := make([]admin.Publisher, 0, len(states))
 	now := time.Now()
 	for id, st := range states {
-		out = append(out, r.ix.publisherInfo(id, st, now))
+		out = append(out, r.publisherInfo(id, st, now))
 	}
 	slices.SortFunc(out, func(a, b admin.Publisher) int { return cmp.Compare(a.ID.String(), b.ID.String()) })
 	return out, nil
 }
 
-func (r local) Publisher(_ context.Context, id peer.ID) (admin.Publisher, error) {
-	st, ok := r.ix.liveness.KnownState(id)
+// Publisher implements admin.Registry.
+func (r *Registry) Publisher(_ context.Context, id peer.ID) (admin.Publisher, error) {
+	st, ok := r.cfg.Liveness.KnownState(id)
 	if !ok {
 		return admin.Publisher{}, fmt.Errorf("publisher %w", admin.ErrNotFound)
 	}
-	return r.ix.publisherInfo(id, st, time.Now()), nil
+	return r.publisherInfo(id, st, time.Now()), nil
 }
 
 // publisherInfo returns the admin API's description of a publisher.
-func (ix *Indexer) publisherInfo(id peer.ID, st store.PublisherState, now time.Time) admin.Publisher {
-	progress := ix.store.DurableProgressSummary(id)
-	text, at := ix.store.PublisherError(id)
+func (r *Registry) publisherInfo(id peer.ID, st store.PublisherState, now time.Time) admin.Publisher {
+	progress := r.cfg.Store.DurableProgressSummary(id)
+	text, at := r.cfg.Store.PublisherError(id)
 	p := admin.Publisher{
-		ID: id, State: st.Phase.String(), Allowed: ix.policy.Admit(id) == nil,
-		Addrs:       ix.store.PublisherAddrs(id),
+		ID: id, State: st.Phase.String(), Allowed: r.cfg.Policy.Admit(id) == nil,
+		Addrs:       r.cfg.Store.PublisherAddrs(id),
 		LastContact: st.Contact.UTC(), LastFailure: st.Tried.UTC(), Silent: admin.Duration(st.Silent),
 		Polling: admin.Polling{Interval: admin.Duration(st.PollInterval), Retry: admin.Duration(st.PollRetry)},
 		Mark:    apiform.CID(progress.Mark.Ad), MarkTime: progress.MarkTime.UTC(), Pending: progress.Pending,
@@ -81,20 +115,21 @@ func (ix *Indexer) publisherInfo(id peer.ID, st store.PublisherState, now time.T
 		p.State = "polled"
 	}
 	if p.Allowed {
-		p.NextPoll = ix.liveness.NextPoll(st, now).UTC()
+		p.NextPoll = r.cfg.Liveness.NextPoll(st, now).UTC()
 	}
 	last := st.LastAd
-	if newest, ok, err := ix.store.Newest(id); err == nil && ok {
+	if newest, ok, err := r.cfg.Store.Newest(id); err == nil && ok {
 		last = newest.Ad
 	}
 	p.LastAd = apiform.CID(last)
-	if p.Pending > 0 || ix.ingester.Awaited(id) {
-		p.Lag = admin.Duration(ix.lag.Of(id).Round(time.Second))
+	if p.Pending > 0 || r.cfg.Ingester.Awaited(id) {
+		p.Lag = admin.Duration(r.cfg.Lag.Of(id).Round(time.Second))
 	}
 	return p
 }
 
-func (r local) SetPolling(_ context.Context, id peer.ID, p admin.Polling) error {
+// SetPolling implements admin.Registry.
+func (r *Registry) SetPolling(_ context.Context, id peer.ID, p admin.Polling) error {
 	for _, d := range []admin.Duration{p.Interval, p.Retry} {
 		if d > 0 && d < minPolling || d > maxPolling {
 			return fmt.Errorf(
@@ -102,7 +137,7 @@ func (r local) SetPolling(_ context.Context, id peer.ID, p admin.Polling) error 
 				admin.ErrBadRequest, d)
 		}
 	}
-	known, err := r.ix.liveness.SetPolling(id, time.Duration(p.Interval), time.Duration(p.Retry))
+	known, err := r.cfg.Liveness.SetPolling(id, time.Duration(p.Interval), time.Duration(p.Retry))
 	if err == nil && !known {
 		err = fmt.Errorf("publisher %w", admin.ErrNotFound)
 	}
@@ -111,8 +146,8 @@ func (r local) SetPolling(_ context.Context, id peer.ID, p admin.Polling) error 
 
 // MarkAdProcessed advances the checkpoint of the provider's publisher to the given ad. It does nothing if the
 // checkpoint is already at or past that ad. An unknown ad is assumed to be newer than all known ads.
-func (r local) MarkAdProcessed(_ context.Context, provider peer.ID, ad cid.Cid) error {
-	st := r.ix.store
+func (r *Registry) MarkAdProcessed(_ context.Context, provider peer.ID, ad cid.Cid) error {
+	st := r.cfg.Store
 	_, publisher, ok, err := st.ProviderEntry(provider)
 	if err != nil {
 		return err
@@ -141,14 +176,14 @@ func (r local) MarkAdProcessed(_ context.Context, provider peer.ID, ad cid.Cid) 
 	if err := st.Sync(); err != nil {
 		return err
 	}
-	r.ix.log.Warn("ads marked as processed on request", "publisher", publisher, "ad", ad)
+	r.cfg.Log.Warn("ads marked as processed on request", "publisher", publisher, "ad", ad)
 	return nil
 }
 
 // Telemetry sums up each publisher's recent syncs that ingested multihashes.
-func (r local) Telemetry(context.Context) (map[peer.ID]admin.Telemetry, error) {
+func (r *Registry) Telemetry(context.Context) (map[peer.ID]admin.Telemetry, error) {
 	out := make(map[peer.ID]admin.Telemetry)
-	for id, st := range r.ix.ingester.Statuses() {
+	for id, st := range r.cfg.Ingester.Statuses() {
 		var t admin.Telemetry
 		for _, run := range st.DownloadHistory {
 			elapsed, err := time.ParseDuration(run.Elapsed)
