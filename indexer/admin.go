@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/indexer/internal/operator"
 	"github.com/signpost-index/signpost/indexer/internal/registry"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/store"
@@ -26,6 +27,7 @@ const handoffTimeout = 30 * time.Second
 
 // local implements the interfaces of package admin for an Indexer.
 type local struct {
+	*operator.Operator
 	*registry.Registry
 	ix *Indexer
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
+	"github.com/signpost-index/signpost/indexer/internal/operator"
 	"github.com/signpost-index/signpost/indexer/internal/registry"
 	"github.com/signpost-index/signpost/indexer/internal/relaystore"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
@@ -169,5 +170,29 @@ func (ix *Indexer) newRegistry() *registry.Registry {
 		Client:       ix.client,
 		Lag:          ix.lag,
 		Log:          ix.log,
+	})
+}
+
+func (ix *Indexer) newOperator() *operator.Operator {
+	return operator.New(operator.Config{
+		Self:           ix.id,
+		Version:        ix.cfg.Version,
+		Started:        ix.since,
+		DiskQuotaBytes: ix.cfg.DiskQuotaBytes,
+		Store:          ix.store,
+		Policy:         ix.policy,
+		Liveness:       ix.liveness,
+		Ingester:       ix.ingester,
+		Disk:           ix.disk,
+		Inventory:      ix.inventory,
+		Copier:         ix.copier,
+		Restored:       ix.restored,
+		Replica:        ix.replica,
+		Jobs:           ix.jobs,
+		Board:          ix.board,
+		Follower:       ix.follower,
+		Lookups:        &ix.lookups,
+		IngestRate:     &ix.taken,
+		Log:            ix.log,
 	})
 }

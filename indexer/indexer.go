@@ -265,9 +265,7 @@ type Indexer struct {
 	closers []func() error // close the open components; called in reverse order
 	close   func() error   // calls closeComponents once
 
-	// reindexingFailures tracks failures to read the reindex progress, which the assigner requests in every poll.
-	reindexingFailures wait.Streak
-	unfreezeFailures   wait.Streak // failures to unfreeze after a maintenance hold
+	unfreezeFailures wait.Streak // failures to unfreeze after a maintenance hold
 }
 
 // Open opens the data directory and sets up the components. Nothing is served until Run is called. If Open succeeds,
@@ -404,6 +402,7 @@ func (ix *Indexer) open() error {
 	}
 	ix.board = ix.newBoard()
 	ix.admin = local{
+		Operator: ix.newOperator(),
 		Registry: ix.newRegistry(),
 		ix:       ix,
 	}

@@ -1,4 +1,4 @@
-package indexer
+package operator
 
 import (
 	"context"
@@ -17,8 +17,9 @@ import (
 // progressScan is the maximum number of pending ads that Progress examines to find ads whose processing has failed.
 const progressScan = 10_000
 
-func (o local) Progress(_ context.Context, publisher peer.ID) (admin.Progress, error) {
-	st := o.ix.store
+// Progress implements admin.IngestOperator.
+func (o *Operator) Progress(_ context.Context, publisher peer.ID) (admin.Progress, error) {
+	st := o.cfg.Store
 	p := st.ProgressSummary(publisher)
 	out := admin.Progress{
 		Publisher: publisher, Addrs: st.PublisherAddrs(publisher),
@@ -26,7 +27,7 @@ func (o local) Progress(_ context.Context, publisher peer.ID) (admin.Progress, e
 		Above: p.AppliedCount, Pending: p.Pending,
 	}
 	out.LastError, out.LastErrorTime = st.PublisherError(publisher)
-	status, known := o.ix.ingester.Status(publisher)
+	status, known := o.cfg.Ingester.Status(publisher)
 	if known && status.Scan != nil {
 		out.Running = session(status)
 	}
@@ -74,16 +75,18 @@ func trouble(ad cid.Cid, t store.Trouble) admin.Trouble {
 	return admin.Trouble{Ad: ad.String(), Attempts: int(t.Attempts), Since: t.Since, Next: t.Next, Reason: t.Reason}
 }
 
-func (o local) Requeue(_ context.Context, ad cid.Cid) error {
-	publisher, err := o.ix.ingester.Requeue(ad)
+// Requeue implements admin.IngestOperator.
+func (o *Operator) Requeue(_ context.Context, ad cid.Cid) error {
+	publisher, err := o.cfg.Ingester.Requeue(ad)
 	if err == nil {
-		o.ix.log.Info("ad requeued on request", "publisher", publisher, "ad", ad)
+		o.cfg.Log.Info("ad requeued on request", "publisher", publisher, "ad", ad)
 	}
 	return adError(err)
 }
 
-func (o local) Skip(_ context.Context, publisher peer.ID, ad cid.Cid, reason string) error {
-	return adError(o.ix.ingester.Skip(publisher, ad, reason))
+// Skip implements admin.IngestOperator.
+func (o *Operator) Skip(_ context.Context, publisher peer.ID, ad cid.Cid, reason string) error {
+	return adError(o.cfg.Ingester.Skip(publisher, ad, reason))
 }
 
 // adError wraps an ingester error in the corresponding admin sentinel.
