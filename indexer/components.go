@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/relaystore"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
+	"github.com/signpost-index/signpost/indexer/internal/roles"
 	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
@@ -194,5 +195,26 @@ func (ix *Indexer) newOperator() *operator.Operator {
 		Lookups:        &ix.lookups,
 		IngestRate:     &ix.taken,
 		Log:            ix.log,
+	})
+}
+
+func (ix *Indexer) newRoleKeeper() *roles.Keeper {
+	return roles.New(roles.Config{
+		Self:         ix.id,
+		Started:      ix.since,
+		AssignedOnly: ix.cfg.AssignedOnly,
+		Store:        ix.store,
+		Policy:       ix.policy,
+		Liveness:     ix.liveness,
+		Ingester:     ix.ingester,
+		Lag:          ix.lag,
+		Disk:         ix.disk,
+		Inventory:    ix.inventory,
+		Handover:     ix.handover,
+		PoolMap:      ix.poolMap,
+		Copier:       ix.copier,
+		Replica:      ix.replica,
+		Rates:        &ix.rates,
+		Log:          ix.log,
 	})
 }

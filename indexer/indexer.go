@@ -4,7 +4,7 @@
 //	(HTTP, gossip)             ▲
 //	                         admin (assigner, operators)
 //
-// This package decides which publishers' announces the indexer accepts, when it freezes, and how it accepts a handoff.
+// Internal packages decide which publishers the indexer accepts, when it freezes, and how it accepts a handoff.
 // Package store maintains the index, and package ingest syncs advertisement chains.
 //
 // The caller opens the listeners, so that it can name the flag if an address is in use. Run serves until its context is
@@ -70,7 +70,6 @@ import (
 	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/fastpath"
-	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
@@ -233,11 +232,9 @@ type Indexer struct {
 	taken       atomic.Uint64 // multihashes per second over the last minute, as math.Float64bits
 	lookups     metrics.Lookups
 	rates       growth.Rates
-	since       time.Time  // when Open was called
-	mapping     sync.Mutex // guards the pool map file
+	since       time.Time // when Open was called
 	copier      *backfill.Copier
 	inventory   *inventory.Inventory
-	covered     memo.Last[struct{}, cachedCoverage]
 	jobs        *storejobs.Runner
 	meter       *meter.Meter
 	checkpoints *checkpoints.Manager
@@ -258,9 +255,6 @@ type Indexer struct {
 	mirrorHandler      *mirror.Handler // nil if it is not served
 
 	storeSecret []byte // the store's hash key; see openStore
-
-	// unassigned is the set of publishers that were unassigned since startup. Preferred does not list them.
-	unassigned sync.Map
 
 	closers []func() error // close the open components; called in reverse order
 	close   func() error   // calls closeComponents once
@@ -294,7 +288,7 @@ func Open(cfg Config) (*Indexer, error) {
 	}
 	ix.closers = []func() error{streams.Close, func() error { ix.client.Close(); return nil }}
 	ix.close = sync.OnceValue(ix.closeComponents)
-	ix.lookups.From, ix.covered.Age = ix.registry, coverageAge
+	ix.lookups.From = ix.registry
 	ix.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	limit := cfg.ClientLimit
 	limit.Registerer = ix.registry
@@ -402,9 +396,9 @@ func (ix *Indexer) open() error {
 	}
 	ix.board = ix.newBoard()
 	ix.admin = local{
+		Keeper:   ix.newRoleKeeper(),
 		Operator: ix.newOperator(),
 		Registry: ix.newRegistry(),
-		ix:       ix,
 	}
 	ix.log.Info("opened", "data", ix.cfg.DataDir, "frozen", st.Frozen(), "publishers", len(st.Publishers()), "elapsed", time.Since(start))
 	return nil

@@ -1,4 +1,4 @@
-package indexer
+package roles
 
 import (
 	"cmp"
@@ -14,12 +14,12 @@ import (
 
 // Coverage returns which ads of each publisher's chain the indexer stores durably. The result is cached, and may be up
 // to coverageAge old.
-func (r local) Coverage(context.Context) (admin.Coverage, error) {
-	if err := r.assignerMode(); err != nil {
+func (k *Keeper) Coverage(context.Context) (admin.Coverage, error) {
+	if err := k.assignerMode(); err != nil {
 		return admin.Coverage{}, err
 	}
-	said := r.ix.covered.Get(struct{}{}, func(time.Time) (is cachedCoverage) {
-		is.Coverage, is.err = r.coverage()
+	said := k.covered.Get(struct{}{}, func(time.Time) (is cachedCoverage) {
+		is.Coverage, is.err = k.coverage()
 		return is
 	})
 	return said.Coverage, said.err
@@ -34,26 +34,29 @@ type cachedCoverage struct {
 // coverageAge is how long the coverage is cached. The cache limits the cost of this unauthenticated endpoint.
 const coverageAge = time.Second
 
-func (r local) coverage() (admin.Coverage, error) {
-	frozen := r.ix.disk.Frozen()
+// SetCoverageAge changes how long k caches its coverage. It is for tests.
+func SetCoverageAge(k *Keeper, age time.Duration) { k.covered.Age = age }
+
+func (k *Keeper) coverage() (admin.Coverage, error) {
+	frozen := k.cfg.Disk.Frozen()
 	held := max(frozen.Held-coverageAge, 0) // allow for the age of the cached result
-	c := admin.Coverage{ID: r.ix.id, AsOf: time.Now().UTC(), HeldSeconds: held.Seconds()}
+	c := admin.Coverage{ID: k.cfg.Self, AsOf: time.Now().UTC(), HeldSeconds: held.Seconds()}
 	// After the indexer reports that it is frozen, frontends assume that it stays frozen for holdings.ReliedOn. Do not
 	// report a freeze for maintenance that will end sooner than that.
 	c.Frozen = frozen.Frozen && (held > holdings.ReliedOn || frozen.By != admin.FrozenByMaintenance)
-	version, states, err := r.states("")
+	version, states, err := k.states("")
 	if err != nil {
 		return c, err
 	}
-	c.Version, c.Frozen = version, c.Frozen && r.ix.store.Frozen()
-	if r.ix.copier.Replicas() > 1 {
-		r.ix.replica.Reported(states, time.Now())
-		if r.ix.inventory.Unassigned(context.Background(), version) == nil {
-			c.Replicas = r.ix.replica.ReliableReplicas()
+	c.Version, c.Frozen = version, c.Frozen && k.cfg.Store.Frozen()
+	if k.cfg.Copier.Replicas() > 1 {
+		k.cfg.Replica.Reported(states, time.Now())
+		if k.cfg.Inventory.Unassigned(context.Background(), version) == nil {
+			c.Replicas = k.cfg.Replica.ReliableReplicas()
 		}
 	}
 	for _, st := range states {
-		if r.ix.liveness.IsGone(st.Publisher) {
+		if k.cfg.Liveness.IsGone(st.Publisher) {
 			continue // its content was removed and is not reindexed yet
 		}
 		p := admin.CoveredPublisher{
@@ -71,7 +74,7 @@ func (r local) coverage() (admin.Coverage, error) {
 		// A frozen indexer reports no gaps. A gap is content that is not stored yet, whereas a frozen indexer skips the
 		// content of all further ads.
 		if !c.Frozen && st.Role == store.RoleOwner && (st.Pending > 0 || st.Walks > 0) {
-			r.gaps(&p)
+			k.gaps(&p)
 		}
 		c.Publishers = append(c.Publishers, p)
 	}
@@ -79,8 +82,8 @@ func (r local) coverage() (admin.Coverage, error) {
 }
 
 // gaps adds to p.Gaps the ads after the checkpoint that are known but whose content is not stored yet.
-func (r local) gaps(p *admin.CoveredPublisher) {
-	progress := r.ix.store.DurableProgress(p.Publisher)
+func (k *Keeper) gaps(p *admin.CoveredPublisher) {
+	progress := k.cfg.Store.DurableProgress(p.Publisher)
 	p.More = p.More || progress.Pending > len(progress.Holes)
 	add := func(ad string) {
 		if len(p.Gaps) == admin.MaxOfferedAds {

@@ -1,0 +1,214 @@
+// Package roles implements the parts of the admin API through which an assigner controls an indexer: the indexer's
+// roles, its coverage, the pool map, and the calls that storetheindex also has.
+package roles
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
+	"github.com/signpost-index/signpost/indexer/internal/backfill"
+	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
+	"github.com/signpost-index/signpost/indexer/internal/growth"
+	"github.com/signpost-index/signpost/indexer/internal/handover"
+	"github.com/signpost-index/signpost/indexer/internal/inventory"
+	"github.com/signpost-index/signpost/indexer/internal/lag"
+	"github.com/signpost-index/signpost/indexer/internal/liveness"
+	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/indexer/internal/poolmap"
+	"github.com/signpost-index/signpost/indexer/internal/replica"
+	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/store"
+)
+
+// This file implements most of admin.RoleKeeper. The store persists the roles; the code here applies the policy and
+// coordinates role changes with ingestion.
+
+// Config holds the settings and components that a Keeper uses.
+type Config struct {
+	Self         peer.ID
+	Started      time.Time
+	AssignedOnly bool // the indexer is a member of a pool
+	Store        *store.Store
+	Policy       *policy.Keeper
+	Liveness     *liveness.Tracker
+	Ingester     *ingest.Ingester
+	Lag          *lag.Watch
+	Disk         *diskwatch.Watch
+	Inventory    *inventory.Inventory
+	Handover     *handover.Handover
+	PoolMap      poolmap.File
+	Copier       *backfill.Copier
+	Replica      *replica.Reporter
+	Rates        *growth.Rates
+	Log          *slog.Logger
+}
+
+// Keeper implements admin.RoleKeeper and admin.Indexer. It is safe for concurrent use.
+type Keeper struct {
+	cfg     Config
+	mapping sync.Mutex // guards the pool map file
+	covered memo.Last[struct{}, cachedCoverage]
+	// unassigned is the set of publishers that were unassigned since startup. Preferred does not list them.
+	unassigned sync.Map
+}
+
+// New returns a new Keeper.
+func New(cfg Config) *Keeper {
+	k := &Keeper{cfg: cfg}
+	k.covered.Age = coverageAge
+	return k
+}
+
+// Roles implements admin.RoleKeeper.
+func (k *Keeper) Roles(ctx context.Context, version string) (*admin.Roles, error) {
+	if err := k.assignerMode(); err != nil {
+		return nil, err
+	}
+	now, states, err := k.states(version)
+	if err != nil || now == version {
+		return nil, err
+	}
+	out := &admin.Roles{Version: now, Publishers: make([]admin.PublisherRole, 0, len(states))}
+	out.Unassigned = k.cfg.Inventory.Unassigned(ctx, now)
+	for _, st := range states {
+		role := apiform.PublisherRole(st, k.cfg.Ingester.Awaited(st.Publisher))
+		role.MultihashesPerSecond, role.RateWeight = k.cfg.Rates.Rate(st.Publisher)
+		role.IndexSeconds = max(k.cfg.Lag.Of(st.Publisher).Seconds(), k.cfg.Ingester.IndexSeconds(st.Publisher))
+		if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
+			k.addUnfetched(&role)
+		}
+		out.Publishers = append(out.Publishers, role)
+	}
+	return out, nil
+}
+
+// addUnfetched explains in role.LastError why nothing was ever fetched from the publisher. It does nothing if the
+// publisher has been reached before.
+func (k *Keeper) addUnfetched(role *admin.PublisherRole) {
+	if len(k.cfg.Store.PublisherAddrs(role.Publisher)) > 0 {
+		return
+	}
+	switch status, known := k.cfg.Ingester.Status(role.Publisher); {
+	case !known:
+		role.LastError = cmp.Or(role.LastError, "no address is known for the publisher: it must send an announce")
+	case len(status.ScanHistory) > 0 && status.ScanHistory[0].Error != "":
+		role.NeverFetched, role.LastError = true, cmp.Or(role.LastError, status.ScanHistory[0].Error)
+	}
+}
+
+// states returns the version of the roles and all roles, sorted by publisher. The version includes the start time of
+// the process, so it changes with each restart.
+func (k *Keeper) states(version string) (string, []store.RoleState, error) {
+	prefix := strconv.FormatInt(k.cfg.Started.UnixNano(), 36) + "-"
+	now, states, err := k.cfg.Store.RoleStates(strings.TrimPrefix(version, prefix))
+	slices.SortFunc(states, func(a, b store.RoleState) int { return cmp.Compare(a.Publisher, b.Publisher) })
+	return prefix + now, states, err
+}
+
+// batchMode checks the preconditions of a batch call with n publishers.
+func (k *Keeper) batchMode(n int) error {
+	if n > admin.MaxBatch {
+		return fmt.Errorf("%w: batch of %d publishers, at most %d", admin.ErrBadRequest, n, admin.MaxBatch)
+	}
+	return k.assignerMode()
+}
+
+// Open implements admin.RoleKeeper.
+func (k *Keeper) Open(ctx context.Context, publishers []peer.ID) ([]admin.Outcome, error) {
+	if err := k.batchMode(len(publishers)); err != nil {
+		return nil, err
+	}
+	return k.outcomes(publishers, k.open(ctx, publishers)), nil
+}
+
+// open makes the indexer the owner of the publishers. For a new publisher, the indexer copies the content from another
+// indexer if possible, and otherwise syncs the chain from the publisher.
+func (k *Keeper) open(ctx context.Context, publishers []peer.ID) map[peer.ID]error {
+	errs := make(map[peer.ID]error, len(publishers))
+	var allowed []peer.ID
+	for _, id := range publishers {
+		if errs[id] = admin.ErrNotAllowed; k.cfg.Policy.Allowed(id) {
+			allowed = append(allowed, id)
+		}
+	}
+	adopted := k.cfg.Copier.Adopt(ctx, backfill.OpenWithin, allowed)
+	allowed = slices.DeleteFunc(allowed, func(id peer.ID) bool {
+		if adopted[id] {
+			errs[id] = nil
+		}
+		return adopted[id]
+	})
+	for n, err := range k.cfg.Store.Open(allowed, time.Now()) {
+		id := allowed[n]
+		if errs[id] = err; err == nil {
+			k.cfg.Liveness.Assigned(id)
+			k.cfg.Liveness.Sync(peer.AddrInfo{ID: id})
+			k.cfg.Log.Info("publisher owned", "publisher", id)
+		}
+	}
+	return errs
+}
+
+// Backfill implements admin.RoleKeeper.
+func (k *Keeper) Backfill(_ context.Context, publishers []peer.ID) ([]admin.Outcome, error) {
+	if err := k.batchMode(len(publishers)); err != nil {
+		return nil, err
+	}
+	errs := make(map[peer.ID]error, len(publishers))
+	for _, id := range publishers {
+		if errs[id] = k.cfg.Copier.RequestBackfill(id); errs[id] == nil {
+			k.cfg.Log.Info("fetching older ads on request", "publisher", id)
+		}
+	}
+	return k.outcomes(publishers, errs), nil
+}
+
+// Release implements admin.RoleKeeper.
+func (k *Keeper) Release(ctx context.Context, publishers []peer.ID) ([]admin.Outcome, error) {
+	if err := k.batchMode(len(publishers)); err != nil {
+		return nil, err
+	}
+	errs, err := k.cfg.Handover.ReleaseAll(ctx, publishers)
+	if err != nil {
+		return nil, err
+	}
+	return k.outcomes(publishers, errs), nil
+}
+
+// outcomes converts errors to outcomes, in the order of publishers. Internal errors are logged, and their details are
+// not returned.
+func (k *Keeper) outcomes(publishers []peer.ID, errs map[peer.ID]error) []admin.Outcome {
+	out := make([]admin.Outcome, len(publishers))
+	for n, id := range publishers {
+		out[n] = admin.Outcome{Publisher: id, Error: k.errorText(id, errs[id])}
+	}
+	return out
+}
+
+func (k *Keeper) errorText(id peer.ID, err error) string {
+	switch {
+	case err == nil:
+		return ""
+	case errors.Is(err, store.ErrFrozen):
+		return admin.ErrFrozen.Error()
+	case errors.Is(err, store.ErrNotFound):
+		return "not owned or held here"
+	case errors.Is(err, admin.ErrNotAllowed), errors.Is(err, admin.ErrBadRequest), errors.Is(err, store.ErrInvalid):
+		return err.Error()
+	}
+	k.cfg.Log.Error("role not changed", "publisher", id, "err", err)
+	return "internal error in this indexer; see its log"
+}
