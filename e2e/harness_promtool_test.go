@@ -3,7 +3,6 @@ package e2e
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -12,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -84,7 +82,7 @@ func scrape(t testing.TB, daemons map[string]string) scrapes {
 		labels := fmt.Sprintf("instance=%q,job=%q", name, "signpost")
 		up := "up{" + labels + "}"
 		s[up] = 0
-		a, err := getMetrics(t, base)
+		a, err := get(base+"/metrics/", "")
 		if err != nil {
 			continue
 		}
@@ -108,22 +106,6 @@ func scrape(t testing.TB, daemons map[string]string) scrapes {
 		}
 	}
 	return s
-}
-
-// getMetrics fetches a daemon's metrics. It returns an error immediately if the daemon is down or hangs. It retries other
-// errors, which the parallel tests can cause, because they share the HTTP client and the machine's ports.
-func getMetrics(t testing.TB, base string) (answer, error) {
-	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(100 * time.Millisecond) {
-		a, err := get(base+"/metrics/", "")
-		if err == nil {
-			return a, nil
-		}
-		t.Logf("scrape failed: %v", err)
-		if errors.Is(err, syscall.ECONNREFUSED) || os.IsTimeout(err) || time.Now().After(deadline) {
-			return a, err
-		}
-	}
 }
 
 // How simulated time goes: everything is well until the fault, and five minutes
