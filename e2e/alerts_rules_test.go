@@ -90,6 +90,16 @@ func (o *observed) after(inject func(), codes map[string]string) fault {
 			}
 			return err
 		})
+		// An assigner's report includes the conditions of other daemons, so it can list a code before the assigner's own
+		// check raises it.
+		eventually(o.t, fmt.Sprintf("the metrics of %s show %s", name, code), func() error {
+			for series, v := range scrape(o.t, map[string]string{name: o.daemons[name]}) {
+				if strings.HasPrefix(series, conditionMetric+"{") && label(series, "code") == code && v == 0 {
+					return fmt.Errorf("%s is 0", series)
+				}
+			}
+			return nil
+		})
 		eventually(o.t, "signpost health agrees with "+name, func() error { // a further condition may begin between the two requests
 			worst := 0
 			now, _ := o.conditions(name)
@@ -313,7 +323,13 @@ func TestEveryAlertFiresOnASeriesThatDaemonsHave(t *testing.T) {
 		t.Fatal(err)
 	}
 	ix := startIndexer(t, dir, "indexer", "--assigned-only", "--denylist", list, "--listen-p2p", anyPort, "--mirror", filepath.Join(dir, "mirror"))
-	follower := startIndexer(t, dir, "follower", "--follow", ix.Find)
+	followed := startIndexer(t, dir, "followed")
+	listed := newChain(t, "is listed by the followed index")
+	listed.add("all", multihashes("followed", 1))
+	listed.announce(followed.Ingest)
+	untilDone(t, followed.Ingest, listed)
+	follower := startIndexer(t, dir, "follower", "--follow", followed.Find, "--follow-interval", "1s")
+	untilDone(t, follower.Ingest, listed)
 	p := &pool{dir: dir, file: writePool(t, dir, ix)}
 	primary := spawn(t, dir, "primary", "assigner", "--listen", anyPort, "--pool", p.file, "--listen-p2p", "none", "--listen-admin", "none")
 	p.startAssigner(t, anyPort, "--listen-metrics", anyPort, "--journal", filepath.Join(dir, "journal"),
