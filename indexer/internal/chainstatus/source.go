@@ -42,7 +42,7 @@ type Config struct {
 	Intake   *intake.Receiver
 }
 
-// Source implements adstatus.Source for an indexer.
+// Source implements adstatus.Prober for an indexer.
 type Source struct {
 	cfg   Config
 	tried *memo.Memo[peer.ID, *rate.Limiter] // limits the probes of each publisher from the status page
@@ -143,7 +143,7 @@ const (
 	maxTried    = 10_000
 )
 
-// Probe implements adstatus.Source.
+// Probe implements adstatus.Prober.
 func (s *Source) Probe(ctx context.Context, id peer.ID) (found adstatus.Probed, err error) {
 	addrs := httpath.Parse(s.cfg.Store.PublisherAddrs(id)) // only addresses that have served a signed head
 	if len(addrs) == 0 {

@@ -9,8 +9,8 @@ import (
 	"github.com/signpost-index/signpost/internal/durable"
 )
 
-// FileName, in the data directory, stores the assigner's pool map. The map is only a hint, so an unreadable file is
-// treated as missing.
+// FileName is the name of the file in the data directory that stores the pool map. The map is only a hint, so an
+// unreadable file is treated as missing.
 const FileName = "poolmap.json"
 
 // File is the stored pool map of an indexer.

@@ -22,7 +22,7 @@ type Config struct {
 	Finder   find.Finder // finds only relayed records
 }
 
-// Store implements relay.Store with the records that the store keeps for a storetheindex daemon. The indexer's
+// Store implements relay.Store. It keeps the records of a storetheindex daemon in the indexer's store. The indexer's
 // policy does not apply to these records, because storetheindex has its own policy.
 type Store struct{ cfg Config }
 
