@@ -8,7 +8,10 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 )
 
@@ -85,17 +88,27 @@ func TestANewIndexerRunsBesideTheOldOne(t *testing.T) {
 	}
 }
 
-// freePorts are ports that no program had a moment ago.
+// lastPort counts the ports that freePorts has tried.
+var lastPort atomic.Int32
+
+// freePorts returns an unused port for each name. The ports are below the kernel's ephemeral range, so that the
+// connections of parallel tests cannot take them.
 func freePorts(t *testing.T, names ...string) map[string]string {
 	t.Helper()
+	const firstPort, endPort = 15000, 20000
+	// A process that another test starts now would inherit the probing socket for a moment.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	ports := make(map[string]string)
-	for _, name := range names {
-		ln, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
+	for len(ports) < len(names) {
+		port := firstPort + int(lastPort.Add(1))
+		if port >= endPort {
+			t.Fatal("no port is free")
 		}
-		defer ln.Close() // so that each gets another one
-		_, ports[name], _ = net.SplitHostPort(ln.Addr().String())
+		if ln, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(port)); err == nil {
+			_ = ln.Close()
+			ports[names[len(ports)]] = strconv.Itoa(port)
+		}
 	}
 	return ports
 }
