@@ -49,8 +49,7 @@ func TestAnEndlessAnswerCostsLittle(t *testing.T) {
 			}
 			took := peakMemory(t, fe) - before
 			t.Logf("%d MiB more than the %d before", took>>20, before>>20)
-			// The peak includes uncollected garbage, so it can reach 130 MiB when the collector gets little CPU time.
-			if took > 192<<20 {
+			if took > 128<<20 {
 				t.Errorf("an endless answer took %d MiB", took>>20)
 			}
 		})
