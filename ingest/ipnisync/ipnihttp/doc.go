@@ -29,7 +29,9 @@
 //
 // Response headers must arrive within 20 s, and the body must deliver 16 KiB every 10 s. When a publisher exceeds
 // either limit, later requests to it wait longer, up to [ClientConfig.MaxTimeout]. Transient errors are retried at most
-// twice. The caller controls memory use by passing [Publisher.Fetch] a [Budget] that all publishers share.
+// twice. If that does not yield a response to a request for the head, later requests for the head are not retried until
+// the publisher responds again. The caller controls memory use by passing [Publisher.Fetch] a [Budget] that all
+// publishers share.
 //
 // [Client.Probe] diagnoses problems with a publisher's addresses and chain.
 //

@@ -40,6 +40,8 @@ type peerState struct {
 	// manyServed is set when the publisher signals that it supports BlocksPath. manyRefused is set when a batch request
 	// is rejected or gets an invalid response, for example from a proxy in front of the publisher.
 	manyServed, manyRefused atomic.Bool
+	// down is set when all retries of a request for the head have failed without a response. Any response clears it.
+	down atomic.Bool
 
 	requests, retries, timeouts, stalls, bytes, inFlight atomic.Int64
 }

@@ -24,10 +24,24 @@ const firstPause = 200 * time.Millisecond
 
 // get fetches a resource and retries transient failures up to maxRetries times. It gives up early if the backoff would
 // extend past the deadline of ctx.
+//
+// Once a request for the head has used up its retries without a response, the outage is known to be a long one. Requests
+// for the head are then not retried until the publisher responds again. Many publishers are down permanently, and
+// retries would triple the cost of polling them.
 func (p *Publisher) get(ctx context.Context, r request) (*response, error) {
 	for try := 0; ; try++ {
 		a, err := p.tryEndpoints(ctx, r)
-		if err == nil || p.current().probing || try == maxRetries || ctx.Err() != nil || !isTransient(err) {
+		responded := err == nil || gotResponse(err)
+		if responded {
+			p.peer.down.Store(false)
+		}
+		if err == nil || p.current().probing || ctx.Err() != nil || !isTransient(err) {
+			return a, err
+		}
+		if try == maxRetries || r.forHead && p.peer.down.Load() {
+			if r.forHead && !responded {
+				p.peer.down.Store(true)
+			}
 			return a, err
 		}
 		pause := p.client.pause << (2 * try)

@@ -72,6 +72,43 @@ func TestBrokenConnectionIsTriedAgain(t *testing.T) {
 	}
 }
 
+// During a long outage, each poll of the head costs one request. Short failures are retried again after the outage.
+func TestHeadIsNotRetriedDuringAnOutage(t *testing.T) {
+	m := newMemory(t)
+	chain(t, m, 1)
+	h := NewHandler(m)
+	var requests, failuresLeft atomic.Int32
+	srv := serveTest(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		requests.Add(1)
+		if failuresLeft.Add(-1) >= 0 {
+			cutOff(w)
+			return
+		}
+		h.ServeHTTP(w, r)
+	}))
+	p := at(t, m.ID(), srv.URL)
+	for _, step := range []struct {
+		name         string
+		failures     int32
+		wantRequests int32
+		wantHead     bool
+	}{
+		{"the outage begins", 100, 3, false},
+		{"the outage continues", 100, 1, false},
+		{"the outage still continues", 100, 1, false},
+		{"the outage has ended", 0, 1, true},
+		{"a short failure", 2, 3, true},
+	} {
+		requests.Store(0)
+		failuresLeft.Store(step.failures)
+		_, err := p.Head(t.Context())
+		if got := requests.Load(); got != step.wantRequests || (err == nil) != step.wantHead {
+			t.Errorf("%s: got %d requests and error %v; want %d requests and success = %t",
+				step.name, got, err, step.wantRequests, step.wantHead)
+		}
+	}
+}
+
 func TestGoodAddressThatDiesInTheMiddleIsLeft(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 3)
