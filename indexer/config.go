@@ -1,0 +1,158 @@
+package indexer
+
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/crypto"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/signpost-index/signpost/announce/gossip"
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/find/deny"
+	"github.com/signpost-index/signpost/indexer/internal/liveness"
+	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/store"
+)
+
+// DefaultFreezePercent is the disk usage at which an indexer freezes, in percent.
+const DefaultFreezePercent = 95
+
+// Defaults for PollConfig. They match storetheindex.
+const (
+	DefaultPollInterval    = liveness.DefaultPollInterval    // 24 hours
+	DefaultPollRetry       = liveness.DefaultPollRetry       // 5 hours
+	DefaultDeactivateAfter = liveness.DefaultDeactivateAfter // 7 days
+	DefaultRemoveAfter     = liveness.DefaultRemoveAfter     // 14 days
+)
+
+// PollConfig determines when the indexer polls, hides and removes an unresponsive publisher. Contact means a successful
+// fetch of the publisher's signed head. The fields Interval, Retry, DeactivateAfter and RemoveAfter are durations. For
+// each, zero selects the default and a negative value means never, except that a negative Retry means Interval.
+//
+//	last contact ── Interval ──► polled every Retry
+//	                               ├── DeactivateAfter ──► inactive: hidden
+//	                               └── RemoveAfter ──────► removed: its content is gone
+type PollConfig = liveness.PollConfig
+
+// Config configures an indexer. DataDir and Key are required. An API whose listener is nil is not served.
+type Config struct {
+	DataDir             string
+	Key                 crypto.PrivKey
+	Find, Ingest, Admin net.Listener
+	Metrics             net.Listener   // if nil, metrics are served only on the admin listener
+	Mirror              net.Listener   // serves MirrorTo, or else MirrorFrom, to other indexers; may be nil
+	Relay               net.Listener   // a storetheindex daemon keeps its index here; may be nil
+	Gossip              *gossip.Config // nil disables gossip
+
+	// RelayToken returns the password that clients of the Relay listener must send. If RelayToken is nil, only local
+	// clients are served.
+	RelayToken func() string
+	// AssignedOnly makes the indexer a member of a pool. The indexer then accepts announces only from publishers that
+	// an assigner has assigned to it, or whose content it already stores.
+	AssignedOnly bool
+	// AllowPrivate allows connections to publishers at private and loopback addresses.
+	AllowPrivate bool
+	// AnyPublisher allows any signer to publish ads for any provider, apart from the policy's exceptions. It forces the
+	// policy's Publish field to true.
+	AnyPublisher bool
+	// Follow lists the base URLs of other indexes to track. Whenever the provider list of such an index shows a new
+	// head, the indexer syncs that publisher. Follow cannot be combined with AssignedOnly: in a pool, the assigner
+	// tracks the other indexes instead.
+	Follow []string
+	// FollowInterval is the time between two reads of a followed index's provider list. Zero means one minute.
+	FollowInterval time.Duration
+	// Polling configures the polling and removal of publishers that have stopped announcing.
+	Polling PollConfig
+	// PublisherRate limits the download rate from each publisher, in bytes per second. Zero means no limit.
+	PublisherRate int64
+	// FetchTimeout is the maximum timeout for a request to a slow publisher; see ipnihttp.ClientConfig.MaxTimeout. Zero
+	// means ipnihttp.DefaultMaxTimeout.
+	FetchTimeout time.Duration
+	// PublisherAllowance is the ingest quota of each publisher.
+	PublisherAllowance ingest.Allowance
+	// MirrorTo is the mirror to which applied ads are written as CAR files. MirrorFrom is the mirror that is checked
+	// for a block before the block is fetched from its publisher. Each is a URL in a format that package mirror
+	// accepts, or empty to disable the feature.
+	MirrorTo, MirrorFrom string
+	// FreezePercent is the disk usage, from 0 to 100, at which the indexer freezes. The limit applies to DiskQuotaBytes
+	// and to every file system that the indexer writes to. Zero means DefaultFreezePercent, and a negative value
+	// disables automatic freezing.
+	FreezePercent float64
+	// DiskQuotaBytes limits the store's size on disk. Zero means no limit.
+	DiskQuotaBytes int64
+	// DiskReserveBytes is the space that must stay free on the store's disk. With less free space, the store rejects
+	// new content. The indexer freezes slightly earlier, when free space falls to 17/16 of the reserve, unless
+	// FreezePercent is negative. Zero means the store's default, and a negative value means no reserve.
+	DiskReserveBytes int64
+	Processors       int   // see store.Config
+	StoreMemory      int64 // bytes, 0 for the store's default
+	IngestMemory     int64 // bytes, 0 for ingest.DefaultMemoryBytes
+	// IndexSecret is the pool's secret key for the hashes in the index. The store is bound to this secret on first use,
+	// and rejects any other secret.
+	//
+	// If IndexSecret is empty, the store uses the file "index-secret" in DataDir, as the signpost command does. The
+	// indexer then neither shares its fingerprints with frontends nor copies content from other indexers. If that file
+	// is missing too, a new store has no secret, so a malicious publisher can craft multihashes whose hashes collide in
+	// the store.
+	IndexSecret []byte
+	// NoFilter stops the indexer from sending the fingerprints of its multihashes to frontends. Without fingerprints to
+	// filter by, frontends query this indexer for every multihash.
+	NoFilter bool
+	// Denylist lists the lookups that the indexer refuses. If it is nil, nothing is denied. The caller is responsible
+	// for reloading it from its file.
+	Denylist *deny.List
+	// ClientLimit limits the lookups of each client. Its Registerer is ignored.
+	ClientLimit api.LimitConfig
+	// Draining signals an upcoming shutdown, and may be nil. If the caller closes it some time before canceling Run's
+	// context, lookup clients are asked to close their connections.
+	Draining <-chan struct{}
+	// AwayFor is the time allowed for a restart, counted from when Draining is closed. During that time, the indexer
+	// stays frozen. Frontends may then answer lookups without it, provided that other indexers have all of its content.
+	// Zero disables the feature.
+	//
+	// Left is called once the frontends have had time to learn of the restart. The caller may then cancel Run's
+	// context. Left may be nil if AwayFor is zero.
+	AwayFor time.Duration
+	Left    func()
+	// Access controls which requests the admin API accepts.
+	Access  admin.Access
+	Version string
+	Logger  *slog.Logger
+	// Tracers records spans for lookups and syncs. If it is nil, tracing is disabled.
+	Tracers trace.TracerProvider
+	// LogLevel is the variable that controls Logger's level. It is nil if the level cannot be changed at run time.
+	LogLevel *slog.LevelVar
+	// Roots returns the certificate authorities that are trusted in connections to publishers, and to indexers whose
+	// providers are imported. If Roots is nil, the system's roots are used.
+	Roots func() *x509.CertPool
+	// Reload makes the process reload its settings. It is nil if that is not supported.
+	Reload func() error
+}
+
+// Validate returns an error for the first invalid setting.
+func (c Config) Validate() error {
+	switch {
+	case c.DataDir == "":
+		return errors.New("indexer: no data directory")
+	case c.Key == nil:
+		return errors.New("indexer: no key")
+	case c.Mirror != nil && c.MirrorTo == "" && c.MirrorFrom == "":
+		return errors.New("indexer: there is no mirror to serve")
+	case c.AssignedOnly && len(c.Follow) > 0:
+		return errors.New("indexer: a member of a pool cannot follow an index; its assigner can")
+	}
+	if err := follow.Validate(c.Follow, c.FollowInterval); err != nil {
+		return fmt.Errorf("indexer: follow: %w", err)
+	}
+	return nil
+}
+
+// OffHeapBytes returns how much of StoreMemory is allocated outside the Go heap.
+func (c Config) OffHeapBytes() int64 { return store.OffHeapBytes(c.StoreMemory) }
