@@ -120,12 +120,26 @@ type format struct {
 
 func (f format) Encode(mh multihash.Multihash, results []ProviderResult, _ selection.Filter) (body []byte, sent, leftOut int) {
 	if f.ndjson {
-		body, sent, _ = answer.EncodeLines(results, f.appendLine)
+		body, sent, _ = answer.EncodeLines(results, bodyCapacity(results), f.appendLine)
 		return body, sent, len(results) - sent
 	}
-	body = append(make([]byte, 0, 192+256*len(results)), `{"MultihashResults":[`...)
+	body = append(make([]byte, 0, bodyCapacity(results)), `{"MultihashResults":[`...)
 	body = appendMultihashResult(body, mh, results, f.positions)
 	return append(body, "]}"...), len(results), 0
+}
+
+// bodyCapacity estimates the size of a response body in bytes. Growing a body of many megabytes with append would
+// allocate five times its size.
+func bodyCapacity(results []ProviderResult) int {
+	const envelopeBytes, typicalResultBytes, fewResults = 256, 256, 32
+	if len(results) <= fewResults {
+		return envelopeBytes + typicalResultBytes*len(results)
+	}
+	size := envelopeBytes
+	for i := range results {
+		size += answer.SizeOf(results[i].Item())
+	}
+	return size
 }
 
 func (f format) NewEncoder(selection.Filter) func([]byte, *ProviderResult) ([]byte, bool) {

@@ -18,12 +18,15 @@ const (
 	maxBodyBytes = 1<<20 - 64
 )
 
+// firstBodyBytes is the initial capacity of an NDJSON body. It is enough for a typical record.
+const firstBodyBytes = 512
+
 // format implements answer.Format for providers requests.
 type format struct{ ndjson bool }
 
 func (f format) Encode(_ multihash.Multihash, results []find.ProviderResult, filter selection.Filter) (body []byte, sent, leftOut int) {
 	if f.ndjson {
-		return answer.EncodeLines(results, f.NewEncoder(filter))
+		return answer.EncodeLines(results, firstBodyBytes, f.NewEncoder(filter))
 	}
 	return encodeList("Providers", filterRecords(group(results), filter))
 }

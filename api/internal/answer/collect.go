@@ -18,6 +18,9 @@ const (
 	// a limit, a publisher could force every indexer to build a response of several gigabytes, by listing one multihash
 	// under thousands of context IDs with thousands of extended providers.
 	MaxBytes = 32 << 20
+	// maxCollectedBytes limits the estimated size of the results that a lookup keeps in memory. Beyond it, the lookup
+	// discards the results that cannot be part of the response.
+	maxCollectedBytes = MaxBytes + MaxBytes/4
 	// maxReadBytes limits the estimated size of all results that a lookup reads from its Finder.
 	maxReadBytes = 8 * MaxBytes
 
@@ -188,7 +191,7 @@ func (c *collector[R, P]) add(r R) bool {
 	size := SizeOf(P(&c.results[len(c.results)-1]).Item())
 	c.resultBytes += size
 	c.readBytes += size
-	if c.resultBytes > 2*MaxBytes {
+	if c.resultBytes > maxCollectedBytes {
 		var cut selection.Omitted
 		c.results, cut = c.choose(c.results)
 		c.omitted = max(c.omitted, cut)

@@ -156,9 +156,10 @@ func encode[R any](mh multihash.Multihash, q *selection.Query, format Format[R],
 	return a
 }
 
-// EncodeLines implements Format.Encode for NDJSON, using the function that Format.NewEncoder returned.
-func EncodeLines[R any](results []R, appendLine func([]byte, *R) ([]byte, bool)) (body []byte, sent, leftOut int) {
-	body = make([]byte, 0, 512)
+// EncodeLines implements Format.Encode for NDJSON, using the function that Format.NewEncoder returned. The body starts
+// with the given capacity in bytes.
+func EncodeLines[R any](results []R, capacity int, appendLine func([]byte, *R) ([]byte, bool)) (body []byte, sent, leftOut int) {
+	body = make([]byte, 0, capacity)
 	for i := range results {
 		longer, fits := appendLine(body, &results[i])
 		if !fits {
