@@ -161,7 +161,7 @@ bench: ## print the figures of doc/reference/benchmarks.md on this machine
 	$(GO) test -run '^$$' -bench . -benchmem -count $(COUNT) ./ingest/schema
 	$(GO) test -run '^$$' -bench . -benchmem -count $(COUNT) ./store
 	$(GO) test -count 1 -timeout 0 -run '^TestFigures$$' -v ./store -figures '$(BENCH_CASES)'
-	SIGNPOST_BENCH=1 $(GO) test -C e2e -count 1 -timeout 30m -run '^TestBench(WholeWay|Announces|Pool|PoolCost|Popular|Beside|Snapshot)$$' -v
+	SIGNPOST_BENCH=1 $(GO) test -C e2e -count 1 -timeout 30m -run '^TestBench(WholeWay|Announces|Pool|PoolCost|Popular|Beside|Snapshot|Restart)$$' -v
 	@$(MAKE) side-by-side
 
 side-by-side: export CGO_ENABLED := 0
