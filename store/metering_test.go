@@ -3,24 +3,59 @@ package store
 import (
 	"context"
 	"fmt"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// checkMetering holds the counts of all providers against that of the store, which has removed providers
-// until they are swept.
-func checkMetering(s *Store) error {
-	providers, _, err := bulk.Of(s).Metering(context.Background())
+// checkMetering compares each provider's counts with lookups of the first mhs test multihashes, which must include all
+// that the store has.
+func checkMetering(s *Store, mhs int) error {
+	got, _, err := bulk.Of(s).Metering(context.Background())
 	if err != nil {
 		return err
 	}
-	st, err := s.Stats()
-	left := int64(st.Postings)
-	for _, n := range providers {
-		left -= int64(n.Slots)
+	want := make(map[peer.ID]uint64)
+	for id := range got {
+		want[id] = 0
 	}
-	if err != nil || left < 0 || left > 0 && st.RemovedProviders == 0 {
-		return fmt.Errorf("%v leave out %d postings: %w", providers, left, err)
+	for i := range mhs {
+		values, err := s.Find(storetest.MH(uint64(i)))
+		if err != nil {
+			return err
+		}
+		seen := make(map[peer.ID]bool)
+		for _, v := range values {
+			if !seen[v.Provider] {
+				seen[v.Provider] = true
+				want[v.Provider]++
+			}
+		}
+	}
+	for id, n := range want {
+		if got[id].Multihashes != n {
+			return fmt.Errorf("provider %q: metering counts %d multihashes, and lookups find %d", string(id), got[id].Multihashes, n)
+		}
 	}
 	return nil
+}
+
+func TestMeteringIgnoresRepeatedAndRemovedMultihashes(t *testing.T) {
+	s := openTest(t, vfs.NewMem())
+	c := storetest.NewChain("publisher", "provider")
+	for _, metadata := range []string{"first", "second", "first"} {
+		storetest.Write(t, s.state, c.Next("updated", metadata), storetest.Content, storetest.MHs(0, 100)...)
+	}
+	storetest.Write(t, s.state, c.Next("updated", "third"), storetest.Content, storetest.MHs(50, 100)...)
+	storetest.Write(t, s.state, c.Next("removed", "m"), storetest.Content, storetest.MHs(100, 100)...)
+	storetest.Write(t, s.state, c.Next("removed", ""), Effect{Verdict: Applied, Kind: EffectRemove})
+	got, all, err := bulk.Of(s).Metering(t.Context())
+	storetest.Must(t, err)
+	if want := (bulk.Count{Multihashes: 150, Slots: 150}); all != 150 || got["provider"] != want {
+		t.Errorf("got %v and a total of %d, want %v and 150", got["provider"], all, want)
+	}
 }

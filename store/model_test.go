@@ -288,7 +288,7 @@ func (m *model) verify(s *Store) error {
 	for key, list := range m.records {
 		states[key] = replay(list)
 	}
-	if err := checkMetering(s); err != nil {
+	if err := checkMetering(s, modelMHs); err != nil {
 		return err
 	}
 	for i := range modelMHs {

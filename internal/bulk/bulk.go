@@ -87,7 +87,7 @@ type Store interface {
 	//
 	// It reads all records, and a sample of up to 67 million postings. It keeps the postings with a repeated multihash
 	// in memory, and ends the sample early if there are too many of them. From the sample, it estimates how many
-	// multihashes appear in several contexts of a provider.
+	// multihashes appear in several contexts of a provider, or were advertised more than once for a context.
 	//
 	// The standard error of an estimated Count.Multihashes is a few percent for a million multihashes, and smaller for
 	// more.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"net/http"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -23,29 +22,59 @@ import (
 // requests.
 const CacheFactor = 20
 
+// maxWait is how long a request waits for new counts. If counting takes longer, it continues in the background, and the
+// request gets the previous counts. The value is well below the time for which a frontend waits.
+const maxWait = 5 * time.Second
+
 // Meter counts the multihashes of each provider on demand. Like the provider list, the counts require no token, because
 // public statistics sites read them.
 type Meter struct {
-	store *store.Store
-	ctx   context.Context                 // ends when the indexer is closed
-	last  atomic.Pointer[metering.Member] // nil before the first count
+	count func() (*metering.Member, error)
 
-	counting sync.Mutex // held while counting; concurrent requests get the previous counts
-	fresh    time.Time  // when the cached counts expire
+	mu      sync.Mutex
+	last    *metering.Member // nil before the first count
+	err     error            // the error of the latest count
+	expires time.Time        // when last and err expire
+	// awaited is not nil while a count is running. It is done when the count has ended, or has run for maxWait.
+	awaited context.Context
 }
 
 // New returns a Meter for st. Counting stops when ctx ends.
-func New(ctx context.Context, st *store.Store) *Meter { return &Meter{store: st, ctx: ctx} }
+func New(ctx context.Context, st *store.Store) *Meter {
+	return &Meter{count: func() (*metering.Member, error) { return count(ctx, st) }}
+}
 
-// current returns the multihash counts. It returns nil while another request is computing them for the first time.
+// current returns the multihash counts, and starts a new count if they have expired. It returns nil if the first count
+// has not finished.
 func (m *Meter) current() (*metering.Member, error) {
-	if m.counting.TryLock() {
-		defer m.counting.Unlock()
-		if err := m.count(); err != nil {
-			return nil, err
-		}
+	m.mu.Lock()
+	if m.awaited == nil && !time.Now().Before(m.expires) {
+		ctx, done := context.WithTimeout(context.Background(), maxWait)
+		m.awaited = ctx
+		go func() {
+			defer done()
+			m.refresh()
+		}()
 	}
-	return m.last.Load(), nil
+	awaited := m.awaited
+	m.mu.Unlock()
+
+	if awaited != nil {
+		<-awaited.Done()
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.last, m.err
+}
+
+func (m *Meter) refresh() {
+	start := time.Now()
+	counts, err := m.count()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.last, m.err = counts, err
+	m.expires = time.Now().Add(CacheFactor * time.Since(start))
+	m.awaited = nil
 }
 
 // Handler serves the counts in storetheindex's format, and passes other requests to next.
@@ -74,44 +103,40 @@ func (m *Meter) ServeMember(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// count recomputes the counts if they have expired. The caller holds m.counting.
-func (m *Meter) count() error {
+// count computes the counts of a store.
+func count(ctx context.Context, st *store.Store) (*metering.Member, error) {
 	start := time.Now()
-	if start.Before(m.fresh) {
-		return nil
-	}
-	counts, multihashes, err := bulk.Of(m.store).Metering(m.ctx)
+	counts, multihashes, err := bulk.Of(st).Metering(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	stats, err := m.store.Stats()
+	stats, err := st.Stats()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	now := &metering.Member{Chains: make(map[string]metering.Chain, len(counts))}
-	now.MeasuredAt = start.UTC().Truncate(time.Second)
-	now.Totals.Active = metering.Total{Entries: multihashes, ValueBytes: uint64(stats.PostingsBytes), Slots: stats.Postings}
+	m := &metering.Member{Chains: make(map[string]metering.Chain, len(counts))}
+	m.MeasuredAt = start.UTC().Truncate(time.Second)
+	m.Totals.Active = metering.Total{Entries: multihashes, ValueBytes: uint64(stats.PostingsBytes)}
 	for id, n := range counts {
-		now.Providers = append(now.Providers, metering.Provider{ProviderID: id.String(), Multihashes: n.Multihashes, Slots: n.Slots})
-		if now.Chains[id.String()], err = m.chainOf(id); err != nil {
-			return err
+		m.Totals.Active.Slots += n.Slots
+		m.Providers = append(m.Providers, metering.Provider{ProviderID: id.String(), Multihashes: n.Multihashes, Slots: n.Slots})
+		if m.Chains[id.String()], err = chainOf(st, id); err != nil {
+			return nil, err
 		}
 	}
-	now.SortProviders()
-	m.last.Store(now)
-	m.fresh = time.Now().Add(CacheFactor * time.Since(start))
-	return nil
+	m.SortProviders()
+	return m, nil
 }
 
 // chainOf returns which ads of a provider's chain the indexer stores. If the publisher is not assigned to the indexer,
 // chainOf returns the whole chain.
-func (m *Meter) chainOf(provider peer.ID) (metering.Chain, error) {
-	_, publisher, _, err := m.store.ProviderEntry(provider)
+func chainOf(st *store.Store, provider peer.ID) (metering.Chain, error) {
+	_, publisher, _, err := st.ProviderEntry(provider)
 	chain := metering.Chain{Publisher: publisher.String(), Ranges: []admin.Range{{}}}
 	if err != nil || publisher == "" {
 		return chain, err
 	}
-	role, ok, err := m.store.RoleState(publisher)
+	role, ok, err := st.RoleState(publisher)
 	if ok {
 		chain.Ranges = apiform.Ranges(role.Ranges)
 	}

@@ -15,36 +15,119 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// Limits on the sample that the Metering method takes. It keeps a posting in memory only if its hash occurs in several
-// records. It stops once it has read meteredPostings postings, or has kept meteredShared.
-const (
-	meteredPostings = 1 << 26
-	meteredShared   = 1 << 19
-)
+// sampleLimits bounds the time and memory of Metering.
+type sampleLimits struct {
+	postings int // postings that are read
+	shared   int // postings that are kept because their hash occurs in several records
+	records  int // record IDs whose other postings are counted
+}
+
+var meteringLimits = sampleLimits{postings: 1 << 26, shared: 1 << 19, records: 1 << 20}
+
+// sample describes the postings at the start of the index. Keyed hashes are uniformly distributed, so these postings
+// are representative.
+type sample struct {
+	part   float64            // the fraction of the index that was read
+	shared []postings.Posting // the postings whose hash occurs more than once, sorted by hash
+	unique uint64             // the number of other postings
+
+	// uniqueByID counts the unique postings of each record ID in the fraction countedPart of the index, and counted is
+	// their sum. countedPart is less than part if the index has too many records.
+	uniqueByID  map[uint64]uint32
+	counted     uint64
+	countedPart float64
+}
 
 // providerCounts holds the counters for one provider.
 type providerCounts struct {
-	// totalPostings counts all postings of the provider. largestGeneration is the size of its largest group of postings
-	// with one record ID. duplicates counts the sampled postings whose hash was already seen for this provider.
-	totalPostings, largestGeneration, duplicates uint64
-	last                                         postings.Hash
+	// advertised is the number of postings that the provider's advertisements have put, and largestGeneration is the
+	// largest such number for one record ID. Both are too high if a context has listed a multihash more than once.
+	advertised, largestGeneration uint64
+
+	// These count the provider's part of the sample.
+	unique, shared, sharedHashes uint64
+	lastShared                   postings.Hash
+}
+
+// estimate returns the provider's counts. They are exact if the sample is the whole index. Otherwise the advertised
+// number of postings is more precise than the sample, so it is used unless it exceeds the sample's estimate by three
+// standard errors.
+func (p *providerCounts) estimate(s *sample) bulk.Count {
+	unique := float64(p.unique) / s.countedPart
+	slots := unique + float64(p.shared)/s.part
+	advertised := float64(p.advertised)
+	if s.countedPart == 1 || advertised-slots > 3*math.Sqrt(advertised/s.countedPart) {
+		return bulk.Count{Multihashes: uint64(unique + float64(p.sharedHashes)/s.part), Slots: uint64(slots)}
+	}
+	duplicates := min(p.advertised, uint64(float64(p.shared-p.sharedHashes)/s.part))
+	return bulk.Count{Multihashes: max(p.largestGeneration, p.advertised-duplicates), Slots: p.advertised}
 }
 
 // Metering implements bulk.Store.
 func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, multihashes uint64, err error) {
-	shared, multihashes, part, err := c.sampleSharedHashes(ctx)
+	return c.meter(ctx, meteringLimits)
+}
+
+func (c Store) meter(ctx context.Context, limits sampleLimits) (counts map[peer.ID]bulk.Count, multihashes uint64, err error) {
+	s, err := c.takeSample(ctx, limits)
 	if err != nil {
 		return nil, 0, err
 	}
-	providers := make(map[uint64]uint32, len(shared)) // maps a record ID to its provider's number
-	for _, p := range shared {
-		providers[p.ID] = 0
+	owners := make(map[uint64]*providerCounts, len(s.shared)) // by record ID; nil for a removed record
+	for _, p := range s.shared {
+		owners[p.ID] = nil
 	}
-	counts = make(map[peer.ID]bulk.Count)
+	providers := make(map[peer.ID]*providerCounts)
+	var liveUnique, liveShared uint64
+	err = c.eachGeneration(ctx, func(provider peer.ID, gen rows.Generation) {
+		p := providers[provider]
+		if p == nil {
+			p = &providerCounts{}
+			providers[provider] = p
+		}
+		p.advertised += gen.Postings
+		p.largestGeneration = max(p.largestGeneration, gen.Postings)
+		unique := uint64(s.uniqueByID[gen.ID])
+		p.unique += unique
+		liveUnique += unique
+		if _, ok := owners[gen.ID]; ok {
+			owners[gen.ID] = p
+		}
+	})
+	if err != nil {
+		return nil, 0, err
+	}
+
+	var last postings.Hash
+	for _, posting := range s.shared {
+		p := owners[posting.ID]
+		if p == nil {
+			continue
+		}
+		p.shared++
+		if p.lastShared != posting.Hash {
+			p.lastShared = posting.Hash
+			p.sharedHashes++
+		}
+		if last != posting.Hash {
+			last = posting.Hash
+			liveShared++
+		}
+	}
+	counts = make(map[peer.ID]bulk.Count, len(providers))
+	for id, p := range providers {
+		counts[id] = p.estimate(s)
+	}
+	unique := s.unique * liveUnique / max(s.counted, 1)
+	return counts, uint64(float64(unique+liveShared) / s.part), nil
+}
+
+// eachGeneration calls fn for the generations of all records that lookups can return.
+func (c Store) eachGeneration(ctx context.Context, fn func(provider peer.ID, gen rows.Generation)) error {
 	removed := *c.s.Peers.Removed.Load()
-	err = c.s.ReadSnapshot("count multihashes", nil, func(r engine.Reader) error {
-		all := make(map[uint32]*providerCounts)
-		err := engine.ScanPrefix(r, []byte{rows.PrefixRecord}, func(k, v []byte) error {
+	names := make(map[uint32]peer.ID)
+	return c.s.ReadSnapshot("count multihashes", nil, func(r engine.Reader) error {
+		return engine.ScanPrefix(r, []byte{rows.PrefixRecord}, func(k, v []byte) error {
 			id, err := rows.ParseIDKey(rows.PrefixRecord, k)
 			if err != nil || rows.IsForward(v) || ctx.Err() != nil {
 				return cmp.Or(err, ctx.Err())
@@ -53,68 +136,61 @@ func (c Store) Metering(ctx context.Context) (counts map[peer.ID]bulk.Count, mul
 			if err != nil || !rec.Held() || removed[rec.Provider] {
 				return err
 			}
-			m := all[rec.Provider]
-			if m == nil {
-				m = &providerCounts{}
-				all[rec.Provider] = m
+			provider, ok := names[rec.Provider]
+			if !ok {
+				if provider, err = c.s.Peers.Name(r, rec.Provider); err != nil {
+					return err
+				}
+				if relayed, ok := rows.CutRelayed(provider); ok { // attribute relayed records to their real provider
+					provider = relayed
+				}
+				names[rec.Provider] = provider
 			}
 			return records.Generations(r, id, rec, func(gen rows.Generation) error {
-				m.totalPostings, m.largestGeneration = m.totalPostings+gen.Postings, max(m.largestGeneration, gen.Postings)
-				if _, ok := providers[gen.ID]; ok {
-					providers[gen.ID] = rec.Provider
-				}
+				fn(provider, gen)
 				return nil
 			})
 		})
-		for _, p := range shared {
-			if m := all[providers[p.ID]]; m != nil && m.last == p.Hash {
-				m.duplicates++
-			} else if m != nil {
-				m.last = p.Hash
-			}
-		}
-		for number, m := range all {
-			p, nameErr := c.s.Peers.Name(r, number)
-			if relayed, ok := rows.CutRelayed(p); ok { // attribute relayed records to their real provider
-				p = relayed
-			}
-			n := counts[p]
-			n.Slots += m.totalPostings
-			n.Multihashes += max(m.largestGeneration, m.totalPostings-min(m.totalPostings, uint64(float64(m.duplicates)/part)))
-			counts[p] = n
-			err = cmp.Or(err, nameErr)
-		}
-		return err
 	})
-	return counts, uint64(float64(multihashes) / part), err
 }
 
-// sampleSharedHashes reads a sample from the start of the index. It returns the postings whose hash occurs more than
-// once, the number of distinct hashes in the sample, and the fraction of the index that was sampled. Keyed hashes are
-// uniformly distributed, so the sample is representative.
-func (c Store) sampleSharedHashes(ctx context.Context) (found []postings.Posting, hashes uint64, part float64, err error) {
+// takeSample reads the index from its start, until it ends or a limit is reached.
+func (c Store) takeSample(ctx context.Context, limits sampleLimits) (_ *sample, err error) {
+	s := &sample{uniqueByID: make(map[uint64]uint32)}
 	var ps []postings.Posting
-	next, lost := postings.Hash{}, 0.0 // lost is the fraction of the index that is unreadable
-	for read := 0; read < meteredPostings && len(found) < meteredShared; read += len(ps) {
-		ps, next, err = c.PostingsFrom(ctx, ps[:0], next, 1<<16, func(uint64) bool { return true })
+	var next postings.Hash
+	lost := 0.0 // the fraction of the index that is unreadable
+	for read := 0; read < limits.postings && len(s.shared) < limits.shared; read += len(ps) {
+		ps, next, err = c.PostingsFrom(ctx, ps[:0], next, min(limits.postings, 1<<16), func(uint64) bool { return true })
 		if errors.Is(err, engine.ErrLost) {
 			ps, next, lost, err = ps[:0], postings.Hash{next[0] + 1}, lost+1.0/postings.Regions, nil
 		}
 		if err = cmp.Or(err, ctx.Err()); err != nil {
-			return nil, 0, 0, err
+			return nil, err
 		}
+		counting := len(s.uniqueByID) < limits.records
 		for i, p := range ps {
-			again := i > 0 && ps[i-1].Hash == p.Hash
-			if !again {
-				hashes++
+			if i > 0 && ps[i-1].Hash == p.Hash || i+1 < len(ps) && ps[i+1].Hash == p.Hash {
+				s.shared = append(s.shared, p)
+				continue
 			}
-			if again || i+1 < len(ps) && ps[i+1].Hash == p.Hash {
-				found = append(found, p)
+			s.unique++
+			if counting {
+				s.uniqueByID[p.ID]++
 			}
 		}
-		if next == (postings.Hash{}) {
-			return found, hashes, max(1-lost, 1.0/postings.Regions), nil
+		ended := next == postings.Hash{}
+		s.part = float64(next.Prefix())/math.MaxUint64 - lost
+		if ended {
+			s.part = max(1-lost, 1.0/postings.Regions)
+		}
+		if counting {
+			s.counted = s.unique
+			s.countedPart = s.part
+		}
+		if ended {
+			break
 		}
 	}
-	return found, hashes, float64(next.Prefix())/math.MaxUint64 - lost, nil
+	return s, nil
 }

@@ -1,0 +1,30 @@
+package meter
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/signpost-index/signpost/internal/service/metering"
+)
+
+// A client that asks once a day gets the counts that its previous request started, although each count takes a minute.
+func TestSlowCountDoesNotDelayRequests(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &Meter{count: func() (*metering.Member, error) {
+			time.Sleep(time.Minute)
+			return &metering.Member{}, nil
+		}}
+		for day, want := range []int{http.StatusNoContent, http.StatusOK, http.StatusOK} {
+			start := time.Now()
+			w := httptest.NewRecorder()
+			m.ServeMember(w, httptest.NewRequest(http.MethodGet, metering.MemberPath, nil))
+			if elapsed := time.Since(start); w.Code != want || elapsed > maxWait {
+				t.Errorf("day %d: got status %d after %v, want %d within %v", day, w.Code, elapsed, want, maxWait)
+			}
+			time.Sleep(24 * time.Hour)
+		}
+	})
+}
