@@ -15,10 +15,12 @@
 package api
 
 import (
+	"cmp"
 	"encoding/json"
 	"mime"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/signpost-index/signpost/internal/fastpath"
@@ -121,8 +123,10 @@ func Method(w http.ResponseWriter, r *http.Request, allowed ...string) bool {
 // through a wildcard, or if it lists no type at all. ndjson is true if the client lists application/x-ndjson. If both
 // are true, IPNI servers send NDJSON. If both are false and err is nil, the client listed only unsupported types.
 //
-// Quality values, including q=0, are ignored, because the reference implementation ignores them and clients rely on
-// that. If an element is not a media type, ParseAccept returns the error from package mime.
+// A type with q=0 is refused, and a client that refuses JSON accepts NDJSON through a wildcard. Other quality values
+// are ignored, because the reference implementation ignores them and clients rely on that.
+//
+// If an element is not a media type, ParseAccept returns the error from package mime.
 func ParseAccept(r *http.Request) (json, ndjson bool, err error) {
 	if values := r.Header["Accept"]; len(values) == 1 {
 		switch values[0] { // fast path for the values that nearly all clients send
@@ -135,23 +139,33 @@ func ParseAccept(r *http.Request) (json, ndjson bool, err error) {
 		}
 	}
 	named := false
+	accepted := make(map[string]bool, 4) // false for a refused type
 	for _, header := range r.Header.Values("Accept") {
 		for element := range strings.SplitSeq(header, ",") {
 			if strings.TrimSpace(element) == "" {
 				continue // RFC 9110 5.6.1: empty list elements are ignored
 			}
-			named = true
-			mediaType, _, err := mime.ParseMediaType(element)
+			mediaType, params, err := mime.ParseMediaType(element)
 			if err != nil {
 				return false, false, err
 			}
-			switch mediaType {
-			case MediaJSON, "*/*", "application/*":
-				json = true
-			case MediaNDJSON:
-				ndjson = true
+			weight, err := strconv.ParseFloat(cmp.Or(params["q"], "1"), 64)
+			if err != nil || weight != 0 {
+				named = true
+				accepted[mediaType] = true
+			} else if !accepted[mediaType] {
+				accepted[mediaType] = false
 			}
 		}
 	}
-	return json || !named, ndjson, nil
+	accepts := func(mediaType string) bool {
+		for _, pattern := range []string{mediaType, "application/*", "*/*"} { // the most specific match decides
+			if ok, listed := accepted[pattern]; listed {
+				return ok
+			}
+		}
+		return !named
+	}
+	json = accepts(MediaJSON)
+	return json, accepted[MediaNDJSON] || !json && accepts(MediaNDJSON), nil
 }

@@ -198,6 +198,8 @@ func (h *handler) serveProviders(w http.ResponseWriter, r *http.Request, key str
 		QueryKey:  q.key,
 		Format:    format{ndjson},
 		Stream:    ndjson && r.ProtoAtLeast(1, 1), // HTTP/1.0 has no trailers, which a stream may need
+
+		OtherProtocols: !ndjson,
 	})
 	switch {
 	case a.Streamed && a.Err == nil:

@@ -63,18 +63,25 @@ func ProtocolsOf(md []byte) Protocols {
 	return cmp.Or(set, unreadable)
 }
 
+// Known reports whether p has a protocol from readable metadata.
+func (p Protocols) Known() bool { return p&^unreadable != 0 }
+
 // Rank estimates how likely a client can use the record; lower is better. In order of importance, a record should have
-// a public address, offer HTTP or Bitswap, and have a publisher that responds.
+// a public address, offer HTTP or Bitswap, not depend on plain HTTP, and have a publisher that responds. Kubo and
+// browsers cannot fetch over plain HTTP.
 func (it Item) Rank() int {
-	return rank(ProtocolsOf(it.Metadata), isPublic(it.Provider), it.Unreachable)
+	return rank(ProtocolsOf(it.Metadata), addrKindsOf(it.Provider), it.Unreachable)
 }
 
-func rank(protocols Protocols, public, unreachable bool) int {
+func rank(protocols Protocols, addrs addrKinds, unreachable bool) int {
 	rank := 0
-	if !public {
-		rank += 4
+	if !addrs.public {
+		rank += 8
 	}
+	secure := protocols&gateway != 0 && addrs.https || protocols&bitswap != 0 && addrs.libp2p
 	if protocols&(bitswap|gateway) == 0 {
+		rank += 4
+	} else if addrs.plainHTTP && !secure {
 		rank += 2
 	}
 	if unreachable {
@@ -83,8 +90,33 @@ func rank(protocols Protocols, public, unreachable bool) int {
 	return rank
 }
 
-func isPublic(p *peer.AddrInfo) bool {
-	return slices.ContainsFunc(p.Addrs, func(a multiaddr.Multiaddr) bool { return manet.IsPublicAddr(a) })
+// addrKinds says which kinds of address a provider has. If it has a public address, its private ones are ignored.
+type addrKinds struct{ public, plainHTTP, https, libp2p bool }
+
+func addrKindsOf(p *peer.AddrInfo) addrKinds {
+	var public, private addrKinds
+	for _, addr := range p.Addrs {
+		kinds := &private
+		if manet.IsPublicAddr(addr) {
+			kinds = &public
+			kinds.public = true
+		}
+		var http, tls bool
+		for i := range addr {
+			code := addr[i].Code()
+			http = http || code == multiaddr.P_HTTP || code == multiaddr.P_HTTPS
+			tls = tls || code == multiaddr.P_TLS || code == multiaddr.P_HTTPS
+		}
+		switch {
+		case http && tls:
+			kinds.https = true
+		case http:
+			kinds.plainHTTP = true
+		default:
+			kinds.libp2p = true
+		}
+	}
+	return cmp.Or(public, private)
 }
 
 // entry is a record that passed the filters.
@@ -145,7 +177,7 @@ func group[R any, P Record[R]](records []R, q *Query) []provider {
 	indexOf := make(map[peer.ID]int)
 	entries := make([]entry, len(records))
 	var previous *peer.AddrInfo // consecutive records usually have the same provider
-	public := false
+	var addrs addrKinds
 	for i := range records {
 		it := P(&records[i]).Item()
 		if !q.Wants(it) {
@@ -153,10 +185,10 @@ func group[R any, P Record[R]](records []R, q *Query) []provider {
 		}
 		if it.Provider != previous {
 			previous = it.Provider
-			public = isPublic(it.Provider)
+			addrs = addrKindsOf(it.Provider)
 		}
 		protocols := ProtocolsOf(it.Metadata)
-		entries[i] = entry{Item: it, index: i, protocols: protocols, rank: rank(protocols, public, it.Unreachable)}
+		entries[i] = entry{Item: it, index: i, protocols: protocols, rank: rank(protocols, addrs, it.Unreachable)}
 		n, ok := indexOf[it.Provider.ID]
 		if !ok {
 			n = len(providers)

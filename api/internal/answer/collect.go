@@ -98,6 +98,8 @@ func (l *throttle) acquire(ctx context.Context) (release func()) {
 type Found[R any] struct {
 	// Results holds the results that the query selected, in response order. They must not be modified.
 	Results []R
+	// Others holds results that the protocol filter excluded, one for each further protocol of the providers in Results.
+	Others  []R
 	Omitted selection.Omitted
 	// Err is the Finder's error. Results are valid only if it is nil or a *find.PartialError.
 	Err error
@@ -159,7 +161,7 @@ func (c *collector[R, P]) run(mh multihash.Multihash) Found[R] {
 		if len(chosen) == 0 && omitted == selection.Truncated && err == nil {
 			err = c.server.Inconclusive
 		}
-		return Found[R]{chosen, omitted, err}
+		return Found[R]{Results: chosen, Omitted: omitted, Err: err}
 	}
 }
 

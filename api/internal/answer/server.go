@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -52,6 +53,8 @@ type Request[R any] struct {
 	Format   Format[R]
 	// Stream allows the response to be streamed if an indexer is slow.
 	Stream bool
+	// OtherProtocols asks for Found.Others. It is for formats that merge the results of a provider into one record.
+	OtherProtocols bool
 }
 
 // KeepsOrder reports whether an answer with n results keeps the Finder's order of providers instead of ranking them. An
@@ -105,9 +108,13 @@ func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Reques
 	}
 	started := time.Now()
 	found := c.run(req.Multihash)
+	if req.OtherProtocols {
+		c.close() // the second lookup may need the semaphore slot
+		found = s.withOtherProtocols(ctx, req.Multihash, req.Query.Filter, found)
+	}
 	a := encode(req.Multihash, &req.Query, req.Format, found, c.throttle)
 	if c.large && ctx.Err() == nil && resultsUsable(found.Err) {
-		c.flight.finish(newEntry(found, a, sizeOfAll[R, P](found.Results), state, started))
+		c.flight.finish(newEntry(found, a, sizeOfAll[R, P](found.Results)+sizeOfAll[R, P](found.Others), state, started))
 	}
 	c.flight.finish(nil)
 	c.close()
@@ -145,7 +152,7 @@ func encode[R any](mh multihash.Multihash, q *selection.Query, format Format[R],
 	}
 	results := found.Results[:min(len(found.Results), q.Max())]
 	var leftOut int
-	a.Body, a.Count, leftOut = format.Encode(mh, results, q.Filter)
+	a.Body, a.Count, leftOut = format.Encode(mh, append(slices.Clip(results), found.Others...), q.Filter)
 	leftOut += len(found.Results) - len(results)
 	switch {
 	case found.Omitted == selection.Truncated:
