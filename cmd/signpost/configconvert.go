@@ -198,6 +198,11 @@ func (conv *conversion) mirror() {
 	const setting = "Ingest.AdvertisementMirror"
 	m := conv.from.Ingest.AdvertisementMirror
 	stores := slices.Clone(m.External) // in order of preference
+	if strings.HasPrefix(m.MainMode, "read") {
+		stores = slices.Insert(stores, 0, m.Main)
+	} else if m.MainMode == "write" {
+		stores = append(stores, m.Main)
+	}
 	if m.Read {
 		stores = append(stores, m.Retrieval)
 	}
@@ -228,7 +233,7 @@ func (conv *conversion) mirror() {
 	if len(urls) > 1 {
 		conv.note(setting, "Signpost reads only one mirror: %s, not %s", urls[0], strings.Join(urls[1:], " or "))
 	}
-	if m.Write || strings.HasSuffix(m.LocalMode, "write") {
+	if m.Write || strings.HasSuffix(m.MainMode, "write") || strings.HasSuffix(m.LocalMode, "write") {
 		conv.note(setting,
 			"Signpost does not write to the mirror of storetheindex; to write one, set %s to another directory or bucket", flagMirror)
 	}

@@ -131,6 +131,20 @@ func TestConfigImportKeepsTheMeaning(t *testing.T) {
 				"External": [{"Type": "http", "HTTP": {"BaseURL": "http://10.0.0.9:3005/carmirror/"}}]}}}`,
 			want{"mirror-from": "http://10.0.0.9:3005/carmirror/"}, []string{"listen-mirror", "not /mirror", "FallbackRetrieval"},
 		},
+		"a main mirror is read before external ones": {
+			`{"Ingest": {"AdvertisementMirror": {"MainMode": "readwrite", "Main": {"Type": "s3", "S3": {"BucketName": "own"}},
+				"External": [{"Type": "http", "HTTP": {"BaseURL": "http://10.0.0.9/"}}]}}}`,
+			want{"mirror-from": "s3://own"}, []string{"not http://10.0.0.9/", "does not write"},
+		},
+		"a main mirror that is only written": {
+			`{"Ingest": {"AdvertisementMirror": {"MainMode": "write", "Main": {"Type": "s3", "S3": {"BucketName": "own"}},
+				"External": [{"Type": "http", "HTTP": {"BaseURL": "http://10.0.0.9/"}}]}}}`,
+			want{"mirror-from": "http://10.0.0.9/"}, []string{"not s3://own", "does not write"},
+		},
+		"a disabled main mirror": {
+			`{"Ingest": {"AdvertisementMirror": {"MainMode": "none", "Main": {"Type": "s3", "S3": {"BucketName": "own"}}}}}`,
+			want{"mirror-from": absent}, nil,
+		},
 		"an empty pool": {`{"Assignment": {"Replication": -1}}`, want{"replication": "1", "pool": "pool.txt"}, []string{"no indexer"}},
 		"more replicas than indexers": {
 			`{"Assignment": {"Replication": 3, "IndexerPool": [{"AdminURL": "a:2", "FindURL": "a:3", "IngestURL": "a:1"}]}}`,

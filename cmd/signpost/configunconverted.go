@@ -26,7 +26,7 @@ var convertedSettings = []string{
 
 // mirrorSettings lists the keys of Ingest.AdvertisementMirror that the conversion handles. Other keys are reported to
 // the operator. Compress needs no conversion, because Signpost reads both compressed and uncompressed files.
-var mirrorSettings = []string{"Read", "Write", "Compress", "Retrieval", "Storage", "LocalMode", "Local", "External"}
+var mirrorSettings = []string{"Read", "Write", "Compress", "Retrieval", "Storage", "MainMode", "Main", "LocalMode", "Local", "External"}
 
 // reportedSettings lists the storetheindex settings that have no equivalent in Signpost. Each is reported to the
 // operator with its advice, unless its value is empty.

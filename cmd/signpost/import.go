@@ -131,6 +131,7 @@ func importValues(c *cli.Context) (cfg store.Config, part importPart, err error)
 type begunImport struct {
 	Stamp, Part string
 	Done        *imported
+	Skipped     []skippedMultihashes // by key range
 }
 
 // The following methods return the paths that an import uses below --data. The store is built in the directory

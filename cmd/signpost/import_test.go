@@ -16,6 +16,7 @@ import (
 	"github.com/syndtr/goleveldb/leveldb"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -145,6 +146,74 @@ func TestAnImportReportsWhatItSkips(t *testing.T) {
 	for _, want := range []string{"skipped 1 context that could not be decoded", "skipped 1 context with an oversized"} {
 		if code != 0 || !strings.Contains(out, want) {
 			t.Errorf("got exit code %d and this output, want %q:\n%s%s", code, want, out, errs)
+		}
+	}
+}
+
+// The report of skipped data is complete and has no duplicates, however often the import was resumed.
+func TestImportCountsSkippedMultihashesAndProviders(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	old := writeOldIndex(t, 5000)
+	merger := &pebble.Merger{Name: "indexer.v1.binary.valueKeysMerger", Merge: pebble.DefaultMerger.Merge}
+	index, err := pebble.Open(filepath.Join(old, "valuestore"), &pebble.Options{Merger: merger})
+	must(err)
+	records, err := index.NewIter(&pebble.IterOptions{LowerBound: []byte{2}})
+	must(err)
+	records.First()
+	inRecord := bytes.Clone(records.Key()) // a record's key is also the value that adds a multihash to it
+	must(records.Close())
+	for size, value := range map[int][]byte{store.MaxMultihashBytes: inRecord, store.MaxMultihashBytes + 1: inRecord, 8: {9}} {
+		mh, err := multihash.Encode(make([]byte, size), multihash.IDENTITY)
+		must(err)
+		must(index.Set(append([]byte{1}, mh...), value, pebble.NoSync))
+	}
+	must(index.Close())
+
+	rows, err := leveldb.OpenFile(filepath.Join(old, "datastore"), nil)
+	must(err)
+	damaged, oversized := peer.ID("\x00\x07damaged").String(), peer.ID("\x00\x09oversized").String()
+	for id, row := range map[string]string{
+		"not-a-peer": "{}",
+		damaged:      "{",
+		oversized:    `{"AddrInfo": {"Addrs": ["/dns/` + strings.Repeat("a", 1<<20) + `"]}}`,
+	} {
+		must(rows.Put([]byte("/registry/pinfo/"+id), []byte(row), nil))
+	}
+	must(rows.Close())
+
+	data := t.TempDir()
+	var result *imported
+	for run := range 2 {
+		from, err := storetheindex.Open(old, "")
+		must(err)
+		im := &indexImport{from: from, part: importPart{1, 1}, data: data}
+		_, err = im.begin()
+		must(err)
+		cfg := store.Config{Dir: im.work(), Secret: bytes.Repeat([]byte{1}, secretBytes), MemoryBytes: minStoreMemory, ReserveBytes: -1}
+		if run == 0 { // stop after the multihashes are loaded
+			im.to, err = store.Open(cfg)
+			must(err)
+			im.loader, err = bulk.Of(im.to).Loader("storetheindex")
+			must(err)
+			must(errors.Join(im.register(&imported{}), im.records(&imported{}), im.multihashes(&imported{}), im.to.Close()))
+		} else {
+			must(im.run(cfg))
+		}
+		must(from.Close())
+		result = im.Done
+	}
+	notes := strings.Join(result.Notes, "\n")
+	for _, want := range []string{
+		"skipped 2 multihashes longer than 300 bytes", "1 multihash could not be decoded",
+		"skipped 1 provider with an invalid record", "not-a-peer", "2 providers with a damaged or oversized record", damaged, oversized,
+	} {
+		if !strings.Contains(notes, want) {
+			t.Errorf("the notes lack %q:\n%s", want, notes)
 		}
 	}
 }

@@ -146,21 +146,32 @@ func (im *indexImport) register(r *imported) error {
 		return err
 	}
 	im.publisher = make(map[peer.ID]peer.ID)
+	invalid := known.InvalidIDs
+	var incomplete []string
 	for _, p := range known.Providers {
 		r.AnyPublisher = r.AnyPublisher || p.Publisher != p.ID
 		if !im.part.has(p.Publisher) {
 			continue
 		}
 		err := im.to.RegisterProvider(p)
+		complete := err == nil && !slices.Contains(known.Damaged, p.ID)
 		if errors.Is(err, store.ErrInvalid) { // retry with only the essential fields; the next ad sets the others
 			err = im.to.RegisterProvider(store.Provider{ID: p.ID, Publisher: p.Publisher, PublisherAddrs: p.PublisherAddrs})
 		}
-		if err == nil {
-			im.publisher[p.ID] = p.Publisher
-		} else if !errors.Is(err, store.ErrInvalid) {
+		if errors.Is(err, store.ErrInvalid) {
+			invalid = append(invalid, p.ID.String())
+			continue
+		}
+		if err != nil {
 			return err
 		}
+		im.publisher[p.ID] = p.Publisher
+		if !complete {
+			incomplete = append(incomplete, p.ID.String())
+		}
 	}
+	r.noteProviders(invalid, "skipped %s with an invalid record, including all content: %s")
+	r.noteProviders(incomplete, "%s with a damaged or oversized record may lack addresses until the next advertisement: %s")
 	whole, silent := 0, 0
 	for id, p := range known.Publishers {
 		r.AnyPublisher = r.AnyPublisher || !p.Last
@@ -258,6 +269,9 @@ func (im *indexImport) multihashes(r *imported) error {
 		}
 	}
 	im.mu.Lock()
+	if len(im.Skipped) != len(at) {
+		im.Skipped = make([]skippedMultihashes, len(at))
+	}
 	im.at, im.reading, im.before = at, time.Now(), im.from.Left(at)
 	im.mu.Unlock()
 	readers, ctx := errgroup.WithContext(context.Background())
@@ -266,17 +280,23 @@ func (im *indexImport) multihashes(r *imported) error {
 		readers.Go(func() error { return im.read(ctx, n, from, places[n+1]) })
 	}
 	err := readers.Wait()
-	undecoded := int(im.from.Undecoded.Load())
-	r.note(undecoded > 0, text.Count(undecoded, "multihash")+" could not be decoded, and storetheindex did not find them either")
+	r.noteMultihashes(im.Skipped)
 	return cmp.Or(err, im.loader.Flush())
 }
 
 // read loads one key range of the old index.
 func (im *indexImport) read(ctx context.Context, part int, from, end storetheindex.Key) error {
 	batch := make([]postings.Posting, 0, importBatch)
+	skipped := im.Skipped[part]
 	put := func(next storetheindex.Key) error {
 		im.mu.Lock()
 		defer im.mu.Unlock()
+		if !bytes.Equal(skipped.Last, im.Skipped[part].Last) { // save the counts before the checkpoint passes their keys
+			im.Skipped[part] = skipped
+			if err := durable.ReplaceJSON(im.file(), im.begunImport); err != nil {
+				return err
+			}
+		}
 		im.at[part] = bytes.Clone(next[:min(len(next), checkpointKeyBytes)])
 		cursor, err := json.Marshal(im.at)
 		err = cmp.Or(err, ctx.Err())
@@ -287,9 +307,14 @@ func (im *indexImport) read(ctx context.Context, part int, from, end storetheind
 		batch = batch[:0]
 		return err
 	}
-	err := im.from.Multihashes(from, end, func(key storetheindex.Key, ids []storetheindex.ID) error {
+	undecoded := func(key storetheindex.Key) { skipped.count(&skipped.Undecoded, key) }
+	isImported := func(id storetheindex.ID) bool { return im.ids[maphash.Bytes(im.seed, id[:])] != 0 }
+	err := im.from.Multihashes(from, end, undecoded, func(key storetheindex.Key, ids []storetheindex.ID) error {
 		mh := key.Multihash()
 		if len(mh) > store.MaxMultihashBytes {
+			if slices.ContainsFunc(ids, isImported) {
+				skipped.count(&skipped.Oversized, key)
+			}
 			return nil
 		}
 		if len(batch) > 0 && len(batch)+len(ids) > importBatch {

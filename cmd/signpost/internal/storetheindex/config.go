@@ -133,9 +133,12 @@ type Mirror struct {
 	Read, Write        bool
 	Retrieval, Storage FileStore
 	// Releases after v0.12.1 have the following fields instead of the ones above.
+	MainMode string
+	Main     FileStore
+	External FileStores
+	// Some development versions use these names for MainMode and Main.
 	LocalMode string
 	Local     FileStore
-	External  FileStores
 }
 
 // FileStore is the location of a mirror. Type selects the field that applies.

@@ -25,7 +25,6 @@ type Dir struct {
 	// Notes has a message for each store that is read from an unexpected place, such as a copy, a symbolic link or a
 	// path outside the directory.
 	Notes            []string
-	Undecoded        atomic.Int64 // number of multihashes skipped because their values cannot be decoded
 	UndecodedRecords atomic.Int64 // number of records skipped because they cannot be decoded
 	paths            [2]string    // paths of the datastore and the index
 	rows             *leveldb.DB

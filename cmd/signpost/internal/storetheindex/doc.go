@@ -5,6 +5,5 @@
 //	datastore/  LevelDB: providers, and the progress of each publisher's chain (registry.go)
 //	valuestore/ Pebble (pebble.go): the mapping from multihashes to records (index.go)
 //
-// The data is treated as untrusted. Entries that cannot be decoded are skipped, and skipped multihashes and
-// records are counted in Dir.Undecoded and Dir.UndecodedRecords.
+// The data is treated as untrusted. Entries that cannot be decoded are skipped, and reported to the caller.
 package storetheindex

@@ -116,8 +116,8 @@ func hash(b []byte) []byte {
 }
 
 // Multihashes calls fn for each multihash in [from, end), with the IDs of its records. The records may no longer
-// exist. fn must not retain the slices.
-func (d *Dir) Multihashes(from, end Key, fn func(mh Key, ids []ID) error) error {
+// exist. If the IDs cannot be decoded, it calls undecoded instead. The functions must not retain the slices.
+func (d *Dir) Multihashes(from, end Key, undecoded func(mh Key), fn func(mh Key, ids []ID) error) error {
 	var ids []ID
 	return d.scanRange(from, end, func(key Key, value []byte) error {
 		if !key.valid() {
@@ -125,7 +125,7 @@ func (d *Dir) Multihashes(from, end Key, fn func(mh Key, ids []ID) error) error 
 		}
 		ok := false
 		if ids, ok = idsOf(value, ids[:0]); !ok {
-			d.Undecoded.Add(1)
+			undecoded(key)
 			return nil
 		}
 		return fn(key, ids)

@@ -26,6 +26,10 @@ type Registry struct {
 	// Continued lists the frozen indexers from which this storetheindex took over publishers. Those indexers still have
 	// the content that was published before the handoff.
 	Continued []peer.ID
+	// Damaged lists the providers whose rows cannot be decoded completely. They are in Providers too.
+	Damaged []peer.ID
+	// InvalidIDs lists the keys of provider rows that are not peer IDs.
+	InvalidIDs []string
 }
 
 // Publisher is the state that storetheindex keeps for one publisher.
@@ -44,9 +48,11 @@ func (d *Dir) Registry() (Registry, error) {
 	last, whose := make(map[peer.ID]cid.Cid), make(map[cid.Cid]peer.ID)
 	frozen, err := d.row("/freeze/frozen")
 	r.Frozen = frozen != nil
-	err = errors.Join(err, d.eachRow("/registry/pinfo/", func(id peer.ID, value []byte) {
+	err = errors.Join(err, d.eachRow("/registry/pinfo/", &r.InvalidIDs, func(id peer.ID, value []byte) {
 		var row providerRow
-		_ = json.Unmarshal(value, &row) // on error, the key still identifies the provider
+		if json.Unmarshal(value, &row) != nil { // the key still identifies the provider
+			r.Damaged = append(r.Damaged, id)
+		}
 		if row.Publisher == id && row.PublisherAddr == "" && len(row.AddrInfo.Addrs) > 0 {
 			row.PublisherAddr = row.AddrInfo.Addrs[0] // as storetheindex does when it loads the row
 		}
@@ -54,11 +60,11 @@ func (d *Dir) Registry() (Registry, error) {
 		rows = append(rows, row)
 		r.Providers = append(r.Providers, row.provider(id))
 		r.Publishers[row.Publisher] = Publisher{Last: true, Reached: row.PublisherAddr != "" || r.Publishers[row.Publisher].Reached}
-	}), d.eachRow("/sync/", func(id peer.ID, value []byte) {
+	}), d.eachRow("/sync/", nil, func(id peer.ID, value []byte) {
 		if at, err := cid.Cast(value); err == nil {
 			last[id], whose[at] = at, id
 		}
-	}), d.eachRow("/assignments-v2/", func(_ peer.ID, value []byte) {
+	}), d.eachRow("/assignments-v2/", nil, func(_ peer.ID, value []byte) {
 		var from peer.ID
 		if json.Unmarshal(value, &from) == nil && from != "" && !slices.Contains(r.Continued, from) {
 			r.Continued = append(r.Continued, from)
@@ -96,13 +102,17 @@ func (d *Dir) Registry() (Registry, error) {
 	return r, err
 }
 
-// eachRow calls fn for each row whose key has the given prefix and ends in a peer ID.
-func (d *Dir) eachRow(below string, fn func(id peer.ID, value []byte)) error {
+// eachRow calls fn for each row whose key has the given prefix and ends in a peer ID. It appends the ends of the
+// other keys to invalid, unless that is nil.
+func (d *Dir) eachRow(below string, invalid *[]string, fn func(id peer.ID, value []byte)) error {
 	it := d.rows.NewIterator(util.BytesPrefix([]byte(below)), nil)
 	defer it.Release()
 	for it.Next() {
-		if id, err := peer.Decode(path.Base(string(it.Key()))); err == nil {
+		name := path.Base(string(it.Key()))
+		if id, err := peer.Decode(name); err == nil {
 			fn(id, it.Value())
+		} else if invalid != nil {
+			*invalid = append(*invalid, name)
 		}
 	}
 	return explain(d.paths[0], it.Error())

@@ -188,7 +188,7 @@ func TestEachFormatIsRead(t *testing.T) {
 				}
 			}
 			got := make(map[string]string)
-			if err := open[0].Multihashes(Key{keyMultihash}, Key{keyMultihash + 1}, func(mh Key, ids []ID) error {
+			if err := open[0].Multihashes(Key{keyMultihash}, Key{keyMultihash + 1}, func(Key) {}, func(mh Key, ids []ID) error {
 				var in []string
 				for _, id := range ids {
 					in = append(in, names[id])
@@ -256,7 +256,7 @@ func TestACopyThatIsNotWholeIsRefused(t *testing.T) {
 		}
 		d, err := Open(dir, "")
 		if err == nil {
-			err = d.Multihashes(Key{keyMultihash}, Key{keyMultihash + 1}, func(Key, []ID) error { return nil })
+			err = d.Multihashes(Key{keyMultihash}, Key{keyMultihash + 1}, func(Key) {}, func(Key, []ID) error { return nil })
 			_ = d.Close()
 		}
 		if err == nil || !strings.Contains(err.Error(), "make it again") {
