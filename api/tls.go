@@ -11,6 +11,7 @@ import (
 	"net"
 	"sync/atomic"
 
+	"github.com/signpost-index/signpost/internal/certexpiry"
 	"github.com/signpost-index/signpost/internal/secretfile"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
@@ -39,12 +40,14 @@ type TLS struct {
 	cert    *Reloaded[*tls.Certificate] // nil if no certificate is configured
 	roots   *Reloaded[*x509.CertPool]
 	clients *Reloaded[*x509.CertPool]
+	expiry  *certexpiry.Set
 }
 
 // OpenTLS loads the files named in cfg. It returns nil if cfg names none. If other users can read the key file, OpenTLS
 // removes that permission and logs a warning.
 func OpenTLS(cfg TLSConfig) (*TLS, error) {
 	t := &TLS{}
+	t.expiry = certexpiry.NewSet(t.reload)
 	var err error
 	switch {
 	case cfg == TLSConfig{Logger: cfg.Logger}:
@@ -67,23 +70,37 @@ func OpenTLS(cfg TLSConfig) (*TLS, error) {
 			c, err := tls.X509KeyPair(cert, key)
 			if err == nil {
 				secretfile.Protect(cfg.Key)
+				t.expiry.Loaded(certexpiry.Own, cfg.Cert, cert)
 			}
 			return &c, err
 		}, cfg.Cert, cfg.Key)
 	}
 	if err == nil && cfg.Roots != "" {
-		t.roots, err = reloadPool("trusted certificate authorities", cfg.Logger, cfg.Roots, func() *x509.CertPool {
+		t.roots, err = t.reloadPool(certexpiry.Roots, "trusted certificate authorities", cfg.Logger, cfg.Roots, func() *x509.CertPool {
 			system, _ := x509.SystemCertPool()
 			return cmp.Or(system, x509.NewCertPool())
 		})
 	}
 	if err == nil && cfg.Clients != "" {
-		t.clients, err = reloadPool("client certificate authorities", cfg.Logger, cfg.Clients, x509.NewCertPool)
+		t.clients, err = t.reloadPool(certexpiry.Clients, "client certificate authorities", cfg.Logger, cfg.Clients, x509.NewCertPool)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("TLS: %w", err)
 	}
 	return t, nil
+}
+
+// reload loads the files that have changed.
+func (t *TLS) reload() {
+	if t.cert != nil {
+		t.cert.Get()
+	}
+	if t.roots != nil {
+		t.roots.Get()
+	}
+	if t.clients != nil {
+		t.clients.Get()
+	}
 }
 
 // HasCert reports whether a certificate is configured, which listeners need to serve TLS.
@@ -161,17 +178,29 @@ func dialTLS(dialer *net.Dialer) func(context.Context, string, string) (net.Conn
 var clientTLS atomic.Pointer[TLS]
 
 // UseTLS makes all clients from [NewHTTPClient], including existing ones, trust t's certificate authorities and present
-// its certificate. Call it once, at startup.
-func UseTLS(t *TLS) { clientTLS.Store(t) }
+// its certificate. The daemons of this process report when t's certificates expire. Call it once, at startup.
+func UseTLS(t *TLS) {
+	clientTLS.Store(t)
+	var expiry *certexpiry.Set
+	if t != nil {
+		expiry = t.expiry
+	}
+	certexpiry.Use(expiry)
+}
 
 // reloadPool returns a certificate pool that is reloaded when the file changes. Each load calls basePool for an initial
 // pool, and adds the certificates in the file to that pool.
-func reloadPool(description string, log *slog.Logger, file string, basePool func() *x509.CertPool) (*Reloaded[*x509.CertPool], error) {
+func (t *TLS) reloadPool(
+	role certexpiry.Role, description string, log *slog.Logger, file string, basePool func() *x509.CertPool,
+) (*Reloaded[*x509.CertPool], error) {
 	return Reload(description, log, func() (*x509.CertPool, error) {
 		pool := basePool()
 		b, err := userinput.ReadFile(file, maxPEM)
 		if err == nil && !pool.AppendCertsFromPEM(b) {
 			err = fmt.Errorf("%s: no PEM certificate found", file)
+		}
+		if err == nil {
+			t.expiry.Loaded(role, file, b)
 		}
 		return pool, err
 	}, file)

@@ -29,6 +29,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pages"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
+	"github.com/signpost-index/signpost/internal/certexpiry"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/memo"
@@ -238,6 +239,9 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 	if len(cfg.Follow) > 0 {
 		checks = append(checks, a.follower.Checks()...)
 	}
+	checks = append(checks,
+		health.Check{Code: health.CertificateExpiring, Look: certexpiry.Expiring},
+		health.Check{Code: health.CertificateInvalid, Look: certexpiry.Invalid})
 	a.board = health.New(health.Config{
 		Checks: checks, Logger: a.cfg.Logger, Registerer: cfg.Registerer,
 		Served: func(now time.Time) health.Report { return a.pages.Health(now) },
@@ -247,7 +251,7 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 		Replicas: replicas, Announces: a.announces, Assigners: a.assigners, Following: a.follower.Status,
 	})
 	if cfg.Registerer != nil {
-		cfg.Registerer.MustRegister(a.pages)
+		cfg.Registerer.MustRegister(a.pages, certexpiry.Collector{})
 	}
 	return a, nil
 }

@@ -35,7 +35,8 @@ func TestEveryHealthCodeHasItsParagraph(t *testing.T) {
 	for _, d := range health.Definitions() {
 		want = append(want, d.Code)
 		text := paragraphs[d.Code]
-		begin := strings.ToUpper(string(d.Severity)[:1]) + string(d.Severity)[1:] + ", " + strings.ReplaceAll(d.Roles, ", ", " and ") + ". "
+		roles := regexp.MustCompile(`, (\w+)$`).ReplaceAllString(d.Roles, " and $1")
+		begin := strings.ToUpper(string(d.Severity)[:1]) + string(d.Severity)[1:] + ", " + roles + ". "
 		switch {
 		case text == "":
 			t.Errorf("health.md has no paragraph on %s", d.Code)

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/certexpiry"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -49,6 +50,10 @@ func (ix *Indexer) newBoard() *health.Board {
 			health.Check{Code: health.DenylistStale, Look: func(time.Time) string { return ix.cfg.Denylist.Stale() }},
 			health.Check{Code: health.DenylistShrunk, Look: func(time.Time) string { return ix.cfg.Denylist.Shrunk() }})
 	}
+	checks = append(checks,
+		health.Check{Code: health.CertificateExpiring, Look: certexpiry.Expiring},
+		health.Check{Code: health.CertificateInvalid, Look: certexpiry.Invalid})
+	ix.registry.MustRegister(certexpiry.Collector{})
 	return health.New(health.Config{Checks: checks, Logger: ix.log, Registerer: ix.registry})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/certexpiry"
 )
 
 const (
@@ -77,6 +78,10 @@ func (f *Frontend) newBoard() *health.Board {
 			health.Check{Code: health.DenylistStale, Look: func(time.Time) string { return list.Stale() }},
 			health.Check{Code: health.DenylistShrunk, Look: func(time.Time) string { return list.Shrunk() }})
 	}
+	checks = append(checks,
+		health.Check{Code: health.CertificateExpiring, Look: certexpiry.Expiring},
+		health.Check{Code: health.CertificateInvalid, Look: certexpiry.Invalid})
+	f.registry.MustRegister(certexpiry.Collector{})
 	return health.New(health.Config{Checks: checks, Logger: f.log, Registerer: f.registry})
 }
 

@@ -46,6 +46,9 @@ const (
 	DenylistShrunk   Code = "denylist-shrunk"
 	FollowFailing    Code = "follow-failing"
 	FollowBehind     Code = "follow-behind"
+
+	CertificateExpiring Code = "certificate-expiring"
+	CertificateInvalid  Code = "certificate-invalid"
 )
 
 // The conditions of a frontend.
@@ -121,6 +124,12 @@ var definitions = []Definition{
 	{DenylistShrunk, Warning, "indexer, frontend",
 		"the denylist file has lost most of its entries, so the previous list is still in effect",
 		"restore the file, or confirm the shorter list by adding the line that the condition's detail shows"},
+	{CertificateExpiring, Warning, "indexer, assigner, frontend",
+		"a TLS certificate expires within two weeks",
+		"renew the file that the detail names; the daemon reloads it automatically"},
+	{CertificateInvalid, Critical, "indexer, assigner, frontend",
+		"a TLS certificate has expired or is not valid yet, so new connections fail",
+		"renew the file that the detail names; the daemon reloads it automatically"},
 	{FollowFailing, Warning, "indexer, assigner", "an index given in --follow is down, empty or invalid, so changes may be missed",
 		"check the URL in --follow and the network; indexed content is kept, and the daemon retries automatically"},
 	{FollowBehind, Warning, "indexer, assigner",

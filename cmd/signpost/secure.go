@@ -1,16 +1,21 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"crypto/rand"
 	"fmt"
 	"log/slog"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/certexpiry"
 	"github.com/signpost-index/signpost/internal/secretfile"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (
@@ -62,6 +67,17 @@ func readTLS(c *cli.Context, log *slog.Logger) (*api.TLS, error) {
 		return nil, misused("--%s, --%s, --%s, --%s: %v", flagTLSCert, flagTLSKey, flagTLSRoots, flagClientCA, err)
 	}
 	return t, nil
+}
+
+// logCertificateExpiry warns every hour about certificates that have expired or soon will, until ctx is done. It is for
+// daemons that have no health checks.
+func (s *service) logCertificateExpiry(ctx context.Context) error {
+	for range wait.Ticks(ctx, time.Hour) {
+		if detail := cmp.Or(certexpiry.Invalid(time.Now()), certexpiry.Expiring(time.Now())); detail != "" {
+			s.log.Warn("a TLS certificate must be renewed", "detail", detail)
+		}
+	}
+	return nil
 }
 
 // access loads the admin listener's access control and opens the audit log.

@@ -143,6 +143,24 @@ groups:
           doc: doc/reference/health.md#denylist-shrunk
           summary: "the denylist file has lost most of its entries, so the previous list is still in effect"
           remedy: "restore the file, or confirm the shorter list by adding the line that the condition's detail shows"
+      - alert: SignpostCertificateExpiring
+        expr: signpost_health_condition{code="certificate-expiring"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: certificate-expiring
+          doc: doc/reference/health.md#certificate-expiring
+          summary: "a TLS certificate expires within two weeks"
+          remedy: "renew the file that the detail names; the daemon reloads it automatically"
+      - alert: SignpostCertificateInvalid
+        expr: signpost_health_condition{code="certificate-invalid"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          code: certificate-invalid
+          doc: doc/reference/health.md#certificate-invalid
+          summary: "a TLS certificate has expired or is not valid yet, so new connections fail"
+          remedy: "renew the file that the detail names; the daemon reloads it automatically"
       - alert: SignpostFollowFailing
         expr: signpost_health_condition{code="follow-failing"} == 1
         for: 2m
