@@ -94,7 +94,7 @@ func publisherFlags(c *cli.Context) (info peer.AddrInfo, err error) {
 	if info.ID, err = peer.Decode(c.String(flagPublisher)); err != nil {
 		return info, misused("--%s %q: give the publisher's peer ID, such as 12D3KooW...", flagPublisher, c.String(flagPublisher))
 	}
-	if info.Addrs, err = addrFlag(c, flagAddr); err == nil && len(info.Addrs) == 0 {
+	if info.Addrs, err = ownAddrFlag(c, flagAddr, info.ID); err == nil && len(info.Addrs) == 0 {
 		err = misused("--%s is required: give the address at which the publisher serves its chain", flagAddr)
 	}
 	return info, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -130,6 +131,8 @@ func runPublish(s *service) error {
 	if !c.IsSet(flagFind) {
 		handed.Find = ""
 	}
+	handed.Settings = p.processSettings()
+	maps.DeleteFunc(handed.Settings, func(flag, _ string) bool { return p.settings.Source(flag) == "default" || handed.List })
 	begin, told := time.Now(), false
 	err = pollUntil(c.Context, watchInterval, func() (bool, error) {
 		if p.pub, err = publish.Open(cfg); !errors.Is(err, publish.ErrLocked) {
@@ -164,7 +167,7 @@ func runPublish(s *service) error {
 	}
 	ctx, cancel := context.WithCancel(c.Context)
 	defer cancel()
-	s.tasks, s.end = append(s.tasks, p.keepAnnouncing), cancel
+	s.tasks, s.end = append(s.tasks, p.keepAnnouncing, s.logCertificateExpiry), cancel
 	s.addFiniteTask(p.own.Wait, p.work)
 	return s.run(ctx, settings.Live{})
 }
@@ -193,6 +196,9 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 	cfg = publish.Config{Topic: c.String(flagTopic), Codec: codecs[c.String(flagCodec)], Logger: p.log}
 	if cfg.Dir, err = dataDir(c); err == nil {
 		cfg.Key, err = loadIdentity(filepath.Join(cfg.Dir, "identity.key"))
+	}
+	if err == nil {
+		err = p.readAddrFlags(cfg.Key)
 	}
 	return cfg, err
 }
@@ -275,8 +281,7 @@ func publishValues(c *cli.Context) (o order, err error) {
 	o.Announce, errs[3] = announceURLs(c)
 	o.Metadata, errs[4] = metadataFlag(c, flagMetadata)
 	o.Update, errs[5] = metadataFlag(c, flagUpdateMetadata)
-	addrs, err := addrFlag(c, flagProviderAddr)
-	o.Addrs, errs[6] = text.All(addrs), err
+	_, errs[6] = addrFlag(c, flagProviderAddr)
 	_, errs[7] = addrFlag(c, flagPublisherAddr)
 	watches, err := newIndexWatches(o.Find, nil, nil)
 	if err == nil && o.Wait && watches == nil {

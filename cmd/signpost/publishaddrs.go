@@ -5,11 +5,14 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/libp2p/go-libp2p/core/crypto"
+	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -27,6 +30,26 @@ func addrFlag(c *cli.Context, flag string) ([]multiaddr.Multiaddr, error) {
 		out = append(out, a)
 	}
 	return out, nil
+}
+
+// ownAddrFlag is like addrFlag for addresses of the given peer. It removes a trailing /p2p component that names this
+// peer, and refuses one that names another.
+func ownAddrFlag(c *cli.Context, flag string, own peer.ID) ([]multiaddr.Multiaddr, error) {
+	addrs, err := addrFlag(c, flag)
+	for i, addr := range addrs {
+		transport, id := peer.SplitAddr(addr)
+		switch {
+		case id != "" && id != own && flag == flagProviderAddr:
+			return nil, misused("--%s %s: the advertisements name peer %s as the provider, so clients would not connect to peer %s; "+
+				"give an HTTP address of that node, or use its key as identity.key in a new --%s", flag, addr, own, id, flagData)
+		case id != "" && id != own:
+			return nil, misused("--%s %s: the address belongs to peer %s, but the publisher is %s", flag, addr, id, own)
+		case len(transport) == 0:
+			return nil, misused("--%s %s: the address has no host", flag, addr)
+		}
+		addrs[i] = transport
+	}
+	return addrs, err
 }
 
 // parseAddr parses a multiaddr or a URL. A URL is converted to a multiaddr that always includes the port. Clients built
@@ -48,10 +71,23 @@ func parseAddr(text string) (multiaddr.Multiaddr, error) {
 // publisherAddrs returns the addresses from which indexers fetch the chain. They come from --publisher-addr. The
 // default is the listener's address on the network interface that is used to send announces.
 func (p *publishing) publisherAddrs(ln net.Listener) ([]multiaddr.Multiaddr, error) {
-	addrs, err := addrFlag(p.c, flagPublisherAddr)
-	if err != nil || len(addrs) > 0 {
-		return addrs, err
+	if len(p.addrs) > 0 {
+		return p.addrs, nil
 	}
 	guess, err := parseAddr(urlAt(ln, localIPFacing(p.own.Announce)))
 	return []multiaddr.Multiaddr{guess}, err
+}
+
+// readAddrFlags sets the addresses that --publisher-addr and --provider-addr give for the peer with this key.
+func (p *publishing) readAddrFlags(key crypto.PrivKey) error {
+	id, err := peer.IDFromPrivateKey(key)
+	if err != nil {
+		return err
+	}
+	if p.addrs, err = ownAddrFlag(p.c, flagPublisherAddr, id); err != nil {
+		return err
+	}
+	provider, err := ownAddrFlag(p.c, flagProviderAddr, id)
+	p.own.Addrs = text.All(provider)
+	return err
 }

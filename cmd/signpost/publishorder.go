@@ -38,6 +38,8 @@ type order struct {
 	Wait     bool
 	Limit    time.Duration
 	JSON     bool
+	// Settings holds the values of processSettings that the user gave explicitly.
+	Settings map[string]string `json:",omitempty"`
 
 	stays bool // this is the serving process's own order, and the process keeps serving afterwards
 }
@@ -141,7 +143,7 @@ func (p *publishing) serveOrder(ctx context.Context, conn *net.UnixConn) {
 		err = fmt.Errorf("the running publisher is a different version, restart it: %w", err)
 	} else if p.own.Wait && !o.Wait && !o.List {
 		return // this process exits when its own work is done, so it cannot serve the requested content
-	} else {
+	} else if err = p.checkSettings(o.Settings); err == nil {
 		go func() {
 			_, _ = io.Copy(io.Discard, conn) // returns when the requesting process exits
 			cancel()
