@@ -253,25 +253,6 @@ func TestGoThatIsShownCompiles(t *testing.T) {
 	}
 }
 
-// TestKuboIsSetAsItsTestDoes: clients.md has the settings that TestKuboAsksTheFrontend
-// runs Kubo with.
-func TestKuboIsSetAsItsTestDoes(t *testing.T) {
-	page, code := read(t, "manual/clients.md"), read(t, "../e2e/interop/kubo_test.go")
-	found := regexp.MustCompile(`(?m)^ipfs config --json (\S+) (.*)$`).FindAllStringSubmatch(page, -1)
-	if len(found) < 4 {
-		t.Errorf("clients.md has %d settings of Kubo", len(found))
-	}
-	for _, m := range found {
-		value := strings.Trim(m[2], "'")
-		if m[1] == "Routing.DelegatedRouters" { // the frontend's URL
-			value = `["`
-		}
-		if !regexp.MustCompile(`"` + regexp.QuoteMeta(m[1]) + `": +[^\n]*` + regexp.QuoteMeta(strings.TrimPrefix(value, `["`))).MatchString(code) {
-			t.Errorf("the test does not set %s to %s", m[1], value)
-		}
-	}
-}
-
 // TestEachVerdictOfAProbeIsExplained to programs; signpost announce --probe tells people what to do.
 func TestEachVerdictOfAProbeIsExplained(t *testing.T) {
 	page := read(t, "reference/wire.md")

@@ -10,12 +10,12 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
-	"fmt"
 	"math/big"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -34,29 +34,41 @@ type kubo struct {
 	env  []string
 }
 
-// needKubo says whether Kubo's binary is there.
-func needKubo(t *testing.T) bool {
+// needKubo skips the test unless Kubo's binary is available.
+func needKubo(t *testing.T) {
 	if os.Getenv(kuboEnv) == "" {
-		t.Log("not asked for: " + kuboEnv + " is not set")
-		return false
+		t.Skip("run make kubo, or set " + kuboEnv)
 	}
-	return true
 }
 
+// startKubo starts a new Kubo node, configured by the commands in doc/manual/clients.md.
 func startKubo(t *testing.T, router string, env ...string) *kubo {
 	t.Helper()
-	k := &kubo{t, filepath.Join(workDir(t), "repo"), env}
-	k.run("init", "--profile", "test", "--empty-repo")
-	for key, value := range map[string]string{
-		"Routing.Type":             `"delegated"`,
-		"Routing.DelegatedRouters": fmt.Sprintf("[%q]", router),
-		"Ipns.DelegatedPublishers": "[]",
-		"AutoConf.Enabled":         "false",
-		"Provide.Enabled":          "false",
-		"AutoTLS.Enabled":          "false",
-		"Bootstrap":                "[]",
+	k := &kubo{t, filepath.Join(workDir(t), "repo"), append(env, "IPFS_TELEMETRY=off")}
+	k.run("init")
+	for key, value := range map[string]string{ // these only keep the node on loopback
+		"Addresses.API":           `"/ip4/127.0.0.1/tcp/0"`,
+		"Addresses.Gateway":       `"/ip4/127.0.0.1/tcp/0"`,
+		"Addresses.Swarm":         `["/ip4/127.0.0.1/tcp/0"]`,
+		"Discovery.MDNS.Enabled":  "false",
+		"Swarm.DisableNatPortMap": "true",
+		"AutoTLS.Enabled":         "false",
 	} {
 		k.run("config", "--json", key, value)
+	}
+	page, err := os.ReadFile("../../doc/manual/clients.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	recipe := regexp.MustCompile("(?s)```sh\n(ipfs config .*?)ipfs daemon\n```").FindSubmatch(page)
+	if recipe == nil {
+		t.Fatal("doc/manual/clients.md has no recipe for Kubo")
+	}
+	script := `ipfs() { "$0" "$@"; }; ` + strings.ReplaceAll(string(recipe[1]), "http://FRONTEND:3000", router)
+	shell := exec.Command("sh", "-ec", script, os.Getenv(kuboEnv))
+	shell.Env = k.command(t.Context()).Env
+	if out, err := shell.CombinedOutput(); err != nil {
+		t.Fatalf("the recipe failed: %v\n%s", err, out)
 	}
 	cmd := k.command(context.Background(), "daemon")
 	out, err := cmd.StdoutPipe()
@@ -127,9 +139,7 @@ func (k *kubo) output(args ...string) []byte {
 // TestKuboAsksTheFrontend: Kubo with our frontend as its only router finds the
 // providers it can use, their addresses, and nothing where there is nothing.
 func TestKuboAsksTheFrontend(t *testing.T) {
-	if !needKubo(t) {
-		return
-	}
+	needKubo(t)
 	r := startRouted(t)
 	k := startKubo(t, r.pool.frontend.HTTP)
 	found := func(mh multihash.Multihash) []string {
@@ -154,9 +164,7 @@ func TestKuboAsksTheFrontend(t *testing.T) {
 // TestKuboFetchesWhatWasPublished: Kubo finds the publisher at our frontend, and has each
 // byte from its HTTPS port. It asks over HTTP/2 only, and fetches from nobody else.
 func TestKuboFetchesWhatWasPublished(t *testing.T) {
-	if !needKubo(t) {
-		return
-	}
+	needKubo(t)
 	cert, key := loopbackCertificate(t)
 	pool := startPool(t, false, "--tls-ca", cert)
 	files := filepath.Join(workDir(t), "files")
