@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/internal/deadconn"
 	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -38,8 +39,11 @@ var ErrTooLarge = errors.New("answer too large")
 func NewHTTPClient() *http.Client { return clientWith(newTransport(nil)) }
 
 func init() {
-	httpclients.Member = func() *http.Client {
+	httpclients.Member = func(network simulated.Network) *http.Client {
 		t := newTransport(nil)
+		if network != nil {
+			t.DialContext = network.SimulatedDialer(dialTimeout)
+		}
 		t.DialContext = deadconn.Probe(t.DialContext)
 		t.DialTLSContext = deadconn.Probe(t.DialTLSContext)
 		return clientWith(t)

@@ -34,6 +34,7 @@ import (
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/internal/simulated"
 )
 
 // Defaults of Config.
@@ -162,7 +163,7 @@ type dependencies struct {
 
 // Open creates an assigner. It makes no calls to indexers until Run is called.
 func Open(cfg Config) (*Assigner, error) {
-	hc, outside := httpclients.Member(), httpclients.Outside()
+	hc, outside := httpclients.Member(simulated.NetworkOf(cfg.Listener)), httpclients.Outside()
 	untimed := *hc
 	// Each announce already has a context deadline. A client timeout would add two goroutines per call.
 	untimed.Timeout = 0

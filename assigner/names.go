@@ -14,7 +14,7 @@ type Names struct{ known members.Names }
 
 // NewNames returns a Names that queries the DNS server at addr (host:port), or the system's resolver if addr is empty.
 func NewNames(addr string) (*Names, error) {
-	ask, err := members.NewResolver(addr)
+	ask, err := members.NewResolver(addr, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/cluster/members"
+	"github.com/signpost-index/signpost/internal/simulated"
 )
 
 // Operating configures the operator API and the files in which the assigner stores its state. The zero value disables
@@ -79,7 +80,7 @@ func (o Operating) stateFile(suffix string) string {
 // seconds to resolve DNS names.
 func (a *Assigner) openOperating() error {
 	cfg := a.cfg.Operating
-	ask, err := members.NewResolver(cfg.Resolver)
+	ask, err := members.NewResolver(cfg.Resolver, simulated.NetworkOf(a.cfg.Listener))
 	if err != nil {
 		return err
 	}

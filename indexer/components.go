@@ -17,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/indexer/internal/roles"
 	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/internal/simulated"
 )
 
 // This file passes each component the settings and the other components that it needs. Indexer.open calls these
@@ -55,6 +56,7 @@ func (ix *Indexer) newHandover() *handover.Handover {
 
 func (ix *Indexer) newCopier() *backfill.Copier {
 	return backfill.New(backfill.Config{
+		Network:     simulated.NetworkOf(ix.cfg.Find),
 		Self:        ix.id,
 		DataDir:     ix.cfg.DataDir,
 		IndexSecret: ix.cfg.IndexSecret,

@@ -69,6 +69,7 @@ import (
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -134,9 +135,13 @@ func Open(cfg Config) (*Indexer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open indexer: %w", err)
 	}
-	streams, err := ipnisync.OpenStreams(cfg.AllowPrivate)
-	if err != nil {
-		return nil, fmt.Errorf("open indexer: %w", err)
+	var streams *ipnisync.Streams
+	var closers []func() error
+	if simulated.NetworkOf(cfg.Find) == nil { // a libp2p host needs a real network
+		if streams, err = ipnisync.OpenStreams(cfg.AllowPrivate); err != nil {
+			return nil, fmt.Errorf("open indexer: %w", err)
+		}
+		closers = append(closers, streams.Close)
 	}
 	ix := &Indexer{
 		cfg: cfg, log: cfg.Logger.With("indexer", id), id: id,
@@ -146,7 +151,7 @@ func Open(cfg Config) (*Indexer, error) {
 		}),
 		since: time.Now().UTC(),
 	}
-	ix.closers = []func() error{streams.Close, func() error { ix.client.Close(); return nil }}
+	ix.closers = append(closers, func() error { ix.client.Close(); return nil })
 	ix.close = sync.OnceValue(ix.closeComponents)
 	ix.lookups.From = ix.registry
 	ix.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -211,6 +216,7 @@ func (ix *Indexer) open() error {
 	if err != nil {
 		return err
 	}
+	ix.useSimulatedMachine()
 	ix.ingester, err = ingest.Open(ingest.Config{
 		Store:       st,
 		Dial:        func(ai peer.AddrInfo) (ingest.Publisher, error) { return ix.client.Publisher(ai) },

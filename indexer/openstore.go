@@ -18,6 +18,7 @@ import (
 func (ix *Indexer) openStore() (*store.Store, error) {
 	cfg := store.Config{
 		Dir:          filepath.Join(ix.cfg.DataDir, "store"),
+		FS:           ix.cfg.simulatedFS(),
 		MemoryBytes:  ix.cfg.StoreMemory,
 		Processors:   ix.cfg.Processors,
 		ReserveBytes: ix.cfg.DiskReserveBytes,

@@ -46,6 +46,7 @@ import (
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -161,7 +162,7 @@ func Open(ctx context.Context, cfg Config) (*Frontend, error) {
 	if cfg.Listener == nil {
 		return nil, errors.New("frontend: no listener")
 	}
-	return open(ctx, cfg, httpclients.Member())
+	return open(ctx, cfg, httpclients.Member(simulated.NetworkOf(cfg.Listener)))
 }
 
 func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {

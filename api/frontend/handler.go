@@ -11,8 +11,10 @@ import (
 	"github.com/signpost-index/signpost/api/frontend/internal/blockcheck"
 	"github.com/signpost-index/signpost/api/routing"
 	"github.com/signpost-index/signpost/api/tracing"
+	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -26,7 +28,8 @@ const (
 // handler returns the handler for lookups and advertisement status.
 func (f *Frontend) handler() http.Handler {
 	answers := f.cfg.Denylist.Finder(f.shared, true)
-	indexers := adstatus.NewPool(func() []adstatus.Indexer { return *f.asked.Load() }, nil)
+	untraced := httpclients.Member(simulated.NetworkOf(f.cfg.Listener))
+	indexers := adstatus.NewPool(func() []adstatus.Indexer { return *f.asked.Load() }, untraced)
 	status := adstatus.NewHandler(indexers, f.log)
 	h := find.NewHandler(answers, find.Config{
 		Frontend: true, CachePolicy: f.cfg.CachePolicy, Health: f.ready, Logger: f.log, Registerer: f.registry, Version: f.cfg.Version,

@@ -5,12 +5,15 @@ package httpclients
 import (
 	"crypto/x509"
 	"net/http"
+
+	"github.com/signpost-index/signpost/internal/simulated"
 )
 
 var (
 	// Member is like api.NewHTTPClient, for requests between the daemons of a pool. Its connections fail after a few
 	// seconds without a TCP acknowledgement, which would be too strict for a command that runs on an operator's laptop.
-	Member func() *http.Client
+	// The network is nil on a real machine.
+	Member func(simulated.Network) *http.Client
 	// Outside is like api.NewHTTPClient, for servers outside the pool. It honors HTTP_PROXY, HTTPS_PROXY and NO_PROXY.
 	// Call it after api.UseTLS.
 	Outside func() *http.Client

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // Memo is an LRU cache that creates missing values on demand. It is safe for concurrent use.
@@ -45,7 +47,7 @@ func (m *Memo[K, V]) Of(key K) V {
 type Last[K comparable, T any] struct {
 	Age, Rest time.Duration
 
-	mu   sync.Mutex
+	mu   wait.Mutex // held while computing, which may involve requests
 	key  K
 	last T
 	made time.Time // when the last computation started; zero if there was none

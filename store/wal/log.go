@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
@@ -61,7 +62,7 @@ type Log struct {
 	cfg Config
 	fs  vfs.FS
 
-	syncing sync.Mutex
+	syncing wait.Mutex
 
 	mu       sync.Mutex // guards the fields in this block
 	segments []segment  // oldest first; if l.file is not nil, the last segment is being written

@@ -34,6 +34,7 @@ import (
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -66,6 +67,7 @@ var LargeSource, SourceReads uint64 = 50_000_000, 64
 
 // Config holds the settings and components that a Copier uses.
 type Config struct {
+	Network     simulated.Network // nil on a real machine
 	Self        peer.ID
 	DataDir     string
 	IndexSecret []byte // the pool's secret, or empty
@@ -109,7 +111,7 @@ type Copier struct {
 // New returns a Copier that knows the members in the stored pool map.
 func New(cfg Config) *Copier {
 	token := Token(cfg.IndexSecret)
-	hc := httpclients.Member()
+	hc := httpclients.Member(cfg.Network)
 	hc.Timeout = 0
 	c := &Copier{cfg: cfg, wake: make(chan struct{}, 1), path: filepath.Join(cfg.DataDir, copyFile)}
 	c.client = &copies.Client{

@@ -31,11 +31,11 @@ type Resolver interface {
 	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
 }
 
-// NewResolver returns a Resolver that queries the DNS server at addr (host:port), or the system's resolver if addr is
-// empty.
-func NewResolver(addr string) (Resolver, error) {
+// NewResolver returns a Resolver that queries the DNS server at addr (host:port). If addr is empty, it returns the
+// fallback, or the system's resolver if that is nil.
+func NewResolver(addr string, fallback Resolver) (Resolver, error) {
 	if addr == "" {
-		return net.DefaultResolver, nil
+		return cmp.Or[Resolver](fallback, net.DefaultResolver), nil
 	}
 	if _, _, err := net.SplitHostPort(addr); err != nil {
 		return nil, fmt.Errorf("resolver %q: want host:port of a DNS server: %w", addr, err)

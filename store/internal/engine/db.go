@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/keyset"
@@ -65,7 +66,7 @@ type DB struct {
 	rowSeq uint64 // sequence number of the last batch of rows
 
 	posting    sync.Mutex // ensures that postings are added to the index in log order
-	truncation sync.Mutex // held to truncate the log, or to prevent truncation
+	truncation wait.Mutex // held to truncate the log, or to prevent truncation
 
 	damaged   *damagedLog // nil except in SalvageLog
 	stopTasks context.CancelFunc

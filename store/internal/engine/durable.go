@@ -29,7 +29,7 @@ import (
 type syncer struct {
 	s *DB
 
-	syncMu   sync.Mutex // serializes syncs
+	syncMu   wait.Mutex // serializes syncs
 	followed uint64     // number of index keys that frontends are known to have received; guarded by syncMu
 
 	seq         Seq // last commit; guarded by DB.txMu

@@ -1,0 +1,186 @@
+// Package simdisk is the disk of a simulated machine. It can lose unsynced data, fill up, stall, turn read-only and flip
+// bits.
+//
+// The subdirectory "store" is in memory, and the faults apply to it. The daemons' small state files, which they replace
+// atomically, are in a real directory. They are part of an Image, but writing them never fails.
+package simdisk
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+)
+
+// State is the condition of a disk.
+type State string
+
+// The states of a disk.
+const (
+	Healthy    State = "healthy"
+	NearlyFull State = "nearly-full" // above the default threshold for freezing
+	Full       State = "full"        // writes fail, but files can be removed
+	ReadOnly   State = "read-only"
+	// Stalled blocks syncs of the store's log. Other operations continue, as if they went to the page cache. Pebble holds
+	// mutexes while it syncs its own files, so blocking those would stop the virtual clock.
+	Stalled State = "stalled"
+)
+
+const capacity = 1 << 40
+
+// Image is the content of a disk, by relative path. It is never modified.
+type Image map[string][]byte
+
+// Disk is a mounted Image. As a vfs.FS, it holds the store.
+type Disk struct {
+	vfs.FS
+	Dir string // the data directory
+
+	mem     *vfs.MemFS
+	changed *sync.Cond
+	state   State
+}
+
+// Mount returns a healthy disk with the given content. dir must be an empty real directory.
+func Mount(dir string, image Image) (*Disk, error) {
+	d := &Disk{Dir: dir, mem: vfs.NewCrashableMem(), changed: sync.NewCond(new(sync.Mutex)), state: Healthy}
+	d.FS = errorfs.Wrap(d.mem, errorfs.InjectorFunc(d.inject))
+	// The indexer looks up the device of its store, so that directory must also exist in the real file system.
+	err := errors.Join(os.MkdirAll(filepath.Join(dir, "store"), 0o700), d.mem.MkdirAll(dir, 0o700), d.syncDirs(dir))
+	for name, content := range image {
+		path := filepath.Join(dir, name)
+		if strings.HasPrefix(name, "store/") {
+			err = errors.Join(err, d.write(path, content))
+		} else {
+			err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o600))
+		}
+	}
+	return d, err
+}
+
+func (d *Disk) write(path string, content []byte) error {
+	if err := d.mem.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	f, err := d.mem.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(slices.Clone(content), 0)
+	return errors.Join(err, f.Sync(), f.Close(), d.syncDirs(filepath.Dir(path)))
+}
+
+// syncDirs syncs a directory and all its parents.
+func (d *Disk) syncDirs(dir string) error {
+	f, err := d.mem.OpenDir(dir)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(f.Sync(), f.Close())
+	if dir == "/" {
+		return err
+	}
+	return errors.Join(err, d.syncDirs(filepath.Dir(dir)))
+}
+
+// Image returns what the disk would contain after a power failure.
+func (d *Disk) Image() (Image, error) {
+	image := make(Image)
+	return image, errors.Join(d.read(image, vfs.Default, "."), d.read(image, d.mem.CrashClone(vfs.CrashCloneCfg{}), "store"))
+}
+
+// read adds a file or directory to the image.
+func (d *Disk) read(image Image, from vfs.FS, name string) error {
+	path := filepath.Join(d.Dir, name)
+	info, err := from.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if info.IsDir() {
+		children, err := from.List(path)
+		for _, child := range children {
+			err = errors.Join(err, d.read(image, from, filepath.Join(name, child)))
+		}
+		return err
+	}
+	f, err := from.Open(path)
+	if err != nil {
+		return err
+	}
+	image[name], err = io.ReadAll(f)
+	return errors.Join(err, f.Close())
+}
+
+// FlipBit damages one of the tables below a subdirectory of the store. It returns the file's name, or "" if there is no
+// table.
+func (d *Disk) FlipBit(subdir string, rng *rand.Rand) (string, error) {
+	tables := make(Image)
+	err := d.read(tables, d.mem, filepath.Join("store", subdir))
+	maps.DeleteFunc(tables, func(name string, content []byte) bool { return filepath.Ext(name) != ".sst" || len(content) == 0 })
+	if err != nil || len(tables) == 0 {
+		return "", err
+	}
+	name := slices.Sorted(maps.Keys(tables))[rng.IntN(len(tables))]
+	content := tables[name]
+	content[rng.IntN(len(content))] ^= 1 << rng.IntN(8)
+	return name, d.write(filepath.Join(d.Dir, name), content)
+}
+
+// SetState changes the condition of the disk.
+func (d *Disk) SetState(state State) {
+	d.changed.L.Lock()
+	defer d.changed.L.Unlock()
+	d.state = state
+	d.changed.Broadcast()
+}
+
+// State returns the condition of the disk.
+func (d *Disk) State() State {
+	d.changed.L.Lock()
+	defer d.changed.L.Unlock()
+	return d.state
+}
+
+// GetDiskUsage implements vfs.FS.
+func (d *Disk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	used := uint64(capacity / 10)
+	switch d.State() {
+	case NearlyFull:
+		used = capacity / 100 * 97
+	case Full:
+		used = capacity
+	}
+	return vfs.DiskUsage{TotalBytes: capacity, UsedBytes: used, AvailBytes: capacity - used}, nil
+}
+
+func (d *Disk) inject(op errorfs.Op) error {
+	if op.Kind.ReadOrWrite() == errorfs.OpIsRead || op.Kind == errorfs.OpFileClose {
+		return nil
+	}
+	d.changed.L.Lock()
+	defer d.changed.L.Unlock()
+	for d.state == Stalled && op.Kind == errorfs.OpFileSyncData && strings.Contains(op.Path, "/store/log/") {
+		d.changed.Wait()
+	}
+	allocates := op.Kind == errorfs.OpCreate || op.Kind == errorfs.OpFileWrite || op.Kind == errorfs.OpFileWriteAt
+	switch {
+	case d.state == ReadOnly:
+		return &fs.PathError{Op: "write", Path: op.Path, Err: syscall.EROFS}
+	case d.state == Full && allocates:
+		return &fs.PathError{Op: "write", Path: op.Path, Err: syscall.ENOSPC}
+	}
+	return nil
+}
