@@ -43,6 +43,10 @@ type ProviderInfo struct {
 	// pool, by an indexer that ingests the publisher. It is a Signpost extension, and is absent from the answers of
 	// frontends and assigners.
 	Replica *ReplicaProgress `json:",omitempty"`
+	// Heads has the newest known advertisement of the publisher's chain while LastAdvertisement is behind it, for example
+	// because an older block is missing. It has several elements if the indexers of a pool differ. It is a Signpost
+	// extension.
+	Heads []cid.Cid `json:",omitempty"`
 }
 
 // ExtendedProviders lists additional providers that serve a provider's content, either for its entire chain or for

@@ -2,10 +2,12 @@ package judge
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"slices"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/find"
@@ -47,7 +49,20 @@ func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 		merged.LastAdvertisement, merged.LastAdvertisementTime = confirmed.Ad, confirmed.Time
 		merged.Lag = max(merged.Lag, int(min(top-confirmed.Height, 1<<30)))
 	}
+	merged.Heads = mergeHeads(records, &merged)
 	return merged
+}
+
+// mergeHeads returns the distinct heads that the indexers report for the merged record's publisher, in a stable order.
+// It keeps all of them, because the records do not show which is the newest.
+func mergeHeads(records []*find.ProviderInfo, merged *find.ProviderInfo) (heads []cid.Cid) {
+	for _, r := range records {
+		if len(r.Heads) > 0 && r.Heads[0] != merged.LastAdvertisement && samePublisher(r, merged) {
+			heads = append(heads, r.Heads[0]) // an indexer reports at most one
+		}
+	}
+	slices.SortFunc(heads, func(a, b cid.Cid) int { return cmp.Compare(a.KeyString(), b.KeyString()) })
+	return slices.Compact(heads)
 }
 
 // samePublisher reports whether two provider records have the same publisher, so that their chain heights are

@@ -77,6 +77,12 @@ func (v *View) ProviderInfo(p store.Provider) find.ProviderInfo {
 			info.LastAdvertisement = floor.Ad
 			info.Lag = max(info.Lag, 1)
 		}
+		if info.Lag > 0 || progress.AppliedCount > 0 {
+			newest, ok, err := v.cfg.Store.Newest(p.Publisher)
+			if err == nil && ok && newest.Ad != info.LastAdvertisement && !bulk.IsPlaceholder(newest.Ad) {
+				info.Heads = []cid.Cid{newest.Ad}
+			}
+		}
 		info.Publisher = &peer.AddrInfo{ID: p.Publisher}
 		addrs := v.cfg.Store.PublisherAddrs(p.Publisher)
 		if len(addrs) == 0 {

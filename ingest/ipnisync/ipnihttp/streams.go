@@ -101,7 +101,11 @@ func (t *streamTarget) address() multiaddr.Multiaddr {
 func (t *streamTarget) connectedTo(remote multiaddr.Multiaddr) {
 	n := slices.IndexFunc(t.addrs, remote.Equal)
 	if n < 0 {
-		n = slices.IndexFunc(t.addrs, func(a multiaddr.Multiaddr) bool { return mayLeadTo(a, remote) })
+		leadsThere := func(a multiaddr.Multiaddr) bool { return mayLeadTo(a, remote) }
+		n = slices.IndexFunc(t.addrs, leadsThere)
+		if slices.ContainsFunc(t.addrs[n+1:], leadsThere) {
+			n = -1 // several names match, and the first may be one that does not work
+		}
 	}
 	switch {
 	case n >= 0:

@@ -26,9 +26,9 @@ type entry struct {
 	progressedAt time.Time // when Progress.Done last increased; initially, the time of the first announce
 	surveyed     bool      // the three Progress values above have been recorded
 
-	// unconfirmed is set if the local index has applied the publisher's signed head, but is still missing an
-	// advertisement from the provider list. A cache may have served an old head, so the head is fetched again, up to
-	// maxRechecks times.
+	// unconfirmed is set if the local index has caught up or received the publisher's signed head, but the provider list
+	// names a newest advertisement that it lacks. A cache may have served an old head, so the head is fetched again, up
+	// to maxRechecks times.
 	unconfirmed bool
 	rechecks    int
 
@@ -76,8 +76,7 @@ func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 	// assume that the head is applied once the checkpoint has advanced and no work is left.
 	hasSigned := p.has(e.announced) || p.Passed == nil && e.announced.Defined() && advanced && !p.busy()
 	e.caughtUp = e.caughtUp || hasListed || hasSigned
-	lacksListed := slices.ContainsFunc(e.hint.providers, func(l listedProvider) bool { return l.ad.Defined() && !p.has(l.ad) })
-	e.unconfirmed = e.caughtUp && lacksListed && e.rechecks < maxRechecks
+	e.unconfirmed = (e.caughtUp || e.announced.Defined()) && e.lacksNewest(p) && e.rechecks < maxRechecks
 	if oldest := now.Add(-p.Lag); advanced && oldest.After(e.behindSince) {
 		// The local index is making progress. Move the start of the lag forward, so that the lag equals the time for
 		// which ads have been pending. Otherwise the lag would grow forever for a busy publisher that the index never
@@ -85,6 +84,17 @@ func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 		e.behindSince = oldest
 	}
 	return finished
+}
+
+// lacksNewest reports whether the followed index lists a newest advertisement that the local index has neither applied
+// nor received as an announce. A checkpoint does not advance past a broken part of a chain, so listed heads take
+// precedence.
+func (e *entry) lacksNewest(p Progress) bool {
+	lacks := func(ad cid.Cid) bool { return ad.Defined() && ad != e.announced && !p.has(ad) }
+	if len(e.hint.heads) > 0 {
+		return slices.ContainsFunc(e.hint.heads, lacks)
+	}
+	return slices.ContainsFunc(e.hint.providers, func(l listedProvider) bool { return lacks(l.ad) })
 }
 
 // needsCheck reports whether the publisher's head should be fetched and announced now.
@@ -100,7 +110,7 @@ func (e *entry) needsCheck(p Progress, now time.Time) bool {
 		moved := len(e.hint.addrs) > 0 && !slices.Contains(e.hint.addrs, e.addr)
 		return e.unconfirmed || moved && (!e.checked || e.failures > 0)
 	}
-	return !e.announced.Defined() || !p.busy() // repeat an announce that had no effect
+	return e.unconfirmed || !e.announced.Defined() || !p.busy() // repeat an announce that had no effect
 }
 
 // probablyDead reports whether the publisher is probably dead.
@@ -122,10 +132,14 @@ func (e *entry) urgency() int {
 // server returns the host and port part of the publisher's first address. It identifies the server that is contacted
 // first.
 func (e *entry) server() string {
-	if len(e.hint.addrs) == 0 {
+	addrs := e.hint.addrs
+	if len(addrs) == 0 {
+		addrs = e.hint.providerAddrs
+	}
+	if len(addrs) == 0 {
 		return e.addr
 	}
-	addr := e.hint.addrs[0]
+	addr := addrs[0]
 	slashes := 0
 	for n := range len(addr) {
 		if addr[n] == '/' {

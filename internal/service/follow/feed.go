@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,6 +29,9 @@ const (
 	feedHeader     = "X-Signpost-Heads"    // in /providers responses: this server has a feed
 	cursorHeader   = "X-Signpost-Cursor"   // the value of "after" for the next request
 	completeHeader = "X-Signpost-Complete" // "true" if the response has all publishers
+	queryHeader    = "X-Signpost-Query"    // the parameters that the server received; see feedQuery
+
+	maxParameterBytes = 64
 
 	// feedWait is how long a request waits for a change. The sum of feedWait and feedReadTimeout is below the 30 s that
 	// clients and servers allow for a response.
@@ -85,6 +89,7 @@ func (f *Feed) Handler(next http.Handler) http.Handler {
 			return
 		case providersPath:
 			w.Header().Set(feedHeader, FeedPath)
+			w.Header().Set("Cache-Control", "no-cache") // a CDN would otherwise apply its default lifetime
 		}
 		next.ServeHTTP(w, r)
 	})
@@ -111,6 +116,8 @@ func (f *Feed) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	records, complete := state.changesSince(after)
 	w.Header().Set("Content-Type", api.MediaJSON)
+	w.Header().Set("Vary", "Accept-Encoding")
+	w.Header().Set(queryHeader, feedQuery(after, r.URL.Query().Get("nonce")))
 	w.Header().Set(cursorHeader, state.cursor())
 	w.Header().Set(completeHeader, strconv.FormatBool(complete))
 	// Renew the write deadline after the wait. If that fails, the earlier deadline applies.
@@ -123,6 +130,15 @@ func (f *Feed) serve(w http.ResponseWriter, r *http.Request) {
 		body = compressed
 	}
 	_ = json.NewEncoder(body).Encode(records) // fails only if the client has left
+}
+
+// feedQuery returns the query of a request for the feed. The nonce makes each URL unique, so that a cache cannot answer
+// it. The server echoes the query, which lets the client detect a proxy that drops it or leaves it out of a cache key.
+func feedQuery(after, nonce string) string {
+	return url.Values{
+		"after": {after[:min(len(after), maxParameterBytes)]},
+		"nonce": {nonce[:min(len(nonce), maxParameterBytes)]},
+	}.Encode()
 }
 
 // await waits until the feed's cursor differs from the given cursor, and returns the current state. It returns the
@@ -176,8 +192,11 @@ func listOf(infos []find.ProviderInfo) list {
 	l := make(list, len(infos))
 	for _, p := range infos {
 		if p.Publisher != nil {
-			provider := listedProvider{p.AddrInfo.ID, p.LastAdvertisement}
-			l.add(p.Publisher.ID, provider, text.All(p.Publisher.Addrs), p.LastAdvertisementTime, p.Inactive || p.LastError != "")
+			l.add(p.Publisher.ID, listing{
+				provider: listedProvider{p.AddrInfo.ID, p.LastAdvertisement}, heads: p.Heads,
+				addrs: text.All(p.Publisher.Addrs), providerAddrs: text.All(p.AddrInfo.Addrs),
+				updated: p.LastAdvertisementTime, failing: p.Inactive || p.LastError != "",
+			})
 		}
 	}
 	return l

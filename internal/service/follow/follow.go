@@ -14,6 +14,7 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multiaddr"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/announce/message"
@@ -63,21 +64,21 @@ func (p Progress) has(ad cid.Cid) bool {
 // busy reports whether the local index has unfinished work for the publisher.
 func (p Progress) busy() bool { return p.Pending > 0 || p.Walking }
 
-// HeadFunc fetches and verifies a publisher's signed head.
-type HeadFunc func(ctx context.Context, publisher peer.AddrInfo) (cid.Cid, error)
+// HeadFunc fetches and verifies a publisher's signed head. It also returns the address that served the head.
+type HeadFunc func(ctx context.Context, publisher peer.AddrInfo) (cid.Cid, multiaddr.Multiaddr, error)
 
 // HeadsFrom returns a HeadFunc that fetches heads through the given client, so the client's address checks apply.
 func HeadsFrom(client *ipnisync.Client) HeadFunc {
-	return func(ctx context.Context, info peer.AddrInfo) (cid.Cid, error) {
+	return func(ctx context.Context, info peer.AddrInfo) (cid.Cid, multiaddr.Multiaddr, error) {
 		publisher, err := client.Publisher(info)
 		if err != nil {
-			return cid.Undef, err
+			return cid.Undef, nil, err
 		}
 		head, err := publisher.Head(ctx)
 		if err != nil {
-			return cid.Undef, err
+			return cid.Undef, nil, err
 		}
-		return head.Head, nil
+		return head.Head, publisher.Addr(), nil
 	}
 }
 

@@ -109,7 +109,7 @@ func (w *world) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	api.JSON(rw, http.StatusOK, all)
 }
 
-func (w *world) head(ctx context.Context, info peer.AddrInfo) (head cid.Cid, _ error) {
+func (w *world) head(ctx context.Context, info peer.AddrInfo) (head cid.Cid, _ multiaddr.Multiaddr, _ error) {
 	w.locked(func() {
 		head = w.heads[info.ID]
 		w.fetches[info.ID]++
@@ -117,9 +117,9 @@ func (w *world) head(ctx context.Context, info peer.AddrInfo) (head cid.Cid, _ e
 	if !head.Defined() {
 		w.hanging.Add(1)
 		<-cmp.Or(w.timeOut, ctx.Done())
-		return cid.Undef, errors.New("no response")
+		return cid.Undef, nil, errors.New("no response")
 	}
-	return head, nil
+	return head, info.Addrs[0], nil
 }
 
 func (w *world) Active() bool { return true }

@@ -19,22 +19,27 @@ const (
 	maxListBytes   = 512 << 20
 	maxRecordBytes = 16 << 20 // a record includes all of its provider's extended providers
 	maxProviders   = 250_000
-	maxAddrs       = 4
+	maxAddrs       = 32 // of a publisher, and again of a provider; libp2p hosts list each transport on each interface
+	maxHeads       = 16
 	maxAddrBytes   = 256
 	maxIDBytes     = 128 // of a peer ID or a CID
 )
 
 // record holds the fields of a /providers entry that this package uses.
 type record struct {
-	AddrInfo              struct{ ID string }
+	AddrInfo              addrInfo
 	LastAdvertisement     cid.Cid
-	LastAdvertisementTime string `json:",omitempty"`
-	Publisher             struct {
-		ID    string
-		Addrs []string
-	}
-	Inactive  bool   `json:",omitempty"`
-	LastError string `json:",omitempty"`
+	LastAdvertisementTime string    `json:",omitempty"`
+	Heads                 []cid.Cid `json:",omitempty"`
+	Publisher             addrInfo
+	Inactive              bool   `json:",omitempty"`
+	LastError             string `json:",omitempty"`
+}
+
+// addrInfo is a peer and its addresses, unparsed.
+type addrInfo struct {
+	ID    string
+	Addrs []string
 }
 
 // hint is what a followed index's provider list says about one publisher. It is immutable once the whole list has been
@@ -42,8 +47,12 @@ type record struct {
 type hint struct {
 	providers []listedProvider
 	addrs     []string
-	updated   time.Time // when the index last applied one of the publisher's advertisements
-	failing   bool      // the index reports an error for the publisher
+	// providerAddrs are the addresses at which the publisher serves content, if it is also a provider. An index lists only
+	// one address for a publisher, which may be unusable, and the chain is often served at these addresses too.
+	providerAddrs []string
+	heads         []cid.Cid // see find.ProviderInfo.Heads
+	updated       time.Time // when the index last applied one of the publisher's advertisements
+	failing       bool      // the index reports an error for the publisher
 	// digest is a hash of all fields except the time h.updated. It does not depend on the order of the providers, or on
 	// the process that computed it.
 	digest uint64
@@ -59,12 +68,27 @@ type listedProvider struct {
 // list is a followed index's provider list, grouped by publisher.
 type list map[peer.ID]*hint
 
+// listing is the decoded form of a record.
+type listing struct {
+	provider             listedProvider
+	addrs, providerAddrs []string
+	heads                []cid.Cid
+	updated              time.Time
+	failing              bool
+}
+
+// boundAddrs returns the addresses that are within the limits. It modifies its argument.
+func boundAddrs(addrs []string) []string {
+	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return len(addr) > maxAddrBytes })
+	return slices.Clone(addrs[:min(len(addrs), maxAddrs)])
+}
+
 // add merges the record of one provider into the list's entry for that provider's publisher. The newest record supplies
 // the addresses.
-func (l list) add(publisher peer.ID, provider listedProvider, addrs []string, updated time.Time, failing bool) {
-	addrs = slices.DeleteFunc(addrs, func(addr string) bool { return len(addr) > maxAddrBytes })
-	addrs = slices.Clone(addrs[:min(len(addrs), maxAddrs)])
-	if !provider.ad.Defined() && len(addrs) == 0 {
+func (l list) add(publisher peer.ID, r listing) {
+	provider := r.provider
+	addrs := boundAddrs(r.addrs)
+	if !provider.ad.Defined() && len(addrs) == 0 && len(r.heads) == 0 {
 		return // the provider is registered, but has no chain
 	}
 	h := l[publisher]
@@ -72,15 +96,25 @@ func (l list) add(publisher peer.ID, provider listedProvider, addrs []string, up
 		h = &hint{}
 		l[publisher] = h
 	}
-	if len(h.addrs) == 0 || len(addrs) > 0 && updated.After(h.updated) {
+	if len(h.addrs) == 0 || len(addrs) > 0 && r.updated.After(h.updated) {
 		h.addrs = addrs
 	}
-	if updated.After(h.updated) {
-		h.updated = updated
+	if r.updated.After(h.updated) {
+		h.updated = r.updated
 	}
 	h.providers = append(h.providers, provider)
-	h.failing = h.failing || failing
-	fields := fmt.Appendf(nil, "%q %q %q %q %t", string(publisher), string(provider.id), provider.ad.KeyString(), addrs, failing)
+	h.failing = h.failing || r.failing
+	fields := fmt.Appendf(nil, "%q %q %q %q %t", string(publisher), string(provider.id), provider.ad.KeyString(), addrs, r.failing)
+	if provider.id == publisher {
+		h.providerAddrs = boundAddrs(r.providerAddrs)
+		fields = fmt.Appendf(fields, " %q", h.providerAddrs)
+	}
+	for _, head := range r.heads {
+		fields = append(fields, head.KeyString()...)
+		if len(h.heads) < maxHeads && head.Defined() && head.ByteLen() <= maxIDBytes && !slices.Contains(h.heads, head) {
+			h.heads = append(h.heads, head)
+		}
+	}
 	sum := sha256.Sum256(fields)
 	h.digest += binary.BigEndian.Uint64(sum[:])
 }
@@ -104,7 +138,11 @@ func (l list) addRecord(raw []byte) bool {
 	}
 	// Ignore an invalid time. It only affects the order in which heads are fetched.
 	updated, _ := time.Parse(time.RFC3339, r.LastAdvertisementTime)
-	l.add(publisher, listedProvider{provider, r.LastAdvertisement}, r.Publisher.Addrs, updated, r.Inactive || r.LastError != "")
+	l.add(publisher, listing{
+		provider: listedProvider{provider, r.LastAdvertisement}, heads: r.Heads,
+		addrs: r.Publisher.Addrs, providerAddrs: r.AddrInfo.Addrs,
+		updated: updated, failing: r.Inactive || r.LastError != "",
+	})
 	return true
 }
 
@@ -113,6 +151,7 @@ func (h *hint) records(publisher peer.ID) []record {
 	var r record
 	r.Publisher.ID = publisher.String()
 	r.Publisher.Addrs = h.addrs
+	r.Heads = h.heads
 	if !h.updated.IsZero() {
 		r.LastAdvertisementTime = h.updated.UTC().Format(time.RFC3339)
 	}
@@ -124,6 +163,9 @@ func (h *hint) records(publisher peer.ID) []record {
 		r.AddrInfo.ID = p.id.String()
 		r.LastAdvertisement = p.ad
 		records[n] = r
+		if p.id == publisher {
+			records[n].AddrInfo.Addrs = h.providerAddrs
+		}
 	}
 	return records
 }

@@ -2,6 +2,7 @@ package follow
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/http"
@@ -19,6 +20,8 @@ const (
 	userAgent = "Signpost (IPNI index follower)"
 	// listTimeout limits one request, including the download of a large list.
 	listTimeout = 5 * time.Minute
+	// feedTimeout limits the wait for the response headers of a long poll, which a proxy may drop silently.
+	feedTimeout = feedWait + feedReadTimeout + 5*time.Second
 	// A failing index is retried with exponential backoff. The delay starts at the polling interval and grows to
 	// maxBackoffIntervals times that interval. For requests to a Signpost index's feed, the delay starts at feedRetry
 	// and grows to the polling interval.
@@ -45,7 +48,7 @@ type update struct {
 	complete bool // the update covers every publisher of the index
 	invalid  int  // number of records that were skipped
 	live     bool // the update came from a feed
-	// refused is true if the request for the feed was refused or keeps failing. The state of the index is then unknown
+	// refused is true if the request for the feed was refused or has failed. The state of the index is then unknown
 	// until its provider list has been read.
 	refused bool
 	err     error
@@ -101,36 +104,81 @@ func (s *source) run(ctx context.Context, isActive func() bool, updates chan<- u
 
 // poll makes one request to the followed index. It returns the result and the delay before the next request.
 func (s *source) poll(ctx context.Context) (u update, pause time.Duration) {
+	if s.useFeed() && !s.listNext {
+		return s.pollFeed(ctx)
+	}
+	return s.pollList(ctx)
+}
+
+// pollFeed makes one long poll. It reports no errors, because only the provider list shows whether the index or a proxy
+// is at fault.
+func (s *source) pollFeed(ctx context.Context) (u update, pause time.Duration) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	start := time.Now()
+	after := s.cursor
+	query := feedQuery(after, rand.Text())
+	timeout := time.AfterFunc(feedTimeout, cancel)
+	resp, err := s.request(ctx, FeedPath, query)
+	timeout.Stop()
+	if err != nil {
+		return s.feedFailed(start, 0)
+	}
+	defer resp.Body.Close()
+	retryAfter := parseRetryAfter(resp.Header.Get("Retry-After"), time.Now())
+	if resp.StatusCode >= http.StatusInternalServerError {
+		return s.feedFailed(start, retryAfter)
+	}
+	u.live = true
+	echo := resp.Header.Get(queryHeader) // earlier releases do not send it
+	if echo != "" && echo != query || s.read(resp, &u) != nil {
+		// A proxy does not forward the feed's path, query or headers. Fall back to the provider list for a while.
+		s.feedAfter = time.Now().Add(feedRefusedIntervals * s.interval)
+		return update{refused: true}, max(retryAfter, feedRetry)
+	}
+	if s.cursor == after && time.Since(start) < feedWait/2 {
+		return s.feedFailed(start, 0) // the response came from a cache, or the server is stopping
+	}
+	s.failures = 0
+	if after != "" { // a request without a cursor does not wait, so it does not show that long polls work
+		s.feedFailures = 0
+	}
+	if u.complete {
+		return u, fullFeedPause
+	}
+	return u, feedPause
+}
+
+// feedFailed records the failure of a long poll that began at start, and returns the results for poll.
+func (s *source) feedFailed(start time.Time, retryAfter time.Duration) (u update, pause time.Duration) {
+	s.feedFailures++
+	s.listNext = s.feedFailures >= maxFeedFailures || time.Since(start) >= feedTimeout
+	if s.listNext {
+		return update{refused: true}, max(retryAfter, feedPause)
+	}
+	return update{refused: true}, max(retryAfter, s.feedBackoff())
+}
+
+func (s *source) feedBackoff() time.Duration {
+	return wait.Backoff(s.feedFailures, feedRetry, max(s.interval, feedRetry))
+}
+
+// pollList reads the provider list once.
+func (s *source) pollList(ctx context.Context) (u update, pause time.Duration) {
 	fallback := s.listNext
 	s.listNext = false
-	u.live = s.useFeed() && !fallback
 	var retryAfter time.Duration
-	resp, err := s.request(ctx, u.live)
+	resp, err := s.request(ctx, providersPath, "")
 	if err == nil {
 		defer resp.Body.Close()
 		retryAfter = parseRetryAfter(resp.Header.Get("Retry-After"), time.Now())
 		err = s.read(resp, &u)
-		if err != nil && u.live && resp.StatusCode < http.StatusInternalServerError {
-			// Fall back to the provider list for a while. A proxy may forward that list but not the feed's path.
-			s.feedAfter = time.Now().Add(feedRefusedIntervals * s.interval)
-			return update{refused: true}, max(retryAfter, feedRetry)
-		}
 	}
-	if u.live && err == nil {
-		s.feedFailures = 0
-	} else if u.live {
-		s.feedFailures++
-		if s.feedFailures >= maxFeedFailures {
-			s.listNext = true
-			return update{refused: true}, max(retryAfter, feedPause)
-		}
-	}
-	feedBackoff := wait.Backoff(s.feedFailures, feedRetry, max(s.interval, feedRetry))
 	if err != nil {
 		s.failures++
 		pause = wait.Backoff(s.failures, s.interval, maxBackoffIntervals*s.interval)
-		if u.live || fallback {
-			pause = feedBackoff
+		if fallback {
+			pause = s.feedBackoff()
 		}
 		return update{err: err}, max(pause, retryAfter)
 	}
@@ -142,9 +190,7 @@ func (s *source) poll(ctx context.Context) (u update, pause time.Duration) {
 	// Only the feed is failing, so back off before the next attempt. If the provider list was failing too, the whole
 	// index was down, and the feed is retried without a backoff.
 	case fallback && !recovered:
-		return u, feedBackoff
-	case u.live && u.complete:
-		return u, fullFeedPause
+		return u, s.feedBackoff()
 	}
 	return u, feedPause
 }
@@ -152,11 +198,11 @@ func (s *source) poll(ctx context.Context) (u update, pause time.Duration) {
 func (s *source) useFeed() bool { return s.hasFeed && !time.Now().Before(s.feedAfter) }
 
 // request requests the feed or the provider list. The transport negotiates gzip compression.
-func (s *source) request(ctx context.Context, feed bool) (*http.Response, error) {
-	u := s.base.JoinPath(providersPath)
+func (s *source) request(ctx context.Context, path, query string) (*http.Response, error) {
+	u := s.base.JoinPath(path)
+	feed := path == FeedPath
 	if feed {
-		u = s.base.JoinPath(FeedPath)
-		u.RawQuery = url.Values{"after": {s.cursor}}.Encode()
+		u.RawQuery = query
 	}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
@@ -196,6 +242,7 @@ func (s *source) read(resp *http.Response, u *update) (err error) {
 		u.complete = resp.Header.Get(completeHeader) == "true"
 		return nil
 	}
+	s.cursor = "" // a cached list may be older than the cursor, so the feed must send everything again
 	s.etag = resp.Header.Get("ETag")
 	s.lastModified = resp.Header.Get("Last-Modified")
 	s.hasFeed = resp.Header.Get(feedHeader) != ""
