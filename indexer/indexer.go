@@ -329,6 +329,8 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	if ix.cfg.AwayFor > 0 {
 		g.Go(func() error { ix.prepareRestart(ctx); return nil })
 	}
+	readmitter := &policy.Readmitter{Policy: ix.policy, Store: ix.store, Sync: ix.liveness.Sync}
+	g.Go(func() error { return runPeriodically(ctx, minPause, readmitter.Check) })
 	g.Go(func() error { return ix.board.Run(ctx) })
 	g.Go(func() error { return ix.liveness.Run(ctx) })
 	g.Go(func() error { return runPeriodically(ctx, minPause, ix.restored.UpdateWaiting) })
@@ -393,11 +395,15 @@ func (ix *Indexer) closeComponents() (err error) {
 	return err
 }
 
-// policyChanged reacts to a change of the policy. It cancels the syncs of newly blocked publishers. It also schedules a
-// scan for newly unblocked publishers, so that the indexer becomes the owner of those whose content it stores.
+// policyChanged reacts to a change of the policy. It cancels the syncs of newly blocked publishers. It syncs newly
+// unblocked publishers, and schedules a scan so that the indexer becomes the owner of those whose content it stores.
 func (ix *Indexer) policyChanged(change policy.Change) {
 	ix.inventory.AdoptSoon()
-	for _, id := range change.Blocked(maps.Keys(ix.liveness.Snapshot())) {
+	known := maps.Keys(ix.liveness.Snapshot())
+	for _, id := range change.Blocked(known) {
 		ix.liveness.Forget(id)
+	}
+	for _, id := range change.Unblocked(known) {
+		ix.liveness.Sync(peer.AddrInfo{ID: id})
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -176,9 +177,13 @@ func (l *lane) reject(j job, no *rejection) error {
 	if len(bare.Metadata) > schema.MaxMetadataBytes {
 		bare.Metadata = nil
 	}
+	reason := no.Error()
+	if bare.IsRm || bare.Entries == schema.NoEntries {
+		reason += rejected.NoContent
+	}
 	j.ad = &bare
 	l.st.refuse(j.Ad, no.Error())
-	if err := l.commit(j, provider, store.Effect{Kind: store.EffectNone, Verdict: store.Rejected, Reason: no.Error()}); err != nil {
+	if err := l.commit(j, provider, store.Effect{Kind: store.EffectNone, Verdict: store.Rejected, Reason: reason}); err != nil {
 		return err
 	}
 	l.recordOutcome(j.Ad, store.Rejected)
@@ -269,6 +274,7 @@ func (s *session) validateAd(ad *schema.Advertisement) (peer.ID, error) {
 	if err != nil {
 		return "", &rejection{err}
 	}
+	// rejected.CauseOf parses the next two reasons.
 	if !s.i.cfg.MayPublish(signer, provider) {
 		return "", reject("signed by %s, which may not publish for provider %s", signer, provider)
 	}

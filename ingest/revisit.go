@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -61,6 +62,7 @@ type revisit struct {
 	above       store.Position // position of the ad examined last
 	n           int            // number of ads examined
 	wanted      map[cid.Cid]bool
+	readmit     int               // upper bound of the older ads that the policy had rejected and now allows
 	removed     map[[16]byte]bool // contexts that newer ads have removed
 	again       []store.AdRef     // ads to reprocess that are not yet on disk
 	trouble     store.Trouble     // retry state of the ad to examine next
@@ -102,7 +104,11 @@ func (s *session) dueRevisit() (*revisit, error) {
 			began:       newest.Ad, missing: missing, next: newest.Ad, above: newest.Pos + 1, wanted: make(map[cid.Cid]bool),
 			removed: make(map[[16]byte]bool)}
 		for _, ad := range wish.Ads {
-			rv.wanted[ad] = true
+			if ad == rejected.ByPolicy {
+				rv.readmit = s.countReadmitted()
+			} else {
+				rv.wanted[ad] = true
+			}
 		}
 		s.w.revisit = rv
 	}
@@ -110,6 +116,14 @@ func (s *session) dueRevisit() (*revisit, error) {
 		return nil, nil
 	}
 	return rv, nil
+}
+
+// countReadmitted returns an upper bound of the publisher's ads that the policy had rejected and now allows.
+func (s *session) countReadmitted() int {
+	if ads, exact := rejected.Of(s.i.cfg.Store).Lifted(s.publisher, s.i.cfg.MayPublish); exact {
+		return ads
+	}
+	return maxRevisitAds
 }
 
 // run continues the walk until it is complete, the session's time slice ends, or a new sync request is due.
@@ -159,7 +173,7 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 		return false, err
 	}
 	at.bare = ad.IsRm || ad.Entries == schema.NoEntries
-	if err := rv.examine(s, store.AdRef{Ad: rv.next, Prev: ad.PreviousID, Pos: at.pos}, ad, rv.selects(at, s.publisher)); err != nil {
+	if err := rv.examine(s, at, ad); err != nil {
 		return false, err
 	}
 	if rv.entireChain && s.i.cfg.Walked != nil {
@@ -187,7 +201,7 @@ func (rv *revisit) maySelectOlder() bool {
 	w.All = w.All && (w.Depth == 0 || rv.n < w.Depth)
 	w.Skipped = w.Skipped && rv.above > w.Floor.Pos+1
 	w.Follow = w.Follow && rv.next != w.Until.Ad
-	return w.All || w.Skipped || w.Follow || w.Fill || len(rv.wanted) > 0
+	return w.All || w.Skipped || w.Follow || w.Fill || len(rv.wanted) > 0 || rv.readmit > 0
 }
 
 // selects reports whether an ad matches one of the request's flags: All, Skipped, Follow or Fill. Ads that were
@@ -220,16 +234,22 @@ func (rv *revisit) position(at visitedAd, publisher peer.ID) store.Position {
 
 // examine queues an ad for reprocessing if the request includes the ad and no newer removal supersedes it. If the ad is
 // a valid removal, examine adds the ad's provider and context ID to rv.removed.
-func (rv *revisit) examine(s *session, ref store.AdRef, ad *schema.Advertisement, all bool) error {
+func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) error {
+	ref := store.AdRef{Ad: at.ad, Prev: ad.PreviousID, Pos: at.pos}
 	key := contextOf(ad)
 	superseded := rv.removed[key] && !ad.IsRm
+	readmitted := rv.readmit > 0 && at.state.Verdict == store.Rejected && at.state.Publisher == s.publisher &&
+		rejected.CauseOf(at.state.Reason).Lifted(s.publisher, s.i.cfg.MayPublish)
+	if readmitted {
+		rv.readmit--
+	}
 	switch {
-	case rv.wanted[ref.Ad]:
+	case rv.wanted[ref.Ad], readmitted && superseded:
 		if err := rv.requeue(s, ref, ad, superseded); err != nil {
 			return err
 		}
 		delete(rv.wanted, ref.Ad)
-	case all && !superseded:
+	case readmitted, rv.selects(at, s.publisher) && !superseded:
 		rv.again = append(rv.again, ref)
 		if len(rv.again) >= scanBatch {
 			if err := rv.flushQueued(s); err != nil {
@@ -238,7 +258,8 @@ func (rv *revisit) examine(s *session, ref store.AdRef, ad *schema.Advertisement
 		}
 	}
 	if ad.IsRm {
-		if _, err := s.validateAd(ad); err == nil {
+		// A removal that was applied stays in effect, even if the current policy would reject it.
+		if _, err := s.validateAd(ad); err == nil || at.state.Verdict == store.Applied {
 			rv.removed[key] = true
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/inventory"
@@ -40,6 +41,7 @@ func Open(cfg Config) (*Store, error) {
 }
 
 func init() {
+	rejected.Of = func(s any) *rejected.Tally { return &s.(*Store).state.Rejections }
 	bulk.Of = func(s any) bulk.Store { return load.On(s.(*Store).state) }
 	bulk.NewLookups = func(s any) any { return bulk.Lookups[Value](records.NewLookups(s.(*Store).state)) }
 	bulk.InventoryOf = func(s any) bulk.Inventory { return inventory.On(s.(*Store).state) }

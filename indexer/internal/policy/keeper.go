@@ -153,3 +153,8 @@ func (c Change) Blocked(known iter.Seq[peer.ID]) []peer.ID {
 	candidates := slices.AppendSeq(slices.Collect(known), maps.Keys(c.after.allowExcept))
 	return slices.DeleteFunc(candidates, func(id peer.ID) bool { return !c.before.allowed(id) || c.after.allowed(id) })
 }
+
+// Unblocked is like Blocked, but returns the peers that were blocked before the change and are allowed after it.
+func (c Change) Unblocked(known iter.Seq[peer.ID]) []peer.ID {
+	return Change{before: c.after, after: c.before}.Blocked(known)
+}

@@ -17,14 +17,15 @@ import (
 // reporting to operators; the progress mark is stored separately. Entries are kept indefinitely, because each uses only
 // about 35 bytes on disk.
 
-// SetLedger records the outcome of an ad in the ledger, and attributes the ad to the publisher pub.
-func SetLedger(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict, reason string) error {
+// SetLedger records the outcome of an ad in the ledger, and attributes the ad to the publisher pub. prior is the entry
+// that Ledger returns for the ad.
+func SetLedger(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict, reason string, prior rows.Ledger) error {
 	n, err := t.MakeNumber(pub)
 	if err != nil {
 		return err
 	}
 	w := rows.Ledger{Publisher: n, Pos: ad.Pos, Verdict: v, Time: time.Now(), Reason: rows.CutReason(reason)}
-	return t.Set(t.State.KeySecret.LedgerKey(ad.Ad), rows.Encode(&w))
+	return PutLedger(t, t.State.KeySecret.LedgerKey(ad.Ad), pub, w, prior)
 }
 
 // Ledger returns the ledger entry (stored outcome) of an ad, and the publisher that the entry is attributed to. ok is
@@ -76,7 +77,7 @@ func ledgerIfUnknown(t *state.Tx, pub peer.ID, ad rows.AdRef, v rows.Verdict) er
 	if err != nil || ok && (w.Verdict != rows.Pending || v == rows.Pending) {
 		return err
 	}
-	return SetLedger(t, pub, ad, v, "")
+	return SetLedger(t, pub, ad, v, "", w)
 }
 
 // AdState implements store.Store.AdState.
@@ -210,7 +211,7 @@ func ledgerPending(t *state.Tx, pub peer.ID, ad rows.AdRef) error {
 	if others, err := AppliedByOther(t, pub, ad.Ad, w, by); err != nil || others {
 		return err
 	}
-	return SetLedger(t, pub, ad, rows.Pending, "")
+	return SetLedger(t, pub, ad, rows.Pending, "", w)
 }
 
 // LedgerEntry returns the ledger entry of an ad, and reports whether the entry is valid and belongs to the

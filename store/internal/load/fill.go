@@ -196,8 +196,8 @@ func (c Store) AddLedger(entries []bulk.LedgerRow) error {
 			case known:
 				continue
 			}
-			w = rows.Ledger{Publisher: n, Pos: pos, Verdict: rows.Verdict(e.Verdict), Time: e.Time, Reason: rows.CutReason(e.Reason)}
-			if err := t.Set(key, rows.Encode(&w)); err != nil {
+			copied := rows.Ledger{Publisher: n, Pos: pos, Verdict: rows.Verdict(e.Verdict), Time: e.Time, Reason: rows.CutReason(e.Reason)}
+			if err := chains.PutLedger(t, key, e.Publisher, copied, w); err != nil {
 				return err
 			}
 		}

@@ -20,8 +20,17 @@ func Store(cfg engine.Config) (*state.State, error) {
 		func(ctx context.Context) error { return records.ReclaimRemoved(ctx, s) })
 	s.Moves = engine.NewTask("cannot advance the progress mark; will retry",
 		func(ctx context.Context) error { return chains.MoveMarks(ctx, s) })
-	load := func() error { return errors.Join(s.Load(), chains.ResumeMoves(s)) }
-	if err := s.Open(load, s.Reclaims, s.Moves); err != nil {
+	count := engine.NewTask("cannot count the rejected advertisements; will retry",
+		func(ctx context.Context) error { return chains.CountRejections(ctx, s) })
+	load := func() error {
+		if err := errors.Join(s.Load(), chains.ResumeMoves(s)); err != nil {
+			return err
+		}
+		chains.LoadRejections(s)
+		count.Soon()
+		return nil
+	}
+	if err := s.Open(load, s.Reclaims, s.Moves, count); err != nil {
 		return nil, err
 	}
 	t := s.CurrentCounts()

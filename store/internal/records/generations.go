@@ -33,7 +33,10 @@ func joinGeneration(t *state.Tx, recID *uint64, rec *rows.Record, ad Ad) (gen ro
 	if err != nil || ok && ad.Pos <= gen.Last {
 		return gen, false, err
 	}
-	if mark := t.Progress(ad.Publisher).Mark; ok && ad.Prev.Defined() && ad.Prev.Equals(mark.Ad) && ad.Pos > mark.Pos {
+	mark := t.Progress(ad.Publisher).Mark
+	followsMark := ad.Prev.Defined() && ad.Prev.Equals(mark.Ad) && ad.Pos > mark.Pos
+	// A generation is removed as a whole, so it must not span a rejected removal that may be applied later.
+	if ok && followsMark && !t.State.Rejections.MayReadmit(ad.Publisher) {
 		gen.Last = ad.Pos
 		return gen, false, setGeneration(t, *recID, rec, gen)
 	}

@@ -90,6 +90,7 @@ func resetProgress(t *state.Tx, pub peer.ID) error {
 	// Set the epoch above every position in use. Add resetStride, because a running chain walk may have given ads
 	// positions that are not stored yet. Those are at most resetStride above the highest stored position.
 	*w = rows.Progress{Epoch: top + resetStride, Multihashes: w.Multihashes}
+	t.After(func() { t.State.Rejections.StartEpoch(pub, uint64(w.Epoch)) })
 	return errors.Join(chains.DropCursors(t, pub, top), t.SetRevisit(pub, rows.Revisit{}))
 }
 

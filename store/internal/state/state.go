@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rowcache"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -27,10 +28,11 @@ import (
 //  4. The engine's transaction lock (Update, Read), and then its view lock (View).
 type State struct {
 	*engine.DB
-	KeySecret rows.KeySecret
-	Peers     *PeerTable
-	Records   *RecordCache
-	Frozen    atomic.Bool // the store is frozen, and the freeze is durable
+	KeySecret  rows.KeySecret
+	Peers      *PeerTable
+	Records    *RecordCache
+	Rejections rejected.Tally
+	Frozen     atomic.Bool // the store is frozen, and the freeze is durable
 
 	// Background tasks, which are set before the store is opened.
 	Reclaims *engine.Task

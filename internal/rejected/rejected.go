@@ -1,0 +1,197 @@
+// Package rejected counts the rejected advertisements of each publisher by cause.
+//
+// The store's ledger has the outcome of every advertisement, but is keyed by CID. A Tally is an in-memory summary of the
+// ledger by publisher, which the store rebuilds when it opens. It needs no stored data of its own, so it is also correct
+// for stores of earlier releases, for restored snapshots, and after a rollback.
+package rejected
+
+import (
+	"strings"
+	"sync"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// Of returns the Tally of a *store.Store. It is set by package store.
+var Of func(store any) *Tally
+
+// ByPolicy stands for all advertisements that the policy had rejected and now allows, in the list of advertisements of a
+// reprocessing request. It is not the CID of any advertisement.
+var ByPolicy = cid.NewCidV1(cid.Raw, []byte("\x00\x06policy")) // an identity multihash
+
+// NoContent ends the stored reason of a rejected removal or metadata update.
+const NoContent = " (it adds no content)"
+
+// Cause is a class of rejections.
+type Cause struct {
+	// Policy is true if the policy did not let Actor, the signer or the publisher, publish for Provider. Both are empty
+	// if the Tally had no room for another cause.
+	Policy          bool
+	Actor, Provider peer.ID
+	NoContent       bool // the advertisements are removals or metadata updates
+}
+
+// CauseOf classifies the reason in a ledger entry. The texts that it matches are stored on disk, and must not change.
+func CauseOf(reason string) (c Cause) {
+	reason, c.NoContent = strings.CutSuffix(reason, NoContent)
+	rest, ok := strings.CutPrefix(reason, "signed by ")
+	if !ok {
+		rest, ok = strings.CutPrefix(reason, "published by ")
+	}
+	if !ok {
+		return c
+	}
+	actorText, providerText, _ := strings.Cut(rest, ", which may not publish for provider ")
+	actor, actorErr := peer.Decode(actorText)
+	provider, providerErr := peer.Decode(providerText)
+	if actorErr == nil && providerErr == nil {
+		c.Policy, c.Actor, c.Provider = true, actor, provider
+	}
+	return c
+}
+
+// Lifted reports whether the policy caused the rejections in a publisher's chain, and is known to allow them now.
+func (c Cause) Lifted(publisher peer.ID, mayPublish func(id, provider peer.ID) bool) bool {
+	return c.Provider != "" && mayPublish(c.Actor, c.Provider) && mayPublish(publisher, c.Provider)
+}
+
+// Count is the number of a publisher's advertisements that were rejected for one cause.
+type Count struct {
+	Cause
+	Ads    int
+	Reason string // an example
+}
+
+// Limits on the causes that name a provider, because publishers choose those names.
+const (
+	maxCauses      = 100_000
+	maxChainCauses = 1024
+)
+
+// Tally holds the counts of one store. The zero value is empty. It is safe for concurrent use.
+type Tally struct {
+	mu       sync.RWMutex
+	chains   map[peer.ID]*chain
+	causes   int // never decreases, so that a rejection is subtracted from the count that it was added to
+	complete bool
+}
+
+type chain struct {
+	epoch    uint64
+	counts   map[Cause]Count
+	byPolicy int // sum of the counts that the policy caused
+}
+
+// Reset discards all counts, and marks the Tally as incomplete.
+func (t *Tally) Reset() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.chains, t.causes, t.complete = nil, 0, false
+}
+
+// SetComplete records that the whole ledger has been counted.
+func (t *Tally) SetComplete() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.complete = true
+}
+
+// Complete reports whether the whole ledger has been counted. Until then, counts may be too low.
+func (t *Tally) Complete() bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.complete
+}
+
+// StartEpoch discards a publisher's counts because its progress was reset. Add then ignores earlier epochs.
+func (t *Tally) StartEpoch(publisher peer.ID, epoch uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.chainAt(publisher, epoch)
+}
+
+func (t *Tally) chainAt(publisher peer.ID, epoch uint64) *chain {
+	if t.chains == nil {
+		t.chains = make(map[peer.ID]*chain)
+	}
+	if c := t.chains[publisher]; c == nil || c.epoch < epoch {
+		t.chains[publisher] = &chain{epoch: epoch, counts: make(map[Cause]Count)}
+	}
+	return t.chains[publisher]
+}
+
+// Add changes a count by delta. Calls commute, so the ledger can be counted while it changes.
+func (t *Tally) Add(publisher peer.ID, epoch uint64, reason string, delta int) {
+	cause := CauseOf(reason)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := t.chainAt(publisher, epoch)
+	if epoch < c.epoch {
+		return
+	}
+	if cause.Policy {
+		c.byPolicy += delta
+	}
+	if _, known := c.counts[cause]; !known && cause.Policy {
+		if t.causes < maxCauses && len(c.counts) < maxChainCauses {
+			t.causes++
+		} else {
+			cause.Actor, cause.Provider = "", ""
+		}
+	}
+	count := c.counts[cause]
+	count.Ads += delta
+	if delta > 0 {
+		count.Cause, count.Reason = cause, reason
+	}
+	c.counts[cause] = count
+}
+
+// Counts returns a publisher's positive counts, in no particular order.
+func (t *Tally) Counts(publisher peer.ID) (counts []Count) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if c := t.chains[publisher]; c != nil {
+		for _, count := range c.counts {
+			if count.Ads > 0 {
+				counts = append(counts, count)
+			}
+		}
+	}
+	return counts
+}
+
+// Publishers returns the publishers that may have rejected advertisements.
+func (t *Tally) Publishers() (ids []peer.ID) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for id, c := range t.chains {
+		if len(c.counts) > 0 {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// MayReadmit reports whether a change of the policy could still admit an old advertisement of the publisher.
+func (t *Tally) MayReadmit(publisher peer.ID) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	c := t.chains[publisher]
+	return !t.complete || c != nil && c.byPolicy > 0
+}
+
+// Lifted returns the number of a publisher's advertisements that the policy had rejected and now allows. exact is false
+// if there may be more.
+func (t *Tally) Lifted(publisher peer.ID, mayPublish func(id, provider peer.ID) bool) (ads int, exact bool) {
+	exact = t.Complete()
+	for _, count := range t.Counts(publisher) {
+		if count.Lifted(publisher, mayPublish) {
+			ads += count.Ads
+		} else if count.Policy && count.Provider == "" {
+			exact = false
+		}
+	}
+	return ads, exact
+}
