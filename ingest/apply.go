@@ -49,7 +49,9 @@ func (l *lane) attempt(ctx context.Context, j job) (again time.Time) {
 		l.stop(err)
 		return time.Now()
 	}
-	l.failed(err, k)
+	if !l.failed(ctx, err, k) {
+		return time.Now()
+	}
 	return l.scheduleRetry(j, err, k)
 }
 

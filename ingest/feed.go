@@ -141,6 +141,30 @@ func (f *feed) push(jobs []job, atFront bool) {
 	f.wakeLanes()
 }
 
+// putBack returns ads that a lane has received but not attempted.
+func (f *feed) putBack(jobs []job) {
+	if len(jobs) == 0 {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, j := range jobs {
+		f.missed = f.missed || f.busy[j.Pos].noted
+		delete(f.busy, j.Pos)
+		f.freshBytes += j.bytes
+	}
+	f.fresh = append(f.fresh, jobs...)
+	f.wakeLanes()
+}
+
+// reverse makes the feed continue at the other end of its in-memory queue. The broken ads of a chain are usually
+// adjacent, so after several failures the other end is more likely to be intact.
+func (f *feed) reverse() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	slices.Reverse(f.fresh)
+}
+
 // noteOnDisk tells the feed that ads were added to a backlog on disk without being queued in memory. The arguments are
 // the added ads that must be reprocessed, if any. If one of them is being applied right now, the feed reads the backlog
 // again when that attempt has finished.
@@ -195,7 +219,7 @@ func (f *feed) next(maxBatch int) (jobs []job, wait <-chan struct{}) {
 		f.fresh[0] = job{} // let the blocks be garbage collected
 		f.fresh = f.fresh[1:]
 		f.freshBytes -= j.bytes
-		f.busy[j.Pos] = &busyAd{}
+		f.busy[j.Pos] = &busyAd{again: j.Again}
 		jobs = append(jobs, j)
 	}
 	for more := len(jobs) == 0; more && len(jobs) < maxBatch; {

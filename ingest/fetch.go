@@ -21,12 +21,12 @@ func (s *session) fetch(ctx context.Context, c cid.Cid, hint ipnihttp.Hint) (ipn
 	if err != nil {
 		return ipnihttp.Block{}, err
 	}
-	s.recordFetch(time.Since(start), hint, block.Bytes)
+	s.recordFetch(time.Since(start), c, hint, block.Bytes)
 	return block, nil
 }
 
 // recordFetch records a successfully fetched block in the metrics, the quota and the session's statistics.
-func (s *session) recordFetch(took time.Duration, hint ipnihttp.Hint, block []byte) {
+func (s *session) recordFetch(took time.Duration, c cid.Cid, hint ipnihttp.Hint, block []byte) {
 	s.i.metrics.fetchSeconds.Observe(took.Seconds())
 	s.i.metrics.blocksFetched.Inc()
 	s.i.metrics.bytesFetched.Add(float64(len(block)))
@@ -36,6 +36,9 @@ func (s *session) recordFetch(took time.Duration, hint ipnihttp.Hint, block []by
 	s.failures, s.missing, s.served = 0, 0, true
 	if hint == ipnihttp.HintEntryChunk {
 		s.weight += (len(block) - s.weight) / 8
+		s.cautious = max(s.cautious-1, 0)
+	} else {
+		s.servedAd = c
 	}
 }
 
@@ -70,7 +73,7 @@ func (s *session) fetchMany(ctx context.Context, cids []cid.Cid, hint ipnihttp.H
 	start, came := time.Now(), make(map[cid.Cid][]byte)
 	for n, block := range b.Blocks(ctx, cids, hint, s.i.memory) {
 		if block != nil {
-			s.recordFetch(time.Since(start), hint, block)
+			s.recordFetch(time.Since(start), cids[n], hint, block)
 			came[cids[n]] = block
 		}
 	}

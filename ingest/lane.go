@@ -43,7 +43,12 @@ func (l *lane) run(ctx context.Context) {
 		switch {
 		case len(jobs) > 0:
 			l.load(ctx, jobs)
-			for _, j := range jobs {
+			for n, j := range jobs {
+				// If batches have stopped working, let other lanes share the ads whose entries must be fetched one by one.
+				if n > 0 && j.entries == nil && !l.usesBatches() {
+					l.feed.putBack(jobs[n:])
+					break
+				}
 				l.feed.done(j, l.attempt(ctx, j))
 			}
 			l.i.flush()

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -159,6 +160,8 @@ type testServer struct {
 	frozenHead   atomic.Pointer[[]byte] // served instead of the chain's head
 	delay        atomic.Pointer[func(*http.Request) time.Duration]
 	headRequests atomic.Int64
+	batches      atomic.Bool // the server supports lists and batch requests
+	faults       sync.Map    // by the text of a CID, the http.HandlerFunc for requests that include it
 }
 
 // freezeHead makes the server keep serving the current head, like a cache or someone who replays it.
@@ -197,9 +200,18 @@ func (s *testServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if delay := s.delay.Load(); delay != nil && !wait.For(r.Context(), (*delay)(r)) {
 		return
 	}
-	switch head := s.frozenHead.Load(); {
-	case path.Dir(r.URL.Path) != ipnihttp.Path: // like most publishers, it serves no lists or batches
+	extension := path.Dir(r.URL.Path) != ipnihttp.Path
+	if extension && !s.batches.Load() { // like most publishers, it serves no lists or batches
 		http.NotFound(w, r)
+		return
+	}
+	for block := range strings.SplitSeq(path.Base(r.URL.Path), ",") {
+		if fault, ok := s.faults.Load(block); ok {
+			fault.(http.HandlerFunc)(w, r)
+			return
+		}
+	}
+	switch head := s.frozenHead.Load(); {
 	case head != nil && forHead(r):
 		w.Write(*head)
 	default:

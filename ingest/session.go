@@ -45,10 +45,6 @@ const (
 	maxFreshLanes = 16
 	// growEvery is the interval at which a session checks whether it can start more goroutines to apply ads.
 	growEvery = 100 * time.Millisecond
-	// maxFailures is the number of consecutive transport errors that ends a session.
-	maxFailures = 3
-	// maxMissing is the number of consecutive missing blocks that ends a session and makes the worker back off.
-	maxMissing = 64
 )
 
 // session is one time slice of work for one publisher.
@@ -88,9 +84,12 @@ type session struct {
 	fresh    int // how much new heads have raised the limit on lanes; see freshLanes
 	weight   int // moving average of the size of an entries block, in bytes
 	wg       sync.WaitGroup
-	failures int  // consecutive transport errors
-	missing  int  // consecutive missing blocks
-	served   bool // the publisher has served at least one block
+	failures int           // consecutive errors that suggest an outage
+	missing  int           // consecutive missing blocks
+	served   bool          // the publisher has served at least one block
+	servedAd cid.Cid       // the ad that was fetched last; may be undefined
+	cautious int           // entries blocks still to be fetched cautiously; see cautiousBlocks
+	probed   chan struct{} // closed when the running probe ends; nil if none is running
 }
 
 // source wraps a dialed Publisher, so that it can be stored in an atomic.Pointer.
@@ -252,19 +251,29 @@ func (s *session) anythingLeft() bool {
 // batchSize returns the number of ads to process in one batch. It is 1 unless entries are small and the publisher
 // supports batch requests. The caller must hold mu.
 func (s *session) batchSize() int {
-	if s.weight <= smallEntries && s.batchClient(ipnihttp.HintEntryChunk) != nil {
+	if s.cautious == 0 && s.weight <= smallEntries && s.batchClient(ipnihttp.HintEntryChunk) != nil {
 		return ipnihttp.MaxBlocks
 	}
 	return 1
 }
 
+func (s *session) usesBatches() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.batchSize() > 1
+}
+
 // laneLimit returns the current limit on the number of lanes (goroutines that apply ads). The caller must hold mu.
 func (s *session) laneLimit() int {
 	waiting := s.i.cpuSlots.waiting.Load()
-	if !s.served || s.failures > 0 || waiting >= contendedWaiters || waiting >= contendedWaitersBatched && s.batchSize() > 1 {
+	if !s.served || waiting >= contendedWaiters || waiting >= contendedWaitersBatched && s.batchSize() > 1 {
 		return min(firstLanes, s.i.maxLanes)
 	}
-	return min(s.i.maxLanes, laneBytes/(s.batchSize()*max(s.weight, adBytes))) + s.fresh
+	limit := min(s.i.maxLanes, laneBytes/(s.batchSize()*max(s.weight, adBytes)))
+	if s.cautious > 0 {
+		limit = min(limit, cautiousLanes)
+	}
+	return limit + s.fresh
 }
 
 // addLanes starts more lanes (goroutines that apply ads) if there is work for them.
@@ -308,21 +317,6 @@ func (s *session) allowFreshLanes() {
 	defer s.mu.Unlock()
 	if s.i.maxLanes > 1 {
 		s.fresh = min(s.fresh+freshLanes, maxFreshLanes)
-	}
-}
-
-// failed records a failed fetch, and ends the session after too many consecutive failures.
-func (s *session) failed(err error, k errorKind) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch k {
-	case kindTransport:
-		s.failures++
-	case kindBlock:
-		s.missing++
-	}
-	if s.failures >= maxFailures || s.missing >= maxMissing {
-		s.stop(unreachableError{err})
 	}
 }
 

@@ -96,3 +96,19 @@ func TestAnnounceThatNeverComesTrueHasABoundedCost(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowEntriesAreNotMistakenForBrokenOnes(t *testing.T) {
+	inNetwork(t, func(t *testing.T, n *testNetwork) {
+		const ads, delay = 200, 25 * time.Second
+		c := newTestChain(t)
+		for k := range ads {
+			c.add(fmt.Sprint(k))
+		}
+		start := time.Now()
+		n.announce(c.head, n.serve(c).slowDown(delay, forBlocks(ipnihttp.HintEntryChunk)))
+		for k := range ads {
+			n.wantIndexedWithin(ads*delay/firstLanes-time.Since(start), c, fmt.Sprint(k))
+		}
+		t.Logf("the chain took %v", time.Since(start))
+	})
+}

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -24,6 +26,9 @@ const (
 	// maxScans limits the number of unfinished walks that are stored for one chain. Each missing or undecodable ad
 	// leaves one unfinished walk.
 	maxScans = 1000
+	// A walk is stalled if an ad takes longer than stallDelay plus stallFactor times as long as the previous ad.
+	stallDelay  = 2 * time.Second
+	stallFactor = 3
 )
 
 // walkFromHead walks back along the chain from the given head, unless the head is already known.
@@ -84,6 +89,8 @@ func (s *session) resumeWalk(sc store.Scan) *walk {
 // walk resumes later.
 func (w *walk) run(ctx context.Context) error {
 	s := w.s
+	loading, interrupt := context.WithCancel(ctx)
+	defer interrupt()
 	for n := 0; ; n++ {
 		known, err := false, error(nil)
 		if w.at.Next.Defined() {
@@ -104,7 +111,10 @@ func (w *walk) run(ctx context.Context) error {
 		case n >= minWalkAds && (s.feed.sliceEnded() || s.w.requestIsDue()):
 			return w.flush(ctx, false)
 		}
-		ad, block, err := s.prefetcher.loadAd(ctx, w.at.Next, s.isKnown)
+		ad, block, err := w.load(loading, interrupt)
+		if err != nil && loading.Err() != nil && ctx.Err() == nil {
+			return w.flush(ctx, false)
+		}
 		if err != nil {
 			return w.handleLoadError(ctx, err)
 		}
@@ -115,6 +125,32 @@ func (w *walk) run(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// load loads the next ad. A request can hang for minutes, so load calls interrupt if the walk is stalled and holds up
+// other work: ads that it has not stored yet, or a new sync request. The head itself is never interrupted, so that even
+// a slow publisher with frequent announces makes progress.
+func (w *walk) load(ctx context.Context, interrupt func()) (*schema.Advertisement, []byte, error) {
+	s := w.s
+	holdsAds := len(w.jobs) > 0
+	if holdsAds || w.row != 0 {
+		var loaded atomic.Bool
+		defer loaded.Store(true)
+		stalled := time.AfterFunc(stallDelay+stallFactor*s.w.adLatency, func() {
+			for wait.For(ctx, scanDelay) && !loaded.Load() {
+				if holdsAds || s.w.hasNewRequest() {
+					interrupt()
+				}
+			}
+		})
+		defer stalled.Stop()
+	}
+	start := time.Now()
+	ad, block, err := s.prefetcher.loadAd(ctx, w.at.Next, s.isKnown)
+	if err == nil {
+		s.w.adLatency = time.Since(start)
+	}
+	return ad, block, err
 }
 
 func (w *walk) pass(ad *schema.Advertisement, block []byte) {
@@ -204,25 +240,30 @@ func (w *walk) applyRemovals(ctx context.Context, jobs []job) ([]job, error) {
 	return slices.DeleteFunc(jobs, func(j job) bool { return j.ad.IsRm }), nil
 }
 
-// handleLoadError ends a walk at an ad that could not be loaded. It returns local and transport errors, and records any
-// other failure as a gap to be retried.
+// handleLoadError ends a walk at an ad that could not be loaded. It returns an error if the failure is local or the
+// publisher is down, and records any other failure as a gap to be retried.
 func (w *walk) handleLoadError(ctx context.Context, err error) error {
 	s := w.s
 	if ferr := w.flush(ctx, false); ferr != nil || ctx.Err() != nil {
 		return errors.Join(ferr, ctx.Err())
 	}
 	k := kindOf(err)
+	minBackoff := s.i.cfg.AdRetryMin
 	switch k {
 	case kindLocal:
 		return err
 	case kindTransport:
-		return unreachableError{err}
+		// A walk from the head fails its sync request. It then resumes from its cursor, so a single error leaves no gap.
+		if w.fromHead || !s.servesOtherBlocks(ctx, err) {
+			return unreachableError{err}
+		}
+		minBackoff = s.i.cfg.RetryMin // the error may be transient, and all older ads wait for this one
 	}
 	scans, serr := s.i.cfg.Store.Scans(s.publisher)
 	if serr != nil {
 		return serr
 	}
-	trouble := nextTrouble(w.at.Trouble, err, k, time.Now(), s.i.cfg.AdRetryMin, s.i.cfg.AdRetryMax)
+	trouble := nextTrouble(w.at.Trouble, err, k, time.Now(), minBackoff, s.i.cfg.AdRetryMax)
 	if err := s.i.cfg.Store.SetScanTrouble(s.publisher, w.at.Pos, trouble); err != nil {
 		return err
 	}

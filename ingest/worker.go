@@ -57,11 +57,12 @@ type worker struct {
 	failures int         // failed attempts while the publisher is unverified
 
 	// Used only by the worker's goroutine, or by the scanner while a session runs.
-	tries   int        // failed attempts for the current sync request
-	failed  time.Time  // time of the last failed attempt
-	retryAt time.Time  // time of the retry, unless an announce arrives earlier
-	revisit *revisit   // progress of the current request to reprocess ads; nil if there is none
-	limit   depthLimit // depth limit of the last explicit sync; cleared when a walk reaches limit.from
+	tries     int           // failed attempts for the current sync request
+	failed    time.Time     // time of the last failed attempt
+	retryAt   time.Time     // time of the retry, unless an announce arrives earlier
+	revisit   *revisit      // progress of the current request to reprocess ads; nil if there is none
+	adLatency time.Duration // how long the last ad of a walk took to load
+	limit     depthLimit    // depth limit of the last explicit sync; cleared when a walk reaches limit.from
 
 	// Only the first failure of each streak is logged as a warning.
 	headFailures    wait.Streak // ends when the publisher serves its head
@@ -148,6 +149,13 @@ func (w *worker) requestDueAt() (at time.Time, ok bool) {
 func (w *worker) requestIsDue() bool {
 	at, ok := w.requestDueAt()
 	return ok && !time.Now().Before(at)
+}
+
+// hasNewRequest reports whether a sync request has arrived since the last attempt. Any goroutine may call it.
+func (w *worker) hasNewRequest() bool {
+	w.i.mu.Lock()
+	defer w.i.mu.Unlock()
+	return w.fresh
 }
 
 // takeRequest removes and returns the waiting sync request, if it is due.

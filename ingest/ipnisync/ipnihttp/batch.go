@@ -49,7 +49,7 @@ func (p *Publisher) Blocks(ctx context.Context, cids []cid.Cid, hint Hint, budge
 		texts[n] = c.String()
 	}
 	a, err := e.get(ctx, e.root.JoinPath(BlocksPath),
-		request{resource: strings.Join(texts, ","), limitBytes: maxBatchBytes, budget: budget})
+		request{resource: strings.Join(texts, ","), limitBytes: maxBatchBytes, budget: budget, forEntries: hint == HintEntryChunk})
 	if err != nil {
 		if gotResponse(err) && !isTransient(err) && statusOf(err) < http.StatusInternalServerError {
 			p.peer.manyRefused.Store(true)

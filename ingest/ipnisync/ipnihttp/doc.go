@@ -33,6 +33,9 @@
 // the publisher responds again. The caller controls memory use by passing [Publisher.Fetch] a [Budget] that all
 // publishers share.
 //
+// After a request for entries has failed slowly, only two unusually slow requests for entries run at a time. Further ones
+// fail early with [ErrTimeout], so that entries that hang do not block those that the publisher can serve.
+//
 // [Client.Probe] diagnoses problems with a publisher's addresses and chain.
 //
 // # Serving

@@ -26,6 +26,8 @@ type request struct {
 	// publisher's concurrency limit nor lower it. They may go to an address from a forged announce, so an attacker
 	// could otherwise slow down the requests to the real publisher.
 	forHead bool
+	// forEntries marks a request for one or more entries blocks; see stragglers.
+	forEntries bool
 	// check returns an error if the body cannot be the requested resource. It is used only while the client discovers
 	// which address and path work. For later responses, verification is left to the caller.
 	check func(body []byte) error
@@ -59,14 +61,21 @@ func (e *endpoint) get(ctx context.Context, base *url.URL, r request) (*response
 	if r.forHead {
 		return e.getWithTimeout(ctx, u, r, &e.peer.headTimeout)
 	}
-	if err := e.peer.slots.Acquire(ctx, 1); err != nil {
-		return nil, fmt.Errorf("fetch %s: %w", u, err)
+	if !e.peer.slots.TryAcquire(1) {
+		if r.hint == HintAdvertisement && e.peer.spareTaken.CompareAndSwap(false, true) {
+			a, err := e.getWithTimeout(ctx, u, r, &e.peer.blockTimeout)
+			e.peer.releaseSpare(err)
+			return a, err
+		}
+		if err := e.peer.slots.Acquire(ctx, 1); err != nil {
+			return nil, fmt.Errorf("fetch %s: %w", u, err)
+		}
 	}
 	a, err := e.getWithTimeout(ctx, u, r, &e.peer.blockTimeout)
 	if ctx.Err() != nil { // cancellation says nothing about the publisher
 		e.peer.slots.Release(1)
 	} else {
-		e.peer.releaseSlot(err == nil || gotResponse(err) && !hasStatus(err, http.StatusTooManyRequests, http.StatusServiceUnavailable))
+		e.peer.releaseSlot(err)
 	}
 	return a, err
 }
@@ -83,8 +92,17 @@ func (e *endpoint) getWithTimeout(ctx context.Context, u *url.URL, r request, ti
 	defer e.peer.inFlight.Add(-1)
 	wctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	watched := r.forEntries && !e.probing
+	var watch *stragglerWatch
+	if watched {
+		watch = e.peer.stragglers.watch(cancel)
+		defer watch.close()
+	}
 	start := time.Now()
-	a, err := e.exchange(wctx, cancel, u, r, limits)
+	a, err := e.exchange(wctx, cancel, u, r, limits, watch)
+	if watched && ctx.Err() == nil {
+		e.peer.stragglers.record(time.Since(start), err)
+	}
 	if err == nil {
 		timeout.succeeded(time.Since(start))
 		return a, nil
@@ -100,7 +118,7 @@ func (e *endpoint) getWithTimeout(ctx context.Context, u *url.URL, r request, ti
 	default:
 		return nil, err
 	}
-	if e.probing {
+	if e.probing || errors.Is(err, errStraggler) {
 		return nil, err
 	}
 	return nil, &slowError{err, limits, timeout.expired(limits)}
@@ -109,7 +127,7 @@ func (e *endpoint) getWithTimeout(ctx context.Context, u *url.URL, r request, ti
 // exchange sends one request and reads the response. If the publisher exceeds a time limit, exchange cancels the
 // request with that limit as the cause. All redirects share one timeout for response headers.
 func (e *endpoint) exchange(
-	ctx context.Context, cancel context.CancelCauseFunc, u *url.URL, r request, limits timeouts,
+	ctx context.Context, cancel context.CancelCauseFunc, u *url.URL, r request, limits timeouts, watch *stragglerWatch,
 ) (*response, error) {
 	var asked time.Time
 	var connected atomic.Bool
@@ -124,6 +142,7 @@ func (e *endpoint) exchange(
 		if !connected.Swap(true) {
 			asked = time.Now()
 			cutOff.Reset(limits.answer)
+			watch.start()
 		}
 	}})
 	// Avoid http.NewRequest, which would parse the URL again.
@@ -153,7 +172,7 @@ func (e *endpoint) exchange(
 	if resp.Header[blocksHeader] != nil {
 		e.peer.manyServed.Store(true)
 	}
-	if a.body, err = e.readBody(ctx, cancel, resp, r.limitBytes, a.memory, limits); err != nil {
+	if a.body, err = e.readBody(ctx, cancel, resp, r.limitBytes, a.memory, limits, watch); err != nil {
 		a.release()
 		return nil, fmt.Errorf("fetch %s: %w", u, err)
 	}
@@ -189,6 +208,7 @@ const firstBytes = 4 << 10
 // spent reading counts toward the timeouts. Time spent waiting for memory or for the rate limit does not.
 func (e *endpoint) readBody(
 	ctx context.Context, cancel context.CancelCauseFunc, resp *http.Response, limit int64, held *reservation, within timeouts,
+	watch *stragglerWatch,
 ) ([]byte, error) {
 	if resp.ContentLength > limit {
 		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrTooLarge, resp.ContentLength, limit)
@@ -214,7 +234,9 @@ func (e *endpoint) readBody(
 		room := buf[len(buf):cap(buf)]
 		stalled.Reset(within.stall - took)
 		start := time.Now()
+		watch.start()
 		n, err := resp.Body.Read(room[:min(len(room), readStep)])
+		watch.pause()
 		stalled.Stop()
 		took += time.Since(start)
 		all += time.Since(start)

@@ -1,6 +1,8 @@
 package ipnihttp
 
 import (
+	"errors"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,7 +24,8 @@ const (
 	minInFlight, firstInFlight, maxInFlight = 4, 32, 128
 	responsesPerSlot                        = 16
 	// failureDelay is how long a failed request still counts against the concurrency limit, once that limit is at its
-	// minimum. The delay slows down requests to a failing publisher even further.
+	// minimum. The delay slows down requests to a failing publisher even further. It does not apply if the publisher has
+	// served a block within that time, because the failure is then specific to the requested block.
 	failureDelay = 5 * time.Second
 )
 
@@ -33,10 +36,15 @@ type peerState struct {
 	slots   *semaphore.Weighted // one slot per request in flight; its capacity is maxInFlight
 
 	headTimeout, blockTimeout adaptiveTimeout
+	stragglers                stragglers
+	// spareTaken guards one more slot, which only requests for advertisements use. A walk along the chain is sequential, so
+	// it would barely advance if each step had to queue behind requests for entries.
+	spareTaken atomic.Bool
 
-	mu       sync.Mutex // guards the two counters below
+	mu       sync.Mutex // guards the three fields below
 	withheld int        // number of slots that are kept acquired, to lower the limit below maxInFlight
 	answers  int
+	servedAt time.Time // when a request last succeeded
 	// manyServed is set when the publisher signals that it supports BlocksPath. manyRefused is set when a batch request
 	// is rejected or gets an invalid response, for example from a proxy in front of the publisher.
 	manyServed, manyRefused atomic.Bool
@@ -77,11 +85,14 @@ func newPeerState(rateBytes int64, maxTimeout time.Duration) *peerState {
 
 // releaseSlot releases the slot of a finished request. It also adjusts the concurrency limit, depending on whether the
 // publisher was able to handle the request.
-func (s *peerState) releaseSlot(handled bool) {
+func (s *peerState) releaseSlot(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if err == nil {
+		s.servedAt = time.Now()
+	}
 	switch {
-	case handled:
+	case isHandled(err):
 		s.answers++
 		if s.answers%responsesPerSlot == 0 && s.withheld > 0 {
 			s.withheld--
@@ -90,7 +101,33 @@ func (s *peerState) releaseSlot(handled bool) {
 		s.slots.Release(1)
 	case s.withheld < maxInFlight-minInFlight:
 		s.withheld++
+	case !s.delaysSlot(err):
+		s.slots.Release(1)
 	default:
 		time.AfterFunc(failureDelay, func() { s.slots.Release(1) })
 	}
+}
+
+// releaseSpare releases the spare slot after a request; see peerState.spareTaken.
+func (s *peerState) releaseSpare(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil {
+		s.servedAt = time.Now()
+	}
+	if isHandled(err) || !s.delaysSlot(err) {
+		s.spareTaken.Store(false)
+		return
+	}
+	time.AfterFunc(failureDelay, func() { s.spareTaken.Store(false) })
+}
+
+// delaysSlot reports whether failureDelay applies to a failed request. The caller must hold mu.
+func (s *peerState) delaysSlot(err error) bool {
+	return hasStatus(err, http.StatusTooManyRequests) || time.Since(s.servedAt) >= failureDelay && !errors.Is(err, errStraggler)
+}
+
+// isHandled reports whether the result of a request shows that the publisher had the capacity for it.
+func isHandled(err error) bool {
+	return err == nil || gotResponse(err) && !hasStatus(err, http.StatusTooManyRequests, http.StatusServiceUnavailable)
 }

@@ -174,6 +174,7 @@ func (p *Publisher) Fetch(ctx context.Context, c cid.Cid, hint Hint, budget *Bud
 	a, err := p.get(ctx, request{
 		resource:   c.String(),
 		hint:       hint,
+		forEntries: hint == HintEntryChunk,
 		limitBytes: schema.MaxBlockBytes,
 		budget:     budget,
 		check:      func(body []byte) error { return schema.CheckBlock(c, body) },
