@@ -11,6 +11,7 @@
 //
 //	snapshots/20260102T150405.000Z.json   lists the files of the data directory
 //	files/<sha256, hex>                   stored once, shared between snapshots
+//	.signpost-uploaded/<sha256, hex>      marks the file of that name as written by Signpost
 //
 // # Guarantees
 //
@@ -22,7 +23,8 @@
 //  3. Restore verifies the size and checksum of every file against the manifest. The store directory gets its final
 //     name only when it is complete and durable. An interrupted Restore leaves a temporary directory that nodes
 //     ignore, and the next Restore starts from scratch.
-//  4. A place belongs to a single node, so pruning never removes another node's files.
+//  4. A place belongs to a single node. Pruning removes only valid manifests of that node, and files that have a
+//     marker or that such a manifest lists.
 //
 // The caller must ensure that the files do not change while they are copied, and that only one Take uses a place at
 // a time. The node does this by leasing its checkpoint to one caller; see TakeConfig.Held.

@@ -148,8 +148,13 @@ func (f File) valid() bool {
 	if !strings.HasPrefix(f.Path, storeDir+"/") && f.Path != IdentityFile && f.Path != SecretFile {
 		return false
 	}
-	sum, err := hex.DecodeString(f.SHA256)
-	return err == nil && len(sum) == 32 && f.SHA256 == strings.ToLower(f.SHA256) && (f.Bytes == 0) == (f.SHA256 == emptySum)
+	return isSum(f.SHA256) && (f.Bytes == 0) == (f.SHA256 == emptySum)
+}
+
+// isSum reports whether s is a SHA-256 checksum in lower-case hex.
+func isSum(s string) bool {
+	sum, err := hex.DecodeString(s)
+	return err == nil && len(sum) == 32 && s == strings.ToLower(s)
 }
 
 // nextID returns the ID for a snapshot taken at the given time. The existing IDs must be sorted. The result is greater

@@ -19,6 +19,7 @@ const (
 	// Subdirectories of a backup location.
 	filesDir     = "files"
 	manifestsDir = "snapshots"
+	markersDir   = ".signpost-uploaded"
 
 	// responseTimeout is how long a server may take to start a response.
 	responseTimeout = time.Minute
@@ -45,7 +46,7 @@ func openPlace(ctx context.Context, url string, forWriting bool, rateBytes int64
 	return &place{files, at.Dir}, nil
 }
 
-// list returns a map from the base names of the files in folder to their sizes.
+// list returns a map from the base names of the files in folder to their sizes. It ignores subfolders.
 func (p *place) list(ctx context.Context, folder string) (map[string]int64, error) {
 	sizes := make(map[string]int64)
 	for info, err := range p.List(ctx, folder) {
@@ -55,7 +56,9 @@ func (p *place) list(ctx context.Context, folder string) (map[string]int64, erro
 		if len(sizes) >= maxObjects {
 			return nil, fmt.Errorf("more than %d files in %s", maxObjects, folder)
 		}
-		sizes[path.Base(info.Name)] = info.SizeBytes
+		if dir, name := path.Split(info.Name); dir == folder+"/" {
+			sizes[name] = info.SizeBytes
+		}
 	}
 	return sizes, ctx.Err()
 }
@@ -75,7 +78,7 @@ func (p *place) flush() (err error) {
 	if p.dir == "" {
 		return nil
 	}
-	for _, folder := range []string{filesDir, manifestsDir, ""} {
+	for _, folder := range []string{markersDir, filesDir, manifestsDir, ""} {
 		if e := durable.SyncDir(filepath.Join(p.dir, folder)); !isMissing(e) {
 			err = errors.Join(err, e)
 		}

@@ -2,50 +2,108 @@ package snapshot
 
 import (
 	"context"
+	"errors"
 	"path"
+	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 )
 
-// prune removes all but the newest cfg.Keep snapshots, and then the files that no remaining snapshot references.
-// Manifests are removed first, so an interruption never leaves a snapshot with missing files. If a remaining
-// manifest cannot be read, no files are removed.
+// markUploaded records that Signpost stores the file with the given checksum. A name does not prove that, because other
+// programs also name files by their checksums. The marker is written before the file and removed after it.
+func (t *taker) markUploaded(ctx context.Context, sum string) error {
+	// The marker has content because some servers reject empty objects.
+	return t.place.put(ctx, strings.NewReader("\n"), func(string) string { return path.Join(markersDir, sum) })
+}
+
+// prune removes all but the newest cfg.Keep snapshots of this node, and then the files that Signpost stored and that no
+// remaining snapshot references. Manifests are removed first, so an interruption never leaves a snapshot with missing
+// files.
 func (t *taker) prune(ctx context.Context) error {
 	if t.cfg.Keep <= 0 {
 		return nil
 	}
-	over := max(0, len(t.ids)-t.cfg.Keep)
-	for _, id := range t.ids[:over] {
+	expired, needed, err := t.findExpired(ctx)
+	if err != nil {
+		return err
+	}
+	marked, err := t.place.list(ctx, markersDir)
+	if err != nil {
+		return err
+	}
+	// For the files of earlier releases, which have no markers, the expired manifests are the only proof of ownership.
+	for sum, isNeeded := range needed {
+		if _, ok := marked[sum]; ok || isNeeded {
+			continue
+		}
+		if err := t.markUploaded(ctx, sum); err != nil {
+			return err
+		}
+		marked[sum] = 0
+	}
+	for _, id := range slices.Backward(expired) {
 		if err := t.place.Remove(ctx, manifestName(id)); err != nil {
 			return err
 		}
 		t.taken.Removed++
 	}
-	t.ids = t.ids[over:]
-	if err := t.place.flush(); err != nil {
-		return err
-	}
-	named := make(map[string]bool)
-	for _, id := range t.ids {
-		m, err := readManifest(ctx, t.place, id)
-		if err != nil {
-			return err
-		}
-		for _, f := range m.Files {
-			named[f.SHA256] = true
-		}
-	}
-	if err := t.cfg.Held(ctx); err != nil {
+	if err := errors.Join(t.place.flush(), t.cfg.Held(ctx)); err != nil {
 		return err
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(workers)
-	for name := range t.storedSizes {
-		if named[name] {
+	for sum := range marked {
+		if needed[sum] || !isSum(sum) {
 			continue
 		}
-		t.taken.RemovedFile++
-		g.Go(func() error { return t.place.Remove(ctx, path.Join(filesDir, name)) })
+		_, stored := t.storedSizes[sum]
+		if stored {
+			t.taken.RemovedFile++
+		}
+		g.Go(func() error {
+			if stored {
+				if err := t.place.Remove(ctx, path.Join(filesDir, sum)); err != nil {
+					return err
+				}
+			}
+			return t.place.Remove(ctx, path.Join(markersDir, sum))
+		})
 	}
 	return g.Wait()
+}
+
+// findExpired returns the IDs of the snapshots to remove, newest first. needed has an entry for the checksum of every
+// file in any snapshot, which is true if a remaining snapshot references the file.
+//
+// A file that is not a valid manifest never expires, because it may not be ours. If it is recent enough to be retained,
+// findExpired fails, because the files that it needs are unknown.
+func (t *taker) findExpired(ctx context.Context) (expired []string, needed map[string]bool, err error) {
+	needed = make(map[string]bool)
+	kept := 0
+	for _, id := range slices.Backward(t.ids) {
+		m, err := readManifest(ctx, t.place, id)
+		if errors.Is(err, ErrDamaged) && kept == t.cfg.Keep {
+			t.cfg.Logger.Warn("not removing a file that is not a valid manifest", "file", manifestName(id), "err", err)
+			continue
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		remains := true
+		switch {
+		case m.Node != t.cfg.Head.Node:
+		case kept < t.cfg.Keep:
+			kept++
+		default:
+			remains = false
+			expired = append(expired, id)
+		}
+		for _, f := range m.Files {
+			if f.Bytes > 0 {
+				needed[f.SHA256] = needed[f.SHA256] || remains
+			}
+		}
+	}
+	return expired, needed, nil
 }

@@ -200,14 +200,18 @@ func (t *taker) copyOne(ctx context.Context, name, file string) (File, error) {
 	}
 	defer from.Close()
 	copied := false
+	var markErr error
 	err = t.place.put(ctx, from, func(sum string) string {
 		f.SHA256, copied = sum, !t.isStored(sum, f.Bytes)
 		if !copied {
 			return ""
 		}
+		if markErr = t.markUploaded(ctx, sum); markErr != nil {
+			return ""
+		}
 		return path.Join(filesDir, sum)
 	})
-	if err != nil {
+	if err := errors.Join(err, markErr); err != nil {
 		return f, err
 	}
 	t.mu.Lock()
