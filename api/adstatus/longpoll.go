@@ -26,7 +26,7 @@ const (
 // requestedWait responds with 400 and ok is false.
 func requestedWait(w http.ResponseWriter, r *http.Request) (d time.Duration, ok bool) {
 	query, err := url.ParseQuery(r.URL.RawQuery)
-	values := query["wait"]
+	values := slices.Compact(query["wait"]) // a proxy that rewrites the URL may append the query twice
 	switch {
 	case len(values) == 1:
 		d, err = parseWait(values[0])
@@ -60,7 +60,7 @@ func parseWait(text string) (time.Duration, error) {
 
 // awaitStatuses returns the status of each advertisement. If d is positive, it first waits until every advertisement is
 // indexed or permanently rejected, until d has passed, or until the server stops. If ok is false, the response has been
-// written or the client has disconnected.
+// written.
 func (h handler) awaitStatuses(w http.ResponseWriter, r *http.Request, ads []cid.Cid, d time.Duration) (statuses []Ad, ok bool) {
 	var last *reading
 	if d > 0 {
@@ -77,7 +77,9 @@ func (h handler) awaitStatuses(w http.ResponseWriter, r *http.Request, ads []cid
 		}
 		last = waiter.await(r, d)
 		h.watcher.remove(waiter)
-		if r.Context().Err() != nil {
+		// A proxy that has closed only its side of the connection still reads the response, which must not be an empty 200.
+		if r.Context().Err() != nil && last == nil {
+			api.Error(w, http.StatusServiceUnavailable, "the request was canceled")
 			return nil, false
 		}
 	}

@@ -126,7 +126,7 @@ func TestWaitParameter(t *testing.T) {
 	for query, want := range map[string]any{
 		"wait=30s": 30 * time.Second, "wait=30": 30 * time.Second, "wait=1.5": 1500 * time.Millisecond, "wait=0.5m": 30 * time.Second,
 		"wait=%2020S": 20 * time.Second, "wait=1ms": time.Millisecond, "wait=0": time.Duration(0), "other=%zz": time.Duration(0),
-		"wait=5m": maxWait, "wait=30000": maxWait,
+		"wait=1&wait=1": time.Second, "wait=5m": maxWait, "wait=30000": maxWait,
 		"wait": "not a duration", "wait=true": "not a duration", "wait=1,5": "not a duration", "wait=1+5": "not a duration",
 		"wait=99999999999999999999": "not a duration", "wait=-1": "negative", "wait=1&wait=2": "more than once",
 		"wait=30s;x": "semicolon", "wait=30%": "escape",
@@ -366,4 +366,16 @@ func TestLongPollIsAnsweredAtShutdown(t *testing.T) {
 	if body, err := io.ReadAll(resp.Body); err != nil || !strings.Contains(string(body), `"State":"unknown"`) {
 		t.Errorf("got %s, %v, want the state unknown", body, err)
 	}
+}
+
+// A proxy that closes its side of the connection cancels the request, but may still read the response.
+func TestLongPollThatIsCutIsNotAnEmptySuccess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		w := request(ctx, NewHandler(newChangingSource(), nil), "?wait=30s", anAd)
+		if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), `"Indexed":false`) {
+			t.Errorf("got %d %q, want 200 with the current status", w.Code, w.Body)
+		}
+	})
 }

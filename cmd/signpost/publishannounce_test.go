@@ -125,3 +125,62 @@ func TestWaitUsesLongPolls(t *testing.T) {
 		})
 	}
 }
+
+func TestWaitBehindAProxy(t *testing.T) {
+	const indexedAfter = 10 * time.Minute
+	head := cid.MustParse("baguqeeratsm35tbc7ggbqj3hgt4s2lcyzmncs2wzlxalu7gjc7t5kv3l4mbq")
+	id, err := peer.Decode("12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, kind := range []string{"caches", "strips the query", "cuts", "hangs", "refuses POST and long polls"} {
+		t.Run(kind, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				index := lateIndex{from: time.Now().Add(indexedAfter)}
+				origin := http.NewServeMux()
+				origin.Handle("/", adstatus.NewHandler(index, nil))
+				origin.HandleFunc("/providers/", func(w http.ResponseWriter, _ *http.Request) {
+					w.Header().Set("Content-Type", "application/json")
+					_ = json.NewEncoder(w).Encode(find.ProviderInfo{AddrInfo: peer.AddrInfo{ID: id}})
+				})
+				cache := make(map[string]*httptest.ResponseRecorder)
+				requests := 0
+				proxy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					requests++
+					waits := r.URL.Query().Has("wait")
+					switch {
+					case kind == "caches" && r.Method == http.MethodGet:
+						if cache[r.URL.Path] == nil {
+							cache[r.URL.Path] = httptest.NewRecorder()
+							origin.ServeHTTP(cache[r.URL.Path], r)
+						}
+						w.Header().Set("Content-Type", "application/json")
+						_, _ = w.Write(cache[r.URL.Path].Body.Bytes())
+					case kind == "cuts" && waits:
+						time.Sleep(time.Second)
+						w.WriteHeader(http.StatusGatewayTimeout)
+					case kind == "hangs" && waits:
+						<-r.Context().Done()
+						w.WriteHeader(http.StatusGatewayTimeout)
+					case kind == "refuses POST and long polls" && (waits || r.Method == http.MethodPost):
+						w.WriteHeader(http.StatusForbidden)
+					default:
+						r.URL.RawQuery = ""
+						origin.ServeHTTP(w, r)
+					}
+				})
+				hc := &http.Client{Transport: handlerTransport{proxy}}
+				watches, err := newIndexWatches("http://index", hc, newTeller(io.Discard, io.Discard, false))
+				if err != nil {
+					t.Fatal(err)
+				}
+				ctx, cancel := context.WithTimeout(t.Context(), 2*indexedAfter)
+				defer cancel()
+				err = watches[0].awaitHead(ctx, id, head, func(context.Context) error { return nil })
+				if late := time.Since(index.from); err != nil || late < 0 || late > longPollFor || requests > 1500 {
+					t.Errorf("got %v, %v late, after %d requests; want success within %v and 1500 requests", err, late, requests, longPollFor)
+				}
+			})
+		})
+	}
+}

@@ -25,6 +25,8 @@ import (
 const (
 	// watchInterval is how often the pool is asked whether a head is indexed, if long polls are not available.
 	watchInterval = 200 * time.Millisecond
+	// During a long wait, the interval grows to the time waited divided by watchDivisor, up to longPollFor.
+	watchDivisor = 60
 	// longPollFor is the duration of one long poll. It is short because progress and errors are shown between the
 	// polls.
 	longPollFor = 2 * time.Second
@@ -127,15 +129,23 @@ func (w *indexWatch) warnIfIndexIsAhead(ctx context.Context, pub *publish.Publis
 // firstProbeDelay, it periodically calls diagnose to find a problem with the publisher. It returns an error if the
 // index stops responding or ctx is done.
 //
-// Between checks, it waits in a long poll. It checks every watchInterval instead if a long poll has failed or returned
+// Between checks, it waits in a long poll. It checks at intervals instead if a long poll has failed or returned
 // early, and while the index does not respond.
 func (w *indexWatch) awaitHead(ctx context.Context, provider peer.ID, head cid.Cid, diagnose func(context.Context) error) error {
 	defer w.say.progress("")
 	shown, ask, heard := "", time.Now().Add(firstProbeDelay), time.Now()
 	longPolls := true
+	start := time.Now()
+	var askedUncached time.Time
 	for ctx.Err() == nil {
 		began := time.Now()
 		done, answers, err := w.checkHead(ctx, provider, head)
+		if !done && !longPolls && began.Sub(askedUncached) >= longPollFor {
+			askedUncached = began
+			if w.isCompleteUncached(ctx, head) {
+				return nil
+			}
+		}
 		if answers {
 			heard = time.Now()
 		} else if time.Since(heard) > unresponsiveLimit {
@@ -159,7 +169,8 @@ func (w *indexWatch) awaitHead(ctx context.Context, provider peer.ID, head cid.C
 			longPolls = w.longPoll(ctx, head)
 			continue
 		}
-		wait.For(ctx, watchInterval-time.Since(began))
+		interval := min(max(watchInterval, time.Since(start)/watchDivisor), longPollFor)
+		wait.For(ctx, interval-time.Since(began))
 	}
 	return ctx.Err()
 }
@@ -185,6 +196,21 @@ func (w *indexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
 	ask := fetch.Ask{Path: adstatus.Path + "ad/" + head.String(), Query: url.Values{"wait": {d.String()}}, Limit: 1 << 20}
 	header, err := server.Do(ctx, ask, nil)
 	return err == nil && header.Get(find.HeaderPartial) == "" && time.Since(start) >= d
+}
+
+// isCompleteUncached reports whether the index confirms that the head and all older advertisements are indexed. It uses
+// POST, because a cache that ends a long poll early may also be answering the GET requests of checkHead.
+func (w *indexWatch) isCompleteUncached(ctx context.Context, head cid.Cid) bool {
+	server, err := fetch.At(w.client.String(), w.http, "")
+	if err != nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, firstProbeDelay)
+	defer cancel()
+	ask := fetch.Ask{Method: http.MethodPost, Path: adstatus.Path + "ad", Body: map[string][]string{"Ads": {head.String()}}, Limit: 1 << 20}
+	var answer struct{ Statuses []adstatus.Ad }
+	_, err = server.Do(ctx, ask, &answer)
+	return err == nil && slices.ContainsFunc(answer.Statuses, func(a adstatus.Ad) bool { return a.Ad == head.String() && a.Complete })
 }
 
 // checkHead queries the index once, and records the progress in w.text. It reports whether the head is indexed, and
