@@ -379,7 +379,8 @@ func (l *lane) countRepeated(w *store.AdWriter, mhs int) {
 // provider. It is recognized by its decoded peer ID, because one ID has several text forms.
 func registryUpdate(ad *schema.Advertisement) *store.ProviderUpdate {
 	u := &store.ProviderUpdate{Addrs: validAddrs(ad.Addresses), Time: time.Now()}
-	if ad.ExtendedProvider == nil {
+	// The specification says to ignore the extended providers of a removal, and of an override without a context ID.
+	if ad.ExtendedProvider == nil || ad.IsRm || ad.ExtendedProvider.Override && len(ad.ContextID) == 0 {
 		return u
 	}
 	set := &store.ExtendedSet{Override: ad.ExtendedProvider.Override}

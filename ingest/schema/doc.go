@@ -28,7 +28,7 @@
 // # Errors
 //
 // Callers can test for [ErrMalformed], [ErrBadSignature], [ErrHashMismatch], [ErrTooLarge] and [ErrUnsupported].
-// [Advertisement.CheckIngest] also returns [ErrOverrideWithoutContext] and [ErrEntriesWithoutMetadata]. ErrHashMismatch
+// [Advertisement.CheckIngest] also returns [ErrEntriesWithoutMetadata]. ErrHashMismatch
 // means that the server sent the wrong bytes, so fetching the block again may help. All other errors are permanent.
 //
 // # Sources

@@ -22,7 +22,7 @@ var (
 
 var (
 	// ErrOverrideWithoutContext means that an advertisement sets ExtendedProvider.Override but has no context ID. It
-	// wraps ErrMalformed.
+	// wraps ErrMalformed. No function returns it, because indexers ignore the extended providers of such an advertisement.
 	ErrOverrideWithoutContext = fmt.Errorf("%w: override without a context ID", ErrMalformed)
 	// ErrEntriesWithoutMetadata means that an advertisement has entries but no metadata. It wraps ErrMalformed.
 	ErrEntriesWithoutMetadata = fmt.Errorf("%w: entries without metadata", ErrMalformed)

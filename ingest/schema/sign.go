@@ -91,10 +91,15 @@ func (a *Advertisement) signExtended(p *Provider, main crypto.PrivKey, keyOf fun
 // advertisement's signer. The caller must decide whether the signer may publish on behalf of the provider.
 //
 // Each extended provider must be signed with its own key. The specification requires that, although the reference
-// implementation does not check it.
+// implementation does not check it. The extended providers of a removal are not checked, and the caller must ignore them.
 //
 // Verify returns an error from [Advertisement.Validate] or one that matches [ErrBadSignature].
 func (a *Advertisement) Verify() (signer peer.ID, err error) {
+	if a.IsRm && a.ExtendedProvider != nil {
+		bare := *a
+		bare.ExtendedProvider = nil
+		return bare.Verify()
+	}
 	if err := a.Validate(); err != nil {
 		return "", err
 	}

@@ -45,8 +45,6 @@ func (a *Advertisement) validateExtended(main peer.ID) error {
 		return nil
 	}
 	if a.IsRm {
-		// Reject the advertisement, as the reference implementation does. The specification says to ignore extended
-		// providers on a removal, but publishers cannot rely on that in practice.
 		return fmt.Errorf("%w: a removal advertisement must not have extended providers", ErrMalformed)
 	}
 	found := len(xp.Providers) == 0 // an empty list is valid: it removes all extended providers
@@ -68,14 +66,10 @@ func (a *Advertisement) validateExtended(main peer.ID) error {
 }
 
 // CheckIngest checks whether an advertisement that passed Verify can be applied. If not, it returns
-// [ErrOverrideWithoutContext] or [ErrEntriesWithoutMetadata]. Both errors are permanent, but do not affect later
-// advertisements in the chain.
+// [ErrEntriesWithoutMetadata]. The error is permanent, but does not affect later advertisements in the chain.
 //
-// The rules come from go-libipni and storetheindex, which enforce them only when they apply an advertisement.
+// The rule comes from storetheindex, which enforces it only when it applies an advertisement.
 func (a *Advertisement) CheckIngest() error {
-	if xp := a.ExtendedProvider; xp != nil && xp.Override && len(a.ContextID) == 0 {
-		return ErrOverrideWithoutContext
-	}
 	if !a.IsRm && len(a.Metadata) == 0 && a.Entries != NoEntries {
 		return ErrEntriesWithoutMetadata
 	}
