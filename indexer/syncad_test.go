@@ -4,43 +4,69 @@ import (
 	"net/http"
 	"strconv"
 	"testing"
+
+	"github.com/signpost-index/signpost/ingest"
 )
 
-// The publisher serves a stale head when the sync starts, as it would behind a cache.
-func TestSyncWaitsForTheAdInAdcid(t *testing.T) {
+func TestSyncStopsAtAdcid(t *testing.T) {
 	t.Parallel()
-	n, a := startNode(t, nil), newAuthor(t)
-	a.publish("old", "metadata")
-	a.publish("new", "metadata")
-	if err := a.mem.SetHead(a.ads[0]); err != nil {
-		t.Fatal(err)
+	contexts := []string{"0", "1", "2", "3", "4"}
+	for name, c := range map[string]struct {
+		stop  int // index of the advertisement in adcid
+		query string
+		gap   bool // an earlier sync has failed to fetch that advertisement
+		want  []string
+	}{
+		"middle":        {stop: 1, want: contexts[2:]},
+		"head":          {stop: 4},
+		"smaller depth": {stop: 1, query: "&depth=2", want: contexts[3:]},
+		"larger depth":  {stop: 2, query: "&depth=4", want: contexts[3:]},
+		"resync":        {stop: 1, query: "&resync=true", want: contexts[2:]},
+		"gap":           {stop: 3, gap: true, want: contexts[4:]},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n, a := startNode(t, nil), newAuthor(t)
+			for _, context := range contexts {
+				a.publish(context, "metadata")
+			}
+			if c.gap {
+				a.lost.Store(a.ads[c.stop].String(), true)
+				if err := n.ix.ingester.Notify(a.info, a.head); err != nil {
+					t.Fatal(err)
+				}
+				n.awaitContext("4")
+			}
+			sync := func(query string, want int) {
+				t.Helper()
+				url := n.admin + "/ingest/sync/" + a.info.ID.String() + "?" + query
+				if status, _, body := n.call(http.MethodPost, url, strconv.Quote(a.info.Addrs[0].String())); status != want {
+					t.Fatalf("%s: got %d %s, want %d", query, status, body, want)
+				}
+			}
+			sync("adcid=nonsense", http.StatusBadRequest)
+			sync("adcid="+a.ads[c.stop].String()+c.query, http.StatusAccepted)
+			n.eventually("the sync is complete", func() bool {
+				return n.ix.store.Progress(a.info.ID).Mark.Ad == a.head && len(n.ix.ingester.Syncing()) == 0
+			})
+			want := make(map[string]string)
+			for _, context := range c.want {
+				want[context] = "metadata"
+			}
+			n.wantFound(want, contexts...)
+		})
 	}
-	sync := func(query string, want int) {
-		t.Helper()
-		url := n.admin + "/ingest/sync/" + a.info.ID.String() + "?" + query
-		if status, _, body := n.call(http.MethodPost, url, strconv.Quote(a.info.Addrs[0].String())); status != want {
-			t.Fatalf("%s: got %d %s, want %d", query, status, body, want)
-		}
-	}
-	sync("adcid=nonsense", http.StatusBadRequest)
-	sync("adcid="+a.head.String(), http.StatusAccepted)
-	n.eventually("the stale head is applied", func() bool { return n.ix.store.Progress(a.info.ID).Mark.Ad == a.ads[0] })
-	if err := a.mem.SetHead(a.head); err != nil {
-		t.Fatal(err)
-	}
-	n.eventually("the requested advertisement is applied", func() bool { return n.ix.store.Progress(a.info.ID).Mark.Ad == a.head })
 }
 
-func TestSyncDepthCountsFromAdcid(t *testing.T) {
+func TestSyncDepthCountsFromDepthFrom(t *testing.T) {
 	t.Parallel()
 	n, a := startNode(t, nil), newAuthor(t)
 	contexts := []string{"too old", "older", "requested", "newer", "newest"}
 	for _, context := range contexts {
 		a.publish(context, "metadata")
 	}
-	url := n.admin + "/ingest/sync/" + a.info.ID.String() + "?depth=2&adcid=" + a.ads[2].String()
-	if status, _, body := n.call(http.MethodPost, url, strconv.Quote(a.info.Addrs[0].String())); status != http.StatusAccepted {
-		t.Fatalf("got %d %s, want 202", status, body)
+	if err := n.ix.ingester.Sync(a.info.ID, ingest.SyncOptions{Addrs: a.info.Addrs, Depth: 2, DepthFrom: a.ads[2]}); err != nil {
+		t.Fatal(err)
 	}
 	n.eventually("the head is applied", func() bool { return n.ix.store.Progress(a.info.ID).Mark.Ad == a.head })
 	n.wantFound(map[string]string{"older": "metadata", "requested": "metadata", "newer": "metadata", "newest": "metadata"}, contexts...)

@@ -368,6 +368,9 @@ type SyncOptions struct {
 	// and DepthFrom are applied too. The depth limit is lost if the indexer restarts before the walk reaches DepthFrom.
 	// If Resync is set as well, the whole chain is reprocessed.
 	DepthFrom cid.Cid
+	// StopAt, if it is defined, limits the sync to the ads that are newer than this one. StopAt and all older ads are
+	// marked done. It has no effect if it is not in the chain, or if the indexer restarts before the sync reaches it.
+	StopAt cid.Cid
 	// Resync reprocesses ads that were already applied: the newest Depth ads, or all of them. The request survives a
 	// restart.
 	Resync bool
@@ -383,6 +386,7 @@ func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 		t.limit = depthLimit{from: o.DepthFrom, depth: t.depth}
 		t.depth = 0
 	}
+	t.limit.stop = o.StopAt
 	if !o.Resync {
 		return i.enqueue(publisher, t)
 	}
@@ -392,7 +396,11 @@ func (i *Ingester) Sync(publisher peer.ID, o SyncOptions) error {
 	if err := i.cfg.Allow(publisher); err != nil {
 		return err
 	}
-	if err := i.cfg.Store.AddRevisit(publisher, store.Revisit{All: true, Depth: t.depth}); err != nil {
+	depth := t.depth
+	if o.StopAt.Defined() {
+		depth = cmp.Or(depth, maxRevisitAds) // without a depth, the store would assume that the entire chain is reprocessed
+	}
+	if err := i.cfg.Store.AddRevisit(publisher, store.Revisit{All: true, Depth: depth}); err != nil {
 		return busyIfFull(err)
 	}
 	return i.enqueue(publisher, t)

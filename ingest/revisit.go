@@ -146,6 +146,9 @@ func (rv *revisit) run(ctx context.Context, s *session) error {
 
 // step examines the next ad. It returns true if no ad was left to examine.
 func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) {
+	if rv.request.Depth > 0 && rv.next == s.w.limit.stop { // see SyncOptions.StopAt
+		rv.request.All = false
+	}
 	if !rv.maySelectOlder() || !rv.next.Defined() {
 		return true, nil
 	}

@@ -162,6 +162,12 @@ func (s *session) runSyncRequest(ctx context.Context, t syncRequest) error {
 
 // syncToHead fetches the signed head and walks back from it to the first known advertisement.
 func (s *session) syncToHead(ctx context.Context, t *syncRequest) error {
+	if t.explicit {
+		s.w.limit = t.limit
+		if err := s.skipThrough(t.limit.stop); err != nil {
+			return err
+		}
+	}
 	stored := s.storedAddrs()
 	hctx, span := s.i.span(ctx, "fetch head", "publisher", s.publisher)
 	r := s.fetchHead(hctx, stored, s.dialable(t.addrs))

@@ -44,6 +44,7 @@ type syncRequest struct {
 type depthLimit struct {
 	from  cid.Cid
 	depth int
+	stop  cid.Cid // walks also end before this ad; may be undefined
 }
 
 // merge adds a newer sync request to t. If t then has more than maxNotices announces, merge removes the oldest ones and

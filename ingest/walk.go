@@ -36,9 +36,6 @@ const (
 // The walk gives each ad a position, a number that increases along the chain. The head gets the publisher's highest
 // position so far plus positionStride. Each older ad gets one less than its successor.
 func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t syncRequest) error {
-	if t.explicit {
-		s.w.limit = t.limit
-	}
 	if _, err := s.loadStopAds(); err != nil {
 		return err
 	}
@@ -52,6 +49,32 @@ func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t syncRequest)
 	w := s.newWalk(store.Scan{Next: head, Pos: top + positionStride, Depth: t.depth})
 	w.fromHead = true
 	return w.run(ctx)
+}
+
+// skipThrough marks an ad and all older ones as done, if an earlier walk has found the ad or stopped at it. Otherwise it
+// does nothing, and the walk that reaches the ad marks it.
+func (s *session) skipThrough(ad cid.Cid) error {
+	if !ad.Defined() {
+		return nil
+	}
+	st := s.i.cfg.Store
+	scans, err := st.Scans(s.publisher)
+	if err != nil {
+		return err
+	}
+	for _, sc := range scans {
+		if sc.Next == ad {
+			return st.SetMark(s.publisher, store.AdRef{Ad: ad, Pos: sc.Pos})
+		}
+	}
+	if known, err := st.InChain(s.publisher, ad); err != nil || !known {
+		return err
+	}
+	state, _, err := st.AdState(ad)
+	if err != nil || state.Publisher != s.publisher || state.Pos <= st.ProgressSummary(s.publisher).Mark.Pos {
+		return err
+	}
+	return st.SetMark(s.publisher, store.AdRef{Ad: ad, Pos: state.Pos})
 }
 
 // walk follows a chain backward until it reaches a known ad or the first ad. It stores each ad that it finds as
@@ -101,7 +124,7 @@ func (w *walk) run(ctx context.Context) error {
 			return errors.Join(w.flush(ctx, false), err)
 		case !w.at.Next.Defined() || known:
 			return w.flush(ctx, true)
-		case w.last:
+		case w.last || w.at.Next == s.w.limit.stop:
 			if err := s.i.cfg.Store.SetMark(s.publisher, store.AdRef{Ad: w.at.Next, Pos: w.at.Pos}); err != nil {
 				return err
 			}
@@ -163,7 +186,7 @@ func (w *walk) pass(ad *schema.Advertisement, block []byte) {
 	w.at = store.Scan{Next: ad.PreviousID, Pos: w.at.Pos - 1, Depth: w.at.Depth}
 	if ref.Ad == w.s.w.limit.from {
 		w.at.Depth = w.s.w.limit.depth
-		w.s.w.limit = depthLimit{}
+		w.s.w.limit.from = cid.Undef
 	}
 	if w.at.Depth > 0 {
 		w.at.Depth--

@@ -62,7 +62,7 @@ type worker struct {
 	retryAt   time.Time     // time of the retry, unless an announce arrives earlier
 	revisit   *revisit      // progress of the current request to reprocess ads; nil if there is none
 	adLatency time.Duration // how long the last ad of a walk took to load
-	limit     depthLimit    // depth limit of the last explicit sync; cleared when a walk reaches limit.from
+	limit     depthLimit    // limits of the last explicit sync; limit.from is cleared when a walk reaches it
 
 	// Only the first failure of each streak is logged as a warning.
 	headFailures    wait.Streak // ends when the publisher serves its head

@@ -98,8 +98,7 @@ type SyncOptions struct {
 	Depth int
 	// Resync also reprocesses advertisements that have already been applied.
 	Resync bool
-	// Ad optionally names an advertisement that the sync must include. The indexer still syncs up to the publisher's
-	// signed head. If Ad is not in that chain yet, the indexer retries, as it does after an announce. If Ad is set,
-	// Depth is counted from Ad, and Resync covers the whole chain.
+	// Ad optionally names the advertisement at which the sync stops. Only newer advertisements are applied or
+	// reprocessed. Ad and all older ones are marked done.
 	Ad cid.Cid
 }

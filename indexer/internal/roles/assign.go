@@ -160,14 +160,11 @@ func (k *Keeper) Freeze(context.Context) error {
 
 // Sync implements admin.Indexer.
 func (k *Keeper) Sync(_ context.Context, publisher peer.ID, o admin.SyncOptions) error {
-	opts := ingest.SyncOptions{Depth: o.Depth, DepthFrom: o.Ad, Resync: o.Resync}
+	opts := ingest.SyncOptions{Depth: o.Depth, StopAt: o.Ad, Resync: o.Resync}
 	if o.Addr != nil {
 		opts.Addrs = []multiaddr.Multiaddr{o.Addr}
 	}
 	err := k.cfg.Ingester.Sync(publisher, opts)
-	if err == nil && o.Ad.Defined() {
-		err = k.cfg.Ingester.Notify(peer.AddrInfo{ID: publisher, Addrs: opts.Addrs}, o.Ad)
-	}
 	if errors.Is(err, ingest.ErrBusy) {
 		return fmt.Errorf("%w: %s", admin.ErrSyncRunning, publisher)
 	}
