@@ -49,6 +49,10 @@ type ClientConfig struct {
 	// otherwise make the client send requests into the operator's network. This field does not affect libp2p streams;
 	// package streams has its own setting.
 	AllowPrivate bool
+	// Local, if it is not nil, makes the connections to publisher addresses that are explicitly private: a non-public IP
+	// address, or localhost over HTTP. If only Local allows private addresses, local publishers work, but no other address
+	// can lead to a private one through DNS, a redirect or libp2p. The caller owns Local.
+	Local *Client
 	// RateBytes limits the download rate from each publisher, in bytes per second after decompression. The limit is
 	// shared by all addresses and all Publisher values with the same peer ID. Zero means no limit.
 	RateBytes int64
@@ -72,6 +76,7 @@ type Client struct {
 	http      *http.Client // over TCP
 	overlay   *http.Client // over libp2p streams; nil without Streams
 	streams   *Streams
+	local     *Client // may be nil
 	userAgent string
 	pause     time.Duration // backoff before the first retry
 	peers     *memo.Memo[peer.ID, *peerState]
@@ -84,6 +89,7 @@ func NewClient(cfg ClientConfig) *Client {
 	}
 	c := &Client{
 		streams:   cfg.Streams,
+		local:     cfg.Local,
 		userAgent: cmp.Or(cfg.UserAgent, "signpost"),
 		pause:     firstPause,
 		peers:     memo.New(maxPeers, func(peer.ID) *peerState { return newPeerState(cfg.RateBytes, cfg.MaxTimeout) }),

@@ -23,7 +23,7 @@
 //  1. Every response is limited in size and duration.
 //  2. A returned head is signed by the publisher's own key.
 //  3. No connection is made to a non-public address, whether it comes from a multiaddr, a DNS response or a redirect,
-//     unless [ClientConfig.AllowPrivate] is set. Package streams has an equivalent setting for libp2p.
+//     unless [ClientConfig.AllowPrivate] or [ClientConfig.Local] is set. Package streams has an equivalent setting for libp2p.
 //
 // It does not guarantee that a block matches its CID. Package schema verifies that when it decodes the block.
 //

@@ -55,3 +55,14 @@ func refusePrivate(_ context.Context, network, address string, _ syscall.RawConn
 	}
 	return nil
 }
+
+// clientFor returns the client that connects to a host from a publisher's address; see ClientConfig.Local.
+func (c *Client) clientFor(host string) *Client {
+	if c.local == nil {
+		return c
+	}
+	if ip, err := netip.ParseAddr(host); host == "localhost" || err == nil && !IsPublic(ip) {
+		return c.local
+	}
+	return c
+}

@@ -161,7 +161,11 @@ func (c *Client) streamEndpoint(info peer.AddrInfo) (*endpoint, error) {
 	if len(t.addrs) == 0 {
 		return nil, ErrNoAddress
 	}
-	return &endpoint{hc: c.overlay, userAgent: c.userAgent, peer: c.peers.Of(info.ID), to: t}, nil
+	hc := c.overlay
+	if first := t.addrs[0]; startsWithIP(first) {
+		hc = cmp.Or(c.clientFor(first[0].Value()).overlay, hc)
+	}
+	return &endpoint{hc: hc, userAgent: c.userAgent, peer: c.peers.Of(info.ID), to: t}, nil
 }
 
 // targetKey is the context key that passes a request's *streamTarget to the dialer.
