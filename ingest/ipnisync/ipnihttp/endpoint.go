@@ -36,7 +36,8 @@ func (c *Client) httpEndpoint(id peer.ID, addr multiaddr.Multiaddr) *endpoint {
 		return nil
 	}
 	transport, _ := peer.SplitAddr(addr)
-	return &endpoint{hc: c.clientFor(roots[0].Hostname()).http, userAgent: c.userAgent, peer: c.peers.Of(id), addr: transport, root: roots[0]}
+	hc := c.clientFor(roots[0].Hostname()).http
+	return &endpoint{hc: hc, userAgent: c.userAgent, peer: c.peers.Of(id), addr: transport, root: roots[0]}
 }
 
 // address returns the address at which the publisher was reached.
