@@ -64,7 +64,8 @@ func (s followingSite) Progress() func(peer.ID) follow.Progress {
 		}
 		mark, _ := cid.Decode(r.Mark) // cid.Undef if the owner has no checkpoint yet
 		p := follow.Progress{
-			Mark: mark, Addr: r.Addr, Done: r.Height + r.Above, Pending: r.Pending, Walking: r.Gaps > 0, Error: r.LastError,
+			Mark: mark, Addr: r.Addr, Done: r.Height + r.Above, Pending: r.Pending, Error: r.LastError,
+			Walking: r.Gaps > 0 || r.Obstacles.Walking, Readings: pool.Readings(members, publisher), Unreported: pool.Unread(members),
 		}
 		if r.Pending > 0 {
 			p.Lag = time.Duration(r.IndexSeconds * float64(time.Second))

@@ -2,6 +2,7 @@ package assigner
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"net/http"
 	"time"
@@ -19,6 +20,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pages"
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/internal/service/states"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -64,7 +67,9 @@ func (a *Assigner) handler() http.Handler {
 		}
 		return all
 	}, a.http)
-	mux.Handle(adstatus.Path, adstatus.NewHandler(status, a.cfg.Logger))
+	admission := func(_ context.Context, id peer.ID) judge.Admission { return a.operators.Admission(id) }
+	mux.Handle(adstatus.Path, adstatus.NewHandler(states.Pool{Pool: status, Admission: admission}, a.cfg.Logger))
+	mux.HandleFunc(states.AdmissionPath+"{publisher}", a.serveAdmission)
 	mux.HandleFunc("/providers/{id}", status.ServeProvider)
 	mux.HandleFunc(openapi.Path, openapi.Serve)
 	mux.HandleFunc(admin.CoveragePath, a.serveCoverage)
@@ -115,6 +120,8 @@ func (a *Assigner) operatorHandler() http.Handler {
 	mux.Handle("/health", reading)
 	mux.Handle(openapi.Path, reading)
 	mux.Handle(health.Path, a.board)
+	mux.Handle(states.AdmissionPath+"{publisher}", reading)
+	mux.Handle(states.Path, states.Source(a.publisherStates))
 	a.operators.Routes(mux)
 	full, readOnly := a.pages.Handler(page.Operate), a.pages.Handler(page.ReadOnly)
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {

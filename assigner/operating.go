@@ -19,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/cluster/members"
+	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/simulated"
 )
 
@@ -85,7 +86,8 @@ func (a *Assigner) openOperating() error {
 		return err
 	}
 	a.operators, err = operators.Open(operators.Config{
-		Pool: a.pool, Requests: a.intents, Events: a.events, Active: a.active, Shared: a.hasOtherAssigner,
+		Followed: func(id peer.ID) judge.Admission { return a.follower.Admission(id) },
+		Pool:     a.pool, Requests: a.intents, Events: a.events, Active: a.active, Shared: a.hasOtherAssigner,
 		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken,
 		SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication,
 		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.cfg.Logger,

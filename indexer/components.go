@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
 	"github.com/signpost-index/signpost/indexer/internal/operator"
+	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/registry"
 	"github.com/signpost-index/signpost/indexer/internal/relaystore"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
@@ -136,9 +137,14 @@ func (ix *Indexer) newIntake() *intake.Receiver {
 	})
 }
 
+func (ix *Indexer) newReader() *reading.Reader {
+	return &reading.Reader{Self: ix.id, Store: ix.store, Policy: ix.policy, Liveness: ix.liveness, Ingester: ix.ingester}
+}
+
 // newFollower returns the component that tracks the other indexes listed in Config.Follow. The list may be empty.
 func (ix *Indexer) newFollower() (*follow.Follower, error) {
 	site := following.New(following.Config{
+		Reader: ix.reader,
 		Store:  ix.store,
 		Policy: ix.policy,
 		Lag:    ix.lag,
@@ -160,6 +166,8 @@ func (ix *Indexer) newStatus() *chainstatus.Source {
 		Copier:   ix.copier,
 		Replica:  ix.replica,
 		Intake:   ix.intake,
+		Reader:   ix.reader,
+		Follower: ix.follower,
 	})
 }
 
@@ -216,6 +224,7 @@ func (ix *Indexer) newRoleKeeper() *roles.Keeper {
 		PoolMap:      ix.poolMap,
 		Copier:       ix.copier,
 		Replica:      ix.replica,
+		Reader:       ix.reader,
 		Rates:        &ix.rates,
 		Log:          ix.log,
 	})

@@ -58,6 +58,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/meter"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
+	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/indexer/internal/storejobs"
@@ -69,6 +70,7 @@ import (
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/internal/service/states"
 	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
@@ -107,6 +109,7 @@ type Indexer struct {
 	replica     *replica.Reporter
 	finder      lookup.Finder
 	intake      *intake.Receiver
+	reader      *reading.Reader
 	status      *chainstatus.Source
 	admin       local
 	policy      *policy.Keeper
@@ -256,10 +259,11 @@ func (ix *Indexer) open() error {
 	ix.replica = ix.newReplicaReporter()
 	ix.finder = ix.newFinder()
 	ix.intake = ix.newIntake()
-	ix.status = ix.newStatus()
+	ix.reader = ix.newReader()
 	if ix.follower, err = ix.newFollower(); err != nil {
 		return err
 	}
+	ix.status = ix.newStatus()
 	ix.board = ix.newBoard()
 	ix.admin = local{
 		Keeper:   ix.newRoleKeeper(),
@@ -305,7 +309,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		Token: ix.cfg.Access.Token, Callers: ix.cfg.Access.Callers, Insecure: ix.cfg.Access.Insecure, Audit: ix.cfg.Access.Audit,
 		Check:    func(context.Context) error { return ix.store.Probe() },
 		Operator: ix.Operator(), Registry: ix.Registry(), LogLevel: ix.cfg.LogLevel, Reload: ix.cfg.Reload,
-		Ingest: ix.IngestOperator(), Node: ix.Node(), Roles: ix.Roles(),
+		Ingest: ix.IngestOperator(), Node: ix.Node(), Roles: ix.Roles(), States: states.Source(ix.status.States),
 		Snapshots: ix.Snapshots(), Health: ix.board, Assigners: ix.assigners.AdminHandler(), PoolState: ix.openPoolState(),
 		Metrics: metrics, Pprof: true, Logger: ix.log,
 	}))))

@@ -22,6 +22,12 @@ func (s *Store) RoleState(publisher peer.ID) (st RoleState, ok bool, err error) 
 	return s.roles.RoleState(publisher)
 }
 
+// ChainState is like RoleState, but treats a publisher that is not assigned as owned from the start of its chain, as a
+// standalone indexer does.
+func (s *Store) ChainState(publisher peer.ID) (RoleState, error) {
+	return s.roles.ChainState(publisher)
+}
+
 // RoleStates returns the RoleState of every publisher for which the store is an owner or a holder (former owner). It
 // also returns a version string, which changes only when roles or ranges change. If the current version equals
 // knownVersion, RoleStates returns only the version.

@@ -14,6 +14,11 @@ type Followed struct {
 	// These fields count the publishers of the upstream index by state. Each publisher is in exactly one state.
 	// Excluded counts the publishers that the local policy rejects.
 	CaughtUp, Behind, Unreachable, Excluded int
+	// Incomplete counts the other publishers: those that respond, but whose content is not all findable because
+	// advertisements were rejected, cannot be fetched, or cannot be stored.
+	Incomplete int `json:",omitzero"`
+	// NoPublisher is the number of records in the provider list that name no publisher.
+	NoPublisher int `json:",omitzero"`
 	// UnreachableError names one unreachable publisher and its error.
 	UnreachableError string `json:",omitempty"`
 	// Invalid is the number of records in the provider list that could not be decoded.
@@ -29,9 +34,12 @@ type Followed struct {
 	InitialSync *InitialSync `json:",omitempty"`
 }
 
-// InitialSync estimates the progress of the first sync with an upstream index. The estimate can decrease as more
-// advertisements are discovered in the chains.
+// InitialSync estimates the progress of the first sync with an upstream index.
 type InitialSync struct {
 	Done        float64 // fraction of the advertisements, from 0 to 1
 	SecondsLeft float64 `json:",omitzero"` // 0 if there is no estimate yet
+	// TotalUnknown is true until all chains have been read to their start. Done and SecondsLeft are then 0, and
+	// FinishedAds is the number of advertisements that are done.
+	TotalUnknown bool   `json:",omitzero"`
+	FinishedAds  uint64 `json:",omitzero"`
 }

@@ -60,6 +60,8 @@ type HandlerConfig struct {
 	Health http.Handler
 	// Assigners, if not nil, is served at /signpost/v1/assigners, where assigners send their heartbeats.
 	Assigners http.Handler
+	// States, if not nil, is served at /signpost/v1/states. It lists publishers by state.
+	States http.Handler
 	// Metrics, if not nil, is served at /metrics and /metrics/.
 	Metrics http.Handler
 	// Pprof serves Go's profiles at /debug/pprof/.
@@ -178,6 +180,9 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 	}
 	if cfg.Assigners != nil {
 		mux.Handle("/signpost/v1/assigners", cfg.Assigners)
+	}
+	if cfg.States != nil {
+		mux.Handle("/signpost/v1/states", cfg.States)
 	}
 	if cfg.Metrics != nil {
 		mux.Handle("/metrics", cfg.Metrics)

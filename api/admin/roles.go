@@ -104,6 +104,8 @@ type PublisherRole struct {
 	// IndexSeconds is the indexing latency of the newest announced ad. If pending ads have been waiting for longer than
 	// that latency, IndexSeconds is their waiting time instead. It is zero if unknown.
 	IndexSeconds float64 `json:",omitzero"`
+	// Obstacles is reported only by the indexer itself, and is not stored in pool maps.
+	Obstacles Obstacles `json:",omitzero"`
 }
 
 // Roles is the response to GET /signpost/v1/roles.

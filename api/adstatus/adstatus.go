@@ -48,7 +48,8 @@ type Ad struct {
 	// The remaining fields are Signpost extensions.
 
 	Verdict string `json:",omitempty"`
-	// Reason explains why the advertisement was rejected, or why it is still pending.
+	// Reason explains why the advertisement was rejected, why it is still pending, or why lookups may omit its
+	// content although it is indexed.
 	Reason   string    `json:",omitempty"`
 	Time     time.Time `json:",omitzero"` // when the outcome was recorded, or when the ad became pending
 	Attempts uint32    `json:",omitempty"`
@@ -89,7 +90,7 @@ type Source interface {
 	// Ads returns the status of each advertisement, in order. If some indexers did not respond, Ads returns a valid
 	// result from the others together with a *find.PartialError.
 	Ads(ctx context.Context, ads []cid.Cid) ([]Ad, error)
-	// Publisher returns a publisher's sync status as JSON, or nil if it has never been synced.
+	// Publisher returns a publisher's sync status as JSON, or nil if nothing is known about the peer.
 	Publisher(ctx context.Context, id peer.ID) (json.RawMessage, error)
 }
 
@@ -140,12 +141,18 @@ func better(a, b Ad) bool {
 	if x != y {
 		return x > y
 	}
+	if a.Indexed && a.mayBeHidden() != b.mayBeHidden() {
+		return b.mayBeHidden()
+	}
 	// For an indexed ad, prefer the earliest report. Otherwise prefer the latest.
 	if a.Indexed {
 		return !a.IndexedTime.IsZero() && (b.IndexedTime.IsZero() || a.IndexedTime.Before(b.IndexedTime))
 	}
 	return a.Time.After(b.Time)
 }
+
+// mayBeHidden reports whether lookups may omit the content of an indexed advertisement.
+func (a Ad) mayBeHidden() bool { return a.Indexed && !a.Imported && a.Reason != "" }
 
 func rank(a Ad) int {
 	switch {

@@ -2,12 +2,10 @@ package adstatus
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/dustin/go-humanize"
@@ -16,7 +14,6 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -27,6 +24,10 @@ type Report struct {
 	Lines   []string `json:",omitempty"`
 	Facts   []Fact   `json:",omitempty"`
 	Lists   []List   `json:",omitempty"`
+	// State is the state of a publisher or provider. Finds says how much of its content clients find: "all", "some" or
+	// "none". It is empty if the indexers cannot tell.
+	State string `json:",omitempty"`
+	Finds string `json:",omitempty"`
 	// Found is true if lookups find the queried content.
 	Found bool `json:",omitempty"`
 	// Known is true if indexers have reached the publisher or received an announce from it.
@@ -48,6 +49,7 @@ type mood struct {
 var (
 	isIndexed = mood{"ok", "Indexed", http.StatusOK}
 	isFound   = mood{"ok", "Found", http.StatusOK}
+	isHidden  = mood{"warn", "Hidden", http.StatusOK}
 	isWaiting = mood{"calm", "Waiting", http.StatusOK}
 	isSilent  = mood{"bad", "Unreachable", http.StatusOK}
 	isRefused = mood{"bad", "Refused", http.StatusOK}
@@ -94,6 +96,22 @@ func Explain(ctx context.Context, finder find.Finder, source Source, query strin
 		r.ad(ctx, source, c)
 	default:
 		r.explainContent(ctx, finder, c)
+		return r, r.mood.status
+	}
+	// A version 0 CID is also a valid peer ID, and content can have the codec of an advertisement.
+	unknownPeer := noPeer == nil && !r.Known && strings.HasPrefix(query, "Qm")
+	unknownAd := noPeer != nil && (r.mood == isUnknown || r.mood == isOpen)
+	if noCID == nil && (unknownPeer || unknownAd) {
+		var content Report
+		content.explainContent(ctx, finder, c)
+		switch {
+		case content.mood == isFound, content.mood == isDenied, content.mood == isOpen && r.mood == isUnknown:
+			r = content
+		case unknownPeer && content.mood == isUnknown:
+			r.Title = "Content or provider"
+			r.Lines[0] = "As a peer ID: " + r.Lines[0]
+			r.Lines = slices.Insert(r.Lines, 0, "As a CID: "+content.Lines[0])
+		}
 	}
 	return r, r.mood.status
 }
@@ -128,6 +146,10 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	case a.Imported:
 		r.setOutcome(isIndexed, "The advertisement was processed by storetheindex, and this pool imported that index. "+
 			"Clients find the content that storetheindex had.")
+	case a.Indexed && a.Verdict == "superseded":
+		r.setOutcome(isIndexed, "It is processed. Clients do not find its content, because a newer advertisement has removed it.")
+	case a.mayBeHidden():
+		r.setOutcome(isHidden, "It is indexed, but clients may not find its content: "+api.PlainText(a.Reason, maxText)+".")
 	case a.Indexed:
 		line := "It is indexed"
 		if !a.IndexedTime.IsZero() {
@@ -160,140 +182,6 @@ func (r *Report) ad(ctx context.Context, source Source, ad cid.Cid) {
 	default:
 		r.setOutcome(isUnknown, "No indexer has a record of this advertisement. If it is new, announce it. "+
 			"An advertisement that is no longer in the publisher's chain will not be indexed.")
-	}
-}
-
-// syncStatus is the subset of a publisher's sync status that the page uses.
-type syncStatus struct {
-	Scan        *run
-	ScanHistory []run
-	NextTry     time.Time
-	Refused     []refusal
-	IndexTimes  []indexTime
-	Readings    []judge.Reading // one for each indexer that has the publisher
-	Hidden      string          // "inactive" or "removed" if lookups omit the content of the publisher
-}
-
-type run struct {
-	StartTime time.Time
-	Error     string
-}
-
-type refusal struct {
-	Ad, Reason string
-	Time       time.Time
-}
-
-// lastRun returns the running or most recent sync of the publisher, or nil.
-func (s syncStatus) lastRun() *run {
-	if s.Scan == nil && len(s.ScanHistory) > 0 {
-		return &s.ScanHistory[0]
-	}
-	return s.Scan
-}
-
-// explainState determines the publisher's state and adds it to the report r. info is the provider's record. It is nil
-// if none of the publisher's content is indexed, or if the publisher is hidden from lookups. unread is the number of
-// indexers that did not respond.
-func (s syncStatus) explainState(info *find.ProviderInfo, unread int, r *Report) {
-	readings := s.Readings
-	if !judge.Readable(readings) {
-		readings, unread = nil, max(unread, 1)
-	} else if len(readings) == 0 && info != nil {
-		readings = []judge.Reading{judge.ReadingOf(info)}
-	}
-	j := judge.Publisher(readings, unread)
-	last := s.lastRun()
-	switch {
-	case info != nil && info.Inactive, info == nil && s.Hidden != "":
-		r.setOutcome(isSilent, "The pool has not reached the publisher for a long time, so clients do not find its content."+
-			" Start the publisher, and announce its current address.")
-		return
-	case info != nil && j.State.Found() &&
-		slices.ContainsFunc(s.Refused, func(r refusal) bool { return r.Ad == info.LastAdvertisement.String() }):
-		r.setOutcome(isRefused, "The pool refused the last advertisement. The reason is below.")
-		return
-	case last != nil && last.Error != "" && j.State == judge.Indexed: // the sync status is more recent than the stored state
-		j.State = judge.Unreached
-	}
-	r.setOutcome(mood{j.State.Shade(), j.State.Word(), http.StatusOK}, j.Sentence())
-	if j.Cause != "" && (last == nil || last.Error == "") {
-		r.say("The last error: " + text.Cause(api.PlainText(j.Cause, maxText)) +
-			". The pool retries automatically, and immediately when the publisher announces.")
-	}
-}
-
-func (r *Report) publisher(ctx context.Context, finder find.Finder, source Source, id peer.ID) {
-	r.Title = "Provider " + text.Short(id.String())
-	early, cancel := ctx, func() {}
-	if end, ok := ctx.Deadline(); ok { // leave half of the time for the Source.Publisher call
-		early, cancel = context.WithTimeout(ctx, time.Until(end)/2)
-	}
-	var raw json.RawMessage
-	var unread error
-	var asked sync.WaitGroup
-	// Most providers publish their own advertisements, so query the publisher with the provider's ID in parallel.
-	asked.Go(func() { raw, unread = source.Publisher(ctx, id) })
-	info, err := finder.Provider(early, id)
-	cancel()
-	asked.Wait()
-	var denied *find.DeniedError
-	if errors.As(err, &denied) {
-		r.setOutcome(isDenied, "This provider is on the pool's denylist: "+api.PlainText(denied.Reason, maxText)+".")
-		return
-	}
-	r.Known = info != nil
-	if _, ok := r.notePartial(err); !ok && !errors.Is(err, find.ErrNotFound) {
-		r.Partial = "An indexer that may know more did not respond."
-	}
-	if info != nil && info.Publisher != nil && info.Publisher.ID != id {
-		raw, unread = source.Publisher(ctx, info.Publisher.ID)
-	}
-	missing, _ := r.notePartial(unread)
-	var s syncStatus
-	synced := raw != nil && json.Unmarshal(raw, &s) == nil
-	if info != nil || synced {
-		s.explainState(info, missing, r)
-	}
-	if info != nil && info.LastAdvertisement.Defined() {
-		r.fact("last advertisement", info.LastAdvertisement.String())
-		r.fact("applied", clock(info.LastAdvertisementTime))
-	}
-	if synced {
-		s.tell(r)
-		r.Known = true
-	}
-	if info != nil {
-		addrs := text.All(info.AddrInfo.Addrs[:min(len(info.AddrInfo.Addrs), maxLines)])
-		if len(addrs) == 0 {
-			addrs = []string{"none: clients cannot retrieve content unless they find the peer's address elsewhere"}
-		}
-		r.Lists = append(r.Lists, List{"Addresses that clients get", addrs})
-	}
-	if !r.Known && r.Partial != "" {
-		r.setOutcome(isOpen, "Try again in a few seconds.")
-	} else if !r.Known {
-		r.setOutcome(isUnknown, "No indexer knows this peer. Announce your publisher to the pool, then check again.")
-	}
-}
-
-func (s syncStatus) tell(r *Report) {
-	if last := s.lastRun(); last != nil {
-		if last.Error != "" {
-			r.say("The last sync with the publisher failed: " + text.Cause(api.PlainText(last.Error, maxText)) + ".")
-		}
-		r.addIndexTimes(s.IndexTimes)
-		r.fact("last sync", clock(last.StartTime))
-	}
-	if !s.NextTry.IsZero() {
-		r.fact("next sync", formatDueTime(s.NextTry)+", or when the publisher announces")
-	}
-	var refused []string
-	for _, ad := range s.Refused {
-		refused = append(refused, ad.Ad+", "+humanize.Time(ad.Time)+": "+api.PlainText(ad.Reason, maxText)+". "+refusalRemedy(ad.Reason))
-	}
-	if len(refused) > 0 {
-		r.Lists = append(r.Lists, List{"Recently refused", refused[:min(len(refused), maxLines)]})
 	}
 }
 

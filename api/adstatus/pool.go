@@ -156,9 +156,10 @@ func withState(a Ad) Ad {
 // JSON holds every indexer's report about the publisher.
 func (p *Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, error) {
 	type status struct {
-		raw      json.RawMessage
-		at       time.Time
-		readings []judge.Reading
+		raw       json.RawMessage
+		at        time.Time
+		readings  []judge.Reading
+		admission judge.Admission
 	}
 	answers, partial := askAll(ctx, p, func(ctx context.Context, ix Indexer) (s status, err error) {
 		err = p.status(ctx, ix, fetch.Ask{Path: Path + id.String()}, &s.raw)
@@ -172,8 +173,8 @@ func (p *Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, erro
 		if last := said.lastRun(); last != nil {
 			s.at = last.StartTime
 		}
-		s.readings = said.Readings
-		if s.readings == nil {
+		s.readings, s.admission = said.Readings, said.Admission
+		if s.readings == nil && s.admission == (judge.Admission{}) {
 			info, unread := p.provider(ctx, ix, id)
 			err = cmp.Or(err, unread)
 			if info != nil {
@@ -184,7 +185,9 @@ func (p *Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, erro
 	})
 	var newest status
 	var readings []judge.Reading
+	var admission judge.Admission
 	for _, s := range answers {
+		admission = judge.Merge(admission, s.admission)
 		readings = append(readings, s.readings...)
 		if s.raw != nil && (newest.raw == nil || s.at.After(newest.at)) {
 			newest = s
@@ -194,8 +197,11 @@ func (p *Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, erro
 		return nil, partial
 	}
 	all := make(map[string]json.RawMessage)
-	if json.Unmarshal(newest.raw, &all) != nil {
+	if json.Unmarshal(newest.raw, &all) != nil || all == nil {
 		return newest.raw, partial
+	}
+	if admission != (judge.Admission{}) {
+		all["Admission"], _ = json.Marshal(admission) // cannot fail for this type
 	}
 	told, err := json.Marshal(readings)
 	if err == nil {

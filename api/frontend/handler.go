@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/internal/service/states"
 	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/store/keyset"
 )
@@ -29,7 +30,10 @@ const (
 func (f *Frontend) handler() http.Handler {
 	answers := f.cfg.Denylist.Finder(f.shared, true)
 	untraced := httpclients.Member(simulated.NetworkOf(f.cfg.Listener))
-	indexers := adstatus.NewPool(func() []adstatus.Indexer { return *f.asked.Load() }, untraced)
+	indexers := states.Pool{
+		Pool:      adstatus.NewPool(func() []adstatus.Indexer { return *f.asked.Load() }, untraced),
+		Admission: f.admission,
+	}
 	status := adstatus.NewHandler(indexers, f.log)
 	h := find.NewHandler(answers, find.Config{
 		Frontend: true, CachePolicy: f.cfg.CachePolicy, Health: f.ready, Logger: f.log, Registerer: f.registry, Version: f.cfg.Version,

@@ -53,6 +53,12 @@ func followingText(s screen.Layout, all []admin.Followed) string {
 		if f.Excluded > 0 {
 			counts += fmt.Sprintf(", %s excluded by the policy", comma(f.Excluded))
 		}
+		if f.Incomplete > 0 {
+			counts += fmt.Sprintf(", %s incomplete", comma(f.Incomplete))
+		}
+		if f.NoPublisher > 0 {
+			counts += fmt.Sprintf(", %s without a publisher", comma(f.NoPublisher))
+		}
 		if f.Behind > 0 {
 			counts += "; lag " + text.Seconds(f.LagSeconds)
 		}

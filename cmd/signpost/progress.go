@@ -16,6 +16,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/internal/service/states"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -47,7 +49,7 @@ func adCommand() *cli.Command {
 				stringFlag(flagReason, "", "`TEXT` that gives the reason; the indexer stores it with the advertisement")),
 			nodeCommand("resync", "reprocess a publisher's advertisements", "PEERID",
 				"ad resync --depth 100 12D3KooW...\n\n"+
-					"Use it after a policy change, for example.", tellIndexer(runResync),
+					"It fetches all entries again. A change of the policy does not need it.", tellIndexer(runResync),
 				&cli.IntFlag{Name: flagDepth, EnvVars: settings.Env(flagDepth),
 					Usage: "`NUMBER` of advertisements, counted from the newest; 0 for all"}),
 		},
@@ -92,17 +94,25 @@ func runResync(c *cli.Context, client *admin.Client) (string, error) {
 }
 
 // runProgress prints a publisher's progress at one indexer. With --watch, it prints every change.
-func runProgress(c *cli.Context, client *admin.Client, publisher peer.ID) error {
+func runProgress(c *cli.Context, client *admin.Client, standings statesClient, publisher peer.ID) error {
 	shown, begin := "", time.Now()
 	return showOrWatch(c, func() error {
 		p, err := client.Progress(c.Context, publisher)
+		var content screen.Text
+		entries, _ := standings.list(c.Context, states.All, publisher) // earlier releases do not have this route
+		if len(entries) == 1 && entries[0].Standing.Finds != judge.All {
+			if errors.Is(err, admin.ErrNotFound) {
+				p, err = admin.Progress{Publisher: publisher, NeverFetched: true}, nil
+			}
+			content.Line("  content     %s", entries[0].Standing.Sentence())
+		}
 		if errors.Is(err, admin.ErrNotFound) {
 			return fmt.Errorf("this indexer has no publisher %s; signpost pool explain shows which indexer has the publisher", publisher)
 		}
 		if err != nil {
 			return explainAdminError(c, "indexer", err)
 		}
-		story := progressStory(p, begin) // use a fixed time, so that the text changes only if the progress does
+		story := progressStory(p, begin) + content.String() // use a fixed time, so that the text changes only if the progress does
 		if story == shown {
 			return nil
 		}
@@ -111,7 +121,7 @@ func runProgress(c *cli.Context, client *admin.Client, publisher peer.ID) error 
 			return show(c, p, nil)
 		}
 		// Write the text directly, so that CIDs are not abbreviated: signpost ad needs complete CIDs.
-		_, err = io.WriteString(c.App.Writer, progressStory(p, time.Now()))
+		_, err = io.WriteString(c.App.Writer, progressStory(p, time.Now())+content.String())
 		return err
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/internal/service/states"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -36,12 +37,15 @@ func statusCommand() *cli.Command {
 			"The first command describes the state of a provider in the pool; given a CID, it describes that\n" +
 			"advertisement or content. The second lists the providers that a frontend knows. The third lists\n" +
 			"the publishers of one indexer; add --find for the providers too. The last shows what is left to\n" +
-			"do for one publisher, and what went wrong.",
+			"do for one publisher, and what went wrong.\n\n" +
+			"With --state, it lists the publishers of an indexer or of a whole pool by what clients find:\n" +
+			"  signpost status --admin http://ASSIGNER:3004 --state excluded",
 		Flags: []cli.Flag{
 			stringFlag(flagFind, defaultFindURL, "`URL` of the frontend or indexer whose providers to list"),
 			stringFlag(flagAdmin, "", "admin `URL` of the indexer whose state and publishers to list"),
 			stringFlag(flagAdminToken, "", "`FILE` with the token for the admin API"),
 			stringFlag(flagPublisher, "", "`PEERID` of the only publisher or provider to show"),
+			stringFlag(flagState, "", "list the publishers in this `STATE` at the indexer or assigner in --admin: "+states.Filters()),
 			boolFlag(flagWatch, "with --admin: print every change until you stop the command"),
 			wideFlag(),
 		},
@@ -58,9 +62,19 @@ type statusReport struct {
 	Providers  []find.ProviderInfo `json:",omitzero"` // nil if not requested
 	Stats      *find.Stats         `json:",omitempty"`
 	Missing    []string            `json:",omitempty"`
+	// ProviderStates has the state of each provider, by peer ID. Standings counts the indexer's publishers by state.
+	ProviderStates map[string]judge.State `json:",omitempty"`
+	Standings      map[judge.State]int    `json:",omitempty"`
 }
 
 func runStatus(c *cli.Context) error {
+	if c.String(flagState) != "" {
+		if c.String(flagAdmin) == "" || c.Args().Present() || c.Bool(flagWatch) || c.String(flagPublisher) != "" {
+			return misused("--%s needs --%s, and cannot be combined with an argument, --%s or --%s",
+				flagState, flagAdmin, flagWatch, flagPublisher)
+		}
+		return clientAction("indexer or assigner", newStatesClient, runStates)(c)
+	}
 	if c.Args().Len() == 1 && c.String(flagAdmin) == "" {
 		return runExplain(c, c.Args().First())
 	}
@@ -80,7 +94,7 @@ func runStatus(c *cli.Context) error {
 		}
 	}
 	if from.only != "" && from.node != nil {
-		return runProgress(c, from.node, from.only)
+		return runProgress(c, from.node, from.states, from.only)
 	}
 	var shown statusReport // the last report, without time-dependent fields
 	return showOrWatch(c, func() error {
@@ -122,7 +136,7 @@ func (r statusReport) timeless() statusReport {
 		f.LagSeconds = 0
 		f.AdsPerSecond = 0
 		if f.InitialSync != nil {
-			f.InitialSync = &admin.InitialSync{Done: f.InitialSync.Done}
+			f.InitialSync = &admin.InitialSync{Done: f.InitialSync.Done, FinishedAds: f.InitialSync.FinishedAds}
 		}
 	}
 	r.Publishers = slices.Clone(r.Publishers)
@@ -135,13 +149,17 @@ func (r statusReport) timeless() statusReport {
 
 // statusSource holds the clients that status queries.
 type statusSource struct {
-	find *find.Client  // nil if no frontend is queried
-	node *admin.Client // nil if no indexer is queried
-	only peer.ID       // the only provider or publisher to show; empty for all
+	find   *find.Client  // nil if no frontend is queried
+	node   *admin.Client // nil if no indexer is queried
+	states statesClient  // set together with node
+	only   peer.ID       // the only provider or publisher to show; empty for all
 }
 
 func openStatus(c *cli.Context) (from statusSource, err error) {
 	if c.String(flagAdmin) != "" {
+		if from.states, err = adminClient(c, newStatesClient); err != nil {
+			return from, err
+		}
 		if from.node, err = adminClient(c, admin.NewClient); err != nil {
 			return from, err
 		}
@@ -167,6 +185,7 @@ func (s statusSource) collect(c *cli.Context) (r statusReport, err error) {
 		r.Providers = slices.DeleteFunc(append([]find.ProviderInfo{}, infos...), func(p find.ProviderInfo) bool {
 			return s.only != "" && p.AddrInfo.ID != s.only && (p.Publisher == nil || p.Publisher.ID != s.only)
 		})
+		r.ProviderStates = providerStates(c, s.find, r.Providers)
 		if st, err := s.find.Stats(c.Context); err == nil {
 			r.Stats = &st
 		}
@@ -181,6 +200,11 @@ func (s statusSource) collect(c *cli.Context) (r statusReport, err error) {
 	r.Node = &st
 	if node, err := s.node.Node(c.Context); err == nil { // storetheindex does not have this route
 		r.Following = node.Following
+	}
+	entries, _ := s.states.list(c.Context, states.All, "") // storetheindex and earlier releases do not have this route
+	r.Standings = make(map[judge.State]int)
+	for _, e := range entries {
+		r.Standings[e.Standing.State]++
 	}
 	if r.Assigned, err = s.node.Assigned(c.Context); err != nil && !errors.Is(err, admin.ErrNotAssigner) {
 		return r, err
@@ -217,17 +241,20 @@ func statusText(s screen.Layout, r statusReport) (all string) {
 	if r.Publishers != nil {
 		all += publisherTable(s, r.Publishers, time.Now())
 	}
+	if len(r.Standings) > 1 || len(r.Standings) == 1 && r.Standings[judge.Indexed] == 0 {
+		all += fmt.Sprintf("content: %s; --%s %s lists them\n", judge.Count(r.Standings), flagState, states.All)
+	}
 	all += followingText(s, r.Following)
 	if r.Stats != nil {
 		all += fmt.Sprintf("about %s index entries\n", humanize.Comma(r.Stats.EntriesEstimate))
 	}
 	if r.Providers != nil {
-		all += providerTable(s, r.Providers)
+		all += providerTable(s, r.Providers, r.ProviderStates)
 	}
 	return all
 }
 
-func providerTable(s screen.Layout, all []find.ProviderInfo) string {
+func providerTable(s screen.Layout, all []find.ProviderInfo, stateOf map[string]judge.State) string {
 	var rows [][]any
 	for _, p := range all {
 		publisher, last := "", ""
@@ -237,18 +264,15 @@ func providerTable(s screen.Layout, all []find.ProviderInfo) string {
 		if p.LastAdvertisement.Defined() {
 			last = p.LastAdvertisement.String()
 		}
+		state := strings.ToLower(stateOf[p.AddrInfo.ID.String()].Word())
+		if p.Inactive {
+			state = "inactive"
+		}
 		rows = append(rows,
-			[]any{p.AddrInfo.ID, publisher, last, ago(p.LastAdvertisementTime, time.Now()), p.Lag, providerState(p), s.Cause(p.LastError)})
+			[]any{p.AddrInfo.ID, publisher, last, ago(p.LastAdvertisementTime, time.Now()), p.Lag, state, s.Cause(p.LastError)})
 	}
 	return s.Table([]string{"provider", "publisher", screen.WideOnly + "last advertisement", "age", "lag",
 		"state", screen.Below + "last error"}, rows)
-}
-
-func providerState(p find.ProviderInfo) string {
-	if p.Inactive {
-		return "inactive"
-	}
-	return strings.ToLower(judge.Publisher([]judge.Reading{judge.ReadingOf(&p)}, 0).State.Word())
 }
 
 // maxStateShown is the length to which state names are truncated. It exceeds the length of every valid state.

@@ -21,6 +21,8 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/internal/service/states"
 )
 
 // typed are the Go types that cross the wire as encoding/json writes them. The
@@ -29,7 +31,7 @@ var typed = []any{
 	admin.Status{}, admin.Assignment{}, admin.Handoff{}, admin.NodeStatus{}, admin.StoreStatus{}, admin.Reindexed{}, admin.Policy{},
 	admin.Publisher{}, admin.Polling{}, admin.Progress{}, admin.Checkpoint{}, admin.Roles{}, admin.Offer{}, admin.TakeOver{},
 	admin.Outcome{}, admin.PoolMap{}, admin.Coverage{}, admin.Telemetry{},
-	poolstate.Copy{}, poolstate.Update{},
+	poolstate.Copy{}, poolstate.Update{}, states.Entry{}, judge.Admission{},
 	assigner.PoolPage{}, assigner.Placement{}, assigner.Done{}, assigner.PlanPage{}, assigner.Explanation{}, assigner.IntentsPage{}, assigner.EventPage{}, assigner.PoolCoverage{}, assigner.TasksPage{}, assigner.Advice{},
 	adstatus.Ad{}, adstatus.Probed{}, find.Stats{}, health.Report{}, ingest.SyncStatus{}, ipnisync.Verdict{},
 }

@@ -33,6 +33,16 @@ type Inventory interface {
 	// rejects, because lookups do not return their content. It reads one record of each provider.
 	Unassigned(ctx context.Context, isAllowed func(peer.ID) bool) (Unassigned, error)
 
+	// HasContent reports whether any record of a provider has both metadata and multihashes. It reads a bounded number of
+	// records, and returns true if there are more.
+	HasContent(provider peer.ID) (bool, error)
+
+	// ProviderVersion returns a number that changes when a provider is added or removed, or gets another publisher.
+	ProviderVersion() uint64
+
+	// Retrying reports whether single advertisements of a publisher, whose content is missing, are being reprocessed.
+	Retrying(publisher peer.ID) bool
+
 	// EstimatedHeight returns a publisher's checkpoint and its estimated height. ok is false if there is no checkpoint,
 	// or if the height is exact because it was counted from the first advertisement.
 	EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, ok bool)

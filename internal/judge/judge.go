@@ -1,6 +1,6 @@
-// Package judge derives the status of a publisher in a pool: whether clients find all of its content and, if not, what
-// is missing and why. The package's functions are pure. Web pages, commands, alerts, and the checks before an indexer
-// leaves the pool all use this package, so that they always agree.
+// Package judge derives the status of a publisher at a standalone indexer or in a pool: whether clients find all, some or
+// none of its content, and why. The package's functions are pure. Web pages, commands, alerts and followers all call
+// [Publisher], so that they always agree.
 package judge
 
 import (
@@ -43,6 +43,7 @@ func ReadingOf(info *find.ProviderInfo) Reading {
 	r := Reading{Plain: true, Frozen: !info.FrozenAtTime.IsZero(), PublisherRole: admin.PublisherRole{
 		Publisher: info.AddrInfo.ID, Role: admin.RoleOwner, Pending: info.Lag, LastError: info.LastError,
 	}}
+	r.Obstacles.Inactive = info.Inactive
 	if info.LastAdvertisement.Defined() {
 		r.Mark = info.LastAdvertisement.String()
 	}
@@ -76,6 +77,17 @@ const (
 	Waiting State = "waiting"
 	// Silent means that the missing content is on an unresponsive indexer.
 	Silent State = "silent"
+	// Partial means that nothing is pending, but some content was rejected or is hidden by the policy.
+	Partial State = "partial"
+	// Refused means that clients find nothing, because advertisements were invalid or their entries unavailable.
+	Refused State = "refused"
+	// Excluded means that the policy blocks the publisher, or keeps clients from finding any of its content.
+	Excluded State = "excluded"
+	// Unreachable means that clients find nothing because the publisher does not respond. Either its content is hidden
+	// after a long outage, or it is known only from a followed index.
+	Unreachable State = "unreachable"
+	// NoPublisher means that a provider's record names no publisher, so there is no chain to fetch.
+	NoPublisher State = "no-publisher"
 	// Unknown means that the readings are insufficient to determine the state.
 	Unknown State = "unknown"
 )
@@ -83,9 +95,29 @@ const (
 // Found reports whether, in this state, clients find the content of every advertisement that any indexer knows of.
 func (s State) Found() bool { return s == Indexed || s == Unreached || s == Stopped }
 
+// Lagging reports whether, in this state, content is missing that the indexers are expected to serve.
+func (s State) Lagging() bool {
+	return !s.Found() && !slices.Contains([]State{Partial, Refused, Excluded, Unreachable, NoPublisher}, s)
+}
+
+// Values of Judgement.Finds.
+const (
+	All  = "all"
+	Some = "some"
+	None = "none"
+)
+
 // Judgement is the status of a publisher.
 type Judgement struct {
 	State State
+	// Finds says how much of the content clients find: All, Some or None. It is empty if the indexers cannot tell.
+	Finds string `json:",omitempty"`
+	// Unreachable is true if the last requests for the publisher's head failed, whatever the state.
+	Unreachable bool `json:",omitzero"`
+	// Gap is true if the missing content includes a part of the chain whose length is unknown.
+	Gap bool `json:",omitzero"`
+	// Detail has complete sentences about content that was rejected, is hidden, or is in doubt.
+	Detail string `json:",omitempty"`
 	// Missing is the number of advertisements whose content clients do not find, or 0 if that is unknown.
 	Missing int `json:",omitzero"`
 	// Whole is the number of complete replicas on responsive indexers.
@@ -110,10 +142,9 @@ func Readable(readings []Reading) bool {
 	return n <= maxRanges
 }
 
-// Publisher returns the status of a publisher, given the reports of the pool's indexers. The reports omit indexers that
-// store nothing of the publisher, and indexers that are permanently lost. numUnreported is the number of indexers that
-// have not reported and may have content.
-func Publisher(readings []Reading, numUnreported int) Judgement {
+// Coverage is the part of [Publisher] that determines whether the indexers have processed the whole chain. It ignores the
+// outcomes of the advertisements, so it is the right check before an indexer leaves the pool.
+func Coverage(readings []Reading, numUnreported int) Judgement {
 	newest := newestOf(readings)
 	var answering, all []holdings.Part
 	for i := range readings {

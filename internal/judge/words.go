@@ -18,17 +18,32 @@ type wording struct {
 	label, cssClass, explanation string
 }
 
+const unreachable = "The publisher is unreachable."
+
 // wordings lists all states, from the least to the most urgent.
 var wordings = []wording{
 	{Indexed, "Indexed", "ok", "Clients find all of its content."},
+	{NoPublisher, "No publisher", "idle", "Its record names no publisher, so no advertisements can be fetched."},
+	{Excluded, "Excluded", "warn", "The operator's policy excludes it."},
 	{Unreached, "Not reached", "warn", "Clients find all of its known content, but the last sync with the publisher failed."},
 	{Unfetched, "Never fetched", "calm", "No indexer has fetched any of its advertisements."},
+	{Partial, "Partly indexed", "warn", "Not all of its advertisements are in effect."},
+	{Unreachable, "Unreachable", "bad", unreachable},
+	{Refused, "Refused", "bad", "Its advertisements cannot be used."},
 	{Indexing, "Being indexed", "calm", "MISSING is being indexed."},
 	{Unknown, "Not known", "calm", "The indexers have not reported enough to tell."},
 	{Failing, "Not fetched", "warn", "MISSING cannot be fetched."},
 	{Stopped, "Stopped", "warn", "Clients find all of its content, but no indexer will ingest its next advertisement."},
 	{Waiting, "Waiting", "warn", "MISSING is waiting for an indexer that can ingest it."},
 	{Silent, "Not findable", "bad", "MISSING cannot be found: an indexer that has it does not answer."},
+}
+
+// States returns all states, from the least to the most urgent.
+func States() (all []State) {
+	for _, w := range wordings {
+		all = append(all, w.state)
+	}
+	return all
 }
 
 // Need returns the urgency of the state. It is 0 if the publisher needs no attention, and -1 for an unrecognized state.
@@ -59,14 +74,32 @@ func Count(publishers map[State]int) string {
 // Shade returns the CSS class of the state in package webui.
 func (s State) Shade() string { return s.wording().cssClass }
 
-// Sentence says what the state means for clients, without the cause.
+// Sentence says what the state means for clients, without the last error.
 func (j Judgement) Sentence() string {
-	missing := "New content"
-	if j.Missing > 0 {
-		missing = "The content of " + text.Count(j.Missing, "advertisement")
+	sentences := []string{j.explanation()}
+	if !j.State.Found() && (j.Finds == Some || j.Finds == None) {
+		sentences = append(sentences, "Clients find "+j.Finds+" of its content.")
 	}
-	if j.State == Unreached && j.Missing > 0 {
+	if j.Unreachable && j.State != Unreachable {
+		sentences = append(sentences, unreachable)
+	}
+	if j.Detail != "" {
+		sentences = append(sentences, j.Detail)
+	}
+	return strings.Join(sentences, " ")
+}
+
+func (j Judgement) explanation() string {
+	missing := "New content"
+	switch {
+	case j.State.Found() && j.Detail != "":
+		return "All of its known advertisements are processed."
+	case j.State == Unreached && j.Missing > 0:
 		return "It has announced new content, which cannot be fetched. Clients find the older content."
+	case j.Missing > 0:
+		missing = "The content of " + text.Count(j.Missing, "advertisement")
+	case j.Gap:
+		missing = "Part of its chain"
 	}
 	return strings.Replace(j.State.wording().explanation, "MISSING", missing, 1)
 }

@@ -6,6 +6,7 @@
 package rejected
 
 import (
+	"slices"
 	"strings"
 	"sync"
 
@@ -73,7 +74,8 @@ const (
 type Tally struct {
 	mu       sync.RWMutex
 	chains   map[peer.ID]*chain
-	causes   int // never decreases, so that a rejection is subtracted from the count that it was added to
+	named    map[peer.ID]peer.ID // for each provider in a cause, the publisher of its latest rejection
+	causes   int                 // never decreases, so that a rejection is subtracted from the count that it was added to
 	complete bool
 }
 
@@ -87,7 +89,7 @@ type chain struct {
 func (t *Tally) Reset() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.chains, t.causes, t.complete = nil, 0, false
+	t.chains, t.named, t.causes, t.complete = nil, nil, 0, false
 }
 
 // SetComplete records that the whole ledger has been counted.
@@ -114,6 +116,7 @@ func (t *Tally) StartEpoch(publisher peer.ID, epoch uint64) {
 func (t *Tally) chainAt(publisher peer.ID, epoch uint64) *chain {
 	if t.chains == nil {
 		t.chains = make(map[peer.ID]*chain)
+		t.named = make(map[peer.ID]peer.ID)
 	}
 	if c := t.chains[publisher]; c == nil || c.epoch < epoch {
 		t.chains[publisher] = &chain{epoch: epoch, counts: make(map[Cause]Count)}
@@ -144,6 +147,7 @@ func (t *Tally) Add(publisher peer.ID, epoch uint64, reason string, delta int) {
 	count.Ads += delta
 	if delta > 0 {
 		count.Cause, count.Reason = cause, reason
+		t.named[cause.Provider] = publisher
 	}
 	c.counts[cause] = count
 }
@@ -172,6 +176,17 @@ func (t *Tally) Publishers() (ids []peer.ID) {
 		}
 	}
 	return ids
+}
+
+// PublisherFor returns a publisher whose advertisements for the provider are rejected by the policy, or "".
+func (t *Tally) PublisherFor(provider peer.ID) peer.ID {
+	t.mu.RLock()
+	publisher := t.named[provider]
+	t.mu.RUnlock()
+	if !slices.ContainsFunc(t.Counts(publisher), func(c Count) bool { return c.Provider == provider }) {
+		return ""
+	}
+	return publisher
 }
 
 // MayReadmit reports whether a change of the policy could still admit an old advertisement of the publisher.

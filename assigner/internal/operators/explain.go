@@ -153,7 +153,7 @@ func (o *Operators) getExplain(hr *http.Request) (any, error) {
 		return nil, r.err
 	}
 	x := o.Explain(id)
-	if len(x.Places) == 0 && x.Waiting == "" && len(x.Steps) == 0 {
+	if len(x.Places) == 0 && x.Waiting == "" && len(x.Steps) == 0 && o.Admission(id) == (judge.Admission{}) {
 		return nil, fmt.Errorf("%w: no indexer has publisher %s, and no announce from it has arrived", admin.ErrNotFound, id)
 	}
 	return x, nil
@@ -184,10 +184,19 @@ func (o *Operators) Explain(id peer.ID) Explanation {
 	return x
 }
 
+// Admission returns what the assigner knows about a peer apart from the members' reports.
+func (o *Operators) Admission(id peer.ID) (a judge.Admission) {
+	if o.Followed != nil {
+		a = o.Followed(id)
+	}
+	a.Denied = !o.Requests.Current().Policy.Allows(id)
+	return a
+}
+
 // Look returns the members' reports and the recent events for a publisher. It does not run the planner.
 func (o *Operators) Look(id peer.ID) Explanation {
 	members := o.Pool.Members(time.Now())
-	x := Explanation{Publisher: id, Standing: pool.Standing(members, id)}
+	x := Explanation{Publisher: id, Standing: pool.Standing(members, id, o.Admission(id))}
 	for _, m := range members {
 		if m.Facts == nil {
 			continue

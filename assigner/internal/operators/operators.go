@@ -55,6 +55,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/assigner/internal/roster"
+	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -68,6 +69,8 @@ type Config struct {
 	Active func() bool
 	// Shared reports whether the pool is known to have another assigner.
 	Shared func() bool
+	// Followed returns what the followed indexes report about a peer. It may be nil.
+	Followed func(peer.ID) judge.Admission
 	// TasksFile is the path of a tasks file in the legacy format. Open moves its tasks into the Requests store. It may
 	// be empty.
 	TasksFile string

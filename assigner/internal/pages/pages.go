@@ -146,7 +146,7 @@ func nameMatcher(text string) func(name string) bool {
 // their indexers. The publishers that most need attention come first.
 func (ps *Pages) find(text string, operate bool) (found []page.Publisher, more bool) {
 	has, called := nameMatcher(text), ps.Page(operate).Called
-	s := summarizePublishers(ps.Pool.Members(time.Now()), func(id peer.ID, indexer string) bool {
+	s := summarizePublishers(ps.Pool.Members(time.Now()), ps.Admission, func(id peer.ID, indexer string) bool {
 		return has(indexer) || has(id.String()) || strings.Contains(strings.ToLower(called[id]), strings.ToLower(text))
 	})
 	return s.Worst, len(s.Worst) == WorstShown

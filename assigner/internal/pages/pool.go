@@ -58,7 +58,7 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	p.Steps, p.MoreSteps = groups.Largest(len(underway))
 	last := ps.Pool.Outcome()
 	p.Publishers, p.Unplaced = last.Publishers, last.Unplaced
-	summary := summarizePublishers(known, func(peer.ID, string) bool { return true })
+	summary := summarizePublishers(known, ps.Admission, func(peer.ID, string) bool { return true })
 	p.Vitals = vitals(p.Nodes, summary)
 	p.UnderReplicated = ps.Replicas.current().publishers
 	addBacklog(&p.Vitals, ps.Announces.Backlog(now, minAnnounceWait))

@@ -23,7 +23,7 @@ var public = map[reflect.Type]string{
 	reflect.TypeFor[page.Leaving]():    "Node Drained Since Owned OwnedTotal Held HeldTotal",
 	reflect.TypeFor[page.Steps]():      "Kind Why On From Total Done Unsure",
 	reflect.TypeFor[page.Publisher]():  "ID Node Owners Standing Lag Gaps Rate LastError IndexSeconds Multihashes",
-	reflect.TypeFor[judge.Judgement](): "State Missing Whole Cause Subjects",
+	reflect.TypeFor[judge.Judgement](): "State Finds Unreachable Gap Detail Missing Whole Cause Subjects",
 	reflect.TypeFor[judge.Subjects]():  "At",
 	reflect.TypeFor[page.Event]():      "Time Kind Publisher Indexer From Text Error",
 	reflect.TypeFor[page.Action]():     "Label Do Ask Field FieldLabel Apart",

@@ -20,7 +20,7 @@ const WorstShown = 50
 type publisherSummary struct {
 	Publishers map[judge.State]int
 	Worst      []page.Publisher
-	Lagging    int // number of publishers whose content is not completely findable
+	Lagging    int // number of publishers with acceptable content that is not findable yet
 	// Missing maps the name of each unresponsive indexer to the number of publishers that are unfindable because of it.
 	Missing map[string]int
 	Slowest page.Publisher
@@ -29,7 +29,9 @@ type publisherSummary struct {
 
 // summarizePublishers summarizes the publishers that satisfy the predicate. The predicate is called with a publisher's
 // ID and the name of an indexer that has the publisher.
-func summarizePublishers(members []pool.Seen, wanted func(publisher peer.ID, indexer string) bool) publisherSummary {
+func summarizePublishers(
+	members []pool.Seen, admission func(peer.ID) judge.Admission, wanted func(publisher peer.ID, indexer string) bool,
+) publisherSummary {
 	type place struct{ member, role int32 }
 	all := make(map[peer.ID][]place)
 	for m, mm := range members {
@@ -53,9 +55,9 @@ func summarizePublishers(members []pool.Seen, wanted func(publisher peer.ID, ind
 			m := &members[at.member]
 			readings = append(readings, m.Reading(&m.Facts.Roles[at.role]))
 		}
-		p := publisherOf(id, readings, unread)
+		p := publisherOf(id, readings, unread, admission(id))
 		s.Publishers[p.Standing.State]++
-		if !p.Standing.State.Found() || p.Lag > 0 {
+		if p.Standing.State.Lagging() || p.Standing.State.Found() && p.Lag > 0 {
 			s.Lagging++
 		}
 		for _, at := range places {
@@ -82,8 +84,8 @@ func summarizePublishers(members []pool.Seen, wanted func(publisher peer.ID, ind
 
 // publisherOf evaluates one publisher. If the publisher's state is due to a specific indexer, the result's Node field
 // is that indexer. Otherwise Node is an owner.
-func publisherOf(id peer.ID, readings []judge.Reading, unread int) page.Publisher {
-	j := judge.Publisher(readings, unread)
+func publisherOf(id peer.ID, readings []judge.Reading, unread int, admission judge.Admission) page.Publisher {
+	j := judge.Publisher(readings, unread, admission)
 	p := page.Publisher{ID: id, Standing: j, Lag: j.Missing, LastError: j.Cause}
 	for i := range readings {
 		r := &readings[i]

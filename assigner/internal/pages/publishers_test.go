@@ -27,7 +27,8 @@ func has(name string, publishers ...peer.ID) pool.Seen {
 func TestAPublisherIsJudgedByAllItsIndexers(t *testing.T) {
 	down := has("y", "b", "c")
 	down.Up = false
-	s := summarizePublishers([]pool.Seen{has("x", "a", "b"), down, {}}, func(peer.ID, string) bool { return true })
+	admitted := func(peer.ID) judge.Admission { return judge.Admission{} }
+	s := summarizePublishers([]pool.Seen{has("x", "a", "b"), down, {}}, admitted, func(peer.ID, string) bool { return true })
 	if s.Publishers[judge.Indexed] != 2 || s.Publishers[judge.Silent] != 1 || len(s.Worst) != 3 {
 		t.Errorf("%v of %d", s.Publishers, len(s.Worst))
 	}

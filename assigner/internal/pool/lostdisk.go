@@ -231,7 +231,7 @@ func missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (role
 		// A departed owner may have ingested more ads after its last poll. Its content is therefore considered missing
 		// until another indexer owns the publisher.
 		wasIngesting := r.Role == admin.RoleOwner && slices.ContainsFunc(r.Ranges, func(r admin.Range) bool { return r.To == "" })
-		if s := judge.Publisher(readings, unread).State; !s.Found() || s == judge.Stopped && wasIngesting {
+		if s := judge.Coverage(readings, unread).State; !s.Found() || s == judge.Stopped && wasIngesting {
 			roles = append(roles, r)
 		}
 	}

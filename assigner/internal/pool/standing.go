@@ -8,8 +8,8 @@ import (
 )
 
 // Standing evaluates whether the members together serve all of a publisher's content.
-func Standing(members []Seen, id peer.ID) judge.Judgement {
-	return judge.Publisher(Readings(members, id), Unread(members))
+func Standing(members []Seen, id peer.ID, admissions ...judge.Admission) judge.Judgement {
+	return judge.Publisher(Readings(members, id), Unread(members), admissions...)
 }
 
 // Readings returns each member's report about the publisher.

@@ -4,7 +4,6 @@ package chainstatus
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -18,12 +17,14 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -40,6 +41,8 @@ type Config struct {
 	Copier   *backfill.Copier
 	Replica  *replica.Reporter
 	Intake   *intake.Receiver
+	Reader   *reading.Reader
+	Follower *follow.Follower
 }
 
 // Source implements adstatus.Prober for an indexer.
@@ -66,6 +69,9 @@ func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 		out[n] = adstatus.Ad{Ad: c.String(), State: adstatus.Unknown}
 		if known {
 			describe(&out[n], st)
+			if out[n].Indexed && !out[n].Imported && s.cfg.Reader.Hides(st.Publisher) {
+				out[n].Reason = "publisher " + st.Publisher.String() + " is inactive, or the policy blocks one of its providers"
+			}
 			mark, ok := marks[st.Publisher]
 			if !ok {
 				mark = s.completeUpTo(st.Publisher)
@@ -122,15 +128,6 @@ func describe(a *adstatus.Ad, st store.AdState) {
 		a.State, a.Indexed, a.IndexedTime = adstatus.Indexed, true, at
 		a.Imported = st.Reason == bulk.ImportedReason
 	}
-}
-
-// Publisher implements adstatus.Source.
-func (s *Source) Publisher(_ context.Context, id peer.ID) (json.RawMessage, error) {
-	st, ok := s.cfg.Ingester.Status(id)
-	if !ok {
-		return nil, nil
-	}
-	return json.Marshal(s.publisherStatus(id, st))
 }
 
 // Limits of the publisher probes that web pages request:

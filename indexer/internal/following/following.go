@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/store"
@@ -20,6 +21,7 @@ import (
 type Config struct {
 	Store  *store.Store
 	Policy *policy.Keeper
+	Reader *reading.Reader
 	Lag    *lag.Watch
 	Intake *intake.Receiver
 }
@@ -60,6 +62,7 @@ func (s *Site) progress(publisher peer.ID) follow.Progress {
 			return err == nil && known && state.Publisher == publisher && state.Pos <= progress.Mark.Pos
 		},
 	}
+	p.Readings, _ = s.cfg.Reader.Of(publisher, "") // health reports a store that cannot be read
 	p.Error, _ = st.PublisherError(publisher)
 	if len(addrs) > 0 {
 		p.Addr = addrs[0]

@@ -17,7 +17,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
@@ -27,6 +26,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
+	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/memo"
@@ -52,6 +52,7 @@ type Config struct {
 	PoolMap      poolmap.File
 	Copier       *backfill.Copier
 	Replica      *replica.Reporter
+	Reader       *reading.Reader
 	Rates        *growth.Rates
 	Log          *slog.Logger
 }
@@ -84,7 +85,7 @@ func (k *Keeper) Roles(ctx context.Context, version string) (*admin.Roles, error
 	out := &admin.Roles{Version: now, Publishers: make([]admin.PublisherRole, 0, len(states))}
 	out.Unassigned = k.cfg.Inventory.Unassigned(ctx, now)
 	for _, st := range states {
-		role := apiform.PublisherRole(st, k.cfg.Ingester.Awaited(st.Publisher))
+		role := k.cfg.Reader.Role(st)
 		role.MultihashesPerSecond, role.RateWeight = k.cfg.Rates.Rate(st.Publisher)
 		role.IndexSeconds = max(k.cfg.Lag.Of(st.Publisher).Seconds(), k.cfg.Ingester.IndexSeconds(st.Publisher))
 		if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
@@ -95,17 +96,13 @@ func (k *Keeper) Roles(ctx context.Context, version string) (*admin.Roles, error
 	return out, nil
 }
 
-// addUnfetched explains in role.LastError why nothing was ever fetched from the publisher. It does nothing if the
-// publisher has been reached before.
+// addUnfetched sets role.LastError if the indexer has never had an address at which to try the publisher.
 func (k *Keeper) addUnfetched(role *admin.PublisherRole) {
 	if len(k.cfg.Store.PublisherAddrs(role.Publisher)) > 0 {
 		return
 	}
-	switch status, known := k.cfg.Ingester.Status(role.Publisher); {
-	case !known:
+	if _, known := k.cfg.Ingester.Status(role.Publisher); !known {
 		role.LastError = cmp.Or(role.LastError, "no address is known for the publisher: it must send an announce")
-	case len(status.ScanHistory) > 0 && status.ScanHistory[0].Error != "":
-		role.NeverFetched, role.LastError = true, cmp.Or(role.LastError, status.ScanHistory[0].Error)
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/judge"
 )
 
 // entry is a tracker's state for one publisher.
@@ -31,6 +33,9 @@ type entry struct {
 	// to maxRechecks times.
 	unconfirmed bool
 	rechecks    int
+
+	standing judge.Judgement // the publisher's status at the time judgedAt; zero if no local indexer has the chain
+	judgedAt time.Time
 
 	checking  bool      // the publisher's head is being fetched
 	checked   bool      // the head was fetched after the last change of hint
@@ -84,6 +89,24 @@ func (e *entry) observe(p Progress, now time.Time) (finished uint64) {
 		e.behindSince = oldest
 	}
 	return finished
+}
+
+// judge updates the publisher's status from the reports of the local indexers.
+func (e *entry) judge(p Progress, now time.Time) {
+	e.standing, e.judgedAt = judge.Judgement{}, now
+	if len(p.Readings) > 0 {
+		e.standing = judge.Publisher(p.Readings, p.Unreported, e.admission(p))
+	}
+}
+
+// admission returns what the follower adds to the indexers' reports. It omits the follower's own error if the local index
+// has reached the publisher anyway, for example after a direct announce.
+func (e *entry) admission(p Progress) judge.Admission {
+	a := judge.Admission{Listed: true}
+	if !e.caughtUp && !p.busy() {
+		a.Error = e.err
+	}
+	return a
 }
 
 // lacksNewest reports whether the followed index lists a newest advertisement that the local index has neither applied

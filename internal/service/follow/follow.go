@@ -21,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/judge"
 )
 
 // DefaultInterval is the default time between two reads of a provider list.
@@ -54,6 +55,9 @@ type Progress struct {
 	Walking bool          // part of the chain has not been read yet
 	Lag     time.Duration // how long advertisements have been pending
 	Error   string        // why the last sync failed
+	// Readings and Unreported are the arguments of judge.Publisher.
+	Readings   []judge.Reading
+	Unreported int
 }
 
 // has reports whether the local index has applied an advertisement and all older ones.

@@ -53,6 +53,8 @@ type hint struct {
 	heads         []cid.Cid // see find.ProviderInfo.Heads
 	updated       time.Time // when the index last applied one of the publisher's advertisements
 	failing       bool      // the index reports an error for the publisher
+	// chainless is true if the hint is not about a publisher, but about a provider whose record names none.
+	chainless bool
 	// digest is a hash of all fields except the time h.updated. It does not depend on the order of the providers, or on
 	// the process that computed it.
 	digest uint64
@@ -89,10 +91,11 @@ func (l list) add(publisher peer.ID, r listing) {
 	provider := r.provider
 	addrs := boundAddrs(r.addrs)
 	if !provider.ad.Defined() && len(addrs) == 0 && len(r.heads) == 0 {
-		return // the provider is registered, but has no chain
+		l.addChainless(provider.id)
+		return
 	}
 	h := l[publisher]
-	if h == nil {
+	if h == nil || h.chainless {
 		h = &hint{}
 		l[publisher] = h
 	}
@@ -119,6 +122,14 @@ func (l list) add(publisher peer.ID, r listing) {
 	h.digest += binary.BigEndian.Uint64(sum[:])
 }
 
+// addChainless adds a provider that has no chain, unless the same peer is listed as a publisher.
+func (l list) addChainless(provider peer.ID) {
+	if l[provider] == nil {
+		sum := sha256.Sum256([]byte(provider))
+		l[provider] = &hint{chainless: true, providers: []listedProvider{{id: provider}}, digest: binary.BigEndian.Uint64(sum[:])}
+	}
+}
+
 // addRecord decodes one provider record from JSON and adds it to the list. It reports whether the record is valid.
 func (l list) addRecord(raw []byte) bool {
 	var r record
@@ -130,6 +141,7 @@ func (l list) addRecord(raw []byte) bool {
 		return false
 	}
 	if r.Publisher.ID == "" {
+		l.addChainless(provider)
 		return true
 	}
 	publisher, err := peer.Decode(r.Publisher.ID)

@@ -24,7 +24,8 @@ func newFollowMetrics(reg prometheus.Registerer) *followMetrics {
 	return &followMetrics{
 		publishers: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_follow_publishers",
-			Help: "Publishers listed by an index in --follow, by state: caught_up, behind, unreachable, or excluded by the policy.",
+			Help: "Publishers listed by an index in --follow, by state: caught_up, behind, incomplete, unreachable, " +
+				"excluded by the policy, or no_publisher.",
 		}, []string{"index", "state"}),
 		lag: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_follow_lag_seconds",
@@ -40,7 +41,7 @@ func newFollowMetrics(reg prometheus.Registerer) *followMetrics {
 		}, []string{"index"}),
 		done: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_follow_initial_sync_ratio",
-			Help: "Estimated fraction of the initial sync that is done; 1 once it has finished.",
+			Help: "Estimated fraction of the initial sync that is done; 0 while the total is unknown, and 1 once it has finished.",
 		}, []string{"index"}),
 		left: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_follow_initial_sync_left_seconds",
@@ -59,13 +60,15 @@ func (m *followMetrics) setGauges(s admin.Followed) {
 	m.publishers.WithLabelValues(s.URL, "behind").Set(float64(s.Behind))
 	m.publishers.WithLabelValues(s.URL, "unreachable").Set(float64(s.Unreachable))
 	m.publishers.WithLabelValues(s.URL, "excluded").Set(float64(s.Excluded))
+	m.publishers.WithLabelValues(s.URL, "incomplete").Set(float64(s.Incomplete))
+	m.publishers.WithLabelValues(s.URL, "no_publisher").Set(float64(s.NoPublisher))
 	m.lag.WithLabelValues(s.URL).Set(s.LagSeconds)
 	m.pending.WithLabelValues(s.URL).Set(float64(s.PendingAds))
 	m.rate.WithLabelValues(s.URL).Set(s.AdsPerSecond)
 	var initial admin.InitialSync
 	if s.InitialSync != nil {
 		initial = *s.InitialSync
-	} else if s.CaughtUp > 0 {
+	} else if s.CaughtUp+s.Incomplete > 0 {
 		initial.Done = 1
 	}
 	m.done.WithLabelValues(s.URL).Set(initial.Done)

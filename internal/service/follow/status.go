@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -24,14 +26,18 @@ const (
 	progressBarWidth = 20
 )
 
+// incompleteStates are the states in which content is missing although the local index has processed the listed
+// advertisements.
+var incompleteStates = []judge.State{judge.Partial, judge.Refused, judge.Failing, judge.Waiting, judge.Silent}
+
 // summary accumulates the status of a followed index during one pass over all its publishers.
 type summary struct {
 	admin.Followed
-	finished  uint64  // advertisements finished since the previous pass
-	done      uint64  // total finished advertisements of reachable publishers
-	unstarted int     // publishers for which the local index has not found any advertisement yet
-	initial   bool    // the initial sync of at least one publisher is unfinished
-	example   peer.ID // the publisher that UnreachableError describes
+	finished uint64  // advertisements finished since the previous pass
+	done     uint64  // total finished advertisements of reachable publishers
+	unknown  bool    // the length of a chain in the initial sync is not known yet
+	initial  bool    // the initial sync of at least one publisher is unfinished
+	example  peer.ID // the publisher that UnreachableError describes
 }
 
 // add counts one allowed publisher in the summary. It also removes the publisher from the initial sync if the local
@@ -43,27 +49,39 @@ func (s *summary) add(e *entry, p Progress, now time.Time) {
 	if e.announced.Defined() && now.Sub(e.progressedAt) > rateWindow {
 		problem = cmp.Or(problem, p.Error)
 	}
+	j := e.standing
+	responds := e.err == "" && j.State != "" && !j.Unreachable
 	switch {
-	case e.caughtUp:
-		s.CaughtUp++
-		s.done += e.done
-		e.initial = false
-	case problem != "":
+	case j.State == judge.Excluded:
+		s.Excluded++
+		e.behindSince, e.initial = now, false
+	case j.State == judge.Unreachable, !e.caughtUp && problem != "" && !responds:
 		s.Unreachable++
 		e.behindSince = now // restart the lag, so that it excludes the publisher's outage
 		if s.example == "" || e.publisher < s.example {
 			s.example = e.publisher
-			s.UnreachableError = problem
+			s.UnreachableError = cmp.Or(problem, j.Cause, j.Detail)
 		}
+	case e.caughtUp:
+		if slices.Contains(incompleteStates, j.State) {
+			s.Incomplete++
+		} else {
+			s.CaughtUp++
+		}
+		s.done += e.done
+		e.initial = false
+	case problem != "":
+		s.Incomplete++
+		s.done += e.done
+		e.behindSince = now
 	default:
 		s.Behind++
 		s.done += e.done
 		s.PendingAds += p.Pending
 		s.LagSeconds = max(s.LagSeconds, now.Sub(e.behindSince).Seconds())
 		s.initial = s.initial || e.initial
-		if p.Done == 0 && p.Pending == 0 {
-			s.unstarted++
-		}
+		// The length of a chain is unknown both during its walk and before the walk has found anything.
+		s.unknown = s.unknown || e.initial && (p.Walking || p.Pending == 0)
 	}
 	if e.err != "" {
 		e.initial = false
@@ -80,15 +98,12 @@ func (s *summary) status(adsPerSecond float64) admin.Followed {
 	if !s.initial {
 		return status
 	}
-	// Chains that have not been read yet are assumed to have the average length of the others.
-	status.InitialSync = &admin.InitialSync{}
-	reachable := s.CaughtUp + s.Behind
-	known := float64(s.done) + float64(s.PendingAds)
-	if known == 0 || s.unstarted == reachable {
+	if s.unknown {
+		status.InitialSync = &admin.InitialSync{TotalUnknown: true, FinishedAds: s.done}
 		return status
 	}
-	total := known * float64(reachable) / float64(reachable-s.unstarted)
-	status.InitialSync.Done = float64(s.done) / total
+	total := float64(s.done) + float64(s.PendingAds)
+	status.InitialSync = &admin.InitialSync{Done: float64(s.done) / max(total, 1)}
 	if adsPerSecond > 0 {
 		status.InitialSync.SecondsLeft = (total - float64(s.done)) / adsPerSecond
 	}
@@ -122,6 +137,10 @@ func ProgressBar(sync admin.InitialSync, adsPerSecond float64) string {
 	done := min(max(sync.Done, 0), 1)
 	filled := int(done * progressBarWidth)
 	bar := strings.Repeat("#", filled) + strings.Repeat("-", progressBarWidth-filled)
+	if sync.TotalUnknown {
+		return fmt.Sprintf("[%s] %s done, %s ads/s, total not known yet",
+			bar, text.Count(int(sync.FinishedAds), "ad"), text.Rate(adsPerSecond))
+	}
 	line := fmt.Sprintf("[%s] %d %%, %s ads/s", bar, int(100*done), text.Rate(adsPerSecond))
 	if sync.SecondsLeft > 0 {
 		line += ", about " + text.Seconds(sync.SecondsLeft) + " left"
@@ -151,10 +170,13 @@ func (f *Follower) Checks() []health.Check {
 // describeLag returns the detail of health.FollowBehind, or "" if the condition does not hold.
 func describeLag(s admin.Followed) string {
 	switch {
-	case s.Unreachable > 0 && s.CaughtUp+s.Behind == 0:
+	case s.Unreachable > 0 && s.CaughtUp+s.Behind+s.Incomplete == 0:
 		return "no publisher is reachable; for example " + s.UnreachableError
 	case s.LagSeconds < maxLag.Seconds():
 		return ""
+	case s.InitialSync != nil && s.InitialSync.TotalUnknown:
+		return fmt.Sprintf("the initial sync has finished %s, with %s behind",
+			text.Count(int(s.InitialSync.FinishedAds), "advertisement"), text.Count(s.Behind, "publisher"))
 	case s.InitialSync != nil:
 		return fmt.Sprintf("the initial sync is %d %% done, with %s behind", int(100*s.InitialSync.Done), text.Count(s.Behind, "publisher"))
 	}

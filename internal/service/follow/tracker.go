@@ -23,6 +23,9 @@ const (
 	surveyInterval    = time.Second
 	surveyPauseFactor = 10
 
+	// judgeInterval is how often the status of a publisher that is completely indexed is derived again.
+	judgeInterval = 10 * time.Second
+
 	// maxChecks limits the concurrent fetches of publishers' heads. Lower limits apply to publishers in the initial
 	// sync (maxBacklogChecks) and to publishers that are probably dead (maxDoubtfulChecks), so that there is always
 	// capacity for new content.
@@ -52,13 +55,14 @@ const (
 
 // tracker compares the provider list of one followed index with the local index's progress. It fetches and announces
 // the heads that the local index needs. Only the goroutine that calls the run method may use its fields, except for the
-// atomic status.
+// atomic status and the directory.
 type tracker struct {
-	site    Site
-	head    HeadFunc
-	log     *slog.Logger
-	metrics *followMetrics
-	status  atomic.Pointer[admin.Followed] // never nil
+	site      Site
+	head      HeadFunc
+	log       *slog.Logger
+	metrics   *followMetrics
+	status    atomic.Pointer[admin.Followed] // never nil
+	directory *directory
 
 	entries map[peer.ID]*entry
 	index   admin.Followed // the status fields that describe the followed index, not its publishers
@@ -77,10 +81,11 @@ type tracker struct {
 func newTracker(url string, cfg Config, m *followMetrics) *tracker {
 	t := &tracker{
 		site: cfg.Site, head: cfg.Head, log: cfg.Logger.With("followed", url), metrics: m,
-		entries: make(map[peer.ID]*entry),
-		index:   admin.Followed{URL: url},
-		results: make(chan *check, maxChecks),
-		servers: make(map[string]int),
+		entries:   make(map[peer.ID]*entry),
+		directory: newDirectory(),
+		index:     admin.Followed{URL: url},
+		results:   make(chan *check, maxChecks),
+		servers:   make(map[string]int),
 	}
 	t.status.Store(new(t.index))
 	return t
@@ -125,6 +130,7 @@ func (t *tracker) apply(u update, now time.Time) {
 	if u.complete {
 		t.index.Invalid = u.invalid
 	}
+	t.directory.takeChainless(u)
 	t.empty = len(u.hints) == 0 && (u.complete || t.empty)
 	if t.empty {
 		t.setError(noPublishers)
@@ -188,7 +194,16 @@ func (t *tracker) survey(now time.Time) {
 		if allowed && (!e.caughtUp || e.unconfirmed) {
 			p = progressOf(id)
 			sum.finished += e.observe(p, now)
+			e.judge(p, now)
+		} else if allowed && (!e.standing.State.Found() || now.Sub(e.judgedAt) >= judgeInterval) {
+			e.judge(progressOf(id), now)
 		}
+		var listed directoryEntry
+		if !e.unlisted {
+			listed = directoryEntry{e.hint, e.admission(p)}
+			listed.admission.Blocked = !allowed
+		}
+		t.directory.set(id, listed)
 		switch {
 		case e.unlisted && (!allowed || e.checked || !e.mark.Defined()):
 			delete(t.entries, id)
@@ -205,6 +220,7 @@ func (t *tracker) survey(now time.Time) {
 		}
 	}
 	t.schedule(due)
+	sum.NoPublisher = t.directory.numChainless()
 	t.publish(sum.status(t.rate.update(sum.finished, now)), now)
 }
 
@@ -322,9 +338,10 @@ func (t *tracker) publish(s admin.Followed, now time.Time) {
 		t.log.Info("initial sync", "progress", ProgressBar(*s.InitialSync, s.AdsPerSecond),
 			"caughtUp", s.CaughtUp, "behind", s.Behind, "unreachable", s.Unreachable)
 	case before.InitialSync == nil || s.InitialSync != nil:
-	case s.CaughtUp == 0 && s.Unreachable > 0:
+	case s.CaughtUp+s.Incomplete == 0 && s.Unreachable > 0:
 		t.log.Warn("no publisher of the followed index is reachable", "publishers", s.Unreachable, "example", s.UnreachableError)
 	default:
-		t.log.Info("initial sync finished", "publishers", s.CaughtUp, "unreachable", s.Unreachable)
+		t.log.Info("initial sync finished", "publishers", s.CaughtUp, "unreachable", s.Unreachable,
+			"incomplete", s.Incomplete, "excluded", s.Excluded)
 	}
 }

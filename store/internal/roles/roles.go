@@ -173,6 +173,21 @@ func (c *Store) RoleState(publisher peer.ID) (st RoleState, ok bool, err error) 
 	return st, ok && err == nil, err
 }
 
+// ChainState implements store.Store.ChainState.
+func (c *Store) ChainState(publisher peer.ID) (RoleState, error) {
+	st, assigned, err := c.RoleState(publisher)
+	if assigned || err != nil {
+		return st, err
+	}
+	err = c.s.ReadSnapshot("read progress of", publisher, func(engine.Reader) error {
+		return c.s.Syncer.Read(func(r engine.Reader) (err error) {
+			st, err = roleState(c.s, r, rows.Assignment{Publisher: publisher, Role: rows.RoleOwner, Ranges: []rows.Range{{}}})
+			return err
+		})
+	})
+	return st, err
+}
+
 // readRoles returns the assignments of all publishers that the store owns or has handed off. It also returns a version,
 // which is a hash of the assignment rows.
 func readRoles(r engine.Reader) (version string, as []rows.Assignment, err error) {

@@ -1,0 +1,37 @@
+package frontend
+
+import (
+	"context"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/internal/service/states"
+)
+
+const (
+	admissionTimeout  = time.Second
+	maxAdmissionBytes = 16 << 10
+)
+
+// admission asks the active assigner about a peer. It returns the zero value if no assigner responds, so that the status
+// then depends on the indexers alone.
+func (f *Frontend) admission(ctx context.Context, id peer.ID) judge.Admission {
+	if f.assigners == nil {
+		return judge.Admission{}
+	}
+	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
+	defer cancel()
+	for _, link := range f.assigners.links() {
+		if !link.state().active() {
+			continue
+		}
+		var a judge.Admission
+		if _, err := link.get(ctx, fetch.Ask{Path: states.AdmissionPath + id.String(), Limit: maxAdmissionBytes}, &a); err == nil {
+			return a
+		}
+	}
+	return judge.Admission{}
+}

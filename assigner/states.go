@@ -1,0 +1,48 @@
+package assigner
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/internal/userinput"
+)
+
+// publisherStates is a states.Source for the whole pool.
+func (a *Assigner) publisherStates() ([]peer.ID, func(peer.ID) (judge.Judgement, error), error) {
+	members := a.pool.Members(time.Now())
+	known := a.follower.Listed()
+	for _, m := range members {
+		if m.Facts == nil {
+			continue
+		}
+		for n := range m.Facts.Roles {
+			known = append(known, m.Facts.Roles[n].Publisher)
+		}
+	}
+	if policy := a.intents.Current().Policy; !policy.Deny {
+		known = append(known, policy.Except...)
+	}
+	return known, func(id peer.ID) (judge.Judgement, error) {
+		return pool.Standing(members, id, a.operators.Admission(id)), nil
+	}, nil
+}
+
+// serveAdmission tells a frontend what the indexers do not know about a peer. It does not name the followed indexes,
+// because it is public.
+func (a *Assigner) serveAdmission(w http.ResponseWriter, r *http.Request) {
+	if !api.Method(w, r, http.MethodGet) {
+		return
+	}
+	id, err := userinput.PeerID(r.PathValue("publisher"))
+	if err != nil {
+		api.Error(w, http.StatusBadRequest, "Cannot decode peer id")
+		return
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	api.JSON(w, http.StatusOK, a.operators.Admission(id))
+}

@@ -1,0 +1,95 @@
+package indexer
+
+import (
+	"testing"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/store"
+)
+
+var (
+	strictPolicy  = admin.Policy{Allow: true}
+	relaxedPolicy = admin.Policy{Allow: true, Publish: true}
+)
+
+func TestRelaxedPolicyAppliesAfterARestart(t *testing.T) {
+	t.Parallel()
+	dir, key, p := t.TempDir(), newKey(t), newAuthor(t)
+	start := func(anyPublisher bool) *node {
+		return startNode(t, func(c *Config) { c.DataDir, c.Key, c.AnyPublisher = dir, key, anyPublisher })
+	}
+	p.provider = newPeer(t)
+	p.publish("kept", "old")
+	p.publish("removed", "old")
+	p.publish("removed", "")
+	p.publish("kept", "new")
+	n := start(false)
+	p.index(n)
+	n.stop()
+
+	n = start(false)
+	site{n}.awaitText(p.info.ID, "find none of")
+	n.stop()
+
+	n = start(true)
+	site{n}.awaitText(p.info.ID, "find all of")
+	n.wantFound(map[string]string{"kept": "new"}, "kept", "removed")
+}
+
+func TestRelaxedPolicyAppliesARejectedRemoval(t *testing.T) {
+	t.Parallel()
+	s, p, customer := site{startNode(t, nil)}, newPlainAuthor(t), newPeer(t)
+	s.setPolicy(relaxedPolicy)
+	p.add(modelAd{provider: customer, context: "reused", content: "old"})
+	p.index(s...)
+	s.setPolicy(strictPolicy)
+	p.add(modelAd{provider: customer, context: "reused"})
+	p.index(s...)
+	removal := p.head
+
+	// Newer content of the same context is applied before the removal can be fetched again.
+	p.lost.Store(removal.String(), true)
+	s.setPolicy(relaxedPolicy)
+	p.add(modelAd{provider: customer, context: "reused", content: "new"})
+	p.index(s...)
+	p.lost.Clear()
+	p.add(modelAd{provider: customer, context: "other", content: "other"})
+	p.index(s...)
+	s[0].eventually("the removal is applied", func() bool { return !s.finds("old") })
+	s[0].wantFound(map[string]string{"new": "metadata"}, "old", "new")
+}
+
+func TestRelaxedPolicyWaitsForTheEndOfAFreeze(t *testing.T) {
+	t.Parallel()
+	n, p := startNode(t, nil), newAuthor(t)
+	s := site{n}
+	p.provider = newPeer(t)
+	p.publish("before", "metadata")
+	p.index(n)
+	succeed(t, n.ix.Admin().Freeze(t.Context()))
+	p.publish("during", "metadata")
+	p.index(n)
+	s.setPolicy(relaxedPolicy)
+	n.eventually("the frozen indexer has retried", func() bool {
+		state, _, _ := n.ix.store.AdState(p.head)
+		left, _ := n.ix.store.Reapplying()
+		return state.Verdict == store.SkippedFrozen && left == 0
+	})
+	s.awaitText(p.info.ID, "find none of")
+	succeed(t, n.ix.Node().Unfreeze(t.Context()))
+	n.eventually("all content is found", func() bool { return s.finds("before") && s.finds("during") })
+}
+
+func TestRelaxedPolicySyncsAnUnblockedPublisher(t *testing.T) {
+	t.Parallel()
+	s, p := site{startNode(t, nil)}, newAuthor(t)
+	p.publish("removed", "metadata")
+	p.index(s...)
+	s.setPolicy(admin.Policy{Allow: true, AllowExcept: []peer.ID{p.info.ID}})
+	p.publish("removed", "")
+	p.publish("new", "metadata")
+	s.setPolicy(strictPolicy)
+	s[0].eventually("the chain is current", func() bool { return s.finds("new") && !s.finds("removed") })
+}

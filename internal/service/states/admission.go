@@ -1,0 +1,50 @@
+package states
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/internal/judge"
+)
+
+// AdmissionPath, followed by a peer ID, is where an assigner serves a judge.Admission to frontends.
+const AdmissionPath = "/signpost/v1/admission/"
+
+// Pool extends the statuses from a pool's indexers with the assigner's report.
+type Pool struct {
+	*adstatus.Pool
+	// Admission returns the assigner's report, or the zero value if there is none.
+	Admission func(context.Context, peer.ID) judge.Admission
+}
+
+// Publisher implements adstatus.Source.
+func (p Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, error) {
+	reported := make(chan judge.Admission, 1)
+	go func() { reported <- p.Admission(ctx, id) }()
+	raw, partial := p.Pool.Publisher(ctx, id)
+	admission := <-reported
+	if admission == (judge.Admission{}) {
+		return raw, partial
+	}
+	// A status that is absent or malformed is treated as empty.
+	var fields map[string]json.RawMessage
+	if json.Unmarshal(raw, &fields) != nil || fields == nil {
+		fields = make(map[string]json.RawMessage)
+	}
+	var indexers struct {
+		Admission judge.Admission
+		Readings  []judge.Reading
+	}
+	_ = json.Unmarshal(raw, &indexers)
+	if len(indexers.Readings) > 0 && indexers.Readings[0].Publisher != id {
+		// The peer is a provider in another publisher's chain, and the pool's policy applies to publishers.
+		admission = p.Admission(ctx, indexers.Readings[0].Publisher)
+	}
+	fields["Admission"], _ = json.Marshal(judge.Merge(indexers.Admission, admission)) // cannot fail for this type
+	raw, err := json.Marshal(fields)
+	return raw, errors.Join(err, partial)
+}

@@ -1,0 +1,52 @@
+package inventory
+
+import (
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// maxEmptyRecords limits the records that HasContent reads, because it serves a public API.
+const maxEmptyRecords = 1000
+
+// HasContent implements bulk.Inventory.
+func (c Store) HasContent(provider peer.ID) (found bool, err error) {
+	err = c.s.ReadSnapshot("look for content of", provider, func(r engine.Reader) error {
+		var number uint32
+		err := c.s.Read(func(t *state.Tx) (err error) {
+			number, err = t.ProviderNumber(provider)
+			return err
+		})
+		if err != nil || number == 0 {
+			return err
+		}
+		read := 0
+		return engine.ScanPrefix(r, rows.NumberKey(rows.PrefixContext, number), func(_, value []byte) error {
+			id, err := rows.DecodeID(value)
+			if err != nil {
+				return err
+			}
+			rec, _, err := records.ReadRecord(r, id)
+			read++
+			found = rec.Held() && (rec.Own.ID != 0 || rec.Others > 0) || read > maxEmptyRecords
+			if err == nil && found {
+				return engine.ErrStop
+			}
+			return err
+		})
+	})
+	return found, err
+}
+
+// ProviderVersion implements bulk.Inventory.
+func (c Store) ProviderVersion() uint64 { return c.s.ProviderVersions.Current() }
+
+// Retrying implements bulk.Inventory. A request for single advertisements is deleted once they are queued, whereas other
+// requests remain until the queue is empty.
+func (c Store) Retrying(publisher peer.ID) bool {
+	p := c.s.Known(publisher)
+	return len(p.Revisit.Ads) > 0 || p.Progress.Again > 0 && rows.EmptyRevisit(p.Revisit)
+}
