@@ -15,7 +15,7 @@ import (
 // publisherStates is a states.Source for the whole pool.
 func (a *Assigner) publisherStates() ([]peer.ID, func(peer.ID) (judge.Judgement, error), error) {
 	members := a.pool.Members(time.Now())
-	known := a.follower.Listed()
+	known := append(a.follower.Listed(), a.announces.Denied()...)
 	for _, m := range members {
 		if m.Facts == nil {
 			continue

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/announce"
 )
 
 // awaitState waits until the provider page and signpost status contain the sentence, and the assigner lists the peer in
@@ -98,4 +100,19 @@ func TestRejectionsMoveWithTheirPublisher(t *testing.T) {
 	p.awaitState(t, agent.id, "indexed", "Clients find all of its content.")
 	awaitFound(t, p.frontend, "first")
 	awaitFound(t, p.frontend, "last")
+}
+
+func TestAllowedPublisherNeedNotAnnounceAgain(t *testing.T) {
+	t.Parallel()
+	p, c := startPool(t, workDir(t), 1), newChain(t, "denied")
+	c.add("denied", multihashes("denied", 1))
+	commandOK(t, "pool", "deny", "all", "--admin", p.admin)
+	if err := announce.NewSender(client).Send(t.Context(), p.announce, c.announced()); err == nil {
+		t.Fatal("the announce was accepted, want it refused")
+	}
+	if err := containsText(commandOK(t, "status", "--admin", p.admin, "--state", "excluded").stdout, "1 excluded"); err != nil {
+		t.Error(err)
+	}
+	commandOK(t, "pool", "allow", c.id.String(), "--admin", p.admin)
+	awaitFound(t, p.frontend, "denied")
 }

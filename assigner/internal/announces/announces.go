@@ -153,6 +153,7 @@ func (t *Table) Run(ctx context.Context) error {
 		g.Go(func() error { t.cfg.Standby.run(ctx); return nil })
 		g.Go(func() error { t.primary.run(ctx); return nil })
 	}
+	g.Go(func() error { t.retryDenied(ctx); return nil })
 	g.Go(func() error { t.findAddresses(ctx); return nil })
 	return g.Wait()
 }
@@ -199,9 +200,11 @@ func (t *Table) receive(an message.Announce) (seq uint64, err error) {
 	m.received(an.Direct)
 	if !t.cfg.Allowed(an.Publisher.ID) {
 		m.refused.Inc()
+		t.rememberDenied(an)
 		t.log.Debug("announce refused by the policy", "publisher", an.Publisher.ID)
 		return 0, message.ErrNotAllowed
 	}
+	t.denied.Remove(an.Publisher.ID)
 	seq, repeated, err := t.storeAndQueue(an)
 	if err != nil {
 		return 0, err

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"golang.org/x/sync/singleflight"
 
@@ -43,6 +44,7 @@ type Table struct {
 	passing singleflight.Group // deduplicates concurrent calls of passToPrimary
 	probes  chan struct{}      // semaphore for running probes
 	seen    *message.Seen
+	denied  *lru.Cache[peer.ID, message.Announce]
 	journal *journal // nil if announces are kept only in memory
 	closed  sync.Once
 
@@ -108,6 +110,7 @@ func Open(cfg Config) (*Table, error) {
 		waiting:    partition{maxBytes: room - room/3},
 		delivered:  partition{maxBytes: deliveredBytes},
 	}
+	t.denied, _ = lru.New[peer.ID, message.Announce](maxDenied) // fails only for sizes below 1
 	t.openQueues()
 	if cfg.Journal.Dir == "" {
 		return t, nil
