@@ -46,13 +46,17 @@ func (r *Reader) Of(publisher, provider peer.ID) ([]judge.Reading, error) {
 	if err != nil {
 		return nil, err
 	}
-	return []judge.Reading{{Indexer: r.Self, Frozen: r.Store.Frozen(), PublisherRole: r.role(st, provider)}}, nil
+	return []judge.Reading{{Indexer: r.Self, Frozen: r.Store.Frozen(), PublisherRole: r.role(st, provider, hasWholeChain(st))}}, nil
 }
 
-// Role converts a stored role to the indexer's report.
-func (r *Reader) Role(st store.RoleState) admin.PublisherRole { return r.role(st, "") }
+// Role converts a stored role to the indexer's report. The assigner polls all roles, so Role reads records only for
+// publishers that have a problem.
+func (r *Reader) Role(st store.RoleState) admin.PublisherRole {
+	return r.role(st, "", st.Pending == 0 && (st.Multihashes > 0 || hasWholeChain(st)))
+}
 
-func (r *Reader) role(st store.RoleState, provider peer.ID) admin.PublisherRole {
+// role builds a report. If brief is true and there is no obstacle, it leaves Obstacles.Finds empty.
+func (r *Reader) role(st store.RoleState, provider peer.ID, brief bool) admin.PublisherRole {
 	id := st.Publisher
 	role := apiform.PublisherRole(st, r.Ingester.Awaited(id))
 	if len(st.Addrs) == 0 && role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
@@ -69,7 +73,7 @@ func (r *Reader) role(st store.RoleState, provider peer.ID) admin.PublisherRole 
 		Retrying:    bulk.InventoryOf(r.Store).Retrying(id),
 	}
 	o.Responds = role.LastError != "" && !o.Unreachable && !contact.Contact.IsZero()
-	if err := r.addContent(&o, st, provider); err != nil {
+	if err := r.addContent(&o, st, provider, brief); err != nil {
 		o.Finds, o.Doubt = "", "an indexer cannot read its store"
 	}
 	role.Obstacles = o
@@ -77,7 +81,7 @@ func (r *Reader) role(st store.RoleState, provider peer.ID) admin.PublisherRole 
 }
 
 // addContent adds the obstacles that depend on the outcomes of the advertisements and on the stored records.
-func (r *Reader) addContent(o *admin.Obstacles, st store.RoleState, provider peer.ID) error {
+func (r *Reader) addContent(o *admin.Obstacles, st store.RoleState, provider peer.ID, brief bool) error {
 	providers, err := r.providersOf(st.Publisher, provider)
 	if err != nil {
 		return err
@@ -87,8 +91,8 @@ func (r *Reader) addContent(o *admin.Obstacles, st store.RoleState, provider pee
 	})
 	orphaned := len(providers) == 0 && st.Multihashes > 0 && st.Ad.Defined() && st.Continued == "" && !o.Inactive
 	o.Doubt = r.doubt(st, orphaned)
-	if *o == (admin.Obstacles{}) && len(counts) == 0 && hasWholeChain(st) && !slices.ContainsFunc(providers, r.blocked) {
-		return nil // the assigner polls all publishers, so read no records for a healthy one
+	if brief && *o == (admin.Obstacles{Doubt: o.Doubt}) && len(counts) == 0 && !slices.ContainsFunc(providers, r.blocked) {
+		return nil
 	}
 	if !orphaned {
 		if err := r.examine(o, providers); err != nil {

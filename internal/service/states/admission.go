@@ -27,9 +27,6 @@ func (p Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, error
 	go func() { reported <- p.Admission(ctx, id) }()
 	raw, partial := p.Pool.Publisher(ctx, id)
 	admission := <-reported
-	if admission == (judge.Admission{}) {
-		return raw, partial
-	}
 	// A status that is absent or malformed is treated as empty.
 	var fields map[string]json.RawMessage
 	if json.Unmarshal(raw, &fields) != nil || fields == nil {
@@ -43,6 +40,9 @@ func (p Pool) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, error
 	if len(indexers.Readings) > 0 && indexers.Readings[0].Publisher != id {
 		// The peer is a provider in another publisher's chain, and the pool's policy applies to publishers.
 		admission = p.Admission(ctx, indexers.Readings[0].Publisher)
+	}
+	if admission == (judge.Admission{}) {
+		return raw, partial
 	}
 	fields["Admission"], _ = json.Marshal(judge.Merge(indexers.Admission, admission)) // cannot fail for this type
 	raw, err := json.Marshal(fields)
