@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/judge"
 )
 
 const refused = `read status: unavailable: Get "http://signpost-indexer-0.signpost:3002/status": dial tcp 10.0.0.7:3002: connect: connection refused`
@@ -40,7 +41,7 @@ func TestTablesFitATerminal(t *testing.T) {
 		"publishers": publisherTable(s, []admin.Publisher{{ID: a, State: "inactive", LastContact: now.Add(-50 * time.Minute), LastAd: ad.String(), Pending: 12345,
 			LastError: refused, LastErrorTime: now.Add(-time.Minute)}}, now),
 		"providers": providerTable(s, []find.ProviderInfo{{AddrInfo: peer.AddrInfo{ID: a}, Publisher: &peer.AddrInfo{ID: b}, LastAdvertisement: ad,
-			LastAdvertisementTime: now.Add(-300 * time.Hour), Lag: 12345, LastError: refused}}),
+			LastAdvertisementTime: now.Add(-300 * time.Hour), Lag: 12345, LastError: refused}}, map[string]judge.State{a.String(): judge.Partial}),
 		"find": resultTable(s, []find.ProviderResult{{ContextID: make([]byte, 64), Provider: &peer.AddrInfo{ID: a}}}),
 		"plan": planText(s, assigner.PlanPage{Steps: []assigner.PlannedStep{step}}),
 		"explain": explainText(s, assigner.Explanation{Publisher: a, Steps: []assigner.PlannedStep{step}, Places: []assigner.Place{{Indexer: b, Role: "owner",
