@@ -5,6 +5,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/multiformats/go-multiaddr"
+
+	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
 // TestDevDemo: the README's command publishes a real directory into a whole
@@ -70,5 +74,34 @@ func TestAnIndexerJoinsADevPool(t *testing.T) {
 	c.announce(ix.Ingest)
 	untilIndexed(t, ix.Ingest, c.head)
 	commandOK(t, "pool", "add", "find="+ix.Find, "ingest="+ix.Ingest, "admin="+ix.Admin, "--admin", r.Assigner.Admin)
+	finds(t, r.Frontend.HTTP, raw(mhs[0]))
+}
+
+// A redirect passes the same check as a name, which is the only indirect route that a test has on loopback.
+func TestDevWithFollowReachesOnlyExplicitlyPrivateAddresses(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	followed := startIndexer(t, dir, "followed")
+	r := spawn(t, dir, "dev", "dev", "--data", filepath.Join(dir, "data"), "--follow", followed.Find,
+		"--listen", anyPort, "--listen-announce", anyPort, "--listen-p2p", "none").ready()
+	mhs := multihashes("of a local publisher", 1)
+	c := newChain(t, "publisher")
+	c.add("context", mhs)
+
+	// Only the spelling "localhost" is explicit. This one is resolved like any other name.
+	named := c.announced()
+	addr := strings.Replace(named.Publisher.Addrs[0].String(), "/ip4/127.0.0.1", "/dns4/LocalHost", 1)
+	named.Publisher.Addrs = []multiaddr.Multiaddr{multiaddr.StringCast(addr)}
+	send(t, r.Assigner.HTTP, named)
+	eventually(t, "the name is refused", func() error {
+		a, err := get(r.Frontend.HTTP+"/sync/status/"+c.id.String(), "application/json")
+		if err == nil && !strings.Contains(string(a.body), ipnisync.ErrPrivateAddress.Error()) {
+			err = fmt.Errorf("the status is %s", a.body)
+		}
+		return err
+	})
+
+	c.announce(r.Assigner.HTTP)
+	untilIndexed(t, r.Frontend.HTTP, c.head)
 	finds(t, r.Frontend.HTTP, raw(mhs[0]))
 }

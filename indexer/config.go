@@ -59,6 +59,9 @@ type Config struct {
 	AssignedOnly bool
 	// AllowPrivate allows connections to publishers at private and loopback addresses.
 	AllowPrivate bool
+	// ExplicitPrivateOnly limits AllowPrivate to publisher addresses that are a private IP address, or localhost over HTTP.
+	// No other address can then lead to a private one through DNS, a redirect or libp2p.
+	ExplicitPrivateOnly bool
 	// AnyPublisher allows any signer to publish ads for any provider, apart from the policy's exceptions. It forces the
 	// policy's Publish field to true.
 	AnyPublisher bool

@@ -71,7 +71,6 @@ import (
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
 	"github.com/signpost-index/signpost/internal/service/states"
-	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -138,23 +137,17 @@ func Open(cfg Config) (*Indexer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open indexer: %w", err)
 	}
-	var streams *ipnisync.Streams
-	var closers []func() error
-	if simulated.NetworkOf(cfg.Find) == nil { // a libp2p host needs a real network
-		if streams, err = ipnisync.OpenStreams(cfg.AllowPrivate); err != nil {
-			return nil, fmt.Errorf("open indexer: %w", err)
-		}
-		closers = append(closers, streams.Close)
+	client, closeClient, err := openClient(cfg)
+	if err != nil {
+		return nil, fmt.Errorf("open indexer: %w", err)
 	}
 	ix := &Indexer{
 		cfg: cfg, log: cfg.Logger.With("indexer", id), id: id,
 		registry: prometheus.NewRegistry(),
-		client: ipnisync.NewClient(ipnisync.ClientConfig{
-			AllowPrivate: cfg.AllowPrivate, RateBytes: cfg.PublisherRate, MaxTimeout: cfg.FetchTimeout, Streams: streams, Roots: cfg.Roots,
-		}),
-		since: time.Now().UTC(),
+		client:   client,
+		since:    time.Now().UTC(),
 	}
-	ix.closers = append(closers, func() error { ix.client.Close(); return nil })
+	ix.closers = []func() error{closeClient}
 	ix.close = sync.OnceValue(ix.closeComponents)
 	ix.lookups.From = ix.registry
 	ix.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

@@ -107,6 +107,9 @@ func devValues(c *cli.Context) (p devPool, err error) {
 	p.indexers.FreezePercent, errs[3] = freezePercent(c)
 	p.caching, errs[4] = cachePolicy(c)
 	p.follow, p.followInterval, errs[5] = followConfig(c)
+	// Local publishers must keep working, but those of a followed index are untrusted. The assigner refuses the private
+	// addresses that such an index lists, and the indexers refuse to reach private addresses indirectly.
+	p.indexers.ExplicitPrivateOnly = len(p.follow) > 0 && !c.Bool(flagAllowPrivate)
 	p.cacheFor, err = cacheFor(c)
 	return p, errors.Join(append(errs[:], err)...)
 }
@@ -237,7 +240,8 @@ func (p *devPool) openFrontend(ctx context.Context) error {
 	})
 	p.frontend, err = frontend.Open(ctx, frontend.Config{
 		Listener: ln, Members: p.members, Assigner: p.ready.Assigner.HTTP, IndexSecret: p.indexers.IndexSecret, CacheFor: p.cacheFor,
-		CachePolicy: p.caching, AllowPrivate: true, Denylist: p.indexers.Denylist, Version: version, Logger: p.log,
+		CachePolicy: p.caching, AllowPrivate: !p.indexers.ExplicitPrivateOnly,
+		Denylist: p.indexers.Denylist, Version: version, Logger: p.log,
 	})
 	if err != nil {
 		return err
