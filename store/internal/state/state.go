@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rowcache"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -38,9 +39,9 @@ type State struct {
 	Reclaims *engine.Task
 	Moves    *engine.Task
 
-	admin      sync.Mutex
+	admin      wait.Mutex
 	admission  sync.RWMutex
-	reclaiming sync.Mutex
+	reclaiming wait.Mutex
 
 	// These fields are written with both the transaction lock and the view lock held, so either lock suffices for
 	// reading.

@@ -1,0 +1,205 @@
+package sim
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/api/find"
+)
+
+// observe starts the clients of a machine. Throughout the history, they collect its reports and check its answers.
+func (w *world) observe(m *machine) {
+	switch m.kind() {
+	case assignerKind:
+		w.repeat(m, func(int) { w.collectStatuses(m, ingestPort) })
+	case frontendKind:
+		w.repeat(m, func(int) { w.collectStatuses(m, findPort) })
+		w.repeat(m, func(int) { w.collectProviders(m) })
+		w.repeat(m, func(int) { w.lookUpAll(m) })
+		w.repeat(m, func(round int) {
+			if records := w.allRecords(); len(records) > 0 {
+				w.lookUp(m, records[len(records)-1])
+				w.lookUp(m, records[round%len(records)])
+			}
+		})
+	}
+}
+
+// repeat calls fn while m is running: often after each step, and less often while nothing happens.
+func (w *world) repeat(m *machine, fn func(round int)) {
+	if w.shape.unobserved {
+		return
+	}
+	const minPause, maxPause = 100 * time.Millisecond, 30 * time.Second
+	w.tasks.Go(func() {
+		pause := minPause
+		for round := 0; ; round++ {
+			w.mu.Lock()
+			running, stepped := m.proc != nil, w.stepped
+			w.mu.Unlock()
+			if running {
+				fn(round)
+			}
+			select {
+			case <-w.ctx.Done():
+				return
+			case <-stepped:
+				pause = minPause
+				time.Sleep(time.Millisecond) // most steps have taken effect by then
+			case <-time.After(pause):
+				pause = min(2*pause, pause+2*time.Second, maxPause)
+			}
+		}
+	})
+}
+
+func (w *world) allRecords() []*record {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Clip(w.records)
+}
+
+func (w *world) unreported() (ads []*ad) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.publishers {
+		for _, a := range p.chain {
+			if a.reported.IsZero() {
+				ads = append(ads, a)
+			}
+		}
+	}
+	return ads
+}
+
+// noteReport records that the pool has just called an advertisement indexed. It needs world.mu.
+func (a *ad) noteReport(by string) {
+	if a.reported.IsZero() {
+		a.reported = time.Now()
+		a.reportedBy = by
+	}
+}
+
+// collectStatuses asks for the status of the unreported advertisements. Partial answers count, because clients believe
+// them.
+func (w *world) collectStatuses(m *machine, port int) {
+	for ads := range slices.Chunk(w.unreported(), 128) {
+		cids := make([]cid.Cid, len(ads))
+		for i, a := range ads {
+			cids[i] = a.cid
+		}
+		statuses, _ := adstatus.NewClient(m.url(port), w.client).Ads(w.ctx, cids)
+		w.locked(func() {
+			for i, status := range statuses {
+				if status.Indexed {
+					ads[i].noteReport(m.name + " /sync/status")
+				}
+			}
+		})
+	}
+}
+
+// collectProviders reads each provider's LastAdvertisement, which reports all older advertisements too. That does not
+// hold for those that the publisher cannot serve, or that a frozen indexer has skipped.
+func (w *world) collectProviders(f *machine) {
+	if len(w.unreported()) == 0 {
+		return
+	}
+	resp, err := w.get(f.url(findPort) + "/providers")
+	var infos []find.ProviderInfo
+	if err != nil || resp.status != http.StatusOK || json.Unmarshal(resp.body, &infos) != nil {
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, info := range infos {
+		if !info.FrozenAtTime.IsZero() && info.FrozenAt != info.LastAdvertisement {
+			continue
+		}
+		for _, p := range w.publishers {
+			if p.id != info.AddrInfo.ID || len(p.only) > 0 {
+				continue
+			}
+			last := slices.IndexFunc(p.chain, func(a *ad) bool { return a.cid == info.LastAdvertisement })
+			for _, a := range p.chain[:last+1] {
+				a.noteReport(f.name + " /providers")
+			}
+		}
+	}
+}
+
+// lookUp looks up a record's last multihash on its own, as most clients do, and checks the answer.
+func (w *world) lookUp(f *machine, r *record) outcome {
+	sent := time.Now()
+	resp, _ := w.get(f.url(findPort) + "/multihash/" + r.multihashes[len(r.multihashes)-1].B58String())
+	got := inconclusive
+	switch resp.status {
+	case http.StatusOK:
+		got = found
+	case http.StatusNotFound:
+		got = notFound
+	}
+	w.locked(func() { w.judge(f, r, sent, got) })
+	return got
+}
+
+// survey holds a frontend's answers about all records.
+type survey struct {
+	outcomes map[*record]outcome
+	metadata map[*record][]byte
+	err      error // not nil if any answer was an error or partial
+}
+
+// neverPublished is a multihash that every frontend must report as not found.
+var neverPublished = digest("never published")
+
+// lookUpAll looks up the first multihash of every record in batches, and checks the answers.
+func (w *world) lookUpAll(f *machine) survey {
+	s := survey{outcomes: make(map[*record]outcome), metadata: make(map[*record][]byte)}
+	client, _ := find.NewClient(f.url(findPort), w.client) // the URL is valid
+	for records := range slices.Chunk(w.allRecords(), find.MaxBatch-1) {
+		keys := []multihash.Multihash{neverPublished}
+		for _, r := range records {
+			keys = append(keys, r.multihashes[0])
+		}
+		sent := time.Now()
+		batch, err := client.FindBatch(w.ctx, keys)
+		if err != nil {
+			s.err = err
+			continue
+		}
+		if len(batch.Missing)+len(batch.Unknown) > 0 {
+			s.err = fmt.Errorf("%d lookups are inconclusive, without %v", len(batch.Unknown), batch.Missing)
+		}
+		outcomes := make(map[string]outcome)
+		for _, mh := range batch.Unknown {
+			outcomes[string(mh)] = inconclusive
+		}
+		results := make(map[string][]find.ProviderResult)
+		for _, result := range batch.Results {
+			results[string(result.Multihash)] = result.ProviderResults
+		}
+		w.locked(func() {
+			for _, r := range records {
+				key := string(r.multihashes[0])
+				s.outcomes[r] = cmp.Or(outcomes[key], notFound)
+				for _, result := range results[key] {
+					if result.Provider.ID == r.publisher.id && string(result.ContextID) == r.name {
+						s.outcomes[r] = found
+						s.metadata[r] = result.Metadata
+					}
+				}
+				w.judge(f, r, sent, s.outcomes[r])
+			}
+		})
+	}
+	return s
+}

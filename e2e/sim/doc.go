@@ -1,0 +1,77 @@
+// Package sim tests whole pools in virtual time. It has only tests.
+//
+// Real indexers, stores, assigners and frontends run in one testing/synctest bubble, on the network of package simnet
+// and the disks of package simdisk. A seed chooses the pool, the publishers and a history of faults and commands. Clients
+// outside the pool compare its answers with a model (model_test.go and recovery_test.go), and check five properties:
+//
+//  1. Content that was reported as indexed is never "not found".
+//  2. Content whose removal was reported as indexed is never returned, once caches have expired.
+//  3. No drain, move or cleanup loses content that was findable.
+//  4. If health is ok in a replicated pool, the loss of any one machine is invisible after 5 seconds.
+//  5. Once the faults stop, the pool returns to full redundancy and every drain ends, although dead publishers stay dead.
+//
+// The bugs in known_test.go violate these properties today. Any other violation fails the test.
+//
+// # Running it
+//
+//	go test -C e2e ./sim -run TestRandomHistories -seed 1000 -histories 200 -timeout 0
+//	go test -C e2e ./sim -run TestScripts -script testdata/NAME.txt -logs
+//
+// A failure prints its seed and a minimized script. Save the script in testdata to make it a regression test. A seed fixes
+// the steps, the identities and the latencies, but not the order of goroutines or the daemons' own random numbers, so a
+// failure may need several runs to recur.
+//
+// # Scripts
+//
+// A script has one step on each line, or several with semicolons between them. Comments start with "#". The first line
+// describes the pool:
+//
+//	pool indexers=3 replicas=2 assigners=2 frontends=2 seed=7
+//	publish p1 3; wait 5s
+//	crash i1
+//	settle
+//
+// Indexers are named i1, i2 and so on, assigners a1 and a2, frontends f1 to f3, and publishers start with "p". Below, I
+// is an indexer, A an assigner, M any machine, P a publisher and D a duration. K counts back from the newest context or
+// advertisement, which is 0.
+//
+//	wait D                 let time pass
+//	idle D                 let time pass while only the indexers run, which is much cheaper
+//	heal                   end all faults of machines and the network
+//	settle                 heal, undo freezes and blocks, and check properties 3 and 5
+//	probe M                check property 4 by crashing M, and start it again
+//
+//	publish P N            advertise N new contexts
+//	withdraw P K           remove a context
+//	update P K             change the metadata of a context
+//	fork P N               forget N advertisements, and publish another
+//	die P, revive P        stop or resume serving
+//	move P                 move to another address
+//	slow P D               delay every response
+//	lose-ad P K [I]        stop serving an advertisement, except to I
+//	lose-entries P K [I]   stop serving the entries of a context, except to I
+//
+//	crash M                kill the daemon, and lose its unsynced data
+//	stop M, start M        send SIGTERM, or start the daemon
+//	hang M, resume M       stop or resume all of its traffic
+//	cut M TARGET           drop its connections to a machine or to "publishers", or "all" in both directions
+//	mend M                 restore its links
+//	disk I STATE           healthy, nearly-full, full, read-only or stalled
+//	flip I DIR             flip a bit in a table of "postings" or "rows"
+//	snapshot I             save its disk
+//	rollback I, restore I  return to that disk, without or with telling the indexer
+//	wipe M                 replace its disk with an empty one
+//
+//	at A add I             start an indexer, and add it to the pool
+//	at A clone I ORIGINAL  the same, with a copy of another indexer's disk
+//	at A COMMAND I         drain, undrain, remove, freeze or unfreeze
+//	at A move P FROM TO    move a publisher, and unpin it
+//	at A replication P N   set its number of replicas, or 0 for the default
+//	at A deny P            refuse its announces
+//	at A clean             delete surplus replicas
+//	block P                block it at every indexer
+//	skip P                 skip, at every indexer, what the publisher does not serve to it
+//	repair I               check, repair and re-index a store, and mark it as complete
+//
+// A scenario that needs other assertions is a Go test that calls run, and passes steps to world.do.
+package sim

@@ -1,0 +1,152 @@
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// event is a kind of random event. In its text, {a,b} is a choice, and these letters stand for random names: I and J
+// for indexers, N for a new indexer, A for an assigner, M and O for any machines, and P for a publisher. Other events can
+// happen at each "...".
+type event struct {
+	weight int
+	text   string
+}
+
+// ordinaryEvents occur in every history.
+var ordinaryEvents = []event{
+	{12, "publish P {1,1,2,5}"},
+	{6, "withdraw P {0,1,2,5}"},
+	{2, "update P {0,1,3}"},
+	{4, "probe {I,I,I,M}"},
+	{2, "settle; probe I"},
+}
+
+// faults are the other events. Each history uses a random part of them, which makes rare combinations more likely than
+// if every history used all.
+var faults = []event{
+	{2, "die P"},
+	{3, "publish P {5,20}; wait {100ms,300ms,700ms,1500ms}; die P"},
+	{1, "die P ... revive P"},
+	{2, "lose-{ad,entries} P {0,1,3}"},
+	{3, "publish P 3; lose-{ad,entries,entries} P {0,1} {,I,I} ... {skip P,skip P,wait 1m}"},
+	{2, "slow P {200ms,2s,8s} ... slow P 0s"},
+	{1, "slow P 1s; publish P 60"},
+	{2, "fork P {1,2,4}"},
+	{2, "move P"},
+
+	{4, "crash {I,M} ... heal"},
+	{3, "crash I; wait {1s,20s,6m} ... start I"},
+	{3, "publish P 1; wait {100ms,200ms,400ms,700ms}; crash I ... start I"},
+	{2, "stop M; wait {1s,10s,40s}; start M"},
+	{2, "hang M ... resume M"},
+	{2, "cut M O ... mend M"},
+	{2, "cut M O; cut O M ... mend M"},
+	{2, "cut M all ... mend M"},
+	{2, "cut I publishers ... mend I"},
+	{1, "snapshot I ... rollback I"},
+	{1, "snapshot I ... restore I"},
+	{1, "wipe {I,M}"},
+	{1, "at A clone N I"},
+	{2, "disk I {nearly-full,full} ... disk I healthy"},
+	{2, "disk I {read-only,stalled} ... disk I healthy"},
+	{1, "flip I {postings,postings,rows} ... repair I"},
+
+	{2, "at A add N"},
+	{3, "at A add N; at A drain I ... {settle,wait 30s}; at A remove I"},
+	{2, "at A drain I ... at A undrain I"},
+	{1, "crash I; wait 6m; at A remove I"},
+	{2, "at A freeze I ... at A unfreeze I"},
+	{2, "at A move P I J ... at A clean"},
+	{1, "at A replication P {1,2,3} ... at A replication P 0; at A clean"},
+	{1, "{block,at A deny} P"},
+}
+
+const pause = "wait {10ms,300ms,1s,1s,3s,3s,8s,20s,20s,70s}"
+
+var (
+	choicePattern = regexp.MustCompile(`\{[^}]*\}`)
+	namePattern   = regexp.MustCompile(`\b[A-Z]\b`)
+)
+
+// generator makes the random choices of one history.
+type generator struct {
+	*rand.Rand
+	shape      shape
+	indexers   int // including those that were added
+	publishers int
+}
+
+// generate returns the history of a seed. It has at least the given number of steps, not counting pauses.
+//
+// Every twentieth seed crosses the six hours after which indexers reject an advertisement, and every five hundredth the
+// week after which they hide a dead publisher.
+func generate(seed uint64, length int) script {
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
+	replicas := []int{1, 2, 2, 2, 2, 3}[g.IntN(6)]
+	g.shape = shape{seed: seed, replicas: replicas, indexers: max(2, replicas+g.IntN(2)), assigners: 1 + g.IntN(2), frontends: 1 + g.IntN(3)}
+	g.indexers = g.shape.indexers
+	g.publishers = 3 + g.IntN(3)
+
+	var events []event
+	for _, e := range slices.Concat(ordinaryEvents, faults) {
+		if slices.Contains(ordinaryEvents, e) || g.IntN(3) == 0 {
+			events = append(events, slices.Repeat([]event{e}, e.weight)...)
+		}
+	}
+	s := script{shape: g.shape}
+	for n := range g.publishers - 1 {
+		s.steps = append(s.steps, fmt.Sprintf("publish p%d %d", n+1, 1+g.IntN(5)))
+	}
+	var endings []string // of the events that have begun
+	for count := 0; count < length || len(endings) > 0; {
+		var text string
+		if len(endings) > 0 && (count >= length || g.IntN(4) < len(endings)) {
+			i := g.IntN(len(endings))
+			text = endings[i]
+			endings = slices.Delete(endings, i, i+1)
+		} else {
+			parts := strings.Split(g.expand(events[g.IntN(len(events))].text), "...")
+			text = parts[0]
+			endings = append(endings, parts[1:]...)
+		}
+		count += len(splitSteps(text)) - strings.Count(text, "wait")
+		s.steps = append(s.steps, splitSteps(g.expand(pause)+";"+text)...)
+	}
+	switch {
+	case seed%500 == 0:
+		s.steps = append(s.steps, splitSteps(g.expand("heal; die P; idle 200h"))...)
+	case seed%20 == 0:
+		s.steps = append(s.steps, splitSteps(g.expand("heal; publish P 2; lose-entries P 1 {,I}; wait 1m; idle 8h"))...)
+	}
+	s.steps = append(s.steps, "settle", g.expand("probe I"))
+	return s
+}
+
+// expand makes the choices in the text of an event.
+func (g *generator) expand(text string) string {
+	text = choicePattern.ReplaceAllStringFunc(text, func(choice string) string {
+		options := strings.Split(choice[1:len(choice)-1], ",")
+		return options[g.IntN(len(options))]
+	})
+	pick := func(kind string, count int) string { return fmt.Sprint(kind, 1+g.IntN(count)) }
+	anyMachine := func() string {
+		return []string{pick("i", g.indexers), pick("i", g.indexers), pick("a", g.shape.assigners), pick("f", g.shape.frontends)}[g.IntN(4)]
+	}
+	names := map[string]string{
+		"I": pick("i", g.indexers),
+		"J": pick("i", g.indexers),
+		"A": pick("a", g.shape.assigners),
+		"P": pick("p", g.publishers),
+		"M": anyMachine(),
+		"O": anyMachine(),
+	}
+	if strings.Contains(text, "N") {
+		g.indexers++
+		names["N"] = fmt.Sprint("i", g.indexers)
+	}
+	return namePattern.ReplaceAllStringFunc(text, func(letter string) string { return names[letter] })
+}

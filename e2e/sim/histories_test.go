@@ -1,0 +1,80 @@
+package sim
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+var (
+	firstSeed   = flag.Uint64("seed", 1, "the first seed of TestRandomHistories")
+	seedCount   = flag.Uint64("histories", 20, "the number of random histories")
+	stepCount   = flag.Int("steps", 30, "the number of steps of a random history")
+	minimizeFor = flag.Duration("minimize", time.Minute, "the time to spend on minimizing each failed history")
+	wantedBug   = flag.String("bug", "", "a known bug that fails a random history, which is then minimized")
+	scriptFiles = flag.String("script", "testdata/*.txt", "the files that TestScripts runs")
+	printLogs   = flag.Bool("logs", false, "print the steps and the logs of all daemons")
+	stallLimit  = flag.Duration("stall", 2*time.Minute, "the real time after which a stopped virtual clock ends the tests")
+)
+
+func TestRandomHistories(t *testing.T) {
+	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			s := generate(seed, *stepCount)
+			for _, v := range s.play(t).violations {
+				if v.known == "" || v.known == knownBug(*wantedBug) {
+					t.Fatalf("seed %d: %v\nSave this script in testdata, and run it with -run TestScripts -logs:\n%s",
+						seed, v, s.minimize(t, v, *minimizeFor))
+				}
+				t.Logf("seed %d: %v", seed, v)
+			}
+		})
+	}
+}
+
+// playFiles plays each script that matches a pattern, and passes its name and its violations to check.
+func playFiles(t *testing.T, pattern string, check func(t *testing.T, name string, violations []violation)) {
+	files, err := filepath.Glob(pattern)
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no script matches %s: %v", pattern, err)
+	}
+	for _, file := range files {
+		name := strings.TrimSuffix(filepath.Base(file), ".txt")
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Fatal(err)
+			}
+			s, err := parseScript(string(text))
+			if err != nil {
+				t.Fatal(err)
+			}
+			check(t, name, s.play(t).violations)
+		})
+	}
+}
+
+// TestScripts runs the regression tests. They tolerate no violation, not even of a known bug.
+func TestScripts(t *testing.T) {
+	playFiles(t, *scriptFiles, func(t *testing.T, _ string, violations []violation) {
+		for _, v := range violations {
+			t.Error(v)
+		}
+	})
+}
+
+// TestKnownBugs checks that each known bug still occurs, so that no excuse outlives its bug.
+func TestKnownBugs(t *testing.T) {
+	playFiles(t, "testdata/known/*.txt", func(t *testing.T, name string, violations []violation) {
+		if !slices.ContainsFunc(violations, func(v violation) bool { return v.known == knownBug(name) }) {
+			t.Errorf("got %v, want the bug; if it is fixed, remove it from known_test.go and move its script to testdata", violations)
+		}
+	})
+}

@@ -1,0 +1,373 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"sync/atomic"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/libp2p/go-libp2p/core/crypto"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/fanout"
+	"github.com/signpost-index/signpost/api/frontend"
+	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/simdisk"
+	"github.com/signpost-index/signpost/e2e/internal/simnet"
+	"github.com/signpost-index/signpost/indexer"
+)
+
+// A machine's kind is the first letter of its name.
+const (
+	indexerKind  = 'i'
+	assignerKind = 'a'
+	frontendKind = 'f'
+)
+
+// All simulated addresses are in 127.0.0.0/8, with ports that no real server uses. If a new HTTP client in a daemon
+// bypasses the simulated network, its connections are refused, and never leave the machine.
+const (
+	findPort      = 4
+	ingestPort    = 6 // also an assigner's public port
+	adminPort     = 8
+	metricsPort   = 10 // of a frontend
+	publisherPort = 12
+)
+
+var indexSecret = bytes.Repeat([]byte{7}, 32)
+
+// machine runs one daemon with the settings that the signpost command has by default.
+//
+// The assigner a1 is the primary, and a2 its standby. The frontend f1 keeps filters in memory and caches answers, f2 has
+// neither the index secret nor a cache, and f3 keeps its filters on disk.
+type machine struct {
+	w    *world
+	name string
+	addr netip.Addr
+	key  crypto.PrivKey
+	id   peer.ID
+
+	// These may change the configuration at each start.
+	configureIndexer  func(*indexer.Config)
+	configureAssigner func(*assigner.Config)
+	configureFrontend func(*frontend.Config)
+
+	proc     *process      // nil while the daemon is down
+	image    simdisk.Image // the disk while the daemon is down
+	snapshot simdisk.Image
+	restored time.Time // when the disk was last restored
+
+	member      bool // an indexer that belongs to the pool
+	draining    bool
+	cloneOf     *machine
+	hung        bool
+	damaged     bool      // a bit of its disk was flipped
+	markedWhole bool      // an operator has declared its damaged store complete
+	impaired    time.Time // when it was last seen unable to apply changes
+}
+
+// process is one run of a daemon.
+type process struct {
+	host     *simnet.Host
+	disk     *simdisk.Disk
+	indexer  *indexer.Indexer // nil for other daemons
+	draining chan struct{}    // closed by SIGTERM
+	cancel   func()
+	exited   chan struct{}
+	crashed  atomic.Bool
+}
+
+// startPool starts the daemons of w.shape, and waits until the assigner is ready to use the indexers.
+func (w *world) startPool() {
+	for n := range w.shape.indexers {
+		m := w.machine(fmt.Sprint("i", n+1))
+		w.locked(func() { m.member = true })
+	}
+	for n := range w.shape.assigners {
+		w.machine(fmt.Sprint("a", n+1))
+	}
+	for n := range w.shape.frontends {
+		w.machine(fmt.Sprint("f", n+1))
+	}
+	if w.shape.stopped {
+		return
+	}
+	for _, m := range w.machines {
+		m.start()
+		time.Sleep(time.Duration(w.rng.Int64N(int64(time.Second))))
+	}
+	time.Sleep(10 * time.Second)
+}
+
+// machine returns the machine of the given name. A new one has an empty disk, and is not running.
+func (w *world) machine(name string) *machine {
+	if m := w.existing(name); m != nil {
+		return m
+	}
+	n, err := strconv.ParseUint(name[1:], 10, 8)
+	w.must(err)
+	subnet := map[byte]byte{indexerKind: 0, assignerKind: 1, frontendKind: 2}[name[0]]
+	m := &machine{w: w, name: name, addr: netip.AddrFrom4([4]byte{127, 1, subnet, byte(n)})}
+	m.key, m.id = w.identity(name)
+	w.locked(func() { w.machines = append(w.machines, m) })
+	w.observe(m)
+	return m
+}
+
+// existing returns the machine of the given name, or nil.
+func (w *world) existing(name string) *machine {
+	if i := slices.IndexFunc(w.machines, func(m *machine) bool { return m.name == name }); i >= 0 {
+		return w.machines[i]
+	}
+	return nil
+}
+
+// running returns the running machines of a kind.
+func (w *world) running(kind byte) []*machine {
+	return slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.kind() != kind || m.proc == nil })
+}
+
+// identity derives a key from a name and the seed.
+func (w *world) identity(name string) (crypto.PrivKey, peer.ID) {
+	seed := sha256.Sum256(fmt.Append(nil, w.shape.seed, name))
+	key, _, err := crypto.GenerateEd25519Key(bytes.NewReader(seed[:]))
+	w.must(err)
+	id, err := peer.IDFromPrivateKey(key)
+	w.must(err)
+	w.log.name(id, name)
+	return key, id
+}
+
+func (m *machine) kind() byte          { return m.name[0] }
+func (m *machine) String() string      { return m.name }
+func (m *machine) url(port int) string { return fmt.Sprintf("http://%s:%d", m.addr, port) }
+
+func (m *machine) poolMember() admin.PoolMember {
+	return admin.PoolMember{Find: m.url(findPort), Ingest: m.url(ingestPort), Admin: m.url(adminPort)}
+}
+
+// admin returns a client for an indexer's admin API.
+func (m *machine) admin() *admin.Client {
+	c, err := admin.NewClient(m.url(adminPort), m.w.client, "")
+	m.w.must(err)
+	return c
+}
+
+// operator returns a client for an assigner's admin API.
+func (m *machine) operator() *assigner.Client {
+	c, err := assigner.NewClient(m.url(adminPort), m.w.client, "")
+	m.w.must(err)
+	return c
+}
+
+// start starts the daemon unless it is running. The disk is healthy afterwards, apart from flipped bits.
+func (m *machine) start() {
+	if m.proc != nil {
+		return
+	}
+	w := m.w
+	dir, err := os.MkdirTemp(w.dir, m.name+"-")
+	w.must(err)
+	ctx, cancel := context.WithCancel(context.Background())
+	p := &process{host: w.net.NewHost(m.addr), draining: make(chan struct{}), cancel: cancel, exited: make(chan struct{})}
+	p.host.KeepAlive = 4 * time.Second // as set by package deadconn
+	p.disk, err = simdisk.Mount(dir, m.image)
+	w.must(err)
+	if _, ok := m.image[restoredMarker]; ok {
+		w.must(os.Chtimes(filepath.Join(dir, restoredMarker), m.restored, m.restored))
+	}
+
+	var run func(context.Context) error
+	log := w.log.logger(m.name, &p.crashed)
+	switch m.kind() {
+	case indexerKind:
+		run, err = m.openIndexer(p, log)
+	case assignerKind:
+		run, err = m.openAssigner(p, log)
+	case frontendKind:
+		run, err = m.openFrontend(ctx, p, log)
+	}
+	if err != nil {
+		p.host.Kill()
+		w.locked(func() { w.report(violation{property: recovers, machine: m, text: "it does not start: " + err.Error()}) })
+		return
+	}
+	w.locked(func() {
+		m.proc = p
+		m.impaired = time.Now()
+	})
+	w.tasks.Go(func() {
+		defer close(p.exited)
+		if err := run(ctx); ctx.Err() == nil {
+			w.locked(func() { w.report(violation{property: recovers, machine: m, text: fmt.Sprint("it has exited: ", err)}) })
+		}
+	})
+}
+
+// restoredMarker is the file that tells an indexer that its disk was restored.
+const restoredMarker = "restored"
+
+// indexerListener gives an indexer its simulated disk.
+type indexerListener struct {
+	*simnet.Listener
+	disk vfs.FS
+}
+
+func (l indexerListener) SimulatedFS() vfs.FS { return l.disk }
+
+func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Context) error, err error) {
+	cfg := indexer.Config{
+		DataDir:      p.disk.Dir,
+		Key:          m.key,
+		Find:         indexerListener{p.host.Listen(findPort), p.disk},
+		Ingest:       p.host.Listen(ingestPort),
+		Admin:        p.host.Listen(adminPort),
+		Access:       admin.Access{Insecure: true},
+		AssignedOnly: true,
+		AllowPrivate: true,
+		IndexSecret:  indexSecret,
+		StoreMemory:  16 << 20,
+		Processors:   2,
+		Draining:     p.draining,
+		AwayFor:      awayFor,
+		Left:         p.cancel,
+		Logger:       log,
+	}
+	if m.configureIndexer != nil {
+		m.configureIndexer(&cfg)
+	}
+	p.indexer, err = indexer.Open(cfg)
+	return func(ctx context.Context) error { return errors.Join(p.indexer.Run(ctx), p.indexer.Close()) }, err
+}
+
+// awayFor is the default of --away-for.
+const awayFor = 30 * time.Second
+
+func (m *machine) openAssigner(p *process, log *slog.Logger) (run func(context.Context) error, err error) {
+	cfg := assigner.Config{
+		Key:         m.key,
+		Listener:    p.host.Listen(ingestPort),
+		Replication: m.w.shape.replicas,
+		Announces:   assigner.AnnounceConfig{Journal: filepath.Join(p.disk.Dir, "journal")},
+		Operating: assigner.Operating{
+			Admin:       p.host.Listen(adminPort),
+			Access:      admin.Access{Insecure: true},
+			IntentsFile: filepath.Join(p.disk.Dir, "intents"),
+		},
+		Draining: p.draining,
+		Logger:   log,
+	}
+	for _, ix := range m.w.machines[:m.w.shape.indexers] {
+		cfg.Members = append(cfg.Members, ix.poolMember())
+	}
+	if m.name != "a1" {
+		cfg.Announces.StandbyFor = m.w.machine("a1").url(ingestPort)
+	}
+	if m.configureAssigner != nil {
+		m.configureAssigner(&cfg)
+	}
+	a, err := assigner.Open(cfg)
+	return a.Run, err
+}
+
+func (m *machine) openFrontend(ctx context.Context, p *process, log *slog.Logger) (run func(context.Context) error, err error) {
+	cfg := frontend.Config{
+		Listener: p.host.Listen(findPort),
+		Metrics:  p.host.Listen(metricsPort),
+		Draining: p.draining,
+		Logger:   log,
+	}
+	for _, a := range m.w.machines {
+		if a.kind() == assignerKind {
+			cfg.Assigners = append(cfg.Assigners, a.url(ingestPort))
+		}
+	}
+	if m.name != "f2" {
+		cfg.IndexSecret = indexSecret
+		cfg.CacheFor = fanout.DefaultCacheFor
+	}
+	if m.name == "f3" {
+		cfg.FilterDir = filepath.Join(p.disk.Dir, "filters")
+	}
+	if m.configureFrontend != nil {
+		m.configureFrontend(&cfg)
+	}
+	f, err := frontend.Open(ctx, cfg)
+	return f.Run, err
+}
+
+// currentImage returns what the disk would contain after a power failure.
+func (m *machine) currentImage() simdisk.Image {
+	if m.proc == nil {
+		return m.image
+	}
+	synctest.Wait()
+	image, err := m.proc.disk.Image()
+	m.w.must(err)
+	return image
+}
+
+// crash ends the daemon immediately, and loses its unsynced data. Goroutines cannot be killed, so the daemon shuts down
+// in the background, without a network and on a disk that is discarded.
+func (m *machine) crash() {
+	p := m.proc
+	if p == nil {
+		return
+	}
+	m.image = m.currentImage()
+	p.crashed.Store(true)
+	p.host.Kill()
+	m.w.locked(func() {
+		m.proc = nil
+		m.hung = false
+		if m.kind() == indexerKind {
+			m.w.forgetVolatile()
+		}
+	})
+	p.disk.SetState(simdisk.Healthy)
+	p.cancel()
+}
+
+// stop sends SIGTERM, and waits for the daemon to exit. As systemd would, it kills a daemon that takes too long.
+func (m *machine) stop() {
+	if p := m.proc; p != nil && !m.hung && p.disk.State() != simdisk.Stalled {
+		close(p.draining)
+		if p.indexer == nil { // an indexer decides when to exit
+			p.cancel()
+		}
+		select {
+		case <-p.exited:
+		case <-time.After(awayFor):
+		}
+	}
+	m.crash()
+}
+
+// setHung stops or resumes the daemon's traffic. Unlike with SIGSTOP, its timers keep running.
+func (m *machine) setHung(hung bool) {
+	if m.proc != nil {
+		m.proc.host.SetHung(hung)
+		m.w.locked(func() { m.hung = hung })
+	}
+}
+
+// replaceDisk crashes the daemon, and gives the machine another disk.
+func (m *machine) replaceDisk(image simdisk.Image) {
+	m.crash()
+	m.image = image
+	if m.kind() == indexerKind {
+		m.w.locked(func() { m.w.excuseOnlyCopies(m) })
+	}
+}

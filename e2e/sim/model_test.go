@@ -1,0 +1,189 @@
+package sim
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/fanout"
+	"github.com/signpost-index/signpost/e2e/internal/simdisk"
+	"github.com/signpost-index/signpost/indexer"
+)
+
+// This file is the specification: what publishers have advertised, what the pool has reported, and which answers are
+// therefore wrong. All functions need world.mu.
+
+// property is one of the five promises that the package comment lists.
+type property int
+
+const (
+	indexedIsFound property = iota + 1
+	removedIsGone
+	nothingIsLost
+	healthyIsRedundant
+	recovers
+)
+
+// ad is an advertisement.
+type ad struct {
+	cid    cid.Cid
+	record *record
+	// reported is when a client first heard from a frontend or an assigner that the advertisement is indexed.
+	reported   time.Time
+	reportedBy string
+}
+
+// record is one context ID of a publisher. It is added once, may be updated, and is removed at most once.
+type record struct {
+	publisher   *publisher
+	name        string // also the context ID
+	multihashes []multihash.Multihash
+	entries     cid.Cid
+	metadata    []byte // the newest
+
+	added, update, removal *ad // update is the newest one; both it and removal may be nil
+
+	findable bool // a lookup has found it, and no crash can have lost it since
+	// excused is set if no pool could be sure to have the record, because a disk with its only copy was destroyed.
+	excused bool
+	// unspecified is set if the publisher has abandoned its own update or removal of the record, or if the only indexer
+	// that knew of it was destroyed. Every answer is then acceptable.
+	unspecified bool
+}
+
+// outcome is what an answer says about a record.
+type outcome string
+
+const (
+	found        outcome = "found"
+	notFound     outcome = "not found"
+	inconclusive outcome = "inconclusive" // an error, or a partial answer without the record
+)
+
+// violation is an observation that contradicts a property.
+type violation struct {
+	property property
+	record   *record  // may be nil
+	machine  *machine // may be nil
+	text     string
+
+	at    time.Duration
+	step  int
+	known knownBug // empty for a new bug
+}
+
+func (v violation) String() string {
+	text := fmt.Sprintf("property %d at %v:", v.property, v.at)
+	if v.machine != nil {
+		text += " " + v.machine.name + ":"
+	}
+	if v.record != nil {
+		text += " " + v.record.name
+	}
+	text += " " + v.text
+	if v.known != "" {
+		text += " (known bug " + string(v.known) + ")"
+	}
+	return text
+}
+
+// report records a violation, unless the history already has one of the same property and cause.
+func (w *world) report(v violation) {
+	v.at = elapsed()
+	v.step = w.steps
+	v.known = w.explain(v)
+	if !slices.ContainsFunc(w.violations, v.sameKind) {
+		w.violations = append(w.violations, v)
+		w.log.printf("!!!", "%v", v)
+	}
+}
+
+func (v violation) sameKind(other violation) bool {
+	return v.property == other.property && v.known == other.known
+}
+
+// reportedBefore reports whether the pool called the advertisement indexed before t. The receiver may be nil.
+func (a *ad) reportedBefore(t time.Time) bool {
+	return a != nil && !a.reported.IsZero() && !a.reported.After(t)
+}
+
+// visible reports whether lookups must return the record if the pool has it. Blocked publishers are hidden, and so are
+// those that have been dead for a week.
+func (r *record) visible() bool {
+	p := r.publisher
+	inactive := p.host == nil && time.Since(p.died) > indexer.DefaultDeactivateAfter
+	return r.removal == nil && !r.unspecified && !p.blocked && !inactive
+}
+
+// judge checks the outcome of a lookup that was sent to a frontend at the given time.
+func (w *world) judge(f *machine, r *record, sent time.Time, got outcome) {
+	uncached := sent.Add(-fanout.DefaultCacheFor)
+	switch {
+	case got == notFound && r.visible() && !r.excused && r.added.reportedBefore(sent):
+		text := fmt.Sprintf("is not found, but %s reported it %v ago; it is on %v",
+			r.added.reportedBy, sent.Sub(r.added.reported), w.holders(r))
+		w.report(violation{property: indexedIsFound, record: r, machine: f, text: text})
+	case got == found && !r.unspecified && r.removal.reportedBefore(uncached):
+		text := fmt.Sprintf("is found, but %s reported its removal %v ago; it is on %v",
+			r.removal.reportedBy, sent.Sub(r.removal.reported), w.holders(r))
+		w.report(violation{property: removedIsGone, record: r, machine: f, text: text})
+	case got == found && uncached.After(w.volatile):
+		r.findable = true
+	}
+}
+
+// forgetVolatile is called when an indexer may lose unsynced data. Lookups can find content before it is on disk, so
+// content counts as findable only if it is found again.
+func (w *world) forgetVolatile() {
+	w.volatile = time.Now()
+	for _, r := range w.records {
+		r.findable = false
+	}
+}
+
+// excuseOnlyCopies is called when an indexer's data is destroyed. It excuses the records that no other sound indexer is
+// known to have.
+func (w *world) excuseOnlyCopies(destroyed *machine) {
+	sound := func(m *machine) bool {
+		return m != destroyed && m.cloneOf == nil && !m.damaged && m.proc.disk.State() != simdisk.Stalled
+	}
+	for _, r := range w.records {
+		if !slices.ContainsFunc(w.holders(r), sound) {
+			r.excused = true
+		}
+	}
+}
+
+// holders returns the running members that have a record.
+func (w *world) holders(r *record) (holders []*machine) {
+	for _, m := range w.machines {
+		if m.member && m.proc != nil && m.has(r) {
+			holders = append(holders, m)
+		}
+	}
+	return holders
+}
+
+// has reports whether a running indexer finds a record. It bypasses the network, so it also works during faults.
+func (m *machine) has(r *record) bool {
+	for _, err := range m.proc.indexer.Finder().Find(context.Background(), r.multihashes[0]) {
+		return err == nil
+	}
+	return false
+}
+
+// wantedReplicas returns the number of indexers that should have a publisher's content.
+func (w *world) wantedReplicas(p *publisher) int {
+	usable := 0
+	for _, m := range w.machines {
+		if m.member && !m.draining && m.cloneOf == nil {
+			usable++
+		}
+	}
+	return min(usable, cmp.Or(p.replicas, w.shape.replicas))
+}

@@ -1,0 +1,249 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/crypto"
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multiaddr"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/e2e/internal/simnet"
+	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
+	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+var (
+	bitswap = []byte{0x80, 0x12}
+	gateway = []byte{0xa0, 0x12, 0x00}
+)
+
+// publisher serves a chain over HTTP, and announces it to the assigners. Every third publisher supports Signpost's
+// batch requests. The others serve one block per request, as the reference implementation does.
+type publisher struct {
+	w      *world
+	name   string
+	number int
+	key    crypto.PrivKey
+	id     peer.ID
+	blocks *ipnihttp.Memory
+
+	host          *simnet.Host // nil while the publisher is dead
+	addr          netip.Addr
+	server        *http.Server
+	client        *http.Client
+	stopAnnounces func()
+
+	chain []*ad // oldest first
+	delay time.Duration
+	// only maps a block to the address of the only indexer that can fetch it. Nobody can if the address is zero.
+	only    map[cid.Cid]netip.Addr
+	died    time.Time
+	blocked bool // an operator has blocked or denied it
+	// replicas is the number that an operator has asked for, or 0 for the pool's default.
+	replicas int
+	// diverged is set if the publisher stopped serving something that not all replicas had.
+	diverged   bool
+	restricted time.Time // when it first stopped serving a block
+	skipped    bool      // an operator has told an indexer to skip such a block
+}
+
+// publisher returns the publisher of the given name, and starts it if it is new.
+func (w *world) publisher(name string) *publisher {
+	if i := slices.IndexFunc(w.publishers, func(p *publisher) bool { return p.name == name }); i >= 0 {
+		return w.publishers[i]
+	}
+	n := len(w.publishers) + 1
+	p := &publisher{w: w, name: name, number: n, only: make(map[cid.Cid]netip.Addr), stopAnnounces: func() {}}
+	p.addr = netip.AddrFrom4([4]byte{127, byte(2 + n>>8), byte(n), 1})
+	p.key, p.id = w.identity(name)
+	p.blocks = ipnihttp.NewMemory(p.key, "/indexer/ingest/mainnet")
+	w.locked(func() { w.publishers = append(w.publishers, p) })
+	p.start()
+	return p
+}
+
+func (p *publisher) start() {
+	if p.host != nil {
+		return
+	}
+	host := p.w.net.NewHost(p.addr)
+	host.Distance = time.Duration(5+p.number%4*10) * time.Millisecond
+	p.w.locked(func() { p.host = host })
+	p.client = httpClient(host)
+	server, ln := &http.Server{Handler: p}, host.Listen(publisherPort)
+	p.server = server
+	p.w.tasks.Go(func() { _ = server.Serve(ln) }) // it ends with ErrServerClosed
+}
+
+func (p *publisher) stop() {
+	if p.host == nil {
+		return
+	}
+	p.stopAnnounces()
+	p.host.Kill()
+	_ = p.server.Close() // the connections are already reset
+	p.w.locked(func() {
+		p.host = nil
+		p.died = time.Now()
+	})
+}
+
+func (p *publisher) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
+	var delay time.Duration
+	p.w.locked(func() { delay = p.delay })
+	if delay > 0 && !wait.For(r.Context(), delay) {
+		return
+	}
+	if p.number%3 != 0 && strings.HasPrefix(r.URL.Path, "/signpost/") {
+		http.NotFound(rw, r)
+		return
+	}
+	ipnihttp.NewHandler(chainView{p, netip.MustParseAddrPort(r.RemoteAddr).Addr()}).ServeHTTP(rw, r)
+}
+
+// chainView is what a publisher serves to one client.
+type chainView struct {
+	*publisher
+	client netip.Addr
+}
+
+func (v chainView) Head(ctx context.Context) (*schema.SignedHead, error) { return v.blocks.Head(ctx) }
+
+func (v chainView) Block(ctx context.Context, c cid.Cid) ([]byte, error) {
+	v.w.mu.Lock()
+	defer v.w.mu.Unlock()
+	if only, restricted := v.only[c]; restricted && only != v.client {
+		return nil, ipnihttp.ErrNotFound
+	}
+	return v.blocks.Block(ctx, c)
+}
+
+// head returns the newest advertisement, or cid.Undef.
+func (p *publisher) head() cid.Cid {
+	if len(p.chain) == 0 {
+		return cid.Undef
+	}
+	return p.chain[len(p.chain)-1].cid
+}
+
+// announcement returns the message that announces the current head.
+func (p *publisher) announcement() message.Announce {
+	addr := multiaddr.StringCast(fmt.Sprintf("/ip4/%s/tcp/%d/http", p.addr, publisherPort))
+	return message.Announce{Head: p.head(), Publisher: peer.AddrInfo{ID: p.id, Addrs: []multiaddr.Multiaddr{addr}}}
+}
+
+// announce sends the head to every assigner in the background, and repeats it until one of them has accepted it.
+func (p *publisher) announce() {
+	p.stopAnnounces()
+	if p.host == nil || len(p.chain) == 0 {
+		return
+	}
+	ctx, cancel := context.WithCancel(p.w.ctx)
+	p.stopAnnounces = cancel
+	sender, announcement := message.NewSender(p.client), p.announcement()
+	var accepted atomic.Bool
+	for _, m := range p.w.machines {
+		if m.kind() != assignerKind {
+			continue
+		}
+		p.w.tasks.Go(func() {
+			for sender.Send(ctx, m.url(ingestPort), announcement) != nil {
+				if !wait.For(ctx, 20*time.Second) || accepted.Load() {
+					return
+				}
+			}
+			accepted.Store(true)
+		})
+	}
+}
+
+// add advertises a new context with the given number of multihashes, in two chunks if there are several. It does not
+// announce it.
+func (p *publisher) add(multihashes int) *record {
+	r := &record{publisher: p, name: fmt.Sprintf("%s/%d", p.name, len(p.w.records)+1), metadata: bitswap}
+	for n := range multihashes {
+		r.multihashes = append(r.multihashes, digest(fmt.Sprint(r.name, " ", n)))
+	}
+	for part := range slices.Chunk(r.multihashes, (multihashes+1)/2) {
+		block, err := (&schema.EntryChunk{Entries: part, Next: r.entries}).Encode(schema.DagCBOR)
+		p.w.must(err)
+		r.entries = p.blocks.Put(block, schema.DagCBOR)
+	}
+	r.added = p.push(r, schema.Advertisement{Entries: r.entries, Metadata: r.metadata})
+	p.w.locked(func() { p.w.records = append(p.w.records, r) })
+	return r
+}
+
+// withdraw advertises the removal of a context.
+func (p *publisher) withdraw(r *record) {
+	removal := p.push(r, schema.Advertisement{Entries: schema.NoEntries, IsRm: true})
+	p.w.locked(func() { r.removal = removal })
+}
+
+// update advertises other metadata for a context.
+func (p *publisher) update(r *record) {
+	metadata := gateway
+	if slices.Equal(r.metadata, gateway) {
+		metadata = slices.Concat(bitswap, gateway)
+	}
+	update := p.push(r, schema.Advertisement{Entries: schema.NoEntries, Metadata: metadata})
+	p.w.locked(func() {
+		r.update = update
+		r.metadata = metadata
+	})
+}
+
+// push completes and signs an advertisement about a record, and makes it the head.
+func (p *publisher) push(r *record, content schema.Advertisement) *ad {
+	content.PreviousID = p.head()
+	content.Provider = p.id.String()
+	content.Addresses = []string{"/dns/" + p.name + ".example.com/tcp/443/https"}
+	content.ContextID = []byte(r.name)
+	p.w.must(content.Sign(p.key))
+	block, err := content.Encode(schema.DagCBOR)
+	p.w.must(err)
+	a := &ad{cid: p.blocks.Put(block, schema.DagCBOR), record: r}
+	p.w.log.name(a.cid, fmt.Sprintf("%s@%d", p.name, len(p.chain)+1))
+	p.w.must(p.blocks.SetHead(a.cid))
+	p.w.locked(func() { p.chain = append(p.chain, a) })
+	return a
+}
+
+// live returns the records that the chain adds and does not remove, oldest first.
+func (p *publisher) live() (records []*record) {
+	for _, a := range p.chain {
+		if a == a.record.added && a.record.removal == nil {
+			records = append(records, a.record)
+		}
+	}
+	return records
+}
+
+// serves reports whether every indexer can walk from the head to an advertisement, and fetch its entries.
+func (p *publisher) serves(a *ad) bool {
+	restricted := func(c cid.Cid) bool {
+		_, ok := p.only[c]
+		return ok
+	}
+	i := slices.Index(p.chain, a)
+	if p.host == nil || i < 0 || a == a.record.added && restricted(a.record.entries) {
+		return false
+	}
+	return !slices.ContainsFunc(p.chain[i:], func(newer *ad) bool { return restricted(newer.cid) })
+}
+
+func digest(text string) multihash.Multihash {
+	mh, _ := multihash.Sum([]byte(text), multihash.SHA2_256, -1) // SHA-256 is always available
+	return mh
+}

@@ -1,0 +1,176 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/simdisk"
+	"github.com/signpost-index/signpost/e2e/internal/simnet"
+)
+
+// This file checks the properties that need an experiment: surviving a failure, and recovering.
+
+const (
+	// noticeWithin is how long health may take to reflect the last step.
+	noticeWithin = 30 * time.Second
+	// invisibleAfter is how long clients may notice the loss of a machine.
+	invisibleAfter = 5 * time.Second
+	// recoverWithin exceeds the longest backoff, which is an hour.
+	recoverWithin = 75 * time.Minute
+	// knownBugPatience is how long to wait for a recovery that known bugs prevent. It exceeds the assigner's --grace.
+	knownBugPatience = 6 * time.Minute
+)
+
+// healthy reports whether signpost health would exit with code 0 at every assigner.
+func (w *world) healthy() bool {
+	for _, a := range w.machines {
+		if a.kind() != assignerKind {
+			continue
+		}
+		report, err := health.Ask(w.ctx, w.client, a.url(adminPort), "")
+		if err != nil || report.Doubt != "" || report.Severity == health.Warning || report.Severity == health.Critical {
+			w.log.printf("", "health at %s: %v %s %v", a, report.Conditions, report.Doubt, err)
+			return false
+		}
+	}
+	return true
+}
+
+// probe crashes a machine of a healthy, replicated pool, checks that clients do not notice, and starts it again.
+func (w *world) probe(m *machine) {
+	if w.shape.replicas < 2 || slices.ContainsFunc(w.publishers, func(p *publisher) bool { return p.replicas == 1 }) {
+		return
+	}
+	time.Sleep(noticeWithin)
+	if m.proc == nil || !w.healthy() {
+		return
+	}
+	w.log.printf("", "the pool is healthy, and loses %s", m)
+	m.crash()
+	for range 3 {
+		time.Sleep(invisibleAfter)
+		for _, f := range w.running(frontendKind) {
+			if err := w.lookUpAll(f).err; err != nil {
+				text := fmt.Sprintf("health was ok, but its loss is visible at %s: %v", f, err)
+				w.locked(func() { w.report(violation{property: healthyIsRedundant, machine: m, text: text}) })
+			}
+		}
+	}
+	m.start()
+}
+
+// heal ends all faults of machines and of the network. Dead publishers stay dead, and lost blocks stay lost.
+func (w *world) heal() {
+	w.net.Mend(func(simnet.Link) bool { return true })
+	for _, m := range w.machines {
+		if m.kind() == indexerKind && !m.member {
+			continue
+		}
+		m.setHung(false)
+		m.start()
+		m.setDisk(simdisk.Healthy)
+	}
+	w.locked(func() {
+		for _, p := range w.publishers {
+			p.delay = 0
+		}
+	})
+}
+
+// undoRestrictions reverts what only an operator can revert: freezes, blocks and clones.
+func (w *world) undoRestrictions() {
+	primary := w.machine("a1").operator()
+	for _, m := range w.running(indexerKind) {
+		if m.cloneOf != nil {
+			m.replaceDisk(nil)
+			w.locked(func() { m.member = false })
+			w.logResult(primary.Remove(w.ctx, m.url(adminPort), false, assigner.Wish{}))
+		} else if status, err := m.admin().Status(w.ctx); err == nil && status.Frozen {
+			w.logResult(primary.Unfreeze(w.ctx, m.url(adminPort), assigner.Wish{}))
+		}
+	}
+}
+
+// settle ends all faults, and checks that the pool recovers and has lost nothing.
+func (w *world) settle() {
+	w.heal()
+	time.Sleep(10 * time.Second)
+	for _, p := range w.publishers {
+		if p.blocked {
+			w.unblock(p)
+		}
+	}
+	start := time.Now()
+	for {
+		w.undoRestrictions()
+		defects := w.defects()
+		limit := knownBugPatience
+		w.locked(func() {
+			if slices.ContainsFunc(defects, func(v violation) bool { return w.explain(v) == "" }) {
+				limit = recoverWithin
+			}
+		})
+		if len(defects) == 0 {
+			return
+		}
+		if time.Since(start) > limit {
+			w.locked(func() {
+				for _, v := range defects {
+					w.report(v)
+				}
+			})
+			return
+		}
+		time.Sleep(2*time.Second + time.Since(start)/5)
+	}
+}
+
+// defects returns the ways in which the pool differs from one that has recovered.
+func (w *world) defects() (defects []violation) {
+	for _, f := range w.running(frontendKind) {
+		s := w.lookUpAll(f)
+		if s.err != nil {
+			defects = append(defects, violation{property: recovers, machine: f, text: s.err.Error()})
+		}
+		w.locked(func() {
+			for _, r := range w.records {
+				if property, text := w.recordDefect(r, s); text != "" {
+					defects = append(defects, violation{property: property, record: r, text: fmt.Sprint(text, "; it is on ", w.holders(r))})
+				}
+			}
+		})
+	}
+	for _, m := range w.running(indexerKind) {
+		if m.member && m.draining {
+			if _, err := w.machine("a1").operator().Remove(w.ctx, m.url(adminPort), true, assigner.Wish{}); err != nil {
+				defects = append(defects, violation{property: recovers, machine: m, text: "the drain does not end: " + err.Error()})
+			}
+		}
+	}
+	return defects
+}
+
+// recordDefect compares a frontend's answer with that of a pool that has recovered. It needs world.mu.
+func (w *world) recordDefect(r *record, s survey) (property, string) {
+	p, got := r.publisher, s.outcomes[r]
+	switch {
+	case r.removal != nil && !r.unspecified && got == found && p.serves(r.removal):
+		return recovers, "is not removed"
+	case !r.visible():
+	case got == notFound && r.findable && !r.excused:
+		return nothingIsLost, "was findable, and is lost"
+	case got != found && p.serves(r.added):
+		return recovers, "is not indexed"
+	case got != found:
+	case r.update != nil && p.serves(r.update) && !slices.Equal(s.metadata[r], r.metadata):
+		return recovers, "has outdated metadata"
+	case len(w.holders(r)) < w.wantedReplicas(p):
+		return recovers, fmt.Sprintf("has fewer than %d replicas", w.wantedReplicas(p))
+	case r.added.reported.IsZero() && p.serves(r.added) && !w.shape.unobserved:
+		return recovers, "is not reported as indexed"
+	}
+	return 0, ""
+}

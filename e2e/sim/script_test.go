@@ -1,0 +1,113 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// shape describes the pool with which a history starts.
+type shape struct {
+	indexers, replicas, assigners, frontends int
+	// seed determines identities, latencies, start times and flipped bits.
+	seed uint64
+	// stopped leaves it to the test to start the daemons, and unobserved runs no clients in the background.
+	stopped, unobserved bool
+}
+
+// parseShape parses words such as "indexers=3".
+func parseShape(words []string) (shape, error) {
+	s := shape{indexers: 3, replicas: 2, assigners: 1, frontends: 2}
+	counts := map[string]*int{"indexers": &s.indexers, "replicas": &s.replicas, "assigners": &s.assigners, "frontends": &s.frontends}
+	for _, word := range words {
+		name, value, _ := strings.Cut(word, "=")
+		n, err := strconv.ParseUint(value, 10, 64)
+		switch {
+		case word == "stopped":
+			s.stopped = true
+		case word == "unobserved":
+			s.unobserved = true
+		case err == nil && name == "seed":
+			s.seed = n
+		case err == nil && counts[name] != nil:
+			*counts[name] = int(n)
+		default:
+			return s, fmt.Errorf("invalid option %q of a pool", word)
+		}
+	}
+	return s, nil
+}
+
+// script is a history in its text form.
+type script struct {
+	shape shape
+	steps []string
+}
+
+// splitSteps splits text at newlines and semicolons, and drops comments.
+func splitSteps(text string) (steps []string) {
+	for line := range strings.Lines(text) {
+		line, _, _ = strings.Cut(line, "#")
+		for step := range strings.SplitSeq(line, ";") {
+			if step = strings.TrimSpace(step); step != "" {
+				steps = append(steps, step)
+			}
+		}
+	}
+	return steps
+}
+
+func parseScript(text string) (script, error) {
+	steps := splitSteps(text)
+	if len(steps) == 0 || strings.Fields(steps[0])[0] != "pool" {
+		return script{}, fmt.Errorf("a script must start with a line such as %q", "pool indexers=3 replicas=2")
+	}
+	s, err := parseShape(strings.Fields(steps[0])[1:])
+	return script{s, steps[1:]}, err
+}
+
+func (s script) String() string {
+	return fmt.Sprintf("pool indexers=%d replicas=%d assigners=%d frontends=%d seed=%d\n%s\n",
+		s.shape.indexers, s.shape.replicas, s.shape.assigners, s.shape.frontends, s.shape.seed, strings.Join(s.steps, "\n"))
+}
+
+// play runs the script until it ends or finds a new bug.
+func (s script) play(t *testing.T) *world {
+	return simulate(t, s.shape, func(w *world) {
+		for _, step := range s.steps {
+			w.do(step)
+			if _, failed := w.newBug(); failed {
+				return
+			}
+		}
+	})
+}
+
+// newBug returns the first violation that no known bug explains.
+func (w *world) newBug() (violation, bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if i := slices.IndexFunc(w.violations, func(v violation) bool { return v.known == "" }); i >= 0 {
+		return w.violations[i], true
+	}
+	return violation{}, false
+}
+
+// minimize removes steps as long as the script still causes a violation of the same kind, until the time is up. It tries
+// long runs of steps first.
+func (s script) minimize(t *testing.T, want violation, limit time.Duration) script {
+	deadline := time.Now().Add(limit)
+	s.steps = s.steps[:want.step]
+	for size := len(s.steps) / 2; size > 0; size /= 2 {
+		for end := len(s.steps) - 1; end > 0 && time.Now().Before(deadline); end -= size {
+			shorter := script{s.shape, slices.Concat(s.steps[:max(end-size, 0)], s.steps[end:])}
+			if slices.ContainsFunc(shorter.play(t).violations, want.sameKind) {
+				s = shorter
+			}
+		}
+	}
+	return s
+}

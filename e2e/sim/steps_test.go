@@ -1,0 +1,458 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"testing/synctest"
+	"time"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/simdisk"
+	"github.com/signpost-index/signpost/e2e/internal/simnet"
+	"github.com/signpost-index/signpost/indexer"
+)
+
+// do performs steps, which the package comment describes. A step that makes no sense where it stands does nothing, so
+// that any steps can be removed from a script.
+func (w *world) do(text string) {
+	w.t.Helper()
+	for _, step := range splitSteps(text) {
+		w.log.printf(">>>", "%s", step)
+		w.locked(func() {
+			w.steps++
+			close(w.stepped)
+			w.stepped = make(chan struct{})
+			for _, m := range w.machines {
+				if m.member && w.isImpaired(m) {
+					m.impaired = time.Now()
+				}
+			}
+		})
+		words := append(strings.Fields(step), "", "", "")
+		if !w.dispatch(words[0], words[1], words[2:]) {
+			w.t.Fatalf("unknown step %q", step)
+		}
+	}
+}
+
+// dispatch performs a step, and reports whether it is known.
+func (w *world) dispatch(verb, subject string, args []string) bool {
+	switch {
+	case verb == "wait":
+		time.Sleep(w.duration(subject))
+	case verb == "idle":
+		w.idle(w.duration(subject))
+	case verb == "heal":
+		w.heal()
+	case verb == "settle":
+		w.settle()
+	case subject == "":
+		return false
+	case subject[0] == 'p':
+		return w.publisherStep(verb, w.publisher(subject), args)
+	case w.existing(subject) == nil:
+	case verb == "at":
+		return w.operatorStep(w.machine(subject).operator(), args[0], args[1:])
+	default:
+		return w.machineStep(verb, w.machine(subject), args)
+	}
+	return true
+}
+
+func (w *world) duration(text string) time.Duration {
+	d, err := time.ParseDuration(text)
+	w.must(err)
+	return d
+}
+
+func (w *world) number(text string) int {
+	n, err := strconv.Atoi(text)
+	w.must(err)
+	return n
+}
+
+// idle lets a long time pass with only the indexers running, because the polls of the other daemons cost far more CPU.
+func (w *world) idle(d time.Duration) {
+	others := slices.Concat(w.running(assignerKind), w.running(frontendKind))
+	for _, m := range others {
+		m.stop()
+	}
+	time.Sleep(d)
+	for _, m := range others {
+		m.start()
+	}
+}
+
+// fromEnd returns the element n places before the last one, wrapping around, or nil if the list is empty.
+func fromEnd[T any](list []*T, n int) *T {
+	if len(list) == 0 {
+		return nil
+	}
+	return list[len(list)-1-n%len(list)]
+}
+
+func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
+	if p.host == nil && !slices.Contains([]string{"revive", "block", "skip"}, verb) {
+		return true
+	}
+	switch verb {
+	case "publish":
+		for range w.number(args[0]) {
+			p.add(3)
+		}
+		p.announce()
+	case "withdraw":
+		if r := fromEnd(p.live(), w.number(args[0])); r != nil {
+			p.withdraw(r)
+			p.announce()
+		}
+	case "update":
+		if r := fromEnd(p.live(), w.number(args[0])); r != nil {
+			p.update(r)
+			p.announce()
+		}
+	case "fork":
+		p.fork(w.number(args[0]))
+	case "die":
+		w.locked(func() { w.noteDivergence(p) })
+		p.stop()
+	case "revive":
+		if time.Since(p.died) < indexer.DefaultDeactivateAfter {
+			p.start()
+			p.announce()
+		}
+	case "move":
+		p.stop()
+		w.locked(func() { p.addr = p.addr.Next() })
+		p.start()
+		p.announce()
+	case "slow":
+		delay := w.duration(args[0])
+		w.locked(func() { p.delay = delay })
+	case "lose-ad":
+		if a := fromEnd(p.chain, w.number(args[0])); a != nil {
+			p.restrict(a.cid, w.existing(args[1]))
+		}
+	case "lose-entries":
+		if r := fromEnd(p.live(), w.number(args[0])); r != nil {
+			p.restrict(r.entries, w.existing(args[1]))
+		}
+	case "block":
+		w.locked(func() { p.blocked = true })
+		for _, m := range w.running(indexerKind) {
+			w.logResult(m, m.admin().Block(w.ctx, p.id))
+		}
+	case "skip":
+		w.skipUnavailable(p)
+	default:
+		return false
+	}
+	return true
+}
+
+// restrict stops serving a block to everyone except one indexer, which may be nil.
+func (p *publisher) restrict(block cid.Cid, except *machine) {
+	p.w.mu.Lock()
+	defer p.w.mu.Unlock()
+	p.w.noteDivergence(p)
+	if len(p.only) == 0 {
+		p.restricted = time.Now()
+	}
+	p.only[block] = netip.Addr{}
+	if except != nil {
+		p.only[block] = except.addr
+	}
+}
+
+// fork forgets the newest advertisements, as after a restore from a backup, and publishes another one.
+func (p *publisher) fork(forgotten int) {
+	p.w.locked(func() {
+		p.w.noteDivergence(p)
+		kept := max(len(p.chain)-forgotten, 0)
+		for _, a := range p.chain[kept:] {
+			p.blocks.Delete(a.cid)
+			if a != a.record.added {
+				a.record.unspecified = true
+			}
+		}
+		p.chain = slices.Clip(p.chain[:kept])
+	})
+	p.add(3)
+	p.announce()
+}
+
+// skipUnavailable tells each indexer to skip the advertisements that the publisher does not serve to it.
+func (w *world) skipUnavailable(p *publisher) {
+	for _, m := range w.running(indexerKind) {
+		for _, a := range p.chain {
+			only, restricted := p.only[a.cid]
+			if !restricted && a == a.record.added {
+				only, restricted = p.only[a.record.entries]
+			}
+			if restricted && only != m.addr {
+				w.locked(func() { p.skipped = true })
+				w.logResult(m, m.admin().Skip(w.ctx, p.id, a.cid, "the publisher has lost it"))
+			}
+		}
+	}
+}
+
+// unblock allows a publisher everywhere. It announces again, because its announces were refused.
+func (w *world) unblock(p *publisher) {
+	_, err := w.machine("a1").operator().SetAllowed(w.ctx, p.id, true, assigner.Wish{})
+	for _, m := range w.running(indexerKind) {
+		err = errors.Join(err, m.admin().Allow(w.ctx, p.id))
+	}
+	w.logResult("allow "+p.name, err)
+	p.announce()
+	time.Sleep(noticeWithin) // lookups that began while it was blocked must end
+	w.locked(func() { p.blocked = err != nil })
+}
+
+func (w *world) machineStep(verb string, m *machine, args []string) bool {
+	if m.kind() == indexerKind && !m.member {
+		return true
+	}
+	switch verb {
+	case "crash":
+		m.crash()
+	case "stop":
+		m.stop()
+	case "start":
+		m.start()
+	case "hang":
+		m.setHung(true)
+	case "resume":
+		m.setHung(false)
+	case "probe":
+		w.probe(m)
+	case "cut":
+		w.cut(m, args[0])
+	case "mend":
+		w.net.Mend(func(l simnet.Link) bool { return l.From == m.addr || l.To == m.addr })
+	case "disk":
+		m.setDisk(simdisk.State(args[0]))
+	case "flip":
+		m.flipBit(args[0])
+	case "repair":
+		m.repair()
+	case "snapshot":
+		m.snapshot = m.currentImage()
+	case "rollback", "restore":
+		m.revert(verb == "restore")
+	case "wipe":
+		m.replaceDisk(nil)
+		m.snapshot = nil
+		m.key, m.id = w.identity(fmt.Sprint(m.name, ".", w.steps))
+		m.start()
+		w.announceAll()
+	default:
+		return false
+	}
+	return true
+}
+
+// announceAll makes all publishers announce again after a disk was destroyed. The pool may have lost their last announces,
+// and would then learn of them only with the daily poll, if at all.
+func (w *world) announceAll() {
+	for _, p := range w.publishers {
+		p.announce()
+	}
+}
+
+func (w *world) cut(m *machine, target string) {
+	switch other := w.existing(target); {
+	case target == "all":
+		w.net.Cut(simnet.Link{From: m.addr})
+		w.net.Cut(simnet.Link{To: m.addr})
+	case target == "publishers":
+		for _, p := range w.publishers {
+			w.net.Cut(simnet.Link{From: m.addr, To: p.addr})
+		}
+	case other != nil && other != m:
+		w.net.Cut(simnet.Link{From: m.addr, To: other.addr})
+	}
+}
+
+func (m *machine) setDisk(state simdisk.State) {
+	if m.proc != nil && m.proc.disk.State() != state {
+		m.proc.disk.SetState(state)
+		m.w.locked(func() {
+			m.w.forgetVolatile()
+			m.w.volatile = time.Now().Add(time.Minute) // a store drops unsynced data when it recovers, after a backoff
+		})
+	}
+}
+
+// revert starts the indexer with its snapshot. It knows that it was restored only if declared is true.
+func (m *machine) revert(declared bool) {
+	if m.snapshot == nil {
+		return
+	}
+	image := maps.Clone(m.snapshot)
+	if declared {
+		image[restoredMarker] = nil
+		m.restored = time.Now()
+	}
+	m.replaceDisk(image)
+	m.w.locked(func() {
+		for _, p := range m.w.publishers {
+			p.diverged = p.diverged || p.host == nil || len(p.only) > 0
+		}
+	})
+	m.start()
+	m.w.announceAll()
+}
+
+// runJob runs a job on the indexer's store, and gives it time to finish.
+func (m *machine) runJob(job admin.JobKind) {
+	m.w.logResult(job, m.admin().StartJob(m.w.ctx, job))
+	time.Sleep(2 * time.Second)
+}
+
+// flipBit writes the store's content to tables, and damages one of them.
+func (m *machine) flipBit(subdir string) {
+	if m.proc == nil {
+		return
+	}
+	m.runJob(admin.JobCompact)
+	synctest.Wait()
+	file, err := m.proc.disk.FlipBit(subdir, m.w.rng)
+	m.w.must(err)
+	m.w.log.printf("", "damaged %q", file)
+	m.w.locked(func() { m.damaged = m.damaged || file != "" })
+}
+
+// repair follows the manual's procedure for a damaged index.
+func (m *machine) repair() {
+	w := m.w
+	m.runJob(admin.JobCheck)
+	m.runJob(admin.JobRepair)
+	w.logResult(m.admin().Reindex(w.ctx))
+	time.Sleep(time.Minute)
+	if m.damaged {
+		w.locked(func() {
+			w.excuseOnlyCopies(m)
+			m.markedWhole = true
+		})
+		w.logResult("mark-whole", m.admin().MarkWhole(w.ctx, true))
+	}
+}
+
+// logResult logs the result of a command, and reports whether it succeeded.
+func (w *world) logResult(result any, err error) bool {
+	if err != nil {
+		result = err
+	}
+	w.log.printf("", "%v", result)
+	return err == nil
+}
+
+// operatorStep sends a command to an assigner, if it responds. The assigner may refuse it.
+func (w *world) operatorStep(c *assigner.Client, command string, args []string) bool {
+	ctx, cancel := context.WithTimeout(w.ctx, time.Second)
+	defer cancel()
+	if _, err := c.Intents(ctx); err != nil {
+		return true
+	}
+	var wish assigner.Wish
+	switch command {
+	case "add", "clone":
+		w.addIndexer(c, args[0], w.existing(args[1]))
+	case "clean":
+		w.logResult(c.Clean(w.ctx, false, wish))
+	case "deny":
+		p := w.publisher(args[0])
+		w.locked(func() { p.blocked = true })
+		w.logResult(c.SetAllowed(w.ctx, p.id, false, wish))
+	case "replication":
+		p, n := w.publisher(args[0]), w.number(args[1])
+		if w.logResult(c.SetReplication(w.ctx, p.id, n, wish)) {
+			w.locked(func() { p.replicas = n })
+		}
+	case "move":
+		if from, to := w.existing(args[1]), w.existing(args[2]); from != nil && to != nil {
+			p := w.publisher(args[0])
+			if w.logResult(c.Move(w.ctx, p.id, from.url(adminPort), to.url(adminPort), wish)) {
+				time.Sleep(10 * time.Second)
+				w.logResult(c.Pin(w.ctx, p.id, nil, wish))
+			}
+		}
+	default:
+		m := w.existing(args[0])
+		return m == nil || !m.member || w.memberCommand(c, command, m)
+	}
+	return true
+}
+
+// addIndexer starts a new indexer and adds it to the pool. If original is not nil, the new one has a copy of its disk,
+// including its identity.
+func (w *world) addIndexer(c *assigner.Client, name string, original *machine) {
+	m := w.machine(name)
+	if m.member {
+		return
+	}
+	if original != nil {
+		m.image, m.key, m.id = original.currentImage(), original.key, original.id
+		w.locked(func() { m.cloneOf = original })
+	}
+	m.start()
+	if w.logResult(c.Add(w.ctx, admin.PoolLine{PoolMember: m.poolMember()}, assigner.Wish{})) {
+		w.locked(func() { m.member = true })
+	} else {
+		m.crash()
+	}
+}
+
+func (w *world) memberCommand(c *assigner.Client, command string, m *machine) bool {
+	var wish assigner.Wish
+	url := m.url(adminPort)
+	switch command {
+	case "drain":
+		if w.canSpare(m) && w.logResult(c.Drain(w.ctx, url, wish)) {
+			w.locked(func() { m.draining = true })
+		}
+	case "undrain":
+		if w.logResult(c.Undrain(w.ctx, url, wish)) {
+			w.locked(func() { m.draining = false })
+		}
+	case "remove":
+		if w.canSpare(m) && w.logResult(c.Remove(w.ctx, url, false, wish)) {
+			w.locked(func() {
+				if w.isImpaired(m) { // removing a lost indexer gives up its content
+					w.excuseOnlyCopies(m)
+				}
+				m.member = false
+			})
+			time.Sleep(10 * time.Second) // as the manual says
+			m.crash()
+		}
+	case "freeze":
+		w.logResult(c.Freeze(w.ctx, url, wish))
+	case "unfreeze":
+		w.logResult(c.Unfreeze(w.ctx, url, wish))
+	default:
+		return false
+	}
+	return true
+}
+
+// canSpare reports whether the pool has enough indexers for all replicas without m.
+func (w *world) canSpare(m *machine) bool {
+	others := 0
+	for _, other := range w.machines {
+		if other != m && other.member && !other.draining && other.cloneOf == nil {
+			others++
+		}
+	}
+	return others >= w.shape.replicas && !slices.ContainsFunc(w.publishers, func(p *publisher) bool { return p.replicas > others })
+}

@@ -1,0 +1,255 @@
+package sim
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"net/http"
+	"net/netip"
+	"os"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/simnet"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// epoch is the virtual time at which every history starts. It is in the future, because some packages measure time from
+// the real start of the process.
+var epoch = time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// world is a pool with its publishers and clients, in one synctest bubble. Only the test's goroutine performs steps.
+type world struct {
+	t      *testing.T
+	shape  shape
+	dir    string
+	rng    *rand.Rand
+	net    *simnet.Network
+	client *http.Client // for clients and operators
+	ctx    context.Context
+	tasks  sync.WaitGroup // everything that runs in the background
+
+	// mu guards the fields below, and the mutable fields of machines, publishers, advertisements and records. It is never
+	// held while virtual time passes.
+	mu         sync.Mutex
+	machines   []*machine
+	publishers []*publisher
+	records    []*record
+	violations []violation
+	stepped    chan struct{} // closed and replaced at each step
+	steps      int           // the number of steps that have begun
+	volatile   time.Time     // content that was found before this time may not have been on disk
+
+	log logBuffer
+}
+
+// simulate runs body in a new pool, and returns the world after it has shut down.
+func simulate(t *testing.T, s shape, body func(w *world)) *world {
+	t.Helper()
+	// The daemons sync their small state files often, which is free in a memory file system.
+	dir, err := os.MkdirTemp("/dev/shm", "signpost-sim-")
+	if err != nil {
+		dir = t.TempDir()
+	}
+	defer os.RemoveAll(dir)
+
+	w := &world{shape: s, dir: dir, rng: rand.New(rand.NewPCG(s.seed, 1))}
+	var ticks atomic.Int64
+	defer w.watchClock(t.Name(), &ticks)()
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(epoch))
+		ctx, cancel := context.WithCancel(t.Context())
+		w.t = t
+		w.ctx = ctx
+		w.net = simnet.New(s.seed)
+		w.stepped = make(chan struct{})
+		host := w.net.NewHost(netip.MustParseAddr("127.1.3.1"))
+		w.client = httpClient(host)
+		defer func() {
+			cancel()
+			host.Kill()
+			w.shutDown()
+		}()
+		w.tasks.Go(func() {
+			for wait.For(ctx, 10*time.Second) {
+				ticks.Add(1)
+			}
+		})
+		w.startPool()
+		body(w)
+	})
+	return w
+}
+
+// run runs a scenario that is written in Go, in a pool such as "indexers=2 replicas=1". Clients check the safety
+// properties throughout, and any violation fails the test.
+func run(t *testing.T, pool string, body func(w *world)) {
+	t.Helper()
+	t.Parallel()
+	s, err := parseShape(strings.Fields(pool))
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := simulate(t, s, body)
+	for _, v := range w.violations {
+		t.Error(v)
+	}
+}
+
+func httpClient(host *simnet.Host) *http.Client {
+	return &http.Client{
+		Timeout:   time.Minute,
+		Transport: &http.Transport{DialContext: host.SimulatedDialer(2 * time.Second), MaxIdleConnsPerHost: 8},
+	}
+}
+
+func (w *world) shutDown() {
+	for _, m := range w.machines {
+		m.crash()
+	}
+	for _, p := range w.publishers {
+		p.stop()
+	}
+	w.tasks.Wait()
+	time.Sleep(time.Hour) // let timeouts end the remaining goroutines; synctest reports any that leak
+}
+
+// watchClock ends the process if virtual time stops, and returns a function that stops watching. The usual cause is a
+// goroutine that waits for a sync.Mutex whose holder waits for the network or the disk.
+func (w *world) watchClock(name string, ticks *atomic.Int64) (stop func()) {
+	done := make(chan struct{})
+	go func() {
+		for last := int64(-1); ticks.Load() != last; {
+			last = ticks.Load()
+			select {
+			case <-done:
+				return
+			case <-time.After(*stallLimit):
+			}
+		}
+		stacks := make([]byte, 64<<20)
+		for stack := range strings.SplitSeq(string(stacks[:runtime.Stack(stacks, true)]), "\n\n") {
+			header, _, _ := strings.Cut(stack, "\n")
+			if strings.Contains(header, "synctest") && !strings.Contains(header, "(durable)") {
+				fmt.Fprintf(os.Stderr, "%s\n\n", stack)
+			}
+		}
+		panic(name + ": the goroutines above have stopped the virtual clock")
+	}()
+	return func() { close(done) }
+}
+
+// locked calls fn with w.mu held.
+func (w *world) locked(fn func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	fn()
+}
+
+// must ends the test if err is not nil.
+func (w *world) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatalf("at %v: %v", elapsed(), err)
+	}
+}
+
+// within waits until check succeeds, and ends the test if that takes longer than limit in virtual time.
+func (w *world) within(limit time.Duration, what string, check func() error) {
+	w.t.Helper()
+	start := time.Now()
+	for {
+		err := check()
+		if err == nil {
+			return
+		}
+		left := limit - time.Since(start)
+		if left <= 0 {
+			w.t.Fatalf("at %v: not within %v: %s: %v", elapsed(), limit, what, err)
+		}
+		time.Sleep(min(left, 10*time.Millisecond+time.Since(start)/10))
+	}
+}
+
+// response is an HTTP response with its body.
+type response struct {
+	status int
+	header http.Header
+	body   []byte
+}
+
+// get sends a request as a client outside the pool.
+func (w *world) get(url string) (response, error) {
+	resp, err := w.client.Get(url)
+	if err != nil {
+		return response{}, err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	return response{resp.StatusCode, resp.Header, body}, err
+}
+
+// elapsed returns the virtual time since the start of the history.
+func elapsed() time.Duration { return time.Since(epoch).Round(time.Millisecond) }
+
+// logBuffer collects the logs of all daemons, and the steps between them.
+type logBuffer struct {
+	mu    sync.Mutex
+	text  bytes.Buffer
+	names []string // pairs of a peer ID and its name
+}
+
+// name makes the printed log show a name instead of a peer ID.
+func (b *logBuffer) name(id fmt.Stringer, name string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.names = append(b.names, id.String(), name)
+}
+
+func (b *logBuffer) printf(who, format string, args ...any) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	line := fmt.Sprintf("%10v %-3s %s\n", elapsed(), who, fmt.Sprintf(format, args...))
+	b.text.WriteString(line)
+	if *printLogs {
+		fmt.Print(strings.NewReplacer(b.names...).Replace(line))
+	}
+}
+
+func (b *logBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
+}
+
+// logger returns the logger of a process. It discards everything once the process has crashed.
+func (b *logBuffer) logger(who string, crashed *atomic.Bool) *slog.Logger {
+	withoutTime := func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == slog.TimeKey {
+			return slog.Attr{}
+		}
+		return a
+	}
+	return slog.New(slog.NewTextHandler(logWriter{b, who, crashed}, &slog.HandlerOptions{ReplaceAttr: withoutTime}))
+}
+
+type logWriter struct {
+	to      *logBuffer
+	who     string
+	crashed *atomic.Bool
+}
+
+func (l logWriter) Write(p []byte) (int, error) {
+	if !l.crashed.Load() {
+		l.to.printf(l.who, "%s", bytes.TrimSpace(p))
+	}
+	return len(p), nil
+}
