@@ -222,7 +222,7 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 		return err
 	}
 	skipped := e.Verdict == rows.SkippedFrozen || e.HeldOnly && e.Kind == records.EffectMetadata && w.fresh
-	if skipped && prior.Verdict == rows.Rejected && by == ad.Publisher && ad.Pos <= stoppedAt(t, ad.Publisher) {
+	if skipped && prior.Verdict == rows.Rejected && by == ad.Publisher && ad.Pos <= t.StoppedAt(ad.Publisher) {
 		// Neither an unfreeze nor the next owner goes back this far. Keep the rejection, so that the ad is still reported
 		// as missing and can be retried.
 		return chains.DropAgainAt(t, ad.Publisher, ad.Pos)
@@ -265,18 +265,6 @@ func commitAd(t *state.Tx, w *AdWriter, e records.Effect) error {
 		return err
 	}
 	return chains.SetLedger(t, ad.Publisher, ad.AdRef, e.Verdict, e.Reason, prior)
-}
-
-// stoppedAt returns the position at which the store stopped accepting a publisher's content, or 0 if it accepts content.
-func stoppedAt(t *state.Tx, publisher peer.ID) rows.Position {
-	p := t.Publisher(publisher)
-	switch {
-	case t.Takes(publisher):
-		return 0
-	case p.Assignment.Role == rows.RoleHolder:
-		return p.Assignment.Stop.Pos
-	}
-	return p.Info.Frozen.Pos
 }
 
 // enter calls EnterWrite, unless the writer has been committed or aborted. It returns ErrFailed if the store has

@@ -72,7 +72,8 @@ func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 		if pos < a.Tail {
 			after = a.Run()[0].From
 		}
-		if last == from.Pos && t.Takes(pub) && !rows.BearsOnMark(t.Revisit(pub)) { // the store has the whole branch
+		accepted := t.Takes(pub) || from.Pos <= t.StoppedAt(pub)
+		if last == from.Pos && accepted && !rows.BearsOnMark(t.Revisit(pub)) { // the store has the whole branch
 			name = rows.ChainOf(pub, after, from.Ad)
 		}
 		p.Runs = p.Runs.Leave(pos, last, to.Pos, name)

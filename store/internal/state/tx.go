@@ -184,6 +184,18 @@ func (t *Tx) Takes(publisher peer.ID) bool {
 	return !t.State.freezeCommitted && t.Publisher(publisher).Assignment.Role != rows.RoleHolder
 }
 
+// StoppedAt returns the position at which the store stopped accepting a publisher's content, or 0 if it accepts content.
+func (t *Tx) StoppedAt(publisher peer.ID) rows.Position {
+	p := t.Publisher(publisher)
+	switch {
+	case t.Takes(publisher):
+		return 0
+	case p.Assignment.Role == rows.RoleHolder:
+		return p.Assignment.Stop.Pos
+	}
+	return p.Info.Frozen.Pos
+}
+
 // Stand returns the progress to report for a publisher; see rows.StandOf.
 func (t *Tx) Stand(pub peer.ID) rows.Stand { return rows.StandOf(t.Progress(pub), t.Revisit(pub)) }
 
