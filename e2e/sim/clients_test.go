@@ -23,7 +23,7 @@ func (w *world) observe(m *machine) {
 	case frontendKind:
 		w.repeat(m, func(int) { w.collectStatuses(m, findPort) })
 		w.repeat(m, func(int) { w.collectProviders(m) })
-		w.repeat(m, func(int) { w.lookUpAll(m) })
+		w.repeat(m, func(round int) { w.lookUpBatch(m, w.sample(round)) })
 		w.repeat(m, func(round int) {
 			if records := w.allRecords(); len(records) > 0 {
 				w.lookUp(m, records[len(records)-1])
@@ -65,6 +65,24 @@ func (w *world) allRecords() []*record {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return slices.Clip(w.records)
+}
+
+// sample returns the records of each publisher's newest advertisements, and others in rotation. Looking up all records in
+// every round would dominate the cost of a history.
+func (w *world) sample(round int) (records []*record) {
+	const newest, others = 2, 8
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.publishers {
+		for _, a := range p.chain[max(len(p.chain)-newest, 0):] {
+			records = append(records, a.record)
+		}
+	}
+	stride := len(w.records)/others + 1
+	for i := round % stride; i < len(w.records); i += stride {
+		records = append(records, w.records[i])
+	}
+	return records
 }
 
 func (w *world) unreported() (ads []*ad) {
@@ -151,7 +169,7 @@ func (w *world) lookUp(f *machine, r *record) outcome {
 	return got
 }
 
-// survey holds a frontend's answers about all records.
+// survey holds a frontend's answers about several records.
 type survey struct {
 	outcomes map[*record]outcome
 	metadata map[*record][]byte
@@ -161,11 +179,13 @@ type survey struct {
 // neverPublished is a multihash that every frontend must report as not found.
 var neverPublished = digest("never published")
 
-// lookUpAll looks up the first multihash of every record in batches, and checks the answers.
-func (w *world) lookUpAll(f *machine) survey {
+func (w *world) lookUpAll(f *machine) survey { return w.lookUpBatch(f, w.allRecords()) }
+
+// lookUpBatch looks up the first multihash of each record, and checks the answers.
+func (w *world) lookUpBatch(f *machine, all []*record) survey {
 	s := survey{outcomes: make(map[*record]outcome), metadata: make(map[*record][]byte)}
 	client, _ := find.NewClient(f.url(findPort), w.client) // the URL is valid
-	for records := range slices.Chunk(w.allRecords(), find.MaxBatch-1) {
+	for records := range slices.Chunk(all, find.MaxBatch-1) {
 		keys := []multihash.Multihash{neverPublished}
 		for _, r := range records {
 			keys = append(keys, r.multihashes[0])

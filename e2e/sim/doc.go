@@ -40,6 +40,7 @@
 //	heal                   end all faults of machines and the network
 //	settle                 heal, undo freezes and blocks, and check properties 3 and 5
 //	probe M                check property 4 by crashing M, and start it again
+//	get M PATH             log the response of its admin API, for debugging
 //
 //	publish P N            advertise N new contexts
 //	withdraw P K           remove a context

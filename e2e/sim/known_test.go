@@ -45,6 +45,9 @@ func (w *world) explain(v violation) knownBug {
 			return damageStays
 		}
 	case removedIsGone:
+		if v.record.publisher.blocked { // indexers get no announces, so only one that polls learns of the removal
+			return staleIndexer
+		}
 		holders := w.holders(v.record) // empty if the answer came from a cache
 		if anyMachine(func(m *machine) bool { return w.recentlyImpaired(m) && (holders == nil || slices.Contains(holders, m)) }) {
 			return staleIndexer
@@ -80,7 +83,7 @@ func (w *world) noteDivergence(p *publisher) {
 
 // isImpaired reports whether a fault keeps an indexer from applying changes. It needs world.mu.
 func (w *world) isImpaired(m *machine) bool {
-	if m.proc == nil || m.hung || m.cloneOf != nil {
+	if m.proc == nil || m.hung || m.damaged || m.cloneOf != nil {
 		return true
 	}
 	if state := m.proc.disk.State(); state != simdisk.Healthy && state != simdisk.NearlyFull {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -85,7 +86,7 @@ func (v violation) String() string {
 	if v.record != nil {
 		text += " " + v.record.name
 	}
-	text += " " + v.text
+	text += " " + strings.ReplaceAll(v.text, "\n", " ")
 	if v.known != "" {
 		text += " (known bug " + string(v.known) + ")"
 	}

@@ -235,6 +235,9 @@ func (w *world) machineStep(verb string, m *machine, args []string) bool {
 		m.setHung(false)
 	case "probe":
 		w.probe(m)
+	case "get":
+		resp, err := w.get(m.url(adminPort) + args[0])
+		w.logResult(string(resp.body), err)
 	case "cut":
 		w.cut(m, args[0])
 	case "mend":

@@ -76,7 +76,7 @@ func (p *pacer) sinceLastLookup() time.Duration {
 // away, and workers do not yield again for the same length of time.
 func (p *pacer) yield() {
 	began := time.Since(p.startTime)
-	if int64(began) >= p.nextYield.Load() && p.sinceLastLookup() < throttleDuration {
+	if int64(began) > p.nextYield.Load() && p.sinceLastLookup() < throttleDuration {
 		yieldProcessor()
 		p.nextYield.Store(int64(2*time.Since(p.startTime) - began))
 	}
