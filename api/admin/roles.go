@@ -250,6 +250,9 @@ type CoveredPublisher struct {
 	// number of ads from the start of the chain up to Mark.
 	Mark   string `json:",omitempty"`
 	Height uint64 `json:",omitzero"`
+	// ExactHeight is true if Height was counted from the first ad. After an import, or a fork within content that was
+	// copied from another indexer, it is an estimate.
+	ExactHeight bool `json:",omitzero"`
 	// Top is the chain height that another indexer must reach to have all content of a frozen owner. It is set only if
 	// it is greater than Height.
 	//

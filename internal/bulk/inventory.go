@@ -47,10 +47,10 @@ type Inventory interface {
 	// or if the height is exact because it was counted from the first advertisement.
 	EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, ok bool)
 
-	// RaiseHeight raises the height of a publisher's checkpoint to the height that another indexer reports for the same
-	// advertisement. It is for publishers that the store owns. It never lowers the height, and does nothing if the
-	// given checkpoint is not the current one.
-	RaiseHeight(publisher peer.ID, checkpoint cid.Cid, height uint64) error
+	// CorrectHeight replaces the estimated height of a publisher's checkpoint with the height that another indexer
+	// reports for the same advertisement. It is for publishers that the store owns, and does nothing if the given
+	// checkpoint is not the current one.
+	CorrectHeight(publisher peer.ID, checkpoint cid.Cid, height uint64) error
 
 	// AddImportedAds records that another implementation applied these advertisements, and that
 	// their content was imported. It does not change the progress of any chain.

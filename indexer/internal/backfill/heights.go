@@ -20,12 +20,12 @@ import (
 // AlignEvery is the interval at which an indexer compares its estimated heights with other members.
 const AlignEvery = 10 * time.Second
 
-// AlignHeights corrects the heights of imported chains.
+// AlignHeights corrects heights that are only estimates.
 //
 // The pool compares replicas by the height of their checkpoints, which is the number of ads from the start of the
-// chain. An import does not know the length of a chain, so it counts from the imported checkpoint. The imported replica
-// would look less advanced than a replica that was fetched from the first ad, and would never be considered complete.
-// So if another owner is at the same checkpoint and reports a greater height, this indexer adopts that height.
+// chain. If equal replicas disagree about it, the pool never considers the lower one complete. An import does not know
+// the length of a chain, so it counts too few ads. A copy does not know the heights of its ads, so after a fork at one of
+// them, it counts too many.
 func (c *Copier) AlignHeights(ctx context.Context) {
 	members := c.members.Load()
 	estimated := c.estimatedMarks(members)
@@ -43,18 +43,24 @@ func (c *Copier) AlignHeights(ctx context.Context) {
 		}
 		return client.Coverage(ctx)
 	})
+	owners := make(map[peer.ID][]admin.CoveredPublisher)
 	for _, coverage := range coverages {
 		for _, other := range coverage.Publishers {
-			own, ok := estimated[other.Publisher]
-			if !ok || other.Role != admin.RoleOwner || other.Mark != apiform.CID(own.Ad) || other.Height <= own.Height {
-				continue
+			if _, ok := estimated[other.Publisher]; ok && other.Role == admin.RoleOwner {
+				owners[other.Publisher] = append(owners[other.Publisher], other)
 			}
-			err := bulk.InventoryOf(c.cfg.Store).RaiseHeight(other.Publisher, own.Ad, other.Height)
-			level := c.heightFailures.Level(err, slog.LevelWarn)
-			if err != nil {
-				c.cfg.Log.Log(ctx, level, "the height of an imported chain was not corrected; retrying later", "err", err)
-				return
-			}
+		}
+	}
+	for publisher, own := range estimated {
+		height := own.alignedHeight(owners[publisher])
+		if height == own.Height {
+			continue
+		}
+		err := bulk.InventoryOf(c.cfg.Store).CorrectHeight(publisher, own.Ad, height)
+		level := c.heightFailures.Level(err, slog.LevelWarn)
+		if err != nil {
+			c.cfg.Log.Log(ctx, level, "the estimated height of a chain was not corrected; retrying later", "err", err)
+			return
 		}
 	}
 }
@@ -62,6 +68,22 @@ func (c *Copier) AlignHeights(ctx context.Context) {
 type estimatedMark struct {
 	Ad     cid.Cid
 	Height uint64
+}
+
+// alignedHeight returns the height on which the owners that are at this checkpoint can agree: an exact one if there is
+// one, and otherwise the highest estimate.
+func (m estimatedMark) alignedHeight(owners []admin.CoveredPublisher) uint64 {
+	height := m.Height
+	for _, other := range owners {
+		if other.Mark != apiform.CID(m.Ad) {
+			continue
+		}
+		if other.ExactHeight {
+			return other.Height
+		}
+		height = max(height, other.Height)
+	}
+	return height
 }
 
 // estimatedMarks returns the checkpoints whose height is only an estimate, because it was not counted from the first

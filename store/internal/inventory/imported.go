@@ -22,12 +22,12 @@ func hasEstimatedHeight(p *state.Publisher) bool {
 	return p.Progress.Mark.Ad.Defined() && p.Runs.At(p.Progress.Mark.Pos).Height == 0
 }
 
-// RaiseHeight implements bulk.Inventory.
-func (c Store) RaiseHeight(publisher peer.ID, mark cid.Cid, height uint64) error {
-	return c.s.Change("raise the height of", publisher, func(t *state.Tx) error {
+// CorrectHeight implements bulk.Inventory.
+func (c Store) CorrectHeight(publisher peer.ID, mark cid.Cid, height uint64) error {
+	return c.s.Change("correct the height of", publisher, func(t *state.Tx) error {
 		owns := t.Publisher(publisher).Assignment.Role == rows.RoleOwner && t.Takes(publisher)
 		progress := t.Progress(publisher)
-		plausible := progress.Height < height && height <= uint64(rows.MaxPosition)/2
+		plausible := height > 0 && height <= uint64(rows.MaxPosition)/2
 		if owns && progress.Mark.Ad.Equals(mark) && plausible {
 			t.ChangeProgress(publisher).Height = height
 		}
