@@ -1,6 +1,7 @@
 package indexer
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -92,4 +93,30 @@ func TestRelaxedPolicySyncsAnUnblockedPublisher(t *testing.T) {
 	p.publish("new", "metadata")
 	s.setPolicy(strictPolicy)
 	s[0].eventually("the chain is current", func() bool { return s.finds("new") && !s.finds("removed") })
+}
+
+// The ledger is too large to be counted while the store opens.
+func TestRelaxedPolicyAppliesALongChain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("publishes more than 10,000 advertisements")
+	}
+	t.Parallel()
+	const ads = 10_100
+	dir, key, p := t.TempDir(), newKey(t), newAuthor(t)
+	start := func() *node { return startNode(t, func(c *Config) { c.DataDir, c.Key = dir, key }) }
+	p.provider = newPeer(t)
+	for n := range ads {
+		p.publish(fmt.Sprint(n, "/"), "metadata")
+	}
+	n := start()
+	p.index(n)
+	n.stop()
+
+	s := site{start()}
+	s.awaitText(p.info.ID, "refused 10,100 advertisements")
+	s.setPolicy(relaxedPolicy)
+	s.awaitText(p.info.ID, "find all of")
+	if stats, err := s[0].ix.Finder().Stats(t.Context()); err != nil || stats.EntriesCount != 10*ads {
+		t.Errorf("got %d entries and %v, want %d", stats.EntriesCount, err, 10*ads)
+	}
 }

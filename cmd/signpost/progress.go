@@ -137,6 +137,8 @@ func progressStory(p admin.Progress, now time.Time) string {
 		if len(p.Gaps) > 0 {
 			state += fmt.Sprintf(", the chain has %d gaps", len(p.Gaps))
 		}
+	} else if p.Above > 0 {
+		state = "its older advertisements are being read"
 	} else if !p.NextTry.IsZero() {
 		state += ", but the last sync with the publisher failed"
 	}
