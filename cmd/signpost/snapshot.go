@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
@@ -204,6 +205,7 @@ func runRestore(c *cli.Context) error {
 		return misused("--%s is required: name a directory that is missing or empty", flagData)
 	}
 	var err error
+	cfg.Logger = slog.New(slog.NewTextHandler(c.App.ErrWriter, nil))
 	var node peer.ID // the peer ID of --identity
 	if file := c.String(flagIndexSecret); file != "" {
 		if cfg.Secret, err = readSecret(file); err != nil {

@@ -97,7 +97,14 @@ var ErrLocked = errors.New("another process is using it")
 // Lock acquires an exclusive lock on a file without blocking, and creates the file if necessary. The kernel releases
 // the lock when the file is closed or the process exits for any reason.
 func Lock(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+	return lock(path, os.O_CREATE|os.O_RDWR)
+}
+
+// LockDir is like [Lock] for an existing directory.
+func LockDir(path string) (*os.File, error) { return lock(path, os.O_RDONLY) }
+
+func lock(path string, flags int) (*os.File, error) {
+	f, err := os.OpenFile(path, flags, 0o600)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/s3client"
 )
 
 // MaxTries is the maximum number of attempts for one request.
@@ -17,6 +18,10 @@ const MaxTries = 3
 // transport's idle connections when it is done. Connect does not contact the server. A request fails if its response
 // headers do not arrive within answerWithin.
 func (p Place) Connect(answerWithin time.Duration) (*minio.Core, *http.Transport, error) {
+	return p.connect(answerWithin, s3client.NewCredentials())
+}
+
+func (p Place) connect(answerWithin time.Duration, creds credentials.Provider) (*minio.Core, *http.Transport, error) {
 	transport, err := minio.DefaultTransport(p.Secure)
 	if err != nil {
 		return nil, nil, err
@@ -30,9 +35,7 @@ func (p Place) Connect(answerWithin time.Duration) (*minio.Core, *http.Transport
 		lookup = minio.BucketLookupPath
 	}
 	core, err := minio.NewCore(p.Endpoint, &minio.Options{
-		Creds: credentials.NewChainCredentials([]credentials.Provider{
-			&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}, &credentials.IAM{},
-		}),
+		Creds:        credentials.New(creds),
 		Secure:       p.Secure,
 		Region:       p.Region,
 		BucketLookup: lookup,

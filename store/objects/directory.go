@@ -12,6 +12,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"regexp"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -24,10 +25,13 @@ const (
 	maxTempFileAge = 24 * time.Hour
 )
 
+var isTempFile = regexp.MustCompile(`^copy-[0-9]+$`).MatchString
+
 type directory struct {
 	root              string
 	dirMode, fileMode os.FileMode
 	pace              *rate.Limiter
+	keepExisting      bool // see MoveNew
 }
 
 func openDirectory(root string, cfg Config) (*directory, error) {
@@ -55,7 +59,7 @@ func (d *directory) removeOldTempFiles() {
 	copies := filepath.Join(d.root, tempDirName)
 	entries, _ := os.ReadDir(copies) // the error is ignored, because the directory usually does not exist
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > maxTempFileAge {
+		if info, err := e.Info(); err == nil && isTempFile(e.Name()) && time.Since(info.ModTime()) > maxTempFileAge {
 			_ = os.Remove(filepath.Join(copies, e.Name()))
 		}
 	}
@@ -91,6 +95,11 @@ func (d *directory) rename(from, name string) error {
 	to := d.path(name)
 	if err := os.MkdirAll(filepath.Dir(to), d.dirMode); err != nil {
 		return err
+	}
+	if d.keepExisting {
+		if err := os.Link(from, to); err == nil || errors.Is(err, fs.ErrExist) {
+			return os.Remove(from)
+		}
 	}
 	return os.Rename(from, to)
 }

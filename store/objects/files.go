@@ -22,7 +22,7 @@ type Config struct {
 	// Stall is how long a server may take to start a response. It is also the grace period for transfers: a transfer
 	// may take this much longer than it would at 64 KiB/s.
 	Stall time.Duration
-	// RateBytes limits the rate at which Put reads, in bytes per second. Zero means no limit.
+	// RateBytes limits the rate at which Put copies, in bytes per second. Zero means no limit.
 	RateBytes int64
 }
 
@@ -62,6 +62,41 @@ func Open(ctx context.Context, p Place, cfg Config) (Files, error) {
 		return openDirectory(p.Dir, cfg)
 	}
 	return openBucket(ctx, p, cfg)
+}
+
+// GetFrom streams a file, starting at the given offset. The stream is empty if the file ends before that.
+func GetFrom(ctx context.Context, files Files, name string, offset int64) (io.ReadCloser, error) {
+	if b, ok := files.(*bucket); ok && offset > 0 {
+		return b.getFrom(ctx, name, offset)
+	}
+	r, err := files.Get(ctx, name, 0)
+	if err != nil {
+		return nil, err
+	}
+	return skip(r, offset)
+}
+
+// skip discards up to n bytes of r. It closes r if that fails.
+func skip(r io.ReadCloser, n int64) (io.ReadCloser, error) {
+	if _, err := io.CopyN(io.Discard, r, n); err != nil && err != io.EOF {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
+}
+
+// MoveNew is like Files.Move, but leaves an existing file in place, which is not an error. That needs support from the
+// location: hard links in a directory, and in a bucket conditional writes and a file of at most 16 MiB. Without it, the
+// file is replaced.
+func MoveNew(ctx context.Context, files Files, path, name string) error {
+	switch f := files.(type) {
+	case *bucket:
+		return f.moveNew(ctx, path, name)
+	case *directory:
+		exclusive := *f
+		exclusive.keepExisting = true
+		files = &exclusive
+	}
+	return files.Move(ctx, path, name)
 }
 
 func isMissing(err error) bool { return errors.Is(err, fs.ErrNotExist) }

@@ -23,8 +23,8 @@ func TimeFor(n int64) time.Duration {
 // Paced calls openBody to get a response body, and enforces a minimum transfer rate on that body. openBody must return
 // within answerWithin. If limitBytes is positive, the body is truncated to that length.
 //
-// A read fails with ErrStalled once the total time spent in Read exceeds stall + TimeFor(bytes read so far). Time
-// between reads is not counted.
+// A read fails with ErrStalled once the transfer has fallen behind the minimum rate by more than stall. A fast start
+// earns no credit for a later stall. Time between reads is not counted.
 func Paced(
 	ctx context.Context, limitBytes int64, answerWithin, stall time.Duration, openBody func(context.Context) (io.ReadCloser, error),
 ) (io.ReadCloser, error) {
@@ -60,17 +60,15 @@ type pacedBody struct {
 	ctx    context.Context // the request's context, which p.cancel cancels
 	cancel context.CancelCauseFunc
 	stall  time.Duration
-	waited time.Duration
-	bytes  int64
+	behind time.Duration // how far the transfer is behind the minimum rate
 }
 
 func (p *pacedBody) Read(b []byte) (int, error) {
 	start := time.Now()
-	t := time.AfterFunc(p.stall+TimeFor(p.bytes)-p.waited, func() { p.cancel(ErrStalled) })
+	t := time.AfterFunc(p.stall-p.behind, func() { p.cancel(ErrStalled) })
 	n, err := p.r.Read(b)
 	t.Stop()
-	p.waited += time.Since(start)
-	p.bytes += int64(n)
+	p.behind = max(0, p.behind+time.Since(start)-TimeFor(int64(n)))
 	if err != nil && err != io.EOF && p.ctx.Err() != nil {
 		err = context.Cause(p.ctx)
 	}

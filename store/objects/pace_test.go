@@ -1,12 +1,18 @@
 package objects
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/time/rate"
 )
 
 // aByteASecond is a body that trickles.
@@ -44,4 +50,47 @@ func TestATricklingServerIsGivenUp(t *testing.T) {
 			t.Errorf("it took %s", took)
 		}
 	})
+}
+
+func TestPacedGivesNoCreditForAFastStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, err := Paced(t.Context(), 0, time.Second, 5*time.Second, func(ctx context.Context) (io.ReadCloser, error) {
+			return io.NopCloser(io.MultiReader(bytes.NewReader(make([]byte, 8<<20)), aByteASecond{ctx})), nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		start := time.Now()
+		if _, err := io.Copy(io.Discard, r); !errors.Is(err, ErrStalled) || time.Since(start) > 6*time.Second {
+			t.Errorf("got %v after %s, want ErrStalled after 5s", err, time.Since(start))
+		}
+	})
+}
+
+func TestRateLimitCountsEachByteOnce(t *testing.T) {
+	t.Setenv("AWS_ACCESS_KEY_ID", "a")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "b")
+	var received atomic.Int64
+	srv := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		n, _ := io.Copy(io.Discard, r.Body)
+		received.Add(n)
+	}))
+	defer srv.Close()
+	t.Setenv("AWS_ENDPOINT_URL_S3", srv.URL)
+	place, err := Parse("s3://box")
+	if err != nil || "http://"+place.Endpoint != srv.URL {
+		t.Fatalf("got endpoint %s and error %v, want %s", place.Endpoint, err, srv.URL)
+	}
+	b, err := openBucket(t.Context(), place, Config{Stall: time.Minute})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer b.Close()
+	const size = 100_000
+	b.pace = rate.NewLimiter(1, 3*size)
+	err = b.Put(t.Context(), bytes.NewReader(make([]byte, size)), func(string) string { return "file" })
+	if used := 3*size - b.pace.Tokens(); err != nil || used > size || received.Load() < size {
+		t.Errorf("sent %d bytes for %.0f bytes of the limit (error %v), want %d", received.Load(), used, err, size)
+	}
 }

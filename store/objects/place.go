@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/signpost-index/signpost/internal/s3client"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -33,6 +34,8 @@ func (p Place) String() string {
 // Parse parses the URL of a place, which is a plain path, file:///path or
 // s3://BUCKET/PREFIX[?endpoint=URL][&region=NAME]. It rejects a URL that contains a user name or password. In that case
 // the error does not quote the URL, because errors end up in logs.
+//
+// The endpoint defaults to AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, the shared AWS configuration file, and finally Amazon S3.
 func Parse(text string) (Place, error) {
 	if text == "" {
 		return Place{}, errors.New("no URL")
@@ -91,6 +94,12 @@ func bucketPlace(u *url.URL) (Place, error) {
 	p.Region = cmp.Or(query.Get("region"), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
 	if endpoint := query.Get("endpoint"); endpoint != "" {
 		return p.withEndpoint(endpoint)
+	}
+	if endpoint := s3client.Endpoint("s3"); endpoint != "" {
+		p.Region = cmp.Or(p.Region, s3client.ProfileRegion())
+		if p, err = p.withEndpoint(endpoint); err != nil {
+			return Place{}, fmt.Errorf("AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL or the AWS profile: %w", err)
+		}
 	}
 	return p, nil
 }

@@ -6,16 +6,14 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"net/http"
 	"sync"
 	"time"
 
 	"github.com/minio/minio-go/v7"
 
+	"github.com/signpost-index/signpost/internal/s3client"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -54,14 +52,19 @@ func partSize(fileSize int64) int64 {
 	return max(minPartBytes, (fileSize+maxParts-1)/maxParts)
 }
 
-// Put reads r twice: first to compute the checksums, then to upload it.
+// Put reads r twice: first to compute the checksums, then to upload it. The rate limit applies to the upload.
 func (b *bucket) Put(ctx context.Context, r io.ReadSeeker, name func(sum string) string) error {
+	return b.creds.Explain(b.put(ctx, r, name, minio.PutObjectOptions{ContentType: contentType}))
+}
+
+// put implements Put. The options apply only to a file that fits in one request.
+func (b *bucket) put(ctx context.Context, r io.ReadSeeker, name func(sum string) string, opts minio.PutObjectOptions) error {
 	size, err := r.Seek(0, io.SeekEnd)
 	if err != nil {
 		return err
 	}
 	file := &seekingReaderAt{r: r}
-	parts, sum, err := split(pacedSource{ctx, io.NewSectionReader(file, 0, size), b.pace}, size)
+	parts, sum, err := split(pacedSource{ctx, io.NewSectionReader(file, 0, size), nil}, size)
 	if err != nil {
 		return err
 	}
@@ -75,7 +78,6 @@ func (b *bucket) Put(ctx context.Context, r io.ReadSeeker, name func(sum string)
 	ctx, cancel := context.WithTimeout(ctx, b.uploadTimeout(size))
 	defer cancel()
 	p := parts[0]
-	opts := minio.PutObjectOptions{ContentType: contentType}
 	_, err = b.core.PutObject(ctx, b.name, b.prefix+to, b.body(ctx, file, p), p.size, p.md5Base64, p.sha256Hex, opts)
 	return err
 }
@@ -148,23 +150,13 @@ func (b *bucket) putPart(ctx context.Context, key, id string, number int, file i
 		tryCtx, cancel := context.WithTimeout(ctx, b.uploadTimeout(p.size))
 		uploaded, err := b.core.PutObjectPart(tryCtx, b.name, key, id, number, b.body(tryCtx, file, p), p.size, opts)
 		cancel()
-		if err == nil || try == partTries || !isTransient(err) {
+		if err == nil || try == partTries || !s3client.IsTransient(err) {
 			return uploaded.ETag, err
 		}
 		if !wait.For(ctx, wait.Backoff(try, partBackoff, time.Minute)) {
-			return "", ctx.Err()
+			return "", fmt.Errorf("%w; the last attempt failed: %w", ctx.Err(), err)
 		}
 	}
-}
-
-// isTransient reports whether a request that failed with err may succeed later.
-func isTransient(err error) bool {
-	if _, local := errors.AsType[*fs.PathError](err); local {
-		return false
-	}
-	resp := minio.ToErrorResponse(err)
-	status := resp.StatusCode // 0 if there was no response
-	return status == 0 || status == http.StatusTooManyRequests || status >= http.StatusInternalServerError || resp.Code == "RequestTimeout"
 }
 
 // uploadTimeout returns the time allowed for a request with a body of the given size, including the client's retries.

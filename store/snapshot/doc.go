@@ -22,9 +22,10 @@
 //     snapshot is proportional to what was written since the previous one.
 //  3. Restore verifies the size and checksum of every file against the manifest. The store directory gets its final
 //     name only when it is complete and durable. An interrupted Restore leaves a temporary directory that nodes
-//     ignore, and the next Restore starts from scratch.
+//     ignore, and the next Restore continues there. It verifies the data that it keeps.
 //  4. A place belongs to a single node. Pruning removes only valid manifests of that node, and files that have a
 //     marker or that such a manifest lists.
+//  5. Once a bucket has responded, Take and Restore outlast outages of up to 30 minutes.
 //
 // The caller must ensure that the files do not change while they are copied, and that only one Take uses a place at
 // a time. The node does this by leasing its checkpoint to one caller; see TakeConfig.Held.

@@ -1,15 +1,19 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"path"
 	"path/filepath"
 	"slices"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/store/objects"
@@ -30,37 +34,60 @@ const (
 // place is a directory or bucket prefix that holds snapshots. It is safe for concurrent use.
 type place struct {
 	objects.Files
-	dir string // empty for a bucket
+	dir      string        // empty for a bucket
+	patience time.Duration // the longest outage that retry outlasts
+	log      *slog.Logger
+	warnings rate.Sometimes
 }
 
-// openPlace opens the backup location at the given URL. If forWriting is true, it creates a missing directory.
-func openPlace(ctx context.Context, url string, forWriting bool, rateBytes int64) (*place, error) {
+// openPlace opens the backup location at the given URL. The logger may be nil.
+func openPlace(ctx context.Context, url string, cfg objects.Config, patience time.Duration, log *slog.Logger) (*place, error) {
 	at, err := objects.Parse(url)
 	if err != nil {
 		return nil, err
 	}
-	files, err := objects.Open(ctx, at, objects.Config{Write: forWriting, Private: true, Stall: responseTimeout, RateBytes: rateBytes})
+	p := &place{dir: at.Dir, patience: patience, log: cmp.Or(log, slog.New(slog.DiscardHandler))}
+	p.warnings.Interval = time.Minute
+	cfg.Private, cfg.Stall = true, responseTimeout
+	err = p.retry(ctx, func() error {
+		files, err := objects.Open(ctx, at, cfg)
+		if err == nil {
+			p.Files = files
+		}
+		return err
+	})
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", at, err)
 	}
-	return &place{files, at.Dir}, nil
+	return p, nil
 }
 
 // list returns a map from the base names of the files in folder to their sizes. It ignores subfolders.
 func (p *place) list(ctx context.Context, folder string) (map[string]int64, error) {
 	sizes := make(map[string]int64)
-	for info, err := range p.List(ctx, folder) {
-		if err != nil {
-			return nil, err
+	var listed int
+	err := p.retry(ctx, func() error {
+		listed = 0
+		for info, err := range p.List(ctx, folder) {
+			listed++
+			if err != nil || listed > maxObjects {
+				return err
+			}
+			if dir, name := path.Split(info.Name); dir == folder+"/" {
+				sizes[name] = info.SizeBytes
+			}
 		}
-		if len(sizes) >= maxObjects {
-			return nil, fmt.Errorf("more than %d files in %s", maxObjects, folder)
-		}
-		if dir, name := path.Split(info.Name); dir == folder+"/" {
-			sizes[name] = info.SizeBytes
-		}
+		return ctx.Err()
+	})
+	if listed > maxObjects {
+		return nil, fmt.Errorf("more than %d files in %s", maxObjects, folder)
 	}
-	return sizes, ctx.Err()
+	return sizes, err
+}
+
+// remove calls Remove, retrying transient errors.
+func (p *place) remove(ctx context.Context, name string) error {
+	return p.retry(ctx, func() error { return p.Remove(ctx, name) })
 }
 
 // put calls Put, retrying transient errors.
@@ -106,7 +133,7 @@ func manifestName(id string) string { return path.Join(manifestsDir, id+".json")
 func readManifest(ctx context.Context, p *place, id string) (m Manifest, err error) {
 	err = p.retry(ctx, func() error {
 		r, err := p.Get(ctx, manifestName(id), 0)
-		if errors.Is(err, objects.ErrNotFound) {
+		if isAbsent(err) {
 			return fmt.Errorf("%w: %w", ErrNotFound, err)
 		}
 		if err != nil {

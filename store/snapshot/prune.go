@@ -43,7 +43,7 @@ func (t *taker) prune(ctx context.Context) error {
 		marked[sum] = 0
 	}
 	for _, id := range slices.Backward(expired) {
-		if err := t.place.Remove(ctx, manifestName(id)); err != nil {
+		if err := t.place.remove(ctx, manifestName(id)); err != nil {
 			return err
 		}
 		t.taken.Removed++
@@ -63,11 +63,11 @@ func (t *taker) prune(ctx context.Context) error {
 		}
 		g.Go(func() error {
 			if stored {
-				if err := t.place.Remove(ctx, path.Join(filesDir, sum)); err != nil {
+				if err := t.place.remove(ctx, path.Join(filesDir, sum)); err != nil {
 					return err
 				}
 			}
-			return t.place.Remove(ctx, path.Join(markersDir, sum))
+			return t.place.remove(ctx, path.Join(markersDir, sum))
 		})
 	}
 	return g.Wait()

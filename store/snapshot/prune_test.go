@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/store/objects"
 )
 
 func keepOne(cfg *TakeConfig) { cfg.Keep = 1 }
@@ -21,7 +23,7 @@ func storedName(content string) string {
 // plant writes files to a backup location, as another program would.
 func plant(t *testing.T, url string, files tree) *place {
 	t.Helper()
-	p, err := openPlace(t.Context(), url, true, 0)
+	p, err := openPlace(t.Context(), url, objects.Config{Write: true}, transferPatience, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,14 +2,11 @@ package snapshot
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
+	"log/slog"
 	"os"
-	"path"
 	"path/filepath"
 	"slices"
 	"time"
@@ -42,6 +39,7 @@ type RestoreConfig struct {
 	// Identity is the contents of the node's private key file. If Identity is nil and the snapshot contains a key, that
 	// key is used.
 	Identity []byte
+	Logger   *slog.Logger // nil discards log messages
 }
 
 // Restored is the result of Restore.
@@ -53,7 +51,7 @@ type Restored struct {
 // List returns the manifests of the snapshots at url, oldest first. If some manifests are unreadable, it returns the
 // readable ones together with an error.
 func List(ctx context.Context, url string) (list []Manifest, err error) {
-	p, err := openPlace(ctx, url, false, 0)
+	p, err := openPlace(ctx, url, objects.Config{}, listPatience, nil)
 	if err != nil {
 		return nil, fmt.Errorf("list snapshots: %w", err)
 	}
@@ -75,7 +73,7 @@ func List(ctx context.Context, url string) (list []Manifest, err error) {
 // package store. After any of these errors, no store has been added to the data directory.
 func Restore(ctx context.Context, cfg RestoreConfig) (Restored, error) {
 	start := time.Now()
-	p, err := openPlace(ctx, cfg.URL, false, 0)
+	p, err := openPlace(ctx, cfg.URL, objects.Config{}, transferPatience, cfg.Logger)
 	if err != nil {
 		return Restored{}, fmt.Errorf("restore: %w", err)
 	}
@@ -121,14 +119,28 @@ func restore(ctx context.Context, p *place, m Manifest, cfg RestoreConfig) error
 	if err := checkEmpty(cfg.Dir); err != nil {
 		return err
 	}
+	given := map[string][]byte{SecretFile: cfg.Secret, IdentityFile: cfg.Identity, restoredFile: {}}
+	if err := checkNoOverwrite(cfg.Dir, m, given); err != nil {
+		return err
+	}
 	tmp := filepath.Join(cfg.Dir, restoreTempDir)
-	if err := os.RemoveAll(tmp); err != nil {
+	if err := os.MkdirAll(tmp, dirMode); err != nil {
+		return err
+	}
+	lock, err := durable.LockDir(tmp)
+	if errors.Is(err, durable.ErrLocked) {
+		return fmt.Errorf("another restore into %s is running", cfg.Dir)
+	}
+	if err == nil { // some network file systems cannot lock a directory
+		defer lock.Close()
+	}
+	if err := removeStale(tmp, m); err != nil {
 		return err
 	}
 	if err := fetchAll(ctx, p, m, tmp); err != nil {
 		return err
 	}
-	for name, b := range map[string][]byte{SecretFile: cfg.Secret, IdentityFile: cfg.Identity, restoredFile: {}} {
+	for name, b := range given {
 		if b == nil {
 			continue
 		}
@@ -136,23 +148,10 @@ func restore(ctx context.Context, p *place, m Manifest, cfg RestoreConfig) error
 			return err
 		}
 	}
-	return moveIn(cfg.Dir, tmp)
-}
-
-// checkEmpty returns ErrNotEmpty if dir contains anything but lost+found and the remains of an interrupted restore.
-func checkEmpty(dir string) error {
-	entries, err := os.ReadDir(dir)
-	if err != nil && !isMissing(err) {
+	if err := checkNoOverwrite(cfg.Dir, m, given); err != nil { // the download may have taken hours
 		return err
 	}
-	killed := slices.ContainsFunc(entries, func(e os.DirEntry) bool { return e.Name() == restoreTempDir })
-	for _, e := range entries {
-		begun := e.Name() == restoreTempDir || killed && slices.Contains(topLevelFiles, e.Name())
-		if !begun && e.Name() != "lost+found" {
-			return fmt.Errorf("%w: %s has %s", ErrNotEmpty, dir, e.Name())
-		}
-	}
-	return nil
+	return moveIn(cfg.Dir, tmp)
 }
 
 // fetchAll downloads the files of m into tmp and makes them durable.
@@ -161,7 +160,15 @@ func fetchAll(ctx context.Context, p *place, m Manifest, tmp string) error {
 	g.SetLimit(workers)
 	for _, f := range m.Files {
 		to := filepath.Join(tmp, filepath.FromSlash(f.Path))
-		g.Go(func() error { return errors.Join(os.MkdirAll(filepath.Dir(to), dirMode), fetch(gctx, p, f, to)) })
+		g.Go(func() error {
+			if err := gctx.Err(); err != nil {
+				return err
+			}
+			if err := fetch(gctx, p, f, to); err != nil {
+				return fmt.Errorf("fetch %s: %w", f.Path, err)
+			}
+			return nil
+		})
 	}
 	if err := g.Wait(); err != nil {
 		return err
@@ -172,34 +179,6 @@ func fetchAll(ctx context.Context, p *place, m Manifest, tmp string) error {
 		}
 		return err
 	})
-}
-
-// fetch downloads one file and verifies its size and checksum.
-func fetch(ctx context.Context, p *place, f File, to string) error {
-	if f.Bytes == 0 {
-		return durable.Write(to, nil, fileMode)
-	}
-	err := p.retry(ctx, func() error {
-		r, err := p.Get(ctx, path.Join(filesDir, f.SHA256), 0)
-		if errors.Is(err, objects.ErrNotFound) {
-			return fmt.Errorf("%w: file %s is missing", ErrDamaged, f.SHA256)
-		}
-		if err != nil {
-			return err
-		}
-		defer r.Close()
-		hash := sha256.New()
-		// Read one extra byte to detect a file that is too long.
-		n, err := durable.Copy(to, io.TeeReader(io.LimitReader(r, f.Bytes+1), hash), fileMode)
-		if err == nil && (n != f.Bytes || hex.EncodeToString(hash.Sum(nil)) != f.SHA256) {
-			err = fmt.Errorf("%w: file %s does not match the manifest", ErrDamaged, f.SHA256)
-		}
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("fetch %s: %w", f.Path, err)
-	}
-	return nil
 }
 
 // topLevelFiles lists the files that a restore moves into the data directory before it moves the store.

@@ -83,7 +83,7 @@ func TestARestoreThatWasKilledIsBegunAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, file := range []string{filepath.Join(left, "x.sst"), filepath.Join(dir, SecretFile)} {
-			if err := os.WriteFile(file, []byte("half"), 0o600); err != nil {
+			if err := os.WriteFile(file, testSecret, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -3,36 +3,68 @@ package snapshot
 import (
 	"context"
 	"errors"
-	"io/fs"
+	"fmt"
 	"time"
 
+	"github.com/signpost-index/signpost/internal/s3client"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/objects"
 )
 
 const (
-	// maxTries is the maximum number of attempts for one file. retryMin is the initial backoff, which doubles after
-	// each failure.
-	maxTries = 6
+	// transferPatience is the longest outage of a bucket that a snapshot or restore outlasts. listPatience is the same
+	// for List, which has no progress to lose.
+	transferPatience = 30 * time.Minute
+	listPatience     = 5 * time.Second
+
 	retryMin = 200 * time.Millisecond
+	retryMax = 10 * time.Second
+
+	// damagedTries is the number of attempts to read data that is corrupt, which may have happened in transit.
+	damagedTries = 3
 )
 
-// retry runs a transfer to or from a bucket, retrying with backoff. The S3 client's own retries are not enough:
-// they end within a second, and do not cover an interrupted download. Transfers to or from a directory are not
-// retried, because disk errors are rarely transient.
+// progressError is the error of an attempt that has made progress, which ends an outage.
+type progressError struct{ error }
+
+func (e progressError) Unwrap() error { return e.error }
+
+// retry runs an operation on a bucket, and retries transient errors until they have lasted for p.patience. Operations
+// on a directory are not retried, because disk errors are rarely transient.
 func (p *place) retry(ctx context.Context, do func() error) error {
-	for pause, try := retryMin, 1; ; pause, try = 2*pause, try+1 {
+	var failures, damaged int
+	var outage time.Duration
+	for {
+		start := time.Now()
 		err := do()
-		if err == nil || p.dir != "" || try == maxTries || !mayBeTransient(err) || !wait.For(ctx, pause) {
+		if errors.Is(err, ErrDamaged) {
+			damaged++
+		}
+		if err == nil || p.dir != "" || ctx.Err() != nil || damaged == damagedTries || !p.mayBeTransient(err) {
 			return err
 		}
+		if _, ok := errors.AsType[progressError](err); ok {
+			failures, outage = 0, 0
+		}
+		// An attempt that took longer than the client's timeouts was transferring data for the rest of the time.
+		outage += min(time.Since(start), objects.MaxTries*responseTimeout)
+		if outage >= p.patience {
+			return fmt.Errorf("still failing after %s: %w", outage.Round(time.Second), err)
+		}
+		p.warnings.Do(func() { p.log.Warn("a request to the bucket failed; retrying", "limit", p.patience, "err", err) })
+		failures++
+		pause := wait.Backoff(failures, retryMin, retryMax)
+		if !wait.For(ctx, pause) {
+			return fmt.Errorf("%w; the last attempt failed: %w", ctx.Err(), err)
+		}
+		outage += pause
 	}
 }
 
-// mayBeTransient reports whether err may be transient. Missing objects, unsupported formats and local disk errors are
-// permanent. A checksum mismatch is treated as transient, because the data may have been corrupted in transit.
-func mayBeTransient(err error) bool {
-	var local *fs.PathError
-	return !errors.Is(err, objects.ErrNotFound) && !errors.Is(err, store.ErrNewerFormat) && !errors.As(err, &local)
+func (p *place) mayBeTransient(err error) bool {
+	if p.Files == nil && s3client.Status(err) == 0 && !errors.Is(err, s3client.ErrCredentials) {
+		return false // the server has never responded, so the URL is probably wrong
+	}
+	return !errors.Is(err, objects.ErrNotFound) && !errors.Is(err, store.ErrNewerFormat) && s3client.IsTransient(err)
 }

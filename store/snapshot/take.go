@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/signpost-index/signpost/store/objects"
 )
 
 // workers is the number of files that are processed concurrently.
@@ -33,7 +35,7 @@ type TakeConfig struct {
 	Private map[string]string
 	// Keep is the number of snapshots to retain, including the new one. Zero retains all.
 	Keep int
-	// RateBytes limits reading and uploading, in bytes per second. Zero means no limit.
+	// RateBytes limits copying, in bytes per second. Zero means no limit.
 	RateBytes int64
 	// Held is an optional function that checks the caller's lease on the checkpoint. It must return an error once the
 	// lease is lost. Take then discards the snapshot.
@@ -71,7 +73,7 @@ func Take(ctx context.Context, cfg TakeConfig) (Taken, error) {
 	if cfg.Held == nil {
 		cfg.Held = func(context.Context) error { return nil }
 	}
-	p, err := openPlace(ctx, cfg.URL, true, cfg.RateBytes)
+	p, err := openPlace(ctx, cfg.URL, objects.Config{Write: true, RateBytes: cfg.RateBytes}, transferPatience, cfg.Logger)
 	if err != nil {
 		return Taken{}, fmt.Errorf("take snapshot: %w", err)
 	}
