@@ -36,8 +36,7 @@ func (ix *Indexer) newBoard() *health.Board {
 		checks = append(checks, ix.follower.Checks()...)
 	}
 	if ix.mirror != nil || ix.mirrorFrom != nil {
-		grown := &health.Growth{Within: recentWindow, Counters: ix.ingester.MirrorFailures()}
-		checks = append(checks, health.Check{Code: health.MirrorFailing, Look: grown.Said("advertisements or blocks: %.0f")})
+		checks = append(checks, ix.mirrorCheck())
 	}
 	if ix.gossip != nil {
 		grown := &health.Growth{Within: recentWindow, Counters: []prometheus.Collector{ix.gossip.Dropped()}}

@@ -244,7 +244,7 @@ func (l *lane) applyAd(ctx context.Context, j job) (verdict store.Verdict, mhs i
 	file := l.startMirrorFile(j, schema.NoEntries)
 	defer file.close()
 	if _, err = w.Commit(plan.Effect); err == nil {
-		file.commit(ctx)
+		file.commit()
 	}
 	return w.Verdict(), 0, err
 }
@@ -354,7 +354,7 @@ func (l *lane) putEntries(ctx context.Context, j job, w *store.AdWriter, plan st
 	}
 	l.i.stages.fetched(j.Ad)
 	if _, err = w.Commit(plan.Effect); err == nil {
-		l.file.commit(ctx)
+		l.file.commit()
 		l.countRepeated(w, n)
 	}
 	return n, err

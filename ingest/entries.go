@@ -152,10 +152,7 @@ func (l *lane) fetchHAMT(ctx context.Context, root cid.Cid, first ipnihttp.Block
 
 // entryBlock fetches an entries block from the mirror or the publisher. The caller must release it.
 func (l *lane) entryBlock(ctx context.Context, c cid.Cid) (ipnihttp.Block, error) {
-	if block, ok := l.file.fetch(ctx, c); ok {
-		return block, nil
-	}
-	return l.fetch(ctx, c, ipnihttp.HintEntryChunk)
+	return l.fetchMirrored(ctx, c, ipnihttp.HintEntryChunk, l.file.entryBlock)
 }
 
 // entryError turns permanent decoding errors into rejections. If a block matches its CID but cannot be decoded,

@@ -54,7 +54,7 @@ type batchPublisher interface {
 // otherwise.
 func (s *session) batchClient(hint ipnihttp.Hint) batchPublisher {
 	p := s.pub.Load()
-	if p == nil || s.i.cfg.MirrorFrom != nil {
+	if p == nil || s.prefersMirror() {
 		return nil
 	}
 	if b, ok := p.Publisher.(batchPublisher); ok && b.ServesBlocks(hint) {
@@ -91,12 +91,7 @@ func (s *session) chargeQuota(ads, bytes int64) {
 // loadAd returns a decoded ad and its block, from the mirror or the publisher. It checks the hash, but not the
 // signature.
 func (s *session) loadAd(ctx context.Context, c cid.Cid) (*schema.Advertisement, []byte, error) {
-	if block, ok := s.mirrorAd(ctx, c); ok {
-		if ad, err := schema.DecodeAdvertisement(c, block); err == nil {
-			return ad, block, nil
-		}
-	}
-	block, err := s.fetch(ctx, c, ipnihttp.HintAdvertisement)
+	block, err := s.fetchMirrored(ctx, c, ipnihttp.HintAdvertisement, s.mirrorAd)
 	if err != nil {
 		return nil, nil, err // err already includes the ad's URL
 	}

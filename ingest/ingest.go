@@ -183,11 +183,11 @@ type Ingester struct {
 	buffers         sync.Pool           // of *chunkBuffers
 	stages          *stageBook
 	// allowances tracks each publisher's usage of Config.Allowance.
-	allowances                *allowances
-	limits                    *tryLimits
-	uploads                   *semaphore.Weighted // see maxUploads
-	mirrorWrites, mirrorReads wait.Streak         // streaks of failures, so that an outage is not logged for every ad
-	syncShortly               func()              // Store.SyncShortly; replaced in tests
+	allowances  *allowances
+	limits      *tryLimits
+	mirrorGate  mirrorGate
+	mirrorReads wait.Streak // streak of failures, so that an outage is not logged for every ad
+	syncShortly func()      // Store.SyncShortly; replaced in tests
 
 	cursorEvery, maxLanes, maxWalk, maxUnverified       int // copies of constants, so that tests can lower them
 	tryUnverifiedFor, headLagTimeout, handoffLagTimeout time.Duration
@@ -229,7 +229,7 @@ func Open(cfg Config) (*Ingester, error) {
 		cfg.MayPublish = func(id, provider peer.ID) bool { return id == provider }
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	m := newIngestMetrics(cfg.Registerer)
+	m := newIngestMetrics(cfg.Registerer, cfg.Mirror.Status)
 	return &Ingester{
 		cfg:             cfg,
 		log:             cfg.Logger,
@@ -241,7 +241,6 @@ func Open(cfg Config) (*Ingester, error) {
 		lanes:           semaphore.NewWeighted(maxAllLanes),
 		memory:          ipnihttp.NewBudget(cfg.MemoryBytes / 4),
 		stages:          newStageBook(m.stageSeconds),
-		uploads:         semaphore.NewWeighted(maxUploads),
 		syncShortly:     cfg.Store.SyncShortly,
 		buffers: sync.Pool{New: func() any {
 			return &chunkBuffers{decoder: schema.NewChunkDecoder(schema.DefaultLimits)}

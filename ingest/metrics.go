@@ -6,6 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/signpost-index/signpost/ingest/mirror"
+
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -26,15 +28,14 @@ type ingestMetrics struct {
 	syncsFailed        prometheus.Counter
 	syncSeconds        prometheus.Histogram
 	stageSeconds       *prometheus.HistogramVec
-	mirrorFiles        prometheus.Counter
-	mirrorFailed       prometheus.Counter
+	mirrorFailed       prometheus.CounterFunc
 	mirrorBlocks       prometheus.Counter
 	mirrorUnread       prometheus.Counter
 	multihashes        atomic.Uint64 // value of signpost_ingest_multihashes_total
 }
 
 // newIngestMetrics creates the metrics and registers them with reg, which may be nil.
-func newIngestMetrics(reg prometheus.Registerer) *ingestMetrics {
+func newIngestMetrics(reg prometheus.Registerer, mirrorStatus func() mirror.Status) *ingestMetrics {
 	factory := promauto.With(reg)
 	m := &ingestMetrics{
 		ads: factory.NewCounterVec(prometheus.CounterOpts{
@@ -108,14 +109,10 @@ func newIngestMetrics(reg prometheus.Registerer) *ingestMetrics {
 				"\"scanned to fetched\", \"fetched to indexed\" or \"announced to indexed\".",
 			Buckets: prometheus.ExponentialBuckets(0.001, 4, 12),
 		}, []string{"stage"}),
-		mirrorFiles: factory.NewCounter(prometheus.CounterOpts{
-			Name: "signpost_ingest_mirror_files_total",
-			Help: "Advertisements written to --mirror.",
-		}),
-		mirrorFailed: factory.NewCounter(prometheus.CounterOpts{
+		mirrorFailed: factory.NewCounterFunc(prometheus.CounterOpts{
 			Name: "signpost_ingest_mirror_failed_total",
 			Help: "Failed writes to --mirror: these advertisements are missing from the mirror. Check its directory or bucket.",
-		}),
+		}, func() float64 { return float64(mirrorStatus().Missed) }),
 		mirrorBlocks: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_ingest_mirror_blocks_total",
 			Help: "Blocks read from --mirror-from instead of from the publisher.",
@@ -129,6 +126,14 @@ func newIngestMetrics(reg prometheus.Registerer) *ingestMetrics {
 		Name: "signpost_ingest_multihashes_total",
 		Help: "Multihashes read from entries.",
 	}, func() float64 { return float64(m.multihashes.Load()) })
+	factory.NewCounterFunc(prometheus.CounterOpts{
+		Name: "signpost_ingest_mirror_files_total",
+		Help: "Advertisements written to --mirror.",
+	}, func() float64 { return float64(mirrorStatus().Written) })
+	factory.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "signpost_ingest_mirror_queued_ads",
+		Help: "Advertisements that wait in the spool to be written to --mirror. It grows while the mirror is down or too slow.",
+	}, func() float64 { return float64(mirrorStatus().Queued) })
 	return m
 }
 

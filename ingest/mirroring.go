@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"time"
+	"sync"
 
 	"github.com/ipfs/go-cid"
 
@@ -12,22 +12,16 @@ import (
 	"github.com/signpost-index/signpost/ingest/mirror"
 )
 
-const (
-	// maxUploads limits the concurrent uploads of mirror files. At the limit, ingest waits for one to finish.
-	maxUploads = 8
-	// uploadTimeout limits the duration of one upload.
-	uploadTimeout = 10 * time.Minute
-)
-
 // mirrorFiles holds the mirror files of one ad: one to read from Config.MirrorFrom and one to write to Config.Mirror.
 // Both are optional, and mirror errors never fail the ad. After a read error, the block is fetched from the publisher.
 // After a write error, the ad is missing from the mirror.
 type mirrorFiles struct {
-	l     *lane
-	ad    cid.Cid
-	read  *mirror.Entries
-	tried bool // opening the file in Config.MirrorFrom has been attempted
-	write *mirror.Writer
+	l        *lane
+	ad       cid.Cid
+	read     *mirrorEntries
+	readErr  error // of the last read
+	write    *mirror.Writer
+	writeErr error // why write is nil
 }
 
 // startMirrorFile starts writing the mirror file for an ad, if a mirror is configured. entriesRoot must be
@@ -38,36 +32,9 @@ func (l *lane) startMirrorFile(j job, entriesRoot cid.Cid) *mirrorFiles {
 		return m
 	}
 	l.releaseCPU()
-	var err error
-	if m.write, err = l.i.cfg.Mirror.Create(j.Ad, entriesRoot); err != nil {
-		m.writeFailed(err)
-	}
+	m.write, m.writeErr = l.i.cfg.Mirror.Create(j.Ad, entriesRoot)
 	m.appendBlock(j.Ad, j.raw)
 	return m
-}
-
-// fetch returns an entries block from the mirror, and reports whether it was found.
-func (m *mirrorFiles) fetch(ctx context.Context, c cid.Cid) (ipnihttp.Block, bool) {
-	if m == nil || m.l.i.cfg.MirrorFrom == nil {
-		return ipnihttp.Block{}, false
-	}
-	if !m.tried {
-		m.tried = true
-		var err error
-		if m.read, err = m.l.i.cfg.MirrorFrom.Entries(ctx, m.ad); err != nil {
-			m.l.i.mirrorReadFailed(m.ad, err)
-		}
-	}
-	if m.read == nil {
-		return ipnihttp.Block{}, false
-	}
-	b, err := m.read.Block(c)
-	if err != nil {
-		m.l.i.mirrorReadFailed(c, err)
-		return ipnihttp.Block{}, false
-	}
-	m.l.i.metrics.mirrorBlocks.Inc()
-	return ipnihttp.Block{Bytes: b}, true
 }
 
 // appendBlock appends a block to the mirror file. The caller must have verified the block.
@@ -75,36 +42,27 @@ func (m *mirrorFiles) appendBlock(c cid.Cid, block []byte) {
 	if m == nil || m.write == nil {
 		return
 	}
-	if err := m.write.Block(c, block); err != nil {
+	if m.writeErr = m.write.Block(c, block); m.writeErr != nil {
 		m.write.Abort()
 		m.write = nil
-		m.writeFailed(err)
 	}
 }
 
-// commit commits the mirror file in the background. It is called after the ad has been applied.
-func (m *mirrorFiles) commit(ctx context.Context) {
-	if m.write == nil {
+// commit queues the mirror file for its upload. It is called after the ad has been applied.
+func (m *mirrorFiles) commit() {
+	to := m.l.i.cfg.Mirror
+	if to == nil {
 		return
 	}
 	m.l.releaseCPU()
-	w, i := m.write, m.l.i
-	m.write = nil
-	if err := i.uploads.Acquire(ctx, 1); err != nil {
-		w.Abort()
-		return
+	switch {
+	case m.write != nil:
+		m.write.Enqueue(m.l.publisher)
+	case m.writeErr != nil:
+		to.Missed(m.l.publisher, m.ad, m.writeErr)
+	default:
+		to.Missed(m.l.publisher, m.ad, errors.New("the ad was interrupted, and only the rest of its entries was fetched again"))
 	}
-	i.wg.Go(func() {
-		defer i.uploads.Release(1)
-		ctx, cancel := context.WithTimeout(i.ctx, uploadTimeout)
-		defer cancel()
-		if err := w.Commit(ctx); err != nil {
-			m.writeFailed(err)
-			return
-		}
-		i.mirrorWrites.End()
-		i.metrics.mirrorFiles.Inc()
-	})
 }
 
 // close closes the reader. It also discards the file being written, unless that file has been committed.
@@ -112,62 +70,129 @@ func (m *mirrorFiles) close() {
 	if m.write != nil {
 		m.write.Abort()
 	}
+	m.closeReader()
+}
+
+func (m *mirrorFiles) closeReader() {
 	if m.read != nil {
-		_ = m.read.Close()
+		go m.read.close() // an abandoned read may still be running
+		m.read = nil
 	}
 }
 
-func (m *mirrorFiles) writeFailed(err error) {
-	m.l.i.metrics.mirrorFailed.Inc()
-	level := m.l.i.mirrorWrites.Fail(slog.LevelWarn)
-	m.l.i.log.Log(m.l.i.ctx, level, "cannot write ad to the mirror", "publisher", m.l.publisher, "ad", m.ad, "err", err)
+// entryBlock reads an entries block from the mirror. After an error, the rest of the ad comes from the publisher, unless
+// the mirror was only skipped and the publisher fails.
+func (m *mirrorFiles) entryBlock(ctx context.Context, c cid.Cid) ([]byte, error) {
+	if m == nil {
+		return nil, mirror.ErrNotFound
+	}
+	retry := errors.Is(m.readErr, errMirrorSkipped) && m.l.needsMirror.Load()
+	if m.readErr != nil && !retry {
+		return nil, m.readErr
+	}
+	if m.read == nil {
+		m.read = &mirrorEntries{from: m.l.i.cfg.MirrorFrom, ad: m.ad}
+	}
+	entries, i := m.read, m.l.i
+	block, err := m.l.readMirror(ctx, c, mirrorRead{healthy: mirrorWait, get: func() ([]byte, error) { return entries.block(i.ctx, c) }})
+	if m.readErr = err; err != nil {
+		m.closeReader()
+	}
+	return block, err
 }
 
-// mirrorReadFailed records a failed read from the mirror. A missing file is not a failure.
-func (i *Ingester) mirrorReadFailed(c cid.Cid, err error) {
-	if errors.Is(err, context.Canceled) {
-		return
+// mirrorEntries is a mirror file that is opened by its first read. Each read runs in its own goroutine.
+type mirrorEntries struct {
+	from *mirror.Mirror
+	ad   cid.Cid
+
+	mu   sync.Mutex // makes close wait for an abandoned read; ingest never waits for it
+	file *mirror.Entries
+	err  error
+}
+
+func (e *mirrorEntries) block(ctx context.Context, c cid.Cid) ([]byte, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.file == nil && e.err == nil {
+		e.file, e.err = e.from.Entries(ctx, e.ad)
 	}
-	if errors.Is(err, mirror.ErrNotFound) {
+	if e.err != nil {
+		return nil, e.err
+	}
+	return e.file.Block(c)
+}
+
+func (e *mirrorEntries) close() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.err = mirror.ErrNotFound
+	if e.file != nil {
+		_ = e.file.Close()
+	}
+}
+
+// mirrorAd reads an ad's block from the mirror.
+func (s *session) mirrorAd(ctx context.Context, c cid.Cid) ([]byte, error) {
+	return s.readMirror(ctx, c, mirrorRead{healthy: mirrorAdTime, get: func() ([]byte, error) { return s.i.cfg.MirrorFrom.Ad(s.i.ctx, c) }})
+}
+
+// readMirror reads block c through the gate, and records the result. A missing file is not a failure.
+func (s *session) readMirror(ctx context.Context, c cid.Cid, r mirrorRead) ([]byte, error) {
+	i := s.i
+	r.needed = s.needsMirror.Load()
+	block, err := i.mirrorGate.read(ctx, r)
+	switch {
+	case err == nil:
 		i.mirrorReads.End()
-		return
+		i.metrics.mirrorBlocks.Inc()
+		return block, nil
+	case errors.Is(err, mirror.ErrNotFound):
+		i.mirrorReads.End()
+	case err != errMirrorSkipped && ctx.Err() == nil: // a timeout wraps errMirrorSkipped, and is a failure
+		i.metrics.mirrorUnread.Inc()
+		i.log.Log(ctx, i.mirrorReads.Fail(slog.LevelWarn), "cannot read the mirror; fetching from the publisher", "cid", c, "err", err)
 	}
-	i.metrics.mirrorUnread.Inc()
-	i.log.Log(i.ctx, i.mirrorReads.Fail(slog.LevelWarn), "cannot read the mirror; fetching from the publisher", "cid", c, "err", err)
+	return nil, err
 }
 
-// mirrorAd returns an ad's block from the mirror, and reports whether it was found.
-func (s *session) mirrorAd(ctx context.Context, c cid.Cid) ([]byte, bool) {
+// fetchMirrored returns a block from the mirror or, failing that, from the publisher. The caller must release it.
+func (s *session) fetchMirrored(
+	ctx context.Context, c cid.Cid, hint ipnihttp.Hint, fromMirror func(context.Context, cid.Cid) ([]byte, error),
+) (ipnihttp.Block, error) {
 	if s.i.cfg.MirrorFrom == nil {
-		return nil, false
+		return s.fetch(ctx, c, hint)
 	}
-	b, err := s.i.cfg.MirrorFrom.Ad(ctx, c)
-	if err != nil {
-		s.i.mirrorReadFailed(c, err)
-		return nil, false
+	mirrored, mirrorErr := fromMirror(ctx, c)
+	if mirrorErr == nil {
+		return ipnihttp.Block{Bytes: mirrored}, nil
 	}
-	s.i.mirrorReads.End()
-	s.i.metrics.mirrorBlocks.Inc()
-	return b, true
+	block, err := s.fetch(ctx, c, hint)
+	s.needsMirror.Store(err != nil)
+	if err != nil && errors.Is(mirrorErr, errMirrorSkipped) {
+		if mirrored, mirrorErr = fromMirror(ctx, c); mirrorErr == nil {
+			return ipnihttp.Block{Bytes: mirrored}, nil
+		}
+	}
+	return block, err
 }
 
-// mirrorHead updates the head of the publisher's chain in the mirror. It writes the newest ad that is done and has no
-// unfinished ads before it, counting only durable progress.
-func (s *session) mirrorHead(ctx context.Context) {
+// prefersMirror reports whether blocks are requested from the mirror first. Batch requests to the publisher are then
+// not used.
+func (s *session) prefersMirror() bool {
+	i := s.i
+	return i.cfg.MirrorFrom != nil && i.mirrorGate.works() && (s.needsMirror.Load() || i.mirrorGate.isOpen())
+}
+
+// mirrorHead queues an update of the head of the publisher's chain in the mirror. The head is the newest ad that is done
+// and has no unfinished ads before it, counting only durable progress.
+func (s *session) mirrorHead() {
 	if s.i.cfg.Mirror == nil {
 		return
 	}
 	mark := s.i.cfg.Store.DurableProgressSummary(s.publisher).Mark.Ad
-	if !mark.Defined() || mark == s.w.mirrored {
-		return
+	if mark.Defined() && mark != s.w.mirrored {
+		s.i.cfg.Mirror.EnqueueHead(s.publisher, mark)
+		s.w.mirrored = mark
 	}
-	if err := s.i.cfg.Mirror.SetHead(ctx, s.publisher, mark); err != nil {
-		if ctx.Err() == nil {
-			s.i.metrics.mirrorFailed.Inc()
-			s.i.log.Log(ctx, s.i.mirrorWrites.Fail(slog.LevelWarn),
-				"cannot write head to the mirror", "publisher", s.publisher, "head", mark, "err", err)
-		}
-		return
-	}
-	s.w.mirrored = mark
 }

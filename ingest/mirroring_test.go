@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/httpath"
 )
 
 func openMirror(t *testing.T, dir, spool string) *mirror.Mirror {
@@ -110,4 +111,22 @@ func TestBrokenMirrorCostsNothingButItself(t *testing.T) {
 	for k := range ads {
 		n.wantFound(testMultihashes(t, fmt.Sprint(k), 30), fmt.Sprint(k))
 	}
+}
+
+func TestMirrorIsFilledInByAResync(t *testing.T) {
+	c := newTestChain(t)
+	ad, _ := c.content("a", 30)
+	m := openMirror(t, t.TempDir(), t.TempDir())
+	m.Limit(0, nil)
+	n := openNode(t, vfs.NewMem(), c)
+	n.i.cfg.Mirror = m
+	n.sync(c)
+	if got := m.Status(); got.Missed != 1 {
+		t.Fatalf("got %+v with a full spool, want one missed ad", got)
+	}
+	m.Limit(1<<20, nil)
+	if err := n.i.Sync(c.id(), SyncOptions{Addrs: httpath.Parse([]string{"/ip4/127.0.0.1/tcp/1/http"}), Resync: true}); err != nil {
+		t.Fatal(err)
+	}
+	n.until("the ad is mirrored", func() bool { ok, err := m.Has(t.Context(), ad); return err == nil && ok })
 }

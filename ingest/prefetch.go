@@ -43,7 +43,7 @@ type prefetcher struct {
 
 func newPrefetcher(ctx context.Context, s *session) *prefetcher {
 	ctx, cancel := context.WithCancel(ctx)
-	return &prefetcher{s: s, ctx: ctx, cancel: cancel, noLists: s.i.cfg.MirrorFrom != nil, started: make(map[cid.Cid]chan []byte)}
+	return &prefetcher{s: s, ctx: ctx, cancel: cancel, started: make(map[cid.Cid]chan []byte)}
 }
 
 // loadAd returns an ad and its block like session.loadAd, but uses prefetched blocks and starts further prefetches. The
@@ -127,12 +127,13 @@ func (a *prefetcher) extendList(ctx context.Context, stopsAt func(cid.Cid) (bool
 	var ads []cid.Cid
 	l, ok := source.Publisher.(batchPublisher)
 	a.noLists = a.noLists || !ok
-	if !a.noLists {
+	fromMirror := a.s.prefersMirror()
+	if !a.noLists && !fromMirror {
 		var err error
 		ads, err = l.List(ctx, before)
 		a.noLists = err != nil
 	}
-	if others := a.s.i.cfg.List; others != nil && a.noLists {
+	if others := a.s.i.cfg.List; others != nil && (a.noLists || fromMirror) {
 		ads, _ = others(ctx, a.s.publisher, before) // without a list, the walk loads ads one by one
 	}
 	end := len(ads)

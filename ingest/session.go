@@ -78,6 +78,8 @@ type session struct {
 	fetches    sync.WaitGroup // prefetches in flight
 
 	pub atomic.Pointer[source] // replaced when a head is fetched from another address
+	// needsMirror is set while the publisher fails to serve blocks, so that even a slow mirror is worth waiting for.
+	needsMirror atomic.Bool
 
 	mu       sync.Mutex // guards the fields below
 	lanes    int
@@ -197,7 +199,7 @@ func (s *session) run(ctx context.Context) (out outcome) {
 	s.feed.stop()
 	s.w.pub = s.pub.Load()
 	s.i.syncShortly() // make the session's writes durable, because other components see only durable state
-	s.mirrorHead(ctx)
+	s.mirrorHead()
 	out = s.outcome(ctx, err)
 	s.st.end(out.err)
 	return out

@@ -27,11 +27,13 @@
 //  1. A file becomes visible atomically, even if the process crashes. If an advertisement is written repeatedly or
 //     concurrently, one of the equivalent files remains. A file without entries does not replace an existing file.
 //  2. Writing an advertisement of any size needs memory for only one block, because blocks are compressed and streamed
-//     to a spool file. The total size of the spool files is limited. [Open] deletes any that a crash left behind.
+//     to a spool file. The total size of the spool files is limited. [Open] deletes the unfinished ones.
 //  3. Every returned block matches its CID. An attacker who can write to the mirror can only withhold blocks and waste
 //     a bounded amount of time. There are limits on the decompressed size of a file, the number and size of its blocks,
 //     the size of its headers, and the response time of a bucket or server.
 //  4. If the bucket or server is down, reads are suspended for a while.
+//  5. [Writer.Enqueue], [Mirror.EnqueueHead] and [Mirror.Status] never wait for the mirror. Neither does [Open] with
+//     Config.Optional.
 //
 // The caller must check signatures and the structure of blocks, and should fall back to the publisher after any error.
 // A mirror is a cache, and files may be missing after a power loss.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"iter"
 	"log/slog"
 	"net/http"
@@ -33,7 +34,7 @@ const (
 // Handler serves a mirror over HTTP to other indexers, including storetheindex. It serves the files under [Path], and a
 // listing of them. It does not authenticate clients.
 type Handler struct {
-	files            *shardedFiles
+	files            files // its backend is a *shardedFiles
 	log              *slog.Logger
 	stall            time.Duration
 	sending, listing *semaphore.Weighted
@@ -42,12 +43,11 @@ type Handler struct {
 // NewHandler returns a Handler for m, which must stay open while the Handler is in use. It returns an error if m itself
 // reads from an HTTP server.
 func NewHandler(m *Mirror) (*Handler, error) {
-	files, ok := m.files.(*shardedFiles)
-	if !ok {
+	if isHTTP(m.cfg.URL) {
 		return nil, errors.New("the mirror is already on an HTTP server; point other indexers at that server")
 	}
 	return &Handler{
-		files: files, log: m.cfg.Logger, stall: m.cfg.StallTimeout,
+		files: m.files, log: m.cfg.Logger, stall: m.cfg.StallTimeout,
 		sending: semaphore.NewWeighted(maxSending), listing: semaphore.NewWeighted(maxListing),
 	}, nil
 }
@@ -98,7 +98,7 @@ func (h *Handler) send(w http.ResponseWriter, r *http.Request, name string) {
 	defer cancel()
 	timer := time.AfterFunc(h.stall, cancel)
 	defer timer.Stop()
-	f, info, err := h.files.Open(ctx, name)
+	f, info, err := h.open(ctx, name)
 	within := h.stall + objects.TimeFor(info.SizeBytes)
 	timer.Reset(within)
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(within))
@@ -141,7 +141,7 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request, name string) {
 	if r.Method == http.MethodHead {
 		return
 	}
-	files := h.files.listAll(ctx)
+	files := h.listAll(ctx)
 	if name != "." {
 		files = h.listOne(ctx, name)
 	}
@@ -158,13 +158,29 @@ func (h *Handler) list(w http.ResponseWriter, r *http.Request, name string) {
 	}
 }
 
+func (h *Handler) open(ctx context.Context, name string) (io.ReadSeekCloser, objects.Info, error) {
+	fs, err := backend(ctx, h.files)
+	if err != nil {
+		return nil, objects.Info{}, err
+	}
+	return fs.(*shardedFiles).Open(ctx, name)
+}
+
+func (h *Handler) listAll(ctx context.Context) iter.Seq2[objects.Info, error] {
+	fs, err := backend(ctx, h.files)
+	if err != nil {
+		return func(yield func(objects.Info, error) bool) { yield(objects.Info{}, err) }
+	}
+	return fs.(*shardedFiles).listAll(ctx)
+}
+
 // listOne yields a listing that contains only the named file, or nothing if the file does not exist.
 func (h *Handler) listOne(ctx context.Context, name string) iter.Seq2[objects.Info, error] {
 	return func(yield func(objects.Info, error) bool) {
 		if !isName(name) {
 			return
 		}
-		f, info, err := h.files.Open(ctx, name)
+		f, info, err := h.open(ctx, name)
 		if err == nil {
 			err = f.Close()
 		}

@@ -27,7 +27,7 @@ var (
 	ErrCorrupt = errors.New("corrupt mirror file")
 	// ErrTooLarge is returned when writing a file that exceeds the limits that readers enforce.
 	ErrTooLarge = errors.New("too large for the mirror")
-	// ErrSpoolFull means that the files being written have reached Config.MaxSpoolBytes in total. Space becomes
+	// ErrSpoolFull means that the files in the spool have reached Config.MaxSpoolBytes in total. Space becomes
 	// available as other writers finish.
 	ErrSpoolFull = errors.New("mirror spool is full")
 	// ErrReadOnly is returned when writing to a mirror that was opened without Config.SpoolDir.
@@ -73,6 +73,9 @@ type Config struct {
 	// StallTimeout is how long a bucket, a server or a Handler's client may take to respond. It is also how far a
 	// transfer may fall behind a rate of 64 KiB/s. Zero means DefaultStallTimeout.
 	StallTimeout time.Duration
+	// Optional makes Open succeed without delay even if the mirror is missing or does not respond. The mirror is then
+	// opened in the background as soon as possible, and [Mirror.Status] reports the error until then.
+	Optional bool
 	// Logger receives errors that cannot be returned to a caller. It may be nil.
 	Logger *slog.Logger
 }
@@ -103,6 +106,8 @@ type Mirror struct {
 	missing     *lru.Cache[cid.Cid, time.Time] // negative cache: when each ad was found to be missing
 	pausedUntil atomic.Pointer[time.Time]      // reads are suspended until this time; may be nil
 	now         func() time.Time
+	queue       *queue
+	missed      missedAds
 	closed      atomic.Bool
 }
 
@@ -117,31 +122,49 @@ func Open(ctx context.Context, cfg Config) (*Mirror, error) {
 		return nil, err
 	}
 	m := newMirror(cfg, fs)
+	var spooled []os.DirEntry
 	if cfg.SpoolDir != "" {
-		m.spool, err = openSpool(cfg.SpoolDir, cfg.MaxSpoolBytes, cfg.Logger)
+		m.spool, spooled, err = openSpool(cfg.SpoolDir, cfg.MaxSpoolBytes, cfg.Logger)
 	}
 	if err != nil {
 		fs.Close()
 		return nil, fmt.Errorf("open mirror: %w", err)
 	}
+	m.recoverUploads(spooled)
 	return m, nil
 }
 
-func openFiles(ctx context.Context, cfg Config) (fs files, err error) {
-	if isHTTP(cfg.URL) {
-		if fs, err = openServer(ctx, cfg); err != nil {
-			return nil, fmt.Errorf("open mirror: %w", err)
-		}
-		return fs, nil
-	}
-	place, err := objects.Parse(cfg.URL)
+func openFiles(ctx context.Context, cfg Config) (files, error) {
+	open, err := opener(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("mirror: %w", err)
 	}
-	if fs, err = openPlace(ctx, place, cfg); err != nil {
-		return nil, fmt.Errorf("open mirror %s: %w", place, err)
+	if cfg.Optional {
+		return openLazily(open, cfg.Logger), nil
 	}
-	return fs, nil
+	return open(ctx)
+}
+
+// opener parses the mirror's URL, and returns a function that opens its backend.
+func opener(cfg Config) (func(context.Context) (files, error), error) {
+	if isHTTP(cfg.URL) {
+		base, err := serverURL(cfg)
+		return func(ctx context.Context) (files, error) {
+			fs, err := openServer(ctx, base, cfg)
+			if err != nil {
+				return nil, fmt.Errorf("open mirror: %w", err)
+			}
+			return fs, nil
+		}, err
+	}
+	place, err := objects.Parse(cfg.URL)
+	return func(ctx context.Context) (files, error) {
+		fs, err := openPlace(ctx, place, cfg)
+		if err != nil {
+			return nil, fmt.Errorf("open mirror %s: %w", place, err)
+		}
+		return fs, nil
+	}, err
 }
 
 // Dir returns the absolute path of the directory that a mirror URL refers to. It returns "" if the URL is invalid or
@@ -156,15 +179,19 @@ func Dir(url string) string {
 
 func newMirror(cfg Config, fs files) *Mirror {
 	missing, _ := lru.New[cid.Cid, time.Time](missingAds) // fails only if the size is less than 1
-	return &Mirror{cfg: cfg, files: fs, missing: missing, now: time.Now}
+	m := &Mirror{cfg: cfg, files: fs, missing: missing, now: time.Now}
+	m.queue = newQueue(m)
+	m.missed.warnings.Interval = time.Minute
+	return m
 }
 
 // Close unlocks the spool directory and closes connections. The caller must first finish every Writer and close every
-// Entries. Close may be called more than once.
+// Entries. Queued files stay in the spool if they cannot be written within a second. Close may be called more than once.
 func (m *Mirror) Close() error {
 	if m.closed.Swap(true) {
 		return nil
 	}
+	m.queue.close()
 	m.files.Close()
 	if m.spool == nil {
 		return nil

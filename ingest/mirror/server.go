@@ -30,7 +30,8 @@ type server struct {
 // port, as in Signpost's other server addresses.
 var isHTTP = regexp.MustCompile(`(?i)^(https?://|[^/]+:[0-9]+(/|$))`).MatchString
 
-func openServer(ctx context.Context, cfg Config) (*server, error) {
+// serverURL returns the base URL of a mirror on an HTTP server.
+func serverURL(cfg Config) (*url.URL, error) {
 	base, err := api.ParseBaseURL(cfg.URL)
 	switch {
 	case err != nil:
@@ -41,6 +42,10 @@ func openServer(ctx context.Context, cfg Config) (*server, error) {
 	if strings.Trim(base.Path, "/") == "" {
 		base.Path = Path
 	}
+	return base, nil
+}
+
+func openServer(ctx context.Context, base *url.URL, cfg Config) (*server, error) {
 	s := &server{base: base.JoinPath("/"), client: api.NewHTTPClient(), stall: cfg.StallTimeout}
 	s.client.Timeout = 0 // objects.Paced enforces a timeout that scales with the file size
 	temporary, err := s.check(ctx)

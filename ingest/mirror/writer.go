@@ -6,11 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
 
 	"github.com/ipfs/go-cid"
 	carv2 "github.com/ipld/go-car/v2"
 	"github.com/ipld/go-car/v2/storage"
 	"github.com/klauspost/compress/gzip"
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/schema"
 )
@@ -130,46 +134,67 @@ func maxBlockBytes(n int) int {
 //
 // On error, the mirror is normally unchanged. However, a bucket may report an error although it has stored the file.
 func (w *Writer) Commit(ctx context.Context) error {
-	err := w.commit(ctx)
+	u, err := w.finish()
+	if err == nil {
+		err = u.run(ctx, w.m)
+	}
 	w.Abort()
 	if err != nil {
 		return fmt.Errorf("mirror ad %s: %w", w.ad, err)
 	}
-	w.m.missing.Remove(w.ad)
 	return nil
 }
 
-func (w *Writer) commit(ctx context.Context) error {
+// Enqueue is like Commit, but does not wait for the mirror. The file stays in the spool until it is written, even across
+// a restart. If it has to be discarded, that is recorded with [Mirror.Missed].
+func (w *Writer) Enqueue(publisher peer.ID) {
+	defer w.Abort()
+	path := filepath.Join(w.m.spool.dir, fmt.Sprintf("queued-%x-%d-%s-%s", rand.Uint64(), w.blocks, publisher, w.name))
+	u, err := w.finish()
+	if err == nil {
+		err = os.Rename(u.file.path, path)
+	}
+	if err != nil {
+		w.m.Missed(publisher, w.ad, err)
+		return
+	}
+	w.spool = nil
+	u.publisher = publisher
+	u.file.f, u.file.path = nil, path
+	u.file.chargeBlocks(u.file.sizeBytes)
+	w.m.queue.addFile(u)
+}
+
+// finish completes and closes the spool file.
+func (w *Writer) finish() (*upload, error) {
 	switch {
 	case w.err != nil:
-		return w.err
+		return nil, w.err
 	case w.blocks == 0:
-		return errors.New("no block")
+		return nil, errors.New("no block")
 	case w.blocks == 1 && w.entries.Defined():
-		return errors.New("no entries")
-	case w.blocks == 1:
-		if has, err := w.m.Has(ctx, w.ad); has || err != nil {
-			return err
-		}
+		return nil, errors.New("no entries")
 	}
 	if w.gzip != nil {
 		if err := w.gzip.Close(); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	if err := w.buffer.Flush(); err != nil {
-		return err
+		return nil, err
 	}
-	return w.spool.moveTo(ctx, w.m.files, w.name)
+	return &upload{ad: w.ad, file: w.spool, name: w.name, blocks: w.blocks}, w.spool.f.Close()
 }
 
-// Abort closes the writer and discards the file. It does nothing after Commit or an earlier Abort.
+// Abort closes the writer and discards the file. It does nothing after Commit, Enqueue or an earlier Abort.
 func (w *Writer) Abort() {
 	if w.err == errEnded {
 		return
 	}
 	w.err = errEnded
-	w.spool.release()
+	if w.spool != nil { // otherwise the queue owns the file
+		w.spool.release()
+	}
 	if w.gzip != nil {
 		w.gzip.Reset(io.Discard)
 		gzipWriters.Put(w.gzip)

@@ -142,7 +142,7 @@ func TestWhatACrashLeftIsSweptAtOpen(t *testing.T) {
 
 	copies := filepath.Join(dir, ".signpost-incoming")
 	os.Mkdir(copies, 0o755)
-	for name, age := range map[string]time.Duration{"copy-old": 48 * time.Hour, "copy-new": 12 * time.Hour} {
+	for name, age := range map[string]time.Duration{"copy-1": 48 * time.Hour, "copy-2": 12 * time.Hour} {
 		path, at := filepath.Join(copies, name), time.Now().Add(-age)
 		if err := errors.Join(os.WriteFile(path, nil, 0o644), os.Chtimes(path, at, at)); err != nil {
 			t.Fatal(err)
@@ -156,7 +156,7 @@ func TestWhatACrashLeftIsSweptAtOpen(t *testing.T) {
 	if has, err := m.Has(t.Context(), blocks[0].c); has || err != nil {
 		t.Errorf("half a file is visible: %v, %v", has, err)
 	}
-	if left := filesBelow(t, copies); len(left) != 1 || left[0] != "copy-new" {
+	if left := filesBelow(t, copies); len(left) != 1 || left[0] != "copy-2" {
 		t.Errorf("copies left: %v, want the one that may be at work", left)
 	}
 }

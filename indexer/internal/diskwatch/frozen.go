@@ -69,7 +69,7 @@ func (w *Watch) Unfreeze() error {
 		return fmt.Errorf(
 			"%w for another %v, as promised to frontends (%s): try again then", admin.ErrHeld, left.Round(time.Second), w.hold.Reason)
 	}
-	if err := w.measurementErrors(); err != nil {
+	if err := w.measurementErrors(false); err != nil {
 		return fmt.Errorf("%w: the indexer stays frozen because its free disk space is unknown: %w", admin.ErrUnavailable, err)
 	}
 	if why := w.freezeReason(); why != "" {

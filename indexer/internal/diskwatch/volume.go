@@ -18,6 +18,7 @@ import (
 type volume struct {
 	dirs    []string // directories on the volume; the first is used as its name
 	quota   bool
+	mirror  bool   // only the mirror depends on it, so it never freezes the indexer
 	minFree uint64 // bytes that must stay free (the reserve); 0 for a quota
 
 	usage  disk.UsageStat // in bytes
@@ -80,7 +81,7 @@ func (v *volume) describe(limit float64) (admin.FrozenBy, string) {
 // freezeReason returns the reason to freeze if v has reached its limit, and "" otherwise. The reason has the form that
 // the store keeps: an admin.FrozenBy value, a colon and a description.
 func (v *volume) freezeReason(limit float64) string {
-	if !v.known || v.bytesUntilLimit(limit) > 0 {
+	if !v.known || v.mirror || v.bytesUntilLimit(limit) > 0 {
 		return ""
 	}
 	by, description := v.describe(limit)

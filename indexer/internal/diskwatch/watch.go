@@ -73,12 +73,12 @@ func Open(cfg Config) (*Watch, error) {
 		{dirs: []string{cfg.DataDir}, minFree: cfg.ReserveBytes},
 		{dirs: []string{filepath.Join(cfg.DataDir, "store")}, minFree: cfg.ReserveBytes},
 	}
-	if cfg.MirrorDir != "" {
-		written = append(written, &volume{dirs: []string{cfg.MirrorDir}, minFree: mirrorMinFree})
-	}
 	volumes, err := groupByDevice(written, deviceOf)
 	if err != nil {
 		return nil, fmt.Errorf("find file systems: %w", err)
+	}
+	if cfg.MirrorDir != "" {
+		volumes = append(volumes, &volume{dirs: []string{cfg.MirrorDir}, mirror: true, minFree: mirrorMinFree})
 	}
 	if cfg.QuotaBytes > 0 {
 		quota := &volume{dirs: []string{cfg.DataDir}, quota: true, usage: disk.UsageStat{Total: uint64(cfg.QuotaBytes)}}
@@ -131,7 +131,7 @@ func (w *Watch) check() {
 	w.measure()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	err := w.measurementErrors()
+	err := w.measurementErrors(true)
 	if why := w.freezeReason(); why != "" {
 		if ferr := w.freeze(why); ferr != nil {
 			err = errors.Join(err, fmt.Errorf("freeze (will retry): %w", ferr))
@@ -195,14 +195,14 @@ func (w *Watch) startMeasurement(v *volume) {
 }
 
 // measurementErrors returns an error for each volume whose last measurement failed or is overdue. The caller holds mu.
-func (w *Watch) measurementErrors() error {
+func (w *Watch) measurementErrors(withMirror bool) error {
 	var errs []error
 	for _, v := range w.volumes {
 		err := v.err
 		if v.measuring != nil && time.Since(v.measuring.started) >= statTimeout {
 			err = fmt.Errorf("the file system has not responded since %s", v.measuring.started.UTC().Format(time.RFC3339))
 		}
-		if err != nil {
+		if err != nil && (withMirror || !v.mirror) {
 			errs = append(errs, fmt.Errorf("measure disk usage of %s: %w", v.dirs[0], err))
 		}
 	}
@@ -213,7 +213,7 @@ func (w *Watch) measurementErrors() error {
 func (w *Watch) publish(trouble error) {
 	r := &report{percent: -1, limit: w.limit, trouble: trouble}
 	for _, v := range w.volumes {
-		if !v.known {
+		if !v.known || v.mirror {
 			continue
 		}
 		r.percent = max(r.percent, v.percent())
