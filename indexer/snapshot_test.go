@@ -97,7 +97,7 @@ func TestACheckpointNobodyRenewsGoes(t *testing.T) {
 // TestWhatAKilledNodeLentGoesAtItsStart: and at an orderly end.
 func TestWhatAKilledNodeLentGoesAtItsStart(t *testing.T) {
 	dir, key := t.TempDir(), newKey(t)
-	left := filepath.Join(dir, checkpoints.Dir, "ID", "rows")
+	left := filepath.Join(dir, checkpoints.Dir, "ABCDEFGHIJKLMNOPQRSTUVW234", "rows")
 	if err := os.MkdirAll(left, 0o755); err != nil {
 		t.Fatal(err)
 	}

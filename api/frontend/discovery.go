@@ -179,6 +179,9 @@ func (s *assignerSet) save(named []assigners.Assigner) {
 	}
 	err := os.MkdirAll(filepath.Dir(s.file), 0o700)
 	if err == nil {
+		err = durable.CheckOwnJSON(s.file, "Configured")
+	}
+	if err == nil {
 		err = durable.ReplaceJSON(s.file, savedAssigners{Configured: s.configuredURLs(), Assigners: named})
 	}
 	if err != nil {

@@ -147,6 +147,9 @@ func (im *indexImport) begin() (whole bool, err error) {
 	if err != nil {
 		return false, err
 	}
+	if err := durable.CheckOwnJSON(im.file(), "Stamp"); err != nil {
+		return false, err
+	}
 	if err := durable.ReadJSON(im.file(), &im.begunImport); err != nil {
 		return false, err
 	}

@@ -229,7 +229,9 @@ func (p *publishing) listen(cfg publish.Config) (err error) {
 	if err != nil {
 		return err
 	}
-	_ = os.Remove(addr.Name) // a killed process may have left the socket behind
+	if info, err := os.Lstat(addr.Name); err == nil && info.Mode().Type() == os.ModeSocket {
+		_ = os.Remove(addr.Name) // a killed process has left the socket behind
+	}
 	orders, err := net.ListenUnix("unix", addr)
 	if err == nil {
 		err = os.Chmod(addr.Name, 0o600) // only this user and root may connect, regardless of the umask

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"time"
 
@@ -133,7 +134,12 @@ func (d *draft) commit() error {
 	return nil
 }
 
-// tidy deletes the files in cars/ that the state s does not refer to. It keeps chain blocks, which are reused if the
+var adoptedName = regexp.MustCompile(`^[0-9a-f]{32}-[0-9a-f]{16}\.(car|idx)$`)
+
+// isAdopted reports whether draft.adopt has created the entry of cars/.
+func isAdopted(e os.DirEntry) bool { return e.Type().IsRegular() && adoptedName.MatchString(e.Name()) }
+
+// tidy deletes our files in cars/ that the state s does not refer to. It keeps chain blocks, which are reused if the
 // same content is added again. The caller must hold p.changing.
 func (p *Publisher) tidy(s *state) error {
 	if p.manifest.err != nil { // a failed append may still take effect after a restart, so keep its files
@@ -142,7 +148,7 @@ func (p *Publisher) tidy(s *state) error {
 	entries, err := os.ReadDir(p.cars)
 	used := s.files()
 	for _, e := range entries {
-		if !used[e.Name()] {
+		if isAdopted(e) && !used[e.Name()] {
 			err = errors.Join(err, os.Remove(filepath.Join(p.cars, e.Name())))
 		}
 	}

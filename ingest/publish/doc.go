@@ -29,7 +29,7 @@
 //	chain/xy/  advertisements and entry chunks, one file per block, named by CID
 //	cars/      *.car: CARv2 with index, built from files and directories
 //	           *.idx: index of a user's CAR file, which stays in place (index.go)
-//	tmp/       temporary files, deleted by Open
+//	.signpost-tmp/  temporary files, deleted by Open
 //
 // A CAR file that the user provides is read in place, not copied. Because blocks are verified when they are served,
 // changing, moving or deleting the file results in errors, never in wrong data. [Publisher.Contents] reports such

@@ -203,7 +203,7 @@ func (p *Publisher) openDir(dir string) error {
 	}
 	p.chain = chain{filepath.Join(dir, "chain")}
 	p.cars = filepath.Join(dir, "cars")
-	p.tmp = filepath.Join(dir, "tmp")
+	p.tmp = filepath.Join(dir, ".signpost-tmp")
 	for _, d := range []string{p.chain.dir, p.cars} {
 		if err := os.MkdirAll(d, 0o755); err != nil {
 			return err
@@ -221,14 +221,26 @@ func (p *Publisher) openDir(dir string) error {
 		holder, _ := os.ReadFile(lock)
 		return fmt.Errorf("publish: %s: %w by process %s", dir, ErrLocked, strings.TrimSpace(string(holder)))
 	}
-	_ = p.lock.Truncate(0)
-	_, _ = fmt.Fprintln(p.lock, os.Getpid()) // the PID is used only in the error message above
+	// The PID is used only in the error message above. A file with other content is not ours, and neither is a link.
+	info, statErr := os.Lstat(lock)
+	if old, _ := os.ReadFile(lock); statErr == nil && info.Mode().IsRegular() && strings.Trim(string(old), "0123456789\n") == "" {
+		_ = p.lock.Truncate(0)
+		_, _ = fmt.Fprintln(p.lock, os.Getpid())
+	}
 	return err
 }
 
 // load replays the manifest to restore the last committed state, and deletes the leftovers of an incomplete change.
 func (p *Publisher) load(dir string) error {
-	changes, err := p.manifest.open(filepath.Join(dir, "manifest"))
+	path := filepath.Join(dir, "manifest")
+	if info, err := os.Stat(path); os.IsNotExist(err) || err == nil && info.Size() == 0 {
+		// With a new manifest, tidy would delete all content.
+		if entries, _ := os.ReadDir(p.cars); slices.ContainsFunc(entries, isAdopted) {
+			return fmt.Errorf("publish: %s is missing or empty, but %s has content: restore the file, or move that directory away",
+				path, p.cars)
+		}
+	}
+	changes, err := p.manifest.open(path)
 	if err != nil {
 		return err
 	}

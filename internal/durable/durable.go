@@ -39,6 +39,7 @@ func Copy(path string, r io.Reader, perm fs.FileMode) (int64, error) {
 func Replace(path string, content []byte, perm fs.FileMode) error {
 	dir, name := filepath.Split(path)
 	next := filepath.Join(dir, "."+name+".new")
+	_ = unix.Unlink(next) // a leftover may be a link to another file
 	err := Write(next, content, perm)
 	if err == nil {
 		err = os.Rename(next, path)
@@ -78,6 +79,18 @@ func ReadJSON(path string, v any) error {
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", path, err)
+	}
+	return nil
+}
+
+// CheckOwnJSON returns an error if path belongs to another program, and so must not be replaced or removed. That is the
+// case for a directory, and for valid JSON without the given field. A missing or corrupt file passes the check.
+func CheckOwnJSON(path, field string) error {
+	var content any
+	err := ReadJSON(path, &content)
+	object, _ := content.(map[string]any)
+	if _, ok := object[field]; errors.Is(err, unix.EISDIR) || content != nil && !ok {
+		return fmt.Errorf("%s was not written by Signpost: move it away, or use another directory", path)
 	}
 	return nil
 }

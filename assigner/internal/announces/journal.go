@@ -112,6 +112,9 @@ func (t *Table) load() error {
 	}
 	if err != nil { // keep the file for inspection
 		aside := path + ".damaged"
+		if _, err := os.Lstat(aside); err == nil {
+			aside += time.Now().UTC().Format(".20060102T150405.000")
+		}
 		t.cfg.Metrics.damaged.Inc()
 		t.log.Error("journal cannot be read and was set aside; the announces in it are lost until their publishers repeat them",
 			"file", aside, "err", err)

@@ -71,11 +71,20 @@ func (f *file) write(e Event) error {
 		return fmt.Errorf("event of %d bytes is too large", len(line))
 	}
 	if info, err := os.Stat(f.path); err == nil && info.Size() > 0 && info.Size()+int64(len(line)) >= f.limit {
-		if err := os.Rename(f.path, f.path+".old"); err != nil {
+		if err := f.rotate(); err != nil {
 			return err
 		}
 	}
 	return f.append(string(line) + "\n")
+}
+
+// rotate renames the file. It replaces the previously rotated file, but not a file of that name that has no events.
+func (f *file) rotate() error {
+	old := f.path + ".old"
+	if b, _ := tail(old); len(b) > 0 && !bytes.Contains(b, []byte(`{"Seq":`)) {
+		return fmt.Errorf("cannot rotate the events: %s was not written by Signpost; move it away", old)
+	}
+	return os.Rename(f.path, old)
 }
 
 func (f *file) append(text string) error {

@@ -45,7 +45,7 @@ type decodedTasks struct {
 // store.
 func (s *taskStore) open(store *intents.Store, file string) error {
 	s.store = store
-	if file == "" {
+	if file == "" || durable.CheckOwnJSON(file, "Tasks") != nil {
 		return nil
 	}
 	var old struct{ Tasks []Task }

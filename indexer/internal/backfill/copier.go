@@ -132,9 +132,6 @@ func New(cfg Config) *Copier {
 		}
 		return 0
 	}))
-	if err := os.RemoveAll(filepath.Join(c.cfg.DataDir, "lists")); err != nil { // left by earlier releases
-		c.cfg.Log.Warn("cannot remove obsolete lists of advertisements", "err", err)
-	}
 	return c
 }
 

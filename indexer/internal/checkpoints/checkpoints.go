@@ -9,7 +9,9 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -50,7 +52,7 @@ type Manager struct {
 // Open returns the checkpoint manager, after trying to remove any checkpoint left by an earlier process.
 func Open(cfg Config) *Manager {
 	c := &Manager{cfg: cfg, dir: filepath.Join(cfg.DataDir, Dir), Lease: checkpointLease}
-	if err := os.RemoveAll(c.dir); err != nil {
+	if err := c.removeAll(); err != nil {
 		c.cfg.Log.Warn("an old checkpoint could not be removed", "dir", c.dir, "err", err)
 	}
 	return c
@@ -69,7 +71,7 @@ func (c *Manager) BeginSnapshot(context.Context) (admin.Checkpoint, error) {
 	start, id := time.Now(), rand.Text()
 	point, err := c.make(id)
 	if err != nil {
-		return point, errors.Join(err, os.RemoveAll(c.dir))
+		return point, errors.Join(err, c.removeAll())
 	}
 	c.lent = id
 	c.timer = time.AfterFunc(c.Lease, func() {
@@ -140,7 +142,7 @@ func (c *Manager) end() error {
 		c.timer.Stop()
 	}
 	c.lent = ""
-	return os.RemoveAll(c.dir)
+	return c.removeAll()
 }
 
 // Close deletes the current checkpoint, if any.
@@ -148,4 +150,22 @@ func (c *Manager) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.end()
+}
+
+// isID matches the results of rand.Text.
+var isID = regexp.MustCompile(`^[A-Z2-7]{26,}$`).MatchString
+
+// removeAll deletes all checkpoints, and their directory unless it has other files or is a link.
+func (c *Manager) removeAll() error {
+	entries, err := os.ReadDir(c.dir)
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		return nil
+	}
+	for _, e := range entries {
+		if e.IsDir() && isID(e.Name()) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(c.dir, e.Name())))
+		}
+	}
+	_ = syscall.Rmdir(c.dir)
+	return err
 }

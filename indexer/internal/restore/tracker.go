@@ -69,6 +69,10 @@ func Open(cfg Config) *Tracker {
 	if errors.Is(err, fs.ErrNotExist) {
 		return r
 	}
+	if err == nil && (file.IsDir() || file.Size() > int64(len("\n"))) {
+		cfg.Log.Warn("ignoring a file that is not the empty marker of a restore", "file", r.path)
+		return r
+	}
 	if err == nil {
 		r.since = wait.Past(file.ModTime(), time.Now())
 	}

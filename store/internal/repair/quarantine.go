@@ -227,17 +227,22 @@ func replaceStore(c engine.Config, q *Quarantined, aside string) error {
 	}
 	next := c
 	next.Dir = c.Dir + newSuffix
-	if err := c.FS.RemoveAll(next.Dir); err != nil {
+	if err := database.MakeDir(c.FS, aside); err != nil {
 		return err
+	}
+	// An existing directory is probably left from an interrupted run, but it could be the operator's.
+	if _, err := c.FS.Stat(next.Dir); err == nil {
+		to := c.FS.PathJoin(aside, "store"+newSuffix)
+		if err := c.FS.Rename(next.Dir, to); err != nil {
+			return err
+		}
+		q.Aside = append(q.Aside, to)
 	}
 	s, err := open.Store(next)
 	if err != nil {
 		return err
 	}
 	if err := errors.Join(fillReplacement(s, left, q), s.Close()); err != nil {
-		return err
-	}
-	if err := database.MakeDir(c.FS, aside); err != nil {
 		return err
 	}
 	lock, err := engine.LockDir(c.FS, c.Dir, c.LockPatience)

@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -76,6 +75,9 @@ func Open(cfg Config) (*Map, []byte, error) {
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return nil, nil, err
 	}
+	if err := checkOwnManifest(cfg.Dir); err != nil {
+		return nil, nil, err
+	}
 	lock, err := durable.Lock(filepath.Join(cfg.Dir, "lock"))
 	if errors.Is(err, durable.ErrLocked) {
 		err = fmt.Errorf("%w: give each frontend its own directory", err)
@@ -92,6 +94,18 @@ func Open(cfg Config) (*Map, []byte, error) {
 	m.removeOrphans()
 	m.cacheRuns()
 	return m, m.state, nil
+}
+
+// checkOwnManifest returns an error if another program's file has the name of the manifest.
+func checkOwnManifest(dir string) error {
+	path := filepath.Join(dir, manifestName)
+	if _, err := os.Stat(filepath.Join(dir, "lock")); err != nil {
+		// No map has been opened here, so an unreadable file is not a corrupt manifest.
+		if err := durable.ReadJSON(path, new(manifest)); err != nil {
+			return fmt.Errorf("%w; move the file away, or use another directory", err)
+		}
+	}
+	return durable.CheckOwnJSON(path, "Runs")
 }
 
 // load reads the manifest and opens its runs. If there is no manifest, or on error, the map is left unchanged.
@@ -121,7 +135,7 @@ func (m *Map) removeOrphans() {
 	files, _ := os.ReadDir(m.cfg.Dir)
 	for _, f := range files {
 		counts := slices.ContainsFunc(*m.runs.Load(), func(r *run) bool { return r.name == f.Name() })
-		if strings.HasPrefix(f.Name(), "keys-") && !counts {
+		if !counts && f.Type().IsRegular() && isRunFile(filepath.Join(m.cfg.Dir, f.Name())) {
 			_ = os.Remove(filepath.Join(m.cfg.Dir, f.Name()))
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"math/bits"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -17,6 +18,8 @@ import (
 
 // ErrDamaged means that a run file is corrupt or unreadable.
 var ErrDamaged = errors.New("filter file is corrupt")
+
+var errOtherParameters = fmt.Errorf("%w: the file's index does not match the filter's parameters", ErrDamaged)
 
 // perBlock is the minimum average number of entries per block. The actual average is less than 2*perBlock. A lookup
 // decodes half a block on average, and the in-memory index takes 0.009 to 0.018 bytes per entry.
@@ -46,7 +49,7 @@ type runWriter struct {
 
 // newRun creates a run for up to n entries. Each value has valueBits bits, and each node number has nodeWidth bits.
 func newRun(dir string, valueBits, nodeWidth uint8, n uint64) (*runWriter, error) {
-	f, err := os.CreateTemp(dir, "keys-*")
+	f, err := os.CreateTemp(dir, "keys-*.signpost")
 	if err != nil {
 		return nil, err
 	}
@@ -106,6 +109,22 @@ func (w *runWriter) discard() {
 	_ = os.Remove(w.file.Name())
 }
 
+var runName = regexp.MustCompile(`^keys-[0-9]+(\.signpost)?$`)
+
+// isRunFile reports whether this package has written the file. The names of earlier releases lack the extension and
+// prove nothing, so such a file must have a valid checksum.
+func isRunFile(path string) bool {
+	match := runName.FindStringSubmatch(filepath.Base(path))
+	if match == nil || match[1] != "" {
+		return match != nil
+	}
+	r, err := openRun(path, mostBits)
+	if err == nil {
+		_ = r.file.Close()
+	}
+	return err == nil || errors.Is(err, errOtherParameters)
+}
+
 // openRun opens a run whose values have valueBits bits, and reads its block index.
 func openRun(path string, valueBits uint8) (*run, error) {
 	f, err := os.Open(path)
@@ -146,7 +165,7 @@ func (r *run) readIndex(valueBits uint8) error {
 	n, read := binary.Uvarint(body)
 	body = body[max(read, 0):]
 	if len(body) < 2 || body[0] > valueBits || body[1] > nodeBits || uint64(len(body)-2) < 1<<(valueBits-body[0]) {
-		return fmt.Errorf("%w: the file's index does not match the filter's parameters", ErrDamaged)
+		return errOtherParameters
 	}
 	r.n, r.shift, r.nodeWidth, body = n, body[0], body[1], body[2:]
 	blocks := uint64(1) << (valueBits - r.shift)
