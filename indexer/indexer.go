@@ -323,6 +323,9 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		})
 	}
 	g.Go(func() error { return runPeriodically(ctx, minPause, ix.unfreezeAfterHold) })
+	if ix.mirror != nil {
+		g.Go(func() error { return runPeriodically(ctx, minPause, ix.limitMirror) })
+	}
 	if ix.cfg.AwayFor > 0 {
 		g.Go(func() error { ix.prepareRestart(ctx); return nil })
 	}

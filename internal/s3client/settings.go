@@ -11,7 +11,7 @@ import (
 	"gopkg.in/ini.v1"
 )
 
-// Endpoint returns the URL that the AWS settings specify for a service such as "s3", or "" if there is none. As in the
+// Endpoint returns the URL that the AWS settings specify for a service ("s3" or "sts"), or "" if there is none. As in the
 // AWS SDKs, the environment takes precedence over the shared configuration file, and in each of them the setting for
 // the service takes precedence over the general one.
 func Endpoint(service string) string {
@@ -26,8 +26,8 @@ func Endpoint(service string) string {
 			forService = strings.TrimSpace(value)
 		}
 	}
-	return cmp.Or(os.Getenv("AWS_ENDPOINT_URL_"+strings.ToUpper(service)), os.Getenv("AWS_ENDPOINT_URL"),
-		forService, profile.Key("endpoint_url").String())
+	fromEnv := map[string]string{"s3": os.Getenv("AWS_ENDPOINT_URL_S3"), "sts": os.Getenv("AWS_ENDPOINT_URL_STS")}
+	return cmp.Or(fromEnv[service], os.Getenv("AWS_ENDPOINT_URL"), forService, profile.Key("endpoint_url").String())
 }
 
 // ProfileRegion returns the region in the shared configuration file, or "".
