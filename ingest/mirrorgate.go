@@ -93,7 +93,8 @@ func (g *mirrorGate) read(ctx context.Context, r mirrorRead) ([]byte, error) {
 		if abandoned {
 			g.overdue--
 		}
-		g.failed = err != nil && !errors.Is(err, mirror.ErrNotFound) && !errors.Is(err, mirror.ErrCorrupt)
+		responded := err == nil || errors.Is(err, mirror.ErrNotFound) || errors.Is(err, mirror.ErrCorrupt)
+		g.failed = !responded || errors.Is(err, mirror.ErrSuspended)
 		g.slow = time.Since(start) >= mirrorWait
 	}()
 	select {

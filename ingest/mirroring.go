@@ -147,6 +147,7 @@ func (s *session) readMirror(ctx context.Context, c cid.Cid, r mirrorRead) ([]by
 		i.mirrorReads.End()
 		i.metrics.mirrorBlocks.Inc()
 		return block, nil
+	case errors.Is(err, mirror.ErrSuspended): // the failure that caused it has been reported
 	case errors.Is(err, mirror.ErrNotFound):
 		i.mirrorReads.End()
 	case err != errMirrorSkipped && ctx.Err() == nil: // a timeout wraps errMirrorSkipped, and is a failure

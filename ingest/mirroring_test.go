@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
@@ -129,4 +131,35 @@ func TestMirrorIsFilledInByAResync(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.until("the ad is mirrored", func() bool { ok, err := m.Has(t.Context(), ad); return err == nil && ok })
+}
+
+func TestMirrorThatIsBypassedStillServesWhatThePublisherLost(t *testing.T) {
+	c := newTestChain(t)
+	ad, entries := c.content("a", 30)
+	from := openMirror(t, mirrorOfChain(t, c, ad), "")
+	for _, lost := range []cid.Cid{ad, entries} {
+		c.withhold(lost)
+		n := openNode(t, vfs.NewMem(), c)
+		n.i.cfg.MirrorFrom = from
+		n.i.mirrorGate.opensAt = time.Now().Add(time.Hour)
+		n.sync(c)
+		n.wantFound(testMultihashes(t, "a", 30), "a")
+	}
+}
+
+func TestMirrorDirectoryThatHangsStopsNeitherIngestNorClose(t *testing.T) {
+	c, dir := newTestChain(t), t.TempDir()
+	ad, _ := c.content("a", 30)
+	pipe := filepath.Join(dir, ad.String()+".car.gz") // opening it blocks, as on a dead network file system
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n := openNode(t, vfs.NewMem(), c)
+	n.i.cfg.MirrorFrom = openMirror(t, dir, "")
+	n.sync(c)
+	n.wantFound(testMultihashes(t, "a", 30), "a")
+	n.close()
+	if err := os.WriteFile(pipe, nil, 0o600); err != nil { // releases the abandoned read
+		t.Fatal(err)
+	}
 }

@@ -32,6 +32,9 @@ var (
 	ErrSpoolFull = errors.New("mirror spool is full")
 	// ErrReadOnly is returned when writing to a mirror that was opened without Config.SpoolDir.
 	ErrReadOnly = errors.New("mirror is open for reading only")
+	// ErrSuspended means that a read was not attempted, because the mirror was down recently. Such an error also matches
+	// ErrNotFound.
+	ErrSuspended = errors.New("the mirror is skipped after a recent failure")
 	// ErrLocked means that another Mirror, in this process or another, is using the spool directory.
 	ErrLocked = errors.New("mirror spool is in use")
 )
@@ -103,6 +106,7 @@ type Mirror struct {
 	cfg         Config
 	files       files
 	spool       *spool                         // nil if the mirror is read-only
+	spoolErr    error                          // why an optional mirror has no spool
 	missing     *lru.Cache[cid.Cid, time.Time] // negative cache: when each ad was found to be missing
 	pausedUntil atomic.Pointer[time.Time]      // reads are suspended until this time; may be nil
 	now         func() time.Time
@@ -126,7 +130,7 @@ func Open(ctx context.Context, cfg Config) (*Mirror, error) {
 	if cfg.SpoolDir != "" {
 		m.spool, spooled, err = openSpool(cfg.SpoolDir, cfg.MaxSpoolBytes, cfg.Logger)
 	}
-	if err != nil {
+	if m.spoolErr = err; err != nil && !cfg.Optional {
 		fs.Close()
 		return nil, fmt.Errorf("open mirror: %w", err)
 	}

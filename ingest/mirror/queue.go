@@ -256,6 +256,8 @@ func (m *Mirror) Status() Status {
 	s := Status{Queued: q.files, Written: q.written, Missed: m.missed.count.Load()}
 	l, lazy := m.files.(*lazyFiles)
 	switch {
+	case m.spoolErr != nil:
+		s.Err = fmt.Errorf("%w; fix that and restart", m.spoolErr)
 	case lazy && l.last.Load().err != nil:
 		s.Err = l.last.Load().err
 	case q.workers == 0:

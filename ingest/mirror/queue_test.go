@@ -109,3 +109,9 @@ func TestWriterKeepsAFullFileThatItCannotSee(t *testing.T) {
 	write(t, m, blocks[:1])
 	expect(t, open(t, Config{URL: "s3://ads?endpoint=" + srv.URL}), blocks)
 }
+
+func TestOptionalMirrorOpensWithoutItsSpool(t *testing.T) {
+	if m := open(t, Config{URL: t.TempDir(), SpoolDir: os.DevNull, Optional: true}); m.Status().Err == nil {
+		t.Error("the status has no error, want that of the spool")
+	}
+}

@@ -103,7 +103,7 @@ func (m *Mirror) open(ctx context.Context, ad cid.Cid, windowBytes int64) (*Entr
 		return nil, fmt.Errorf("ad %s: %w", ad, ErrNotFound)
 	}
 	if m.readsPaused() {
-		return nil, fmt.Errorf("ad %s: the mirror is skipped after a recent failure: %w", ad, ErrNotFound)
+		return nil, fmt.Errorf("ad %s: %w: %w", ad, ErrSuspended, ErrNotFound)
 	}
 	start := m.now()
 	for _, name := range names {

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,7 +51,7 @@ type Writer struct {
 // for any other reason, do not write the advertisement at all.
 func (m *Mirror) Create(ad, entries cid.Cid) (*Writer, error) {
 	if m.spool == nil {
-		return nil, ErrReadOnly
+		return nil, cmp.Or(m.spoolErr, ErrReadOnly)
 	}
 	names, err := m.names(ad)
 	if err != nil {
