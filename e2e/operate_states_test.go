@@ -68,7 +68,8 @@ func TestStatesOfAFollowingPool(t *testing.T) {
 	p.awaitState(t, dead.id, "unreachable", "is unreachable. Clients find none of its content.")
 	p.awaitState(t, chainless, "no-publisher", "names no publisher")
 	eventually(t, "the follower agrees", func() error {
-		return containsText(p.command(t, "list").stdout, "1 caught up, 0 behind, 1 unreachable, 1 excluded by the policy, 1 without a publisher")
+		return containsText(p.command(t, "list").stdout,
+			"1 caught up, 0 behind, 1 unreachable, 1 excluded by the policy, 1 without a publisher")
 	})
 	commandOK(t, "status", "--find", p.frontend, multihashes("healthy", 1)[0].B58String())
 

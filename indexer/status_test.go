@@ -219,7 +219,8 @@ func (c *modelChain) disagreement(s site, visible func(provider peer.ID) bool) s
 func serveList(t *testing.T, chains []*modelChain) string {
 	var records []string
 	for _, c := range chains {
-		records = append(records, fmt.Sprintf(`{"AddrInfo":{"ID":%q},"LastAdvertisement":{"/":%q},"Publisher":{"ID":%[1]q,"Addrs":[%[3]q]}}`,
+		records = append(records, fmt.Sprintf(
+			`{"AddrInfo":{"ID":%q},"LastAdvertisement":{"/":%q},"Publisher":{"ID":%[1]q,"Addrs":[%[3]q]}}`,
 			c.info.ID, c.head, c.info.Addrs[0]))
 	}
 	mux := http.NewServeMux()
@@ -300,7 +301,8 @@ func startSite(t *testing.T, kind string, chains []*modelChain) (s site) {
 				_, err := n.ix.Roles().Open(t.Context(), []peer.ID{c.info.ID})
 				succeed(t, err)
 			}
-			succeed(t, announce.NewSender(http.DefaultClient).Send(t.Context(), n.ingest, announce.Announce{Head: c.head, Publisher: c.info}))
+			an := announce.Announce{Head: c.head, Publisher: c.info}
+			succeed(t, announce.NewSender(http.DefaultClient).Send(t.Context(), n.ingest, an))
 		}
 	}
 	return s
