@@ -478,3 +478,16 @@ func TestAnnouncesFromTheFutureMakeRoom(t *testing.T) {
 		}
 	})
 }
+
+func TestJournalThatIsSetAsideKeepsAnEarlierOne(t *testing.T) {
+	c, _ := openedWith(t, []byte("first"))
+	if err := os.WriteFile(c.journal.path(), []byte("second"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.load(); err != nil {
+		t.Fatal(err)
+	}
+	if kept, err := os.ReadFile(c.journal.path() + ".damaged"); string(kept) != "first" {
+		t.Errorf("got %q and error %v, want the first journal", kept, err)
+	}
+}

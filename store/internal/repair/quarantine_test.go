@@ -465,3 +465,16 @@ func TestAStoreBegunAnewGetsItsNameAfterAKill(t *testing.T) {
 		t.Error(ds)
 	}
 }
+
+func TestQuarantineKeepsADirectoryWithTheNameOfTheReplacement(t *testing.T) {
+	cfg := damagedStore(t, allTables, removeAll("data/rows/MANIFEST-*"))
+	if err := errors.Join(cfg.FS.MkdirAll("data.new", 0o700), write(cfg.FS, "data.new/notes", []byte("x"))); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := repair.Quarantine(t.Context(), cfg, aside); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := cfg.FS.Stat(aside + "/store.new/notes"); err != nil {
+		t.Errorf("got %v, want the file in the quarantine", err)
+	}
+}
