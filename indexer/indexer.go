@@ -366,7 +366,7 @@ func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 		if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token
 			h = api.Below(copies.Path, ix.copier.Handler(ctx.Done()), h)
 		}
-		h = api.Below(assigners.Path, &ix.assigners, h)
+		h = api.Below(assigners.Path, assigners.WithMembers(&ix.assigners, ix.copier.MemberURLs), h)
 		h = api.Below(admin.CoveragePath, admin.NewCoverageHandler(ix.Roles(), admin.HandlerConfig{Logger: ix.log}), h)
 	}
 	if token != "" {

@@ -46,6 +46,7 @@ type assignerSet struct {
 
 	mu         sync.Mutex
 	discovered []*assignerLink
+	relayed    []adstatus.Indexer // the members that indexers have named; see relayMembers
 }
 
 // links returns the configured assigners, followed by the discovered ones.
@@ -88,6 +89,7 @@ func (s *assignerSet) pollNew(ctx context.Context) {
 // run polls and discovers assigners until ctx ends.
 func (s *assignerSet) run(ctx context.Context) error {
 	var loops sync.WaitGroup
+	loops.Go(func() { s.relayMembers(ctx) })
 	for wait.For(ctx, 0) {
 		for _, a := range s.links() {
 			if a.stop == nil {

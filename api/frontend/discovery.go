@@ -2,7 +2,6 @@ package frontend
 
 import (
 	"context"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -70,10 +69,7 @@ func normalizeAssigners(named []assigners.Assigner) []assigners.Assigner {
 func (s *assignerSet) askIndexers(ctx context.Context) []assigners.Assigner {
 	ctx, cancel := context.WithTimeout(ctx, holdingsTimeout)
 	defer cancel()
-	indexers := withoutPlaceholder(s.indexers())
-	rand.Shuffle(len(indexers), func(i, j int) { indexers[i], indexers[j] = indexers[j], indexers[i] })
-	sample := indexers[:min(len(indexers), indexersPerRound)]
-	lists, _ := fetch.All(sample, indexersPerRound, func(ix adstatus.Indexer) ([]assigners.Assigner, error) {
+	lists, _ := fetch.All(s.sampleOfIndexers(), indexersPerRound, func(ix adstatus.Indexer) ([]assigners.Assigner, error) {
 		server, err := fetch.At(ix.Find, s.http, "")
 		if err != nil {
 			return nil, err

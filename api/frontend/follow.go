@@ -137,6 +137,7 @@ func (f *Frontend) vanishedFor() time.Duration {
 
 // useAssigners updates f.assigned from the last responses of the assigners.
 func (f *Frontend) useAssigners() {
+	f.relayed = f.assigners.relayedMembers() // read first, because it is cleared after an assigner has responded
 	states, now := statesOf(f.assigners.links()), time.Now()
 	f.assigned = assignedIndexers(states, f.assigned, now)
 	switch known := withoutPlaceholder(f.assigned); {
@@ -152,7 +153,7 @@ func (f *Frontend) useAssigners() {
 
 // members returns the indexers from the pool file, the configuration and the assigners, without duplicates.
 func (f *Frontend) members() []adstatus.Indexer {
-	return concatUnique(indexersOf(f.names.Members(f.lines)), indexersOf(f.cfg.Members), f.assigned)
+	return concatUnique(indexersOf(f.names.Members(f.lines)), indexersOf(f.cfg.Members), f.assigned, f.relayed)
 }
 
 // concatUnique concatenates lists, keeping only the first entry for each find URL.

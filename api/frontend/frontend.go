@@ -151,6 +151,7 @@ type Frontend struct {
 	asked      atomic.Pointer[[]adstatus.Indexer] // the indexers that are currently queried
 	lines      []admin.PoolLine                   // content of the pool file; owned by followMembers
 	assigned   []adstatus.Indexer                 // listed by the assigners; owned by followMembers
+	relayed    []adstatus.Indexer                 // named by indexers while no assigner responds; owned by followMembers
 	completeAt time.Time                          // when an assigner last listed all indexers; owned by followMembers
 	reload     chan struct{}                      // signalled by Reload; capacity 1
 	polled     chan struct{}                      // signalled after each poll of an assigner; capacity 1

@@ -14,6 +14,7 @@ type poolMembers struct {
 	version    uint64             // version of the pool map
 	replicas   int                // the pool's default number of replicas
 	find       map[peer.ID]string // base URL of each other member's find API
+	urls       []string           // the same URLs, and those of storetheindex members
 	publishers map[peer.ID]bool   // publishers that are assigned to at least one other member
 	summary    bool               // the map does not list publishers, so any member may have any of them
 	alone      bool               // this indexer is the only member
@@ -32,7 +33,11 @@ func (c *Copier) SetMap(poolMap admin.PoolMap) {
 	m.version, m.replicas = poolMap.Version, poolMap.Replicas
 	m.summary = poolMap.Summary != nil
 	for _, one := range mapped {
-		if one.ID == c.cfg.Self || one.Find == "" || one.Plain {
+		if one.ID == c.cfg.Self || one.Find == "" {
+			continue
+		}
+		m.urls = append(m.urls, one.Find)
+		if one.Plain {
 			continue
 		}
 		m.find[one.ID] = one.Find
@@ -52,3 +57,6 @@ func (c *Copier) Replicas() int { return c.members.Load().replicas }
 
 // Alone reports whether this indexer is the only member of the pool.
 func (c *Copier) Alone() bool { return c.members.Load().alone }
+
+// MemberURLs returns the find URLs of the other members. The caller must not modify the result.
+func (c *Copier) MemberURLs() []string { return c.members.Load().urls }

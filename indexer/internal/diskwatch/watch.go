@@ -16,7 +16,6 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -58,7 +57,7 @@ type Watch struct {
 	stat    func(dir string) (*disk.UsageStat, error)
 	metrics *watchMetrics
 
-	mu      sync.Mutex // serializes decisions; never held during a measurement
+	mu      wait.Mutex // serializes decisions; never held during a measurement
 	limit   float64    // in percent; negative for no limit
 	volumes []*volume
 	hold    hold

@@ -1,0 +1,84 @@
+package frontend
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// An assigner that a frontend cannot reach may still be running, and may move content to a new indexer. With only its
+// last member list, the frontend would answer "not found" for that content. It therefore asks the indexers that it
+// knows for the members in their pool maps, which the assigner updates as soon as a member joins.
+
+const (
+	// relayAfter is how long no active assigner must have responded before the indexers are asked. Together with one
+	// round of requests, it fits in the four seconds for which an assigner gives a new member no work.
+	relayAfter = 3 * pollInterval / 2
+	// isolatedAfter is how long neither an assigner nor an indexer may respond before the member list counts as
+	// incomplete.
+	isolatedAfter = 3 * time.Second
+	// maxRelayedMembers limits the number of members that a frontend accepts from indexers.
+	maxRelayedMembers = 1024
+)
+
+// relayMembers keeps s.relayed up to date until ctx ends. Members are only added, until an assigner responds again.
+func (s *assignerSet) relayMembers(ctx context.Context) {
+	current := func(a assignerState) bool { return a.active() && time.Since(a.respondedAt) < relayAfter }
+	var members []adstatus.Indexer
+	confirmedAt := time.Now()
+	for range wait.Ticks(ctx, pollInterval) {
+		if slices.ContainsFunc(statesOf(s.links()), current) {
+			members = nil
+			confirmedAt = time.Now()
+		} else if named, responded := s.askForMembers(ctx); responded {
+			members = concatUnique(withoutPlaceholder(members), named)
+			members = members[:min(len(members), maxRelayedMembers)]
+			confirmedAt = time.Now()
+		} else if time.Since(confirmedAt) >= isolatedAfter {
+			members = concatUnique(members, []adstatus.Indexer{{Find: incompleteListURL}})
+		}
+		if !slices.Equal(members, s.relayedMembers()) {
+			s.mu.Lock()
+			s.relayed = members
+			s.mu.Unlock()
+			wait.Wake(s.polled)
+		}
+	}
+}
+
+func (s *assignerSet) relayedMembers() []adstatus.Indexer {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.relayed
+}
+
+// askForMembers returns the members that a sample of the indexers names, and reports whether any of them responded.
+// storetheindex and older releases respond, but name no members.
+func (s *assignerSet) askForMembers(ctx context.Context) (members []adstatus.Indexer, responded bool) {
+	ctx, cancel := context.WithTimeout(ctx, pollInterval)
+	defer cancel()
+	lists, errs := fetch.All(s.sampleOfIndexers(), indexersPerRound, func(ix adstatus.Indexer) ([]string, error) {
+		server, err := fetch.At(ix.Find, s.http, "")
+		if err != nil {
+			return nil, err
+		}
+		return assigners.Members(ctx, server)
+	})
+	for _, url := range slices.Concat(lists...) {
+		members = append(members, adstatus.Indexer{Find: url})
+	}
+	return members, slices.ContainsFunc(errs, func(err error) bool { return err == nil || fetch.StatusOf(err) != 0 })
+}
+
+// sampleOfIndexers returns up to indexersPerRound random indexers.
+func (s *assignerSet) sampleOfIndexers() []adstatus.Indexer {
+	indexers := withoutPlaceholder(s.indexers())
+	rand.Shuffle(len(indexers), func(i, j int) { indexers[i], indexers[j] = indexers[j], indexers[i] })
+	return indexers[:min(len(indexers), indexersPerRound)]
+}
