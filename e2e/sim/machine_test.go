@@ -69,13 +69,14 @@ type machine struct {
 	snapshot simdisk.Image
 	restored time.Time // when the disk was last restored
 
-	member      bool // an indexer that belongs to the pool
-	draining    bool
-	cloneOf     *machine
-	hung        bool
-	damaged     bool      // a bit of its disk was flipped
-	markedWhole bool      // an operator has declared its damaged store complete
-	impaired    time.Time // when it was last seen unable to apply changes
+	member       bool // an indexer that belongs to the pool
+	draining     bool
+	cloneOf      *machine
+	hung         bool
+	damaged      bool      // a bit of its disk was flipped
+	markedWhole  bool      // an operator has declared its damaged store complete
+	uniqueBranch bool      // see noteUniqueBranch
+	impaired     time.Time // when it was last seen unable to apply changes
 }
 
 // process is one run of a daemon.

@@ -49,6 +49,7 @@ func (w *world) probe(m *machine) {
 		return
 	}
 	w.log.printf("", "the pool is healthy, and loses %s", m)
+	w.noteUniqueBranch(m)
 	m.crash()
 	for range 3 {
 		time.Sleep(invisibleAfter)

@@ -255,6 +255,7 @@ func (w *world) machineStep(verb string, m *machine, args []string) bool {
 	case "wipe":
 		m.replaceDisk(nil)
 		m.snapshot = nil
+		w.locked(func() { m.draining = false }) // a drain applies to an identity
 		m.key, m.id = w.identity(fmt.Sprint(m.name, ".", w.steps))
 		m.start()
 		w.announceAll()
