@@ -9,9 +9,9 @@ import (
 	"math"
 	"net/http"
 	"strconv"
+	"sync"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -39,7 +39,7 @@ type handler struct {
 	pageValues int
 	token      []byte
 	log        *slog.Logger
-	scanning   wait.Mutex // allows one region scan at a time, to leave capacity for lookups
+	scanning   sync.Mutex // allows one region scan at a time, to leave capacity for lookups
 }
 
 func (h *handler) guard(method string, next http.HandlerFunc) http.HandlerFunc {

@@ -209,9 +209,9 @@ func (w *world) lookUpBatch(f *machine, all []*record) survey {
 		}
 		w.locked(func() {
 			for _, r := range records {
-				key := string(r.multihashes[0])
-				s.outcomes[r] = cmp.Or(outcomes[key], notFound)
-				for _, result := range results[key] {
+				mh := r.multihashes[0]
+				s.outcomes[r] = cmp.Or(outcomes[string(mh)], notFound)
+				for _, result := range results[string(mh)] {
 					if result.Provider.ID == r.publisher.id && string(result.ContextID) == r.name {
 						s.outcomes[r] = found
 						s.metadata[r] = result.Metadata

@@ -41,7 +41,7 @@ func (w *world) explain(v violation) knownBug {
 	switch v.property {
 	case indexedIsFound, nothingIsLost:
 		p := v.record.publisher
-		if diverged && len(p.only) > 0 && (p.skipped || time.Since(p.restricted) > rejectAfter) {
+		if diverged && len(p.only) > 0 && !p.serves(v.record.added) && (p.skipped || time.Since(p.restricted) > rejectAfter) {
 			return gaveUp
 		}
 		if anyMachine(func(m *machine) bool { return m.markedWhole }) {

@@ -240,7 +240,7 @@ func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Co
 		AllowPrivate: true,
 		IndexSecret:  indexSecret,
 		StoreMemory:  16 << 20,
-		Processors:   2,
+		Processors:   64, // so that no flush waits for its turn, which would stop the clock while a writer holds a mutex
 		Draining:     p.draining,
 		AwayFor:      awayFor,
 		Left:         p.cancel,

@@ -15,7 +15,6 @@ import (
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
@@ -122,7 +121,7 @@ type Index struct {
 	flush *flushJob // the most recent flush, or nil before the first
 
 	loaded    atomic.Uint64 // number of Load calls whose postings are all durable
-	ingesting wait.Mutex
+	ingesting sync.Mutex
 	nextFile  uint64
 	lastPages uint64
 
