@@ -5,6 +5,9 @@ VERSION ?= $(shell git describe --tags --exact-match --dirty 2>/dev/null || git 
 LDFLAGS := -s -w -X main.version=$(VERSION)
 FUZZTIME ?= 5s
 COUNT   ?= 1
+# The first seed and the number of random histories that histories runs.
+SEED      ?= $(shell date +%s)
+HISTORIES ?= 1000
 KUBO    ?= v0.42.0
 # npm installs the newest versions of Helia 7 and its dependencies as of this date.
 HELIA   ?= 2026-12-20
@@ -34,7 +37,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist deb image release units chart help build test modules std quick unit race long checks lint tidy fuzz bench side-by-side rollback bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist deb image release units chart help build test test-all modules std quick unit race checks simulator histories processes lint tidy fuzz bench side-by-side rollback bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -92,52 +95,74 @@ UNIT = $(TEST) -p $$((2 * $(CPUS)))
 # All packages of the root module. Those whose tests take longest start first.
 PACKAGES = ./cmd/signpost ./indexer ./ingest ./store/... ./assigner ./...
 
+# Unit tests with these name suffixes check a wall-clock limit, so they run one at a time, after the others.
+TIMED = (IsQuick|InTime)
+TIMED_PACKAGES = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir=e2e --exclude-dir=bin '^func Test\w*$(TIMED)\b' ./*)))
+UNTIMED = -skip '$(TIMED)$$' $(PACKAGES)
+SERIAL  = -p 1 -parallel 1 -run '$(TIMED)$$' $(TIMED_PACKAGES)
+
+# The process tests of make test. They need no other programs and no privileges. The target e2e runs all others.
+PROCESS_FILES = $(wildcard $(patsubst %,e2e/%_test.go,operate_* publish_* compat_released faults_crash faults_sigterm security_secrets))
+PROCESS_TESTS = ^($(shell grep -ho '^func Test\w*' $(PROCESS_FILES) | cut -c 6- | paste -s -d '|' -))$$
+
 # These targets use the same build flags, so checks, tests and the processes that tests start share
 # one build cache. cgo is off, as in releases. Omitting debug information saves a sixth of the
-# compile time.
-quick lint unit long checks e2e kubernetes debian interop golden: export CGO_ENABLED := 0
-quick lint unit long checks e2e kubernetes debian interop golden: export GOFLAGS += -trimpath $(PLAIN)
+# compile time. Version control stamps are off because git refuses to read another user's checkout.
+SAME_FLAGS = std quick lint unit checks simulator histories processes e2e kubernetes debian interop golden
+$(SAME_FLAGS): export CGO_ENABLED := 0
+$(SAME_FLAGS): export GOFLAGS += -buildvcs=false -trimpath $(PLAIN)
 
 # The steps run sequentially. Each of them keeps two CPUs busy, so overlapping them would save no time,
 # and would make timing-sensitive tests fail.
-test: ## run everything: lint, unit tests, race detector, real processes, interop
-	@$(MAKE) -j 4 tools modules std helia
+test: ## run the tests that need only Go: lint, unit tests, simulated pools, basic process tests
+	@$(MAKE) -j 2 modules std
 	@$(MAKE) lint
-	@$(MAKE) race
-	@$(MAKE) long
+	@$(MAKE) unit
 	@$(MAKE) checks
+	@$(MAKE) simulator
+	@$(MAKE) processes
+
+test-all: test ## run test, and then the race detector, the remaining process tests and interop
+	@$(MAKE) -j 2 tools helia
+	@$(MAKE) race
 	@$(MAKE) e2e
 	@$(MAKE) interop
 
 modules: # download all modules up front, which takes a third of the time of fetching them during builds
 	@$(GO) mod download
 	@cd e2e && $(GO) mod download
-	@cd e2e/interop && $(GO) mod download
 
 std: # build the standard library while the CPUs are idle during the module download
-	@CGO_ENABLED=0 $(GO) build -trimpath $(PLAIN) std
-	@$(GO) build -race $(PLAIN) std
+	@$(GO) build std
 
 # Linking takes about half of the time, so more packages run concurrently than in other targets.
 # The higher GOGC avoids most garbage collections.
-quick: ## run before a commit: gofmt, vet, and the short unit tests; about a minute on two idle cores
+quick: ## run before a commit: gofmt, vet, and the short unit tests
 	@test -z "$$(gofmt -l .)" || { gofmt -l .; echo 'gofmt -w the files above'; exit 1; }
 	$(GO) vet ./...
 	cd e2e && $(GO) vet ./...
-	GOGC=400 $(TEST) -p $$((3 * $(CPUS))) -parallel 8 -short $(PACKAGES)
+	GOGC=400 $(TEST) -p $$((3 * $(CPUS))) -parallel 8 -short $(UNTIMED)
 	@GOGC=400 $(MAKE) checks
 
 unit: ## run all unit tests in full, without the race detector
-	$(UNIT) -timeout 10m $(PACKAGES)
+	$(UNIT) -timeout 10m $(UNTIMED)
+	$(TEST) $(SERIAL)
 
 race: ## run the unit tests with -short under the race detector
-	$(UNIT) $(PLAIN) -race -short -timeout 20m $(PACKAGES)
-
-long: ## run in full the unit tests that race skips or shortens
-	selection=$$($(GO) run ./internal/testutil/longtests) && $(UNIT) -timeout 10m $$selection
+	$(UNIT) $(PLAIN) -race -short -timeout 20m $(UNTIMED)
+	$(TEST) $(PLAIN) -race -short $(SERIAL)
 
 checks: ## run the tests in the subpackages of e2e: the promised interfaces, the OpenAPI document, the benchmark's tools
-	cd e2e && $(UNIT) -timeout 10m $$($(GO) list ./... | grep -v '/e2e$$')
+	cd e2e && $(UNIT) -timeout 10m $$($(GO) list ./... | grep -vE '/e2e(/sim)?$$')
+
+simulator: ## test whole pools in virtual time, with fixed seeds
+	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 20m ./sim
+
+histories: ## test HISTORIES random histories of simulated pools, starting at SEED
+	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestRandomHistories ./sim -seed $(SEED) -histories $(HISTORIES)
+
+processes: ## run the basic tests of real Signpost processes
+	@cd e2e && $(TEST) -count 1 -timeout 10m -parallel 6 -run '$(PROCESS_TESTS)' .
 
 # staticcheck is a tool of the e2e module, so that importers of the root module do not inherit its requirements.
 lint: ## run gofmt, vet and staticcheck
@@ -195,6 +220,7 @@ soak: tools kubo ## run the long forms of all tests, all unit tests under the ra
 	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 4h ./assigner ./indexer ./ingest
 	SIGNPOST_SOAK=1 $(GO) test -C e2e -count 1 -timeout 4h ./...
 	cd e2e/interop && SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 1h ./...
+	@$(MAKE) histories
 	@$(MAKE) rollback
 	@$(MAKE) debian
 	@$(MAKE) kubernetes
@@ -221,8 +247,8 @@ tools: ## install the programs that e2e needs, or print how to: Chromium, curl, 
 	  echo "e2e needs the programs of these packages in PATH:$$need; on Debian, as root: $$install"; exit 1; \
 	fi
 
-e2e: tools ## run end-to-end tests with real Signpost processes and a real browser
-	cd e2e && $(TEST) -count 1 -timeout 20m -parallel 12 .
+e2e: tools ## run the process tests that the target processes omits: faults, browsers, proxies, packaging
+	@cd e2e && $(TEST) -count 1 -timeout 30m -parallel 12 -skip '$(PROCESS_TESTS)' .
 
 kubernetes: ## test the Helm chart in a real two-node cluster; requires root, and micromamba to install the cluster's programs
 	e2e/testdata/kubernetes/cluster.sh bin/kubernetes $(GO) test -C e2e -vet=off -count 1 -timeout 20m -run '^TestKubernetes$$' -v
@@ -232,9 +258,10 @@ debian: ## install, upgrade and remove the Debian package under a real systemd; 
 
 # These tests mostly wait, so more of them run concurrently than there are CPUs.
 interop: helia ## test the reference implementation and Helia against Signpost (a separate Go module)
+	cd e2e/interop && $(GO) mod download
 	cd e2e/interop && $(GO) vet ./... && SIGNPOST_HELIA=$$(ls $(CURDIR)/bin/helia-$(HELIA).js 2>/dev/null) $(TEST) -count 1 -timeout 20m -parallel 6 ./...
 
-helia: # bundle Helia for the browser test; without npm, that test does nothing
+helia: # bundle Helia for the browser test; without npm, that test is skipped
 	@test -f bin/helia-$(HELIA).js || ! command -v npm >/dev/null || { mkdir -p bin && tmp=$$(mktemp -d) && cp e2e/interop/testdata/helia.js $$tmp && cd $$tmp && \
 	  npm install --silent --fetch-retries=5 --legacy-peer-deps --ignore-scripts --no-audit --no-fund --before=$(HELIA) helia@7 @helia/http@4 @helia/verified-fetch@8 esbuild@0 && \
 	  node_modules/.bin/esbuild helia.js --bundle --format=esm --log-level=warning --outfile=$(CURDIR)/bin/helia-$(HELIA).js && rm -rf $$tmp; }
@@ -262,5 +289,5 @@ golden: ## regenerate the golden files in dependency order; review the diff afte
 	SIGNPOST_GOLDEN=write $(GO) test -C e2e -count 1 -run '^TestKustomizeFilesAreTheChart$$'
 	SIGNPOST_GOLDEN=write $(GO) test -count 1 ./doc
 
-ci: test ## run what CI runs: all tests, then a check that the working tree is clean
+ci: test-all ## run what CI runs: all tests, then a check that the working tree is clean
 	@test -z "$$(git status --porcelain)" || { git status --porcelain; echo 'the tree is not clean after the tests'; exit 1; }

@@ -12,7 +12,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 const (
@@ -40,7 +39,6 @@ func manyIDs(n int) []peer.ID {
 }
 
 func TestOwnersPollAllTheyOwnWithinAMinuteOfAStart(t *testing.T) {
-	slowtest.Mark(t)
 	ids := manyIDs(1000)
 	inBubble(t, "A\nB\nC", func(t *testing.T, s *story) {
 		s.assign("A", ids[:600]...)

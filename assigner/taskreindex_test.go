@@ -13,7 +13,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/operators"
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // reindexing is what a restartable does of a re-index.
@@ -125,7 +124,6 @@ func (u *upgradeTest) text(n int) string {
 // TestAReindexTakesOneIndexerAfterTheOtherAfterAnyKill of the assigner: never two at
 // once, each is asked, and all are done in the end.
 func TestAReindexTakesOneIndexerAfterTheOtherAfterAnyKill(t *testing.T) {
-	slowtest.Mark(t)
 	for kill := range 30 {
 		dir := t.TempDir()
 		synctest.Test(t, func(t *testing.T) {

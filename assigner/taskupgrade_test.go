@@ -10,7 +10,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/operators"
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 const allDone = "done: done done done"
@@ -18,7 +17,6 @@ const allDone = "done: done done done"
 // TestAnUpgradeGoesOnAfterAnyKill of the assigner, and of who gives commands: each
 // indexer is restarted once, one at a time.
 func TestAnUpgradeGoesOnAfterAnyKill(t *testing.T) {
-	slowtest.Mark(t)
 	for kill := range 70 {
 		dir := t.TempDir()
 		synctest.Test(t, func(t *testing.T) {

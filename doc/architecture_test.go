@@ -152,7 +152,7 @@ func pathMatch(pattern, name string) bool {
 func TestTopLevelIsFixed(t *testing.T) {
 	out, err := exec.Command("git", "-C", "..", "ls-files").Output()
 	if err != nil {
-		t.Fatalf("git ls-files: %v", err)
+		t.Skipf("only a git checkout tells which files are tracked: %v", err)
 	}
 	fixed := strings.Fields("cmd indexer assigner ingest store announce api internal e2e doc doc.go go.mod go.sum LICENSE README.md Makefile")
 	for _, file := range strings.Fields(string(out)) {

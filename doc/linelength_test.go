@@ -1,7 +1,6 @@
 package doc
 
 import (
-	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -31,15 +30,10 @@ func columns(line string) int {
 
 // TestProductLinesAreShort checks that no line of Go code outside tests exceeds maxColumns, not counting URLs and data.
 func TestProductLinesAreShort(t *testing.T) {
-	out, err := exec.Command("git", "-C", "..", "ls-files", "--", "*.go", ":!*_test.go", ":!e2e/", ":!*/testdata/*").Output()
-	if err != nil {
-		t.Fatalf("git ls-files: %v", err)
-	}
-	files := strings.Fields(string(out))
-	if len(files) == 0 {
-		t.Fatal("git ls-files found no Go files")
-	}
-	for _, file := range files {
+	for _, file := range sourceFiles(t) {
+		if strings.HasSuffix(file, "_test.go") || strings.HasPrefix(file, "e2e/") {
+			continue
+		}
 		for n, line := range strings.Split(read(t, "../"+file), "\n") {
 			width := columns(line)
 			if width > maxColumns && columns(unwrappable.ReplaceAllString(line, "")) > maxColumns {

@@ -2,7 +2,6 @@ package doc
 
 import (
 	"os"
-	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -19,13 +18,15 @@ func TestEachThreatHasItsTest(t *testing.T) {
 	if !ok {
 		t.Fatal("no table of threats")
 	}
-	out, err := exec.Command("git", "-C", "..", "grep", "-hoE", "--untracked", `^func Test[A-Za-z0-9_]+|^[a-z-]+:`, "--", "*_test.go", "Makefile").Output()
-	if err != nil {
-		t.Fatal(err)
-	}
 	there := make(map[string]bool)
-	for line := range strings.Lines(string(out)) {
-		there[strings.TrimPrefix(strings.TrimSuffix(strings.TrimSpace(line), ":"), "func ")] = true
+	for _, match := range regexp.MustCompile(`(?m)^([a-z-]+):`).FindAllStringSubmatch(read(t, "../Makefile"), -1) {
+		there[match[1]] = true
+	}
+	testName := regexp.MustCompile(`\nfunc (Test\w+)`)
+	for _, file := range sourceFiles(t) {
+		for _, match := range testName.FindAllStringSubmatch(read(t, "../"+file), -1) {
+			there[match[1]] = true
+		}
 	}
 	shown := regexp.MustCompile("`(Test[A-Za-z0-9_]+|make [a-z]+)`")
 	rows := 0

@@ -1,7 +1,7 @@
 // Package e2e tests real Signpost processes. Publishers, assigners, indexers and frontends communicate over loopback, and
 // the tests kill, freeze, deceive and restart them. The package contains only tests, each named for the promise that it checks.
 //
-// This directory is a separate Go module. Run all tests with `make e2e`, or one with `go test -C e2e -run NAME`.
+// This directory is a separate Go module. Run all tests with `make processes e2e`, or one with `go test -C e2e -run NAME`.
 //
 // # Subjects
 //

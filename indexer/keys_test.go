@@ -19,7 +19,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/keyset"
 )
@@ -27,7 +26,6 @@ import (
 // TestWhatIsReportedAsIndexedIsNeverLacked has random events happen to a store and a frontend that
 // follows its keys. As soon as an ad is durable, the frontend knows all its keys, and for good.
 func TestWhatIsReportedAsIndexedIsNeverLacked(t *testing.T) {
-	slowtest.Mark(t)
 	seeds := 6
 	if testing.Short() {
 		seeds = 2

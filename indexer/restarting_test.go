@@ -18,7 +18,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/roles"
 	"github.com/signpost-index/signpost/internal/testutil/race"
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -116,7 +115,6 @@ func TestHealthFailsUntilSkippedContentIsIndexed(t *testing.T) {
 // TestAnIndexerWithManyPublishersLeavesInTime: docker kills what runs ten seconds after it was asked to
 // end. With SIGNPOST_SOAK=1 the indexer has 200,000 publishers, all of which another one has too.
 func TestAnIndexerWithManyPublishersLeavesInTime(t *testing.T) {
-	slowtest.Mark(t)
 	many := 2000
 	if race.Enabled {
 		many = 200 // the detector makes a coverage report 30 times slower, but the time limits stay the same

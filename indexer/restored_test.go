@@ -16,7 +16,6 @@ import (
 	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/snapshot"
 )
 
@@ -184,7 +183,6 @@ func TestWhatWasLostLeavesALookupUndecided(t *testing.T) {
 // TestARestoredIndexerWaitsForNoPublisherInVain: an operator ends the wait; a publisher that has
 // been silent for long, or is another indexer's by now, is not waited for.
 func TestARestoredIndexerWaitsForNoPublisherInVain(t *testing.T) {
-	slowtest.Mark(t)
 	t.Parallel()
 	g := newGrowing(t)
 	for name, settle := range map[string]func(n *node) error{

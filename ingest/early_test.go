@@ -11,13 +11,11 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
 )
 
 // TestSmallAdsTakeFewRequests: their blocks come many at once, and so do those of their entries.
 func TestSmallAdsTakeFewRequests(t *testing.T) {
-	slowtest.Mark(t)
 	const count = 1000
 	c, ads := longChain(t, count)
 	var requests atomic.Int64

@@ -17,7 +17,6 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // overHTTP has the node ask all publishers at a server with this handler.
@@ -43,7 +42,6 @@ func (n *testNode) overHTTP(h http.Handler) {
 // TestAListedChainIsFetchedManyAtOnce, and a list that is wrong, or none, changes nothing but
 // the time.
 func TestAListedChainIsFetchedManyAtOnce(t *testing.T) {
-	slowtest.Mark(t)
 	none := func(w http.ResponseWriter, r *http.Request) bool { http.NotFound(w, r); return true }
 	for name, tc := range map[string]struct {
 		list   func(w http.ResponseWriter, r *http.Request) bool // true: it has answered

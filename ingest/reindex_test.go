@@ -12,7 +12,6 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -128,7 +127,6 @@ func (r *reindexed) mustComeBack() {
 // TestAReindexIsNotOverWhileContentIsNotTaken: what a frozen indexer, or one that only
 // holds the publisher, has passed over is applied once it takes content again.
 func TestAReindexIsNotOverWhileContentIsNotTaken(t *testing.T) {
-	slowtest.Mark(t)
 	for name, kill := range map[string]bool{"": false, " and killed": true} {
 		t.Run("frozen"+name, func(t *testing.T) {
 			r := losePostings(t)

@@ -13,7 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -119,7 +119,7 @@ func TestClosedStoreRefuses(t *testing.T) {
 // syncer works, takes the power away at random instants, and compares what
 // was reported durable just before with what is there afterwards.
 func TestPowerLossKeepsWhatWasDurable(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	rng := storetest.Rand(t)
 	rounds := 3
 	if *soak {

@@ -14,7 +14,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
@@ -52,7 +51,6 @@ func (f *failFrom) MaybeError(op errorfs.Op) error {
 // restart and what a power loss would find.
 func TestFailedWriteNeverLeadsToAWrongState(t *testing.T) {
 	slowtest.Mark(t)
-	race.SkipSequential(t)
 	for _, all := range []bool{false, true} {
 		t.Run(fmt.Sprintf("all-after=%v", all), func(t *testing.T) {
 			seed := storetest.Rand(t).Uint64()

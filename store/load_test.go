@@ -9,7 +9,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 	"github.com/signpost-index/signpost/store/postings"
 )
@@ -114,7 +113,6 @@ func TestCursorIsThatOfPostingsOnDisk(t *testing.T) {
 // TestLoadGoesOnAfterPowerLoss: at any moment, and then nothing is missing or counted twice. A record
 // that its publisher removes meanwhile stays removed.
 func TestLoadGoesOnAfterPowerLoss(t *testing.T) {
-	slowtest.Mark(t)
 	const records, each = 40, 1000
 	rng, fs := storetest.Rand(t), vfs.NewCrashableMem()
 	s, err := Open(testConfig(fs))

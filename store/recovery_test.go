@@ -21,7 +21,7 @@ import (
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
@@ -49,7 +49,7 @@ func awaitRecovery(t testing.TB, recovered <-chan struct{}) {
 // one that finds the disk as a power loss leaves it, at the failure, right after
 // the recovery and later.
 func TestDiskFullAtAnyWrite(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	seed := storetest.Rand(t).Uint64()
 	if env, err := strconv.ParseUint(os.Getenv("RUN"), 10, 64); err == nil {
 		seed = env
@@ -144,7 +144,7 @@ func fullAt(t *testing.T, seed uint64, n int64, steps int) (writes int64, hit, f
 // TestStoreOpensOnAFullDisk has others fill the disk at each write operation that opening makes:
 // lookups are answered and changes refused. When there is room, the store goes on with all it had.
 func TestStoreOpensOnAFullDisk(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	disk := newQuotaFS(vfs.NewMem(), 1<<30)
 	cfg := healConfig(disk)
 	cfg.ReserveBytes = 1 << 20

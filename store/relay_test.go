@@ -11,7 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -26,7 +26,7 @@ type relayedRecord struct {
 // TestRelayedRecordsAreAsAPlainMapHasThem: random calls, repeated ones among them, beside
 // ads about the same providers and contexts, with freezes and power losses.
 func TestRelayedRecordsAreAsAPlainMapHasThem(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	rng := storetest.Rand(t)
 	fs := vfs.NewCrashableMem()
 	s := openTest(t, fs)

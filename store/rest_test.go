@@ -8,14 +8,14 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
 // TestDiskUsageAtRest checks that a store at rest needs little more than its live content, and that a trickle of
 // advertisements then causes few writes. With -soak, 15 million multihashes are removed instead of half a million.
 func TestDiskUsageAtRest(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	synctest.Test(t, func(t *testing.T) {
 		const live, perAd = 1_000_000, 10_000
 		removed := uint64(500_000)

@@ -16,7 +16,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/internal/bulk"
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -415,7 +415,7 @@ func modelSteps(t *testing.T) int {
 }
 
 func TestModelAnyOrderOfWorkEndsAsOldestToNewest(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	rng := storetest.Rand(t)
 	steps := modelSteps(t)
 	const segment = 2000 // a fresh world now and then, as the model replays from its start

@@ -13,7 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -37,7 +37,7 @@ import (
 //	assign P [mark=NAME] [from=X] | unassign P | assignments
 //	stats
 func TestStories(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	datadriven.Walk(t, "testdata/stories", func(t *testing.T, path string) {
 		st := &story{t: t, fs: vfs.NewCrashableMem(), ads: make(map[string]AdRef), names: map[cid.Cid]string{cid.Undef: "-"}}
 		defer st.close()

@@ -16,7 +16,6 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -415,7 +414,6 @@ func (n pagingNode) ScanKeysFrom(from uint64, fn func(uint64) bool) error {
 
 // TestRegionsComeInPages: no key is lost where one page ends and the next begins.
 func TestRegionsComeInPages(t *testing.T) {
-	slowtest.Mark(t)
 	for name, dir := range map[string]string{"in memory": "", "on disk": t.TempDir()} {
 		t.Run(name, func(t *testing.T) {
 			keys := randoms(20_000)

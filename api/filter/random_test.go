@@ -13,7 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -26,9 +25,6 @@ func TestNoOrderOfEventsLosesAKey(t *testing.T) {
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			if seed > 0 {
-				slowtest.Mark(t)
-			}
 			t.Parallel() // each waits for the disk
 			synctest.Test(t, func(t *testing.T) {
 				s := newStory(t, uint64(seed))

@@ -13,7 +13,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/ingest/metadata"
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // TestMergePutsAProtocolInTheFirstRecordItFits, as going through all records of
@@ -76,7 +76,7 @@ func TestMergePutsAProtocolInTheFirstRecordItFits(t *testing.T) {
 // TestMergeOfAPeerThatContradictsItselfIsQuick: as many records as a store follows,
 // each with other parameters of one protocol, which anybody can publish.
 func TestMergeOfAPeerThatContradictsItselfIsQuick(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	var results []find.ProviderResult
 	for n := range 16_384 {
 		md := binary.BigEndian.AppendUint32([]byte{0x81, 0x7d, 4}, uint32(n)) // code 16001, four bytes

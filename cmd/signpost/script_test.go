@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,7 +11,6 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/urfave/cli/v2"
 
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
@@ -34,8 +32,7 @@ func ranAside(t *testing.T) bool {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Calling testing.Short here would make `make long` run all callers a second time.
-	short := "-test.short=" + flag.Lookup("test.short").Value.String()
+	short := fmt.Sprint("-test.short=", testing.Short())
 	cmd := exec.CommandContext(t.Context(), self, "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=5m", short)
 	cmd.Env = append(os.Environ(), variable+"="+t.Name())
 	if out, err := cmd.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name()+" ")) {
@@ -49,12 +46,6 @@ func ranAside(t *testing.T) bool {
 func TestCommandLine(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script", RequireExplicitExec: true,
-		Condition: func(name string) (bool, error) {
-			if name != "quick" {
-				return false, fmt.Errorf("unknown condition %q", name)
-			}
-			return slowtest.Skipped(), nil
-		},
 		Setup: func(e *testscript.Env) error {
 			// How full the disk of this machine is, is no matter.
 			e.Setenv("SIGNPOST_FREEZE_AT", "-1")

@@ -16,7 +16,7 @@ import (
 	"github.com/johannesboyne/gofakes3"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 func TestNothingIsVisibleBeforeCommitOrAfterAbort(t *testing.T) {
@@ -224,12 +224,9 @@ func TestAnUploadThatBreaksLeavesNothing(t *testing.T) {
 // TestMemoryStaysThatOfABlock writes and reads 400 chunks of 256 KiB, which are
 // 100 MiB and do not compress. The short form has a quarter of them.
 func TestMemoryStaysThatOfABlock(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	const chunkBytes, limit = 256 << 10, 8 << 20
 	chunks := 400
-	if testing.Short() {
-		chunks = 100
-	}
 	m := open(t, Config{URL: t.TempDir()})
 	ad, first := blockOf(0, 700), blockOf(1, chunkBytes)
 	base := heap()

@@ -16,7 +16,6 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/ingest/metadata"
-	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
@@ -40,7 +39,6 @@ func (s *snapshots) take(step string) {
 // one after it, and doing the change again leads to the latter.
 func TestCrashBetweenTheWritesOfAChange(t *testing.T) {
 	slowtest.Mark(t)
-	race.SkipSequential(t)
 	content := write(t, map[string]string{"a": "hello", "b": randomBytes(1, 300_000)})
 	other := tempFile(t, "other", []byte("other"))
 	car := tempFile(t, "x.car", carV1(numbered("block", 20)...))
@@ -249,7 +247,7 @@ func TestDamagedManifestIsRefused(t *testing.T) {
 }
 
 func TestLongManifestIsShortenedAtStart(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	state := t.TempDir()
 	p := open(t, testConfig(state))
 	add(t, p, tempFile(t, "1", []byte("one")))
@@ -336,7 +334,6 @@ func TestRootLeavesADirectoryToItsUser(t *testing.T) {
 // verifies, holds all that it said was done, and is served.
 func TestKilledProcessLeavesAWholeChain(t *testing.T) {
 	slowtest.Mark(t)
-	race.SkipSequential(t)
 	state := t.TempDir()
 	for round := range 4 {
 		cmd, out := child(t, "SIGNPOST_TEST_CHURN="+state)

@@ -19,7 +19,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"golang.org/x/sys/unix"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // importStream imports bytes as one file and returns its root.
@@ -76,11 +76,8 @@ func TestFileHasTheCIDOthersGiveIt(t *testing.T) {
 // TestNewProfileMakesFewerBlocks: 1,024 chunks of 1 MiB stand below one node, and the CID
 // of a small file is that of any profile.
 func TestNewProfileMakesFewerBlocks(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	chunks := 180 // more than a node of the old profile has
-	if testing.Short() {
-		chunks = 5
-	}
 	for _, c := range []struct {
 		data   io.Reader
 		blocks int

@@ -13,7 +13,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // decodeBoth decodes a block with d and, unless that finds another fault than its shape, with
@@ -317,7 +317,7 @@ func TestEncodeRefusesWhatCannotBeRead(t *testing.T) {
 }
 
 func TestDecodingAChunkAllocatesNothingPerMultihash(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	d := NewChunkDecoder(DefaultLimits)
 	for _, codec := range []Codec{DagJSON, DagCBOR} {
 		c, block := encoded(t, codec, randomChunk(5000))

@@ -10,8 +10,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // randomPostings makes n sorted postings; shared is the part of hashes that
@@ -33,7 +33,7 @@ func diffPostings(got, want []posting) string {
 }
 
 func TestBucketGivesBackWhatWasPut(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	var e encoder
 	for i := range soak(3000) {

@@ -6,15 +6,15 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // TestPowerLoss cuts the power at random points of puts, flushes, compactions
 // and splits: after each, exactly what Flushed says is there, of the rest no
 // more than was put, and with the rest put again all is well.
 func TestPowerLoss(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	disk := vfs.NewCrashableMem()

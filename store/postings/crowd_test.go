@@ -7,13 +7,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // TestOneHashInAHundredThousandRecords: a hash that very many records have, put
 // over many flushes among others, costs below a byte an ID, and its neighbours
 // and who asks for few of the IDs do not pay for it.
 func TestOneHashInAHundredThousandRecords(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	crowd(t, 100_000)
 }
 

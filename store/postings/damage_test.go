@@ -19,7 +19,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
@@ -246,7 +245,7 @@ func TestDamageIsNamedSalvagedAndRemembered(t *testing.T) {
 
 // TestDamagedPagesAreSalvagedAndRemembered is the same for pages.
 func TestDamagedPagesAreSalvagedAndRemembered(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	flips := func(at ...int) func(b []byte) []byte {
 		return func(b []byte) []byte {
 			for _, i := range at {
@@ -270,9 +269,6 @@ func TestDamagedPagesAreSalvagedAndRemembered(t *testing.T) {
 		{"unreadable", 1, 1.01, func(b []byte) []byte { return b }},
 	} {
 		t.Run(d.name, func(t *testing.T) {
-			if d.name != "some pages" && d.name != "cut" {
-				slowtest.Mark(t)
-			}
 			cfg, unreadable := damagedConfig(), ""
 			cfg.FS = errorfs.Wrap(cfg.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
 				if op.Kind == errorfs.OpOpen && op.Path == unreadable {
@@ -521,7 +517,7 @@ func wantRestored(t *testing.T, x *Index, found []Damage) {
 // TestTheMetaRowHasATableOfItsOwn, so that damage among the buckets leaves the
 // index to be opened.
 func TestTheMetaRowHasATableOfItsOwn(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	x := openTest(t, memConfig())
 	fillForDamage(t, x)
 	if err := x.db.Compact(t.Context(), []byte{0}, []byte{9}, true); err != nil {
@@ -539,7 +535,7 @@ func TestTheMetaRowHasATableOfItsOwn(t *testing.T) {
 }
 
 func TestSalvageOfASoundIndexDoesNothing(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	x := openTest(t, damagedConfig())
 	fillForDamage(t, x)
 	found, err := x.Salvage(t.Context())
@@ -592,7 +588,7 @@ func TestLookupsBesideSalvage(t *testing.T) {
 
 // TestPowerLossAfterSalvage: what Salvage did is durable when it returns.
 func TestPowerLossAfterSalvage(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	disk := vfs.NewCrashableMem()
 	cfg := damagedConfig()
 	cfg.FS = disk
@@ -616,7 +612,7 @@ func TestPowerLossAfterSalvage(t *testing.T) {
 
 // TestSalvageOfTheMetaRow: while the index is open its row is known.
 func TestSalvageOfTheMetaRow(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	cfg := damagedConfig()
 	x := openTest(t, cfg)
 	fillForDamage(t, x)

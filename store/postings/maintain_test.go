@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // fill puts records of 100 hashes each.
@@ -151,7 +151,7 @@ func TestCheckpointIsAnIndex(t *testing.T) {
 }
 
 func TestCheckNamesDamage(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	cfg := memConfig()
 	cfg.LeaveDamage = true
 	x := openTest(t, cfg)

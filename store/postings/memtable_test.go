@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 func testMemtable(t testing.TB, bytes int64) *memtable {
@@ -23,11 +23,8 @@ func testMemtable(t testing.TB, bytes int64) *memtable {
 }
 
 func TestMemtableKeepsWhatItTook(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	puts := 5000
-	if testing.Short() {
-		puts = 1000
-	}
 	for _, bytes := range []int64{0, 1 << 20, 16 << 20, 60 << 20} {
 		m := testMemtable(t, bytes)
 		rng := rand.New(rand.NewPCG(uint64(bytes), 1))

@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 
 	"github.com/signpost-index/signpost/store/internal/database"
 )
@@ -42,7 +42,7 @@ func mergeValues(t *testing.T, m *pebble.Merger, key []byte, newer bool, values 
 }
 
 func TestMergeIsAUnionOfTheLiving(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	rng := rand.New(rand.NewPCG(4, 4))
 	alive := func(id uint64) bool { return id%3 != 0 }
 	m := newMerger(alive)

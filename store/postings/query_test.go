@@ -65,7 +65,7 @@ func (x *Index) findPlainly(t testing.TB, h Hash, limit int) (ids []uint64) {
 // hashes in many records, dead records, empty operands, splits and values that
 // compaction has made final.
 func TestLookupsAgreeWithThePlainWay(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	var dead sync.Map
@@ -122,7 +122,6 @@ func TestLookupsAgreeWithThePlainWay(t *testing.T) {
 // TestLookupsWriteNothing: readers are used again, with batches that stay
 // small, and the database never learns of them.
 func TestLookupsWriteNothing(t *testing.T) {
-	slowtest.Mark(t)
 	x := openTest(t, memConfig())
 	fill(t, x, 50)
 	before := x.db.Metrics()
@@ -151,7 +150,6 @@ func TestLookupsWriteNothing(t *testing.T) {
 
 // TestLookupsBesideSettling: a lookup finds what moves from buckets to pages at its instant, alone and in batches.
 func TestLookupsBesideSettling(t *testing.T) {
-	slowtest.Mark(t)
 	x := openTest(t, memConfig())
 	const records = 30
 	fill(t, x, records)

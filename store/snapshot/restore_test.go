@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -35,7 +35,7 @@ func fileOf(t testing.TB, place string, m Manifest, path string) string {
 // TestDamageAtThePlaceIsNotRestored: no store appears, and the error names the
 // file.
 func TestDamageAtThePlaceIsNotRestored(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	for name, damage := range map[string]func(file string, b []byte) error{
 		"flipped bit": func(file string, b []byte) error { b[len(b)/2] ^= 1; return os.WriteFile(file, b, 0o600) },
 		"cut short":   func(file string, b []byte) error { return os.WriteFile(file, b[:len(b)-1], 0o600) },

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/objects"
 )
 
@@ -69,7 +69,7 @@ func TestATableOfAnotherLifeIsRead(t *testing.T) {
 }
 
 func TestOldSnapshotsGoAndWhatOthersNameStays(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	eachPlace(t, func(t *testing.T, url string) {
 		keep := func(c *TakeConfig) { c.Keep = 2 }
 		take(t, url, checkpoint("a", "b"), keep)
@@ -91,7 +91,7 @@ func TestOldSnapshotsGoAndWhatOthersNameStays(t *testing.T) {
 // TestABrokenSnapshotIsNone: whatever ends a Take, there is the snapshot before,
 // and the next Take goes on with what is there.
 func TestABrokenSnapshotIsNone(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	eachPlace(t, func(t *testing.T, url string) {
 		first := checkpoint("a")
 		take(t, url, first)

@@ -9,20 +9,17 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // TestWhatSyncReportedSurvivesEveryCrash lets lives of one log end at random
 // file operations, by kill -9 or by power loss, and looks at what the next
 // life finds.
 func TestWhatSyncReportedSurvivesEveryCrash(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	seed := seedtest.Seed(t)
 	want := 5000
-	if testing.Short() {
-		want = 300
-	}
 	if *soak {
 		want = 200_000
 	}
@@ -93,12 +90,9 @@ func unlessInjected(err error) error {
 // every n of a run, and looks at what a restart and a power loss find. The short
 // form takes every fifth n.
 func TestFailedOperationLosesNothingDurable(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	seed := seedtest.Seed(t)
 	stride := int64(1)
-	if testing.Short() {
-		stride = 5
-	}
 	isRead := func(k errorfs.OpKind) bool { return k.ReadOrWrite() == errorfs.OpIsRead }
 	for _, all := range []bool{false, true} {
 		for what, kinds := range map[string]func(errorfs.OpKind) bool{"any": nil, "read": isRead} {

@@ -21,7 +21,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/signpost-index/signpost/assigner/internal/announcetest"
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // journalCase is a journal in a directory of its own, opened again and again.
@@ -149,7 +148,6 @@ func TestJournalOfFormat1IsReadWhole(t *testing.T) {
 }
 
 func TestJournalTornAtAnyByteKeepsAllWholeRecords(t *testing.T) {
-	slowtest.Mark(t)
 	c := newJournalCase(t)
 	c.open()
 	var ends []int // of whole records

@@ -16,7 +16,6 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
 )
@@ -181,7 +180,6 @@ func (w *world) found(n int) bool {
 // TestManyExpiringAtOnceAcrossAKill: more than one look removes. Each is removed
 // exactly once, or kept because it returned. With SIGNPOST_SOAK=1 it is a thousand.
 func TestManyExpiringAtOnceAcrossAKill(t *testing.T) {
-	slowtest.Mark(t)
 	const returning, killAfter = 50, 137
 	silent := maxRemovals + 50
 	if os.Getenv("SIGNPOST_SOAK") != "" {

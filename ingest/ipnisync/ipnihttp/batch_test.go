@@ -13,7 +13,6 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // TestSmallBlocksComeTogether, and each is the right one: beside large ones, and from a publisher
@@ -45,9 +44,6 @@ func TestSmallBlocksComeTogether(t *testing.T) {
 		"cut off":    {0, instead(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte{0, 200}) }), false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if !tc.few {
-				slowtest.Mark(t)
-			}
 			m := newMemory(t)
 			var cids []cid.Cid
 			for n := range 2000 {

@@ -1,7 +1,4 @@
-// Package slowtest keeps slow tests out of `make quick`. It is for tests only.
-//
-// Both `make quick` and `make race` run the tests with -short. A test that skips itself if testing.Short reports true is
-// therefore never checked by the race detector. A test that calls Mark is.
+// Package slowtest marks the unit tests that are too slow for `make quick` and `make race`.
 package slowtest
 
 import (
@@ -10,15 +7,10 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/race"
 )
 
-// Skipped reports whether this run skips slow tests, which it does with -short unless the race detector is enabled.
-func Skipped() bool {
-	return testing.Short() && !race.Enabled
-}
-
-// Mark marks a test or subtest as slow, and skips it if Skipped reports true.
+// Mark skips a test or subtest with -short and under the race detector. `make unit` runs it.
 func Mark(t testing.TB) {
 	t.Helper()
-	if Skipped() {
-		t.Skip("this test is too slow for -short without the race detector")
+	if testing.Short() || race.Enabled {
+		t.Skip("slow tests run without -short and -race")
 	}
 }

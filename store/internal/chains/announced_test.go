@@ -13,7 +13,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -71,7 +71,7 @@ func TestAnnouncedHeadIsKeptUntilDropped(t *testing.T) {
 var equalCIDs = cmp.Comparer(func(a, b cid.Cid) bool { return a.Equals(b) })
 
 func TestAnnouncedHeadsAreBounded(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
 	head := storetest.CID(1)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/open"
@@ -130,7 +130,7 @@ func TestABranchGoesOnWhenAWalkHasEnded(t *testing.T) {
 // TestTheMarkComesToTheHead: whatever branches a publisher has had, in whatever order their ads were
 // applied, and whichever of those are lost that the head does not need.
 func TestTheMarkComesToTheHead(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	r := storetest.Rand(t)
 	for range 50 {
 		s := branching(t, vfs.NewMem(), 0)

@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
@@ -58,7 +58,7 @@ func wantPlaces(t *testing.T, s *state.State, ads []rows.AdRef, first uint64) {
 // TestPlacesAreTheSameOnAllNodes: whatever walks a chain was found by, and in
 // whatever order its ads were applied.
 func TestPlacesAreTheSameOnAllNodes(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	seed := seedtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 20 {

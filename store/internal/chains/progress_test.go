@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -14,7 +14,7 @@ import (
 )
 
 func TestContiguousMark(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	type step struct {
 		do   string // apply, pending, mark, unmark
 		ads  []rows.AdRef
@@ -109,7 +109,7 @@ func TestContiguousMark(t *testing.T) {
 }
 
 func TestProgressListsAreBounded(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	s := storetest.Open(t, vfs.NewMem())
 	const n = 3*records.MaxListed + 17
 	var refs []rows.AdRef

@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
@@ -122,7 +122,7 @@ func TestNewChainWaitsForTheWalkBelowIt(t *testing.T) {
 
 // TestNothingIsForgottenBetweenAWalkAndItsAds: a crash keeps all of an AddScanned, or nothing.
 func TestNothingIsForgottenBetweenAWalkAndItsAds(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	const n = 3000
 	ads := walked(n+9, 10)
 	for seed := range uint64(4) {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
@@ -13,7 +13,7 @@ import (
 // the databases have can be dropped from the log but for one segment, and an
 // idle store does not write.
 func TestLogIsShortenedAndThenLeftAlone(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	cfg := storetest.Config(vfs.NewMem())
 	cfg.Tuning.LogBytes = 1 << 20
 	s := storetest.OpenWith(t, cfg)

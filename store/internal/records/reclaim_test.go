@@ -8,7 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/roles"
@@ -29,7 +29,7 @@ func (l reclaimLog) Write(line []byte) (int, error) {
 // TestSpaceComesBackByItself removes half of the records of a frozen store and waits for what
 // the store does then without being asked.
 func TestSpaceComesBackByItself(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	cfg := storetest.Config(vfs.NewMem())
 	cfg.MemoryBytes = 16 << 20
 	cfg.Tuning.MinReclaim = 1000
@@ -80,7 +80,7 @@ func settledBytes(s *state.State) int64 {
 // TestReclaimKeepsWhatIsNotDurablyRemoved: a pass that runs while removals are
 // not durable takes nothing a power loss would bring back.
 func TestReclaimKeepsWhatIsNotDurablyRemoved(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
 	c := storetest.NewChain("pub", "prov")

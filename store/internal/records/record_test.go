@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/apply"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -23,7 +23,7 @@ import (
 // TestChangesOfARecordCostTheSameHoweverLargeItIs: new metadata for a record and
 // its removal write as much for a hundred thousand multihashes as for one.
 func TestChangesOfARecordCostTheSameHoweverLargeItIs(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	cost := func(n uint64) (update, remove int64) {
 		s := storetest.Open(t, vfs.NewMem())
 		c := storetest.NewChain("pub", "prov")
@@ -70,7 +70,7 @@ func (d doing) ad() records.Ad {
 // provider: the order of application, but within a publisher that of its chain.
 // The multihash an ad puts is its position, plus 100 for publisher q.
 func TestPublishersOfOneRecord(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	p := func(pos rows.Position, e records.Effect) doing { return doing{"p", pos, e} }
 	q := func(pos rows.Position, e records.Effect) doing { return doing{"q", pos, e} }
 	for _, tc := range []struct {

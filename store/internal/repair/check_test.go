@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/repair"
@@ -23,7 +23,7 @@ func damages(t *testing.T, s *state.State) (ds []repair.Damage) {
 }
 
 func TestCheckOfASoundStoreFindsNothing(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	s := storetest.OpenWith(t, damagedStore(t, noTables, nothing))
 	for _, change := range []func() error{
 		func() error { return nil },
@@ -40,7 +40,7 @@ func TestCheckOfASoundStoreFindsNothing(t *testing.T) {
 // TestCheckNamesDamagedRows: a row that does not decode, one that is missing
 // and one too many are each named, and cost no others.
 func TestCheckNamesDamagedRows(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	for name, tc := range map[string]struct {
 		damage func(s *state.State) error
 		names  string

@@ -12,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -117,12 +116,9 @@ func damageLog(t *testing.T, rng *rand.Rand, disk vfs.FS, files map[string]strin
 // found. Of what came later a multihash is found, its lookup fails, or its ad is above the mark,
 // so that it will be applied again.
 func TestADamagedLogCostsOnlyWhatWasDamaged(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	rng := storetest.Rand(t)
 	lost, damaged, stores := 0, 0, 4
-	if testing.Short() {
-		stores = 1
-	}
 	for range stores {
 		w := writeSome(t, rng)
 		files := filesOf(w.disk, "data/log")
@@ -153,7 +149,6 @@ func TestADamagedLogCostsOnlyWhatWasDamaged(t *testing.T) {
 // is not found any more is no miss.
 func TestAMissingPartIsNoEmptyIndex(t *testing.T) {
 	slowtest.Mark(t)
-	race.SkipSequential(t)
 	rng := storetest.Rand(t)
 	w := writeSome(t, rng)
 	for _, dir := range []string{"data/rows/", "data/postings/buckets/"} {
@@ -174,7 +169,7 @@ func TestAMissingPartIsNoEmptyIndex(t *testing.T) {
 // TestRepairOfAnOpenStoreSavesWhatItsLogHad: no ad is lost to a damaged log, if the store is still
 // open and repaired.
 func TestRepairOfAnOpenStoreSavesWhatItsLogHad(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	rng := storetest.Rand(t)
 	w := writeSome(t, rng)
 	cfg := storetest.Config(w.disk.CrashClone(vfs.CrashCloneCfg{}))
@@ -240,7 +235,7 @@ func (w written) compare(s *state.State, n int, here bool, q repair.Quarantined)
 // TestDamagedPostingsAreDroppedWhileTheStoreGoesOn: when a compaction meets damage, the store drops
 // the table, and takes content again. At no moment is a multihash that it had a miss.
 func TestDamagedPostingsAreDroppedWhileTheStoreGoesOn(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	cfg := damagedStore(t, allTables, flip("data/postings/buckets/*.sst"))
 	cfg.LeaveDamage = false
 	s := storetest.OpenWith(t, cfg)

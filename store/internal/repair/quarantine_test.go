@@ -16,7 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/open"
@@ -247,7 +247,7 @@ func TestQuarantineLeavesASoundStoreAlone(t *testing.T) {
 // Afterwards the store opens, is sound but for what it says it has lost, and knows which
 // publishers have to be indexed again.
 func TestDamagedPartsAreNamedAndSetAside(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	for name, tc := range map[string]struct {
 		tables int
 		damage func(vfs.FS) error

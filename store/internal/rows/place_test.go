@@ -5,13 +5,13 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/testutil/race"
+	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
 // TestPlacesOfLongHistoriesAreBounded: the oldest of too many runs are not known, and
 // none is wrong.
 func TestPlacesOfLongHistoriesAreBounded(t *testing.T) {
-	race.SkipSequential(t)
+	slowtest.Mark(t)
 	var rs Runs
 	var mark Position
 	chain := ChainID{1}

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -123,9 +122,6 @@ func (x *model) check() {
 func TestEachNodeIsNamedForItsKeys(t *testing.T) {
 	for name, memory := range map[string]int64{"in memory": 2 << 20, "on disk": 300 << 10, "merge by merge": 300 << 10} {
 		t.Run(name, func(t *testing.T) {
-			if name != "merge by merge" {
-				slowtest.Mark(t)
-			}
 			rng := rand.New(rand.NewPCG(1, 2))
 			x := newModel(t, 1<<22, memory)
 			x.waits = name == "merge by merge"
