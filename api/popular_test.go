@@ -108,9 +108,7 @@ func (s *frugalStore) Select(_ context.Context, _ multihash.Multihash, q selecti
 // overNetwork serves h and returns a client for it.
 func overNetwork(t *testing.T, h http.Handler) *find.Client {
 	t.Helper()
-	srv := httptest.NewServer(h)
-	t.Cleanup(srv.Close)
-	client, err := find.NewClient(srv.URL, srv.Client())
+	client, err := find.NewClient("http://indexer.invalid", serveInMemory(t, h))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,6 +121,7 @@ func indexerOf(t *testing.T, f find.Finder) *find.Client {
 	return overNetwork(t, find.NewHandler(f, find.Config{}))
 }
 
+// poolOf returns a pool of finders. Its timeouts adapt to their latency, so tests that need complete answers use virtual time.
 func poolOf(cacheFor time.Duration, finders ...find.Finder) *fanout.Finder {
 	cfg := fanout.Config{CacheFor: cacheFor, Timeout: time.Minute}
 	for n, f := range finders {
@@ -154,22 +153,9 @@ func (r replyRecord) provider() string { return r.ID + r.Provider.ID }
 
 func (r reply) truncated() bool { return r.header.Get(find.HeaderLeftOut) != "" }
 
-// lookUp is like lookUpOnce, but repeats the lookup if some or all indexers time out, as they may on a busy machine.
-func lookUp(t *testing.T, h http.Handler, target, accept string) reply {
-	t.Helper()
-	for attempt := 1; ; attempt++ {
-		got := lookUpOnce(t, h, target, accept)
-		timedOut := got.status == http.StatusServiceUnavailable || strings.Contains(got.header.Get(find.HeaderPartial), "indexer")
-		if !timedOut || attempt == 20 {
-			return got
-		}
-		time.Sleep(100 * time.Millisecond) // repeated timeouts open an indexer's circuit breaker for a second
-	}
-}
-
-// lookUpOnce sends a request to h. The target "/cid" with optional parameters is a batch. It uses HTTP/1.0, so that the
+// lookUp sends a request to h. The target "/cid" with optional parameters is a batch. It uses HTTP/1.0, so that the
 // response is not streamed when indexers are slow.
-func lookUpOnce(t *testing.T, h http.Handler, target, accept string) reply {
+func lookUp(t *testing.T, h http.Handler, target, accept string) reply {
 	t.Helper()
 	r := httptest.NewRequest(http.MethodGet, target, nil)
 	if r.URL.Path == "/cid" {
@@ -203,50 +189,54 @@ func lookUpOnce(t *testing.T, h http.Handler, target, accept string) reply {
 
 func TestRoutingMovesFewRecordsAndRepeatsNoWork(t *testing.T) {
 	t.Parallel()
-	records := deals(providerNumber(0), 5000)
-	for n := 1; n <= 2000; n++ {
-		records = append(records, recordAt(providerNumber(n), 1, overHTTP))
-	}
-	for accept, want := range map[string]int{api.MediaJSON: 100, api.MediaNDJSON: 256} {
-		store := storeOf(records...)
-		h := frontendOf(poolOf(time.Hour, indexerOf(t, store)))
-		lookUp(t, h, routingRoute, accept)
-		lookups := store.lookups.Load()
-		if n := store.returned.Load() / lookups; n > 1000 {
-			t.Errorf("%s: the indexer returned %d records, want at most 1000", accept, n)
+	synctest.Test(t, func(t *testing.T) {
+		records := deals(providerNumber(0), 5000)
+		for n := 1; n <= 2000; n++ {
+			records = append(records, recordAt(providerNumber(n), 1, overHTTP))
 		}
-		first := make(map[string]bool)
-		for range 40 {
-			got := lookUp(t, h, routingRoute, accept)
-			if len(got.records) != want || !got.truncated() || !strings.HasPrefix(got.header.Get("Cache-Control"), "public") {
-				t.Fatalf("%s: got %d records and %v, want %d in a truncated, cacheable answer", accept, len(got.records), got.header, want)
+		for accept, want := range map[string]int{api.MediaJSON: 100, api.MediaNDJSON: 256} {
+			store := storeOf(records...)
+			h := frontendOf(poolOf(time.Hour, indexerOf(t, store)))
+			lookUp(t, h, routingRoute, accept)
+			lookups := store.lookups.Load()
+			if n := store.returned.Load() / lookups; n > 1000 {
+				t.Errorf("%s: the indexer returned %d records, want at most 1000", accept, n)
 			}
-			first[got.records[0].provider()] = true
+			first := make(map[string]bool)
+			for range 40 {
+				got := lookUp(t, h, routingRoute, accept)
+				if len(got.records) != want || !got.truncated() || !strings.HasPrefix(got.header.Get("Cache-Control"), "public") {
+					t.Fatalf("%s: got %d records and %v, want %d in a truncated, cacheable answer", accept, len(got.records), got.header, want)
+				}
+				first[got.records[0].provider()] = true
+			}
+			if n := store.lookups.Load() - lookups; n != 0 || len(first) < 3 {
+				t.Errorf("%s: got %d further lookups and %d different first providers, want 0 and at least 3", accept, n, len(first))
+			}
 		}
-		if n := store.lookups.Load() - lookups; n != 0 || len(first) < 3 {
-			t.Errorf("%s: got %d further lookups and %d different first providers, want 0 and at least 3", accept, n, len(first))
-		}
-	}
+	})
 }
 
 func TestEqualProvidersRotate(t *testing.T) {
 	t.Parallel()
-	for _, providers := range []int{3, 300} {
-		var records []find.ProviderResult
-		for n := range providers {
-			records = append(records, recordAt(providerNumber(n), 1, overHTTP))
-		}
-		h := frontendOf(poolOf(time.Hour, storeOf(records...)))
-		for _, target := range []string{cidRoute, cidRoute + "?limit=1", "/cid?limit=1", routingRoute} {
-			first := make(map[string]bool)
-			for range 40 {
-				first[lookUp(t, h, target, api.MediaJSON).records[0].provider()] = true
+	synctest.Test(t, func(t *testing.T) {
+		for _, providers := range []int{3, 300} {
+			var records []find.ProviderResult
+			for n := range providers {
+				records = append(records, recordAt(providerNumber(n), 1, overHTTP))
 			}
-			if len(first) < 2 {
-				t.Errorf("%d providers, %s: the same provider is always first", providers, target)
+			h := frontendOf(poolOf(time.Hour, storeOf(records...)))
+			for _, target := range []string{cidRoute, cidRoute + "?limit=1", "/cid?limit=1", routingRoute} {
+				first := make(map[string]bool)
+				for range 40 {
+					first[lookUp(t, h, target, api.MediaJSON).records[0].provider()] = true
+				}
+				if len(first) < 2 {
+					t.Errorf("%d providers, %s: the same provider is always first", providers, target)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestRoutingAnswersFitInBoxosBuffer(t *testing.T) {
@@ -326,39 +316,43 @@ func TestRemovalsReachLargeAnswers(t *testing.T) {
 // since changed to HTTP, and omits because of a limit or filter.
 func TestOutdatedRecordsDoNotSurviveTruncation(t *testing.T) {
 	t.Parallel()
-	p := providerNumber(0)
-	old := recordAt(p, 1, overBitswap)
-	current := []find.ProviderResult{recordAt(p, 2, overHTTP)}
-	current[0].ContextID = old.ContextID
-	for height := 3; height < 1000; height++ {
-		current = append(current, recordAt(p, height, overHTTP))
-	}
-	h := frontendOf(poolOf(0, indexerOf(t, storeOf(old)), indexerOf(t, storeOf(current...))))
-	for _, target := range []string{cidRoute + "?limit=5", "/cid?limit=5", routingRoute, routingRoute + "?filter-protocols=transport-bitswap"} {
-		got := lookUp(t, h, target, api.MediaJSON)
-		outdated := slices.ContainsFunc(got.records, func(r replyRecord) bool {
-			return slices.Equal(r.Metadata, overBitswap) || slices.Contains(r.Protocols, "transport-bitswap")
-		})
-		if got.status != http.StatusOK || outdated {
-			t.Errorf("%s: got status %d and %+v, want 200 without Bitswap", target, got.status, got.records)
+	synctest.Test(t, func(t *testing.T) {
+		p := providerNumber(0)
+		old := recordAt(p, 1, overBitswap)
+		current := []find.ProviderResult{recordAt(p, 2, overHTTP)}
+		current[0].ContextID = old.ContextID
+		for height := 3; height < 1000; height++ {
+			current = append(current, recordAt(p, height, overHTTP))
 		}
-	}
+		h := frontendOf(poolOf(0, indexerOf(t, storeOf(old)), indexerOf(t, storeOf(current...))))
+		for _, target := range []string{cidRoute + "?limit=5", "/cid?limit=5", routingRoute, routingRoute + "?filter-protocols=transport-bitswap"} {
+			got := lookUp(t, h, target, api.MediaJSON)
+			outdated := slices.ContainsFunc(got.records, func(r replyRecord) bool {
+				return slices.Equal(r.Metadata, overBitswap) || slices.Contains(r.Protocols, "transport-bitswap")
+			})
+			if got.status != http.StatusOK || outdated {
+				t.Errorf("%s: got status %d and %+v, want 200 without Bitswap", target, got.status, got.records)
+			}
+		}
+	})
 }
 
 // TestDeniedRecordsNeverCauseAMiss denies more of the newest records than an indexer returns at most.
 func TestDeniedRecordsNeverCauseAMiss(t *testing.T) {
 	t.Parallel()
-	records := deals(providerNumber(0), selection.MaxLimit+1)
-	var lines strings.Builder
-	for _, r := range records[1:] {
-		fmt.Fprintln(&lines, "context", providerNumber(0).ID, base64.StdEncoding.EncodeToString(r.ContextID))
-	}
-	h := frontendOf(denied(t, poolOf(0, storeOf(records...)), true, lines.String()))
-	for _, target := range []string{cidRoute, "/cid", routingRoute} {
-		if got := lookUpOnce(t, h, target, api.MediaJSON); got.status != http.StatusServiceUnavailable {
-			t.Errorf("%s: got status %d, want 503", target, got.status)
+	synctest.Test(t, func(t *testing.T) {
+		records := deals(providerNumber(0), selection.MaxLimit+1)
+		var lines strings.Builder
+		for _, r := range records[1:] {
+			fmt.Fprintln(&lines, "context", providerNumber(0).ID, base64.StdEncoding.EncodeToString(r.ContextID))
 		}
-	}
+		h := frontendOf(denied(t, poolOf(0, storeOf(records...)), true, lines.String()))
+		for _, target := range []string{cidRoute, "/cid", routingRoute} {
+			if got := lookUp(t, h, target, api.MediaJSON); got.status != http.StatusServiceUnavailable {
+				t.Errorf("%s: got status %d, want 503", target, got.status)
+			}
+		}
+	})
 }
 
 // stalled yields its results, waits for resume, and then yields the later ones and err.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/multiformats/go-multiaddr"
 
@@ -26,17 +27,19 @@ func TestSelectionMatchesAModel(t *testing.T) {
 	seed := seedtest.Seed(t)
 	for n := range uint64(10) {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			rng := rand.New(rand.NewPCG(seed, n))
-			all := randomRecords(rng)
-			atIndexers, visible := randomDenylist(rng, all)
-			indexer := find.NewHandler(denied(t, storeOf(all...), false, atIndexers), find.Config{})
-			checkFindRoutes(t, rng, indexer, visible, false)
+			synctest.Test(t, func(t *testing.T) {
+				rng := rand.New(rand.NewPCG(seed, n))
+				all := randomRecords(rng)
+				atIndexers, visible := randomDenylist(rng, all)
+				indexer := find.NewHandler(denied(t, storeOf(all...), false, atIndexers), find.Config{})
+				checkFindRoutes(t, rng, indexer, visible, false)
 
-			atFrontend, visible := randomDenylist(rng, visible)
-			pool := poolOf(0, randomIndexers(t, rng, all, atIndexers)...)
-			front := frontendOf(denied(t, pool, true, atFrontend))
-			checkFindRoutes(t, rng, front, visible, true)
-			checkRouting(t, rng, front, visible, len(visible) < len(all))
+				atFrontend, visible := randomDenylist(rng, visible)
+				pool := poolOf(0, randomIndexers(t, rng, all, atIndexers)...)
+				front := frontendOf(denied(t, pool, true, atFrontend))
+				checkFindRoutes(t, rng, front, visible, true)
+				checkRouting(t, rng, front, visible, len(visible) < len(all))
+			})
 		})
 	}
 }
