@@ -42,8 +42,7 @@ const (
 // this process, which shares the machine. Only with SIGNPOST_BENCH=1.
 func TestBenchAnnounces(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
-		t.Log("not asked for: SIGNPOST_BENCH=1 is not set")
-		return
+		t.Skip("SIGNPOST_BENCH=1 is not set")
 	}
 	var table strings.Builder
 	table.WriteString("| journal | asked for | announces/s | p50 | p99 | longest | us assigner CPU/announce | peak memory MiB | forwarded |\n")

@@ -16,8 +16,7 @@ import (
 // another signpost to compare with.
 func TestBenchBeside(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
-		t.Log("not asked for: SIGNPOST_BENCH=1 is not set")
-		return
+		t.Skip("SIGNPOST_BENCH=1 is not set")
 	}
 	before := benchCase{"before", 1, benchAds, 1, benchChunkSize, 0, schema.DagCBOR}.chain(t, 0)
 	beside := benchCase{"beside", 1, 3 * benchAds, benchChunks, benchChunkSize, 0, schema.DagCBOR}

@@ -23,8 +23,7 @@ import (
 func TestBenchLarge(t *testing.T) {
 	mhs, err := strconv.Atoi(os.Getenv("SIGNPOST_BENCH_LARGE"))
 	if err != nil {
-		t.Log("not asked for: SIGNPOST_BENCH_LARGE is no number")
-		return
+		t.Skip("SIGNPOST_BENCH_LARGE is no number")
 	}
 	dir := workDir(t)
 	secret, c := filepath.Join(dir, "secret"), benchCase{"large", 1, 1, 1, 1, 0, schema.DagCBOR}.chain(t, 0)

@@ -66,8 +66,7 @@ var poolVariants = []poolVariant{
 // long a row takes.
 func TestBenchPool(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
-		t.Log("not asked for: SIGNPOST_BENCH=1 is not set")
-		return
+		t.Skip("SIGNPOST_BENCH=1 is not set")
 	}
 	if _, err := os.Stat("/proc/self/stat"); err != nil {
 		t.Fatalf("the figures come from /proc: %v", err)

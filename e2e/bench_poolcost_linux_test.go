@@ -83,8 +83,7 @@ type costClient func(target []byte) (status int, body []byte, err error)
 //   - SIGNPOST_BENCH_POOL_OTHER: the absolute path of a second binary, whose pool is measured in the same run.
 func TestBenchPoolCost(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
-		t.Log("skipped: SIGNPOST_BENCH=1 is not set")
-		return
+		t.Skip("SIGNPOST_BENCH=1 is not set")
 	}
 	duration, err := time.ParseDuration(envOr("SIGNPOST_BENCH_POOL_ROW", poolRow.String()))
 	if err != nil || duration < costTurn {

@@ -43,8 +43,7 @@ const (
 // an indexer with indexstar and storetheindex. It runs only with SIGNPOST_BENCH=1.
 func TestBenchPopular(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
-		t.Log("not asked for: SIGNPOST_BENCH=1 is not set")
-		return
+		t.Skip("SIGNPOST_BENCH=1 is not set")
 	}
 	var table sideTable
 	t.Run("signpost", func(t *testing.T) {

@@ -25,8 +25,7 @@ const restartTimeout = 5 * time.Minute
 // each one. It runs only with SIGNPOST_BENCH=1. SIGNPOST_BENCH_PUBLISHERS lists the numbers of publishers.
 func TestBenchRestart(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
-		t.Log("skipped: SIGNPOST_BENCH=1 is not set")
-		return
+		t.Skip("SIGNPOST_BENCH=1 is not set")
 	}
 	for text := range strings.SplitSeq(envOr("SIGNPOST_BENCH_PUBLISHERS", "10000,100000"), ",") {
 		n, err := strconv.Atoi(text)

@@ -20,8 +20,7 @@ import (
 // would spare one of them. It runs only with SIGNPOST_BENCH=1.
 func TestBenchSecondSite(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
-		t.Log("not asked for: SIGNPOST_BENCH=1 is not set")
-		return
+		t.Skip("SIGNPOST_BENCH=1 is not set")
 	}
 	needNamespaces(t)
 	const (

@@ -14,8 +14,7 @@ import (
 // run. Only with SIGNPOST_BENCH=1. How fast the disk is shows cp.
 func TestBenchSnapshot(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
-		t.Log("not asked for: SIGNPOST_BENCH=1 is not set")
-		return
+		t.Skip("SIGNPOST_BENCH=1 is not set")
 	}
 	dir := workDir(t)
 	chain := benchCase{"snapshot", 1, 120, benchChunks, benchChunkSize, 0, benchCases[0].codec}.chain(t, 0)

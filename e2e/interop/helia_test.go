@@ -22,8 +22,7 @@ func TestHeliaFetchesInABrowser(t *testing.T) {
 	t.Parallel()
 	script := os.Getenv(heliaEnv)
 	if script == "" {
-		t.Log("not asked for: " + heliaEnv + " is not set")
-		return
+		t.Skip(heliaEnv + " is not set")
 	}
 	const nobody = "http://127.0.0.1:1" // listens there
 	cert, key := loopbackCertificate(t)
