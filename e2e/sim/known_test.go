@@ -36,7 +36,8 @@ const rejectAfter = 6 * time.Hour
 func (w *world) explain(v violation) knownBug {
 	anyMachine := func(match func(*machine) bool) bool { return slices.ContainsFunc(w.machines, match) }
 	diverged := slices.ContainsFunc(w.publishers, func(p *publisher) bool {
-		return p.diverged && (v.record == nil || v.record.publisher == p)
+		// A replica that is behind cannot catch up with a blocked publisher either.
+		return (p.diverged || p.blocked) && (v.record == nil || v.record.publisher == p)
 	})
 	switch v.property {
 	case indexedIsFound, nothingIsLost:
