@@ -25,6 +25,7 @@ const (
 
 // TestFailureMatrix checks that a pool with two of everything hides each single failure from clients: lookups succeed again while the
 // failure lasts, no answer is wrong, health names the failed component, and everything that was published is indexed afterwards.
+// The publishers also remove content, and three of them are faulty.
 //
 // The long form runs all rows, and also requires that no lookup fails from outageLimit after the failure until the end of the
 // recovery. It prints the table of doc/manual/failures.md. The short form shares the CPUs with other tests, so it has no such limit.
@@ -104,6 +105,9 @@ func (r *matrixRun) warmUp() {
 	published := began.Add(firstPublishers * publishEvery)
 	eventually(r.t, "the publishers are replicated", func() error { return r.pool.checkReplicas(firstPublishers) })
 	eventually(r.t, "their first advertisements are indexed", func() error { return r.load.checkIndexed(published) })
+	for name, fault := range publisherFaults {
+		r.load.addFaultyPublisher(name, fault)
+	}
 	eventually(r.t, "the frontend has the fingerprints", r.pool.checkFingerprints)
 	eventually(r.t, "lookups succeed", func() error { return r.load.checkSteady(began) })
 	eventually(r.t, "health names no component that is about to fail", r.checkUnnamed)
@@ -143,7 +147,7 @@ func (r *matrixRun) checkFailure() error {
 			r.named = time.Now()
 		}
 	}
-	errs := []error{r.load.checkSteady(r.failed)}
+	errs := []error{r.load.checkSteady(r.failed), r.load.checkRemoved(r.failed)}
 	if r.row.code != "" && r.named.IsZero() {
 		errs = append(errs, fmt.Errorf("health reports %v, want %s for one of %q", alarms, r.row.code, r.row.named))
 	}
@@ -155,7 +159,8 @@ func (r *matrixRun) checkFailure() error {
 
 // checkRecovery returns an error until the pool has caught up, and health no longer names the repaired component.
 func (r *matrixRun) checkRecovery() error {
-	return errors.Join(r.load.checkSteady(r.repaired), r.load.checkIndexed(r.repaired), r.pool.checkFingerprints(), r.checkUnnamed())
+	return errors.Join(r.load.checkSteady(r.repaired), r.load.checkIndexed(r.repaired), r.load.checkRemoved(r.repaired),
+		r.pool.checkFingerprints(), r.checkUnnamed())
 }
 
 // checkUnnamed returns an error unless both assigners answer, and neither reports the alarm of the row.

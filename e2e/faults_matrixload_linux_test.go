@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -34,6 +35,9 @@ const (
 	// of the other, so a pool that reports an advertisement too early answers 404 when that owner fails.
 	replicaDelay = 300 * time.Millisecond
 
+	// Every removeEvery-th advertisement of a publisher is a removal.
+	removeEvery = 3
+
 	// slowLookup is the latency above which a correct answer counts as a failure in the long form. The checker still waits up to
 	// answerWithin, in case the answer is wrong.
 	slowLookup   = 3 * time.Second
@@ -45,12 +49,14 @@ type checkedAd struct {
 	ledgerAd
 	provider  peer.ID
 	published time.Time
-	reported  time.Time // when a frontend first reported it as indexed; guarded by checkedLoad.mu
+	reported  time.Time  // when a frontend first reported it as indexed; guarded by checkedLoad.mu
+	removal   *checkedAd // the advertisement that removes its content, if any; guarded by checkedLoad.mu
 }
 
 // lookupResult is the outcome of one lookup. At most one of failure and wrong is set.
 type lookupResult struct {
 	sent    time.Time
+	removed bool   // the content must no longer be found
 	failure string // why the client got no complete answer in time
 	wrong   string // what is false about the answer
 }
@@ -64,7 +70,7 @@ type checkedLoad struct {
 
 	mu       sync.Mutex
 	ads      map[cid.Cid]*checkedAd
-	reported []*checkedAd   // in the order of their reports
+	reported []*checkedAd   // those with content, in the order of their reports
 	results  []lookupResult // of lookups through the load balancer, and wrong answers from frontends
 }
 
@@ -108,11 +114,7 @@ func (l *checkedLoad) publish(ctx context.Context, publishers []*ledger) {
 			turn = 0
 		}
 		b := publishers[turn]
-		b.publish(10)
-		ad := &checkedAd{ledgerAd: b.ads[len(b.ads)-1], provider: b.id, published: time.Now()}
-		l.mu.Lock()
-		l.ads[ad.cid] = ad
-		l.mu.Unlock()
+		ad := l.extend(b)
 		message := b.announced()
 		for _, a := range l.pool.assigners() {
 			l.running.Go(func() {
@@ -124,6 +126,42 @@ func (l *checkedLoad) publish(ctx context.Context, publishers []*ledger) {
 		l.running.Go(func() { l.watch(ctx, ad) })
 		<-tick
 	}
+}
+
+// extend adds an advertisement to a chain. It has new content, or removes the oldest content that was reported as indexed.
+func (l *checkedLoad) extend(b *ledger) *checkedAd {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	oldest := slices.IndexFunc(b.ads, func(a ledgerAd) bool { return len(a.mhs) > 0 && !a.gone && !l.ads[a.cid].reported.IsZero() })
+	ad := &checkedAd{provider: b.id, published: time.Now()}
+	if oldest >= 0 && (len(b.ads)+1)%removeEvery == 0 {
+		b.withdraw(oldest)
+		l.ads[b.ads[oldest].cid].removal = ad
+	} else {
+		b.publish(10)
+	}
+	ad.ledgerAd = b.ads[len(b.ads)-1]
+	l.ads[ad.cid] = ad
+	return ad
+}
+
+// removalState reports whether the removal of an advertisement's content has been published, and whether a lookup that was sent at the
+// given time must reflect it. The frontends have no caches, so that holds as soon as the removal is reported.
+func (l *checkedLoad) removalState(ad *checkedAd, sent time.Time) (published, due bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if ad == nil || ad.removal == nil {
+		return false, false
+	}
+	return true, !ad.removal.reported.IsZero() && sent.After(ad.removal.reported)
+}
+
+// checkRemoved returns an error until a lookup that was sent since a time has checked a removal.
+func (l *checkedLoad) checkRemoved(since time.Time) error {
+	if !slices.ContainsFunc(l.resultsSince(since), func(r lookupResult) bool { return r.removed && r.failure == "" }) {
+		return errors.New("no lookup of removed content has been answered")
+	}
+	return nil
 }
 
 // watch polls one frontend for a few seconds, by one of the two routes that report progress, until it reports the advertisement.
@@ -175,6 +213,9 @@ func (l *checkedLoad) checkReported(ad *checkedAd) {
 		return
 	}
 	ad.reported = time.Now()
+	if len(ad.mhs) == 0 {
+		return
+	}
 	l.reported = append(l.reported, ad)
 	for _, frontend := range l.pool.frontends() {
 		l.running.Go(func() {
@@ -216,10 +257,14 @@ func (l *checkedLoad) lookUp(at *netDaemon, ad *checkedAd) lookupResult {
 	}
 	r := lookupResult{sent: time.Now()}
 	a, err := l.get(context.Background(), at, "/multihash/"+key.B58String())
+	withdrawn, due := l.removalState(ad, r.sent)
+	r.removed = due
 	switch {
 	case err != nil:
 		r.failure = "no answer"
-	case a.status == http.StatusNotFound && ad != nil:
+	case a.status == http.StatusOK && due:
+		r.wrong = fmt.Sprintf("%s: found %s of %s, reported as removed at %s", at.name, ad.name, ad.provider, clockTime(ad.removal.reported))
+	case a.status == http.StatusNotFound && ad != nil && !withdrawn:
 		r.wrong = fmt.Sprintf("%s: 404 for %s of %s, reported as indexed at %s", at.name, ad.name, ad.provider, clockTime(ad.reported))
 	case a.status == http.StatusOK && (ad == nil || !ad.isOnlyResultIn(a.body)):
 		r.wrong = fmt.Sprintf("%s: unexpected results for %s: %s", at.name, key.B58String(), a.body)

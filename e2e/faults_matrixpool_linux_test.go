@@ -203,7 +203,18 @@ func (p *redundantPool) publishLarge() *ledger {
 	if err := announce.NewSender(p.publishers.client).Send(p.t.Context(), p.primary.url(netIngestPort), b.announced()); err != nil {
 		p.t.Fatal(err)
 	}
-	eventually(p.t, "two indexers have the large publisher", func() error {
+	p.awaitReplicas(b)
+	_, port, _ := strings.Cut(hostport(url), ":")
+	for _, ix := range p.indexers {
+		p.publishers.dropFrom(ix.netMachine, "tcp dport "+port)
+	}
+	return b
+}
+
+// awaitReplicas waits until two indexers have indexed the publisher's head.
+func (p *redundantPool) awaitReplicas(b *ledger) {
+	p.t.Helper()
+	eventually(p.t, "two indexers have the publisher", func() error {
 		replicas := 0
 		for _, ix := range p.indexers {
 			_, body, _ := p.get(ix.url(netFindPort) + "/providers/" + b.id.String())
@@ -216,9 +227,4 @@ func (p *redundantPool) publishLarge() *ledger {
 		}
 		return nil
 	})
-	_, port, _ := strings.Cut(hostport(url), ":")
-	for _, ix := range p.indexers {
-		p.publishers.dropFrom(ix.netMachine, "tcp dport "+port)
-	}
-	return b
 }

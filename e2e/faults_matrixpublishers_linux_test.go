@@ -1,0 +1,53 @@
+package e2e
+
+import (
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
+)
+
+// publisherFaults are the handlers that replace those of faulty publishers. With nil, a publisher still serves the blocks that it has.
+var publisherFaults = map[string]http.HandlerFunc{
+	"dies with a backlog": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+	"serves garbage":      func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("not the requested block")) },
+	"loses its entries":   nil,
+}
+
+// addFaultyPublisher adds a publisher whose first advertisement is indexed, and whose second one can never be. The load keeps looking
+// up the content of the first.
+//
+// Replicas do not repair each other. The fault therefore starts only when both owners have the first advertisement, and affects all
+// indexers alike. Package sim covers replicas that differ.
+func (l *checkedLoad) addFaultyPublisher(name string, fault http.HandlerFunc) {
+	p := l.pool
+	b := newLedger(p.t, name)
+	honest := ipnisync.NewHandler(b.mem)
+	var faulty atomic.Bool
+	b.addr = addrOf(p.t, p.publishers.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if faulty.Load() && fault != nil {
+			fault(w, r)
+			return
+		}
+		honest.ServeHTTP(w, r)
+	})))
+	announceHead := func() {
+		if err := announce.NewSender(p.publishers.client).Send(p.t.Context(), p.primary.url(netIngestPort), b.announced()); err != nil {
+			p.t.Fatal(err)
+		}
+	}
+
+	l.extend(b)
+	announceHead()
+	p.awaitReplicas(b)
+	published := time.Now()
+	eventually(p.t, "the publisher that "+name+" is indexed", func() error { return l.checkIndexed(published) })
+
+	faulty.Store(true)
+	b.push(b.ad("unavailable", cid.NewCidV1(cid.DagJSON, multihashes("lost entries", 1)[0])))
+	announceHead()
+}
