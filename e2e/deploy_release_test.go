@@ -32,21 +32,15 @@ var shippedMachines = map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": el
 func TestWhatIsShippedIsStaticAndRuns(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
-	dist, copied := filepath.Join(dir, "release"), filepath.Join(dir, "copy")
+	dist := filepath.Join(dir, "release")
 	archs := []string{runtime.GOARCH}
 	if soak() {
 		archs = slices.Sorted(maps.Keys(shippedMachines))
 	}
-	if err := os.Mkdir(copied, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if out, err := exec.Command("sh", "-c", `cd .. && git ls-files -z --cached --others --exclude-standard | xargs -0 cp -P --parents -t "$0"`, copied).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
-	for from, to := range map[string]string{"..": dist, copied: filepath.Join(dir, "again")} {
+	for _, to := range []string{dist, filepath.Join(dir, "again")} {
 		// By the Go that is here: the one that ships may have to be downloaded.
 		build := exec.Command("make", "release", "TOOLCHAIN=local", "VERSION="+shippedVersion, "RELEASE="+to, "DIST_ARCHS="+strings.Join(archs, " "))
-		build.Dir = from
+		build.Dir = copySources(t)
 		// The default compression level would take half of this test's CPU time.
 		build.Env = append(os.Environ(), "SOURCE_DATE_EPOCH=1", "DPKG_DEB_COMPRESSOR_LEVEL=1")
 		if out, err := build.CombinedOutput(); err != nil {
@@ -98,6 +92,17 @@ func TestWhatIsShippedIsStaticAndRuns(t *testing.T) {
 			t.Errorf("signpost %s: %v, no %q in:\n%s", strings.Join(args, " "), err, want, out)
 		}
 	}
+}
+
+// copySources copies the working tree to a directory outside git, because make release refuses a checkout with uncommitted changes.
+func copySources(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	const script = `cd .. && for name in *; do test "$name" = bin || cp -RP "$name" "$0" || exit; done`
+	if out, err := exec.Command("sh", "-c", script, dir).CombinedOutput(); err != nil {
+		t.Fatalf("copying the sources: %v: %s", err, out)
+	}
+	return dir
 }
 
 func mustBeStatic(t *testing.T, file string, machine elf.Machine) {
