@@ -35,8 +35,9 @@
 // directory and prints its path. Screenshots are written to the absolute path in SIGNPOST_ARTEFACTS, or else to the
 // test's artifact directory (go test -artifacts).
 //
-// The tests run in parallel and must pass on a busy machine. They therefore wait for a state instead of sleeping, and only
-// their long forms check time limits. SIGNPOST_SOAK=1 selects the long forms.
+// The tests run in parallel and must pass on a busy machine. They therefore wait for a state instead of sleeping. A test
+// with a time limit of a few seconds runs alone, or checks the limit only in its long form. mustFind accepts no failed
+// lookup; use mustRecover where the test waits for a recovery. SIGNPOST_SOAK=1 selects the long forms.
 //
 // # Benchmarks
 //

@@ -25,7 +25,7 @@ const assignWithin = 5 * time.Second
 // given away during the grace, and after it go to others, which fetch all from the
 // publisher. When the node is back, one owner remains.
 func TestNodeThatNeverAnswers(t *testing.T) {
-	t.Parallel()
+	// This test is not parallel, because it checks a time limit.
 	for _, tc := range []struct {
 		name string
 		hang func(ix *indexer) (comeBack func())
@@ -95,7 +95,7 @@ func TestNodeThatNeverAnswers(t *testing.T) {
 // as a call may take, another gets the publisher; when it is back one owner
 // remains.
 func TestPublisherGivenToANodeThatHasJustHungGoesElsewhere(t *testing.T) {
-	t.Parallel()
+	// This test is not parallel, because it checks a time limit.
 	dir := workDir(t)
 	p := startPool(t, dir, 2, "--journal", filepath.Join(dir, "journal"))
 	busy := newLedger(t, "on the node that goes on")

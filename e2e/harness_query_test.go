@@ -312,9 +312,16 @@ func (x index) each(ask func(key cid.Cid, want []holding) error) error {
 	return g.Wait()
 }
 
-// mustFind fails the test unless base has just what x says. Like a client it asks again
-// while the answer is undecided, as it is when a busy machine makes an indexer late.
+// mustFind fails the test unless base returns exactly x at the first attempt.
 func (x index) mustFind(t testing.TB, base, when string) {
+	t.Helper()
+	if err := x.check(base); err != nil {
+		t.Fatalf("%s: %v", when, err)
+	}
+}
+
+// mustRecover is like mustFind, but waits while answers are inconclusive, as they are after a failure. A wrong answer fails the test.
+func (x index) mustRecover(t testing.TB, base, when string) {
 	t.Helper()
 	eventually(t, when, func() error {
 		err := x.check(base)

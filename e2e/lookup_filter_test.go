@@ -17,7 +17,7 @@ import (
 // beside one that gives no keys. An absent key reaches hardly anybody. One frontend
 // has its filters on disk, and goes on with them when it was killed.
 func TestWhatIsIndexedIsFoundAtOnceThroughFilters(t *testing.T) {
-	t.Parallel()
+	// This test is not parallel, because it checks a time limit.
 	dir := workDir(t)
 	secret := filepath.Join(dir, "secret")
 	var indexers []*indexer
@@ -128,7 +128,7 @@ func findsOf(t testing.TB, ix *indexer) (n float64) {
 // TestAnswersAreKeptForSecondsOnly: a frontend gives an answer again, and a
 // removal is seen through it within the five seconds that answers are kept.
 func TestAnswersAreKeptForSecondsOnly(t *testing.T) {
-	t.Parallel()
+	// This test is not parallel, because it checks a time limit.
 	dir := workDir(t)
 	ix := startIndexer(t, dir, "indexer")
 	fe := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", writePool(t, dir, ix), "--cache-for", "5s", "--listen-metrics", anyPort).ready()

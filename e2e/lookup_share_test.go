@@ -74,7 +74,7 @@ func TestFrontendsShareTheKeys(t *testing.T) {
 	frontends[2].kill()
 	client.CloseIdleConnections()
 	for _, u := range urls[:2] {
-		want.mustFind(t, u, "without a frontend")
+		want.mustRecover(t, u, "without a frontend")
 	}
 	ledgers[0].publish(100)
 	ledgers[0].announce(indexers[0].Ingest)

@@ -74,11 +74,11 @@ func (tr *trouble) poolLine(ix *indexer) string {
 
 // TestFaultsHoldUpNobody: of four indexers one hangs, one is killed, one answers
 // 503 and one is slow by five seconds, one after the other. Misses wait for none of them:
-// nine of ten beside other tests, and in the long form 99 of 100 take less than 300 ms.
+// nine of ten in the short form, and in the long form 99 of 100 take less than 300 ms.
 // Nothing known is ever said to be nowhere, batches agree, and ten seconds after all is
 // well again answers are whole.
 func TestFaultsHoldUpNobody(t *testing.T) {
-	t.Parallel()
+	// This test is not parallel, because it checks a time limit.
 	// Few lookups are not to be judged by those that find out that one hangs.
 	lookups, first, percent, most := 400, 50, 90, slowBy
 	if soak() {

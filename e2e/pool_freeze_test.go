@@ -95,7 +95,7 @@ func TestFrozenIndexerHandsOff(t *testing.T) {
 	other.kill()
 	frozen.restart()
 	other.restart()
-	want.mustFind(t, p.frontend, "after a restart of both")
+	want.mustRecover(t, p.frontend, "after a restart of both")
 	if st, err := frozen.api().Status(t.Context()); err != nil || !st.Frozen {
 		t.Errorf("status of the frozen indexer after a restart: %+v, %v", st, err)
 	}

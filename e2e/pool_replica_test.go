@@ -139,7 +139,7 @@ func TestTheOnlyReplicaOfAnAdvertisementIsNeverLost(t *testing.T) {
 			}
 			ahead.restart()
 			for _, base := range frontends {
-				b.want.mustFind(t, base, "after the indexer has returned")
+				b.want.mustRecover(t, base, "after the indexer has returned")
 			}
 		})
 	}

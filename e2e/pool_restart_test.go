@@ -157,7 +157,7 @@ func settled(t *testing.T, frontends []string) {
 // other, by SIGTERM and a new start, with nothing else called. The second one is at other addresses then.
 // One publisher goes on all the time, so the indexers hardly ever stand at the same advertisement.
 func TestARestartCostsNoLookup(t *testing.T) {
-	t.Parallel()
+	// This test is not parallel, because it checks a time limit.
 	p, frontends, known := startRestarted(t)
 	keepPublishing(t, p)
 	settled(t, frontends)
@@ -230,7 +230,7 @@ func TestTheOnlyCopyIsMissed(t *testing.T) {
 
 // TestTheGoodbyeEnds, whatever happens to the pool meanwhile, and with a second signal at once.
 func TestTheGoodbyeEnds(t *testing.T) {
-	t.Parallel()
+	// This test is not parallel, because it checks a time limit.
 	p, frontends, _ := startRestarted(t)
 	settled(t, frontends)
 	first, second := p.indexers[0], p.indexers[1]

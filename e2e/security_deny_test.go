@@ -72,7 +72,7 @@ func finds(t testing.TB, base string, key cid.Cid) {
 // its pool holds it within five seconds, without a restart; a file that is broken later
 // lifts nothing; and the frontend has a list of its own.
 func TestDenylistIsLive(t *testing.T) {
-	t.Parallel()
+	// This test is not parallel, because it checks a time limit.
 	dir := workDir(t)
 	atA, atFront := newDenyFile(t, dir, "a.txt"), newDenyFile(t, dir, "front.txt")
 	a := startIndexer(t, dir, "a", "--denylist", atA.path)
