@@ -26,10 +26,15 @@ func (p *Pool) discoveryLeft(n *Member, now time.Time) time.Duration {
 	if left <= 0 {
 		return 0
 	}
-	// A member is new to frontends if it joined after this assigner's first plan. It is also new if the newest pool map
-	// does not list it, because it was then added while no assigner was running.
+	// A member is new to frontends if it joined after this assigner's startup, which ends with the first plan. A standby
+	// plans only when it takes over, so the age of the other members counts too.
+	isMuchOlder := func(m *Member) bool { return n.since.Sub(m.since) > discoveryTime }
+	if n.since.After(p.firstPlanned) || slices.ContainsFunc(p.members, isMuchOlder) {
+		return left
+	}
+	// It is also new if the newest pool map does not list it, because it was then added while no assigner was running.
 	isMapped := func(m admin.MappedMember) bool { return m.Admin == n.Admin }
-	if n.since.After(p.firstPlanned) || p.newestMap != nil && !slices.ContainsFunc(p.newestMap.Members, isMapped) {
+	if p.newestMap != nil && !slices.ContainsFunc(p.newestMap.Members, isMapped) {
 		return left
 	}
 	return 0
