@@ -56,18 +56,6 @@ func (a *pairedAssigner) restart() {
 	a.ready()
 }
 
-// loseDisk kills the assigner and deletes its files.
-func (a *pairedAssigner) loseDisk() {
-	a.t.Helper()
-	a.kill()
-	if err := os.RemoveAll(a.disk); err != nil {
-		a.t.Fatal(err)
-	}
-	if err := os.Mkdir(a.disk, 0o700); err != nil {
-		a.t.Fatal(err)
-	}
-}
-
 // run runs a subcommand of signpost pool, which must succeed.
 func (a *pairedAssigner) run(subcommand string, args ...string) string {
 	a.t.Helper()
@@ -144,88 +132,6 @@ func (a *pairedAssigner) mustNotOmit(ix *indexer) {
 	}
 }
 
-func TestIndexerAddedAtTheStandbyIsKnownToTheReturningPrimary(t *testing.T) {
-	t.Parallel()
-	dir := workDir(t)
-	first, added := startIndexer(t, dir, "first", "--assigned-only"), startIndexer(t, dir, "added", "--assigned-only")
-	primary, standby := startPrimaryAndStandby(t, dir, []*indexer{first})
-	primary.run("rebalance", "off") // it has an intents file now
-	primary.stop()
-	standby.awaitPassive(false)
-
-	standby.run("add", strings.Fields(poolLine(added))...)
-	standby.awaitMembers(added)
-	c := newChain(t, "on the added indexer")
-	standby.run("assign", c.id.String(), added.ID)
-	mhs := multihashes("content", 20)
-	c.add("content", mhs)
-	c.announce(standby.HTTP)
-	untilDone(t, added.Ingest, c)
-	standby.loseDisk()
-
-	primary.restart()
-	primary.mustNotOmit(added)
-	frontend := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--assigner", primary.HTTP).ready().HTTP
-	want := make(index).with(newHolding(c.id, []byte("content"), bitswap), mhs)
-	eventually(t, "the content is found", func() error { return want.check(frontend) })
-}
-
-func TestStandbyTakesOverWithCurrentMembers(t *testing.T) {
-	t.Parallel()
-	dir := workDir(t)
-	var all []*indexer
-	for _, name := range []string{"first", "second", "added"} {
-		all = append(all, startIndexer(t, dir, name, "--assigned-only"))
-	}
-	primary, standby := startPrimaryAndStandby(t, dir, all[:2], "--replication", "2")
-	primary.run("add", strings.Fields(poolLine(all[2]))...)
-	primary.awaitMembers(all[2])
-	c := newChain(t, "replicated")
-	primary.run("assign", c.id.String(), all[0].ID, all[2].ID)
-	c.add("content", multihashes("content", 20))
-	c.announce(primary.HTTP)
-	untilDone(t, all[0].Ingest, c)
-	untilDone(t, all[2].Ingest, c)
-	standby.awaitMembers(all...) // while it is passive
-
-	primary.loseDisk()
-	standby.awaitPassive(false)
-	later := newChain(t, "later") // its assignment shows that the standby has planned
-	standby.run("assign", later.id.String(), all[1].ID)
-	later.add("content", multihashes("later", 20))
-	later.announce(standby.HTTP)
-	untilDone(t, all[1].Ingest, later)
-	if _, needless := all[1].assigned()[c.id]; needless {
-		t.Error("the standby made a third replica of a publisher that has two")
-	}
-}
-
-func TestCommandsAtAPassiveAssignerSurviveTheLossOfBothDisks(t *testing.T) {
-	t.Parallel()
-	dir := workDir(t)
-	a, b := startIndexer(t, dir, "a", "--assigned-only"), startIndexer(t, dir, "b", "--assigned-only")
-	primary, standby := startPrimaryAndStandby(t, dir, []*indexer{a, b})
-	primary.awaitPeer(standby) // until then, it reads the standby's commands only at its next poll
-	p, q := floodPeer(t, "p").String(), floodPeer(t, "q").String()
-	primary.run("replication", q, "2")
-	standby.run("replication", q, "0") // immediately after, at the other assigner
-	standby.run("replication", p, "2")
-	standby.run("assign", p, a.ID)
-	standby.run("drain", b.ID, "--reason", "old disk")
-	standby.run("rebalance", "off")
-	want := standby.intents()
-	standby.loseDisk()
-	if got := primary.intents(); got != want || strings.Contains(got, q) {
-		t.Errorf("the primary has the intents\n%s\nwant, without %s,\n%s", got, q, want)
-	}
-	primary.loseDisk()
-	primary.restart()
-	primary.awaitMembers(a, b)
-	if got := primary.intents(); got != want {
-		t.Errorf("after the loss of both disks, the intents are\n%s\nwant\n%s", got, want)
-	}
-}
-
 func TestTwoActiveAssignersAreReportedAndShareTheirCommands(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -286,31 +192,6 @@ func TestResumedPrimaryDoesNotServeItsOldMembers(t *testing.T) {
 	primary.signal(syscall.SIGCONT)
 	primary.mustNotOmit(added)
 	primary.awaitMembers(added)
-}
-
-// The primary has no way to find the added indexer, because its only link to the pool's state is the dead one.
-func TestStandbyKeepsAnAddedIndexerThatThePrimaryCannotFind(t *testing.T) {
-	t.Parallel()
-	dir := workDir(t)
-	first, added := startIndexer(t, dir, "first", "--assigned-only"), startIndexer(t, dir, "added", "--assigned-only")
-	primary, standby := startPrimaryAndStandby(t, dir, []*indexer{first})
-	primary.run("add", strings.Fields(poolLine(added))...)
-	standby.awaitMembers(added)
-	first.kill()
-	primary.loseDisk()
-	primary.restart()
-	primary.mustNotOmit(added)
-	standby.awaitPassive(false) // although the primary responds
-	if page := standby.members(); page.Incomplete || len(page.Members) != 2 {
-		t.Errorf("the standby has %d members, incomplete: %v; want both indexers", len(page.Members), page.Incomplete)
-	}
-
-	if err := os.RemoveAll(first.dir); err != nil {
-		t.Fatal(err)
-	}
-	first.launch() // at the same address, with an empty disk
-	primary.awaitMembers(added)
-	standby.awaitPassive(true)
 }
 
 // switchedProxy returns the URL of a proxy that responds with 502 while up returns false.

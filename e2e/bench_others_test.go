@@ -1,7 +1,10 @@
 package e2e
 
 import (
+	"fmt"
+	"net"
 	"os/exec"
+	"path/filepath"
 	"testing"
 )
 
@@ -27,4 +30,21 @@ func startReference(t testing.TB, program, home string) (find, ingest string, p 
 		return err
 	})
 	return "http://" + find, "http://" + ingest, p
+}
+
+// buildReference builds a program that e2e/interop/go.mod lists as a tool, and returns its path.
+func buildReference(pkg string) (string, error) {
+	file := filepath.Join(filepath.Dir(signpost), filepath.Base(pkg))
+	cmd := exec.Command("go", "build", "-ldflags", "-s -w", "-o", file, pkg)
+	cmd.Dir = "interop"
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("%w\n%s", err, out)
+	}
+	return file, err
+}
+
+func tcpMultiaddr(addr string) string {
+	host, port, _ := net.SplitHostPort(addr)
+	return "/ip4/" + host + "/tcp/" + port
 }

@@ -56,7 +56,7 @@ func TestBenchPopular(t *testing.T) {
 		b.measure()
 	})
 	t.Run("reference", func(t *testing.T) {
-		program, err := reference()
+		program, err := buildReference("github.com/ipni/storetheindex")
 		if err != nil {
 			t.Skipf("without storetheindex: %v", err)
 		}

@@ -1,5 +1,6 @@
 // Package e2e tests real Signpost processes. Publishers, assigners, indexers and frontends communicate over loopback, and
 // the tests kill, freeze, deceive and restart them. The package contains only tests, each named for the promise that it checks.
+// A test of a pool that needs no real kernel or command line belongs in package sim, which runs in virtual time.
 //
 // This directory is a separate Go module. Run all tests with `make processes e2e`, or one with `go test -C e2e -run NAME`.
 //
@@ -8,19 +9,18 @@
 // The name of each file starts with its subject:
 //
 //	alerts_    alert rules and health conditions, checked on daemons with real faults
-//	assigner_  assignment, and the restart and failover of assigners
+//	assigner_  failover of assigners, with signals and alerts
 //	bench_     benchmarks; they run only if an environment variable requests them
 //	compat_    data of earlier releases, upgrades and rollbacks
 //	deploy_    release artifacts, the Debian package, the Kubernetes manifests and the Helm chart
 //	docs_      the commands in README.md and doc, run as written
 //	faults_    crashes, hangs, full disks and network failures
 //	harness_   helpers that start processes, publish chains and make lookups; TestMain
-//	history_   random histories of a pool, checked against a model
 //	ingest_    announces, syncs, mirrors and following another index
-//	lookup_    lookups through frontends: filters, caches, large and partial responses
+//	lookup_    lookups through frontends: cache headers, disconnects, large and partial responses
 //	operate_   the command line, settings, metrics and traces
 //	pages_     web pages and the dashboard, in a real browser
-//	pool_      membership, freezing, handoffs and replicas
+//	pool_      membership, imports, restarts, and the commands that drain and freeze
 //	publish_   signpost publish
 //	recovery_  snapshots, reindexing and a second site
 //	security_  TLS, secrets, limits, denylists and hostile publishers
@@ -37,7 +37,7 @@
 //
 // The tests run in parallel and must pass on a busy machine. They therefore wait for a state instead of sleeping. A test
 // with a time limit of a few seconds runs alone, or checks the limit only in its long form. mustFind accepts no failed
-// lookup; use mustRecover where the test waits for a recovery. SIGNPOST_SOAK=1 selects the long forms.
+// lookup; use eventually where the test waits for a recovery. SIGNPOST_SOAK=1 selects the long forms.
 //
 // # Benchmarks
 //

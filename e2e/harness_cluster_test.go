@@ -199,3 +199,13 @@ func publishArgs(dir, listen, announce, find string, more ...string) []string {
 		"publish", "--data", dir, "--listen", listen, "--announce", announce, "--find", find, "--json",
 	}, more...)
 }
+
+// roles are those the indexer tells an assigner.
+func (ix *indexer) roles() []admin.PublisherRole {
+	ix.t.Helper()
+	r, err := ix.api().Roles(ix.t.Context(), "")
+	if err != nil {
+		ix.t.Fatal(err)
+	}
+	return r.Publishers
+}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/admin"
@@ -26,7 +27,6 @@ type ownerIndexer struct {
 	mu    sync.Mutex
 	heads map[peer.ID]uint64
 	taken int
-	busy  bool // takes no announce
 }
 
 func startOwner(t *testing.T, id peer.ID, ids []peer.ID) *ownerIndexer {
@@ -52,9 +52,6 @@ func (f *ownerIndexer) Assign(context.Context, peer.ID) error                  {
 func (f *ownerIndexer) announced(_ context.Context, a announce.Announce) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.busy {
-		return announce.ErrUnavailable
-	}
 	f.heads[a.Publisher.ID] = max(f.heads[a.Publisher.ID], floodNumber(a.Head))
 	f.taken++
 	return nil
@@ -69,19 +66,6 @@ func taken(fakes []*ownerIndexer) (n int) {
 	return n
 }
 
-func (f *ownerIndexer) setBusy(busy bool) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.busy = busy
-}
-
-// head is the newest announced of a publisher.
-func (f *ownerIndexer) head(publisher peer.ID) uint64 {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.heads[publisher]
-}
-
 // ownerPool writes a pool file of owners.
 func ownerPool(t *testing.T, dir string, owners ...*ownerIndexer) string {
 	t.Helper()
@@ -94,4 +78,14 @@ func ownerPool(t *testing.T, dir string, owners ...*ownerIndexer) string {
 		t.Fatal(err)
 	}
 	return file
+}
+
+// announceTo announces head number n of a publisher.
+func announceTo(t *testing.T, base string, publisher peer.ID, n uint64) error {
+	return announce.NewSender(client).Send(t.Context(), base, announce.Announce{
+		Head: floodHead(n),
+		Publisher: peer.AddrInfo{ID: publisher, Addrs: []multiaddr.Multiaddr{
+			multiaddr.StringCast("/dns4/publisher.example/tcp/443/https"),
+		}},
+	})
 }

@@ -320,18 +320,6 @@ func (x index) mustFind(t testing.TB, base, when string) {
 	}
 }
 
-// mustRecover is like mustFind, but waits while answers are inconclusive, as they are after a failure. A wrong answer fails the test.
-func (x index) mustRecover(t testing.TB, base, when string) {
-	t.Helper()
-	eventually(t, when, func() error {
-		err := x.check(base)
-		if err != nil && !errors.Is(err, errUndecided) {
-			t.Fatalf("%s: %v", when, err)
-		}
-		return err
-	})
-}
-
 // adStatus is what an indexer says about an ad.
 type adStatus struct {
 	Ad      string
@@ -450,4 +438,52 @@ func syncEnded(ix *indexer, publisher peer.ID) error {
 		return fmt.Errorf("sync status %s", a.body)
 	}
 	return nil
+}
+
+// awaitAds sends one long poll, in the batch form if there are several advertisements, and returns their states.
+func awaitAds(base, wait string, ads ...cid.Cid) (string, error) {
+	req, err := http.NewRequest(http.MethodGet, base+"/sync/status/ad/"+ads[0].String()+"?wait="+wait, nil)
+	if len(ads) > 1 {
+		var texts []string
+		for _, ad := range ads {
+			texts = append(texts, ad.String())
+		}
+		body := `{"Ads":["` + strings.Join(texts, `","`) + `"]}`
+		req, err = http.NewRequest(http.MethodPost, base+"/sync/status/ad?wait="+wait, strings.NewReader(body))
+	}
+	if err != nil {
+		return "", err
+	}
+	a, err := do(req)
+	if err != nil {
+		return "", err
+	}
+	var got struct {
+		State    string
+		Statuses []struct{ State string }
+	}
+	if err := json.Unmarshal(a.body, &got); err != nil || a.header.Get("Cache-Control") != "no-store" {
+		return "", fmt.Errorf("got %d %v %s, want JSON with no-store", a.status, a.header, a.body)
+	}
+	for _, status := range got.Statuses {
+		got.State += " " + status.State
+	}
+	return strings.TrimSpace(got.State), nil
+}
+
+func metricIs(base, name string, want int) error {
+	a, err := get(base+"/metrics", "")
+	if err == nil && !strings.Contains(string(a.body), fmt.Sprintf("\n%s %d\n", name, want)) {
+		err = errors.New("it is not so")
+	}
+	return err
+}
+
+// miss asks for what nobody has, and reports nil if the answer is as it should be.
+func miss(base string, mh multihash.Multihash, status int, missing string) error {
+	a, err := get(base+"/multihash/"+mh.B58String(), asJSON)
+	if err == nil && (a.status != status || !strings.Contains(a.header.Get(find.HeaderPartial), missing) || missing == "" && a.header.Get(find.HeaderPartial) != "") {
+		err = fmt.Errorf("%d, missing %q; want %d, missing %q", a.status, a.header.Get(find.HeaderPartial), status, missing)
+	}
+	return err
 }

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -231,34 +230,6 @@ func TestImportedContentIsReplicated(t *testing.T) {
 	s.awaitStatus(s.frontend, http.StatusOK, "in the chain", "not in the chain")
 }
 
-// TestRemovalsReachAFrozenIndexerThatRanStandalone also checks that the indexer cannot be removed
-// while it is listed in the pool and still runs standalone.
-func TestRemovalsReachAFrozenIndexerThatRanStandalone(t *testing.T) {
-	t.Parallel()
-	s := newJoinStory(t)
-	c := newChain(t, "of a standalone indexer")
-	s.publish(c, "kept")
-	s.publish(c, "withdrawn")
-	old := s.startIndexer("old")
-	c.announce(old.Ingest)
-	untilDone(t, old.Ingest, c)
-	commandOK(t, "freeze", "--admin", old.Admin)
-	s.startIndexer("new", "--assigned-only")
-	s.start()
-	eventually(t, "the assigner has read it", func() error { return s.stateIs(old, assigner.StateStandalone) })
-	s.mustRefuseRemoval(old, "restart it with --assigned-only")
-
-	s.restartWith(old, "--assigned-only")
-	eventually(t, "it has joined", func() error { return s.stateIs(old, assigner.StateFrozen) })
-	c.remove("withdrawn")
-	s.publish(c, "new")
-	c.announce(s.announce)
-	s.awaitStatus(s.frontend, http.StatusOK, "kept", "new")
-	s.awaitStatus(s.frontend, http.StatusNotFound, "withdrawn")
-	s.retire(old)
-	s.awaitStatus(s.frontend, http.StatusOK, "kept", "new")
-}
-
 // TestRelayedContentJoinsThePool checks that an indexer cannot leave while storetheindex keeps its
 // index there. Once the relay is off, the pool applies removals to that content and can move it.
 func TestRelayedContentJoinsThePool(t *testing.T) {
@@ -330,32 +301,4 @@ func TestUnassignedContentKeepsAnIndexerInThePool(t *testing.T) {
 	}
 	commandOK(t, "store", "remove-provider", c.id.String(), "--admin", old.Admin)
 	s.retire(old)
-}
-
-// TestTheAssignerReportsJoinedContentOnlyWhenFrontendsFindIt adds an indexer with content to a running pool. The
-// assigner knows the indexer before the frontend does.
-func TestTheAssignerReportsJoinedContentOnlyWhenFrontendsFindIt(t *testing.T) {
-	t.Parallel()
-	s := newJoinStory(t)
-	s.startIndexer("first", "--assigned-only")
-	s.start()
-	s.awaitStatus(s.frontend, http.StatusNotFound, "brought")
-
-	c := goneChain(t, "gone")
-	record := s.publish(c, "brought")
-	importRecords(t, filepath.Join(s.dir, "second"), s.secret, c, c.head, record)
-	second := s.startIndexer("second", "--assigned-only")
-	s.mustSucceed(append([]string{"add"}, strings.Fields(poolLine(second))...)...)
-
-	eventually(t, "the assigner reports the advertisement", func() error {
-		reports := statusReports(t.Context(), "the assigner", s.announce, []cid.Cid{c.head})
-		reports = append(reports, providerReports(t.Context(), "the assigner", s.announce, "/"+c.id.String())...)
-		if !slices.ContainsFunc(reports, func(r report) bool { return r.ad == c.head }) {
-			return errors.New("it has not")
-		}
-		return nil
-	})
-	if a := mustGet(t, s.frontend+"/multihash/"+record.mhs[0].B58String(), asJSON); a.status != http.StatusOK {
-		t.Errorf("a lookup of reported content returned %d, want 200", a.status)
-	}
 }

@@ -43,57 +43,6 @@ func (p *pool) drained(t *testing.T, ix *indexer) {
 	})
 }
 
-// TestAnIndexerMovesWithoutItsPublishers: all publishers have stopped for good. One indexer after the other
-// is drained and removed, until one is left. Lookups are whole all the time.
-func TestAnIndexerMovesWithoutItsPublishers(t *testing.T) {
-	t.Parallel()
-	p := startSharing(t, 3)
-	var ledgers []*ledger
-	for n := range 6 {
-		b := newLedger(t, fmt.Sprint("leaves for good ", n))
-		for range 3 {
-			b.publish(200)
-		}
-		b.withdraw(1)
-		b.publishWith("context 0", 200, bitswapGateway) // the same multihashes with other metadata
-		b.want.drop(newHolding(b.id, []byte("context 0"), bitswap), b.ads[0].mhs)
-		b.announce(p.announce)
-		untilDone(t, p.owner(t, b.id).Ingest, b.chain)
-		ledgers = append(ledgers, b)
-	}
-	for _, b := range ledgers {
-		b.want.mustFind(t, p.frontend, "before")
-		b.leave()
-	}
-	for len(p.indexers) > 1 {
-		leaves := p.owner(t, ledgers[0].id)
-		var ended atomic.Bool
-		var wg sync.WaitGroup
-		for _, b := range ledgers {
-			wg.Go(func() {
-				for !ended.Load() {
-					// A frontend that waited in vain on a busy machine says so, and is asked again.
-					if err := b.want.check(p.frontend); err != nil && !errors.Is(err, errUndecided) {
-						t.Errorf("while %s is drained: %v", leaves.name, err)
-						return
-					}
-				}
-			})
-		}
-		p.drained(t, leaves)
-		ended.Store(true)
-		wg.Wait()
-		if r := p.command(t, "remove", leaves.ID); r.code != 0 {
-			t.Fatalf("remove: %d %s", r.code, r.stderr)
-		}
-		leaves.stop()
-		p.indexers = p.others(leaves)
-		for _, b := range ledgers {
-			b.want.mustFind(t, p.frontend, "once it has left")
-		}
-	}
-}
-
 // TestACopyOutlivesKills: both indexers are killed in the middle of a copy, which goes on. No lookup
 // says 404 for what there is.
 func TestACopyOutlivesKills(t *testing.T) {

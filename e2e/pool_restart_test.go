@@ -1,11 +1,9 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -193,39 +191,6 @@ func TestARestartCostsNoLookup(t *testing.T) {
 	if !load.good() {
 		t.Errorf("%s", load)
 	}
-}
-
-// TestTheOnlyCopyIsMissed: a lookup that finds nothing is 503 while the only indexer with some
-// content is away. The log of the indexer names the publisher.
-func TestTheOnlyCopyIsMissed(t *testing.T) {
-	t.Parallel()
-	dir := workDir(t)
-	p := startPool(t, dir, 2)
-	b := newLedger(t, "of one copy")
-	b.publish(8)
-	b.announce(p.announce)
-	var owner *indexer
-	eventually(t, "an owner, which knows the pool", func() error {
-		for _, ix := range p.indexers {
-			m, err := ix.api().PoolMap(t.Context())
-			if b.caughtUp([]*indexer{ix}) == nil && err == nil && len(m.Members) == 2 {
-				owner = ix
-				return nil
-			}
-		}
-		return errors.New("none")
-	})
-	settled(t, []string{p.frontend})
-	unknown := multihashes("nobody has it", 1)[0]
-	owner.stop()
-	if err := miss(p.frontend, unknown, http.StatusServiceUnavailable, owner.Find); err != nil {
-		t.Error(err)
-	}
-	if log := owner.log(); !strings.Contains(log, "unless other indexers have all of its content") || !strings.Contains(log, b.id.String()) {
-		t.Errorf("its log does not say what only it has: %s", owner.logTail())
-	}
-	owner.restart()
-	settled(t, []string{p.frontend})
 }
 
 // TestTheGoodbyeEnds, whatever happens to the pool meanwhile, and with a second signal at once.

@@ -2,77 +2,13 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 )
-
-// TestAssignerRestartKeepsMap: an assigner keeps nothing, so one that was
-// killed learns from the indexers who has whom, and nothing moves; nor if another
-// takes its place that has nothing of it.
-func TestAssignerRestartKeepsMap(t *testing.T) {
-	t.Parallel()
-	p := startPool(t, workDir(t), 2)
-	chains := make([]*chain, 5)
-	want := make(index)
-	publish := func(c *chain, name string) {
-		mhs := multihashes(c.id.String()+name, 10)
-		want.with(newHolding(c.id, []byte(name), bitswap), mhs)
-		c.add(name, mhs)
-		c.announce(p.announce)
-	}
-	for n := range chains {
-		chains[n] = newChain(t, fmt.Sprintf("publisher %d", n))
-		publish(chains[n], "before")
-		untilDone(t, p.holder(t, chains[n].id).Ingest, chains[n])
-	}
-	before := p.placements(t)
-	for _, ix := range p.indexers {
-		if n := len(ix.assigned()); n < 2 {
-			t.Errorf("%s has %d of 5 publishers, want 2 or 3", ix.name, n)
-		}
-	}
-
-	p.assigner.kill()
-	p.startAssigner(t, hostport(p.announce))
-	newcomer := newChain(t, "newcomer")
-	for _, c := range append(chains, newcomer) {
-		publish(c, "after")
-	}
-	for _, c := range append(chains, newcomer) {
-		untilDone(t, p.holder(t, c.id).Ingest, c)
-	}
-	want.mustFind(t, p.frontend, "after the restart of the assigner")
-	after := p.placements(t)
-	at := after[newcomer.id]
-	delete(after, newcomer.id)
-	if diff := cmp.Diff(before, after); diff != "" {
-		t.Errorf("placements before and after:\n%s", diff)
-	}
-
-	// Its machine is lost: another one has no file of it, and another address and key.
-	p.assigner.kill()
-	if err := os.Remove(filepath.Join(p.dir, "assigner.key")); err != nil {
-		t.Fatal(err)
-	}
-	p.startAssigner(t, anyPort)
-	for _, c := range append(chains, newcomer) {
-		publish(c, "elsewhere")
-	}
-	for _, c := range append(chains, newcomer) {
-		untilDone(t, p.holder(t, c.id).Ingest, c)
-	}
-	want.mustFind(t, p.frontend, "with an assigner elsewhere")
-	before[newcomer.id] = at
-	if diff := cmp.Diff(before, p.placements(t)); diff != "" {
-		t.Errorf("placements before and with an assigner elsewhere:\n%s", diff)
-	}
-}
 
 // placements is which indexer has each publisher.
 func (p *pool) placements(t testing.TB) map[peer.ID]string {
