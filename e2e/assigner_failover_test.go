@@ -50,12 +50,6 @@ func startPrimaryAndStandby(t *testing.T, dir string, indexers []*indexer, flags
 	return primary, standby
 }
 
-func (a *pairedAssigner) restart() {
-	a.t.Helper()
-	a.launch()
-	a.ready()
-}
-
 // run runs a subcommand of signpost pool, which must succeed.
 func (a *pairedAssigner) run(subcommand string, args ...string) string {
 	a.t.Helper()

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multiaddr"
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/api/admin"
@@ -78,14 +77,4 @@ func ownerPool(t *testing.T, dir string, owners ...*ownerIndexer) string {
 		t.Fatal(err)
 	}
 	return file
-}
-
-// announceTo announces head number n of a publisher.
-func announceTo(t *testing.T, base string, publisher peer.ID, n uint64) error {
-	return announce.NewSender(client).Send(t.Context(), base, announce.Announce{
-		Head: floodHead(n),
-		Publisher: peer.AddrInfo{ID: publisher, Addrs: []multiaddr.Multiaddr{
-			multiaddr.StringCast("/dns4/publisher.example/tcp/443/https"),
-		}},
-	})
 }
