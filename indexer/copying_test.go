@@ -639,7 +639,9 @@ func TestABackfillContinuesBelowAnOlderRange(t *testing.T) {
 			a.index(first)
 			first.handOff(returning, a.info.ID)
 			a.publish("updated", "new")
+			a.index(returning) // the removal then directly follows the checkpoint, and leaves no tombstone
 			a.publish("removed", "")
+			a.index(returning)
 			a.publish("middle", "new")
 			a.index(returning)
 			returning.handOff(interim, a.info.ID)

@@ -209,6 +209,9 @@ func (rv *revisit) maySelectOlder() bool {
 
 // selects reports whether an ad matches one of the request's flags: All, Skipped, Follow or Fill. Ads that were
 // requested by CID are handled separately, through rv.wanted.
+//
+// Follow also selects removals and updates that are already applied, because a copy from an indexer that was behind may
+// have undone them.
 func (rv *revisit) selects(at visitedAd, publisher peer.ID) bool {
 	w, verdict := rv.request, at.state.Verdict
 	elsewhere := !at.known || at.state.Publisher != publisher
@@ -216,7 +219,7 @@ func (rv *revisit) selects(at visitedAd, publisher peer.ID) bool {
 	return w.All ||
 		w.Skipped && at.pos > w.Floor.Pos && verdict == store.SkippedFrozen ||
 		w.Follow && at.pos <= w.Since.Pos &&
-			(elsewhere || at.bare && w.Copied || verdict == store.MarkedDone || verdict == store.Pending) ||
+			(elsewhere || at.bare || verdict == store.MarkedDone || verdict == store.Pending) ||
 		w.Fill && at.pos <= w.Top.Pos && (elsewhere || !settled)
 }
 
