@@ -68,12 +68,21 @@ func (w *world) startFrontendOf(name string, a *machine) *machine {
 }
 
 func TestStandbyForwardsAnnouncesTakesOverAndYields(t *testing.T) {
-	run(t, "indexers=1 replicas=1 assigners=2 frontends=0", func(w *world) {
+	run(t, "indexers=1 replicas=1 assigners=2 frontends=0 stopped", func(w *world) {
 		primary, standby, p := w.machine("a1"), w.machine("a2"), w.publisher("p1")
+		standby.configureAssigner = func(c *assigner.Config) { c.Announces.Journal = "" }
+		primary.configureAssigner = standby.configureAssigner
+		w.do("start i1; start a1; start a2; wait 10s")
 		publishAt := func(a *machine) {
 			w.t.Helper()
 			r := p.add(3)
+			if a == standby { // without a journal, it must not respond before the owner has the announce
+				w.do("hang i1")
+				time.AfterFunc(500*time.Millisecond, func() { w.machine("i1").setHung(false) })
+			}
+			sent := time.Now()
 			w.must(p.announceTo(a))
+			w.must(expect(a != standby || time.Since(sent) >= 500*time.Millisecond, "the standby responded before the owner did"))
 			w.within(time.Second, "the announce arrives", func() error { return w.machine("i1").finds(r) })
 		}
 		w.do("publish p1 1; wait 10s")
