@@ -4,13 +4,13 @@ import (
 	"bytes"
 	"net/http"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/klauspost/compress/gzip"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/httpheader"
 )
 
 const (
@@ -86,7 +86,7 @@ func (a *Answer) Send(w http.ResponseWriter, r *http.Request, encoding Encoding)
 		} else if encoding == CompressedJSON {
 			header.Set("Vary", "Accept-Encoding")
 		}
-		if encoding == CompressedJSON && acceptsGzip(r) {
+		if encoding == CompressedJSON && httpheader.AcceptsGzip(r) {
 			header.Set("Content-Encoding", "gzip")
 			body = a.compressed()
 		}
@@ -124,18 +124,6 @@ func (a *Answer) compressed() []byte {
 		a.gzipped = b.Bytes()
 	})
 	return a.gzipped
-}
-
-// acceptsGzip reports whether the request's Accept-Encoding header lists gzip with a weight above 0.
-func acceptsGzip(r *http.Request) bool {
-	for coding := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
-		name, weight, weighted := strings.Cut(strings.ToLower(coding), ";")
-		if strings.TrimSpace(name) == "gzip" {
-			q, _ := strconv.ParseFloat(strings.TrimPrefix(strings.TrimSpace(weight), "q="), 64)
-			return !weighted || q > 0
-		}
-	}
-	return false
 }
 
 // write sends a response body, at a limited rate if it is large. size is the body's uncompressed length. write ignores

@@ -10,13 +10,13 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/httpheader"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -123,7 +123,7 @@ func (f *Feed) serve(w http.ResponseWriter, r *http.Request) {
 	// Renew the write deadline after the wait. If that fails, the earlier deadline applies.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(api.WriteTimeout))
 	var body io.Writer = w
-	if complete && strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
+	if complete && httpheader.AcceptsGzip(r) {
 		w.Header().Set("Content-Encoding", "gzip")
 		compressed, _ := gzip.NewWriterLevel(w, gzip.BestSpeed) // fails only for an invalid level
 		defer compressed.Close()
