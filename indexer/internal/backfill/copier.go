@@ -164,14 +164,20 @@ func (c *Copier) offers() func(peer.ID) *admin.Offer {
 // indexer already has the whole chain, it instead requests any content that the publisher no longer serves.
 func (c *Copier) RequestBackfill(publisher peer.ID) error {
 	defer wait.Wake(c.wake)
+	before, _ := c.cfg.Store.Assignment(publisher)
 	if err := c.cfg.Store.Backfill(publisher); err != nil {
 		return err
 	}
 	w, _, err := c.cfg.Store.Revisit(publisher)
-	if err != nil || !w.Fill {
-		return errors.Join(err, bulk.Of(c.cfg.Store).FillLeft(publisher))
+	switch {
+	case err != nil:
+		return err
+	case w.Fill:
+		return bulk.Of(c.cfg.Store).FillByCopy(publisher, w.Top.Ad, true)
+	case IsCompleteChain(before.Ranges):
+		return bulk.Of(c.cfg.Store).FillLeft(publisher)
 	}
-	return bulk.Of(c.cfg.Store).FillByCopy(publisher, w.Top.Ad, true)
+	return nil // a sync that was already running has fetched the ads
 }
 
 // Run executes copies, one at a time, until ctx is done.
