@@ -25,6 +25,8 @@ const (
 	// uses no batches and at most cautiousLanes lanes, so that few ads are queued behind requests that fail slowly.
 	cautiousBlocks = 64
 	cautiousLanes  = 8
+	// A batch that takes longer than slowBatch and delivers nothing also makes the session cautious.
+	slowBatch = time.Second
 )
 
 // responseStatus returns the HTTP status in err, or 0 if there is none.

@@ -77,6 +77,11 @@ func (s *session) fetchMany(ctx context.Context, cids []cid.Cid, hint ipnihttp.H
 			came[cids[n]] = block
 		}
 	}
+	if len(came) == 0 && time.Since(start) > slowBatch {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.cautious = cautiousBlocks
+	}
 	return came
 }
 

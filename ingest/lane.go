@@ -44,12 +44,15 @@ func (l *lane) run(ctx context.Context) {
 		case len(jobs) > 0:
 			l.load(ctx, jobs)
 			for n, j := range jobs {
-				// If batches have stopped working, let other lanes share the ads whose entries must be fetched one by one.
-				if n > 0 && j.entries == nil && !l.usesBatches() {
-					l.feed.putBack(jobs[n:])
-					break
+				// If batches have stopped working, the next fetch may hang, so first let other lanes have the remaining ads.
+				last := j.entries == nil && n+1 < len(jobs) && !l.usesBatches()
+				if last {
+					l.feed.putBack(jobs[n+1:])
 				}
 				l.feed.done(j, l.attempt(ctx, j))
+				if last {
+					break
+				}
 			}
 			l.i.flush()
 			l.addLanes(ctx)
