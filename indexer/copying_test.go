@@ -30,6 +30,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -503,9 +504,12 @@ func TestWhatAChainNoLongerHasIsCopied(t *testing.T) {
 	a.index(nodes[0]) // the second one learns of it later
 	out, err = nodes[1].roleClient().Backfill(t.Context(), id)
 	wantAll(t, out, err)
-	nodes[1].eventually("the first node knows that it was copied", func() bool { return !offChain(nodes[0]) })
-	if nodes[1].whole(id...); !offChain(nodes[1]) {
-		t.Error("the second node does not say that it has it")
+	nodes[1].eventually("the second node has copied it", func() bool { return offChain(nodes[1]) })
+	nodes[1].whole(id...)
+	source, _, _ := nodes[0].ix.store.RoleState(a.info.ID)
+	target, _, _ := nodes[1].ix.store.RoleState(a.info.ID)
+	if !holdings.OffChainCovered(source.OffChainParts, target.OffChainParts) {
+		t.Errorf("the nodes report the parts %q and %q, want the same names at both", source.OffChainParts, target.OffChainParts)
 	}
 	a.index(nodes[1])
 	nodes[1].wantFound(map[string]string{"one": "1", "left": "1", "both": "new", "newest": "1"}, "one", "left", "both", "newest")

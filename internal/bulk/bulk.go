@@ -4,6 +4,7 @@ package bulk
 
 import (
 	"context"
+	"encoding/hex"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -61,6 +62,10 @@ type Store interface {
 	// if no complete section ends there. If offChainOnly is true, the result covers only content that the publisher no
 	// longer serves. The checkpoint is that of the requesting store, and is used to set ChainPart.Behind.
 	PartTo(publisher peer.ID, lastAd, checkpoint cid.Cid, offChainOnly bool) (p ChainPart, ok bool, err error)
+	// NameOffChain gives a unique name to each part of the publisher's off-chain content that has none. A store that copies
+	// such a part also gets its name, so that the pool can count the replicas of the part. The names are durable when
+	// NameOffChain returns.
+	NameOffChain(publisher peer.ID) error
 	// LeftElsewhere records that another store has copied the content that the publisher no longer serves, up to the
 	// given position. This store then stops reporting that content as off-chain.
 	LeftElsewhere(publisher peer.ID, to uint64) error
@@ -163,6 +168,21 @@ type ChainPart struct {
 	// advertisement in the store's ledger does: some are newer than the part, and some older ones are still being
 	// backfilled.
 	HasAd func(pos uint64) bool `json:"-"`
+}
+
+// OffChainParts returns LeftNames in the form of RoleState.OffChainParts.
+func (p ChainPart) OffChainParts() []string { return FormatNames(p.LeftNames) }
+
+// FormatNames returns the names of off-chain parts as text. An unknown name becomes the empty string.
+func FormatNames[Name ~[16]byte](names []Name) (parts []string) {
+	for _, name := range names {
+		text := ""
+		if name != (Name{}) {
+			text = hex.EncodeToString(name[:])
+		}
+		parts = append(parts, text)
+	}
+	return parts
 }
 
 // LedgerRow is the outcome of an advertisement, in a form that any store with the same index secret can import.

@@ -36,7 +36,9 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 	type replicas struct {
 		owners     int
 		parts      []holdings.Part
+		offChain   [][]string // the names of the off-chain parts, for each indexer that has some
 		hasContent bool
+		hidden     bool // some indexer hides the content
 		plain      bool // some indexer does not report which ranges of the chain it stores
 	}
 	all := make(map[peer.ID]*replicas)
@@ -68,6 +70,10 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 			}
 			r.plain = r.plain || m.Facts.Plain
 			r.parts = append(r.parts, holdings.Part{Ranges: role.Ranges, Leans: len(role.LeansOn) > 0})
+			r.hidden = r.hidden || pool.HidesContent(role)
+			if role.OffChain {
+				r.offChain = append(r.offChain, role.OffChainParts)
+			}
 		}
 	}
 	for _, pin := range requests.Pins {
@@ -90,6 +96,9 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 		s := shortfall{wanted: wanted, owners: r.owners, stored: wanted}
 		if r.hasContent && !r.plain {
 			s.stored = storedReplicas(r.parts, wanted)
+		}
+		if !r.plain && !r.hidden {
+			s.stored = min(s.stored, offChainReplicas(r.offChain, wanted))
 		}
 		if min(s.owners, s.stored)+unread < wanted && requests.Policy.Allows(id) {
 			short[id] = s
@@ -115,6 +124,27 @@ func storedReplicas(parts []holdings.Part, desired int) int {
 		}
 	}
 	return holdings.Copies(parts, admin.Range{}, 0, desired)
+}
+
+// offChainReplicas counts the replicas of the least replicated off-chain part, up to the desired number. all has the names
+// of each indexer's parts.
+func offChainReplicas(all [][]string, desired int) int {
+	fewest := desired
+	for _, names := range all {
+		if len(names) == 0 || slices.Contains(names, "") {
+			return 1 // no other indexer is known to have a part without a name
+		}
+		for _, name := range names {
+			replicas := 0
+			for _, other := range all {
+				if slices.Contains(other, name) {
+					replicas++
+				}
+			}
+			fewest = min(fewest, replicas)
+		}
+	}
+	return fewest
 }
 
 // underReplicated summarizes the publishers that have had too few replicas for at least underReplicatedAfter.

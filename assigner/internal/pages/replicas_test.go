@@ -28,6 +28,11 @@ func TestShortfalls(t *testing.T) {
 	restarting := func(s *pool.Seen) { s.Resting = true }
 	lagging := func(s *pool.Seen) { s.Facts.Roles[0].Pending = 100 }
 	preset := func(s *pool.Seen) { s.Preset = []peer.ID{"p"} }
+	offChain := func(names ...string) change {
+		return func(s *pool.Seen) { s.Facts.Roles[0].OffChain, s.Facts.Roles[0].OffChainParts = true, names }
+	}
+	inactive := func(s *pool.Seen) { s.Facts.Roles[0].Obstacles.Inactive = true }
+	oneStored := shortfall{wanted: 2, owners: 2, stored: 1}
 	stopped := owner(frozen, covering("", "ad"))
 	var oneReplica intents.Requests
 	oneReplica.Copies = []intents.Copies{{Publisher: "p", Copies: 1}}
@@ -49,6 +54,11 @@ func TestShortfalls(t *testing.T) {
 		"frozen":              {members: []pool.Seen{owner(), stopped}, want: shortfall{wanted: 2, owners: 1, stored: 2}},
 		"two of three frozen": {members: []pool.Seen{stopped, stopped, successor}, want: shortfall{wanted: 2, owners: 1, stored: 1}},
 		"needs a backfill":    {members: []pool.Seen{owner(), successor}, want: shortfall{wanted: 2, owners: 2, stored: 1}},
+
+		"same branch":           {members: []pool.Seen{owner(offChain("a", "b")), owner(offChain("b", "a"))}},
+		"unique branch":         {members: []pool.Seen{owner(offChain("a", "b")), owner(offChain("a"))}, want: oneStored},
+		"unnamed branches":      {members: []pool.Seen{owner(offChain("")), owner(offChain(""))}, want: oneStored},
+		"unique branch, hidden": {members: []pool.Seen{owner(offChain("a")), owner(inactive)}},
 	} {
 		if got := shortfalls(tc.members, 2, tc.requests)["p"]; got != tc.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, tc.want)

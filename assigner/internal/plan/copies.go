@@ -45,40 +45,6 @@ func (t *tally) isOnDrainingIndexer(p peer.ID) bool {
 	return slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Draining && !c.on.Lost })
 }
 
-// hasUniqueOffChain reports whether the indexer in c may have the only copy of content that cannot be fetched from the
-// publisher. Examples are an import and an abandoned branch of the chain. Copies on unreachable, lost, draining or
-// excluded indexers do not count.
-func (t *tally) hasUniqueOffChain(c placement, excluded map[*entry]bool) bool {
-	if !c.OffChain {
-		return false
-	}
-	var elsewhere []string
-	for _, d := range t.placements[c.Publisher] {
-		if d.on != c.on && d.reported != nil && d.countsAsReplica() && d.on.Reachable && !excluded[d.on] {
-			elsewhere = append(elsewhere, d.reported.OffChainParts...)
-		}
-	}
-	return !holdings.OffChainCovered(c.OffChainParts, elsewhere)
-}
-
-// backfillOffChain handles content that only a draining indexer has and that the publisher does not serve, such as an
-// import. It appends a backfill step, which makes an owner copy that content.
-func (t *tally) backfillOffChain(s *shortage, steps []Step) []Step {
-	cs := t.placements[s.publisher]
-	needsCopy := func(c placement) bool { return c.on.Draining && !c.on.Lost && t.hasUniqueOffChain(c, nil) }
-	if s.stale || !slices.ContainsFunc(cs, needsCopy) || isFilling(cs) {
-		return steps
-	}
-	at := slices.IndexFunc(cs, func(c placement) bool {
-		return c.reported != nil && t.owns(c) && !c.on.Plain && c.on.Reachable && !c.on.refused[s.publisher]
-	})
-	if at < 0 {
-		return steps
-	}
-	cs[at].Filling = true
-	return append(steps, Step{Kind: Backfill, Publisher: s.publisher, Indexer: cs[at].on.ID, Why: ReasonLeft})
-}
-
 func isFilling(cs []placement) bool {
 	return slices.ContainsFunc(cs, func(c placement) bool { return c.Filling && c.countsAsReplica() })
 }

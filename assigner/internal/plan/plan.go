@@ -161,6 +161,8 @@ type Held struct {
 	OffChain      bool
 	OffChainParts []string
 	Filling       bool // a backfill is in progress
+	// Hidden is true if the indexer hides some of the content, because of its policy or because the publisher is inactive.
+	Hidden bool
 	// Load is the mean ingest rate in multihashes per second. Weight, from 0 to 1, is the fraction of the last twelve
 	// hours that the measurement covers.
 	Load, Weight float64
@@ -214,6 +216,8 @@ const (
 	ReasonLeft    Reason = "the draining indexer has content that the publisher no longer serves"
 	ReasonStale   Reason = "nothing ever came of it"
 	ReasonClean   Reason = "other indexers hold as many copies as wished"
+
+	ReasonOffChain Reason = "content that the publisher no longer serves is on too few indexers"
 )
 
 // Step is one call to an indexer. The steps for one publisher are executed in plan order; steps for different
@@ -243,7 +247,8 @@ type Step struct {
 //  4. If there are too many owners and all are reachable, those furthest along the chain remain, and the others get a
 //     Close step. In a tie, the owner with the lowest ID remains.
 //  5. If the indexers that are neither lost nor draining have too few complete replicas, an owner that is missing
-//     the start of the chain backfills it.
+//     the start of the chain backfills it. If they have too few replicas of content that the publisher no longer serves,
+//     an owner that is missing this content copies it.
 //  6. A Release step is planned in only two cases: for a draining indexer, once the other indexers have enough complete
 //     replicas, and for a publisher that never had an advertisement.
 //  7. Load moves from the most loaded to the least loaded indexers, in few moves, until all are near their

@@ -46,7 +46,8 @@ func (t *tally) shortages() []shortage {
 			return
 		}
 		s := t.shortageOf(p)
-		if s.missing > 0 || s.surplus > 0 || s.owned == 0 || s.stale || t.lacksReplicas(p, s.desired) || t.isOnDrainingIndexer(p) {
+		wrongOwners := s.missing > 0 || s.surplus > 0 || s.owned == 0
+		if wrongOwners || s.stale || t.lacksReplicas(p, s.desired) || t.lacksOffChainReplicas(p) || t.isOnDrainingIndexer(p) {
 			short = append(short, s)
 		}
 	}

@@ -119,7 +119,8 @@ func (f *Facts) Same(g *Facts) bool {
 		f.Plain == g.Plain && slices.Equal(f.Preferred, g.Preferred) &&
 		slices.EqualFunc(f.Roles, g.Roles, func(a, b admin.PublisherRole) bool {
 			return a.Publisher == b.Publisher && a.Role == b.Role && (a.Unsure == b.Unsure || !f.Frozen) && a.Continued == b.Continued &&
-				a.Filling == b.Filling && slices.Equal(a.Ranges, b.Ranges) && slices.Equal(a.LeansOn, b.LeansOn)
+				a.Filling == b.Filling && slices.Equal(a.Ranges, b.Ranges) && slices.Equal(a.LeansOn, b.LeansOn) &&
+				slices.Equal(a.OffChainParts, b.OffChainParts)
 		})
 }
 
@@ -162,10 +163,16 @@ func (f *Facts) Held(now time.Time) []plan.Held {
 			Current: r.Mark != "" && r.Pending == 0 && r.Gaps == 0 && !r.Unsure,
 			Loose:   loose, Pending: r.Pending, OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 			Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
-			Stale: empty && now.Sub(since) > staleAfter,
+			Stale: empty && now.Sub(since) > staleAfter, Hidden: HidesContent(&r),
 		})
 	}
 	return hs
+}
+
+// HidesContent reports whether an indexer hides some of a publisher's content, because of its policy or because the
+// publisher is inactive.
+func HidesContent(r *admin.PublisherRole) bool {
+	return r.Obstacles.Blocked || r.Obstacles.Hidden || r.Obstacles.Inactive
 }
 
 // Room returns the number of bytes that the indexer can store before it freezes, or -1 if that is unknown.

@@ -31,6 +31,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/httpclients"
@@ -64,6 +65,8 @@ const (
 // more than LargeSource postings. Fetching one multihash takes about as long as scanning SourceReads postings. Tests
 // change both values.
 var LargeSource, SourceReads uint64 = 50_000_000, 64
+
+var errNoSecret = errors.New("copying content that the publisher no longer serves requires the pool's --index-secret")
 
 // Config holds the settings and components that a Copier uses.
 type Config struct {
@@ -174,10 +177,12 @@ func (c *Copier) RequestBackfill(publisher peer.ID) error {
 		return err
 	case w.Fill:
 		return bulk.Of(c.cfg.Store).FillByCopy(publisher, w.Top.Ad, true)
-	case IsCompleteChain(before.Ranges):
-		return bulk.Of(c.cfg.Store).FillLeft(publisher)
+	case !IsCompleteChain(before.Ranges):
+		return nil // a sync that was already running has fetched the ads
+	case len(c.cfg.IndexSecret) == 0:
+		return errNoSecret
 	}
-	return nil // a sync that was already running has fetched the ads
+	return bulk.Of(c.cfg.Store).FillLeft(publisher)
 }
 
 // Run executes copies, one at a time, until ctx is done.
@@ -240,7 +245,8 @@ type Source struct {
 }
 
 // AskMembers concurrently asks all other pool members which of the requested chain parts they store. It returns the
-// members that responded, those with the most parts first. anyFailed is true if any member did not respond.
+// members that responded, those with the most parts first. anyFailed is true if any member did not respond. It omits
+// off-chain content that this indexer already has.
 func (c *Copier) AskMembers(ctx context.Context, within time.Duration, wanted []copies.Part) (all []Source, anyFailed bool) {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
@@ -258,10 +264,17 @@ func (c *Copier) AskMembers(ctx context.Context, within time.Duration, wanted []
 			continue
 		}
 		c.unresponsive.Delete(id)
+		answers[n].Parts = slices.DeleteFunc(answers[n].Parts, func(p copies.Part) bool { return p.OnlyLeft && c.hasOffChainOf(p) })
 		all = append(all, Source{id, answers[n]})
 	}
 	slices.SortFunc(all, func(a, b Source) int { return cmp.Or(cmp.Compare(len(b.Parts), len(a.Parts)), cmp.Compare(a.ID, b.ID)) })
 	return all, anyFailed
+}
+
+// hasOffChainOf reports whether this indexer is known to have all off-chain content that another member offers.
+func (c *Copier) hasOffChainOf(p copies.Part) bool {
+	own, _, err := c.cfg.Store.RoleState(p.Publisher)
+	return err == nil && holdings.OffChainCovered(p.OffChainParts(), own.OffChainParts)
 }
 
 // planCopy plans a copy from the pool member that can fulfill the most backfill requests. Requests that no member can
@@ -397,7 +410,7 @@ func (c *Copier) Finish(ctx context.Context, cp *copies.Copy) error {
 		if err := bulk.Of(c.cfg.Store).Filled(p.Publisher, p.Top, p.ChainPart, p.Since.Ad, uint64(p.Since.Pos)); err != nil {
 			return err
 		}
-		if p.OnlyLeft {
+		if p.OnlyLeft && !c.hasOffChainOf(p) {
 			taken[p.Publisher] = p.Left
 		}
 		if p.Behind { // the source indexer may have missed removals, so sync with the publisher

@@ -80,6 +80,9 @@ type Request struct {
 	Most uint64
 	// Taken acknowledges an earlier copy of content that the publishers no longer serve (see Part.OnlyLeft). It maps
 	// each publisher to the chain position up to which the target indexer now has that content.
+	//
+	// The source then stops reporting that content. The target therefore sends Taken only if the names of the content do
+	// not show that the target has it.
 	Taken map[peer.ID]uint64
 	Place
 }

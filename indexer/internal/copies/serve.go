@@ -218,6 +218,9 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 				p.CurrentFor = h.CurrentFor(p.Publisher)
 			}
 		}
+		if err := bulk.Of(h.Store).NameOffChain(p.Publisher); err != nil {
+			h.Log.Warn("cannot name off-chain content; offering it without a name", "publisher", p.Publisher, "err", err)
+		}
 		ok := false
 		if p.ChainPart, ok, err = bulk.Of(h.Store).PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft); err != nil {
 			return a, err

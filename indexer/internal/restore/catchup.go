@@ -2,7 +2,6 @@ package restore
 
 import (
 	"context"
-	"encoding/hex"
 	"slices"
 	"time"
 
@@ -101,11 +100,7 @@ func coversSnapshot(part copies.Part, own store.RoleState) bool {
 // hasOffChainOf reports whether another member's replica includes everything that this indexer stores but the publisher
 // no longer serves, such as an abandoned branch of the chain.
 func hasOffChainOf(part copies.Part, own store.RoleState) bool {
-	var names []string
-	for _, name := range part.LeftNames {
-		names = append(names, hex.EncodeToString(name[:]))
-	}
-	return !own.OffChain || holdings.OffChainCovered(own.OffChainParts, names)
+	return !own.OffChain || holdings.OffChainCovered(own.OffChainParts, part.OffChainParts())
 }
 
 // replace discards the replicas of some publishers and copies them from other members. If replace is interrupted, the

@@ -65,7 +65,10 @@ func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	if place.Height > 0 {
 		p.Progress.Height = place.Height
 	}
-	if a := t.Publisher(pub).Assignment; last <= a.Tail { // the old branch ends before this store's ranges start
+	a := t.Publisher(pub).Assignment
+	beforeRanges := last <= a.Tail
+	afterRanges := a.Role == rows.RoleHolder && a.Stop.Pos <= pos && len(a.Above) == 0
+	if beforeRanges || afterRanges { // the store has no content of the old branch
 		p.Runs = p.Runs.Before(pos+1, last)
 	} else if !afterGap(to) {
 		name, after := rows.ChainID{}, to.Prev
@@ -80,6 +83,14 @@ func advanceHeight(t *state.Tx, pub peer.ID, to rows.AdRef) error {
 	}
 	p.Runs = p.Runs.With(from.Pos, rows.Run{Pos: to.Pos, Place: place})
 	return nil
+}
+
+// dropBranchName is called when the store gains the content of the ad at pos. If the ad is on an abandoned branch, the
+// branch loses its name, because other stores with that name may not have the ad.
+func dropBranchName(t *state.Tx, pub peer.ID, pos rows.Position) {
+	if runs, named := t.Publisher(pub).Runs.Unnamed(pos); named {
+		t.ChangePublisher(pub).Runs = runs
+	}
 }
 
 // lastBetween returns an upper bound for the positions of the old branch, when the progress mark moves to the given ad.

@@ -24,6 +24,9 @@ func PutLedger(t *state.Tx, key []byte, pub peer.ID, entry, prior rows.Ledger) e
 	if entry.Verdict == rows.Rejected {
 		countOnCommit(t, pub, entry.Reason, 1)
 	}
+	if entry.Verdict == rows.Applied && prior.Verdict != rows.Applied {
+		dropBranchName(t, pub, entry.Pos)
+	}
 	return t.Set(key, rows.Encode(&entry))
 }
 

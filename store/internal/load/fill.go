@@ -1,6 +1,9 @@
 package load
 
 import (
+	"crypto/rand"
+	"slices"
+
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -32,6 +35,21 @@ func (c Store) FillLeft(publisher peer.ID) error {
 			return engine.ErrStop
 		}
 		return chains.NoteRevisit(t, publisher, rows.Revisit{Fill: true, Copied: true, Top: rows.AdRef{Ad: w.Mark.Ad, Pos: w.Epoch + 2}})
+	})
+}
+
+// NameOffChain implements bulk.Store.
+func (c Store) NameOffChain(publisher peer.ID) error {
+	if !slices.Contains(c.s.Known(publisher).Runs.LeftNames(), rows.ChainID{}) {
+		return nil
+	}
+	return c.s.AdministerPeer("name the off-chain content of", publisher, func(t *state.Tx) error {
+		known := t.ChangePublisher(publisher)
+		known.Runs = known.Runs.Named(func() (name rows.ChainID) {
+			rand.Read(name[:])
+			return name
+		})
+		return nil
 	})
 }
 

@@ -171,3 +171,59 @@ func offChainParts(t *testing.T, s *state.State) []string {
 	storetest.Must(t, err)
 	return st.OffChainParts
 }
+
+// A name promises that all stores with that name have the same content, so it must change when a store gains content.
+func TestOffChainNameChangesWhenTheBranchGrows(t *testing.T) {
+	s := storetest.Open(t, vfs.NewMem())
+	l, c := load.On(s), storetest.NewChain("pub", "prov")
+	storetest.Must(t, roles.On(s).Open([]peer.ID{"pub"}, storetest.Time)[0])
+	ads := []records.Ad{c.Next("a", "m"), c.Next("b", "m"), c.Next("late", "m"), c.Next("fork", "m")}
+	ads[3].Prev = ads[0].Ad
+	for n := range ads {
+		ads[n].Pos <<= 32
+	}
+	storetest.Must(t, chains.On(s).AddPending("pub", []rows.AdRef{ads[2].AdRef}))
+	for _, n := range []int{0, 1, 3} {
+		storetest.Write(t, s, ads[n], storetest.Content, storetest.MH(uint64(n)))
+	}
+	name := func() string {
+		t.Helper()
+		storetest.Must(t, l.NameOffChain("pub"))
+		parts := offChainParts(t, s)
+		if len(parts) != 1 || parts[0] == "" {
+			t.Fatalf("got the parts %q, want one with a name", parts)
+		}
+		return parts[0]
+	}
+	first := name()
+	if again := name(); again != first {
+		t.Errorf("the name has changed from %s to %s, although the content has not", first, again)
+	}
+	storetest.Write(t, s, ads[2], storetest.Content, storetest.MH(2))
+	if name() == first {
+		t.Error("the branch has gained an ad, but kept its name")
+	}
+	storetest.Must(t, storetest.Sound(s))
+}
+
+// A former owner processes new ads without storing their content, so a fork among them leaves it nothing off the chain.
+func TestOffChainOfAHolderIsLimitedToItsRanges(t *testing.T) {
+	for forkAt, want := range map[int]int{0: 1, 1: 0} {
+		s := storetest.Open(t, vfs.NewMem())
+		r, c := roles.On(s), storetest.NewChain("pub", "prov")
+		storetest.Must(t, r.Open([]peer.ID{"pub"}, storetest.Time)[0])
+		ads := []records.Ad{c.Next("a", "m"), c.Next("b", "m"), c.Next("skipped", "m"), c.Next("fork", "m")}
+		ads[3].Prev = ads[forkAt].Ad
+		for n, ad := range ads {
+			if n == 2 {
+				_, err := r.CloseRoles([]peer.ID{"pub"}, storetest.Time)
+				storetest.Must(t, err)
+			}
+			ad.Pos <<= 32
+			storetest.Write(t, s, ad, storetest.Address)
+		}
+		if got := offChainParts(t, s); len(got) != want {
+			t.Errorf("fork after ad %d: got the parts %q, want %d", forkAt, got, want)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -214,13 +215,7 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 		return RoleState{}, err
 	}
 	known := s.Known(a.Publisher)
-	var parts []string
-	for _, name := range known.Runs.LeftNames() {
-		parts = append(parts, "")
-		if name != (rows.ChainID{}) {
-			parts[len(parts)-1] = hex.EncodeToString(name[:])
-		}
-	}
+	parts := bulk.FormatNames(known.Runs.LeftNames())
 	st := RoleState{Assignment: assignmentOf(a), Stand: rows.StandOf(w, request), Pending: int(w.Pending),
 		Walks: int(w.Scans), Filling: request.Fill,
 		Multihashes: w.Multihashes, OffChain: len(parts) > 0, OffChainParts: parts, Addrs: known.Info.Addrs,

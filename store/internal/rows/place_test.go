@@ -89,7 +89,7 @@ func TestRunsStayInOrder(t *testing.T) {
 			if place.Height == 0 {
 				place = Place{}
 			}
-			switch random.IntN(6) {
+			switch random.IntN(8) {
 			case 0, 1:
 				rs = rs.Next(mark, next)
 			case 2:
@@ -102,6 +102,12 @@ func TestRunsStayInOrder(t *testing.T) {
 				next = mark
 			case 5:
 				rs = rs.Before(next, mark).With(mark, Run{Pos: next, Place: place})
+			case 6:
+				rs = rs.Named(func() ChainID { return ChainID{5, byte(n)} })
+				next = mark
+			case 7:
+				rs, _ = rs.Unnamed(pos)
+				next = mark
 			}
 			mark = next
 			if _, err := Decode[Runs](Encode(&rs)); err != nil {

@@ -1,0 +1,104 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+)
+
+// This file plans the replication of off-chain content: imports, and abandoned branches of a chain. The publisher does
+// not serve such content, so indexers can get it only from each other. It consists of parts, which are compared by name.
+
+// hasUniqueOffChain reports whether the indexer in c may have the only copy of content that cannot be fetched from the
+// publisher. Examples are an import and an abandoned branch of the chain. Copies on unreachable, lost, draining or
+// excluded indexers do not count.
+func (t *tally) hasUniqueOffChain(c placement, excluded map[*entry]bool) bool {
+	if !c.OffChain {
+		return false
+	}
+	var elsewhere []string
+	for _, d := range t.placements[c.Publisher] {
+		if d.on != c.on && d.reported != nil && d.countsAsReplica() && d.on.Reachable && !excluded[d.on] {
+			elsewhere = append(elsewhere, d.reported.OffChainParts...)
+		}
+	}
+	return !holdings.OffChainCovered(c.OffChainParts, elsewhere)
+}
+
+// lacksOffChainReplicas reports whether an owner of publisher p has to copy off-chain content.
+func (t *tally) lacksOffChainReplicas(p peer.ID) bool { return t.offChainTarget(p) != nil }
+
+// backfillOffChain appends a Backfill step if some off-chain content has too few replicas. The step makes an owner copy
+// that content. Owners copy one at a time, so that each also passes on what the others have copied.
+func (t *tally) backfillOffChain(s *shortage, steps []Step) []Step {
+	if s.stale || isFilling(t.placements[s.publisher]) {
+		return steps
+	}
+	target := t.offChainTarget(s.publisher)
+	if target == nil {
+		return steps
+	}
+	why := ReasonOffChain
+	if t.isOnDrainingIndexer(s.publisher) {
+		why = ReasonLeft
+	}
+	target.Filling = true
+	return append(steps, Step{Kind: Backfill, Publisher: s.publisher, Indexer: target.on.ID, Why: why})
+}
+
+// offChainTarget returns an owner of publisher p that lacks an off-chain part with too few replicas, or nil. It prefers an
+// owner with the complete chain, because any other owner first backfills all older content.
+func (t *tally) offChainTarget(p peer.ID) (target *placement) {
+	cs := t.placements[p]
+	for _, source := range cs {
+		if !source.OffChain || !source.on.Reachable || source.on.Lost {
+			continue
+		}
+		names := source.OffChainParts
+		if len(names) == 0 {
+			names = []string{""}
+		}
+		for _, name := range names {
+			if !t.needsAnotherReplica(source, name) {
+				continue
+			}
+			for i, c := range cs {
+				better := target == nil || c.hasCompleteReplica() && !target.hasCompleteReplica()
+				if better && t.canCopyOffChain(c) && !c.hasOffChainPart(source, name) {
+					target = &cs[i]
+				}
+			}
+		}
+	}
+	return target
+}
+
+// canCopyOffChain reports whether c is an owner that can copy off-chain content now. That requires a checkpoint.
+func (t *tally) canCopyOffChain(c placement) bool {
+	return c.reported != nil && c.Mark != "" && t.owns(c) && !c.on.Plain && c.on.Reachable && !c.on.refused[c.Publisher]
+}
+
+// needsAnotherReplica reports whether too few indexers have the named off-chain part of source.
+//
+// One replica is enough while an indexer hides the publisher's content. A copy would omit content that the policy blocks,
+// and would bring back the content of an inactive publisher that some indexers have already deleted.
+func (t *tally) needsAnotherReplica(source placement, name string) bool {
+	replicas, desired := 0, t.desiredReplicas(source.Publisher)
+	for _, c := range t.placements[source.Publisher] {
+		if c.Hidden {
+			desired = 1
+		}
+		if c.countsAsReplica() && c.hasOffChainPart(source, name) {
+			replicas++
+		}
+	}
+	return replicas < desired
+}
+
+// hasOffChainPart reports whether c's indexer is known to have the named off-chain part of source. Only the source is
+// known to have a part without a name.
+func (c placement) hasOffChainPart(source placement, name string) bool {
+	return c.on == source.on || name != "" && c.reported != nil && slices.Contains(c.reported.OffChainParts, name)
+}

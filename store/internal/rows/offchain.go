@@ -1,0 +1,196 @@
+package rows
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"slices"
+)
+
+// This file records in Runs which content the publisher no longer serves, and under which names.
+
+// abandonedBranch is a special ChainID. A Run with this ID covers ads that are no longer in the publisher's chain. Its
+// Height is 0, so that earlier releases treat the heights of these ads as unknown.
+//
+// An abandoned branch may have a name, which is the same in all stores that have the branch's content. The name is
+// stored in the ChainID of an extra Run. The extra Run follows the branch's Run, and covers one unused position.
+var abandonedBranch = ChainID{1}
+
+func (r Run) isName() bool {
+	return r.Height == 0 && r.Chain != ChainID{} && r.Chain != abandonedBranch
+}
+
+// LeftNames returns one name for each abandoned branch, that is, each sequence of ads that the publisher has dropped
+// from its chain. The name identifies the branch's content, or is the zero ChainID if the branch has no name.
+func (rs Runs) LeftNames() (names []ChainID) {
+	for n, r := range rs {
+		if !rs.isAbandoned(r) {
+			continue
+		}
+		names = append(names, ChainID{})
+		if n+1 < len(rs) && rs[n+1].isName() {
+			names[len(names)-1] = rs[n+1].Chain
+		}
+	}
+	return names
+}
+
+// Named returns rs with a name from newName for each abandoned branch that has none. A branch stays unnamed only if it
+// has a single position, and the next position is in use.
+func (rs Runs) Named(newName func() ChainID) Runs {
+	named := make(Runs, 0, len(rs)+1)
+	for n := 0; n < len(rs); n++ {
+		r := rs[n]
+		var next Run
+		if n+1 < len(rs) {
+			next = rs[n+1]
+		}
+		if !rs.isAbandoned(r) || next.isName() {
+			named = append(named, r)
+			continue
+		}
+		namePos := r.lastPos + 1
+		switch {
+		case next == Run{Pos: namePos, lastPos: namePos}:
+			n++ // the name replaces this empty Run
+		case next.Pos != namePos: // the position is unused
+		case r.lastPos > r.Pos:
+			namePos = r.lastPos // LeftAmong counts the position of a name as part of the branch
+		default:
+			named = append(named, r)
+			continue
+		}
+		named = append(named,
+			Run{Pos: r.Pos, lastPos: namePos - 1, Place: Place{Chain: abandonedBranch}},
+			Run{Pos: namePos, lastPos: namePos, Place: Place{Chain: newName()}})
+	}
+	return named.makeRoom(0)
+}
+
+// Unnamed returns rs without the name of the abandoned branch that contains pos. It returns false if there is no such
+// name.
+func (rs Runs) Unnamed(pos Position) (Runs, bool) {
+	n, found := slices.BinarySearchFunc(rs, pos, func(r Run, pos Position) int { return cmp.Compare(r.Pos, pos) })
+	if found && !rs[n].isName() {
+		n++
+	}
+	// A name directly follows its branch, so only the next Run can be the name of a branch that contains pos.
+	if n == len(rs) || !rs[n].isName() {
+		return rs, false
+	}
+	rs = slices.Clone(rs)
+	rs[n].Chain = ChainID{}
+	return rs, true
+}
+
+// joinNames combines the names of several abandoned branches into one name. The result is the zero ChainID if any
+// branch is unnamed.
+func joinNames(names []ChainID) (name ChainID) {
+	if len(names) == 1 {
+		return names[0]
+	}
+	if !slices.Contains(names, ChainID{}) {
+		h := sha256.New()
+		for _, n := range names {
+			h.Write(n[:])
+		}
+		copy(name[:], h.Sum(nil))
+	}
+	return name
+}
+
+// Leave returns rs with the positions in (forkPos, lastPos] marked as an abandoned branch. The chain continues at
+// nextPos. branchName identifies the branch's content, and is zero if this store may be missing some of that content.
+func (rs Runs) Leave(forkPos, lastPos, nextPos Position, branchName ChainID) Runs {
+	kept := rs.Before(forkPos+1, lastPos)
+	if forkPos >= lastPos {
+		return kept
+	}
+	left := append(kept.makeRoom(2), Run{Pos: forkPos + 1, lastPos: lastPos, Place: Place{Chain: abandonedBranch}})
+	// The branch's name is stored in a separate Run. That Run needs an unused position between the end of the branch
+	// and the next ad.
+	branchName = joinNames(append(rs[len(kept):].LeftNames(), branchName))
+	if branchName != (ChainID{}) && lastPos+1 < nextPos {
+		left = append(left, Run{Pos: lastPos + 1, lastPos: lastPos + 1, Place: Place{Chain: branchName}})
+	}
+	return left
+}
+
+// maxBranchNames limits the number of branch names that WithLeft stores. If there are more, WithLeft combines them into
+// one name.
+const maxBranchNames = 64
+
+// WithLeft returns rs with an abandoned branch added for each name. It is for branches whose real positions are
+// unknown. They are stored at the lowest positions, starting at 1, which are never assigned to ads.
+func (rs Runs) WithLeft(names []ChainID) Runs {
+	n := 0
+	for n < len(rs) && rs[n].Pos == Position(n+1) && rs[n].lastPos == rs[n].Pos {
+		n++
+	}
+	known, added := rs.LeftNames(), rs[:n].LeftNames()
+	names = slices.DeleteFunc(slices.Clone(names), func(c ChainID) bool {
+		// An unnamed branch with real positions does not cover the unnamed content that is being added.
+		return slices.Contains(added, c) || c != ChainID{} && slices.Contains(known, c)
+	})
+	if len(names) == 0 {
+		return rs
+	}
+	names = append(added, names...)
+	if len(names) > maxBranchNames {
+		names = []ChainID{joinNames(names)}
+	}
+	var left Runs
+	for _, c := range names {
+		for _, chain := range []ChainID{abandonedBranch, c} {
+			pos := Position(len(left) + 1)
+			left = append(left, Run{Pos: pos, lastPos: pos, Place: Place{Chain: chain}})
+		}
+	}
+	rest, firstFree := slices.Clone(rs[n:]), Position(len(left)+1)
+	if len(rest) > 0 && rest[0].Pos < firstFree {
+		if rest[0].Height > 0 || rest[0].lastPos < firstFree {
+			return rs
+		}
+		rest[0].Pos = firstFree // if a whole chain was abandoned, its Run starts at position 1
+	}
+	return append(left, rest.makeRoom(len(left))...)
+}
+
+// LeftTo returns the highest position of an ad that is no longer in the publisher's chain, because it is on an
+// abandoned branch or in a previous chain. It returns 0 if there is no such ad.
+func (rs Runs) LeftTo() (pos Position) {
+	for _, r := range rs {
+		if rs.isAbandoned(r) {
+			pos = max(r.lastPos, r.Pos)
+		}
+	}
+	return pos
+}
+
+// ForgetLeft returns rs without the abandoned branches that end at or below the given position.
+func (rs Runs) ForgetLeft(to Position) Runs {
+	out, forget := slices.Clone(rs), false
+	for i, r := range rs {
+		forget = rs.isAbandoned(r) && r.lastPos <= to || forget && r.isName()
+		if forget {
+			out[i].Place, out[i].step = Place{}, 0
+		}
+	}
+	return out
+}
+
+func (rs Runs) isAbandoned(r Run) bool {
+	if r.Height == 0 {
+		return r.Chain == abandonedBranch
+	}
+	last := rs[len(rs)-1]
+	return last.Height > 0 && r.Chain != last.Chain
+}
+
+// LeftAmong reports whether an abandoned branch overlaps the range of positions [first, last]. A branch whose positions
+// are unknown is assumed to overlap. The position after a branch counts too, because Named may have taken it from the
+// branch.
+func (rs Runs) LeftAmong(first, last Position) bool {
+	return slices.ContainsFunc(rs, func(r Run) bool {
+		return rs.isAbandoned(r) && (r.Pos == 1 || r.Pos <= last && (r.lastPos == 0 || first <= r.lastPos+1))
+	})
+}
