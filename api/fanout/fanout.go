@@ -168,8 +168,12 @@ func (f *Finder) SetBackends(backends []Backend) {
 	before := f.links.Load().all
 	after := &links{by: make(map[Filter]*link)}
 	_, looks := f.filters.(Looker)
+	working := slices.ContainsFunc(before, func(l *link) bool { return l.lastResponse.Load() != nil })
 	for _, b := range backends {
 		l := newLink(b, f.onBreakerChange)
+		if working {
+			l.addedAt = time.Now()
+		}
 		if at, ok := b.Teller.(interface{ FromDNS() bool }); ok {
 			l.joined = len(before) > 0 && at.FromDNS()
 		}
@@ -265,7 +269,14 @@ func (f *Finder) onBreakerChange(backend string, from, to gobreaker.State, failu
 // Providers returns the providers of all backends, sorted by peer ID, with one merged record each.
 func (f *Finder) Providers(ctx context.Context) ([]find.ProviderInfo, error) {
 	lists, missing := scatter(ctx, f, f.links.Load().all, f.timeout, func(ctx context.Context, l *link) ([]find.ProviderInfo, error) {
-		return l.Finder.Providers(ctx)
+		infos, err := l.Finder.Providers(ctx)
+		if l.isJoining() {
+			infos = slices.Clone(infos)
+			for i := range infos {
+				infos[i] = withoutProgress(infos[i])
+			}
+		}
+		return infos, err
 	})
 	return mergeProviders(slices.Concat(lists...)), f.incomplete(ctx, missing)
 }

@@ -41,6 +41,7 @@ type state struct {
 	lastResponse atomic.Pointer[time.Time] // time of the last response to any request
 	mean         atomic.Int64              // moving average of the latency in nanoseconds; 0 if unknown
 	joined       bool                      // the address appeared in DNS after startup; immutable
+	addedAt      time.Time                 // when it was added to a working pool, or zero; immutable
 	foreign      atomic.Bool               // the server does not implement the find API
 }
 

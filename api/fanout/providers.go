@@ -24,6 +24,9 @@ func (f *Finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, 
 	}
 	found, missing := scatter(ctx, f, f.links.Load().all, f.timeout, func(ctx context.Context, l *link) (k known, err error) {
 		k.info, err = l.Finder.Provider(ctx, id)
+		if k.info != nil && l.isJoining() {
+			k.info = new(withoutProgress(*k.info))
+		}
 		k.denied = deniedBy(err)
 		if k.denied != nil || errors.Is(err, find.ErrNotFound) {
 			return known{denied: k.denied}, nil

@@ -3,6 +3,7 @@ package frontend
 import (
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/signpost-index/signpost/api"
@@ -31,7 +32,7 @@ func (f *Frontend) handler() http.Handler {
 	answers := f.cfg.Denylist.Finder(f.shared, true)
 	untraced := httpclients.Member(simulated.NetworkOf(f.cfg.Listener))
 	indexers := states.Pool{
-		Pool:      adstatus.NewPool(func() []adstatus.Indexer { return *f.asked.Load() }, untraced),
+		Pool:      adstatus.NewPool(f.statusSources, untraced),
 		Admission: f.admission,
 	}
 	status := adstatus.NewHandler(indexers, f.log)
@@ -53,6 +54,15 @@ func (f *Frontend) handler() http.Handler {
 		h = api.Below(idPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, f.id.String()) }), h)
 	}
 	return withCORS(f.clients.Handler(tracing.Handler(h, f.cfg.Tracers, true, tracing.Lookups)))
+}
+
+// statusSources returns the indexers to ask for the status of advertisements.
+func (f *Frontend) statusSources() []adstatus.Indexer {
+	indexers := slices.Clone(*f.asked.Load())
+	for i := range indexers {
+		indexers[i].Joining = f.finder.Joining(indexers[i].Find)
+	}
+	return indexers
 }
 
 // indexerURLs returns the base URLs of the indexers' find APIs.

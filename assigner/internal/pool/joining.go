@@ -5,30 +5,37 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// discoveryTime is the time that frontends need to discover a new member. Frontends poll the assigners every second,
-// and read their pool file every 2 seconds. The remaining time is a margin for slow responses.
-const discoveryTime = 4 * time.Second
-
-// untilDiscovered returns how much longer the steps for a new member must be delayed, so that frontends can discover
-// the member. A frontend that does not query the member yet would respond "not found" for content that the member
-// indexes.
-func (p *Pool) untilDiscovered(n *Member, now time.Time) time.Duration {
+// untilDiscovered returns how much longer steps at member n must be delayed, so that frontends can discover the members
+// that the steps involve. A frontend that does not query a member yet would respond "not found" for that member's content.
+//
+// The steps also involve each member that already has one of their publishers, because n may continue from that member's
+// progress, and report it.
+func (p *Pool) untilDiscovered(n *Member, steps []plan.Step, now time.Time) (delay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.discoveryLeft(n, now)
+	for _, m := range p.members {
+		left := p.discoveryLeft(m, now)
+		hasPublisher := func(s plan.Step) bool { return m.facts != nil && m.facts.Role(s.Publisher) != nil }
+		if left > delay && (m == n || slices.ContainsFunc(steps, hasPublisher)) {
+			delay = left
+		}
+	}
+	return delay
 }
 
 // discoveryLeft returns for how long frontends may still be unaware of a member. The caller must hold mu.
 func (p *Pool) discoveryLeft(n *Member, now time.Time) time.Duration {
-	left := discoveryTime - now.Sub(n.since)
+	left := holdings.DiscoveryTime - now.Sub(n.since)
 	if left <= 0 {
 		return 0
 	}
 	// A member is new to frontends if it joined after this assigner's startup, which ends with the first plan. A standby
 	// plans only when it takes over, so the age of the other members counts too.
-	isMuchOlder := func(m *Member) bool { return n.since.Sub(m.since) > discoveryTime }
+	isMuchOlder := func(m *Member) bool { return n.since.Sub(m.since) > holdings.DiscoveryTime }
 	if n.since.After(p.firstPlanned) || slices.ContainsFunc(p.members, isMuchOlder) {
 		return left
 	}

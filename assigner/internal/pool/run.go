@@ -135,7 +135,7 @@ func (p *Pool) executeCalls(ctx context.Context, n *Member) {
 		case <-ctx.Done():
 			return
 		case t := <-n.calls:
-			if !wait.For(ctx, p.untilDiscovered(n, time.Now())) {
+			if !wait.For(ctx, p.untilDiscovered(n, t.Steps, time.Now())) {
 				return
 			}
 			active, _ := p.cfg.Active()

@@ -21,6 +21,11 @@ const (
 	RelayedAfter = time.Minute
 )
 
+// DiscoveryTime is the time that frontends need to discover a new member. Frontends poll the assigners every second, and
+// read their pool file every 2 seconds. The remaining time is a margin for slow responses. Until then, neither assigners
+// nor frontends report the member's content as indexed.
+const DiscoveryTime = 4 * time.Second
+
 // Confirmed reports whether a pool may report an advertisement as indexed. The arguments are:
 //   - replicas: the number of replicas that the pool keeps.
 //   - have: the number of indexers that have the advertisement.
