@@ -15,6 +15,7 @@
 // # Running it
 //
 //	go test -C e2e ./sim -run TestRandomHistories -seed 1000 -histories 200 -timeout 0
+//	go test -C e2e ./sim -run TestRandomHistories -focus 'fork|drain'
 //	go test -C e2e ./sim -run TestScripts -script testdata/NAME.txt -logs
 //
 // A failure prints its seed and a minimized script. Save the script in testdata to make it a regression test. A seed fixes
@@ -24,7 +25,7 @@
 // # Scripts
 //
 // A script has one step on each line, or several with semicolons between them. Comments start with "#". The first line
-// describes the pool:
+// describes the pool, and has the word "pool-file" if the assigners read their first members from a file:
 //
 //	pool indexers=3 replicas=2 assigners=2 frontends=2 seed=7
 //	publish p1 3; wait 5s
@@ -47,6 +48,7 @@
 //	update P K             change the metadata of a context
 //	fork P N               forget N advertisements, and publish another
 //	die P, revive P        stop or resume serving
+//	expire P               settle, be dead for over a week, and return; its content must disappear and come back
 //	move P                 move to another address
 //	slow P D               delay every response
 //	lose-ad P K [I]        stop serving an advertisement, except to I
@@ -65,11 +67,14 @@
 //
 //	at A add I             start an indexer, and add it to the pool
 //	at A clone I ORIGINAL  the same, with a copy of another indexer's disk
+//	at A join I P [frozen] the same, after it has indexed P and a new publisher standalone
+//	at A upgrade           restart all indexers in a rolling upgrade
 //	at A COMMAND I         drain, undrain, remove, freeze or unfreeze
 //	at A move P FROM TO    move a publisher, and unpin it
 //	at A replication P N   set its number of replicas, or 0 for the default
 //	at A deny P            refuse its announces
 //	at A clean             delete surplus replicas
+//	unlist I, list I       delete or restore its line in the pool file
 //	block P                block it at every indexer
 //	skip P                 skip, at every indexer, what the publisher does not serve to it
 //	repair I               check, repair and re-index a store, and mark it as complete

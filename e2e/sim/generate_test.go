@@ -58,6 +58,9 @@ var faults = []event{
 	{1, "flip I {postings,postings,rows} ... repair I"},
 
 	{2, "at A add N"},
+	{2, "at A join N P {,,frozen}"},
+	{1, "unlist I ... list I"},
+	{1, "at A upgrade"},
 	{3, "at A add N; at A drain I ... {settle,wait 30s}; at A remove I"},
 	{2, "at A drain I ... at A undrain I"},
 	{1, "crash I; wait 6m; at A remove I"},
@@ -82,19 +85,24 @@ type generator struct {
 	publishers int
 }
 
-// generate returns the history of a seed. It has at least the given number of steps, not counting pauses.
+// generate returns the history of a seed. It has at least the given number of steps, not counting pauses. If focus is
+// not nil, the faults that it matches are frequent in every history.
 //
 // Every twentieth seed crosses the six hours after which indexers reject an advertisement, and every five hundredth the
 // week after which they hide a dead publisher.
-func generate(seed uint64, length int) script {
+func generate(seed uint64, length int, focus *regexp.Regexp) script {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
 	replicas := []int{1, 2, 2, 2, 2, 3}[g.IntN(6)]
 	g.shape = shape{seed: seed, replicas: replicas, indexers: max(2, replicas+g.IntN(2)), assigners: 1 + g.IntN(2), frontends: 1 + g.IntN(3)}
+	g.shape.poolFile = g.IntN(2) == 0
 	g.indexers = g.shape.indexers
 	g.publishers = 3 + g.IntN(3)
 
 	var events []event
 	for _, e := range slices.Concat(ordinaryEvents, faults) {
+		if focus != nil && focus.MatchString(e.text) {
+			events = append(events, slices.Repeat([]event{e}, 4*e.weight)...)
+		}
 		if slices.Contains(ordinaryEvents, e) || g.IntN(3) == 0 {
 			events = append(events, slices.Repeat([]event{e}, e.weight)...)
 		}
@@ -120,7 +128,7 @@ func generate(seed uint64, length int) script {
 	}
 	switch {
 	case seed%500 == 0:
-		s.steps = append(s.steps, splitSteps(g.expand("heal; die P; idle 200h"))...)
+		s.steps = append(s.steps, splitSteps(g.expand("expire P"))...)
 	case seed%20 == 0:
 		s.steps = append(s.steps, splitSteps(g.expand("heal; publish P 2; lose-entries P 1 {,I}; wait 1m; idle 8h"))...)
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +16,7 @@ var (
 	firstSeed   = flag.Uint64("seed", 1, "the first seed of TestRandomHistories")
 	seedCount   = flag.Uint64("histories", 20, "the number of random histories")
 	stepCount   = flag.Int("steps", 30, "the number of steps of a random history")
+	focusOn     = flag.String("focus", "", "a regular expression for the faults that are frequent in every history, such as fork|drain")
 	minimizeFor = flag.Duration("minimize", time.Minute, "the time to spend on minimizing each failed history")
 	wantedBug   = flag.String("bug", "", "a known bug that fails a random history, which is then minimized")
 	scriptFiles = flag.String("script", "testdata/*.txt", "the files that TestScripts runs")
@@ -23,10 +25,14 @@ var (
 )
 
 func TestRandomHistories(t *testing.T) {
+	var focus *regexp.Regexp
+	if *focusOn != "" {
+		focus = regexp.MustCompile(*focusOn)
+	}
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			s := generate(seed, *stepCount)
+			s := generate(seed, *stepCount, focus)
 			for _, v := range s.play(t).violations {
 				if v.known == "" || v.known == knownBug(*wantedBug) {
 					t.Fatalf("seed %d: %v\nSave this script in testdata, and run it with -run TestScripts -logs:\n%s",

@@ -24,9 +24,6 @@ const (
 	damageStays knownBug = "damage-stays"
 	// staleIndexer: the results of an indexer are served although it cannot apply changes, or has not caught up yet.
 	staleIndexer knownBug = "stale-indexer"
-	// splitBranch: replicas that hold a chain in different ranges give different names to the content that a fork
-	// abandons. The pool cannot tell that they are equal, and health does not report it.
-	splitBranch knownBug = "split-branch"
 )
 
 // rejectAfter is how long an indexer retries an advertisement whose entries it cannot fetch.
@@ -65,8 +62,6 @@ func (w *world) explain(v violation) knownBug {
 			return unfinishedDrain
 		case diverged:
 			return replicaBehind
-		case v.property == healthyIsRedundant && v.machine.uniqueBranch:
-			return splitBranch
 		case anyMachine(func(m *machine) bool { return m.damaged }):
 			return damageStays
 		}
@@ -89,7 +84,7 @@ func (w *world) noteDivergence(p *publisher) {
 
 // isImpaired reports whether a fault keeps an indexer from applying changes. It needs world.mu.
 func (w *world) isImpaired(m *machine) bool {
-	if m.proc == nil || m.hung || m.damaged || m.cloneOf != nil {
+	if m.proc == nil || m.hung || m.damaged || m.cloneOf != nil || m.unlisted && w.shape.poolFile {
 		return true
 	}
 	if state := m.proc.disk.State(); state != simdisk.Healthy && state != simdisk.NearlyFull {
@@ -101,22 +96,4 @@ func (w *world) isImpaired(m *machine) bool {
 
 func (w *world) recentlyImpaired(m *machine) bool {
 	return m.member && (w.isImpaired(m) || time.Since(m.impaired) < time.Minute)
-}
-
-// noteUniqueBranch records whether an indexer reports an abandoned branch that no other indexer reports.
-func (w *world) noteUniqueBranch(m *machine) {
-	var own, others []string
-	for _, ix := range w.running(indexerKind) {
-		coverage, _ := ix.admin().Coverage(w.ctx) // an indexer that does not respond has no branches
-		for _, p := range coverage.Publishers {
-			if ix == m {
-				own = append(own, p.OffChainParts...)
-			} else {
-				others = append(others, p.OffChainParts...)
-			}
-		}
-	}
-	w.locked(func() {
-		m.uniqueBranch = slices.ContainsFunc(own, func(name string) bool { return name == "" || !slices.Contains(others, name) })
-	})
 }

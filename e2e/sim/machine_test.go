@@ -69,14 +69,14 @@ type machine struct {
 	snapshot simdisk.Image
 	restored time.Time // when the disk was last restored
 
-	member       bool // an indexer that belongs to the pool
-	draining     bool
-	cloneOf      *machine
-	hung         bool
-	damaged      bool      // a bit of its disk was flipped
-	markedWhole  bool      // an operator has declared its damaged store complete
-	uniqueBranch bool      // see noteUniqueBranch
-	impaired     time.Time // when it was last seen unable to apply changes
+	member      bool // an indexer that belongs to the pool
+	draining    bool
+	cloneOf     *machine
+	hung        bool
+	damaged     bool      // a bit of its disk was flipped
+	markedWhole bool      // an operator has declared its damaged store complete
+	unlisted    bool      // its line was deleted from the pool file
+	impaired    time.Time // when it was last seen unable to apply changes
 }
 
 // process is one run of a daemon.
@@ -102,6 +102,7 @@ func (w *world) startPool() {
 	for n := range w.shape.frontends {
 		w.machine(fmt.Sprint("f", n+1))
 	}
+	w.updatePoolFile()
 	if w.shape.stopped {
 		return
 	}
@@ -272,6 +273,10 @@ func (m *machine) openAssigner(p *process, log *slog.Logger) (run func(context.C
 	}
 	for _, ix := range m.w.machines[:m.w.shape.indexers] {
 		cfg.Members = append(cfg.Members, ix.poolMember())
+	}
+	if m.w.shape.poolFile {
+		cfg.Members = nil
+		cfg.Operating.PoolFile = m.w.poolFile
 	}
 	if m.name != "a1" {
 		cfg.Announces.StandbyFor = m.w.machine("a1").url(ingestPort)

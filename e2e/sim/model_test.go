@@ -117,7 +117,7 @@ func (a *ad) reportedBefore(t time.Time) bool {
 // those that have been dead for a week.
 func (r *record) visible() bool {
 	p := r.publisher
-	inactive := p.host == nil && time.Since(p.died) > indexer.DefaultDeactivateAfter
+	inactive := p.returning || p.host == nil && time.Since(p.died) > indexer.DefaultDeactivateAfter
 	return r.removal == nil && !r.unspecified && !p.blocked && !inactive
 }
 

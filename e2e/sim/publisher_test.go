@@ -47,9 +47,10 @@ type publisher struct {
 	chain []*ad // oldest first
 	delay time.Duration
 	// only maps a block to the address of the only indexer that can fetch it. Nobody can if the address is zero.
-	only    map[cid.Cid]netip.Addr
-	died    time.Time
-	blocked bool // an operator has blocked or denied it
+	only      map[cid.Cid]netip.Addr
+	died      time.Time
+	returning bool // it has just come back after it was dead for a week
+	blocked   bool // an operator has blocked or denied it
 	// replicas is the number that an operator has asked for, or 0 for the pool's default.
 	replicas int
 	// diverged is set if the publisher stopped serving something that not all replicas had.

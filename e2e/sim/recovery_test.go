@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -49,7 +50,6 @@ func (w *world) probe(m *machine) {
 		return
 	}
 	w.log.printf("", "the pool is healthy, and loses %s", m)
-	w.noteUniqueBranch(m)
 	m.crash()
 	for range 3 {
 		time.Sleep(invisibleAfter)
@@ -81,9 +81,15 @@ func (w *world) heal() {
 	})
 }
 
-// undoRestrictions reverts what only an operator can revert: freezes, blocks and clones.
+// undoRestrictions reverts what only an operator can revert: edits of the pool file, freezes and clones.
 func (w *world) undoRestrictions() {
 	primary := w.machine("a1").operator()
+	for _, m := range w.machines {
+		if m.unlisted {
+			w.locked(func() { m.unlisted = false })
+			w.updatePoolFile()
+		}
+	}
 	for _, m := range w.running(indexerKind) {
 		if m.cloneOf != nil {
 			m.replaceDisk(nil)
@@ -151,7 +157,27 @@ func (w *world) defects() (defects []violation) {
 			}
 		}
 	}
+	if detail := w.underReplicated(); detail != "" {
+		defects = append(defects, violation{property: recovers, text: "health reports " + detail})
+	}
 	return defects
+}
+
+// underReplicated returns the primary assigner's report of missing replicas, unless the pool has too few indexers for them.
+// Without this check, a pool could satisfy property 4 by never being healthy.
+func (w *world) underReplicated() string {
+	for _, p := range w.publishers {
+		if w.wantedReplicas(p) < cmp.Or(p.replicas, w.shape.replicas) {
+			return ""
+		}
+	}
+	report, _ := health.Ask(w.ctx, w.client, w.machine("a1").url(adminPort), "") // startup failures are reported elsewhere
+	for _, c := range report.Conditions {
+		if c.Code == health.UnderReplicated {
+			return c.Detail
+		}
+	}
+	return ""
 }
 
 // recordDefect compares a frontend's answer with that of a pool that has recovered. It needs world.mu.

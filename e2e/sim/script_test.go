@@ -16,6 +16,8 @@ type shape struct {
 	seed uint64
 	// stopped leaves it to the test to start the daemons, and unobserved runs no clients in the background.
 	stopped, unobserved bool
+	// poolFile makes the assigners read the first indexers from a file.
+	poolFile bool
 }
 
 // parseShape parses words such as "indexers=3".
@@ -30,6 +32,8 @@ func parseShape(words []string) (shape, error) {
 			s.stopped = true
 		case word == "unobserved":
 			s.unobserved = true
+		case word == "pool-file":
+			s.poolFile = true
 		case err == nil && name == "seed":
 			s.seed = n
 		case err == nil && counts[name] != nil:
@@ -70,8 +74,12 @@ func parseScript(text string) (script, error) {
 }
 
 func (s script) String() string {
-	return fmt.Sprintf("pool indexers=%d replicas=%d assigners=%d frontends=%d seed=%d\n%s\n",
-		s.shape.indexers, s.shape.replicas, s.shape.assigners, s.shape.frontends, s.shape.seed, strings.Join(s.steps, "\n"))
+	pool := fmt.Sprintf("pool indexers=%d replicas=%d assigners=%d frontends=%d seed=%d",
+		s.shape.indexers, s.shape.replicas, s.shape.assigners, s.shape.frontends, s.shape.seed)
+	if s.shape.poolFile {
+		pool += " pool-file"
+	}
+	return pool + "\n" + strings.Join(s.steps, "\n") + "\n"
 }
 
 // play runs the script until it ends or finds a new bug.

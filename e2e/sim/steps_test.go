@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -151,6 +150,8 @@ func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
 		for _, m := range w.running(indexerKind) {
 			w.logResult(m, m.admin().Block(w.ctx, p.id))
 		}
+	case "expire":
+		w.expire(p)
 	case "skip":
 		w.skipUnavailable(p)
 	default:
@@ -246,6 +247,9 @@ func (w *world) machineStep(verb string, m *machine, args []string) bool {
 		m.setDisk(simdisk.State(args[0]))
 	case "flip":
 		m.flipBit(args[0])
+	case "unlist", "list":
+		w.locked(func() { m.unlisted = verb == "unlist" })
+		w.updatePoolFile()
 	case "repair":
 		m.repair()
 	case "snapshot":
@@ -350,113 +354,4 @@ func (m *machine) repair() {
 		})
 		w.logResult("mark-whole", m.admin().MarkWhole(w.ctx, true))
 	}
-}
-
-// logResult logs the result of a command, and reports whether it succeeded.
-func (w *world) logResult(result any, err error) bool {
-	if err != nil {
-		result = err
-	}
-	w.log.printf("", "%v", result)
-	return err == nil
-}
-
-// operatorStep sends a command to an assigner, if it responds. The assigner may refuse it.
-func (w *world) operatorStep(c *assigner.Client, command string, args []string) bool {
-	ctx, cancel := context.WithTimeout(w.ctx, time.Second)
-	defer cancel()
-	if _, err := c.Intents(ctx); err != nil {
-		return true
-	}
-	var wish assigner.Wish
-	switch command {
-	case "add", "clone":
-		w.addIndexer(c, args[0], w.existing(args[1]))
-	case "clean":
-		w.logResult(c.Clean(w.ctx, false, wish))
-	case "deny":
-		p := w.publisher(args[0])
-		w.locked(func() { p.blocked = true })
-		w.logResult(c.SetAllowed(w.ctx, p.id, false, wish))
-	case "replication":
-		p, n := w.publisher(args[0]), w.number(args[1])
-		if w.logResult(c.SetReplication(w.ctx, p.id, n, wish)) {
-			w.locked(func() { p.replicas = n })
-		}
-	case "move":
-		if from, to := w.existing(args[1]), w.existing(args[2]); from != nil && to != nil {
-			p := w.publisher(args[0])
-			if w.logResult(c.Move(w.ctx, p.id, from.url(adminPort), to.url(adminPort), wish)) {
-				time.Sleep(10 * time.Second)
-				w.logResult(c.Pin(w.ctx, p.id, nil, wish))
-			}
-		}
-	default:
-		m := w.existing(args[0])
-		return m == nil || !m.member || w.memberCommand(c, command, m)
-	}
-	return true
-}
-
-// addIndexer starts a new indexer and adds it to the pool. If original is not nil, the new one has a copy of its disk,
-// including its identity.
-func (w *world) addIndexer(c *assigner.Client, name string, original *machine) {
-	m := w.machine(name)
-	if m.member {
-		return
-	}
-	if original != nil {
-		m.image, m.key, m.id = original.currentImage(), original.key, original.id
-		w.locked(func() { m.cloneOf = original })
-	}
-	m.start()
-	if w.logResult(c.Add(w.ctx, admin.PoolLine{PoolMember: m.poolMember()}, assigner.Wish{})) {
-		w.locked(func() { m.member = true })
-	} else {
-		m.crash()
-	}
-}
-
-func (w *world) memberCommand(c *assigner.Client, command string, m *machine) bool {
-	var wish assigner.Wish
-	url := m.url(adminPort)
-	switch command {
-	case "drain":
-		if w.canSpare(m) && w.logResult(c.Drain(w.ctx, url, wish)) {
-			w.locked(func() { m.draining = true })
-		}
-	case "undrain":
-		if w.logResult(c.Undrain(w.ctx, url, wish)) {
-			w.locked(func() { m.draining = false })
-		}
-	case "remove":
-		if w.canSpare(m) && w.logResult(c.Remove(w.ctx, url, false, wish)) {
-			w.locked(func() {
-				if w.isImpaired(m) { // removing a lost indexer gives up its content
-					w.excuseOnlyCopies(m)
-				}
-				m.member = false
-			})
-			time.Sleep(10 * time.Second) // as the manual says
-			m.crash()
-		}
-	case "freeze":
-		w.logResult(c.Freeze(w.ctx, url, wish))
-	case "unfreeze":
-		w.logResult(c.Unfreeze(w.ctx, url, wish))
-	default:
-		return false
-	}
-	return true
-}
-
-// canSpare reports whether the pool has enough indexers for all replicas without m.
-func (w *world) canSpare(m *machine) bool {
-	others := 0
-	for _, other := range w.machines {
-		if other != m && other.member && !other.draining && other.cloneOf == nil {
-			others++
-		}
-	}
-	return others >= w.shape.replicas && !slices.ContainsFunc(w.publishers, func(p *publisher) bool { return p.replicas > others })
 }

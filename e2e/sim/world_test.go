@@ -28,14 +28,15 @@ var epoch = time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // world is a pool with its publishers and clients, in one synctest bubble. Only the test's goroutine performs steps.
 type world struct {
-	t      *testing.T
-	shape  shape
-	dir    string
-	rng    *rand.Rand
-	net    *simnet.Network
-	client *http.Client // for clients and operators
-	ctx    context.Context
-	tasks  sync.WaitGroup // everything that runs in the background
+	t        *testing.T
+	shape    shape
+	dir      string
+	poolFile string // the path of the assigners' pool file, if the shape has one
+	rng      *rand.Rand
+	net      *simnet.Network
+	client   *http.Client // for clients and operators
+	ctx      context.Context
+	tasks    sync.WaitGroup // everything that runs in the background
 
 	// mu guards the fields below, and the mutable fields of machines, publishers, advertisements and records. It is never
 	// held while virtual time passes.

@@ -1,0 +1,74 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer"
+)
+
+// hiddenAfter is the time after which every indexer has hidden a dead publisher. An indexer counts from the first poll that
+// is due, and notices the end of the week at its next retry.
+const hiddenAfter = indexer.DefaultPollInterval + indexer.DefaultDeactivateAfter + indexer.DefaultPollRetry + time.Hour
+
+// expire lets a publisher be dead for over a week. It checks that the publisher's content is hidden, and that it returns
+// with the publisher.
+//
+// An indexer hides nothing while most of its publishers are dead, because it then suspects its own network. New publishers
+// therefore restore the majority first.
+func (w *world) expire(p *publisher) {
+	w.settle()
+	w.locked(func() { w.noteDivergence(p) })
+	p.stop()
+	for n := 1; slices.ContainsFunc(w.running(indexerKind), w.mostlyDead); n++ {
+		if n > 50 {
+			w.log.printf("", "an indexer gets no new publishers, so %s may never be hidden", p.name)
+			return
+		}
+		alive := w.publisher(fmt.Sprint("p-alive", n))
+		alive.add(3)
+		alive.announce()
+		time.Sleep(5 * time.Second)
+	}
+	var stored []*record
+	w.locked(func() {
+		stored = slices.DeleteFunc(p.live(), func(r *record) bool { return !r.visible() || len(w.holders(r)) == 0 })
+	})
+
+	w.idle(hiddenAfter)
+	time.Sleep(noticeWithin)
+	w.checkAnswers(stored, notFound, "after its publisher was dead for a week")
+	w.locked(func() { p.returning = true })
+	p.start()
+	p.announce()
+	time.Sleep(noticeWithin)
+	w.checkAnswers(stored, found, "after its inactive publisher has returned")
+	w.locked(func() { p.returning = false })
+	w.log.printf("", "%d records of %s were hidden, and have returned", len(stored), p.name)
+}
+
+// mostlyDead reports whether more than half of an indexer's publishers are dead.
+func (w *world) mostlyDead(m *machine) bool {
+	roles, dead := m.roles(), 0
+	for _, p := range w.publishers {
+		if p.host == nil && slices.ContainsFunc(roles, func(r admin.PublisherRole) bool { return r.Publisher == p.id }) {
+			dead++
+		}
+	}
+	return 2*dead > len(roles)
+}
+
+// checkAnswers reports a failure to recover unless every frontend gives the wanted answer about the records.
+func (w *world) checkAnswers(records []*record, want outcome, when string) {
+	for _, f := range w.running(frontendKind) {
+		s := w.lookUpBatch(f, records)
+		for _, r := range records {
+			if got := s.outcomes[r]; got != want {
+				text := fmt.Sprintf("is %q %s, want %q", got, when, want)
+				w.locked(func() { w.report(violation{property: recovers, record: r, machine: f, text: text}) })
+			}
+		}
+	}
+}

@@ -1,0 +1,211 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner"
+)
+
+// This file has the steps in which an operator changes the pool.
+
+// logResult logs the result of a command, and reports whether it succeeded.
+func (w *world) logResult(result any, err error) bool {
+	if err != nil {
+		result = err
+	}
+	w.log.printf("", "%v", result)
+	return err == nil
+}
+
+// operatorStep sends a command to an assigner, if it responds. The assigner may refuse it.
+func (w *world) operatorStep(c *assigner.Client, command string, args []string) bool {
+	ctx, cancel := context.WithTimeout(w.ctx, time.Second)
+	defer cancel()
+	if _, err := c.Intents(ctx); err != nil {
+		return true
+	}
+	var wish assigner.Wish
+	switch command {
+	case "add", "clone":
+		w.addIndexer(c, args[0], w.existing(args[1]))
+	case "join":
+		w.joinWithContent(c, args[0], w.publisher(args[1]), args[2] == "frozen")
+	case "upgrade":
+		w.upgrade(c)
+	case "clean":
+		w.logResult(c.Clean(w.ctx, false, wish))
+	case "deny":
+		p := w.publisher(args[0])
+		w.locked(func() { p.blocked = true })
+		w.logResult(c.SetAllowed(w.ctx, p.id, false, wish))
+	case "replication":
+		p, n := w.publisher(args[0]), w.number(args[1])
+		if w.logResult(c.SetReplication(w.ctx, p.id, n, wish)) {
+			w.locked(func() { p.replicas = n })
+		}
+	case "move":
+		if from, to := w.existing(args[1]), w.existing(args[2]); from != nil && to != nil {
+			p := w.publisher(args[0])
+			if w.logResult(c.Move(w.ctx, p.id, from.url(adminPort), to.url(adminPort), wish)) {
+				time.Sleep(10 * time.Second)
+				w.logResult(c.Pin(w.ctx, p.id, nil, wish))
+			}
+		}
+	default:
+		m := w.existing(args[0])
+		return m == nil || !m.member || w.memberCommand(c, command, m)
+	}
+	return true
+}
+
+// addIndexer starts a new indexer and adds it to the pool. If original is not nil, the new one has a copy of its disk,
+// including its identity.
+func (w *world) addIndexer(c *assigner.Client, name string, original *machine) {
+	m := w.machine(name)
+	if m.member {
+		return
+	}
+	if original != nil {
+		m.image, m.key, m.id = original.currentImage(), original.key, original.id
+		w.locked(func() { m.cloneOf = original })
+	}
+	m.start()
+	if w.logResult(c.Add(w.ctx, admin.PoolLine{PoolMember: m.poolMember()}, assigner.Wish{})) {
+		w.locked(func() { m.member = true })
+	} else {
+		m.crash()
+	}
+}
+
+func (w *world) memberCommand(c *assigner.Client, command string, m *machine) bool {
+	var wish assigner.Wish
+	url := m.url(adminPort)
+	switch command {
+	case "drain":
+		if w.canSpare(m) && w.logResult(c.Drain(w.ctx, url, wish)) {
+			w.locked(func() { m.draining = true })
+		}
+	case "undrain":
+		if w.logResult(c.Undrain(w.ctx, url, wish)) {
+			w.locked(func() { m.draining = false })
+		}
+	case "remove":
+		if w.canSpare(m) && w.logResult(c.Remove(w.ctx, url, false, wish)) {
+			w.locked(func() {
+				if w.isImpaired(m) { // removing a lost indexer gives up its content
+					w.excuseOnlyCopies(m)
+				}
+				m.member = false
+			})
+			time.Sleep(10 * time.Second) // as the manual says
+			m.crash()
+		}
+	case "freeze":
+		w.logResult(c.Freeze(w.ctx, url, wish))
+	case "unfreeze":
+		w.logResult(c.Unfreeze(w.ctx, url, wish))
+	default:
+		return false
+	}
+	return true
+}
+
+// canSpare reports whether the pool has enough indexers for all replicas without m.
+func (w *world) canSpare(m *machine) bool {
+	others := 0
+	for _, other := range w.machines {
+		if other != m && other.member && !other.draining && other.cloneOf == nil {
+			others++
+		}
+	}
+	return others >= w.shape.replicas && !slices.ContainsFunc(w.publishers, func(p *publisher) bool { return p.replicas > others })
+}
+
+// updatePoolFile writes the pool file, if the pool has one. It lists the first indexers, except those that are unlisted.
+func (w *world) updatePoolFile() {
+	if !w.shape.poolFile {
+		return
+	}
+	var names []string
+	for _, m := range w.machines[:w.shape.indexers] {
+		if !m.unlisted {
+			names = append(names, m.name)
+		}
+	}
+	if len(names) > 0 { // an assigner rejects an empty file
+		w.poolFile = w.writePoolFile(names...)
+	}
+}
+
+// joinWithContent adds an indexer that has run standalone, and may be frozen. It has the chain of a publisher that the pool
+// may know too, and that of a new publisher, of which the pool can learn only from this indexer.
+func (w *world) joinWithContent(c *assigner.Client, name string, shared *publisher, frozen bool) {
+	m := w.machine(name)
+	if m.member {
+		return
+	}
+	m.configureIndexer = standalone
+	m.start()
+	own := w.publisher(fmt.Sprint("p-", name))
+	own.add(3)
+	own.withdraw(own.add(3))
+	for _, p := range []*publisher{own, shared} {
+		if p.host != nil && len(p.chain) > 0 && !p.blocked {
+			w.logResult("announced "+p.name, p.announceTo(m))
+		}
+	}
+	time.Sleep(5 * time.Second)
+	if frozen {
+		w.logResult("frozen", m.admin().Freeze(w.ctx))
+	}
+	m.stop()
+	m.configureIndexer = nil
+	w.addIndexer(c, name, nil)
+	if !m.member {
+		own.announce()
+	}
+}
+
+// upgrade runs a rolling upgrade of all indexers, and restarts each one when the assigner says so. If the pool stays
+// unable to spare an indexer, the operator ends the task.
+func (w *world) upgrade(c *assigner.Client) {
+	settings := assigner.UpgradeSettings{
+		MaxDown:    "1",
+		MinCopies:  min(w.shape.replicas-1, 1),
+		DownFor:    30 * time.Second,
+		BackWithin: time.Minute,
+	}
+	if !w.logResult(c.Upgrade(w.ctx, settings, nil, assigner.Wish{})) {
+		return
+	}
+	const patience = time.Minute
+	restarted := make(map[*machine]bool)
+	for progress := time.Now(); ; time.Sleep(time.Second) {
+		page, err := c.Tasks(w.ctx)
+		running := slices.IndexFunc(page.Tasks, func(t assigner.Task) bool {
+			return t.Kind == assigner.TaskUpgrade && t.State != assigner.TaskDone && t.State != assigner.TaskEnded
+		})
+		if err != nil || running < 0 {
+			return
+		}
+		task := page.Tasks[running]
+		if time.Since(progress) > patience {
+			w.logResult(c.ChangeTask(w.ctx, task.ID, "end", "", assigner.Wish{}))
+			return
+		}
+		for _, m := range w.running(indexerKind) {
+			isReady := func(s assigner.TaskStep) bool { return s.Indexer == m.id && s.State == assigner.StepReady }
+			if m.cloneOf == nil && !restarted[m] && slices.ContainsFunc(task.Steps, isReady) {
+				w.log.printf("", "restarting %s", m)
+				m.stop()
+				m.start()
+				restarted[m] = true
+				progress = time.Now()
+			}
+		}
+	}
+}
