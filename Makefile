@@ -114,16 +114,16 @@ $(SAME_FLAGS): export GOFLAGS += -buildvcs=false -trimpath $(PLAIN)
 
 # The steps run sequentially. Each of them keeps two CPUs busy, so overlapping them would save no time,
 # and would make timing-sensitive tests fail.
-test: ## run the tests that need only Go: lint, unit tests, simulated pools, basic process tests
+test: ## run the tests that need only Go: unit tests, simulated pools, basic process tests
 	@$(MAKE) -j 2 modules std
-	@$(MAKE) lint
 	@$(MAKE) unit
 	@$(MAKE) checks
 	@$(MAKE) simulator
 	@$(MAKE) processes
 
-test-all: test ## run test, and then the race detector, the remaining process tests and interop
-	@$(MAKE) -j 2 tools helia
+# With a cold cache, lint analyzes every dependency twice, which takes almost as long as all of test.
+test-all: test ## run test, and then lint, the race detector, the remaining process tests and interop
+	@$(MAKE) -j 3 lint tools helia
 	@$(MAKE) race
 	@$(MAKE) e2e
 	@$(MAKE) interop
@@ -220,6 +220,7 @@ soak: tools kubo ## run the long forms of all tests, all unit tests under the ra
 	SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 4h ./assigner ./indexer ./ingest
 	SIGNPOST_SOAK=1 $(GO) test -C e2e -count 1 -timeout 4h ./...
 	cd e2e/interop && SIGNPOST_SOAK=1 $(GO) test -count 1 -timeout 1h ./...
+	cd e2e && $(TEST) -count 1 -timeout 1h -run TestScripts ./sim -script 'testdata/slow/*.txt'
 	@$(MAKE) histories
 	@$(MAKE) rollback
 	@$(MAKE) debian
