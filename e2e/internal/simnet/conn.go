@@ -104,19 +104,34 @@ func (c *conn) receive(p []byte) (int, error) {
 	return n, nil
 }
 
-func (c *conn) Write(p []byte) (int, error) {
+// throttledSegment is the size of a segment on a throttled link. Write notices a failure or a deadline between segments.
+const throttledSegment = 16 << 10
+
+func (c *conn) Write(p []byte) (written int, err error) {
 	c.changed.L.Lock()
 	defer c.changed.L.Unlock()
-	if c.err != nil {
-		return 0, c.opError("write", c.err)
+	for {
+		n := len(p) - written
+		if rate := c.host.net.bandwidth[c.link]; rate > 0 {
+			n = min(n, throttledSegment)
+			c.changed.L.Unlock()
+			time.Sleep(time.Duration(n) * time.Second / time.Duration(rate))
+			c.changed.L.Lock()
+		}
+		if c.err != nil {
+			return written, c.opError("write", c.err)
+		}
+		if passed(c.writeDeadline) {
+			return written, c.opError("write", os.ErrDeadlineExceeded)
+		}
+		if n > 0 {
+			c.send(segment{data: bytes.Clone(p[written : written+n])})
+		}
+		written += n
+		if written == len(p) {
+			return written, nil
+		}
 	}
-	if passed(c.writeDeadline) {
-		return 0, c.opError("write", os.ErrDeadlineExceeded)
-	}
-	if len(p) > 0 {
-		c.send(segment{data: bytes.Clone(p)})
-	}
-	return len(p), nil
 }
 
 func (c *conn) send(s segment) {

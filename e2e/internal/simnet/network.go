@@ -6,7 +6,7 @@
 //   - A hung process accepts connections, but sends and receives nothing until it resumes.
 //   - A cut link drops packets. Dials time out, and connections stall or, with keep-alive probes, fail.
 //
-// Buffers are unlimited, so writes never block.
+// Buffers are unlimited, so writes block only on a throttled link.
 package simnet
 
 import (
@@ -30,6 +30,7 @@ type Network struct {
 	listeners map[netip.AddrPort]*Listener
 	conns     map[*conn]struct{}
 	cuts      map[Link]time.Time // when each link was cut
+	bandwidth map[Link]int       // bytes per second, of the throttled links
 	names     map[string][]netip.Addr
 }
 
@@ -43,6 +44,7 @@ func New(seed uint64) *Network {
 		listeners: make(map[netip.AddrPort]*Listener),
 		conns:     make(map[*conn]struct{}),
 		cuts:      make(map[Link]time.Time),
+		bandwidth: make(map[Link]int),
 		names:     make(map[string][]netip.Addr),
 	}
 }
@@ -52,6 +54,14 @@ func (n *Network) SetName(name string, addrs ...netip.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.names[name] = addrs
+}
+
+// Throttle limits each connection that one host opens to another, in both directions. A rate of 0 removes the limit.
+// Writes then take virtual time, so a writer must not hold a mutex that another goroutine waits for.
+func (n *Network) Throttle(from, to netip.Addr, bytesPerSecond int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.bandwidth[Link{from, to}] = bytesPerSecond
 }
 
 // Cut drops all packets of a link until it is mended.
