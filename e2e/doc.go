@@ -17,10 +17,10 @@
 //	faults_    crashes, hangs, full disks and network failures
 //	harness_   helpers that start processes, publish chains and make lookups; TestMain
 //	ingest_    announces, syncs, mirrors and following another index
-//	lookup_    lookups through frontends: cache headers, disconnects, large and partial responses
+//	lookup_    lookups through frontends: cache headers, signals, and the memory for disconnects and large responses
 //	operate_   the command line, settings, metrics and traces
 //	pages_     web pages and the dashboard, in a real browser
-//	pool_      membership, imports, restarts, and the commands that drain and freeze
+//	pool_      shutdown signals to the indexers of a pool, and the speed of a large handoff
 //	publish_   signpost publish
 //	recovery_  snapshots, reindexing and a second site
 //	security_  TLS, secrets, limits, denylists and hostile publishers

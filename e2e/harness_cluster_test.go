@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -208,4 +210,48 @@ func (ix *indexer) roles() []admin.PublisherRole {
 		ix.t.Fatal(err)
 	}
 	return r.Publishers
+}
+
+// holder returns the indexer that has the publisher assigned.
+func (p *pool) holder(t testing.TB, publisher peer.ID) *indexer {
+	t.Helper()
+	var found *indexer
+	eventually(t, fmt.Sprintf("publisher %s assigned", publisher), func() error {
+		found = nil
+		for _, ix := range p.indexers {
+			if _, ok := ix.assigned()[publisher]; ok {
+				if found != nil {
+					return fmt.Errorf("assigned to %s and %s", found.name, ix.name)
+				}
+				found = ix
+			}
+		}
+		if found == nil {
+			return fmt.Errorf("assigned to nobody")
+		}
+		return nil
+	})
+	return found
+}
+
+// hang stops the process where it is, and returns when it has stopped.
+func (ix *indexer) hang() {
+	ix.t.Helper()
+	ix.signal(syscall.SIGSTOP)
+	soon := http.Client{Timeout: time.Second / 4}
+	defer soon.CloseIdleConnections()
+	eventually(ix.t, ix.name+" does not answer", func() error {
+		resp, err := soon.Get(ix.Find + "/health")
+		if err != nil {
+			return nil
+		}
+		return errors.Join(errors.New("it answers"), resp.Body.Close())
+	})
+}
+
+// indexedAt announces c to ix and waits until its head is indexed.
+func indexedAt(t testing.TB, ix *indexer, c *chain) {
+	t.Helper()
+	c.announce(ix.Ingest)
+	untilDone(t, ix.Ingest, c)
 }

@@ -487,3 +487,56 @@ func miss(base string, mh multihash.Multihash, status int, missing string) error
 	}
 	return err
 }
+
+// questions are all ways to ask about mh.
+func questions(mh multihash.Multihash) [][2]string {
+	key := raw(mh).String()
+	return [][2]string{
+		{"/cid/" + key, asJSON},
+		{"/cid/" + key, asNDJSON},
+		{"/multihash/" + mh.B58String(), asJSON},
+		{"/routing/v1/providers/" + key, asJSON},
+		{"/routing/v1/providers/" + key, asNDJSON},
+	}
+}
+
+// askAll asks all questions at once, as each may wait for the one that is
+// missing, and has each answer judged.
+func askAll(t *testing.T, base string, mhs []multihash.Multihash, judge func(path string, a answer) error) {
+	t.Helper()
+	g := new(errgroup.Group)
+	for _, mh := range mhs {
+		for _, q := range questions(mh) {
+			g.Go(func() error {
+				a, err := get(base+q[0], q[1])
+				if err == nil {
+					err = judge(q[0], a)
+				}
+				if err != nil {
+					return fmt.Errorf("%s as %s: %w", q[0], q[1], err)
+				}
+				return nil
+			})
+		}
+	}
+	if err := g.Wait(); err != nil {
+		t.Error(err)
+	}
+}
+
+// knownIsPartial: what the other indexer knows is answered, in every way, with
+// the name of the one that is missing, and is not to be cached.
+func knownIsPartial(t *testing.T, base string, mhs []multihash.Multihash, missing string) {
+	t.Helper()
+	askAll(t, base, mhs, func(_ string, a answer) error {
+		switch {
+		case a.status != http.StatusOK || len(a.body) == 0:
+			return fmt.Errorf("status %d, want 200: %s", a.status, a.body)
+		case !strings.Contains(a.header.Get(find.HeaderPartial), missing):
+			return fmt.Errorf("%s is %q, want %s in it", find.HeaderPartial, a.header.Get(find.HeaderPartial), missing)
+		case a.header.Get("Cache-Control") != "no-store":
+			return fmt.Errorf("Cache-Control %q, want no-store", a.header.Get("Cache-Control"))
+		}
+		return nil
+	})
+}

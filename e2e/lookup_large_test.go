@@ -7,11 +7,8 @@ import (
 	"io"
 	"net/http"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
-
-	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/find"
 )
@@ -72,51 +69,6 @@ func TestAnAnswerOfThousandsOfRecordsStaysUseful(t *testing.T) {
 	if err := json.Unmarshal(a.body, &routed); err != nil || len(routed.Providers) != 100 || a.header.Get(find.HeaderLeftOut) != find.LeftUncounted {
 		t.Errorf("delegated routing: %d records, %q left out, %v", len(routed.Providers), a.header.Get(find.HeaderLeftOut), err)
 	}
-}
-
-// TestRoutingHasAHundredOfManyPeers, and says how many it leaves out; a stream has
-// all, and the front page says what it does not show.
-func TestRoutingHasAHundredOfManyPeers(t *testing.T) {
-	t.Parallel()
-	const peers = 250
-	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer", "--any-publisher")
-	c := newChain(t, "many peers")
-	links := c.entries(multihashes("many peers", 1), 1)
-	for i := range peers {
-		ad := c.ad(fmt.Sprint("of peer ", i), links[0])
-		ad.Provider = idOf(t, fmt.Sprint("peer ", i))
-		c.push(ad)
-	}
-	c.announce(ix.Ingest)
-	untilDone(t, ix.Ingest, c)
-	base := startFrontend(t, dir, writePool(t, dir, ix))
-	key := raw(multihashes("many peers", 1)[0])
-	path := base + "/routing/v1/providers/" + key.String()
-	var routed struct{ Providers []routingRecord }
-	a := mustGet(t, path, asJSON)
-	if err := json.Unmarshal(a.body, &routed); err != nil || len(routed.Providers) != 100 || a.header.Get(find.HeaderLeftOut) != "150" {
-		t.Errorf("JSON: %d records, %q left out, %v", len(routed.Providers), a.header.Get(find.HeaderLeftOut), err)
-	}
-	if n := strings.Count(string(mustGet(t, path, asNDJSON).body), "\n"); n != peers {
-		t.Errorf("NDJSON: %d records, want %d", n, peers)
-	}
-	if a := mustGet(t, path+"?filter-protocols=transport-ipfs-gateway-http", asJSON); a.status != http.StatusOK || a.header.Get(find.HeaderLeftOut) != "" {
-		t.Errorf("filtered: %d, %q left out", a.status, a.header.Get(find.HeaderLeftOut))
-	}
-	if body := string(mustGet(t, base+"/?q="+key.String(), "").body); !strings.Contains(body, "250 providers") || !strings.Contains(body, "The first 100 are shown") {
-		t.Errorf("the front page: %s", body)
-	}
-}
-
-// idOf is the peer ID of a name.
-func idOf(t testing.TB, name string) string {
-	t.Helper()
-	id, err := peer.IDFromPrivateKey(keyOf(t, name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return id.String()
 }
 
 // stream reads a stream: when its first line came, when its end, and how many lines

@@ -165,3 +165,61 @@ func TestTheDaemonsOfThisMachineTellTheirHealth(t *testing.T) {
 		t.Errorf("%+v, want the indexer at %s, process %d", daemons, ix.Admin, pid)
 	}
 }
+
+// mustFail runs a command that must exit with code 1, and print all the given texts on stderr.
+func mustFail(t *testing.T, args []string, texts ...string) {
+	t.Helper()
+	r := command(t, args...)
+	for _, text := range texts {
+		if r.code != 1 || !strings.Contains(r.stderr, text) {
+			t.Errorf("signpost %s: got exit code %d, want 1 and %q in:\n%s", strings.Join(args, " "), r.code, text, r.stderr)
+		}
+	}
+}
+
+// TestPoolCommandsReportTheirOutcome checks exit codes and messages. Package sim tests the effects on the pool.
+func TestPoolCommandsReportTheirOutcome(t *testing.T) {
+	t.Parallel()
+	p, c := startPool(t, workDir(t), 1), newChain(t, "in a pool")
+	ix, mhs := p.indexers[0], multihashes("in a pool", 1)
+	c.add("context", mhs)
+	c.announce(p.announce)
+	untilDone(t, ix.Ingest, c)
+	p.awaitState(t, c.id, "indexed", "Clients find all of its content.")
+	if err := containsText(commandOK(t, "pool", "explain", c.id.String(), "--admin", p.admin).stdout, "owner"); err != nil {
+		t.Error(err)
+	}
+	mustFail(t, []string{"pool", "remove", ix.ID, "--admin", p.admin}, "drain it first", c.id.String())
+	commandOK(t, "pool", "clean", "--admin", p.admin)
+	ix.kill()
+	mustFail(t, []string{"find", raw(mhs[0]).String(), "--find", p.frontend}, "inconclusive")
+}
+
+func TestUnfreezeCommandSucceedsUnlessTheIndexerIsFull(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	isFrozen := func(ix *indexer, want bool) error {
+		if node, err := ix.api().Node(t.Context()); err != nil || node.Frozen != want {
+			return fmt.Errorf("got %+v, %v; want frozen: %v", node, err, want)
+		}
+		return nil
+	}
+	ix := startIndexer(t, dir, "indexer")
+	for _, verb := range []string{"freeze", "unfreeze"} {
+		commandOK(t, verb, "--admin", ix.Admin)
+		if err := isFrozen(ix, verb == "freeze"); err != nil {
+			t.Error(err)
+		}
+	}
+	full := startIndexer(t, dir, "full", "--disk-quota", "1", "--freeze-at", "90")
+	eventually(t, "the indexer freezes", func() error { return isFrozen(full, true) })
+	mustFail(t, []string{"unfreeze", "--admin", full.Admin}, "the limit is 90 %", "free disk space")
+}
+
+func TestAnyPublisherFlagAcceptsAdsForOtherProviders(t *testing.T) {
+	t.Parallel()
+	ix, agent := startIndexer(t, workDir(t), "indexer", "--any-publisher"), newChain(t, "agent")
+	agent.addFor(newChain(t, "customer").id, "for the customer")
+	agent.announce(ix.Ingest)
+	awaitFound(t, ix.Find, "for the customer")
+}

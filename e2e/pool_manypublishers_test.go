@@ -26,15 +26,14 @@ import (
 // handOffWithin is how long it may take to hand off all publishers of a node.
 const handOffWithin = time.Minute
 
-// TestManyPublishersHandOffWithinAMinute: a node with thousands of publishers
-// freezes, and another, on standby so far, owns all of them, goes on where the
-// first has stopped, and has stored nothing again. Ten thousand in the long form.
+// TestManyPublishersHandOffWithinAMinute freezes an indexer with 10,000 publishers. A standby must continue all their
+// chains, and store nothing again. The limit depends on CPU time and disk syncs, which take no time in package sim.
 func TestManyPublishersHandOffWithinAMinute(t *testing.T) {
-	t.Parallel()
-	n := 1000
-	if soak() {
-		n = 10_000
+	if !soak() {
+		t.Skip("set SIGNPOST_SOAK=1 to run it; package sim has a smaller form")
 	}
+	t.Parallel()
+	const n = 10_000
 	dir := workDir(t)
 	p := &pool{dir: dir, indexers: []*indexer{
 		startIndexer(t, dir, "freezes", "--assigned-only"), startIndexer(t, dir, "takes-over", "--assigned-only"),

@@ -14,7 +14,8 @@ import (
 // gone. Without an operator, misses are 404 again, and the restored indexer is up to date.
 func TestARestoreNeedsNoPublisherIfThereIsAReplica(t *testing.T) {
 	t.Parallel()
-	s := newJoinStory(t)
+	dir := workDir(t)
+	secret := filepath.Join(dir, "secret")
 	c := newChain(t, "gone after a snapshot")
 	var gone atomic.Bool
 	handler := ipnisync.NewHandler(c.mem)
@@ -24,20 +25,29 @@ func TestARestoreNeedsNoPublisherIfThereIsAReplica(t *testing.T) {
 		}
 		handler.ServeHTTP(w, r)
 	}))
-	lost, other := s.startIndexer("lost", "--assigned-only"), s.startIndexer("other", "--assigned-only")
-	s.start("--replication", "2")
+	lost := startIndexer(t, dir, "lost", "--assigned-only", "--index-secret", secret)
+	other := startIndexer(t, dir, "other", "--assigned-only", "--index-secret", secret)
+	p := &pool{dir: dir, file: writePool(t, dir, lost, other)}
+	p.startAssigner(t, freeAddr(t), "--replication", "2")
+	frontend := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--assigner", p.announce).ready().HTTP
+	want := make(index).with("", multihashes("never published", 1))
+	publish := func(context string) {
+		c.add(context, multihashes(context, 5))
+		want.with(newHolding(c.id, []byte(context), bitswap), multihashes(context, 5))
+	}
 	indexEverywhere := func() {
-		c.announce(s.announce)
+		c.announce(p.announce)
 		untilDone(t, lost.Ingest, c)
 		untilDone(t, other.Ingest, c)
 	}
-	s.publish(c, "kept")
-	s.publish(c, "withdrawn")
+	publish("kept")
+	publish("withdrawn")
 	indexEverywhere()
-	backup := filepath.Join(s.dir, "backup")
-	commandOK(t, "snapshot", backup, "--with-keys", "--index-secret", s.secret, "--admin", lost.Admin)
+	backup := filepath.Join(dir, "backup")
+	commandOK(t, "snapshot", backup, "--with-keys", "--index-secret", secret, "--admin", lost.Admin)
 	c.remove("withdrawn")
-	s.publish(c, "new")
+	want.with("", multihashes("withdrawn", 5))
+	publish("new")
 	indexEverywhere()
 	gone.Store(true)
 
@@ -45,10 +55,9 @@ func TestARestoreNeedsNoPublisherIfThereIsAReplica(t *testing.T) {
 	if err := os.RemoveAll(lost.dir); err != nil {
 		t.Fatal(err)
 	}
-	commandOK(t, "restore", backup, "--data", lost.dir, "--index-secret", s.secret)
+	commandOK(t, "restore", backup, "--data", lost.dir, "--index-secret", secret)
 	lost.restart()
-	for _, base := range []string{lost.Find, s.frontend} {
-		s.awaitStatus(base, http.StatusOK, "kept", "new")
-		s.awaitStatus(base, http.StatusNotFound, "withdrawn", "never published")
+	for _, base := range []string{lost.Find, frontend} {
+		eventually(t, base+" is up to date", func() error { return want.check(base) })
 	}
 }

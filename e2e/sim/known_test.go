@@ -87,6 +87,10 @@ func (w *world) isImpaired(m *machine) bool {
 	if m.proc == nil || m.hung || m.damaged || m.cloneOf != nil || m.unlisted && w.shape.poolFile {
 		return true
 	}
+	// The assigner sends announces to only one of two indexers with the same identity, and that can be the clone.
+	if slices.ContainsFunc(w.machines, func(clone *machine) bool { return clone.member && clone.cloneOf == m }) {
+		return true
+	}
 	if state := m.proc.disk.State(); state != simdisk.Healthy && state != simdisk.NearlyFull {
 		return true
 	}

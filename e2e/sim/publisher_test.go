@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -208,8 +209,10 @@ func (p *publisher) update(r *record) {
 // push completes and signs an advertisement about a record, and makes it the head.
 func (p *publisher) push(r *record, content schema.Advertisement) *ad {
 	content.PreviousID = p.head()
-	content.Provider = p.id.String()
-	content.Addresses = []string{"/dns/" + p.name + ".example.com/tcp/443/https"}
+	content.Provider = cmp.Or(content.Provider, p.id.String())
+	if content.Addresses == nil {
+		content.Addresses = []string{"/dns/" + p.name + ".example.com/tcp/443/https"}
+	}
 	content.ContextID = []byte(r.name)
 	p.w.must(content.Sign(p.key))
 	block, err := content.Encode(schema.DagCBOR)

@@ -5,11 +5,16 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/ingest/schema"
 )
 
 // hasRange checks that an indexer has exactly the advertisements p.chain[from:to], and no other content of the
@@ -124,5 +129,109 @@ func TestFreezeOfTheOnlyActiveIndexerActivatesAStandby(t *testing.T) {
 			w.awaitSplit(p, 1, active, standby)
 		}
 		w.within(5*time.Second, "the standby owns p5", func() error { return standby.hasRange(w.publisher("p5"), 0, 1) })
+	})
+}
+
+// A frozen indexer stays frozen across a crash. It answers lookups, compacts, and applies removals, metadata and
+// addresses. After an unfreeze it ingests again without a restart, including the content that it skipped.
+func TestFrozenIndexerMaintainsItsContent(t *testing.T) {
+	run(t, "indexers=1 assigners=0 frontends=0 stopped", func(w *world) {
+		ix, p := w.machine("i1"), w.publisher("p1")
+		ix.configureIndexer = standalone
+		ix.start()
+		kept, changed, removed := p.publishAt(ix, 40), p.publishAt(ix, 40), p.publishAt(ix, 40)
+		w.must(ix.admin().Freeze(w.ctx))
+		w.do("crash i1; start i1")
+
+		const address = "/dns/moved.example.com/tcp/99"
+		skipped := p.add(40)
+		p.withdraw(removed)
+		p.update(changed)
+		p.push(&record{}, schema.Advertisement{Entries: schema.NoEntries, Addresses: []string{address}})
+		w.must(p.announceTo(ix))
+		isMaintained := func() error {
+			return errors.Join(ix.finds(kept, changed, removed), ix.answers(skipped.multihashes[0], http.StatusNotFound, nil),
+				ix.shows(findPort, "/multihash/"+kept.multihashes[0].B58String(), address))
+		}
+		w.within(3*time.Second, "the changes are applied", isMaintained)
+		ix.finishJob(admin.JobCompact)
+		w.must(isMaintained())
+		node, err := ix.admin().Node(w.ctx)
+		described := node.Frozen && node.FrozenBy == admin.FrozenByRequest && node.StoredBytes > 0 && len(node.Disks) > 0
+		w.must(expect(described, "got %+v, %v; want frozen on request, with sizes and disks", node, err))
+
+		w.must(ix.admin().Unfreeze(w.ctx))
+		w.must(ix.finds(p.publishAt(ix, 40)))
+		w.within(5*time.Second, "the skipped content is fetched", func() error {
+			return errors.Join(ix.shows(ingestPort, "/sync/status/ad/"+skipped.added.cid.String(), `"applied"`), ix.finds(w.records...))
+		})
+	})
+}
+
+func TestUnfreezeOfAFullIndexerNamesTheRemedy(t *testing.T) {
+	for cause, quota := range map[admin.FrozenBy]int64{admin.FrozenByQuota: 1, admin.FrozenByPercent: 0} {
+		t.Run(string(cause), func(t *testing.T) {
+			run(t, "indexers=1 assigners=0 frontends=0 stopped", func(w *world) {
+				ix := w.machine("i1")
+				ix.configureIndexer = func(c *indexer.Config) {
+					c.FreezePercent = 90
+					c.DiskQuotaBytes = quota
+				}
+				ix.start()
+				if cause == admin.FrozenByPercent {
+					w.do("disk i1 nearly-full")
+				}
+				isFrozen := func() error {
+					node, err := ix.admin().Node(w.ctx)
+					return expect(node.Frozen && node.FrozenBy == cause, "got %+v, %v; want frozen by %s", node, err, cause)
+				}
+				w.within(10*time.Second, "the indexer freezes", isFrozen)
+				err := ix.admin().Unfreeze(w.ctx)
+				for _, text := range []string{"the limit is 90 %", "free disk space"} {
+					w.must(expect(strings.Contains(fmt.Sprint(err), text), "unfreeze: got %v, want an error with %q", err, text))
+				}
+				w.must(isFrozen())
+			})
+		})
+	}
+}
+
+// A standby takes over more publishers than fit in a batch. It continues each chain where the frozen indexer stopped, and
+// stores nothing again. A process test measures the handoff of 10,000 publishers in real time.
+func TestFreezeHandsOffManyPublishers(t *testing.T) {
+	const n = admin.MaxBatch + 10
+	run(t, "indexers=2 replicas=1 frontends=1 stopped unobserved", func(w *world) {
+		a, from, to := w.machine("a1"), w.machine("i1"), w.machine("i2")
+		a.configureAssigner = func(c *assigner.Config) { c.Members[1].Standby = true }
+		w.do("heal; wait 10s")
+		hasAll := func(ix *machine, matches func(admin.PublisherRole) bool) error {
+			time.Sleep(time.Second) // the list is long, so read it rarely
+			roles := ix.roles()
+			total := len(roles)
+			wrong := len(slices.DeleteFunc(roles, matches))
+			return expect(total == n && wrong == 0, "%s has %d publishers, %d of them in another state; want %d", ix, total, wrong, n)
+		}
+		var announces errgroup.Group // all at once, because the assigner reads all roles again after each batch
+		for i := range n {
+			p := w.publisher(fmt.Sprint("p", i+1))
+			p.add(1)
+			announces.Go(func() error { return p.announceTo(a) })
+		}
+		w.must(announces.Wait())
+		w.within(30*time.Second, "the publishers are indexed", func() error {
+			return hasAll(from, func(r admin.PublisherRole) bool { return r.Role == admin.RoleOwner && r.Height == 1 })
+		})
+
+		w.must(from.admin().Freeze(w.ctx))
+		w.within(5*time.Second, "the handoff", func() error {
+			continues := func(r admin.PublisherRole) bool {
+				return r.Role == admin.RoleOwner && r.Continued == from.id && r.Height == 1
+			}
+			return errors.Join(hasAll(to, continues), hasAll(from, func(r admin.PublisherRole) bool { return r.Role == admin.RoleHolder }))
+		})
+		w.must(w.machine("f1").findsInBatches(w.records...))
+		for _, r := range w.records {
+			w.must(expect(!to.has(r), "the new owner has stored %s again", r.name))
+		}
 	})
 }

@@ -3,18 +3,23 @@ package sim
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api/admin"
@@ -22,6 +27,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // This file has the assertions that scenarios share. Those that return an error work with both must and within.
@@ -46,6 +52,31 @@ func (w *world) throughout(d time.Duration, check func() error) {
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
 		w.must(check())
 	}
+}
+
+// inBackground starts a call of fn at every interval, even if earlier calls are still running. The returned function
+// waits for the calls, fails the test if any has failed, and returns their number. It may be called repeatedly.
+func (w *world) inBackground(interval time.Duration, fn func(n int) error) (stop func() int) {
+	ctx, cancel := context.WithCancel(w.ctx)
+	var calls errgroup.Group
+	var n int
+	calls.Go(func() error {
+		for ; wait.For(ctx, interval); n++ {
+			call, at := n, elapsed()
+			calls.Go(func() error {
+				err := fn(call)
+				return expect(err == nil, "in the background at %v: %v", at, err)
+			})
+		}
+		return nil
+	})
+	return sync.OnceValue(func() int {
+		cancel()
+		if err := calls.Wait(); err != nil {
+			w.t.Error(err)
+		}
+		return n
+	})
 }
 
 // request is like get, for any method.
@@ -111,10 +142,45 @@ func (m *machine) findsMultihash(r *record, mh multihash.Multihash) error {
 	if partial != "" || json.Unmarshal(resp.body, &got) != nil || len(got.MultihashResults) != 1 {
 		return fmt.Errorf("got %d %s without %q, want a complete result", resp.status, resp.body, partial)
 	}
-	results := got.MultihashResults[0].ProviderResults
-	exact := len(results) == 1 && results[0].Provider.ID == r.publisher.id && len(results[0].Provider.Addrs) > 0 &&
-		string(results[0].ContextID) == r.name && bytes.Equal(results[0].Metadata, r.metadata)
+	exact := r.isExactly(got.MultihashResults[0].ProviderResults)
 	return expect(exact, "got %s, want one result with the metadata %x", resp.body, r.metadata)
+}
+
+// findsInBatches is like finds, but is much cheaper for many multihashes. The records must not have been removed.
+func (m *machine) findsInBatches(records ...*record) error {
+	client, err := find.NewClient(m.url(findPort), m.w.client)
+	if err != nil {
+		return err
+	}
+	var keys []multihash.Multihash
+	recordOf := make(map[string]*record)
+	for _, r := range records {
+		keys = append(keys, r.multihashes...)
+		for _, mh := range r.multihashes {
+			recordOf[string(mh)] = r
+		}
+	}
+	for keys := range slices.Chunk(keys, find.MaxBatch) {
+		batch, err := client.FindBatch(m.w.ctx, keys)
+		if err != nil {
+			return err
+		}
+		if len(batch.Results) != len(keys) || len(batch.Missing) > 0 {
+			return fmt.Errorf("%s finds %d of %d multihashes, without %v", m, len(batch.Results), len(keys), batch.Missing)
+		}
+		for _, got := range batch.Results {
+			if r := recordOf[string(got.Multihash)]; !r.isExactly(got.ProviderResults) {
+				return fmt.Errorf("%s at %s: got %+v, want one result with the metadata %x", r.name, m, got.ProviderResults, r.metadata)
+			}
+		}
+	}
+	return nil
+}
+
+// isExactly reports whether the results of a lookup consist of the record.
+func (r *record) isExactly(results []find.ProviderResult) bool {
+	return len(results) == 1 && results[0].Provider.ID == r.publisher.id && len(results[0].Provider.Addrs) > 0 &&
+		string(results[0].ContextID) == r.name && bytes.Equal(results[0].Metadata, r.metadata)
 }
 
 // frontendsFind checks the records, and a miss, at every running frontend.
@@ -206,10 +272,94 @@ func (w *world) writePoolFile(indexers ...string) string {
 		m := w.machine(name).poolMember()
 		text = fmt.Appendf(text, "find=%s ingest=%s admin=%s\n", m.Find, m.Ingest, m.Admin)
 	}
+	return w.replacePoolFile(text)
+}
+
+// replacePoolFile writes the pool file atomically, and returns its path.
+func (w *world) replacePoolFile(text []byte) string {
 	path := filepath.Join(w.dir, "pool.txt")
 	w.must(os.WriteFile(path+".new", text, 0o600))
 	w.must(os.Rename(path+".new", path))
 	return path
+}
+
+// usePoolFile configures an assigner to take its members only from a file.
+func (m *machine) usePoolFile(path string) {
+	m.configureAssigner = func(c *assigner.Config) {
+		c.Members = nil
+		c.Operating.PoolFile = path
+	}
+}
+
+// startMember starts an indexer that joins the pool without a command, for example through the pool file.
+func (w *world) startMember(name string) *machine {
+	m := w.machine(name)
+	m.start()
+	w.locked(func() { m.member = true })
+	return m
+}
+
+// renumber gives a stopped indexer another address.
+func (m *machine) renumber() {
+	addr := m.addr.As4()
+	addr[3] += 100
+	m.w.locked(func() { m.addr = netip.AddrFrom4(addr) })
+}
+
+// isIn checks the state in which the primary assigner lists an indexer.
+func (m *machine) isIn(state assigner.State) error {
+	members := m.w.machine("a1").poolPage().Members
+	matches := func(ix assigner.Member) bool { return ix.Admin == m.url(adminPort) && ix.State == state }
+	return expect(slices.ContainsFunc(members, matches), "got %+v, want %s %s", members, m, state)
+}
+
+func (m *machine) awaitState(limit time.Duration, state assigner.State) {
+	m.w.t.Helper()
+	m.w.within(limit, fmt.Sprint(m, " is ", state), func() error { return m.isIn(state) })
+}
+
+// mustRefuseRemoval checks that the assigner refuses to remove an indexer, with all the given texts in its reason.
+func (m *machine) mustRefuseRemoval(texts ...string) {
+	m.w.t.Helper()
+	_, err := m.w.machine("a1").operator().Remove(m.w.ctx, m.url(adminPort), false, assigner.Wish{})
+	for _, text := range texts {
+		refused := errors.Is(err, admin.ErrRefused) && strings.Contains(err.Error(), text)
+		m.w.must(expect(refused, "removal of %s: got %v, want a refusal with %q", m, err, text))
+	}
+}
+
+func (m *machine) drain() {
+	m.w.t.Helper()
+	m.w.ok(m.w.machine("a1").operator().Drain(m.w.ctx, m.id.String(), assigner.Wish{}))
+	m.w.locked(func() { m.draining = true })
+}
+
+// retire waits until a draining indexer can be removed, removes it and stops it.
+func (m *machine) retire(limit time.Duration) {
+	w := m.w
+	w.t.Helper()
+	operator := w.machine("a1").operator()
+	w.within(limit, m.name+" can be removed", func() error {
+		_, err := operator.Remove(w.ctx, m.id.String(), true, assigner.Wish{})
+		return err
+	})
+	roles := m.roles()
+	w.must(expect(len(roles) == 0, "%s can be removed, but still has %+v", m, roles))
+	w.ok(operator.Remove(w.ctx, m.id.String(), false, assigner.Wish{}))
+	w.locked(func() { m.member = false })
+	m.stop()
+}
+
+// finishJob runs a job on an indexer's store, and checks that it succeeds.
+func (m *machine) finishJob(kind admin.JobKind) {
+	m.w.t.Helper()
+	m.w.must(m.admin().StartJob(m.w.ctx, kind))
+	m.w.within(5*time.Second, fmt.Sprint("the job ", kind, " succeeds"), func() error {
+		status, err := m.admin().Store(m.w.ctx)
+		job := status.Job
+		succeeded := job != nil && job.Kind == kind && !job.Running() && job.Error == "" && job.Damages == 0
+		return expect(succeeded, "got %+v, %v", job, err)
+	})
 }
 
 // standalone configures an indexer to accept all announces.

@@ -1,14 +1,17 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
-	"slices"
-	"strings"
+	"net/http"
+	"net/netip"
 	"testing"
 	"time"
 
+	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/cluster/members"
 )
 
 // Frontends learn of a new indexer by polling, and must have done so before the assigner reports its content.
@@ -53,10 +56,7 @@ func TestDrainsNeedNoPublishers(t *testing.T) {
 func TestPoolFileEditsLoseNoContent(t *testing.T) {
 	run(t, "indexers=1 replicas=1 frontends=3 stopped", func(w *world) {
 		a, file := w.machine("a1"), w.writePoolFile("i1")
-		a.configureAssigner = func(c *assigner.Config) {
-			c.Members = nil
-			c.Operating.PoolFile = file
-		}
+		a.usePoolFile(file)
 		w.do("heal; wait 10s; publish p1 1; wait 5s; die p1")
 		w.machine("i2").start()
 		w.writePoolFile("i1", "i2")
@@ -92,35 +92,78 @@ func TestJoinedContentIsFoundWhenTheAssignerReportsIt(t *testing.T) {
 
 func TestStandaloneIndexerJoinsFrozenAndAppliesRemovals(t *testing.T) {
 	run(t, "indexers=2 replicas=1 stopped", func(w *world) {
-		a, old, p := w.machine("a1"), w.machine("i1"), w.publisher("p1")
-		isIn := func(state string) error {
-			members := a.poolPage().Members
-			matches := func(m assigner.Member) bool { return m.Admin == old.url(adminPort) && string(m.State) == state }
-			return expect(slices.ContainsFunc(members, matches), "got %+v, want i1 %s", members, state)
-		}
-		remove := func(dryRun bool) error {
-			_, err := a.operator().Remove(w.ctx, old.url(adminPort), dryRun, assigner.Wish{})
-			return err
-		}
+		old, p := w.machine("i1"), w.publisher("p1")
 		old.configureIndexer = standalone
 		old.start()
 		p.publishAt(old, 3)
 		p.publishAt(old, 3)
 		w.must(old.admin().Freeze(w.ctx))
 		w.do("heal; wait 5s")
-		w.must(isIn(string(assigner.StateStandalone)))
-		err := remove(false)
-		w.must(expect(strings.Contains(fmt.Sprint(err), "restart it with --assigned-only"), "removal: got %v, want a refusal", err))
+		w.must(old.isIn(assigner.StateStandalone))
+		old.mustRefuseRemoval("restart it with --assigned-only")
 
 		old.configureIndexer = nil
 		w.do("stop i1; start i1")
-		w.within(15*time.Second, "it joins", func() error { return isIn(string(assigner.StateFrozen)) })
+		old.awaitState(15*time.Second, assigner.StateFrozen)
 		w.do("withdraw p1 0; publish p1 1")
 		w.awaitContent(30 * time.Second)
-		w.do("at a1 drain i1")
-		w.within(time.Minute, "the drain ends", func() error { return remove(true) })
-		w.must(remove(false))
-		old.stop()
+		old.drain()
+		old.retire(time.Minute)
 		w.awaitContent(10 * time.Second)
+	})
+}
+
+// As on Kubernetes, the indexers are the addresses of one DNS name. An indexer that appears there joins the pool without
+// a command. Its content is never "not found" while it is away, and it may return at another address.
+func TestDNSNameDefinesThePool(t *testing.T) {
+	run(t, "indexers=2 replicas=1 stopped", func(w *world) {
+		const name, noticed = "indexers.test", members.LookUpEvery + 5*time.Second
+		updateDNS := func() {
+			var addrs []netip.Addr
+			for _, ix := range w.running(indexerKind) {
+				addrs = append(addrs, ix.addr)
+			}
+			w.net.SetName(name, addrs...)
+		}
+		line := fmt.Appendf(nil, "dns=%s find-port=%d ingest-port=%d admin-port=%d\n", name, findPort, ingestPort, adminPort)
+		file := w.replacePoolFile(line)
+		withAssigner, onlyDNS := w.machine("f1"), w.machine("f2")
+		w.machine("a1").usePoolFile(file)
+		withAssigner.configureFrontend = func(c *frontend.Config) { c.PoolFile = file }
+		onlyDNS.configureFrontend = func(c *frontend.Config) {
+			c.PoolFile = file
+			c.Assigners = nil
+		}
+		w.do("start i1; start i2")
+		updateDNS()
+		w.do("heal; wait 10s; publish p1 1; publish p2 1; publish p3 1; publish p4 1")
+		w.awaitOneReplica(5 * time.Second)
+
+		third := w.startMember("i3")
+		updateDNS()
+		third.awaitState(noticed, assigner.StateActive)
+		w.do("publish p5 1")
+		w.awaitOneReplica(noticed)
+		w.must(third.hasRange(w.publisher("p5"), 0, 1))
+
+		third.stop()
+		updateDNS()
+		w.throughout(3*members.LookUpEvery, func() error {
+			return errors.Join(withAssigner.answers(neverPublished, http.StatusServiceUnavailable, third),
+				onlyDNS.answers(neverPublished, http.StatusServiceUnavailable, third))
+		})
+
+		third.renumber()
+		third.start()
+		updateDNS()
+		findsAll := func(f *machine) func() error {
+			return func() error {
+				return errors.Join(f.finds(w.records...), f.answers(neverPublished, http.StatusNotFound, nil))
+			}
+		}
+		w.within(2*noticed, "the frontend uses only the new address", findsAll(withAssigner))
+		w.do("publish p6 1")
+		w.within(5*time.Second, "no assignment waits for the old address", findsAll(withAssigner))
+		w.awaitOneReplica(5 * time.Minute) // a frontend without an assigner keeps the old address for that long
 	})
 }

@@ -1,0 +1,73 @@
+package e2e
+
+import (
+	"fmt"
+	"net"
+	"net/url"
+	"testing"
+
+	"golang.org/x/net/dns/dnsmessage"
+
+	"github.com/signpost-index/signpost/assigner"
+)
+
+// serveLoopbackName starts a DNS server that resolves one name to 127.0.0.1, and returns its address.
+func serveLoopbackName(t *testing.T, name string) string {
+	t.Helper()
+	conn, err := net.ListenPacket("udp", anyPort)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan struct{})
+	t.Cleanup(func() {
+		_ = conn.Close()
+		<-ended
+	})
+	go func() {
+		defer close(ended)
+		packet := make([]byte, 1<<16)
+		for {
+			size, from, err := conn.ReadFrom(packet)
+			if err != nil {
+				return
+			}
+			var m dnsmessage.Message
+			if m.Unpack(packet[:size]) != nil || len(m.Questions) != 1 {
+				continue
+			}
+			m.Response = true
+			m.Authoritative = true
+			m.Additionals = nil
+			if q := m.Questions[0]; q.Name.String() != name+"." {
+				m.RCode = dnsmessage.RCodeNameError
+			} else if q.Type == dnsmessage.TypeA {
+				m.Answers = []dnsmessage.Resource{{
+					Header: dnsmessage.ResourceHeader{Name: q.Name, Type: q.Type, Class: q.Class, TTL: 1},
+					Body:   &dnsmessage.AResource{A: [4]byte{127, 0, 0, 1}},
+				}}
+			}
+			if response, err := m.Pack(); err == nil {
+				_, _ = conn.WriteTo(response, from) // the client may have left
+			}
+		}
+	}()
+	return conn.LocalAddr().String()
+}
+
+// TestResolverFlagSelectsTheDNSServer checks the assigner and the frontend. Package sim tests changes of the addresses.
+func TestResolverFlagSelectsTheDNSServer(t *testing.T) {
+	t.Parallel()
+	const name = "indexers.test"
+	dir, resolver := workDir(t), serveLoopbackName(t, name)
+	ix := startIndexer(t, dir, "indexer", "--assigned-only")
+	port := func(base string) string { return (&url.URL{Host: hostport(base)}).Port() }
+	line := fmt.Sprintf("dns=%s find-port=%s ingest-port=%s admin-port=%s", name, port(ix.Find), port(ix.Ingest), port(ix.Admin))
+	p := &pool{dir: dir, indexers: []*indexer{ix}, file: writePoolLines(t, dir, line)}
+	p.startAssigner(t, anyPort, "--resolver", resolver)
+	p.frontend = spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", p.file, "--resolver", resolver).ready().HTTP
+	eventually(t, "the indexer is in the pool", func() error { return p.stateIs(ix, assigner.StateActive) })
+	b := newLedger(t, "behind a name")
+	b.publish(8)
+	b.announce(p.announce)
+	p.mustEnd(t, b)
+}

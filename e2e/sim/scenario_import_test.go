@@ -1,0 +1,201 @@
+package sim
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/ipfs/go-cid"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/e2e/internal/simdisk"
+	"github.com/signpost-index/signpost/e2e/internal/simnet"
+	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store"
+	"github.com/signpost-index/signpost/store/postings"
+)
+
+// importRecords writes one publisher's records to a stopped indexer's disk as signpost import does: in bulk, and without
+// their advertisements. checkpoint is undefined if the position in the chain is unknown. The interop tests run the
+// command itself on the data of a real storetheindex.
+func (m *machine) importRecords(checkpoint cid.Cid, records ...*record) {
+	w, p := m.w, records[0].publisher
+	w.t.Helper()
+	dir, err := os.MkdirTemp(w.dir, "import-")
+	w.must(err)
+	disk, err := simdisk.Mount(dir, m.image)
+	w.must(err)
+	st, err := store.Open(store.Config{Dir: filepath.Join(dir, "store"), FS: disk, Secret: indexSecret, MemoryBytes: 16 << 20})
+	w.must(err)
+	defer func() {
+		w.must(st.Close())
+		m.image, err = disk.Image()
+		w.must(err)
+	}()
+	if checkpoint.Defined() {
+		w.must(st.SetMark(p.id, store.AdRef{Ad: checkpoint, Pos: 1 << 32}))
+		w.must(bulk.InventoryOf(st).AddImportedAds([]cid.Cid{checkpoint}))
+	}
+	_, err = st.UpdatePublisherState(p.id, func(*store.PublisherState) {})
+	w.must(err)
+	w.must(st.RegisterProvider(store.Provider{
+		ID:             p.id,
+		Addrs:          []string{"/dns/" + p.name + ".example.com/tcp/443/https"},
+		Publisher:      p.id,
+		PublisherAddrs: []string{p.announcement().Publisher.Addrs[0].String()},
+	}))
+	loader, err := bulk.Of(st).Loader("test")
+	w.must(err)
+	for _, r := range records {
+		ids, err := loader.Add([]bulk.LoadRecord{{Publisher: p.id, Provider: p.id, ContextID: []byte(r.name), Metadata: r.metadata}})
+		w.must(err)
+		var batch []postings.Posting
+		for _, mh := range r.multihashes {
+			batch = append(batch, postings.Posting{Hash: loader.Hash(mh), ID: ids[0]})
+		}
+		w.must(loader.Put(batch, nil))
+	}
+	w.must(loader.End())
+}
+
+// addOffChain returns a record that no advertisement in the chain has. It must precede the first advertisement.
+func (p *publisher) addOffChain(multihashes int) *record {
+	r := p.add(multihashes)
+	p.blocks.Delete(r.added.cid)
+	p.blocks.Delete(r.entries)
+	p.w.locked(func() { p.chain = nil })
+	return r
+}
+
+// A pool of storetheindex is imported after its publishers have died. One publisher was handed off, so each import has
+// another part of its chain. The position of the other is unknown. Both imported indexers are then retired.
+func TestImportedContentSurvivesDrains(t *testing.T) {
+	run(t, "indexers=3 replicas=1 stopped", func(w *world) {
+		first, second := w.machine("i1"), w.machine("i2")
+		split, unplaced := w.publisher("p1"), w.publisher("p2")
+		for _, ix := range []*machine{first, second} {
+			r := split.add(5)
+			ix.importRecords(split.head(), r)
+		}
+		second.importRecords(cid.Undef, unplaced.add(5))
+		w.do("die p1; die p2; heal")
+		w.awaitContent(10 * time.Second)
+
+		w.within(10*time.Second, "both providers are listed", func() error {
+			var providers []find.ProviderInfo
+			w.must(json.Unmarshal([]byte(w.machine("f2").page(findPort, "/providers")), &providers))
+			lists := func(p *publisher, hasPosition bool) bool {
+				return slices.ContainsFunc(providers, func(info find.ProviderInfo) bool {
+					return info.AddrInfo.ID == p.id && info.LastAdvertisement.Defined() == hasPosition
+				})
+			}
+			return expect(lists(split, true) && lists(unplaced, false), "got %+v, want p1 with a position, and p2 without", providers)
+		})
+		first.mustRefuseRemoval("drain it first")
+		second.mustRefuseRemoval("drain it first")
+		w.ok(w.machine("a1").operator().Clean(w.ctx, false, assigner.Wish{}))
+		second.drain()
+		first.drain()
+		first.retire(time.Minute)
+		second.retire(time.Minute)
+		w.must(w.machine("i3").finds(w.records...))
+		w.awaitContent(10 * time.Second)
+	})
+}
+
+// A second replica includes what only the import has, so the imported indexer can restart without a failed lookup.
+func TestImportedContentIsReplicated(t *testing.T) {
+	run(t, "indexers=2 replicas=2 stopped", func(w *world) {
+		imported, other, p := w.machine("i1"), w.machine("i2"), w.publisher("p1")
+		offChain, inChain := p.addOffChain(5), p.add(5)
+		imported.importRecords(p.head(), offChain, inChain)
+		w.do("heal")
+		w.within(30*time.Second, "the copy is complete", func() error {
+			roles := other.roles()
+			return errors.Join(other.finds(w.records...), expect(len(roles) == 1 && !roles[0].Filling, "got the roles %+v", roles))
+		})
+		w.awaitContent(10 * time.Second)
+		imported.stop()
+		w.throughout(10*time.Second, func() error { return w.frontendsFind(w.records...) })
+	})
+}
+
+// An indexer cannot leave while storetheindex keeps its index there. Once the relay is off, the pool applies removals to
+// that content, and can move it.
+func TestRelayedContentJoinsThePool(t *testing.T) {
+	const relayPort = 14
+	run(t, "indexers=2 replicas=1 stopped", func(w *world) {
+		relay, p := w.machine("i1"), w.publisher("p1")
+		relay.configureIndexer = func(c *indexer.Config) {
+			standalone(c)
+			c.Relay = c.Ingest.(*simnet.Listener).Listen(relayPort)
+		}
+		relay.start()
+		p.addOffChain(1)
+		p.add(1)
+		withdrawn := p.add(1)
+		encode := base64.StdEncoding.EncodeToString
+		for _, r := range w.records {
+			target := fmt.Sprintf("%s/ipni/v0/relay/ingest/%s/%s", relay.url(relayPort), p.id, url.PathEscape(encode([]byte(r.name))))
+			body := fmt.Sprintf(`{"entries":[%q],"metadata":%q}`, encode(r.multihashes[0]), encode(r.metadata))
+			resp, err := w.request(http.MethodPut, target, body)
+			w.must(expect(resp.status/100 == 2, "PUT %s: got %d %s, %v", target, resp.status, resp.body, err))
+		}
+		w.do("heal")
+		relay.awaitState(5*time.Second, assigner.StateStandalone)
+		relay.mustRefuseRemoval("restart it with --assigned-only")
+
+		relay.configureIndexer = nil
+		w.do("stop i1; start i1")
+		w.within(15*time.Second, "the assigner knows the publisher", func() error {
+			got, err := w.machine("a1").operator().Explain(w.ctx, p.id)
+			owns := func(place assigner.Place) bool { return place.Indexer == relay.id && place.Role == admin.RoleOwner }
+			return expect(slices.ContainsFunc(got.Places, owns), "got %+v, %v; want %s as the owner", got, err, relay)
+		})
+		p.withdraw(withdrawn)
+		p.announce()
+		w.awaitContent(15 * time.Second)
+		relay.finishJob(admin.JobCheck)
+		relay.drain()
+		relay.retire(time.Minute)
+		w.must(w.machine("i2").finds(w.records...))
+		w.awaitContent(10 * time.Second)
+	})
+}
+
+// The tools of storetheindex can unassign a publisher without the assigner's knowledge.
+func TestUnassignedContentKeepsAnIndexerInThePool(t *testing.T) {
+	run(t, "indexers=2 replicas=1 stopped", func(w *world) {
+		old, p := w.machine("i1"), w.publisher("p1")
+		r := p.add(5)
+		old.importRecords(p.head(), r)
+		w.do("die p1; start i1")
+		w.must(old.admin().Unassign(w.ctx, p.id))
+		w.do("heal")
+		old.awaitState(5*time.Second, assigner.StateActive)
+		old.mustRefuseRemoval(p.id.String())
+		old.drain()
+		w.within(noticeWithin, "health says why the drain does not end", func() error {
+			report, err := health.Ask(w.ctx, w.client, w.machine("a1").url(adminPort), "")
+			return expect(strings.Contains(fmt.Sprint(report.Conditions), "remove-provider"), "got %+v, %v", report, err)
+		})
+		w.throughout(10*time.Second, func() error { return errors.Join(old.isIn(assigner.StateDraining), w.frontendsFind(r)) })
+
+		w.locked(func() { r.excused = true }) // the operator gives it up
+		w.must(old.admin().RemoveProvider(w.ctx, p.id))
+		old.retire(30 * time.Second)
+	})
+}
