@@ -9,6 +9,7 @@
 //  3. No drain, move or cleanup loses content that was findable.
 //  4. If health is ok in a replicated pool, the loss of any one machine is invisible after 5 seconds.
 //  5. Once the faults stop, the pool returns to full redundancy and every drain ends, although dead publishers stay dead.
+//     An operator is needed only to give up content whose last copy was destroyed.
 //
 // The bugs in known_test.go violate these properties today. Any other violation fails the test.
 //

@@ -10,6 +10,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // This file checks the properties that need an experiment: surviving a failure, and recovering.
@@ -101,6 +102,26 @@ func (w *world) undoRestrictions() {
 	}
 }
 
+// giveUpDestroyedContent removes the indexers that are gone, if a disk was destroyed with the only copy of a record that
+// its publisher does not serve. No pool can recover that record, and it is right to answer 503 until an operator decides.
+func (w *world) giveUpDestroyedContent() {
+	destroyed := false
+	w.locked(func() {
+		destroyed = slices.ContainsFunc(w.records, func(r *record) bool {
+			return r.excused && r.removal == nil && !r.publisher.serves(r.added) && len(w.holders(r)) == 0
+		})
+	})
+	primary := w.machine("a1")
+	if !destroyed || primary.proc == nil {
+		return
+	}
+	for _, member := range primary.poolPage().Members {
+		if member.Find == holdings.LostURL(member.ID) {
+			w.logResult(primary.operator().Remove(w.ctx, member.ID.String(), false, assigner.Wish{}))
+		}
+	}
+}
+
 // settle ends all faults, and checks that the pool recovers and has lost nothing.
 func (w *world) settle() {
 	w.heal()
@@ -113,6 +134,7 @@ func (w *world) settle() {
 	start := time.Now()
 	for {
 		w.undoRestrictions()
+		w.giveUpDestroyedContent()
 		defects := w.defects()
 		limit := knownBugPatience
 		w.locked(func() {
