@@ -12,14 +12,14 @@ import (
 // untilDiscovered returns how much longer steps at member n must be delayed, so that frontends can discover the members
 // that the steps involve. A frontend that does not query a member yet would respond "not found" for that member's content.
 //
-// The steps also involve each member that already has one of their publishers, because n may continue from that member's
-// progress, and report it.
+// The steps also involve each responding member that has one of their publishers, because n may continue from that
+// member's progress, and report it.
 func (p *Pool) untilDiscovered(n *Member, steps []plan.Step, now time.Time) (delay time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, m := range p.members {
 		left := p.discoveryLeft(m, now)
-		hasPublisher := func(s plan.Step) bool { return m.facts != nil && m.facts.Role(s.Publisher) != nil }
+		hasPublisher := func(s plan.Step) bool { return m.up() && m.facts.Role(s.Publisher) != nil }
 		if left > delay && (m == n || slices.ContainsFunc(steps, hasPublisher)) {
 			delay = left
 		}
