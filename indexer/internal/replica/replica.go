@@ -31,11 +31,20 @@ type Config struct {
 type Reporter struct {
 	cfg      Config
 	reported checkpointHistory
+	started  time.Time
+	// lastProgress is when a checkpoint last advanced before the indexer started. The previous run lasted at least until then.
+	lastProgress time.Time
 }
 
 // New returns a new Reporter.
 func New(cfg Config) *Reporter {
-	return &Reporter{cfg: cfg}
+	r := &Reporter{cfg: cfg, started: time.Now()}
+	for _, id := range cfg.Store.Publishers() {
+		if t := cfg.Store.ProgressSummary(id).MarkTime; t.After(r.lastProgress) {
+			r.lastProgress = t
+		}
+	}
+	return r
 }
 
 // Reported records the checkpoints of a coverage report, so that provider records can list them later.
@@ -54,11 +63,22 @@ func (r *Reporter) ReliableReplicas() int {
 // Recent returns the Recent field for the status of an advertisement that was processed at the given time. It returns
 // nil if the pool is not replicated, or if the advertisement is no longer recent.
 func (r *Reporter) Recent(processed time.Time) *adstatus.Recent {
-	age := ageOf(processed)
+	age := r.visibleFor(processed)
 	if r.cfg.Replicas() < 2 || age >= holdings.RelayedAfter {
 		return nil
 	}
 	return &adstatus.Recent{Indexer: r.cfg.Self, Replicas: r.cfg.Replicas(), AgeSeconds: age.Seconds()}
+}
+
+// visibleFor returns for how long frontends have been able to learn of progress that was made at the given time. That is
+// its age, unless the previous run may have ended before it reported the progress. Frontends learned nothing while the
+// indexer was down, so the age then counts from the start of this run.
+func (r *Reporter) visibleFor(processed time.Time) time.Duration {
+	age := ageOf(processed)
+	if !r.lastProgress.IsZero() && r.lastProgress.Sub(processed) < holdings.RelayedAfter {
+		return min(age, ageOf(r.started))
+	}
+	return age
 }
 
 // ageOf returns the age of a stored time, capped at holdings.RelayedAfter. If the time is further in the future than
@@ -100,7 +120,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 	// checkpoint than the one in st.
 	progress := r.cfg.Store.DurableProgressSummary(st.Publisher)
 	reached := progress.MarkTime
-	age := ageOf(reached)
+	age := r.visibleFor(reached)
 	current := find.Checkpoint{Ad: st.Ad, Height: st.Height, Time: reached.UTC().Truncate(time.Second), AgeSeconds: age.Seconds()}
 	info.Replica.Checkpoints = append(info.Replica.Checkpoints, current)
 	if age < holdings.RelayedAfter {
