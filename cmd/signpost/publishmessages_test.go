@@ -72,7 +72,9 @@ func TestIndexThatLagsIsNotCalledUnresponsive(t *testing.T) {
 }
 
 func TestMovedCARIsReportedOnlyWhileItCannotBeServed(t *testing.T) {
-	t.Parallel()
+	if ranAside(t) {
+		return
+	}
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
 	var head atomic.Value

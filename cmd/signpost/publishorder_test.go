@@ -246,7 +246,9 @@ func TestOrdersAtTheSocket(t *testing.T) {
 }
 
 func TestOneCommandIsOneChange(t *testing.T) {
-	t.Parallel()
+	if ranAside(t) {
+		return
+	}
 	data, dir := t.TempDir(), t.TempDir()
 	served(t, "--data", data, "--announce", "none", "--find", "none")
 	var paths []string

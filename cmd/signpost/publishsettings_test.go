@@ -10,7 +10,9 @@ import (
 )
 
 func TestPublishRefusesSettingsThatTheRunningPublisherWouldIgnore(t *testing.T) {
-	t.Parallel()
+	if ranAside(t) {
+		return
+	}
 	data := filepath.Join(t.TempDir(), "data")
 	served(t, "--data", data, "--announce", "none", "--find", "none", "--publisher-addr", "https://pub.example.com")
 	content := writeTemp(t, "content")
@@ -36,7 +38,9 @@ func TestPublishRefusesSettingsThatTheRunningPublisherWouldIgnore(t *testing.T) 
 }
 
 func TestPublishChecksThePeerIDOfAddresses(t *testing.T) {
-	t.Parallel()
+	if ranAside(t) {
+		return
+	}
 	const addr = "/dns/node.example.com/tcp/4001"
 	const other = "12D3KooWDYAw5xDpSqkmFKbrUh84rsVmiCfAsh4u6i2aonDgjq6s"
 	data := filepath.Join(t.TempDir(), "data")
