@@ -66,6 +66,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/service/follow"
@@ -372,6 +373,9 @@ func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 	if token != "" {
 		h = api.Below(filter.Prefix,
 			filter.NewHandler(localKeys{ix.store, ix.restored}, filter.HandlerConfig{Token: token, Logger: ix.log}), h)
+	}
+	if ix.cfg.AssignedOnly {
+		h = process.Handler(h)
 	}
 	return ix.clients.Handler(h)
 }

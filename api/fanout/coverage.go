@@ -28,6 +28,9 @@ import (
 // Replicas ingest independently, so at any moment one is slightly ahead of another. A replicated backend's report from
 // the previous polling round is therefore compared with the current reports of the others. As a result, no lookup fails
 // when a backend crashes during continuous ingest.
+//
+// A report describes only the process that sent it, because a backend can restart with an empty or older disk. Until a
+// restarted backend has reported again, it replaces no other backend.
 
 // coverage is an immutable view of which content each backend stores. It is safe for concurrent use.
 type coverage struct {
@@ -39,11 +42,29 @@ type coverage struct {
 	// supply lists, for each publisher, the content that each backend stores. It includes only backends whose reports
 	// are recent.
 	supply map[peer.ID][]*holding
+	// reporters lists the backends whose reports are in supply.
+	reporters []reporter
 	// frozen and replicated hold, by backend name, the requirement for answering lookups without that backend. A
 	// backend that is both frozen and replicated is in both maps, and meeting either requirement is enough.
 	frozen, replicated map[string]requirement
 	// verdicts caches the result of verdictOn for each set of unresponsive backends.
 	verdicts sync.Map
+}
+
+// reporter is a backend, and the ID of its process at the time of its report.
+type reporter struct {
+	link    *link
+	process string
+}
+
+// restarted returns the names of the backends that have responded from another process since their report.
+func (c *coverage) restarted() (names []string) {
+	for _, r := range c.reporters {
+		if r.link.process.ID() != r.process {
+			names = append(names, r.link.Name)
+		}
+	}
+	return names
 }
 
 // requirement is the condition for a lookup to be complete without one backend. It lists that backend's content, all of
@@ -122,6 +143,11 @@ func (c *coverage) completeWithout(unresponsive []string, now time.Time) bool {
 	unresponsive = slices.DeleteFunc(unresponsive, func(name string) bool { return c.moved[name] })
 	if len(unresponsive) == 0 {
 		return true
+	}
+	if restarted := c.restarted(); len(restarted) > 0 {
+		unresponsive = append(restarted, unresponsive...)
+		slices.Sort(unresponsive)
+		unresponsive = slices.Compact(unresponsive)
 	}
 	for _, name := range unresponsive {
 		if now.After(c.frozen[name].until) && now.After(c.replicated[name].until) {

@@ -45,6 +45,7 @@ import (
 	"github.com/sony/gobreaker/v2"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -129,7 +130,7 @@ type Finder struct {
 	updateMu    sync.Mutex // serializes updates of links, coverage and answers
 	lastReports []Holdings // the last reports passed to SetHoldings; guarded by f.updateMu
 
-	recovered chan struct{} // signals FollowHoldings that a circuit breaker has closed
+	recovered chan struct{} // signals FollowHoldings that a circuit breaker has closed, or that a backend has restarted
 }
 
 var _ find.Finder = (*Finder)(nil)
@@ -176,6 +177,10 @@ func (f *Finder) SetBackends(backends []Backend) {
 		}
 		if at, ok := b.Teller.(interface{ FromDNS() bool }); ok {
 			l.joined = len(before) > 0 && at.FromDNS()
+		}
+		if at, ok := b.Teller.(interface{ Process() *process.Server }); ok && at.Process() != nil {
+			l.process = at.Process()
+			l.process.Notify(f.recovered)
 		}
 		if f.filters != nil {
 			l.filter = f.filters.Of(b.Name)

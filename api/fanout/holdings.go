@@ -35,6 +35,7 @@ type Holdings struct {
 	known    branch.Known
 	previous *Holdings // the report of the previous polling round, if it is recent
 	silent   bool      // the backend did not answer in this polling round
+	process  string    // the backend's process that has last answered a poll; see process.Server.ID
 }
 
 func (h Holdings) end(p *admin.CoveredPublisher) branch.End {
@@ -167,6 +168,12 @@ func (f *Finder) updateCoverage(set *links) {
 	}
 	c := newCoverage(append(all, reportsForNewAddresses(links, f.lastReports, moved, now)...), now)
 	c.moved = moved
+	for _, h := range all {
+		if _, supplies := c.versions[h.Backend]; supplies {
+			i := slices.IndexFunc(links, func(l *link) bool { return l.Name == h.Backend })
+			c.reporters = append(c.reporters, reporter{links[i], h.process})
+		}
+	}
 	if before := f.coverage.Load(); before == nil || !maps.Equal(before.versions, c.versions) {
 		f.clearCache()
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/cluster/process"
 )
 
 // link is a backend with its filter and health state. SetBackends preserves that state if the new list has a backend
@@ -20,6 +21,8 @@ type link struct {
 	// client is Backend.Finder as a *find.Client, or nil if the Finder has another type. A *find.Client is known to
 	// return as soon as its context is done.
 	client *find.Client
+	// process identifies the backend's current process. It is nil if the Teller cannot tell.
+	process *process.Server
 	*state
 }
 

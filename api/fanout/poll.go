@@ -68,7 +68,8 @@ func (f *Finder) FollowHoldings(ctx context.Context, assignerReports func(contex
 //
 // A round starts early when a backend recovers (its circuit breaker closes), if any backend did not answer in the last
 // round. The recovered backend's old report becomes invalid as soon as the backend answers lookups. Without a new
-// report, replicas could not replace the backend if it failed again, and misses would turn into errors.
+// report, replicas could not replace the backend if it failed again, and misses would turn into errors. A round also
+// starts early when a backend has restarted, because it cannot replace another until it has reported again.
 func (f *Finder) awaitRound(ctx context.Context, tick <-chan time.Time, last map[string]Holdings) bool {
 	for {
 		select {
@@ -77,6 +78,9 @@ func (f *Finder) awaitRound(ctx context.Context, tick <-chan time.Time, last map
 		case <-tick:
 			return true
 		case <-f.recovered:
+			if len(f.coverage.Load().restarted()) > 0 {
+				return true
+			}
 			for _, h := range last {
 				if h.silent {
 					return true
@@ -133,6 +137,7 @@ func chooseReports(own map[string]Holdings, relayed []Holdings, previous map[str
 	}
 	for name, h := range current {
 		h.silent, h.previous = !answered(name), nil
+		h.process = own[name].process
 		current[name] = h.withPrevious(previous[name])
 	}
 	return current
@@ -162,7 +167,7 @@ func (f *Finder) askHoldings(ctx context.Context, last map[string]Holdings) map[
 		switch {
 		case err == nil:
 			held := time.Duration(min(c.HeldSeconds, admin.MaxHold.Seconds()) * float64(time.Second))
-			return Holdings{Backend: l.Name, AsOf: start, HeldFor: held, Coverage: c}
+			return Holdings{Backend: l.Name, AsOf: start, HeldFor: held, Coverage: c, process: l.process.ID()}
 		case !errors.Is(err, admin.ErrNotSupported):
 			return last[l.Name]
 		case l.answersLookups(ctx):

@@ -17,6 +17,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/selection"
 )
 
@@ -80,7 +81,11 @@ func (h *handler) serveLine(w http.ResponseWriter, r *http.Request) {
 		workers:   make(chan struct{}, maxLineWorkers),
 		outbox:    outbox{to: conn, maxBacklog: backlog},
 	}
-	l.send([]byte("HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + lineProtocol + "\r\n\r\n"))
+	response := "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + lineProtocol + "\r\n"
+	if id := w.Header().Get(process.Header); id != "" {
+		response += process.Header + ": " + id + "\r\n"
+	}
+	l.send([]byte(response + "\r\n"))
 	// At shutdown, stop reading. Lookups that were already read are still answered.
 	defer context.AfterFunc(r.Context(), func() { _ = conn.SetReadDeadline(time.Unix(1, 0)) })()
 	l.serve(r.Context(), buffered.Reader)

@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/tracing"
+	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/store/keyset"
@@ -175,8 +176,13 @@ func (f *Frontend) setIndexers(indexers []adstatus.Indexer) {
 	var urls []string
 	var backends []fanout.Backend
 	named := indexersOf(f.names.Members(slices.DeleteFunc(slices.Clone(f.lines), func(l admin.PoolLine) bool { return l.Name() == "" })))
+	var listed []string
 	for _, ix := range indexers {
-		b, err := f.backendAt(&f.indexers, ix.Find, slices.Contains(named, ix))
+		listed = append(listed, ix.Find)
+	}
+	processes := f.processes.Set(listed)
+	for _, ix := range indexers {
+		b, err := f.backendAt(&f.indexers, ix.Find, teller{fromDNS: slices.Contains(named, ix), process: processes[ix.Find]})
 		if err != nil {
 			f.log.Error("ignoring an invalid backend", "backend", ix.Find, "err", err)
 			continue
@@ -199,15 +205,16 @@ func (f *Frontend) disconnectOthers(set *backendSet, backends []fanout.Backend) 
 }
 
 // backendAt returns the backend (an indexer or another frontend) with the find URL u. If the given set already has a
-// connection to that server, the backend reuses it.
-func (f *Frontend) backendAt(set *backendSet, u string, fromDNS bool) (fanout.Backend, error) {
+// connection to that server, the backend reuses it. backendAt adds the clients to t, which becomes the backend's Teller.
+func (f *Frontend) backendAt(set *backendSet, u string, t teller) (fanout.Backend, error) {
 	client, err := set.client(u, f.newFindClient)
 	if err != nil {
 		return fanout.Backend{}, err
 	}
 	coverage, err := admin.NewClient(u, f.http, "")
 	status, statusErr := fetch.At(u, f.http, "")
-	return fanout.Backend{Name: u, Finder: client, Teller: teller{coverage, branch.Client{Server: status}, fromDNS}}, cmp.Or(err, statusErr)
+	t.Teller, t.Witness = coverage, branch.Client{Server: status}
+	return fanout.Backend{Name: u, Finder: client, Teller: t}, cmp.Or(err, statusErr)
 }
 
 func (f *Frontend) newFindClient(u string) (*find.Client, error) {
@@ -231,7 +238,11 @@ type teller struct {
 	fanout.Teller
 	branch.Witness
 	fromDNS bool
+	process *process.Server // nil for a frontend
 }
+
+// Process returns the record of which process responds at the indexer's address.
+func (t teller) Process() *process.Server { return t.process }
 
 // FromDNS reports whether the indexer's address was resolved from a host name in the pool file.
 func (t teller) FromDNS() bool { return t.fromDNS }

@@ -43,6 +43,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/cluster/members"
+	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/metrics"
@@ -148,6 +149,7 @@ type Frontend struct {
 	frontends backendSet // connections to the other frontends
 	closeIdle func()     // closes the HTTP client's idle connections
 
+	processes  *process.Tracker                   // notices restarts of indexers
 	asked      atomic.Pointer[[]adstatus.Indexer] // the indexers that are currently queried
 	lines      []admin.PoolLine                   // content of the pool file; owned by followMembers
 	assigned   []adstatus.Indexer                 // listed by the assigners; owned by followMembers
@@ -183,6 +185,7 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	if f.id, err = peer.IDFromPrivateKey(key); err != nil {
 		return nil, err
 	}
+	f.processes = process.Track(hc)
 	untraced := *hc // the tracing transport does not forward CloseIdleConnections
 	f.closeIdle = untraced.CloseIdleConnections
 	if cfg.Tracers != nil {

@@ -171,7 +171,7 @@ func (f *Frontend) followFrontends(ctx context.Context) error {
 func (f *Frontend) shareKeys(self string, others []string) {
 	var backends []fanout.Backend
 	for _, u := range others {
-		b, err := f.backendAt(&f.frontends, u+strings.TrimSuffix(ownPath, "/"), false)
+		b, err := f.backendAt(&f.frontends, u+strings.TrimSuffix(ownPath, "/"), teller{})
 		if err != nil {
 			f.log.Error("ignoring an invalid frontend", "frontend", u, "err", err)
 			continue

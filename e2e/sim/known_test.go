@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 )
@@ -25,9 +24,6 @@ const (
 	damageStays knownBug = "damage-stays"
 	// staleIndexer: the results of an indexer are served although it cannot apply changes, or has not caught up yet.
 	staleIndexer knownBug = "stale-indexer"
-	// outdatedCoverage: for a few seconds after an indexer's disk is replaced, frontends rely on its earlier coverage report.
-	// If the other replica fails in that time, they answer "not found".
-	outdatedCoverage knownBug = "outdated-coverage"
 )
 
 // rejectAfter is how long an indexer retries an advertisement whose entries it cannot fetch.
@@ -45,10 +41,6 @@ func (w *world) explain(v violation) knownBug {
 		p := v.record.publisher
 		if diverged && len(p.only) > 0 && !p.serves(v.record.added) && (p.skipped || time.Since(p.restricted) > rejectAfter) {
 			return gaveUp
-		}
-		justReplaced := func(m *machine) bool { return time.Since(m.replaced) < fanout.ConfirmedFor }
-		if v.property == indexedIsFound && len(w.holders(v.record)) == 0 && anyMachine(justReplaced) {
-			return outdatedCoverage
 		}
 		if anyMachine(func(m *machine) bool { return m.markedWhole }) {
 			return damageStays

@@ -68,7 +68,6 @@ type machine struct {
 	image    simdisk.Image // the disk while the daemon is down
 	snapshot simdisk.Image
 	restored time.Time // when the disk was last restored
-	replaced time.Time // when an indexer last got another disk
 
 	member      bool // an indexer that belongs to the pool
 	draining    bool
@@ -375,9 +374,6 @@ func (m *machine) replaceDisk(image simdisk.Image) {
 	m.crash()
 	m.image = image
 	if m.kind() == indexerKind {
-		m.w.locked(func() {
-			m.replaced = time.Now()
-			m.w.excuseOnlyCopies(m)
-		})
+		m.w.locked(func() { m.w.excuseOnlyCopies(m) })
 	}
 }
