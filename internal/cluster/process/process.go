@@ -76,12 +76,9 @@ type Tracker struct {
 	byHost map[string][]*Server
 }
 
-// Track inserts a Tracker into the transport of a client that is not in use yet.
+// Track inserts a Tracker into the transport of a client that is not in use yet. The client must have a Transport.
 func Track(client *http.Client) *Tracker {
 	t := &Tracker{next: client.Transport}
-	if t.next == nil {
-		t.next = http.DefaultTransport
-	}
 	client.Transport = t
 	return t
 }
@@ -124,7 +121,9 @@ func (t *Tracker) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // CloseIdleConnections closes the idle connections of the underlying transport.
 func (t *Tracker) CloseIdleConnections() {
-	(&http.Client{Transport: t.next}).CloseIdleConnections()
+	if next, ok := t.next.(interface{ CloseIdleConnections() }); ok {
+		next.CloseIdleConnections()
+	}
 }
 
 // serverOf returns the server whose base URL is the longest prefix of u, or nil. A proxy can serve several below one host.
