@@ -113,6 +113,7 @@ const (
 	// from the snapshot of the pool that other indexers store.
 	StateDown       = pool.StateDown
 	StateCrashing   = pool.StateCrashing   // in a crash loop; the assigner sends it no steps
+	StateUnwritable = pool.StateUnwritable // responds, but cannot apply changes
 	StateUnknown    = pool.StateUnknown    // never polled successfully: joining or unreachable
 	StateLost       = pool.StateLost       // down or crashing for longer than the grace period; publishers move
 	StateDraining   = pool.StateDraining   // its publishers and content are moving to other indexers

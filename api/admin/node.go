@@ -65,6 +65,8 @@ type NodeStatus struct {
 	Frozen  bool
 	// HeldSeconds is the remaining time of a maintenance hold, during which the indexer cannot be unfrozen.
 	HeldSeconds float64 `json:",omitzero"`
+	// Unwritable is true if the indexer cannot apply changes, because a write has failed or its disk has stalled.
+	Unwritable bool `json:",omitzero"`
 	// PoolMapVersion is the version of the PoolMap that the indexer stores, or 0 if it has none.
 	PoolMapVersion uint64 `json:",omitzero"`
 	// Replicas is the pool's number of replicas. It is 0 if the pool is not replicated, or while the indexer is

@@ -59,8 +59,8 @@ type PublisherRole struct {
 	// Unsure is true if Top is not known yet.
 	Top    uint64 `json:",omitzero"`
 	Unsure bool   `json:",omitzero"`
-	// Above is the number of ads newer than Mark that an owner has already applied. If Unsure is true, the number is
-	// only an upper bound.
+	// Above is the number of ads newer than Mark that the indexer has already applied. If Unsure is true, or if the
+	// indexer is a holder, the number is only an upper bound.
 	Above uint64 `json:",omitzero"`
 	// LeftOut is the number of ads whose content an owner has skipped while frozen. A frozen owner still reads new ads:
 	// Passed is the newest ad that it has read, and PassedHeight is the height of that ad.
@@ -232,6 +232,8 @@ type Coverage struct {
 	// HeldSeconds is the time after AsOf for which the indexer is guaranteed to stay frozen, whether or not it is
 	// running. See Node.Hold.
 	HeldSeconds float64 `json:",omitzero"`
+	// Unwritable is true if the indexer cannot apply changes, as in NodeStatus. Its results may include removed content.
+	Unwritable bool `json:",omitzero"`
 	// Replicas is the pool's number of replicas. It is set only if both of these are true: the pool has at least 2
 	// replicas, and the Publishers list describes all of the indexer's content.
 	//

@@ -26,9 +26,12 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 		return find.Batch{Unknown: keys, Missing: []string{noBackends}}, nil
 	}
 	place, parts := make(map[string]int, len(keys)), make(map[*link][]multihash.Multihash)
+	stale, silent := held.dispensableStale(known.all), make([][]string, len(keys))
 	for n, mh := range keys {
 		place[string(mh)] = n
-		for _, l := range f.candidates(known, mh) {
+		var candidates []*link
+		candidates, silent[n] = without(f.candidates(known, mh), stale)
+		for _, l := range candidates {
 			parts[l] = append(parts[l], mh)
 		}
 	}
@@ -36,7 +39,7 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 	if ctx.Err() != nil {
 		return find.Batch{}, context.Cause(ctx)
 	}
-	found, silent, denials := make([][]find.ProviderResult, len(keys)), make([][]string, len(keys)), make([]denial, len(keys))
+	found, denials := make([][]find.ProviderResult, len(keys)), make([]denial, len(keys))
 	var truncated []multihash.Multihash
 	for i, b := range answers {
 		if b == nil {

@@ -42,6 +42,8 @@ type coverage struct {
 	// supply lists, for each publisher, the content that each backend stores. It includes only backends whose reports
 	// are recent.
 	supply map[peer.ID][]*holding
+	// unwritable lists the backends that cannot apply changes, and silent those that did not answer the last poll.
+	unwritable, silent []string
 	// reporters lists the backends whose reports are in supply.
 	reporters []reporter
 	// frozen and replicated hold, by backend name, the requirement for answering lookups without that backend. A
@@ -122,8 +124,14 @@ func newCoverage(all []Holdings, now time.Time) *coverage {
 			// a suspended process.
 			c.replicated[h.Backend] = requirement{h.baseline().content(), now.Add(ConfirmedFor), n}
 		}
+		if h.silent {
+			c.silent = append(c.silent, h.Backend)
+		}
 		if now.After(h.until()) {
 			continue
+		}
+		if h.Coverage.Unwritable {
+			c.unwritable = append(c.unwritable, h.Backend)
 		}
 		content := h.content()
 		c.versions[h.Backend] = h.Coverage.Version

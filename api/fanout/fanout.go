@@ -20,6 +20,7 @@
 //     spot check, one in a thousand lookups that found nothing also queries such backends (Doubted).
 //   - An answer is complete without a frozen or replicated backend if the backends that responded have all of its
 //     content (SetHoldings).
+//   - A replicated backend that reports that it cannot apply changes is not queried while the others have its content.
 //   - A key on the denylist of one backend is denied even if other backends have results (find.DeniedError). A denial
 //     is a valid response, not a failure.
 //   - The set of results does not depend on the order in which backends respond, on how results are distributed among

@@ -86,8 +86,9 @@ func (f *Finder) find(
 	if len(known.all) == 0 {
 		return nil, selection.Nothing, &find.PartialError{Missing: []string{noBackends}}
 	}
-	asked := f.candidates(known, mh)
-	if len(asked) == 0 && known.coverage.Load().completeWithout(nil, time.Now()) { // the fast path for nearly all misses
+	held := known.coverage.Load()
+	asked, skipped := without(f.candidates(known, mh), held.dispensableStale(known.all))
+	if len(asked) == 0 { // the fast path for nearly all misses
 		yieldAll(f.spotCheck(ctx, mh), yield)
 		return nil, selection.Nothing, nil
 	}
@@ -96,7 +97,8 @@ func (f *Finder) find(
 		ctx:      ctx,
 		query:    q,
 		backends: asked,
-		coverage: known.coverage.Load(),
+		skipped:  skipped,
+		coverage: held,
 		wait:     f.adaptiveTimeout(),
 		errs:     slices.Repeat([]error{errPending}, len(asked)),
 		omitted:  make([]selection.Omitted, len(asked)),
@@ -147,6 +149,7 @@ type gathering struct {
 	f        *Finder
 	ctx      context.Context // passed to the backends; when it is done, g.events is no longer read
 	backends []*link         // the backends that may have the key
+	skipped  []string        // backends that may have the key, but are not queried because they are stale
 	coverage *coverage
 	wait     time.Duration      // timeout for each backend's first result
 	events   chan event         // from backends queried in the background; nil if there are none
@@ -415,7 +418,7 @@ func (g *gathering) recordOutcome(i int, omitted selection.Omitted, err error) {
 // isComplete reports whether the answer is complete. It is complete if the backends that responded have all the content
 // of the backends that did not.
 func (g *gathering) isComplete() bool {
-	var silent []string
+	silent := slices.Clone(g.skipped)
 	for i, err := range g.errs {
 		if err != nil {
 			silent = append(silent, g.backends[i].Name)

@@ -73,6 +73,7 @@ var states = map[string]state{
 	"lost":           {0, "bad", "lost"},
 	"down":           {0, "bad", "down"},
 	"crashing":       {0, "bad", "crashing"},
+	"unwritable":     {0, "bad", "unwritable"},
 	"refusing-token": {0, "bad", "token refused"},
 	"standalone":     {0, "bad", "standalone"},
 	"unknown":        {1, "idle", "no response yet"},

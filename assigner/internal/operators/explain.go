@@ -132,6 +132,8 @@ func stateOf(ix plan.Indexer) pool.State {
 		return pool.StateLost
 	case ix.Crashing:
 		return pool.StateCrashing
+	case ix.Unwritable:
+		return pool.StateUnwritable
 	case ix.Resting:
 		return pool.StateResting
 	case !ix.Reachable:

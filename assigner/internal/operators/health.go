@@ -26,11 +26,11 @@ func (o *Operators) Checks() []health.Check {
 	}
 }
 
-// unusableMembers describes the members that are unreachable, misconfigured or in a crash loop. It omits members that
+// unusableMembers describes the members that are unreachable, misconfigured, unwritable or in a crash loop. It omits members that
 // may still be starting.
 func (o *Operators) unusableMembers(now time.Time) string {
 	var names []string
-	broken := []pool.State{pool.StateCrashing, pool.StateLost, pool.StateStandalone, pool.StateRefusing}
+	broken := []pool.State{pool.StateCrashing, pool.StateUnwritable, pool.StateLost, pool.StateStandalone, pool.StateRefusing}
 	for _, s := range o.Pool.Members(now) {
 		if slices.Contains(broken, s.State) || !s.Joins && (s.State == pool.StateDown || s.State == pool.StateUnknown) {
 			names = append(names, s.Trouble())

@@ -20,10 +20,11 @@ type problemText struct{ One, Many, Remedy string }
 
 // stateProblems holds the problem texts for the states in which the pool cannot use an indexer.
 var stateProblems = map[pool.State]problemText{
-	pool.StateDown:     {" is down", "%d indexers are down", "restart it; if it is permanently gone, run signpost pool remove"},
-	pool.StateLost:     {" is lost", "%d indexers are lost", "restart it, or remove it with signpost pool remove"},
-	pool.StateUnknown:  {" has never responded", "%d indexers have never responded", "start it, or correct its line in the pool file"},
-	pool.StateCrashing: {" is crashing repeatedly", "%d indexers are crashing repeatedly", "read the end of its log"},
+	pool.StateDown:       {" is down", "%d indexers are down", "restart it; if it is permanently gone, run signpost pool remove"},
+	pool.StateLost:       {" is lost", "%d indexers are lost", "restart it, or remove it with signpost pool remove"},
+	pool.StateUnknown:    {" has never responded", "%d indexers have never responded", "start it, or correct its line in the pool file"},
+	pool.StateCrashing:   {" is crashing repeatedly", "%d indexers are crashing repeatedly", "read the end of its log"},
+	pool.StateUnwritable: {" cannot write to its disk", "%d indexers cannot write to their disks", "repair or replace the disk"},
 	// The remedy for this state is empty, because it is taken from the poll's error text.
 	pool.StateRefusing:   {" refuses the assigner", "%d indexers refuse the assigner", ""},
 	pool.StateStandalone: {" does not accept assignments", "%d indexers do not accept assignments", "restart it with --assigned-only"},
@@ -43,7 +44,8 @@ var (
 
 // unresponsive reports whether a member does not respond to lookups.
 func unresponsive(k pool.Seen) bool {
-	return stateProblems[k.State].One != "" && k.State != pool.StateRefusing && k.State != pool.StateStandalone
+	responding := []pool.State{pool.StateRefusing, pool.StateStandalone, pool.StateUnwritable}
+	return stateProblems[k.State].One != "" && !slices.Contains(responding, k.State)
 }
 
 // card is the description of a member's health condition on the pool page.

@@ -123,7 +123,7 @@ func (t *tally) replicasWithout(p peer.ID, c placement, limit int) int {
 		return 0
 	}
 	return t.replicasOn(p, func(d placement) bool {
-		return d.on != c.on && d.on.Reachable && d.caughtUpWith(c)
+		return d.on != c.on && d.on.Reachable && d.caughtUpWith(c) && !d.hasFinishedFewer(c)
 	}, max(c.Height, c.Top), limit)
 }
 
@@ -170,6 +170,17 @@ func (p placement) caughtUpWith(other placement) bool {
 		return p.reported.Current
 	}
 	return true
+}
+
+// hasFinishedFewer reports whether this indexer is an owner that has finished fewer ads than another indexer, which has
+// stopped ingesting with content beyond its checkpoint. A handoff does not transfer that content, so reaching the checkpoint
+// is not enough. If the publisher has died, the owner may never get the rest.
+func (p placement) hasFinishedFewer(stopped placement) bool {
+	ingests := func(c placement) bool { return c.reported.Role == admin.RoleOwner && !c.on.Frozen }
+	if stopped.reported == nil || stopped.reported.Above == 0 || ingests(stopped) || !ingests(p) || p.on.Plain {
+		return false
+	}
+	return p.reported.Height+p.reported.Above < stopped.reported.Height+stopped.reported.Above
 }
 
 // isEmpty reports whether the indexer is known to have no content for the publisher.

@@ -89,6 +89,8 @@ type Indexer struct {
 	// Crashing is true if the indexer is in a crash loop. It is then not Reachable, and becomes Lost after the grace
 	// period.
 	Crashing bool
+	// Unwritable is true if the indexer responds, but cannot apply changes. It is then treated like a Crashing one.
+	Unwritable bool
 	// Frozen is true if the indexer stores no new content. Its publishers move to other indexers.
 	Frozen bool
 	// Standby is true if the indexer gets a publisher only when no other indexer can accept it.
@@ -151,6 +153,8 @@ type Held struct {
 	Unsure  bool   // it is unknown up to which ad the indexer has content
 	Mark    string // checkpoint: the newest ad such that it and all older ads are processed
 	Current bool   // the indexer knows at least one ad, and has applied every known ad
+	// Above is the number of ads beyond the checkpoint that the indexer has finished.
+	Above uint64
 	// Loose is true if the indexer has content but no checkpoint, because the start of the chain is missing. Pending is
 	// the number of ads that the indexer knows of but has not applied.
 	Loose   bool

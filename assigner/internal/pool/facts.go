@@ -116,7 +116,7 @@ func (f *Facts) Same(g *Facts) bool {
 		return false
 	}
 	return f.ID == g.ID && f.Frozen == g.Frozen && f.HeldUntil.Sub(g.HeldUntil).Abs() < holdJitter &&
-		f.Plain == g.Plain && slices.Equal(f.Preferred, g.Preferred) &&
+		f.Node.Unwritable == g.Node.Unwritable && f.Plain == g.Plain && slices.Equal(f.Preferred, g.Preferred) &&
 		slices.EqualFunc(f.Roles, g.Roles, func(a, b admin.PublisherRole) bool {
 			return a.Publisher == b.Publisher && a.Role == b.Role && (a.Unsure == b.Unsure || !f.Frozen) && a.Continued == b.Continued &&
 				a.Filling == b.Filling && slices.Equal(a.Ranges, b.Ranges) && slices.Equal(a.LeansOn, b.LeansOn) &&
@@ -161,7 +161,7 @@ func (f *Facts) Held(now time.Time) []plan.Held {
 			Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, LeansOn: r.LeansOn,
 			Height: r.Height, Top: r.Top, Unsure: r.Unsure || f.Plain && r.Mark != "", Mark: r.Mark,
 			Current: r.Mark != "" && r.Pending == 0 && r.Gaps == 0 && !r.Unsure,
-			Loose:   loose, Pending: r.Pending, OffChain: r.OffChain, OffChainParts: r.OffChainParts,
+			Above:   r.Above, Loose: loose, Pending: r.Pending, OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 			Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
 			Stale: empty && now.Sub(since) > staleAfter, Hidden: HidesContent(&r),
 		})

@@ -71,6 +71,7 @@ type Member struct {
 	lastSuccess  time.Time // end of the last successful poll
 	polled       time.Time // start of the last finished poll, successful or not
 	crashes      crashes
+	writeOutage  writeOutage
 	outage       State // the state last reported in an event during this outage; empty if none was reported
 
 	sentRoster     string // identifies the member list in the last pool map that was sent to it
@@ -172,7 +173,7 @@ func (n *Member) up() bool { return n.facts != nil && n.err == nil && !n.fromMap
 
 // acceptsSteps reports whether n is healthy enough to be given steps.
 func (n *Member) acceptsSteps(now time.Time) bool {
-	return n.up() && !now.Before(n.stepsAfter) && !n.slow(now) && !n.crashes.Looping(now)
+	return n.up() && !now.Before(n.stepsAfter) && !n.slow(now) && !n.crashes.Looping(now) && !n.unwritable()
 }
 
 // slow reports whether the current poll of n has been running for at least slowPoll.
@@ -190,7 +191,7 @@ func (n *Member) shouldStopWaiting(u *Underway, now time.Time) bool {
 	return u.State == StepUnsure && plan.Gives(u.Kind) && !n.facts.Plain && !n.acceptsSteps(now)
 }
 
-// lost reports whether n has been down or in a crash loop for so long that the planner disregards its content.
+// lost reports whether n has been down, unwritable or in a crash loop for so long that the planner disregards its content.
 func (n *Member) lost(now time.Time, grace time.Duration) bool {
 	at := n.lostAt(now, grace)
 	return !at.IsZero() && !now.Before(at)
@@ -207,6 +208,9 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 	}
 	if n.crashes.Looping(now) && (since.IsZero() || n.crashes.since.Before(since)) {
 		since = n.crashes.since // an indexer in a crash loop is considered down, even while it is running
+	}
+	if n.unwritable() && (since.IsZero() || n.writeOutage.since.Before(since)) {
+		since = n.writeOutage.since
 	}
 	if since.IsZero() {
 		return since
@@ -273,6 +277,7 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 		ix.Frozen, ix.Reachable, ix.Resting = false, false, true
 	}
 	ix.Crashing = n.crashes.Looping(now)
+	ix.Unwritable = n.up() && n.unwritable()
 	for publisher, r := range n.refused {
 		if now.Before(r.until) {
 			ix.Refused = append(ix.Refused, publisher)
@@ -302,6 +307,8 @@ func (n *Member) state(now time.Time, grace time.Duration) State {
 		return StateDown
 	case n.crashes.Looping(now):
 		return StateCrashing
+	case n.unwritable():
+		return StateUnwritable
 	case n.facts.Resting(now, grace):
 		return StateResting
 	case n.facts.Frozen:

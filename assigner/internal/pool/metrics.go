@@ -38,7 +38,8 @@ func NewMetrics(reg prometheus.Registerer) *Metrics {
 		}),
 		indexers: factory.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "signpost_assigner_indexers",
-			Help: "Indexers of the pool, by state. The states down, crashing, lost, standalone and refusing-token need attention, " +
+			Help: "Indexers of the pool, by state. " +
+				"The states down, crashing, unwritable, lost, standalone and refusing-token need attention, " +
 				"as does unknown after the first minute: run signpost pool list.",
 		}, []string{"state"}),
 		publishers: factory.NewGauge(prometheus.GaugeOpts{
@@ -89,7 +90,7 @@ func (m *Metrics) step(k plan.Kind, r result) {
 func (m *Metrics) setPool(states map[State]int, publishers, unplaced int) {
 	for _, s := range []State{
 		StateActive, StateFrozen, StateResting, StateStandby, StateDraining, StateDrained,
-		StateDown, StateCrashing, StateLost, StateUnknown, StateStandalone, StateRefusing,
+		StateDown, StateCrashing, StateUnwritable, StateLost, StateUnknown, StateStandalone, StateRefusing,
 	} {
 		m.indexers.WithLabelValues(string(s)).Set(float64(states[s]))
 	}

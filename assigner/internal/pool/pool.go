@@ -382,6 +382,7 @@ func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool 
 	if restarted {
 		p.trackRestoreLoss(n, old, f, now)
 	}
+	n.writeOutage.observe(f.Node.Unwritable, now)
 	n.growth.add(now, f.Node.StoredBytes)
 	resolved := p.resolveSteps(n, seq)
 	return resolved || old == nil || !old.Same(f)

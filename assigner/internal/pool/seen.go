@@ -28,7 +28,7 @@ type Seen struct {
 	// LostDisk is true if the member is a placeholder for an indexer that is gone. Other indexers have not fetched all
 	// of that indexer's content yet.
 	LostDisk bool
-	// Missing is true if the member is down, restarting or in a crash loop.
+	// Missing is true if the member is down, restarting, unwritable or in a crash loop.
 	Missing bool
 	Error   string    // why it is unhealthy; empty if it is healthy
 	Failing time.Time // when its polls started to fail; zero if the last one succeeded
@@ -124,10 +124,12 @@ func (p *Pool) snapshot(n *Member, now time.Time) Seen {
 		pinsHere := func(pin intents.Pin) bool { return slices.Contains(pin.Indexers, s.Facts.ID) }
 		s.Bound = !s.LostAt.IsZero() && (len(n.Preset) > 0 || slices.ContainsFunc(p.requests().Pins, pinsHere))
 	}
-	s.Missing = !n.isDuplicate() && (!s.Up || s.Resting || n.crashes.Looping(now))
+	s.Missing = !n.isDuplicate() && (!s.Up || s.Resting || n.crashes.Looping(now) || n.unwritable())
 	switch {
 	case n.err != nil:
 		s.Error = n.err.Error()
+	case n.unwritable() && s.State != StateCrashing:
+		s.Error = unwritableText
 	case s.State == StateCrashing || s.State == StateLost:
 		s.Error = n.crashes.Text()
 	}

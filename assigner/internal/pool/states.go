@@ -28,6 +28,8 @@ const (
 	// after the grace period, as if it were down.
 	StateStandalone State = "standalone"
 	StateRefusing   State = "refusing-token"
+	// StateUnwritable means that the indexer responds, but cannot apply changes. It is treated as if it were down.
+	StateUnwritable State = "unwritable"
 	// StatePending is the state of an assignment that the assigner has requested but the indexer does not list yet.
 	StatePending State = "pending"
 )
@@ -114,7 +116,7 @@ func (p *Pool) historyState(n *Member, now time.Time) State {
 
 func (p *Pool) stateText(n *Member, s State, now time.Time) string {
 	switch s {
-	case StateLost, StateCrashing, StateDown:
+	case StateLost, StateCrashing, StateUnwritable, StateDown:
 		seen := p.snapshot(n, now)
 		seen.State = s
 		return seen.Trouble()
@@ -143,7 +145,7 @@ func (p *Pool) requestFor(n *Member, s State, now time.Time) intents.Wish {
 	case StateDraining, StateDrained:
 		d, _ := p.requests().DrainOf(Seen{Facts: n.facts}.ID())
 		return d.Wish
-	case StateDown, StateLost, StateCrashing, StateRefusing, StateStandalone:
+	case StateDown, StateLost, StateCrashing, StateUnwritable, StateRefusing, StateStandalone:
 		return intents.Wish{}
 	}
 	if now.Sub(n.lastRequest.Since) > attributionWindow {

@@ -55,7 +55,7 @@ func (p *Pool) viewNow(now time.Time) plan.View {
 		ix.Growth, ix.Watched = n.growth.rate(now, ix.Stored)
 		ix.Exempt = requests.Exempts(ix.ID)
 		v.Indexers = append(v.Indexers, ix)
-		never := ix.Standby || ix.Frozen || ix.Resting || ix.Lost || ix.Crashing || ix.Draining || ix.NoNew
+		never := ix.Standby || ix.Frozen || ix.Resting || ix.Lost || ix.Crashing || ix.Unwritable || ix.Draining || ix.NoNew
 		regularMayRecover = regularMayRecover || !never && n.up() && n.slow(now)
 	}
 	for i := range v.Indexers {

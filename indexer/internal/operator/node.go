@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 )
 
 // Node implements admin.Node.
@@ -31,7 +32,8 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	for _, id := range publishers {
 		s.PendingAds += st.ProgressSummary(id).Pending
 	}
-	s.LostShare = st.Condition().LostShare
+	condition := st.Condition()
+	s.LostShare, s.Unwritable = condition.LostShare, apiform.Unwritable(condition)
 	s.Conditions = o.cfg.Board.Report().Conditions
 	left, passedOver, err := o.reindexing()
 	level := o.reindexingFailures.Level(err, slog.LevelError)

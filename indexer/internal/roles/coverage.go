@@ -49,6 +49,7 @@ func (k *Keeper) coverage() (admin.Coverage, error) {
 		return c, err
 	}
 	c.Version, c.Frozen = version, c.Frozen && k.cfg.Store.Frozen()
+	c.Unwritable = apiform.Unwritable(k.cfg.Store.Condition())
 	if k.cfg.Copier.Replicas() > 1 {
 		k.cfg.Replica.Reported(states, time.Now())
 		if k.cfg.Inventory.Unassigned(context.Background(), version) == nil {

@@ -132,8 +132,8 @@ type RoleState struct {
 	Multihashes   uint64 // number of multihashes added by committed ads
 	Addrs         []string
 	LastError     string
-	// AppliedAbove is the number of applied advertisements that are newer than Stand. It is set only if the store owns
-	// the publisher. If Behind or Unsure is true, the number is only an upper bound.
+	// AppliedAbove is the number of applied advertisements that are newer than Stand. If Behind or Unsure is true, the
+	// number is only an upper bound. So it is for a former owner, which sets it only if Also is not empty.
 	AppliedAbove uint64
 }
 
@@ -232,7 +232,7 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 		}
 		st.LeftOut = known.LeftOut
 	}
-	if a.Role == rows.RoleOwner && (!s.Frozen.Load() || len(a.Above) > 0) {
+	if a.Role == rows.RoleOwner && !s.Frozen.Load() || len(a.Above) > 0 {
 		st.AppliedAbove = w.Above + w.Height - min(st.Height, w.Height)
 	}
 	scans, err := chains.ListScans(r, a.Publisher, w)

@@ -74,7 +74,7 @@ const red, yellow, green = "31", "33", "32"
 // colors maps state names to ANSI color codes.
 var colors = map[string]string{
 	"critical": red, "failed": red, "down": red, "lost": red, "crashing": red, "refusing-token": red,
-	"standalone": red, "not findable": red,
+	"unwritable": red, "standalone": red, "not findable": red,
 	"warning": yellow, "frozen": yellow, "unknown": yellow, "inactive": yellow, "waiting": yellow,
 	"not fetched": yellow, "never fetched": yellow, "stopped": yellow,
 	"active": green, "indexed": green, "ok": green,
