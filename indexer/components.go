@@ -197,6 +197,7 @@ func (ix *Indexer) newOperator() *operator.Operator {
 		Disk:           ix.disk,
 		Inventory:      ix.inventory,
 		Copier:         ix.copier,
+		Recent:         ix.recent,
 		Restored:       ix.restored,
 		Replica:        ix.replica,
 		Jobs:           ix.jobs,

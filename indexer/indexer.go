@@ -59,6 +59,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
+	"github.com/signpost-index/signpost/indexer/internal/repair"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/indexer/internal/storejobs"
@@ -69,6 +70,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/signpost-index/signpost/internal/recent"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
 	"github.com/signpost-index/signpost/internal/service/states"
@@ -97,6 +99,8 @@ type Indexer struct {
 	rates       growth.Rates
 	since       time.Time // when Open was called
 	copier      *backfill.Copier
+	recent      *recent.Cache    // nil unless the indexer is a pool member with an index secret
+	repairer    *repair.Repairer // nil if recent is nil
 	inventory   *inventory.Inventory
 	jobs        *storejobs.Runner
 	meter       *meter.Meter
@@ -214,6 +218,7 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.useSimulatedMachine()
+	ix.recent = ix.openRecent()
 	ix.ingester, err = ingest.Open(ingest.Config{
 		Store:       st,
 		Dial:        func(ai peer.AddrInfo) (ingest.Publisher, error) { return ix.client.Publisher(ai) },
@@ -223,6 +228,7 @@ func (ix *Indexer) open() error {
 		Reached:     ix.liveness.Reached,
 		Mirror:      ix.mirror,
 		MirrorFrom:  ix.mirrorFrom,
+		Recent:      ix.recent,
 		MemoryBytes: ix.cfg.IngestMemory,
 		Processors:  ix.cfg.Processors,
 		Logger:      ix.log, Registerer: ix.registry, Tracers: ix.cfg.Tracers,
@@ -250,6 +256,7 @@ func (ix *Indexer) open() error {
 	ix.poolMap = poolmap.File{DataDir: ix.cfg.DataDir, Log: ix.log}
 	ix.restored = ix.openRestored()
 	ix.copier = ix.newCopier()
+	ix.repairer = ix.newRepairer()
 	ix.replica = ix.newReplicaReporter()
 	ix.finder = ix.newFinder()
 	ix.intake = ix.newIntake()
@@ -323,6 +330,11 @@ func (ix *Indexer) Run(ctx context.Context) error {
 			return runPeriodically(ctx, restore.CatchUpEvery, func() { ix.restored.CatchUp(ctx, ix.copier) })
 		})
 	}
+	if ix.recent != nil {
+		g.Go(func() error { return ix.recent.Run(ctx) })
+		g.Go(func() error { return ix.repairer.Run(ctx) })
+		g.Go(func() error { return runPeriodically(ctx, minPause, ix.limitRecent) })
+	}
 	g.Go(func() error { return runPeriodically(ctx, minPause, ix.unfreezeAfterHold) })
 	if ix.mirror != nil {
 		g.Go(func() error { return runPeriodically(ctx, minPause, ix.limitMirror) })
@@ -366,6 +378,7 @@ func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
 	if ix.cfg.AssignedOnly {
 		if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token
 			h = api.Below(copies.Path, ix.copier.Handler(ctx.Done()), h)
+			h = api.Below(repair.Prefix, ix.repairer.Handler(ctx.Done()), h)
 		}
 		h = api.Below(assigners.Path, assigners.WithMembers(&ix.assigners, ix.copier.MemberURLs), h)
 		h = api.Below(admin.CoveragePath, admin.NewCoverageHandler(ix.Roles(), admin.HandlerConfig{Logger: ix.log}), h)

@@ -21,6 +21,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 
+	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
@@ -42,10 +43,11 @@ const (
 
 // headResult is the outcome of requesting the signed head at one address.
 type headResult struct {
-	addr multiaddr.Multiaddr
-	pub  Publisher // nil if the address cannot be dialed
-	head cid.Cid
-	err  error
+	addr   multiaddr.Multiaddr
+	pub    Publisher // nil if the address cannot be dialed
+	head   cid.Cid
+	signed *schema.SignedHead // points to head
+	err    error
 }
 
 // fetchHeadAt requests the signed head at one address.
@@ -58,7 +60,7 @@ func (s *session) fetchHeadAt(ctx context.Context, addr multiaddr.Multiaddr) hea
 	if err != nil {
 		return headResult{addr: addr, pub: pub, err: err}
 	}
-	return headResult{addr: addr, pub: pub, head: head.Head}
+	return headResult{addr: addr, pub: pub, head: head.Head, signed: head}
 }
 
 // fetchHead returns the head from the first address that serves one. It starts with one address, and asks all the

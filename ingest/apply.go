@@ -60,7 +60,7 @@ func (l *lane) attempt(ctx context.Context, j job) (again time.Time) {
 func (l *lane) scheduleRetry(j job, err error, k errorKind) time.Time {
 	now := time.Now()
 	if shouldGiveUp(j.Trouble, k, now, l.i.cfg.GiveUpAfter) && l.hasServed() {
-		no := &rejection{fmt.Errorf("given up after %d attempts since %s: %w", j.Trouble.Attempts+1,
+		no := &rejection{fmt.Errorf(rejected.GivenUp+"%d attempts since %s: %w", j.Trouble.Attempts+1,
 			j.Trouble.Since.UTC().Format(time.RFC3339), err)}
 		if err := l.giveUp(j, no); err != nil {
 			l.stop(err)
@@ -106,6 +106,7 @@ func (l *lane) apply(ctx context.Context, j job) (err error) {
 			return err
 		}
 		j.raw = l.i.toMirror(block)
+		l.i.cfg.Recent.AddBlock(l.publisher, j.Ad, block)
 	}
 	l.entries = j.entries
 	l.st.current(j.Ad)
@@ -192,8 +193,12 @@ func (l *lane) reject(j job, no *rejection) error {
 	return nil
 }
 
-// recordOutcome records the outcome of an ad in the metrics and the sync status.
+// recordOutcome records the outcome of an ad in the metrics, the sync status and the recent blocks.
 func (s *session) recordOutcome(ad cid.Cid, v store.Verdict) {
+	s.i.cfg.Recent.AddOutcome(s.publisher, ad, v == store.Applied)
+	if s.repair != nil {
+		s.repair.finished++
+	}
 	s.i.metrics.applied(v)
 	s.st.applied()
 	if took := s.i.stages.indexed(ad, v); took > 0 {

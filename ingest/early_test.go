@@ -48,7 +48,7 @@ func TestAFrozenStoreNeedsNoEntries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := n.i.newSession(&worker{publisher: c.id()}, &slot{})
+	s := n.i.newSession(&worker{publisher: c.id()}, (&slot{}).expired)
 	s.pub.Store(&source{p})
 	load := func() bool {
 		var jobs []job

@@ -104,7 +104,7 @@ func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (b
 	for mh := range chunk.All() {
 		b.mhs = append(b.mhs, mh)
 	}
-	l.file.appendBlock(at.next, block.Bytes)
+	l.keep(at.next, block.Bytes)
 	l.i.metrics.multihashesSkipped.Add(float64(chunk.Skipped))
 	l.st.recordDownload(len(block.Bytes), len(b.mhs))
 	behind = entriesCursor{chunks: at.chunks + 1, next: chunk.Next}
@@ -130,8 +130,9 @@ func (l *lane) fetchHAMT(ctx context.Context, root cid.Cid, first ipnihttp.Block
 				return nil, err
 			}
 		}
-		if l.i.cfg.Mirror != nil && schema.CheckBlock(c, last.Bytes) == nil { // WalkHAMT reports a hash mismatch
-			l.file.appendBlock(c, last.Bytes)
+		kept := l.i.cfg.Mirror != nil || l.i.cfg.Recent != nil
+		if kept && schema.CheckBlock(c, last.Bytes) == nil { // WalkHAMT reports a hash mismatch
+			l.keep(c, last.Bytes)
 		}
 		return last.Bytes, nil
 	}
@@ -148,6 +149,12 @@ func (l *lane) fetchHAMT(ctx context.Context, root cid.Cid, first ipnihttp.Block
 		return entryError(err)
 	}
 	return nil
+}
+
+// keep passes a verified entries block to the mirror and to the recent blocks.
+func (l *lane) keep(c cid.Cid, block []byte) {
+	l.file.appendBlock(c, block)
+	l.i.cfg.Recent.AddBlock(l.publisher, c, block)
 }
 
 // entryBlock fetches an entries block from the mirror or the publisher. The caller must release it.

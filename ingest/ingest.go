@@ -13,8 +13,8 @@
 //	                  lanes:    one ad each: verify, fetch entries, AdWriter.Put … Commit
 //
 // The comment at the top of slots.go describes how publishers share the indexer, and the one in addrs.go how their
-// addresses are chosen. doc/engineers/indexer.md lists the guarantees, the order of work, the possible outcomes of an
-// ad, and the limits.
+// addresses are chosen. The one in repair.go describes how another replica stands in for a failing publisher.
+// doc/engineers/indexer.md lists the guarantees, the order of work, the possible outcomes of an ad, and the limits.
 //
 // Package store holds the index, and package ingest/ipnisync fetches blocks. Config.Allow and Config.MayPublish
 // decide which publishers are accepted.
@@ -45,6 +45,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/recent"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -135,6 +136,8 @@ type Config struct {
 	// Mirror, if not nil, receives every applied ad and its entries as a CAR file. MirrorFrom, if not nil, is checked
 	// for blocks before the publisher. They may be the same mirror, and the caller owns both.
 	Mirror, MirrorFrom *mirror.Mirror
+	// Recent, if not nil, receives the fetched blocks for other replicas. Signpost's own components use it.
+	Recent *recent.Cache
 	// List returns the CIDs of some ads that precede the given one in a publisher's chain, newest first. It is used
 	// for prefetching if the publisher does not serve lists itself (ipnihttp.ListPath). It may be nil.
 	List func(ctx context.Context, publisher peer.ID, before cid.Cid) ([]cid.Cid, error)
@@ -452,13 +455,29 @@ func (i *Ingester) enqueue(publisher peer.ID, t syncRequest) error {
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
+	w, err := i.workerOf(publisher, unverified)
+	if err != nil {
+		return err
+	}
+	if t.explicit {
+		if w.explicit {
+			return ErrBusy
+		}
+		w.explicit = true
+	}
+	i.reportFailed(publisher, w.put(t))
+	return nil
+}
+
+// workerOf returns the publisher's worker, which it starts if necessary. The caller must hold mu.
+func (i *Ingester) workerOf(publisher peer.ID, unverified bool) (*worker, error) {
 	if i.ctx.Err() != nil {
-		return ErrClosed
+		return nil, ErrClosed
 	}
 	w := i.workers[publisher]
 	if w == nil {
 		if len(i.workers) >= maxWaiting {
-			return ErrBusy
+			return nil, ErrBusy
 		}
 		w = newWorker(i, publisher)
 		i.workers[publisher] = w
@@ -470,14 +489,7 @@ func (i *Ingester) enqueue(publisher peer.ID, t syncRequest) error {
 			w.run()
 		})
 	}
-	if t.explicit {
-		if w.explicit {
-			return ErrBusy
-		}
-		w.explicit = true
-	}
-	i.reportFailed(publisher, w.put(t))
-	return nil
+	return w, nil
 }
 
 // reportFailed calls Config.Failed for each of the given announces, which were dropped or could not be synced.

@@ -90,6 +90,7 @@ func (l *lane) load(ctx context.Context, jobs []job) {
 		if block := blocks[j.Ad]; block != nil {
 			if ad, err := schema.DecodeAdvertisement(j.Ad, block); err == nil {
 				j.ad, j.raw = ad, l.i.toMirror(block)
+				l.i.cfg.Recent.AddBlock(l.publisher, j.Ad, block)
 			}
 		}
 		if takes && j.ad != nil && effectOf(j.ad) == store.EffectContent {

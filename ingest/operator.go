@@ -7,6 +7,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -53,7 +54,7 @@ func (i *Ingester) Skip(publisher peer.ID, ad cid.Cid, reason string) error {
 	}
 	defer w.Abort()
 	if _, err := w.Commit(store.Effect{Kind: store.EffectNone, Verdict: store.Rejected,
-		Reason: "skipped on request: " + reason}); err != nil {
+		Reason: rejected.Skipped + reason}); err != nil {
 		return err
 	}
 	i.log.Warn("ad skipped on request", "publisher", publisher, "ad", ad, "gap", gap, "reason", reason)

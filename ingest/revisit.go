@@ -112,7 +112,7 @@ func (s *session) dueRevisit() (*revisit, error) {
 		}
 		s.w.revisit = rv
 	}
-	if rv.trouble.Next.After(time.Now()) || s.pub.Load() == nil {
+	if rv.trouble.Next.After(time.Now()) && s.repair == nil || s.pub.Load() == nil {
 		return nil, nil
 	}
 	return rv, nil
@@ -129,7 +129,7 @@ func (s *session) countReadmitted() int {
 // run continues the walk until it is complete, the session's time slice ends, or a new sync request is due.
 func (rv *revisit) run(ctx context.Context, s *session) error {
 	for n := 0; ; n++ {
-		if n >= minWalkAds && (s.feed.sliceEnded() || s.w.requestIsDue()) {
+		if n >= minWalkAds && s.shouldYield() {
 			return rv.flushQueued(s)
 		}
 		done, err := rv.step(ctx, s)
@@ -330,7 +330,7 @@ func (rv *revisit) handleLoadError(ctx context.Context, s *session, err error) e
 	}
 	now, k := time.Now(), kindOf(err)
 	switch {
-	case k == kindLocal:
+	case k == kindLocal, s.repair != nil:
 		return err
 	case k == kindTransport:
 		return unreachableError{err}

@@ -177,6 +177,7 @@ func (s *session) syncToHead(ctx context.Context, t *syncRequest) error {
 	}
 	if ctx.Err() == nil {
 		s.st.addrs.unreachable = r.err != nil
+		s.st.unreachable.Store(r.err != nil)
 		if s.i.cfg.Reached != nil {
 			s.i.cfg.Reached(s.publisher, r.err)
 		}
@@ -212,7 +213,7 @@ func (s *session) follow(ctx context.Context, r headResult, t *syncRequest) erro
 	}
 	s.addLanes(ctx)
 	s.i.stages.announced(r.head, t.since)
-	return s.walkFromHead(ctx, r.head, *t)
+	return s.walkFromHead(ctx, r.signed, *t)
 }
 
 // checkAnnounced removes two kinds of announces from the sync request t: announces whose ad is in the chain, and

@@ -61,6 +61,7 @@ type session struct {
 	publisher peer.ID
 	st        *statusEntry
 	feed      *feed
+	repair    *repair // nil unless another replica stands in for the publisher
 	// recovered is closed if the store recovers from a failure during the session. Recovery discards writes that were
 	// not durable, so what the session has read may no longer be true.
 	recovered <-chan struct{}
@@ -127,7 +128,7 @@ type unreachableError struct{ error }
 
 func (e unreachableError) Unwrap() error { return e.error }
 
-func (i *Ingester) newSession(w *worker, slot *slot) *session {
+func (i *Ingester) newSession(w *worker, sliceEnded func() bool) *session {
 	s := &session{
 		i: i, w: w, publisher: w.publisher,
 		st:     i.status.Of(w.publisher),
@@ -136,7 +137,7 @@ func (i *Ingester) newSession(w *worker, slot *slot) *session {
 
 		recovered: i.cfg.Store.Recovered(), // must precede all reads of chain state
 	}
-	s.feed = newFeed(s.readBacklog, slot.expired)
+	s.feed = newFeed(s.readBacklog, sliceEnded)
 	return s
 }
 
@@ -280,7 +281,7 @@ func (s *session) laneLimit() int {
 
 // addLanes starts more lanes (goroutines that apply ads) if there is work for them.
 func (s *session) addLanes(ctx context.Context) {
-	if s.pub.Load() == nil {
+	if s.pub.Load() == nil || s.repair != nil {
 		return
 	}
 	s.mu.Lock()

@@ -173,10 +173,13 @@ func newStatusBook() *memo.Memo[peer.ID, *statusEntry] {
 // statusEntry holds the sync status of one publisher. One sync writes it, and any number of requests read it.
 type statusEntry struct {
 	awaited atomic.Bool // see Ingester.Awaited
-	addrs   addrState
+	// unreachable is set when a head request or a session fails, and cleared when the publisher serves its head.
+	unreachable atomic.Bool
+	addrs       addrState
 
-	mu sync.Mutex
-	s  SyncStatus
+	mu      sync.Mutex
+	s       SyncStatus
+	revived map[cid.Cid]bool // see wasRevived
 	// scanning and processing are the ads that are being scanned and applied. They change with every ad, so they are
 	// converted to strings only on demand; see nameCurrent.
 	scanning, processing cid.Cid

@@ -35,18 +35,19 @@ const (
 //
 // The walk gives each ad a position, a number that increases along the chain. The head gets the publisher's highest
 // position so far plus positionStride. Each older ad gets one less than its successor.
-func (s *session) walkFromHead(ctx context.Context, head cid.Cid, t syncRequest) error {
+func (s *session) walkFromHead(ctx context.Context, head *schema.SignedHead, t syncRequest) error {
 	if _, err := s.loadStopAds(); err != nil {
 		return err
 	}
-	if known, err := s.isKnown(head); known || err != nil {
+	if known, err := s.isKnown(head.Head); known || err != nil {
 		return err
 	}
+	s.i.cfg.Recent.AddHead(s.publisher, head)
 	top, err := s.i.cfg.Store.Top(s.publisher)
 	if err != nil {
 		return err
 	}
-	w := s.newWalk(store.Scan{Next: head, Pos: top + positionStride, Depth: t.depth})
+	w := s.newWalk(store.Scan{Next: head.Head, Pos: top + positionStride, Depth: t.depth})
 	w.fromHead = true
 	return w.run(ctx)
 }
@@ -131,7 +132,7 @@ func (w *walk) run(ctx context.Context) error {
 			return w.flush(ctx, true)
 		case n == s.i.maxWalk:
 			return w.handleLoadError(ctx, fmt.Errorf("%w: more than %d ads in one walk; the walk resumes later", errOverBudget, n))
-		case n >= minWalkAds && (s.feed.sliceEnded() || s.w.requestIsDue()):
+		case n >= minWalkAds && s.shouldYield():
 			return w.flush(ctx, false)
 		}
 		ad, block, err := w.load(loading, interrupt)
@@ -150,13 +151,19 @@ func (w *walk) run(ctx context.Context) error {
 	}
 }
 
+// shouldYield reports whether a walk should pause, because the time slice has ended or a sync request is due. A repair cannot
+// serve sync requests, and those of a dead publisher are often due.
+func (s *session) shouldYield() bool {
+	return s.feed.sliceEnded() || s.repair == nil && s.w.requestIsDue()
+}
+
 // load loads the next ad. A request can hang for minutes, so load calls interrupt if the walk is stalled and holds up
 // other work: ads that it has not stored yet, or a new sync request. The head itself is never interrupted, so that even
 // a slow publisher with frequent announces makes progress.
 func (w *walk) load(ctx context.Context, interrupt func()) (*schema.Advertisement, []byte, error) {
 	s := w.s
 	holdsAds := len(w.jobs) > 0
-	if holdsAds || w.row != 0 {
+	if s.repair == nil && (holdsAds || w.row != 0) {
 		var loaded atomic.Bool
 		defer loaded.Store(true)
 		stalled := time.AfterFunc(stallDelay+stallFactor*s.w.adLatency, func() {
@@ -170,7 +177,7 @@ func (w *walk) load(ctx context.Context, interrupt func()) (*schema.Advertisemen
 	}
 	start := time.Now()
 	ad, block, err := s.prefetcher.loadAd(ctx, w.at.Next, s.isKnown)
-	if err == nil {
+	if err == nil && s.repair == nil {
 		s.w.adLatency = time.Since(start)
 	}
 	return ad, block, err
@@ -179,6 +186,7 @@ func (w *walk) load(ctx context.Context, interrupt func()) (*schema.Advertisemen
 func (w *walk) pass(ad *schema.Advertisement, block []byte) {
 	ref := store.AdRef{Ad: w.at.Next, Prev: ad.PreviousID, Pos: w.at.Pos}
 	w.jobs = append(w.jobs, job{PendingAd: store.PendingAd{AdRef: ref}, ad: ad, raw: w.s.i.toMirror(block), bytes: len(block)})
+	w.s.i.cfg.Recent.AddBlock(w.s.publisher, ref.Ad, block)
 	w.s.chargeQuota(1, 0)
 	w.s.st.scanned(ref.Ad)
 	w.s.i.metrics.adsWalked.Inc()
@@ -269,6 +277,9 @@ func (w *walk) handleLoadError(ctx context.Context, err error) error {
 	s := w.s
 	if ferr := w.flush(ctx, false); ferr != nil || ctx.Err() != nil {
 		return errors.Join(ferr, ctx.Err())
+	}
+	if s.repair != nil {
+		return err
 	}
 	k := kindOf(err)
 	minBackoff := s.i.cfg.AdRetryMin

@@ -56,6 +56,11 @@ type worker struct {
 	explicit bool        // an explicit sync is queued or running
 	failures int         // failed attempts while the publisher is unverified
 
+	// Also guarded by Ingester.mu; see repair.go.
+	repair             *repair                 // the waiting repair, or nil
+	interrupt          context.CancelCauseFunc // ends the running session; nil if there is none
+	uninterruptedUntil time.Time
+
 	// Used only by the worker's goroutine, or by the scanner while a session runs.
 	tries     int           // failed attempts for the current sync request
 	failed    time.Time     // time of the last failed attempt
@@ -78,6 +83,7 @@ type worker struct {
 	left                bool                  // work remains on disk
 	unreachableSessions int                   // consecutive sessions that could not reach the publisher
 	pausedUntil         time.Time             // no session starts before this time, because of a quota or rate limit
+	overQuotaUntil      time.Time             // like pausedUntil, but only because of a quota
 	hosts               map[string]bool       // IP addresses or names of an unverified publisher; see worker.admit
 	hostsOf             []multiaddr.Multiaddr // the addresses from which the field hosts was computed
 	earlyRetries        *rate.Limiter         // limits early retries; see maxEarlyRetries
@@ -108,6 +114,9 @@ func (w *worker) put(t syncRequest) (over []notice) {
 func (w *worker) run() {
 	defer w.stop()
 	for w.ctx.Err() == nil {
+		if w.runRepair() {
+			continue
+		}
 		at, ok := w.due()
 		switch d := time.Until(at); {
 		case !ok && w.exitIfIdle():
@@ -313,9 +322,17 @@ func (w *worker) work() {
 	}
 	ctx, leave := slot.supervise(w.ctx)
 	defer leave()
+	ctx, interrupt := context.WithCancelCause(ctx)
+	defer interrupt(nil)
 	start := time.Now()
-	out := w.i.newSession(w, slot).run(ctx)
+	w.setInterrupt(interrupt)
+	out := w.i.newSession(w, slot.expired).run(ctx)
+	w.setInterrupt(nil)
 	if w.ctx.Err() != nil {
+		return
+	}
+	if errors.Is(out.err, errRepairWaiting) {
+		w.left, w.diskWorkDue = true, time.Now()
 		return
 	}
 	w.i.metrics.syncSeconds.Observe(time.Since(start).Seconds())
@@ -333,6 +350,12 @@ func (w *worker) work() {
 		w.explicit = w.hasNext && w.next.explicit
 		w.i.mu.Unlock()
 	}
+}
+
+func (w *worker) setInterrupt(interrupt context.CancelCauseFunc) {
+	w.i.mu.Lock()
+	defer w.i.mu.Unlock()
+	w.interrupt = interrupt
 }
 
 // clearError deletes the publisher's last error after a session that has left nothing to do.
@@ -364,12 +387,13 @@ func (w *worker) noteOutcome(out outcome) {
 		return
 	}
 	if over, ok := errors.AsType[*overAllowance](out.err); ok {
-		w.pausedUntil = over.until
+		w.pausedUntil, w.overQuotaUntil = over.until, over.until
 		level := w.overQuota.Fail(slog.LevelWarn)
 		w.i.log.Log(w.ctx, level, "publisher has used up its quota", "publisher", w.publisher, "in", time.Until(over.until), "err", over)
 		return
 	}
 	w.unreachableSessions++
+	w.i.status.Of(w.publisher).unreachable.Store(true)
 	delay := wait.Backoff(w.unreachableSessions, w.i.cfg.RetryMin, w.i.cfg.RetryMax)
 	if at := time.Now().Add(delay); at.After(w.diskWorkDue) {
 		w.diskWorkDue = at
@@ -378,11 +402,11 @@ func (w *worker) noteOutcome(out outcome) {
 	w.i.log.Log(w.ctx, level, "session ended early", "publisher", w.publisher, "in", delay, "tries", w.unreachableSessions, "err", out.err)
 }
 
-// exitIfIdle removes the worker from the ingester and returns true, unless a sync request has arrived in the meantime.
+// exitIfIdle removes the worker from the ingester and returns true, unless work has arrived in the meantime.
 func (w *worker) exitIfIdle() bool {
 	w.i.mu.Lock()
 	defer w.i.mu.Unlock()
-	if w.hasNext {
+	if w.hasNext || w.repair != nil {
 		return false
 	}
 	delete(w.i.workers, w.publisher)

@@ -21,6 +21,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/rejected"
 )
 
 // one is a Finder that knows one provider and its one CID.
@@ -201,7 +202,7 @@ func TestRefusalsAreRecognised(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, r := range refusalRemedies {
-		if !strings.Contains(string(code), r.words) {
+		if !strings.Contains(string(code)+rejected.GivenUp, r.words) {
 			t.Errorf("no advertisement is refused with %q", r.words)
 		}
 	}

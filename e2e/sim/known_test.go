@@ -13,7 +13,7 @@ import (
 type knownBug string
 
 const (
-	// replicaBehind: replicas do not repair each other, so they stay unequal once the publisher cannot serve the
+	// replicaBehind: replicas stay unequal if neither the publisher nor another member's recent blocks have the
 	// difference. Health does not report it.
 	replicaBehind knownBug = "replica-behind"
 	// gaveUp: a replica that has rejected or skipped an advertisement counts as complete.
@@ -22,7 +22,7 @@ const (
 	unfinishedDrain knownBug = "unfinished-drain"
 	// damageStays: a damaged store is not repaired from a replica, and counts as complete after mark-whole --force.
 	damageStays knownBug = "damage-stays"
-	// staleIndexer: the results of an indexer are served although it cannot apply changes, or has not caught up yet.
+	// staleIndexer: the results of an indexer are served although it is cut off, or has not caught up yet.
 	staleIndexer knownBug = "stale-indexer"
 )
 

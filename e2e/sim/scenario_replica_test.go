@@ -71,7 +71,7 @@ func TestReplicaThatIsAheadIsMissed(t *testing.T) {
 				ahead, p := w.machine("i1"), w.publisher("p1")
 				w.do("publish p1 1; wait 10s; crash i2; publish p1 1")
 				ahead.awaitIndexed(10*time.Second, p)
-				w.do("die p1; start i2")
+				w.do("die p1; cut i2 i1; start i2")
 				deadline := time.Now().Add(30 * time.Second)
 				for !reports(w.machine("f1"), findPort, p) && !reports(w.machine("f2"), findPort, p) &&
 					!reports(w.machine("a1"), ingestPort, p) {

@@ -24,6 +24,18 @@ var ByPolicy = cid.NewCidV1(cid.Raw, []byte("\x00\x06policy")) // an identity mu
 // NoContent ends the stored reason of a rejected removal or metadata update.
 const NoContent = " (it adds no content)"
 
+// GivenUp and Skipped start the stored reasons of advertisements whose blocks the indexer could not fetch. It gave up on them
+// by itself, or at an operator's request.
+const (
+	GivenUp = "given up after "
+	Skipped = "skipped on request: "
+)
+
+// WasGivenUp reports whether a stored reason starts with GivenUp or Skipped. The advertisement may be valid.
+func WasGivenUp(reason string) bool {
+	return strings.HasPrefix(reason, GivenUp) || strings.HasPrefix(reason, Skipped)
+}
+
 // Cause is a class of rejections.
 type Cause struct {
 	// Policy is true if the policy did not let Actor, the signer or the publisher, publish for Provider. Both are empty

@@ -58,5 +58,8 @@ func (c *Copier) Replicas() int { return c.members.Load().replicas }
 // Alone reports whether this indexer is the only member of the pool.
 func (c *Copier) Alone() bool { return c.members.Load().alone }
 
+// Members returns the find URLs of the other members that run Signpost. The caller must not modify the result.
+func (c *Copier) Members() map[peer.ID]string { return c.members.Load().find }
+
 // MemberURLs returns the find URLs of the other members. The caller must not modify the result.
 func (c *Copier) MemberURLs() []string { return c.members.Load().urls }

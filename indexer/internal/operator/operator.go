@@ -24,6 +24,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/storejobs"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/signpost-index/signpost/internal/recent"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -43,6 +44,7 @@ type Config struct {
 	Disk           *diskwatch.Watch
 	Inventory      *inventory.Inventory
 	Copier         *backfill.Copier
+	Recent         *recent.Cache // may be nil
 	Restored       *restore.Tracker
 	Replica        *replica.Reporter
 	Jobs           *storejobs.Runner
@@ -90,6 +92,9 @@ func (o *Operator) StartJob(_ context.Context, kind admin.JobKind) error {
 
 // RemoveProvider implements admin.Operator.
 func (o *Operator) RemoveProvider(_ context.Context, provider peer.ID) error {
+	if p, ok, _ := o.cfg.Store.Provider(provider); ok { // RemoveProvider reports an unreadable store
+		o.cfg.Recent.Forget(p.Publisher) // so that no repair brings the provider back
+	}
 	known, err := o.cfg.Store.RemoveProvider(provider)
 	if err != nil {
 		return err

@@ -1,0 +1,155 @@
+package repair
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/recent"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+const (
+	// watchPause is the pause between two requests for changes, which limits their rate under continuous ingest.
+	watchPause = time.Second
+	// maxWatchBackoff limits the pause after a failed request. A member that refuses the request, for example because it runs
+	// an older release, is asked again after refusedPause.
+	maxWatchBackoff = 5 * time.Second
+	refusedPause    = time.Minute
+)
+
+// member is a client for the recent blocks of another member of the pool.
+type member struct {
+	id     peer.ID
+	url    string
+	server *fetch.Server
+	stop   func()
+
+	mu     sync.Mutex
+	chains map[peer.ID]progress // what it has reported; nil while it does not respond
+	polls  uint64
+}
+
+// progress is a member's last report about one publisher.
+type progress struct {
+	newest cid.Cid
+	poll   uint64 // identifies the report
+}
+
+// watch records the member's changes until ctx ends, and calls notify after each.
+func (m *member) watch(ctx context.Context, log *slog.Logger, notify func()) {
+	var last changes
+	for failures := 0; ; {
+		next, err := m.awaitChanges(ctx, last)
+		pause := watchPause
+		if err == nil {
+			failures = 0
+		} else {
+			failures++
+			pause = wait.Backoff(failures, watchPause, maxWatchBackoff)
+			if status := fetch.StatusOf(err); status == http.StatusNotFound || status == http.StatusUnauthorized {
+				pause = refusedPause
+			}
+			log.Debug("cannot ask another indexer for its recent blocks", "from", m.id, "in", pause, "err", err)
+			next = changes{}
+		}
+		m.record(next, next.Process != last.Process)
+		if len(next.Chains) > 0 {
+			notify()
+		}
+		last = changes{Process: next.Process, Version: next.Version}
+		if !wait.For(ctx, pause) {
+			return
+		}
+	}
+}
+
+func (m *member) awaitChanges(ctx context.Context, last changes) (next changes, err error) {
+	ctx, cancel := context.WithTimeout(ctx, longPoll+requestTimeout)
+	defer cancel()
+	query := url.Values{"process": {last.Process}, "version": {strconv.FormatUint(last.Version, 10)}}
+	_, err = m.server.Do(ctx, fetch.Ask{Path: changesPath, Query: query, Limit: maxResponseBytes}, &next)
+	return next, err
+}
+
+func (m *member) record(c changes, complete bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if complete || m.chains == nil {
+		m.chains = make(map[peer.ID]progress, len(c.Chains))
+	}
+	m.polls++
+	for _, one := range c.Chains {
+		m.chains[one.Publisher] = progress{one.Newest, m.polls}
+	}
+}
+
+// reports returns a copy of the member's reports, by publisher.
+func (m *member) reports() map[peer.ID]progress {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return maps.Clone(m.chains)
+}
+
+// offer asks the member what it has of a publisher's chain. newest is this indexer's newest advertisement, if it has any.
+func (m *member) offer(ctx context.Context, publisher peer.ID, newest cid.Cid) (recent.Offer, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	query := url.Values{"publisher": {publisher.String()}}
+	if newest.Defined() {
+		query.Set("newest", newest.String())
+	}
+	var response offer
+	if _, err := m.server.Do(ctx, fetch.Ask{Path: offerPath, Query: query, Limit: maxResponseBytes}, &response); err != nil {
+		return recent.Offer{}, err
+	}
+	o := recent.Offer{
+		After:    newest,
+		Addrs:    response.Addrs,
+		Outcomes: response.Outcomes[max(len(response.Outcomes)-recent.MaxOutcomes, 0):],
+		Fetch:    func(ctx context.Context, c cid.Cid) ([]byte, error) { return m.block(ctx, publisher, c) },
+	}
+	if response.Head == nil {
+		return o, nil
+	}
+	var err error
+	o.Head, err = verifyHead(response.Head, publisher)
+	return o, err
+}
+
+func verifyHead(encoded []byte, publisher peer.ID) (*schema.SignedHead, error) {
+	head, err := schema.DecodeSignedHead(encoded)
+	if err != nil {
+		return nil, fmt.Errorf("decode the signed head: %w", err)
+	}
+	signer, err := head.Verify()
+	if err != nil {
+		return nil, fmt.Errorf("verify the signed head: %w", err)
+	}
+	if signer != publisher {
+		return nil, fmt.Errorf("the head is signed by %s, not by the publisher", signer)
+	}
+	return head, nil
+}
+
+func (m *member) block(ctx context.Context, publisher peer.ID, c cid.Cid) (block []byte, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	query := url.Values{"publisher": {publisher.String()}, "cid": {c.String()}}
+	_, err = m.server.Do(ctx, fetch.Ask{Path: blockPath, Query: query, Limit: schema.MaxBlockBytes}, &block)
+	if fetch.StatusOf(err) == http.StatusNotFound {
+		return nil, recent.ErrMissing
+	}
+	return block, err
+}

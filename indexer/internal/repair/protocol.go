@@ -1,0 +1,68 @@
+// Package repair keeps the replicas of a chain equal when its publisher fails.
+//
+// Replicas fetch from the publisher independently. If the publisher dies, loses a block or is unreachable from one of them,
+// they would stay different. Each member therefore keeps its recent blocks (package recent), and serves them to the others.
+// A [Repairer] watches what the other members have fetched. If it has failed to get the same from the
+// publisher, it fetches it from them, and the ingester verifies and applies it as usual.
+//
+// The cost is proportional to the publisher's share of the cache, and does not depend on the size of the index. Differences
+// that are no longer in any cache are not repaired.
+//
+// # Protocol
+//
+// The endpoints are on the find listener, and require the same token as copies. Older releases respond with 404.
+//
+//	GET changes?process=P&version=N
+//		Waits up to a minute for publishers that have new blocks since the
+//		response that had P and N. If P is not current, it lists all publishers.
+//	GET offer?publisher=ID&newest=CID
+//		Describes the cached blocks of a publisher. CID is the client's newest
+//		advertisement, and is omitted if it has none.
+//	GET block?publisher=ID&cid=CID
+//		Returns a block, or status 404.
+package repair
+
+import (
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/recent"
+)
+
+// Prefix is the common prefix of the paths that Repairer.Handler serves.
+const Prefix = "/signpost/v1/recent/"
+
+const (
+	changesPath = Prefix + "changes"
+	offerPath   = Prefix + "offer"
+	blockPath   = Prefix + "block"
+
+	// longPoll is how long a request for changes waits.
+	longPoll = time.Minute
+	// requestTimeout limits the other requests, and the transfer of the changes.
+	requestTimeout = 10 * time.Second
+	// maxResponseBytes is enough for recent.MaxOutcomes, and for the changes of 200,000 publishers.
+	maxResponseBytes = 64 << 20
+)
+
+// changes is the response of changesPath.
+type changes struct {
+	Process string
+	Version uint64
+	Chains  []change `json:",omitempty"`
+}
+
+// change names a publisher that has new blocks, and the newest advertisement that the member knows.
+type change struct {
+	Publisher peer.ID
+	Newest    cid.Cid
+}
+
+// offer is the response of offerPath. Its fields are described in recent.Offer.
+type offer struct {
+	Head     []byte           `json:",omitempty"`
+	Addrs    []string         `json:",omitempty"`
+	Outcomes []recent.Outcome `json:",omitempty"`
+}

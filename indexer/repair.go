@@ -1,0 +1,50 @@
+package indexer
+
+import (
+	"path/filepath"
+
+	"github.com/signpost-index/signpost/indexer/internal/backfill"
+	"github.com/signpost-index/signpost/indexer/internal/repair"
+	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/recent"
+	"github.com/signpost-index/signpost/internal/simulated"
+)
+
+// This file sets up the repair of replicas from each other's recent blocks.
+
+// recentDir, in the data directory, holds the recent blocks.
+const recentDir = "recent"
+
+// openRecent returns nil if no other indexer could fetch the blocks.
+func (ix *Indexer) openRecent() *recent.Cache {
+	if !ix.cfg.AssignedOnly || len(ix.cfg.IndexSecret) == 0 {
+		return nil
+	}
+	return recent.Open(filepath.Join(ix.cfg.DataDir, recentDir), ix.log, ix.registry)
+}
+
+// limitRecent shrinks the recent blocks as the disk fills, so that they do not freeze the indexer.
+func (ix *Indexer) limitRecent() {
+	untilFrozen, _ := ix.disk.MirrorLimits()
+	ix.recent.SetLimit(untilFrozen / 8)
+}
+
+func (ix *Indexer) newRepairer() *repair.Repairer {
+	if ix.recent == nil {
+		return nil
+	}
+	client := httpclients.Member(simulated.NetworkOf(ix.cfg.Find))
+	client.Timeout = 0
+	return repair.New(repair.Config{
+		Store:      ix.store,
+		Cache:      ix.recent,
+		Policy:     ix.policy,
+		Liveness:   ix.liveness,
+		Ingester:   ix.ingester,
+		Members:    ix.copier.Members,
+		HTTP:       client,
+		Token:      backfill.Token(ix.cfg.IndexSecret),
+		Log:        ix.log,
+		Registerer: ix.registry,
+	})
+}

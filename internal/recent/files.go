@@ -1,0 +1,204 @@
+package recent
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// This file writes and deletes the files of a Cache. Apart from load, its functions are called only by Run.
+
+const (
+	fileSuffix = ".blocks"
+	// A file is continued until it has fileBytes, or is fileAge old.
+	fileBytes = 8 << 20
+	fileAge   = 24 * time.Hour
+	// fileOverhead is added to the size of each file, which also limits the number of files.
+	fileOverhead = 4 << 10
+
+	maxChainBytes = 128 << 20
+	keepFor       = 72 * time.Hour
+)
+
+// chain holds the files of one publisher. It always has at least one.
+type chain struct {
+	files   []*file // oldest first
+	bytes   int64
+	version uint64 // Cache.version at its last change
+	// head is the last record of kindHead. Each new file starts with it, so that a long sync does not evict its own head.
+	head []byte
+}
+
+type file struct {
+	path    string
+	number  uint64
+	size    atomic.Int64
+	written time.Time
+	created time.Time // zero if the file must not be continued
+	index   index
+}
+
+// load finds the files of earlier runs.
+func (c *Cache) load() error {
+	entries, err := os.ReadDir(c.dir)
+	for _, entry := range entries {
+		publisher, number, ok := parseName(entry.Name())
+		if !ok || entry.Name() != filepath.Base(c.path(publisher, number)) {
+			continue
+		}
+		c.nextFile = max(c.nextFile, number+1)
+		info, err := entry.Info()
+		if err != nil || !info.Mode().IsRegular() {
+			continue
+		}
+		f := &file{path: c.path(publisher, number), number: number, written: info.ModTime()}
+		c.grow(c.addFile(publisher, f), f, info.Size())
+	}
+	for _, ch := range c.chains {
+		slices.SortFunc(ch.files, func(a, b *file) int { return cmp.Compare(a.number, b.number) })
+	}
+	return err
+}
+
+func parseName(name string) (publisher peer.ID, number uint64, ok bool) {
+	id, digits, _ := strings.Cut(strings.TrimSuffix(name, fileSuffix), ".")
+	publisher, idErr := peer.Decode(id)
+	number, numberErr := strconv.ParseUint(digits, 10, 63)
+	return publisher, number, idErr == nil && numberErr == nil
+}
+
+func (c *Cache) addFile(publisher peer.ID, f *file) *chain {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ch := c.chains[publisher]
+	if ch == nil {
+		ch = &chain{version: c.version}
+		c.chains[publisher] = ch
+	}
+	ch.files = append(ch.files, f)
+	ch.bytes += fileOverhead
+	c.bytes += fileOverhead
+	return ch
+}
+
+func (c *Cache) grow(ch *chain, f *file, bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	f.size.Add(bytes)
+	ch.bytes += bytes
+	c.bytes += bytes
+}
+
+// write appends records to a publisher's newest file. head is the last of them that has kindHead, or nil.
+func (c *Cache) write(publisher peer.ID, records, head []byte) error {
+	ch, out, err := c.openNewest(publisher)
+	if err != nil {
+		return err
+	}
+	f := ch.files[len(ch.files)-1]
+	parts := [][]byte{records}
+	if head != nil {
+		ch.head = bytes.Clone(head)
+	} else if f.size.Load() == 0 {
+		parts = [][]byte{ch.head, records}
+	}
+	for _, part := range parts {
+		if err == nil {
+			var n int
+			n, err = out.Write(part)
+			c.grow(ch, f, int64(n))
+		}
+	}
+	f.written = time.Now()
+	if err = errors.Join(err, out.Close()); err != nil {
+		f.created = time.Time{}
+	}
+	return err
+}
+
+// openNewest opens the publisher's newest file for appending. It first creates a file if none can be continued.
+func (c *Cache) openNewest(publisher peer.ID) (*chain, *os.File, error) {
+	if ch := c.chains[publisher]; ch != nil {
+		f := ch.files[len(ch.files)-1]
+		if f.size.Load() < min(fileBytes, c.limit.Load()/4) && time.Since(f.created) < fileAge {
+			if out, err := os.OpenFile(f.path, os.O_WRONLY|os.O_APPEND, 0); err == nil {
+				return ch, out, nil
+			}
+		}
+	}
+	if err := c.createDir(); err != nil {
+		return nil, nil, err
+	}
+	f := &file{path: c.path(publisher, c.nextFile), number: c.nextFile, created: time.Now()}
+	c.nextFile++
+	out, err := os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, nil, err
+	}
+	ch := c.addFile(publisher, f)
+	for ch.bytes > maxChainBytes-fileBytes {
+		c.deleteOldest(publisher)
+	}
+	return ch, out, nil
+}
+
+// evict deletes the oldest files of the largest publishers until the cache is within its limit.
+func (c *Cache) evict() {
+	limit := max(c.limit.Load(), 0)
+	for c.bytes > limit {
+		largest := slices.SortedFunc(maps.Keys(c.chains), func(a, b peer.ID) int {
+			x, y := c.chains[a], c.chains[b]
+			return cmp.Or(cmp.Compare(y.bytes, x.bytes), cmp.Compare(x.version, y.version))
+		})
+		// Take one file from each publisher of a similar size, so that many small files do not need one sort each.
+		similar := c.chains[largest[0]].bytes / 2
+		for _, publisher := range largest {
+			if c.bytes <= limit || c.chains[publisher].bytes < similar {
+				break
+			}
+			c.deleteOldest(publisher)
+		}
+	}
+}
+
+// tidy deletes the files that are too old, and frees the indexes that are no longer used.
+func (c *Cache) tidy(now time.Time) {
+	for publisher, ch := range c.chains {
+		for len(ch.files) > 0 && now.Sub(ch.files[0].written) > keepFor {
+			c.deleteOldest(publisher)
+		}
+		for _, f := range ch.files {
+			f.index.freeIfUnused()
+		}
+	}
+}
+
+func (c *Cache) deleteOldest(publisher peer.ID) {
+	c.mu.Lock()
+	ch := c.chains[publisher]
+	f := ch.files[0]
+	ch.files = ch.files[1:]
+	ch.bytes -= f.size.Load() + fileOverhead
+	c.bytes -= f.size.Load() + fileOverhead
+	if len(ch.files) == 0 {
+		delete(c.chains, publisher)
+	}
+	c.mu.Unlock()
+	if err := os.Remove(f.path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		level := c.writeFailures.Fail(slog.LevelWarn)
+		c.log.Log(context.Background(), level, "cannot delete old blocks until the next start", "err", err)
+	}
+}
