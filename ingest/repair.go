@@ -6,7 +6,7 @@ package ingest
 // any other session, so it cannot do anything that the publisher could not have done. It differs in three ways:
 //
 //  1. It attempts only the advertisements that the other replica has finished, and ignores their backoff.
-//  2. A block that the other replica lacks is not a failure. Retry times and rejection deadlines stay as they are.
+//  2. A block that is missing at the other replica is not a failure. Retry times and rejection deadlines stay as they are.
 //  3. It says nothing about the publisher. Its status, its last error and its liveness do not change.
 
 import (
@@ -52,9 +52,9 @@ type repair struct {
 	err      error
 }
 
-// Repair applies what another replica offers and this indexer has failed to fetch from the publisher. It works for at most one
-// time slice, and returns the number of advertisements that it finished, and whether the offer may have more. Signpost's own
-// components use it.
+// Repair applies what another replica offers and this indexer has failed to fetch from the publisher. Once it has made progress,
+// it stops at the end of a time slice. It returns the number of advertisements that it finished, and whether the offer may have
+// more. Signpost's own components use it.
 func (i *Ingester) Repair(ctx context.Context, publisher peer.ID, offer recent.Offer) (finished int, more bool, err error) {
 	if err := i.cfg.Allow(publisher); err != nil {
 		return 0, false, err

@@ -25,7 +25,7 @@ var ByPolicy = cid.NewCidV1(cid.Raw, []byte("\x00\x06policy")) // an identity mu
 const NoContent = " (it adds no content)"
 
 // GivenUp and Skipped start the stored reasons of advertisements whose blocks the indexer could not fetch. It gave up on them
-// by itself, or at an operator's request.
+// automatically, or at an operator's request.
 const (
 	GivenUp = "given up after "
 	Skipped = "skipped on request: "

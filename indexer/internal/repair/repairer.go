@@ -31,7 +31,7 @@ const (
 	// announce, and asks the publisher.
 	announceWithin = 3 * time.Second
 	// After a comparison that repairs nothing, the next one for the same chain waits for costFactor times its duration, up to
-	// maxPause. A busy publisher with a permanent fault thus costs about 1 % of a CPU.
+	// maxPause. This limits the cost of a busy publisher with a permanent fault.
 	costFactor = 100
 	maxPause   = 20 * time.Second
 	// maxRunning limits the concurrent repairs.
