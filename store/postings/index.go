@@ -15,6 +15,7 @@ import (
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/internal/database"
 )
 
@@ -109,7 +110,7 @@ type Index struct {
 	next    atomic.Pointer[meta] // the meta row that is being ingested; equal to x.meta at other times
 	readers sync.Pool            // pool of *reader values
 
-	putting    sync.Mutex // guards the fields in this block
+	putting    wait.Mutex // guards the fields in this block
 	lastPos    uint64     // position of the last Put
 	partialPut bool       // the last Put failed and is only partly in the memtables
 	sealed     uint64     // Puts at or below this position are rejected; set by Open and Flush
@@ -121,7 +122,7 @@ type Index struct {
 	flush *flushJob // the most recent flush, or nil before the first
 
 	loaded    atomic.Uint64 // number of Load calls whose postings are all durable
-	ingesting sync.Mutex
+	ingesting wait.Mutex
 	nextFile  uint64
 	lastPages uint64
 

@@ -65,7 +65,7 @@ type DB struct {
 	ids    idAllocator
 	rowSeq uint64 // sequence number of the last batch of rows
 
-	posting    sync.Mutex // ensures that postings are added to the index in log order
+	posting    wait.Mutex // ensures that postings are added to the index in log order
 	truncation wait.Mutex // held to truncate the log, or to prevent truncation
 
 	damaged   *damagedLog // nil except in SalvageLog
