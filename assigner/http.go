@@ -66,7 +66,7 @@ func (a *Assigner) handler() http.Handler {
 			all = append(all, adstatus.Indexer{Find: s.Find, Ingest: s.Ingest, Joining: s.New})
 		}
 		return all
-	}, a.http)
+	}, a.http).Awaiting(a.pool.Awaits)
 	admission := func(_ context.Context, id peer.ID) judge.Admission { return a.operators.Admission(id) }
 	mux.Handle(adstatus.Path, adstatus.NewHandler(states.Pool{Pool: status, Admission: admission}, a.cfg.Logger))
 	mux.HandleFunc(states.AdmissionPath+"{publisher}", a.serveAdmission)

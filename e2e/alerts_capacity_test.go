@@ -59,6 +59,8 @@ func TestHealthWhileAPoolFills(t *testing.T) {
 		fill(p.indexers[1])
 	}, map[string]string{"assigner": "under-replicated"})
 	f.fires(t, dir, map[string][]string{"SignpostUnderReplicated": {"assigner"}, "SignpostAssignerNoRoom": nil})
+	f.fires(t, dir, map[string][]string{"SignpostWouldNotSurvive": {"assigner"}})
+	shows("list", `^the pool would not survive the loss of one indexer: 1 of 1 publisher .* has 1 indexer that can ingest it\n`)
 	shows("health", `1 publisher is under-replicated; for example, new content of \S+ has 1 of 2 replicas`, `free, and the reserve is`)
 	shows("metrics", `signpost_assigner_publishers_under_replicated 1\n`)
 	shows("list", `replicas +1 publisher under-replicated`, `full now: 2 indexers`, `frozen .* [TP]iB free +now`)
@@ -71,5 +73,5 @@ func TestHealthWhileAPoolFills(t *testing.T) {
 	shows("list", `announces +1 waiting for an indexer; the longest wait so far is [0-9.]+ s, for `+c.id.String())
 	shows("metrics", `signpost_assigner_pool_full_seconds 0\n`)
 	shows("health", `^1 critical\n`, `assigner-no-room`, `under-replicated`)
-	shows("page", `^ 1 critical 3 indexers`, `3 indexers are full`, `Full now no indexer can`, `s longest wait so far.*1 announce waiting`)
+	shows("page", `^ 1 critical The pool would not survive .* 3 indexers`, `3 indexers are full`, `Full now no indexer can`, `s longest wait so far.*1 announce waiting`)
 }

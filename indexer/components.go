@@ -68,6 +68,7 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 		Handover:    ix.handover,
 		PoolMap:     ix.poolMap,
 		CurrentFor:  ix.restored.CurrentFor,
+		Incomplete:  ix.damage.Incomplete,
 		Log:         ix.log,
 		Registerer:  ix.registry,
 	})
@@ -198,6 +199,7 @@ func (ix *Indexer) newOperator() *operator.Operator {
 		Inventory:      ix.inventory,
 		Copier:         ix.copier,
 		Recent:         ix.recent,
+		Damage:         ix.damage,
 		Restored:       ix.restored,
 		Replica:        ix.replica,
 		Jobs:           ix.jobs,
@@ -226,6 +228,8 @@ func (ix *Indexer) newRoleKeeper() *roles.Keeper {
 		Copier:       ix.copier,
 		Replica:      ix.replica,
 		Reader:       ix.reader,
+		Repairer:     ix.repairer,
+		Damage:       ix.damage,
 		Rates:        &ix.rates,
 		Log:          ix.log,
 	})

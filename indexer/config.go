@@ -124,6 +124,9 @@ type Config struct {
 	// context. Left may be nil if AwayFor is zero.
 	AwayFor time.Duration
 	Left    func()
+	// ScrubInterval is how often the indexer reads its whole store in the background, to find damage. It defaults to
+	// DefaultScrubInterval. A negative value disables the scrub.
+	ScrubInterval time.Duration
 	// Access controls which requests the admin API accepts.
 	Access  admin.Access
 	Version string
@@ -138,6 +141,9 @@ type Config struct {
 	// Reload makes the process reload its settings. It is nil if that is not supported.
 	Reload func() error
 }
+
+// DefaultScrubInterval is the default of Config.ScrubInterval.
+const DefaultScrubInterval = 7 * 24 * time.Hour
 
 // Validate returns an error for the first invalid setting.
 func (c Config) Validate() error {

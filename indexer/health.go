@@ -1,6 +1,7 @@
 package indexer
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -64,11 +65,7 @@ func errorString(err error) string {
 }
 
 func (ix *Indexer) storeDamaged(time.Time) string {
-	share := ix.store.Condition().LostShare
-	if share == 0 {
-		return ix.restored.Detail()
-	}
-	return fmt.Sprintf("index entries may be lost for a fraction of all multihashes (%.4g)", share)
+	return cmp.Or(ix.damage.Detail(), ix.restored.Detail())
 }
 
 func (ix *Indexer) storeSlow(time.Time) string {

@@ -47,6 +47,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
 	"github.com/signpost-index/signpost/indexer/internal/checkpoints"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/indexer/internal/damage"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
@@ -101,6 +102,7 @@ type Indexer struct {
 	copier      *backfill.Copier
 	recent      *recent.Cache    // nil unless the indexer is a pool member with an index secret
 	repairer    *repair.Repairer // nil if recent is nil
+	damage      *damage.Record
 	inventory   *inventory.Inventory
 	jobs        *storejobs.Runner
 	meter       *meter.Meter
@@ -175,7 +177,8 @@ func (ix *Indexer) open() error {
 		return err
 	}
 	ix.store = st
-	ix.jobs = storejobs.New(st, ix.log)
+	ix.damage = damage.Open(ix.cfg.DataDir, st, ix.log)
+	ix.jobs = storejobs.New(st, ix.damage, ix.log)
 	ix.meter = meter.New(ix.jobs.Context(), st)
 	ix.checkpoints = ix.openCheckpoints()
 	ix.closers = append(ix.closers, st.Close, ix.checkpoints.Close, ix.jobs.Close)
@@ -333,7 +336,11 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	if ix.recent != nil {
 		g.Go(func() error { return ix.recent.Run(ctx) })
 		g.Go(func() error { return ix.repairer.Run(ctx) })
+		g.Go(func() error { return ix.newRestorer().Run(ctx) })
 		g.Go(func() error { return runPeriodically(ctx, minPause, ix.limitRecent) })
+	}
+	if interval := cmp.Or(ix.cfg.ScrubInterval, DefaultScrubInterval); interval > 0 {
+		g.Go(func() error { return ix.damage.Scrub(ctx, interval) })
 	}
 	g.Go(func() error { return runPeriodically(ctx, minPause, ix.unfreezeAfterHold) })
 	if ix.mirror != nil {

@@ -3,14 +3,17 @@ package indexer
 import (
 	"path/filepath"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
+	"github.com/signpost-index/signpost/indexer/internal/damage"
 	"github.com/signpost-index/signpost/indexer/internal/repair"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/recent"
 	"github.com/signpost-index/signpost/internal/simulated"
 )
 
-// This file sets up the repair of replicas from each other's recent blocks.
+// This file sets up the repair of replicas from each other.
 
 // recentDir, in the data directory, holds the recent blocks.
 const recentDir = "recent"
@@ -47,4 +50,20 @@ func (ix *Indexer) newRepairer() *repair.Repairer {
 		Log:        ix.log,
 		Registerer: ix.registry,
 	})
+}
+
+// newRestorer must be called only if ix.repairer is not nil.
+func (ix *Indexer) newRestorer() *damage.Restorer {
+	return &damage.Restorer{
+		Record:      ix.damage,
+		Client:      ix.copier.Client(),
+		Members:     ix.copier.Members,
+		Coverage:    ix.admin.Keeper.Coverage,
+		HasCompared: ix.repairer.HasCompared,
+		WithoutSync: func(publisher peer.ID, fn func() error) error {
+			ix.ingester.Forget(publisher)
+			defer ix.liveness.Sync(peer.AddrInfo{ID: publisher})
+			return fn()
+		},
+	}
 }

@@ -26,13 +26,8 @@ import (
 // Frontends know when the hold expires, and until then they can answer lookups without this indexer. Their results are
 // correct even if they cannot reach the indexer, because it ingests nothing new during the hold.
 
-const (
-	// holdNoticeDelay is the time that frontends need to learn of a maintenance hold. They poll every three seconds,
-	// with a timeout of two seconds.
-	holdNoticeDelay = 6 * time.Second
-	// catchUpWithin limits how long /health fails after a maintenance hold, while the indexer catches up.
-	catchUpWithin = 30 * time.Second
-)
+// catchUpWithin limits how long /health fails after a maintenance hold, while the indexer catches up.
+const catchUpWithin = 30 * time.Second
 
 // prepareRestart waits for shutdown to start, and then starts a maintenance hold, during which the indexer stays
 // frozen. It calls Config.Left once frontends have had time to learn of the hold.
@@ -46,7 +41,7 @@ func (ix *Indexer) prepareRestart(ctx context.Context) {
 		ix.cfg.Left()
 		return
 	}
-	err, told := ix.disk.HoldFor(ix.cfg.AwayFor, "it is being restarted"), time.Now().Add(holdNoticeDelay)
+	err, told := ix.disk.HoldFor(ix.cfg.AwayFor, "it is being restarted"), time.Now().Add(holdings.HoldNoticeDelay)
 	const lacking = "lookups that find nothing return 503 until this indexer is back"
 	if only := ix.unreplicatedPublishers(ctx, ix.poolMap.Read()); len(only) > 0 { // only a warning, because the map may be stale
 		ix.log.Warn(lacking+", unless other indexers have all of its content",

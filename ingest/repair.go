@@ -35,6 +35,8 @@ const (
 	// achieves nothing, no session is interrupted for uninterruptedFor, so that a slow publisher still makes progress.
 	repairPatience   = 2 * time.Second
 	uninterruptedFor = time.Minute
+	// probeGapsWithin limits the time for asking another replica whether it has the ads at all gaps of a chain.
+	probeGapsWithin = 30 * time.Second
 	// maxRevived limits the rejected ads that one repair requeues. maxRemembered limits statusEntry.revived.
 	maxRevived    = 256
 	maxRemembered = 4096
@@ -112,6 +114,8 @@ func (i *Ingester) isUseful(ctx context.Context, publisher peer.ID, offer recent
 		newest, _, _ := st.Newest(publisher) // after an error, the fetch below fails
 		resumeAt = append(resumeAt, newest.Ad)
 	}
+	ctx, cancel := context.WithTimeout(ctx, probeGapsWithin)
+	defer cancel()
 	return slices.ContainsFunc(resumeAt, func(ad cid.Cid) bool {
 		block, err := offer.Fetch(ctx, ad)
 		if err == nil {

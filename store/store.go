@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/load"
 	"github.com/signpost-index/signpost/store/internal/open"
 	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/repair"
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/state"
 )
@@ -43,6 +44,7 @@ func Open(cfg Config) (*Store, error) {
 func init() {
 	rejected.Of = func(s any) *rejected.Tally { return &s.(*Store).state.Rejections }
 	bulk.Of = func(s any) bulk.Store { return load.On(s.(*Store).state) }
+	bulk.DamageOf = func(s any) bulk.Damage { return repair.On(s.(*Store).state) }
 	bulk.NewLookups = func(s any) any { return bulk.Lookups[Value](records.NewLookups(s.(*Store).state)) }
 	bulk.InventoryOf = func(s any) bulk.Inventory { return inventory.On(s.(*Store).state) }
 }

@@ -67,6 +67,10 @@ type NodeStatus struct {
 	HeldSeconds float64 `json:",omitzero"`
 	// Unwritable is true if the indexer cannot apply changes, because a write has failed or its disk has stalled.
 	Unwritable bool `json:",omitzero"`
+	// Damaged is true if the store is known to have damage that is not repaired yet.
+	Damaged bool `json:",omitzero"`
+	// Compares is true if the indexer compares the ads that it has given up with other members; see PublisherRole.GivenUp.
+	Compares bool `json:",omitzero"`
 	// PoolMapVersion is the version of the PoolMap that the indexer stores, or 0 if it has none.
 	PoolMapVersion uint64 `json:",omitzero"`
 	// Replicas is the pool's number of replicas. It is 0 if the pool is not replicated, or while the indexer is

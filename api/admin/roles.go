@@ -75,6 +75,13 @@ type PublisherRole struct {
 	// content for that part. A part that cannot be identified has an empty name. If OffChain is true and the list is
 	// empty, there is one unidentified part.
 	OffChainParts []string `json:",omitempty"`
+	// GivenUp is a digest of the ads that the indexer could not fetch, and has rejected or skipped. It is empty if there are
+	// none, and "unknown" if it is not available. Mark and Height include these ads.
+	//
+	// Compared lists the digests of other members that this indexer has examined. It has either none of the ads in such a
+	// digest, or lists their content in OffChainParts. Both fields are set only if NodeStatus.Compares is true.
+	GivenUp  string   `json:",omitempty"`
+	Compared []string `json:",omitempty"`
 	// Pending is the number of known ads that are not processed yet. Gaps is the number of missing sections in the
 	// chain.
 	Pending int
@@ -234,6 +241,9 @@ type Coverage struct {
 	HeldSeconds float64 `json:",omitzero"`
 	// Unwritable is true if the indexer cannot apply changes, as in NodeStatus. Its results may include removed content.
 	Unwritable bool `json:",omitzero"`
+	// Incomplete is true if the indexer has lost content that another member may have, and an operator has marked its store as
+	// complete. Its lookups do not reveal that loss, so it replaces no other indexer until it has repaired it.
+	Incomplete bool `json:",omitzero"`
 	// Replicas is the pool's number of replicas. It is set only if both of these are true: the pool has at least 2
 	// replicas, and the Publishers list describes all of the indexer's content.
 	//
@@ -266,6 +276,8 @@ type CoveredPublisher struct {
 	// Above and Unsure are the same as in PublisherRole.
 	Above  uint64 `json:",omitzero"`
 	Unsure bool   `json:",omitzero"`
+	// Ahead is the number of ads beyond Height that the indexer has read, whether or not it has their content.
+	Ahead uint64 `json:",omitzero"`
 	// Passed is the newest ad that the indexer has read without storing its content. It is set only if that ad is newer
 	// than Mark.
 	Passed string `json:",omitempty"`

@@ -75,6 +75,9 @@ type Recent struct {
 	Indexer    peer.ID
 	Replicas   int     // the pool's number of replicas
 	AgeSeconds float64 // time since the indexer processed the advertisement
+	// Publisher and Height locate the advertisement. Height is 0 if it is unknown.
+	Publisher peer.ID `json:",omitempty"`
+	Height    uint64  `json:",omitzero"`
 }
 
 // Stages holds the times at which an announced advertisement reached each processing stage.

@@ -1,6 +1,7 @@
 package adstatus
 
 import (
+	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -10,15 +11,31 @@ import (
 
 // confirm clears the Indexed and Complete flags of a merged status until enough indexers confirm them. Without this
 // delay, the pool could report an advertisement as indexed, and the crash of one indexer could then make frontends
-// respond "not found" for its content. The slice holds the statuses from the indexers that responded.
-func confirm(merged Ad, answers []Ad) Ad {
+// respond "not found" for its content. The slice holds the statuses from the indexers that responded. awaited is
+// the result of awaitsAny.
+func confirm(merged Ad, answers []Ad, awaited bool) Ad {
 	merged.Recent = nil
-	merged.Complete = confirmed(answers, func(a Ad) bool { return a.Complete })
-	if merged.Indexed && !confirmed(answers, func(a Ad) bool { return a.Indexed }) {
+	merged.Complete = confirmed(answers, awaited, func(a Ad) bool { return a.Complete })
+	if merged.Indexed && !confirmed(answers, awaited, func(a Ad) bool { return a.Indexed }) {
 		merged = asPending(merged, "waiting for the other replicas")
 		merged.Replicating = true
 	}
 	return merged
+}
+
+// awaitsAny reports whether the pool must wait for one of the indexers that have not processed an advertisement. The statuses
+// are those of all indexers.
+func (p *Pool) awaitsAny(behind []string, statuses []Ad) bool {
+	var at Recent
+	for _, a := range statuses {
+		if a.Recent != nil && a.Recent.Publisher != "" && a.Recent.Height >= at.Height {
+			at = *a.Recent
+		}
+	}
+	if p.awaits == nil || at.Publisher == "" {
+		return false
+	}
+	return slices.ContainsFunc(behind, func(find string) bool { return p.awaits(find, at.Publisher, at.Height) })
 }
 
 // asPending converts a status to Pending with the given reason. It is used when an indexer has processed the
@@ -40,7 +57,7 @@ func withholdAll(statuses []Ad) {
 
 // confirmed reports whether enough indexers agree on a property of an advertisement, such as Indexed, for the pool to
 // report that property. The predicate tests one indexer's status for the property.
-func confirmed(answers []Ad, has func(Ad) bool) bool {
+func confirmed(answers []Ad, awaited bool, has func(Ad) bool) bool {
 	indexers := make(map[peer.ID]bool) // an indexer that answers at two addresses counts once
 	replicas, seconds, lagging := 0, 0.0, false
 	for _, a := range answers {
@@ -58,5 +75,7 @@ func confirmed(answers []Ad, has func(Ad) bool) bool {
 		}
 	}
 	age := time.Duration(min(seconds, holdings.RelayedAfter.Seconds()) * float64(time.Second))
+	// A pending status is not enough to delay enough replicas, because it may be that of a backfill.
+	lagging = awaited || lagging && len(indexers) < replicas
 	return len(indexers) > 0 && holdings.Confirmed(replicas, len(indexers), age, lagging)
 }

@@ -82,3 +82,26 @@ func TestAHungIndexerDelaysOnlyTheFirstStatus(t *testing.T) {
 		}
 	}
 }
+
+// A third indexer still returns what a removal deletes, so two replicas are not enough while lookups query it.
+func TestPoolAwaitsEveryIndexerThatKeepsThePublisher(t *testing.T) {
+	publisher, err := peer.Decode(somebody)
+	if err != nil {
+		t.Fatal(err)
+	}
+	has := func(indexer peer.ID) shelf {
+		recent := &Recent{Indexer: indexer, Replicas: 2, AgeSeconds: 20, Publisher: publisher, Height: 7}
+		return shelf{anAd: {State: Indexed, Indexed: true, Recent: recent}}
+	}
+	for _, keeps := range []bool{false, true} {
+		p := poolOf(t, has(publisher), has(publisher[:len(publisher)-1]+"x"), shelf{anAd: {State: Unknown}})
+		third := p.indexers()[2].Find
+		p.Awaiting(func(find string, id peer.ID, height uint64) bool {
+			return keeps && find == third && id == publisher && height == 7
+		})
+		got, err := p.Ads(t.Context(), []cid.Cid{cid.MustParse(anAd)})
+		if err != nil || got[0].Indexed == keeps {
+			t.Errorf("the third indexer keeps the publisher: %v; got %+v, %v", keeps, got, err)
+		}
+	}
+}

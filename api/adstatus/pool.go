@@ -62,6 +62,9 @@ type Pool struct {
 	querySlots chan struct{} // semaphore for queries in progress
 	direct     bool          // set by NewClient: one server is queried, and no other has to confirm its statuses
 	timedOut   sync.Map      // the find URLs of indexers whose last request timed out
+
+	// awaits is the argument of Awaiting, or nil.
+	awaits func(find string, publisher peer.ID, height uint64) bool
 }
 
 var _ Source = (*Pool)(nil)
@@ -72,6 +75,14 @@ func NewPool(indexers func() []Indexer, client *http.Client) *Pool {
 		client = api.NewHTTPClient()
 	}
 	return &Pool{indexers: indexers, client: client, timeout: queryTimeout, querySlots: make(chan struct{}, maxPoolQueries)}
+}
+
+// Awaiting makes p wait for indexers that have not seen an advertisement yet, because it may remove content that they return.
+// The function reports whether the indexer with that find URL keeps the publisher, and is below the height, which is 0 if
+// unknown. Awaiting returns p, and must be called before any query. Signpost's own components use it.
+func (p *Pool) Awaiting(awaits func(find string, publisher peer.ID, height uint64) bool) *Pool {
+	p.awaits = awaits
+	return p
 }
 
 // NewClient returns a Pool that queries a single server: a frontend, which queries its own indexers, or an indexer.
@@ -85,22 +96,30 @@ func NewClient(url string, client *http.Client) *Pool {
 // indexer has it. With more replicas, the advertisement stays pending until the crash of an indexer can no longer make
 // lookups of its content return "not found".
 func (p *Pool) Ads(ctx context.Context, ads []cid.Cid) ([]Ad, error) {
-	answers, partial := askAll(ctx, p, func(ctx context.Context, ix Indexer) ([]Ad, error) {
+	type answer struct {
+		find     string
+		statuses []Ad
+	}
+	answers, partial := askAll(ctx, p, func(ctx context.Context, ix Indexer) (answer, error) {
 		statuses, err := p.adsAt(ctx, ix, ads)
 		if ix.Joining {
 			withholdAll(statuses)
 		}
-		return statuses, err
+		return answer{ix.Find, statuses}, err
 	})
 	out := make([]Ad, len(ads))
 	for n, ad := range ads {
 		var of []Ad
-		for _, answer := range answers {
-			of = append(of, answer[n])
+		var behind []string
+		for _, a := range answers {
+			of = append(of, a.statuses[n])
+			if state := a.statuses[n].State; state == Unknown || state == Pending {
+				behind = append(behind, a.find)
+			}
 		}
 		out[n] = merge(ad, of, partial == nil)
 		if !p.direct {
-			out[n] = confirm(out[n], of)
+			out[n] = confirm(out[n], of, p.awaitsAny(behind, of))
 		}
 	}
 	return out, partial

@@ -9,7 +9,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
@@ -41,9 +40,13 @@ type coverage struct {
 	versions map[string]string
 	// supply lists, for each publisher, the content that each backend stores. It includes only backends whose reports
 	// are recent.
-	supply map[peer.ID][]*holding
+	supply map[peer.ID][]holding
 	// unwritable lists the backends that cannot apply changes, and silent those that did not answer the last poll.
 	unwritable, silent []string
+	// stale lists the backends that may return removed content, including the unwritable ones; see stale.go.
+	stale []string
+	// incomplete lists the backends that have lost content, and therefore replace no other.
+	incomplete []string
 	// reporters lists the backends whose reports are in supply.
 	reporters []reporter
 	// frozen and replicated hold, by backend name, the requirement for answering lookups without that backend. A
@@ -72,7 +75,7 @@ func (c *coverage) restarted() (names []string) {
 // requirement is the condition for a lookup to be complete without one backend. It lists that backend's content, all of
 // which the other backends must have.
 type requirement struct {
-	content []holding
+	content []holdings.Replica
 	until   time.Time // when the requirement expires; after that, it cannot be met
 	// replicas is the pool's number of replicas. Fewer backends than this may have failed recently. It is 0 if this
 	// backend is exempt from that limit, because it is frozen or has been unreachable for a minute.
@@ -86,21 +89,14 @@ type verdict []struct{ frozen, replicated bool }
 // holding describes the part of one publisher's content that one backend stores.
 type holding struct {
 	backend string
-	rough   bool
-	frozen  bool
-	part    holdings.Part
-	end     branch.End
-	known   branch.Known
-	*admin.CoveredPublisher
+	holdings.Replica
 }
 
 // content returns what the backend stores, with one element for each publisher.
-func (h Holdings) content() []holding {
-	content := make([]holding, len(h.Coverage.Publishers))
+func (h Holdings) content() []holdings.Replica {
+	content := holdings.ReplicasOf(h.Coverage, h.known)
 	for i := range content {
-		p := &h.Coverage.Publishers[i]
-		part := holdings.Part{Ranges: p.Ranges, Height: p.Height, Empty: p.Mark == "" && max(p.Height, p.Top) == 0, Leans: len(p.Lacks) > 0}
-		content[i] = holding{h.Backend, h.Rough, h.Coverage.Frozen, part, h.end(p), h.known, p}
+		content[i].Rough = h.Rough
 	}
 	return content
 }
@@ -109,7 +105,7 @@ func (h Holdings) content() []holding {
 // given time.
 func newCoverage(all []Holdings, now time.Time) *coverage {
 	c := &coverage{
-		versions: make(map[string]string), supply: make(map[peer.ID][]*holding),
+		versions: make(map[string]string), supply: make(map[peer.ID][]holding),
 		frozen: make(map[string]requirement), replicated: make(map[string]requirement),
 	}
 	for _, h := range all {
@@ -138,8 +134,11 @@ func newCoverage(all []Holdings, now time.Time) *coverage {
 		if h.Coverage.Frozen {
 			c.frozen[h.Backend] = requirement{content: content, until: h.until()}
 		}
-		for i, p := range content {
-			c.supply[p.Publisher] = append(c.supply[p.Publisher], &content[i])
+		if h.Coverage.Incomplete {
+			c.incomplete = append(c.incomplete, h.Backend)
+		}
+		for _, p := range content {
+			c.supply[p.Publisher] = append(c.supply[p.Publisher], holding{h.Backend, p})
 		}
 	}
 	return c
@@ -200,15 +199,15 @@ func (c *coverage) verdictOn(unresponsive []string) verdict {
 // isCovered reports whether the responding backends have all the content of the named backend. The map lists the
 // content of each backend. If the map has no entry for the name, isCovered returns false.
 func (c *coverage) isCovered(
-	requirements map[string]requirement, name string, unresponsive []string, replaces func([]holding, holding) bool,
+	requirements map[string]requirement, name string, unresponsive []string, replaces func([]holdings.Replica, holdings.Replica) bool,
 ) bool {
 	r, exists := requirements[name]
-	var responding []holding
+	var responding []holdings.Replica
 	for _, needed := range r.content {
 		responding = responding[:0]
 		for _, h := range c.supply[needed.Publisher] {
-			if !slices.Contains(unresponsive, h.backend) {
-				responding = append(responding, *h)
+			if !slices.Contains(unresponsive, h.backend) && !slices.Contains(c.incomplete, h.backend) {
+				responding = append(responding, h.Replica)
 			}
 		}
 		if !replaces(responding, needed) {
@@ -220,60 +219,18 @@ func (c *coverage) isCovered(
 
 // replacesFrozen reports whether the responding backends have all of one publisher's content that a frozen backend
 // stores.
-func replacesFrozen(responding []holding, needed holding) bool {
+func replacesFrozen(responding []holdings.Replica, needed holdings.Replica) bool {
 	// If the frozen backend was ingesting a chain with missing ads, it has content that is newer than its checkpoint.
 	// That content cannot be compared exactly, so assume that the other backends do not have all of it.
 	if needed.Role == admin.RoleOwner && (needed.More || len(needed.Gaps) > 0) {
 		return false
 	}
-	return coversContent(responding, needed)
+	return holdings.Contains(responding, needed)
 }
 
 // replacesReplica reports whether the responding backends can replace a replicated backend for one publisher. They must
 // have all of that backend's content. If that backend was ingesting the publisher's new ads, one of them must be doing
 // so too.
-//
-// A backend may have applied ads that are newer than its checkpoint. In a large pool this is always true of some
-// backend, so it must not make the check fail. Such ads are compared by count, which works because all owners apply
-// them in the same order.
-func replacesReplica(responding []holding, needed holding) bool {
-	continues := func(h holding) bool {
-		applied := h.Height
-		if !h.Unsure {
-			applied += h.Above
-		}
-		return h.Role == admin.RoleOwner && !h.frozen && applied >= progress(needed.CoveredPublisher)
-	}
-	if needed.Role == admin.RoleOwner && !slices.ContainsFunc(responding, continues) {
-		return false
-	}
-	return coversContent(responding, needed)
-}
-
-// progress returns an upper bound of the number of a chain's advertisements that an indexer has applied.
-func progress(p *admin.CoveredPublisher) uint64 { return max(p.Height+p.Above, p.Top) }
-
-// coversContent reports whether the responding backends have the content that an unresponsive backend stores for one
-// publisher. Only content up to the unresponsive backend's checkpoint is compared. One of these conditions must hold:
-//
-//   - They have the complete chain, on the same branch and at least to the same height.
-//   - They have each of the chain ranges that the unresponsive backend stores.
-func coversContent(responding []holding, needed holding) bool {
-	var parts []holdings.Part
-	var offChain []string
-	for _, h := range responding {
-		h.part.Empty = h.part.Empty || !h.known.Has(h.end, needed.end)
-		parts = append(parts, h.part)
-		offChain = append(offChain, h.OffChainParts...)
-	}
-	has := func(stretch admin.Range, height uint64) bool { return holdings.Copies(parts, stretch, height, 1) > 0 }
-	switch {
-	case needed.OffChain && !holdings.OffChainCovered(needed.OffChainParts, offChain):
-		return false
-	case needed.Role == admin.RoleOwner && needed.part.Empty, has(admin.Range{}, max(needed.Height, needed.Top)):
-		return true
-	case needed.rough || len(needed.Also) > 0 || needed.Top > 0:
-		return false
-	}
-	return !slices.ContainsFunc(needed.Ranges, func(r admin.Range) bool { return !has(r, needed.Height) })
+func replacesReplica(responding []holdings.Replica, needed holdings.Replica) bool {
+	return (needed.Role != admin.RoleOwner || holdings.Continues(responding, needed)) && holdings.Contains(responding, needed)
 }

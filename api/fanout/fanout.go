@@ -130,6 +130,7 @@ type Finder struct {
 	log         *slog.Logger
 	updateMu    sync.Mutex // serializes updates of links, coverage and answers
 	lastReports []Holdings // the last reports passed to SetHoldings; guarded by f.updateMu
+	lags        lags       // guarded by updateMu
 
 	recovered chan struct{} // signals FollowHoldings that a circuit breaker has closed, or that a backend has restarted
 }

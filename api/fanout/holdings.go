@@ -99,7 +99,7 @@ func (h Holdings) withProgressOf(direct Holdings) Holdings {
 	h.Coverage.Publishers = slices.Clone(h.Coverage.Publishers)
 	for i := range h.Coverage.Publishers {
 		p := &h.Coverage.Publishers[i]
-		if q := reported[p.Publisher]; q != nil && slices.Equal(p.Ranges, q.Ranges) && progress(q) > progress(p) {
+		if q := reported[p.Publisher]; q != nil && slices.Equal(p.Ranges, q.Ranges) && holdings.Progress(q) > holdings.Progress(p) {
 			*p = *q
 		}
 	}
@@ -168,13 +168,14 @@ func (f *Finder) updateCoverage(set *links) {
 	}
 	c := newCoverage(append(all, reportsForNewAddresses(links, f.lastReports, moved, now)...), now)
 	c.moved = moved
+	c.stale = f.lags.update(all, now)
 	for _, h := range all {
 		if _, supplies := c.versions[h.Backend]; supplies {
 			i := slices.IndexFunc(links, func(l *link) bool { return l.Name == h.Backend })
 			c.reporters = append(c.reporters, reporter{links[i], h.process})
 		}
 	}
-	if before := f.coverage.Load(); before == nil || !maps.Equal(before.versions, c.versions) {
+	if before := f.coverage.Load(); before == nil || !maps.Equal(before.versions, c.versions) || !slices.Equal(before.stale, c.stale) {
 		f.clearCache()
 	}
 	set.coverage.Store(c)

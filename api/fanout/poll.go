@@ -12,13 +12,14 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/fetch"
 )
 
 // The interval, the timeout and the concurrency limit for polling which content the backends store.
 const (
-	holdingsEvery  = 3 * time.Second
-	holdingsWithin = 2 * time.Second
+	holdingsEvery  = holdings.PollEvery
+	holdingsWithin = holdings.PollWithin
 	holdingsAtOnce = 32
 )
 

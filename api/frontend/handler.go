@@ -32,7 +32,7 @@ func (f *Frontend) handler() http.Handler {
 	answers := f.cfg.Denylist.Finder(f.shared, true)
 	untraced := httpclients.Member(simulated.NetworkOf(f.cfg.Listener))
 	indexers := states.Pool{
-		Pool:      adstatus.NewPool(f.statusSources, untraced),
+		Pool:      adstatus.NewPool(f.statusSources, untraced).Awaiting(f.finder.Awaits),
 		Admission: f.admission,
 	}
 	status := adstatus.NewHandler(indexers, f.log)

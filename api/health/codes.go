@@ -72,6 +72,7 @@ const (
 	PoolFileStale   Code = "pool-file-stale"
 	AssignerNoRoom  Code = "assigner-no-room"
 	UnderReplicated Code = "under-replicated"
+	ReplicaBehind   Code = "replica-behind"
 	JournalFailed   Code = "journal-failed"
 	DrainStuck      Code = "drain-stuck"
 	StandingBy      Code = "standing-by"
@@ -169,6 +170,8 @@ var definitions = []Definition{
 		"add an indexer with signpost pool add, or unpin publishers that are pinned to an unavailable one"},
 	{UnderReplicated, Warning, "assigner", "some publishers have fewer replicas than configured",
 		"restart, unfreeze or add indexers; the assigner then restores the replicas automatically"},
+	{ReplicaBehind, Warning, "assigner", "some replicas are behind another one, and are not catching up",
+		"check that the indexer reaches the publisher and the other indexers; otherwise drain the indexer that is behind"},
 	{JournalFailed, Critical, "assigner", "the announce journal cannot be written",
 		"check the disk of --journal"},
 	{DrainStuck, Warning, "assigner", "a drain cannot finish, because no other indexer can accept the content",

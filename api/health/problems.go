@@ -29,6 +29,7 @@ var possibleCauses = map[Code][]Code{
 	AssignerNoRoom:   {Frozen, PoolNodeSilent},
 	AnnouncesDropped: {AssignerNoRoom},
 	UnderReplicated:  {Frozen, PoolNodeSilent, AssignerNoRoom},
+	ReplicaBehind:    {PoolNodeSilent, PublishersUnreachable},
 	DrainStuck:       {AssignerNoRoom},
 }
 

@@ -95,11 +95,23 @@ type Vitals struct {
 	// others can ingest content.
 	FullNow  int  `json:",omitzero"`
 	PoolFull bool `json:",omitzero"`
+	// Survives is true if the pool is known to survive the loss of any one indexer. Survival says so, or else gives the cause
+	// and the progress of the repair.
+	Survives bool   `json:",omitzero"`
+	Survival string `json:",omitempty"`
 	// UnderReplicated is the number of publishers that have fewer replicas than configured.
 	UnderReplicated int `json:",omitzero"`
 	// WaitingAnnounces is the number of publishers with an announce that no indexer has accepted. These waits are also
 	// included in LongestIndex.
 	WaitingAnnounces int `json:",omitzero"`
+}
+
+// SurvivalSentence returns Survival as a sentence.
+func (v Vitals) SurvivalSentence() string {
+	if v.Survival == "" {
+		return ""
+	}
+	return strings.ToUpper(v.Survival[:1]) + v.Survival[1:] + "."
 }
 
 // AllFull describes when the whole pool will be full.

@@ -112,7 +112,7 @@ func showHealth(c *cli.Context, answer any, daemons []daemon) error {
 		}
 	}
 	return cmp.Or(show(c, answer, func(s screen.Layout) string {
-		text := summary(daemons) + "\n" + problemLines(s, problemsOf(daemons))
+		text := summary(daemons) + "\n" + survivalLine(daemons) + problemLines(s, problemsOf(daemons))
 		if daemons[0].PID == 0 {
 			return text
 		}
@@ -156,6 +156,16 @@ func summary(daemons []daemon) string {
 		return strings.TrimPrefix(said+", "+text.Count(unknown, "daemon")+" not known", ", ")
 	}
 	return cmp.Or(said, "ok")
+}
+
+// survivalLine returns an assigner's statement of whether the pool would survive the loss of an indexer, or "". It follows the
+// summary, because scripts compare the first line.
+func survivalLine(daemons []daemon) string {
+	var t screen.Text
+	if i := slices.IndexFunc(daemons, func(d daemon) bool { return d.Survival != "" }); i >= 0 {
+		t.Line("%s", daemons[i].Survival)
+	}
+	return t.String()
 }
 
 func problemLines(s screen.Layout, found []health.Problem) string {

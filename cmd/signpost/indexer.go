@@ -43,6 +43,7 @@ const (
 	flagMirrorFrom    = "mirror-from"
 	flagListenMirror  = "listen-mirror"
 	flagAwayFor       = "away-for"
+	flagScrubInterval = "scrub-interval"
 
 	// leaveTimeout is how long an indexer in a pool may take to tell frontends that it is stopping. It is less than the
 	// 10 s after which docker stop kills the process.
@@ -103,6 +104,8 @@ func indexerCommand() *cli.Command {
 			traceFlag(),
 			durationFlag(flagAwayFor, 30*time.Second, "`TIME` that a restart may take; for this long after SIGTERM, "+
 				"lookups skip this indexer, provided that its content is replicated on other indexers"),
+			durationFlag(flagScrubInterval, indexer.DefaultScrubInterval,
+				"`TIME` between two background reads of the whole store, which find damage; 0 disables them"),
 			boolFlag(flagNoFilter, "do not send frontends a filter of this indexer's multihashes; "+
 				"frontends then query this indexer in every lookup"),
 			logLevelFlag(),
@@ -151,6 +154,7 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 	}
 	cfg.PublisherAllowance.AdsAnHour = c.Int64(flagPublisherAds)
 	cfg.AwayFor = c.Duration(flagAwayFor)
+	cfg.ScrubInterval = cmp.Or(c.Duration(flagScrubInterval), -1)
 	cfg.FetchTimeout = c.Duration(flagFetchTimeout)
 	switch {
 	case err != nil:
@@ -158,6 +162,8 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 		err = misused("--%s cannot be combined with --%s: in a pool, give it to the assigner", flagFollow, flagAssignedOnly)
 	case cfg.AwayFor < 0 || cfg.AwayFor > admin.MaxHold:
 		err = misused("--%s %v: give a duration from 0s to %v", flagAwayFor, cfg.AwayFor, admin.MaxHold)
+	case c.Duration(flagScrubInterval) != 0 && c.Duration(flagScrubInterval) < time.Second:
+		err = misused("--%s %v: give a duration of at least 1s, such as 168h, or 0", flagScrubInterval, c.Duration(flagScrubInterval))
 	case cfg.FetchTimeout < time.Second:
 		err = misused("--%s %v: give a duration of at least 1s, such as 5m", flagFetchTimeout, cfg.FetchTimeout)
 	case cfg.PublisherAllowance.AdsAnHour < 0:

@@ -88,7 +88,12 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 		"indexer", screen.WideOnly + "admin", "state", "owns", "holds", screen.WideOnly + "mhs/s", "lag",
 		"used", screen.WideOnly + "free", "limit", "full in", screen.Below + "last error",
 	}
-	return fmt.Sprintf("%s, %s%s\n", text.Count(len(p.Members), "indexer"), text.Count(p.Publishers, "publisher"), unplaced) +
+	var survival screen.Text
+	if p.Vitals.Survival != "" { // an older assigner does not send it
+		survival.Line("%s", p.Vitals.Survival)
+	}
+	return survival.String() +
+		fmt.Sprintf("%s, %s%s\n", text.Count(len(p.Members), "indexer"), text.Count(p.Publishers, "publisher"), unplaced) +
 		vitalLines(p.Vitals, verdict) + s.Table(head, rows) + copies + followingText(s, p.Following) +
 		daemonTable(s, p) + measuredTable(s, p) + worstTable(s, p.Worst)
 }

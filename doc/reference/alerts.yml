@@ -305,6 +305,15 @@ groups:
           doc: doc/reference/health.md#under-replicated
           summary: "some publishers have fewer replicas than configured"
           remedy: "restart, unfreeze or add indexers; the assigner then restores the replicas automatically"
+      - alert: SignpostReplicaBehind
+        expr: signpost_health_condition{code="replica-behind"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: replica-behind
+          doc: doc/reference/health.md#replica-behind
+          summary: "some replicas are behind another one, and are not catching up"
+          remedy: "check that the indexer reaches the publisher and the other indexers; otherwise drain the indexer that is behind"
       - alert: SignpostJournalFailed
         expr: signpost_health_condition{code="journal-failed"} == 1
         for: 1m
@@ -341,6 +350,15 @@ groups:
           doc: doc/reference/health.md#assigners-both-active
           summary: "two assigners are active at the same time"
           remedy: "restore the connection from the standby to the primary, and check --standby-for"
+      - alert: SignpostWouldNotSurvive
+        expr: signpost_assigner_survives_indexer_loss == 0
+        for: 4m
+        labels: {severity: warning}
+        annotations:
+          code: under-replicated
+          doc: doc/reference/health.md#under-replicated
+          summary: "the pool would not survive the loss of one indexer"
+          remedy: "run signpost pool list, whose first line gives the cause and the progress of the repair"
       # Failures that a daemon cannot report itself.
       - alert: SignpostDown
         expr: up{job=~"signpost.*"} == 0

@@ -14,15 +14,17 @@ type knownBug string
 
 const (
 	// replicaBehind: replicas stay unequal if neither the publisher nor another member's recent blocks have the
-	// difference. Health does not report it.
+	// difference. Health reports it.
 	replicaBehind knownBug = "replica-behind"
-	// gaveUp: a replica that has rejected or skipped an advertisement counts as complete.
+	// gaveUp: in lookups, a replica that has rejected or skipped an advertisement counts as complete until the indexer that has
+	// the advertisement can compare their ledgers.
 	gaveUp knownBug = "gave-up-counts-as-complete"
-	// unfinishedDrain: the content of an unfinished chain is never copied, so a drain does not end.
+	// unfinishedDrain: the content of an unfinished chain moves only as recent blocks. Without those, a drain does not end.
 	unfinishedDrain knownBug = "unfinished-drain"
-	// damageStays: a damaged store is not repaired from a replica, and counts as complete after mark-whole --force.
+	// damageStays: a store is not repaired from a replica if its rows are damaged, or if it does not open.
 	damageStays knownBug = "damage-stays"
-	// staleIndexer: the results of an indexer are served although it is cut off, or has not caught up yet.
+	// staleIndexer: the results of an indexer that has missed a removal are served if it has just restarted, if it is a clone, or if
+	// lookups need it for other content.
 	staleIndexer knownBug = "stale-indexer"
 )
 
@@ -39,7 +41,8 @@ func (w *world) explain(v violation) knownBug {
 	switch v.property {
 	case indexedIsFound, nothingIsLost:
 		p := v.record.publisher
-		if diverged && len(p.only) > 0 && !p.serves(v.record.added) && (p.skipped || time.Since(p.restricted) > rejectAfter) {
+		givenUp := len(p.only) > 0 && !p.serves(v.record.added) && (p.skipped || time.Since(p.restricted) > rejectAfter)
+		if diverged && givenUp && anyMachine(w.recentlyImpaired) {
 			return gaveUp
 		}
 		if anyMachine(func(m *machine) bool { return m.markedWhole }) {

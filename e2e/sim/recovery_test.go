@@ -22,8 +22,9 @@ const (
 	invisibleAfter = 5 * time.Second
 	// recoverWithin exceeds the longest backoff, which is an hour.
 	recoverWithin = 75 * time.Minute
-	// knownBugPatience is how long to wait for a recovery that known bugs prevent. It exceeds the assigner's --grace.
-	knownBugPatience = 6 * time.Minute
+	// knownBugPatience is how long to wait for a recovery that known bugs prevent. It exceeds the assigner's --grace, and
+	// the ten minutes for which it distrusts an indexer after a crash loop.
+	knownBugPatience = 11 * time.Minute
 )
 
 // healthy reports whether signpost health would exit with code 0 at every assigner.

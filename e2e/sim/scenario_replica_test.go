@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // awaitSpare waits until a frontend can do without any one of n indexers.
@@ -72,7 +73,7 @@ func TestReplicaThatIsAheadIsMissed(t *testing.T) {
 				w.do("publish p1 1; wait 10s; crash i2; publish p1 1")
 				ahead.awaitIndexed(10*time.Second, p)
 				w.do("die p1; cut i2 i1; start i2")
-				deadline := time.Now().Add(30 * time.Second)
+				deadline := time.Now().Add(holdings.RelayedAfter + 5*time.Second)
 				for !reports(w.machine("f1"), findPort, p) && !reports(w.machine("f2"), findPort, p) &&
 					!reports(w.machine("a1"), ingestPort, p) {
 					w.must(expect(time.Now().Before(deadline), "the pool does not report the advertisement"))

@@ -66,6 +66,14 @@ type Store interface {
 	// such a part also gets its name, so that the pool can count the replicas of the part. The names are durable when
 	// NameOffChain returns.
 	NameOffChain(publisher peer.ID) error
+	// LedgerKey returns the LedgerRow.Key of an advertisement.
+	LedgerKey(ad cid.Cid) []byte
+	// Applied returns those of the ledger keys whose advertisements the store has applied in a publisher's chain.
+	Applied(publisher peer.ID, keys [][]byte) ([][]byte, error)
+	// NameUnserved records that the store has the content of advertisements that another store could not fetch. They become an
+	// off-chain part, whose name is derived from their ledger keys and is returned as in RoleState.OffChainParts. A copy of
+	// that part includes all of the publisher's records. The name is durable when NameUnserved returns.
+	NameUnserved(publisher peer.ID, keys [][]byte) (name string, err error)
 	// LeftElsewhere records that another store has copied the content that the publisher no longer serves, up to the
 	// given position. This store then stops reporting that content as off-chain.
 	LeftElsewhere(publisher peer.ID, to uint64) error

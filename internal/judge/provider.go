@@ -97,8 +97,9 @@ func countAtCheckpoint(replicas []*find.ProviderInfo, c find.Checkpoint) (have i
 		own := r.Replica.Checkpoints[:min(len(r.Replica.Checkpoints), maxCheckpoints)]
 		switch {
 		case !slices.ContainsFunc(own, func(o find.Checkpoint) bool { return o.Ad == c.Ad }):
-			behind := len(own) == 0 || own[0].Height <= c.Height
-			lagging = lagging || behind && r.Lag > 0 && r.FrozenAtTime.IsZero()
+			// An indexer that knows of no newer advertisement lags too, because it may be cut off.
+			behind := len(own) == 0 || own[0].Height < c.Height || own[0].Height == c.Height && r.Lag > 0
+			lagging = lagging || behind && r.FrozenAtTime.IsZero()
 		case !r.Replica.Partial && !slices.Contains(indexers, r.Replica.Indexer):
 			indexers = append(indexers, r.Replica.Indexer)
 		}

@@ -88,6 +88,7 @@ type Tally struct {
 	chains   map[peer.ID]*chain
 	named    map[peer.ID]peer.ID // for each provider in a cause, the publisher of its latest rejection
 	causes   int                 // never decreases, so that a rejection is subtracted from the count that it was added to
+	givenUp  int                 // number of keys in all chains
 	complete bool
 }
 
@@ -95,6 +96,7 @@ type chain struct {
 	epoch    uint64
 	counts   map[Cause]Count
 	byPolicy int // sum of the counts that the policy caused
+	givenUp  givenUpSet
 }
 
 // Reset discards all counts, and marks the Tally as incomplete.
@@ -102,6 +104,7 @@ func (t *Tally) Reset() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.chains, t.named, t.causes, t.complete = nil, nil, 0, false
+	t.givenUp = 0
 }
 
 // SetComplete records that the whole ledger has been counted.
@@ -131,6 +134,9 @@ func (t *Tally) chainAt(publisher peer.ID, epoch uint64) *chain {
 		t.named = make(map[peer.ID]peer.ID)
 	}
 	if c := t.chains[publisher]; c == nil || c.epoch < epoch {
+		if c != nil {
+			t.givenUp -= len(c.givenUp.keys)
+		}
 		t.chains[publisher] = &chain{epoch: epoch, counts: make(map[Cause]Count)}
 	}
 	return t.chains[publisher]

@@ -125,6 +125,7 @@ type Index struct {
 	ingesting wait.Mutex
 	nextFile  uint64
 	lastPages uint64
+	salvaged  uint64 // number of times that postings were recorded as lost since Open
 
 	unfiltered chan struct{} // signals filterLoop that a Bloom filter is missing or too small
 

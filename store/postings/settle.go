@@ -175,6 +175,7 @@ func (x *Index) settleFrom(region int, lost *losses) (end int, err error) {
 	}
 	if lost != nil {
 		next.lost.unite(&lost.pieces)
+		x.salvaged++
 	}
 	if err = errors.Join(err, added(), w.finish()); err == nil {
 		t.excised = bucketsOf(region, end)

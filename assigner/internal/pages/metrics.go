@@ -16,6 +16,10 @@ var (
 	fewReplicas = prometheus.NewDesc("signpost_assigner_publishers_under_replicated",
 		"Publishers whose new or older content has fewer replicas than configured. Above 0: restart, unfreeze or add indexers.",
 		nil, nil)
+	survives = prometheus.NewDesc("signpost_assigner_survives_indexer_loss",
+		"1 if the pool would survive the loss of any one indexer, and 0 if not. Absent with --replication 1, and until all indexers "+
+			"have responded.",
+		nil, nil)
 	problems = prometheus.NewDesc("signpost_assigner_problems",
 		"Problems of the whole pool, by severity. The pool page and signpost health show the same counts.", []string{"severity"}, nil)
 	allFull = prometheus.NewDesc("signpost_assigner_pool_full_seconds",
@@ -31,7 +35,7 @@ var (
 // Describe implements prometheus.Collector. The metrics come from the same data as the pool page, so that dashboards
 // agree with the page.
 func (ps *Pages) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{notFindable, fewReplicas, problems, allFull, slowest} {
+	for _, d := range []*prometheus.Desc{notFindable, fewReplicas, survives, problems, allFull, slowest} {
 		ch <- d
 	}
 }
@@ -41,6 +45,13 @@ func (ps *Pages) Collect(ch chan<- prometheus.Metric) {
 	p := ps.current().operator
 	ch <- prometheus.MustNewConstMetric(notFindable, prometheus.GaugeValue, float64(p.Lagging))
 	ch <- prometheus.MustNewConstMetric(fewReplicas, prometheus.GaugeValue, float64(p.UnderReplicated))
+	if s := ps.Replicas.survival(); s.known && ps.Replicas.operators.Replication > 1 {
+		value := 0.0
+		if s.survives {
+			value = 1
+		}
+		ch <- prometheus.MustNewConstMetric(survives, prometheus.GaugeValue, value)
+	}
 	for _, s := range []health.Severity{health.Critical, health.Warning} {
 		ch <- prometheus.MustNewConstMetric(problems, prometheus.GaugeValue, float64(p.Severities()[s]), string(s))
 	}

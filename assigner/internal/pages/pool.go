@@ -61,6 +61,8 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	summary := summarizePublishers(known, ps.Admission, func(peer.ID, string) bool { return true })
 	p.Vitals = vitals(p.Nodes, summary)
 	p.UnderReplicated = ps.Replicas.current().publishers
+	survival := ps.Replicas.survival()
+	p.Survives, p.Survival = survival.survives, survival.text
 	addBacklog(&p.Vitals, ps.Announces.Backlog(now, minAnnounceWait))
 	p.NoAnswer = text.Some(unanswered, 3, ", ")
 	ps.addDaemons(p, known)

@@ -124,6 +124,7 @@ func (ps *Pages) Health(now time.Time) health.Report {
 	all, _ := ps.conditions(now, ps.Pool.Members(now), true)
 	r := health.ReportOf(all)
 	r.Doubt = ps.Page(false).Doubt()
+	r.Survival = ps.Replicas.survival().text
 	return r
 }
 

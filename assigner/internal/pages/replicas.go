@@ -2,6 +2,7 @@ package pages
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -20,7 +21,7 @@ import (
 // handoff appears to cause a brief shortfall, because the assigner polls the indexers at different times.
 const underReplicatedAfter = 5 * time.Second
 
-// shortfall describes a publisher that has fewer replicas than it should.
+// shortfall compares a publisher's replicas with the number that it should have.
 type shortfall struct {
 	wanted int
 	owners int // number of indexers that ingest the publisher's new content
@@ -33,6 +34,21 @@ type shortfall struct {
 // An owner is counted even if it is lagging or in a planned restart. An indexer that has not been polled yet is assumed
 // to have one replica of every publisher. The planner makes the same assumption.
 func shortfalls(members []pool.Seen, replication int, requests intents.Requests) map[peer.ID]shortfall {
+	unread := 0
+	for _, m := range members {
+		if m.Facts == nil && m.Awaited {
+			unread++
+		}
+	}
+	counts := countReplicas(members, replication, requests, func(m pool.Seen) bool { return !m.Missing || m.Resting })
+	maps.DeleteFunc(counts, func(id peer.ID, s shortfall) bool {
+		return min(s.owners, s.stored)+unread >= s.wanted || !requests.Policy.Allows(id)
+	})
+	return counts
+}
+
+// countReplicas counts the replicas of all publishers on the members for which present returns true.
+func countReplicas(members []pool.Seen, replication int, requests intents.Requests, present func(pool.Seen) bool) map[peer.ID]shortfall {
 	type replicas struct {
 		owners     int
 		parts      []holdings.Part
@@ -43,15 +59,11 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 	}
 	all := make(map[peer.ID]*replicas)
 	pinned := make(map[peer.ID]int)
-	unread := 0
 	for _, m := range members {
 		for _, id := range m.Preset {
 			pinned[id]++
 		}
 		if m.Facts == nil {
-			if m.Awaited {
-				unread++
-			}
 			continue
 		}
 		for i := range m.Facts.Roles {
@@ -62,7 +74,7 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 				all[role.Publisher] = r
 			}
 			r.hasContent = r.hasContent || role.Mark != ""
-			if m.Missing && !m.Resting {
+			if !present(m) {
 				continue
 			}
 			if role.Role == admin.RoleOwner && (!m.Facts.Frozen || m.Resting) {
@@ -84,7 +96,7 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 		configured[c.Publisher] = c.Copies
 	}
 
-	short := make(map[peer.ID]shortfall)
+	counts := make(map[peer.ID]shortfall, len(all))
 	for id, r := range all {
 		wanted := replication
 		if n := configured[id]; n > 0 {
@@ -100,11 +112,9 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 		if !r.plain && !r.hidden {
 			s.stored = min(s.stored, offChainReplicas(r.offChain, wanted))
 		}
-		if min(s.owners, s.stored)+unread < wanted && requests.Policy.Allows(id) {
-			short[id] = s
-		}
+		counts[id] = s
 	}
-	return short
+	return counts
 }
 
 // storedReplicas counts the replicas of a chain, up to the desired number. The content of a frozen indexer counts as a
@@ -169,11 +179,18 @@ type ReplicaWatch struct {
 	last      memo.Last[struct{}, underReplicated]
 	// firstSeen records when each current shortfall was first seen. The lock of the cache above guards it.
 	firstSeen map[peer.ID]time.Time
+
+	lastSurvival memo.Last[struct{}, survival]
+	lags         lagWatch // guarded by the lock of lastSurvival
 }
 
 // NewReplicaWatch returns a ReplicaWatch for o's pool.
 func NewReplicaWatch(o *operators.Operators) *ReplicaWatch {
-	return &ReplicaWatch{operators: o, last: memo.Last[struct{}, underReplicated]{Age: time.Second, Rest: 30}}
+	return &ReplicaWatch{
+		operators:    o,
+		last:         memo.Last[struct{}, underReplicated]{Age: time.Second, Rest: 30},
+		lastSurvival: memo.Last[struct{}, survival]{Age: time.Second, Rest: 30},
+	}
 }
 
 // current returns a cached summary of the under-replicated publishers. The cache limits the computation to about 3 % of

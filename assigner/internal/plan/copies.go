@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/rejected"
 )
 
 // lacksReplicas reports whether publisher p will have fewer complete replicas than desired. Lost and draining indexers
@@ -100,7 +101,8 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 		case !c.on.Draining || s.stepped:
 		case t.replicasWithout(p, c, s.desired) >= s.desired, c.isEmpty(c.on.Plain) && s.owned >= s.desired:
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonDrain})
-		case s.owned < s.desired || t.beginningLost(p) || t.hasUniqueOffChain(c, nil) && !isFilling(t.placements[p]):
+		case s.owned < s.desired || t.beginningLost(p) || t.hasUniqueOffChain(c, nil) && !isFilling(t.placements[p]),
+			slices.ContainsFunc(t.placements[p], func(d placement) bool { return t.owns(d) && d.on.Damaged }):
 			stuck[c.on.ID]++
 		}
 	}
@@ -123,7 +125,7 @@ func (t *tally) replicasWithout(p peer.ID, c placement, limit int) int {
 		return 0
 	}
 	return t.replicasOn(p, func(d placement) bool {
-		return d.on != c.on && d.on.Reachable && d.caughtUpWith(c) && !d.hasFinishedFewer(c)
+		return d.on != c.on && d.on.Reachable && d.caughtUpWith(c) && d.canReplace(c)
 	}, max(c.Height, c.Top), limit)
 }
 
@@ -172,6 +174,20 @@ func (p placement) caughtUpWith(other placement) bool {
 	return true
 }
 
+// canReplace reports whether this indexer's ranges and height can be trusted when the content of another is deleted.
+func (p placement) canReplace(other placement) bool {
+	return p.reported != nil && !p.on.Damaged && !p.hasFinishedFewer(other) && !p.hasUncomparedFailures(other)
+}
+
+// hasUncomparedFailures reports whether this indexer has given up ads that another may have. Once the other has compared them,
+// it reports those that it has as off-chain content.
+func (p placement) hasUncomparedFailures(other placement) bool {
+	if p.GivenUp == "" || !other.on.Compares {
+		return false
+	}
+	return p.GivenUp == rejected.Unknown || p.GivenUp != other.GivenUp && !slices.Contains(other.Compared, p.GivenUp)
+}
+
 // hasFinishedFewer reports whether this indexer is an owner that has finished fewer ads than another indexer, which has
 // stopped ingesting with content beyond its checkpoint. A handoff does not transfer that content, so reaching the checkpoint
 // is not enough. If the publisher has died, the owner may never get the rest.
@@ -204,7 +220,7 @@ func (t *tally) replicasOn(p peer.ID, include func(placement) bool, height uint6
 		}
 		part := c.reported.part()
 		part.Leans = len(c.reported.LeansOn) > 0
-		part.Empty = c.reported.isEmpty(c.on.Plain) || c.reported.Loose && c.reported.Pending > 0
+		part.Empty = c.reported.isEmpty(c.on.Plain) || c.reported.Loose && c.reported.Pending > 0 && !c.reported.Stalled
 		if c.on.Plain && c.reported.Current && c.reported.Continued == "" && !c.on.Frozen {
 			part.Ranges, part.Height, part.Empty = []admin.Range{{}}, height, false
 		}

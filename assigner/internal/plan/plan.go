@@ -91,6 +91,10 @@ type Indexer struct {
 	Crashing bool
 	// Unwritable is true if the indexer responds, but cannot apply changes. It is then treated like a Crashing one.
 	Unwritable bool
+	// Damaged is true if the indexer may have lost content. Nothing is deleted because this indexer has it.
+	Damaged bool
+	// Compares is true if the indexer reports Held.Compared.
+	Compares bool
 	// Frozen is true if the indexer stores no new content. Its publishers move to other indexers.
 	Frozen bool
 	// Standby is true if the indexer gets a publisher only when no other indexer can accept it.
@@ -159,12 +163,17 @@ type Held struct {
 	// the number of ads that the indexer knows of but has not applied.
 	Loose   bool
 	Pending int
+	// Stalled is true if the publisher is unreachable, so that the pending ads may never be applied.
+	Stalled bool
 	// OffChain is true if the indexer has content that the publisher does not serve: an import, or an abandoned branch
 	// of the chain. Other indexers must copy such content from this indexer. OffChainParts lists identifiers for that
 	// content.
 	OffChain      bool
 	OffChainParts []string
 	Filling       bool // a backfill is in progress
+	// GivenUp and Compared are the same as in admin.PublisherRole.
+	GivenUp  string
+	Compared []string
 	// Hidden is true if the indexer hides some of the content, because of its policy or because the publisher is inactive.
 	Hidden bool
 	// Load is the mean ingest rate in multihashes per second. Weight, from 0 to 1, is the fraction of the last twelve

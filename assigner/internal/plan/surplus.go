@@ -69,7 +69,7 @@ func (t *tally) surplus(p peer.ID, steps []Step) []Step {
 	desired := t.desiredReplicas(p)
 	for _, c := range holders {
 		gone[c.on] = true
-		left := t.replicasOn(p, func(d placement) bool { return !gone[d.on] && !d.hasFinishedFewer(c) }, c.Height, desired)
+		left := t.replicasOn(p, func(d placement) bool { return !gone[d.on] && d.canReplace(c) }, c.Height, desired)
 		if left < desired || t.hasUniqueOffChain(c, gone) {
 			delete(gone, c.on)
 			continue

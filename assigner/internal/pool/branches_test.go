@@ -10,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // doneWith is an indexer that is done with these ads.
@@ -40,7 +41,7 @@ func TestContentStaysUntilAnOwnerIsOnItsBranch(t *testing.T) {
 		p.readBranches(t.Context(), has, nil, owner.facts)
 		release := []plan.Step{{Kind: plan.Release, Publisher: "publisher", Indexer: "holder", Why: plan.ReasonClean}}
 		p.dropUnsafeReleases(release, now)
-		released, replaced := len(p.dropUnsafeReleases(release, now.Add(lookupTime))) > 0, len(missingRoles(p.snapshots(now), holder.facts, true)) == 0
+		released, replaced := len(p.dropUnsafeReleases(release, now.Add(holdings.LookupTime))) > 0, len(missingRoles(p.snapshots(now), holder.facts, true)) == 0
 		if want := slices.Contains(has, "old"); released != want || replaced != want {
 			t.Errorf("the owner has %q: released %v, replaced %v", has, released, replaced)
 		}

@@ -164,6 +164,7 @@ func (f *Facts) Held(now time.Time) []plan.Held {
 			Above:   r.Above, Loose: loose, Pending: r.Pending, OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 			Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
 			Stale: empty && now.Sub(since) > staleAfter, Hidden: HidesContent(&r),
+			GivenUp: r.GivenUp, Compared: r.Compared, Stalled: r.Obstacles.Unreachable,
 		})
 	}
 	return hs

@@ -272,6 +272,8 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 		Room:      f.Room(),
 		Stored:    f.Node.StoredBytes,
 		Lag:       f.Node.PendingAds,
+		Damaged:   f.Node.Damaged || f.Node.LostShare > 0,
+		Compares:  f.Node.Compares,
 	}
 	if f.Resting(now, grace) {
 		ix.Frozen, ix.Reachable, ix.Resting = false, false, true

@@ -5,14 +5,12 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
-
-// lookupTime is an upper bound on the duration of a frontend's lookup.
-const lookupTime = 6 * time.Second
 
 // dropUnsafeReleases returns the given steps without the Release steps that are not safe yet. The caller holds mu.
 //
-// A Release step must wait until every plan has contained it for at least lookupTime. Otherwise a slow lookup could
+// A Release step must wait until every plan has contained it for at least holdings.LookupTime. Otherwise a slow lookup could
 // miss the content everywhere. It might query the other indexers before they have the content, and query the deleting
 // indexer after the deletion.
 //
@@ -29,7 +27,7 @@ func (p *Pool) dropUnsafeReleases(steps []plan.Step, now time.Time) []plan.Step 
 			first = now
 		}
 		since[s] = first
-		return now.Sub(first) < lookupTime || p.mayBeForked(s)
+		return now.Sub(first) < holdings.LookupTime || p.mayBeForked(s)
 	})
 	p.releases = since
 	return steps

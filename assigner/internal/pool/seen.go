@@ -150,3 +150,17 @@ func (p *Pool) Find(adminURL string, id peer.ID) (Seen, bool) {
 
 // Host returns the host and port of the member's admin URL.
 func (s Seen) Host() string { return text.Host(s.Admin) }
+
+// Awaits reports whether the member with this find URL keeps a publisher, and was below the height at its last poll. A height
+// of 0 means unknown. It is the argument of adstatus.Pool.Awaiting.
+func (p *Pool) Awaits(find string, publisher peer.ID, height uint64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(p.members, func(n *Member) bool {
+		if n.Find != find || n.facts == nil || n.facts.Plain || n.unwritable() {
+			return false
+		}
+		role := n.facts.Role(publisher)
+		return role != nil && (height == 0 || role.Height < height)
+	})
+}

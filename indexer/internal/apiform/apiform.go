@@ -2,11 +2,10 @@
 package apiform
 
 import (
-	"time"
-
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -18,12 +17,10 @@ func CID(c cid.Cid) string {
 	return c.String()
 }
 
-// stalledAfter is how long a commit may wait for the disk before the store counts as unwritable. Frontends need another 4
-// seconds to notice, and must do so before the pool reports a removal that this store lacks (holdings.ReportedAfter).
-const stalledAfter = 10 * time.Second
-
 // Unwritable returns the value of admin.NodeStatus.Unwritable.
-func Unwritable(c store.Condition) bool { return c.Failed != nil || c.DurableLag >= stalledAfter }
+func Unwritable(c store.Condition) bool {
+	return c.Failed != nil || c.DurableLag >= holdings.StalledAfter
+}
 
 // Role converts a stored role.
 func Role(r store.Role) admin.Role {

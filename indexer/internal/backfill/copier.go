@@ -81,6 +81,7 @@ type Config struct {
 	Handover    *handover.Handover
 	PoolMap     poolmap.File
 	CurrentFor  func(peer.ID) time.Duration // see copies.Handler
+	Incomplete  func() bool                 // see copies.Handler
 	Log         *slog.Logger
 	Registerer  prometheus.Registerer
 }
@@ -125,7 +126,7 @@ func New(cfg Config) *Copier {
 	}
 	c.served = &copies.Handler{
 		Store: c.cfg.Store, Self: c.cfg.Self, Token: token,
-		Offers: c.offers, CurrentFor: c.cfg.CurrentFor, Log: c.cfg.Log,
+		Offers: c.offers, CurrentFor: c.cfg.CurrentFor, Incomplete: c.cfg.Incomplete, Log: c.cfg.Log,
 	}
 	c.SetMap(c.cfg.PoolMap.Read())
 	c.cfg.Registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_indexer_copy_ratio",
@@ -478,6 +479,9 @@ func (c *Copier) Progress() []admin.Copy {
 	}
 	return all
 }
+
+// Client returns the client with which the copier reaches other members.
+func (c *Copier) Client() *copies.Client { return c.client }
 
 // Wake makes the copier reconsider the pending backfill requests.
 func (c *Copier) Wake() { wait.Wake(c.wake) }

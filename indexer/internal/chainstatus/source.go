@@ -79,7 +79,7 @@ func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 			}
 			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= mark
 			if !out[n].Imported && (out[n].Indexed || out[n].Complete) {
-				out[n].Recent = s.cfg.Replica.Recent(st.Time)
+				out[n].Recent = s.cfg.Replica.Recent(st)
 			}
 		}
 		if stages, ok := s.cfg.Ingester.Stages(c); ok {

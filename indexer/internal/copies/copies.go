@@ -84,6 +84,8 @@ type Request struct {
 	// The source then stops reporting that content. The target therefore sends Taken only if the names of the content do
 	// not show that the target has it.
 	Taken map[peer.ID]uint64
+	// Lost asks for the hashes in some ranges instead of a copy; see lost.go. It is nil otherwise.
+	Lost *Lost
 	Place
 }
 
@@ -105,6 +107,7 @@ type frame struct {
 	Has       *Answer // available content; sent first, and again after the postings
 	End       bool    // set in the last frame
 	Ledger    []bulk.LedgerRow
+	Hashes    []bulk.RecordHashes // only in response to Request.Lost
 	Records   []bulk.StoredRecord
 	Providers []store.Provider // the providers that the records refer to
 	Until     uint64           // first record ID after this pass; set in the last frame with records

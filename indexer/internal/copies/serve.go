@@ -37,6 +37,8 @@ type Handler struct {
 	Offers func() func(peer.ID) *admin.Offer
 	// CurrentFor returns the value of the field Part.CurrentFor for a publisher. The function may be nil.
 	CurrentFor func(peer.ID) time.Duration
+	// Incomplete reports the value of admin.Coverage.Incomplete. The function may be nil.
+	Incomplete func() bool
 	Log        *slog.Logger
 	// Ended is closed when the indexer stops.
 	Ended <-chan struct{}
@@ -83,7 +85,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	stop := context.AfterFunc(ctx, func() { _ = control.SetWriteDeadline(time.Unix(1, 0)) })
 	defer stop()
 	enc, begun := gob.NewEncoder(w), false
-	err := h.answer(q, abort, func(f frame) error {
+	err := h.answer(ctx, q, abort, func(f frame) error {
 		// Extend the write deadline before checking ctx. In the opposite order, the extension could overwrite the
 		// expired deadline that an abort sets.
 		_ = control.SetWriteDeadline(time.Now().Add(stallTimeout))
@@ -132,7 +134,10 @@ func (h *Handler) admit(to peer.ID, c *servedCopy) (release func(), err error) {
 }
 
 // answer sends the response frames for q. Calling abort must make send fail.
-func (h *Handler) answer(q Request, abort context.CancelFunc, send func(frame) error) error {
+func (h *Handler) answer(ctx context.Context, q Request, abort context.CancelFunc, send func(frame) error) error {
+	if q.Lost != nil {
+		return h.sendLost(ctx, *q.Lost, send)
+	}
 	for id, to := range q.Taken {
 		if err := bulk.Of(h.Store).LeftElsewhere(id, to); err != nil {
 			return err
@@ -203,7 +208,7 @@ func (h *Handler) sendLedger(parts []Part, send func(frame) error) (err error) {
 func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 	counts, err := h.Store.Counts()
 	// A damaged store offers nothing, because the target could not tell which content was lost.
-	if err != nil || h.Store.Condition().LostShare > 0 {
+	if err != nil || h.Store.Condition().LostShare > 0 || h.Incomplete != nil && h.Incomplete() {
 		return a, err
 	}
 	a.Postings = counts.Postings

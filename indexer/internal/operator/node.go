@@ -34,6 +34,8 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	}
 	condition := st.Condition()
 	s.LostShare, s.Unwritable = condition.LostShare, apiform.Unwritable(condition)
+	s.Damaged = o.cfg.Damage.Detail() != ""
+	s.Compares = o.cfg.Recent != nil
 	s.Conditions = o.cfg.Board.Report().Conditions
 	left, passedOver, err := o.reindexing()
 	level := o.reindexingFailures.Level(err, slog.LevelError)

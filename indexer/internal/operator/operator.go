@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
+	"github.com/signpost-index/signpost/indexer/internal/damage"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
@@ -44,7 +45,8 @@ type Config struct {
 	Disk           *diskwatch.Watch
 	Inventory      *inventory.Inventory
 	Copier         *backfill.Copier
-	Recent         *recent.Cache // may be nil
+	Recent         *recent.Cache // nil unless the indexer repairs replicas together with other members
+	Damage         *damage.Record
 	Restored       *restore.Tracker
 	Replica        *replica.Reporter
 	Jobs           *storejobs.Runner
@@ -167,6 +169,10 @@ func (o *Operator) MarkWhole(_ context.Context, force bool) error {
 		if err := o.checkRestoreComplete(); err != nil {
 			return err
 		}
+	}
+	replicated := o.cfg.Recent != nil && o.cfg.Copier.Replicas() > 1
+	if err := o.cfg.Damage.Accept(force && (replicated || o.cfg.Damage.Incomplete())); err != nil {
+		return err
 	}
 	if err := o.cfg.Store.MarkWhole(); err != nil {
 		return err

@@ -36,9 +36,11 @@ type member struct {
 	server *fetch.Server
 	stop   func()
 
-	mu     sync.Mutex
-	chains map[peer.ID]progress // what it has reported; nil while it does not respond
-	polls  uint64
+	mu       sync.Mutex
+	chains   map[peer.ID]progress // what it has reported; nil while it does not respond
+	polls    uint64
+	failures failures // the last that it has reported, even if it no longer responds
+	process  string   // empty while it does not respond
 }
 
 // progress is a member's last report about one publisher.
@@ -47,26 +49,34 @@ type progress struct {
 	poll   uint64 // identifies the report
 }
 
-// watch records the member's changes until ctx ends, and calls notify after each.
-func (m *member) watch(ctx context.Context, log *slog.Logger, notify func()) {
+// watch records the member's changes until ctx ends, and signals new blocks and new failures.
+func (m *member) watch(ctx context.Context, log *slog.Logger, newBlocks, newFailures chan<- struct{}) {
 	var last changes
-	for failures := 0; ; {
+	var refusals wait.Streak
+	for errs := 0; ; {
 		next, err := m.awaitChanges(ctx, last)
 		pause := watchPause
 		if err == nil {
-			failures = 0
+			errs = 0
+			refusals.End()
 		} else {
-			failures++
-			pause = wait.Backoff(failures, watchPause, maxWatchBackoff)
+			errs++
+			pause = wait.Backoff(errs, watchPause, maxWatchBackoff)
+			level := slog.LevelDebug // the assigner reports a member that is down
 			if status := fetch.StatusOf(err); status == http.StatusNotFound || status == http.StatusUnauthorized {
 				pause = refusedPause
+				level = refusals.Fail(slog.LevelWarn)
 			}
-			log.Debug("cannot ask another indexer for its recent blocks", "from", m.id, "in", pause, "err", err)
+			log.Log(ctx, level, "cannot repair replicas from another indexer; it needs the same index secret and a current release",
+				"from", m.id, "in", pause, "err", err)
 			next = changes{}
 		}
 		m.record(next, next.Process != last.Process)
 		if len(next.Chains) > 0 {
-			notify()
+			wait.Wake(newBlocks)
+		}
+		if next.Failures != nil {
+			wait.Wake(newFailures)
 		}
 		last = changes{Process: next.Process, Version: next.Version}
 		if !wait.For(ctx, pause) {
@@ -79,6 +89,7 @@ func (m *member) awaitChanges(ctx context.Context, last changes) (next changes, 
 	ctx, cancel := context.WithTimeout(ctx, longPoll+requestTimeout)
 	defer cancel()
 	query := url.Values{"process": {last.Process}, "version": {strconv.FormatUint(last.Version, 10)}}
+	query.Set("failures", strconv.FormatUint(m.failed().Version, 10))
 	_, err = m.server.Do(ctx, fetch.Ask{Path: changesPath, Query: query, Limit: maxResponseBytes}, &next)
 	return next, err
 }
@@ -90,6 +101,10 @@ func (m *member) record(c changes, complete bool) {
 		m.chains = make(map[peer.ID]progress, len(c.Chains))
 	}
 	m.polls++
+	m.process = c.Process
+	if c.Failures != nil {
+		m.failures = *c.Failures
+	}
 	for _, one := range c.Chains {
 		m.chains[one.Publisher] = progress{one.Newest, m.polls}
 	}
@@ -100,6 +115,29 @@ func (m *member) reports() map[peer.ID]progress {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.chains)
+}
+
+// responds reports whether the last request for changes succeeded.
+func (m *member) responds() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.process != ""
+}
+
+// failed returns the member's last report of its failures.
+func (m *member) failed() failures {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.failures
+}
+
+// failedAds asks the member which advertisements of a publisher it could not fetch.
+func (m *member) failedAds(ctx context.Context, publisher peer.ID) (list failedAds, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	query := url.Values{"publisher": {publisher.String()}}
+	_, err = m.server.Do(ctx, fetch.Ask{Path: failedPath, Query: query, Limit: maxResponseBytes}, &list)
+	return list, err
 }
 
 // offer asks the member what it has of a publisher's chain. newest is this indexer's newest advertisement, if it has any.

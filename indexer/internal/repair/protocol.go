@@ -6,7 +6,10 @@
 // publisher, it fetches it from them, and the ingester verifies and applies it as usual.
 //
 // The cost is proportional to the publisher's share of the cache, and does not depend on the size of the index. Differences
-// that are no longer in any cache are not repaired.
+// that are no longer in any cache are not repaired in this way.
+//
+// Members also compare the advertisements that they have failed to fetch (failures.go and compare.go). A member that has applied
+// one of them reports it as off-chain content, which the assigner then tells the others to copy.
 //
 // # Protocol
 //
@@ -20,6 +23,10 @@
 //		advertisement, and is omitted if it has none.
 //	GET block?publisher=ID&cid=CID
 //		Returns a block, or status 404.
+//	GET failed?publisher=ID
+//		Lists the advertisements that the member could not fetch.
+//
+// If a request for changes has the parameter "failures", it also waits for a new version of the member's failures.
 package repair
 
 import (
@@ -38,6 +45,7 @@ const (
 	changesPath = Prefix + "changes"
 	offerPath   = Prefix + "offer"
 	blockPath   = Prefix + "block"
+	failedPath  = Prefix + "failed"
 
 	// longPoll is how long a request for changes waits.
 	longPoll = time.Minute
@@ -52,6 +60,27 @@ type changes struct {
 	Process string
 	Version uint64
 	Chains  []change `json:",omitempty"`
+	// Failures is present if its version differs from the one in the request.
+	Failures *failures `json:",omitempty"`
+}
+
+// failures lists all publishers with advertisements that a member could not fetch. It is immutable.
+type failures struct {
+	Version    uint64 // 0 until the member has counted them
+	Publishers []failure
+}
+
+// failure summarizes a publisher's advertisements that a member could not fetch.
+type failure struct {
+	Publisher peer.ID
+	GivenUp   string `json:",omitempty"` // see admin.PublisherRole.GivenUp
+	Retried   string `json:",omitempty"` // a digest of those that it still retries
+}
+
+// failedAds is the response of failedPath.
+type failedAds struct {
+	GivenUp string
+	Keys    [][]byte // ledger keys of the advertisements that it has given up or still retries
 }
 
 // change names a publisher that has new blocks, and the newest advertisement that the member knows.

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -70,8 +71,15 @@ type Repairer struct {
 	failures wait.Streak
 	wake     chan struct{}
 
+	failed          failureFeed
+	failuresChanged chan struct{} // signals new failures at another member
+	digests         atomic.Pointer[map[peer.ID][]string]
+
+	// Only Run changes members, and does so with membersMu held.
+	membersMu sync.Mutex
+	members   map[peer.ID]*member
+
 	// Only Run uses these fields.
-	members  map[peer.ID]*member
 	compared map[pair]comparison
 	running  map[peer.ID]bool // by publisher
 	results  chan result
@@ -112,11 +120,13 @@ type state struct {
 // New returns a Repairer that does nothing until Run is called.
 func New(cfg Config) *Repairer {
 	r := &Repairer{
-		cfg:     cfg,
-		wake:    make(chan struct{}, 1),
-		members: make(map[peer.ID]*member),
-		running: make(map[peer.ID]bool),
-		results: make(chan result, maxRunning),
+		cfg:             cfg,
+		wake:            make(chan struct{}, 1),
+		failed:          failureFeed{store: cfg.Store, started: time.Now()},
+		failuresChanged: make(chan struct{}, 1),
+		members:         make(map[peer.ID]*member),
+		running:         make(map[peer.ID]bool),
+		results:         make(chan result, maxRunning),
 		repaired: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_indexer_repaired_ads_total",
 			Help: "Advertisements that the indexer got from another replica, because it could not fetch them from the publisher.",
@@ -130,6 +140,7 @@ func New(cfg Config) *Repairer {
 func (r *Repairer) Run(ctx context.Context) error {
 	defer r.cfg.HTTP.CloseIdleConnections()
 	defer r.tasks.Wait()
+	r.tasks.Go(func() { r.compareFailures(ctx) })
 	for {
 		start := time.Now()
 		r.updateMembers(ctx)
@@ -145,6 +156,8 @@ func (r *Repairer) Run(ctx context.Context) error {
 // updateMembers starts to watch the members that have joined or moved, and stops watching those that have left.
 func (r *Repairer) updateMembers(ctx context.Context) {
 	urls := r.cfg.Members()
+	r.membersMu.Lock()
+	defer r.membersMu.Unlock()
 	for id, m := range r.members {
 		if urls[id] != m.url {
 			m.stop()
@@ -163,7 +176,7 @@ func (r *Repairer) updateMembers(ctx context.Context) {
 		watching, stop := context.WithCancel(ctx)
 		m := &member{id: id, url: url, server: server, stop: stop}
 		r.members[id] = m
-		r.tasks.Go(func() { m.watch(watching, r.cfg.Log, func() { wait.Wake(r.wake) }) })
+		r.tasks.Go(func() { m.watch(watching, r.cfg.Log, r.wake, r.failuresChanged) })
 	}
 }
 

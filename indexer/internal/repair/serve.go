@@ -19,13 +19,14 @@ import (
 // handler serves an indexer's recent blocks.
 type handler struct {
 	Config
+	failed  *failureFeed
 	process string
 	ended   <-chan struct{}
 }
 
 // Handler returns the handler for the paths below Prefix. Its long polls end when the channel is closed.
 func (r *Repairer) Handler(ended <-chan struct{}) http.Handler {
-	return &handler{Config: r.cfg, process: rand.Text(), ended: ended}
+	return &handler{Config: r.cfg, failed: &r.failed, process: rand.Text(), ended: ended}
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -45,6 +46,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		h.serveOffer(w, r)
 	case blockPath:
 		h.serveBlock(w, r)
+	case failedPath:
+		h.serveFailed(w, r)
 	default:
 		api.Error(w, http.StatusNotFound, "Not Found")
 	}
@@ -60,17 +63,27 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 	_ = control.SetWriteDeadline(time.Now().Add(longPoll + requestTimeout))
 	w.Header().Set("Content-Type", "application/json")
 	publishers, version, changed := h.Cache.Changes(since)
-	if version == since {
+	failed, failedChanged := h.failed.get()
+	hasNewFailures := func() bool {
+		known := r.FormValue("failures")
+		return known != "" && (since == 0 || known != strconv.FormatUint(failed.Version, 10))
+	}
+	if version == since && !hasNewFailures() {
 		_ = control.Flush() // an error also cancels the request
 		select {
 		case <-changed:
 			publishers, version, _ = h.Cache.Changes(since)
+		case <-failedChanged:
+			failed, _ = h.failed.get()
 		case <-time.After(longPoll):
 		case <-h.ended:
 		case <-r.Context().Done():
 		}
 	}
 	response := changes{Process: h.process, Version: version}
+	if hasNewFailures() {
+		response.Failures = &failed
+	}
 	for _, publisher := range publishers {
 		if newest, ok, err := h.Store.Newest(publisher); err == nil && ok {
 			response.Chains = append(response.Chains, change{publisher, newest.Ad})
@@ -153,4 +166,17 @@ func (h *handler) serveBlock(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/octet-stream")
 		_, _ = w.Write(block) // the client retries
 	}
+}
+
+func (h *handler) serveFailed(w http.ResponseWriter, r *http.Request) {
+	publisher, _, ok := parse(w, r, "cid")
+	if !ok {
+		return
+	}
+	list, err := h.failed.list(publisher)
+	if err != nil {
+		api.Error(w, http.StatusServiceUnavailable, "cannot read the pending ads: "+err.Error())
+		return
+	}
+	api.JSON(w, http.StatusOK, list)
 }

@@ -60,14 +60,17 @@ func (r *Reporter) ReliableReplicas() int {
 	return 0
 }
 
-// Recent returns the Recent field for the status of an advertisement that was processed at the given time. It returns
-// nil if the pool is not replicated, or if the advertisement is no longer recent.
-func (r *Reporter) Recent(processed time.Time) *adstatus.Recent {
-	age := r.visibleFor(processed)
+// Recent returns the Recent field for the status of an advertisement that was processed. It returns nil if the pool is not
+// replicated, or if the advertisement is no longer recent.
+func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
+	age := r.visibleFor(ad.Time)
 	if r.cfg.Replicas() < 2 || age >= holdings.RelayedAfter {
 		return nil
 	}
-	return &adstatus.Recent{Indexer: r.cfg.Self, Replicas: r.cfg.Replicas(), AgeSeconds: age.Seconds()}
+	return &adstatus.Recent{
+		Indexer: r.cfg.Self, Replicas: r.cfg.Replicas(), AgeSeconds: age.Seconds(),
+		Publisher: ad.Publisher, Height: r.cfg.Store.PlaceOf(ad.Publisher, ad.Pos).Height,
+	}
 }
 
 // visibleFor returns for how long frontends have been able to learn of progress that was made at the given time. That is

@@ -13,7 +13,7 @@ import (
 )
 
 // Coverage returns which ads of each publisher's chain the indexer stores durably. The result is cached, and may be up
-// to coverageAge old.
+// to holdings.CoverageAge old.
 func (k *Keeper) Coverage(context.Context) (admin.Coverage, error) {
 	if err := k.assignerMode(); err != nil {
 		return admin.Coverage{}, err
@@ -31,15 +31,12 @@ type cachedCoverage struct {
 	err error
 }
 
-// coverageAge is how long the coverage is cached. The cache limits the cost of this unauthenticated endpoint.
-const coverageAge = time.Second
-
 // SetCoverageAge changes how long k caches its coverage. It is for tests.
 func SetCoverageAge(k *Keeper, age time.Duration) { k.covered.Age = age }
 
 func (k *Keeper) coverage() (admin.Coverage, error) {
 	frozen := k.cfg.Disk.Frozen()
-	held := max(frozen.Held-coverageAge, 0) // allow for the age of the cached result
+	held := max(frozen.Held-holdings.CoverageAge, 0) // allow for the age of the cached result
 	c := admin.Coverage{ID: k.cfg.Self, AsOf: time.Now().UTC(), HeldSeconds: held.Seconds()}
 	// After the indexer reports that it is frozen, frontends assume that it stays frozen for holdings.ReliedOn. Do not
 	// report a freeze for maintenance that will end sooner than that.
@@ -50,6 +47,7 @@ func (k *Keeper) coverage() (admin.Coverage, error) {
 	}
 	c.Version, c.Frozen = version, c.Frozen && k.cfg.Store.Frozen()
 	c.Unwritable = apiform.Unwritable(k.cfg.Store.Condition())
+	c.Incomplete = k.cfg.Damage.Incomplete()
 	if k.cfg.Copier.Replicas() > 1 {
 		k.cfg.Replica.Reported(states, time.Now())
 		if k.cfg.Inventory.Unassigned(context.Background(), version) == nil {
@@ -64,6 +62,7 @@ func (k *Keeper) coverage() (admin.Coverage, error) {
 			Publisher: st.Publisher, Role: apiform.Role(st.Role), Ranges: apiform.Ranges(st.Ranges),
 			Mark: apiform.CID(st.Ad), Height: st.Height, Top: st.Top, More: st.Behind || st.Unsure,
 			OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, Unsure: st.Behind || st.Unsure,
+			Ahead: st.Ahead,
 		}
 		p.ExactHeight = st.Height > 0 && k.cfg.Store.PlaceOf(st.Publisher, st.Pos).Height == st.Height
 		if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
+	"github.com/signpost-index/signpost/indexer/internal/damage"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
@@ -27,9 +28,12 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
+	"github.com/signpost-index/signpost/indexer/internal/repair"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -53,6 +57,8 @@ type Config struct {
 	Copier       *backfill.Copier
 	Replica      *replica.Reporter
 	Reader       *reading.Reader
+	Repairer     *repair.Repairer // may be nil
+	Damage       *damage.Record
 	Rates        *growth.Rates
 	Log          *slog.Logger
 }
@@ -69,7 +75,7 @@ type Keeper struct {
 // New returns a new Keeper.
 func New(cfg Config) *Keeper {
 	k := &Keeper{cfg: cfg}
-	k.covered.Age = coverageAge
+	k.covered.Age = holdings.CoverageAge
 	return k
 }
 
@@ -78,6 +84,7 @@ func (k *Keeper) Roles(ctx context.Context, version string) (*admin.Roles, error
 	if err := k.assignerMode(); err != nil {
 		return nil, err
 	}
+	compared := k.cfg.Repairer.Compared()
 	now, states, err := k.states(version)
 	if err != nil || now == version {
 		return nil, err
@@ -88,6 +95,9 @@ func (k *Keeper) Roles(ctx context.Context, version string) (*admin.Roles, error
 		role := k.cfg.Reader.Role(st)
 		role.MultihashesPerSecond, role.RateWeight = k.cfg.Rates.Rate(st.Publisher)
 		role.IndexSeconds = max(k.cfg.Lag.Of(st.Publisher).Seconds(), k.cfg.Ingester.IndexSeconds(st.Publisher))
+		if k.cfg.Repairer != nil {
+			role.GivenUp, role.Compared = rejected.Of(k.cfg.Store).Digest(st.Publisher), compared[st.Publisher]
+		}
 		if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
 			k.addUnfetched(&role)
 		}

@@ -2,6 +2,7 @@
 package storejobs
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/damage"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
 )
@@ -16,6 +18,7 @@ import (
 // Runner runs background jobs on the whole store, one at a time.
 type Runner struct {
 	store  *store.Store
+	damage *damage.Record
 	log    *slog.Logger
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -26,8 +29,8 @@ type Runner struct {
 }
 
 // New returns a Runner for st. The caller must close it.
-func New(st *store.Store, log *slog.Logger) *Runner {
-	j := &Runner{store: st, log: log}
+func New(st *store.Store, record *damage.Record, log *slog.Logger) *Runner {
+	j := &Runner{store: st, damage: record, log: log}
 	j.ctx, j.cancel = context.WithCancel(context.Background())
 	return j
 }
@@ -94,17 +97,30 @@ func (j *Runner) run(job admin.StoreJob, work func(*admin.StoreJob) error) {
 }
 
 func (j *Runner) check(job *admin.StoreJob) error {
-	return j.store.Check(j.ctx, func(d store.Damage) error {
+	var rows, other string
+	err := j.store.Check(j.ctx, func(d store.Damage) error {
+		if d.Part == "rows" {
+			rows = cmp.Or(rows, d.String())
+		} else {
+			other = cmp.Or(other, d.String())
+		}
 		if job.Damages++; job.Damages <= admin.MaxDamage {
 			job.Damage = append(job.Damage, d.String())
 			j.log.Error("store is damaged", "part", d.Part, "what", d.What, "err", d.Err)
 		}
 		return nil
 	})
+	if err != nil {
+		return err
+	}
+	return j.damage.Checked(rows, other)
 }
 
 func (j *Runner) repair(job *admin.StoreJob) error {
 	taken, err := j.store.Repair(j.ctx)
+	if err == nil {
+		j.damage.Dropped()
+	}
 	job.Damages = len(taken)
 	job.Damage = append(job.Damage, text.All(taken[:min(len(taken), admin.MaxDamage)])...)
 	return err

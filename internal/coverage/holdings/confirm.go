@@ -10,33 +10,18 @@ import "time"
 //     indexers than that, so at least one indexer that has the advertisement still responds.
 //  2. The advertisement is old enough to be in the coverage report that frontends use. If the only indexer with it is
 //     down, frontends then know that the responding indexers are missing content.
-const (
-	// ReportedAfter is a delay from the time when an advertisement is indexed. After this delay, every frontend has a
-	// coverage report that includes the advertisement. The delay allows for two polling rounds, the timeout of a round,
-	// the age of a cached report, and a sync of the log to disk.
-	ReportedAfter = 15 * time.Second
-	// RelayedAfter is like ReportedAfter, but longer. After this delay, the assigner has also relayed the indexer's
-	// coverage report to frontends that cannot reach the indexer. This delay also limits how long the pool waits for a
-	// replica that responds but does not catch up.
-	RelayedAfter = time.Minute
-)
-
-// DiscoveryTime is the time that frontends need to discover a new member. Frontends poll the assigners every second, and
-// read their pool file every 2 seconds. The remaining time is a margin for slow responses. Until then, neither assigners
-// nor frontends report the member's content as indexed.
-const DiscoveryTime = 4 * time.Second
+//
+// An advertisement may also be a removal, which takes effect only when every indexer that lookups query has applied it. The
+// pool therefore waits for each responding indexer that keeps the publisher, but only until frontends stop querying it.
 
 // Confirmed reports whether a pool may report an advertisement as indexed. The arguments are:
 //   - replicas: the number of replicas that the pool keeps.
 //   - have: the number of indexers that have the advertisement.
 //   - age: the time since the first indexer indexed the advertisement.
-//   - lagging: whether a responsive indexer is still working on the advertisement.
+//   - lagging: whether a responsive indexer that keeps the publisher has yet to process the advertisement.
 func Confirmed(replicas, have int, age time.Duration, lagging bool) bool {
-	switch {
-	case have >= replicas:
-		return true
-	case lagging:
+	if lagging {
 		return age >= RelayedAfter
 	}
-	return age >= ReportedAfter
+	return have >= replicas || age >= ReportedAfter
 }

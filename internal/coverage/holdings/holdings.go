@@ -1,18 +1,13 @@
-// Package holdings counts how many complete replicas of a publisher's chain a set of indexers stores. The assigner uses
-// the count for planning. Frontends use it to decide whether a response is complete even though some indexers did not
-// answer.
+// Package holdings compares what the indexers of a pool store. [Copies] counts the complete replicas of a chain, for the
+// assigner's plans. [Contains] decides whether some indexers have another's content, for frontends and for the repair of a
+// damaged store. The timers on which these decisions depend are in timers.go.
 package holdings
 
 import (
 	"slices"
-	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
 )
-
-// ReliedOn is how long frontends rely on the last coverage report of a frozen indexer. They rely on the report for
-// longer if the indexer has promised to stay frozen for longer (a maintenance hold).
-const ReliedOn = 10 * time.Second
 
 // Part describes the ranges of a publisher's chain that one indexer stores.
 type Part struct {

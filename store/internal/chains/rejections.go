@@ -19,10 +19,10 @@ func PutLedger(t *state.Tx, key []byte, pub peer.ID, entry, prior rows.Ledger) e
 		if err != nil {
 			return err
 		}
-		countOnCommit(t, by, prior.Reason, -1)
+		countOnCommit(t, by, key, prior.Reason, -1)
 	}
 	if entry.Verdict == rows.Rejected {
-		countOnCommit(t, pub, entry.Reason, 1)
+		countOnCommit(t, pub, key, entry.Reason, 1)
 	}
 	if entry.Verdict == rows.Applied && prior.Verdict != rows.Applied {
 		dropBranchName(t, pub, entry.Pos)
@@ -30,9 +30,12 @@ func PutLedger(t *state.Tx, key []byte, pub peer.ID, entry, prior rows.Ledger) e
 	return t.Set(key, rows.Encode(&entry))
 }
 
-func countOnCommit(t *state.Tx, pub peer.ID, reason string, delta int) {
+func countOnCommit(t *state.Tx, pub peer.ID, key []byte, reason string, delta int) {
 	tally, epoch := &t.State.Rejections, uint64(t.Progress(pub).Epoch)
-	t.After(func() { tally.Add(pub, epoch, reason, delta) })
+	t.After(func() {
+		tally.Add(pub, epoch, reason, delta)
+		tally.AddKey(pub, epoch, key[1:], reason, delta)
+	})
 }
 
 // maxCountedAtLoad limits the ledger entries that are read while the store opens.
@@ -64,7 +67,7 @@ func CountRejections(ctx context.Context, s *state.State) error {
 
 // countRejections adds the ledger in r to State.Rejections. It gives up after limit rows, unless limit is negative.
 func countRejections(ctx context.Context, s *state.State, r engine.Reader, limit int64) error {
-	err := engine.ScanPrefix(r, []byte{rows.PrefixLedger}, func(_, value []byte) error {
+	err := engine.ScanPrefix(r, []byte{rows.PrefixLedger}, func(key, value []byte) error {
 		if limit == 0 {
 			return engine.ErrStop
 		}
@@ -79,6 +82,7 @@ func countRejections(ctx context.Context, s *state.State, r engine.Reader, limit
 		}
 		if epoch := s.Known(publisher).Progress.Epoch; entry.Pos > epoch {
 			s.Rejections.Add(publisher, uint64(epoch), entry.Reason, 1)
+			s.Rejections.AddKey(publisher, uint64(epoch), key[1:], entry.Reason, 1)
 		}
 		return ctx.Err()
 	})

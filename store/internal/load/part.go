@@ -64,6 +64,12 @@ func partTo(t *state.Tx, pub peer.ID, top cid.Cid, left bool) (p bulk.ChainPart,
 	}
 	p.Has = func(first, _ uint64) bool { return first <= uint64(end) }
 	p.LeftNames = namesOf[[16]byte](known.Runs.Before(last+1, t.Progress(pub).Mark.Pos).LeftNames())
+	if slices.ContainsFunc(p.LeftNames, isUnserved) {
+		p.LeftNames = slices.DeleteFunc(p.LeftNames, isUnserved)
+		if len(p.LeftNames) == 0 {
+			p.Left = 0
+		}
+	}
 	n := slices.IndexFunc(a.Ranges, func(r rows.Range) bool { return r.To.Defined() && r.To.Equals(top) })
 	if n < 0 {
 		if within, err := inNewestRanges(t, a, entry.Pos); err != nil || !inLedger || !within {

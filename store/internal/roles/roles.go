@@ -135,6 +135,8 @@ type RoleState struct {
 	// AppliedAbove is the number of applied advertisements that are newer than Stand. If Behind or Unsure is true, the
 	// number is only an upper bound. So it is for a former owner, which sets it only if Also is not empty.
 	AppliedAbove uint64
+	// Ahead is the number of advertisements beyond Stand that the store knows, whether or not it has their content.
+	Ahead uint64
 }
 
 // RoleStates implements store.Store.RoleStates.
@@ -235,6 +237,7 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	if a.Role == rows.RoleOwner && !s.Frozen.Load() || len(a.Above) > 0 {
 		st.AppliedAbove = w.Above + w.Height - min(st.Height, w.Height)
 	}
+	st.Ahead = w.Height - min(st.Height, w.Height) + w.Above + w.Pending
 	scans, err := chains.ListScans(r, a.Publisher, w)
 	for _, sc := range scans {
 		if sc.Trouble.Attempts > 0 {

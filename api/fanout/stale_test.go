@@ -1,0 +1,69 @@
+package fanout
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+)
+
+func TestLagsFindStaleBackends(t *testing.T) {
+	// A round has the reports of the backends a and b, and the backends that are stale afterwards.
+	type round struct {
+		after  time.Duration
+		a, b   string
+		change func(b *Holdings)
+		want   string
+	}
+	const wait = holdings.StaleAfter
+	equal := round{a: "p[..]@1", b: "p[..]@1"}
+	silent := func(b *Holdings) { b.silent = true }
+	restarted := func(b *Holdings) { b.process = "new" }
+	for name, rounds := range map[string][]round{
+		"stuck": {
+			equal,
+			{a: "p[..]@2", b: "p[..]@1"},
+			{after: wait - time.Second, a: "p[..]@2", b: "p[..]@1"},
+			{after: time.Second, a: "p[..]@2", b: "p[..]@1", want: "b"},
+			{a: "p[..]@3", b: "p[..]@2"},
+		},
+		"always one behind": {
+			equal,
+			{a: "p[..]@2", b: "p[..]@1"},
+			{after: wait, a: "p[..]@3", b: "p[..]@2"},
+			{after: wait, a: "p[..]@4", b: "p[..]@3"},
+		},
+		"returns": {
+			equal,
+			{a: "p[..]@3", b: "p[..]@1", change: silent, want: "b"},
+			{a: "p[..]@3", b: "p[..]@2", want: "b"},
+			{a: "p[..]@4", b: "p[..]@3"},
+		},
+		"rolled back between two polls": {
+			{a: "p[..]@3", b: "p[..]@3"},
+			{a: "p[..]@3", b: "p[..]@1", change: restarted, want: "b"},
+		},
+		"behind when the frontend starts": {{a: "p[..]@3", b: "p[..]@1", want: "b"}},
+		"has read the chain, and still fetches entries": {
+			{a: "p[..]@3", b: "p[..]@1", change: func(b *Holdings) { b.Coverage.Publishers[0].Ahead = 2 }},
+		},
+		"not replicated": {{a: "p[..]@3", b: "p[..]@1", change: func(b *Holdings) { b.Coverage.Replicas = 0 }}},
+	} {
+		var l lags
+		now := time.Now()
+		for n, r := range rounds {
+			now = now.Add(r.after)
+			all := []Holdings{replica("a", now, r.a), replica("b", now, r.b)}
+			for i, words := range []string{r.a, r.b} {
+				all[i].Coverage.Publishers[0].Mark = words
+			}
+			if r.change != nil {
+				r.change(&all[1])
+			}
+			if got := strings.Join(l.update(all, now), " "); got != r.want {
+				t.Errorf("%s, round %d: got the stale backends %q, want %q", name, n, got, r.want)
+			}
+		}
+	}
+}

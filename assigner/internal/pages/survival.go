@@ -1,0 +1,208 @@
+package pages
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+// This file answers one question: would the pool survive the loss of any one indexer? It would if each publisher has two
+// replicas of its older content, and two owners that keep up with each other, on indexers that work.
+
+// behindAfter is how long an owner may take to reach the progress of another. It exceeds the age of the assigner's reports.
+const behindAfter = pool.RefreshFacts + 5*time.Second
+
+// survival is the answer to that question.
+type survival struct {
+	survives bool
+	known    bool   // false until all members have responded
+	text     string // one sentence, without a capital letter and a full stop
+	stuck    string // the detail of health.ReplicaBehind
+}
+
+// survival returns a cached answer.
+func (w *ReplicaWatch) survival() survival {
+	return w.lastSurvival.Get(struct{}{}, func(now time.Time) survival {
+		o := w.operators
+		members := o.Pool.Members(now)
+		return judgeSurvival(members, o.Replication, o.Requests.Current(), w.lags.update(members, now))
+	})
+}
+
+// BehindDetail returns the detail text for the condition health.ReplicaBehind, or "".
+func (w *ReplicaWatch) BehindDetail(time.Time) string { return w.survival().stuck }
+
+// works reports whether a member could stand in for another one now.
+func works(m pool.Seen) bool {
+	return m.Facts != nil && !m.Missing && !m.Facts.Node.Damaged && m.Facts.Node.LostShare == 0
+}
+
+// judgeSurvival is a pure function. behind must be sorted by publisher.
+func judgeSurvival(members []pool.Seen, replication int, requests intents.Requests, behind []laggard) survival {
+	s := survival{known: true}
+	if stuck := slices.DeleteFunc(slices.Clone(behind), func(l laggard) bool { return !l.stuck }); len(stuck) > 0 {
+		s.stuck = fmt.Sprintf("%s; for example, %s", text.Count(len(stuck), "replica"), stuck[0])
+	}
+	const no = "the pool would not survive the loss of one indexer: "
+	if replication < 2 {
+		s.text = no + "it keeps one replica"
+		return s
+	}
+	if len(members) == 0 || slices.ContainsFunc(members, func(m pool.Seen) bool { return m.Facts == nil && m.Awaited }) {
+		s.known = false
+		s.text = "it is not known yet whether the pool would survive the loss of an indexer"
+		return s
+	}
+	counts := countReplicas(members, replication, requests, works)
+	for _, l := range behind {
+		count := counts[l.publisher]
+		count.owners--
+		counts[l.publisher] = count
+	}
+	var atRisk []peer.ID
+	for id, count := range counts {
+		if min(count.owners, count.stored) < 2 {
+			atRisk = append(atRisk, id)
+		}
+	}
+	if len(atRisk) == 0 {
+		s.survives, s.text = true, "the pool would survive the loss of any one indexer"
+		return s
+	}
+	example := slices.Min(atRisk)
+	s.text = no + fmt.Sprintf("%d of %s without a second replica; for example, %s",
+		len(atRisk), text.Count(len(counts), "publisher"), whyAtRisk(example, counts[example], members, behind))
+	return s
+}
+
+// whyAtRisk names the cause for one publisher, and the progress of its repair.
+func whyAtRisk(publisher peer.ID, count shortfall, members []pool.Seen, behind []laggard) string {
+	name := text.Short(publisher.String())
+	if count.wanted < 2 {
+		return name + " is configured with one"
+	}
+	if i := slices.IndexFunc(behind, func(l laggard) bool { return l.publisher == publisher }); i >= 0 {
+		return behind[i].String()
+	}
+	keepers := slices.DeleteFunc(slices.Clone(members), func(m pool.Seen) bool { return m.Facts == nil || m.Facts.Role(publisher) == nil })
+	for _, m := range keepers {
+		if !works(m) || !m.Facts.Role(publisher).Filling {
+			continue
+		}
+		if copies := MemberOf(m).Copies; len(copies) > 0 {
+			return fmt.Sprintf("%s is copying %s, and is %.0f %% done", m.Host(), name, 100*min(max(copies[0].Done, 0), 1))
+		}
+		return fmt.Sprintf("%s is fetching the older content of %s", m.Host(), name)
+	}
+	for _, m := range keepers {
+		switch {
+		case m.Missing:
+			return fmt.Sprintf("%s is on %s, which is %s", name, m.Host(), m.State)
+		case !works(m):
+			return fmt.Sprintf("%s is on %s, whose store is damaged", name, m.Host())
+		}
+	}
+	if count.owners < 2 {
+		return fmt.Sprintf("%s has %s that can ingest it", name, text.Count(count.owners, "indexer"))
+	}
+	return "older content of " + name + " is on one indexer"
+}
+
+// laggard is an owner that has not kept up with another owner of its publisher.
+type laggard struct {
+	publisher peer.ID
+	host      string
+	has, of   uint64 // the numbers of advertisements that it and the leading owner have applied
+	stuck     bool   // it is neither working on them nor making progress
+}
+
+func (l laggard) String() string {
+	name := text.Short(l.publisher.String())
+	if l.has >= l.of {
+		return fmt.Sprintf("%s has other advertisements of %s than its replica", l.host, name)
+	}
+	return fmt.Sprintf("%s has %d of the %d advertisements of %s", l.host, l.has, l.of, name)
+}
+
+// lagWatch tracks the owners that are behind another. The zero value is ready for use.
+type lagWatch struct {
+	lags map[ownerKey]lag
+}
+
+type ownerKey struct{ indexer, publisher peer.ID }
+
+// lag is the progress that an owner has yet to reach.
+type lag struct {
+	target, own    progress
+	since, changed time.Time // when target and own were first seen
+}
+
+// progress is what an owner has applied.
+type progress struct {
+	mark          string
+	height, above uint64
+}
+
+func progressOf(r *admin.PublisherRole) progress { return progress{r.Mark, r.Height, r.Above} }
+
+// reaches reports whether an owner at p has caught up with one at target.
+func (p progress) reaches(target progress) bool {
+	if p.mark == target.mark {
+		return p.above >= target.above
+	}
+	return p.height > target.height
+}
+
+// update records the members' progress, and returns the owners that have been behind for behindAfter.
+func (w *lagWatch) update(members []pool.Seen, now time.Time) (behind []laggard) {
+	eachOwner := func(visit func(pool.Seen, *admin.PublisherRole)) {
+		for _, m := range members {
+			if !works(m) || m.Facts.Plain || m.Facts.Frozen {
+				continue
+			}
+			for i := range m.Facts.Roles {
+				if role := &m.Facts.Roles[i]; role.Role == admin.RoleOwner {
+					visit(m, role)
+				}
+			}
+		}
+	}
+	leading := make(map[peer.ID]progress)
+	eachOwner(func(_ pool.Seen, role *admin.PublisherRole) {
+		best := leading[role.Publisher]
+		if cmp.Or(cmp.Compare(role.Height, best.height), cmp.Compare(role.Above, best.above)) > 0 {
+			leading[role.Publisher] = progressOf(role)
+		}
+	})
+	before := w.lags
+	w.lags = make(map[ownerKey]lag)
+	eachOwner(func(m pool.Seen, role *admin.PublisherRole) {
+		own, leader := progressOf(role), leading[role.Publisher]
+		if own.reaches(leader) || leader == (progress{}) {
+			return
+		}
+		key := ownerKey{m.ID(), role.Publisher}
+		l, known := before[key]
+		if !known || own.reaches(l.target) {
+			l.target, l.since = leader, now
+		}
+		if !known || own != l.own {
+			l.own, l.changed = own, now
+		}
+		w.lags[key] = l
+		if now.Sub(l.since) >= behindAfter {
+			busy := role.Pending > 0 && role.LastError == "" || now.Sub(l.changed) < behindAfter
+			behind = append(behind, laggard{role.Publisher, m.Host(), own.height + own.above, leader.height + leader.above, !busy})
+		}
+	})
+	slices.SortStableFunc(behind, func(a, b laggard) int { return cmp.Compare(a.publisher, b.publisher) })
+	return behind
+}

@@ -1,0 +1,52 @@
+package plan
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/rejected"
+)
+
+func TestReleaseNeedsAReplicaThatIsKnownToBeComplete(t *testing.T) {
+	for name, tc := range map[string]struct {
+		change func(leaving, staying *Indexer)
+		want   bool
+	}{
+		"equal":   {func(_, _ *Indexer) {}, true},
+		"damaged": {func(_, staying *Indexer) { staying.Damaged = true }, false},
+		"gave up": {func(_, staying *Indexer) { staying.Held[0].GivenUp = "x" }, false},
+		"both gave up the same": {func(leaving, staying *Indexer) {
+			leaving.Held[0].GivenUp, staying.Held[0].GivenUp = "x", "x"
+		}, true},
+		"both are still counting": {func(leaving, staying *Indexer) {
+			leaving.Held[0].GivenUp, staying.Held[0].GivenUp = rejected.Unknown, rejected.Unknown
+		}, false},
+		"compared": {func(leaving, staying *Indexer) {
+			leaving.Held[0].Compared, staying.Held[0].GivenUp = []string{"x"}, "x"
+		}, true},
+		"gave up more since the comparison": {func(leaving, staying *Indexer) {
+			leaving.Held[0].Compared, staying.Held[0].GivenUp = []string{"x"}, "y"
+		}, false},
+		"an older release cannot compare": {func(leaving, staying *Indexer) {
+			leaving.Compares, staying.Held[0].GivenUp = false, "x"
+		}, true},
+	} {
+		v := View{Replication: 1, Indexers: []Indexer{
+			{ID: "A", Reachable: true, Compares: true, Held: []Held{
+				{Publisher: "p", Role: admin.RoleHolder, Ranges: []admin.Range{{To: "5"}}, Mark: "9", Height: 9},
+			}},
+			{ID: "B", Reachable: true, Compares: true, Held: []Held{
+				{Publisher: "p", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "9", Height: 9, Current: true},
+			}},
+		}}
+		tc.change(&v.Indexers[0], &v.Indexers[1])
+		cleans := len(Surplus(v)) > 0
+		removable := len(Needing(v, "A")) == 0
+		v.Indexers[0].Draining = true
+		drains := slices.ContainsFunc(Plan(v), func(s Step) bool { return s.Kind == Release })
+		if cleans != tc.want || removable != tc.want || drains != tc.want {
+			t.Errorf("%s: got clean %v, remove %v and drain %v, want %v", name, cleans, removable, drains, tc.want)
+		}
+	}
+}

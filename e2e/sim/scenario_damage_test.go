@@ -1,0 +1,136 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/indexer"
+)
+
+// deadPublisher leaves a publisher's content, with a removal, only on the indexers.
+const deadPublisher = "publish p1 30; withdraw p1 3; wait 10s; die p1"
+
+// damagePostings flips bits of an indexer's postings. It flips several, because some bits of a table are never read.
+func (w *world) damagePostings(m *machine) {
+	for range 3 {
+		w.do("flip " + m.name + " postings")
+	}
+}
+
+// damageDetail returns the detail of an indexer's condition store-damaged, or "".
+func (w *world) damageDetail(m *machine) string {
+	report, err := health.Ask(w.ctx, w.client, m.url(adminPort), "")
+	w.must(err)
+	for _, c := range report.Conditions {
+		if c.Code == health.StoreDamaged {
+			return c.Detail
+		}
+	}
+	return ""
+}
+
+// awaitRestored waits until an indexer has completed the given number of repairs. It then checks that the indexer finds every
+// multihash of the live records, and none of the removed ones.
+func (w *world) awaitRestored(m *machine, repairs int, limit time.Duration) {
+	w.t.Helper()
+	w.within(limit, "the lost postings are restored", func() error {
+		if got := strings.Count(w.log.String(), `msg="restored lost postings`); got < repairs {
+			return fmt.Errorf("got %d repairs, want %d", got, repairs)
+		}
+		if detail := w.damageDetail(m); detail != "" {
+			return fmt.Errorf("health reports %s", detail)
+		}
+		return nil
+	})
+	for _, r := range w.allRecords() {
+		for _, mh := range r.multihashes {
+			results := 0
+			for _, err := range m.proc.indexer.Finder().Find(context.Background(), mh) {
+				w.must(err)
+				results++
+			}
+			if (results == 1) != (r.removal == nil) {
+				w.t.Fatalf("%s has %d results for %s; removed: %v", m, results, r.name, r.removal != nil)
+			}
+		}
+	}
+	w.locked(func() { m.damaged = false })
+}
+
+func TestDamageThatACheckFindsIsRepaired(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
+		i1 := w.machine("i1")
+		w.do(deadPublisher)
+		w.damagePostings(i1)
+		i1.runJob(admin.JobCheck)
+		w.awaitRestored(i1, 1, 30*time.Second)
+		w.do("wait 10s; crash i2; wait 10s")
+		w.must(w.lookUpAll(w.machine("f1")).err)
+	})
+}
+
+func TestDamageOfAFrozenIndexerIsScrubbed(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
+		i1 := w.machine("i1")
+		i1.configureIndexer = func(cfg *indexer.Config) { cfg.ScrubInterval = 2 * time.Minute }
+		w.do(deadPublisher + "; at a1 freeze i1; wait 5s; stop i1; start i1; wait 5s")
+		w.damagePostings(i1)
+		w.awaitRestored(i1, 1, 3*time.Minute)
+	})
+}
+
+// An operator marks the store as complete while it cannot reach its replica. It must not replace that replica before it has
+// fetched the lost postings, even after a restart.
+func TestDamageIsRepairedAfterMarkWhole(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
+		i1 := w.machine("i1")
+		w.do(deadPublisher + "; cut i1 i2")
+		w.damagePostings(i1)
+		w.do("repair i1; stop i1; start i1; wait 20s; crash i2; wait 20s")
+		if w.lookUpAll(w.machine("f1")).err == nil {
+			t.Error("lookups are complete without the only sound replica")
+		}
+		w.do("heal")
+		w.awaitRestored(i1, 1, 2*time.Minute)
+	})
+}
+
+// The other replica has missed a removal and newer content, so the repair must wait until it has caught up.
+func TestDamageIsNotRepairedFromAStaleReplica(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
+		i1 := w.machine("i1")
+		w.do("publish p1 30; wait 10s; cut i2 publishers; cut i2 i1; withdraw p1 3; publish p1 5; wait 10s; die p1")
+		w.damagePostings(i1)
+		i1.runJob(admin.JobCheck)
+		w.do("wait 1m")
+		if detail := w.damageDetail(i1); !strings.Contains(detail, "no other replica has all content of 1 publisher") {
+			t.Errorf("health reports %q, want the publisher that cannot be restored", detail)
+		}
+		w.do("heal")
+		w.awaitRestored(i1, 1, 2*time.Minute)
+	})
+}
+
+func TestDamageThatRecursNeedsANewDisk(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
+		i1 := w.machine("i1")
+		w.do(deadPublisher)
+		w.within(30*time.Minute, "the repairs stop", func() error {
+			w.do("flip i1 postings")
+			i1.runJob(admin.JobCheck)
+			w.do("wait 20s")
+			if detail := w.damageDetail(i1); !strings.Contains(detail, "replace it") {
+				return fmt.Errorf("health reports %q", detail)
+			}
+			return nil
+		})
+		if got := strings.Count(w.log.String(), `msg="restored lost postings`); got != 3 {
+			t.Errorf("got %d repairs, want 3", got)
+		}
+	})
+}

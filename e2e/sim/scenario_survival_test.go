@@ -1,0 +1,56 @@
+package sim
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/signpost-index/signpost/api/health"
+)
+
+// awaitSurvival waits until the assigner's statement about the loss of an indexer matches a pattern, and returns its report.
+func (w *world) awaitSurvival(limit time.Duration, pattern string) (report health.Report) {
+	w.t.Helper()
+	w.within(limit, "the assigner says "+pattern, func() (err error) {
+		report, err = health.Ask(w.ctx, w.client, w.machine("a1").url(adminPort), "")
+		if err == nil && !regexp.MustCompile(pattern).MatchString(report.Survival) {
+			err = fmt.Errorf("it says %q", report.Survival)
+		}
+		return err
+	})
+	return report
+}
+
+func TestSurvivalNamesItsObstacle(t *testing.T) {
+	const survives = "^the pool would survive"
+	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
+		w.do("publish p1 3; wait 5s")
+		w.awaitSurvival(5*time.Second, survives)
+
+		w.do("crash i2")
+		w.awaitSurvival(5*time.Second, `not survive.* is on \S+, which is down`)
+		w.do("start i2")
+		w.awaitSurvival(10*time.Second, survives)
+
+		w.do("cut i2 publishers; cut i2 i1; publish p1 2; wait 5s; die p1; wait 25s")
+		report := w.awaitSurvival(0, "not survive.* has 3 of the 5 advertisements")
+		if !slices.ContainsFunc(report.Conditions, func(c health.Condition) bool { return c.Code == health.ReplicaBehind }) {
+			t.Errorf("got the conditions %v, want %s", report.Conditions, health.ReplicaBehind)
+		}
+
+		// A dead publisher is no obstacle once the replicas are equal.
+		w.do("heal")
+		w.awaitSurvival(30*time.Second, survives)
+		w.do("crash i1; wait 5s")
+		w.must(w.lookUpAll(w.machine("f1")).err)
+	})
+}
+
+func TestSurvivalNeedsTwoReplicas(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
+		w.do("publish p1 1; publish p2 1; wait 5s; at a1 replication p1 1")
+		w.awaitSurvival(10*time.Second, "not survive.*1 of 2 publishers.* is configured with one")
+	})
+}

@@ -1,0 +1,45 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// This file transfers the postings that a damaged store has lost. The response has frames with Hashes, and a last one with End.
+
+// Lost describes the postings that the target indexer needs.
+type Lost struct {
+	Spans      []bulk.Span
+	Publishers []peer.ID
+}
+
+// sendLost sends the requested postings. It works for at most half of the time, so that lookups stay fast.
+func (h *Handler) sendLost(ctx context.Context, lost Lost, send func(frame) error) error {
+	resumed := time.Now()
+	err := bulk.DamageOf(h.Store).HashesIn(ctx, lost.Spans, lost.Publishers, func(page []bulk.RecordHashes) error {
+		wait.For(ctx, min(time.Since(resumed), time.Second))
+		err := send(frame{Hashes: page})
+		resumed = time.Now()
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return send(frame{End: true})
+}
+
+// FetchLost passes another indexer's postings to restore, in pages. base is the URL of that indexer's find API.
+func (c *Client) FetchLost(ctx context.Context, base string, lost Lost, restore func([]bulk.RecordHashes) error) error {
+	return c.open(ctx, base, Request{Lost: &lost}, func(f frame) (bool, error) {
+		if f.Has != nil { // gob has ignored the unknown field
+			return true, errors.New("the indexer runs an older release, which cannot send lost postings")
+		}
+		return f.End, restore(f.Hashes)
+	})
+}

@@ -1,0 +1,164 @@
+// Package damage finds corruption in an indexer's store, and repairs it from other replicas.
+//
+// A lookup, a compaction, a check or the periodic scrub (scrub.go) finds damaged postings. The store then drops them, and records
+// which ranges of hashes may be incomplete. In a replicated pool, the [Restorer] fetches those ranges from the other members
+// (restore.go). Damaged rows cannot be repaired in place, so they are only reported.
+package damage
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/store"
+)
+
+const (
+	// file, in the data directory, stores the state.
+	file = "damage.json"
+	// A disk that has needed maxRepairs within repairWindow is failing, and is not repaired again.
+	maxRepairs   = 3
+	repairWindow = 30 * 24 * time.Hour
+)
+
+// state is the content of the file.
+type state struct {
+	// Scrubbed is when the last pass of the scrub started, and Cursor is where it continues. Cursor is zero between passes.
+	Scrubbed time.Time
+	Cursor   bulk.ScrubCursor `json:",omitzero"`
+	// Rows describes the damage of the rows database, if the last scrub or check has found any.
+	Rows string `json:",omitempty"`
+	// Accepted lists the lost ranges that the store has forgotten, because an operator has marked it as complete.
+	Accepted []bulk.Span `json:",omitempty"`
+	// Repairs has the times of the latest repairs.
+	Repairs []time.Time `json:",omitempty"`
+}
+
+// Record remembers the damage that the store itself does not record. It is safe for concurrent use.
+type Record struct {
+	store *store.Store
+	path  string
+	log   *slog.Logger
+
+	writing sync.Mutex // serializes changes; readers do not wait for it
+	state   atomic.Pointer[state]
+	// checked describes damaged postings or log frames that a check has found, and that are still in place.
+	checked atomic.Pointer[string]
+	// obstacle is why the last attempt to restore lost postings did not finish.
+	obstacle atomic.Pointer[string]
+}
+
+// Open reads the record of a data directory.
+func Open(dataDir string, st *store.Store, log *slog.Logger) *Record {
+	r := &Record{store: st, path: filepath.Join(dataDir, file), log: log}
+	s := new(state)
+	if err := durable.ReadJSON(r.path, s); err != nil {
+		log.Warn("cannot read the progress of the scrub; it will start over", "err", err)
+		s = new(state)
+	}
+	r.state.Store(s)
+	r.checked.Store(new(""))
+	r.obstacle.Store(new(""))
+	return r
+}
+
+// change modifies the state. The change takes effect even if it cannot be saved. The function must not modify slices in place.
+func (r *Record) change(modify func(*state)) error {
+	r.writing.Lock()
+	defer r.writing.Unlock()
+	next := *r.state.Load()
+	modify(&next)
+	r.state.Store(&next)
+	if err := durable.CheckOwnJSON(r.path, "Scrubbed"); err != nil {
+		return err
+	}
+	return durable.ReplaceJSON(r.path, next)
+}
+
+// Checked records the result of a complete check: the first damage of the rows, and that of any other part. Either may be empty.
+func (r *Record) Checked(rows, other string) error {
+	r.checked.Store(&other)
+	if rows == r.state.Load().Rows {
+		return nil
+	}
+	return r.change(func(s *state) { s.Rows = rows })
+}
+
+// Dropped records that the store has dropped its damaged postings and log frames.
+func (r *Record) Dropped() { r.checked.Store(new("")) }
+
+// Accept must be called before an operator marks the store as complete. If restoreLater is true, the Restorer still fetches the
+// lost ranges, and the indexer is Incomplete until then. Without a further loss, a second such call gives them up.
+func (r *Record) Accept(restoreLater bool) error {
+	loss, err := bulk.DamageOf(r.store).Lost()
+	if err != nil {
+		return err
+	}
+	before := r.state.Load()
+	accepted := before.Accepted
+	if restoreLater {
+		accepted = nil
+		if len(loss.Spans) > 0 {
+			accepted = union(before.Accepted, loss.Spans)
+		}
+	}
+	if before.Rows == "" && slices.Equal(accepted, before.Accepted) {
+		return nil
+	}
+	return r.change(func(s *state) {
+		s.Rows = ""
+		s.Accepted = accepted
+	})
+}
+
+// union returns the ranges in either list, sorted and without overlaps.
+func union(a, b []bulk.Span) (merged []bulk.Span) {
+	all := slices.Concat(a, b)
+	slices.SortFunc(all, func(x, y bulk.Span) int { return cmp.Compare(x[0], y[0]) })
+	for _, span := range all {
+		if last := len(merged) - 1; last >= 0 && span[0] <= merged[last][1] {
+			merged[last][1] = max(merged[last][1], span[1])
+		} else {
+			merged = append(merged, span)
+		}
+	}
+	return merged
+}
+
+// Incomplete returns the value of admin.Coverage.Incomplete.
+func (r *Record) Incomplete() bool { return len(r.state.Load().Accepted) > 0 }
+
+// Detail returns the detail of the health condition, or "" if no damage is known.
+func (r *Record) Detail() string {
+	s, share := r.state.Load(), r.store.Condition().LostShare
+	var detail string
+	switch {
+	case s.Rows != "":
+		return "the rows database is damaged; replace this indexer, or restore a snapshot: " + s.Rows
+	case share > 0:
+		detail = fmt.Sprintf("index entries may be lost for a fraction of all multihashes (%.4g)", share)
+	case len(s.Accepted) > 0:
+		detail = "the store was marked as complete, but other replicas may have index entries that it has lost " +
+			"(a second signpost store mark-whole --force gives them up)"
+	case *r.checked.Load() != "":
+		return "a check has found damage, which signpost store repair drops: " + *r.checked.Load()
+	default:
+		return ""
+	}
+	if obstacle := *r.obstacle.Load(); obstacle != "" {
+		detail += "; " + obstacle
+	}
+	return detail
+}
+
+// failsRepeatedly reports whether the disk has needed too many repairs.
+func (s *state) failsRepeatedly(now time.Time) bool {
+	return len(s.Repairs) >= maxRepairs && now.Sub(s.Repairs[len(s.Repairs)-maxRepairs]).Abs() < repairWindow
+}

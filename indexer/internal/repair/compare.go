@@ -1,0 +1,168 @@
+package repair
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// An indexer's checkpoint passes an advertisement that it gives up, so equal checkpoints do not imply equal content. Each indexer
+// therefore looks up the failures of the other members in its own ledger. If it has applied one of those advertisements, it names
+// them as an off-chain part. From then on, no member without that name replaces it, in lookups or in a drain.
+
+// compareEvery is the interval at which an indexer updates its own failures, and examines those of the others.
+const compareEvery = 5 * time.Second
+
+// examination is the result of looking up a member's failures for one publisher.
+type examination struct {
+	theirs    failure
+	ours      applied
+	givenUp   string // the member's digest that was examined
+	notBefore time.Time
+	// keys are the advertisements that this indexer has, and name is the off-chain part that includes them.
+	keys map[string]bool
+	name string
+}
+
+// applied changes whenever this indexer applies an advertisement of a publisher.
+type applied struct {
+	mark    cid.Cid
+	above   int
+	givenUp string
+	role    time.Time
+	filling bool
+}
+
+// Compared returns the value of admin.PublisherRole.Compared, by publisher. The caller must read it before the roles, which then
+// have the names that it implies, and must not modify it. The receiver may be nil.
+func (r *Repairer) Compared() map[peer.ID][]string {
+	if r == nil || r.digests.Load() == nil {
+		return nil
+	}
+	return *r.digests.Load()
+}
+
+// HasCompared reports whether this indexer has examined everything that a member has given up of a publisher's chain.
+func (r *Repairer) HasCompared(id, publisher peer.ID) bool {
+	m := r.currentMembers()[id]
+	if m == nil {
+		return false
+	}
+	theirs := m.failed()
+	i := slices.IndexFunc(theirs.Publishers, func(f failure) bool { return f.Publisher == publisher })
+	if i < 0 {
+		return theirs.Version > 0
+	}
+	digest := theirs.Publishers[i].GivenUp
+	return digest == "" || digest == rejected.Of(r.cfg.Store).Digest(publisher) || slices.Contains(r.Compared()[publisher], digest)
+}
+
+// compareFailures runs the comparisons until ctx ends. They use at most 5 % of the time.
+func (r *Repairer) compareFailures(ctx context.Context) {
+	var errs wait.Streak
+	var examined map[pair]examination
+	for {
+		start := time.Now()
+		err := r.failed.update()
+		if err == nil {
+			examined, err = r.examineAll(ctx, examined)
+		}
+		level := errs.Level(err, slog.LevelWarn)
+		if err != nil && ctx.Err() == nil {
+			r.cfg.Log.Log(ctx, level, "cannot compare the ads that replicas have failed to fetch; will retry", "err", err)
+		}
+		if !wait.For(ctx, min(20*time.Since(start), maxPause)) || !wait.Or(ctx, compareEvery, r.failuresChanged) {
+			return
+		}
+	}
+}
+
+// examineAll examines the failures that have changed since the previous round. It skips a member after an error, and returns the
+// last error.
+func (r *Repairer) examineAll(ctx context.Context, previous map[pair]examination) (_ map[pair]examination, lastErr error) {
+	current := make(map[pair]examination)
+	digests := make(map[peer.ID][]string)
+	for id, m := range r.currentMembers() {
+		var err error
+		for _, theirs := range m.failed().Publishers {
+			ours, keeps := r.appliedOf(theirs.Publisher)
+			if !keeps || theirs.Retried == "" && theirs.GivenUp == ours.givenUp {
+				continue
+			}
+			p := pair{id, theirs.Publisher}
+			e := previous[p]
+			if err == nil && m.responds() && (e.theirs != theirs || e.ours != ours) && !time.Now().Before(e.notBefore) {
+				if e, err = r.examine(ctx, m, theirs, ours, e); err != nil {
+					lastErr = err
+				}
+			}
+			current[p] = e
+			if e.givenUp != "" && e.givenUp != rejected.Unknown && !slices.Contains(digests[p.publisher], e.givenUp) {
+				digests[p.publisher] = append(digests[p.publisher], e.givenUp)
+			}
+		}
+	}
+	r.digests.Store(&digests)
+	return current, lastErr
+}
+
+func (r *Repairer) appliedOf(publisher peer.ID) (_ applied, keeps bool) {
+	st := r.cfg.Store
+	role, keeps := st.Assignment(publisher)
+	if !keeps {
+		return applied{}, false
+	}
+	at := st.ProgressSummary(publisher)
+	_, filling, _ := st.Revisit(publisher) // examine reports an unreadable store
+	return applied{at.Mark.Ad, at.AppliedCount, rejected.Of(st).Digest(publisher), role.Time, filling}, true
+}
+
+// examine looks up a member's failures for one publisher. After an error, it returns the previous examination.
+func (r *Repairer) examine(ctx context.Context, m *member, theirs failure, ours applied, previous examination) (examination, error) {
+	start, publisher := time.Now(), theirs.Publisher
+	list, err := m.failedAds(ctx, publisher)
+	if err != nil {
+		return previous, err
+	}
+	keys, err := bulk.Of(r.cfg.Store).Applied(publisher, list.Keys)
+	if err != nil {
+		return previous, err
+	}
+	role, _, err := r.cfg.Store.RoleState(publisher)
+	if err != nil {
+		return previous, err
+	}
+	e := examination{theirs: theirs, ours: ours, givenUp: list.GivenUp}
+	if slices.Contains(role.OffChainParts, previous.name) {
+		e.keys, e.name = previous.keys, previous.name
+	}
+	if slices.ContainsFunc(keys, func(key []byte) bool { return !e.keys[string(key)] }) {
+		if e.name, err = bulk.Of(r.cfg.Store).NameUnserved(publisher, keys); err != nil {
+			return previous, err
+		}
+		e.keys = make(map[string]bool, len(keys))
+		for _, key := range keys {
+			e.keys[string(key)] = true
+		}
+		r.cfg.Log.Info("another replica cannot fetch ads that this one has; offering their content for copying",
+			"publisher", publisher, "to", m.id, "ads", len(keys))
+	}
+	e.notBefore = time.Now().Add(min(costFactor*time.Since(start), maxPause))
+	return e, nil
+}
+
+// currentMembers returns the members that are being watched.
+func (r *Repairer) currentMembers() map[peer.ID]*member {
+	r.membersMu.Lock()
+	defer r.membersMu.Unlock()
+	return maps.Clone(r.members)
+}

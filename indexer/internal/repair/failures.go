@@ -1,0 +1,102 @@
+package repair
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/store"
+)
+
+const (
+	// failingFor is how long a pending advertisement must have failed before other members hear of it. That leaves time for a
+	// repair from recent blocks, which is much cheaper than a copy.
+	failingFor = 30 * time.Second
+	// maxRetried limits the pending advertisements of one publisher that are examined, oldest first.
+	maxRetried = 1024
+)
+
+// failureFeed publishes which advertisements this indexer could not fetch.
+type failureFeed struct {
+	store   *store.Store
+	started time.Time
+
+	mu      sync.Mutex
+	current failures
+	changed chan struct{}
+}
+
+// get returns the current failures, and a channel that is closed when they change.
+func (f *failureFeed) get() (failures, <-chan struct{}) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.changed == nil {
+		f.changed = make(chan struct{})
+	}
+	return f.current, f.changed
+}
+
+// update reads the failures from the store. After an error, the previous ones stay in effect.
+func (f *failureFeed) update() error {
+	tally := rejected.Of(f.store)
+	if !tally.Complete() {
+		return nil
+	}
+	var all []failure
+	for _, a := range f.store.Assignments() {
+		retried, err := f.retriedAds(a.Publisher)
+		if err != nil {
+			return err
+		}
+		one := failure{Publisher: a.Publisher, GivenUp: tally.Digest(a.Publisher)}
+		if len(retried) > 0 {
+			sum := sha256.Sum256(bytes.Join(retried, nil))
+			one.Retried = hex.EncodeToString(sum[:8])
+		}
+		if one.GivenUp != "" || one.Retried != "" {
+			all = append(all, one)
+		}
+	}
+	slices.SortFunc(all, func(a, b failure) int { return strings.Compare(string(a.Publisher), string(b.Publisher)) })
+
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.current.Version > 0 && slices.Equal(all, f.current.Publishers) {
+		return nil
+	}
+	f.current = failures{Version: f.current.Version + 1, Publishers: all}
+	if f.changed != nil {
+		close(f.changed)
+		f.changed = nil
+	}
+	return nil
+}
+
+// retriedAds returns the ledger keys of a publisher's pending advertisements that have been failing for a while.
+func (f *failureFeed) retriedAds(publisher peer.ID) (keys [][]byte, err error) {
+	if time.Since(f.started) < failingFor {
+		return nil, nil // the failures may be from before a long outage
+	}
+	backlog, err := f.store.Backlog(publisher, 0, maxRetried)
+	for _, ad := range backlog {
+		if ad.Trouble.Attempts > 0 && time.Since(ad.Trouble.Since) >= failingFor {
+			keys = append(keys, bulk.Of(f.store).LedgerKey(ad.Ad))
+		}
+	}
+	return keys, err
+}
+
+// list returns all of a publisher's advertisements that this indexer could not fetch.
+func (f *failureFeed) list(publisher peer.ID) (failedAds, error) {
+	keys, digest := rejected.Of(f.store).GivenUp(publisher)
+	retried, err := f.retriedAds(publisher)
+	return failedAds{GivenUp: digest, Keys: append(keys, retried...)}, err
+}

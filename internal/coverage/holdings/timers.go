@@ -1,0 +1,54 @@
+package holdings
+
+import "time"
+
+// The daemons of a pool act on reports that are a few seconds old. These timers make that safe. They compare only durations
+// on one machine, so clocks need not agree. Members of different releases rely on the same values, so a change to any of
+// them is a change of the protocol.
+const (
+	// Frontends ask each indexer for its coverage report every PollEvery, and wait for PollWithin.
+	PollEvery  = 3 * time.Second
+	PollWithin = 2 * time.Second
+	// CoverageAge is how long an indexer caches its report.
+	CoverageAge = time.Second
+	// syncedWithin is how long a commit normally needs to become durable, and thereby to appear in a report.
+	syncedWithin = time.Second
+	// noticedWithin is how long frontends need to learn of a change at an indexer.
+	noticedWithin = CoverageAge + PollEvery + PollWithin
+
+	// ReliedOn is how long frontends rely on a report. They rely on that of a frozen indexer for longer if the indexer has
+	// promised to stay frozen for longer (a maintenance hold).
+	ReliedOn = 10 * time.Second
+	// HoldNoticeDelay is how long an indexer keeps running after it has started a maintenance hold.
+	HoldNoticeDelay = 6 * time.Second
+	// DiscoveryTime is how long the pool withholds the progress of a new member. Frontends poll the assigners every second,
+	// and read their pool file every 2 seconds. The remaining time is a margin for slow responses.
+	DiscoveryTime = 4 * time.Second
+	// LookupTime is an upper bound on the duration of a frontend's lookup. An indexer deletes content only after others
+	// have had it for this long.
+	LookupTime = 6 * time.Second
+
+	// ReportedAfter is the age at which the pool reports an advertisement that too few indexers have.
+	ReportedAfter = 15 * time.Second
+	// RelayedAfter is the age at which it does so although a responding indexer lags. By then, the assigner has also relayed
+	// the report to frontends that cannot reach the indexer.
+	RelayedAfter = time.Minute
+	// StalledAfter is how long a commit may wait for the disk before the indexer reports that it is unwritable.
+	StalledAfter = 10 * time.Second
+	// StaleAfter is how long a responding indexer may lag behind another before frontends stop querying it.
+	StaleAfter = 30 * time.Second
+)
+
+// Each line states that a sum is not negative. Otherwise it does not compile.
+const (
+	// Frontends compare a failed indexer's report of the previous round, and that report has every advertisement that the
+	// pool has reported. The content is therefore found, or the miss is inconclusive.
+	_ = uint64(ReportedAfter - (syncedWithin + noticedWithin + PollEvery + PollWithin))
+	// Frontends stop querying an indexer that lags or cannot write before the pool reports a removal that it has missed.
+	_ = uint64(RelayedAfter - (noticedWithin + StaleAfter + noticedWithin))
+	_ = uint64(ReportedAfter - (StalledAfter + CoverageAge + PollEvery))
+	// Frontends learn of a maintenance hold before the indexer exits.
+	_ = uint64(HoldNoticeDelay - noticedWithin)
+	// A report stays valid until the next one arrives, even if one poll fails.
+	_ = uint64(ReliedOn - (2*PollEvery + PollWithin))
+)

@@ -1,0 +1,56 @@
+package repair_test
+
+import (
+	"math"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/repair"
+	"github.com/signpost-index/signpost/store/internal/storetest"
+)
+
+// The target lacks the second multihash of each context, as if it had lost it. It removes two contexts after it has noted the
+// bound, and one of them is advertised again.
+func TestRestoreBringsBackNoRemovedContent(t *testing.T) {
+	source, target := storetest.Open(t, vfs.NewMem()), storetest.Open(t, vfs.NewMem())
+	chain := storetest.NewChain("publisher", "provider")
+	contexts := []string{"kept", "removed", "advertised again"}
+	for n, name := range contexts {
+		ad := chain.Next(name, "m")
+		storetest.Write(t, source, ad, storetest.Content, storetest.MHs(2*uint64(n), 2)...)
+		storetest.Write(t, target, ad, storetest.Content, storetest.MH(2*uint64(n)))
+	}
+	bounds := map[peer.ID]uint64{chain.Publisher: uint64(chain.Last.Pos)}
+	storetest.Write(t, target, chain.Next("removed", ""), storetest.Removal)
+	storetest.Write(t, target, chain.Next("advertised again", ""), storetest.Removal)
+	storetest.Write(t, target, chain.Next("advertised again", "m"), storetest.Content, storetest.MH(100))
+
+	everything := []bulk.Span{{0, math.MaxUint64}}
+	storetest.Must(t, repair.On(source).HashesIn(t.Context(), everything, []peer.ID{chain.Publisher}, func(page []bulk.RecordHashes) error {
+		return repair.On(target).Restore(page, bounds)
+	}))
+	for n := range uint64(2 * len(contexts)) {
+		if got := storetest.Found(t, target, storetest.MH(n)); (len(got) == 1) != (n < 2) {
+			t.Errorf("multihash %d of the context %q has the results %v", n, contexts[n/2], got)
+		}
+	}
+}
+
+func TestMarkRestoredKeepsANewerLoss(t *testing.T) {
+	s := storetest.Open(t, vfs.NewMem())
+	damage := repair.On(s)
+	storetest.Must(t, s.Index.MarkLost())
+	first, err := damage.Lost()
+	storetest.Must(t, err, s.Index.MarkLost())
+	if done, err := damage.MarkRestored(first); done || err != nil || s.Index.LostShare() == 0 {
+		t.Fatalf("got %v, %v after a further loss, want false", done, err)
+	}
+	second, err := damage.Lost()
+	storetest.Must(t, err)
+	if done, err := damage.MarkRestored(second); !done || err != nil || s.Index.LostShare() > 0 {
+		t.Errorf("got %v, %v, want true", done, err)
+	}
+}
