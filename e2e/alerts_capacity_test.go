@@ -68,10 +68,12 @@ func TestHealthWhileAPoolFills(t *testing.T) {
 
 	fill(p.indexers[2])
 	shows("list", `full now: no indexer can ingest`)
+	shows("page", `3 indexers are full`) // the list says the same while the assigner still considers the last one down
 	c.add("second", multihashes("waits for room", 10))
 	c.announce(p.announce)
 	shows("list", `announces +1 waiting for an indexer; the longest wait so far is [0-9.]+ s, for `+c.id.String())
 	shows("metrics", `signpost_assigner_pool_full_seconds 0\n`)
 	shows("health", `^1 critical\n`, `assigner-no-room`, `under-replicated`)
-	shows("page", `^ 1 critical The pool would not survive .* 3 indexers`, `3 indexers are full`, `Full now no indexer can`, `s longest wait so far.*1 announce waiting`)
+	shows("page", `^ 1 critical The pool would not survive .* 3 indexers`,
+		`Full now no indexer can`, `s longest wait so far.*1 announce waiting`)
 }

@@ -21,8 +21,8 @@ var publisherFaults = map[string]http.HandlerFunc{
 // addFaultyPublisher adds a publisher whose first advertisement is indexed, and whose second one can never be. The load keeps looking
 // up the content of the first.
 //
-// Replicas do not repair each other. The fault therefore starts only when both owners have the first advertisement, and affects all
-// indexers alike. Package sim covers replicas that differ.
+// The fault starts when both owners have the first advertisement, and affects all indexers alike. Package sim covers replicas that
+// differ.
 func (l *checkedLoad) addFaultyPublisher(name string, fault http.HandlerFunc) {
 	p := l.pool
 	b := newLedger(p.t, name)

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -44,7 +45,8 @@ type coverage struct {
 	// unwritable lists the backends that cannot apply changes, and silent those that did not answer the last poll.
 	unwritable, silent []string
 	// stale lists the backends that may return removed content, including the unwritable ones; see stale.go.
-	stale []string
+	stale   []string
+	skipped atomic.Pointer[skipList]
 	// incomplete lists the backends that have lost content, and therefore replace no other.
 	incomplete []string
 	// reporters lists the backends whose reports are in supply.

@@ -89,18 +89,36 @@ func furthestWalks(all []Holdings) map[peer.ID]*admin.CoveredPublisher {
 	return furthest
 }
 
-// dispensableStale returns the names of as many stale backends as lookups can do without.
-func (c *coverage) dispensableStale(all []*link) (dispensable []string) {
+// skipFor is how long lookups share a choice of backends to skip. Choosing reads the circuit breakers of all backends.
+const skipFor = 100 * time.Millisecond
+
+// skipList is a result of chooseDispensable.
+type skipList struct {
+	names []string
+	until time.Time
+}
+
+// dispensableStale returns the names of as many stale backends as lookups can do without. The caller must not modify them.
+func (c *coverage) dispensableStale(all []*link) []string {
 	if len(c.stale) == 0 {
 		return nil
 	}
+	now := time.Now()
+	list := c.skipped.Load()
+	if list == nil || !now.Before(list.until) {
+		list = &skipList{c.chooseDispensable(all, now), now.Add(skipFor)}
+		c.skipped.Store(list)
+	}
+	return list.names
+}
+
+func (c *coverage) chooseDispensable(all []*link, now time.Time) (dispensable []string) {
 	absent := slices.Clone(c.silent)
 	for _, l := range all {
 		if l.breaker.State() != gobreaker.StateClosed {
 			absent = append(absent, l.Name)
 		}
 	}
-	now := time.Now()
 	for _, name := range c.stale {
 		trial := slices.Concat(absent, dispensable, []string{name})
 		slices.Sort(trial)

@@ -134,3 +134,16 @@ func TestDamageThatRecursNeedsANewDisk(t *testing.T) {
 		}
 	})
 }
+
+func TestDamageOfRowsIsReported(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
+		i1 := w.machine("i1")
+		i1.configureIndexer = func(cfg *indexer.Config) { cfg.ScrubInterval = time.Minute }
+		w.do(deadPublisher + "; stop i1; start i1; wait 5s")
+		w.do("flip i1 rows; flip i1 rows; flip i1 rows; flip i1 rows")
+		w.within(2*time.Minute, "the scrub finds the damage", func() error {
+			detail := w.damageDetail(i1)
+			return expect(strings.HasPrefix(detail, "the rows database is damaged"), "health reports %q", detail)
+		})
+	})
+}

@@ -11,6 +11,9 @@ func (x *Index) Scrub(ctx context.Context, region uint8) error {
 		return err
 	}
 	defer x.releaseOpen()
+	if region == 0 {
+		x.forgetBlocks() // otherwise a pass would never read the blocks that lookups keep in the cache
+	}
 	turn := x.Turn()
 	defer turn.End()
 	var lost losses

@@ -51,6 +51,9 @@ func (c Store) Scrub(ctx context.Context, at bulk.ScrubCursor) (next bulk.ScrubC
 // scrubRows reads the rows that start at a key, and returns the key at which to continue, or nil at the end. After damage, it
 // skips the remaining rows, because the database has to be replaced anyway.
 func (c Store) scrubRows(from []byte) (next []byte, damage string, err error) {
+	if from == nil {
+		c.s.ForgetBlocks() // otherwise a pass would never read the blocks that lookups keep in the cache
+	}
 	last := bytes.Clone(from)
 	read := 0
 	err = engine.Scan(c.s.Rows, from, []byte{0xff}, func(key, _ []byte) error {
