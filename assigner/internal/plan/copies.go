@@ -176,7 +176,14 @@ func (p placement) caughtUpWith(other placement) bool {
 
 // canReplace reports whether this indexer's ranges and height can be trusted when the content of another is deleted.
 func (p placement) canReplace(other placement) bool {
-	return p.reported != nil && !p.on.Damaged && !p.hasFinishedFewer(other) && !p.hasUncomparedFailures(other)
+	return p.reported != nil && !p.on.Damaged && !p.hasFinishedFewer(other) && !p.hasUncomparedFailures(other) &&
+		!p.isStalledBehind(other)
+}
+
+// isStalledBehind reports whether this indexer has no checkpoint, cannot reach the publisher, and has applied fewer ads than
+// another indexer. Its height is then 0, so comparing heights does not show the difference.
+func (p placement) isStalledBehind(other placement) bool {
+	return p.Loose && p.Stalled && p.Above < other.Height+other.Above
 }
 
 // hasUncomparedFailures reports whether this indexer has given up ads that another may have. Once the other has compared them,

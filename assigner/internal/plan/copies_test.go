@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/rejected"
 )
@@ -47,6 +49,24 @@ func TestReleaseNeedsAReplicaThatIsKnownToBeComplete(t *testing.T) {
 		drains := slices.ContainsFunc(Plan(v), func(s Step) bool { return s.Kind == Release })
 		if cleans != tc.want || removable != tc.want || drains != tc.want {
 			t.Errorf("%s: got clean %v, remove %v and drain %v, want %v", name, cleans, removable, drains, tc.want)
+		}
+	}
+}
+
+// Neither owner has a checkpoint, because the publisher died during the first sync.
+func TestUnfinishedChainNeedsAReplicaWithAsManyAds(t *testing.T) {
+	owner := func(id peer.ID, applied uint64) Indexer {
+		return Indexer{ID: id, Reachable: true, Held: []Held{
+			{Publisher: "p", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Loose: true, Stalled: true, Pending: 1, Above: applied},
+		}}
+	}
+	for applied, want := range map[uint64]bool{3: true, 20: false} {
+		v := View{Replication: 1, Indexers: []Indexer{owner("A", 20), owner("B", applied)}}
+		if got := len(Needing(v, "A")) > 0; got != want {
+			t.Errorf("B has %d of 20 ads: a removal of A is refused: got %v, want %v", applied, got, want)
+		}
+		if got := len(LackingCopies(v, "A", 1)) > 0; got != want {
+			t.Errorf("B has %d of 20 ads: a restart of A must wait: got %v, want %v", applied, got, want)
 		}
 	}
 }

@@ -88,8 +88,8 @@ func LackingCopies(v View, indexer peer.ID, copies int) (publishers []peer.ID) {
 		return nil
 	}
 	t := newTally(v)
-	others := func(d placement) bool { return d.on.ID != indexer && d.on.Reachable && !d.on.Plain }
 	return t.publishersOn(indexer, func(c placement) bool {
+		others := func(d placement) bool { return d.on != c.on && d.on.Reachable && !d.on.Plain && !d.isStalledBehind(c) }
 		has := c.on.Plain || len(c.Ranges) > 0 && !c.isEmpty(false)
 		return has && (c.Unsure || t.replicasOn(c.Publisher, others, max(c.Height, c.Top), copies) < copies)
 	})
