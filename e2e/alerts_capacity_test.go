@@ -52,6 +52,7 @@ func TestHealthWhileAPoolFills(t *testing.T) {
 	}
 
 	shows("list", `1 publisher: 1 indexed`)
+	shows("metrics", `signpost_assigner_survives_indexer_loss 1\n`)
 	o.untilHealthy()
 
 	f := o.after(func() {

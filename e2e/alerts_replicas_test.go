@@ -1,8 +1,10 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -18,6 +20,12 @@ func TestAlertsWhenAReplicaStaysBehind(t *testing.T) {
 	publisher.announce(p.announce)
 	untilDone(t, ahead.Ingest, publisher.chain)
 	untilDone(t, behind.Ingest, publisher.chain)
+	eventually(t, "the pool is redundant", func() error {
+		if said := command(t, "health", p.admin).stdout; !strings.Contains(said, "\nthe pool would survive") {
+			return fmt.Errorf("health says %q", said)
+		}
+		return nil
+	})
 	o.untilHealthy()
 
 	f := o.after(func() {

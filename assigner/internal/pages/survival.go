@@ -74,6 +74,12 @@ func judgeSurvival(members []pool.Seen, replication int, requests intents.Reques
 		}
 	}
 	if len(atRisk) == 0 {
+		for _, m := range members {
+			if why := whyIndispensable(m); why != "" {
+				s.text = no + "lookups need " + m.Host() + ", because " + why
+				return s
+			}
+		}
 		s.survives, s.text = true, "the pool would survive the loss of any one indexer"
 		return s
 	}
@@ -81,6 +87,22 @@ func judgeSurvival(members []pool.Seen, replication int, requests intents.Reques
 	s.text = no + fmt.Sprintf("%d of %s without a second replica; for example, %s",
 		len(atRisk), text.Count(len(counts), "publisher"), whyAtRisk(example, counts[example], members, behind))
 	return s
+}
+
+// whyIndispensable returns why frontends would not answer without a member, even if others have all of its publishers. It
+// returns "" if they would; see admin.Coverage.Replicas.
+func whyIndispensable(m pool.Seen) string {
+	switch {
+	case m.Facts == nil || m.Missing:
+		return ""
+	case m.Facts.Plain:
+		return "it does not run Signpost"
+	case m.Facts.Unassigned != nil:
+		return "it has content that is not assigned to it"
+	case m.Facts.Node.Replicas < 2:
+		return "it has just joined, or was restored and is catching up"
+	}
+	return ""
 }
 
 // whyAtRisk names the cause for one publisher, and the progress of its repair.
