@@ -75,7 +75,7 @@ func confirmed(answers []Ad, awaited bool, has func(Ad) bool) bool {
 		}
 	}
 	age := time.Duration(min(seconds, holdings.RelayedAfter.Seconds()) * float64(time.Second))
-	// A pending status is not enough to delay enough replicas, because it may be that of a backfill.
+	// Once enough replicas have the advertisement, a pending status alone causes no delay, because it may be that of a backfill.
 	lagging = awaited || lagging && len(indexers) < replicas
 	return len(indexers) > 0 && holdings.Confirmed(replicas, len(indexers), age, lagging)
 }

@@ -3,6 +3,7 @@ package copies
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -13,6 +14,9 @@ import (
 
 // This file transfers the postings that a damaged store has lost. The response has frames with Hashes, and a last one with End.
 
+// maxSpans limits Lost.Spans. A store tracks its losses in this many pieces of the hash space.
+const maxSpans = 2048
+
 // Lost describes the postings that the target indexer needs.
 type Lost struct {
 	Spans      []bulk.Span
@@ -21,6 +25,9 @@ type Lost struct {
 
 // sendLost sends the requested postings. It works for at most half of the time, so that lookups stay fast.
 func (h *Handler) sendLost(ctx context.Context, lost Lost, send func(frame) error) error {
+	if len(lost.Spans) > maxSpans {
+		return fmt.Errorf("the request has %d ranges of hashes, want at most %d", len(lost.Spans), maxSpans)
+	}
 	resumed := time.Now()
 	err := bulk.DamageOf(h.Store).HashesIn(ctx, lost.Spans, lost.Publishers, func(page []bulk.RecordHashes) error {
 		wait.For(ctx, min(time.Since(resumed), time.Second))

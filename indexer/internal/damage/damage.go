@@ -60,7 +60,7 @@ func Open(dataDir string, st *store.Store, log *slog.Logger) *Record {
 	r := &Record{store: st, path: filepath.Join(dataDir, file), log: log}
 	s := new(state)
 	if err := durable.ReadJSON(r.path, s); err != nil {
-		log.Warn("cannot read the progress of the scrub; it will start over", "err", err)
+		log.Warn("cannot read the record of damage; the scrub starts over, and accepted losses are forgotten", "err", err)
 		s = new(state)
 	}
 	r.state.Store(s)

@@ -90,7 +90,7 @@ func (r *Restorer) attempt(ctx context.Context, current *repair) error {
 		return fmt.Errorf("this disk has needed %d repairs within %.0f days, so it is not repaired again: replace it",
 			maxRepairs, repairWindow.Hours()/24)
 	}
-	if err := r.begin(current); err != nil {
+	if err := r.noteLoss(current); err != nil {
 		return err
 	}
 	bounds, err := r.newestPositions(current)
@@ -108,8 +108,8 @@ func (r *Restorer) attempt(ctx context.Context, current *repair) error {
 	return r.finish(current, own.Replicas > 1, askErr)
 }
 
-// begin starts a new repair if there is a further loss.
-func (r *Restorer) begin(current *repair) error {
+// noteLoss starts a new repair if there is a further loss.
+func (r *Restorer) noteLoss(current *repair) error {
 	damage := bulk.DamageOf(r.store)
 	loss, err := damage.Lost()
 	if err != nil {
@@ -165,8 +165,10 @@ func (r *Restorer) fetch(ctx context.Context, current *repair, bounds map[peer.I
 			return fmt.Errorf("fetch them from %s: %w", url, err)
 		}
 	}
-	if err := damage.Flush(ctx, current.loss); err != nil {
-		return err
+	if len(wanted) > 0 { // an attempt without a source recurs every minute, and must not force a flush
+		if err := damage.Flush(ctx, current.loss); err != nil {
+			return err
+		}
 	}
 	for id := range current.remaining {
 		from, hasContent := chosen[id]

@@ -76,7 +76,7 @@ func (r *Restorer) askMember(ctx context.Context, url string, ends map[peer.ID]b
 type sources struct {
 	urls    []string
 	contain bool // together they have all of this indexer's content
-	all     bool // no other member keeps the publisher
+	all     bool // urls has every other member that keeps the publisher
 }
 
 // chooseSources returns the sources for each publisher that has content here. allAnswered is false if members omits any.

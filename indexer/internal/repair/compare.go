@@ -35,11 +35,11 @@ type examination struct {
 
 // applied changes whenever this indexer applies an advertisement of a publisher.
 type applied struct {
-	mark    cid.Cid
-	above   int
-	givenUp string
-	role    time.Time
-	filling bool
+	mark         cid.Cid
+	above        int
+	givenUp      string
+	role         time.Time
+	reprocessing bool
 }
 
 // Compared returns the value of admin.PublisherRole.Compared, by publisher. The caller must read it before the roles, which then
@@ -58,8 +58,8 @@ func (r *Repairer) HasCompared(id, publisher peer.ID) bool {
 		return false
 	}
 	theirs := m.failed()
-	i := slices.IndexFunc(theirs.Publishers, func(f failure) bool { return f.Publisher == publisher })
-	if i < 0 {
+	i, listed := slices.BinarySearchFunc(theirs.Publishers, failure{Publisher: publisher}, byPublisher)
+	if !listed {
 		return theirs.Version > 0
 	}
 	digest := theirs.Publishers[i].GivenUp
@@ -122,8 +122,8 @@ func (r *Repairer) appliedOf(publisher peer.ID) (_ applied, keeps bool) {
 		return applied{}, false
 	}
 	at := st.ProgressSummary(publisher)
-	_, filling, _ := st.Revisit(publisher) // examine reports an unreadable store
-	return applied{at.Mark.Ad, at.AppliedCount, rejected.Of(st).Digest(publisher), role.Time, filling}, true
+	_, reprocessing, _ := st.Revisit(publisher) // examine reports an unreadable store
+	return applied{at.Mark.Ad, at.AppliedCount, rejected.Of(st).Digest(publisher), role.Time, reprocessing}, true
 }
 
 // examine looks up a member's failures for one publisher. After an error, it returns the previous examination.

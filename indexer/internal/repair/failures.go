@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -65,7 +64,7 @@ func (f *failureFeed) update() error {
 			all = append(all, one)
 		}
 	}
-	slices.SortFunc(all, func(a, b failure) int { return strings.Compare(string(a.Publisher), string(b.Publisher)) })
+	slices.SortFunc(all, byPublisher)
 
 	f.mu.Lock()
 	defer f.mu.Unlock()

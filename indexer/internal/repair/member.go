@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -103,6 +104,7 @@ func (m *member) record(c changes, complete bool) {
 	m.polls++
 	m.process = c.Process
 	if c.Failures != nil {
+		slices.SortFunc(c.Failures.Publishers, byPublisher)
 		m.failures = *c.Failures
 	}
 	for _, one := range c.Chains {

@@ -30,6 +30,7 @@
 package repair
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -76,6 +77,8 @@ type failure struct {
 	GivenUp   string `json:",omitempty"` // see admin.PublisherRole.GivenUp
 	Retried   string `json:",omitempty"` // a digest of those that it still retries
 }
+
+func byPublisher(a, b failure) int { return cmp.Compare(a.Publisher, b.Publisher) }
 
 // failedAds is the response of failedPath.
 type failedAds struct {

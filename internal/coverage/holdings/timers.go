@@ -39,7 +39,7 @@ const (
 	StaleAfter = 30 * time.Second
 )
 
-// Each line states that a sum is not negative. Otherwise it does not compile.
+// Each line is an inequality: a negative difference cannot be converted to uint64, so it does not compile.
 const (
 	// Frontends compare a failed indexer's report of the previous round, and that report has every advertisement that the
 	// pool has reported. The content is therefore found, or the miss is inconclusive.
