@@ -12,8 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// ids makes peer IDs of words; the words are the raw bytes of the IDs, so they
-// sort as written.
+// ids returns a peer ID for each word. The words are the raw bytes of the IDs, so the IDs sort like the words.
 func ids(words string) []peer.ID {
 	var out []peer.ID
 	for w := range strings.FieldsSeq(words) {
@@ -22,8 +21,8 @@ func ids(words string) []peer.ID {
 	return out
 }
 
-// holding makes what a foreign indexer says of words "publisher" or
-// "publisher<frozen".
+// holding returns the roles of an indexer without the roles API. Each word is "publisher", or "publisher<frozen" if the publisher was
+// taken over from the indexer named frozen.
 func holding(words string) []Held {
 	var out []Held
 	for w := range strings.FieldsSeq(words) {
@@ -33,7 +32,7 @@ func holding(words string) []Held {
 	return out
 }
 
-// active is an indexer without roles, as the reference's.
+// active returns a reachable indexer without the roles API, like storetheindex.
 func active(id, assigned string) Indexer {
 	return Indexer{ID: peer.ID(id), Reachable: true, Plain: true, Held: holding(assigned)}
 }
@@ -54,8 +53,11 @@ func but(ix Indexer, change func(*Indexer)) Indexer {
 	return ix
 }
 
-// ours is an indexer with roles: words "p" (owner of the whole chain), "p:2"
-// (owner after ad 2), "p:-4" (holder up to ad 4), "p:2-4".
+// ours returns a Signpost indexer. Each word of roles has one of these forms:
+//   - "p": owner of p's complete chain
+//   - "p:2": owner of the ads after ad 2
+//   - "p:-4": holder of the ads up to ad 4
+//   - "p:2-4": holder of the ads after ad 2, up to ad 4
 func ours(id, roles string) Indexer {
 	ix := Indexer{ID: peer.ID(id), Reachable: true, Room: -1}
 	for w := range strings.FieldsSeq(roles) {
@@ -70,8 +72,7 @@ func ours(id, roles string) Indexer {
 	return ix
 }
 
-// text writes steps as "p>A" (assign), "p>A<F" (handoff), "p-A" (close), "p^A"
-// (backfill) and "p!A" (release).
+// text formats steps as "p>A" (assign), "p>A<F" (handoff), "p-A" (close), "p^A" (backfill) and "p!A" (release).
 func text(steps []Step) string {
 	signs := map[Kind]string{Assign: ">", Handoff: ">", Close: "-", Backfill: "^", Release: "!"}
 	var words []string
@@ -281,9 +282,8 @@ func TestPlanOfIndexersWithRoles(t *testing.T) {
 	}
 }
 
-// TestIndexerThatComesBackCostsNoBackfill: B had gone on from A, was given up as
-// lost, and A went on itself. When B is back, A stops later than B begins; but A
-// still says where it had stopped first.
+// TestIndexerThatComesBackCostsNoBackfill covers this history: B took over from A and was declared lost, so A resumed. When B returns,
+// A's content overlaps B's. No backfill is needed as long as A still reports the boundary at which it first stopped.
 func TestIndexerThatComesBackCostsNoBackfill(t *testing.T) {
 	b := but(ours("B", "p:3"), func(ix *Indexer) { ix.Held[0].Continued = "A" })
 	for _, c := range []struct {
@@ -300,8 +300,8 @@ func TestIndexerThatComesBackCostsNoBackfill(t *testing.T) {
 	}
 }
 
-// TestBalanceTakesFewMoves: what is too much for one indexer is packed so that
-// what is moved anyway also fills those that lack something.
+// TestBalanceTakesFewMoves checks that the publishers that leave an overloaded indexer are chosen so that the same moves also fill the
+// underloaded ones.
 func TestBalanceTakesFewMoves(t *testing.T) {
 	rates := func(id string, rates ...float64) Indexer {
 		ix := Indexer{ID: peer.ID(id), Reachable: true, Room: -1}
@@ -325,8 +325,8 @@ func TestBalanceTakesFewMoves(t *testing.T) {
 	}
 }
 
-// TestAnOutageMovesNoLoad: an indexer that does not answer for a moment keeps its share, so the
-// shares of the others stay what they are.
+// TestAnOutageMovesNoLoad checks that a briefly unreachable indexer keeps its share of the load, so that the shares of the others do
+// not change.
 func TestAnOutageMovesNoLoad(t *testing.T) {
 	v := View{Replication: 1, Moves: -1}
 	for id, loads := range map[peer.ID][]float64{"A": {300}, "B": {10, 40, 40, 40}, "C": {50, 50}, "D": {50, 50}} {
@@ -370,13 +370,14 @@ func TestNeedingAndSurplus(t *testing.T) {
 	if got := text(Surplus(v)); got != "q!A" {
 		t.Errorf("surplus %q", got)
 	}
-	v.Indexers[0].Refused = ids("q") // it lately could not: it is not asked again and again
+	v.Indexers[0].Refused = ids("q") // a recently rejected step is not repeated
 	if got := text(Surplus(v)); got != "" {
 		t.Errorf("surplus of who refused: %q", got)
 	}
 }
 
-// TestAnIndexerStaysAsLongAsOthersWereNotReadToHaveAll that it has.
+// TestAnIndexerStaysAsLongAsOthersWereNotReadToHaveAll checks that an indexer is needed until other indexers have reported all its
+// content.
 func TestAnIndexerStaysAsLongAsOthersWereNotReadToHaveAll(t *testing.T) {
 	has := func(mark string) func(*Indexer) {
 		return func(ix *Indexer) { ix.Held[0].Mark, ix.Held[0].Unsure, ix.Held[0].Current = mark, true, true }
@@ -416,7 +417,7 @@ func TestAnIndexerStaysAsLongAsOthersWereNotReadToHaveAll(t *testing.T) {
 	}
 }
 
-// TestAnAccountCountsWhatWasReadToBeWhole: an owner without an ad is no copy.
+// TestAnAccountCountsWhatWasReadToBeWhole checks that an owner that has not applied any ad does not count as a replica.
 func TestAnAccountCountsWhatWasReadToBeWhole(t *testing.T) {
 	nothing := func(ix *Indexer) { ix.Held[0].Height = 0 }
 	v := View{Indexers: []Indexer{but(ours("x", "p"), nothing), but(ours("y", "p"), nothing)}, Replication: 2}
@@ -429,7 +430,7 @@ func TestAnAccountCountsWhatWasReadToBeWhole(t *testing.T) {
 	}
 }
 
-// TestPlanTakesTheLargestFacts that the assigner passes on.
+// TestPlanTakesTheLargestFacts checks that plans are valid for the most extreme values that the assigner passes to the planner.
 func TestPlanTakesTheLargestFacts(t *testing.T) {
 	v := View{Replication: 1, Moves: -1, Indexers: []Indexer{ours("A", "p q"), ours("B", "")}}
 	v.Indexers[0].Held[0].Ranges = make([]admin.Range, 1000)
@@ -441,7 +442,7 @@ func TestPlanTakesTheLargestFacts(t *testing.T) {
 	}
 }
 
-// TestTwoCopiesAreNotMovedToOneIndexer: both owners of a publisher have too much load.
+// TestTwoCopiesAreNotMovedToOneIndexer overloads both owners of each publisher, with only one other indexer to move to.
 func TestTwoCopiesAreNotMovedToOneIndexer(t *testing.T) {
 	owner := func(id peer.ID, publishers ...peer.ID) Indexer {
 		ix := Indexer{ID: id, Reachable: true, Room: -1}

@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// randomView makes a view with everything in it: few publishers on few
-// indexers, so that they meet, whose facts need not make sense together.
+// randomView returns a random View. It uses few publishers and indexers, so that their roles often overlap. The facts are chosen
+// independently, and may combine in ways that a real pool would not report.
 func randomView(r *rand.Rand) View {
 	publishers := ids("p q r s t u v w")
 	some := func(chance float64) (out []peer.ID) {
@@ -38,7 +38,7 @@ func randomView(r *rand.Rand) View {
 		v.Denied, v.Busy = some(0.1), some(0.1)
 	}
 	names := ids("A B C D E F")[:1+r.IntN(6)]
-	foreign := r.IntN(3) // none, all, some
+	foreign := r.IntN(3) // selects how many indexers are Plain: 0 for none, 1 for all, 2 for some
 	for _, id := range names {
 		ix := Indexer{ID: id, Reachable: r.IntN(4) > 0, Frozen: r.IntN(3) == 0, Standby: r.IntN(5) == 0,
 			Preferred: some(0.1), Refused: some(0.1), Spent: some(0.1), Draining: r.IntN(8) == 0,
@@ -68,8 +68,8 @@ func randomView(r *rand.Rand) View {
 	return v
 }
 
-// nameContinued has the copies of p say whom they continue, each somebody else
-// as long as there is one that stopped there.
+// nameContinued makes the Continued fields for publisher p consistent with the ranges. Each indexer names a predecessor with a range
+// that ends where its own last run of ranges starts. No predecessor is named twice. If there is no such indexer, Continued is empty.
 func (v View) nameContinued(p peer.ID) {
 	taken := make(map[peer.ID]bool)
 	for i := range v.Indexers {
@@ -104,9 +104,9 @@ func randomRole(r *rand.Rand, h *Held, frozen bool) {
 			break
 		}
 		h.Ranges = append(h.Ranges, admin.Range{From: ads[at], To: ads[to]})
-		// Who continued whom is only told of the last range. Of an older one that
-		// does not begin at the genesis it would be a guess, which another step may
-		// turn.
+		// An indexer reports its predecessor only for its last range. For an older range that starts in mid-chain, the planner would
+		// have to guess the predecessor, and a later step could change the guess. Only a first range that starts at the beginning of
+		// the chain is therefore followed by another one.
 		if first := h.Ranges[0].From != "" || len(h.Ranges) > 1; first || r.IntN(3) == 0 {
 			break
 		}
@@ -138,7 +138,7 @@ func apply(v View, steps []Step) View {
 	return v
 }
 
-// do carries out a step as the indexers would.
+// do updates the view as if the indexer had executed step s.
 func (v View) do(s Step) {
 	ix := v.find(s.Indexer)
 	h := ix.held(s.Publisher)
@@ -225,7 +225,7 @@ func shuffled(r *rand.Rand, v View) View {
 	return v
 }
 
-// checkStep returns which rule of Plan the step breaks, or "".
+// checkStep describes the rule of Plan that s violates in view v. It returns "" if the step is valid.
 func checkStep(v View, s Step) string {
 	target := v.find(s.Indexer)
 	switch {
@@ -246,7 +246,7 @@ func checkStep(v View, s Step) string {
 	case target.Plain && s.Kind != Release, h == nil:
 		return "it cannot do that"
 	case target.Plain && !h.Unsure && v.owners(s.Publisher) >= v.desired(s.Publisher):
-		return "" // it has nothing
+		return "" // the indexer has no content for the publisher
 	case s.From != "":
 		return "a source without a handoff"
 	case s.Kind == Close && (h.Role != admin.RoleOwner || v.owners(s.Publisher) <= v.desired(s.Publisher)):
@@ -300,7 +300,8 @@ func (v View) desired(p peer.ID) int {
 	return v.Replication
 }
 
-// owners counts those of p that take ads and are allowed to.
+// owners returns the number of active owners of p. It excludes indexers that are frozen, lost or draining, and those that a pin does
+// not allow.
 func (v View) owners(p peer.ID) (n int) {
 	for _, ix := range v.Indexers {
 		h := ix.held(p)
@@ -312,8 +313,8 @@ func (v View) owners(p peer.ID) (n int) {
 	return n
 }
 
-// goingOn counts foreign indexers that went on from others: if one of those leaves, another
-// owner fetches the whole chain.
+// goingOn returns the number of Plain indexers that took p over from another indexer. They cannot backfill, so if their predecessor
+// leaves, an additional owner has to fetch the complete chain.
 func (v View) goingOn(p peer.ID) (n int) {
 	for _, ix := range v.Indexers {
 		if h := ix.held(p); h != nil && ix.Plain && h.Continued != "" {
@@ -323,7 +324,8 @@ func (v View) goingOn(p peer.ID) (n int) {
 	return n
 }
 
-// whole counts whole copies without one indexer.
+// hasCompleteReplica returns the number of complete replicas of p's chain. It ignores the indexer named by without, and indexers that
+// are lost or draining.
 func (v View) hasCompleteReplica(p, without peer.ID) int {
 	var ranges []admin.Range
 	for _, ix := range v.Indexers {
@@ -337,15 +339,14 @@ func (v View) hasCompleteReplica(p, without peer.ID) int {
 	return holdings.Copies([]holdings.Part{{Ranges: ranges}}, admin.Range{}, 0, 9)
 }
 
-// seeded is a random source whose seed is logged; SIGNPOST_SEED gives it again.
+// seeded returns a random source and logs its seed. Set SIGNPOST_SEED to repeat a run.
 func seeded(t *testing.T) *rand.Rand {
 	seed := seedtest.Seed(t)
 	return rand.New(rand.NewPCG(seed, 0))
 }
 
-// soak is how long a random test is: as usual, a fifth of that with -short, or long with
-// SIGNPOST_SOAK=1. Each run has another seed, so that many short ones see as much as
-// a long one.
+// soak returns the number of iterations for a random test: long if SIGNPOST_SOAK is set, a fifth of usual with -short, and usual
+// otherwise.
 func soak(usual, long int) int {
 	if os.Getenv("SIGNPOST_SOAK") != "" {
 		return long
@@ -368,24 +369,24 @@ func TestPlanKeepsItsRules(t *testing.T) {
 		if other := Plan(shuffled(r, v)); text(other) != text(steps) {
 			t.Fatalf("order of reports matters: %s and %s for\n%+v", text(steps), text(other), v)
 		}
-		// Each step must be good after those before it, and the last must leave
-		// nothing to do.
+		// Each step must be valid in the state that the preceding steps produce.
 		for i, s := range steps {
 			if broken := checkStep(apply(v, steps[:i]), s); broken != "" {
 				t.Fatalf("step %d of %s: %s for\n%+v", i, text(steps), broken, v)
 			}
 		}
-		// But what the steps made whole drained indexers need not keep, and what
-		// only they had may be stale then. And where somebody goes on from one that
-		// was released, it may as well have gone on from another that ends there,
-		// which need not be waited for then. And what had steps is moved for balance
-		// by the next plan only.
+		// The plan must converge. The next two plans may contain only the following steps, and the third must be empty:
+		//   - Releases. A draining indexer can drop content once the steps have completed other replicas, and a publisher that only
+		//     this indexer had may then be stale.
+		//   - Steps for a released publisher. An owner that continued from the released indexer may now count as the successor of
+		//     another indexer whose range ends at the same ad, so the planner no longer waits for that one.
+		//   - Balancing moves for a publisher that had a step in the first plan, because a plan does not also move such a publisher.
 		after := apply(v, steps)
 		gone := make(map[peer.ID]bool)
 		released := func(steps []Step) {
 			for _, s := range steps {
 				if s.Kind == Release {
-					after.Moves = 0 // what was released had a rate
+					after.Moves = 0 // a release changes the loads, which could trigger new balancing moves
 					gone[s.Publisher] = true
 				}
 			}
@@ -412,8 +413,8 @@ func TestPlanKeepsItsRules(t *testing.T) {
 	}
 }
 
-// TestPlanNeverMakesTooManyOwners carries out any part of a plan and plans again,
-// as the loop does when calls fail: owners must never exceed what one plan makes.
+// TestPlanNeverMakesTooManyOwners repeatedly executes a random prefix of a plan and plans again, as the assigner does when calls fail.
+// The number of owners must not grow beyond the desired number, apart from the Plain indexers that goingOn counts.
 func TestPlanNeverMakesTooManyOwners(t *testing.T) {
 	r := seeded(t)
 	for range soak(1000, 5000) {
@@ -456,8 +457,8 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-// BenchmarkPlanOfAnUnevenPool is of a thousand indexers with loads far apart, and
-// with publishers that can be moved or not.
+// BenchmarkPlanOfAnUnevenPool plans for 1,000 indexers with very different loads. In the stuck case, every publisher is being
+// backfilled and cannot be moved.
 func BenchmarkPlanOfAnUnevenPool(b *testing.B) {
 	for _, stuck := range []bool{false, true} {
 		b.Run(fmt.Sprintf("stuck=%v", stuck), func(b *testing.B) {

@@ -14,11 +14,11 @@ import (
 
 const gigabyte = 1 << 30
 
-// aDay is a growth of so many bytes a day.
+// aDay converts a growth in bytes per day to bytes per second.
 func aDay(bytes float64) float64 { return bytes / (24 * time.Hour).Seconds() }
 
-// roomy are indexers A, B, … with 100 GB of room and 10, 20, … GB stored, each of which
-// grows by a quarter of a GB a day and owns one publisher.
+// roomy returns a view of n indexers named A, B, and so on. They store 10 GB, 20 GB, and so on. Each has 100 GB of room, grows by 0.25
+// GB per day, and owns one publisher.
 func roomy(n int) View {
 	v := View{Replication: 1}
 	for i := range n {
@@ -30,12 +30,12 @@ func roomy(n int) View {
 	return v
 }
 
-// TestThePoolSaysWhichIndexerItCouldDoWithout: the one with the least content, if the
-// others could go on for 90 days.
+// TestThePoolSaysWhichIndexerItCouldDoWithout checks that the advice names the indexer with the least content, provided that the others
+// have room for 90 days.
 func TestThePoolSaysWhichIndexerItCouldDoWithout(t *testing.T) {
 	for name, test := range map[string]struct {
 		change func(v *View)
-		want   string // the indexer, or a part of why there is none
+		want   string // the indexer, or a substring of the reason why there is none
 	}{
 		"room for all":     {func(*View) {}, "A"},
 		"A is exempt":      {func(v *View) { v.Indexers[0].Exempt = true }, "B"},
@@ -70,7 +70,7 @@ func eachIndexer(v *View, change func(*Indexer)) {
 	}
 }
 
-// TestAdviceForALargePoolIsQuick enough to be asked for at any time.
+// TestAdviceForALargePoolIsQuick checks that the advice is fast enough to compute on demand.
 func TestAdviceForALargePoolIsQuick(t *testing.T) {
 	const indexers, publishers = 1000, 100_000
 	v := View{Replication: 2}
