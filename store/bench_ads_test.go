@@ -8,9 +8,7 @@ import (
 	"testing"
 )
 
-// benchAds writes ads with a handful of multihashes each, of one publisher,
-// every ad with a context ID of its own, and says what an ad costs and what
-// its rows take.
+// benchAds writes small ads, each with its own context ID. It reports the time, CPU time and disk space per ad.
 func (r *benchRun) benchAds(ctx context.Context, s benchStore) error {
 	g := newIngest(s, r.AdMHs, r.Writers)
 	if _, err := r.benchPuts(ctx, g, r.Ads); err != nil {
@@ -34,8 +32,7 @@ func (r *benchRun) benchAds(ctx context.Context, s benchStore) error {
 	return r.addRowBytes(s)
 }
 
-// addRowBytes reports what a record and a remembered ad take in the compacted
-// rows. Here each ad has a record.
+// addRowBytes reports the size of a record and of a ledger entry in the compacted rows. It assumes one record per ad.
 func (r *benchRun) addRowBytes(s benchStore) error {
 	sum, byPrefix, err := rowBytes(s.Store)
 	if err != nil {
@@ -59,7 +56,7 @@ func (r *benchRun) addRowBytes(s benchStore) error {
 	return nil
 }
 
-// BenchmarkCommit reports ads a second that have only metadata.
+// BenchmarkCommit reports how many metadata-only ads are committed per second.
 func BenchmarkCommit(b *testing.B) {
 	db, err := openBenchStore(b.TempDir(), newCountingFS(), DefaultMemoryBytes)
 	if err != nil {
@@ -81,10 +78,8 @@ func BenchmarkCommit(b *testing.B) {
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "ads/s")
 }
 
-// BenchmarkTinyAd reports what an ad of ten multihashes costs: begun, put,
-// committed, on the way into the tables. In turn: in order, without being
-// announced as pending; and as an ingester with 16 workers does, pending first
-// and committed in almost the right order.
+// BenchmarkTinyAd measures the cost of applying an ad with ten multihashes. With spread=0, ads are applied in order and are never
+// pending. Otherwise they are first recorded as pending and then committed slightly out of order, as by that many ingest workers.
 func BenchmarkTinyAd(b *testing.B) {
 	for _, spread := range []uint64{0, 2, 16} {
 		b.Run(fmt.Sprintf("spread=%d", spread), func(b *testing.B) { benchTinyAds(b, spread) })

@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// benchCase is one column of the table, measured in a process of its own, so
-// that memory is its own.
+// benchCase describes one column of the result table. Each case runs in its own process, so that its memory use can be measured.
 type benchCase struct {
 	Kind        string // store, plain or ads
 	Name        string
@@ -19,16 +18,14 @@ type benchCase struct {
 	MemoryBytes int64
 	Writers     int
 
-	Finds  int           // lookups measured, a goroutine and kind
-	Beside time.Duration // how long lookups are measured beside ingest
-	Quiet  time.Duration // without a change on disk: settled
-	Every  time.Duration // progress is said
+	Finds  int           // number of measured lookups, per goroutine and kind
+	Beside time.Duration // how long lookups are measured during ingest
+	Quiet  time.Duration // time without disk activity after which the store counts as idle
+	Every  time.Duration // interval between progress reports
 }
 
-// parseCase reads KIND/SIZE[/MEMORY[/WRITERS]]. KIND is store or plain and
-// SIZE a number of multihashes, or KIND is ads and a number of multihashes an
-// ad has and SIZE a number of ads. Memory is 1GiB and there is one writer
-// unless said otherwise.
+// parseCase parses KIND/SIZE[/MEMORY[/WRITERS]]. If KIND is "store" or "plain", SIZE is the number of multihashes. If KIND is "adsN",
+// SIZE is the number of ads, and each has N multihashes. The defaults are 1GiB of memory and one writer.
 func parseCase(text string) (c benchCase, err error) {
 	c = benchCase{Name: text, AdMHs: benchAdMHs, MemoryBytes: 1 << 30, Writers: 1,
 		Finds: findSamples, Beside: 20 * time.Second, Quiet: 2 * time.Second, Every: 30 * time.Second}
@@ -66,7 +63,7 @@ func parseCase(text string) (c benchCase, err error) {
 	return c, nil
 }
 
-// parseSize reads a number such as 20M, 1e9 or 64MiB; not 0.
+// parseSize parses a positive number such as 20M, 1e9 or 64MiB.
 func parseSize(text string) (uint64, error) {
 	digits := strings.TrimRight(text, "kMGiB")
 	unit, ok := map[string]float64{"": 1, "k": 1e3, "M": 1e6, "G": 1e9, "MiB": 1 << 20, "GiB": 1 << 30}[text[len(digits):]]
@@ -77,7 +74,7 @@ func parseSize(text string) (uint64, error) {
 	return uint64(n), nil
 }
 
-// heading is the top of the case's column.
+// heading returns the header lines of the case's column.
 func (c benchCase) heading() []string {
 	size, unit := float64(c.Ads*c.AdMHs), "M mhs"
 	if c.Kind == "ads" {
@@ -91,7 +88,7 @@ func (c benchCase) heading() []string {
 		fmt.Sprintf("%d MiB", c.MemoryBytes>>20), writers}
 }
 
-// needs is a generous guess of the space and the time a case takes.
+// needs returns a generous estimate of the disk space and time that the case needs.
 func (c benchCase) needs() (diskBytes uint64, elapsed time.Duration) {
 	mhs := float64(c.Ads * c.AdMHs)
 	switch c.Kind {
@@ -100,14 +97,14 @@ func (c benchCase) needs() (diskBytes uint64, elapsed time.Duration) {
 	case "ads":
 		return uint64(20*mhs+2000*float64(c.Ads)) + 1<<30, time.Duration(float64(c.Ads) / 20e3 * 1e9)
 	}
-	// 10 bytes each, twice while all is rewritten; the log; and what is put
-	// beside lookups.
+	// Allow 10 bytes per multihash, including those written during the lookups, and double that for a full compaction. Then add the
+	// log.
 	const besidePerSecond = 4e6
 	disk := 20*(mhs+besidePerSecond*c.Beside.Seconds()) + float64(c.MemoryBytes) + 1<<30
 	return uint64(disk), time.Duration((mhs/2e6+mhs/8e6)*1e9) + time.Minute + 2*c.Beside
 }
 
-// benchRun is a case being measured.
+// benchRun holds the state of a running case.
 type benchRun struct {
 	benchCase
 	dir string

@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The parts of a store's directory that written bytes are counted by. The
-// base line has all but its log in otherPart.
+// Written bytes are counted separately for these parts of a store's directory. For the baseline, everything except the log is in
+// otherPart.
 const (
 	logPart = iota
 	rowsPart
@@ -42,11 +42,11 @@ func diskPart(name string) int {
 
 const tableSuffix = ".sst"
 
-// countingFS counts what is written, and knows when nothing is any more.
+// countingFS counts written bytes, and detects when table files are no longer changing.
 type countingFS struct {
 	vfs.FS
 	written [diskParts]atomic.Uint64
-	tables  atomic.Int64 // being written
+	tables  atomic.Int64 // number of tables being written
 	last    atomic.Int64 // when a table was last changed, Unix nanoseconds
 }
 
@@ -66,9 +66,8 @@ func (f *countingFS) writtenBytes() (parts [diskParts]uint64, sum uint64) {
 	return parts, sum
 }
 
-// settle returns when no table was made, written or removed for quiet, and busy
-// is false: all compactions are done and what they replaced is deleted. It
-// returns the time when that was so first.
+// settle waits until compactions have finished and their input files are deleted: no table has been created, written or removed for the
+// duration quiet, and busy returns false. It returns the time of the last change.
 func (f *countingFS) settle(ctx context.Context, quiet time.Duration, busy func() (bool, error)) (time.Time, error) {
 	look := time.NewTicker(quiet / 20)
 	defer look.Stop()
@@ -159,7 +158,7 @@ func (c *countingFile) Close() error {
 	return c.File.Close()
 }
 
-// partBytes is the length of all files below dir, by part.
+// partBytes returns the total size of the files below dir, for each part.
 func partBytes(dir string) (parts [diskParts]uint64, err error) {
 	err = walkFiles(dir, func(path string, info fs.FileInfo) error {
 		parts[diskPart(path)] += uint64(info.Size())
@@ -168,7 +167,7 @@ func partBytes(dir string) (parts [diskParts]uint64, err error) {
 	return parts, err
 }
 
-// dirBytes is the length of all files below dir.
+// dirBytes returns the total size of the files below dir.
 func dirBytes(dir string) (sum uint64, err error) {
 	parts, err := partBytes(dir)
 	for _, n := range parts {
@@ -177,8 +176,7 @@ func dirBytes(dir string) (sum uint64, err error) {
 	return sum, err
 }
 
-// warm reads all files below dir once, so that they are in the page cache,
-// unless they do not fit there: then it returns false.
+// warm reads all files below dir into the page cache. If they would not fit, it reads nothing and returns false.
 func warm(dir string) (bool, error) {
 	size, err := dirBytes(dir)
 	if err != nil || size > procNumber("/proc/meminfo", "MemAvailable")<<10*9/10 {
@@ -194,8 +192,7 @@ func warm(dir string) (bool, error) {
 	})
 }
 
-// walkFiles calls fn for the files below dir; one that is removed meanwhile is
-// passed over.
+// walkFiles calls fn for each file below dir. It skips files that are removed during the walk.
 func walkFiles(dir string, fn func(path string, info fs.FileInfo) error) error {
 	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && !d.IsDir() {

@@ -14,16 +14,15 @@ import (
 )
 
 const (
-	findSamples = 50_000 // a goroutine and kind
-	// besidePerSecond is the rate of lookups beside ingest.
+	findSamples = 50_000 // per goroutine and kind
+	// besidePerSecond is the rate of lookups during ingest.
 	besidePerSecond = 1000
 	besideWorkers   = 32
 	batchKeys       = 1000
 	batches         = 200
 )
 
-// benchFinds measures lookups of the multihashes of the case, and of such as
-// are not there, by one goroutine and by two, while nothing else happens.
+// benchFinds measures hits and misses in an otherwise idle database, with one goroutine and with two.
 func (r *benchRun) benchFinds(ctx context.Context, when string) error {
 	inCache, err := warm(r.dir)
 	if err != nil {
@@ -45,7 +44,7 @@ func (r *benchRun) benchFinds(ctx context.Context, when string) error {
 
 type findKind struct {
 	name string
-	add  uint64 // to the number of a multihash that is there
+	add  uint64 // offset added to the number of a stored multihash
 	want bool
 }
 
@@ -56,7 +55,7 @@ func (r *benchRun) benchFind(ctx context.Context, when string, kind findKind, go
 	errs := make([]error, goroutines)
 	var start time.Time
 	var cpu float64
-	for _, samples := range []int{r.Finds / 5, r.Finds} { // the first warms up
+	for _, samples := range []int{r.Finds / 5, r.Finds} { // the first round is a warm-up
 		start, cpu = time.Now(), cpuSeconds()
 		var wg sync.WaitGroup
 		for i := range goroutines {
@@ -99,7 +98,7 @@ func (r *benchRun) findMany(ctx context.Context, kind findKind, samples int, see
 	return took, ctx.Err()
 }
 
-// addLatencies reports quantiles.
+// addLatencies reports the 50th, 99th and 99.9th percentiles of took.
 func (r *benchRun) addLatencies(name string, took []time.Duration) {
 	slices.Sort(took)
 	us := func(p float64) float64 { return float64(took[int(p*float64(len(took)-1))].Nanoseconds()) / 1e3 }
@@ -108,10 +107,9 @@ func (r *benchRun) addLatencies(name string, took []time.Duration) {
 	r.out.add(less, us(0.999), "%s, p99.9 us", name)
 }
 
-// benchBeside measures lookups, hits and misses in turns, while ads are written
-// at a rate. Lookups begin at their intended times, also while others hang, and
-// each is measured from its intended time on, so that nothing is left out of
-// the figures by waiting. Only multihashes of the case are looked up.
+// benchBeside measures alternating hits and misses while ads are written at the given rate. To avoid coordinated omission, lookups
+// start on a fixed schedule even if earlier ones are blocked, and each is timed from its scheduled start. Hits use only the multihashes
+// that were stored before.
 func (r *benchRun) benchBeside(ctx context.Context, g *ingest, mhsPerSecond float64) error {
 	r.phase("lookups beside ingest", &g.done)
 	ingesting, stop := context.WithCancel(ctx)
@@ -143,7 +141,7 @@ func (r *benchRun) benchBeside(ctx context.Context, g *ingest, mhsPerSecond floa
 	return nil
 }
 
-// latency is how long a lookup took since it was due, and the call alone.
+// latency holds the duration of a lookup, measured from its scheduled start and from the start of the call.
 type latency struct{ sinceDue, inFind time.Duration }
 
 func (r *benchRun) findAtRate(ctx context.Context, pace pacer) ([]latency, error) {
@@ -182,8 +180,7 @@ type batchFinder interface {
 	FindBatch([]multihash.Multihash) ([][]Value, error)
 }
 
-// benchBatches measures batches of random multihashes that are all there, if
-// the database takes batches.
+// benchBatches measures batch lookups of random stored multihashes, if the database supports batches.
 func (r *benchRun) benchBatches(ctx context.Context, when string) error {
 	b, ok := r.db.(batchFinder)
 	if !ok {
@@ -221,8 +218,8 @@ func (r *benchRun) benchBatches(ctx context.Context, when string) error {
 	return ctx.Err()
 }
 
-// BenchmarkFind reports lookups a second of one goroutine and of several, in
-// a compacted store of a million multihashes whose files are in the page cache.
+// BenchmarkFind reports lookups per second, with one goroutine and with several. The store has a million multihashes, is compacted, and
+// its files are in the page cache.
 func BenchmarkFind(b *testing.B) {
 	db, err := openBenchStore(b.TempDir(), newCountingFS(), DefaultMemoryBytes)
 	if err != nil {
@@ -262,8 +259,8 @@ func BenchmarkFind(b *testing.B) {
 	}
 }
 
-// BenchmarkFindBatch reports batches of a thousand hits in a store of a million multihashes that are
-// flushed, and not settled in pages yet.
+// BenchmarkFindBatch measures batches of 1,000 hits. The store has a million multihashes, which are flushed but not yet compacted into
+// pages.
 func BenchmarkFindBatch(b *testing.B) {
 	db, err := openBenchStore(b.TempDir(), newCountingFS(), DefaultMemoryBytes)
 	if err != nil {

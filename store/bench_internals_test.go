@@ -8,16 +8,15 @@ import (
 	"github.com/signpost-index/signpost/store/internal/rows"
 )
 
-// All that benchmarks use of the inside of a store is in this file.
+// This file contains every access that the benchmarks make to the internals of a store.
 
-// flushStore makes both databases have everything, and drops the log.
+// flushStore flushes both databases and truncates the log.
 func flushStore(ctx context.Context, s *Store) error { return s.state.TruncateLog(ctx, true) }
 
 // compactPostings merges all postings into one level.
 func compactPostings(ctx context.Context, s *Store) error { return s.state.Index.Compact(ctx) }
 
-// storeIsBusy tells whether compactions or removals of files are still to
-// come, as far as a store knows.
+// storeIsBusy reports whether the store has running compactions or obsolete files left to delete.
 func storeIsBusy(s *Store) (bool, error) {
 	st, err := s.state.Index.Stats(0)
 	m := s.state.Rows.Metrics()
@@ -29,8 +28,7 @@ func compactRows(ctx context.Context, s *Store) error {
 	return errors.Join(s.state.Rows.Flush(), s.state.Rows.Compact(ctx, []byte{0}, []byte{0xff}, true))
 }
 
-// rowBytes is the space the rows take on disk and what of it is behind each
-// prefix byte, which is an estimate.
+// rowBytes returns the size of the rows on disk, and an estimate of the size for each key prefix.
 func rowBytes(s *Store) (sum uint64, byPrefix map[byte]uint64, err error) {
 	byPrefix = make(map[byte]uint64)
 	it, err := s.state.Rows.NewIter(nil)
@@ -48,5 +46,5 @@ func rowBytes(s *Store) (sum uint64, byPrefix map[byte]uint64, err error) {
 	return uint64(s.state.Rows.Metrics().Total().TablesSize), byPrefix, nil
 }
 
-// ledgerPrefixes are of the rows that remember ads, and not records.
+// ledgerPrefixes are the key prefixes of the rows that track ads rather than records.
 var ledgerPrefixes = []byte{rows.PrefixLedger, rows.PrefixAbove, rows.PrefixPending}

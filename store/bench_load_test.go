@@ -18,9 +18,9 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// BenchmarkLoad loads LOAD_N (10 million) postings of 100,000 records into a store on disk with LOAD_MEMORY_MIB
-// (1024) of memory: sorted by hash, as another store gives them, and in no order. If there is a
-// LOAD_DIR, the unsorted store stays there, for BenchmarkLookups.
+// BenchmarkLoad loads LOAD_N (10 million) postings of 100,000 records into an on-disk store with LOAD_MEMORY_MIB (1024) of memory. It
+// runs once with postings sorted by hash, as another store exports them, and once unsorted. If LOAD_DIR is set, the unsorted store is
+// kept there for BenchmarkLookups.
 func BenchmarkLoad(b *testing.B) {
 	n, memory := benchNumber(b, "LOAD_N", 10_000_000), benchNumber(b, "LOAD_MEMORY_MIB", 1024)
 	for _, order := range []string{"sorted", "unsorted"} {
@@ -45,7 +45,7 @@ func benchNumber(b *testing.B, name string, n uint64) uint64 {
 	return n
 }
 
-// loadedPrefix is the beginning of the i-th hash of an unsorted load.
+// loadedPrefix returns the first 64 bits of the i-th hash of an unsorted load.
 func loadedPrefix(i uint64) uint64 {
 	v := (i + 1) * 0x9e3779b97f4a7c15
 	return (v ^ v>>30) * 0xbf58476d1ce4e5b9

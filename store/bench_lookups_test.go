@@ -19,14 +19,13 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// BenchmarkLookups finds the record IDs of single hashes in settled indexes, with 64 MiB of memory each:
+// BenchmarkLookups looks up the record IDs of single hashes in three compacted indexes, each with 64 MiB of memory:
+//   - small: a store with 3 million multihashes
+//   - large: a store with LOAD_N (10 million) multihashes
+//   - plain: PLAIN_N (one million) multihashes in the layout of plain_test.go
 //
-//	small  a store of 3 million
-//	large  a store of LOAD_N (10 million)
-//	plain  PLAIN_N (a million) in the layout of plain_test.go
-//
-// It makes those that are not in LOAD_DIR yet. It reads their files into the page cache first, unless LOAD_COLD is set:
-// that is for a control group with less memory than the index.
+// It creates the indexes that are not yet in LOAD_DIR, and reads their files into the page cache. Set LOAD_COLD to skip the reading,
+// when running in a cgroup with less memory than the index needs.
 func BenchmarkLookups(b *testing.B) {
 	dir := cmp.Or(os.Getenv("LOAD_DIR"), b.TempDir())
 	b.Run("small", func(b *testing.B) { lookUpInStore(b, filepath.Join(dir, "small"), 3_000_000) })
@@ -46,7 +45,7 @@ func isMissing(dir string) bool {
 func liveHeap() float64 {
 	var m runtime.MemStats
 	runtime.GC()
-	runtime.GC() // for pools and finalizers
+	runtime.GC() // a second collection clears sync.Pools and finalized objects
 	runtime.ReadMemStats(&m)
 	return float64(m.HeapAlloc)
 }
@@ -73,7 +72,7 @@ func lookUpInStore(b *testing.B, dir string, n uint64) {
 	})
 }
 
-// lookUpInPlain fills the base line in the order of its keys, which is fast and leaves it in one level.
+// lookUpInPlain measures lookups in the baseline. It fills the database in key order, which is fast and produces a single level.
 func lookUpInPlain(b *testing.B, dir string, n uint64) {
 	key := func(i uint64) multihash.Multihash {
 		step := (1<<64 - 1) / n
@@ -96,13 +95,13 @@ func lookUpInPlain(b *testing.B, dir string, n uint64) {
 		}
 		storetest.Must(b, errors.Join(db.flush(b.Context()), db.compact(b.Context()), db.close()))
 	}
-	db, err := openBenchPlain(dir, newCountingFS(), lookupsMemory) // anew, as memtables take the cache's memory
+	db, err := openBenchPlain(dir, newCountingFS(), lookupsMemory) // reopen, because memtables use the cache's memory
 	storetest.Must(b, err)
 	defer func() { storetest.Must(b, db.close()) }()
 	lookUp(b, dir, n, func(i uint64) ([]uint64, error) { return lookupPostings(db.db, key(i)) })
 }
 
-// lookUp measures find, which has an ID for each number below n, and none for others.
+// lookUp measures find, which must return one ID for each number below n and none for other numbers.
 func lookUp(b *testing.B, dir string, n uint64, find func(i uint64) ([]uint64, error)) {
 	size, err := dirBytes(dir)
 	if err == nil && os.Getenv("LOAD_COLD") == "" {

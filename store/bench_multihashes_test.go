@@ -8,13 +8,12 @@ import (
 
 const (
 	benchMHBytes = 2 + 32
-	// missing is added to the number of a multihash to get one that was not put.
+	// missing is added to the number of a multihash to get one that is not stored.
 	missing = 1 << 40
 )
 
-// benchMHs makes the multihashes of benchmarks: sha2-256 in looks, each from
-// its number alone, in a twentieth of the time sha256 would need, so that what
-// making them costs matters little. What was made is valid until the next call.
+// benchMHs generates multihashes for benchmarks. They have the format of sha2-256, but are derived from their number about 20 times
+// faster, so that generating them hardly affects the results. The returned multihashes are valid until the next call.
 type benchMHs struct {
 	raw []byte
 	mhs []multihash.Multihash
@@ -57,8 +56,7 @@ func fillMH(mh multihash.Multihash, n uint64) {
 	}
 }
 
-// mix is the n-th output of SplitMix64 (Steele, Lea and Flood 2014): a
-// bijection, so no two multihashes are the same.
+// mix returns the n-th output of SplitMix64 (Steele, Lea and Flood 2014). It is a bijection, so all multihashes are distinct.
 func mix(n uint64) uint64 {
 	n = (n + 1) * 0x9e3779b97f4a7c15
 	n = (n ^ n>>30) * 0xbf58476d1ce4e5b9

@@ -14,17 +14,14 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// benchPlain is the base line as a benchDB: the layout of plain_test.go, one
-// Merge key a multihash, in a Pebble database of its own with a log that is
-// never synced. It has no records: finding reads record IDs only. Both are in
-// its favour.
+// benchPlain is the baseline benchDB. It is a Pebble database with the layout of plain_test.go: one merge key per multihash. Two
+// simplifications favour it over the store: its log is never synced, and it has no records, so a lookup reads only record IDs.
 type benchPlain struct {
 	db  *pebble.DB
 	ids atomic.Uint64
 }
 
-// openBenchPlain gives all of memoryBytes to the block cache; memtables come
-// on top.
+// openBenchPlain opens the baseline. The block cache gets all of memoryBytes, and memtables use additional memory.
 func openBenchPlain(dir string, fs *countingFS, memoryBytes int64) (*benchPlain, error) {
 	opts := &pebble.Options{
 		FS:                          fs,
@@ -75,7 +72,7 @@ func (b *benchPlain) find(mh multihash.Multihash) (bool, error) {
 type plainWriter struct {
 	b   *benchPlain
 	id  uint64
-	mhs []multihash.Multihash // scratch: they are sorted
+	mhs []multihash.Multihash // scratch buffer for sorting
 }
 
 func (w *plainWriter) begin(uint64) error {
@@ -93,7 +90,7 @@ func (w *plainWriter) put(mhs []multihash.Multihash) error {
 
 func (w *plainWriter) commit() error { return nil }
 
-// plainLogger passes over what Pebble says, unless it cannot go on.
+// plainLogger discards Pebble's messages, and panics on a fatal error.
 type plainLogger struct{}
 
 func (plainLogger) Infof(string, ...any)              {}

@@ -11,17 +11,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cpuSeconds is what this process has used so far, on all cores.
+// cpuSeconds returns the user and system CPU time that this process has used.
 func cpuSeconds() float64 {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
-		panic(err) // cannot be: the arguments are right
+		panic(err) // impossible with valid arguments
 	}
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano()).Seconds()
 }
 
-// procNumber reads the number after "name:" in a file of Linux's /proc, 0 if
-// there is none.
+// procNumber returns the number after "name:" in a Linux /proc file, or 0 if there is none.
 func procNumber(file, name string) (n uint64) {
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -38,19 +37,18 @@ func procNumber(file, name string) (n uint64) {
 	return 0
 }
 
-// peakBytes is the most memory this process ever had, residentBytes what it
-// has.
+// peakBytes returns the peak resident memory of this process, and residentBytes the current amount.
 func peakBytes() uint64     { return procNumber("/proc/self/status", "VmHWM") << 10 }
 func residentBytes() uint64 { return procNumber("/proc/self/status", "VmRSS") << 10 }
 
-// ioWrittenBytes is what the kernel says this process has sent, or will send,
-// to the disk, less what was truncated before it got there.
+// ioWrittenBytes returns the kernel's count of the bytes that this process has written to disk, including dirty pages. It excludes data
+// that was truncated before it reached the disk.
 func ioWrittenBytes() uint64 {
 	const file = "/proc/self/io"
 	return procNumber(file, "write_bytes") - procNumber(file, "cancelled_write_bytes")
 }
 
-// machine describes where figures come from.
+// machine returns the model name of the CPU.
 func machine() (s string) {
 	b, err := os.ReadFile("/proc/cpuinfo")
 	if err != nil {

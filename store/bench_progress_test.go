@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// progressReport says from time to time how far a case is.
+// progressReport periodically prints the progress of a case.
 type progressReport struct {
 	c     benchCase
 	dir   string
@@ -18,9 +18,9 @@ type progressReport struct {
 	mu    sync.Mutex
 	name  string
 	begun time.Time
-	done  *atomic.Uint64 // nil: not counted
-	last  uint64         // done when it was said last, or when the phase began
-	from  uint64         // done when the phase began
+	done  *atomic.Uint64 // number of multihashes written; nil if the phase does not count them
+	last  uint64         // value of done at the last report, or at the start of the phase
+	from  uint64         // value of done at the start of the phase
 }
 
 func startProgress(c benchCase, dir string, say func(format string, args ...any)) *progressReport {
@@ -35,8 +35,7 @@ func (p *progressReport) stop() {
 	<-p.ended
 }
 
-// phase begins the next part of the work; done counts multihashes, if it is
-// not nil.
+// phase starts the next phase of the case. If done is not nil, it counts the written multihashes.
 func (p *progressReport) phase(name string, done *atomic.Uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -67,7 +66,7 @@ func (p *progressReport) report() {
 	}
 }
 
-// line is what there is to say, interval after the last time.
+// line formats a progress report. The interval is the time since the previous report.
 func (p *progressReport) line(interval time.Duration) string {
 	bytes, err := dirBytes(p.dir)
 	if err != nil {

@@ -15,16 +15,15 @@ const (
 	benchAdMHs = adChunks * chunkMHs
 )
 
-// ingest is load on a benchDB: ads of adMHs multihashes in chunks of at most
-// chunkMHs, by some publishers at once. The i-th ad has the multihashes
-// numbered from i*adMHs on.
+// ingest generates write load on a benchDB. Concurrent publishers write ads of adMHs multihashes, in chunks of at most chunkMHs. The
+// multihashes of the i-th ad are numbered from i*adMHs.
 type ingest struct {
 	adMHs   uint64
 	writers []benchWriter
-	next    atomic.Uint64 // ad
+	next    atomic.Uint64 // number of the next ad
 
-	done    atomic.Uint64 // multihashes
-	calling atomic.Int64  // nanoseconds spent in the writers' calls, all together
+	done    atomic.Uint64 // number of multihashes written
+	calling atomic.Int64  // total nanoseconds spent in the writers' calls
 }
 
 func newIngest(db benchDB, adMHs uint64, writers int) *ingest {
@@ -35,9 +34,8 @@ func newIngest(db benchDB, adMHs uint64, writers int) *ingest {
 	return g
 }
 
-// run writes ads until there are ads of them, or until ctx ends, which is not
-// an error; at mhsPerSecond all together, or as fast as it goes if that is 0.
-// An ad under way at the end stays unfinished.
+// run writes ads until their total reaches ads or ctx is cancelled. Cancellation is not an error, and leaves the ads in progress
+// unfinished. The combined rate of all writers is mhsPerSecond, or unlimited if that is 0.
 func (g *ingest) run(ctx context.Context, ads uint64, mhsPerSecond float64) error {
 	errs := make([]error, len(g.writers))
 	pace := pacer{start: time.Now(), from: g.done.Load(), perSecond: mhsPerSecond}
@@ -83,8 +81,7 @@ func (g *ingest) write(ctx context.Context, w benchWriter, ad uint64, made *benc
 	return nil
 }
 
-// pacer holds work back to a rate: the work numbered n is due n/perSecond after
-// the start, whether or not what came before was late.
+// pacer limits work to a fixed rate. Item n is due (n-from)/perSecond seconds after start, even if earlier items were late.
 type pacer struct {
 	start     time.Time
 	from      uint64
@@ -95,7 +92,7 @@ func (p pacer) due(n uint64) time.Time {
 	return p.start.Add(time.Duration(float64(n-p.from) / p.perSecond * 1e9))
 }
 
-// wait returns when work n is due, or with ctx's error.
+// wait blocks until item n is due or ctx is done, and returns ctx.Err().
 func (p pacer) wait(ctx context.Context, n uint64) error {
 	if p.perSecond == 0 {
 		return ctx.Err()
@@ -114,7 +111,7 @@ func (p pacer) wait(ctx context.Context, n uint64) error {
 	}
 }
 
-// makingCPU is the CPU time a multihash costs to make, measured with up to n.
+// makingCPU returns the CPU time that generating one multihash takes. It measures n multihashes, clamped to 1 to 20 million.
 func makingCPU(adMHs, n uint64) (seconds float64) {
 	var made benchMHs
 	n = max(min(n, 20e6), 1e6)
@@ -125,9 +122,8 @@ func makingCPU(adMHs, n uint64) (seconds float64) {
 	return (cpuSeconds() - start) / float64(n)
 }
 
-// benchPuts puts all multihashes of a case, flushes and settles, and says what
-// each costs. It returns the speed of the ingest alone, making the multihashes
-// included, in multihashes a second.
+// benchPuts writes all multihashes of a case, flushes, waits for background work, and reports the cost of each phase. It returns the
+// rate of the write phase in multihashes per second, including the time to generate them.
 func (r *benchRun) benchPuts(ctx context.Context, g *ingest, ads uint64) (mhsPerSecond float64, err error) {
 	making := makingCPU(g.adMHs, r.mhs)
 	r.phase("puts", &g.done)
@@ -173,7 +169,7 @@ func (r *benchRun) benchPuts(ctx context.Context, g *ingest, ads uint64) (mhsPer
 	return n / put.Seconds(), err
 }
 
-// addWritten reports what was written so far, by part of the directory.
+// addWritten reports the bytes written so far, for each part of the directory.
 func (r *benchRun) addWritten(n float64, unit string, kernel uint64) {
 	parts, sum := r.fs.writtenBytes()
 	r.out.add(less, float64(sum)/n, "bytes/%s written, counted at the file system", unit)
@@ -186,7 +182,7 @@ func (r *benchRun) addWritten(n float64, unit string, kernel uint64) {
 	r.out.add(less, float64(kernel)/n, "bytes/%s written, /proc/self/io", unit)
 }
 
-// addDiskBytes reports the bytes on disk of all multihashes of the case.
+// addDiskBytes reports the current disk usage per multihash.
 func (r *benchRun) addDiskBytes(when string) error {
 	parts, err := partBytes(r.dir)
 	r.addBytes(parts, when)
@@ -196,8 +192,7 @@ func (r *benchRun) addDiskBytes(when string) error {
 	return err
 }
 
-// addBytes reports bytes on disk. What is left of the log is apart: it does not
-// grow with the number of multihashes.
+// addBytes reports disk usage. The log is reported separately, because it does not grow with the number of multihashes.
 func (r *benchRun) addBytes(parts [diskParts]uint64, when string) {
 	sum := uint64(0)
 	for _, n := range parts {

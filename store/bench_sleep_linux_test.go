@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sleep returns after d, to some 60 us; time.Sleep may be a millisecond late,
-// which would be taken for the store's. It may be early, and blocks a thread.
+// sleep waits for d with a precision of about 60 µs. time.Sleep can be a millisecond late, which would count as latency of the store.
+// Unlike time.Sleep, it blocks a thread and may return early.
 func sleep(d time.Duration) {
 	left := unix.NsecToTimespec(int64(d))
 	_ = unix.Nanosleep(&left, nil)

@@ -10,29 +10,29 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// benchDB is what is measured: the store, or the base line.
+// benchDB is the database under test: the store or the baseline.
 type benchDB interface {
 	// writer returns the writer of the i-th publisher.
 	writer(i int) benchWriter
 	// flush writes everything that is in memory into tables.
 	flush(context.Context) error
-	// busy tells whether background work is left.
+	// busy reports whether background work remains.
 	busy() (bool, error)
 	// compact merges all tables into one level.
 	compact(context.Context) error
-	// find tells whether mh is there, reading all that an answer needs.
+	// find reports whether mh is stored. It reads all the data that a response needs.
 	find(mh multihash.Multihash) (bool, error)
 	close() error
 }
 
-// benchWriter writes ads, one after the other: begin, puts, commit.
+// benchWriter writes one ad at a time: a call to begin, any number of calls to put, and a call to commit.
 type benchWriter interface {
 	begin(ad uint64) error
 	put([]multihash.Multihash) error
 	commit() error
 }
 
-// benchStore is the store as a benchDB, through its exported methods.
+// benchStore adapts a Store to benchDB.
 type benchStore struct{ *Store }
 
 func openBenchStore(dir string, fs *countingFS, memoryBytes int64) (benchStore, error) {
@@ -54,10 +54,10 @@ func (b benchStore) find(mh multihash.Multihash) (bool, error) {
 	return len(values) > 0, err
 }
 
-// benchContextBytes is the length of context IDs: a digest.
+// benchContextBytes is the length of a context ID, which is typically a digest.
 const benchContextBytes = 32
 
-// benchMetadata says "bitswap", which most ads say.
+// benchMetadata is the metadata for Bitswap, which most ads use.
 var benchMetadata = []byte{0x80, 0x12}
 
 // storeWriter writes the chain of one publisher.
@@ -74,7 +74,7 @@ func (w *storeWriter) begin(ad uint64) error {
 	return w.beginRef(ad, AdRef{Ad: benchCID(ad), Prev: w.prev.Ad, Pos: w.prev.Pos + 1})
 }
 
-// writeRef writes the ad named ref.
+// writeRef writes and commits the ad that ref identifies.
 func (w *storeWriter) writeRef(ad uint64, ref AdRef, mhs []multihash.Multihash) error {
 	if err := w.beginRef(ad, ref); err != nil {
 		return err
@@ -103,7 +103,7 @@ func (w *storeWriter) commit() error {
 	return err
 }
 
-// benchCID names the n-th ad.
+// benchCID returns the CID of the n-th ad.
 func benchCID(n uint64) cid.Cid {
 	var m benchMHs
 	return cid.NewCidV1(cid.DagJSON, m.of(1<<50 + n)[0])

@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// figure is one row of one column of the table. Its name has its unit.
+// figure is one cell of the result table. Its name includes the unit.
 type figure struct {
 	Name  string
 	Value float64
 	Good  good
 }
 
-// good says which way a figure is better, for the ratio to the base line.
+// good tells whether higher or lower values of a figure are better. It determines the direction of the ratio to the baseline.
 type good int
 
 const (
@@ -24,7 +24,7 @@ const (
 	less
 )
 
-// figures are one column: what one case measured, in order.
+// figures holds the measurements of one case, in order.
 type figures []figure
 
 func (f *figures) add(g good, value float64, format string, args ...any) {
@@ -39,14 +39,14 @@ func (f figures) find(name string) (figure, bool) {
 	return f[i], true
 }
 
-// column of the table: figures with a heading.
+// column is a column of the result table.
 type column struct {
 	head []string
 	figures
 	ratio bool
 }
 
-// ratios is how many times better base's figures are in f.
+// ratios returns, for each comparable figure, the factor by which f is better than base.
 func ratios(f, base figures) (r figures) {
 	for _, a := range f {
 		b, ok := base.find(a.Name)
@@ -61,7 +61,7 @@ func ratios(f, base figures) (r figures) {
 	return r
 }
 
-// rowNames are the names of all columns' figures, each column's in its order.
+// rowNames returns the names of the figures of all columns. It preserves the order within each column.
 func rowNames(cols []column) (names []string) {
 	for _, c := range cols {
 		at := 0
@@ -108,7 +108,7 @@ func table(cols []column) string {
 	return aligned(cells)
 }
 
-// aligned has the first column flush left and the others flush right.
+// aligned formats cells as a table. The first column is left-aligned, and the others are right-aligned.
 func aligned(cells [][]string) string {
 	widths := make([]int, len(cells[0]))
 	for _, row := range cells {
@@ -127,7 +127,7 @@ func aligned(cells [][]string) string {
 	return b.String()
 }
 
-// number has three digits that matter, or all before the point, in groups.
+// number formats v with three significant digits and thousands separators. It keeps all digits before the decimal point.
 func number(v float64) string {
 	if math.IsNaN(v) || math.IsInf(v, 0) {
 		return "-"

@@ -22,16 +22,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The figures of doc/reference/benchmarks.md: `make bench` and `make bench-long` run
+// TestFigures measures the figures for doc/reference/benchmarks.md. `make bench` and `make bench-long` run a command such as:
 //
 //	go test -count 1 -timeout 0 -run '^TestFigures$' -v ./store -figures 'store/20M plain/20M'
 //
-// One case after the other is measured by a process of its own in a directory
-// of its own below TMPDIR, and then one table shows all:
+// The cases run one at a time, each in its own process and its own directory below TMPDIR. The phases of a case are: write, flush, wait
+// for background work, look up, compact, look up again, and look up during ingest.
 //
-//	puts → flush → settle → lookups → compact → lookups → lookups beside ingest
-//
-// plain is the base line; where a size has both, a column shows their ratio.
+// The results are printed as a table. The kind "plain" is the baseline. If a size is measured for both the store and the baseline, an
+// extra column shows their ratio.
 
 var figureCases = flag.String("figures", "", "measure these `cases`, KIND/SIZE[/MEMORY[/WRITERS]] each, such as "+
 	"'store/20M/1GiB/1 plain/20M ads10/200k', and print a table")
@@ -66,8 +65,7 @@ func TestFigures(t *testing.T) {
 	printTables(os.Stdout, measured)
 }
 
-// checkNeeds says what the cases will take and fails if the disk has not as
-// much.
+// checkNeeds prints the estimated disk space and time for the cases, and fails the test if there is not enough free space.
 func checkNeeds(t *testing.T, cases []benchCase) {
 	dir := os.TempDir()
 	usage, err := vfs.Default.GetDiskUsage(dir)
@@ -92,8 +90,7 @@ func checkNeeds(t *testing.T, cases []benchCase) {
 		number(float64(procNumber("/proc/meminfo", "MemTotal")<<10)/1e9), runtime.Version(), runtime.GOOS, runtime.GOARCH)
 }
 
-// printTables prints the cases of many multihashes in one table, with ratios,
-// and those of small ads in another.
+// printTables prints two tables: one for the store and plain cases with their ratios, and one for the cases with small ads.
 func printTables(w io.Writer, measured []column) {
 	var large, small []column
 	for _, c := range measured {
@@ -125,7 +122,7 @@ const (
 	benchDirEnv  = "STORE_BENCH_DIR"
 )
 
-// runApart measures a case in a process and a directory of its own.
+// runApart measures a case in a child process with its own directory.
 func (c benchCase) runApart(ctx context.Context) (f figures, err error) {
 	dir, err := os.MkdirTemp("", "signpost-store-bench-")
 	if err != nil {
@@ -141,10 +138,10 @@ func (c benchCase) runApart(ctx context.Context) (f figures, err error) {
 		return nil, err
 	}
 	cmd := exec.CommandContext(ctx, binary)
-	// Two malloc arenas and a limit for Go's heap, as signpost indexer has.
+	// Use two malloc arenas, as `signpost indexer` does. The child also sets the same kind of limit for the Go heap.
 	cmd.Env = append(os.Environ(), "MALLOC_ARENA_MAX=2", benchCaseEnv+"="+string(text), benchDirEnv+"="+dir)
 	cmd.Stderr = os.Stderr
-	// The process ends when its input does, which is when this one ends.
+	// The child exits when its standard input is closed, so it cannot outlive this process.
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
@@ -156,8 +153,7 @@ func (c benchCase) runApart(ctx context.Context) (f figures, err error) {
 	return f, json.Unmarshal(out, &f)
 }
 
-// ignoreClosed passes an error on unless it says that a pipe was closed, which
-// waiting for a process does.
+// ignoreClosed returns err, or nil if err is os.ErrClosed. Waiting for a process already closes its pipes.
 func ignoreClosed(err error) error {
 	if errors.Is(err, os.ErrClosed) {
 		return nil
@@ -165,8 +161,7 @@ func ignoreClosed(err error) error {
 	return err
 }
 
-// runBenchCase measures the case of the environment, prints its figures as
-// JSON and ends the process.
+// runBenchCase measures the case given in the environment, prints its figures as JSON, and exits.
 func runBenchCase() {
 	die := func(err error) {
 		if err != nil {
@@ -194,7 +189,7 @@ func runBenchCase() {
 	os.Exit(0)
 }
 
-// TestFiguresOfSmallCases measures what is too small to mean anything.
+// TestFiguresOfSmallCases is a smoke test of the benchmark code. Its cases are too small to give meaningful figures.
 func TestFiguresOfSmallCases(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")

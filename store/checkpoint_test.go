@@ -10,13 +10,12 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestCheckpointUnderLoadIsConsistent takes copies while ads are written and
-// opens each: it is one moment of the original, not before the call, and
-// complete.
+// TestCheckpointUnderLoadIsConsistent creates checkpoints while ads are written, and opens each one. A checkpoint must be a complete
+// snapshot of a single point in time, no earlier than the call.
 func TestCheckpointUnderLoadIsConsistent(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := testConfig(fs)
-	cfg.MemoryBytes = 1 // flushes and splits all the time
+	cfg.MemoryBytes = 1 // forces frequent flushes and splits
 	s := openWith(t, cfg)
 	const each = 100
 	ads := uint64(60)

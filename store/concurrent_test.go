@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestEverythingAtOnce has publishers write contexts of their own and one they
-// share, while finds, scrapes, status and syncs go on.
+// TestEverythingAtOnce runs several publishers, which write their own contexts and a shared one, concurrently with lookups, metric
+// scrapes, status calls and syncs.
 func TestEverythingAtOnce(t *testing.T) {
 	cfg := testConfig(vfs.NewMem())
 	cfg.SyncEvery, cfg.SyncBytes = time.Millisecond, 1<<10

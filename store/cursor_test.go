@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// putPart begins an ad, resumes it and puts its chunks from where the cursor
-// says up to and without chunk end. It returns the writer and how many it put.
+// putPart begins or resumes an ad, and writes its chunks from the stored cursor up to but not including end. It returns the writer and
+// the number of chunks written.
 func putPart(t *testing.T, s *Store, ad Ad, end int) (w *AdWriter, puts int) {
 	t.Helper()
 	w, err := s.Begin(ad)
@@ -32,8 +32,8 @@ func putPart(t *testing.T, s *Store, ad Ad, end int) (w *AdWriter, puts int) {
 	return w, puts
 }
 
-// TestLargeAdResumesFromItsCursor: after power loss an ad in work goes on after
-// the last chunk that survived, and ends as if it had been put once.
+// TestLargeAdResumesFromItsCursor checks that after a power loss, an unfinished ad resumes after the last durable chunk. The result
+// must be the same as without the interruption.
 func TestLargeAdResumesFromItsCursor(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := openTest(t, fs)
@@ -43,7 +43,7 @@ func TestLargeAdResumesFromItsCursor(t *testing.T) {
 		t.Fatalf("%d chunks put at first", n)
 	}
 	storetest.Must(t, s.Sync())
-	if err := w.PutTo(storetest.MHs(300, 10), []byte("4")); err != nil { // lost
+	if err := w.PutTo(storetest.MHs(300, 10), []byte("4")); err != nil { // lost in the crash
 		t.Fatal(err)
 	}
 	s = openTest(t, fs.CrashClone(vfs.CrashCloneCfg{}))

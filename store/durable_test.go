@@ -51,7 +51,7 @@ func TestCommitIsDurableAfterSyncNotBefore(t *testing.T) {
 
 func TestWaitDurable(t *testing.T) {
 	cfg := testConfig(vfs.NewMem())
-	cfg.SyncBytes = 1 // a commit kicks the syncer
+	cfg.SyncBytes = 1 // every commit wakes the syncer
 	s, err := Open(cfg)
 	storetest.Must(t, err)
 	seq := write(t, s, storetest.NewChain("pub", "prov").Next("a", "m"), storetest.Content, storetest.MH(1))
@@ -115,9 +115,8 @@ func TestClosedStoreRefuses(t *testing.T) {
 	}
 }
 
-// TestPowerLossKeepsWhatWasDurable writes from several goroutines while the
-// syncer works, takes the power away at random instants, and compares what
-// was reported durable just before with what is there afterwards.
+// TestPowerLossKeepsWhatWasDurable writes from several goroutines while the syncer runs, and simulates power losses at random times.
+// Everything that was reported as durable before a power loss must survive it.
 func TestPowerLossKeepsWhatWasDurable(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
@@ -147,7 +146,7 @@ func powerLoss(t *testing.T, rng *rand.Rand) {
 	var (
 		claims []claim
 		wg     sync.WaitGroup
-		ticks  = make(chan struct{}) // one a commit
+		ticks  = make(chan struct{}) // one value per commit
 	)
 	for pub := range writers {
 		wg.Go(func() {

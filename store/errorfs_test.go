@@ -18,15 +18,14 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// failFrom fails write operations (or read operations) by number: the n-th,
-// or the n-th and all after.
+// failFrom injects an error into the n-th read or write operation. If all is set, every later one fails too.
 type failFrom struct {
 	n       int64
 	kind    errorfs.OpReadWrite
 	all     bool
 	count   atomic.Int64
 	hit     atomic.Bool
-	stopped atomic.Bool // the store
+	stopped atomic.Bool // the store has stopped accepting writes
 }
 
 func (f *failFrom) String() string { return fmt.Sprintf("fail from %d", f.n) }
@@ -46,9 +45,8 @@ func (f *failFrom) MaybeError(op errorfs.Op) error {
 	return nil
 }
 
-// TestFailedWriteNeverLeadsToAWrongState fails the n-th write to disk, for
-// every n that a run of some operations makes, and then looks at what a
-// restart and what a power loss would find.
+// TestFailedWriteNeverLeadsToAWrongState runs a sequence of operations many times, and fails a different disk write in each run. It
+// then checks the state after a restart and after a power loss.
 func TestFailedWriteNeverLeadsToAWrongState(t *testing.T) {
 	slowtest.Mark(t)
 	for _, all := range []bool{false, true} {
@@ -79,8 +77,8 @@ func TestFailedWriteNeverLeadsToAWrongState(t *testing.T) {
 	}
 }
 
-// TestFailedReadChangesNothing fails the n-th read: some operation may say so,
-// but the store goes on, and what is on disk is complete.
+// TestFailedReadChangesNothing fails a different disk read in each run. An operation may return the error, but the store must keep
+// working and the data on disk must remain complete.
 func TestFailedReadChangesNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -101,8 +99,7 @@ func TestFailedReadChangesNothing(t *testing.T) {
 	t.Logf("%d reads", n)
 }
 
-// failures is how many operations the short forms fail at most: a run of some seeds makes
-// thousands.
+// failures returns about how many operations a test fails without -soak. With some seeds, a run has thousands of operations.
 func failures() int64 {
 	if testing.Short() {
 		return 2
@@ -110,8 +107,7 @@ func failures() int64 {
 	return 10
 }
 
-// spread widens a stride so that the short form does not fail more operations than that,
-// spread over the whole run.
+// spread increases stride so that about failures() operations fail, evenly spaced over the run. With -soak, it returns stride.
 func spread(t *testing.T, seed uint64, kind errorfs.OpReadWrite, stride int64) int64 {
 	t.Helper()
 	if *soak {
@@ -135,7 +131,7 @@ func runWithErrors(t *testing.T, seed uint64, f *failFrom, steps int) {
 	if err == nil {
 		if err := r.recovered(s); err == nil {
 			err = r.steps(steps)
-			// A progress that could not be read is zero.
+			// After a failed read, the store reports zero progress, which causes other errors.
 			misread := f.kind == errorfs.OpIsRead && f.hit.Load()
 			if err != nil && !errors.Is(err, errorfs.ErrInjected) && !misread {
 				fatal("unexpected error", err)
@@ -145,7 +141,7 @@ func runWithErrors(t *testing.T, seed uint64, f *failFrom, steps int) {
 			f.stopped.Store(true)
 		}
 		_ = r.sync()
-		_, err := s.Find(storetest.MH(1)) // reads go on
+		_, err := s.Find(storetest.MH(1)) // lookups must still work
 		if err != nil && !errors.Is(err, errorfs.ErrInjected) {
 			fatal("find", err)
 		}

@@ -14,10 +14,10 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// TestScannedAndFollowedKeysAreAllThereAre: what is put before, meanwhile and
-// after comes by one or the other, flushed or not, also while buckets split.
+// TestScannedAndFollowedKeysAreAllThereAre checks that the scan and the stream of new keys together deliver every key. This covers keys
+// written before, during and after the scan, flushed or not, and while buckets split.
 func TestScannedAndFollowedKeysAreAllThereAre(t *testing.T) {
-	synctest.Test(t, scanAndFollow) // a poll without news takes a second
+	synctest.Test(t, scanAndFollow) // a poll that finds no new keys takes a second
 }
 
 func scanAndFollow(t *testing.T) {
@@ -95,8 +95,8 @@ func scanAndFollow(t *testing.T) {
 	}
 }
 
-// TestASyncWithoutKeysWaitsForNoFollower: a frontend that begins again where it was holds up
-// neither announces nor roles.
+// TestASyncWithoutKeysWaitsForNoFollower checks that a frontend that resumes from an earlier position does not delay syncs that add no
+// keys, such as those for announces and roles.
 func TestASyncWithoutKeysWaitsForNoFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openTest(t, vfs.NewMem())

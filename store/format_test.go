@@ -12,9 +12,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestThereIsDataOfTheFormatsThatAreWritten: neither an edit nor an update of Pebble
-// changes unseen which programs can open what this one writes. Whoever changes it has
-// written data for e2e, which later releases have to open, and told operators.
+// TestThereIsDataOfTheFormatsThatAreWritten guards against unnoticed format changes, whether from an edit or from a Pebble update. The
+// current format must have test data in e2e, which later releases must be able to open, and a row in the upgrade guide.
 func TestThereIsDataOfTheFormatsThatAreWritten(t *testing.T) {
 	fs := vfs.NewMem()
 	storetest.Must(t, openTest(t, fs).Close())

@@ -11,16 +11,14 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestNothingSkippedIsBelowTheMarkOfTheFreeze races ads against the latch: an
-// ad that is skipped because of it is above FrozenAt, as the node that takes
-// over goes on from there.
+// TestNothingSkippedIsBelowTheMarkOfTheFreeze races ads against Freeze. Every ad that is skipped because of the freeze must be newer
+// than FrozenAt, because the indexer that takes over continues from there.
 func TestNothingSkippedIsBelowTheMarkOfTheFreeze(t *testing.T) {
 	raceSkipped(t, func(s *Store, _ []peer.ID) error { return s.Freeze(storetest.Time) },
 		func(s *Store, _ []peer.ID) error { return s.Unfreeze() })
 }
 
-// TestNothingSkippedIsBelowTheMarkOfAClosing: the same of publishers that are
-// closed.
+// TestNothingSkippedIsBelowTheMarkOfAClosing is like the previous test, but closes the publishers instead of freezing the store.
 func TestNothingSkippedIsBelowTheMarkOfAClosing(t *testing.T) {
 	raceSkipped(t, func(s *Store, ids []peer.ID) error {
 		_, err := s.CloseRoles(ids, storetest.Time)
@@ -78,7 +76,7 @@ func raceSkipped(t *testing.T, stop, goOn func(*Store, []peer.ID) error) {
 			}
 		}
 		storetest.Must(t, goOn(s, ids))
-		for _, id := range ids { // what was skipped is forgotten, so that the mark moves
+		for _, id := range ids { // give up on the skipped ads, so that the checkpoint advances
 			wish, _, err := s.Revisit(id)
 			storetest.Must(t, err, s.RevisitGivenUp(id, wish.Number))
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// everything that publishers have in a store, as another store loads it.
+// copyStore loads all content of the given publishers from one store into another.
 func copyStore(t *testing.T, from, to *Store, publishers map[peer.ID]bool) {
 	t.Helper()
 	l, err := bulk.Of(to).Loader("copy")
@@ -43,7 +43,7 @@ func copyStore(t *testing.T, from, to *Store, publishers map[peer.ID]bool) {
 	storetest.Must(t, l.End())
 }
 
-// TestOneStoreLoadsWhatAnotherHas: of the publishers that it asks for, and once however often it does.
+// TestOneStoreLoadsWhatAnotherHas checks that a load copies only the requested publishers, and that repeating it adds no duplicates.
 func TestOneStoreLoadsWhatAnotherHas(t *testing.T) {
 	from, to := openTest(t, vfs.NewMem()), openTest(t, vfs.NewMem())
 	for _, name := range []string{"a", "b"} {
@@ -71,7 +71,7 @@ func TestOneStoreLoadsWhatAnotherHas(t *testing.T) {
 	}
 }
 
-// TestLogStaysShortInALoad of many records, and the index is not flushed all the time for that.
+// TestLogStaysShortInALoad checks that the log stays near its size limit while many records are loaded.
 func TestLogStaysShortInALoad(t *testing.T) {
 	cfg := testConfig(vfs.NewMem())
 	cfg.tuning.LogBytes = 64 << 10
@@ -94,7 +94,8 @@ func TestLogStaysShortInALoad(t *testing.T) {
 	}
 }
 
-// TestCursorIsThatOfPostingsOnDisk also if it comes without postings.
+// TestCursorIsThatOfPostingsOnDisk checks that a load's cursor is stored only after the preceding postings are on disk, even if the
+// call that sets it has no postings.
 func TestCursorIsThatOfPostingsOnDisk(t *testing.T) {
 	s := openTest(t, vfs.NewMem())
 	l, err := bulk.Of(s).Loader("test")
@@ -110,8 +111,8 @@ func TestCursorIsThatOfPostingsOnDisk(t *testing.T) {
 	}
 }
 
-// TestLoadGoesOnAfterPowerLoss: at any moment, and then nothing is missing or counted twice. A record
-// that its publisher removes meanwhile stays removed.
+// TestLoadGoesOnAfterPowerLoss interrupts a load with power losses at random points. In the end, nothing may be missing or counted
+// twice. A record that its publisher removes during the load must stay removed.
 func TestLoadGoesOnAfterPowerLoss(t *testing.T) {
 	const records, each = 40, 1000
 	rng, fs := storetest.Rand(t), vfs.NewCrashableMem()
@@ -179,7 +180,8 @@ func TestLoadGoesOnAfterPowerLoss(t *testing.T) {
 	storetest.Must(t, s.Close())
 }
 
-// TestARemovedProviderStaysRemovedInALoad that breaks off and goes on. The next load brings it.
+// TestARemovedProviderStaysRemovedInALoad checks that an interrupted and resumed load does not restore a provider that was removed in
+// between. A new load does restore it.
 func TestARemovedProviderStaysRemovedInALoad(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openTest(t, fs)
@@ -221,7 +223,7 @@ func TestARemovedProviderStaysRemovedInALoad(t *testing.T) {
 	want(2, 2)
 }
 
-// TestMeteringCountsEachMultihashOnce of a provider, in however many contexts it is.
+// TestMeteringCountsEachMultihashOnce checks that a multihash counts once per provider, even if it is in several contexts.
 func TestMeteringCountsEachMultihashOnce(t *testing.T) {
 	s := openTest(t, vfs.NewMem())
 	for _, provider := range []peer.ID{"one", "two"} {

@@ -24,12 +24,12 @@ func TestMain(m *testing.M) {
 	if os.Getenv(benchCaseEnv) != "" {
 		runBenchCase()
 	}
-	// Pebble v2.1.7 (open.go, no issue yet): an Open that fails after it made
-	// its compaction scheduler does not stop it. Tests with failing disks do that.
+	// In Pebble v2.1.7, an Open that fails after creating its compaction scheduler leaks the scheduler's goroutine. Tests with failing
+	// disks trigger this.
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/cockroachdb/pebble/v2.(*ConcurrencyLimitScheduler).periodicGranter"))
 }
 
-// testConfig is storetest.Config for this package.
+// testConfig is the equivalent of storetest.Config for this package's Config type.
 func testConfig(fs vfs.FS) Config {
 	cfg := Config{Dir: "data", FS: fs, MemoryBytes: 1, SyncEvery: time.Hour, SyncBytes: 1 << 40,
 		tuning: storetest.Tuning}
@@ -44,7 +44,7 @@ func openTest(t testing.TB, fs vfs.FS) *Store {
 	return openWith(t, testConfig(fs))
 }
 
-// openWith opens a store until the test ends.
+// openWith opens a store, and closes it when the test ends.
 func openWith(t testing.TB, cfg Config) *Store {
 	t.Helper()
 	s, err := Open(cfg)
@@ -53,7 +53,7 @@ func openWith(t testing.TB, cfg Config) *Store {
 	return s
 }
 
-// write, tryWrite, found and checkInvariants are those of storetest.
+// write, tryWrite, found and checkInvariants adapt the helpers of storetest to a Store.
 func write(t testing.TB, s *Store, ad Ad, e Effect, mhs ...multihash.Multihash) Seq {
 	t.Helper()
 	return storetest.Write(t, s.state, ad, e, mhs...)

@@ -15,14 +15,14 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// moveAll brings all marks to where they come.
+// moveAll advances all checkpoints as far as possible.
 func moveAll(s *Store) error { return chains.MoveMarks(context.Background(), s.state) }
 
 // job is an ad to be written.
 type job struct {
 	ad  Ad
 	e   Effect
-	mhs uint64 // the first
+	mhs uint64 // number of the first multihash
 }
 
 func (j job) put() []multihash.Multihash {
@@ -32,8 +32,8 @@ func (j job) put() []multihash.Multihash {
 	return storetest.MHs(j.mhs, 10)
 }
 
-// TestManyWritersOfOnePublisher: ads of one chain, written by several
-// goroutines in no order, one at a time of a record, end as oldest to newest.
+// TestManyWritersOfOnePublisher writes the ads of one chain from several goroutines in arbitrary order, with one writer per record at a
+// time. The result must be the same as applying them from oldest to newest.
 func TestManyWritersOfOnePublisher(t *testing.T) {
 	const contexts, workers, n = 12, 4, 400
 	cfg := testConfig(vfs.NewMem())

@@ -19,22 +19,19 @@ import (
 )
 
 const (
-	// memoryChild is the environment variable that makes of this test binary the
-	// process of TestMemoryStaysWithinItsBound: the directory of its store.
+	// memoryChild is the environment variable that makes the test binary run as the child process of TestMemoryStaysWithinItsBound. Its
+	// value is the directory of the store.
 	memoryChild = "SIGNPOST_TEST_MEMORY_DIR"
 
 	memoryGiven = 32 << 20
-	// memorySlack is what the runtime and the child itself need above what a
-	// process has when the test begins: garbage and stacks, a chunk of
-	// multihashes, scratch of the writer, and memoryUnused that C's malloc has
-	// and cannot use.
+	// memorySlack is the memory that the child may use in addition to the store's budget and its own initial size. It covers garbage,
+	// stacks, a chunk of multihashes, the writer's buffers, and memoryUnused bytes of fragmentation in C's malloc.
 	memorySlack  = 14 << 20
 	memoryUnused = 6 << 20
 )
 
-// TestMemoryStaysWithinItsBound has a process of its own put 2 million
-// multihashes and 7,000 small records into a store on disk with 32 MiB: it
-// flushes, splits, compacts, removes and looks up.
+// TestMemoryStaysWithinItsBound runs a child process that writes 2 million multihashes and 7,000 small records to an on-disk store with
+// 32 MiB of memory. The workload includes flushes, splits, compactions, removals and lookups.
 func TestMemoryStaysWithinItsBound(t *testing.T) {
 	if dir := os.Getenv(memoryChild); dir != "" {
 		useMemory(t, dir)

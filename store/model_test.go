@@ -13,27 +13,26 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// fromAnyAd: the model does not say which ad a set is from.
+// fromAnyAd ignores the fields that identify the ad of an extended provider set, because the model does not track them.
 var fromAnyAd = cmpopts.IgnoreFields(ExtendedSet{}, "Publisher", "Pos")
 
-// The model check: random operations on a store, in any order of work, with
-// reopens and power losses, against a plain model. The model knows nothing of
-// generations, marks or tombstones: it keeps for each record the list of
-// applied ads in an order that could have been, and replays it.
+// The model test runs random operations on a store, with ads applied in any order and with reopens and power losses in between. It
+// compares the store with a simple model that has no generations, stored checkpoints or tombstones. For each record, the model keeps a
+// list of the applied ads in a valid serial order, and replays the list to compute the expected state.
 
 const (
 	modelPublishers = 3
 	modelMHs        = 60
 )
 
-// modelAd is one advertisement of a world.
+// modelAd is an advertisement in one of the generated chains.
 type modelAd struct {
 	Ad
 	kind  EffectKind
 	mhs   []int
 	addrs []string
 	xp    *ExtendedSet
-	// loaded: it was no ad, but a Loader brought its content.
+	// loaded is true if the content came from a Loader instead of an ad.
 	loaded bool
 }
 
@@ -44,34 +43,33 @@ type recordKey struct {
 	ctx      string
 }
 
-// opKind is one thing done to a store.
+// opKind is the type of an operation on the store.
 type opKind int
 
 const (
 	opApply opKind = iota
-	opPass         // commit as superseded or rejected
+	opPass         // commit the ad as superseded or rejected
 	opPending
 	opSetMark
 	opFreeze
 	opUnfreeze
-	opRemoveProvider // that of pub; pub modelPublishers is the shared one
-	opLoad           // ad: index in loads
+	opRemoveProvider // remove the provider providerID(pub)
+	opLoad           // load the content world.loads[ad]
 )
 
 type modelOp struct {
 	kind    opKind
-	pub, ad int // ad: index in the chain; for opPending the last of them
+	pub, ad int // ad is an index into the chain; opPending covers all ads up to it
 	verdict Verdict
 }
 
-// world is the chains and what was done, in order. Only apply touches the
-// store.
+// world holds the generated chains and the log of operations, from which a model can be built for any point in time.
 type world struct {
 	rng    *rand.Rand
 	chains [modelPublishers][]*modelAd
 	loads  []*modelAd
 	ops    []modelOp
-	// attempts are multihashes put for ads not committed: they may be found.
+	// attempts holds the multihashes that were written for ads that were not committed. Lookups may or may not find them.
 	attempts map[*modelAd]map[int]bool
 }
 
@@ -79,8 +77,7 @@ func newWorld(rng *rand.Rand) *world {
 	return &world{rng: rng, attempts: make(map[*modelAd]map[int]bool)}
 }
 
-// providerID is the provider of a publisher's ads; that of modelPublishers is
-// the one all share.
+// providerID returns the provider of publisher i. For i == modelPublishers, it returns the provider that all publishers share.
 func providerID(i int) peer.ID {
 	if i == modelPublishers {
 		return "shared"
@@ -90,8 +87,8 @@ func providerID(i int) peer.ID {
 
 func publisherID(i int) peer.ID { return peer.ID(fmt.Sprintf("publisher-%d", i)) }
 
-// extend adds an ad to a chain: mostly about a context only its publisher
-// uses, sometimes about one that all share.
+// extend appends a random ad to a publisher's chain. Most ads are for the publisher's own provider, and a third are for the shared
+// provider.
 func (w *world) extend(pub int) {
 	c := w.chains[pub]
 	a := &modelAd{}
@@ -131,12 +128,12 @@ func (w *world) extend(pub int) {
 	w.chains[pub] = append(c, a)
 }
 
-// model is the state after some of the operations.
+// model is the expected state of the store after a sequence of operations.
 type model struct {
 	w       *world
-	records map[recordKey][]applied // applied, in an order that could have been
+	records map[recordKey][]applied // the applied ads of each record, in a valid serial order
 	ledger  map[*modelAd]Verdict
-	// registered are the applied ads that count for the registry.
+	// registered holds the applied ads that affect the provider registry.
 	registered map[*modelAd]bool
 	done       [modelPublishers]map[int]bool
 	pending    [modelPublishers]map[int]bool
@@ -205,15 +202,14 @@ func (m *model) do(op modelOp) {
 	}
 }
 
-// applied is an ad in a record's list. A late removal, one met after a newer
-// ad of its publisher, takes only what its own publisher did.
+// applied is an entry in a record's list of ads. It is late if it was applied after a newer ad of the same publisher. A late removal
+// deletes only what its own publisher wrote.
 type applied struct {
 	*modelAd
 	late bool
 }
 
-// insert puts an ad where it could have been applied: among the ads of its
-// publisher by position, as late as that allows.
+// insert adds an ad to its record's list, at the last index that keeps the ads of its publisher in chain order.
 func (m *model) insert(a *modelAd) {
 	if a.kind == EffectNone && a.xp == nil {
 		return
@@ -227,10 +223,10 @@ func (m *model) insert(a *modelAd) {
 	m.records[a.record()] = slices.Insert(list, at, applied{a, late})
 }
 
-// recordState is what a record's list comes to.
+// recordState is the result of replaying a record's list of ads.
 type recordState struct {
 	metadata *modelAd
-	mhs      map[int][]*modelAd // who put them
+	mhs      map[int][]*modelAd // the ads that added each multihash
 	xp       *ExtendedSet
 }
 
@@ -267,7 +263,7 @@ func replay(list []applied) recordState {
 	return st
 }
 
-// mark is the length of the done prefix of a chain.
+// mark returns the number of ads up to and including the publisher's checkpoint.
 func (m *model) mark(pub int) int {
 	n := 0
 	for m.done[pub][n] {
@@ -276,13 +272,13 @@ func (m *model) mark(pub int) int {
 	return n
 }
 
-// verify compares all a store shows with the model.
+// verify compares the observable state of the store with the model.
 func (m *model) verify(s *Store) error {
 	if err := moveAll(s); err != nil {
 		return err
 	}
 	states := make(map[recordKey]recordState)
-	for _, a := range m.w.loads { // an interrupted load may be all that has happened to a record
+	for _, a := range m.w.loads { // a record may exist only because of an interrupted load
 		states[a.record()] = recordState{}
 	}
 	for key, list := range m.records {
@@ -334,7 +330,7 @@ func (m *model) verify(s *Store) error {
 	return checkInvariants(s)
 }
 
-// story tells what was done to a record, and in which order it counts.
+// story describes, for a failure message, the operations on a record and the order in which the model replays its ads.
 func (m *model) story(key recordKey) string {
 	var b strings.Builder
 	tell := func(a *modelAd) {
@@ -361,8 +357,8 @@ func (m *model) story(key recordKey) string {
 	return b.String()
 }
 
-// interrupted tells whether a value has the metadata of a load that did not end. Such a load leaves its record,
-// through which lookups may find what an ad has put and not committed.
+// interrupted reports whether v has the metadata of an unfinished load. Such a load leaves its record behind, so lookups may find
+// multihashes that an ad wrote to this record without committing.
 func (m *model) interrupted(key recordKey, v Value) bool {
 	return slices.ContainsFunc(m.w.loads, func(a *modelAd) bool {
 		return a.record() == key && m.ledger[a] != Applied && string(a.Metadata) == string(v.Metadata)

@@ -13,32 +13,28 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// The posting of a multihash is one key, whose value is the set of record IDs
-// it belongs to: 8-byte big-endian numbers, ascending, without repetition.
-// Putting is a blind Merge of one ID, so that a put never reads.
+// This file implements the baseline layout for benchmarks. Each multihash has one key, whose value is the set of its record IDs: 8-byte
+// big-endian numbers in ascending order, without duplicates.
 //
-// A record ID is never reused, so a removed record's IDs may stay in postings:
-// they lead to no owner row and are passed over. This layout does not reclaim
-// them.
+// A put is a blind Merge of one ID, so it never reads. Record IDs are never reused, so the IDs of removed records can stay in the
+// values, where lookups would ignore them. This layout does not reclaim their space.
 
 const (
 	prefixPosting = 'p'
 	recordIDBytes = 8
-	// maxPostingIDs bounds the records of one multihash, and with it the work
-	// of a merge and of a find: a block everyone has (an empty directory) is
-	// named by millions of contexts. The newest records are kept.
+	// maxPostingIDs limits the number of records per multihash, and with it the cost of a merge or lookup. A common block, such as the
+	// empty directory, appears in millions of contexts. The newest records are kept.
 	maxPostingIDs = 16384
-	// postingBatchBytes is the size of a write batch: large enough that its
-	// sorted keys land near each other, small against a memtable.
+	// postingBatchBytes is the size of a write batch. It is large enough for the sorted keys to be close together, but small compared
+	// to a memtable.
 	postingBatchBytes = 1 << 20
 )
 
-// mergerName is stored by Pebble: it must not change while FormatNumber is 1.
+// mergerName is the name under which Pebble records the merge operator.
 const mergerName = "signpost.record-ids.1"
 
-// postingMerger unites sets of record IDs. The operation is associative,
-// commutative and idempotent also with its bound, as the largest maxPostingIDs
-// of a union do not depend on how it was grouped.
+// postingMerger computes the union of sets of record IDs. Despite the limit, the operation is associative, commutative and idempotent,
+// because the largest maxPostingIDs elements of a union do not depend on the grouping.
 var postingMerger = &pebble.Merger{
 	Name: mergerName,
 	Merge: func(_, value []byte) (pebble.ValueMerger, error) {
@@ -48,12 +44,12 @@ var postingMerger = &pebble.Merger{
 	},
 }
 
-// idSet collects operands and unites them when it is finished or has grown to
-// twice the bound. Compactions make one for every key, so they are recycled.
+// idSet collects merge operands, and computes their union in Finish or when it has grown to twice maxPostingIDs. Compactions need one
+// for every key, so idSets are pooled.
 type idSet struct {
 	ids    []uint64
 	united bool
-	value  []byte // what Finish returned
+	value  []byte // buffer for the result of Finish
 }
 
 var idSets = sync.Pool{New: func() any { return new(idSet) }}
@@ -87,7 +83,7 @@ func (m *idSet) unite() {
 	m.united = true
 }
 
-// Finish returns the united set, which is the caller's until it closes m.
+// Finish returns the union. The result is valid until the caller closes m.
 func (m *idSet) Finish(bool) ([]byte, io.Closer, error) {
 	m.unite()
 	m.value = m.value[:0]
@@ -97,7 +93,7 @@ func (m *idSet) Finish(bool) ([]byte, io.Closer, error) {
 	return m.value, m, nil
 }
 
-// Close gives m back, unless it has grown large.
+// Close returns m to the pool, unless it has grown large.
 func (m *idSet) Close() error {
 	if cap(m.ids) <= 256 {
 		idSets.Put(m)
@@ -105,9 +101,8 @@ func (m *idSet) Close() error {
 	return nil
 }
 
-// putPostings adds id to the postings of mhs, which it sorts, in batches of
-// about postingBatchBytes handed to apply. It returns how many distinct
-// multihashes there were.
+// putPostings sorts mhs and adds id to the postings of each. It passes the writes to apply in batches of about postingBatchBytes, and
+// returns the number of distinct multihashes.
 func putPostings(db *pebble.DB, id uint64, mhs []multihash.Multihash, apply func(*pebble.Batch) error) (int, error) {
 	slices.SortFunc(mhs, func(a, b multihash.Multihash) int { return bytes.Compare(a, b) })
 	distinct := 0

@@ -49,7 +49,7 @@ func TestArgumentsOutOfBoundsAreRefused(t *testing.T) {
 	if _, err := s.Find(long); err != nil {
 		t.Errorf("find of a long multihash: %v, want none", err)
 	}
-	// An ad nobody can read is recorded as rejected.
+	// A malformed ad can still be recorded as rejected.
 	unreadable := Ad{AdRef: good, Publisher: "p", Provider: "", ContextID: long}
 	write(t, s, unreadable, Effect{Verdict: Rejected, Reason: "malformed"})
 	if p := s.Progress("p"); p.Mark != good {

@@ -8,57 +8,56 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// quotaFS is a disk of limited size that others use too. When it is full,
-// creating files, writing and syncing them fails with ENOSPC. As on a real
-// system, a write may be done in part, and what a failed sync should have
-// covered stays readable but is not written by any later sync.
+// quotaFS simulates a disk of limited size that is shared with other programs. When it is full, creating, writing and syncing files
+// fail with ENOSPC. As on a real system, a write may be partial. Data that a failed sync should have covered stays readable, but no
+// later sync makes it durable.
 type quotaFS struct {
 	vfs.FS
 	mu      sync.Mutex
-	total   int64 // bytes of the disk
-	used    int64 // by our files
-	outside int64 // by others
+	total   int64 // size of the disk in bytes
+	used    int64 // bytes used by the store
+	outside int64 // bytes used by other programs
 	files   map[string]*quotaFile
 	ops     int64 // write operations so far
-	fillAt  int64 // the number of the one at which others take all there is
+	fillAt  int64 // number of the operation at which other programs fill the disk
 	filled  bool
 }
 
-// quotaFile is what names lead to.
+// quotaFile is the equivalent of an inode. Several names may link to it.
 type quotaFile struct {
 	size, names int64
 	stale       bool // a sync has failed
 }
 
-// nameBytes is what a name costs.
+// nameBytes is the disk space that a directory entry uses.
 const nameBytes = 64
 
 func newQuotaFS(fs vfs.FS, total int64) *quotaFS {
 	return &quotaFS{FS: fs, total: total, files: make(map[string]*quotaFile)}
 }
 
-// fill has others use the disk until so much is free.
+// fill sets the usage of other programs so that free bytes remain.
 func (q *quotaFS) fill(free int64) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.outside = q.total - q.used - free
 }
 
-// hit tells whether the disk was filled at the operation chosen.
+// hit reports whether operation fillAt has been reached.
 func (q *quotaFS) hit() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.filled
 }
 
-// writes is how many write operations there were.
+// writes returns the number of write operations so far.
 func (q *quotaFS) writes() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.ops
 }
 
-// op counts a write operation. The caller holds mu, as for all below.
+// op counts a write operation. The caller must hold q.mu, as for the helpers below.
 func (q *quotaFS) op() {
 	if q.ops++; q.ops == q.fillAt {
 		q.filled = true
@@ -165,7 +164,7 @@ func (q *quotaFS) RemoveAll(name string) error {
 	return nil
 }
 
-// Stores do not use these.
+// The store does not use the following methods.
 func (q *quotaFS) ReuseForWrite(string, string, vfs.DiskWriteCategory) (vfs.File, error) {
 	return nil, syscall.ENOSYS
 }

@@ -26,14 +26,14 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// healConfig is testConfig for a store that recovers as soon as it can.
+// healConfig is like testConfig, but the store retries recovery within milliseconds.
 func healConfig(fs vfs.FS) Config {
 	cfg := testConfig(fs)
 	cfg.tuning.HealMin, cfg.tuning.HealMax = time.Millisecond, 4*time.Millisecond
 	return cfg
 }
 
-// awaitRecovery waits for the channel, which was taken before the failure.
+// awaitRecovery waits for the store to recover. The channel must have been obtained before the failure.
 func awaitRecovery(t testing.TB, recovered <-chan struct{}) {
 	t.Helper()
 	select {
@@ -43,11 +43,9 @@ func awaitRecovery(t testing.TB, recovered <-chan struct{}) {
 	}
 }
 
-// TestDiskFullAtAnyWrite has others fill the disk at the n-th write operation,
-// for every n that a run makes. Then they give it back: the same store goes on
-// with exactly a prefix of the operations that has all durable ones, and so does
-// one that finds the disk as a power loss leaves it, at the failure, right after
-// the recovery and later.
+// TestDiskFullAtAnyWrite fills the disk at a different write operation in each run, and then frees the space. The store must continue
+// from a prefix of the operations that includes all durable ones. The same must hold after a power loss at the failure, right after the
+// recovery, or later.
 func TestDiskFullAtAnyWrite(t *testing.T) {
 	slowtest.Mark(t)
 	seed := storetest.Rand(t).Uint64()
@@ -90,7 +88,7 @@ func fullAt(t *testing.T, seed uint64, n int64, steps int) (writes int64, hit, f
 	}
 	defer func() {
 		err := s.Close()
-		// The disk may fill up in the background after the last look at it, or while the store closes.
+		// The disk may fill up during background work after the last check, or while the store closes.
 		late := disk.hit() && !failed && errors.Is(err, syscall.ENOSPC)
 		if err != nil && !late {
 			t.Error(err)
@@ -111,17 +109,17 @@ func fullAt(t *testing.T, seed uint64, n int64, steps int) (writes int64, hit, f
 		fatal("unexpected error", err)
 	}
 	if err == nil {
-		_ = r.sync() // it may say that the disk has failed
+		_ = r.sync() // may report the disk failure
 	}
 	if !disk.hit() {
 		return disk.writes(), false, false
 	}
-	if _, err := s.Find(storetest.MH(1)); err != nil { // reads go on
+	if _, err := s.Find(storetest.MH(1)); err != nil { // lookups must still work
 		fatal("find", err)
 	}
 	power := func(what string) { t.Helper(); r.afterPowerLoss(t, mem, rng, seed, n, what) }
 	power("at the failure")
-	failed = life.Err() != nil // else there was nothing more to write
+	failed = life.Err() != nil // false if the store had nothing left to write
 	disk.fill(1 << 29)
 	if !failed {
 		return disk.writes(), true, false
@@ -141,8 +139,8 @@ func fullAt(t *testing.T, seed uint64, n int64, steps int) (writes int64, hit, f
 	return disk.writes(), true, true
 }
 
-// TestStoreOpensOnAFullDisk has others fill the disk at each write operation that opening makes:
-// lookups are answered and changes refused. When there is room, the store goes on with all it had.
+// TestStoreOpensOnAFullDisk fills the disk at each write operation of Open in turn. The store must serve lookups and reject changes.
+// Once space is free, it must continue with all its data.
 func TestStoreOpensOnAFullDisk(t *testing.T) {
 	slowtest.Mark(t)
 	disk := newQuotaFS(vfs.NewMem(), 1<<30)
@@ -200,8 +198,8 @@ func TestStoreOpensOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestStoreOpensOnAReadOnlyDisk: lookups are answered. When the disk takes writes again, the store
-// goes on and has the directory for itself. Only then does it raise the number of an older format.
+// TestStoreOpensOnAReadOnlyDisk checks that the store serves lookups from a read-only disk. When the disk becomes writable, the store
+// recovers and locks the directory. Only then may it upgrade the format number.
 func TestStoreOpensOnAReadOnlyDisk(t *testing.T) {
 	readOnly := &errorfs.Toggle{Injector: errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
@@ -246,9 +244,8 @@ func TestStoreOpensOnAReadOnlyDisk(t *testing.T) {
 	storetest.Must(t, checkInvariants(s), s.Close())
 }
 
-// TestFullDiskIsMetBeforeItHappens puts until ErrNoSpace. What is under way
-// then, and a flush and compactions of all there is, still find room, even
-// though nobody makes any.
+// TestFullDiskIsMetBeforeItHappens writes until ErrNoSpace. The reserve must then be enough for the work in progress, a flush and a
+// full compaction, without any space being freed.
 func TestFullDiskIsMetBeforeItHappens(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -281,8 +278,7 @@ func TestFullDiskIsMetBeforeItHappens(t *testing.T) {
 	storetest.Must(t, s.Close())
 }
 
-// afterPowerLoss opens what a power loss now would leave, and checks it. The
-// runner itself is not changed.
+// afterPowerLoss opens the state that a power loss would leave now, and checks it against the model. It does not change the runner.
 func (r *runner) afterPowerLoss(t *testing.T, mem *vfs.MemFS, rng *rand.Rand, seed uint64, n int64, what string) {
 	t.Helper()
 	clone := mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(2) * 50, RNG: rng})
@@ -298,8 +294,8 @@ func (r *runner) afterPowerLoss(t *testing.T, mem *vfs.MemFS, rng *rand.Rand, se
 	}
 }
 
-// TestStoreGoesOnAfterFailure tells the whole story of one failure: what every
-// method says meanwhile, what is left and what is lost.
+// TestStoreGoesOnAfterFailure follows one disk failure from start to end. It checks what each method returns during the failure, and
+// which data survives the recovery.
 func TestStoreGoesOnAfterFailure(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	disk, broken := storetest.Breakable(mem)
@@ -316,7 +312,7 @@ func TestStoreGoesOnAfterFailure(t *testing.T) {
 	mark := c.Last
 	lost := write(t, s, c.Next("b", "m"), storetest.Content, storetest.MH(2))
 	other := storetest.NewChain("other", "prov2")
-	write(t, s, other.Next("x", "m"), storetest.Content, storetest.MH(3)) // a publisher that will be unknown again
+	write(t, s, other.Next("x", "m"), storetest.Content, storetest.MH(3)) // the recovery will forget this publisher
 	begun, err := s.Begin(c.Next("c", "m"))
 	storetest.Must(t, err)
 	storetest.Must(t, begun.Put([]multihash.Multihash{storetest.MH(4)}))
@@ -408,8 +404,7 @@ func (b *lockedBuilder) String() string {
 	return b.b.String()
 }
 
-// TestStoreThatCannotBeReopenedStaysFailed fails the first attempts to reopen
-// at another read each.
+// TestStoreThatCannotBeReopenedStaysFailed makes the first attempts to reopen the store fail, each at a different read.
 func TestStoreThatCannotBeReopenedStaysFailed(t *testing.T) {
 	mem := vfs.NewMem()
 	var mu sync.Mutex
@@ -447,7 +442,7 @@ func TestStoreThatCannotBeReopenedStaysFailed(t *testing.T) {
 		t.Fatal(err)
 	}
 	set(false)
-	for done := false; !done; { // meanwhile there is an answer or ErrFailed
+	for done := false; !done; { // until then, a lookup must succeed or return ErrFailed
 		select {
 		case <-recovered:
 			done = true
@@ -469,8 +464,7 @@ func TestStoreThatCannotBeReopenedStaysFailed(t *testing.T) {
 	storetest.Must(t, checkInvariants(s), s.Close())
 }
 
-// TestLookupsWhileTheDiskComesAndGoes has lookups and a writer work through
-// many failures.
+// TestLookupsWhileTheDiskComesAndGoes runs lookups and a writer through many disk failures and recoveries.
 func TestLookupsWhileTheDiskComesAndGoes(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	disk := newQuotaFS(mem, 1<<30)

@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// relayedModel is what was relayed: metadata and multihashes by provider and context.
+// relayedModel holds the expected metadata and multihashes of each relayed record.
 type relayedModel map[recordKey]*relayedRecord
 
 type relayedRecord struct {
@@ -23,8 +23,8 @@ type relayedRecord struct {
 	mhs      map[int]bool
 }
 
-// TestRelayedRecordsAreAsAPlainMapHasThem: random calls, repeated ones among them, beside
-// ads about the same providers and contexts, with freezes and power losses.
+// TestRelayedRecordsAreAsAPlainMapHasThem compares the store with a map under random and repeated relay calls. They are mixed with ads
+// for the same providers and contexts, freezes and power losses.
 func TestRelayedRecordsAreAsAPlainMapHasThem(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
@@ -42,7 +42,7 @@ func TestRelayedRecordsAreAsAPlainMapHasThem(t *testing.T) {
 			for range 1 + rng.IntN(5) {
 				some = append(some, rng.IntN(mhs))
 			}
-			for range 1 + rng.IntN(2) { // the answer was lost
+			for range 1 + rng.IntN(2) { // the client retries after a lost response
 				model.put(t, s, key, md, some)
 			}
 		case n < 60:
@@ -88,8 +88,8 @@ func TestRelayedRecordsAreAsAPlainMapHasThem(t *testing.T) {
 	model.compare(t, s, mhs)
 }
 
-// TestRepeatedRelayCountsOnce: a client repeats requests whose answer was lost, and applies
-// whole chains again.
+// TestRepeatedRelayCountsOnce checks that repeated requests do not inflate the counts. Clients retry after a lost response, and may
+// replay complete chains.
 func TestRepeatedRelayCountsOnce(t *testing.T) {
 	s := openTest(t, vfs.NewMem())
 	relay := func(from uint64) {

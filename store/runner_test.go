@@ -24,24 +24,23 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// runner carries operations out on a store and keeps track of how many of
-// them are durable for sure.
+// runner executes random operations on a store, and tracks how many of them are known to be durable.
 type runner struct {
 	*world
 	cfg     Config
 	s       *Store
-	now     *model // of current
-	certain int    // operations that have happened
-	// numberBefore is the number of the provider removed last, before that.
+	now     *model // cached result of current
+	certain int    // number of operations that are known to have succeeded
+	// numberBefore is the peer number that the most recently removed provider had before its removal.
 	numberBefore uint32
-	durable      int // operations that must survive
+	durable      int // number of operations that must survive a crash
 }
 
-// canary is a publisher whose only address is the number of operations done.
+// canary is a publisher whose address stores the number of completed operations. After a crash, it shows how many survived.
 const canary = peer.ID("canary")
 
-// do carries an operation out. With an error it may have happened or not, and
-// is the last one.
+// do logs an operation and executes it. If do returns an error, the operation may or may not have taken effect, and no other may follow
+// it.
 func (r *runner) do(op modelOp, run func() error) error {
 	r.ops = append(r.ops, op)
 	if err := run(); err != nil {
@@ -51,7 +50,7 @@ func (r *runner) do(op modelOp, run func() error) error {
 	return r.s.SetPublisherAddrs(canary, []string{strconv.Itoa(len(r.ops))})
 }
 
-// step does one random thing.
+// step executes one random operation.
 func (r *runner) step() error {
 	pub := r.rng.IntN(modelPublishers)
 	switch n := r.rng.IntN(100); {
@@ -85,7 +84,7 @@ func (r *runner) step() error {
 	}
 }
 
-// current is the model after all operations, until the next one.
+// current returns the model of all operations so far. It is valid until the next operation.
 func (r *runner) current() *model {
 	if r.now == nil {
 		r.now = r.after(nil)
@@ -106,8 +105,7 @@ func (r *runner) sync() error {
 	return nil
 }
 
-// applyOne applies an ad that is not done: usually the oldest, or one a
-// little newer.
+// applyOne applies an unfinished ad: usually the oldest, and sometimes a slightly newer one.
 func (r *runner) applyOne(pub int) error {
 	m := r.current()
 	var open []int
@@ -130,7 +128,7 @@ func (r *runner) applyOne(pub int) error {
 	return commit()
 }
 
-// applySome has several writers of a publisher at work at a time, one a record.
+// applySome opens several writers for one publisher, at most one per record, and commits them in random order.
 func (r *runner) applySome(pub int) error {
 	m := r.current()
 	records := make(map[recordKey]bool)
@@ -160,8 +158,8 @@ func (r *runner) applySome(pub int) error {
 	return nil
 }
 
-// begin puts the multihashes of an ad that is not done and returns what commits
-// it, nil if it is not to be.
+// begin writes the multihashes of an unfinished ad, and returns a function that commits it. The function is nil if the attempt was
+// aborted.
 func (r *runner) begin(pub, i int) (commit func() error, err error) {
 	m := r.current()
 	a := r.chains[pub][i]
@@ -181,7 +179,7 @@ func (r *runner) begin(pub, i int) (commit func() error, err error) {
 	}
 	if r.rng.IntN(8) == 0 {
 		w.Abort()
-		return nil, nil // given up half way
+		return nil, nil // abandoned before the commit
 	}
 	e := Effect{Kind: a.kind, Verdict: Applied, Provider: &ProviderUpdate{Addrs: a.addrs, Extended: a.xp}}
 	return func() error {
@@ -192,7 +190,7 @@ func (r *runner) begin(pub, i int) (commit func() error, err error) {
 	}, nil
 }
 
-// refused commits content while the store is frozen.
+// refused checks that committing content fails while the store is frozen.
 func (r *runner) refused(w *AdWriter, e Effect) error {
 	_, err := w.Commit(e)
 	switch {
@@ -233,7 +231,7 @@ func (r *runner) put(w *AdWriter, a *modelAd, frozen bool) error {
 	return nil
 }
 
-// load brings content of a record that only this publisher has, as of the publisher's mark.
+// load bulk-loads content into a record that only this publisher writes. The content takes effect at the publisher's checkpoint.
 func (r *runner) load(pub int) error {
 	if err := moveAll(r.s); err != nil {
 		return err
@@ -267,7 +265,7 @@ func (r *runner) load(pub int) error {
 }
 
 func (r *runner) bring(a *modelAd) error {
-	// Another load, not the one that a failure has interrupted: what was removed since that began stays removed.
+	// Use a new name. Resuming an interrupted load would not restore anything that was removed since that load began.
 	l, err := bulk.Of(r.s).Loader(fmt.Sprint("model ", len(r.loads)))
 	if err != nil {
 		return err
@@ -288,8 +286,7 @@ func (r *runner) bring(a *modelAd) error {
 	return l.End()
 }
 
-// removedAbove tells whether a newer removal of the ad's record by its own
-// publisher was applied.
+// removedAbove reports whether a newer ad of the same publisher has already removed the ad's record.
 func (m *model) removedAbove(a *modelAd) bool {
 	return slices.ContainsFunc(m.records[a.record()], func(b applied) bool {
 		return b.kind == EffectRemove && b.Publisher == a.Publisher && b.Pos > a.Pos
@@ -326,8 +323,7 @@ func (r *runner) setMark(pub int) error {
 	return r.do(modelOp{opSetMark, pub, i, 0}, func() error { return r.s.SetMark(publisherID(pub), r.chains[pub][i].AdRef) })
 }
 
-// removeProvider also makes what the provider had garbage, or leaves that for
-// later.
+// removeProvider removes a random provider. In half of the cases, it also reclaims the provider's records immediately.
 func (r *runner) removeProvider() error {
 	pub := r.rng.IntN(modelPublishers + 1)
 	number, err := r.renumbered(pub)
@@ -345,7 +341,7 @@ func (r *runner) removeProvider() error {
 	return records.ReclaimRemoved(context.Background(), r.s.state)
 }
 
-// renumbered is the number a provider got when it was last removed.
+// renumbered returns the peer number that a provider received when it was last removed.
 func (r *runner) renumbered(pub int) (uint32, error) {
 	n, _, err := engine.GetRow(r.s.state.Rows, rows.PeerKey(rows.PrefixRenumbered, providerID(pub)), rows.Decode[rows.Number])
 	return uint32(n), err
@@ -359,9 +355,8 @@ func (r *runner) freeze() error {
 	return r.do(op, run)
 }
 
-// recovered is called with a store opened after a crash or failure: it finds
-// out which operations survived, checks that they are a prefix with all that
-// were durable, and goes on from there.
+// recovered checks a store that was opened after a crash or disk failure. The surviving operations must be a prefix of the log that
+// includes all durable ones. The runner then continues from that prefix.
 func (r *runner) recovered(s *Store) error {
 	r.s, r.now = s, nil
 	n := 0
@@ -372,8 +367,8 @@ func (r *runner) recovered(s *Store) error {
 		return fmt.Errorf("%d operations survived, %d were durable, %d done", n, r.durable, len(r.ops))
 	}
 	if n < len(r.ops) && r.ops[n].kind == opRemoveProvider {
-		// That a removal took the memory of older ones with it cannot be seen
-		// from outside until ads older than those come.
+		// Removing a provider also discards its earlier record removals. That is not observable until older ads arrive, so use the peer
+		// number to detect whether the operation survived.
 		number, err := r.renumbered(r.ops[n].pub)
 		if err != nil {
 			return err
@@ -383,7 +378,7 @@ func (r *runner) recovered(s *Store) error {
 		}
 	}
 	err := r.after(r.ops[:n]).verify(s)
-	if err != nil && n < len(r.ops) { // the canary follows its operation
+	if err != nil && n < len(r.ops) { // the canary is written after its operation, so it may lag by one
 		next := r.after(r.ops[:n+1]).verify(s)
 		if next != nil {
 			return fmt.Errorf("%w; and after %+v: %w", err, r.ops[n], next)
@@ -418,7 +413,7 @@ func TestModelAnyOrderOfWorkEndsAsOldestToNewest(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
 	steps := modelSteps(t)
-	const segment = 2000 // a fresh world now and then, as the model replays from its start
+	const segment = 2000 // start a new world regularly, because the model replays its complete log
 	for done := 0; done < steps; done += segment {
 		runModel(t, rng, min(segment, steps-done))
 	}
@@ -440,7 +435,7 @@ func runModel(t *testing.T, rng *rand.Rand, steps int) {
 	defer func() { _ = r.s.Close() }()
 	for i := range steps {
 		switch rng.IntN(120) {
-		case 0: // reopen: all is durable
+		case 0: // a clean reopen makes everything durable
 			storetest.Must(t, r.s.Close())
 			r.durable = len(r.ops)
 			open()

@@ -17,25 +17,25 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// The stories in testdata/stories are conversations with a store on a disk
-// that loses what was not synced when the power goes. The commands:
+// TestStories runs the data-driven tests in testdata/stories. The store is on a disk that loses unsynced data in a crash. The commands
+// are:
 //
-//	open | close | crash                      crash: power loss, then open
+//	open | close | crash                         crash simulates a power loss and reopens
 //	sync
-//	ad NAME pub=P pos=N [prev=NAME] [prov=Q] [ctx=C] [md=M] [mhs=(..)]
-//	   [put | meta | rm | none | rejected | superseded | skipped] [abort]
-//	   [addrs=(..)] [xp=(..)]                 put is the default; abort: not
-//	                                          committed; addrs=() touches the registry
+//	ad NAME pub=P pos=N [prev=NAME] [prov=Q] [ctx=C] [md=M] [mhs=(..)] [KIND] [abort] [addrs=(..)] [xp=(..)]
 //	find MH..
-//	progress P                                applied, and durable where it differs
-//	pending P (NAME..)                        AddPending of ads named before or by ref
-//	ref NAME pos=N [prev=NAME]                names an ad without applying it
+//	progress P                                   prints applied progress, and durable progress if it differs
+//	pending P (NAME..)                           calls AddPending for ads that ad or ref has defined
+//	ref NAME pos=N [prev=NAME]                   defines an ad without applying it
 //	mark P NAME
 //	state NAME..
 //	provider Q | error P TEXT
 //	freeze | unfreeze
 //	assign P [mark=NAME] [from=X] | unassign P | assignments
 //	stats
+//
+// KIND is put (the default), meta, rm, none, rejected, superseded or skipped. With abort, the ad is not committed. With addrs=(), the
+// ad updates the provider registry without setting addresses.
 func TestStories(t *testing.T) {
 	slowtest.Mark(t)
 	datadriven.Walk(t, "testdata/stories", func(t *testing.T, path string) {
@@ -62,8 +62,7 @@ type story struct {
 	names map[cid.Cid]string
 }
 
-// readable takes the noise out of an error: only its sentinel is part of the
-// story.
+// readable reduces an error to its sentinel, so that the expected output does not depend on the message.
 func (st *story) readable(err error) error {
 	for _, sentinel := range []error{ErrFrozen, ErrClosed, ErrConflict, ErrInvalid, ErrInUse} {
 		if errors.Is(err, sentinel) {

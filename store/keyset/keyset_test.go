@@ -16,7 +16,7 @@ func randoms(seed uint64, n int) []uint64 {
 	return keys
 }
 
-// TestPartHasWhatItWasMadeOf: against a map, for widths and numbers of all sizes.
+// TestPartHasWhatItWasMadeOf compares a Part with a map, for random widths and numbers of values.
 func TestPartHasWhatItWasMadeOf(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 300 {
@@ -58,7 +58,7 @@ func TestPartHasWhatItWasMadeOf(t *testing.T) {
 	}
 }
 
-// TestHostilePartsDoNoHarm: whatever bytes are taken for a part, asking it ends.
+// TestHostilePartsDoNoHarm checks that queries terminate on any corrupted input that ParsePart accepts.
 func TestHostilePartsDoNoHarm(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	const width = 5000
@@ -84,8 +84,8 @@ func TestHostilePartsDoNoHarm(t *testing.T) {
 	}
 }
 
-// TestSetForgetsNothing: while a set grows, through all its levels, readers find
-// whatever was added before they looked, and few other keys.
+// TestSetForgetsNothing checks that while a set grows through all its levels, readers find every key that was added before the query.
+// The false-positive rate must stay low.
 func TestSetForgetsNothing(t *testing.T) {
 	keys := randoms(1, 300_000)
 	s := New(SpaceFor(uint64(len(keys)), 128))
@@ -171,8 +171,7 @@ func BenchmarkAdd(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(len(keys)), "ns/key")
 }
 
-// BenchmarkBytes prints what a key takes: of a set that was read, and of one
-// that has doubled since.
+// BenchmarkBytes reports the bytes per key of a freshly loaded set, and again after the number of keys has doubled.
 func BenchmarkBytes(b *testing.B) {
 	const n = 8_000_000
 	keys := randoms(1, n)

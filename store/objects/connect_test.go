@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 )
 
-// TestABucketIsTrustedAsOtherServersAre: by the authorities of --tls-ca.
+// TestABucketIsTrustedAsOtherServersAre checks that S3 connections trust the certificate authorities of --tls-ca.
 func TestABucketIsTrustedAsOtherServersAre(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "a")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "b")

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// aByteASecond is a body that trickles.
+// aByteASecond is a response body that delivers one byte per second.
 type aByteASecond struct{ ctx context.Context }
 
 func (b aByteASecond) Close() error { return nil }
@@ -40,7 +40,7 @@ func TestATricklingServerIsGivenUp(t *testing.T) {
 		start := time.Now()
 		for range 20 {
 			r.Read(make([]byte, 1))
-			time.Sleep(time.Hour) // a reader who takes his time
+			time.Sleep(time.Hour) // simulates a slow consumer
 		}
 		n, err := io.Copy(io.Discard, r)
 		if !errors.Is(err, ErrStalled) || n > 11 {

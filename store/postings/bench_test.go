@@ -14,7 +14,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// benchPerRecord is the number of multihashes a record has in benchmarks.
+// benchPerRecord is the number of multihashes per record in benchmarks.
 const benchPerRecord = 80_000
 
 func benchN(b *testing.B) uint64 {
@@ -45,7 +45,7 @@ func cpuTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// benchMultihash is the n-th multihash, sha2-256 in looks.
+// benchMultihash returns the n-th pseudo-random multihash, in the format of sha2-256.
 func benchMultihash(buf []byte, n uint64) multihash.Multihash {
 	rng := rand.NewPCG(n, 1)
 	buf = append(buf[:0], 0x12, 0x20)
@@ -55,9 +55,8 @@ func benchMultihash(buf []byte, n uint64) multihash.Multihash {
 	return buf
 }
 
-// BenchmarkIndex puts POSTINGS_N (2 million) multihashes of records of 80,000
-// each into an index on disk, with POSTINGS_MEMORY_MIB (1024), and finds some.
-// No log is written.
+// BenchmarkIndex writes POSTINGS_N (2 million) multihashes to an on-disk index with POSTINGS_MEMORY_MIB (1024) of memory, and then
+// measures lookups. Each record has 80,000 multihashes. There is no write-ahead log.
 func BenchmarkIndex(b *testing.B) {
 	n := benchN(b)
 	for b.Loop() {
@@ -87,7 +86,7 @@ func benchPuts(b *testing.B, x *Index, n uint64) {
 	var hs []Hash
 	pos := uint64(0)
 	for i := uint64(0); i < n; i += uint64(len(mhs)) {
-		// Making the multihashes is not what is measured.
+		// Exclude the time for generating the multihashes.
 		made, madeCPU := time.Now(), cpuTime()
 		for j := range mhs {
 			mhs[j] = benchMultihash(mhs[j], i+uint64(j))
@@ -124,7 +123,7 @@ func benchPuts(b *testing.B, x *Index, n uint64) {
 	b.ReportMetric(rss()/(1<<20), "MiB-rss-high")
 }
 
-// settle waits for compactions that come by themselves.
+// settle waits for automatic compactions to finish.
 func settle(x *Index) {
 	for x.db.Metrics().Compact.NumInProgress > 0 {
 		time.Sleep(10 * time.Millisecond)
@@ -172,9 +171,8 @@ func benchFinds(b *testing.B, x *Index, n uint64, when string) {
 	}
 }
 
-// BenchmarkFind finds single hashes in POSTINGS_N (2 million) entries that lie
-// in several levels, as flushes left them: with the query of a lookup, and the
-// plain way, which unites the bucket and decodes it.
+// BenchmarkFind looks up single hashes among POSTINGS_N (2 million) entries that flushes have left in several levels. It compares the
+// query operand that lookups use with the simple method of merging and decoding the complete bucket.
 func BenchmarkFind(b *testing.B) {
 	n := benchN(b)
 	x, err := Open(Config{Dir: b.TempDir(), MemoryBytes: benchMemory(b), Alive: func(id uint64) bool { return id != 1<<40 }})
@@ -243,7 +241,7 @@ func BenchmarkFind(b *testing.B) {
 	})
 }
 
-// benchLoad puts n multihashes and flushes.
+// benchLoad writes n multihashes and flushes them.
 func benchLoad(b *testing.B, x *Index, n uint64) {
 	var hs []Hash
 	var buf []byte

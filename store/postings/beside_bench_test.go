@@ -16,12 +16,11 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// BenchmarkBeside reports lookups that come over the network while an index
-// is filled: at half of full speed, and as fast as it goes; with the pacer and
-// without. Times are from when a lookup was to be sent, so that none is left
-// out for the ones before it. POSTINGS_N and POSTINGS_MEMORY_MIB as in
-// BenchmarkIndex; with GOMAXPROCS at twice the processors a processor always
-// waits for the network.
+// BenchmarkBeside measures the latency of lookups that arrive over the network during ingest. It runs at half and full ingest speed,
+// with and without the pacer. To avoid coordinated omission, each lookup is timed from its scheduled start.
+//
+// POSTINGS_N and POSTINGS_MEMORY_MIB work as in BenchmarkIndex. Set GOMAXPROCS to twice the number of CPUs, so that a thread is always
+// free to poll the network.
 func BenchmarkBeside(b *testing.B) {
 	n := benchN(b)
 	full := 0.0
@@ -34,8 +33,8 @@ func BenchmarkBeside(b *testing.B) {
 	}
 }
 
-// beside fills an index at so many puts a second, 0 for as many as it takes,
-// beside so many lookups a second, and returns the puts a second it came to.
+// beside fills an index at the rate puts while it is queried at the rate lookups, both per second. If puts is 0, the rate is unlimited.
+// It returns the achieved rate of puts.
 func beside(b *testing.B, n uint64, puts, lookups float64, paced bool) (speed float64) {
 	for b.Loop() {
 		x, err := Open(Config{Dir: b.TempDir(), MemoryBytes: benchMemory(b), Alive: func(id uint64) bool { return id != 1<<40 }})
@@ -102,8 +101,7 @@ func fillBeside(b *testing.B, x *Index, n uint64, puts float64) {
 	}
 }
 
-// askBeside looks hashes up over loopback connections, as clients that do not
-// wait for one another.
+// askBeside sends lookups over loopback connections at a fixed rate, like independent clients, and returns their latencies.
 func askBeside(b *testing.B, x *Index, rate float64, ready chan<- struct{}, stop <-chan struct{}) []time.Duration {
 	var mu sync.Mutex
 	var took []time.Duration

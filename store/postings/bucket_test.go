@@ -14,8 +14,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// randomPostings makes n sorted postings; shared is the part of hashes that
-// have several IDs.
+// randomPostings returns about n sorted postings. The argument shared is the fraction of hashes that have several IDs.
 func randomPostings(rng *rand.Rand, n int, width uint, ids uint64, shared float64) (ps []posting) {
 	for len(ps) < n {
 		p := posting{rng.Uint64() & suffixMask(width), rng.Uint64N(ids)}
@@ -96,7 +95,7 @@ func TestBucketEdges(t *testing.T) {
 	}
 }
 
-// 80 - log2(N) + 1.5 bits for the hash, and the bits of the ID.
+// An entry should take about 80 - log2(N) + 1.5 bits for the hash, plus the bits of the ID.
 func TestBucketIsNearTheFloor(t *testing.T) {
 	for _, c := range []struct {
 		n     int
@@ -175,8 +174,8 @@ func TestCodecDoesNotAllocateForEntries(t *testing.T) {
 	}
 }
 
-// FuzzBucket: hostile bytes neither panic nor take more memory than they
-// announce, and what they decode to can be written and read again.
+// FuzzBucket checks that arbitrary input causes neither a panic nor excessive allocation, and that decoded postings survive a round
+// trip.
 func FuzzBucket(f *testing.F) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	var e encoder
@@ -240,7 +239,7 @@ func BenchmarkBucket(b *testing.B) {
 	})
 }
 
-// TestSorterIsASort: also where hashes are not evenly spread, have many IDs, or come twice.
+// TestSorterIsASort compares the sorter with a library sort. The input includes skewed hashes, hashes with several IDs, and duplicates.
 func TestSorterIsASort(t *testing.T) {
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))

@@ -10,9 +10,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// TestPowerLoss cuts the power at random points of puts, flushes, compactions
-// and splits: after each, exactly what Flushed says is there, of the rest no
-// more than was put, and with the rest put again all is well.
+// TestPowerLoss simulates power losses at random points during puts, flushes, compactions and splits. After each one, the index must
+// contain everything up to Flushed, and nothing that was never written. Replaying the later puts must restore the complete state.
 func TestPowerLoss(t *testing.T) {
 	slowtest.Mark(t)
 	seed := seedtest.Seed(t)
@@ -32,7 +31,7 @@ func TestPowerLoss(t *testing.T) {
 				}
 			}
 		}
-		// Work goes on in the background while the disk is copied.
+		// Background work continues while the disk is cloned.
 		flushed := m.x.Flushed()
 		disk = disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
 		if err := m.x.Close(); err != nil {
@@ -49,8 +48,7 @@ func TestPowerLoss(t *testing.T) {
 	}
 }
 
-// checkBetween: everything up to Flushed is found, and nothing that was never
-// put.
+// checkBetween checks that the index contains everything up to Flushed, and nothing that was never written.
 func (m *model) checkBetween(t *testing.T) {
 	t.Helper()
 	for n := m.rng.Uint64N(23); n < modelHashes; n += 23 {

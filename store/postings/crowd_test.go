@@ -10,9 +10,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// TestOneHashInAHundredThousandRecords: a hash that very many records have, put
-// over many flushes among others, costs below a byte an ID, and its neighbours
-// and who asks for few of the IDs do not pay for it.
+// TestOneHashInAHundredThousandRecords adds one hash to very many records, over many flushes and mixed with other hashes. It must take
+// less than a byte per ID. Lookups of its neighbours, and lookups with a small limit, must not read all its IDs.
 func TestOneHashInAHundredThousandRecords(t *testing.T) {
 	slowtest.Mark(t)
 	crowd(t, 100_000)
@@ -28,7 +27,7 @@ func TestOneHashInAMillionRecords(t *testing.T) {
 func crowd(t *testing.T, records uint64) {
 	x := openTest(t, Config{FS: vfs.NewMem(), Dir: "data", MemoryBytes: 16 << 20, fill: 1 << 40})
 	crowded := testHash(0)
-	// The others are in the same bucket: the first 64 bits as they are.
+	// The neighbours share the first 64 bits with the crowded hash, so they are in the same bucket.
 	neighbour := func(n uint64) Hash {
 		h := crowded
 		h[8], h[9] = h[8]+byte(n>>8), h[9]+byte(n)

@@ -29,11 +29,11 @@ func damagedConfig() Config {
 const (
 	salvageRecords = 400
 	salvageHashes  = salvageRecords * 100
-	salvageStep    = 37 // one of so many is looked up
+	salvageStep    = 37 // the tests look up every 37th hash
 )
 
-// fillForDamage puts 400 records of 100 hashes, compacted, and 20 later ones
-// that have some of the hashes too, in another level.
+// fillForDamage writes and compacts 400 records of 100 hashes each. It then adds 20 records in another level, which repeat some of the
+// hashes.
 func fillForDamage(t *testing.T, x *Index) {
 	t.Helper()
 	fill(t, x, salvageRecords)
@@ -63,7 +63,7 @@ func closeAndBreak(t *testing.T, x *Index, do breaks) {
 		t.Fatal(err)
 	}
 	opts := x.pebbleOptions()
-	opts.ReadOnly = true // so that no compaction takes the table away
+	opts.ReadOnly = true // prevents a compaction from replacing the table
 	db, err := pebble.Open(x.dbDir(), opts)
 	if err != nil {
 		t.Fatal(err)
@@ -81,7 +81,7 @@ func closeAndBreak(t *testing.T, x *Index, do breaks) {
 	do(t, x.cfg.FS, path, size, layoutOf(t, x, path))
 }
 
-// layoutOf finds where the blocks of a table are.
+// layoutOf returns the block layout of a table.
 func layoutOf(t *testing.T, x *Index, path string) *sstable.Layout {
 	t.Helper()
 	f, err := x.cfg.FS.Open(path)
@@ -123,7 +123,7 @@ func flip(t *testing.T, fs vfs.FS, path string, at uint64) {
 	}
 }
 
-// rewriteFile gives a file other contents.
+// rewriteFile replaces the contents of a file with the result of change.
 func rewriteFile(t *testing.T, fs vfs.FS, path string, change func([]byte) []byte) {
 	t.Helper()
 	f, err := fs.Open(path)
@@ -147,10 +147,10 @@ func rewriteFile(t *testing.T, fs vfs.FS, path string, change func([]byte) []byt
 
 type breaks func(t *testing.T, fs vfs.FS, path string, size int64, l *sstable.Layout)
 
-// damages are ways in which a table can be damaged.
+// damages lists ways to damage a table.
 var damages = []struct {
 	name  string
-	share float64 // most that may be lost of the hash space
+	share float64 // maximum fraction of the hash space that may be lost
 	do    breaks
 }{
 	{"first data block", 0.1, func(t *testing.T, fs vfs.FS, path string, _ int64, l *sstable.Layout) {
@@ -192,9 +192,9 @@ var damages = []struct {
 	}},
 }
 
-// TestDamageIsNamedSalvagedAndRemembered: a damaged table costs an error, never
-// a miss; Check says where; Salvage keeps the rest and remembers, through
-// reopening, splits and compactions, until all is put again.
+// TestDamageIsNamedSalvagedAndRemembered checks that a damaged table causes errors but never misses, and that Check locates the damage.
+// Salvage must keep the readable data. The loss must be remembered across reopens, splits and compactions until the content has been
+// written again.
 func TestDamageIsNamedSalvagedAndRemembered(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -243,7 +243,7 @@ func TestDamageIsNamedSalvagedAndRemembered(t *testing.T) {
 	}
 }
 
-// TestDamagedPagesAreSalvagedAndRemembered is the same for pages.
+// TestDamagedPagesAreSalvagedAndRemembered is like the previous test, but damages page files.
 func TestDamagedPagesAreSalvagedAndRemembered(t *testing.T) {
 	slowtest.Mark(t)
 	flips := func(at ...int) func(b []byte) []byte {
@@ -256,7 +256,7 @@ func TestDamagedPagesAreSalvagedAndRemembered(t *testing.T) {
 	}
 	for _, d := range []struct {
 		name       string
-		least, top float64 // share of the hashes that may be lost
+		least, top float64 // bounds on the fraction of the hash space that is lost
 		change     func(b []byte) []byte
 	}{
 		{"first page", 0.005, 0.03, flips(9)},
@@ -327,7 +327,8 @@ func TestDamagedPagesAreSalvagedAndRemembered(t *testing.T) {
 	}
 }
 
-// TestSalvageKeepsAllPartsOfAFile: settling takes regions out of a table, which may leave several tables in one file.
+// TestSalvageKeepsAllPartsOfAFile covers several virtual tables that share one file. They arise when compaction into pages excises
+// regions from a table.
 func TestSalvageKeepsAllPartsOfAFile(t *testing.T) {
 	x := openTest(t, damagedConfig())
 	fillForDamage(t, x)
@@ -359,8 +360,8 @@ func TestSalvageKeepsAllPartsOfAFile(t *testing.T) {
 	}
 }
 
-// TestSettlingKeepsDamageBesideIt: where the settled regions end, Pebble cuts a table in two, and takes a part that it
-// cannot read for empty.
+// TestSettlingKeepsDamageBesideIt checks that compaction into pages does not hide damage in a neighbouring region. Pebble splits a
+// table at the edge of the excised regions, and treats an unreadable part as empty.
 func TestSettlingKeepsDamageBesideIt(t *testing.T) {
 	for i, damaged := range []Hash{{10}, {30}} {
 		x := openTest(t, damagedConfig())
@@ -382,7 +383,7 @@ func TestSettlingKeepsDamageBesideIt(t *testing.T) {
 	}
 }
 
-// anew opens an index again, as its caller does after Salvage.
+// anew reopens an index, as its caller must after Salvage.
 func anew(t *testing.T, x *Index) *Index {
 	t.Helper()
 	if err := x.Close(); err != nil {
@@ -412,11 +413,11 @@ func isIn(h Hash, found []Damage) bool {
 	})
 }
 
-// nextBucket is a hash in the bucket after that of another, at minWidth.
+// nextBucket returns a hash in the bucket that follows the bucket of h, at minWidth.
 func nextBucket(h Hash) Hash { return hashAt(h.Prefix() + 1<<(64-minWidth)) }
 
-// wantRightOrError finds everything in an index with damage. The bucket before
-// a damaged one may fail too: Pebble looks whether there is more of it.
+// wantRightOrError checks that lookups in a damaged index return either the right result or ErrCorrupt, and returns the number of
+// errors. The bucket before a damaged one may also fail, because Pebble reads ahead for more of its operands.
 func wantRightOrError(t *testing.T, x *Index, found []Damage) (errs int) {
 	t.Helper()
 	var hs []Hash
@@ -449,7 +450,8 @@ func wantRightOrError(t *testing.T, x *Index, found []Damage) (errs int) {
 	return errs
 }
 
-// wantSalvaged: what is not lost is as it was.
+// wantSalvaged checks that lookups outside the damaged ranges return their original results. It returns an estimate of the number of
+// hashes inside those ranges.
 func wantSalvaged(t *testing.T, x *Index, found []Damage) (lost int) {
 	t.Helper()
 	for n := uint64(0); n < salvageHashes; n += salvageStep {
@@ -514,8 +516,8 @@ func wantRestored(t *testing.T, x *Index, found []Damage) {
 	}
 }
 
-// TestTheMetaRowHasATableOfItsOwn, so that damage among the buckets leaves the
-// index to be opened.
+// TestTheMetaRowHasATableOfItsOwn checks that the meta row never shares a table with buckets, so that damaged buckets cannot prevent
+// the index from opening.
 func TestTheMetaRowHasATableOfItsOwn(t *testing.T) {
 	slowtest.Mark(t)
 	x := openTest(t, memConfig())
@@ -548,7 +550,7 @@ func TestSalvageOfASoundIndexDoesNothing(t *testing.T) {
 	wantIDs(t, x, testHash(5), salvageWant(5)...)
 }
 
-// TestLookupsBesideSalvage: at no moment is what was damaged a miss.
+// TestLookupsBesideSalvage checks that a damaged hash is never reported as a miss while Salvage runs.
 func TestLookupsBesideSalvage(t *testing.T) {
 	cfg := damagedConfig()
 	x := openTest(t, cfg)
@@ -586,7 +588,7 @@ func TestLookupsBesideSalvage(t *testing.T) {
 	wantSalvaged(t, anew(t, x), found)
 }
 
-// TestPowerLossAfterSalvage: what Salvage did is durable when it returns.
+// TestPowerLossAfterSalvage checks that the changes of Salvage are durable when it returns.
 func TestPowerLossAfterSalvage(t *testing.T) {
 	slowtest.Mark(t)
 	disk := vfs.NewCrashableMem()
@@ -610,7 +612,7 @@ func TestPowerLossAfterSalvage(t *testing.T) {
 	}
 }
 
-// TestSalvageOfTheMetaRow: while the index is open its row is known.
+// TestSalvageOfTheMetaRow checks that an open index can rewrite a damaged meta row from memory.
 func TestSalvageOfTheMetaRow(t *testing.T) {
 	slowtest.Mark(t)
 	cfg := damagedConfig()

@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// TestFlushIsTriedAgain: tables that cannot be written fail the Flush and
-// nothing else; when the disk is well again the next Flush has everything.
+// TestFlushIsTriedAgain checks that a failure to write tables fails only that Flush. After the disk recovers, the next Flush writes
+// everything.
 func TestFlushIsTriedAgain(t *testing.T) {
 	var broken atomic.Bool
 	full := errors.New("disk is full")
@@ -30,7 +30,7 @@ func TestFlushIsTriedAgain(t *testing.T) {
 		t.Fatalf("flush: %v", err)
 	}
 	wantIDs(t, x, testHash(rng.Uint64N(100)), 1)
-	// Puts go on until memory is full, and then fail.
+	// Puts succeed until the memtables are full, and then fail.
 	pos, err := uint64(2), error(nil)
 	for ; err == nil; pos++ {
 		err = x.Put(pos, pos, testHashes(pos*1000, 1000))
@@ -79,15 +79,14 @@ func TestNothingIsIngestedBeforeTheLogAllowsIt(t *testing.T) {
 	wantIDs(t, x, testHash(1), 1)
 }
 
-// TestFailedReadOfACompactionDoesNotStopPuts: Pebble keeps off what a compaction
-// could not read for half a minute or more; flushes that wait for level 0 to be
-// compacted must not, if nothing is damaged.
+// TestFailedReadOfACompactionDoesNotStopPuts covers a transient read error. Pebble avoids compacting the affected span for at least
+// half a minute. If nothing is damaged, flushes must not block on level 0 for that long.
 func TestFailedReadOfACompactionDoesNotStopPuts(t *testing.T) {
 	var fail atomic.Bool
 	cfg := memConfig()
 	cfg.FS = errorfs.Wrap(cfg.FS, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileReadAt && fail.Load() {
-			return errorfs.ErrInjected // no damage, which would be salvaged
+			return errorfs.ErrInjected // not corruption, which would trigger a salvage
 		}
 		return nil
 	}))
@@ -107,8 +106,8 @@ func TestFailedReadOfACompactionDoesNotStopPuts(t *testing.T) {
 	if err := x.db.Compact(t.Context(), []byte{prefixBucket}, []byte{prefixBucket + 1}, true); err != nil {
 		t.Fatal(err)
 	}
-	fill(x, 2)                        // too few to be compacted by themselves
-	if err := x.Close(); err != nil { // nothing is cached then
+	fill(x, 2)                        // too few to trigger a compaction
+	if err := x.Close(); err != nil { // empties the cache
 		t.Fatal(err)
 	}
 	x = openTest(t, cfg)
@@ -124,7 +123,7 @@ func TestFailedReadOfACompactionDoesNotStopPuts(t *testing.T) {
 	if n := x.db.Metrics().Compact.NumProblemSpans; n == 0 {
 		t.Error("Pebble kept off nothing any more")
 	}
-	if !testing.Short() { // nothing is written meanwhile that would have Pebble compact again
+	if !testing.Short() { // no write triggers another compaction during this wait
 		for x.db.Metrics().Compact.NumProblemSpans > 0 {
 			time.Sleep(time.Second)
 		}

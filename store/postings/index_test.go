@@ -136,8 +136,8 @@ func TestOneHashInManyRecords(t *testing.T) {
 	wantIDs(t, x, other, 5)
 }
 
-// TestIndexAgainstMap plays puts, flushes, finds, reopens and deaths against a
-// map, with splits as it grows.
+// TestIndexAgainstMap compares an index with a model under random puts, flushes, lookups, reopens and record removals. Buckets split as
+// the index grows.
 func TestIndexAgainstMap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -155,7 +155,7 @@ func TestIndexAgainstMap(t *testing.T) {
 	}
 }
 
-// model is an index and what it should say.
+// model holds an index and the history from which its expected content is computed.
 type model struct {
 	cfg  Config
 	x    *Index
@@ -218,7 +218,7 @@ func (m *model) put(t *testing.T) {
 	put(t, m.x, p.pos, p.id, testHashes(p.first, p.n)...)
 }
 
-// replay is what the owner of the log does after opening.
+// replay repeats the puts above Flushed, as the owner of the log does after opening the index.
 func (m *model) replay(t *testing.T) {
 	t.Helper()
 	from := m.x.Flushed()
@@ -229,7 +229,7 @@ func (m *model) replay(t *testing.T) {
 	}
 }
 
-// want is what a hash should have of puts up to a position.
+// want returns the live IDs that puts up to position upTo added to the n-th hash.
 func (m *model) want(n, upTo uint64) (ids []uint64) {
 	for _, p := range m.puts {
 		if p.first <= n && n < p.first+p.n && p.pos <= upTo && m.cfg.Alive(p.id) {
@@ -256,7 +256,7 @@ func (m *model) checkSome(t *testing.T) {
 	}
 }
 
-// check compares a sample of all hashes.
+// check compares every 37th hash with the model.
 func (m *model) check(t *testing.T, offset uint64) {
 	t.Helper()
 	for n := offset; n < modelHashes; n += 37 {
@@ -264,8 +264,7 @@ func (m *model) check(t *testing.T, offset uint64) {
 	}
 }
 
-// TestFindsBesidePuts: what a Put returned from is found at every moment
-// after, through flushes and splits.
+// TestFindsBesidePuts checks that once Put has returned, concurrent lookups find its postings throughout flushes and splits.
 func TestFindsBesidePuts(t *testing.T) {
 	cfg := memConfig()
 	cfg.fill = 1
@@ -306,7 +305,8 @@ func TestFindsBesidePuts(t *testing.T) {
 	readers.Wait()
 }
 
-// TestScanWaitsForNoFlush, which can last for seconds: a large index is scanned in many parts.
+// TestScanWaitsForNoFlush checks that Scan does not block on a flush. A flush can take seconds, and scanning a large index needs many
+// calls.
 func TestScanWaitsForNoFlush(t *testing.T) {
 	x := openTest(t, memConfig())
 	put(t, x, 1, 1, testHash(1))

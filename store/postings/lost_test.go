@@ -11,7 +11,7 @@ import (
 func TestPiecesCoverWhatEarlierReleasesWrote(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
-		// Spans begin and end anywhere.
+		// Choose spans with arbitrary boundaries.
 		ends := []uint64{0, math.MaxUint64}[:rng.IntN(3)]
 		for range 2 * (1 + rng.IntN(20)) {
 			ends = append(ends, rng.Uint64()>>rng.IntN(64))
@@ -56,7 +56,7 @@ func TestShareOfPieces(t *testing.T) {
 	}
 }
 
-// TestMetaRowsOfBothFormats: a row of an index that lost nothing is what format 1 wrote.
+// TestMetaRowsOfBothFormats checks that the meta row uses format 1 unless postings are lost, and that truncated rows are rejected.
 func TestMetaRowsOfBothFormats(t *testing.T) {
 	m := &meta{fingerprint: 7, flushed: 8}
 	for i := range m.regions {

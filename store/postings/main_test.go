@@ -12,8 +12,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Pebble v2.1.7 (open.go, no issue yet): an Open that fails after it made
-	// its compaction scheduler does not stop it. Tests with failing disks do that.
+	// In Pebble v2.1.7, an Open that fails after creating its compaction scheduler leaks the scheduler's goroutine. Tests with failing
+	// disks trigger this.
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/cockroachdb/pebble/v2.(*ConcurrencyLimitScheduler).periodicGranter"))
 }
 
@@ -33,7 +33,7 @@ func openTest(t testing.TB, cfg Config) *Index {
 
 func memConfig() Config { return Config{FS: vfs.NewMem(), Dir: "data", MemoryBytes: 1} }
 
-// testHash is the n-th hash of the tests.
+// testHash returns the n-th hash of a deterministic sequence.
 func testHash(n uint64) Hash {
 	var s Secret
 	return s.HashOf(binary.LittleEndian.AppendUint64(nil, n))
@@ -71,8 +71,7 @@ func wantIDs(t testing.TB, x *Index, h Hash, want ...uint64) {
 	}
 }
 
-// soak multiplies the length of a random test by POSTINGS_SOAK, and divides it in
-// the short form.
+// soak returns the length of a random test: n times POSTINGS_SOAK if that is set, a quarter of n with -short, and n otherwise.
 func soak(n int) int {
 	if by, err := strconv.Atoi(os.Getenv("POSTINGS_SOAK")); err == nil {
 		return n * by

@@ -10,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// fill puts records of 100 hashes each.
+// fill writes the given number of records with 100 hashes each, and flushes them.
 func fill(t testing.TB, x *Index, records uint64) {
 	t.Helper()
 	for id := range records {
@@ -82,7 +82,7 @@ func TestReclaimGivesSpaceBack(t *testing.T) {
 	}
 }
 
-// TestReclaimOfWhatWasNeverMerged: entries as the flush left them.
+// TestReclaimOfWhatWasNeverMerged reclaims entries that were flushed but never compacted.
 func TestReclaimOfWhatWasNeverMerged(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -105,8 +105,7 @@ func TestReclaimOfWhatWasNeverMerged(t *testing.T) {
 	}
 }
 
-// TestStatsSayHowWrongTheyMayBe: the estimates are within the error said about
-// as often as a standard error has it.
+// TestStatsSayHowWrongTheyMayBe checks that the reported error of an estimate behaves like a standard error.
 func TestStatsSayHowWrongTheyMayBe(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -127,7 +126,7 @@ func TestStatsSayHowWrongTheyMayBe(t *testing.T) {
 			within++
 		}
 	}
-	// 68 % of a normal distribution.
+	// For a normal distribution, 68% of the estimates are within one standard error.
 	if within < rounds/2 {
 		t.Errorf("%d of %d estimates within a standard error", within, rounds)
 	}
@@ -173,7 +172,7 @@ func TestCheckNamesDamage(t *testing.T) {
 	if n := count(); n != 0 {
 		t.Fatalf("%d damaged in a sound index", n)
 	}
-	// A bucket that no encoder writes.
+	// Write a malformed bucket.
 	tables := x.newTables()
 	w, err := tables.writer()
 	if err != nil {
@@ -194,7 +193,7 @@ func TestCheckNamesDamage(t *testing.T) {
 	wantIDs(t, x, testHash(5), 0)
 }
 
-// tableBytes is the size of the tables in use.
+// tableBytes returns the total size of the live tables and page files.
 func (x *Index) tableBytes() (n int64) {
 	for _, l := range x.db.Metrics().Levels {
 		n += int64(l.TablesSize)
@@ -205,9 +204,8 @@ func (x *Index) tableBytes() (n int64) {
 	return n
 }
 
-// TestReclaimThatWasStoppedIsMadeGood: a pass that ended between marking regions
-// and compacting them leaves nothing of the dead once the next has returned:
-// then their IDs are forgotten, and nothing would ever drop them again.
+// TestReclaimThatWasStoppedIsMadeGood cancels a pass between marking regions and compacting them. The next pass must delete all dead
+// postings, because the caller then forgets the dead IDs and nothing would delete them later.
 func TestReclaimThatWasStoppedIsMadeGood(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -230,7 +228,7 @@ func TestReclaimThatWasStoppedIsMadeGood(t *testing.T) {
 	if _, err := x.Reclaim(t.Context(), 0); err != nil {
 		t.Fatal(err)
 	}
-	dead.Store(false) // forgotten
+	dead.Store(false) // the caller forgets the dead IDs
 	for id := range uint64(records) {
 		if id%2 == 0 {
 			wantIDs(t, x, testHash(id*100), id)

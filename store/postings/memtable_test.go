@@ -54,7 +54,7 @@ func TestMemtableKeepsWhatItTook(t *testing.T) {
 	}
 }
 
-// TestLoadTakesAnyIDs: the first postings that come together can have IDs that are far apart.
+// TestLoadTakesAnyIDs checks that the first batch of a load may contain IDs that are far apart.
 func TestLoadTakesAnyIDs(t *testing.T) {
 	x := openTest(t, memConfig())
 	ids := []uint64{1 << 40, 7, 1<<40 + 1<<30, 1<<40 + 1, 0}

@@ -67,7 +67,7 @@ func TestMergeIsAUnionOfTheLiving(t *testing.T) {
 		if d := diffPostings(got, want); d != "" {
 			t.Fatal(d)
 		}
-		// Associative, commutative, idempotent: the same bytes.
+		// Merging is associative, commutative and idempotent, so the bytes must be identical.
 		cut := rng.IntN(len(values)) + 1
 		parts := [][]byte{mergeValues(t, m, key, true, values[:cut]...), all}
 		if cut < len(values) {
@@ -79,8 +79,7 @@ func TestMergeIsAUnionOfTheLiving(t *testing.T) {
 	}
 }
 
-// TestMergerUnderPebble plays merges, flushes, compactions and reopens
-// against a map.
+// TestMergerUnderPebble compares a Pebble database with a map under random merges, flushes, compactions and reopens.
 func TestMergerUnderPebble(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -153,8 +152,7 @@ func checkMerged(t *testing.T, step int, db *pebble.DB, key []byte, want map[pos
 	} else if err != pebble.ErrNotFound {
 		t.Fatal(err)
 	}
-	// A value that compaction has made final is read as it is, so the dead may
-	// still be in it; lookups leave them out.
+	// Pebble returns a fully compacted value without calling the merger, so it may still contain dead IDs. Lookups filter them out.
 	got = slices.DeleteFunc(got, func(p posting) bool { return dead[p.id] })
 	living := 0
 	for p := range want {

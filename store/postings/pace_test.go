@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// pacedWork has workers do pieces of a millisecond for a second of virtual time. It returns how many
-// pieces each has done, and the most that were under way at once.
+// pacedWork runs workers that repeat a 1 ms task for one second of virtual time. It returns the number of tasks that each worker
+// completed, and the maximum number that ran concurrently.
 func pacedWork(p *pacer, workers int, lookups bool) (done []int, atOnce int) {
 	done = make([]int, workers)
 	var mu sync.Mutex
@@ -39,7 +39,7 @@ func pacedWork(p *pacer, workers int, lookups bool) (done []int, atOnce int) {
 		})
 	}
 	wg.Wait()
-	time.Sleep(turnLease) // the last rest ends
+	time.Sleep(turnLease) // lets the last pause end
 	return done, atOnce
 }
 
@@ -73,7 +73,7 @@ func TestWorkersShareHalfOfTheProcessorsBesideLookups(t *testing.T) {
 	}
 }
 
-// A lane that has the turn may wait for a flush, which needs one too.
+// A worker that holds the turn may be waiting for a flush, which also needs a turn.
 func TestAWorkerThatWaitsLosesItsTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer(2)
@@ -112,7 +112,7 @@ func TestWorkGoesOnSoonAfterTheLastLookup(t *testing.T) {
 	})
 }
 
-// TestWhatIsPaced: loads, flushes, settling and scans wait for a turn, and lookups do not.
+// TestWhatIsPaced checks that loads, flushes, compactions into pages and scans wait for a turn, and that lookups do not.
 func TestWhatIsPaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x, err := Open(Config{Dir: "x", FS: vfs.NewMem(), Processors: 2})
@@ -142,7 +142,7 @@ func TestWhatIsPaced(t *testing.T) {
 			{"Find", false, func() error { _, err := x.Find(hs[0]); return err }},
 			{"FindBatch", false, func() error { _, err := x.FindBatch(hs, 0); return err }},
 		} {
-			x.pace.taken <- struct{}{} // the only turn
+			x.pace.taken <- struct{}{} // occupies the only turn
 			if _, err := x.Find(hs[1]); err != nil {
 				t.Fatal(err)
 			}

@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestAnIndexAtRestIsSettled, and a lookup then reads one page, for a hit or a miss.
+// TestAnIndexAtRestIsSettled checks that an idle index is compacted into pages, after which a hit or a miss reads one page.
 func TestAnIndexAtRestIsSettled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := openTest(t, Config{FS: vfs.NewMem(), Dir: "data", MemoryBytes: 16 << 20})
@@ -42,7 +42,8 @@ func TestAnIndexAtRestIsSettled(t *testing.T) {
 	})
 }
 
-// TestAnIndexThatIsCheckedIsNotWrittenAnew: a check works on links to the files, so new ones would need as much space again.
+// TestAnIndexThatIsCheckedIsNotWrittenAnew checks that an index opened for a check is not compacted into pages. A check works on hard
+// links, so rewriting the files would double the disk usage.
 func TestAnIndexThatIsCheckedIsNotWrittenAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := openTest(t, Config{FS: vfs.NewMem(), Dir: "data", MemoryBytes: 16 << 20, LeaveDamage: true})
@@ -59,7 +60,7 @@ func TestAnIndexThatIsCheckedIsNotWrittenAnew(t *testing.T) {
 	})
 }
 
-// smallDisk has as much free space as it says.
+// smallDisk is a file system that reports a configurable amount of free space.
 type smallDisk struct {
 	vfs.FS
 	free *atomic.Uint64
@@ -69,7 +70,7 @@ func (d smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: d.free.Load()}, nil
 }
 
-// TestSettlingWaitsForRoom: a write that does not fit would stop the store.
+// TestSettlingWaitsForRoom checks that compaction into pages waits for enough free space, because a failed write would stop the store.
 func TestSettlingWaitsForRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := smallDisk{vfs.NewMem(), new(atomic.Uint64)}

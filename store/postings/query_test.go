@@ -17,8 +17,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// findPlainly is the plain way: have Pebble unite the bucket, decode all of it and all pages of the region.
-// It sees no memtables.
+// findPlainly is the reference implementation of a lookup. It lets Pebble merge the bucket, and decodes the complete bucket and all
+// pages of the region. It ignores memtables.
 func (x *Index) findPlainly(t testing.TB, h Hash, limit int) (ids []uint64) {
 	t.Helper()
 	r := x.meta.Load().regions[h.region()]
@@ -61,9 +61,8 @@ func (x *Index) findPlainly(t testing.TB, h Hash, limit int) (ids []uint64) {
 	return merge(slices.DeleteFunc(ids, func(id uint64) bool { return !x.cfg.Alive(id) }), 0, limit)
 }
 
-// TestLookupsAgreeWithThePlainWay: random states of several levels, with
-// hashes in many records, dead records, empty operands, splits and values that
-// compaction has made final.
+// TestLookupsAgreeWithThePlainWay compares lookups with findPlainly in random multi-level states. These include hashes in many records,
+// dead records, empty operands, splits and fully compacted values.
 func TestLookupsAgreeWithThePlainWay(t *testing.T) {
 	slowtest.Mark(t)
 	seed := seedtest.Seed(t)
@@ -83,7 +82,7 @@ func TestLookupsAgreeWithThePlainWay(t *testing.T) {
 			}
 			put(t, x, pos, id, testHashes(first, rng.Uint64N(min(hashes-first, 200)+1))...)
 			if rng.IntN(3) == 0 {
-				put(t, x, pos, id, testHash(7)) // in very many
+				put(t, x, pos, id, testHash(7)) // this hash is in very many records
 			}
 		}
 		flush(t, x)
@@ -119,8 +118,7 @@ func TestLookupsAgreeWithThePlainWay(t *testing.T) {
 	}
 }
 
-// TestLookupsWriteNothing: readers are used again, with batches that stay
-// small, and the database never learns of them.
+// TestLookupsWriteNothing checks that the batches of pooled readers stay small, and are never applied to the database.
 func TestLookupsWriteNothing(t *testing.T) {
 	x := openTest(t, memConfig())
 	fill(t, x, 50)
@@ -148,7 +146,7 @@ func TestLookupsWriteNothing(t *testing.T) {
 	}
 }
 
-// TestLookupsBesideSettling: a lookup finds what moves from buckets to pages at its instant, alone and in batches.
+// TestLookupsBesideSettling checks that single and batch lookups find postings while these move from buckets to pages.
 func TestLookupsBesideSettling(t *testing.T) {
 	x := openTest(t, memConfig())
 	const records = 30
@@ -176,7 +174,7 @@ func TestLookupsBesideSettling(t *testing.T) {
 		})
 	}
 	for round := range uint64(soak(100)) {
-		if round%3 > 0 { // the same again
+		if round%3 > 0 { // write existing postings again
 			put(t, x, records+round, round%records, testHashes(round%records*100, 100)...)
 			flush(t, x)
 		}
@@ -195,7 +193,7 @@ func TestQueryIsNoBucket(t *testing.T) {
 	bucket := e.encode(nil, []posting{{5, 6}}, 58)
 	query := appendQuery(nil, 0, 5)
 	old := slices.Clone(query)
-	old[1]++ // of another process
+	old[1]++ // changes the token to that of another process
 	for name, b := range map[string][]byte{"of another process": old, "cut": query[:len(query)-1], "short": {0}} {
 		if _, err := m.Merge(key, b); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%s: %v", name, err)
@@ -267,7 +265,7 @@ func TestFindAllocatesLittle(t *testing.T) {
 		t.Skip("pools are not what they are under the race detector")
 	}
 	cfg := memConfig()
-	cfg.MemoryBytes = 64 << 20 // room for all blocks: each that is read allocates
+	cfg.MemoryBytes = 64 << 20 // caches all blocks, because reading one allocates
 	x := openTest(t, cfg)
 	fill(t, x, 100)
 	if err := x.Compact(t.Context()); err != nil {
@@ -276,7 +274,7 @@ func TestFindAllocatesLittle(t *testing.T) {
 	ids := make([]uint64, 0, 8)
 	for _, h := range []Hash{testHash(5), testHash(1 << 40)} {
 		n := math.Inf(1)
-		for range 5 { // what Pebble allocates in the background counts, too
+		for range 5 { // take the minimum, because background allocations also count
 			n = min(n, testing.AllocsPerRun(500, func() {
 				var err error
 				if ids, err = x.AppendFind(ids[:0], h, 0); err != nil {
@@ -284,7 +282,7 @@ func TestFindAllocatesLittle(t *testing.T) {
 				}
 			}))
 		}
-		// All by Pebble: two for the batch, one for each level.
+		// All allocations are Pebble's: two for the batch, and one for each level.
 		if n > 3 {
 			t.Errorf("%v allocations a lookup", n)
 		}

@@ -18,9 +18,8 @@ func stageHashes(n int) []Hash {
 	return hs
 }
 
-// BenchmarkStages reports the stages of a posting's way to its table, in
-// nanoseconds a posting: the hash of its multihash, the memtable, the order
-// of a partition, and the tables.
+// BenchmarkStages reports the nanoseconds per posting for each stage of the write path: hashing, inserting into the memtable, sorting a
+// partition, and writing tables.
 func BenchmarkStages(b *testing.B) {
 	const chunk, chunks = 16384, 700
 	hs := stageHashes(chunk * 64)
@@ -54,7 +53,7 @@ func BenchmarkStages(b *testing.B) {
 		}
 		perEntry(b, chunk*chunks)
 	})
-	// Distinct entries, as in life.
+	// Use distinct entries, as a real workload does.
 	m = newMemtable(a, partBits)
 	rng := rand.New(rand.NewPCG(3, 4))
 	for c := range chunks {

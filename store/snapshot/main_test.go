@@ -63,7 +63,7 @@ func s3Server(t testing.TB, wrap func(http.Handler) http.Handler) *httptest.Serv
 	return srv
 }
 
-// eachPlace runs a test with an empty place of each kind.
+// eachPlace runs a test with an empty backup location of each kind.
 func eachPlace(t *testing.T, test func(t *testing.T, url string)) {
 	t.Run("directory", func(t *testing.T) { test(t, filepath.Join(t.TempDir(), "place")) })
 	t.Run("bucket", func(t *testing.T) {
@@ -74,7 +74,7 @@ func eachPlace(t *testing.T, test func(t *testing.T, url string)) {
 // tree is a directory as a map from paths to contents.
 type tree map[string]string
 
-// checkpoint is a tree that looks like a store's checkpoint.
+// checkpoint returns a tree that resembles a store checkpoint with the given tables.
 func checkpoint(tables ...string) tree {
 	c := tree{"FORMAT": fmt.Sprintf("signpost-store %d\n", store.FormatNumber), "rows/MANIFEST-000001": strings.Join(tables, " "), "log/empty": ""}
 	for _, name := range tables {
@@ -83,7 +83,7 @@ func checkpoint(tables ...string) tree {
 	return c
 }
 
-// content is of a size of its own for each name.
+// content returns pseudo-random file contents, whose size depends on the first byte of name.
 func content(name string) string {
 	r := rand.New(rand.NewPCG(uint64(len(name)), uint64(name[0])))
 	b := make([]byte, 3<<19+int(name[0]))
@@ -93,8 +93,8 @@ func content(name string) string {
 	return string(b)
 }
 
-// write makes the tree in a new directory. Files change when their names say, as
-// links to a table do.
+// write creates the tree in a new directory. The modification time of a table depends only on its name, as if all copies were hard
+// links.
 func (c tree) write(t testing.TB) string {
 	t.Helper()
 	dir := t.TempDir()

@@ -20,7 +20,7 @@ func rename(t testing.TB, from, to string) {
 	}
 }
 
-// fileOf is where a directory keeps a file of a snapshot.
+// fileOf returns the path at which a backup directory stores a file of a snapshot.
 func fileOf(t testing.TB, place string, m Manifest, path string) string {
 	t.Helper()
 	for _, f := range m.Files {
@@ -32,8 +32,7 @@ func fileOf(t testing.TB, place string, m Manifest, path string) string {
 	return ""
 }
 
-// TestDamageAtThePlaceIsNotRestored: no store appears, and the error names the
-// file.
+// TestDamageAtThePlaceIsNotRestored checks that restoring a damaged backup creates no store, and that the error names the damaged file.
 func TestDamageAtThePlaceIsNotRestored(t *testing.T) {
 	slowtest.Mark(t)
 	for name, damage := range map[string]func(file string, b []byte) error{
@@ -61,7 +60,7 @@ func TestDamageAtThePlaceIsNotRestored(t *testing.T) {
 			if _, err := os.Stat(filepath.Join(dir, "store")); err == nil {
 				t.Error("there is a store")
 			}
-			// The next snapshot heals a file of another size.
+			// The next snapshot replaces a file that is missing or has the wrong size.
 			if name != "flipped bit" {
 				take(t, place, checkpoint("a", "b"))
 				if _, err := Restore(t.Context(), cfg); err != nil {
@@ -72,7 +71,8 @@ func TestDamageAtThePlaceIsNotRestored(t *testing.T) {
 	}
 }
 
-// TestARestoreThatWasKilledIsBegunAgain: what it left is no store, and goes.
+// TestARestoreThatWasKilledIsBegunAgain checks that the leftovers of an interrupted restore are not mistaken for a store, and are
+// deleted.
 func TestARestoreThatWasKilledIsBegunAgain(t *testing.T) {
 	eachPlace(t, func(t *testing.T, url string) {
 		c := checkpoint("a", "b")
@@ -96,8 +96,7 @@ func TestARestoreThatWasKilledIsBegunAgain(t *testing.T) {
 	})
 }
 
-// TestRestoreRefusesUnharmed: the data directory is as it was, and so is the
-// place.
+// TestRestoreRefusesUnharmed checks that a rejected restore changes neither the data directory nor the backup location.
 func TestRestoreRefusesUnharmed(t *testing.T) {
 	place := filepath.Join(t.TempDir(), "place")
 	take(t, place, checkpoint("a"))
@@ -145,7 +144,7 @@ func TestRestoreRefusesUnharmed(t *testing.T) {
 	}
 }
 
-// TestAHostileManifestLeadsNowhere: what it names is in the data directory.
+// TestAHostileManifestLeadsNowhere checks that invalid manifests are rejected, including those with paths outside the data directory.
 func TestAHostileManifestLeadsNowhere(t *testing.T) {
 	good := take(t, filepath.Join(t.TempDir(), "place"), checkpoint("a")).Manifest
 	for name, change := range map[string]func(*Manifest){

@@ -30,14 +30,13 @@ func TestWhatIsRestoredIsWhatWasTaken(t *testing.T) {
 	})
 }
 
-// TestNextSnapshotCopiesWhatIsNew: tables that were copied are not again, and
-// each snapshot is whole.
+// TestNextSnapshotCopiesWhatIsNew checks that snapshots are incremental, and that each one can still be restored completely.
 func TestNextSnapshotCopiesWhatIsNew(t *testing.T) {
 	eachPlace(t, func(t *testing.T, url string) {
 		first, second := checkpoint("a", "b", "c"), checkpoint("b", "c", "d")
 		one := take(t, url, first)
 		two := take(t, url, second)
-		// Of the second: MANIFEST and d.
+		// The second snapshot copies only the MANIFEST and table d.
 		if one.CopiedFiles != 5 || two.CopiedFiles != 2 {
 			t.Errorf("%d and %d files copied, want 5 and 2", one.CopiedFiles, two.CopiedFiles)
 		}
@@ -49,8 +48,8 @@ func TestNextSnapshotCopiesWhatIsNew(t *testing.T) {
 	})
 }
 
-// TestATableOfAnotherLifeIsRead: after a restore numbers of tables are given out
-// anew. One of the same name and size, but changed at another time, is another.
+// TestATableOfAnotherLifeIsRead checks that a table with a known name and size is copied again if its modification time differs. Table
+// numbers are reused after a restore.
 func TestATableOfAnotherLifeIsRead(t *testing.T) {
 	url := filepath.Join(t.TempDir(), "place")
 	c := checkpoint("a")
@@ -58,7 +57,7 @@ func TestATableOfAnotherLifeIsRead(t *testing.T) {
 	c["rows/a.sst"] = strings.Repeat("x", len(c["rows/a.sst"]))
 	c2 := tree{}
 	for name, text := range c {
-		c2[strings.Replace(name, "a.sst", "b.sst", 1)] = text // written with another time
+		c2[strings.Replace(name, "a.sst", "b.sst", 1)] = text // the other name gives it a different modification time
 	}
 	dir := c2.write(t)
 	rename(t, filepath.Join(dir, "rows", "b.sst"), filepath.Join(dir, "rows", "a.sst"))
@@ -76,7 +75,7 @@ func TestOldSnapshotsGoAndWhatOthersNameStays(t *testing.T) {
 		second, third := checkpoint("b", "c"), checkpoint("c", "d")
 		two := take(t, url, second, keep)
 		three := take(t, url, third, keep)
-		if three.Removed != 1 || three.RemovedFile != 2 { // a, and its MANIFEST
+		if three.Removed != 1 || three.RemovedFile != 2 { // table a and the first MANIFEST
 			t.Errorf("%+v", three)
 		}
 		wantRestored(t, url, two.Manifest.ID, second)
@@ -88,8 +87,8 @@ func TestOldSnapshotsGoAndWhatOthersNameStays(t *testing.T) {
 	})
 }
 
-// TestABrokenSnapshotIsNone: whatever ends a Take, there is the snapshot before,
-// and the next Take goes on with what is there.
+// TestABrokenSnapshotIsNone checks that a failed Take leaves the previous snapshot as the newest, and that the next Take reuses the
+// files that were already copied.
 func TestABrokenSnapshotIsNone(t *testing.T) {
 	slowtest.Mark(t)
 	eachPlace(t, func(t *testing.T, url string) {
@@ -134,7 +133,7 @@ func TestAPlaceBelongsToOneNode(t *testing.T) {
 	})
 }
 
-// TestSnapshotsSortByTimeWhenTheClockGoesBack: the newest is the last taken.
+// TestSnapshotsSortByTimeWhenTheClockGoesBack checks that the last snapshot taken counts as the newest, even if the clock was set back.
 func TestSnapshotsSortByTimeWhenTheClockGoesBack(t *testing.T) {
 	url := filepath.Join(t.TempDir(), "place")
 	take(t, url, checkpoint("a"))
@@ -143,7 +142,7 @@ func TestSnapshotsSortByTimeWhenTheClockGoesBack(t *testing.T) {
 	wantRestored(t, url, "", c)
 }
 
-// TestAFaultyServerIsAskedAgain: answers that fail, and ones that break off.
+// TestAFaultyServerIsAskedAgain checks that requests are retried after error responses and truncated responses.
 func TestAFaultyServerIsAskedAgain(t *testing.T) {
 	var n atomic.Int64
 	srv := s3Server(t, func(h http.Handler) http.Handler {
@@ -175,7 +174,8 @@ func TestAFaultyServerIsAskedAgain(t *testing.T) {
 	wantRestored(t, url, "", c)
 }
 
-// TestABodyThatWasTooSlowIsSentAgain: S3 says RequestTimeout with status 400, which is final otherwise.
+// TestABodyThatWasTooSlowIsSentAgain checks that an upload is retried after RequestTimeout. S3 reports it with status 400, which is
+// otherwise a permanent error.
 func TestABodyThatWasTooSlowIsSentAgain(t *testing.T) {
 	var refused sync.Map
 	srv := s3Server(t, func(h http.Handler) http.Handler {
@@ -194,7 +194,7 @@ func TestABodyThatWasTooSlowIsSentAgain(t *testing.T) {
 	wantRestored(t, url, "", c)
 }
 
-// TestAServerMayBeAwayForAMoment: a snapshot of hours does not end with it.
+// TestAServerMayBeAwayForAMoment checks that a short outage of the server does not abort a snapshot, which can take hours.
 func TestAServerMayBeAwayForAMoment(t *testing.T) {
 	var left atomic.Int64
 	left.Store(workers * objects.MaxTries)

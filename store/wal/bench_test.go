@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// BenchmarkAppend appends to a log on disk, which drops what it has written
-// and syncs every 64 MiB, so the disk's share is in it.
+// BenchmarkAppend appends to an on-disk log. It syncs and drops old segments every 64 MiB, so the result includes disk time.
 func BenchmarkAppend(b *testing.B) {
 	for _, n := range []int{100, 4 << 10, 160 << 10} {
 		b.Run(fmt.Sprintf("%dB", n), func(b *testing.B) {
@@ -40,7 +39,7 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// BenchmarkSync is one small append and its fsync, alone and shared by many.
+// BenchmarkSync measures a small append followed by Sync, with one caller and with many that share each fsync.
 func BenchmarkSync(b *testing.B) {
 	for _, callers := range []int{1, 64} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {

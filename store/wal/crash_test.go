@@ -13,9 +13,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// TestWhatSyncReportedSurvivesEveryCrash lets lives of one log end at random
-// file operations, by kill -9 or by power loss, and looks at what the next
-// life finds.
+// TestWhatSyncReportedSurvivesEveryCrash repeatedly crashes a log at a random file operation, simulating kill -9 or a power loss. It
+// checks the contents after each restart.
 func TestWhatSyncReportedSurvivesEveryCrash(t *testing.T) {
 	slowtest.Mark(t)
 	seed := seedtest.Seed(t)
@@ -53,7 +52,7 @@ func crashes(seed uint64, lives int) (life int, err error) {
 		if err := live(r, errorfs.Wrap(mem, crash), crash, must); err != nil {
 			return life, err
 		}
-		if after == nil { // a quiet life, closed in good order
+		if after == nil { // there was no crash, and the log was closed cleanly
 			after, must = mem, r.durable
 		}
 		mem = after
@@ -61,7 +60,7 @@ func crashes(seed uint64, lives int) (life int, err error) {
 	return lives, r.open(mem, must)
 }
 
-// live opens the log and uses it until the crash, or closes it.
+// live opens the log and uses it until the crash. If no crash occurs, it closes the log.
 func live(r *runner, fs vfs.FS, crash *breaking, must Pos) error {
 	if err := r.open(fs, must); err != nil {
 		return unlessInjected(err)
@@ -86,9 +85,8 @@ func unlessInjected(err error) error {
 	return err
 }
 
-// TestFailedOperationLosesNothingDurable fails the n-th file operation, for
-// every n of a run, and looks at what a restart and a power loss find. The short
-// form takes every fifth n.
+// TestFailedOperationLosesNothingDurable fails each file operation of a run in turn, and checks the log after a restart and after a
+// power loss.
 func TestFailedOperationLosesNothingDurable(t *testing.T) {
 	slowtest.Mark(t)
 	seed := seedtest.Seed(t)
@@ -117,7 +115,7 @@ func failing(seed uint64, b *breaking) error {
 	rng := rand.New(rand.NewPCG(seed, 2))
 	r := newRunner(rng)
 	mem := vfs.NewCrashableMem()
-	// A first life, so that there is something to open.
+	// Create a log first, so that the run with failures opens an existing one.
 	if err := r.open(mem, 0); err != nil {
 		return err
 	}

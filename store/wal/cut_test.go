@@ -11,9 +11,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// TestCutLeavesWhatStandsBeforeTheDamage: wherever a byte is changed or a
-// segment is missing, the log opens afterwards, replays a beginning of what was
-// appended, and what was there is aside.
+// TestCutLeavesWhatStandsBeforeTheDamage corrupts single bytes and deletes segments. After Cut, the log must open and replay a prefix
+// of the appended frames, and the original files must have been set aside.
 func TestCutLeavesWhatStandsBeforeTheDamage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 7))
 	m, all := sample(t, rng, true)

@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// sample is a log of some segments: the third ends in a torn tail, the last
-// was closed in good order or not.
+// sample returns the files and frames of a log with several segments. The third segment has a torn tail. If closed is true, the log was
+// closed cleanly.
 func sample(t *testing.T, rng *rand.Rand, closed bool) (map[string][]byte, []frame) {
 	t.Helper()
 	mem := vfs.NewMem()
@@ -35,7 +35,7 @@ func sample(t *testing.T, rng *rand.Rand, closed bool) (map[string][]byte, []fra
 	}
 	l := mustOpen(t, cfg)
 	fill(l, 30)
-	m := files(t, mem, "log") // the process ends here, and a tail is lost
+	m := files(t, mem, "log") // simulate a crash that loses the tail
 	name := slices.Max(slices.Collect(maps.Keys(m)))
 	whole := memWith(t, m)
 	m[name] = append(m[name], randomBytes(rng, 40)...)
@@ -54,8 +54,7 @@ func sample(t *testing.T, rng *rand.Rand, closed bool) (map[string][]byte, []fra
 	return files(t, mem, "log"), all
 }
 
-// TestDamageIsNeverAWrongFrame changes every byte of a log, and cuts it
-// everywhere.
+// TestDamageIsNeverAWrongFrame flips a bit in every byte of a log, and truncates its files at every offset.
 func TestDamageIsNeverAWrongFrame(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -85,7 +84,7 @@ func TestDamageIsNeverAWrongFrame(t *testing.T) {
 	}
 }
 
-// damage looks at a log of which one file was changed at an offset.
+// damage checks a log in which one file was changed at the offset at, and returns a description of the outcome.
 func damage(t *testing.T, good map[string][]byte, name string, damaged []byte, want []frame, last string, at int) string {
 	t.Helper()
 	m := maps.Clone(good)
@@ -118,7 +117,7 @@ func damage(t *testing.T, good map[string][]byte, name string, damaged []byte, w
 	return "shorter"
 }
 
-// TestSegmentThatWasBegunButNotCompleteIsReplaced is a crash in rotation.
+// TestSegmentThatWasBegunButNotCompleteIsReplaced simulates a crash during segment rotation.
 func TestSegmentThatWasBegunButNotCompleteIsReplaced(t *testing.T) {
 	good, want := sample(t, rand.New(rand.NewPCG(seedtest.Seed(t), 4)), true)
 	last := slices.Max(slices.Collect(maps.Keys(good)))

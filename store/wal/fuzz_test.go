@@ -7,8 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// FuzzReplay opens a log of two arbitrary segments, whose headers may be set
-// right, and appends to what was found.
+// FuzzReplay opens a log of two arbitrary segments, optionally with valid headers, and then appends to it.
 func FuzzReplay(f *testing.F) {
 	fs := vfs.NewMem()
 	l, err := Open(Config{FS: fs, Dir: "log"})

@@ -9,11 +9,10 @@ import (
 	"testing"
 )
 
-// killedDir is set for the process that is to be killed.
+// killedDir is the environment variable that gives the child process its log directory.
 const killedDir = "WAL_TEST_KILLED_DIR"
 
-// appendUntilKilled appends frames numbered on from those found, and prints how
-// many are durable.
+// appendUntilKilled appends numbered frames, continuing after those in the log, and prints how many are durable.
 func appendUntilKilled(dir string) {
 	die := func(err error) {
 		if err != nil {
@@ -65,7 +64,7 @@ func TestKill9LosesNothingDurable(t *testing.T) {
 		durable, lines := uint64(0), bufio.NewScanner(out)
 		for i := 0; lines.Scan(); i++ {
 			if _, err := fmt.Sscan(lines.Text(), &durable); err != nil {
-				break // cut short by the kill
+				break // the kill truncated the line
 			}
 			if i == 20+7*round {
 				if err := cmd.Process.Kill(); err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// newer is a valid header of the next format.
+// newer returns header with the next format number and a valid checksum.
 func newer(header []byte) []byte {
 	binary.BigEndian.PutUint32(header[8:], format+1)
 	return binary.BigEndian.AppendUint32(header[:28], crc32.Checksum(header[:28], castagnoli))
@@ -155,7 +155,7 @@ func TestFramesOfEverySize(t *testing.T) {
 	}
 }
 
-// TestAFrameElsewhereDoesNotPass moves whole frames.
+// TestAFrameElsewhereDoesNotPass checks that an intact frame is rejected at another position, or in another log.
 func TestAFrameElsewhereDoesNotPass(t *testing.T) {
 	const name, frameBytes = "00000001.wal", frameHeader + 1
 	var lives [2][]byte
@@ -186,7 +186,7 @@ func TestAFrameElsewhereDoesNotPass(t *testing.T) {
 	}
 }
 
-// gate stops the fsyncs of frames until it is told to go on.
+// gate blocks each fsync of frames until the test lets it pass.
 type gate struct {
 	vfs.FS
 	entered, pass chan struct{}
@@ -218,7 +218,7 @@ func TestAppendsGoOnDuringAnFsyncAndSyncsShareTheNext(t *testing.T) {
 	wg.Go(func() { syncer(first) })
 	<-g.entered
 	last := Pos(0)
-	for range 100 { // more than is written out at once
+	for range 100 {
 		last = mustAppend(t, l, 0, []byte("during the first fsync"))
 	}
 	if d := l.Durable(); d > first {
@@ -232,13 +232,13 @@ func TestAppendsGoOnDuringAnFsyncAndSyncsShareTheNext(t *testing.T) {
 		<-started
 	}
 	g.pass <- struct{}{}
-	<-g.entered // one for all ten; were there a second, it would wait for ever
+	<-g.entered // one fsync serves all ten callers; a second one would block for ever
 	g.pass <- struct{}{}
 	wg.Wait()
 	if d := l.Durable(); d != l.Next() {
 		t.Errorf("durable %d, next %d", d, l.Next())
 	}
-	wg.Go(func() { <-g.entered; g.pass <- struct{}{} }) // the closing mark
+	wg.Go(func() { <-g.entered; g.pass <- struct{}{} }) // for the mark that Close writes
 	mustClose(t, l)
 	wg.Wait()
 }
@@ -268,8 +268,7 @@ func TestABufferThatFilledDuringAnFsyncIsWrittenAfterIt(t *testing.T) {
 	wg.Wait()
 }
 
-// TestTheEndOfTheProcessLosesLittle: a program that never calls Flush loses less than 64 KiB
-// and a frame.
+// TestTheEndOfTheProcessLosesLittle checks that a process that never calls Flush loses less than 64 KiB plus one frame when it crashes.
 func TestTheEndOfTheProcessLosesLittle(t *testing.T) {
 	cfg := Config{FS: vfs.NewMem(), Dir: "log"}
 	l := mustOpen(t, cfg)
@@ -282,8 +281,8 @@ func TestTheEndOfTheProcessLosesLittle(t *testing.T) {
 	}
 }
 
-// TestASegmentThatShrinksIsNoEnd: what is gone from a segment while the log is open is no end of
-// the log.
+// TestASegmentThatShrinksIsNoEnd checks that Replay fails if a segment was truncated while the log is open, instead of treating the
+// truncation as the end of the log.
 func TestASegmentThatShrinksIsNoEnd(t *testing.T) {
 	cfg := Config{Dir: t.TempDir(), SegmentBytes: 100}
 	l := mustOpen(t, cfg)
@@ -349,7 +348,7 @@ func TestConcurrentUseKeepsTheOrder(t *testing.T) {
 	if got, want := fmt.Sprint(next), fmt.Sprint([writers]uint32{each, each, each, each, each, each, each, each}); got != want {
 		t.Errorf("frames %s, want %s", got, want)
 	}
-	wg.Go(func() { // dropping beside appending
+	wg.Go(func() { // drop concurrently with the appends
 		for range 20 {
 			if err := l.Drop(l.Durable()); err != nil {
 				t.Error(err)
@@ -366,7 +365,7 @@ func TestConcurrentUseKeepsTheOrder(t *testing.T) {
 func TestAppendDoesNotAllocate(t *testing.T) {
 	l := mustOpen(t, Config{Dir: t.TempDir()})
 	a, b := make([]byte, 30), make([]byte, 200)
-	for range 10_000 { // until the buffers have grown
+	for range 10_000 { // lets the buffers reach their final size
 		mustAppend(t, l, 0, a, b)
 	}
 	if n := testing.AllocsPerRun(10_000, func() {
@@ -378,10 +377,10 @@ func TestAppendDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// TestWhatWasNotDurableIsLeftOut goes on after a failed sync in the same
-// process: the file still shows the frames the sync should have covered.
+// TestWhatWasNotDurableIsLeftOut reopens a log with Config.Before, as a process does after a failed sync. The file still contains the
+// frames that the sync should have covered.
 func TestWhatWasNotDurableIsLeftOut(t *testing.T) {
-	for _, segment := range []int64{100, 1 << 20} { // with the limit in an older segment, and in the last
+	for _, segment := range []int64{100, 1 << 20} { // puts the limit in an older segment, then in the last one
 		fs := vfs.NewCrashableMem()
 		cfg := Config{FS: fs, Dir: "log", SegmentBytes: segment}
 		l := mustOpen(t, cfg)
@@ -399,7 +398,7 @@ func TestWhatWasNotDurableIsLeftOut(t *testing.T) {
 		cfg.Before = limit
 		again := mustOpen(t, cfg)
 		got := mustFrames(t, again, 0)
-		kept := 0 // a segment that was begun proves the one before
+		kept := 0 // starting a segment makes the previous one durable
 		for _, f := range got {
 			if f.kind == 2 {
 				kept++
@@ -423,7 +422,7 @@ func TestWhatWasNotDurableIsLeftOut(t *testing.T) {
 	}
 }
 
-// TestLogThatLostWhatWasDurableIsRefused asks for more than there is.
+// TestLogThatLostWhatWasDurableIsRefused opens a log with a Config.Before that is beyond its end.
 func TestLogThatLostWhatWasDurableIsRefused(t *testing.T) {
 	cfg := Config{FS: vfs.NewMem(), Dir: "log"}
 	l := mustOpen(t, cfg)

@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// frame is one that was, or should be, replayed.
+// frame is a frame that Replay returned or is expected to return.
 type frame struct {
 	pos     Pos
 	kind    byte
@@ -34,7 +34,7 @@ func (f frame) equal(g frame) bool {
 	return f.pos == g.pos && f.kind == g.kind && bytes.Equal(f.payload, g.payload)
 }
 
-// frames replays into memory.
+// frames returns all frames from the given position.
 func frames(l *Log, from Pos) (fs []frame, err error) {
 	err = l.Replay(from, func(pos Pos, kind byte, payload []byte) error {
 		fs = append(fs, frame{pos, kind, bytes.Clone(payload)})
@@ -87,7 +87,7 @@ func mustClose(t testing.TB, l *Log) {
 	}
 }
 
-// sameFrames compares; want may go on behind got.
+// samePrefix returns an error unless got is a prefix of want.
 func samePrefix(got, want []frame) error {
 	if len(got) > len(want) {
 		return fmt.Errorf("%d frames, of %d appended; first too many at %d", len(got), len(want), got[len(want)].pos)
@@ -101,7 +101,7 @@ func samePrefix(got, want []frame) error {
 	return nil
 }
 
-// files are the segments of a directory, by name.
+// files returns the contents of the files in dir, by name.
 func files(t testing.TB, fs vfs.FS, dir string) map[string][]byte {
 	t.Helper()
 	names, err := fs.List(dir)
@@ -129,7 +129,7 @@ func readFile(t testing.TB, fs vfs.FS, name string) []byte {
 	return b
 }
 
-// memWith is a file system with these files in dir "log".
+// memWith returns an in-memory file system with the given files in the directory "log".
 func memWith(t testing.TB, m map[string][]byte) *vfs.MemFS {
 	t.Helper()
 	fs := vfs.NewMem()

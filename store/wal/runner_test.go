@@ -10,16 +10,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// runner does random things to a log and knows what must be in it.
+// runner executes random operations on a log, and keeps a model of its contents.
 type runner struct {
 	rng *rand.Rand
 	cfg Config
 	l   *Log
 
-	model   []frame // all that may be in the log; the first may be dropped
-	durable Pos     // as returned
-	flushed Pos     // survives the end of the process
-	dropped Pos     // highest asked for
+	model   []frame // frames that may be in the log; the oldest may have been dropped
+	durable Pos     // highest position that Sync returned
+	flushed Pos     // frames below this position survive a process crash
+	dropped Pos     // highest position passed to Drop
 	failed  bool    // ErrFailed was returned
 }
 
@@ -31,11 +31,11 @@ func newRunner(rng *rand.Rand) *runner {
 	}}
 }
 
-// open opens the log on fs and checks what is in it against the model, of
-// which what is at must or above may not be missing.
+// open opens the log on fs and compares its contents with the model. Frames below the position must are required, unless they were
+// dropped.
 func (r *runner) open(fs vfs.FS, must Pos) error {
 	r.cfg.FS, r.l, r.failed = fs, nil, false
-	r.durable, r.flushed = min(r.durable, must), must // until this life says more
+	r.durable, r.flushed = min(r.durable, must), must // raised below if the log opens
 	l, err := Open(r.cfg)
 	if err != nil {
 		return err
@@ -78,7 +78,7 @@ func (r *runner) matches(got []frame, must Pos) error {
 	return nil
 }
 
-// step does one thing. Its error is one that should not be.
+// step executes one random operation. It returns an error only for unexpected behaviour.
 func (r *runner) step() error {
 	switch n := r.rng.IntN(100); {
 	case n < 75:
@@ -102,14 +102,14 @@ func (r *runner) step() error {
 		r.dropped = max(r.dropped, before)
 		err := r.l.Drop(before)
 		if errors.Is(err, errorfs.ErrInjected) && !errors.Is(err, ErrFailed) {
-			return nil // could not be removed
+			return nil // a segment could not be removed
 		}
 		return r.outcome(err)
 	default:
 		got, err := frames(r.l, 0)
 		if err != nil {
 			if errors.Is(err, errorfs.ErrInjected) && !errors.Is(err, ErrFailed) {
-				return nil // could not be read
+				return nil // a segment could not be read
 			}
 			return r.outcome(err)
 		}
@@ -135,7 +135,7 @@ func (r *runner) append() error {
 	return r.outcome(err)
 }
 
-// outcome checks that a failure stays.
+// outcome checks the result of a write. Only injected failures are allowed, and no write may succeed after one.
 func (r *runner) outcome(err error) error {
 	switch {
 	case err == nil && r.failed:
@@ -150,8 +150,8 @@ func (r *runner) outcome(err error) error {
 	return nil
 }
 
-// breaking fails file operations of some kinds by number, the n-th or the n-th
-// and all after, and calls at before that.
+// breaking injects an error into the n-th file operation of the selected kinds. If all is set, every later one fails too. It calls at
+// before the first failure.
 type breaking struct {
 	n     int64
 	all   bool

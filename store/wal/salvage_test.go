@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// TestSalvageReadsBothSidesOfTheDamage: whatever part of a log is damaged, Salvage gives all
-// frames before it, and those from the next mark on, as they were appended.
+// TestSalvageReadsBothSidesOfTheDamage damages random parts of a log. Salvage must return, unchanged, all frames before the damage and
+// all frames from the next mark on.
 func TestSalvageReadsBothSidesOfTheDamage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 8))
 	m, all := sample(t, rng, true)

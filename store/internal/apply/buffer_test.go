@@ -22,7 +22,7 @@ func TestDedupeKeepsTheFirstOfEach(t *testing.T) {
 		b.hs = b.hs[:0]
 		for range n {
 			v := rng.Uint64N(distinct)
-			h := postings.Hash{byte(v), byte(v >> 8), 2: byte(v % 3)} // many share a place
+			h := postings.Hash{byte(v), byte(v >> 8), 2: byte(v % 3)} // many hashes share a slot
 			b.hs = append(b.hs, h)
 			if !seen[h] {
 				seen[h] = true
@@ -35,7 +35,7 @@ func TestDedupeKeepsTheFirstOfEach(t *testing.T) {
 	}
 }
 
-// seededBuffers is a source of numbers that the same SIGNPOST_SEED repeats.
+// seededBuffers returns a random source. Set SIGNPOST_SEED to repeat a run.
 func seededBuffers(t *testing.T) *rand.Rand {
 	seed := seedtest.Seed(t)
 	return rand.New(rand.NewPCG(seed, 1))

@@ -12,9 +12,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestRemovalsAboveAnAdToBeAppliedAgainAreRemembered: whatever the mark has
-// passed since the ad was noted, and across a restart, it does not bring back
-// what was removed; and when nothing is to be applied again nothing is kept.
+// TestRemovalsAboveAnAdToBeAppliedAgainAreRemembered checks that a reapplied ad does not restore content that a newer ad removed, even
+// after the checkpoint has passed the removal and the store has restarted. The removal is forgotten once no ad is left to reapply.
 func TestRemovalsAboveAnAdToBeAppliedAgainAreRemembered(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
@@ -34,7 +33,7 @@ func TestRemovalsAboveAnAdToBeAppliedAgainAreRemembered(t *testing.T) {
 	if err != nil || !removed {
 		t.Fatalf("removal of the ad's context is known: %v, %v", removed, err)
 	}
-	storetest.Write(t, s, old, storetest.Content, storetest.MH(1)) // although its removal is known
+	storetest.Write(t, s, old, storetest.Content, storetest.MH(1)) // reapply it despite the known removal
 	if v, err := records.On(s).Find(storetest.MH(1)); err != nil || len(v) != 0 {
 		t.Errorf("the ad brought back what was removed: %v, %v", v, err)
 	}
@@ -47,8 +46,8 @@ func TestRemovalsAboveAnAdToBeAppliedAgainAreRemembered(t *testing.T) {
 	storetest.Must(t, repair.Check(t.Context(), s, func(d repair.Damage) error { t.Errorf("damage: %v", d); return nil }))
 }
 
-// TestWhatIsToBeAppliedAgainIsCountedUntilItIs: from the wish, over the way back,
-// until the last ad is applied, and across a restart.
+// TestWhatIsToBeAppliedAgainIsCountedUntilItIs checks that a publisher counts as reapplying from the request, through the chain walk,
+// until its last ad is applied. The count survives a restart.
 func TestWhatIsToBeAppliedAgainIsCountedUntilItIs(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)

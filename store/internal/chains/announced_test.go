@@ -53,7 +53,8 @@ func TestAnnouncedHeadIsKeptUntilDropped(t *testing.T) {
 	if diff := cmp.Diff([]rows.Announced{second, other}, announcedOf(t, s), equalCIDs); diff != "" {
 		t.Error(diff)
 	}
-	storetest.Must(t, chains.On(s).DropAnnounced("a", storetest.CID(1)), chains.On(s).DropAnnounced("c", cid.Undef)) // another head, an unknown publisher
+	// Neither call has an effect: the first names a different head, and the second an unknown publisher.
+	storetest.Must(t, chains.On(s).DropAnnounced("a", storetest.CID(1)), chains.On(s).DropAnnounced("c", cid.Undef))
 	if got := announcedOf(t, s); len(got) != 2 {
 		t.Errorf("kept: %v", got)
 	}
@@ -85,7 +86,7 @@ func TestAnnouncedHeadsAreBounded(t *testing.T) {
 	}
 	announce(t, s, rows.Announced{Publisher: "publisher-7", Head: storetest.CID(2)})
 	storetest.Must(t, chains.On(s).SetPublisherAddrs("followed", []string{"/ip4/192.0.2.1/tcp/3104/http"}))
-	announce(t, s, rows.Announced{Publisher: "followed", Head: head}) // a flood of strangers does not keep it out
+	announce(t, s, rows.Announced{Publisher: "followed", Head: head}) // unknown publishers cannot crowd it out
 	storetest.Must(t, chains.On(s).DropAnnounced("followed", cid.Undef))
 	storetest.Must(t, chains.On(s).DropAnnounced("publisher-8", cid.Undef))
 	announce(t, s, rows.Announced{Publisher: "one more", Head: head})
@@ -101,8 +102,7 @@ func TestAnnouncedHeadsAreBounded(t *testing.T) {
 	}
 }
 
-// TestAnnouncementsShareASync: all callers that wait for SyncSoon's sync return, however
-// many there are.
+// TestAnnouncementsShareASync checks that all concurrent callers that wait for a sync after SyncSoon return.
 func TestAnnouncementsShareASync(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	var wg sync.WaitGroup
@@ -121,8 +121,8 @@ func TestAnnouncementsShareASync(t *testing.T) {
 	wg.Wait()
 }
 
-// TestSyncShortlySyncsTwentyTimesASecondAtMost: a sync after each session would cost many small
-// publishers a fifth of their rate.
+// TestSyncShortlySyncsTwentyTimesASecondAtMost checks the rate limit of SyncShortly. With many small publishers, a sync after every
+// session would reduce the ingest rate by a fifth.
 func TestSyncShortlySyncsTwentyTimesASecondAtMost(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	start := time.Now()

@@ -57,9 +57,10 @@ func TestTroubleStaysWithItsAdUntilThatIsDone(t *testing.T) {
 	ads := []rows.AdRef{storetest.Link(2, 1), storetest.Link(3, 2), storetest.Link(4, 3), storetest.Link(5, 4)}
 	storetest.Must(t, chains.On(s).AddPending("pub", ads), chains.On(s).SetTrouble("pub", ads[0], testTrouble), chains.On(s).SetTrouble("pub", ads[2], testTrouble),
 		chains.On(s).SetTrouble("pub", ads[3], testTrouble))
-	storetest.Must(t, chains.On(s).AddPending("pub", ads)) // scanned once more
+	storetest.Must(t, chains.On(s).AddPending("pub", ads)) // a repeated walk finds the same ads
 	storetest.Must(t, chains.On(s).SetTrouble("pub", ads[3], rows.Trouble{}))
-	storetest.Must(t, chains.On(s).SetTrouble("pub", rows.AdRef{Ad: storetest.CID(77), Pos: 5}, testTrouble), chains.On(s).SetTrouble("pub", storetest.Link(9, 8), testTrouble)) // not pending
+	// Neither of these ads is pending.
+	storetest.Must(t, chains.On(s).SetTrouble("pub", rows.AdRef{Ad: storetest.CID(77), Pos: 5}, testTrouble), chains.On(s).SetTrouble("pub", storetest.Link(9, 8), testTrouble))
 	storetest.Must(t, s.Close())
 	s = storetest.Open(t, fs)
 	got := backlog(t, s, "pub")
@@ -84,8 +85,8 @@ func TestTroubleStaysWithItsAdUntilThatIsDone(t *testing.T) {
 	if st := stateOf(t, s, ads[0]); st.Durable || st.Trouble.Attempts != 4 {
 		t.Errorf("after another attempt: %+v", st)
 	}
-	storetest.Write(t, s, records.Ad{AdRef: ads[2], Publisher: "pub"}, storetest.Address) // above the mark
-	storetest.Must(t, chains.On(s).SetMark("pub", ads[1]))                                // passes 2 and 3, and goes on over 4
+	storetest.Write(t, s, records.Ad{AdRef: ads[2], Publisher: "pub"}, storetest.Address) // beyond the checkpoint
+	storetest.Must(t, chains.On(s).SetMark("pub", ads[1]))                                // passes 2 and 3, then advances over 4
 	if got := backlog(t, s, "pub"); !slices.Equal(positions(got), []rows.Position{5}) {
 		t.Errorf("backlog above the mark: %v", positions(got))
 	}
@@ -113,7 +114,7 @@ func TestReasonOfTroubleIsCutWhereARuneBegins(t *testing.T) {
 func TestAdsToBeAppliedAgainWaitAtAnyPosition(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ads := []rows.AdRef{storetest.Link(1, 0), storetest.Link(2, 1), storetest.Link(3, 2), storetest.Link(5, 4), storetest.Link(6, 5)}
-	for i, ref := range ads[:4] { // mark 3, above it 5
+	for i, ref := range ads[:4] { // the checkpoint is at 3, and 5 is done beyond it
 		e := storetest.Address
 		if i%2 == 1 {
 			e = records.Effect{Verdict: rows.Rejected, Reason: "malformed"}
@@ -138,7 +139,7 @@ func TestAdsToBeAppliedAgainWaitAtAnyPosition(t *testing.T) {
 	if a, r := stateOf(t, s, ads[0]), stateOf(t, s, ads[1]); a.Trouble != testTrouble || r.Trouble != testTrouble {
 		t.Errorf("troubles: %+v, %+v", a, r)
 	}
-	storetest.Must(t, chains.On(s).SetMark("pub", ads[2])) // leaves them alone
+	storetest.Must(t, chains.On(s).SetMark("pub", ads[2])) // does not change their states
 	storetest.Write(t, s, records.Ad{AdRef: ads[1], Publisher: "pub"}, storetest.Address)
 	if st := stateOf(t, s, ads[1]); st.Verdict != rows.Applied || !st.Trouble.IsZero() {
 		t.Errorf("after it was applied again: %+v", st)
@@ -171,8 +172,8 @@ func TestAdThatIsPendingIsNotToBeAppliedAgainToo(t *testing.T) {
 	}
 }
 
-// TestLedgerEntryOfWhoAppliedAnAdStays: a second publisher whose chain has the
-// same ad does not take the entry over while the first has the ad.
+// TestLedgerEntryOfWhoAppliedAnAdStays uses two publishers whose chains contain the same ad. The second must not take over the ledger
+// entry while the first still has the ad.
 func TestLedgerEntryOfWhoAppliedAnAdStays(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ref := storetest.Link(1, 0)
@@ -181,7 +182,7 @@ func TestLedgerEntryOfWhoAppliedAnAdStays(t *testing.T) {
 		return records.Ad{AdRef: ref, Publisher: pub, Provider: "prov", ContextID: []byte("c"), Metadata: []byte("m")}
 	}
 	storetest.Write(t, s, ad("first", ref), storetest.Content, storetest.MH(1), storetest.MH(2))
-	for range 2 { // counted once
+	for range 2 { // the repetition is not counted
 		storetest.Write(t, s, ad("mirror", mirrored), storetest.Content, storetest.MH(1), storetest.MH(2))
 	}
 	storetest.Must(t, chains.On(s).AddAgain("mirror", []rows.AdRef{mirrored}, true))
@@ -197,7 +198,7 @@ func TestLedgerEntryOfWhoAppliedAnAdStays(t *testing.T) {
 	if s.CurrentCounts().Postings != 4 {
 		t.Errorf("%d postings counted, want 4", s.CurrentCounts().Postings)
 	}
-	storetest.Must(t, storetest.Sound(s), chains.On(s).SetMark("first", rows.AdRef{})) // it has the ad no more
+	storetest.Must(t, storetest.Sound(s), chains.On(s).SetMark("first", rows.AdRef{})) // the first publisher no longer has the ad
 	storetest.Write(t, s, ad("mirror", mirrored), storetest.Content, storetest.MH(1), storetest.MH(2))
 	if st := stateOf(t, s, ref); st.Publisher != "mirror" || st.Pos != 7 || st.Verdict != rows.Applied {
 		t.Errorf("state after the first has given it up: %+v", st)
@@ -225,7 +226,7 @@ func TestStandsAndRemovedAt(t *testing.T) {
 	}
 	stands(a, false)
 	removed("pub", a, false)
-	storetest.Write(t, s, b, storetest.Content, storetest.MH(2)) // above the mark
+	storetest.Write(t, s, b, storetest.Content, storetest.MH(2)) // beyond the checkpoint
 	stands(b, true)
 	storetest.Write(t, s, gone, storetest.Removal)
 	removed("pub", a, true)
@@ -233,7 +234,7 @@ func TestStandsAndRemovedAt(t *testing.T) {
 	removed("other", a, false)
 	removed("pub", b, false)
 	storetest.Write(t, s, a, storetest.Content, storetest.MH(1))
-	stands(a, false) // its removal was known
+	stands(a, false) // a newer ad has already removed it
 	removed("pub", a, false)
 	storetest.Write(t, s, late, storetest.Content, storetest.MH(1))
 	stands(late, true)

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// branching opens a store with ads 1 to 10 of a chain done and 11 to n pending.
+// branching opens a store in which ads 1 to 10 of a chain are done, and ads 11 to n are pending.
 func branching(t *testing.T, fs vfs.FS, n rows.Position) *state.State {
 	t.Helper()
 	cfg := storetest.Config(fs)
@@ -25,7 +25,7 @@ func branching(t *testing.T, fs vfs.FS, n rows.Position) *state.State {
 	s, err := open.Store(cfg)
 	storetest.Must(t, err)
 	t.Cleanup(func() { storetest.Must(t, s.Close()) })
-	s.Moves = engine.NewTask("", nil) // only the test moves marks on
+	s.Moves = engine.NewTask("", nil) // the checkpoint advances only when the test calls MoveMarks
 	for pos := rows.Position(1); pos <= 10; pos++ {
 		apply(t, s, pos, pos-1)
 	}
@@ -51,8 +51,8 @@ func wantMark(t *testing.T, s *state.State, mark rows.Position, pending, again i
 	}
 }
 
-// TestWhatWaitsOnAnOldBranchIsStillApplied: however many ads wait there, the mark goes on with
-// the new branch.
+// TestWhatWaitsOnAnOldBranchIsStillApplied checks that the checkpoint follows a new branch regardless of how many ads are pending on
+// the old one, and that those ads can still be applied.
 func TestWhatWaitsOnAnOldBranchIsStillApplied(t *testing.T) {
 	for _, n := range []rows.Position{15, 55} {
 		s := branching(t, vfs.NewMem(), n)
@@ -72,8 +72,8 @@ func TestWhatWaitsOnAnOldBranchIsStillApplied(t *testing.T) {
 	}
 }
 
-// TestABranchWaitsForAWalkUntilThatHasFailedTwice: the walk may find ads of the old branch, but a
-// publisher that lost them must not hold the mark for ever.
+// TestABranchWaitsForAWalkUntilThatHasFailedTwice checks when the checkpoint moves to a new branch. It waits for an unfinished walk,
+// which may find more ads of the old branch. However, a publisher that has lost those ads must not block it for ever.
 func TestABranchWaitsForAWalkUntilThatHasFailedTwice(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := branching(t, fs, 0)
@@ -88,13 +88,13 @@ func TestABranchWaitsForAWalkUntilThatHasFailedTwice(t *testing.T) {
 		}
 	}
 	storetest.Must(t, s.Sync())
-	s = storetest.AfterPowerLoss(t, fs) // the task goes on with it
+	s = storetest.AfterPowerLoss(t, fs) // the background task resumes after a restart
 	storetest.Must(t, chains.MoveMarks(t.Context(), s))
 	wantMark(t, s, 100, 0, 10)
 }
 
-// TestAStoreThatAnOlderReleaseLeftBehindMovesOn: releases before did not follow branches, however
-// many ads they had.
+// TestAStoreThatAnOlderReleaseLeftBehindMovesOn checks that the checkpoint catches up in a store from an older release, which never
+// moved the checkpoint to a new branch.
 func TestAStoreThatAnOlderReleaseLeftBehindMovesOn(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := branching(t, fs, 0)
@@ -127,8 +127,8 @@ func TestABranchGoesOnWhenAWalkHasEnded(t *testing.T) {
 	wantMark(t, s, 100, 0, 50)
 }
 
-// TestTheMarkComesToTheHead: whatever branches a publisher has had, in whatever order their ads were
-// applied, and whichever of those are lost that the head does not need.
+// TestTheMarkComesToTheHead checks that the checkpoint reaches the head of a chain with random branches. Ads are applied in random
+// order, and ads that are not ancestors of the head may be lost.
 func TestTheMarkComesToTheHead(t *testing.T) {
 	slowtest.Mark(t)
 	r := storetest.Rand(t)
@@ -165,7 +165,7 @@ func TestTheMarkComesToTheHead(t *testing.T) {
 		for _, pos := range needed {
 			done(pos)
 		}
-		for pos, prev := range before { // the others fail once more
+		for pos, prev := range before { // the remaining ads fail a second time
 			storetest.Must(t, chains.On(s).SetTrouble("pub", storetest.Link(pos, prev), rows.Trouble{Attempts: 2, Since: storetest.Time, Next: storetest.Time}))
 		}
 		storetest.Must(t, chains.MoveMarks(t.Context(), s), storetest.Sound(s))
@@ -175,8 +175,8 @@ func TestTheMarkComesToTheHead(t *testing.T) {
 	}
 }
 
-// TestABranchHasThePlacesOfItsOwnChain: as at an indexer that never saw the old branch, whose
-// ads have none any more.
+// TestABranchHasThePlacesOfItsOwnChain checks that the ads of a new branch get the same heights as on an indexer that never saw the old
+// branch. The ads of the old branch lose their heights.
 func TestABranchHasThePlacesOfItsOwnChain(t *testing.T) {
 	s := branching(t, vfs.NewMem(), 0)
 	apply(t, s, 100, 5)

@@ -23,7 +23,7 @@ func doneAbove(t *testing.T, fs vfs.FS, n rows.Position) *state.State {
 	s, err := open.Store(cfg)
 	storetest.Must(t, err)
 	t.Cleanup(func() { storetest.Must(t, s.Close()) })
-	s.Moves = engine.NewTask("", nil) // only the test moves marks on
+	s.Moves = engine.NewTask("", nil) // the checkpoint advances only when the test calls MoveMarks
 	storetest.Must(t, chains.On(s).AddPending("pub", []rows.AdRef{storetest.Link(1, 0)}))
 	for pos := n; pos > 1; pos-- {
 		storetest.Write(t, s, records.Ad{AdRef: storetest.Link(pos, pos-1), Publisher: "pub"}, storetest.Address)
@@ -31,8 +31,8 @@ func doneAbove(t *testing.T, fs vfs.FS, n rows.Position) *state.State {
 	return s
 }
 
-// TestMarkMovesAPartAtATime: no change drops more than so many rows, and every
-// mark on the way is right.
+// TestMarkMovesAPartAtATime checks that a transaction advances the checkpoint by at most MoveRows rows, and that the intermediate
+// states are consistent.
 func TestMarkMovesAPartAtATime(t *testing.T) {
 	const n = 95
 	s := doneAbove(t, vfs.NewMem(), n)
@@ -40,8 +40,8 @@ func TestMarkMovesAPartAtATime(t *testing.T) {
 	if p := chains.On(s).Progress("pub"); p.Mark != storetest.Link(11, 10) || p.AppliedCount != n-11 || p.Pending != 0 {
 		t.Errorf("after one change: mark %d, %d done above, %d pending", p.Mark.Pos, p.AppliedCount, p.Pending)
 	}
-	storetest.Write(t, s, records.Ad{AdRef: storetest.Link(n+1, n), Publisher: "pub"}, storetest.Address) // above
-	storetest.Write(t, s, records.Ad{AdRef: storetest.Link(50, 49), Publisher: "pub"}, storetest.Address) // once more
+	storetest.Write(t, s, records.Ad{AdRef: storetest.Link(n+1, n), Publisher: "pub"}, storetest.Address) // beyond the checkpoint
+	storetest.Write(t, s, records.Ad{AdRef: storetest.Link(50, 49), Publisher: "pub"}, storetest.Address) // already done
 	storetest.Must(t, storetest.Sound(s), chains.MoveMarks(t.Context(), s))
 	if p := chains.On(s).Progress("pub"); p.Mark != storetest.Link(n+1, n) || p.AppliedCount != 0 {
 		t.Errorf("in the end: mark %d, %d done above", p.Mark.Pos, p.AppliedCount)
@@ -82,7 +82,7 @@ func TestMarkOnItsWayArrivesByItselfAlsoAfterACrash(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s), s.Close())
 }
 
-// TestMarkSetOverManyAds, and set back.
+// TestMarkSetOverManyAds sets the checkpoint forward over many ads, and then back.
 func TestMarkSetOverManyAds(t *testing.T) {
 	const n = 95
 	s := doneAbove(t, vfs.NewMem(), n)

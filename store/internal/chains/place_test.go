@@ -18,11 +18,11 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// stride is between the positions of two walks, as package ingest leaves it.
+// stride is the gap that package ingest leaves between the positions of two walks.
 const stride = rows.Position(1) << 32
 
-// asWalked are the first n ads of a chain at positions as walks of some ads each give
-// them to it, from one stride above the one before downward.
+// asWalked returns the first n ads of a chain, with the positions that a series of short walks would assign. Each walk starts one
+// stride above the previous one and counts down.
 func asWalked(random *rand.Rand, top rows.Position, n int) (ads []rows.AdRef) {
 	for len(ads) < n {
 		walk := min(1+random.IntN(4)*random.IntN(4), n-len(ads))
@@ -38,8 +38,8 @@ func asWalked(random *rand.Rand, top rows.Position, n int) (ads []rows.AdRef) {
 	return ads
 }
 
-// wantPlaces: up to the mark the ads have the heights from first on, above none is
-// known.
+// wantPlaces checks that the ads up to the checkpoint have consecutive heights starting at first, and that newer ads have none. If
+// first is 0, no ad may have a height.
 func wantPlaces(t *testing.T, s *state.State, ads []rows.AdRef, first uint64) {
 	t.Helper()
 	mark := chains.On(s).Progress("pub").Mark.Pos
@@ -55,8 +55,8 @@ func wantPlaces(t *testing.T, s *state.State, ads []rows.AdRef, first uint64) {
 	}
 }
 
-// TestPlacesAreTheSameOnAllNodes: whatever walks a chain was found by, and in
-// whatever order its ads were applied.
+// TestPlacesAreTheSameOnAllNodes checks that heights depend neither on how the walks divided the chain, nor on the order in which the
+// ads were applied.
 func TestPlacesAreTheSameOnAllNodes(t *testing.T) {
 	slowtest.Mark(t)
 	seed := seedtest.Seed(t)
@@ -83,8 +83,8 @@ func TestPlacesAreTheSameOnAllNodes(t *testing.T) {
 	}
 }
 
-// TestPlacesGoOnFromAnotherIndexer: the new owner of a publisher counts from the place of the
-// mark that the old one reports, and knows no places without it.
+// TestPlacesGoOnFromAnotherIndexer checks that a new owner continues counting from the height that the previous owner reports for its
+// checkpoint. Without a valid report, the heights are unknown.
 func TestPlacesGoOnFromAnotherIndexer(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	all := asWalked(random, 0, 50)
@@ -121,7 +121,7 @@ func TestPlacesGoOnFromAnotherIndexer(t *testing.T) {
 				t.Fatal("the mark is not at the last ad")
 			}
 			wantPlaces(t, b, rest, first)
-			// Older ads that are fetched later lie below the mark, and no run is theirs.
+			// Older ads that are backfilled get positions below the checkpoint. They belong to no run, and so have no height.
 			for k := range rows.Position(40) {
 				if at := chains.On(b).PlaceOf("pub", stride-1-k); at != (rows.Place{}) {
 					t.Fatalf("place %v below the mark taken over", at)
@@ -132,8 +132,8 @@ func TestPlacesGoOnFromAnotherIndexer(t *testing.T) {
 	}
 }
 
-// TestPlacesAreNotGuessed: a mark that is set by hand has none, nor has what follows it;
-// what is released and met again is counted anew.
+// TestPlacesAreNotGuessed checks that a manually set checkpoint and the ads after it have no height. After a release, the heights are
+// counted from scratch.
 func TestPlacesAreNotGuessed(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ads := asWalked(rand.New(rand.NewPCG(3, 4)), 0, 20)

@@ -19,7 +19,7 @@ func TestContiguousMark(t *testing.T) {
 		do   string // apply, pending, mark, unmark
 		ads  []rows.AdRef
 		mark rows.Position
-		done []rows.Position // applied above
+		done []rows.Position // applied beyond the checkpoint
 		open []rows.Position // pending
 	}
 	for _, tc := range []struct {
@@ -145,8 +145,8 @@ func TestProgressListsAreBounded(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestChainsAreReadFromRowsOfOneMoment: a change is in the rows a little earlier than in memory. A
-// walk that took its positions in between began at the mark, and its ads were lost.
+// TestChainsAreReadFromRowsOfOneMoment reads in the short window in which a change is in the rows but not yet in memory. If a walk
+// chose its positions from the outdated state, it would start at the checkpoint and its ads would be lost.
 func TestChainsAreReadFromRowsOfOneMoment(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ad := records.Ad{AdRef: storetest.Link(5, 0), Publisher: "pub"}

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// walked are the ads of a chain from one position down to another, newest first.
+// walked returns the ads at the positions from down to to, newest first.
 func walked(from, to rows.Position) (refs []rows.AdRef) {
 	for pos := from; pos >= to; pos-- {
 		refs = append(refs, storetest.Link(pos, pos-1))
@@ -65,7 +65,7 @@ func TestWalkGoesOnWhereItWas(t *testing.T) {
 	if p := chains.On(s).Progress("pub"); !p.Scans[0].Trouble.IsZero() {
 		t.Errorf("scan %+v, its trouble is over", p.Scans[0])
 	}
-	storetest.Must(t, chains.On(s).AddScanned("pub", walked(9, 2), 9, nil)) // at a known ad
+	storetest.Must(t, chains.On(s).AddScanned("pub", walked(9, 2), 9, nil)) // the walk ends at a known ad
 	want()
 	storetest.Must(t, chains.On(s).AddScanned("pub", nil, 0, &rows.Scan{Next: storetest.CID(40), Pos: 40}), chains.On(s).DropScan("pub", 41))
 	want(40)
@@ -91,7 +91,8 @@ func TestMarkDropsTheWalksItPasses(t *testing.T) {
 				storetest.Must(t, chains.On(s).AddScanned("pub", nil, 0, &rows.Scan{Next: storetest.CID(uint64(pos)), Pos: pos}))
 			}
 			storetest.Must(t, set(s))
-			storetest.Must(t, chains.On(s).AddScanned("pub", walked(15, 13), 0, &rows.Scan{Next: storetest.CID(11), Pos: 11})) // comes to its end
+			// This walk ends.
+			storetest.Must(t, chains.On(s).AddScanned("pub", walked(15, 13), 0, &rows.Scan{Next: storetest.CID(11), Pos: 11}))
 			if scans, err := chains.On(s).Scans("pub"); err != nil || !slices.Equal(scanPositions(scans), []rows.Position{20}) {
 				t.Errorf("scans %v %v", scanPositions(scans), err)
 			}
@@ -100,8 +101,8 @@ func TestMarkDropsTheWalksItPasses(t *testing.T) {
 	}
 }
 
-// TestNewChainWaitsForTheWalkBelowIt: what a walk has still to find between the
-// mark and the beginning of another chain is not done.
+// TestNewChainWaitsForTheWalkBelowIt checks that the checkpoint does not jump to the start of a new chain while an unfinished walk may
+// still find ads in between.
 func TestNewChainWaitsForTheWalkBelowIt(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	storetest.Write(t, s, records.Ad{AdRef: storetest.Link(1, 0), Publisher: "pub"}, storetest.Address)
@@ -120,7 +121,7 @@ func TestNewChainWaitsForTheWalkBelowIt(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestNothingIsForgottenBetweenAWalkAndItsAds: a crash keeps all of an AddScanned, or nothing.
+// TestNothingIsForgottenBetweenAWalkAndItsAds checks that AddScanned is atomic across a crash.
 func TestNothingIsForgottenBetweenAWalkAndItsAds(t *testing.T) {
 	slowtest.Mark(t)
 	const n = 3000
@@ -130,7 +131,7 @@ func TestNothingIsForgottenBetweenAWalkAndItsAds(t *testing.T) {
 		s := storetest.Open(t, fs)
 		storetest.Must(t, chains.On(s).AddScanned("pub", nil, 0, &rows.Scan{Next: ads[0].Ad, Pos: ads[0].Pos}), s.Sync())
 		storetest.Must(t, chains.On(s).AddScanned("pub", ads, ads[0].Pos, &rows.Scan{Next: storetest.CID(9), Pos: 9}))
-		// Of what was written after the sync any part may survive.
+		// Any part of the unsynced data may survive.
 		s = storetest.Open(t, fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rand.New(rand.NewPCG(seed, 1))}))
 		if p := chains.On(s).Progress("pub"); len(p.Scans) != 1 || !(p.Pending == 0 && p.Scans[0].Pos == ads[0].Pos || p.Pending == n && p.Scans[0].Pos == 9) {
 			t.Errorf("scans %+v, %d ads pending", p.Scans, p.Pending)

@@ -13,8 +13,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestConditionSaysThatThereIsNoRoom: as soon as the disk is seen to be full, and
-// no longer than it is.
+// TestConditionSaysThatThereIsNoRoom checks that Condition reports ErrNoSpace exactly while the last measurement shows a full disk.
 func TestConditionSaysThatThereIsNoRoom(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := storetest.Config(fs)
@@ -40,7 +39,7 @@ func TestConditionSaysThatThereIsNoRoom(t *testing.T) {
 	}
 }
 
-// TestEachSyncSaysHowOldItsCommitsWere: by a metric, of syncs that had some.
+// TestEachSyncSaysHowOldItsCommitsWere checks that a sync with commits records their age in a histogram.
 func TestEachSyncSaysHowOldItsCommitsWere(t *testing.T) {
 	cfg := storetest.Config(vfs.NewMem())
 	reg := prometheus.NewRegistry()

@@ -72,7 +72,7 @@ func TestRetryUnderEndlessRemovals(t *testing.T) {
 	}
 }
 
-// seeded is a source of numbers that the same SIGNPOST_SEED repeats.
+// seeded returns a random source. Set SIGNPOST_SEED to repeat a run.
 func seeded(t *testing.T) *rand.Rand {
 	seed := seedtest.Seed(t)
 	return rand.New(rand.NewPCG(seed, 1))

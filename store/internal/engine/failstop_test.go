@@ -21,8 +21,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestAfterAFailedWriteReadsGoOnAndNothingReachesTheDisk fills a store beyond
-// its memtables while the disk fails, so that flushes happen after it.
+// TestAfterAFailedWriteReadsGoOnAndNothingReachesTheDisk writes more than the memtables can hold while the disk is failing, so that
+// flushes are attempted after the failure.
 func TestAfterAFailedWriteReadsGoOnAndNothingReachesTheDisk(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	disk, broken := storetest.Breakable(mem)
@@ -72,8 +72,7 @@ func TestAfterAFailedWriteReadsGoOnAndNothingReachesTheDisk(t *testing.T) {
 	}
 }
 
-// TestStalledWriterOfAFailedStoreIsReleased has writers wait for flushes that
-// fail: they must come back.
+// TestStalledWriterOfAFailedStoreIsReleased checks that a writer that is waiting for a flush returns when the flush fails.
 func TestStalledWriterOfAFailedStoreIsReleased(t *testing.T) {
 	mem := vfs.NewMem()
 	var broken atomic.Bool
@@ -103,8 +102,7 @@ func TestStalledWriterOfAFailedStoreIsReleased(t *testing.T) {
 	}
 }
 
-// TestCloseOfAFailedStoreDoesNotWait closes while the store waits for the disk,
-// with a compaction that stands still.
+// TestCloseOfAFailedStoreDoesNotWait closes a store that is waiting for its disk to recover and has a blocked compaction.
 func TestCloseOfAFailedStoreDoesNotWait(t *testing.T) {
 	disk, broken := storetest.Breakable(vfs.NewMem())
 	s, err := open.Store(storetest.Config(disk))

@@ -9,8 +9,8 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// TestNothingIsDurableBeforeFollowersHaveItsKeys: a commit waits for those with
-// a lease, and for one that is gone as long as its lease.
+// TestNothingIsDurableBeforeFollowersHaveItsKeys checks that a commit waits for every follower that holds a lease. An unresponsive
+// follower delays it only until the lease expires.
 func TestNothingIsDurableBeforeFollowersHaveItsKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tail := newTail()
@@ -37,7 +37,7 @@ func TestNothingIsDurableBeforeFollowersHaveItsKeys(t *testing.T) {
 			t.Fatal("durable before the keys were confirmed")
 		default:
 		}
-		// The answer is lost: the same again gives no longer lease.
+		// The response is lost. Repeating the request must not extend the lease.
 		if _, lease, err := tail.follow(t.Context(), "a", at); err != nil || lease != 0 {
 			t.Fatal("a lease for who has not confirmed what it got", lease, err)
 		}
@@ -47,12 +47,12 @@ func TestNothingIsDurableBeforeFollowersHaveItsKeys(t *testing.T) {
 		if _, _, err := tail.follow(t.Context(), "a", at+10); err != nil {
 			t.Fatal(err)
 		}
-		tail.await(end, nil) // at once
+		tail.await(end, nil) // returns immediately
 	})
 }
 
-// TestKeysAreKeptForFollowersOnly: only as many as have room, and for a while after the last
-// follower is gone, so that it can go on where it was.
+// TestKeysAreKeptForFollowersOnly checks that recent keys are buffered only if there is a follower, and only up to a limit. They are
+// kept for a while after the last follower disappears, so that it can resume.
 func TestKeysAreKeptForFollowersOnly(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -113,7 +113,7 @@ func chunksOf(tail *tail) (n int) {
 	return n
 }
 
-// TestAFollowerGetsTheKeysAsTheyWerePut, also where the newest replace the oldest.
+// TestAFollowerGetsTheKeysAsTheyWerePut checks that a follower receives the keys in order, even after the buffer has wrapped around.
 func TestAFollowerGetsTheKeysAsTheyWerePut(t *testing.T) {
 	tail := newTail()
 	tail.add(make([]postings.Hash, 77)) // before there is a follower
@@ -156,7 +156,7 @@ func hashesOf(from, n int) (hs []postings.Hash) {
 	return hs
 }
 
-// TestAClosingStoreWaitsForNoFollower that is silent during a load.
+// TestAClosingStoreWaitsForNoFollower checks that closing unblocks a bulk load that is waiting for an unresponsive follower.
 func TestAClosingStoreWaitsForNoFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tail, start := newTail(), time.Now()

@@ -30,7 +30,7 @@ func writeFile(t *testing.T, fs vfs.FS, name, text string) {
 	storetest.Must(t, f.Sync(), f.Close())
 }
 
-// contents returns names and sizes of a directory's files.
+// contents returns the size of each file in dir, by name.
 func contents(t *testing.T, fs vfs.FS, dir string) map[string]int64 {
 	t.Helper()
 	names, err := fs.List(dir)

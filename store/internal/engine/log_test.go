@@ -9,9 +9,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestLogIsShortenedAndThenLeftAlone: however small the store's memory, what
-// the databases have can be dropped from the log but for one segment, and an
-// idle store does not write.
+// TestLogIsShortenedAndThenLeftAlone checks that truncation brings the log well below its limit, even with the smallest memory setting.
+// An idle store must then not flush again.
 func TestLogIsShortenedAndThenLeftAlone(t *testing.T) {
 	slowtest.Mark(t)
 	cfg := storetest.Config(vfs.NewMem())
@@ -28,10 +27,10 @@ func TestLogIsShortenedAndThenLeftAlone(t *testing.T) {
 	}
 	flushes := func() int64 { return s.Rows.Metrics().Flush.Count }
 	before := flushes()
-	for range 3 { // wakes that may come at any time
+	for range 3 { // spurious wake-ups
 		s.ShortenLog()
 	}
-	s.ShortenLog() // the ones before were taken
+	s.ShortenLog() // waits until the earlier wake-ups were received
 	if after := flushes(); after != before {
 		t.Errorf("%d flushes of an idle store", after-before)
 	}

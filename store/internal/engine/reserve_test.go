@@ -21,15 +21,14 @@ func setFree(fs *vfs.MemFS, free uint64) {
 	fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: free, TotalBytes: 1 << 40})
 }
 
-// TestNoContentBelowTheReserve lets an outsider fill the disk: content is
-// refused before anything is added, everything else goes on, and so does
-// content when the outsider leaves.
+// TestNoContentBelowTheReserve simulates another program filling the disk. The store must reject new content without writing any of it,
+// allow all other operations, and accept content again once space is freed.
 func TestNoContentBelowTheReserve(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := storetest.Config(fs)
 	metrics := prometheus.NewRegistry()
 	cfg.Registerer = metrics
-	cfg.ReserveBytes = 64 << 10 // a look every 102 multihashes
+	cfg.ReserveBytes = 64 << 10 // free space is measured every 102 multihashes
 	setFree(fs, 1<<20)
 	s := storetest.OpenWith(t, cfg)
 	c := storetest.NewChain("pub", "prov")
@@ -40,7 +39,7 @@ func TestNoContentBelowTheReserve(t *testing.T) {
 	var err error
 	until := func(want error) {
 		t.Helper()
-		for range 2 { // one may pass on what was seen before
+		for range 2 { // the first write may still use the previous measurement
 			if _, err = storetest.TryWrite(s, refused, storetest.Content, storetest.MHs(1000, 103)...); errors.Is(err, want) {
 				return
 			}
@@ -66,7 +65,7 @@ func TestNoContentBelowTheReserve(t *testing.T) {
 	}
 	storetest.Must(t, chains.On(s).SetPublisherAddrs("pub", []string{"a"}), s.Sync())
 
-	setFree(fs, 64<<10) // not enough yet: the two states do not alternate
+	setFree(fs, 64<<10) // not enough yet, because of hysteresis
 	until(engine.ErrNoSpace)
 	setFree(fs, 68<<10)
 	until(nil)
@@ -82,7 +81,7 @@ func TestNoContentBelowTheReserve(t *testing.T) {
 	until(engine.ErrFrozen)
 }
 
-// TestContentIsTakenWithoutAReserve: however little is free.
+// TestContentIsTakenWithoutAReserve checks that a store without a reserve accepts content even if no space is free.
 func TestContentIsTakenWithoutAReserve(t *testing.T) {
 	fs := vfs.NewMem()
 	setFree(fs, 0)

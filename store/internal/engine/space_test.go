@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/clocktest"
 )
 
-// TestRoomThatComesBackIsNoticed without a Put meanwhile.
+// TestRoomThatComesBackIsNoticed checks that free space is measured periodically, even if nothing is written.
 func TestRoomThatComesBackIsNoticed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
@@ -45,7 +45,7 @@ func TestRoomThatComesBackIsNoticed(t *testing.T) {
 	})
 }
 
-// TestPutsBetweenTwoLooksAreFew has time stand still.
+// TestPutsBetweenTwoLooksAreFew checks that free space is measured again after a limited amount of data, even if no time passes.
 func TestPutsBetweenTwoLooksAreFew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
@@ -78,7 +78,7 @@ func TestReserveFollowsMemory(t *testing.T) {
 	}
 }
 
-// leave has a disk say how much is free.
+// leave sets the free space that fs reports.
 func leave(fs *vfs.MemFS, free uint64) {
 	fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: free, TotalBytes: 1 << 40})
 }

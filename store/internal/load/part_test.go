@@ -18,8 +18,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestACopyCountsWhenItIsWhole: the range begins earlier once a requested part is here, step by step. A
-// part that is not requested any more changes nothing, nor does one that arrives after a release.
+// TestACopyCountsWhenItIsWhole checks that the stored range grows backwards as each requested part of the chain arrives. A part has no
+// effect if it is no longer requested, or if it arrives after a release.
 func TestACopyCountsWhenItIsWhole(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -41,10 +41,10 @@ func TestACopyCountsWhenItIsWhole(t *testing.T) {
 	}
 	part := bulk.ChainPart{From: ads[2].Ad}
 	storetest.Must(t, l.Filled("pub", ads[4].Ad, part, cid.Undef, 0))
-	first(ads[4].Ad, true) // the walk fetches it
+	first(ads[4].Ad, true) // no effect: the backfill uses a chain walk, not a copy
 	storetest.Must(t, l.FillByCopy("pub", ads[4].Ad, true))
 	storetest.Must(t, l.Filled("pub", ads[3].Ad, part, cid.Undef, 0))
-	first(ads[4].Ad, true) // another part was requested
+	first(ads[4].Ad, true) // no effect: a different part was requested
 	storetest.Must(t, l.Filled("pub", ads[4].Ad, part, cid.Undef, 0))
 	first(ads[2].Ad, true)
 	if p, ok, err := l.PartTo("pub", ads[4].Ad, ads[4].Ad, false); err != nil || !ok || !p.From.Equals(ads[2].Ad) || p.Behind {
@@ -91,8 +91,8 @@ func TestRemovalsAreReappliedFromTheOldestSourceMark(t *testing.T) {
 	}
 }
 
-// TestTheLedgerOfAPartHasItsAdsOnly: a walk stops at an ad that the ledger has. So an ad of which the content
-// was not copied, as the other store was just fetching that, must not be there.
+// TestTheLedgerOfAPartHasItsAdsOnly checks that the exported ledger omits ads outside the copied part, such as those that the source is
+// still backfilling. A walk stops at any ad in the ledger, so the content of such an ad would never be fetched.
 func TestTheLedgerOfAPartHasItsAdsOnly(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -118,8 +118,8 @@ func TestTheLedgerOfAPartHasItsAdsOnly(t *testing.T) {
 	}
 }
 
-// TestWhatWasCopiedOffTheChainIsCopiedOn: a store with such content of its own copies other such content. The next
-// store gets both, and names both.
+// TestWhatWasCopiedOffTheChainIsCopiedOn uses a store that has its own off-chain content and copies more from another store. A copy
+// from this store must include both, with both names.
 func TestWhatWasCopiedOffTheChainIsCopiedOn(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	r, l, c := roles.On(s), load.On(s), storetest.NewChain("pub", "prov")
@@ -131,7 +131,7 @@ func TestWhatWasCopiedOffTheChainIsCopiedOn(t *testing.T) {
 		storetest.Write(t, s, ad, storetest.Content, storetest.MH(uint64(n)))
 	}
 	own, other := offChainParts(t, s), [16]byte{7}
-	for range 2 { // the second time it is the same
+	for range 2 { // repeating the copy changes nothing
 		storetest.Must(t, l.FillLeft("pub"))
 		storetest.Must(t, l.Filled("pub", ads[2].Ad, bulk.ChainPart{Left: 9, LeftNames: [][16]byte{other}}, cid.Undef, 0))
 		p, ok, err := l.PartTo("pub", ads[2].Ad, ads[2].Ad, true)
@@ -145,7 +145,8 @@ func TestWhatWasCopiedOffTheChainIsCopiedOn(t *testing.T) {
 	}
 }
 
-// TestAPartTellsOnlyOfItsOwnContentOffTheChain: a store that copies the part would say otherwise that it has some.
+// TestAPartTellsOnlyOfItsOwnContentOffTheChain checks that a part reports off-chain content only if it includes some. Otherwise the
+// store that copies the part would claim content that it does not have.
 func TestAPartTellsOnlyOfItsOwnContentOffTheChain(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")

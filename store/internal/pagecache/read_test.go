@@ -22,11 +22,11 @@ func TestTheCacheGivesAllOrNothing(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "file"))
 	must(t, err)
 	defer f.Close()
-	const at = 5<<30 + 4096 // beyond 32 bits; the file is a hole up to there
+	const at = 5<<30 + 4096 // needs more than 32 bits; the file is sparse up to here
 	want, got := bytes.Repeat([]byte("page"), 1024), make([]byte, 4096)
 	_, err = f.WriteAt(want, at)
 	must(t, err)
-	_, err = unix.Preadv2(int(f.Fd()), [][]byte{got}, at, unix.RWF_NOWAIT) // not every file system can
+	_, err = unix.Preadv2(int(f.Fd()), [][]byte{got}, at, unix.RWF_NOWAIT) // not every file system supports this flag
 	clear(got)
 	var c Reader
 	if read := c.Read(f.Fd(), got, at); read != (err == nil) || read && !bytes.Equal(got, want) {

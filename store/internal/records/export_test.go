@@ -6,10 +6,10 @@ import (
 	"github.com/signpost-index/signpost/store/internal/state"
 )
 
-// What tests use of the inside of this package.
+// Lookup exports lookup for tests.
 type Lookup = lookup
 
-// FindInRows is Find without the records in memory.
+// FindInRows is like Find, but bypasses the record cache.
 func FindInRows(s *state.State, mh multihash.Multihash) (values []Value, err error) {
 	err = readConsistently(s, func(l *lookup) error {
 		l.takeSnapshot()

@@ -22,9 +22,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestManyRecordsOfOneMultihash: from one record to thousands the answer is
-// exact up to its bound, its neighbours are found, and removing them all leaves
-// a miss.
+// TestManyRecordsOfOneMultihash adds hundreds of records for one multihash. Results must be exact up to the limit, other multihashes
+// must still be found, and removing all the records must produce a miss.
 func TestManyRecordsOfOneMultihash(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -65,7 +64,7 @@ func TestManyRecordsOfOneMultihash(t *testing.T) {
 func TestCorruptRowsAreErrors(t *testing.T) {
 	n := map[string]func(s *state.State) []byte{
 		"record":   func(*state.State) []byte { return rows.IDKey(rows.PrefixRecord, 1) },
-		"context":  func(s *state.State) []byte { return s.KeySecret.RecordIDKey(2, []byte("a")) }, // the publisher is 1
+		"context":  func(s *state.State) []byte { return s.KeySecret.RecordIDKey(2, []byte("a")) }, // ID 1 belongs to the publisher
 		"provider": func(*state.State) []byte { return rows.PeerKey(rows.PrefixProvider, "prov") },
 		"extended": func(*state.State) []byte { return rows.ContextKey(rows.PrefixExtended, "prov", nil) },
 		"ledger":   func(s *state.State) []byte { return s.KeySecret.LedgerKey(storetest.CID(1)) },
@@ -126,8 +125,8 @@ func TestPutTakesAnyNumberAndRepetition(t *testing.T) {
 	}
 }
 
-// TestFindFollowsABoundedNumberOfRecords: a block everyone has does not make a
-// lookup endless, and removing what was shown brings up the rest.
+// TestFindFollowsABoundedNumberOfRecords checks that a lookup of a very popular multihash returns only the newest records, and that
+// older ones appear when those are removed.
 func TestFindFollowsABoundedNumberOfRecords(t *testing.T) {
 	const maxFound, over = 64, 10
 	cfg := storetest.Config(vfs.NewMem())
@@ -151,9 +150,8 @@ func TestFindFollowsABoundedNumberOfRecords(t *testing.T) {
 	}
 }
 
-// TestRemovalsNotYetDurableDoNotHideTheRest: IDs of records removed a moment
-// ago are still in the index; they must not use up the bound of a lookup, or it
-// would be a miss although others provide.
+// TestRemovalsNotYetDurableDoNotHideTheRest covers records that were just removed, whose IDs are still in the index. They must not
+// count toward the limit of a lookup, or it would miss although other records have the multihash.
 func TestRemovalsNotYetDurableDoNotHideTheRest(t *testing.T) {
 	const maxFound, rest = 16, 3
 	cfg := storetest.Config(vfs.NewMem())
@@ -172,9 +170,8 @@ func TestRemovalsNotYetDurableDoNotHideTheRest(t *testing.T) {
 	}
 }
 
-// TestFindIsOfOneMoment moves a multihash from record to record, always into
-// the next before it is removed from the last, with syncs in between: a lookup
-// at any time finds it.
+// TestFindIsOfOneMoment moves a multihash from record to record, with syncs in between. It always adds the multihash to the next record
+// before it removes the previous one, so every concurrent lookup must find it.
 func TestFindIsOfOneMoment(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -270,7 +267,8 @@ func TestFindUnderEndlessRemovals(t *testing.T) {
 	}
 }
 
-// TestRecordsInMemoryAreThoseOfTheRows: after each change a lookup says what the rows say, although other lookups go on all the time.
+// TestRecordsInMemoryAreThoseOfTheRows checks that the record cache agrees with the rows after every change, while concurrent lookups
+// keep refilling the cache.
 func TestRecordsInMemoryAreThoseOfTheRows(t *testing.T) {
 	rng := storetest.Rand(t)
 	s := storetest.Open(t, vfs.NewMem())
@@ -326,7 +324,7 @@ func TestRecordsInMemoryAreThoseOfTheRows(t *testing.T) {
 	}
 }
 
-// TestABatchIsOfOneMoment: while a record's metadata changes, all its multihashes in one batch have the same.
+// TestABatchIsOfOneMoment checks that all results of a batch have the same metadata while the record is being updated.
 func TestABatchIsOfOneMoment(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")

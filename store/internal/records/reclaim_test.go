@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// reclaimLog is a log that tells when a pass has ended, well or not.
+// reclaimLog is a log destination that signals when a reclaim pass has succeeded or failed.
 type reclaimLog chan struct{}
 
 func (l reclaimLog) Write(line []byte) (int, error) {
@@ -26,8 +26,8 @@ func (l reclaimLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// TestSpaceComesBackByItself removes half of the records of a frozen store and waits for what
-// the store does then without being asked.
+// TestSpaceComesBackByItself removes half of the records of a frozen store, and waits for the store to reclaim their space
+// automatically.
 func TestSpaceComesBackByItself(t *testing.T) {
 	slowtest.Mark(t)
 	cfg := storetest.Config(vfs.NewMem())
@@ -53,7 +53,7 @@ func TestSpaceComesBackByItself(t *testing.T) {
 	storetest.Must(t, s.Sync())
 	s.Reclaims.Soon()
 	<-reclaimed
-	// So few multihashes leave the index with much that is not theirs.
+	// The size does not halve, because fixed overhead is significant in such a small index.
 	if half := settledBytes(s); float64(half) > 0.75*float64(full) {
 		t.Errorf("%d bytes of %d are left", half, full)
 	}
@@ -68,7 +68,7 @@ func TestSpaceComesBackByItself(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// settledBytes are those of tables in use.
+// settledBytes returns the size of the index without obsolete files.
 func settledBytes(s *state.State) int64 {
 	st, err := s.Index.Stats(0)
 	if err != nil {
@@ -77,8 +77,8 @@ func settledBytes(s *state.State) int64 {
 	return int64(st.Bytes - st.ObsoleteBytes)
 }
 
-// TestReclaimKeepsWhatIsNotDurablyRemoved: a pass that runs while removals are
-// not durable takes nothing a power loss would bring back.
+// TestReclaimKeepsWhatIsNotDurablyRemoved checks that a reclaim pass keeps the postings of a record whose removal is not yet durable,
+// because a power loss would restore that record.
 func TestReclaimKeepsWhatIsNotDurablyRemoved(t *testing.T) {
 	slowtest.Mark(t)
 	fs := vfs.NewCrashableMem()

@@ -20,8 +20,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestChangesOfARecordCostTheSameHoweverLargeItIs: new metadata for a record and
-// its removal write as much for a hundred thousand multihashes as for one.
+// TestChangesOfARecordCostTheSameHoweverLargeItIs checks that a metadata update and a removal each log the same number of bytes for a
+// record with 100,000 multihashes as for a record with one.
 func TestChangesOfARecordCostTheSameHoweverLargeItIs(t *testing.T) {
 	slowtest.Mark(t)
 	cost := func(n uint64) (update, remove int64) {
@@ -44,13 +44,13 @@ func TestChangesOfARecordCostTheSameHoweverLargeItIs(t *testing.T) {
 	}
 	update1, remove1 := cost(1)
 	update, remove := cost(100_000)
-	const slack = 16 // numbers of other lengths
+	const slack = 16 // allows for longer varints
 	if update > update1+slack || remove > remove1+slack {
 		t.Errorf("%d and %d bytes logged for an update and a removal, for one multihash %d and %d", update, remove, update1, remove1)
 	}
 }
 
-// doing is one ad of a small chain, by position.
+// doing describes one ad of a short chain: its publisher, position and effect.
 type doing struct {
 	pub peer.ID
 	pos rows.Position
@@ -66,9 +66,9 @@ func (d doing) ad() records.Ad {
 	return ad
 }
 
-// TestPublishersOfOneRecord tells what counts between two publishers of one
-// provider: the order of application, but within a publisher that of its chain.
-// The multihash an ad puts is its position, plus 100 for publisher q.
+// TestPublishersOfOneRecord checks the precedence of ads when two publishers write the same record. Ads of different publishers take
+// effect in the order in which they are applied, and ads of one publisher in chain order. The number of the multihash that an ad adds
+// is its position, plus 100 for publisher q.
 func TestPublishersOfOneRecord(t *testing.T) {
 	slowtest.Mark(t)
 	p := func(pos rows.Position, e records.Effect) doing { return doing{"p", pos, e} }
@@ -195,7 +195,7 @@ func TestAdBegunAgainUsesItsGeneration(t *testing.T) {
 		storetest.Must(t, err)
 		defer w.Abort()
 		storetest.Must(t, w.Put(storetest.MHs(1, 10)))
-		var id uint64 // of what was joined
+		var id uint64 // ID of the generation that the writer joined
 		err = s.Read(func(tx *state.Tx) (err error) { id, _, err = records.JoinGeneration(tx, ad); return err })
 		storetest.Must(t, err)
 		return id
@@ -232,8 +232,7 @@ func TestRejectedAdLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestRemovalsAreForgottenWhenTheMarkHasPassed removes many records ahead of the mark
-// and then lets it pass.
+// TestRemovalsAreForgottenWhenTheMarkHasPassed removes many records beyond the checkpoint, and then lets the checkpoint pass them.
 func TestRemovalsAreForgottenWhenTheMarkHasPassed(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	count := func() (n int) {
@@ -252,7 +251,7 @@ func TestRemovalsAreForgottenWhenTheMarkHasPassed(t *testing.T) {
 	for pos := rows.Position(2); pos <= n; pos++ {
 		storetest.Write(t, s, ad(pos), storetest.Removal)
 	}
-	for range 2 { // a pass forgets nothing that older ads have to know
+	for range 2 { // a reclaim pass must keep the removals that older ads still need
 		if got := count(); got != 3*(n-1) {
 			t.Errorf("%d rows, want three for each record", got)
 		}
@@ -274,7 +273,8 @@ func TestRemovalsAreForgottenWhenTheMarkHasPassed(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestRemovalsOfEarlierReleasesAreForgottenToo: a row in the chain's order led to each of these records.
+// TestRemovalsOfEarlierReleasesAreForgottenToo covers the layout of earlier releases, which stored a tombstone row for each removed
+// record, in chain order.
 func TestRemovalsOfEarlierReleasesAreForgottenToo(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	removal := func(pos rows.Position) records.Ad {
@@ -304,9 +304,8 @@ func TestRemovalsOfEarlierReleasesAreForgottenToo(t *testing.T) {
 	}
 }
 
-// TestSmallAdsTakeFewBytes: in a chain of ads with ten multihashes and 32-byte
-// context IDs a record takes at most 120 bytes beside its context ID and
-// metadata, and a remembered ad at most 48.
+// TestSmallAdsTakeFewBytes measures a chain of ads with ten multihashes and 32-byte context IDs. A record may use at most 120 bytes in
+// addition to its context ID and metadata, and a ledger entry at most 48 bytes.
 func TestSmallAdsTakeFewBytes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")

@@ -21,7 +21,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// fromAnyAd: an extended set is compared without the ad that it is from.
+// fromAnyAd ignores the fields that identify the ad of an extended provider set.
 var fromAnyAd = cmpopts.IgnoreFields(rows.ExtendedSet{}, "Publisher", "Pos")
 
 func TestRegistryIsThatOfTheNewestAds(t *testing.T) {
@@ -117,8 +117,8 @@ func TestPublisherAddrs(t *testing.T) {
 	}
 }
 
-// TestOverrideWithoutProvidersHidesTheChain: such a set has an effect, so it
-// stands until its context is removed.
+// TestOverrideWithoutProvidersHidesTheChain checks that an empty set with Override is kept until its context is removed, because it
+// hides the chain-level extended providers.
 func TestOverrideWithoutProvidersHidesTheChain(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -164,7 +164,7 @@ func TestRegisteredProvidersAreBounded(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestProviderViewIsWhatItsPartsSay: and Changes moves with each of them.
+// TestProviderViewIsWhatItsPartsSay checks that ProviderView reflects each kind of update, and that each update increments Changes.
 func TestProviderViewIsWhatItsPartsSay(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -199,7 +199,7 @@ func TestProviderViewIsWhatItsPartsSay(t *testing.T) {
 	}
 }
 
-// TestRegisterProviderFollowsTheChainWhenClocksDiffer: a copy from another indexer brings its entry for the provider.
+// TestRegisterProviderFollowsTheChainWhenClocksDiffer checks which provider entry wins when a copy from another indexer includes one.
 func TestRegisterProviderFollowsTheChainWhenClocksDiffer(t *testing.T) {
 	const year = 365 * 24 * time.Hour
 	now := time.Now()

@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestRemoveProviderIsOneRowHoweverMuchItHad: what the call writes does not
-// grow with what the provider had, and all of it is gone at once.
+// TestRemoveProviderIsOneRowHoweverMuchItHad checks that the amount that RemoveProvider writes is independent of the number of records,
+// and that all records disappear immediately.
 func TestRemoveProviderIsOneRowHoweverMuchItHad(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -28,7 +28,7 @@ func TestRemoveProviderIsOneRowHoweverMuchItHad(t *testing.T) {
 		}
 		other := storetest.NewChain("other", "other")
 		storetest.Write(t, s, other.Next("0", "m"), storetest.Content, storetest.MH(0))
-		s.Reclaims = engine.NewTask("", nil) // else the background begins to delete the rows
+		s.Reclaims = engine.NewTask("", nil) // prevents background deletion of the rows
 		before := s.Log.Next()
 		known, err := records.On(s).RemoveProvider("prov")
 		size := int64(s.Log.Next() - before)
@@ -58,7 +58,7 @@ func TestRemoveProviderIsOneRowHoweverMuchItHad(t *testing.T) {
 func TestRemovedProviderComesBackAnew(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
-	c := storetest.NewChain("prov", "prov") // as publisher it keeps its progress
+	c := storetest.NewChain("prov", "prov") // it is also the publisher, whose progress is kept
 	storetest.Write(t, s, c.Next("a", "old"), storetest.Content, storetest.MH(1), storetest.MH(2))
 	if _, err := records.On(s).RemoveProvider("prov"); err != nil {
 		t.Fatal(err)
@@ -92,8 +92,8 @@ func TestRemovedProviderComesBackAnew(t *testing.T) {
 	}
 }
 
-// TestProviderRemovedUnderAWriter: an ad in work when its provider is removed
-// is begun again.
+// TestProviderRemovedUnderAWriter checks that an ad in progress fails with ErrConflict if its provider is removed, and can then be
+// applied again.
 func TestProviderRemovedUnderAWriter(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ad := storetest.NewChain("pub", "prov").Next("a", "m")
@@ -112,8 +112,7 @@ func TestProviderRemovedUnderAWriter(t *testing.T) {
 	}
 }
 
-// TestAppliedAgainAfterRemovalCountsOnce: an ad of a removed provider that is
-// applied again brings its postings back, into the counts too.
+// TestAppliedAgainAfterRemovalCountsOnce checks that reapplying an ad of a removed provider restores its postings and counts them once.
 func TestAppliedAgainAfterRemovalCountsOnce(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ad := storetest.NewChain("pub", "prov").Next("a", "m")

@@ -37,8 +37,7 @@ func TestCheckOfASoundStoreFindsNothing(t *testing.T) {
 	}
 }
 
-// TestCheckNamesDamagedRows: a row that does not decode, one that is missing
-// and one too many are each named, and cost no others.
+// TestCheckNamesDamagedRows checks that malformed, missing and surplus rows are each reported by key, without affecting other rows.
 func TestCheckNamesDamagedRows(t *testing.T) {
 	slowtest.Mark(t)
 	for name, tc := range map[string]struct {

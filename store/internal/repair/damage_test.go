@@ -24,21 +24,21 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// written is what a test has put into a store: the plain model.
+// written is a simple model of what a test has written to a store.
 type written struct {
 	disk *vfs.MemFS
 	ads  []writtenAd
 }
 
-// writtenAd has 40 multihashes from its number times 40 on.
+// writtenAd describes one ad. The n-th ad has 40 multihashes, numbered from n*40.
 type writtenAd struct {
 	ctx     string
 	pos     rows.Position
-	removed rows.Position // 0: not
-	end     uint64        // in the log
+	removed rows.Position // position of the ad that removed it, or 0
+	end     uint64        // log position after the ad
 }
 
-// writeSome fills a store whose log has several segments, and of which tables have a part.
+// writeSome fills a store so that its log has several segments, and only part of its content is flushed to tables.
 func writeSome(t *testing.T, rng *rand.Rand) (w written) {
 	t.Helper()
 	w.disk = vfs.NewCrashableMem()
@@ -72,8 +72,7 @@ func writeSome(t *testing.T, rng *rand.Rand) (w written) {
 	return w
 }
 
-// damageLog does something to a random file of the log, and returns up to which position the log
-// is as it was.
+// damageLog damages a random log file. It returns a description of the damage, and the position up to which the log is intact.
 func damageLog(t *testing.T, rng *rand.Rand, disk vfs.FS, files map[string]string) (what string, sound uint64) {
 	t.Helper()
 	names := make([]string, 0, len(files))
@@ -112,9 +111,8 @@ func damageLog(t *testing.T, rng *rand.Rand, disk vfs.FS, files map[string]strin
 	return fmt.Sprintf("%s %s from %d to %d", path.Base(name), what, from, to), first + uint64(from) - 32
 }
 
-// TestADamagedLogCostsOnlyWhatWasDamaged: wherever the log is damaged, all that came before is
-// found. Of what came later a multihash is found, its lookup fails, or its ad is above the mark,
-// so that it will be applied again.
+// TestADamagedLogCostsOnlyWhatWasDamaged checks that everything before the damage in the log is still found. A later multihash must be
+// found, cause a lookup error, or belong to an ad beyond the checkpoint, which will be applied again.
 func TestADamagedLogCostsOnlyWhatWasDamaged(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
@@ -145,8 +143,7 @@ func TestADamagedLogCostsOnlyWhatWasDamaged(t *testing.T) {
 	t.Logf("%d logs were damaged, in %d cases postings may be lost", damaged, lost)
 }
 
-// TestAMissingPartIsNoEmptyIndex: files of the databases are missing or have lost their content. What
-// is not found any more is no miss.
+// TestAMissingPartIsNoEmptyIndex deletes or zeroes database files. A lookup of lost content must not be reported as a miss.
 func TestAMissingPartIsNoEmptyIndex(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
@@ -155,7 +152,7 @@ func TestAMissingPartIsNoEmptyIndex(t *testing.T) {
 		for _, files := range []string{"*", "marker.*", "MANIFEST-*", "OPTIONS-*", "*.sst"} {
 			for how, damage := range map[string]func(string) func(vfs.FS) error{"missing": removeAll, "zeros": zeros} {
 				cfg := storetest.Config(w.disk.CrashClone(vfs.CrashCloneCfg{}))
-				_ = damage(dir + files)(cfg.FS) // there may be none
+				_ = damage(dir + files)(cfg.FS) // the pattern may match no file
 				q, err := repair.Quarantine(t.Context(), cfg, aside)
 				if err != nil {
 					t.Fatalf("%s%s %s: %v", dir, files, how, err)
@@ -166,8 +163,7 @@ func TestAMissingPartIsNoEmptyIndex(t *testing.T) {
 	}
 }
 
-// TestRepairOfAnOpenStoreSavesWhatItsLogHad: no ad is lost to a damaged log, if the store is still
-// open and repaired.
+// TestRepairOfAnOpenStoreSavesWhatItsLogHad checks that a damaged log loses no ad if the store is repaired while it is still open.
 func TestRepairOfAnOpenStoreSavesWhatItsLogHad(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
@@ -189,7 +185,7 @@ func TestRepairOfAnOpenStoreSavesWhatItsLogHad(t *testing.T) {
 	w.mustHold(t, cfg, "half of the log is zeros", math.MaxUint64, q, 1)
 }
 
-// mustHold opens a store and compares it with the model, before and after other ads.
+// mustHold opens the store and compares it with the model rounds times. Between rounds, it writes unrelated ads.
 func (w written) mustHold(t *testing.T, cfg engine.Config, what string, sound uint64, q repair.Quarantined, rounds int) {
 	t.Helper()
 	s := storetest.OpenWith(t, cfg)
@@ -204,14 +200,15 @@ func (w written) mustHold(t *testing.T, cfg engine.Config, what string, sound ui
 		if n == rounds-1 {
 			return
 		}
-		// None of these records may get postings that others had in the damaged part.
+		// These new records must not inherit postings through record IDs that were used in the damaged part.
 		for range 1100 {
 			storetest.Write(t, s, c.Next(fmt.Sprint("new ", c.Last.Pos), "m"), storetest.Content, storetest.MH(1<<40+uint64(c.Last.Pos)))
 		}
 	}
 }
 
-// compare looks up what the n-th ad has. here: it must be found.
+// compare checks lookups of the n-th ad's multihashes against the model. If here is true, the ad is in the intact part of the log, so
+// its content must not be lost.
 func (w written) compare(s *state.State, n int, here bool, q repair.Quarantined) error {
 	ad, mark := w.ads[n], chains.On(s).Progress("pub").Mark.Pos
 	for _, i := range []uint64{0, 39} {
@@ -232,8 +229,8 @@ func (w written) compare(s *state.State, n int, here bool, q repair.Quarantined)
 	return nil
 }
 
-// TestDamagedPostingsAreDroppedWhileTheStoreGoesOn: when a compaction meets damage, the store drops
-// the table, and takes content again. At no moment is a multihash that it had a miss.
+// TestDamagedPostingsAreDroppedWhileTheStoreGoesOn checks that when a compaction finds a damaged table, the store drops it and accepts
+// content again. A stored multihash must never be reported as a miss.
 func TestDamagedPostingsAreDroppedWhileTheStoreGoesOn(t *testing.T) {
 	slowtest.Mark(t)
 	cfg := damagedStore(t, allTables, flip("data/postings/buckets/*.sst"))
@@ -247,7 +244,7 @@ func TestDamagedPostingsAreDroppedWhileTheStoreGoesOn(t *testing.T) {
 		}
 	}
 	look()
-	_ = records.On(s).Compact(t.Context()) // a compaction may pass a table that has nothing to be merged
+	_ = records.On(s).Compact(t.Context()) // the compaction may skip a table that needs no merging
 	for s.Index.LostShare() == 0 || len(damages(t, s)) > 0 {
 		look()
 	}

@@ -1,6 +1,6 @@
 package repair
 
-// What tests use of the inside of this package.
+// These constants are exported for tests.
 const (
 	NewSuffix = newSuffix
 	PartLost  = partLost

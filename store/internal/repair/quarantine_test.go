@@ -27,21 +27,21 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// aside is the quarantine.
+// aside is the quarantine directory.
 const aside = "quarantine/1"
 
-// What a closed store has in tables; the rest is only in the log.
+// These constants select which data of a closed store is flushed to tables. The rest is only in the log.
 const (
 	noTables = iota
 	rowTables
 	allTables
 )
 
-// closedStores are sound stores, by what is in tables.
+// closedStores caches an undamaged store for each of these constants.
 var closedStores [allTables + 1]*vfs.MemFS
 
-// damagedStore copies a closed store and damages the copy. The store owns "pub", of which it
-// has 10 ads of 40 multihashes, and holds "held".
+// damagedStore returns the configuration of a damaged copy of a closed store. The store is the owner of "pub", with 10 ads of 40
+// multihashes each, and a holder of "held".
 func damagedStore(t *testing.T, tables int, damage func(vfs.FS) error) engine.Config {
 	t.Helper()
 	disk := closedStores[tables]
@@ -73,9 +73,9 @@ func damagedStore(t *testing.T, tables int, damage func(vfs.FS) error) engine.Co
 
 func nothing(vfs.FS) error { return nil }
 
-// flip damages a bit of the largest file that matches: near its beginning, as Pebble looks
-// for the bit from there on, which takes it seconds. flipEnd damages the end, so that a table
-// does not open, flipMiddle a frame of the log that has others before it.
+// flip flips a bit in the largest file that matches pattern. The bit is near the start, because Pebble searches for a flipped bit from
+// there, which can take seconds. flipEnd damages the end instead, so that a table cannot be opened. flipMiddle damages a log frame that
+// follows intact ones.
 func flip(pattern string) func(vfs.FS) error {
 	return func(disk vfs.FS) error { return flipAt(disk, pattern, func(int) int { return 20 }) }
 }
@@ -92,7 +92,7 @@ func flipAt(disk vfs.FS, pattern string, at func(n int) int) error {
 	return flipTo(disk, pattern, at, 0)
 }
 
-// flipTo is flipAt that writes a byte, unless that is 0.
+// flipTo is like flipAt, but overwrites the byte with to unless to is 0.
 func flipTo(disk vfs.FS, pattern string, at func(n int) int, to byte) error {
 	name, text := "", []byte(nil)
 	for file, b := range filesOf(disk, path.Dir(pattern)) {
@@ -116,7 +116,7 @@ func write(disk vfs.FS, name string, text []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// zeros has the files that match lose their content, as after a power loss.
+// zeros overwrites the matching files with zeros, as a power loss can.
 func zeros(pattern string) func(vfs.FS) error {
 	return func(disk vfs.FS) (err error) {
 		for file, text := range filesOf(disk, path.Dir(pattern)) {
@@ -128,8 +128,7 @@ func zeros(pattern string) func(vfs.FS) error {
 	}
 }
 
-// unreadable has the disk answer EIO for a block in the middle of the largest file that matches: see
-// badDisk.
+// unreadable marks a block in the middle of the largest matching file, so that badDisk returns EIO for it.
 func unreadable(pattern string) func(vfs.FS) error {
 	return unreadableAt(pattern, func(n int) int { return n / 2 })
 }
@@ -147,7 +146,7 @@ func unreadableAt(pattern string, from func(n int) int) func(vfs.FS) error {
 
 const badBlock = "the disk cannot read this"
 
-// badDisk cannot read what has a badBlock in it.
+// badDisk fails every read of data that contains badBlock.
 type badDisk struct{ vfs.FS }
 
 func (d badDisk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
@@ -212,7 +211,7 @@ func dirDamages(t *testing.T, cfg engine.Config) (ds []repair.Damage) {
 	return ds
 }
 
-// TestCheckDirChangesNothing: not a sound store, nor a damaged one, nor the number of an older format.
+// TestCheckDirChangesNothing checks that CheckDir modifies neither an intact nor a damaged store, and does not upgrade an old format.
 func TestCheckDirChangesNothing(t *testing.T) {
 	for name, damage := range map[string]func(vfs.FS) error{
 		"sound": nothing, "damaged": flipEnd("data/postings/buckets/*.sst"), "no manifest": removeAll("data/rows/MANIFEST-*"),
@@ -229,7 +228,7 @@ func TestCheckDirChangesNothing(t *testing.T) {
 	}
 }
 
-// TestQuarantineLeavesASoundStoreAlone and makes no directory.
+// TestQuarantineLeavesASoundStoreAlone checks that Quarantine neither modifies an intact store nor creates its directory.
 func TestQuarantineLeavesASoundStoreAlone(t *testing.T) {
 	cfg := damagedStore(t, allTables, nothing)
 	before := filesOf(cfg.FS, "/")
@@ -243,9 +242,8 @@ func TestQuarantineLeavesASoundStoreAlone(t *testing.T) {
 	}
 }
 
-// TestDamagedPartsAreNamedAndSetAside: whatever is damaged, the check names its part.
-// Afterwards the store opens, is sound but for what it says it has lost, and knows which
-// publishers have to be indexed again.
+// TestDamagedPartsAreNamedAndSetAside checks that each kind of damage is attributed to the right component. After the quarantine, the
+// store must open, be consistent apart from the losses that it reports, and know which publishers to index again.
 func TestDamagedPartsAreNamedAndSetAside(t *testing.T) {
 	slowtest.Mark(t)
 	for name, tc := range map[string]struct {
@@ -294,7 +292,7 @@ func TestDamagedPartsAreNamedAndSetAside(t *testing.T) {
 	}
 }
 
-// TestQuarantineCanBeOnAnotherFileSystem than the store.
+// TestQuarantineCanBeOnAnotherFileSystem checks that files are still moved to the quarantine if renaming them fails with EXDEV.
 func TestQuarantineCanBeOnAnotherFileSystem(t *testing.T) {
 	for name, damage := range map[string]func(vfs.FS) error{
 		"log": flipMiddle("data/log/*"), "postings": removeAll("data/postings/buckets/MANIFEST-*"), "FORMAT": zeros("data/" + engine.FormatFile),
@@ -318,7 +316,7 @@ func TestQuarantineCanBeOnAnotherFileSystem(t *testing.T) {
 	}
 }
 
-// mustBeAside: what was taken away is in the quarantine as it was.
+// mustBeAside checks that the removed files are in the quarantine, unchanged.
 func mustBeAside(t *testing.T, cfg engine.Config, before map[string]string, q repair.Quarantined) {
 	t.Helper()
 	after := filesOf(cfg.FS, aside)
@@ -344,14 +342,14 @@ func mustBeAside(t *testing.T, cfg engine.Config, before map[string]string, q re
 	}
 }
 
-// mustFollow: the store still follows its publishers, and a multihash that it does not find
-// is no miss, or its ad will be applied again.
+// mustFollow checks that the store still follows its publishers. A lookup of a lost multihash must fail, unless its ad will be applied
+// again.
 func mustFollow(t *testing.T, cfg engine.Config, name string, q repair.Quarantined) {
 	t.Helper()
 	s := storetest.OpenWith(t, cfg)
 	storetest.Must(t, storetest.Sound(s))
 	if name == "block of rows" || name == "table of rows" || name == "EIO from rows" {
-		return // it may have named the publishers
+		return // the damaged rows may have listed the publishers
 	}
 	if a, ok := roles.On(s).Assignment("pub"); !ok || a.Role != rows.RoleOwner {
 		t.Errorf("assignment %+v", a)
@@ -381,7 +379,7 @@ func mustFollow(t *testing.T, cfg engine.Config, name string, q repair.Quarantin
 	}
 }
 
-// TestADiskThatCannotBeReadHasNoEmptyStore: an input or output error is neither damage nor a missing file.
+// TestADiskThatCannotBeReadHasNoEmptyStore checks that an I/O error is not mistaken for damage or for a missing file.
 func TestADiskThatCannotBeReadHasNoEmptyStore(t *testing.T) {
 	for name, tc := range map[string]struct {
 		damage func(vfs.FS) error
@@ -401,7 +399,7 @@ func TestADiskThatCannotBeReadHasNoEmptyStore(t *testing.T) {
 				}
 				return nil
 			}))
-			if tc.kind != errorfs.OpStat { // without a format it opens what is there
+			if tc.kind != errorfs.OpStat { // without a format file, Store would open the existing data
 				if _, err := open.Store(cfg); !errors.Is(err, errorfs.ErrInjected) {
 					t.Errorf("open: %v", err)
 				}
@@ -417,7 +415,7 @@ func TestADiskThatCannotBeReadHasNoEmptyStore(t *testing.T) {
 	}
 }
 
-// TestWhatCannotBeJudgedIsLeftAlone by check and quarantine.
+// TestWhatCannotBeJudgedIsLeftAlone checks that CheckDir and Quarantine fail without changing a directory that they cannot interpret.
 func TestWhatCannotBeJudgedIsLeftAlone(t *testing.T) {
 	format := func(text string) func(vfs.FS) error {
 		return func(disk vfs.FS) error { return write(disk, "data/"+engine.FormatFile, []byte(text)) }
@@ -455,7 +453,8 @@ func TestCheckDirRefusesAnOpenStore(t *testing.T) {
 	}
 }
 
-// TestAStoreBegunAnewGetsItsNameAfterAKill between the two renames.
+// TestAStoreBegunAnewGetsItsNameAfterAKill simulates a crash between the two renames that replace a damaged store with a new one. The
+// next Quarantine must complete the replacement.
 func TestAStoreBegunAnewGetsItsNameAfterAKill(t *testing.T) {
 	cfg := damagedStore(t, allTables, func(disk vfs.FS) error { return disk.Rename("data", "data"+repair.NewSuffix) })
 	if q, err := repair.Quarantine(t.Context(), cfg, aside); err != nil || len(q.Damages) > 0 {

@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// The target lacks the second multihash of each context, as if it had lost it. It removes two contexts after it has noted the
-// bound, and one of them is advertised again.
+// The target lacks the second multihash of each context, as if it had lost it. After the bound is recorded, the target removes two
+// contexts, and one of them is advertised again.
 func TestRestoreBringsBackNoRemovedContent(t *testing.T) {
 	source, target := storetest.Open(t, vfs.NewMem()), storetest.Open(t, vfs.NewMem())
 	chain := storetest.NewChain("publisher", "provider")

@@ -18,9 +18,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestWhatIsTakenIsNotSkippedAnyMore: an ad that was begun while its publisher was closed,
-// or the store frozen, and ends after that is over, is applied: the store looks for skipped ads
-// only once.
+// TestWhatIsTakenIsNotSkippedAnyMore covers an ad that begins while its publisher is closed or the store is frozen, and commits after
+// ingest has resumed. The ad must not be recorded as skipped, because the store searches for skipped ads only once.
 func TestWhatIsTakenIsNotSkippedAnyMore(t *testing.T) {
 	skip := records.Effect{Kind: records.EffectMetadata, Verdict: rows.SkippedFrozen, HeldOnly: true}
 	for name, tc := range map[string]struct {
@@ -62,8 +61,8 @@ func TestWhatIsTakenIsNotSkippedAnyMore(t *testing.T) {
 	}
 }
 
-// TestContentThatIsNotCommittedAtTheStopIsNotAfterIt: a closed publisher, or a frozen store,
-// takes no more content. An ad whose multihashes are all put by then is skipped.
+// TestContentThatIsNotCommittedAtTheStopIsNotAfterIt checks that no content is committed after a publisher is closed or the store is
+// frozen, even if the ad has already written all its multihashes.
 func TestContentThatIsNotCommittedAtTheStopIsNotAfterIt(t *testing.T) {
 	for name, stop := range map[string]func(*state.State) error{
 		"closed": func(s *state.State) error {

@@ -108,9 +108,9 @@ func TestFrozenAtIsTheDurableMark(t *testing.T) {
 	first, hole := c.Next("a", "m"), c.Next("a", "m")
 	above := c.Next("a", "m")
 	storetest.Write(t, s, first, e, storetest.MH(1))
-	storetest.Write(t, s, above, e, storetest.MH(2)) // above a hole: not contiguous
+	storetest.Write(t, s, above, e, storetest.MH(2)) // follows a gap, so the checkpoint does not advance
 	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
-	// What was applied before the freeze is on disk with it.
+	// Everything applied before the freeze is durable when FreezeFor returns.
 	for name, s := range map[string]*state.State{"frozen": s, "after power loss": storetest.Open(t, fs.CrashClone(vfs.CrashCloneCfg{}))} {
 		p, _, err := records.On(s).Provider("prov")
 		if err != nil || !s.Frozen.Load() || p.FrozenAt != first.Ad || !p.FrozenAtTime.Equal(storetest.Time) {
@@ -122,7 +122,7 @@ func TestFrozenAtIsTheDurableMark(t *testing.T) {
 		if len(storetest.Found(t, s, storetest.MH(2))) != 1 {
 			t.Errorf("%s: what was applied above the mark is missing", name)
 		}
-		// Later progress does not move it.
+		// Later progress does not change FrozenAt.
 		storetest.Write(t, s, hole, records.Effect{Verdict: rows.Rejected, Reason: "test"})
 		storetest.Write(t, s, storetest.NewChain("new", "newprov").Next("a", ""), records.Effect{Verdict: rows.Applied, Provider: e.Provider})
 		if p, _, _ := records.On(s).Provider("prov"); p.FrozenAt != first.Ad {
@@ -153,7 +153,7 @@ func TestFreezeTwiceKeepsTheFirst(t *testing.T) {
 	}
 }
 
-// TestNoPutSucceedsAfterFreezeReturned races writers against the latch.
+// TestNoPutSucceedsAfterFreezeReturned races writers against the freeze.
 func TestNoPutSucceedsAfterFreezeReturned(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	var wg sync.WaitGroup
@@ -187,8 +187,8 @@ func TestNoPutSucceedsAfterFreezeReturned(t *testing.T) {
 	wg.Wait()
 }
 
-// TestHeldOnlyLeavesAloneWhatIsNotHeld: an ad met while frozen makes no
-// provider, no record and no extended set, and says that it was skipped.
+// TestHeldOnlyLeavesAloneWhatIsNotHeld checks that a frozen store applies updates only to existing providers and records. An ad that
+// would create a provider, record or extended provider set is recorded as skipped.
 func TestHeldOnlyLeavesAloneWhatIsNotHeld(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -248,9 +248,8 @@ func TestHeldOnlyLeavesAloneWhatIsNotHeld(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestFreezeCanBeTriedAgain: a latch that cannot be written is not in force, and
-// once the disk is well again it can be set; its reason is kept, until it is
-// lifted.
+// TestFreezeCanBeTriedAgain checks that a freeze does not take effect if it cannot be written, and succeeds after the disk recovers.
+// Its reason is kept until the store is unfrozen.
 func TestFreezeCanBeTriedAgain(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	disk, broken := storetest.Breakable(mem)
@@ -284,8 +283,7 @@ func TestFreezeCanBeTriedAgain(t *testing.T) {
 	}
 }
 
-// TestFrozenAtIsOfEachPublisherAndItsProviders: every provider is frozen at the
-// mark of the publisher it has.
+// TestFrozenAtIsOfEachPublisherAndItsProviders checks that each provider's FrozenAt is the checkpoint of its own publisher.
 func TestFrozenAtIsOfEachPublisherAndItsProviders(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	e := storetest.Content
@@ -314,7 +312,7 @@ func TestFrozenAtIsOfEachPublisherAndItsProviders(t *testing.T) {
 	}
 }
 
-// TestAFrozenOwnerTellsWhatItLeftOut, and counts no removal among that.
+// TestAFrozenOwnerTellsWhatItLeftOut checks that LeftOut counts the skipped ads with content, but not removals.
 func TestAFrozenOwnerTellsWhatItLeftOut(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	storetest.Must(t, roles.On(s).Open([]peer.ID{"pub"}, storetest.Time)[0])

@@ -42,8 +42,8 @@ func TestPublisherStateAndPolicySurviveACrash(t *testing.T) {
 	storetest.Must(t, storetest.Sound(again))
 }
 
-// TestRetiredPublisherTakesOnlyItsOwnProviders: a provider that has ads of
-// another publisher stays, whichever published last.
+// TestRetiredPublisherTakesOnlyItsOwnProviders checks that retiring a publisher keeps any provider that also has ads from another
+// publisher, regardless of which one published last.
 func TestRetiredPublisherTakesOnlyItsOwnProviders(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
@@ -53,7 +53,7 @@ func TestRetiredPublisherTakesOnlyItsOwnProviders(t *testing.T) {
 	storetest.Write(t, s, other.Next("a", "m0"), storetest.Updating(storetest.Content, records.ProviderUpdate{Time: storetest.Time}), storetest.MH(1))
 	storetest.Write(t, s, pub.Next("b", "m1"), storetest.Updating(storetest.Content, records.ProviderUpdate{Time: storetest.Time.Add(1), PublisherAddrs: []string{"/dns/pub"}}), storetest.MH(2))
 	storetest.Write(t, s, own.Next("c", "m2"), storetest.Updating(storetest.Content, records.ProviderUpdate{Time: storetest.Time}), storetest.MH(3))
-	taken := other.Next("d", "m3") // an ad that came after its provider was chosen
+	taken := other.Next("d", "m3") // arrives after its provider was selected for removal
 	taken.Provider = "taken"
 	storetest.Write(t, s, taken, storetest.Updating(storetest.Content, records.ProviderUpdate{Time: storetest.Time}), storetest.MH(4))
 	storetest.Must(t, s.Sync())

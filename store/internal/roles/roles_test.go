@@ -68,9 +68,8 @@ func wantRole(t *testing.T, s *state.State, pub peer.ID, role rows.Role, ranges 
 	return st
 }
 
-// TestClosingIsAtomicWithTheMark: role, end of the range and FrozenAt are on
-// disk together before CloseRoles returns; the mark goes on, the range does not;
-// and closing again says the same.
+// TestClosingIsAtomicWithTheMark checks that the role, the end of the range and FrozenAt are all durable when CloseRoles returns.
+// Afterwards the checkpoint may advance, but the range must not, and closing again must return the same result.
 func TestClosingIsAtomicWithTheMark(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
@@ -122,8 +121,8 @@ func TestClosingIsAtomicWithTheMark(t *testing.T) {
 	}
 }
 
-// TestContentAboveTheFreezeIsReported although the mark passes it before the publisher is
-// closed, and the store is opened anew.
+// TestContentAboveTheFreezeIsReported checks that content beyond the freeze point is still reported after the checkpoint has passed it,
+// the publisher has been closed, and the store has been reopened.
 func TestContentAboveTheFreezeIsReported(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
@@ -153,7 +152,7 @@ func TestContentAboveTheFreezeIsReported(t *testing.T) {
 	}
 }
 
-// TestNoPutAfterClosing: nor of a writer begun before, and other publishers are
+// TestNoPutAfterClosing checks that closing a publisher rejects its writes, even from a writer that began earlier. Other publishers are
 // not affected.
 func TestNoPutAfterClosing(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
@@ -177,8 +176,8 @@ func TestNoPutAfterClosing(t *testing.T) {
 	storetest.Must(t, w.Put([]multihash.Multihash{storetest.MH(2)}))
 }
 
-// TestPublisherStandsAtTheClosingUntilWhatWasSkippedIsHere: and a closing in
-// between ends where the first one did.
+// TestPublisherStandsAtTheClosingUntilWhatWasSkippedIsHere checks that a reopened publisher reports the ad at which it was closed until
+// the skipped ads are applied. Closing it again before then returns the same ad.
 func TestPublisherStandsAtTheClosingUntilWhatWasSkippedIsHere(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -218,7 +217,7 @@ func TestPublisherStandsAtTheClosingUntilWhatWasSkippedIsHere(t *testing.T) {
 	}
 }
 
-// TestUnfreezingHasWhatWasSkippedApplied: but not of publishers that were closed.
+// TestUnfreezingHasWhatWasSkippedApplied checks that Unfreeze schedules the skipped ads for reprocessing, except for closed publishers.
 func TestUnfreezingHasWhatWasSkippedApplied(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	kept, gone := storetest.NewChain("kept", "p"), storetest.NewChain("gone", "q")
@@ -250,8 +249,8 @@ func TestUnfreezingHasWhatWasSkippedApplied(t *testing.T) {
 	wantRole(t, s, "gone", rows.RoleHolder, rows.Range{To: at.Ad})
 }
 
-// TestTakingOverIsOneChange: role, range, mark, height and providers are on disk together,
-// and taking over again changes nothing.
+// TestTakingOverIsOneChange checks that TakeOver durably stores the role, range, checkpoint, height and providers together, and that it
+// is idempotent.
 func TestTakingOverIsOneChange(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
@@ -272,8 +271,8 @@ func TestTakingOverIsOneChange(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestContentThatCommit50c7eecLeftOutIsFetched: a store of that release may lack content that
-// the indexer before it has. It stands below until the content is here, also over a freeze.
+// TestContentThatCommit50c7eecLeftOutIsFetched covers stores from an older release, which could leave content on the previous owner.
+// The store must report a lower checkpoint until it has fetched that content, even across a freeze.
 func TestContentThatCommit50c7eecLeftOutIsFetched(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
@@ -320,8 +319,8 @@ func TestContentThatCommit50c7eecLeftOutIsFetched(t *testing.T) {
 	wantStand(waiting.AdRef)
 }
 
-// TestTakingOverAnUnknownAdOfAKnownChainBeginsAnew: nothing of the chain above
-// the mark is passed over because it was met before.
+// TestTakingOverAnUnknownAdOfAKnownChainBeginsAnew checks that a takeover at an unknown ad discards the known ad states, so that no
+// later ad is skipped as already seen. The stored content is kept.
 func TestTakingOverAnUnknownAdOfAKnownChainBeginsAnew(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -344,8 +343,7 @@ func TestTakingOverAnUnknownAdOfAKnownChainBeginsAnew(t *testing.T) {
 	}
 }
 
-// TestBackfillMakesTheRangesWhole: when all that was noted is applied, and not
-// before.
+// TestBackfillMakesTheRangesWhole checks that the ranges cover the complete chain only after every ad of the backfill is applied.
 func TestBackfillMakesTheRangesWhole(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	mark := rows.AdRef{Ad: storetest.CID(7), Pos: 1 << 32}
@@ -372,8 +370,8 @@ func TestBackfillMakesTheRangesWhole(t *testing.T) {
 	}
 }
 
-// TestBackfillClosesTheGapBetweenRanges: what is older than the last range and
-// not held, and nothing else, is asked for.
+// TestBackfillClosesTheGapBetweenRanges checks that a backfill requests exactly the ads that are older than the last range and not
+// stored.
 func TestBackfillClosesTheGapBetweenRanges(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -399,8 +397,8 @@ func TestBackfillClosesTheGapBetweenRanges(t *testing.T) {
 	wantRole(t, s, "pub", rows.RoleOwner, rows.Range{To: last.Ad}, rows.Range{From: last.Ad})
 }
 
-// TestReopenedPublisherKeepsWhereItWasClosed: another indexer may have gone on
-// from there, and comes back.
+// TestReopenedPublisherKeepsWhereItWasClosed checks that the ranges keep a boundary at each ad where the publisher was closed. Another
+// indexer may have continued from that ad, and may return later.
 func TestReopenedPublisherKeepsWhereItWasClosed(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -413,7 +411,7 @@ func TestReopenedPublisherKeepsWhereItWasClosed(t *testing.T) {
 		if n < 2 {
 			closeOne(t, s, "pub")
 			openOne(t, s, "pub")
-			closeOne(t, s, "pub") // nothing came
+			closeOne(t, s, "pub") // no new ads since it was opened
 			openOne(t, s, "pub")
 		}
 	}
@@ -425,8 +423,8 @@ func TestReopenedPublisherKeepsWhereItWasClosed(t *testing.T) {
 	}
 }
 
-// TestBackfillBeginsBelowAllThatIsHeldInARow: a publisher that was closed and
-// opened again has nothing fetched of what it had before that.
+// TestBackfillBeginsBelowAllThatIsHeldInARow checks that a backfill starts below all adjoining ranges. Closing and reopening a
+// publisher must not cause stored content to be fetched again.
 func TestBackfillBeginsBelowAllThatIsHeldInARow(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	mark := rows.AdRef{Ad: storetest.CID(7), Pos: 1 << 32}
@@ -448,7 +446,7 @@ func TestBackfillBeginsBelowAllThatIsHeldInARow(t *testing.T) {
 	wantRole(t, s, "pub", rows.RoleOwner, rows.Range{To: mark.Ad}, rows.Range{From: mark.Ad, To: ref.Ad}, rows.Range{From: ref.Ad})
 }
 
-// TestFreezingHasABackfillBeginAnew: nothing that was skipped counts as filled.
+// TestFreezingHasABackfillBeginAnew checks that a freeze restarts a backfill, so that skipped ads do not count as backfilled.
 func TestFreezingHasABackfillBeginAnew(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	mark := rows.AdRef{Ad: storetest.CID(7), Pos: 1 << 32}
@@ -468,8 +466,8 @@ func TestFreezingHasABackfillBeginAnew(t *testing.T) {
 	}
 }
 
-// TestReleasedPublisherIsFetchedAnew: what was said of its ads does not count,
-// and work begun before changes nothing.
+// TestReleasedPublisherIsFetchedAnew checks that a release discards the states of the publisher's ads, and invalidates writers that
+// began before it.
 func TestReleasedPublisherIsFetchedAnew(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -515,7 +513,7 @@ func TestReleasedPublisherIsFetchedAnew(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestVersionOfRolesChangesWithThemOnly: not with progress.
+// TestVersionOfRolesChangesWithThemOnly checks that the version of the roles changes when a role does, but not when ads are applied.
 func TestVersionOfRolesChangesWithThemOnly(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -534,8 +532,8 @@ func TestVersionOfRolesChangesWithThemOnly(t *testing.T) {
 	}
 }
 
-// TestAnIndexerTellsWhatThePublisherNoLongerServes: after a restored backup, and after a chain
-// that began anew, also when it was opened again.
+// TestAnIndexerTellsWhatThePublisherNoLongerServes checks that off-chain content is reported after the publisher restores a backup or
+// starts a new chain, and that this state is stored on disk.
 func TestAnIndexerTellsWhatThePublisherNoLongerServes(t *testing.T) {
 	for name, prev := range map[string]int{"restored a backup": 0, "began anew": -1} {
 		t.Run(name, func(t *testing.T) {
@@ -564,7 +562,8 @@ func TestAnIndexerTellsWhatThePublisherNoLongerServes(t *testing.T) {
 			if !offChain() {
 				t.Error("the second ad is on no chain any more")
 			}
-			// Another store that has all names the same, and one that was taken over since another.
+			// A store with the same off-chain content must give it the same name. A store that took over later and has only part of it
+			// must not.
 			whole, later := storetest.Open(t, vfs.NewMem()), storetest.Open(t, vfs.NewMem())
 			storetest.Must(t, roles.On(whole).Open([]peer.ID{"pub"}, storetest.Time)[0])
 			storetest.Write(t, whole, ads[0], storetest.Content, storetest.MH(0))
@@ -593,8 +592,8 @@ func offChainParts(t *testing.T, s *state.State) []string {
 	return st.OffChainParts
 }
 
-// TestContentAboveTheMarkIsNotForgottenWithItsBranch: the store has applied the last ad of the branch, and not
-// the one before. It does not say that it has all of it.
+// TestContentAboveTheMarkIsNotForgottenWithItsBranch covers an abandoned branch whose last ad is applied, but not the ad before it. The
+// store must report off-chain content, but without a name, because it does not have the complete branch.
 func TestContentAboveTheMarkIsNotForgottenWithItsBranch(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	storetest.Must(t, roles.On(s).Open([]peer.ID{"pub"}, storetest.Time)[0])
@@ -610,8 +609,8 @@ func TestContentAboveTheMarkIsNotForgottenWithItsBranch(t *testing.T) {
 	}
 }
 
-// TestWhatOnlyTheOwnerBeforeHadIsNotHere: if the publisher goes on from a backup, the store that
-// took it over has nothing of what its chain no longer has.
+// TestWhatOnlyTheOwnerBeforeHadIsNotHere covers a publisher that abandons ads from before a takeover. The new owner never stored them,
+// so it must not report off-chain content.
 func TestWhatOnlyTheOwnerBeforeHadIsNotHere(t *testing.T) {
 	for name, prev := range map[string]int{"restored a backup": 0, "began anew": -1} {
 		t.Run(name, func(t *testing.T) {
@@ -623,7 +622,7 @@ func TestWhatOnlyTheOwnerBeforeHadIsNotHere(t *testing.T) {
 				Publisher: "pub", From: "before", Time: storetest.Time, Mark: rows.AdRef{Ad: last.Ad, Prev: last.Prev, Pos: last.Pos}, Height: 2,
 				Place: rows.Place{Chain: rows.ChainOf("pub", ads[0].Ad), Height: 2},
 			}})[0])
-			if prev >= 0 { // it was not known here
+			if prev >= 0 { // the new owner has not seen this ad yet
 				again := c.Next("a", "m")
 				again.Ad, again.Prev = ads[prev].Ad, cid.Undef
 				storetest.Write(t, s, again, storetest.Content, storetest.MH(0))
@@ -643,7 +642,8 @@ func TestWhatOnlyTheOwnerBeforeHadIsNotHere(t *testing.T) {
 	}
 }
 
-// TestABackfillThatEndsUndoesNoChangeOfRoles: also if that change is not on disk yet.
+// TestABackfillThatEndsUndoesNoChangeOfRoles checks that finishing a backfill does not overwrite a role change, even one that is not
+// yet durable.
 func TestABackfillThatEndsUndoesNoChangeOfRoles(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
@@ -667,8 +667,8 @@ func TestABackfillThatEndsUndoesNoChangeOfRoles(t *testing.T) {
 	}
 }
 
-// TestABackfillOfAnotherChainClaimsNothingOfTheOldOne: the store has taken over at an ad, and the publisher
-// has begun anew before the backfill. Other indexers must not take it for a copy of what is up to that ad.
+// TestABackfillOfAnotherChainClaimsNothingOfTheOldOne covers a publisher that starts a new chain between a takeover and the backfill.
+// The store must not appear to be a replica of the old chain up to the takeover.
 func TestABackfillOfAnotherChainClaimsNothingOfTheOldOne(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")

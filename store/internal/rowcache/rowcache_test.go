@@ -83,7 +83,7 @@ func TestReadsMatchPebble(t *testing.T) {
 	}
 }
 
-// TestKnownRowsAreNotReadAgain changes rows behind the cache's back to see where a read is served from.
+// TestKnownRowsAreNotReadAgain changes rows directly in Pebble, to detect whether a read is served from the cache.
 func TestKnownRowsAreNotReadAgain(t *testing.T) {
 	t.Parallel()
 	for _, exists := range []bool{true, false} {

@@ -13,7 +13,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// rowKind decodes and encodes again a kind of row.
+// rowKind names a kind of row. Its recode function decodes a row and encodes it again.
 type rowKind struct {
 	name   string
 	recode func([]byte) ([]byte, error)
@@ -38,13 +38,13 @@ var rowKinds = []rowKind{
 	kind[Progress]("height"), kind[Publisher]("frozen publisher"), kind[Runs]("places"), kind[Revisit]("own request"), kind[Revisit]("request to follow"),
 }
 
-// cidOf is the n-th CID of a series.
+// cidOf returns the n-th CID of a deterministic sequence.
 func cidOf(n uint64) cid.Cid {
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64(nil, n))
 	return cid.NewCidV1(cid.DagJSON, append([]byte{multihash.SHA2_256, 32}, sum[:]...))
 }
 
-// sampleRows has one full row of each kind, in the order of rowKinds.
+// sampleRows returns a fully populated row of each kind, in the order of rowKinds.
 func sampleRows() [][]byte {
 	at := time.Unix(1_700_000_000, 123)
 	trouble := Trouble{Attempts: 300, Since: at, Next: at.Add(time.Minute), Reason: "why"}
@@ -89,7 +89,7 @@ func sampleRows() [][]byte {
 }
 
 func TestRowsComeBackAsWritten(t *testing.T) {
-	// The length of rows without what is written only if it is there.
+	// These are the lengths of rows without their optional trailing fields.
 	at := time.Unix(1_700_000_000, 123)
 	bare := map[string]int{
 		"waiting": len(Encode(&PendingAd{AdRef: AdRef{Ad: cidOf(1), Prev: cidOf(2)}})),
@@ -106,10 +106,10 @@ func TestRowsComeBackAsWritten(t *testing.T) {
 		}
 		for n := range row {
 			if kind.name == "ledger" && n >= len(row)-len("why") {
-				break // a reason is what is left
+				break // the reason has no length prefix, so a truncated one is valid
 			}
 			if n > 0 && n == bare[kind.name] {
-				continue // what may be left out
+				continue // only the optional fields are missing
 			}
 			if _, err := kind.recode(row[:n]); err == nil {
 				t.Errorf("%s: %d of %d bytes were accepted", kind.name, n, len(row))
@@ -124,7 +124,7 @@ func TestRowsComeBackAsWritten(t *testing.T) {
 	}
 }
 
-// FuzzRows: no decoder panics, and what one accepts is what its encoder writes.
+// FuzzRows checks that no decoder panics, and that every accepted row is encoded to the same bytes again.
 func FuzzRows(f *testing.F) {
 	for i, row := range sampleRows() {
 		f.Add(byte(i), row)
@@ -154,7 +154,7 @@ func TestKeysSortByTheirParts(t *testing.T) {
 			t.Errorf("%x sorts after %x", keys[i-1], keys[i])
 		}
 	}
-	// No peer's keys lie among those of a peer whose ID begins alike.
+	// The keys of two peers must not interleave, even if one ID is a prefix of the other.
 	long := ContextKey(PrefixExtended, "pq", nil)
 	if prefix := PeerKey(PrefixExtended, "p"); bytes.HasPrefix(long, prefix) {
 		t.Errorf("%x begins with %x", long, prefix)
@@ -205,7 +205,7 @@ func FuzzKeys(f *testing.F) {
 	})
 }
 
-// FuzzParseKeys: no parser panics, and what one accepts is a key of its kind.
+// FuzzParseKeys checks that no parser panics, and that every accepted key is encoded to the same bytes again.
 func FuzzParseKeys(f *testing.F) {
 	f.Add(GenerationKey(300, 2, 7))
 	f.Add(IDKey(PrefixDead, 9))

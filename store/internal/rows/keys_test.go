@@ -9,15 +9,15 @@ import (
 	"testing"
 )
 
-// TestEachKindOfRowHasAPrefixOfItsOwn, and its comment the parts of the key.
+// TestEachKindOfRowHasAPrefixOfItsOwn checks that the key prefixes are unique, and that their comments describe the key layout.
 func TestEachKindOfRowHasAPrefixOfItsOwn(t *testing.T) {
 	if declared := declaredKeys(t); len(declared) < 30 {
 		t.Fatalf("found %d keys in keys.go only: %v", len(declared), declared)
 	}
 }
 
-// declaredKeys are the constants Prefix… and Key… of keys.go, by their value. A
-// prefix has its key in the comment behind it, two spaces before what it means:
+// declaredKeys returns the Prefix… and Key… constants of keys.go, indexed by value. The line comment of a prefix must give the key
+// layout, then two spaces, then the meaning:
 //
 //	PrefixAbove = 'a' // a peer pos8  ad above the mark
 //	KeyFrozen   = "f" // the frozen latch

@@ -8,8 +8,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// TestPlacesOfLongHistoriesAreBounded: the oldest of too many runs are not known, and
-// none is wrong.
+// TestPlacesOfLongHistoriesAreBounded checks that the oldest runs are dropped if there are too many. Their heights become unknown, but
+// never wrong.
 func TestPlacesOfLongHistoriesAreBounded(t *testing.T) {
 	slowtest.Mark(t)
 	var rs Runs
@@ -44,7 +44,7 @@ func TestPlacesOfLongHistoriesAreBounded(t *testing.T) {
 	}
 }
 
-// TestWhatTheChainLeftIsNotForgotten, however many walks come after it.
+// TestWhatTheChainLeftIsNotForgotten checks that the run of an abandoned branch is kept, regardless of how many runs follow it.
 func TestWhatTheChainLeftIsNotForgotten(t *testing.T) {
 	name, mark := ChainID{9}, Position(7)
 	rs := Runs{}.With(0, Run{Pos: 3, Place: Place{Chain: ChainID{2}, Height: 1}}).Leave(3, mark, 1<<32, name)
@@ -61,7 +61,7 @@ func TestWhatTheChainLeftIsNotForgotten(t *testing.T) {
 	}
 }
 
-// TestWhatIsCopiedKeepsItsNames, also after another store had all of it.
+// TestWhatIsCopiedKeepsItsNames checks that copied off-chain content keeps its names, even after earlier such content was forgotten.
 func TestWhatIsCopiedKeepsItsNames(t *testing.T) {
 	rs := Runs{}.With(0, Run{Pos: 1 << 32, Place: Place{Chain: ChainID{2}, Height: 1}})
 	for _, names := range [][]ChainID{{{3}, {4}}, {{5}, {}}} {
@@ -76,12 +76,12 @@ func TestWhatIsCopiedKeepsItsNames(t *testing.T) {
 	}
 }
 
-// TestRunsStayInOrder whatever the chain leaves, returns to, copies and forgets.
+// TestRunsStayInOrder checks that runs stay sorted while branches are randomly abandoned, resumed, copied and forgotten.
 func TestRunsStayInOrder(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
 		var rs Runs
-		mark := Position(100 + random.IntN(4)) // WithLeft takes the first
+		mark := Position(100 + random.IntN(4)) // WithLeft uses the lowest positions
 		for n := range 30 {
 			next := mark + 1 + Position(random.IntN(4))
 			pos := Position(random.IntN(int(mark) + 1))

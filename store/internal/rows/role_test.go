@@ -6,7 +6,7 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// TestRangesWithoutEndLoseNothing: beyond the bound what is held stays said.
+// TestRangesWithoutEndLoseNothing checks that the ranges still cover all stored content after their number has reached maxRanges.
 func TestRangesWithoutEndLoseNothing(t *testing.T) {
 	a := Assignment{}
 	ad := func(n int) cid.Cid { return cidOf(uint64(n)) }

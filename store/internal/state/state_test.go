@@ -21,7 +21,7 @@ import (
 var sameMemory = cmp.Options{cmp.Comparer(func(a, b cid.Cid) bool { return a.Equals(b) }), cmp.Exporter(func(reflect.Type) bool { return true }),
 	cmpopts.EquateEmpty()}
 
-// change does a bit of all that a Tx can do, for one publisher.
+// change makes one change of each kind that a Tx supports, for one publisher.
 func change(t *state.Tx) error {
 	*t.ChangeProgress("pub") = rows.Progress{Mark: storetest.Link(7, 6), MarkTime: storetest.Time, Height: 3}
 	t.ChangePublisher("pub").Runs = rows.Runs{}.With(0, rows.Run{Pos: 7, Place: rows.Place{Height: 3}})
@@ -30,8 +30,7 @@ func change(t *state.Tx) error {
 		t.SetRevisit("pub", rows.Revisit{Skipped: true, Floor: rows.Stand{Ad: storetest.CID(5), Pos: 5}}))
 }
 
-// TestMemoryIsWhatTheRowsSay: a store that is opened anew has the same in memory as the one
-// that made the changes.
+// TestMemoryIsWhatTheRowsSay checks that a reopened store has the same in-memory state as the store that made the changes.
 func TestMemoryIsWhatTheRowsSay(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
@@ -43,7 +42,7 @@ func TestMemoryIsWhatTheRowsSay(t *testing.T) {
 	}
 }
 
-// TestChangeThatFailsChangesNothing: neither rows nor memory.
+// TestChangeThatFailsChangesNothing checks that a failed transaction changes neither the rows nor the in-memory state.
 func TestChangeThatFailsChangesNothing(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
@@ -77,8 +76,8 @@ func TestChangeReadsItsOwnWrites(t *testing.T) {
 	storetest.Must(t, err)
 }
 
-// TestPeerNumbersAreNeverGivenTwice: not to another peer, and not after a restart. A number
-// leads back to its peer also when the peer has a newer one.
+// TestPeerNumbersAreNeverGivenTwice checks that a number is never reused for another peer, even after a restart. An old number still
+// resolves to its peer after the peer has received a new one.
 func TestPeerNumbersAreNeverGivenTwice(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
@@ -103,7 +102,7 @@ func TestPeerNumbersAreNeverGivenTwice(t *testing.T) {
 		storetest.Must(t, s.Close())
 		s = storetest.Open(t, fs)
 	}
-	if len(given) != 6 { // one each as a publisher, and two new ones
+	if len(given) != 6 { // each peer has its first number and two new ones
 		t.Errorf("numbers %v", given)
 	}
 	for n, want := range given {
@@ -113,10 +112,11 @@ func TestPeerNumbersAreNeverGivenTwice(t *testing.T) {
 	}
 }
 
-// TestPassedStaysBelowAdsToBeAppliedAgain: removals above them must be remembered until then.
+// TestPassedStaysBelowAdsToBeAppliedAgain checks that Passed does not advance beyond ads that will be reapplied. Newer removals must be
+// remembered until then.
 func TestPassedStaysBelowAdsToBeAppliedAgain(t *testing.T) {
 	for name, tc := range map[string]struct {
-		again uint64 // noted
+		again uint64 // number of ads queued for reapplying
 		w     rows.Revisit
 		want  rows.Position
 	}{
@@ -144,7 +144,7 @@ func TestPassedStaysBelowAdsToBeAppliedAgain(t *testing.T) {
 	}
 }
 
-// TestProbeTellsWhetherTheDiskTakesWrites and leaves nothing there.
+// TestProbeTellsWhetherTheDiskTakesWrites checks that Probe fails if the disk rejects writes, and that it leaves no row behind.
 func TestProbeTellsWhetherTheDiskTakesWrites(t *testing.T) {
 	disk, broken := storetest.Breakable(vfs.NewMem())
 	s, err := open.Store(storetest.Config(disk))
