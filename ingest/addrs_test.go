@@ -9,7 +9,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// wantPrimary checks, once pending work had time to finish, from which address the publisher is fetched.
+// wantPrimary lets pending work finish, and then checks that s is the publisher's primary address.
 func (n *testNetwork) wantPrimary(s *testServer) {
 	n.t.Helper()
 	time.Sleep(10 * time.Second)

@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestAllowanceIsAnAverage: a minute's worth at once, and over an hour what was
-// given, whatever a publisher tries.
+// TestAllowanceIsAnAverage checks that a publisher may use one minute's quota in a burst, but cannot exceed the average rate over an
+// hour.
 func TestAllowanceIsAnAverage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAllowances(Allowance{AdsAnHour: 3600})
@@ -30,7 +30,7 @@ func TestAllowanceIsAnAverage(t *testing.T) {
 				t.Fatalf("another publisher pays too: %v", err)
 			}
 		}
-		if ads < 3600 || ads > 3600+60+400 { // with each pause one ad more
+		if ads < 3600 || ads > 3600+60+400 { // each pause admits one extra ad
 			t.Errorf("%d ads in an hour, want some 3600", ads)
 		}
 	})
@@ -46,12 +46,12 @@ func TestAllowanceOfBytesLetsAWholeBlockIn(t *testing.T) {
 	}
 }
 
-// TestPublisherOverItsAllowanceIsPausedWithAReason: what it was given before is
-// indexed, the reason is its last error, and announces do not end the pause.
+// TestPublisherOverItsAllowanceIsPausedWithAReason checks that a publisher over its quota is paused, with the reason as its last error.
+// The ads within the quota are indexed, and announces do not end the pause.
 func TestPublisherOverItsAllowanceIsPausedWithAReason(t *testing.T) {
 	c, ads := longChain(t, 40)
 	n := openNode(t, vfs.NewMem(), c)
-	n.i.allowances = newAllowances(Allowance{AdsAnHour: 600}) // 10 at once
+	n.i.allowances = newAllowances(Allowance{AdsAnHour: 600}) // a burst of 10
 	n.know(c)
 	n.notify(c, c.head)
 	n.until("the pause has a reason", func() bool {

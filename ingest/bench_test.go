@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// cpuTime is what this process has used of the processors.
+// cpuTime returns the user and system CPU time that this process has used.
 func cpuTime(tb testing.TB) time.Duration {
 	tb.Helper()
 	var u syscall.Rusage
@@ -24,18 +24,18 @@ func cpuTime(tb testing.TB) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkChain fetches chains over HTTP, from the announce until the last advertisement is
-// applied. The publisher is in the same process, and answers after a delay.
+// BenchmarkChain measures the time from an announce until the last advertisement of a chain is applied. The publisher runs in the same
+// process, and responds over HTTP after a delay.
 func BenchmarkChain(b *testing.B) {
 	for _, bc := range []struct {
 		name              string
-		ads, chunks, size int // advertisements, chunks of each, multihashes of a chunk
+		ads, chunks, size int // number of ads, chunks per ad, and multihashes per chunk
 		delay             time.Duration
 	}{
 		{"small-0ms", 4000, 1, 10, 0},
 		{"small-5ms", 4000, 1, 10, 5 * time.Millisecond},
 		{"small-50ms", 4000, 1, 10, 50 * time.Millisecond},
-		{"backlog-5ms", 12_000, 1, 10, 5 * time.Millisecond}, // more than wait in memory
+		{"backlog-5ms", 12_000, 1, 10, 5 * time.Millisecond}, // more ads than are queued in memory
 		{"large-0ms", 20, 4, 16_384, 0},
 		{"large-50ms", 60, 4, 16_384, 50 * time.Millisecond},
 	} {

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestAPublisherGoesOnFromABackup: its newest advertisement is the one of the restored chain,
-// and what stands only on the old one is found until it is removed.
+// TestAPublisherGoesOnFromABackup covers a publisher that restores a backup and continues from there. The checkpoint must follow the
+// new branch. Content that is only on the old branch is still found until it is removed.
 func TestAPublisherGoesOnFromABackup(t *testing.T) {
 	c := newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c)
@@ -22,7 +22,7 @@ func TestAPublisherGoesOnFromABackup(t *testing.T) {
 	lost := c.put("removed", testMultihashes(t, "removed", 15))
 	n.sync(c)
 
-	c.setHead(backup) // restored, with nothing new yet
+	c.setHead(backup) // the backup is restored, but there are no new ads yet
 	n.notify(c, backup)
 	n.idle()
 	if mark := n.store.Progress(c.id()).Mark.Ad; mark != lost {
@@ -36,7 +36,7 @@ func TestAPublisherGoesOnFromABackup(t *testing.T) {
 	c.remove("old")
 	n.sync(c)
 	n.wantGone(old)
-	c.setHead(cid.Undef) // the chain is begun anew
+	c.setHead(cid.Undef) // the publisher starts a new chain
 	again := testMultihashes(t, "again", 15)
 	c.put("again", again)
 	n.sync(c)
@@ -44,8 +44,8 @@ func TestAPublisherGoesOnFromABackup(t *testing.T) {
 	n.wantFound(first, "first")
 }
 
-// TestARemovalOnTheOldBranchStaysInEffect: until the content is published again, or the whole
-// chain is applied again on request.
+// TestARemovalOnTheOldBranchStaysInEffect checks that content removed on an abandoned branch stays removed until the operator requests
+// a resync.
 func TestARemovalOnTheOldBranchStaysInEffect(t *testing.T) {
 	c := newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c)
@@ -64,8 +64,8 @@ func TestARemovalOnTheOldBranchStaysInEffect(t *testing.T) {
 	n.wantFound(first, "first")
 }
 
-// TestTwoBranchesCostNoMoreThanTheirAds: the publisher's key is in use on two machines, or its
-// owner is hostile.
+// TestTwoBranchesCostNoMoreThanTheirAds alternates between two branches, as happens if two machines use the same key or the publisher
+// is malicious. Each ad must be fetched only once.
 func TestTwoBranchesCostNoMoreThanTheirAds(t *testing.T) {
 	c := newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c)
@@ -74,7 +74,7 @@ func TestTwoBranchesCostNoMoreThanTheirAds(t *testing.T) {
 	ads, heads := []cid.Cid{c.head}, [2]cid.Cid{c.head, c.head}
 	for k := range 20 {
 		c.setHead(heads[k%2])
-		n.notify(c, c.head) // known
+		n.notify(c, c.head) // this head is already known
 		heads[k%2] = c.put(string(rune('a'+k)), testMultihashes(t, string(rune('a'+k)), 5))
 		ads = append(ads, c.head)
 		n.sync(c)
@@ -86,7 +86,7 @@ func TestTwoBranchesCostNoMoreThanTheirAds(t *testing.T) {
 	}
 }
 
-// TestAResyncGoesOnWithTheNewBranch: it had come to an ad that the publisher lost.
+// TestAResyncGoesOnWithTheNewBranch checks that a resync that is stuck at a lost ad continues when the publisher starts a new branch.
 func TestAResyncGoesOnWithTheNewBranch(t *testing.T) {
 	c := newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c)
@@ -116,8 +116,8 @@ func TestAResyncGoesOnWithTheNewBranch(t *testing.T) {
 	n.wantFound(first, "first")
 }
 
-// TestABranchThatIsNotServedHoldsNothingUp: the publisher has lost advertisements and entries
-// that were not applied yet. When they come back, they count.
+// TestABranchThatIsNotServedHoldsNothingUp covers a publisher that has lost ads and entries that were not applied yet. They must not
+// block the new branch, and must be applied if they become available again.
 func TestABranchThatIsNotServedHoldsNothingUp(t *testing.T) {
 	c := newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c)

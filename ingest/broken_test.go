@@ -76,7 +76,7 @@ func TestBrokenEntriesDoNotHoldUpOthers(t *testing.T) {
 						}
 					}
 					t.Logf("the intact part took %v", time.Since(start))
-					time.Sleep(time.Minute) // new content queues behind the requests that began before the first failure
+					time.Sleep(time.Minute) // until then, new content queues behind requests from before the first failure
 					for k := range 4 {      // while the broken entries are retried
 						time.Sleep(35 * time.Second)
 						n.announce(c.add(fmt.Sprint("new ", k)), s)

@@ -33,7 +33,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const testWait = 30 * time.Second
 
-// bitswap is metadata of one protocol.
+// bitswap is the metadata for the Bitswap protocol.
 var bitswap = []byte{0x80, 0x12}
 
 // testChain builds and serves a publisher's chain in memory.
@@ -43,10 +43,10 @@ type testChain struct {
 	mem   *ipnihttp.Memory
 	head  cid.Cid
 	codec schema.Codec
-	half  bool // links have half a digest, as before May 2022
+	half  bool // use 16-byte digests in links, as publishers did before May 2022
 
 	mu    sync.Mutex
-	fault func(c cid.Cid, hint ipnihttp.Hint) error // may refuse a block
+	fault func(c cid.Cid, hint ipnihttp.Hint) error // injects errors into block requests
 	asked map[cid.Cid]int
 	heads atomic.Int32 // requests for the head
 
@@ -67,7 +67,7 @@ func chainOf(t testing.TB, key crypto.PrivKey) *testChain {
 
 func (c *testChain) id() peer.ID { return c.mem.ID() }
 
-// testMultihashes are n multihashes that belong to name.
+// testMultihashes returns n multihashes that are derived from name.
 func testMultihashes(t testing.TB, name string, n int) []multihash.Multihash {
 	t.Helper()
 	out := make([]multihash.Multihash, n)
@@ -81,7 +81,7 @@ func testMultihashes(t testing.TB, name string, n int) []multihash.Multihash {
 	return out
 }
 
-// entries stores chunks of the multihashes and returns the first link.
+// entries stores mhs as a list of entry chunks, and returns the link to the first chunk.
 func (c *testChain) entries(mhs []multihash.Multihash, chunk int) cid.Cid {
 	next := cid.Undef
 	for len(mhs) > 0 {
@@ -96,8 +96,7 @@ func (c *testChain) entries(mhs []multihash.Multihash, chunk int) cid.Cid {
 	return next
 }
 
-// ad signs and appends an ad made from the fields given; Provider, Addresses
-// and PreviousID are filled in.
+// ad signs and appends an ad. It sets PreviousID, and fills in defaults for Provider, Addresses and Entries.
 func (c *testChain) ad(ad schema.Advertisement) cid.Cid {
 	c.t.Helper()
 	ad.PreviousID = c.head
@@ -116,7 +115,7 @@ func (c *testChain) ad(ad schema.Advertisement) cid.Cid {
 	return c.raw(&ad)
 }
 
-// raw appends an ad as it is.
+// raw appends an ad without modifying or signing it.
 func (c *testChain) raw(ad *schema.Advertisement) cid.Cid {
 	c.t.Helper()
 	b, err := ad.Encode(c.codec)
@@ -127,7 +126,7 @@ func (c *testChain) raw(ad *schema.Advertisement) cid.Cid {
 	return c.head
 }
 
-// store keeps a block and returns the link to it.
+// store stores a block and returns its CID.
 func (c *testChain) store(b []byte) cid.Cid {
 	if !c.half {
 		return c.mem.Put(b, c.codec)
@@ -156,7 +155,7 @@ func (c *testChain) remove(ctxID string) cid.Cid {
 	return c.ad(schema.Advertisement{ContextID: []byte(ctxID), IsRm: true})
 }
 
-// Head and Block make the chain an ipnihttp.Source with faults.
+// Head and Block implement ipnihttp.Source, with fault injection.
 func (c *testChain) Head(ctx context.Context) (*schema.SignedHead, error) {
 	c.heads.Add(1)
 	if onHead := c.onHead.Load(); onHead != nil {
@@ -190,7 +189,7 @@ func (c *testChain) timesAsked(k cid.Cid) int {
 	return c.asked[k]
 }
 
-// testNode is a store and an ingester over some chains.
+// testNode is a store with an ingester that fetches from test chains.
 type testNode struct {
 	t      testing.TB
 	store  *store.Store
@@ -260,7 +259,7 @@ func (n *testNode) closeOnce() {
 	}
 }
 
-// notify announces the chain's head, as a direct announce does.
+// notify passes head to the ingester, as a direct announce does.
 func (n *testNode) notify(c *testChain, head cid.Cid) {
 	n.t.Helper()
 	if err := n.i.Notify(peer.AddrInfo{ID: c.id(), Addrs: httpath.Parse([]string{"/ip4/127.0.0.1/tcp/1/http"})}, head); err != nil {
@@ -298,7 +297,7 @@ func (n *testNode) sync(c *testChain) {
 	}
 }
 
-// found returns the values of mh as "provider/context" strings.
+// found returns the results of a lookup of mh.
 func (n *testNode) found(mh multihash.Multihash) []store.Value {
 	n.t.Helper()
 	v, err := n.store.Find(mh)
@@ -336,7 +335,7 @@ func (n *testNode) verdict(ad cid.Cid) store.AdState {
 	return st
 }
 
-// vectorKey returns a named key of the wire vectors.
+// vectorKey returns the key with the given name from the test vectors.
 func vectorKey(t testing.TB, name string) crypto.PrivKey {
 	t.Helper()
 	var file struct {
@@ -375,7 +374,7 @@ func readJSON(t testing.TB, name string, v any) {
 	}
 }
 
-// vectorChain serves every positive block of the wire vectors.
+// vectorChain returns a chain with all valid blocks of the test vectors.
 func vectorChain(t testing.TB, head string) *testChain {
 	t.Helper()
 	c := chainOf(t, vectorKey(t, "provider"))

@@ -129,7 +129,8 @@ func TestAGapIsRetriedAfterTheClockWasAhead(t *testing.T) {
 	n.until("the gap is closed", func() bool { return len(n.found(mhs[0])) == 1 })
 }
 
-// TestAnAnnounceFromTheFutureIsGivenUp: otherwise the indexer would request the head every RetryMin until that date.
+// TestAnAnnounceFromTheFutureIsGivenUp checks that a stored announce with a future timestamp still expires. Otherwise the indexer would
+// request the head every RetryMin until that date.
 func TestAnAnnounceFromTheFutureIsGivenUp(t *testing.T) {
 	t.Parallel()
 	c := newTestChain(t)

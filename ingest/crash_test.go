@@ -20,7 +20,7 @@ import (
 
 func timeNow() time.Time { return time.Now() }
 
-// crashRounds is the number of power losses of TestPowerLossAnywhere.
+// crashRounds returns the number of power losses in TestPowerLossAnywhere.
 func crashRounds() int {
 	if os.Getenv("SIGNPOST_SOAK") != "" {
 		return 1000
@@ -28,15 +28,14 @@ func crashRounds() int {
 	return 30
 }
 
-// TestPowerLossAnywhere cuts the power of a crashable file system (unsynced
-// writes are dropped) at a random block fetch, reopens, and goes on. After
-// each cut every ad that was reported durable is fully found; at the end the
-// set is exact.
+// TestPowerLossAnywhere repeatedly simulates a power loss at a random block fetch, reopens the node and continues. After each power
+// loss, all content of the ads that were reported as durable must be found. At the end, the index must have exactly the expected
+// content.
 func TestPowerLossAnywhere(t *testing.T) {
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	c := newTestChain(t)
-	want := make(map[string][]multihash.Multihash) // context -> multihashes at the end
+	want := make(map[string][]multihash.Multihash) // expected multihashes of each context at the end
 	ads := make(map[cid.Cid][]multihash.Multihash)
 	var removed []multihash.Multihash
 	for k := range 40 {
@@ -63,7 +62,7 @@ func TestPowerLossAnywhere(t *testing.T) {
 		var clone *vfs.MemFS
 		var fuse atomic.Int64
 		fuse.Store(int64(1 + rng.IntN(20)))
-		durable := make(map[cid.Cid]bool) // reported durable before the cut
+		durable := make(map[cid.Cid]bool) // ads reported as durable before the power loss
 		note := func() {
 			for ad := range ads {
 				if st, ok, _ := n.store.AdState(ad); ok && st.Durable && st.Verdict == store.Applied {
@@ -98,7 +97,7 @@ func TestPowerLossAnywhere(t *testing.T) {
 		})
 		select {
 		case <-fired:
-		default: // all done before the fuse: cut the power now
+		default: // the sync finished before the chosen fetch, so crash now
 			note()
 			clone = fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * (round % 2), RNG: crash})
 		}
@@ -109,7 +108,7 @@ func TestPowerLossAnywhere(t *testing.T) {
 		for ad := range durable {
 			n.wantAll(ads[ad])
 		}
-		// What the mark covers must be there, whoever reported it.
+		// Every ad that the store considers applied must be complete, even if it was not reported as durable.
 		n.checkMark(c, ads)
 	}
 	n.sync(c)
@@ -128,8 +127,7 @@ func (n *testNode) wantAll(mhs []multihash.Multihash) {
 	}
 }
 
-// checkMark: every ad with an applied verdict has all its multihashes, unless
-// a later removal of its context took them (such ads are not in ads).
+// checkMark checks that all multihashes of every applied ad in ads are found. The caller must omit ads whose context was removed later.
 func (n *testNode) checkMark(c *testChain, ads map[cid.Cid][]multihash.Multihash) {
 	n.t.Helper()
 	for ad, mhs := range ads {
@@ -152,11 +150,11 @@ func containsMH(list []multihash.Multihash, mh multihash.Multihash) bool {
 	return false
 }
 
-// TestLargeAdGoesOnWhereItWas cuts the power in the middle of an ad's entries:
-// only the chunks behind the last cursor that was durable are fetched again.
+// TestLargeAdGoesOnWhereItWas simulates a power loss in the middle of an ad's entries. Only the chunks after the last durable cursor
+// may be fetched again.
 func TestLargeAdGoesOnWhereItWas(t *testing.T) {
 	c := newTestChain(t)
-	mhs := testMultihashes(t, "large", 300) // 30 chunks, a cursor every second one
+	mhs := testMultihashes(t, "large", 300) // 30 chunks, with a cursor after every second one
 	ad := c.put("ctx", mhs)
 	fs := vfs.NewCrashableMem()
 	n := openNode(t, fs, c)
@@ -191,7 +189,7 @@ func TestLargeAdGoesOnWhereItWas(t *testing.T) {
 	if got, err := n.store.Counts(); err != nil || got.Postings != 300 {
 		t.Errorf("counts %+v %v", got, err)
 	}
-	// The ad, 12 chunks behind the cursor at 18.
+	// Expect the ad, and the 12 chunks after the cursor at chunk 18.
 	if again := c.timesAskedAll() - before; again != 13 {
 		t.Errorf("%d blocks fetched after the power came back, want 13", again)
 	}

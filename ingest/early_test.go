@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestSmallAdsTakeFewRequests: their blocks come many at once, and so do those of their entries.
+// TestSmallAdsTakeFewRequests checks that small ads and their entries are fetched in batches.
 func TestSmallAdsTakeFewRequests(t *testing.T) {
 	const count = 1000
 	c, ads := longChain(t, count)
@@ -39,7 +39,7 @@ func TestSmallAdsTakeFewRequests(t *testing.T) {
 	}
 }
 
-// TestAFrozenStoreNeedsNoEntries, also of ads that a lane takes together.
+// TestAFrozenStoreNeedsNoEntries checks that a frozen store fetches no entries, even for ads that a lane loads as a batch.
 func TestAFrozenStoreNeedsNoEntries(t *testing.T) {
 	c, ads := longChain(t, 2)
 	n := openNode(t, vfs.NewMem(), c)
@@ -61,7 +61,7 @@ func TestAFrozenStoreNeedsNoEntries(t *testing.T) {
 		}
 		return jobs[0].entries != nil
 	}
-	if _, _, err := s.loadAd(t.Context(), ads[0]); err != nil { // tells that the publisher serves many at once
+	if _, _, err := s.loadAd(t.Context(), ads[0]); err != nil { // discovers that the publisher supports batches
 		t.Fatal(err)
 	}
 	if !load() {

@@ -7,7 +7,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// one is next for one ad.
+// one is like next, but returns a single job.
 func (f *feed) one() (j job, ok bool, wait <-chan struct{}) {
 	jobs, wait := f.next(1)
 	if len(jobs) == 0 {
@@ -16,8 +16,7 @@ func (f *feed) one() (j job, ok bool, wait <-chan struct{}) {
 	return jobs[0], true, nil
 }
 
-// TestFeedOfAnEndlessWalkStaysSmall: what was applied is not remembered for as
-// long as a walk goes on.
+// TestFeedOfAnEndlessWalkStaysSmall checks that the feed forgets applied ads while a long walk is still running.
 func TestFeedOfAnEndlessWalkStaysSmall(t *testing.T) {
 	read := func(bool, store.Position, int) ([]store.PendingAd, error) { return nil, nil }
 	f := newFeed(read, func() bool { return false })
@@ -36,8 +35,8 @@ func TestFeedOfAnEndlessWalkStaysSmall(t *testing.T) {
 	}
 }
 
-// TestFeedGivesNoAdOfThePageTwice: an ad that was passed by a walk and applied
-// stands in the page that was read before.
+// TestFeedGivesNoAdOfThePageTwice covers an ad that a walk pushes, but that is also in a backlog page that was read earlier. The feed
+// must return it only once.
 func TestFeedGivesNoAdOfThePageTwice(t *testing.T) {
 	const waiting = 10
 	var page []store.PendingAd
@@ -58,7 +57,7 @@ func TestFeedGivesNoAdOfThePageTwice(t *testing.T) {
 	}
 	last := job{PendingAd: page[waiting-1], bytes: 1}
 	f.push([]job{last}, true)
-	for n := range 10 * backlogPage { // enough to forget
+	for n := range 10 * backlogPage { // enough ads to make the feed forget applied ones
 		j := job{PendingAd: store.PendingAd{AdRef: store.AdRef{Pos: store.Position(1000 + n)}}, bytes: 1}
 		f.push([]job{j}, false)
 		got, ok, _ := f.one()
@@ -85,8 +84,8 @@ func TestFeedGivesNoAdOfThePageTwice(t *testing.T) {
 	}
 }
 
-// TestFeedGivesAnAdThatIsNotedWhileBusy: between its commit and the end of its
-// lane's work, a revisit can put an ad on disk again.
+// TestFeedGivesAnAdThatIsNotedWhileBusy covers an ad that is queued for reprocessing after its commit, but before its lane has
+// finished. The feed must return it again once the lane is done.
 func TestFeedGivesAnAdThatIsNotedWhileBusy(t *testing.T) {
 	ad := store.PendingAd{AdRef: store.AdRef{Pos: 7}, Again: true}
 	read := func(again bool, after store.Position, _ int) ([]store.PendingAd, error) {
@@ -110,8 +109,8 @@ func TestFeedGivesAnAdThatIsNotedWhileBusy(t *testing.T) {
 	}
 }
 
-// TestFeedGivesNoAdThatAWalkIsWriting: what a walk has written and not pushed yet
-// can be removals, which the walk applies itself.
+// TestFeedGivesNoAdThatAWalkIsWriting checks that the feed withholds ads that a walk has stored but not yet pushed. They may be
+// removals, which the walk applies itself.
 func TestFeedGivesNoAdThatAWalkIsWriting(t *testing.T) {
 	removal, content := store.PendingAd{AdRef: store.AdRef{Pos: 1}}, store.PendingAd{AdRef: store.AdRef{Pos: 2}}
 	disk := []store.PendingAd{removal, content}
@@ -136,8 +135,8 @@ func TestFeedGivesNoAdThatAWalkIsWriting(t *testing.T) {
 	}
 }
 
-// TestFeedClosesOnceNothingIsLeft: lanes wait while the scanner may find more ads
-// or another lane is busy, and end when the feed is drained.
+// TestFeedClosesOnceNothingIsLeft checks that lanes wait while the scanner may find more ads or another lane is busy, and exit when the
+// feed is drained.
 func TestFeedClosesOnceNothingIsLeft(t *testing.T) {
 	read := func(bool, store.Position, int) ([]store.PendingAd, error) { return nil, nil }
 	f := newFeed(read, func() bool { return false })
@@ -164,7 +163,8 @@ func TestFeedClosesOnceNothingIsLeft(t *testing.T) {
 	}
 }
 
-// TestAnAnnounceDuringATryCausesAnother: the publisher may have mended what the try still found.
+// TestAnAnnounceDuringATryCausesAnother checks that an announce during a failing attempt causes an immediate retry, because the
+// publisher may just have fixed the problem.
 func TestAnAnnounceDuringATryCausesAnother(t *testing.T) {
 	ad := store.PendingAd{AdRef: store.AdRef{Pos: 1}}
 	read := func(again bool, after store.Position, _ int) ([]store.PendingAd, error) {

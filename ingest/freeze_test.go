@@ -15,9 +15,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestFreezeTakesHoldWithinTheAdInFlight freezes a node in the middle of an ad
-// of 500 that are queued: entries of no other are fetched, everything not done
-// yet is skipped, and the mark of the freeze is the last ad below.
+// TestFreezeTakesHoldWithinTheAdInFlight freezes a node while it is applying one of 500 queued ads. The entries of the other ads must
+// not be fetched, all unfinished ads must be skipped, and the freeze point must be the last ad before them.
 func TestFreezeTakesHoldWithinTheAdInFlight(t *testing.T) {
 	c := newTestChain(t)
 	before := testMultihashes(t, "before", 20)
@@ -27,7 +26,7 @@ func TestFreezeTakesHoldWithinTheAdInFlight(t *testing.T) {
 	n.sync(c)
 	mark := c.head
 
-	// Each ad has two chunks, of which the second does not come until the freeze.
+	// Each ad has two chunks. The publisher withholds the second one until the freeze.
 	const queued = 500
 	var ads, firsts, seconds []cid.Cid
 	var mhs []multihash.Multihash
@@ -79,8 +78,8 @@ func TestFreezeTakesHoldWithinTheAdInFlight(t *testing.T) {
 	}
 }
 
-// TestFrozenNodeTakesUpNothingNew: metadata and addresses of contexts and
-// providers that are not held leave no trace.
+// TestFrozenNodeTakesUpNothingNew checks that a frozen node ignores metadata and address updates for contexts and providers that it
+// does not already have.
 func TestFrozenNodeTakesUpNothingNew(t *testing.T) {
 	c, other := newTestChain(t), newTestChain(t)
 	mhs := testMultihashes(t, "a", 10)
@@ -115,8 +114,8 @@ func TestFrozenNodeTakesUpNothingNew(t *testing.T) {
 	}
 }
 
-// TestUnfrozenNodeFetchesWhatItSkipped: also after a restart in between; and
-// until then the publisher stands where it was frozen.
+// TestUnfrozenNodeFetchesWhatItSkipped checks that skipped ads are fetched after Unfreeze, even across a restart. Until then, the node
+// reports the ad at which it was frozen.
 func TestUnfrozenNodeFetchesWhatItSkipped(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		c := newTestChain(t)

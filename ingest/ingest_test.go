@@ -28,8 +28,8 @@ const (
 	vectorCBORHead = "bafyreicfkkluoysgt3y7ngjo4uaiyuc6neuq7pk2gg2gk6kxkm2l6zwvlq"
 )
 
-// TestVectorChainEndsAsTheSpecSays applies the recorded chain: state after
-// chain-11 as the vectors' README gives it.
+// TestVectorChainEndsAsTheSpecSays applies the chain of the test vectors, and expects the state after chain-11 that their README
+// describes.
 func TestVectorChainEndsAsTheSpecSays(t *testing.T) {
 	c := vectorChain(t, vectorHead)
 	n := openNode(t, vfs.NewMem(), c)
@@ -91,7 +91,7 @@ func vectorMultihashes(t *testing.T, c *testChain) []multihash.Multihash {
 			}
 			chunk, err := schema.DecodeEntryChunk(e, b)
 			if err != nil {
-				break // the HAMT
+				break // these entries are a HAMT
 			}
 			for _, mh := range chunk.Entries {
 				if !seen[string(mh)] {
@@ -117,8 +117,8 @@ func TestCBORVectorChainIsApplied(t *testing.T) {
 	}
 }
 
-// TestChainsOfBeforeMay2022AreRead: links had half a digest then, and full ones since.
-// A publisher that has added nothing since has such a head.
+// TestChainsOfBeforeMay2022AreRead covers links with truncated digests, which publishers used until May 2022. A publisher that has
+// added nothing since then still has such a head.
 func TestChainsOfBeforeMay2022AreRead(t *testing.T) {
 	c := newTestChain(t)
 	old, recent := testMultihashes(t, "april 2022", 25), testMultihashes(t, "june 2022", 5)
@@ -163,13 +163,13 @@ func TestMetadataUpdateReachesAllMultihashes(t *testing.T) {
 	}
 }
 
-// TestAnnounceOfForeignCIDChangesNothing: only the signed head and its
-// ancestors are applied, whatever an announce names.
+// TestAnnounceOfForeignCIDChangesNothing checks that only the signed head and its ancestors are applied, regardless of the CID in an
+// announce.
 func TestAnnounceOfForeignCIDChangesNothing(t *testing.T) {
 	c := newTestChain(t)
 	mhs := testMultihashes(t, "a", 10)
 	head := c.put("ctx", mhs)
-	// A removal signed by the provider that its publisher never made its head.
+	// Create a removal that the provider has signed, but that never was the publisher's head.
 	evil := c.remove("ctx")
 	c.setHead(head)
 	n := openNode(t, vfs.NewMem(), c)
@@ -182,9 +182,7 @@ func TestAnnounceOfForeignCIDChangesNothing(t *testing.T) {
 	}
 }
 
-// TestHeadSignedByStrangerIsRefused: the publisher client would refuse it; an
-// ingester over any Publisher trusts the client with that, so this goes
-// through the real client.
+// TestUnsignedAndTamperedAdsAreRejectedAndTheChainGoesOn checks that no invalid ad of the test vectors blocks a newer, valid ad.
 func TestUnsignedAndTamperedAdsAreRejectedAndTheChainGoesOn(t *testing.T) {
 	var file struct {
 		Vectors []struct {
@@ -207,7 +205,7 @@ func TestUnsignedAndTamperedAdsAreRejectedAndTheChainGoesOn(t *testing.T) {
 	}
 }
 
-// testBadAd puts a bad ad at the bottom of a chain with a good one on top.
+// testBadAd syncs a chain that consists of an invalid ad followed by a valid one.
 func testBadAd(t *testing.T, bad cid.Cid, raw []byte) {
 	c := chainOf(t, vectorKey(t, "provider"))
 	c.mem.PutCID(bad, raw)
@@ -218,7 +216,7 @@ func testBadAd(t *testing.T, bad cid.Cid, raw []byte) {
 	n.i.cfg.GiveUpAfter = time.Nanosecond
 	n.notify(c, c.head)
 	_, err := schema.DecodeAdvertisement(bad, raw)
-	if err != nil { // undecodable: the walk cannot go on, and says so
+	if err != nil { // the walk cannot pass an undecodable ad, and reports a gap
 		n.until("the gap is shown", func() bool {
 			scans, err := n.store.Scans(c.id())
 			return err == nil && len(scans) == 1 && scans[0].Next == bad && scans[0].Trouble.Attempts > 0
@@ -231,7 +229,7 @@ func testBadAd(t *testing.T, bad cid.Cid, raw []byte) {
 		}
 		return
 	}
-	// Ads whose predecessor is not served end the same way; give them none.
+	// If the ad has a predecessor, the walk also ends in a gap, because the predecessor is not served. Skip the remaining checks then.
 	ad, err := schema.DecodeAdvertisement(bad, raw)
 	if err != nil {
 		t.Fatal(err)
@@ -271,9 +269,8 @@ func TestWrongSignerIsRejectedUnlessPolicyAllows(t *testing.T) {
 	n2.wantGone(mhs)
 }
 
-// TestGenuineAdInAnotherChainChangesNothing: the context ID is not signed, so a
-// validly signed removal can be given another one; and an old put can be
-// replayed after its removal.
+// TestGenuineAdInAnotherChainChangesNothing copies a victim's signed ads into another publisher's chain. The context ID is not signed,
+// so an attacker could redirect a removal to another context. An attacker could also replay an old ad after its removal.
 func TestGenuineAdInAnotherChainChangesNothing(t *testing.T) {
 	victim, thief := newTestChain(t), newTestChain(t)
 	kept, gone := testMultihashes(t, "kept", 10), testMultihashes(t, "gone", 10)
@@ -313,8 +310,8 @@ func TestGenuineAdInAnotherChainChangesNothing(t *testing.T) {
 	}
 }
 
-// TestMissingEntriesAreRetriedThenRejectedWhileTheChainGoesOn: newer and older
-// ads are applied meanwhile, and nothing is stored half.
+// TestMissingEntriesAreRetriedThenRejectedWhileTheChainGoesOn checks that an ad with missing entries does not block newer or older ads,
+// and that none of its partial content is found.
 func TestMissingEntriesAreRetriedThenRejectedWhileTheChainGoesOn(t *testing.T) {
 	c := newTestChain(t)
 	old, gone, kept := testMultihashes(t, "old", 30), testMultihashes(t, "gone", 30), testMultihashes(t, "kept", 30)
@@ -380,8 +377,8 @@ func TestTransientErrorDelaysTheAdAlone(t *testing.T) {
 	n.wantFound(b, "b")
 }
 
-// TestInterruptedScanGoesOnWhereItWas: the part scanned before the fault is
-// not fetched again, and the order of effects holds.
+// TestInterruptedScanGoesOnWhereItWas checks that a walk resumes after an error without fetching ads again, and that the ads still take
+// effect in chain order.
 func TestInterruptedScanGoesOnWhereItWas(t *testing.T) {
 	c := newTestChain(t)
 	old, fresh := testMultihashes(t, "old", 10), testMultihashes(t, "new", 10)
@@ -522,7 +519,7 @@ func TestDepthLimitCountsOlderAdsAsDone(t *testing.T) {
 	old, fresh := testMultihashes(t, "old", 10), testMultihashes(t, "new", 10)
 	lost := c.put("old", old)
 	c.put("new", fresh)
-	c.mem.Delete(lost) // truncated history
+	c.mem.Delete(lost) // the publisher has truncated its history
 	n := openNode(t, vfs.NewMem(), c)
 	addrs := httpath.Parse([]string{"/ip4/127.0.0.1/tcp/1/http"})
 	if err := n.i.Sync(c.id(), SyncOptions{Addrs: addrs, Depth: 1}); err != nil {
@@ -535,8 +532,8 @@ func TestDepthLimitCountsOlderAdsAsDone(t *testing.T) {
 	}
 }
 
-// TestFalseAnnounceDoesNotSuppressTheTrueOne: somebody announces the head at an
-// address where nobody answers; the true announce comes while that is tried.
+// TestFalseAnnounceDoesNotSuppressTheTrueOne announces a head with an unresponsive address. The genuine announce arrives while that
+// address is being tried, and must still be processed.
 func TestFalseAnnounceDoesNotSuppressTheTrueOne(t *testing.T) {
 	c := newTestChain(t)
 	mhs := testMultihashes(t, "a", 10)
@@ -565,7 +562,7 @@ func TestFalseAnnounceDoesNotSuppressTheTrueOne(t *testing.T) {
 	n.wantFound(mhs, "a")
 }
 
-// silent is a Publisher whose head never comes.
+// silent is a Publisher whose head requests always time out.
 type silent struct{ Publisher }
 
 func (s silent) Head(context.Context) (*schema.SignedHead, error) {
@@ -617,7 +614,7 @@ func TestClosedIngesterRefusesWork(t *testing.T) {
 	}
 }
 
-// TestSecpKeyChain: a chain signed with another key type is followed.
+// TestOtherKeyTypesAreFollowed syncs chains that are signed with RSA and secp256k1 keys.
 func TestOtherKeyTypesAreFollowed(t *testing.T) {
 	for _, name := range []string{"rsa-provider", "secp256k1-provider"} {
 		t.Run(name, func(t *testing.T) {
@@ -632,8 +629,7 @@ func TestOtherKeyTypesAreFollowed(t *testing.T) {
 	}
 }
 
-// TestEntriesInTheLinkItself: a few multihashes can stand in an identity CID, and no
-// publisher serves that.
+// TestEntriesInTheLinkItself covers entries that are inlined in an identity CID, for which the publisher serves no block.
 func TestEntriesInTheLinkItself(t *testing.T) {
 	c := newTestChain(t)
 	mhs := testMultihashes(t, "inline", 2)

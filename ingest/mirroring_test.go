@@ -30,7 +30,8 @@ func openMirror(t *testing.T, dir, spool string) *mirror.Mirror {
 	return m
 }
 
-// mirrorOfChain has a node write the chain into a new mirror, and waits for it.
+// mirrorOfChain syncs the chain on a node that writes a new mirror. It waits until ads and the head are mirrored, and returns the
+// mirror's directory.
 func mirrorOfChain(t *testing.T, c *testChain, ads ...cid.Cid) (dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -47,8 +48,8 @@ func mirrorOfChain(t *testing.T, c *testChain, ads ...cid.Cid) (dir string) {
 	return dir
 }
 
-// TestNewNodeReadsTheMirrorInsteadOfThePublisher: the publisher serves its head
-// alone; HAMTs, removals and updates are among what is read.
+// TestNewNodeReadsTheMirrorInsteadOfThePublisher checks that a new node needs little more than the head from the publisher. The
+// mirrored chain includes HAMTs, removals and updates.
 func TestNewNodeReadsTheMirrorInsteadOfThePublisher(t *testing.T) {
 	c := vectorChain(t, vectorHead)
 	var ads []cid.Cid
@@ -62,7 +63,7 @@ func TestNewNodeReadsTheMirrorInsteadOfThePublisher(t *testing.T) {
 			t.Fatal(err)
 		}
 		if ad.IsRm || ad.Entries == schema.NoEntries || string(ad.ContextID) != "context-two" {
-			ads = append(ads, link) // the content of context-two is superseded: it is not fetched
+			ads = append(ads, link) // omits context-two, whose content is superseded and never fetched
 		}
 		link = ad.PreviousID
 	}
@@ -77,8 +78,7 @@ func TestNewNodeReadsTheMirrorInsteadOfThePublisher(t *testing.T) {
 	}
 }
 
-// TestBrokenMirrorCostsNothingButItself: files cut short or missing are made
-// good by the publisher.
+// TestBrokenMirrorCostsNothingButItself checks that the node falls back to the publisher for truncated or missing mirror files.
 func TestBrokenMirrorCostsNothingButItself(t *testing.T) {
 	c := newTestChain(t)
 	var ads []cid.Cid

@@ -11,7 +11,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestLanesTakeTurnsOnlyBesideLookups: the ads are too small for a flush, so only a lane can wait for a turn.
+// TestLanesTakeTurnsOnlyBesideLookups checks that lanes are throttled only while lookups arrive. The ads are too small to cause a
+// flush, so all waiting is that of the lanes.
 func TestLanesTakeTurnsOnlyBesideLookups(t *testing.T) {
 	c, reg := newTestChain(t), prometheus.NewRegistry()
 	n := openNodeOn(t, store.Config{Dir: "data", FS: vfs.NewMem(), MemoryBytes: 64 << 20, Registerer: reg}, nil, c)

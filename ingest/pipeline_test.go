@@ -23,7 +23,7 @@ var errNotThere = fmt.Errorf("fetch: %w", &ipnihttp.StatusError{Code: 404})
 
 func anyone(peer.ID, peer.ID) bool { return true }
 
-// content appends an ad with entries and returns both.
+// content appends an ad with n multihashes, and returns the CIDs of the ad and its entries.
 func (c *testChain) content(ctxID string, n int) (ad, entries cid.Cid) {
 	c.t.Helper()
 	entries = c.entries(testMultihashes(c.t, ctxID, n), 10)
@@ -35,8 +35,8 @@ func (n *testNode) untilApplied(c *testChain, head cid.Cid) {
 	n.until("the head is applied", func() bool { return n.store.Progress(c.id()).Mark.Ad == head })
 }
 
-// TestRemovedLaterCostsNoEntries: keyed by provider and context, so another
-// provider's content under the same context ID is fetched.
+// TestRemovedLaterCostsNoEntries checks that entries are not fetched if a newer ad removes their context. Another provider's content
+// with the same context ID must still be fetched.
 func TestRemovedLaterCostsNoEntries(t *testing.T) {
 	c, other := newTestChain(t), newTestChain(t)
 	gone, goneEntries := c.content("ctx", 20)
@@ -56,8 +56,7 @@ func TestRemovedLaterCostsNoEntries(t *testing.T) {
 	n.wantGone(testMultihashes(t, "ctx", 20))
 }
 
-// TestEntriesOfSeveralAdsAreFetchedAtOnce holds every first chunk until four
-// are asked for.
+// TestEntriesOfSeveralAdsAreFetchedAtOnce blocks each request for a first chunk until four are in flight.
 func TestEntriesOfSeveralAdsAreFetchedAtOnce(t *testing.T) {
 	c := newTestChain(t)
 	firsts := make(map[cid.Cid]bool)
@@ -90,7 +89,7 @@ func TestEntriesOfSeveralAdsAreFetchedAtOnce(t *testing.T) {
 	}
 }
 
-// TestNewHeadDoesNotWaitForABacklog: all lanes hang in old entries.
+// TestNewHeadDoesNotWaitForABacklog announces a new ad while all lanes are blocked on the entries of older ads.
 func TestNewHeadDoesNotWaitForABacklog(t *testing.T) {
 	c := newTestChain(t)
 	old := make(map[cid.Cid]bool)
@@ -118,8 +117,8 @@ func TestNewHeadDoesNotWaitForABacklog(t *testing.T) {
 	n.wantFound(testMultihashes(t, "old95", 10), "old95")
 }
 
-// TestInterruptedWalkGoesOnAfterARestart: what was passed before is not walked
-// again, and nothing is announced.
+// TestInterruptedWalkGoesOnAfterARestart checks that a walk resumes after a restart without an announce, and does not repeat the part
+// that it had finished.
 func TestInterruptedWalkGoesOnAfterARestart(t *testing.T) {
 	c := newTestChain(t)
 	c.content("first", 10)
@@ -156,7 +155,8 @@ func TestInterruptedWalkGoesOnAfterARestart(t *testing.T) {
 	}
 }
 
-// TestGapIsShownAndClosesWhenTheAdComesBack: newer ads are applied meanwhile.
+// TestGapIsShownAndClosesWhenTheAdComesBack checks that a missing ad is reported as a gap while newer ads are applied, and that the gap
+// closes when the ad is served again.
 func TestGapIsShownAndClosesWhenTheAdComesBack(t *testing.T) {
 	c := newTestChain(t)
 	c.content("old", 10)
@@ -180,7 +180,7 @@ func TestGapIsShownAndClosesWhenTheAdComesBack(t *testing.T) {
 	if p := n.store.Progress(c.id()); p.Mark.Ad.Defined() {
 		t.Errorf("mark %s stands above a gap", p.Mark.Ad)
 	}
-	// Another head on top does not walk over the gap a second time.
+	// A newer head must not create a second walk for the same gap.
 	c.content("newer", 10)
 	n.notify(c, c.head)
 	n.until("the newer ad is applied", func() bool { return len(n.found(testMultihashes(t, "newer", 1)[0])) == 1 })
@@ -218,7 +218,7 @@ func TestSkippedGapLetsTheMarkGoOn(t *testing.T) {
 	}
 }
 
-// TestRequeuedAdIsAppliedUnlessRemovedSince: a rejected ad, long below the mark.
+// TestRequeuedAdIsAppliedUnlessRemovedSince requeues a rejected ad that the checkpoint has already passed.
 func TestRequeuedAdIsAppliedUnlessRemovedSince(t *testing.T) {
 	for _, removed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("removed=%v", removed), func(t *testing.T) {
@@ -264,8 +264,8 @@ func TestRequeuedAdIsAppliedUnlessRemovedSince(t *testing.T) {
 	}
 }
 
-// TestSameAdsUnderAnotherPublisherAreNotFetchedAgain: a mirror of a chain under
-// another identity costs its ads and no entries, while the first one's stand.
+// TestSameAdsUnderAnotherPublisherAreNotFetchedAgain serves the same chain under a second identity. Its ads are fetched, but its
+// entries are not, as long as the first publisher's content is stored.
 func TestSameAdsUnderAnotherPublisherAreNotFetchedAgain(t *testing.T) {
 	first := newTestChain(t)
 	_, a := first.content("a", 20)
@@ -312,8 +312,8 @@ type otherHead struct {
 
 func (m *otherHead) Block(ctx context.Context, c cid.Cid) ([]byte, error) { return m.of.Block(ctx, c) }
 
-// TestAnnounceThatWasAnsweredSurvivesACrash: nil from Announce means that the
-// head will be looked at, even if power goes the moment after.
+// TestAnnounceThatWasAnsweredSurvivesACrash checks that once Announce has returned nil, the head is synced even if the power fails
+// immediately afterwards.
 func TestAnnounceThatWasAnsweredSurvivesACrash(t *testing.T) {
 	c := newTestChain(t)
 	c.content("a", 10)
@@ -342,8 +342,8 @@ func TestAnnounceThatWasAnsweredSurvivesACrash(t *testing.T) {
 	again.until("the announce is forgotten", func() bool { a, err := again.store.Announced(); return err == nil && len(a) == 0 })
 }
 
-// TestHangingPublishersDoNotHoldOthersUp: more strangers hang than there are
-// slots for them.
+// TestHangingPublishersDoNotHoldOthersUp checks that a known publisher is synced while unresponsive, unverified publishers occupy all
+// of their slots.
 func TestHangingPublishersDoNotHoldOthersUp(t *testing.T) {
 	c := newTestChain(t)
 	c.content("a", 10)
@@ -382,7 +382,8 @@ func (h hanging) Head(ctx context.Context) (*schema.SignedHead, error) {
 	return nil, errors.New("hung up")
 }
 
-// TestChainOverItsBudgetBacksOffWithAReason: and goes on where it was.
+// TestChainOverItsBudgetBacksOffWithAReason checks that a walk over its limit pauses with an error that names the quota, and later
+// resumes where it stopped.
 func TestChainOverItsBudgetBacksOffWithAReason(t *testing.T) {
 	c := newTestChain(t)
 	c.content("first", 10)
@@ -404,8 +405,7 @@ func TestChainOverItsBudgetBacksOffWithAReason(t *testing.T) {
 	}
 }
 
-// TestChainOfAWholeBatchIsWalkedToItsEnd: the last ad of a batch is the first
-// of the chain.
+// TestChainOfAWholeBatchIsWalkedToItsEnd covers a chain whose length is exactly scanBatch.
 func TestChainOfAWholeBatchIsWalkedToItsEnd(t *testing.T) {
 	c := newTestChain(t)
 	c.content("first", 10)
@@ -417,8 +417,8 @@ func TestChainOfAWholeBatchIsWalkedToItsEnd(t *testing.T) {
 	n.wantFound(testMultihashes(t, "first", 10), "first")
 }
 
-// TestNewAdsAreRecordedWhileOthersHaveTheProcessor: each ad of a walk would otherwise wait behind the
-// lanes of all publishers.
+// TestNewAdsAreRecordedWhileOthersHaveTheProcessor checks that a walk needs no CPU slot. Otherwise each of its ads would wait behind
+// the lanes of all publishers.
 func TestNewAdsAreRecordedWhileOthersHaveTheProcessor(t *testing.T) {
 	c, _ := longChain(t, 30)
 	n := openNode(t, vfs.NewMem(), c)

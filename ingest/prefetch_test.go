@@ -19,7 +19,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
-// overHTTP has the node ask all publishers at a server with this handler.
+// overHTTP makes the node fetch from all publishers through an HTTP server with handler h.
 func (n *testNode) overHTTP(h http.Handler) {
 	n.t.Helper()
 	srv := httptest.NewServer(h)
@@ -39,14 +39,14 @@ func (n *testNode) overHTTP(h http.Handler) {
 	}
 }
 
-// TestAListedChainIsFetchedManyAtOnce, and a list that is wrong, or none, changes nothing but
-// the time.
+// TestAListedChainIsFetchedManyAtOnce checks that ads are fetched concurrently if a list of the chain is available. A wrong or missing
+// list affects only the speed.
 func TestAListedChainIsFetchedManyAtOnce(t *testing.T) {
 	none := func(w http.ResponseWriter, r *http.Request) bool { http.NotFound(w, r); return true }
 	for name, tc := range map[string]struct {
-		list   func(w http.ResponseWriter, r *http.Request) bool // true: it has answered
+		list   func(w http.ResponseWriter, r *http.Request) bool // reports whether it has responded
 		many   bool
-		others bool // they know a list
+		others bool // Config.List provides a list from other indexers
 	}{
 		"list":      {list: func(http.ResponseWriter, *http.Request) bool { return false }, many: true},
 		"none":      {list: none},
@@ -66,7 +66,7 @@ func TestAListedChainIsFetchedManyAtOnce(t *testing.T) {
 			var now, most atomic.Int64
 			chain := ipnihttp.NewHandler(c)
 			n := openNode(t, vfs.NewMem(), c)
-			if tc.others { // but not the newest 50
+			if tc.others { // their list lacks the newest 50 ads
 				n.i.cfg.List = func(_ context.Context, publisher peer.ID, before cid.Cid) (list []cid.Cid, _ error) {
 					if at := slices.Index(ads, before); publisher == c.id() && at >= 0 && at < 150 {
 						list = slices.Clone(ads[max(at-20, 0):at])
@@ -79,7 +79,7 @@ func TestAListedChainIsFetchedManyAtOnce(t *testing.T) {
 				if strings.HasPrefix(r.URL.Path, ipnihttp.ListPath) && tc.list(w, r) {
 					return
 				}
-				asked := int64(0) // ads
+				asked := int64(0) // number of ads in this request
 				for c := range strings.SplitSeq(strings.TrimPrefix(strings.TrimPrefix(r.URL.Path, ipnihttp.Path+"/"), ipnihttp.BlocksPath), ",") {
 					if isAd[c] {
 						asked++
@@ -88,7 +88,7 @@ func TestAListedChainIsFetchedManyAtOnce(t *testing.T) {
 				if asked > 0 {
 					most.Store(max(most.Load(), now.Add(asked)))
 					defer now.Add(-asked)
-					time.Sleep(2 * time.Millisecond) // a round trip
+					time.Sleep(2 * time.Millisecond) // simulates a round trip
 				}
 				chain.ServeHTTP(w, r)
 			}))

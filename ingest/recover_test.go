@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// failing is a disk that can fail, under a store that syncs only when told to.
+// failing returns the configuration of a store that syncs only on request, and a toggle that makes its disk fail.
 func failing() (store.Config, *errorfs.Toggle) {
 	broken := &errorfs.Toggle{Injector: errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
@@ -43,7 +43,7 @@ func (n *testNode) fail(broken *errorfs.Toggle) {
 	}
 }
 
-// know has the publisher on disk, as after a first sync.
+// know durably stores the publisher's address, as a first sync would.
 func (n *testNode) know(c *testChain) {
 	n.t.Helper()
 	err := n.store.SetPublisherAddrs(c.id(), []string{"/ip4/127.0.0.1/tcp/1/http"})
@@ -65,7 +65,7 @@ func (n *testNode) run() {
 	})
 }
 
-// TestWhatAFailureLostIsAppliedAgain: nobody announces anything.
+// TestWhatAFailureLostIsAppliedAgain checks that ads lost in a disk failure are applied again without a new announce.
 func TestWhatAFailureLostIsAppliedAgain(t *testing.T) {
 	c := newTestChain(t)
 	a, b := testMultihashes(t, "a", 20), testMultihashes(t, "b", 20)
@@ -89,8 +89,7 @@ func TestWhatAFailureLostIsAppliedAgain(t *testing.T) {
 	n.wantFound(b, "b")
 }
 
-// TestSyncUnderWayAtAFailureLeavesNoGap holds a sync up right before it begins
-// an ad, while a failure loses the ad before.
+// TestSyncUnderWayAtAFailureLeavesNoGap pauses a sync just before it begins an ad, while a disk failure loses the previous ad.
 func TestSyncUnderWayAtAFailureLeavesNoGap(t *testing.T) {
 	c := newTestChain(t)
 	a, b := testMultihashes(t, "a", 20), testMultihashes(t, "b", 20)
@@ -99,7 +98,7 @@ func TestSyncUnderWayAtAFailureLeavesNoGap(t *testing.T) {
 	held, release := make(chan struct{}), make(chan struct{})
 	var asked atomic.Int32
 	mayPublish := func(id, provider peer.ID) bool {
-		if asked.Add(1) == 3 { // asked twice an ad
+		if asked.Add(1) == 3 { // called twice per ad
 			close(held)
 			<-release
 		}
@@ -121,7 +120,7 @@ func TestSyncUnderWayAtAFailureLeavesNoGap(t *testing.T) {
 	n.wantFound(b, "b")
 }
 
-// TestKillLosesNoAdThatIsDone: the store does not sync, and the system keeps what was written.
+// TestKillLosesNoAdThatIsDone simulates kill -9: the store has not synced, but the operating system keeps everything that was written.
 func TestKillLosesNoAdThatIsDone(t *testing.T) {
 	c := newTestChain(t)
 	a := testMultihashes(t, "a", 20)
@@ -137,7 +136,8 @@ func TestKillLosesNoAdThatIsDone(t *testing.T) {
 	openNodeOn(t, cfg, nil, c).wantFound(a, "a")
 }
 
-// TestEachSessionIsDurableShortly: also one that ends right after the sync for another.
+// TestEachSessionIsDurableShortly checks that the ads of a session soon become durable, even if it ends right after the disk sync for
+// another session.
 func TestEachSessionIsDurableShortly(t *testing.T) {
 	c := newTestChain(t)
 	cfg, _ := failing()

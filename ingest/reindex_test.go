@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// reindexed is a node that has lost postings of all of a chain's ads.
+// reindexed is a node that has lost some postings of each ad of a chain.
 type reindexed struct {
 	*testNode
 	c            *testChain
@@ -23,7 +23,7 @@ type reindexed struct {
 	ads, entries []cid.Cid // of contexts "0", "1", …
 }
 
-// reindexedMhs are those of each ad: enough for an index of several blocks.
+// reindexedMhs is the number of multihashes per ad. It is enough for an index of several blocks.
 const reindexedMhs = 400
 
 func losePostings(t *testing.T) *reindexed {
@@ -42,7 +42,7 @@ func losePostings(t *testing.T) *reindexed {
 	return r
 }
 
-// lose damages the index while the node is down, and has it repaired.
+// lose damages the index while the node is stopped, then restarts the node and repairs the store.
 func (r *reindexed) lose() {
 	r.t.Helper()
 	t := r.t
@@ -60,7 +60,7 @@ func (r *reindexed) lose() {
 	}
 }
 
-// damageIndex overwrites bytes in the middle of the largest table, where postings are.
+// damageIndex overwrites postings in the middle of the largest table.
 func damageIndex(t testing.TB, fs vfs.FS, dir string) {
 	t.Helper()
 	names, err := fs.List(dir)
@@ -83,8 +83,8 @@ func damageIndex(t testing.TB, fs vfs.FS, dir string) {
 	}
 }
 
-// reindex has all ads applied again, and returns when the node waits for the entries of
-// one of them, which letGo lets come.
+// reindex starts a resync, and returns when the node has requested the entries of ad number at. That request blocks until letGo is
+// called.
 func (r *reindexed) reindex(at int) (letGo func()) {
 	r.t.Helper()
 	reached, gate := make(chan struct{}, 1000), make(chan struct{})
@@ -111,7 +111,7 @@ func (r *reindexed) reapplying() int {
 	return n
 }
 
-// mustComeBack wakes the publisher, as the indexer does once it takes content again.
+// mustComeBack triggers a sync, as the indexer does when it accepts content again, and checks that all content is restored.
 func (r *reindexed) mustComeBack() {
 	r.t.Helper()
 	r.notify(r.c, cid.Undef)
@@ -124,8 +124,8 @@ func (r *reindexed) mustComeBack() {
 	}
 }
 
-// TestAReindexIsNotOverWhileContentIsNotTaken: what a frozen indexer, or one that only
-// holds the publisher, has passed over is applied once it takes content again.
+// TestAReindexIsNotOverWhileContentIsNotTaken freezes the indexer or closes the publisher during a reindex. The skipped ads must be
+// applied once the indexer accepts content again.
 func TestAReindexIsNotOverWhileContentIsNotTaken(t *testing.T) {
 	for name, kill := range map[string]bool{"": false, " and killed": true} {
 		t.Run("frozen"+name, func(t *testing.T) {
@@ -151,7 +151,7 @@ func TestAReindexIsNotOverWhileContentIsNotTaken(t *testing.T) {
 	}
 }
 
-// pause goes on until nothing is left that can be done.
+// pause lets the reindex run until it is idle, with a restart if kill is true. It checks that the reindex is still unfinished.
 func (r *reindexed) pause(letGo func(), kill bool) {
 	r.t.Helper()
 	letGo()
@@ -166,8 +166,8 @@ func (r *reindexed) pause(letGo func(), kill bool) {
 	}
 }
 
-// TestWhatCannotBeAppliedAgainStaysFound: a resync that is skipped by a frozen indexer, or a
-// publisher that does not serve its old entries any more, takes nothing away.
+// TestWhatCannotBeAppliedAgainStaysFound checks that a resync loses no content if a freeze skips its ads, or if the publisher no longer
+// serves its old entries.
 func TestWhatCannotBeAppliedAgainStaysFound(t *testing.T) {
 	c := newTestChain(t)
 	r := &reindexed{c: c}
@@ -204,7 +204,7 @@ func TestWhatCannotBeAppliedAgainStaysFound(t *testing.T) {
 	}
 }
 
-// trim has the publisher lack a block.
+// trim makes the publisher return "not found" for a block.
 func (r *reindexed) trim(block cid.Cid) {
 	r.c.setFault(func(k cid.Cid, _ ipnihttp.Hint) error {
 		if k == block {
@@ -214,7 +214,8 @@ func (r *reindexed) trim(block cid.Cid) {
 	})
 }
 
-// TestAReindexOfATrimmedChainIsNotComplete: until the operator says that the index is whole.
+// TestAReindexOfATrimmedChainIsNotComplete checks that a reindex with missing ads or entries stays incomplete until the operator
+// declares the index complete.
 func TestAReindexOfATrimmedChainIsNotComplete(t *testing.T) {
 	for name, block := range map[string]func(*reindexed) cid.Cid{
 		"an ad":   func(r *reindexed) cid.Cid { return r.ads[10] },
@@ -224,7 +225,7 @@ func TestAReindexOfATrimmedChainIsNotComplete(t *testing.T) {
 			r := losePostings(t)
 			r.i.cfg.GiveUpAfter = 1
 			r.trim(block(r))
-			for range 2 { // asking again does not hide it
+			for range 2 { // a second resync must not clear the state
 				if err := r.i.Sync(r.c.id(), SyncOptions{Resync: true}); err != nil {
 					t.Fatal(err)
 				}
@@ -244,8 +245,8 @@ func TestAReindexOfATrimmedChainIsNotComplete(t *testing.T) {
 	}
 }
 
-// TestAReindexThatDoesNotReachAnOlderRangeIsNotComplete: the indexer had the publisher, then
-// another one had it, then this one again.
+// TestAReindexThatDoesNotReachAnOlderRangeIsNotComplete covers an indexer with two separate ranges, because another indexer owned the
+// publisher in between.
 func TestAReindexThatDoesNotReachAnOlderRangeIsNotComplete(t *testing.T) {
 	c := newTestChain(t)
 	r := &reindexed{c: c, fs: vfs.NewMem()}
@@ -279,7 +280,8 @@ func TestAReindexThatDoesNotReachAnOlderRangeIsNotComplete(t *testing.T) {
 	}
 }
 
-// TestAnAdThatLostItsFirstHalfIsPutWhole: it was under way when postings were lost.
+// TestAnAdThatLostItsFirstHalfIsPutWhole checks that an ad that was in progress when postings were lost is written again from its first
+// chunk.
 func TestAnAdThatLostItsFirstHalfIsPutWhole(t *testing.T) {
 	r := losePostings(t)
 	mhs := testMultihashes(t, "long", 8000)

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// longChain has n ads with 10 multihashes each, under contexts "0", "1", …
+// longChain returns a chain of n ads with 10 multihashes each. Their context IDs are "0", "1", and so on.
 func longChain(t *testing.T, n int) (c *testChain, ads []cid.Cid) {
 	c = newTestChain(t)
 	for k := range n {
@@ -26,8 +26,8 @@ func longChain(t *testing.T, n int) (c *testChain, ads []cid.Cid) {
 	return c, ads
 }
 
-// TestResyncGoesOnAfterARestart: a resync that met an ad the publisher did not
-// have is gone on with by the next life of the node, unasked. It tells the whole chain.
+// TestResyncGoesOnAfterARestart checks that a resync that is stuck at a missing ad resumes automatically after a restart, and that it
+// reports the complete chain to Config.Walked.
 func TestResyncGoesOnAfterARestart(t *testing.T) {
 	c, ads := longChain(t, 40)
 	fs := vfs.NewMem()
@@ -58,7 +58,7 @@ func TestResyncGoesOnAfterARestart(t *testing.T) {
 	c.setFault(nil)
 
 	again := openNode(t, fs, c)
-	walked := []cid.Cid{cid.Undef} // of one session, which is over once Run has returned
+	walked := []cid.Cid{cid.Undef} // written by a single session, which has ended when Run returns
 	again.i.cfg.Walked = func(_ peer.ID, ad, after cid.Cid) {
 		if after != walked[len(walked)-1] {
 			t.Errorf("%s comes after %s, not %s", ad, walked[len(walked)-1], after)
@@ -80,7 +80,7 @@ func TestResyncGoesOnAfterARestart(t *testing.T) {
 	}
 }
 
-// TestNewHeadDoesNotWaitForAResync: nor for one of a limited depth.
+// TestNewHeadDoesNotWaitForAResync checks that a new ad is applied while a resync is still in progress.
 func TestNewHeadDoesNotWaitForAResync(t *testing.T) {
 	c, ads := longChain(t, 60)
 	n := openNode(t, vfs.NewMem(), c)
@@ -102,7 +102,7 @@ func TestNewHeadDoesNotWaitForAResync(t *testing.T) {
 	<-reached
 	c.setFault(func(k cid.Cid, _ ipnihttp.Hint) error {
 		if k == ads[0] {
-			return ipnihttp.ErrNotFound // the resync does not come to its end
+			return ipnihttp.ErrNotFound // keeps the resync from finishing
 		}
 		return nil
 	})
@@ -115,7 +115,7 @@ func TestNewHeadDoesNotWaitForAResync(t *testing.T) {
 	}
 }
 
-// TestWhatIsRemovedDuringAResyncStaysGone: the walk back has yet to note the ad that was removed.
+// TestWhatIsRemovedDuringAResyncStaysGone removes a context before the walk of a resync has reached the ad that added it.
 func TestWhatIsRemovedDuringAResyncStaysGone(t *testing.T) {
 	c, ads := longChain(t, 60)
 	n := openNode(t, vfs.NewMem(), c)
@@ -147,8 +147,7 @@ func TestWhatIsRemovedDuringAResyncStaysGone(t *testing.T) {
 	n.wantFound(testMultihashes(t, "11", 10), "11")
 }
 
-// TestDepthHoldsWhenANewHeadCutsTheWalk: ads further back than asked for are
-// not fetched, although the walk gave way in between.
+// TestDepthHoldsWhenANewHeadCutsTheWalk checks that a walk keeps its depth limit when a new head interrupts it.
 func TestDepthHoldsWhenANewHeadCutsTheWalk(t *testing.T) {
 	const depth = 50
 	c, ads := longChain(t, 100)
@@ -181,8 +180,8 @@ func TestDepthHoldsWhenANewHeadCutsTheWalk(t *testing.T) {
 	n.wantGone(testMultihashes(t, "49", 10))
 }
 
-// TestContentOfARetiredPublisherComesFromWhoLeansOnIt: a chain whose ads stood
-// as another publisher's has its content when that one is retired.
+// TestContentOfARetiredPublisherComesFromWhoLeansOnIt covers a second publisher whose ads relied on the content of an identical chain.
+// When the first publisher is retired, the content must be fetched from the second.
 func TestContentOfARetiredPublisherComesFromWhoLeansOnIt(t *testing.T) {
 	first := newTestChain(t)
 	first.content("a", 20)
@@ -217,7 +216,7 @@ func TestContentOfARetiredPublisherComesFromWhoLeansOnIt(t *testing.T) {
 	n.until("the content is back", func() bool { return len(n.found(testMultihashes(t, "a", 1)[0])) == 1 })
 }
 
-// TestRequeueIsBounded: more named ads than a wish holds are refused as busy.
+// TestRequeueIsBounded checks that requeuing more than MaxRevisitAds ads fails with ErrBusy.
 func TestRequeueIsBounded(t *testing.T) {
 	n := openNode(t, vfs.NewMem())
 	many := make([]cid.Cid, store.MaxRevisitAds)

@@ -43,8 +43,8 @@ func (n *testNode) wantRanges(c *testChain, want ...store.Range) {
 	}
 }
 
-// TestHolderTakesNothingNewOfThatPublisherOnly: removals reach it; and once it
-// owns the publisher again, it fetches what it left out.
+// TestHolderTakesNothingNewOfThatPublisherOnly checks that a holder applies removals but no new content, and that other publishers are
+// not affected. When it becomes the owner again, it fetches what it skipped.
 func TestHolderTakesNothingNewOfThatPublisherOnly(t *testing.T) {
 	c, other := newTestChain(t), newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c, other)
@@ -78,7 +78,7 @@ func TestHolderTakesNothingNewOfThatPublisherOnly(t *testing.T) {
 	}
 }
 
-// TestTakeoverFetchesEverythingAboveTheMark, and nothing at or below it.
+// TestTakeoverFetchesEverythingAboveTheMark checks that a new owner fetches every ad after the takeover checkpoint, and no other.
 func TestTakeoverFetchesEverythingAboveTheMark(t *testing.T) {
 	c, ads := longChain(t, 6)
 	n := openNode(t, vfs.NewMem(), c)
@@ -99,7 +99,7 @@ func TestTakeoverFetchesEverythingAboveTheMark(t *testing.T) {
 			t.Errorf("ad %d at or below the mark was asked for", k)
 		}
 	}
-	// Contexts that are new here may be what the other indexer has, and are counted.
+	// The previous owner may also have the contexts that are new here, so their multihashes count as possibly repeated.
 	if got := testutil.ToFloat64(n.i.metrics.maybeRepeated); got != 30 {
 		t.Errorf("%v multihashes are counted that may be repeated, want those of three ads", got)
 	}
@@ -124,8 +124,8 @@ func TestTakeoverFetchesEverythingAboveTheMark(t *testing.T) {
 	n.wantRanges(c, store.Range{To: ads[2]}, store.Range{From: ads[2]})
 }
 
-// TestAnAnnounceFromBeforeATakeoverIsGivenUpSoon: its ad is below the mark, where the new
-// owner does not look.
+// TestAnAnnounceFromBeforeATakeoverIsGivenUpSoon announces an ad that is older than the takeover checkpoint. The new owner never walks
+// that far, so it must not wait long for the ad to appear.
 func TestAnAnnounceFromBeforeATakeoverIsGivenUpSoon(t *testing.T) {
 	c, ads := longChain(t, 6)
 	n := openNode(t, vfs.NewMem(), c)
@@ -142,9 +142,8 @@ func TestAnAnnounceFromBeforeATakeoverIsGivenUpSoon(t *testing.T) {
 	}
 }
 
-// TestBackfillMakesAChainWhole: what a newer removal has removed stays away, as
-// do old metadata; a kill in between does no harm; and a backfill that cannot
-// be done keeps the ranges.
+// TestBackfillMakesAChainWhole checks that a backfill does not restore removed content, and that it resumes after a restart. The ranges
+// stay unchanged while it cannot finish.
 func TestBackfillMakesAChainWhole(t *testing.T) {
 	c, ads := longChain(t, 30)
 	c.put("3", testMultihashes(t, "3 too", 10))
@@ -194,7 +193,7 @@ func TestBackfillMakesAChainWhole(t *testing.T) {
 	}
 }
 
-// TestReleasedPublisherIsFetchedAnew: all of it, from the genesis on.
+// TestReleasedPublisherIsFetchedAnew checks that a released publisher is fetched from the start of its chain when it is assigned again.
 func TestReleasedPublisherIsFetchedAnew(t *testing.T) {
 	c, _ := longChain(t, 5)
 	n := openNode(t, vfs.NewMem(), c)
@@ -216,10 +215,9 @@ func TestReleasedPublisherIsFetchedAnew(t *testing.T) {
 	n.wantRanges(c, store.Range{})
 }
 
-// TestWhoTakesOverFollowsWhatItHeld: an indexer that holds older ads of a publisher
-// and takes it over further on applies what the ads between do to what it holds,
-// and takes none of their content: the other has that. It may know them, or have
-// some of them in work, or not have met them yet.
+// TestWhoTakesOverFollowsWhatItHeld covers a holder that takes the publisher over again at a later ad. It must apply the removals and
+// updates of the ads in between, but not their content, which the other indexer has. At the takeover, those ads may be unknown, pending
+// or partly done.
 func TestWhoTakesOverFollowsWhatItHeld(t *testing.T) {
 	for _, name := range []string{"not met", "waiting", "one is done", "waiting, and filled at once"} {
 		t.Run(name, func(t *testing.T) {
@@ -296,7 +294,7 @@ func TestWhoTakesOverFollowsWhatItHeld(t *testing.T) {
 				st, _, err := n.store.RoleState(c.id())
 				return err == nil && st.Ad == c.head && st.Height == 9 && st.Pending == 0
 			})
-			// A backfill fetches what the other has, all the same.
+			// A backfill must still fetch the content of those ads.
 			if err := n.store.Backfill(c.id()); err != nil {
 				t.Fatal(err)
 			}

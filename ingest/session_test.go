@@ -2,7 +2,7 @@ package ingest
 
 import "testing"
 
-// TestLanesFollowTheSizeOfEntries: many small ads are applied at once, and few large ones.
+// TestLanesFollowTheSizeOfEntries checks that a session applies many ads concurrently if they are small, and few if they are large.
 func TestLanesFollowTheSizeOfEntries(t *testing.T) {
 	s := &session{i: &Ingester{maxLanes: maxLanes, cpuSlots: newSlots(2, 0)}, weight: firstWeight}
 	if most := s.laneLimit(); most != firstLanes {

@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// TestSlotIsGivenBackWhenOthersWait: with more publishers than slots, each has
-// its slice in the order of asking.
+// TestSlotIsGivenBackWhenOthersWait checks that a time slice expires only if another publisher is waiting for the slot.
 func TestSlotIsGivenBackWhenOthersWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlots(1, time.Second)
@@ -52,8 +51,8 @@ func TestSlotIsGivenBackWhenOthersWait(t *testing.T) {
 	})
 }
 
-// TestASmallPublisherDoesNotWaitForAllBusyOnes: of a hundred that always wait for the processor, a few
-// at most come before one that asks now and then.
+// TestASmallPublisherDoesNotWaitForAllBusyOnes runs 100 publishers that constantly compete for CPU slots. A publisher that rarely needs
+// a slot must wait for only a few of them.
 func TestASmallPublisherDoesNotWaitForAllBusyOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlots(2, time.Millisecond)
@@ -90,12 +89,12 @@ func TestASmallPublisherDoesNotWaitForAllBusyOnes(t *testing.T) {
 	})
 }
 
-// TestNewPublishersDoNotOvertakeEachOther: one that waits for the processor has its turn, however many
-// publishers ask for the first time after it.
+// TestNewPublishersDoNotOvertakeEachOther checks that new publishers get a CPU slot in order of arrival, so that later ones cannot
+// starve an earlier one.
 func TestNewPublishersDoNotOvertakeEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlots(1, time.Millisecond)
-		s.virtualTime = time.Second // others have worked for long
+		s.virtualTime = time.Second // as if other publishers had been running for a while
 		var order []int
 		var all sync.WaitGroup
 		for n := range 20 {

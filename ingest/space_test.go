@@ -10,14 +10,14 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestFullDiskLeavesTheAdPending: content waits for room, with back-off, and is
-// neither rejected nor skipped; what needs no room is applied.
+// TestFullDiskLeavesTheAdPending checks that on a full disk, an ad with content is retried with backoff instead of being rejected or
+// skipped. Ads without content are still applied.
 func TestFullDiskLeavesTheAdPending(t *testing.T) {
 	c := newTestChain(t)
-	c.remove("gone") // needs no room
+	c.remove("gone") // needs no space
 	mhs := testMultihashes(t, "a", 40)
 	ad := c.put("a", mhs)
-	update := c.ad(schema.Advertisement{ContextID: []byte("b"), Metadata: bitswap}) // needs none either
+	update := c.ad(schema.Advertisement{ContextID: []byte("b"), Metadata: bitswap}) // needs no space either
 	fs := vfs.NewMem()
 	setFree := func(free uint64) {
 		fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: free, TotalBytes: 1 << 40})

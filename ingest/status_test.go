@@ -11,8 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// TestIndexTimesAreBounded: however often a publisher announces, its status has a week at
-// most, in periods of six hours.
+// TestIndexTimesAreBounded checks that a publisher's status keeps at most a week of indexing times, in periods of six hours.
 func TestIndexTimesAreBounded(t *testing.T) {
 	at := time.Date(2026, 12, 1, 5, 59, 0, 0, time.UTC)
 	times := addIndexTime(nil, at, 3*time.Second)
@@ -29,7 +28,8 @@ func TestIndexTimesAreBounded(t *testing.T) {
 	}
 }
 
-// TestAStatusIsReadWithoutACopy: an assigner reads those of all publishers every second.
+// TestAStatusIsReadWithoutACopy checks that reading a status does not allocate, because an assigner reads the status of every publisher
+// each second. A snapshot must still not change afterwards.
 func TestAStatusIsReadWithoutACopy(t *testing.T) {
 	var e statusEntry
 	for range 2 * historyLength {
@@ -49,13 +49,13 @@ func TestAStatusIsReadWithoutACopy(t *testing.T) {
 	}
 }
 
-// TestOnlyANewAdOfAPublisherThatIsOutOfReachIsAwaited: neither a repeated announce counts, nor one that the
-// signed head contradicts.
+// TestOnlyANewAdOfAPublisherThatIsOutOfReachIsAwaited checks that an announce does not count as awaited if it repeats a known ad, or if
+// the signed head contradicts it.
 func TestOnlyANewAdOfAPublisherThatIsOutOfReachIsAwaited(t *testing.T) {
 	c := newTestChain(t)
 	old := c.put("old", testMultihashes(t, "old", 3))
 	n := openNode(t, vfs.NewMem(), c)
-	n.i.cfg.RetryMin, n.i.cfg.RetryMax = 100*time.Millisecond, 200*time.Millisecond // each try fills n.failed
+	n.i.cfg.RetryMin, n.i.cfg.RetryMax = 100*time.Millisecond, 200*time.Millisecond // each attempt adds to n.failed
 	n.i.headLagTimeout = time.Hour
 	var away atomic.Bool
 	dial := n.i.cfg.Dial

@@ -34,7 +34,7 @@ func TestTroubleIsSortedByWhoseItIs(t *testing.T) {
 		{"too large", ipnihttp.ErrTooLarge, kindBlock},
 		{"refused", errors.New("connection refused"), kindTransport},
 		{"timed out", context.DeadlineExceeded, kindTransport},
-		{"ended by the other side", context.Canceled, kindTransport}, // an end of ours is seen before
+		{"ended by the other side", context.Canceled, kindTransport}, // our own cancellation is handled earlier
 		{"disk full", store.ErrNoSpace, kindLocal},
 		{"disk failed", store.ErrFailed, kindLocal},
 	} {
@@ -78,7 +78,7 @@ func TestTroubleBacksOffAndCountsSinceThePublisherAnswers(t *testing.T) {
 	}
 }
 
-// TestErrorNamesWhatIsMissingOnce: the last error of a publisher is read by people.
+// TestErrorNamesWhatIsMissingOnce checks that a publisher's last error, which operators read, mentions the missing block only once.
 func TestErrorNamesWhatIsMissingOnce(t *testing.T) {
 	for _, what := range []string{"ad", "entries"} {
 		t.Run(what, func(t *testing.T) {

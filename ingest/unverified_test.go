@@ -26,8 +26,8 @@ import (
 
 var errNobodyThere = errors.New("nobody there")
 
-// TestUnverifiedPublishersLeaveNoTrace: a publisher that never shows a valid head is tried for a
-// time and then forgotten, on disk and in memory.
+// TestUnverifiedPublishersLeaveNoTrace checks that a publisher that never serves a valid head is retried for a while, and then deleted
+// from disk and memory.
 func TestUnverifiedPublishersLeaveNoTrace(t *testing.T) {
 	c := newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c)
@@ -47,7 +47,8 @@ func TestUnverifiedPublishersLeaveNoTrace(t *testing.T) {
 	}
 }
 
-// TestAPublisherThatWasDownIsIndexedUnasked: its address was announced while it was down.
+// TestAPublisherThatWasDownIsIndexedUnasked checks that a publisher that was down when it announced is indexed later without another
+// announce.
 func TestAPublisherThatWasDownIsIndexedUnasked(t *testing.T) {
 	c := newTestChain(t)
 	mhs := testMultihashes(t, "a", 3)
@@ -67,7 +68,8 @@ func TestAPublisherThatWasDownIsIndexedUnasked(t *testing.T) {
 	n.wantFound(mhs, "a")
 }
 
-// TestUnverifiedPublishersShareLimits: anybody can announce publishers at the address of a victim.
+// TestUnverifiedPublishersShareLimits checks the rate limits per host and in total. Without them, anyone could flood a victim by
+// announcing publishers at its address.
 func TestUnverifiedPublishersShareLimits(t *testing.T) {
 	now := time.Now()
 	l := newTryLimits(triesASecond, rate.Every(time.Minute/hostTriesAMinute))
@@ -94,7 +96,7 @@ func TestUnverifiedPublishersShareLimits(t *testing.T) {
 	if wait := at("/ip4/192.0.2.1/tcp/80/http"); wait != 0 {
 		t.Errorf("after a success, the next try waits for %s", wait)
 	}
-	for n := 0; n < triesASecond-hostTriesAMinute-1; n++ { // those above count, but for the success
+	for n := 0; n < triesASecond-hostTriesAMinute-1; n++ { // the earlier attempts count too, except the successful one
 		if wait := at(fmt.Sprintf("/ip4/192.0.2.%d/tcp/80/http", 10+n)); wait != 0 {
 			t.Fatalf("of all, try %d waits for %s", n, wait)
 		}
@@ -142,7 +144,8 @@ func TestWaitingRetriesAreCheapAndYieldToNewPublishers(t *testing.T) {
 	})
 }
 
-// TestALaterAnnounceCannotEvadeTheLimitOfItsAddress: the first one waits at another address.
+// TestALaterAnnounceCannotEvadeTheLimitOfItsAddress changes the address of a publisher that is waiting for a rate limit. The limit of
+// the new address must then apply.
 func TestALaterAnnounceCannotEvadeTheLimitOfItsAddress(t *testing.T) {
 	c := newTestChain(t)
 	i := openNode(t, vfs.NewMem(), c).i
@@ -165,7 +168,7 @@ func TestALaterAnnounceCannotEvadeTheLimitOfItsAddress(t *testing.T) {
 	}
 }
 
-// TestAFullTableDropsTheUnverifiedPublisherThatFailedMost: and never a publisher that has shown a head.
+// TestAFullTableDropsTheUnverifiedPublisherThatFailedMost also checks that a publisher that has served a valid head is never evicted.
 func TestAFullTableDropsTheUnverifiedPublisherThatFailedMost(t *testing.T) {
 	known, first, second, third := newTestChain(t), newTestChain(t), newTestChain(t), newTestChain(t)
 	known.put("a", testMultihashes(t, "a", 1))
@@ -203,7 +206,7 @@ func TestAFullTableDropsTheUnverifiedPublisherThatFailedMost(t *testing.T) {
 	}
 }
 
-// TestAHeadThatLagsIsFoundLater: a cache before the publisher shows its old head.
+// TestAHeadThatLagsIsFoundLater simulates a cache in front of the publisher that serves an outdated head for a while.
 func TestAHeadThatLagsIsFoundLater(t *testing.T) {
 	c := newTestChain(t)
 	old := c.put("old", testMultihashes(t, "old", 3))
@@ -242,8 +245,8 @@ func (l lagging) Head(ctx context.Context) (*schema.SignedHead, error) {
 	return &shown, nil
 }
 
-// TestDelayedAdsAreTriedWhenTheirPublisherAnnounces: at once and each time, also if it announces
-// the same head.
+// TestDelayedAdsAreTriedWhenTheirPublisherAnnounces checks that each announce immediately retries the failed ads, even if the head is
+// unchanged.
 func TestDelayedAdsAreTriedWhenTheirPublisherAnnounces(t *testing.T) {
 	c := newTestChain(t)
 	first, second := testMultihashes(t, "first", 3), testMultihashes(t, "second", 3)
@@ -275,7 +278,8 @@ func TestDelayedAdsAreTriedWhenTheirPublisherAnnounces(t *testing.T) {
 	n.sync(c)
 }
 
-// TestAnnouncesWithoutEndCauseFewTries: beyond some, what fails is tried in its time only.
+// TestAnnouncesWithoutEndCauseFewTries checks that announces trigger at most maxEarlyRetries retries. After that, the normal backoff
+// applies.
 func TestAnnouncesWithoutEndCauseFewTries(t *testing.T) {
 	c := newTestChain(t)
 	mhs := testMultihashes(t, "lost", 3)
@@ -298,7 +302,8 @@ func TestAnnouncesWithoutEndCauseFewTries(t *testing.T) {
 	}
 }
 
-// TestAHeadThatLagsIsFoundWithTheNextAnnounce: however long the pause is by then.
+// TestAHeadThatLagsIsFoundWithTheNextAnnounce checks that an announce polls an outdated head immediately, regardless of the current
+// backoff.
 func TestAHeadThatLagsIsFoundWithTheNextAnnounce(t *testing.T) {
 	c := newTestChain(t)
 	old := c.put("old", testMultihashes(t, "old", 3))
@@ -322,7 +327,7 @@ func TestAHeadThatLagsIsFoundWithTheNextAnnounce(t *testing.T) {
 	}
 }
 
-// TestAHeadThatLagsDoesNotWaitForTheBacklog: its next try comes in the middle of a session, too.
+// TestAHeadThatLagsDoesNotWaitForTheBacklog checks that an outdated head is polled again while a session is still busy with older ads.
 func TestAHeadThatLagsDoesNotWaitForTheBacklog(t *testing.T) {
 	c := newTestChain(t)
 	slow := testMultihashes(t, "slow", 3)

@@ -23,7 +23,7 @@ const (
 	piece     = "transport-filecoin-piece-http"
 )
 
-// What we make of each vector.
+// parsed holds the expected result for each test vector.
 var parsed = map[string]struct {
 	records   []string // hex
 	rest      string   // hex
@@ -224,8 +224,8 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// TestProposedCodesHideNoOther: they were never given a length, so what follows them is
-// the next protocol.
+// TestProposedCodesHideNoOther checks that the proposed protocol codes have no length field, so the following bytes are parsed as the
+// next protocol.
 func TestProposedCodesHideNoOther(t *testing.T) {
 	for _, code := range []uint64{0x3d0000, 0x3e0000, 0x3e0001, 0x3e0002} {
 		md := append(varint.ToUvarint(code), varint.ToUvarint(uint64(Bitswap))...)

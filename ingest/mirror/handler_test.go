@@ -26,7 +26,7 @@ func handlerOf(t testing.TB, m *Mirror) *Handler {
 	return h
 }
 
-// serve offers a mirror until the test ends, and returns its base URL without a path.
+// serve serves h until the test ends, and returns its base URL.
 func serve(t testing.TB, h http.Handler) string {
 	t.Helper()
 	srv := httptest.NewServer(h)
@@ -70,15 +70,15 @@ func TestAServedMirrorIsReadWithAndWithoutItsPath(t *testing.T) {
 	})
 }
 
-// answer is what the handler says to one request.
+// answer returns the handler's response to one request.
 func answer(h http.Handler, method, target string) *httptest.ResponseRecorder {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest(method, target, nil))
 	return w
 }
 
-// TestAnswersAreThoseOfTheReference: statuses, headers and lists, and nothing but the
-// mirror's own files.
+// TestAnswersAreThoseOfTheReference checks that statuses, headers and lists match storetheindex, and that only the mirror's own files
+// are served.
 func TestAnswersAreThoseOfTheReference(t *testing.T) {
 	eachPlace(t, func(t *testing.T, cfg Config) {
 		m := open(t, cfg)
@@ -134,7 +134,7 @@ func TestAnswersAreThoseOfTheReference(t *testing.T) {
 	})
 }
 
-// list reads the names in a list, as the reference's client does.
+// list parses the names in a list response, as the client of storetheindex does.
 func list(t *testing.T, w *httptest.ResponseRecorder) (names []string) {
 	t.Helper()
 	if w.Code != 200 || w.Header().Get("Content-Type") != "application/x-ndjson" {
@@ -175,7 +175,7 @@ func TestAListThatBreaksOffSaysSo(t *testing.T) {
 	}
 }
 
-// TestALargeMirrorIsListedInPieces: more files than are read at once.
+// TestALargeMirrorIsListedInPieces lists more files than one directory read returns.
 func TestALargeMirrorIsListedInPieces(t *testing.T) {
 	dir := t.TempDir()
 	want := 1000 + 10
@@ -191,7 +191,7 @@ func TestALargeMirrorIsListedInPieces(t *testing.T) {
 	}
 }
 
-// deadlines notes how long an answer may take.
+// deadlines records the write deadline of a response.
 type deadlines struct {
 	*httptest.ResponseRecorder
 	write time.Time
@@ -199,7 +199,8 @@ type deadlines struct {
 
 func (d *deadlines) SetWriteDeadline(t time.Time) error { d.write = t; return nil }
 
-// TestClientsAreBounded: in time, by the size of what they get, and in number.
+// TestClientsAreBounded checks that the deadline of a response depends on its size, and that the number of concurrent clients is
+// limited.
 func TestClientsAreBounded(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "x.car"), make([]byte, 10*64<<10), 0o644); err != nil {

@@ -21,7 +21,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// memory is a place with files of any content.
+// memory is a read-only, in-memory mirror location with arbitrary files.
 type memory map[string][]byte
 
 func (m memory) Move(context.Context, string, string) error { return errors.New("read only") }
@@ -38,8 +38,7 @@ func (m memory) Get(_ context.Context, name string, limitBytes int64) (io.ReadCl
 func (m memory) Has(_ context.Context, name string) (bool, error) { return m[name] != nil, nil }
 func (m memory) Close()                                           {}
 
-// mirrorOf is a mirror with one file for the ad, as .car and, unless that is
-// nil, as .car.gz.
+// mirrorOf returns a mirror that has content as the ad's .car file. If zipped is not nil, it is the ad's .car.gz file.
 func mirrorOf(t testing.TB, ad cid.Cid, content, zipped []byte) *Mirror {
 	t.Helper()
 	cfg, err := Config{MaxFileBytes: 4 << 20, Uncompressed: zipped == nil}.withDefaults()
@@ -54,8 +53,8 @@ func mirrorOf(t testing.TB, ad cid.Cid, content, zipped []byte) *Mirror {
 	return m
 }
 
-// readAll reads what there is of an ad and checks what a reader may rely on:
-// every block is what its CID names, and errors are those of the package.
+// readAll reads an ad and its entries, and checks the guarantees for readers: every block matches its CID, and Next keeps returning its
+// first error.
 func readAll(t testing.TB, m *Mirror, ad cid.Cid) (blocks int, err error) {
 	t.Helper()
 	b, adErr := m.Ad(t.Context(), ad)
@@ -173,7 +172,7 @@ func TestHostileFilesAreCorrupt(t *testing.T) {
 	}
 }
 
-// cutIndex is the payload of a CARv2 file with more bytes behind it.
+// cutIndex returns the payload of a CARv2 file, with more appended.
 func cutIndex(file []byte, more ...byte) []byte {
 	var h carv2.Header
 	if _, err := h.ReadFrom(bytes.NewReader(file[carv2.PragmaSize:])); err != nil {
@@ -182,7 +181,7 @@ func cutIndex(file []byte, more ...byte) []byte {
 	return append(bytes.Clone(file[h.DataOffset:h.DataOffset+h.DataSize]), more...)
 }
 
-// grown is the file with all that follows the header as its payload.
+// grown returns a CARv2 file whose header declares all remaining bytes of file as its payload.
 func grown(file []byte) []byte {
 	var b bytes.Buffer
 	b.Write(carv2.Pragma)
@@ -191,7 +190,7 @@ func grown(file []byte) []byte {
 	return append(b.Bytes(), file[51:]...)
 }
 
-// TestABombIsGivenUp: 64 MiB of zeros in 64 KiB, and of tiny blocks.
+// TestABombIsGivenUp reads small gzip files that expand to 64 MiB, either of zeros or of tiny blocks.
 func TestABombIsGivenUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -201,7 +200,7 @@ func TestABombIsGivenUp(t *testing.T) {
 	tiny := blockOf(2, 1)
 	section := append([]byte{37}, append(tiny.c.Bytes(), tiny.data...)...)
 	for name, bomb := range map[string][]byte{
-		"one block":   append(cutIndex(start, 0x80, 0x80, 0x80, 0x02), make([]byte, 64<<20)...), // of 4 MiB
+		"one block":   append(cutIndex(start, 0x80, 0x80, 0x80, 0x02), make([]byte, 64<<20)...), // declares 4 MiB
 		"many blocks": cutIndex(start, bytes.Repeat(section, 64<<20/len(section))...),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -222,7 +221,7 @@ func TestABombIsGivenUp(t *testing.T) {
 	}
 }
 
-// TestAHangingBucketIsGivenUp: it answers, sends a little, and nothing more.
+// TestAHangingBucketIsGivenUp covers a bucket that stalls before the headers, before the body, or within the body.
 func TestAHangingBucketIsGivenUp(t *testing.T) {
 	for name, sent := range map[string]int{"no answer": -1, "no bytes": 0, "few bytes": 2000} {
 		t.Run(name, func(t *testing.T) {
@@ -230,7 +229,7 @@ func TestAHangingBucketIsGivenUp(t *testing.T) {
 			file := writeAsReference(t, filepath.Join(t.TempDir(), "x"), blocks)
 			srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.Method != http.MethodGet {
-					return // the bucket is there
+					return // the bucket exists
 				}
 				if sent >= 0 {
 					w.Header().Set("Content-Length", fmt.Sprint(len(file)))
@@ -249,7 +248,8 @@ func TestAHangingBucketIsGivenUp(t *testing.T) {
 	}
 }
 
-// TestAReaderWhoMayNotListFindsWhatIsMissing: S3 answers 403 then, and not 404.
+// TestAReaderWhoMayNotListFindsWhatIsMissing checks that 403 is treated as "not found". S3 returns it for a missing object if the
+// client may not list the bucket.
 func TestAReaderWhoMayNotListFindsWhatIsMissing(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
@@ -282,7 +282,7 @@ func TestOtherFaultsAreNeitherNotFoundNorCorrupt(t *testing.T) {
 	}
 }
 
-// FuzzFile reads any bytes as the file of an ad, plain and compressed.
+// FuzzFile reads arbitrary bytes as the file of an ad, both uncompressed and compressed.
 func FuzzFile(f *testing.F) {
 	blocks := []block{blockOf(1, 5), blockOf(2, 9)}
 	path := filepath.Join(f.TempDir(), "x")

@@ -39,12 +39,12 @@ func s3Server(t testing.TB) (*httptest.Server, *s3mem.Backend) {
 	return srv, backend
 }
 
-// placesOf are configurations of an empty mirror for each kind of place.
+// placesOf returns the configuration of an empty mirror for each kind of location.
 func placesOf(t *testing.T) map[string]Config {
 	srv, _ := s3Server(t)
 	flat := t.TempDir()
 	if err := os.WriteFile(filepath.Join(flat, "README"), nil, 0o644); err != nil {
-		t.Fatal(err) // so that it is not empty
+		t.Fatal(err) // the file makes the directory non-empty
 	}
 	return map[string]Config{
 		"directory":    {URL: "file://" + t.TempDir()},
@@ -54,7 +54,7 @@ func placesOf(t *testing.T) map[string]Config {
 	}
 }
 
-// eachPlace runs a test on each kind of place.
+// eachPlace runs a test for each kind of location.
 func eachPlace(t *testing.T, test func(t *testing.T, cfg Config)) {
 	for name, cfg := range placesOf(t) {
 		t.Run(name, func(t *testing.T) { test(t, cfg) })
@@ -89,8 +89,7 @@ type block struct {
 	data []byte
 }
 
-// blockOf is a block that nothing but its bytes matters of, n of them, always
-// the same for a seed.
+// blockOf returns a block of n pseudo-random bytes that depend only on seed.
 func blockOf(seed uint64, n int) block {
 	var key [32]byte
 	binary.LittleEndian.PutUint64(key[:], seed)
@@ -99,7 +98,7 @@ func blockOf(seed uint64, n int) block {
 	return block{schema.LinkOf(schema.DagCBOR, b), b}
 }
 
-// adOf is an ad and its entries, n blocks.
+// adOf returns the block of an ad, followed by n blocks of entries.
 func adOf(seed uint64, n int) []block {
 	blocks := []block{blockOf(seed<<16, 700)}
 	for i := range n {
@@ -137,7 +136,7 @@ func write(t testing.TB, m *Mirror, blocks []block) {
 	}
 }
 
-// expect reads the ad and its entries, both ways, and compares.
+// expect checks that the mirror has the given ad and entries. It reads the entries both in order and by CID.
 func expect(t testing.TB, m *Mirror, blocks []block) {
 	t.Helper()
 	ad, err := m.Ad(t.Context(), blocks[0].c)
@@ -173,7 +172,7 @@ func entries(t testing.TB, m *Mirror, ad cid.Cid) *Entries {
 	return e
 }
 
-// filesBelow are the paths of all files below dir.
+// filesBelow returns the relative paths of all files below dir.
 func filesBelow(t testing.TB, dir string) []string {
 	t.Helper()
 	var found []string

@@ -48,7 +48,7 @@ func TestWhatIsMissingIsNotFound(t *testing.T) {
 		if _, err := m.Ad(t.Context(), cid.Undef); err == nil {
 			t.Error("an undefined CID is found")
 		}
-		write(t, m, blocks) // what was missing a moment ago is there now
+		write(t, m, blocks) // the earlier miss must not be cached
 		expect(t, m, blocks)
 		e := entries(t, m, blocks[0].c)
 		if _, err := e.Block(blocks[2].c); err != nil {
@@ -114,7 +114,7 @@ func TestWritingAnAdAgainChangesNothing(t *testing.T) {
 			write(t, m, blocks)
 			expect(t, m, blocks)
 		}
-		write(t, m, blocks[:1]) // one without entries does not replace it
+		write(t, m, blocks[:1]) // a file without entries does not replace the complete one
 		expect(t, m, blocks)
 		if used := m.spool.used.Load(); used != 0 {
 			t.Errorf("%d bytes of the spool stay in use", used)

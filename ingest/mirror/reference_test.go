@@ -22,11 +22,10 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// The reference (storetheindex, carstore/carreader.go) reads a file with
-// compress/gzip and go-car's BlockReader, which checks hashes, and writes one
-// with go-car's storage.NewWritable, index and all.
+// The reference implementation is carstore in storetheindex. It reads a file with compress/gzip and go-car's BlockReader, which
+// verifies hashes. It writes a file with go-car's storage.NewWritable, including an index.
 
-// readAsReference is what the reference reads from our file of the ad.
+// readAsReference reads the mirror's file of an ad in the way that the reference does.
 func readAsReference(t *testing.T, m *Mirror, ad cid.Cid) (roots []cid.Cid, blocks []block) {
 	t.Helper()
 	names, err := m.names(ad)
@@ -157,11 +156,10 @@ func TestWeReadWhatTheReferenceWrites(t *testing.T) {
 	}
 }
 
-// TestBytesOfAFile spells out the bytes of a small file by the CARv1
-// specification and the contract.
+// TestBytesOfAFile compares a small file with bytes that are derived from the CARv1 specification and the mirror format.
 func TestBytesOfAFile(t *testing.T) {
 	dir := t.TempDir()
-	os.WriteFile(filepath.Join(dir, "x"), nil, 0o644) // flat
+	os.WriteFile(filepath.Join(dir, "x"), nil, 0o644) // a non-empty directory gets the flat layout
 	m := open(t, Config{URL: dir, Uncompressed: true})
 	blocks := []block{blockOf(1, 5), blockOf(2, 300)}
 	write(t, m, blocks)
@@ -175,7 +173,7 @@ func TestBytesOfAFile(t *testing.T) {
 		[]byte("\xd8\x2a\x58\x25\x00"), ad, []byte("\xd8\x2a\x58\x25\x00"), chunk, // tag 42, 37 bytes, 0, CID
 		[]byte("\x67version\x01"),
 		[]byte{36 + 5}, ad, blocks[0].data,
-		[]byte{0xd0, 0x02}, chunk, blocks[1].data, // 336
+		[]byte{0xd0, 0x02}, chunk, blocks[1].data, // length 336
 	}, nil)
 	if !bytes.Equal(got, want) {
 		t.Errorf("file\n%swant\n%s", hex.Dump(got), hex.Dump(want))

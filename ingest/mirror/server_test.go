@@ -18,8 +18,7 @@ import (
 	"github.com/signpost-index/signpost/store/objects"
 )
 
-// reference answers as the reference's server does: whole files only, whatever range is
-// asked for.
+// reference imitates the mirror server of storetheindex, which ignores ranges and always sends complete files.
 func reference(files map[string][]byte) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/carmirror/", func(w http.ResponseWriter, r *http.Request) {
@@ -55,7 +54,7 @@ func TestTheServerOfTheReferenceIsRead(t *testing.T) {
 	}
 }
 
-// TestAdsAreReadOverOneConnection: their files are longer than what is asked for.
+// TestAdsAreReadOverOneConnection checks that the connection is reused, although Ad reads only the start of each file.
 func TestAdsAreReadOverOneConnection(t *testing.T) {
 	m := open(t, Config{URL: t.TempDir()})
 	var connections atomic.Int32
@@ -68,7 +67,7 @@ func TestAdsAreReadOverOneConnection(t *testing.T) {
 	srv.Start()
 	t.Cleanup(srv.Close)
 	reader := openAs(t, Config{URL: srv.URL})
-	connections.Store(0) // the list may have one of its own
+	connections.Store(0) // ignores the connection of the initial list request
 	for seed := range uint64(20) {
 		blocks := adOf(seed, 30)
 		write(t, m, blocks)
@@ -119,8 +118,8 @@ func TestWhatIsNoMirrorIsRefusedWithTheRemedy(t *testing.T) {
 	}
 }
 
-// TestAMirrorThatIsDownIsOpened: it may answer later, as when all indexers of a pool start
-// at once.
+// TestAMirrorThatIsDownIsOpened checks that opening succeeds while the server is down. It may come up later, for example when all
+// indexers of a pool start together.
 func TestAMirrorThatIsDownIsOpened(t *testing.T) {
 	blocks := adOf(1, 2)
 	file := writeAsReference(t, filepath.Join(t.TempDir(), "x"), blocks)
@@ -148,7 +147,7 @@ func TestAMirrorThatIsDownIsOpened(t *testing.T) {
 	}
 }
 
-// TestAMirrorThatFailsIsLeftAlone: the next ads do not wait for it too.
+// TestAMirrorThatFailsIsLeftAlone checks that after a stall, the next reads skip the mirror instead of waiting for it.
 func TestAMirrorThatFailsIsLeftAlone(t *testing.T) {
 	var asked atomic.Int32
 	blocks := adOf(1, 0)
@@ -179,7 +178,7 @@ func TestAMirrorThatFailsIsLeftAlone(t *testing.T) {
 	}
 }
 
-// TestEndlessFilesAreGivenUp: the ad is there, and blocks without an end follow.
+// TestEndlessFilesAreGivenUp serves a valid ad that is followed by an endless stream of blocks.
 func TestEndlessFilesAreGivenUp(t *testing.T) {
 	ad, tiny := adOf(1, 0), blockOf(2, 1)
 	start := cutIndex(writeAsReference(t, filepath.Join(t.TempDir(), "x"), ad))

@@ -55,7 +55,7 @@ func TestAWriterRefusesWhatNoReaderWouldTake(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		blocks []block
-		want   error // nil: any
+		want   error // nil accepts any error
 	}{
 		{"nothing", nil, nil},
 		{"another ad", []block{ad[1]}, nil},
@@ -137,7 +137,7 @@ func TestWhatACrashLeftIsSweptAtOpen(t *testing.T) {
 	blocks := adOf(1, 3)
 	w := begin(t, m, blocks)
 	w.buffer.Flush()
-	m.Close() // and the writer is forgotten, as when a process dies
+	m.Close() // abandons the writer, as a crash would
 	w.spool.f.Close()
 
 	copies := filepath.Join(dir, ".signpost-incoming")
@@ -189,8 +189,7 @@ func TestASpoolOnAnotherFileSystemIsCopied(t *testing.T) {
 	}
 }
 
-// TestAnUploadThatBreaksLeavesNothing: the way to the server ends in the middle
-// of the body.
+// TestAnUploadThatBreaksLeavesNothing breaks the connection in the middle of the request body.
 func TestAnUploadThatBreaksLeavesNothing(t *testing.T) {
 	srv, backend := s3Server(t)
 	target, err := url.Parse(srv.URL)
@@ -221,8 +220,8 @@ func TestAnUploadThatBreaksLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestMemoryStaysThatOfABlock writes and reads 400 chunks of 256 KiB, which are
-// 100 MiB and do not compress. The short form has a quarter of them.
+// TestMemoryStaysThatOfABlock checks that memory use stays small while 100 MiB of incompressible data are written and read, in 400
+// chunks of 256 KiB.
 func TestMemoryStaysThatOfABlock(t *testing.T) {
 	slowtest.Mark(t)
 	const chunkBytes, limit = 256 << 10, 8 << 20
@@ -266,7 +265,7 @@ func TestMemoryStaysThatOfABlock(t *testing.T) {
 	}
 }
 
-// heap is what is in use after a collection, in bytes.
+// heap returns the bytes in use on the heap after a garbage collection.
 func heap() int64 {
 	runtime.GC()
 	var s runtime.MemStats

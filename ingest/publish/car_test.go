@@ -47,7 +47,7 @@ func TestBuiltCARIsReadByGoCar(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	block, err := store.Get(t.Context(), rawCID([]byte("hello world"))) // by the index we wrote
+	block, err := store.Get(t.Context(), rawCID([]byte("hello world"))) // uses the index that the publisher wrote
 	if err != nil || string(block.RawData()) != "hello world" {
 		t.Errorf("go-car finds %v, %v", block, err)
 	}
@@ -61,7 +61,7 @@ func TestCARsOfBothVersionsAreTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	special := slices.Concat(v1,
-		section(rawCID(blocks[7]), blocks[7]), // a second time
+		section(rawCID(blocks[7]), blocks[7]), // a duplicate
 		section(cid.NewCidV1(cid.Raw, identity), []byte("in the CID")),
 		make([]byte, 500)) // padding
 	var contexts [][]byte
@@ -158,7 +158,7 @@ func TestWhatIsNoCARIsAPlainFile(t *testing.T) {
 	}
 }
 
-// A CAR is not copied: what happens to it afterwards shows, but never as wrong bytes.
+// A CAR is not copied, so later changes to the file can make reads fail. They must never cause wrong bytes to be served.
 func TestCARThatChangesAfterwardsYieldsErrorsOnly(t *testing.T) {
 	blocks := numbered("block", 10)
 	path := tempFile(t, "x.car", carV1(blocks...))
@@ -191,7 +191,7 @@ func TestCARThatChangesAfterwardsYieldsErrorsOnly(t *testing.T) {
 		t.Error("a block of a deleted CAR reads")
 	}
 	p.Close()
-	p = open(t, testConfig(state)) // no reason not to start
+	p = open(t, testConfig(state)) // the problem must not prevent a start
 	if c := p.Contents()[0]; len(c.Problems) != 1 {
 		t.Errorf("problems after a restart: %q", c.Problems)
 	}

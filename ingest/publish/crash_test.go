@@ -19,7 +19,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// A change, and the state directory as it was between its writes.
+// snapshots collects copies of the state directory, taken between the writes of a change.
 type snapshots struct {
 	t    *testing.T
 	from string
@@ -35,8 +35,7 @@ func (s *snapshots) take(step string) {
 	s.dirs, s.name = append(s.dirs, dir), append(s.name, step)
 }
 
-// What is on disk at any moment of a change opens as the state before it or the
-// one after it, and doing the change again leads to the latter.
+// A crash at any point of a change must leave either the old or the new state. Repeating the change must then produce the new state.
 func TestCrashBetweenTheWritesOfAChange(t *testing.T) {
 	slowtest.Mark(t)
 	content := write(t, map[string]string{"a": "hello", "b": randomBytes(1, 300_000)})
@@ -134,7 +133,7 @@ func TestCrashBetweenTheWritesOfAChange(t *testing.T) {
 	}
 }
 
-// fingerprint tells two states apart.
+// fingerprint returns a string that identifies the publisher's state.
 func fingerprint(t *testing.T, p *Publisher) string {
 	t.Helper()
 	head, err := p.Head(t.Context())
@@ -148,7 +147,7 @@ func fingerprint(t *testing.T, p *Publisher) string {
 	return out
 }
 
-// checkServed compares what an indexer would know with what can be fetched.
+// checkServed checks that the content that an indexer would index is exactly the content that can be fetched.
 func checkServed(t *testing.T, p *Publisher) {
 	t.Helper()
 	known := indexer(t, p)
@@ -200,7 +199,7 @@ func TestManifestLineCutShortIsDropped(t *testing.T) {
 			got := fingerprint(t, p)
 			p.Close()
 			if cut == len(longer)-len(whole)-1 && tail == "\n" {
-				continue // that is the whole line again
+				continue // this restores the complete line
 			}
 			if got != before {
 				t.Errorf("cut %d, tail %q: %s", cut, tail, got)
@@ -307,7 +306,7 @@ func TestOneProcessHasTheDirectory(t *testing.T) {
 	if err := cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	_ = cmd.Wait() // killed, says its error
+	_ = cmd.Wait() // the error only reports the kill
 	p := open(t, testConfig(state))
 	if _, err := Open(testConfig(state)); !errors.Is(err, ErrLocked) {
 		t.Errorf("a second time in one process: %v", err)
@@ -315,7 +314,8 @@ func TestOneProcessHasTheDirectory(t *testing.T) {
 	add(t, p, tempFile(t, "f", []byte("x")))
 }
 
-// TestRootLeavesADirectoryToItsUser, who could not change what root has written there.
+// TestRootLeavesADirectoryToItsUser checks that root cannot open another user's state directory. That user could not modify files that
+// root writes.
 func TestRootLeavesADirectoryToItsUser(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
@@ -330,8 +330,8 @@ func TestRootLeavesADirectoryToItsUser(t *testing.T) {
 	}
 }
 
-// A process that is killed while it adds and removes leaves a chain that
-// verifies, holds all that it said was done, and is served.
+// If a process is killed while it adds and removes content, its chain must still verify, contain every change that was reported as
+// done, and be served.
 func TestKilledProcessLeavesAWholeChain(t *testing.T) {
 	slowtest.Mark(t)
 	state := t.TempDir()
@@ -376,8 +376,7 @@ func walkCIDs(t *testing.T, p *Publisher) []string {
 	return out
 }
 
-// churn adds, changes and removes content until it is killed, and prints each
-// advertisement once it is done.
+// churn adds, changes and removes content until it is killed. It prints the CID of each completed advertisement.
 func churn(state string) int {
 	p, err := Open(Config{Dir: state, Key: testKey(1), Addrs: []multiaddr.Multiaddr{testAddr}})
 	if err != nil {
@@ -385,7 +384,7 @@ func churn(state string) int {
 		return 1
 	}
 	for i := 0; ; i++ {
-		path := fmt.Sprintf("%s-content-%d", state, i%5) // beside the state directory
+		path := fmt.Sprintf("%s-content-%d", state, i%5) // next to the state directory
 		data, err := io.ReadAll(random(byte(i), 400_000))
 		if err == nil {
 			err = os.WriteFile(path, data, 0o644)

@@ -22,7 +22,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/publish"
 )
 
-// A storage system lists the multihashes of what it has, serves the blocks itself, and announces.
+// In this example, a storage system serves its blocks itself. It uses the publisher only to advertise and announce their multihashes.
 func ExamplePublisher_AddMultihashes() {
 	ctx := context.Background()
 	srv := httptest.NewUnstartedServer(nil)
@@ -51,7 +51,7 @@ func ExamplePublisher_AddMultihashes() {
 	// Output: found at the publisher: true
 }
 
-// startIndexer runs an indexer that takes announces at the URL.
+// startIndexer runs an indexer that accepts announces at the returned URL.
 func startIndexer() (ix *indexer.Indexer, url string, stop func()) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	check(err)
@@ -63,7 +63,7 @@ func startIndexer() (ix *indexer.Indexer, url string, stop func()) {
 	return ix, "http://" + ln.Addr().String(), func() { cancel(); check(<-ended); ix.Close() }
 }
 
-// provider waits until the indexer finds mh, and returns who has it.
+// provider waits until the indexer finds mh, and returns its provider.
 func provider(ix *indexer.Indexer, mh multihash.Multihash) peer.ID {
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		for result, err := range ix.Finder().Find(context.Background(), mh) {

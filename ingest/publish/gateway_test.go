@@ -64,7 +64,7 @@ func TestEveryAdvertisedBlockIsServed(t *testing.T) {
 	add(t, p, tempFile(t, "2.car", carV2(carV1(numbered("two", 20)...))))
 	s := serve(t, p)
 
-	// As the indexer learns it and as a client fetches it.
+	// Fetch every advertised multihash as a raw block.
 	for _, ad := range walk(t, p) {
 		mhs, _ := entries(t, p, ad)
 		for _, mh := range mhs {
@@ -78,7 +78,7 @@ func TestEveryAdvertisedBlockIsServed(t *testing.T) {
 		}
 	}
 
-	// The whole DAG as a CAR.
+	// Fetch the complete DAG as a CAR.
 	for _, ask := range []struct{ query, accept string }{{"?format=car", ""}, {"", "application/vnd.ipld.car"}} {
 		resp, body := get(t, s, "/ipfs/"+root.String()+ask.query, ask.accept)
 		if resp.StatusCode != http.StatusOK {
@@ -226,13 +226,12 @@ func TestIndexPageNamesRootsAndNoPaths(t *testing.T) {
 	}
 }
 
-// A CAR takes longer than the server's write time-out for as long as its client
-// keeps reading.
+// A CAR response may take longer than the server's write timeout, as long as the client keeps reading.
 func TestLongAnswerOutlivesTheServersTimeout(t *testing.T) {
 	p := open(t, testConfig(t.TempDir()))
 	root := add(t, p, tempFile(t, "big", []byte(randomBytes(1, 4<<20)))).Roots[0]
 	s := httptest.NewUnstartedServer(p.Handler())
-	s.Config.WriteTimeout = time.Nanosecond // over before the answer begins
+	s.Config.WriteTimeout = time.Nanosecond // expires before the response begins
 	s.Start()
 	t.Cleanup(s.Close)
 	resp, err := s.Client().Get(s.URL + "/ipfs/" + root.String() + "?format=car")

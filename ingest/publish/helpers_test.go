@@ -25,7 +25,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// testKey is an Ed25519 key made from n.
+// testKey returns an Ed25519 key that is derived from n.
 func testKey(n byte) crypto.PrivKey {
 	key, _, err := crypto.GenerateEd25519Key(bytes.NewReader(bytes.Repeat([]byte{n}, 64)))
 	if err != nil {
@@ -40,7 +40,7 @@ func testConfig(dir string) Config {
 	return Config{Dir: dir, Key: testKey(1), Addrs: []multiaddr.Multiaddr{testAddr}}
 }
 
-// open opens a publisher that is closed with the test.
+// open opens a publisher, and closes it when the test ends.
 func open(t *testing.T, cfg Config) *Publisher {
 	t.Helper()
 	p, err := Open(cfg)
@@ -64,8 +64,7 @@ func add(t *testing.T, p *Publisher, path string) Added {
 	return a
 }
 
-// write makes files below a new directory, which it returns; names ending in a
-// slash are directories.
+// write creates the files in a new temporary directory and returns that directory.
 func write(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -81,7 +80,7 @@ func write(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-// random is a reader of n bytes that are the same every time.
+// random returns a reader of n pseudo-random bytes that depend only on seed.
 func random(seed byte, n int) io.Reader {
 	return io.LimitReader(rand.NewChaCha8([32]byte{seed}), int64(n))
 }
@@ -103,16 +102,16 @@ func rawCID(data []byte) cid.Cid {
 	return cid.NewCidV1(cid.Raw, mh)
 }
 
-// cidOf is some CID with the multihash.
+// cidOf returns a raw CID with the given multihash.
 func cidOf(mh string) cid.Cid { return cid.NewCidV1(cid.Raw, multihash.Multihash(mh)) }
 
-// section is one block of a CAR.
+// section encodes one block as a CAR section.
 func section(k cid.Cid, data []byte) []byte {
 	b := varint.ToUvarint(uint64(k.ByteLen() + len(data)))
 	return append(append(b, k.Bytes()...), data...)
 }
 
-// carV1 is a CARv1 of raw blocks with the first as root.
+// carV1 returns a CARv1 file of raw blocks. The first block is the root.
 func carV1(blocks ...[]byte) []byte {
 	b := carv1Head(rawCID(blocks[0]).Bytes())
 	for _, data := range blocks {
@@ -121,7 +120,7 @@ func carV1(blocks ...[]byte) []byte {
 	return b
 }
 
-// carV2 wraps a CARv1, with padding around it and an index of nonsense.
+// carV2 wraps a CARv1 file in a CARv2 file that has padding and an invalid index.
 func carV2(v1 []byte) []byte {
 	const padding = 100
 	h := carv2.NewHeader(uint64(len(v1))).WithDataPadding(padding)
@@ -136,7 +135,7 @@ func carV2(v1 []byte) []byte {
 	return b.Bytes()
 }
 
-// numbered is n small different blocks.
+// numbered returns n small, distinct blocks.
 func numbered(prefix string, n int) [][]byte {
 	blocks := make([][]byte, n)
 	for i := range blocks {
@@ -204,8 +203,7 @@ func walkChain(ctx context.Context, src ipnihttp.Source) ([]*schema.Advertisemen
 	return ads, nil
 }
 
-// entries returns all multihashes of an advertisement and the lengths of its
-// chunks, head first.
+// entries returns all multihashes of an advertisement, and the length of each chunk in link order.
 func entries(t *testing.T, src ipnihttp.Source, ad *schema.Advertisement) (mhs []string, chunks []int) {
 	t.Helper()
 	if ad.Entries == schema.NoEntries {
@@ -229,7 +227,7 @@ func entries(t *testing.T, src ipnihttp.Source, ad *schema.Advertisement) (mhs [
 	return mhs, chunks
 }
 
-// indexer is what an indexer that applied the whole chain would know.
+// indexer returns the content that an indexer would have after applying the complete chain.
 func indexer(t *testing.T, src ipnihttp.Source) map[string]map[string]bool {
 	t.Helper()
 	known := make(map[string]map[string]bool) // context ID -> multihashes
@@ -250,7 +248,7 @@ func indexer(t *testing.T, src ipnihttp.Source) map[string]map[string]bool {
 	return known
 }
 
-// pb encodes protobuf fields: the dag-pb of tests is written by hand.
+// pb is a minimal protobuf encoder, with which tests build dag-pb nodes independently of the production code.
 type pb []byte
 
 func (b pb) bytes(field int, v []byte) pb {
@@ -264,7 +262,7 @@ func (b pb) varint(field int, v uint64) pb {
 	return binary.AppendUvarint(b, v)
 }
 
-// dagPB is a node with links and data, and its CID; links precede data.
+// pbLink is a link of a dag-pb node.
 type pbLink struct {
 	cid   cid.Cid
 	name  string

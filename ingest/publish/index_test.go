@@ -15,7 +15,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// mixed is n CIDs of two hash functions and three digest lengths, in no order.
+// mixed returns n unsorted CIDs that use two hash functions and three digest lengths.
 func mixed(t *testing.T, n int) []cid.Cid {
 	t.Helper()
 	out := make([]cid.Cid, 0, n)
@@ -58,7 +58,7 @@ func TestIndexFindsWhatWasPutIn(t *testing.T) {
 	}{{"in memory", 2}, {"by a file", 3*sorterChunk/n + 1}} {
 		t.Run(c.name, func(t *testing.T) {
 			s := newSorter(t.Context(), t.TempDir())
-			for pass := range c.passes { // everything several times: the first place counts
+			for pass := range c.passes { // adds duplicates; the first offset wins
 				for i, k := range cids {
 					if err := s.add(k.Hash(), int64(pass*n+i)); err != nil {
 						t.Fatal(err)
@@ -95,7 +95,7 @@ func TestIndexFindsWhatWasPutIn(t *testing.T) {
 	}
 }
 
-// The index is go-car's format, byte for byte what go-car writes.
+// The index must be identical to the one that go-car writes.
 func TestIndexIsGoCars(t *testing.T) {
 	cids := mixed(t, 500)
 	s := newSorter(t.Context(), t.TempDir())

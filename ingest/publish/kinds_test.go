@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// told adds a path and returns the notes too.
+// told adds a path, and also returns the notes that Add reported.
 func told(t *testing.T, p *Publisher, path string) (a Added, notes string) {
 	t.Helper()
 	a, err := p.Add(t.Context(), path, func(pr Progress) {
@@ -31,7 +31,7 @@ func told(t *testing.T, p *Publisher, path string) (a Added, notes string) {
 	return a, notes
 }
 
-// rooted is a CARv1 with any roots.
+// rooted returns a CARv1 file with arbitrary roots.
 func rooted(t *testing.T, roots []cid.Cid, blocks ...[]byte) []byte {
 	t.Helper()
 	head := fmt.Appendf(nil, "\xa2\x65roots%c", 0x80+len(roots))
@@ -48,12 +48,12 @@ func rooted(t *testing.T, roots []cid.Cid, blocks ...[]byte) []byte {
 	return out
 }
 
-// TestCARsAsPeopleHaveThem: all whole blocks are published and served, no root is told that clients
-// would not find, and one line says what is odd.
+// TestCARsAsPeopleHaveThem covers irregular CAR files. All complete blocks must be published and served, only retrievable roots may be
+// reported, and a one-line note must describe the irregularity.
 func TestCARsAsPeopleHaveThem(t *testing.T) {
 	one, two := numbered("one", 20), numbered("two", 20)
 	a, b := carV1(one...), carV1(two...)
-	indexed := func(v1 []byte) []byte { // as go-car finishes it, with its index
+	indexed := func(v1 []byte) []byte { // returns a CARv2 with an index, as go-car writes it
 		s := newSorter(t.Context(), t.TempDir())
 		if err := s.add(rawCID(one[0]).Hash(), 0); err != nil {
 			t.Fatal(err)
@@ -110,7 +110,7 @@ func TestCARsAsPeopleHaveThem(t *testing.T) {
 	}
 }
 
-// TestWhatIsNamedCARAndIsNone: it becomes a plain file, and a note says so.
+// TestWhatIsNamedCARAndIsNone checks that a file that is named like a CAR but is not one is added as a plain file, with a note.
 func TestWhatIsNamedCARAndIsNone(t *testing.T) {
 	p := open(t, testConfig(t.TempDir()))
 	for _, c := range []struct{ name, content, says string }{
@@ -127,7 +127,7 @@ func TestWhatIsNamedCARAndIsNone(t *testing.T) {
 	}
 }
 
-// TestADirectoryInUse: what cannot be read is left out and named, and the rest is published.
+// TestADirectoryInUse checks that unreadable entries are skipped and reported, and that the rest of the directory is published.
 func TestADirectoryInUse(t *testing.T) {
 	dir := write(t, map[string]string{"a": "stays", "b/c": "also", ".hidden": "x", "sub/.well-known/y": "z", "part.car": string(carV1([]byte("x")))})
 	if err := errors.Join(
@@ -167,7 +167,8 @@ func TestADirectoryInUse(t *testing.T) {
 	}
 }
 
-// TestOneDirectoryUnderTwoNames is one content, which either name changes and removes.
+// TestOneDirectoryUnderTwoNames checks that a directory and a symbolic link to it are the same content, which either name can update or
+// remove.
 func TestOneDirectoryUnderTwoNames(t *testing.T) {
 	dir := write(t, map[string]string{"a": "old"})
 	link := filepath.Join(t.TempDir(), "link")
@@ -195,7 +196,7 @@ func TestOneDirectoryUnderTwoNames(t *testing.T) {
 	}
 }
 
-// TestALinkThatMovesOn replaces what it led to before.
+// TestALinkThatMovesOn checks that adding a symbolic link with a new target replaces the content of the previous target.
 func TestALinkThatMovesOn(t *testing.T) {
 	current := filepath.Join(t.TempDir(), "current")
 	p := open(t, testConfig(t.TempDir()))
@@ -211,7 +212,8 @@ func TestALinkThatMovesOn(t *testing.T) {
 	}
 }
 
-// TestContentWhoseRecordIsLost can be withdrawn by its context ID; a mistyped path is none.
+// TestContentWhoseRecordIsLost checks that content without a local record can be removed by its context ID, and that a mistyped path is
+// not taken for a context ID.
 func TestContentWhoseRecordIsLost(t *testing.T) {
 	p := open(t, testConfig(t.TempDir()))
 	dir := write(t, map[string]string{"cars/1.car": string(carV1([]byte("1"))), "cars/2.car": string(carV1([]byte("2")))})
@@ -240,7 +242,8 @@ func TestContentWhoseRecordIsLost(t *testing.T) {
 	}
 }
 
-// TestAProgramListsItsMultihashes: in any order, under its own context ID, which then has them alone.
+// TestAProgramListsItsMultihashes checks that AddMultihashes accepts multihashes in any order, and replaces the previous content of the
+// context ID.
 func TestAProgramListsItsMultihashes(t *testing.T) {
 	state := t.TempDir()
 	p := open(t, testConfig(state))

@@ -9,8 +9,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// TestMain runs the tests, or, started by one of them, holds a state directory
-// like a process of its own.
+// TestMain runs the tests. If a test has started this binary as a child process, it runs hold or churn instead.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv("SIGNPOST_TEST_HOLD"); dir != "" {
 		os.Exit(hold(dir))
@@ -21,7 +20,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// hold opens dir, says so and waits to be interrupted.
+// hold opens dir, prints "open" and waits for an interrupt.
 func hold(dir string) int {
 	interrupted := make(chan os.Signal, 1)
 	signal.Notify(interrupted, os.Interrupt)

@@ -23,7 +23,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// kinds is the story a chain tells: put, remove, metadata or address, oldest first.
+// kinds summarises the chain with one word per ad, oldest first: put, again, remove or address.
 func kinds(t *testing.T, p *Publisher) string {
 	t.Helper()
 	var out []string
@@ -77,7 +77,7 @@ func TestAdvertisementSaysWhatWasAdded(t *testing.T) {
 				t.Errorf("ad is %s", got)
 			}
 			mhs, _ := entries(t, p, ad)
-			// Three chunks and their node, one small file, the directory.
+			// Expect three chunks and their parent node, one small file, and the directory.
 			if len(mhs) != 6 || a.Multihashes != 6 || a.Blocks != 6 || !slices.Contains(mhs, string(rawCID([]byte("hello world")).Hash())) {
 				t.Errorf("%d multihashes, added %+v", len(mhs), a)
 			}
@@ -124,7 +124,7 @@ func TestUnchangedContentIsNotAdvertisedAgain(t *testing.T) {
 			t.Errorf("%d files in cars, want a CAR and an index", len(files))
 		}
 		p.Close()
-		p = open(t, testConfig(state)) // nor after a restart
+		p = open(t, testConfig(state)) // a restart must not change the result
 	}
 }
 
@@ -156,7 +156,7 @@ func TestChangedContentReplacesTheOld(t *testing.T) {
 	if _, err := p.ReadBlock(t.Context(), first.Roots[0]); err == nil {
 		t.Error("the old root is still served")
 	}
-	// And back: the same context a second time.
+	// Undoing the change advertises the first context again.
 	if err := os.Remove(filepath.Join(dir, "b")); err != nil {
 		t.Fatal(err)
 	}
@@ -282,7 +282,7 @@ func TestUpdateMetadataRepeatsTheEntries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the second time there is nothing to do, also after a restart
+	for range 2 { // the second call is a no-op, even after a restart
 		ads, err := p.UpdateMetadata(t.Context(), both)
 		if err != nil {
 			t.Fatal(err)
@@ -324,7 +324,7 @@ func TestSetAddrsAdvertisesAChangeOnly(t *testing.T) {
 			t.Errorf("set addresses: %s, %v", ad, err)
 		}
 	}
-	set(false, testAddr) // nothing to tell yet
+	set(false, testAddr) // there is no content to advertise yet
 	add(t, p, tempFile(t, "1", []byte("one")))
 	set(false, testAddr)
 	set(true, moved)
@@ -345,7 +345,7 @@ func TestSetAddrsAdvertisesAChangeOnly(t *testing.T) {
 		t.Errorf("no addresses: %v", err)
 	}
 	p.Close()
-	cfg.Addrs = nil // goes on with what was advertised
+	cfg.Addrs = nil // keeps the advertised addresses
 	p = open(t, cfg)
 	add(t, p, tempFile(t, "2", []byte("two")))
 	if ad := walk(t, p)[2]; !slices.Equal(ad.Addresses, []string{moved.String()}) {
@@ -407,7 +407,7 @@ func TestChainOfAnotherIdentityIsRefused(t *testing.T) {
 	if _, err := Open(other); !errors.Is(err, ErrOtherIdentity) {
 		t.Errorf("another provider: %v", err)
 	}
-	open(t, cfg) // a refusal leaves the directory free
+	open(t, cfg) // a failed Open must release the lock
 }
 
 func TestBigContentIsSpreadOverAdvertisements(t *testing.T) {
@@ -470,7 +470,7 @@ func TestChangeThatFailsLeavesNothingBehind(t *testing.T) {
 		t.Errorf("%d files in cars", len(files))
 	}
 
-	p.manifest.f.Close() // a disk that takes no more
+	p.manifest.f.Close() // simulates a failed disk
 	for range 2 {
 		if _, err := p.Add(t.Context(), tempFile(t, "g", []byte("y")), nil); err == nil {
 			t.Error("added without a manifest")
@@ -480,7 +480,7 @@ func TestChangeThatFailsLeavesNothingBehind(t *testing.T) {
 	if _, err := p.ReadBlock(t.Context(), rawCID([]byte("x"))); err != nil {
 		t.Errorf("reading: %v", err)
 	}
-	p.Close() // says that its file is closed
+	p.Close() // reports an error, because the file is already closed
 	p = open(t, p.cfg)
 	check()
 	checkServed(t, p)
@@ -524,7 +524,7 @@ func TestAddsAtTheSameTime(t *testing.T) {
 			_, err := p.Add(t.Context(), path, nil)
 			done <- err
 		}()
-		go func() { // readers meanwhile
+		go func() { // concurrent readers
 			_, err := walkChain(t.Context(), p)
 			done <- err
 		}()

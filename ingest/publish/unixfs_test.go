@@ -45,8 +45,8 @@ func importAs(t *testing.T, profile string, r io.Reader) (cid.Cid, *carWriter) {
 	return root.Cid(), w
 }
 
-// The CIDs were made by go-unixfsnode v1.10.6, data/builder, chunker
-// size-262144, which shares no code with what we import with.
+// The expected CIDs come from data/builder in go-unixfsnode v1.10.6 with the chunker size-262144, which shares no code with our
+// importer.
 func TestFileHasTheCIDOthersGiveIt(t *testing.T) {
 	for _, c := range []struct {
 		name         string
@@ -73,11 +73,11 @@ func TestFileHasTheCIDOthersGiveIt(t *testing.T) {
 	}
 }
 
-// TestNewProfileMakesFewerBlocks: 1,024 chunks of 1 MiB stand below one node, and the CID
-// of a small file is that of any profile.
+// TestNewProfileMakesFewerBlocks checks that Profile2025 uses 1 MiB chunks with up to 1,024 per node. A small file has the same CID in
+// every profile.
 func TestNewProfileMakesFewerBlocks(t *testing.T) {
 	slowtest.Mark(t)
-	chunks := 180 // more than a node of the old profile has
+	chunks := 180 // more than fit in one node of the old profile
 	for _, c := range []struct {
 		data   io.Reader
 		blocks int
@@ -93,8 +93,8 @@ func TestNewProfileMakesFewerBlocks(t *testing.T) {
 	}
 }
 
-// The same by hand, from the UnixFS specification. The node over a single last
-// chunk is Kubo's; go-unixfsnode links the chunk itself.
+// This test builds the expected DAG directly from the UnixFS specification. Like Kubo, it puts a parent node above a single last chunk;
+// go-unixfsnode links the chunk itself.
 func TestFileIsTheDAGOfTheSpecification(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -114,7 +114,7 @@ func TestFileIsTheDAGOfTheSpecification(t *testing.T) {
 func layersByHand(data []byte) cid.Cid {
 	type part struct {
 		link pbLink
-		size uint64 // of the file's bytes below
+		size uint64 // number of file bytes in this subtree
 	}
 	var layer []part
 	for rest := data; len(rest) > 0; {
@@ -150,13 +150,13 @@ func (zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }
 
 func TestRepeatedChunksAreStoredOnce(t *testing.T) {
 	_, w := importStream(t, io.LimitReader(zeros{}, 200*262144))
-	// One leaf of zeros, the full inner node, the short one, the root.
+	// Expect one leaf of zeros, a full inner node, a partial inner node, and the root.
 	if w.Blocks != 4 {
 		t.Errorf("%d blocks, want 4", w.Blocks)
 	}
 }
 
-// Directories of n small files. CIDs as above, BuildUnixFSDirectory.
+// The expected CIDs come from BuildUnixFSDirectory in go-unixfsnode v1.10.6.
 func TestDirectoryIsShardedAboveTheThreshold(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -194,8 +194,8 @@ func TestDirectoryIsShardedAboveTheThreshold(t *testing.T) {
 	}
 }
 
-// readTree reads a UnixFS DAG back through another implementation's eyes: boxo's
-// reader. Symbolic links are "-> target", directories end in a slash.
+// readTree reads a UnixFS DAG with boxo's reader. In the result, symbolic links have the value "-> target", and the names of
+// directories end in a slash.
 func readTree(t *testing.T, p *Publisher, root cid.Cid) map[string]string {
 	t.Helper()
 	store := blockReader{p: p}

@@ -8,7 +8,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// TestTheReferenceReadsAdsAlike: its own ones, and damaged ones.
+// TestTheReferenceReadsAdsAlike compares our decoder with the reference, on the test vectors and on corrupted copies of them.
 func TestTheReferenceReadsAdsAlike(t *testing.T) {
 	seed := seedtest.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))

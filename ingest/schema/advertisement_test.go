@@ -13,7 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// unsigned is a copy of ad without its signatures.
+// unsigned returns a copy of ad without its signatures.
 func unsigned(ad *Advertisement) *Advertisement {
 	u := *ad
 	u.Signature = nil
@@ -152,7 +152,7 @@ func TestEveryKeyTypeSignsAndVerifies(t *testing.T) {
 
 func noKey(id string) (crypto.PrivKey, error) { return nil, fmt.Errorf("no key of %s", id) }
 
-// newAd is a valid unsigned ad.
+// newAd returns a valid, unsigned ad.
 func newAd(provider peer.ID) *Advertisement {
 	return &Advertisement{
 		Provider:  provider.String(),

@@ -10,10 +10,10 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// benchEntries is what publishers put in a chunk by default.
+// benchEntries is the number of multihashes that publishers put in a chunk by default.
 const benchEntries = 16384
 
-// randomChunk is a chunk of n random sha2-256 multihashes, always the same.
+// randomChunk returns a deterministic chunk of n pseudo-random sha2-256 multihashes.
 func randomChunk(n int) *EntryChunk {
 	r := rand.NewChaCha8([32]byte{1})
 	e := &EntryChunk{Next: LinkOf(DagJSON, []byte("next"))}
@@ -35,15 +35,17 @@ func encoded(t testing.TB, codec Codec, e *EntryChunk) (cid.Cid, []byte) {
 	return LinkOf(codec, block), block
 }
 
-// reportChunks is called after the loop over one chunk of benchEntries.
+// reportChunks reports the throughput of a benchmark that processed one chunk of benchEntries multihashes per iteration.
 func reportChunks(b *testing.B, block []byte) {
 	b.SetBytes(int64(len(block)))
 	b.ReportMetric(float64(b.N)*benchEntries/b.Elapsed().Seconds(), "mhs/s")
 }
 
-// BenchmarkChunkDecoder: fast is ChunkDecoder, plain is DecodeEntryChunk, bindnode
-// is go-ipld-prime the way go-libipni uses it, hash is sha2-256 over the block
-// and nothing else, the floor under all of them.
+// BenchmarkChunkDecoder compares these cases:
+//   - fast: ChunkDecoder
+//   - plain: DecodeEntryChunk
+//   - bindnode: go-ipld-prime, as go-libipni uses it
+//   - hash: only the sha2-256 of the block, which is a lower bound for all decoders
 func BenchmarkChunkDecoder(b *testing.B) {
 	for _, codec := range []Codec{DagJSON, DagCBOR} {
 		c, block := encoded(b, codec, randomChunk(benchEntries))

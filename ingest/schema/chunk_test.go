@@ -16,8 +16,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// decodeBoth decodes a block with d and, unless that finds another fault than its shape, with
-// go-ipld-prime as the reference does. It fails the test if they differ.
+// decodeBoth decodes a block with d and with the reference decoder, and fails the test if they disagree. It skips the comparison if d
+// returns an error other than ErrMalformed.
 func decodeBoth(t testing.TB, d *ChunkDecoder, c cid.Cid, block []byte) (e *EntryChunk, skipped int, err error) {
 	t.Helper()
 	chunk, err := d.Decode(c, block)
@@ -81,7 +81,7 @@ func TestChunksOfTheReference(t *testing.T) {
 					t.Errorf("Classify: %v, %v", kind, err)
 				}
 				if skipped > 0 {
-					return // what is skipped cannot be encoded again
+					return // skipped entries cannot be encoded again
 				}
 				again, err := e.Encode(Codec(c.Type()))
 				if err != nil {
@@ -95,8 +95,8 @@ func TestChunksOfTheReference(t *testing.T) {
 	}
 }
 
-// TestTheReferenceAgreesAcrossWindows decodes chunks of many windows, in which
-// entries of all lengths stand in all places.
+// TestTheReferenceAgreesAcrossWindows decodes chunks that span many of the decoder's windows, with entries of random lengths at random
+// offsets.
 func TestTheReferenceAgreesAcrossWindows(t *testing.T) {
 	d := NewChunkDecoder(DefaultLimits)
 	for seed := range uint64(20) {
@@ -104,7 +104,7 @@ func TestTheReferenceAgreesAcrossWindows(t *testing.T) {
 		e := randomChunk(r.IntN(1500))
 		for i := range e.Entries {
 			if r.IntN(40) == 0 {
-				e.Entries[i] = make([]byte, r.IntN(200)) // mostly no multihash
+				e.Entries[i] = make([]byte, r.IntN(200)) // usually not a valid multihash
 			}
 		}
 		for _, codec := range []Codec{DagJSON, DagCBOR} {
@@ -140,8 +140,8 @@ func TestEveryBitCounts(t *testing.T) {
 	}
 }
 
-// TestLinksMayUseAnyStrongHash in full length, and sha2-256 in half of it, as chains of
-// before May 2022 have it.
+// TestLinksMayUseAnyStrongHash checks that links may use any strong hash at full length. It also allows sha2-256 truncated to 16 bytes,
+// which chains used before May 2022.
 func TestLinksMayUseAnyStrongHash(t *testing.T) {
 	d := NewChunkDecoder(DefaultLimits)
 	for _, tt := range []struct {

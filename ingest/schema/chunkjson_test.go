@@ -10,7 +10,8 @@ const (
 	cidOne = "baguqeeramgp3qefa6uni4or3ya4ctgkhyizglja3vir45yrzyqdffdcisjvq"
 )
 
-// jsonShapes are chunks in dag-json: good ones are accepted. $E is an entry with the multihash $M, $N a link with the CID $C.
+// jsonShapes lists entry chunks in dag-json, and whether they are valid. $E stands for an entry with the multihash $M, and $N for a
+// link with the CID $C.
 var jsonShapes = []struct {
 	name string
 	text string

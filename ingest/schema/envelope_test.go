@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// opensAsInLibp2p fails unless openEnvelope and libp2p agree, and returns their verdict.
+// opensAsInLibp2p fails the test unless openEnvelope and libp2p agree, and reports whether they accept the envelope.
 func opensAsInLibp2p(t *testing.T, sealed []byte) bool {
 	t.Helper()
 	var want envelope

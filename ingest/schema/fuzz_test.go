@@ -29,7 +29,7 @@ func FuzzChunkDecoder(f *testing.F) {
 	for _, shape := range jsonShapes {
 		f.Add(false, fillShape(shape.text), uint8(1), uint8(64), uint16(2))
 	}
-	// Reused from input to input, as it is in use.
+	// Decoders are reused across inputs, as in production.
 	decoders := map[Limits]*ChunkDecoder{}
 	f.Fuzz(func(t *testing.T, dagCBOR bool, block []byte, minDigest, maxDigest uint8, maxEntries uint16) {
 		limits := Limits{int(minDigest), int(maxDigest), int(maxEntries)}.orDefault()

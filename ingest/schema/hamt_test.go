@@ -14,7 +14,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// blocks is a set of blocks to fetch from; it counts.
+// blocks is an in-memory block source that counts fetches.
 type blocks struct {
 	m       map[cid.Cid][]byte
 	fetched int
@@ -96,7 +96,7 @@ func TestHAMTsOfTheReference(t *testing.T) {
 	}
 }
 
-// jsonLeaf is a node of n keys, in dag-json, as HAMT's specification has it.
+// jsonLeaf returns a HAMT node with n keys, in dag-json.
 func jsonLeaf(n, first int) string {
 	var pairs []string
 	for i := range n {
@@ -198,14 +198,14 @@ func TestBadHAMTs(t *testing.T) {
 }
 
 func TestHAMTsAreBounded(t *testing.T) {
-	chain := func(b *blocks, levels int) cid.Cid { // levels nodes from root to leaf
+	chain := func(b *blocks, levels int) cid.Cid { // a path of levels nodes from the root to a leaf
 		c := b.put(DagJSON, jsonLeaf(1, 0))
 		for range levels - 2 {
 			c = b.put(DagJSON, jsonInner(c))
 		}
 		return b.put(DagJSON, jsonRoot(jsonInner(c)))
 	}
-	fan := func(b *blocks, width, levels int) cid.Cid { // the same child, width times on each level
+	fan := func(b *blocks, width, levels int) cid.Cid { // each node links width times to the same child
 		c := b.put(DagJSON, jsonLeaf(1, 0))
 		for range levels {
 			c = b.put(DagJSON, jsonInner(slices.Repeat([]cid.Cid{c}, width)...))
@@ -218,7 +218,7 @@ func TestHAMTsAreBounded(t *testing.T) {
 		limits  HAMTLimits
 		mhs     Limits
 		want    error
-		fetched int // at most
+		fetched int // maximum number of fetches
 	}{
 		{"as deep as allowed", func(b *blocks) cid.Cid { return chain(b, 5) }, HAMTLimits{MaxDepth: 5}, Limits{}, nil, 5},
 		{"too deep", func(b *blocks) cid.Cid { return chain(b, 6) }, HAMTLimits{MaxDepth: 5}, Limits{}, ErrTooLarge, 5},

@@ -31,7 +31,7 @@ func TestHeadsOfTheReference(t *testing.T) {
 			}
 			same(t, "signed head", signed, want)
 			if v.Name == "empty-topic" {
-				return // a topic that is there but empty; we leave it out
+				return // our encoder omits an empty topic
 			}
 			again, err := h.Encode()
 			if err != nil {

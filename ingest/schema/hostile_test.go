@@ -11,9 +11,8 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// TestHostileBlocksCostLittle hands every decoder blocks made to cost memory,
-// stack or time far above their size. That they cost no time is shown by the
-// test's ending.
+// TestHostileBlocksCostLittle passes every decoder blocks that are designed to use far more memory, stack or time than their size
+// suggests. Excessive time would show as a test timeout.
 func TestHostileBlocksCostLittle(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -80,7 +79,7 @@ func TestHostileBlocksCostLittle(t *testing.T) {
 				if !errors.Is(err, ErrMalformed) && !errors.Is(err, ErrTooLarge) {
 					t.Errorf("error %v", err)
 				}
-				// All that was allocated, not what was in use at once.
+				// This counts all allocations, not the peak usage.
 				if used := after.TotalAlloc - before.TotalAlloc; used > 100*mib {
 					t.Errorf("%d MiB allocated for a block of %d KiB", used/mib, len(block)>>10)
 				}

@@ -5,13 +5,12 @@ import (
 	"testing"
 )
 
-// What we make of each bad advertisement of the vectors. An ad passes three
-// gates, decode, Verify and CheckIngest; it is refused at one of them with the
-// given error, or passes all and is signed by signer.
+// negativeAds holds the expected result for each invalid advertisement of the test vectors. An ad goes through three checks: decoding,
+// Verify and CheckIngest. gate names the check that fails with err, or is empty if all pass.
 var negativeAds = map[string]struct {
 	gate   string
 	err    error
-	signer string // of those that pass Verify
+	signer string // set if Verify succeeds
 }{
 	"ad-bad-signature":            {"verify", ErrBadSignature, ""},
 	"ad-tampered-metadata":        {"verify", ErrBadSignature, ""},
@@ -71,7 +70,7 @@ func TestBadAdvertisements(t *testing.T) {
 	}
 }
 
-// passGates tells which gate stops an ad.
+// passGates runs the three checks on an ad, and returns the name of the first one that fails.
 func passGates(v negativeVector) (gate, signer string, err error) {
 	ad, err := DecodeAdvertisement(v.CID.Cid, v.Hex)
 	if err != nil {

@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-// TestPlainBytesEndAtTheFirstSpecialByte tries each byte at each place, before each other byte.
+// TestPlainBytesEndAtTheFirstSpecialByte tries every pair of bytes at every offset.
 func TestPlainBytesEndAtTheFirstSpecialByte(t *testing.T) {
 	special := func(c byte) bool { return c == '"' || c == '\\' || c < ' ' || c >= 0x80 }
-	const length = 19 // two words and a rest
+	const length = 19 // two 8-byte words and a remainder
 	for at := range length - 1 {
 		b := bytes.Repeat([]byte{'a'}, length)
 		for two := range 1 << 16 {

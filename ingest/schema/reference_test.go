@@ -16,8 +16,8 @@ import (
 	schemadsl "github.com/ipld/go-ipld-prime/schema/dsl"
 )
 
-// The schema as the reference has it, for bindnode: a decoder that shares no
-// line with ours above the codecs, to compare with.
+// referenceSchema is the IPLD schema of go-libipni. With bindnode, it gives a reference decoder that shares no code with ours above the
+// codecs.
 const referenceSchema = `
 type ExtendedProvider struct {
 	Providers [Provider]
@@ -93,7 +93,7 @@ var referenceTypes = func() *ipldschema.TypeSystem {
 	return ts
 }()
 
-// referenceDecode reads block as the reference does, hash aside.
+// referenceDecode decodes a block as the reference does, without verifying its hash.
 func referenceDecode[T any](codec Codec, name string, block []byte) (*T, error) {
 	nb := bindnode.Prototype((*T)(nil), referenceTypes.TypeByName(name)).Representation().NewBuilder()
 	var err error
@@ -140,8 +140,8 @@ func (r *referenceHead) head() *SignedHead {
 	return h
 }
 
-// stricter reports whether err is of a kind that we refuse and the reference
-// accepts: keys given twice in dag-json, and what is above our limits.
+// stricter reports whether err is for input that we deliberately reject and the reference accepts: duplicate keys in dag-json, and
+// anything above our limits.
 func stricter(err error) bool {
 	for _, why := range []string{"second key", "link of ", "too large"} {
 		if strings.Contains(err.Error(), why) {
@@ -151,8 +151,7 @@ func stricter(err error) bool {
 	return false
 }
 
-// agree fails the test when one of two decoders accepts what the other refuses,
-// or they read different things.
+// agree fails the test if only one of two decoders accepts the input, or if their results differ.
 func agree[T any](t *testing.T, ours T, err error, theirs func() T, theirErr error) {
 	t.Helper()
 	switch {

@@ -16,7 +16,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// Vectors as they lie in testdata; see the README there.
+// The following types describe the test vectors in testdata; see the README there.
 
 type hexBytes []byte
 
@@ -80,7 +80,7 @@ type adFields struct {
 	}
 }
 
-// ad is the unsigned ad with these fields.
+// ad returns an unsigned ad with these fields.
 func (f adFields) ad() *Advertisement {
 	ad := &Advertisement{
 		PreviousID: f.PreviousID.Cid,
@@ -187,7 +187,7 @@ func negativeVectors(t testing.TB, kind string) []negativeVector {
 	return of
 }
 
-// testKeys are the private keys of the vectors by peer ID.
+// testKeys returns the private keys of the test vectors, by peer ID.
 func testKeys(t testing.TB) map[string]crypto.PrivKey {
 	var f struct {
 		Keys []struct {
@@ -231,10 +231,10 @@ func parseB58(t testing.TB, texts []string) []multihash.Multihash {
 	return mhs
 }
 
-// same fails the test when two values differ, nil and empty being the same.
+// same fails the test if two values differ. It treats nil and empty as equal.
 func same(t testing.TB, what string, got, want any) {
 	t.Helper()
-	if reflect.DeepEqual(got, want) { // cmp takes long over many bytes
+	if reflect.DeepEqual(got, want) { // cmp is slow on large byte slices
 		return
 	}
 	opts := cmp.Options{cmpopts.EquateEmpty(), cmp.Comparer(func(a, b cid.Cid) bool { return a == b })}

@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestSmallBlocksComeTogether, and each is the right one: beside large ones, and from a publisher
-// that refuses several at once or answers nonsense.
+// TestSmallBlocksComeTogether checks that small blocks are fetched in batches. Every block must be correct, even if large blocks are
+// mixed in, or the publisher rejects batches or returns invalid ones.
 func TestSmallBlocksComeTogether(t *testing.T) {
 	t.Parallel()
 	whole := func(h http.Handler) http.Handler { return h }
@@ -32,9 +32,9 @@ func TestSmallBlocksComeTogether(t *testing.T) {
 		}
 	}
 	for name, tc := range map[string]struct {
-		large int // of 100 blocks
+		large int // number of large blocks out of 100
 		wrap  func(http.Handler) http.Handler
-		few   bool // requests are far fewer than blocks
+		few   bool // expect far fewer requests than blocks
 	}{
 		"small":      {0, whole, true},
 		"some large": {2, whole, true},
@@ -57,11 +57,11 @@ func TestSmallBlocksComeTogether(t *testing.T) {
 			h := tc.wrap(NewHandler(m))
 			srv := serveTest(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				requests.Add(1)
-				time.Sleep(time.Millisecond) // a round trip
+				time.Sleep(time.Millisecond) // simulates a round trip
 				h.ServeHTTP(w, r)
 			}))
 			p := at(t, m.ID(), srv.URL)
-			if _, err := p.Block(t.Context(), cids[0], HintEntryChunk); err != nil { // tells that there is BlocksPath
+			if _, err := p.Block(t.Context(), cids[0], HintEntryChunk); err != nil { // discovers support for BlocksPath
 				t.Fatal(err)
 			}
 			for some := range slices.Chunk(cids, 50) {
@@ -105,7 +105,7 @@ func TestBlocksPathAnswersInOrder(t *testing.T) {
 	}
 }
 
-// TestBlocksAsksOnce for several blocks, and says which did not come.
+// TestBlocksAsksOnce checks that Blocks sends a single request, and reports which blocks were not delivered.
 func TestBlocksAsksOnce(t *testing.T) {
 	m := newMemory(t)
 	small, large := m.Put([]byte(`"small"`), schema.DagJSON), m.Put(make([]byte, maxBatched+1), schema.DagJSON)

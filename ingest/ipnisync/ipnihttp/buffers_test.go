@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestOnlyRecycledBlocksAreOverwritten fetches blocks of sizes around those of spare buffers.
+// TestOnlyRecycledBlocksAreOverwritten fetches blocks whose sizes are close to those of the pooled buffers.
 func TestOnlyRecycledBlocksAreOverwritten(t *testing.T) {
 	var cids []cid.Cid
 	blocks, rnd := make(map[string][]byte), rand.NewChaCha8([32]byte{1})

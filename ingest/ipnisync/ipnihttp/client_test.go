@@ -48,7 +48,7 @@ func TestAnswersAreBounded(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
 	zeros := func(w io.Writer, n int64) { io.CopyN(w, zeroReader{}, n) }
-	var bomb bytes.Buffer // some KiB
+	var bomb bytes.Buffer // only a few KiB when compressed
 	z := gzip.NewWriter(&bomb)
 	zeros(z, 2*schema.MaxBlockBytes)
 	z.Close()
@@ -107,7 +107,8 @@ func TestPrivateAddressesAreRefused(t *testing.T) {
 	srv := serveTest(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked.Add(1) }))
 	port := srv.Listener.Addr().(*net.TCPAddr).Port
 	c := newTestClient(t, ClientConfig{})
-	for _, host := range []string{"127.0.0.1", "0.0.0.0"} { // both lead to this server; TestOnlyPublicAddressesAreDialled has the others
+	// Both hosts reach the test server. TestOnlyPublicAddressesAreDialled covers other private addresses.
+	for _, host := range []string{"127.0.0.1", "0.0.0.0"} {
 		p := atWith(t, c, m.ID(), fmt.Sprintf("http://%s:%d", host, port))
 		if _, err := p.Block(t.Context(), cids[0], ""); !errors.Is(err, ErrPrivateAddress) {
 			t.Errorf("%s: %v", host, err)
@@ -118,8 +119,8 @@ func TestPrivateAddressesAreRefused(t *testing.T) {
 	}
 }
 
-// A redirect to a private address has to be refused even if the first server is
-// a public one. None is at hand, so here one loopback address stands for it.
+// A redirect to a private address must be rejected even if the first server is public. An exempted loopback address plays the role of
+// the public server.
 func TestRedirectToAPrivateAddressIsRefused(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
@@ -136,7 +137,7 @@ func TestRedirectToAPrivateAddressIsRefused(t *testing.T) {
 	}
 }
 
-// exceptFor makes c's guard let one address through.
+// exceptFor exempts one address from c's check for private addresses.
 func exceptFor(c *Client, address string) {
 	guarded := c.http.Transport.(*http.Transport)
 	dial := guarded.DialContext
@@ -186,7 +187,7 @@ func TestHundredBlocksUseOneConnection(t *testing.T) {
 	t.Cleanup(srv.Close)
 	p := at(t, m.ID(), srv.URL)
 	for i, c := range cids {
-		if i%10 == 9 { // what is not there must not cost the connection either
+		if i%10 == 9 { // a missing block must not close the connection either
 			m.Delete(c)
 		}
 		if _, err := p.Block(t.Context(), c, ""); err != nil && !errors.Is(err, ErrNotFound) {
@@ -233,7 +234,7 @@ func TestUntrustedCertificateIsRefused(t *testing.T) {
 }
 
 func TestNoProxyIsUsed(t *testing.T) {
-	// The environment is read once in a process, so the transport is looked at.
+	// A process reads the proxy environment only once, so inspect the transport instead.
 	c := newTestClient(t, ClientConfig{})
 	if c.http.Transport.(*http.Transport).Proxy != nil {
 		t.Error("a proxy would hide the address that is dialled")

@@ -10,8 +10,7 @@ import (
 	"testing"
 )
 
-// resolving makes c dial like it always does, with names that mean what answer
-// says at that moment. Its guard stays in place.
+// resolving makes c resolve host names by calling answer on each dial. The check for private addresses stays in place.
 func resolving(t *testing.T, c *Client, answer func(name string) string) {
 	t.Helper()
 	tr := c.http.Transport.(*http.Transport)
@@ -28,8 +27,8 @@ func resolving(t *testing.T, c *Client, answer func(name string) string) {
 	}
 }
 
-// A name is looked up for each connection, and what is refused is the address
-// that is connected to: a check before would have seen the public one.
+// The client must check the address that it actually connects to. With DNS rebinding, a separate lookup beforehand could return a
+// public address.
 func TestRebindingIsRefused(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
@@ -50,8 +49,8 @@ func TestRebindingIsRefused(t *testing.T) {
 	}
 }
 
-// A chain of redirects is judged at every step: here the first two servers are
-// let through, and the third, to which a name leads, is not.
+// Every hop of a redirect chain is checked. The first two servers are exempted, and the third has a name that resolves to a private
+// address.
 func TestRedirectChainToAPrivateNameIsRefused(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)

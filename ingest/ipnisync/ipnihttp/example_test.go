@@ -16,13 +16,13 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// A program reads what a publisher has advertised, the newest first.
+// This example reads a publisher's advertisements from newest to oldest.
 func Example() {
 	ctx := context.Background()
 	at, stop := servePhotos()
 	defer stop()
 
-	client := ipnihttp.NewClient(ipnihttp.ClientConfig{AllowPrivate: true}) // it is on this machine
+	client := ipnihttp.NewClient(ipnihttp.ClientConfig{AllowPrivate: true}) // the publisher is on this machine
 	defer client.Close()
 	publisher, err := client.Publisher(at)
 	check(err)

@@ -30,7 +30,8 @@ func TestOnlyPublicAddressesAreDialled(t *testing.T) {
 	}
 }
 
-// TestNoSpecialBlockOfIPv4IsPublic: those of IANA's registry, from the first address to the last, and multicast.
+// TestNoSpecialBlockOfIPv4IsPublic checks the first, middle and last address of IANA's special-purpose blocks and of the multicast
+// range.
 func TestNoSpecialBlockOfIPv4IsPublic(t *testing.T) {
 	for _, text := range []string{
 		"0.0.0.0/8", "10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.0.0.0/24", "192.0.2.0/24",

@@ -41,7 +41,7 @@ func TestMultiaddrVectorsGiveTheirURL(t *testing.T) {
 				t.Fatalf("text and bytes differ: %v, %v, %v", fromText, fromBytes, err)
 			}
 			u, err := ToURL(fromBytes)
-			// Of a unix socket the reference makes a URL that cannot be dialled.
+			// For a Unix socket, go-libipni returns a URL that cannot be dialled. ToURL returns an error instead.
 			if tc.Error != "" || strings.HasPrefix(tc.Multiaddr, "/unix") {
 				if err == nil {
 					t.Errorf("got %s, want an error", u)

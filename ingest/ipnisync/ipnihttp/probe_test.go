@@ -50,14 +50,14 @@ func putAd(t *testing.T, m *Memory, key crypto.PrivKey, change func(*schema.Adve
 	return c
 }
 
-// goodChain is a chain with one good advertisement.
+// goodChain returns a chain with one valid advertisement.
 func goodChain(t *testing.T) (*Memory, cid.Cid) {
 	t.Helper()
 	m := newMemory(t)
 	return m, putAd(t, m, m.key, nil)
 }
 
-// wantProblem checks the verdict on one address.
+// wantProblem checks the result of probing a single address.
 func wantProblem(t *testing.T, v Verdict, want Problem, words ...string) {
 	t.Helper()
 	if len(v.Addresses) != 1 {
@@ -173,7 +173,7 @@ func TestProbeSaysWhatIsWrongWithTheChain(t *testing.T) {
 	}
 }
 
-// headOf serves another head.
+// headOf is a Source that serves a fixed head.
 type headOf struct {
 	Source
 	head *schema.SignedHead

@@ -34,7 +34,7 @@ func newMemory(t testing.TB) *Memory {
 	return NewMemory(key, "/indexer/ingest/mainnet")
 }
 
-// chain fills m with n blocks and a head on the last, and returns their CIDs.
+// chain adds n blocks to m, makes the last one the head, and returns their CIDs.
 func chain(t testing.TB, m *Memory, n int) []cid.Cid {
 	t.Helper()
 	var cids []cid.Cid
@@ -57,7 +57,7 @@ func newTestClient(t testing.TB, cfg ClientConfig) *Client {
 	return c
 }
 
-// serveTest starts a server that is closed with the test.
+// serveTest starts a server, and closes it when the test ends.
 func serveTest(t testing.TB, h http.Handler) *httptest.Server {
 	t.Helper()
 	srv := httptest.NewServer(h)
@@ -78,7 +78,7 @@ func maddr(t testing.TB, rawURL string) multiaddr.Multiaddr {
 	return a
 }
 
-// at is publisher id at the given URLs, asked by a client that may dial loopback.
+// at returns the publisher id at the given URLs, using a client that may dial loopback addresses.
 func at(t testing.TB, id peer.ID, urls ...string) *Publisher {
 	t.Helper()
 	return atWith(t, newTestClient(t, ClientConfig{AllowPrivate: true}), id, urls...)
@@ -287,7 +287,7 @@ func TestLegacyPublisherWithoutThePathIsFoundOnce(t *testing.T) {
 func TestLegacyPathIsNotTakenForAnyPage(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
-	// A site that answers everything it does not know with a page and 200.
+	// This site responds to every other path with status 200 and an HTML page.
 	srv := serveTest(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, Path) {
 			http.NotFound(w, r)
@@ -322,14 +322,14 @@ func TestLegacyPublisherInTroubleHasNotSaidNotFound(t *testing.T) {
 	}
 }
 
-// deadURL refuses connections. Its port stays bound, so no other process gets it.
+// deadURL returns a URL that refuses connections. Its port stays bound, so that no other process can use it.
 func deadURL(t *testing.T) string {
 	t.Helper()
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = syscall.Close(fd) }) // the test needs it no more
+	t.Cleanup(func() { _ = syscall.Close(fd) })
 	err = syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}})
 	at, nameErr := syscall.Getsockname(fd)
 	if err := errors.Join(err, nameErr); err != nil {
@@ -356,17 +356,17 @@ func TestDeadAddressIsPassedOverAndTheGoodOneRemembered(t *testing.T) {
 	if p.Addr().String() != maddr(t, good.URL).String() {
 		t.Errorf("remembers %s", p.Addr())
 	}
-	if n := refused.Load(); n != 2 { // with and without path, once
+	if n := refused.Load(); n != 2 { // one attempt, with and without the path
 		t.Errorf("asked the wrong address %d times", n)
 	}
-	// What the good address says is final.
+	// A "not found" from the working address is final.
 	if _, err := p.Block(t.Context(), schema.LinkOf(schema.DagJSON, nil), ""); !errors.Is(err, ErrNotFound) {
 		t.Errorf("missing block: %v", err)
 	}
 	if n := refused.Load(); n != 2 {
 		t.Errorf("asked the wrong address again")
 	}
-	// While it is away nobody else's "not found" counts.
+	// While the working address is down, a "not found" from another address is not trusted.
 	good.Close()
 	if _, err := p.Block(t.Context(), cids[0], ""); err == nil || errors.Is(err, ErrNotFound) {
 		t.Errorf("with the good address gone: %v", err)

@@ -38,7 +38,7 @@ func TestOnlyWhatPassesSoonIsAskedAgain(t *testing.T) {
 	}
 }
 
-// cutOff ends the connection in the middle of an answer.
+// cutOff closes the connection in the middle of a response.
 func cutOff(w http.ResponseWriter) {
 	conn, buf, err := w.(http.Hijacker).Hijack()
 	if err != nil {
@@ -159,7 +159,7 @@ func TestWhatCannotChangeIsNotTriedAgain(t *testing.T) {
 	}
 }
 
-// held answers nobody until so many requests are there at once.
+// held is a handler that signals each request on arrived, and blocks it until it is released.
 type held struct {
 	next    http.Handler
 	arrived chan struct{}
@@ -205,9 +205,9 @@ func TestRequestsToOnePublisherAreBounded(t *testing.T) {
 				}
 			}
 			go func() { h.release <- struct{}{} }()
-			ask() // so that the connection is there
+			ask() // establishes the connection
 			<-h.arrived
-			// A second object of the publisher counts with the first.
+			// A second Publisher with the same ID shares the limit of the first.
 			q := atWith(t, c, m.ID(), srv.URL)
 			var all sync.WaitGroup
 			for range firstInFlight {
@@ -221,7 +221,7 @@ func TestRequestsToOnePublisherAreBounded(t *testing.T) {
 			if _, err := q.Block(ctx, cids[0], ""); !errors.Is(err, context.Canceled) || q.Stats().InFlight != firstInFlight {
 				t.Errorf("one more: %+v, %v", q.Stats(), err)
 			}
-			// Another publisher on the same host is not held up.
+			// Another publisher on the same host is not blocked.
 			other := atWith(t, c, newMemory(t).ID(), srv.URL)
 			all.Go(func() {
 				if _, err := other.Block(t.Context(), cids[0], ""); err != nil {

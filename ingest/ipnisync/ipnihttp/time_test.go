@@ -18,8 +18,7 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// pipeListener is a server's end of a network without time and sockets of its
-// own, so that it can stand in a synctest bubble.
+// pipeListener is a listener for in-memory connections. It uses no sockets, so it works in a synctest bubble.
 type pipeListener struct {
 	conns chan net.Conn
 	done  chan struct{}
@@ -50,8 +49,7 @@ func (l *pipeListener) dial(ctx context.Context, _, _ string) (net.Conn, error) 
 	}
 }
 
-// pipeClient is a client all of whose connections go to h, for use in a bubble.
-// stop has to be called before its end.
+// pipeClient returns a client whose connections all go to h. The caller must call stop before the synctest bubble ends.
 func pipeClient(cfg ClientConfig, h http.HandlerFunc) (c *Client, stop func()) {
 	l := &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
 	srv := &http.Server{Handler: h, ErrorLog: discardLog}
@@ -69,8 +67,7 @@ func pipeClient(cfg ClientConfig, h http.HandlerFunc) (c *Client, stop func()) {
 
 const pipeURL = "http://pub.example.com"
 
-// send writes so many zeros in pieces, with a pause after each, until the
-// client is gone.
+// send writes total zero bytes in pieces, with a pause between them. It stops early if the client disconnects.
 func send(w http.ResponseWriter, r *http.Request, total, piece int, pause time.Duration) {
 	for total > 0 {
 		n := min(total, piece)
@@ -88,7 +85,7 @@ func fetchZeros(t *testing.T, p *Publisher) (n int, took time.Duration, err erro
 	t.Helper()
 	start := time.Now()
 	e := p.current()
-	e.base.Store(e.root.JoinPath(Path)) // zeros are no block; what they are is not looked at here
+	e.base.Store(e.root.JoinPath(Path)) // skips path discovery, which would reject the zeros as a block
 	b, err := p.Block(t.Context(), schema.LinkOf(schema.DagJSON, nil), "")
 	return len(b), time.Since(start), err
 }
@@ -144,7 +141,7 @@ func TestBodyHasFiveMinutes(t *testing.T) {
 	})
 }
 
-// TestPublisherInTroubleGetsFewerRequests: one that limits rates, for example.
+// TestPublisherInTroubleGetsFewerRequests checks that the client backs off from a publisher that keeps responding with 429.
 func TestPublisherInTroubleGetsFewerRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int64
@@ -173,7 +170,7 @@ func TestPublisherInTroubleGetsFewerRequests(t *testing.T) {
 	})
 }
 
-// TestRedirectsAreNoWayToTakeLonger than an answer may.
+// TestRedirectsAreNoWayToTakeLonger checks that a chain of redirects shares one response timeout.
 func TestRedirectsAreNoWayToTakeLonger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, stop := pipeClient(ClientConfig{}, func(w http.ResponseWriter, r *http.Request) {
@@ -188,8 +185,8 @@ func TestRedirectsAreNoWayToTakeLonger(t *testing.T) {
 	})
 }
 
-// TestASlowPublisherIsNotAskedForMoreThanItCanServe: one that makes entries anew for each request, and
-// does not notice that the client has gone.
+// TestASlowPublisherIsNotAskedForMoreThanItCanServe simulates a publisher that generates entries for each request, and keeps working on
+// requests that the client has abandoned.
 func TestASlowPublisherIsNotAskedForMoreThanItCanServe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var served atomic.Int64
@@ -220,7 +217,7 @@ func TestASlowPublisherIsNotAskedForMoreThanItCanServe(t *testing.T) {
 		if served.Load() < 900 {
 			t.Errorf("%d of 1200 possible answers in ten minutes were in time; %+v", served.Load(), atWith(t, c, id, pipeURL).Stats())
 		}
-		time.Sleep(time.Hour) // the publisher is done with what it was asked in vain
+		time.Sleep(time.Hour) // lets the publisher finish the abandoned requests
 	})
 }
 
@@ -239,11 +236,11 @@ func TestRateIsSharedByAllObjectsOfAPublisher(t *testing.T) {
 			})
 		}
 		all.Wait()
-		// The first second's worth comes at once.
+		// The initial burst covers one second.
 		if took := time.Since(start); took < 2900*time.Millisecond || took > 3100*time.Millisecond {
 			t.Errorf("4 MiB at 1 MiB/s took %v", took)
 		}
-		// Another publisher has a rate of its own.
+		// Each publisher has its own rate limit.
 		if _, took, err := fetchZeros(t, atWith(t, c, newMemory(t).ID(), pipeURL)); err != nil || took > 100*time.Millisecond {
 			t.Errorf("another publisher: %v, %v", took, err)
 		}
@@ -260,7 +257,7 @@ func TestRateHoldsForSmallBodies(t *testing.T) {
 				t.Fatalf("%d bytes, %v", n, err)
 			}
 		}
-		if took := time.Since(start); took.Round(time.Second) != 9*time.Second { // and the first second's worth at once
+		if took := time.Since(start); took.Round(time.Second) != 9*time.Second { // the initial burst covers the tenth second
 			t.Errorf("640 KiB at 64 KiB/s took %v", took)
 		}
 	})
@@ -282,7 +279,7 @@ func TestSlowBodyHoldsLittleOfTheBudget(t *testing.T) {
 		b := NewBudget(64 << 20)
 		var sent, most atomic.Int64
 		c, stop := pipeClient(ClientConfig{}, func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set("Content-Length", "8388608") // it may well say so
+			w.Header().Set("Content-Length", "8388608") // a publisher may declare more than it sends
 			for range 150 {
 				send(w, r, 16<<10, 16<<10, 0)
 				sent.Add(16 << 10)
@@ -309,7 +306,7 @@ func TestSlowBodyHoldsLittleOfTheBudget(t *testing.T) {
 
 func TestWaitingForMemoryIsNoStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := NewBudget(0) // the lane alone
+		b := NewBudget(0) // only the overflow lane is available
 		c, stop := pipeClient(ClientConfig{}, func(w http.ResponseWriter, r *http.Request) { send(w, r, 1<<20, 1<<20, 0) })
 		defer stop()
 		p := atWith(t, c, newMemory(t).ID(), pipeURL)
@@ -377,7 +374,7 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 	for _, tc := range []struct {
 		header   string
 		requests int32
-		took     time.Duration // at least
+		took     time.Duration // minimum duration
 	}{{"20", 2, 20 * time.Second}, {"31", 1, 0}, {"", 2, 0}, {"soon", 2, 0}} {
 		synctest.Test(t, func(t *testing.T) {
 			var asked atomic.Int32
@@ -432,7 +429,7 @@ func TestBudgetLeavesTheLaneOnceThereIsRoom(t *testing.T) {
 		b.Used() != 80+schema.MaxBlockBytes {
 		t.Fatalf("the lane was not given, or %d bytes are used", b.Used())
 	}
-	second.finish(30) // too much for what is left: it stays in the lane
+	second.finish(30) // exceeds the free budget, so it stays in the overflow lane
 	if !second.inOverflow {
 		t.Error("it has left the lane")
 	}

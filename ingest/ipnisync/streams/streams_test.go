@@ -31,7 +31,7 @@ import (
 	"github.com/signpost-index/signpost/internal/p2pdial"
 )
 
-// memory is a chain in memory, and its publisher's key.
+// memory is an in-memory chain with its publisher's key.
 type memory struct {
 	*ipnihttp.Memory
 	key crypto.PrivKey
@@ -88,7 +88,7 @@ func maddr(t testing.TB, rawURL string) multiaddr.Multiaddr {
 	return a
 }
 
-// listenStreams is a publisher's libp2p host on loopback.
+// listenStreams starts a publisher's libp2p host on loopback.
 func listenStreams(t *testing.T, m memory, listen ...string) host.Host {
 	t.Helper()
 	if len(listen) == 0 {
@@ -153,7 +153,7 @@ func isNoStreamHTTP(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "publisher serves no "+ipnihttp.Path+" over libp2p streams")
 }
 
-// wantProblem checks the verdict on one address.
+// wantProblem checks the result of probing a single address.
 func wantProblem(t *testing.T, v ipnihttp.Verdict, want ipnihttp.Problem, words string) {
 	t.Helper()
 	if len(v.Addresses) != 1 || v.Addresses[0].Problem != want || v.OK != (want == "") || !strings.Contains(v.Addresses[0].Text, words) {
@@ -161,7 +161,7 @@ func wantProblem(t *testing.T, v ipnihttp.Verdict, want ipnihttp.Problem, words 
 	}
 }
 
-// TestLibp2pIsRecognisedWhereHTTPIsExpected by a probe.
+// TestLibp2pIsRecognisedWhereHTTPIsExpected checks that a probe recognises a libp2p listener behind an /http address.
 func TestLibp2pIsRecognisedWhereHTTPIsExpected(t *testing.T) {
 	m := newMemory(t)
 	at := listenStreams(t, m).Addrs()[0].Encapsulate(multiaddr.StringCast("/http"))
@@ -430,7 +430,7 @@ func TestStreamOfAnotherPeerIsRefused(t *testing.T) {
 	m, stranger := newMemory(t), newMemory(t)
 	cids := chain(t, m, 1)
 	h := listenStreams(t, stranger)
-	serveStreamsTest(t, h, ipnihttp.NewHandler(m)) // it even has the blocks
+	serveStreamsTest(t, h, ipnihttp.NewHandler(m)) // the impostor even has the right blocks
 	p := atStreams(t, newStreamClient(t, true), m.ID(), h.Addrs()...)
 	if b, err := p.Block(t.Context(), cids[0], ""); err == nil {
 		t.Errorf("fetched %q", b)
@@ -472,14 +472,14 @@ func TestStreamRedirectElsewhereIsNotFollowed(t *testing.T) {
 	}
 }
 
-// refusing is an address that refuses connections. Its port stays bound, so no other process gets it.
+// refusing returns an address that refuses connections. Its port stays bound, so that no other process can use it.
 func refusing(t *testing.T) multiaddr.Multiaddr {
 	t.Helper()
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = syscall.Close(fd) }) // the test needs it no more
+	t.Cleanup(func() { _ = syscall.Close(fd) })
 	err = syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}})
 	at, nameErr := syscall.Getsockname(fd)
 	if err := errors.Join(err, nameErr); err != nil {
@@ -503,7 +503,7 @@ func TestProbeOverStreams(t *testing.T) {
 	v := newStreamClient(t, true).Probe(t.Context(), peer.AddrInfo{ID: m.ID(), Addrs: h.Addrs()})
 	wantProblem(t, v, "", head.String())
 	wantProblem(t, c.Probe(t.Context(), peer.AddrInfo{ID: newMemory(t).ID(), Addrs: []multiaddr.Multiaddr{refusing(t)}}), ipnihttp.ProblemRefused, "127.0.0.1")
-	// Indexers fall back to it if the HTTP address fails.
+	// Indexers fall back to the libp2p address if the HTTP address fails.
 	srv := serveTest(t, http.NotFoundHandler())
 	v = newStreamClient(t, true).Probe(t.Context(), peer.AddrInfo{ID: m.ID(), Addrs: append(h.Addrs(), maddr(t, srv.URL))})
 	if !v.OK || !v.Addresses[0].OK || v.Addresses[1].Problem != ipnihttp.ProblemNotFound {
