@@ -30,7 +30,7 @@ func newKey(t *testing.T) crypto.PrivKey {
 	return key
 }
 
-// openTest opens a Gossip that is closed with the test.
+// openTest opens a Node, and closes it when the test ends.
 func openTest(t *testing.T, cfg Config) *Node {
 	t.Helper()
 	if cfg.Key == nil {
@@ -95,7 +95,7 @@ func receive(t *testing.T, from <-chan message.Announce) message.Announce {
 	}
 }
 
-// pair is a listening receiver and a sender that only dials.
+// pair returns a receiver that listens, a sender that has dialled it, and the channel of received announces.
 func pair(t *testing.T) (receiver, sender *Node, received <-chan message.Announce) {
 	t.Helper()
 	receiver = openTest(t, Config{Listen: []string{loopback}})
@@ -147,8 +147,7 @@ func TestOwnRepublicationsAreNotHeard(t *testing.T) {
 	if err := relay.Republish(t.Context(), direct); err != nil {
 		t.Fatal(err)
 	}
-	// What the relay publishes on its own behalf it does hear, as a publisher
-	// and an indexer may share a host.
+	// The relay does receive its own announces, because a publisher and an indexer may share a host.
 	own := &message.Message{Cid: testCID(t, 2)}
 	if err := relay.Publish(t.Context(), own); err != nil {
 		t.Fatal(err)
@@ -173,8 +172,7 @@ func TestBusyReceiverLosesAnnouncesAndIsCounted(t *testing.T) {
 			return errors.New("not wanted")
 		})
 	}()
-	// Publishing before Run has subscribed reaches nobody, so publish until the
-	// first has arrived.
+	// Messages published before Run has subscribed are lost, so publish until the first one arrives.
 	published := 0
 	publish := func() {
 		published++
@@ -193,8 +191,7 @@ func TestBusyReceiverLosesAnnouncesAndIsCounted(t *testing.T) {
 	for range 2 * maxWaiting {
 		publish()
 	}
-	// Publish returns before the last ones are delivered; an answer of the event
-	// loop says that they are.
+	// Publish returns before delivery. ListPeers goes through the same event loop, so it waits until the messages are delivered.
 	g.topic.ListPeers()
 	dropped := metric(t, registry, "signpost_announce_gossip_dropped_messages_total", "")
 	if dropped < maxWaiting/2 {
@@ -210,7 +207,7 @@ func TestBusyReceiverLosesAnnouncesAndIsCounted(t *testing.T) {
 	}
 }
 
-// careless is a peer of the topic that does not check what it publishes.
+// careless joins the topic as a peer that does not validate what it publishes.
 func careless(t *testing.T, target peer.AddrInfo) *pubsub.Topic {
 	t.Helper()
 	h, err := newHost(Config{Key: newKey(t)})
@@ -249,7 +246,7 @@ func TestMalformedGossipIsNotDelivered(t *testing.T) {
 	if err := topic.Publish(t.Context(), []byte("no announce either")); err != nil {
 		t.Fatal(err)
 	}
-	// Good messages go on arriving while the bad one is being refused.
+	// Valid messages must still arrive while the malformed one is rejected.
 	for i := 0; metric(t, registry, "signpost_announce_gossip_messages_total", outcomeMalformed) == before; i++ {
 		m := &message.Message{Cid: testCID(t, i)}
 		data, err := m.EncodeCBOR()
@@ -301,7 +298,7 @@ func gatherCount(r *prometheus.Registry) (int, error) {
 	return len(families), err
 }
 
-// metric is the value of a counter, of the given outcome if it has any.
+// metric returns the value of a counter. If outcome is not empty, it selects the series with that label.
 func metric(t *testing.T, r *prometheus.Registry, name, outcome string) float64 {
 	t.Helper()
 	families, err := r.Gather()

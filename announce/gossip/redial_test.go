@@ -18,8 +18,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/droptest"
 )
 
-// TestLostPeerIsDialledAgain watches connections, not libp2p's events: it emits none if the
-// peer is back before it has looked.
+// TestLostPeerIsDialledAgain watches connections instead of libp2p's events, because libp2p emits no event if the peer reconnects
+// before the loss is noticed.
 func TestLostPeerIsDialledAgain(t *testing.T) {
 	receiver, sender, _ := pair(t)
 	swarm := receiver.host.Network()
@@ -38,11 +38,10 @@ func TestLostPeerIsDialledAgain(t *testing.T) {
 	}
 }
 
-// gate is a TCP listener that slams the door until it is opened, and then
-// passes connections on.
+// gate is a TCP listener that closes every connection until the gate is opened. After that, it forwards connections.
 type gate struct {
 	net.Listener
-	refused chan struct{} // a token for each connection turned away
+	refused chan struct{} // receives a value for each rejected connection
 	open    chan struct{}
 	conns   sync.WaitGroup
 }
@@ -87,7 +86,7 @@ func forward(c net.Conn, target string) {
 	back.Wait()
 }
 
-// lines is a log target that can be read while it is written, line by line.
+// lines is a log destination that sends each line to the channel.
 type lines chan string
 
 func (l lines) Write(p []byte) (int, error) {
@@ -114,7 +113,7 @@ func TestUnreachablePeerIsDialledUntilItIsThere(t *testing.T) {
 		Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
 	start := time.Now()
-	for range 12 { // dials that fail, a millisecond after the first and then up to 12
+	for range 12 { // failed dials, with a backoff that starts at 1 ms
 		<-gate.refused
 	}
 	if took := time.Since(start); took < 80*time.Millisecond {
@@ -126,7 +125,7 @@ func TestUnreachablePeerIsDialledUntilItIsThere(t *testing.T) {
 		t.Fatal(err)
 	}
 	receive(t, received)
-	// One line when it was not reached, however often, and one when it was.
+	// The log has one line for all the failed dials, and one for the successful one.
 	for _, want := range []string{"gossip peer is unreachable", "gossip peer connected"} {
 		if line := <-log; !strings.Contains(line, want) {
 			t.Errorf("logged %s instead of %q", line, want)
@@ -152,7 +151,7 @@ func TestAnnouncesArriveAgainAfterADroppedConnection(t *testing.T) {
 
 	proxy.Drop()
 	dropped := time.Now()
-	limit := time.After(35 * time.Second) // the default keep-alive of libp2p needs 40
+	limit := time.After(35 * time.Second) // libp2p's default keep-alive would take 40 seconds
 	for n := 0; ; n++ {
 		if err := sender.Publish(t.Context(), &message.Message{Cid: testCID(t, n)}); err != nil {
 			t.Fatal(err)

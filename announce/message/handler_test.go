@@ -39,8 +39,8 @@ func TestRecordedExchangesReplay(t *testing.T) {
 	})
 	for _, e := range file.Exchanges {
 		t.Run(e.Peer+" "+e.Method+" "+e.Note, func(t *testing.T) {
-			// The assigner of storetheindex knows neither OPTIONS nor JSON, and its
-			// indexer no JSON with a charset; this handler knows them all.
+			// This handler accepts more than storetheindex, whose assigner supports neither OPTIONS nor JSON, and whose indexer rejects
+			// JSON with a charset.
 			want := e.Status
 			if e.Peer == "assigner" && e.Method == "OPTIONS" {
 				want = http.StatusOK
@@ -94,7 +94,7 @@ func TestHandlerHandsOverTheAnnounce(t *testing.T) {
 	}
 }
 
-// TestJSONIsKnownByItsMediaType, as many HTTP libraries add a charset.
+// TestJSONIsKnownByItsMediaType checks that parameters of the content type are ignored, because many HTTP libraries add a charset.
 func TestJSONIsKnownByItsMediaType(t *testing.T) {
 	m, err := DecodeCBOR(unhex(t, vectors(t)[1].CBORHex))
 	if err != nil {
@@ -150,7 +150,7 @@ func TestHandlerRefusesBodiesBeyondTheLimit(t *testing.T) {
 	called := false
 	srv := httptest.NewServer(NewHandler(func(context.Context, Announce) error { called = true; return nil }))
 	defer srv.Close()
-	// A good message with a long tail: the tail would be ignored if it were read.
+	// Send a valid message with a lot of trailing data. The decoder would ignore that data, so only the size limit rejects it.
 	body := append(unhex(t, vectors(t)[1].CBORHex), make([]byte, MaxMessageBytes)...)
 	req, err := http.NewRequest("PUT", srv.URL+"/announce", bytes.NewReader(body))
 	if err != nil {
@@ -177,7 +177,7 @@ func TestHandlerLeavesOtherPathsAlone(t *testing.T) {
 	}
 }
 
-// receiver is a server that keeps the last request it got.
+// receiver is a server that records the last request.
 type receiver struct {
 	*httptest.Server
 	path, query, contentType, userAgent string
@@ -304,7 +304,7 @@ func TestSenderErrorCarriesStatusAndKind(t *testing.T) {
 	}
 }
 
-// unused is a transport that no request may reach.
+// unused is a transport that fails the test if it receives a request.
 type unused struct{ t *testing.T }
 
 func (u unused) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -337,7 +337,7 @@ func TestSenderRefusesBadInput(t *testing.T) {
 func TestSenderStopsWithItsContext(t *testing.T) {
 	stalled := make(chan struct{})
 	srv := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // only then does the server notice a leaving client
+		_, _ = io.Copy(io.Discard, r.Body) // the server detects a disconnect only after the body is read
 		close(stalled)
 		<-r.Context().Done()
 	}))

@@ -148,7 +148,7 @@ func TestNegativeVectorsAreRefused(t *testing.T) {
 	}
 }
 
-// The start of a valid message up to its addresses: array of three, the CID.
+// These are the prefixes of valid messages up to the addresses: the header of an array with three or four elements, and the CID.
 const (
 	start3 = "83d82a58260001a9021220d384beb0c7fe5c89c22c2e14039cf2348cbfbbbb72e8034fe52c2a0bde20ca51"
 	start4 = "84d82a58260001a9021220d384beb0c7fe5c89c22c2e14039cf2348cbfbbbb72e8034fe52c2a0bde20ca51"
@@ -348,8 +348,8 @@ func FuzzDecodeJSON(f *testing.F) {
 	})
 }
 
-// checkDecoded holds what every decoder promises: a typed error, or a message
-// that survives both encodings and can be read by both sets of rules.
+// checkDecoded checks the guarantee of every decoder. It returns either ErrMalformed, or a message that survives a round trip through
+// both encodings and on which Direct and Gossiped do not panic.
 func checkDecoded(t *testing.T, m *Message, err error) {
 	if err != nil {
 		if !errors.Is(err, ErrMalformed) {
@@ -377,7 +377,7 @@ func checkDecoded(t *testing.T, m *Message, err error) {
 	}
 	for form, other := range map[string]*Message{"cbor": again, "JSON": fromText} {
 		if other.Cid != m.Cid || !bytes.Equal(other.ExtraData, m.ExtraData) ||
-			form == "cbor" && other.OrigPeer != m.OrigPeer || // JSON replaces bytes that are no UTF-8
+			form == "cbor" && other.OrigPeer != m.OrigPeer || // JSON replaces invalid UTF-8
 			!cmp.Equal(addrStrings(other.Addrs), addrStrings(m.Addrs)) {
 			t.Fatalf("%s: %+v became %+v", form, m, other)
 		}

@@ -68,8 +68,7 @@ func TestSeenIsNewForOneOfMany(t *testing.T) {
 	}
 }
 
-// TestKeyTellsAnnouncesApart: an announce of the same head by another
-// publisher, or at other addresses, is another announce.
+// TestKeyTellsAnnouncesApart checks that the key of an announce depends on its publisher, head and addresses.
 func TestKeyTellsAnnouncesApart(t *testing.T) {
 	of := func(publisher, head string, addrs ...string) Announce {
 		mh, err := multihash.Sum([]byte(head), multihash.SHA2_256, -1)
