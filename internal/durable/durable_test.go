@@ -46,10 +46,10 @@ func wantFiles(t *testing.T, dir string, n int) {
 	}
 }
 
-// TestLockIsOfOneHolder at a time, and leaves what the file has alone.
+// TestLockIsOfOneHolder checks that the lock is exclusive, and that it does not change the contents of the file.
 func TestLockIsOfOneHolder(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "lock")
-	if err := os.WriteFile(path, []byte("41"), 0o644); err != nil { // as older programs made it
+	if err := os.WriteFile(path, []byte("41"), 0o644); err != nil { // older releases wrote a process ID
 		t.Fatal(err)
 	}
 	for range 2 {

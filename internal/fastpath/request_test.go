@@ -10,7 +10,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// TestPlainLookupsAreReadQuickly: most clients' requests are not left to net/http.
+// TestPlainLookupsAreReadQuickly checks that the fast path handles the requests of common clients, without falling back to net/http.
 func TestPlainLookupsAreReadQuickly(t *testing.T) {
 	for _, raw := range []string{
 		"GET /cid/bafybeib HTTP/1.1\r\nHost: localhost:3000\r\nUser-Agent: Go-http-client/1.1\r\nAccept: application/x-ndjson\r\nAccept-Encoding: gzip\r\n\r\n",
@@ -23,7 +23,8 @@ func TestPlainLookupsAreReadQuickly(t *testing.T) {
 	}
 }
 
-// readBoth returns how much of raw is read as a plain lookup. Then net/http has to read the same.
+// readBoth returns the number of bytes of raw that the fast path parses as a lookup. If there are any, net/http must parse the same
+// request.
 func readBoth(t *testing.T, raw []byte) (size int) {
 	t.Helper()
 	q := newParser(t.Context(), "")

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// TestIdleConnectionsKeepNoLongAnswers: thousands of them may have asked for one.
+// TestIdleConnectionsKeepNoLongAnswers checks that a connection releases its buffer after a large response, because there may be
+// thousands of idle connections.
 func TestIdleConnectionsKeepNoLongAnswers(t *testing.T) {
 	ours, theirs := net.Pipe()
 	defer ours.Close()

@@ -22,7 +22,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// lookupEcho tells what it was asked, or answers in the way that the path names.
+// lookupEcho echoes the request, or responds in the way that the path selects.
 func lookupEcho(w http.ResponseWriter, r *http.Request) {
 	_, way, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
 	text := strings.Repeat("0123456789", 10_000)
@@ -94,7 +94,7 @@ func startServers(t testing.TB) (fast, plain string) {
 	return ours.Addr().String(), theirs.Addr().String()
 }
 
-// talk sends raw requests at once and returns what came back, as a client reads it.
+// talk sends raw, which may contain pipelined requests, and returns the responses as a client sees them.
 func talk(t testing.TB, addr, raw string) (said []string) {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
@@ -119,8 +119,7 @@ func talk(t testing.TB, addr, raw string) (said []string) {
 	}
 }
 
-// TestLookupsAreServedAsNetHTTPDoes: what a client sees does not depend on who has read its
-// request.
+// TestLookupsAreServedAsNetHTTPDoes checks that a client sees the same responses from the fast path as from net/http.
 func TestLookupsAreServedAsNetHTTPDoes(t *testing.T) {
 	fast, plain := startServers(t)
 	const end = " HTTP/1.1\r\nHost: a.example:80\r\nAccept: */*\r\n\r\n"
@@ -159,7 +158,7 @@ func TestLookupsAreServedAsNetHTTPDoes(t *testing.T) {
 	}
 }
 
-// TestALookupEndsWhenItsClientLeaves, although nothing is written to it.
+// TestALookupEndsWhenItsClientLeaves checks that a disconnect cancels the request's context, even if the handler writes nothing.
 func TestALookupEndsWhenItsClientLeaves(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -192,7 +191,7 @@ func TestALookupEndsWhenItsClientLeaves(t *testing.T) {
 	}
 }
 
-// failsOnce is a listener whose process has no file descriptors left for a moment.
+// failsOnce is a listener whose first Accept fails, as if the process had run out of file descriptors.
 type failsOnce struct {
 	net.Listener
 	failed atomic.Bool
@@ -205,7 +204,7 @@ func (l *failsOnce) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-// TestServeGoesOnAfterAnErrorThatPasses: it does not stay deaf.
+// TestServeGoesOnAfterAnErrorThatPasses checks that Serve keeps accepting connections after a temporary error.
 func TestServeGoesOnAfterAnErrorThatPasses(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 
 var errSilent = errors.New("silent")
 
-// TestRequestsSayWhatIsWanted, and answers are read as they were asked for.
+// TestRequestsSayWhatIsWanted checks the method, URL, headers and body of requests, and the decoding of responses.
 func TestRequestsSayWhatIsWanted(t *testing.T) {
 	var got string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -48,7 +48,7 @@ func TestRequestsSayWhatIsWanted(t *testing.T) {
 	}
 }
 
-// TestErrorsSayWhatWentWrong: what was refused, too long, unreadable or never came.
+// TestErrorsSayWhatWentWrong checks the errors for rejected requests, and for responses that are too long, malformed or missing.
 func TestErrorsSayWhatWentWrong(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/gone" {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestASetHasWhatWasAdded, once, and tells which tags a number has.
+// TestASetHasWhatWasAdded compares a set with a map, including the tags that AppendTags returns.
 func TestASetHasWhatWasAdded(t *testing.T) {
 	const tag = 4
 	rng := rand.New(rand.NewPCG(1, 2))

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
-// owner has the whole chain of height ads.
+// owner returns the reading of an owner that has the complete chain up to height.
 func owner(id peer.ID, height uint64) Reading {
 	return Reading{Indexer: id, PublisherRole: admin.PublisherRole{
 		Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: mark(height), Height: height,
@@ -22,7 +22,7 @@ func owner(id peer.ID, height uint64) Reading {
 
 func mark(height uint64) string { return strings.Repeat("|", int(height)) }
 
-// with is r after some changes.
+// with returns a copy of r that change has modified.
 func (r Reading) with(change func(*Reading)) Reading {
 	change(&r)
 	return r
@@ -32,7 +32,7 @@ func silent(r *Reading)  { r.Silent = true }
 func awaited(r *Reading) { r.Awaited = true }
 func failing(r *Reading) { r.LastError = "refused" }
 
-// frozen at its height, after which more ads came.
+// frozen freezes the indexer at its current height, and makes it skip more ads after that.
 func frozen(more uint64) func(*Reading) {
 	return func(r *Reading) {
 		r.Frozen, r.Ranges = true, []admin.Range{{To: r.Mark}}
@@ -42,14 +42,14 @@ func frozen(more uint64) func(*Reading) {
 	}
 }
 
-// offChain has parts that the publisher no longer serves; without names: it does not say which.
+// offChain gives the indexer content that the publisher no longer serves. Without parts, that content has no names.
 func offChain(parts ...string) func(*Reading) {
 	return func(r *Reading) { r.OffChain, r.OffChainParts = true, parts }
 }
 
 func pending(n int) func(*Reading) { return func(r *Reading) { r.Pending = n } }
 
-// from goes on after an ad.
+// from makes the indexer's range start after the ad at height.
 func from(height uint64) func(*Reading) {
 	return func(r *Reading) { r.Ranges = []admin.Range{{From: mark(height)}} }
 }
@@ -113,7 +113,7 @@ func TestWhatClientsDoNotFindIsNeverIndexed(t *testing.T) {
 	}
 }
 
-// TestReadingsFromElsewhereAreBounded, and what they say of heights.
+// TestReadingsFromElsewhereAreBounded checks the limit on the number of ranges, and that a huge height does not overflow.
 func TestReadingsFromElsewhereAreBounded(t *testing.T) {
 	many := owner("x", 1).with(func(r *Reading) { r.Ranges = make([]admin.Range, maxRanges) })
 	if Readable([]Reading{many}) || !Readable([]Reading{owner("x", 1), owner("y", 1)}) {
@@ -125,8 +125,8 @@ func TestReadingsFromElsewhereAreBounded(t *testing.T) {
 	}
 }
 
-// TestARecordOfAnIndexerThatFollowsIsBelieved, although a frozen one passed the newest
-// advertisement later, without its content.
+// TestARecordOfAnIndexerThatFollowsIsBelieved checks that the provider record of an active indexer wins over that of a frozen one,
+// which processed the same ad later but skipped its content.
 func TestARecordOfAnIndexerThatFollowsIsBelieved(t *testing.T) {
 	now := time.Now()
 	ad := cid.MustParse("baguqeera2ocl5mgh7zoitqrmfykahhhsgsgl7o53oluagt7ffqvaxxrazjiq")

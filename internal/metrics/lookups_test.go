@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// TestLookupsAreThoseOfNow: what was before, and requests that are no lookups, do not count, and what nobody
-// watched is not zero.
+// TestLookupsAreThoseOfNow checks that the figures cover only recent lookups and no other requests. A period without samples must be
+// reported as unknown, not as zero.
 func TestLookupsAreThoseOfNow(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	buckets := prometheus.ExponentialBuckets(1, 2, 4)
@@ -50,7 +50,7 @@ func TestLookupsAreThoseOfNow(t *testing.T) {
 	look(rateWindow, 0, 0)
 	look(2*rateWindow, -1, 0)
 
-	// An indexer hangs: a few slow lookups show within seconds, among many quick ones of the minute.
+	// If an indexer hangs, a few slow lookups must show within seconds, despite the many fast ones in the same minute.
 	put("cid", 0.5, 50_000)
 	look(45*time.Second, 50_000.0/45, 0.99)
 	put("cid", 3, 10)

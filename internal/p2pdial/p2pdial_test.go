@@ -18,7 +18,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
-// TestNoProxyIsAsked: it would look up the name in an address, which leads where a stranger wants.
+// TestNoProxyIsAsked checks that dials ignore HTTPS_PROXY. A proxy would resolve an untrusted host name itself, and so bypass the check
+// for private addresses.
 func TestNoProxyIsAsked(t *testing.T) {
 	asked := make(chan string, 9)
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -56,7 +57,8 @@ type failing struct {
 
 func (f failing) Connect(context.Context, peer.AddrInfo) error { return f.err }
 
-// TestAPeerIsPrivateOnlyIfNoAddressIsPublic: else what became of the public one counts.
+// TestAPeerIsPrivateOnlyIfNoAddressIsPublic checks that if a peer has a public address, Connect returns the error of that address
+// instead of ErrPrivateAddress.
 func TestAPeerIsPrivateOnlyIfNoAddressIsPublic(t *testing.T) {
 	private := swarm.TransportError{Cause: swarm.ErrGaterDisallowedConnection}
 	err := Connect(t.Context(), failing{err: &swarm.DialError{DialErrors: []swarm.TransportError{private, {Cause: syscall.ECONNREFUSED}}}}, peer.AddrInfo{})

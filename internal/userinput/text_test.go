@@ -14,7 +14,7 @@ import (
 
 const clean = "\n# für alle\nfirst word\n  second  word \n"
 
-// saved is clean as editors save it.
+// saved holds variants of clean, as different editors save it.
 var saved = map[string]string{
 	"as it is":            clean,
 	"byte-order mark":     "\ufeff" + clean,

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// TestPolicyNamesWhatThePageHas: a browser runs only the scripts that a page names.
+// TestPolicyNamesWhatThePageHas checks that the Content-Security-Policy allows only the scripts that the page declares.
 func TestPolicyNamesWhatThePageHas(t *testing.T) {
 	h := http.Header{}
 	SetHeaders(h)
@@ -42,7 +42,7 @@ func TestSparkLeavesGaps(t *testing.T) {
 	}
 }
 
-// TestStrangersTextStaysText, in each element that has some.
+// TestStrangersTextStaysText checks that every element escapes untrusted text.
 func TestStrangersTextStaysText(t *testing.T) {
 	const text = `"><script>/alert`
 	for name, got := range map[string]template.HTML{

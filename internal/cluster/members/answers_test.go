@@ -24,7 +24,7 @@ func poolLines(t *testing.T, text string) []admin.PoolLine {
 	return lines
 }
 
-// at makes endpoints of texts such as 10.0.0.1 or 10.0.0.1:3002.
+// at parses endpoints such as 10.0.0.1 or 10.0.0.1:3002.
 func at(texts ...string) (es []endpoint) {
 	for _, text := range texts {
 		if ap, err := netip.ParseAddrPort(text); err == nil {
@@ -62,7 +62,7 @@ func TestNamesResolveToMembers(t *testing.T) {
 	tests := []struct {
 		name, lines string
 		a           answers
-		want        string // find and admin of each member
+		want        string // find and admin URL of each member
 	}{
 		{"no answer yet", dns + "\nfind=h:1 ingest=h:2 admin=h:3", answers{}, "http://h:1 http://h:3"},
 		{"an address each", dns, answers{names: map[string][]endpoint{"p": at("10.0.0.2", "10.0.0.1", "fd00::1")}},
@@ -99,7 +99,7 @@ func TestNamesResolveToMembers(t *testing.T) {
 	}
 }
 
-// TestALineAddedTwiceIsOneMember: by the file and by the operator.
+// TestALineAddedTwiceIsOneMember covers a line that is in the pool file and was also added by the operator.
 func TestALineAddedTwiceIsOneMember(t *testing.T) {
 	l := poolLines(t, "find=h:1 ingest=h:2 admin=h:3")
 	if got := resolve(append(l, l...), answers{}); len(got) != 1 {

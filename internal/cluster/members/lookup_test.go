@@ -13,8 +13,7 @@ import (
 	"time"
 )
 
-// fakeServer is a resolver in memory. A name without addresses fails, one that hangs
-// is never answered.
+// fakeServer is an in-memory DNS resolver. Lookups fail for a name without addresses, and block for a name in hangs.
 type fakeServer struct {
 	mu    sync.Mutex
 	addrs map[string][]netip.Addr
@@ -56,7 +55,7 @@ func (f *fakeServer) LookupSRV(_ context.Context, _, _, name string) (string, []
 	return name, f.srv[name], nil
 }
 
-// TestAHangingNameDelaysNoOther: look-ups are bounded together.
+// TestAHangingNameDelaysNoOther checks that all names are resolved concurrently, within one timeout.
 func TestAHangingNameDelaysNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dns := new(fakeServer)
@@ -72,7 +71,7 @@ func TestAHangingNameDelaysNoOther(t *testing.T) {
 	})
 }
 
-// TestNoNameNoLookUp: a pool without names asks no DNS server.
+// TestNoNameNoLookUp checks that a pool without dns= or srv= lines causes no DNS query.
 func TestNoNameNoLookUp(t *testing.T) {
 	dns := new(fakeServer)
 	lookUp(t.Context(), dns, poolLines(t, "find=h:1 ingest=h:2 admin=h:3\n"))
@@ -81,8 +80,8 @@ func TestNoNameNoLookUp(t *testing.T) {
 	}
 }
 
-// TestANameWithADotAtItsEndIsAbsolute: the search list of the system does not apply, in
-// which a wildcard may have any name. The resolver knows by the dot.
+// TestANameWithADotAtItsEndIsAbsolute checks that a trailing dot is passed to the resolver. It disables the system's search list, in
+// which a wildcard record could match any name.
 func TestANameWithADotAtItsEndIsAbsolute(t *testing.T) {
 	dns := &fakeServer{srv: map[string][]*net.SRV{"s.example.": {{Target: "a.example.", Port: 7}}}}
 	for name, addr := range map[string]string{"a.example": "10.9.9.9", "p.example": "10.9.9.9", "h.example": "10.9.9.9", "a.example.": "10.0.0.1", "p.example.": "10.0.0.2", "h.example.": "10.0.0.3"} {
@@ -95,7 +94,6 @@ func TestANameWithADotAtItsEndIsAbsolute(t *testing.T) {
 	}
 }
 
-// TestSRVTargetsThatFailCostOthersNothing.
 func TestSRVTargetsThatFailCostOthersNothing(t *testing.T) {
 	dns := &fakeServer{srv: map[string][]*net.SRV{"s": {{Target: "a.", Port: 7}, {Target: "gone.", Port: 8}, {Target: "b.", Port: 9}, {Target: "b.", Port: 0}}}}
 	dns.set("a.", "10.0.0.2", "10.0.0.1")

@@ -14,15 +14,15 @@ func newNames(ask Resolver) *Names {
 	return &Names{Ask: ask, Note: func(string, error) {}}
 }
 
-// after looks names up, and returns the members with those that vanished lately.
+// after resolves the names and returns the members, including those that disappeared less than keep ago.
 func (n *Names) after(t *testing.T, lines []admin.PoolLine, keep time.Duration) ([]admin.PoolMember, map[string]error) {
 	n.Keep = func(_ admin.PoolMember, gone time.Duration) bool { return gone < keep }
 	errs := n.LookUp(t.Context(), lines)
 	return n.Members(lines), errs
 }
 
-// TestNamesAreFollowedWithoutAnAssigner: an address that is new counts at once, one
-// that vanished for as long as it is kept, and a look-up that fails changes nothing.
+// TestNamesAreFollowedWithoutAnAssigner checks that a new address becomes a member immediately, that a removed one stays for the
+// retention period, and that a failed lookup changes nothing.
 func TestNamesAreFollowedWithoutAnAssigner(t *testing.T) {
 	const keep = time.Minute
 	synctest.Test(t, func(t *testing.T) {
@@ -58,8 +58,8 @@ func TestNamesAreFollowedWithoutAnAssigner(t *testing.T) {
 	})
 }
 
-// TestAVanishedAddressAgesAcrossFailures: it is told once, and goes when its time is over, although
-// look-ups failed in between.
+// TestAVanishedAddressAgesAcrossFailures checks that a removed address is reported once and expires on time, even if lookups fail in
+// between.
 func TestAVanishedAddressAgesAcrossFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dns, told := new(fakeServer), 0
@@ -94,7 +94,7 @@ func findURLs(members []admin.PoolMember) string {
 	return strings.Join(urls, " ")
 }
 
-// TestTooManyAddressesAreLeftOut: what vanished goes first.
+// TestTooManyAddressesAreLeftOut checks that addresses that have left DNS are dropped first when the limit is reached.
 func TestTooManyAddressesAreLeftOut(t *testing.T) {
 	dns := new(fakeServer)
 	n := newNames(dns)
