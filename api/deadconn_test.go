@@ -61,7 +61,7 @@ func mustEcho(t *testing.T, hc *http.Client, url string) {
 	}
 }
 
-// A standby assigner, for example, takes over after three failed requests in a row.
+// Dropped idle connections must fail only one request. A standby assigner, for example, takes over after three consecutive failures.
 func TestDroppedIdleConnectionsCostOneRequest(t *testing.T) {
 	t.Parallel()
 	const idle = 20

@@ -21,7 +21,7 @@ import (
 	"github.com/signpost-index/signpost/api/routing"
 )
 
-// denied is f under a denylist; f itself if there are no lines.
+// denied returns f filtered by a denylist with the given lines, or f itself if there are none.
 func denied(t *testing.T, f find.Finder, peers bool, lines string) find.Finder {
 	t.Helper()
 	if lines == "" {
@@ -38,8 +38,7 @@ func denied(t *testing.T, f find.Finder, peers bool, lines string) find.Finder {
 	return l.Finder(f, peers)
 }
 
-// poolUnder is a frontend over indexers, by their denylists; "" first is that of the
-// frontend. What indexers know is in knows.
+// poolUnder starts a frontend with the denylist front. Its n-th indexer has the denylist lists[n] and the content knows[n].
 func poolUnder(t *testing.T, front string, lists []string, knows []*fixture) *httptest.Server {
 	t.Helper()
 	hc := api.NewHTTPClient()
@@ -63,9 +62,8 @@ func poolUnder(t *testing.T, front string, lists []string, knows []*fixture) *ht
 	return srv
 }
 
-// TestTakedownHoldsForThePool: whoever has the list, frontend or one indexer, and in
-// whatever way a client asks, it is told 410 and the reason; and no more is denied than
-// the list says.
+// TestTakedownHoldsForThePool checks that a client gets 410 with the reason on every route, whether the denylist is at the frontend or
+// at a single indexer. Content that is not listed must still be served.
 func TestTakedownHoldsForThePool(t *testing.T) {
 	found := routed(t)
 	found.infos = []find.ProviderInfo{{AddrInfo: *found.results[0].Provider}}
@@ -87,8 +85,8 @@ func TestTakedownHoldsForThePool(t *testing.T) {
 		front         string
 		lists         []string
 		knows         []*fixture
-		kind, reason  string // "": found
-		denyingKnower bool   // an answer may have begun
+		kind, reason  string // empty if the lookup succeeds
+		denyingKnower bool   // the response may have begun before the denial arrives
 	}{
 		{"no list", "", []string{"", ""}, []*fixture{knows, knows}, "", "", false},
 		{"list of other things", "multihash " + sha(t, "other").B58String(), []string{"multihash " + sha(t, "other").B58String(), ""}, []*fixture{knows, nothing}, "", "", false},
@@ -135,7 +133,7 @@ func TestTakedownHoldsForThePool(t *testing.T) {
 	}
 }
 
-// batchUnder asks about mh and another key at once.
+// batchUnder looks up mh in a batch request, and checks that it is denied with the given kind and reason, or found if kind is empty.
 func batchUnder(t *testing.T, srv *httptest.Server, mh multihash.Multihash, kind, reason string) {
 	t.Helper()
 	asked, _ := json.Marshal(map[string][]multihash.Multihash{"Multihashes": {mh}})

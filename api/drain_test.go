@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestAServerThatDrainsAnswersAndSaysSo: it takes new connections and requests on
-// old ones, which know that it is draining and are the last of theirs.
+// TestAServerThatDrainsAnswersAndSaysSo checks that a draining server still serves both new and existing connections. Handlers can see
+// that it is draining, and each response closes its connection.
 func TestAServerThatDrainsAnswersAndSaysSo(t *testing.T) {
 	forEachServerKind(t, testAServerThatDrainsAnswersAndSaysSo)
 }

@@ -40,8 +40,8 @@ func (f ending) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find
 	}
 }
 
-// TestHTTP10IsToldWhatIsMissing: it has no trailers, and cannot tell an answer that was
-// cut off from a whole one. So status and header say how a stream ends.
+// TestHTTP10IsToldWhatIsMissing checks that HTTP/1.0 clients get the outcome of a stream in the status and headers. HTTP/1.0 has no
+// trailers, and cannot distinguish a truncated response from a complete one.
 func TestHTTP10IsToldWhatIsMissing(t *testing.T) {
 	key := cid.NewCidV1(cid.Raw, sha(t, "truth")).String()
 	for _, end := range []struct {
@@ -76,7 +76,7 @@ func TestHTTP10IsToldWhatIsMissing(t *testing.T) {
 	}
 }
 
-// get10 asks as HTTP/1.0 does.
+// get10 sends a GET request over HTTP/1.0.
 func get10(t *testing.T, srv *httptest.Server, path, accept string) (*http.Response, string) {
 	t.Helper()
 	conn, err := net.Dial("tcp", srv.Listener.Addr().String())

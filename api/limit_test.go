@@ -13,8 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 )
 
-// limited is a handler whose every request is for as many lookups as ?n says,
-// behind a limit.
+// limited returns a rate-limited handler. The query parameter n sets the number of lookups that a request is charged for.
 func limited(cfg LimitConfig) http.Handler { return limitedBy(NewLimit(cfg)) }
 
 func limitedBy(l *Limit) http.Handler {
@@ -25,7 +24,7 @@ func limitedBy(l *Limit) http.Handler {
 	}))
 }
 
-// ask is the answer to a request from an address, through the hops of forwarded.
+// ask sends a request from the given address, with forwarded as X-Forwarded-For, and returns the response.
 func ask(h http.Handler, method, target, from string, forwarded ...string) *http.Response {
 	r := httptest.NewRequest(method, target, nil)
 	r.RemoteAddr = from
@@ -35,7 +34,7 @@ func ask(h http.Handler, method, target, from string, forwarded ...string) *http
 	return w.Result()
 }
 
-// letIn is how many of n lookups are answered.
+// letIn sends n lookups and returns how many were admitted.
 func letIn(h http.Handler, n int, from string, forwarded ...string) (in int) {
 	for range n {
 		if ask(h, http.MethodGet, "/cid/x", from, forwarded...).StatusCode == http.StatusOK {
@@ -83,9 +82,8 @@ func TestHealthPreflightsAndThePoolsOwnPathsAreNeverLimited(t *testing.T) {
 	}
 }
 
-// TestABatchCostsItsKeys, and one of more keys than may come at once is answered
-// to who waits as Retry-After says: once if it was let in and then counted, twice
-// if it was not.
+// TestABatchCostsItsKeys checks that a batch is charged per key. A batch that exceeds the burst must still succeed for a client that
+// honours Retry-After: after one wait if it was rejected when its keys were counted, or after two if it was rejected earlier.
 func TestABatchCostsItsKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := limited(LimitConfig{Rate: 10})
@@ -160,7 +158,7 @@ func TestTheTableOfClientsIsBounded(t *testing.T) {
 	}
 }
 
-// TestALimitChangesUnderItsHandler, and all clients begin anew.
+// TestALimitChangesUnderItsHandler checks that Set affects an existing handler, and resets the usage of all clients.
 func TestALimitChangesUnderItsHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := NewLimit(LimitConfig{})
@@ -174,7 +172,6 @@ func TestALimitChangesUnderItsHandler(t *testing.T) {
 	})
 }
 
-// TestWithoutARateThereIsNoLimit, and nothing in the way.
 func TestWithoutARateThereIsNoLimit(t *testing.T) {
 	if got := letIn(limited(LimitConfig{}), 10_000, "192.0.2.1:1"); got != 10_000 {
 		t.Errorf("%d of 10000", got)

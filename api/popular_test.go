@@ -312,8 +312,8 @@ func TestRemovalsReachLargeAnswers(t *testing.T) {
 	})
 }
 
-// TestOutdatedRecordsDoNotSurviveTruncation has a lagging replica with a Bitswap record that the other replica has
-// since changed to HTTP, and omits because of a limit or filter.
+// TestOutdatedRecordsDoNotSurviveTruncation uses a lagging replica that still has a Bitswap record. The other replica has changed that
+// record to HTTP, but omits it because of a limit or filter.
 func TestOutdatedRecordsDoNotSurviveTruncation(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

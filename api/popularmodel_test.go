@@ -116,7 +116,7 @@ func randomIndexers(t *testing.T, rng *rand.Rand, all []find.ProviderResult, den
 	return indexers
 }
 
-// modelRank is lower for a record that a client can more likely use.
+// modelRank returns a sort key that is lower for records that a client is more likely to be able to use.
 func modelRank(r find.ProviderResult) string {
 	protocols := strings.Join(metadata.Protocols(r.Metadata), " ")
 	usable := strings.Contains(protocols, "bitswap") || strings.Contains(protocols, "gateway")

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// TestFilesAreReadAgainWhenTheyChange: soon, and what is wrong with them changes nothing.
+// TestFilesAreReadAgainWhenTheyChange checks that a changed file is reloaded promptly, and that an invalid one leaves the previous
+// value in effect.
 func TestFilesAreReadAgainWhenTheyChange(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	write := func(text string) {

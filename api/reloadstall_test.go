@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// TestAHungReloadDoesNotBlockReaders: every TLS handshake and admin request calls Get.
+// TestAHungReloadDoesNotBlockReaders checks that Get does not wait for a reload, because every TLS handshake and admin request calls
+// it.
 func TestAHungReloadDoesNotBlockReaders(t *testing.T) {
 	t.Parallel()
 	hung, release := make(chan struct{}), make(chan struct{})

@@ -20,8 +20,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// scripted is an Indexer that gives what a recorded answer says, and notes
-// what it was asked.
+// scripted is an Indexer that returns the values of a recorded response, and records its calls.
 type scripted struct {
 	status   admin.Status
 	assigned []admin.Assignment
@@ -32,7 +31,7 @@ type scripted struct {
 	sync     admin.SyncOptions
 
 	telemetry map[peer.ID]admin.Telemetry
-	// What no recorded exchange asks for is not there: a call panics.
+	// These are nil, so a method that no recorded exchange needs panics.
 	admin.Registry
 	admin.Operator
 }
@@ -83,7 +82,7 @@ func (s *scripted) Telemetry(context.Context) (map[peer.ID]admin.Telemetry, erro
 	return s.telemetry, s.call("telemetry", "")
 }
 
-// scriptOf reads what e's answer says.
+// scriptOf returns an indexer that reproduces the response of e.
 func scriptOf(t *testing.T, e exchange) *scripted {
 	t.Helper()
 	s := &scripted{}
@@ -108,7 +107,7 @@ func scriptOf(t *testing.T, e exchange) *scripted {
 	return s
 }
 
-// recordedProvider is the one that was ingested when exchanges were recorded.
+// recordedProvider is the provider that was ingested when the exchanges were recorded.
 var recordedProvider = func() peer.ID {
 	id, err := peer.Decode("12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw")
 	if err != nil {
@@ -117,7 +116,7 @@ var recordedProvider = func() peer.ID {
 	return id
 }()
 
-// recordedKind is the kind of error a recorded answer stands for.
+// recordedKind returns the kind of error that a recorded response represents.
 func recordedKind(e exchange) error {
 	switch {
 	case e.Status == http.StatusBadGateway:
@@ -140,8 +139,8 @@ func recordedKind(e exchange) error {
 	return nil
 }
 
-// TestAdminAnswersAsRecorded replays what storetheindex was asked, as an
-// indexer of its own and as one of an assigner's pool.
+// TestAdminAnswersAsRecorded replays admin requests that were recorded against storetheindex, both standalone and in an assigner's
+// pool.
 func TestAdminAnswersAsRecorded(t *testing.T) {
 	serve := func(e exchange) http.Handler {
 		s := scriptOf(t, e)
@@ -164,8 +163,7 @@ func TestAdminAnswersAsRecorded(t *testing.T) {
 	})
 }
 
-// TestAdminClientReadsRecordedAnswers gives the client every recorded answer
-// of an indexer that it could get.
+// TestAdminClientReadsRecordedAnswers checks that the client understands every recorded response to a request that it can send.
 func TestAdminClientReadsRecordedAnswers(t *testing.T) {
 	publisher, err := peer.Decode("12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw")
 	if err != nil {
@@ -239,7 +237,7 @@ func TestAdminClientReadsRecordedAnswers(t *testing.T) {
 				t.Errorf("got %v, want a StatusError of %d", err, e.Status)
 			}
 			if e.Status == http.StatusInternalServerError {
-				return // the reference does not say why
+				return // storetheindex gives no reason
 			}
 			if kind == nil && e.Status == http.StatusBadRequest {
 				kind = admin.ErrBadRequest

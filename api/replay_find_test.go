@@ -23,7 +23,7 @@ import (
 	"github.com/signpost-index/signpost/api/routing"
 )
 
-// fixture is a Finder that knows what a recorded answer says.
+// fixture is a Finder with fixed contents, usually those of a recorded response.
 type fixture struct {
 	results []find.ProviderResult
 	infos   []find.ProviderInfo
@@ -53,7 +53,7 @@ func (f *fixture) Provider(_ context.Context, id peer.ID) (*find.ProviderInfo, e
 
 func (f *fixture) Stats(context.Context) (find.Stats, error) { return f.stats, nil }
 
-// fixtureOf reads what e's answer says, by other means than the client's.
+// fixtureOf decodes the response of e, independently of the client.
 func fixtureOf(t *testing.T, e exchange) *fixture {
 	t.Helper()
 	f := &fixture{}
@@ -205,7 +205,7 @@ func plainTime(t *testing.T, v any) time.Time {
 	return at
 }
 
-// TestIndexerAnswersAsRecorded replays what storetheindex was asked.
+// TestIndexerAnswersAsRecorded replays requests that were recorded against storetheindex.
 func TestIndexerAnswersAsRecorded(t *testing.T) {
 	serve := func(e exchange) http.Handler {
 		return find.NewHandler(fixtureOf(t, e), find.Config{Version: "v0.12.1 2026-08-07-f66194e-dirty"})
@@ -223,7 +223,7 @@ func TestIndexerAnswersAsRecorded(t *testing.T) {
 
 const head = "HEAD is answered as GET"
 
-// batches: the recorded peers redirect a POST to /multihash, we answer it.
+// batches lists the departures for a POST to /multihash. The recorded servers redirect it, but we treat it as a batch lookup.
 var batches = func() (all []departure) {
 	for header, text := range map[string]string{
 		"status": "404", "body": "no results for query\n", "Access-Control-Allow-Origin": "*", "Cache-Control": "no-store", "Location": "",
@@ -234,7 +234,7 @@ var batches = func() (all []departure) {
 	return all
 }()
 
-// TestFrontendAnswersAsRecorded replays what indexstar was asked.
+// TestFrontendAnswersAsRecorded replays requests that were recorded against indexstar.
 func TestFrontendAnswersAsRecorded(t *testing.T) {
 	serve := func(e exchange) http.Handler {
 		cfg := find.Config{Frontend: true}
@@ -286,8 +286,8 @@ func TestFrontendAnswersAsRecorded(t *testing.T) {
 	}, batches...))
 }
 
-// TestRoutingAnswersAsRecorded replays what indexstar's delegated routing
-// server was asked, over the results that its answers were made of.
+// TestRoutingAnswersAsRecorded replays requests that were recorded against indexstar's delegated routing server, with the same
+// underlying results.
 func TestRoutingAnswersAsRecorded(t *testing.T) {
 	serve := func(e exchange) http.Handler {
 		f := &fixture{}
@@ -339,8 +339,8 @@ func TestRoutingAnswersAsRecorded(t *testing.T) {
 	})
 }
 
-// routed is the state of the indexers behind the recorded frontend: a provider
-// and, for its whole chain, an extended provider with metadata of its own.
+// routed returns the contents of the indexers behind the recorded frontend: one provider, and a chain-level extended provider with its
+// own metadata.
 func routed(t *testing.T) *fixture {
 	for _, e := range exchanges(t, "storetheindex-find") {
 		if e.ID == 40 { // after chain-07-xp-chain-level
@@ -351,8 +351,7 @@ func routed(t *testing.T) *fixture {
 	return nil
 }
 
-// TestClientReadsRecordedAnswers gives the client every recorded answer to a
-// find, and compares with what the answer says.
+// TestClientReadsRecordedAnswers checks that the client decodes every recorded lookup response in the same way as fixtureOf.
 func TestClientReadsRecordedAnswers(t *testing.T) {
 	for _, e := range exchanges(t, "storetheindex-find", "indexstar") {
 		pathOnly, _, _ := strings.Cut(e.Path, "?")
@@ -378,8 +377,7 @@ func TestClientReadsRecordedAnswers(t *testing.T) {
 	}
 }
 
-// ask asks for what pathOnly names. The answer to a find whose path is no
-// multihash is asked for with some other.
+// ask calls the client method that corresponds to pathOnly. If the path has an invalid key, it substitutes a valid one.
 func ask(t *testing.T, client *find.Client, pathOnly string) (*fixture, error) {
 	f := &fixture{}
 	var err error

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// exchange is one of testdata/transcripts.json.
+// exchange is a recorded request and response from testdata/transcripts.json.
 type exchange struct {
 	ID              int               `json:"id"`
 	Peer            string            `json:"peer"`
@@ -36,7 +36,7 @@ func (e exchange) String() string {
 	return fmt.Sprintf("%d %s %s %s", e.ID, e.Peer, e.Method, e.Path)
 }
 
-// exchanges reads those with a peer whose name starts with one of peers.
+// exchanges returns the recorded exchanges whose peer name starts with one of peers.
 func exchanges(t *testing.T, peers ...string) []exchange {
 	t.Helper()
 	b, err := os.ReadFile("testdata/transcripts.json")
@@ -58,19 +58,18 @@ func exchanges(t *testing.T, peers ...string) []exchange {
 	return wanted
 }
 
-// departure is a difference from the recorded answers that we mean. peer,
-// request and recorded are patterns of path.Match on the peer's name, on
-// "METHOD status" and on the path with "/" replaced by ":"; field is "status",
-// "body" or a header's name; want is our value of it, "" for a header that is
-// absent, and "any" for whatever other value.
+// departure is an intentional difference from the recorded responses.
+//
+// The fields peer, request and path are path.Match patterns. They match the peer's name, "METHOD status", and the URL path with "/"
+// replaced by ":". The field named field is "status", "body" or the name of a header. Our value is want, where "" means an absent
+// header and "any" matches every value.
 type departure struct {
 	peer, request, path, field, want string
 	why                              string
 }
 
-// replay sends each exchange's request to the handler made for it and reports
-// every difference that no departure explains, and every departure that
-// explains none.
+// replay sends the request of each exchange to the handler that serve returns for it. It reports every difference that no departure
+// explains, and every unused departure.
 func replay(t *testing.T, recorded []exchange, serve func(exchange) http.Handler, departures []departure) {
 	used := make([]bool, len(departures))
 	for _, e := range recorded {
@@ -105,7 +104,7 @@ func replay(t *testing.T, recorded []exchange, serve func(exchange) http.Handler
 	}
 }
 
-// covers reports whether d is about a field of e.
+// covers reports whether d applies to the given field of e.
 func (d departure) covers(t *testing.T, e exchange, field string) bool {
 	match := func(pattern, s string) bool {
 		ok, err := path.Match(pattern, strings.ReplaceAll(s, "/", ":"))
@@ -136,7 +135,7 @@ func send(t *testing.T, e exchange, h http.Handler) (status int, header http.Hea
 	}
 	transport := &http.Transport{}
 	defer transport.CloseIdleConnections()
-	resp, err := transport.RoundTrip(req) // follows no redirect
+	resp, err := transport.RoundTrip(req) // does not follow redirects
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,8 +147,7 @@ func send(t *testing.T, e exchange, h http.Handler) (status int, header http.Hea
 	return resp.StatusCode, resp.Header, string(b)
 }
 
-// headerNames is the names in either set, without those that follow from the
-// body or change from run to run.
+// headerNames returns the header names of both sets, except those that depend on the body or vary between runs.
 func headerNames(got http.Header, want map[string]string) []string {
 	var names []string
 	for name := range got {
@@ -165,7 +163,7 @@ func headerNames(got http.Header, want map[string]string) []string {
 	})
 }
 
-// sameBody compares JSON by meaning and everything else by bytes.
+// sameBody reports whether two bodies are equal. JSON is compared by value, and everything else byte for byte.
 func sameBody(contentType, got, want string) bool {
 	if got == want || !strings.HasPrefix(contentType, "application/json") {
 		return got == want
@@ -174,7 +172,7 @@ func sameBody(contentType, got, want string) bool {
 	return json.Unmarshal([]byte(got), &g) == nil && json.Unmarshal([]byte(want), &w) == nil && reflect.DeepEqual(g, w)
 }
 
-// answering is a server that answers every request as recorded in e.
+// answering starts a server that replies with the recorded response of e, and returns its URL.
 func answering(t *testing.T, e exchange) string {
 	t.Helper()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

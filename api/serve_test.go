@@ -37,8 +37,7 @@ func forEachServerKind(t *testing.T, test func(*testing.T, serverKind)) {
 	t.Run("handed over", func(t *testing.T) { test(t, serverKind{lookups: true, prefix: "/"}) })
 }
 
-// serving runs Serve on a listener of its own and returns its address and a
-// function that ends it and returns its result.
+// serving runs Serve on a new listener. It returns the address, and a function that stops the server and returns its error.
 func serving(t *testing.T, h http.Handler, log *slog.Logger) (addr string, stop func() error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -84,7 +83,7 @@ func testServeLetsRunningRequestsFinish(t *testing.T, kind serverKind) {
 	<-begun
 	stopped := make(chan error, 1)
 	go func() { stopped <- stop() }()
-	// The listener closes at once, while the request is still running.
+	// The listener closes immediately, while the request is still running.
 	for {
 		conn, err := net.Dial("tcp", addr)
 		if err != nil {
@@ -158,8 +157,7 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-// TestServeCutsOffAtTheEndOfTheGracePeriod runs in a bubble of fake time, over
-// connections in memory.
+// TestServeCutsOffAtTheEndOfTheGracePeriod runs in virtual time, over in-memory connections.
 func TestServeCutsOffAtTheEndOfTheGracePeriod(t *testing.T) {
 	forEachServerKind(t, testServeCutsOffAtTheEndOfTheGracePeriod)
 }
@@ -193,8 +191,7 @@ func testServeCutsOffAtTheEndOfTheGracePeriod(t *testing.T, kind serverKind) {
 	})
 }
 
-// TestGateAcceptsNoMoreThanItsSlots opens more connections than a gate has
-// slots and counts those let in.
+// TestGateAcceptsNoMoreThanItsSlots opens more connections than a gate has slots, and counts the accepted ones.
 func TestGateAcceptsNoMoreThanItsSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ln := newPipeListener()

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestTLSFilesThatMakeNoSenseAreRefused, with what to do; without any there is no TLS.
-// What TLS does is shown on real processes, in package e2e.
+// TestTLSFilesThatMakeNoSenseAreRefused checks that invalid TLS settings cause a helpful error, and that empty settings disable TLS.
+// Package e2e tests TLS itself, with real processes.
 func TestTLSFilesThatMakeNoSenseAreRefused(t *testing.T) {
 	for name, tc := range map[string]struct {
 		cfg  TLSConfig

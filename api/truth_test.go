@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/api/routing"
 )
 
-// truths are the ways a backend's part of an answer can end.
+// truths lists the ways in which a backend can respond to a lookup or fail.
 var truths = map[string]func(w http.ResponseWriter, r *http.Request){
 	"answers": func(w http.ResponseWriter, r *http.Request) {
 		if !refusedNoKey(w, r) {
@@ -27,7 +27,7 @@ var truths = map[string]func(w http.ResponseWriter, r *http.Request){
 	},
 	"answers no lookups": func(w http.ResponseWriter, r *http.Request) { http.NotFound(w, r) },
 	"times out":          func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
-	"refuses":            nil, // nobody listens
+	"refuses":            nil, // nothing listens on the port
 	"5xx":                func(w http.ResponseWriter, _ *http.Request) { api.Error(w, http.StatusBadGateway, "") },
 	"malformed": func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", api.MediaNDJSON)
@@ -42,8 +42,7 @@ var truths = map[string]func(w http.ResponseWriter, r *http.Request){
 	"is not asked": func(w http.ResponseWriter, _ *http.Request) { api.Error(w, http.StatusBadGateway, "") },
 }
 
-// refusedNoKey answers the question by which a client tells a lookup API from other
-// servers.
+// refusedNoKey answers the probe with which a client recognises a find API, and reports whether r was that probe.
 func refusedNoKey(w http.ResponseWriter, r *http.Request) bool {
 	is := r.URL.Path == "/multihash/0"
 	if is {
@@ -52,9 +51,9 @@ func refusedNoKey(w http.ResponseWriter, r *http.Request) bool {
 	return is
 }
 
-// TestTruthTable: two backends, of which one knows the key or not, and the other,
-// which does not, ends in any way. Only if all known holdings are on backends
-// that answered is an answer whole, and a miss a miss. doc/reference/wire.md has the table.
+// TestTruthTable checks the truth table of doc/reference/wire.md with two backends. The first responds, with or without results. The
+// second has no results, and responds or fails in each possible way. An answer is complete, and a miss is conclusive, only if the
+// backends that responded cover all known content.
 func TestTruthTable(t *testing.T) {
 	found := routed(t)
 	key := cid.NewCidV1(cid.Raw, sha(t, "truth"))
@@ -66,12 +65,12 @@ func TestTruthTable(t *testing.T) {
 		for _, knows := range []bool{true, false} {
 			for _, held := range []bool{true, false} {
 				t.Run(way+pick(knows, ", found", ", not found")+pick(held, ", held elsewhere", ""), func(t *testing.T) {
-					t.Parallel() // those that time out wait
+					t.Parallel() // the timeout cases mostly wait
 					a := find.Finder(&fixture{})
 					if knows {
 						a = found
 					}
-					timeout := time.Minute // whatever this machine does besides
+					timeout := time.Minute // long enough even on a loaded machine
 					if way == "times out" {
 						timeout = 300 * time.Millisecond
 					}
@@ -105,8 +104,7 @@ func pick(which bool, a, b string) string {
 	return b
 }
 
-// truth is what an answer has to say: status, whether it is partial, and how
-// long it may be kept.
+// truth returns the expected response: its status, whether it is complete, its Cache-Control value, and whether it has results.
 func truth(form string, found, whole bool) string {
 	switch {
 	case found && whole && strings.HasPrefix(form, "routing"):
@@ -134,7 +132,7 @@ func told(resp *http.Response, body string) string {
 	}, " ")
 }
 
-// frontend is one over a backend that answers and another.
+// frontend starts a frontend with the backends a and other. If other is nil, that backend refuses connections.
 func frontend(t *testing.T, a find.Finder, other http.HandlerFunc, held bool, timeout time.Duration) *httptest.Server {
 	t.Helper()
 	url := refusing(t)
@@ -166,7 +164,7 @@ func frontend(t *testing.T, a find.Finder, other http.HandlerFunc, held bool, ti
 	return srv
 }
 
-// refusing is a URL where nobody listens.
+// refusing returns a URL that refuses connections.
 func refusing(t *testing.T) string {
 	t.Helper()
 	srv := httptest.NewServer(nil)

@@ -28,8 +28,8 @@ func callersFile(t *testing.T, text string) string {
 	return file
 }
 
-// TestRolesDecideWhatACallerMayDo: by token or certificate, for each method; nobody
-// without.
+// TestRolesDecideWhatACallerMayDo checks which methods each role may use, for tokens and for certificates. Unauthenticated callers get
+// no access.
 func TestRolesDecideWhatACallerMayDo(t *testing.T) {
 	callers, err := OpenCallers(callersFile(t, "# who\noperator alice token="+actToken+"\n\nviewer grafana token="+lookToken+" # dashboards\n"+
 		"operator assigner cert=assigner.example\nviewer probe cert=spiffe://pool/probe\n"), nil)
@@ -51,7 +51,7 @@ func TestRolesDecideWhatACallerMayDo(t *testing.T) {
 		"cert of a stranger":   {Subject: pkix.Name{CommonName: "stranger"}, DNSNames: []string{""}},
 	}
 	const ok, no, who = http.StatusAccepted, http.StatusForbidden, http.StatusUnauthorized
-	for name, want := range map[string][4]int{ // GET, HEAD, PUT, GET of profiles
+	for name, want := range map[string][4]int{ // statuses for GET, HEAD, PUT, and GET of a profile
 		"":                       {who, who, who, who},
 		"Bearer " + actToken:     {ok, ok, ok, ok},
 		"bearer " + lookToken:    {ok, ok, no, no},
@@ -79,7 +79,7 @@ func TestRolesDecideWhatACallerMayDo(t *testing.T) {
 			}
 		}
 	}
-	// A certificate that was shown and not verified is nothing.
+	// An unverified certificate grants no access.
 	r := httptest.NewRequest(http.MethodGet, "/x", nil)
 	r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{certs["cert of the assigner"]}}
 	w := httptest.NewRecorder()
@@ -98,7 +98,8 @@ func TestRolesDecideWhatACallerMayDo(t *testing.T) {
 	}
 }
 
-// TestRefusalsDoNotFillTheAuditLog: strangers can make as many as they like.
+// TestRefusalsDoNotFillTheAuditLog checks that logging of rejected requests is rate-limited, because unauthenticated clients can send
+// any number of them.
 func TestRefusalsDoNotFillTheAuditLog(t *testing.T) {
 	var log strings.Builder
 	audit, err := OpenAudit("", slog.New(slog.NewTextHandler(&log, nil)))
@@ -114,7 +115,7 @@ func TestRefusalsDoNotFillTheAuditLog(t *testing.T) {
 	}
 }
 
-// TestAWrongFileOfCallersIsRefused with its line and without what is secret in it.
+// TestAWrongFileOfCallersIsRefused checks that the error for an invalid file identifies the problem without revealing a token.
 func TestAWrongFileOfCallersIsRefused(t *testing.T) {
 	for text, says := range map[string]string{
 		"":                                  "at least 16",

@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fake is an Indexer that answers every call with err and notes the last one.
+// fake is an Indexer that returns err from every call, and records the last call.
 type fake struct {
 	err      error
 	call     string
@@ -72,7 +72,7 @@ func mustPeer(s string) peer.ID {
 	return id
 }
 
-// dial serves ix and returns a client of it.
+// dial serves ix and returns a client for it.
 func dial(t *testing.T, ix Indexer, cfg HandlerConfig, token string) *Client {
 	t.Helper()
 	srv := httptest.NewServer(NewHandler(ix, cfg))
@@ -85,7 +85,7 @@ func dial(t *testing.T, ix Indexer, cfg HandlerConfig, token string) *Client {
 	return client
 }
 
-// everyCall calls each method of an Indexer, by the name it has in fake.
+// everyCall returns a call of each Indexer method, keyed by the name that fake records for it.
 func everyCall(ctx context.Context, ix Indexer) map[string]func() error {
 	return map[string]func() error{
 		"status":                         func() error { _, err := ix.Status(ctx); return err },
@@ -100,8 +100,7 @@ func everyCall(ctx context.Context, ix Indexer) map[string]func() error {
 	}
 }
 
-// TestErrorsAreTheSameLocallyAndRemotely makes an indexer fail in each way in
-// each of its methods and asks it over HTTP.
+// TestErrorsAreTheSameLocallyAndRemotely checks that each kind of error from each method keeps its identity over HTTP.
 func TestErrorsAreTheSameLocallyAndRemotely(t *testing.T) {
 	f := &fake{status: Status{ID: frozen}}
 	client := dial(t, f, HandlerConfig{}, "")
@@ -243,7 +242,7 @@ func TestBadRequestsNeverReachTheIndexer(t *testing.T) {
 	}
 }
 
-// TestWhoIsLetIn is the table of tokens, hosts and origins.
+// TestWhoIsLetIn checks access for combinations of token, Host and Origin.
 func TestWhoIsLetIn(t *testing.T) {
 	const token = "0123456789abcdef"
 	withToken, open, insecure := HandlerConfig{Token: token}, HandlerConfig{}, HandlerConfig{Insecure: true}
@@ -309,7 +308,7 @@ func TestOperationsEndpoints(t *testing.T) {
 		cfg        HandlerConfig
 		err        error
 		status     int
-		body       string // its start
+		body       string // expected prefix
 	}{
 		{"health by status", "/healthcheck", HandlerConfig{}, nil, 200, `"OK"`},
 		{"no health by status", "/healthcheck", HandlerConfig{}, sick, 500, "disk on fire\n"},

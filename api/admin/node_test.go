@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// fakeNode answers every call with err and notes the last one.
+// fakeNode returns err from every call, and records the last call.
 type fakeNode struct {
 	err    error
 	call   string
@@ -35,8 +35,7 @@ func (f *fakeNode) Hold(_ context.Context, d time.Duration, reason string) error
 	return f.err
 }
 
-// TestHoldOverHTTP: how long and why cross the wire, and only a time that is
-// bounded is taken.
+// TestHoldOverHTTP checks that the duration and reason of a hold are transmitted, and that durations out of range are rejected.
 func TestHoldOverHTTP(t *testing.T) {
 	f := &fakeNode{}
 	client := dial(t, &fake{}, HandlerConfig{Node: f}, "")
@@ -55,8 +54,7 @@ func TestHoldOverHTTP(t *testing.T) {
 	}
 }
 
-// TestNodeIsTheSameLocallyAndRemotely: calls, answers and kinds of errors cross
-// the wire.
+// TestNodeIsTheSameLocallyAndRemotely checks that calls, results and kinds of errors are preserved over HTTP.
 func TestNodeIsTheSameLocallyAndRemotely(t *testing.T) {
 	left := 12.5
 	f := &fakeNode{status: NodeStatus{

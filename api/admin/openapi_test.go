@@ -9,8 +9,7 @@ import (
 	"github.com/signpost-index/signpost/api/openapi"
 )
 
-// TestDocumentNamesEachKindOfError: who reads the OpenAPI document knows what
-// X-Signpost-Error may be.
+// TestDocumentNamesEachKindOfError checks that the OpenAPI document lists every value of X-Signpost-Error.
 func TestDocumentNamesEachKindOfError(t *testing.T) {
 	w := httptest.NewRecorder()
 	openapi.Serve(w, httptest.NewRequest("GET", openapi.Path, nil))

@@ -151,7 +151,7 @@ func TestReadPoolLinesFindsTokensBesideIt(t *testing.T) {
 	}
 }
 
-// TestFilesAreReadHoweverTheyWereSaved by editors on Windows, or pasted from a page.
+// TestFilesAreReadHoweverTheyWereSaved covers files that were saved by Windows editors or pasted from a web page.
 func TestFilesAreReadHoweverTheyWereSaved(t *testing.T) {
 	const (
 		pool    = "# the pool\nfind=http://a:1 ingest=a:2 admin=http://a:3 standby token-file=my#1.token # first\n"

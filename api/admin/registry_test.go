@@ -16,7 +16,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// fakeRegistry answers every call with err and notes the last one.
+// fakeRegistry returns err from every call, and records the last call.
 type fakeRegistry struct {
 	err        error
 	call       string
@@ -62,8 +62,7 @@ func (f *fakeRegistry) Telemetry(context.Context) (map[peer.ID]Telemetry, error)
 
 const someAd = "baguqeera2ocl5mgh7zoitqrmfykahhhsgsgl7o53oluagt7ffqvaxxrazjiq"
 
-// TestRegistryIsTheSameLocallyAndRemotely: calls, answers and kinds of errors
-// cross the wire.
+// TestRegistryIsTheSameLocallyAndRemotely checks that calls, results and kinds of errors are preserved over HTTP.
 func TestRegistryIsTheSameLocallyAndRemotely(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	f := &fakeRegistry{

@@ -16,7 +16,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// fakeRoles answers every call with what it has and notes what it was asked.
+// fakeRoles returns fixed results, and records the last call and its arguments.
 type fakeRoles struct {
 	err     error
 	call    string
@@ -107,7 +107,7 @@ func testRoles() *fakeRoles {
 	}
 }
 
-// everyRoleCall calls each method of a RoleKeeper, by the name it has in fakeRoles.
+// everyRoleCall returns a call of each RoleKeeper method, keyed by the name that fakeRoles records for it.
 func everyRoleCall(ctx context.Context, k RoleKeeper) map[string]func() error {
 	ids := []peer.ID{publisher}
 	return map[string]func() error{
@@ -126,8 +126,7 @@ func everyRoleCall(ctx context.Context, k RoleKeeper) map[string]func() error {
 	}
 }
 
-// TestRolesAreTheSameLocallyAndRemotely: calls, values and kinds of errors
-// cross the wire.
+// TestRolesAreTheSameLocallyAndRemotely checks that calls, results and kinds of errors are preserved over HTTP.
 func TestRolesAreTheSameLocallyAndRemotely(t *testing.T) {
 	f, want := testRoles(), testRoles()
 	client := dial(t, &fake{}, HandlerConfig{Roles: f}, "")
@@ -167,8 +166,7 @@ func TestRolesAreTheSameLocallyAndRemotely(t *testing.T) {
 	}
 }
 
-// TestAForeignIndexerDoesNotKeepRoles: a 404 of a path that is not known is
-// another thing than one of something that is not found.
+// TestAForeignIndexerDoesNotKeepRoles checks that a 404 for an unknown path becomes ErrNotSupported, not ErrNotFound.
 func TestAForeignIndexerDoesNotKeepRoles(t *testing.T) {
 	foreign := httptest.NewServer(http.NotFoundHandler())
 	defer foreign.Close()
@@ -186,8 +184,8 @@ func TestAForeignIndexerDoesNotKeepRoles(t *testing.T) {
 	}
 }
 
-// TestBatchesAreBounded: too many publishers are refused in words, as is what
-// would take long to decode; what a full takeover may take is taken.
+// TestBatchesAreBounded checks that batches that are too large or too expensive to decode are rejected with an explanation. The largest
+// valid takeover must still be accepted.
 func TestBatchesAreBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -249,7 +247,7 @@ func TestBatchesAreBounded(t *testing.T) {
 	}
 }
 
-// TestCoverageIsServedAlone: a listener for everybody serves nothing else.
+// TestCoverageIsServedAlone checks the coverage handler for public listeners, which is separate from the rest of the admin API.
 func TestCoverageIsServedAlone(t *testing.T) {
 	f := testRoles()
 	h := NewCoverageHandler(f, HandlerConfig{})

@@ -15,7 +15,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// fakeOperator answers every call with err and notes the last one.
+// fakeOperator returns err from every call, and records the last call.
 type fakeOperator struct {
 	err    error
 	call   string
@@ -47,8 +47,7 @@ func (f *fakeOperator) RemoveProvider(_ context.Context, p peer.ID) error {
 	return f.err
 }
 
-// TestOperatorIsTheSameLocallyAndRemotely: calls, answers and kinds of errors
-// cross the wire.
+// TestOperatorIsTheSameLocallyAndRemotely checks that calls, results and kinds of errors are preserved over HTTP.
 func TestOperatorIsTheSameLocallyAndRemotely(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	f := &fakeOperator{status: StoreStatus{Postings: 1, Records: 2, Garbage: 3, Multihashes: 4, MultihashesError: 0.5,

@@ -30,7 +30,7 @@ var (
 	late  = early.Add(time.Hour)
 )
 
-// shelf is a Source that has one answer for each advertisement.
+// shelf is a Source with a fixed status for each advertisement.
 type shelf map[string]Ad
 
 func (s shelf) Ads(_ context.Context, ads []cid.Cid) ([]Ad, error) {
@@ -54,7 +54,7 @@ func (s shelf) Publisher(_ context.Context, id peer.ID) (json.RawMessage, error)
 	return json.Marshal(map[string]any{"Provider": id, "ScanHistory": []map[string]any{{"StartTime": a.Time}}})
 }
 
-// poolOf serves each shelf as an indexer; nil is one that does not answer.
+// poolOf returns a Pool with one indexer for each source. A nil source is an unavailable indexer.
 func poolOf(t *testing.T, shelves ...Source) *Pool {
 	t.Helper()
 	var all []Indexer
@@ -104,7 +104,7 @@ func TestIndexedAnywhereIsIndexed(t *testing.T) {
 	}
 }
 
-// TestIndexersOfTheReferenceAreAskedAtTheirIngestPort: their find port has no status.
+// TestIndexersOfTheReferenceAreAskedAtTheirIngestPort covers storetheindex, which serves the status API only on its ingest port.
 func TestIndexersOfTheReferenceAreAskedAtTheirIngestPort(t *testing.T) {
 	findPort := httptest.NewServer(http.NotFoundHandler())
 	ingestPort := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -125,7 +125,8 @@ func TestIndexersOfTheReferenceAreAskedAtTheirIngestPort(t *testing.T) {
 	}
 }
 
-// TestAFrontendIsNotTheIndexerThatIsSilent: a client of a frontend learns which indexer is.
+// TestAFrontendIsNotTheIndexerThatIsSilent checks that a frontend's client is told which indexer is unavailable, instead of blaming the
+// frontend.
 func TestAFrontendIsNotTheIndexerThatIsSilent(t *testing.T) {
 	frontend := httptest.NewServer(NewHandler(poolOf(t, shelf{}, nil), nil))
 	t.Cleanup(frontend.Close)

@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// TestAProviderReadsWhatItsIndexersSayTogether: a publisher whose newest content no indexer takes is
-// not indexed, whatever the frozen one has passed; and one that another goes on with is.
+// TestAProviderReadsWhatItsIndexersSayTogether checks the combined status of a publisher. It is not indexed if only a frozen indexer
+// has processed its newest ads, but it is once another indexer has taken over.
 func TestAProviderReadsWhatItsIndexersSayTogether(t *testing.T) {
 	const frozen = `{"Readings":[{"Indexer":"%[1]s","Publisher":"%[1]s","Frozen":true,"Role":"%[2]s","Ranges":[{"To":"old"}],"Mark":"old","Height":3,"LeftOut":2,"Passed":"new","PassedHeight":5}]}`
 	const owner = `{"Readings":[{"Indexer":"%[1]s","Publisher":"%[1]s","Role":"owner","Ranges":[{"From":"old"}],"Mark":"new","Height":5}]}`

@@ -148,8 +148,8 @@ func TestWaitParameter(t *testing.T) {
 	}
 }
 
-// TestWaitersAreBounded fills the watcher, and checks the load on the source, that ordinary requests are unaffected,
-// that every waiter gets its turn, and that the places of disconnected clients become free.
+// TestWaitersAreBounded fills the watcher to its limit. It checks that the load on the source is bounded, that ordinary requests are
+// unaffected, that every waiter is served, and that disconnected clients free their slots.
 func TestWaitersAreBounded(t *testing.T) {
 	for name, size := range map[string]int{"single": 1, "batch": maxAds} {
 		t.Run(name, func(t *testing.T) {

@@ -24,7 +24,7 @@ import (
 	"github.com/signpost-index/signpost/internal/rejected"
 )
 
-// one is a Finder that knows one provider and its one CID.
+// one is a Finder with a single provider, which has a single CID.
 type one struct{ info find.ProviderInfo }
 
 func (o one) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
@@ -48,7 +48,7 @@ func (o one) Provider(_ context.Context, id peer.ID) (*find.ProviderInfo, error)
 
 func (o one) Stats(context.Context) (find.Stats, error) { return find.Stats{}, nil }
 
-// probing is a shelf whose publishers can be tried, and have synced.
+// probing is a shelf that also supports probes and reports a sync history.
 type probing struct {
 	shelf
 	syncs json.RawMessage
@@ -66,7 +66,7 @@ func (p probing) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, er
 
 func (p probing) Probe(context.Context, peer.ID) (Probed, error) { return p.found, p.err }
 
-// TestAProviderReadsWhatBecameOfIt: by peer ID, advertisement and content, in words.
+// TestAProviderReadsWhatBecameOfIt checks the text of the provider page for queries by peer ID, advertisement and content.
 func TestAProviderReadsWhatBecameOfIt(t *testing.T) {
 	id, err := peer.Decode(somebody)
 	if err != nil {
@@ -134,7 +134,7 @@ func TestAProviderReadsWhatBecameOfIt(t *testing.T) {
 	}
 }
 
-// patient is a Prober that needs as long as an indexer may take.
+// patient is a Prober that fails unless its deadline leaves the full probeTimeout.
 type patient struct{ probing }
 
 func (p patient) Probe(ctx context.Context, _ peer.ID) (Probed, error) {
@@ -144,7 +144,8 @@ func (p patient) Probe(ctx context.Context, _ peer.ID) (Probed, error) {
 	return Probed{Problem: "timeout"}, nil
 }
 
-// TestThePageWaitsForAPublisherThatDoesNotAnswer: that takes an indexer longest to see.
+// TestThePageWaitsForAPublisherThatDoesNotAnswer checks that the page allows for the slowest kind of probe, which is one that times
+// out.
 func TestThePageWaitsForAPublisherThatDoesNotAnswer(t *testing.T) {
 	w := httptest.NewRecorder()
 	NewPage(one{}, patient{}).ServeHTTP(w, httptest.NewRequest(http.MethodPost, PagePath+somebody, nil))
@@ -156,8 +157,8 @@ func TestThePageWaitsForAPublisherThatDoesNotAnswer(t *testing.T) {
 	}
 }
 
-// TestThePageOpensWhileAnIndexerHangs: within a second it shows what is known and names the indexer that
-// is missing. The browser then waits for that one.
+// TestThePageOpensWhileAnIndexerHangs checks that the page shows the available results within a second, and names the missing indexer.
+// A follow-up request from the browser then waits for that indexer.
 func TestThePageOpensWhileAnIndexerHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pool := NewPool(func() []Indexer { return []Indexer{{Find: "http://hung:3000"}, {Find: "http://well:3000"}} }, &http.Client{
@@ -195,7 +196,7 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// TestRefusalsAreRecognised: what a remedy is chosen by is what an indexer says.
+// TestRefusalsAreRecognised checks that each phrase that selects a remedy occurs in the indexer's rejection messages.
 func TestRefusalsAreRecognised(t *testing.T) {
 	code, err := os.ReadFile("../../ingest/apply.go")
 	if err != nil {
@@ -208,7 +209,7 @@ func TestRefusalsAreRecognised(t *testing.T) {
 	}
 }
 
-// TestEachProblemHasARemedy: whatever a probe may find.
+// TestEachProblemHasARemedy checks that the page has a remedy for every problem that a probe can report.
 func TestEachProblemHasARemedy(t *testing.T) {
 	code, err := os.ReadFile("../../ingest/ipnisync/ipnihttp/problem.go")
 	if err != nil {
@@ -225,7 +226,7 @@ func TestEachProblemHasARemedy(t *testing.T) {
 	}
 }
 
-// TestNoVisitComesInThePast: one that is due waits for its turn.
+// TestNoVisitComesInThePast checks that an overdue poll is shown as "in a moment".
 func TestNoVisitComesInThePast(t *testing.T) {
 	if got := formatDueTime(time.Now().Add(-3 * time.Second)); got != "in a moment" {
 		t.Errorf("the next visit is %s", got)
@@ -235,14 +236,14 @@ func TestNoVisitComesInThePast(t *testing.T) {
 	}
 }
 
-// failing is a Finder that does not answer about providers.
+// failing is a Finder whose provider lookups fail.
 type failing struct{ one }
 
 func (failing) Provider(context.Context, peer.ID) (*find.ProviderInfo, error) {
 	return nil, find.ErrUnavailable
 }
 
-// meeting is a Finder and a Source that answer once both are asked.
+// meeting is both a Finder and a Source. Each of the two responds only after the other has been called.
 type meeting struct {
 	one
 	shelf
@@ -265,7 +266,8 @@ func (m meeting) Publisher(context.Context, peer.ID) (json.RawMessage, error) {
 	return nil, nil
 }
 
-// TestBothSourcesAreAskedAtOnce, as each may wait for an indexer that hangs.
+// TestBothSourcesAreAskedAtOnce checks that the Finder and the Source are queried concurrently, because each may wait for an
+// unresponsive indexer.
 func TestBothSourcesAreAskedAtOnce(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -275,7 +277,7 @@ func TestBothSourcesAreAskedAtOnce(t *testing.T) {
 	}
 }
 
-// TestAProviderIsUnknownOnlyToThoseThatAnswer: an error is no "not known".
+// TestAProviderIsUnknownOnlyToThoseThatAnswer checks that a failed lookup is not reported as an unknown provider.
 func TestAProviderIsUnknownOnlyToThoseThatAnswer(t *testing.T) {
 	if r, status := Explain(t.Context(), failing{}, shelf{}, somebody); status != http.StatusServiceUnavailable || r.Partial == "" {
 		t.Errorf("%d %+v", status, r)

@@ -23,21 +23,20 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var secret = []byte("the pool's secret")
 
-// node is a Source whose keys are told to it. As in a store, only OpenKeys has all of them put
-// to where ScanKeys reads them.
+// node is a fake Source whose keys the test sets. As in a real store, ScanKeys sees only flushed keys, and OpenKeys flushes.
 type node struct {
 	mu       sync.Mutex
 	changed  chan struct{}
 	epoch    string
 	keys     []uint64
-	flushed  int // of the keys
+	flushed  int // number of flushed keys
 	gone     bool
 	damaged  bool
-	confirms uint64 // what a follower said last that it has
-	kept     uint64 // of which key on a follower can resume
+	confirms uint64 // position that a follower last confirmed
+	kept     uint64 // lowest position from which a follower can resume
 	scans    int
 	lease    time.Duration
-	more     uint64 // keys than there are, as it says
+	more     uint64 // added to the number of keys that the node reports
 }
 
 func newNode(keys ...uint64) *node {
@@ -116,14 +115,14 @@ func randoms(n int) (keys []uint64) {
 	return keys
 }
 
-// follow has a pool follow what serves h, with its sets in memory.
+// follow serves h and follows it with a pool that keeps its filters in memory.
 func follow(t *testing.T, h http.Handler, memory int64) *Filter {
 	t.Helper()
 	f, _ := followIn(t, "", httptest.NewServer(h), memory)
 	return f
 }
 
-// followIn has a pool follow a server, with its sets in a directory.
+// followIn follows srv with a pool that keeps its filters in dir, or in memory if dir is empty.
 func followIn(t *testing.T, dir string, srv *httptest.Server, memory int64) (f *Filter, stop func()) {
 	t.Helper()
 	client := srv.Client()
@@ -163,7 +162,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// lacksMost tells whether a filter says of most keys that they are lacked.
+// lacksMost reports whether the filter rules out more than 97% of keys.
 func lacksMost(f *Filter, keys []uint64) bool {
 	n := 0
 	for _, k := range keys {
@@ -174,11 +173,11 @@ func lacksMost(f *Filter, keys []uint64) bool {
 	return n > len(keys)*97/100
 }
 
-// TestKeysThatWereConfirmedAreNeverLacked: those there were and those that come,
-// while few of all others are taken to be there.
+// TestKeysThatWereConfirmedAreNeverLacked checks that the filter has no false negatives for existing or newly confirmed keys, and few
+// false positives.
 func TestKeysThatWereConfirmedAreNeverLacked(t *testing.T) {
 	t.Run("in memory", func(t *testing.T) {
-		t.Parallel() // each waits most of the time
+		t.Parallel() // the subtests mostly wait
 		confirmedKeysAreNeverLacked(t, "")
 	})
 	t.Run("on disk", func(t *testing.T) {
@@ -218,7 +217,7 @@ func confirmedKeysAreNeverLacked(t *testing.T, dir string) {
 	if !lacksMost(f, others) {
 		t.Error("most other keys are taken to be there")
 	}
-	// Another life of the node: all is read anew.
+	// After the node restarts with a new epoch, all its keys are read again.
 	n.mu.Lock()
 	n.epoch = "2"
 	n.mu.Unlock()
@@ -231,8 +230,8 @@ func confirmedKeysAreNeverLacked(t *testing.T, dir string) {
 	})
 }
 
-// TestAFrontendGoesOnAfterARestart: it reads no regions again, and has what was put while it
-// was gone, however it ended. If the node has not kept that, all is read again.
+// TestAFrontendGoesOnAfterARestart checks that after a clean stop or a crash, a frontend resumes without scanning regions again, and
+// receives the keys that it missed. If the node no longer has those keys buffered, the frontend reads everything again.
 func TestAFrontendGoesOnAfterARestart(t *testing.T) {
 	n := newNode(randoms(20_000)...)
 	srv := httptest.NewServer(serving(n))
@@ -262,7 +261,7 @@ func TestAFrontendGoesOnAfterARestart(t *testing.T) {
 	}
 	n.put(randoms(1000)...)
 	killed := t.TempDir()
-	if err := os.CopyFS(killed, os.DirFS(dir)); err != nil { // what a kill leaves
+	if err := os.CopyFS(killed, os.DirFS(dir)); err != nil { // the state that a crash would leave
 		t.Fatal(err)
 	}
 	stop()
@@ -279,8 +278,8 @@ func TestAFrontendGoesOnAfterARestart(t *testing.T) {
 	}
 }
 
-// TestAFrontendKnowsTheRegionsThatItKeeps: of others it never says that a key is lacked. When
-// it has to keep more, it reads only those.
+// TestAFrontendKnowsTheRegionsThatItKeeps checks that a frontend never rules out a key outside its regions. When it gets more regions,
+// it reads only the new ones.
 func TestAFrontendKnowsTheRegionsThatItKeeps(t *testing.T) {
 	for name, dir := range map[string]string{"in memory": "", "on disk": t.TempDir()} {
 		t.Run(name, func(t *testing.T) {
@@ -321,8 +320,8 @@ func TestAFrontendKnowsTheRegionsThatItKeeps(t *testing.T) {
 	}
 }
 
-// TestAMapThatIsReplacedWhileASessionBeginsLosesNoKey: the node goes on at the saved place, and
-// has not flushed the keys before it that the new map lacks.
+// TestAMapThatIsReplacedWhileASessionBeginsLosesNoKey replaces the key map while a session resumes from its saved position. The node
+// has not flushed the keys before that position, and the new map does not have them.
 func TestAMapThatIsReplacedWhileASessionBeginsLosesNoKey(t *testing.T) {
 	n, dir, others := newNode(randoms(1000)...), t.TempDir(), randoms(1000)
 	var pool atomic.Pointer[Pool]
@@ -330,7 +329,7 @@ func TestAMapThatIsReplacedWhileASessionBeginsLosesNoKey(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if p := pool.Load(); p != nil && r.URL.Query().Get("epoch") != "" && r.URL.Path == openPath {
 			pool.Store(nil)
-			if _, err := p.dir.open(1 << 30); err != nil { // as the session of another node does
+			if _, err := p.dir.open(1 << 30); err != nil { // as another node's session would
 				t.Error(err)
 			}
 		}
@@ -346,7 +345,7 @@ func TestAMapThatIsReplacedWhileASessionBeginsLosesNoKey(t *testing.T) {
 	})
 	pool.Store(f.pool)
 	n.mu.Lock()
-	n.gone = true // so another session begins
+	n.gone = true // forces a new session
 	n.mu.Unlock()
 	eventually(t, "the node goes on, and the map is replaced", func() bool { return pool.Load() == nil })
 	eventually(t, "other keys are lacked again", func() bool { return lacksMost(f, others) })
@@ -355,7 +354,8 @@ func TestAMapThatIsReplacedWhileASessionBeginsLosesNoKey(t *testing.T) {
 	}
 }
 
-// TestAFilterThatWasWrongIsReadAnew: and one that only did not have a new key yet is not wrong.
+// TestAFilterThatWasWrongIsReadAnew checks that a false negative causes the filter to be rebuilt. A new key that is merely in transit
+// must not count as one.
 func TestAFilterThatWasWrongIsReadAnew(t *testing.T) {
 	for name, dir := range map[string]string{"in memory": "", "on disk": t.TempDir()} {
 		t.Run(name, func(t *testing.T) {
@@ -379,12 +379,12 @@ func TestAFilterThatWasWrongIsReadAnew(t *testing.T) {
 			}
 			lost := others[1]
 			n.mu.Lock()
-			n.keys[0] = lost // which no frontend was told
+			n.keys[0] = lost // no frontend is told about this key
 			n.mu.Unlock()
 			eventually(t, "the key is lost", func() bool { return f.Lacks(lost) })
 			eventually(t, "all is read anew", func() bool {
 				if f.Lacks(lost) {
-					f.Found(lost) // a lookup that doubted the filter
+					f.Found(lost) // a verification lookup found the key
 				}
 				return !f.Lacks(lost) && lacksMost(f, others)
 			})
@@ -404,7 +404,7 @@ func TestAFilterThatWasWrongIsReadAnew(t *testing.T) {
 	}
 }
 
-// pagingNode sends its regions in pages.
+// pagingNode is a node that supports scanning a region in pages.
 type pagingNode struct{ *node }
 
 func (n pagingNode) ScanKeysFrom(from uint64, fn func(uint64) bool) error {
@@ -412,13 +412,13 @@ func (n pagingNode) ScanKeysFrom(from uint64, fn func(uint64) bool) error {
 	return n.ScanKeys(int(from>>56), func(key uint64) { more = more && (key < from || fn(key)) })
 }
 
-// TestRegionsComeInPages: no key is lost where one page ends and the next begins.
+// TestRegionsComeInPages checks that no key is lost at a page boundary.
 func TestRegionsComeInPages(t *testing.T) {
 	for name, dir := range map[string]string{"in memory": "", "on disk": t.TempDir()} {
 		t.Run(name, func(t *testing.T) {
 			keys := randoms(20_000)
 			slices.Sort(keys)
-			keys = append(keys, keys[100]+1, keys[200]+1, keys[300]+1) // the same values
+			keys = append(keys, keys[100]+1, keys[200]+1, keys[300]+1) // keys with duplicate fingerprints
 			n := newNode(keys...)
 			f, _ := followIn(t, dir, httptest.NewServer(newHandler(pagingNode{n}, HandlerConfig{Token: keyset.Token(secret)}, 10)), 0)
 			eventually(t, "other keys are lacked", func() bool { return lacksMost(f, randoms(1000)) })
@@ -432,7 +432,7 @@ func TestRegionsComeInPages(t *testing.T) {
 	}
 }
 
-// TestANewNodeIsAskedAtOnce: before the frontend knows any key of it.
+// TestANewNodeIsAskedAtOnce checks that lookups query a new node before the frontend has read any of its keys.
 func TestANewNodeIsAskedAtOnce(t *testing.T) {
 	srv := httptest.NewServer(serving(newNode(randoms(1000)...)))
 	f, _ := followIn(t, t.TempDir(), srv, 0)
@@ -454,8 +454,7 @@ func TestANewNodeIsAskedAtOnce(t *testing.T) {
 	}
 }
 
-// TestNobodyIsJudgedWithoutALease: a node that hangs is asked again itself, at
-// the latest when the lease has ended.
+// TestNobodyIsJudgedWithoutALease checks that the filter of an unresponsive node is no longer used once its lease has expired.
 func TestNobodyIsJudgedWithoutALease(t *testing.T) {
 	n := newNode(randoms(100)...)
 	n.lease = 500 * time.Millisecond
@@ -476,7 +475,7 @@ func TestNobodyIsJudgedWithoutALease(t *testing.T) {
 	others := randoms(1000)
 	eventually(t, "other keys are lacked", func() bool { return lacksMost(f, others) })
 	close(hang)
-	ends := time.Now().Add(n.lease) // of the last lease, at the latest
+	ends := time.Now().Add(n.lease) // the latest time at which the last lease expires
 	eventually(t, "nobody goes by the set any more", func() bool {
 		asked := time.Now()
 		lacks := slices.ContainsFunc(others, f.Lacks)
@@ -487,8 +486,8 @@ func TestNobodyIsJudgedWithoutALease(t *testing.T) {
 	})
 }
 
-// TestNodesThatCannotBeFollowedAreAskedAlways: with another secret, damaged,
-// without room, of a kind that does not know keys, or lying about them.
+// TestNodesThatCannotBeFollowedAreAskedAlways checks that no filter is used for a node that has another secret, is damaged, exceeds the
+// memory budget, lacks the keys API, or sends invalid data.
 func TestNodesThatCannotBeFollowedAreAskedAlways(t *testing.T) {
 	damaged := newNode(randoms(100)...)
 	damaged.damaged = true
@@ -523,7 +522,7 @@ func TestNodesThatCannotBeFollowedAreAskedAlways(t *testing.T) {
 	}
 }
 
-// TestKeysAreForThoseWithTheSecret: and requests are checked.
+// TestKeysAreForThoseWithTheSecret checks the authentication and validation of requests for keys.
 func TestKeysAreForThoseWithTheSecret(t *testing.T) {
 	h := serving(newNode(1, 2, 3))
 	for _, c := range []struct {
@@ -552,7 +551,8 @@ func TestKeysAreForThoseWithTheSecret(t *testing.T) {
 	}
 }
 
-// TestSpareMemoryMakesSetsSharper: and a set that fits only without that still fits.
+// TestSpareMemoryMakesSetsSharper checks that spare memory lowers the false-positive rate, and that a set still fits if there is no
+// spare memory.
 func TestSpareMemoryMakesSetsSharper(t *testing.T) {
 	const entries = 4 << 20
 	for memory, want := range map[int64]uint64{1 << 30: preciseRatio, 32 << 20: Ratio, entries*13/10 + 1<<20: Ratio} {

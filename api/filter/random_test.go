@@ -16,8 +16,8 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// TestNoOrderOfEventsLosesAKey has random events happen to a frontend and its indexers, and
-// compares what the frontend knows with a plain list of all keys.
+// TestNoOrderOfEventsLosesAKey applies random events to a frontend and its indexers, and compares the frontend's filters with a list of
+// all keys.
 func TestNoOrderOfEventsLosesAKey(t *testing.T) {
 	seeds := 10
 	if testing.Short() {
@@ -25,7 +25,7 @@ func TestNoOrderOfEventsLosesAKey(t *testing.T) {
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			t.Parallel() // each waits for the disk
+			t.Parallel() // the subtests mostly wait for the disk
 			synctest.Test(t, func(t *testing.T) {
 				s := newStory(t, uint64(seed))
 				defer func() { s.stop() }()
@@ -39,14 +39,14 @@ func TestNoOrderOfEventsLosesAKey(t *testing.T) {
 	}
 }
 
-// story is a frontend, its indexers, and what happened to them.
+// story holds a frontend's pool, its indexers, and the log of events so far.
 type story struct {
 	*testing.T
 	rng   *rand.Rand
 	nodes []*node
-	put   [][]time.Time // when each key of a node was put
+	put   [][]time.Time // when each key of each node was added
 	urls  []string
-	in    []bool // the pool
+	in    []bool // whether each node is a member of the pool
 	own   [keyset.Regions]bool
 	dir   string
 	pool  *Pool
@@ -70,7 +70,7 @@ func newStory(t *testing.T, seed uint64) *story {
 	return s
 }
 
-// RoundTrip has the node of a URL answer.
+// RoundTrip serves a request from the node that its URL names.
 func (s *story) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	serving(s.nodes[slices.Index(s.urls, "http://"+r.URL.Host)]).ServeHTTP(w, r)
@@ -114,7 +114,7 @@ func (s *story) puts(n int) {
 	s.nodes[n].put(keys...)
 }
 
-// happen has one thing happen.
+// happen applies one random event.
 func (s *story) happen() {
 	n := s.rng.IntN(len(s.nodes))
 	node, what := s.nodes[n], ""
@@ -126,7 +126,7 @@ func (s *story) happen() {
 	case 1:
 		what = "the frontend is killed"
 		left := s.TempDir()
-		for os.CopyFS(left, os.DirFS(s.dir)) != nil { // a file was merged and removed meanwhile
+		for os.CopyFS(left, os.DirFS(s.dir)) != nil { // retry if a merge removed a file during the copy
 			left = s.TempDir()
 		}
 		s.stop()
@@ -134,7 +134,7 @@ func (s *story) happen() {
 		s.start()
 	case 2:
 		what = "the frontend keeps other regions"
-		share := s.rng.IntN(5) // none to all
+		share := s.rng.IntN(5) // from no region to all regions
 		for r := range s.own {
 			s.own[r] = s.rng.IntN(4) < share
 		}
@@ -184,7 +184,7 @@ func (s *story) happen() {
 	time.Sleep(wait)
 }
 
-// compare looks for keys that the frontend has not heard of in time.
+// compare fails the test if a filter rules out a key that is older than the longest lease.
 func (s *story) compare() {
 	s.Helper()
 	for n, node := range s.nodes {
@@ -193,7 +193,7 @@ func (s *story) compare() {
 			continue
 		}
 		if n := len(node.keys); n > 0 && f.Lacks(node.keys[n-1]) {
-			f.Found(node.keys[n-1]) // a lookup that doubted the filter
+			f.Found(node.keys[n-1]) // a verification lookup found the key
 		}
 		for i, key := range node.keys {
 			if time.Since(s.put[n][i]) <= maxLease {
@@ -210,7 +210,8 @@ func (s *story) compare() {
 	}
 }
 
-// settle waits until the frontend follows all indexers: a filter that is not used loses no key.
+// settle waits until the frontend uses a filter for every indexer, and compares again. Without it, the test could pass because no
+// filter is in use.
 func (s *story) settle() {
 	s.Helper()
 	for r := range s.own {

@@ -21,7 +21,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// byKey is a Finder with an answer for each key; of others it says nothing.
+// byKey is a Finder with a fixed answer for each key. Other keys are not found.
 type byKey map[string]*static
 
 func (f byKey) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[ProviderResult, error] {
@@ -62,7 +62,7 @@ func postBatch(t *testing.T, url, body string) (*http.Response, string) {
 	return resp, string(b)
 }
 
-// cids makes the body of a batch of these keys, asked for by CID.
+// cids returns the body of a batch request that gives the keys as CIDs.
 func cids(keys ...multihash.Multihash) string {
 	var texts []string
 	for _, mh := range keys {
@@ -77,8 +77,7 @@ func multihashes(keys ...multihash.Multihash) string {
 	return string(b)
 }
 
-// TestBatchSaysOfEachKeyWhetherItIsDecided is the table of found, not found and
-// not known, for several keys at once.
+// TestBatchSaysOfEachKeyWhetherItIsDecided checks batches that mix found, missing and inconclusive keys.
 func TestBatchSaysOfEachKeyWhetherItIsDecided(t *testing.T) {
 	found, part, none, open := testKey(1), testKey(2), testKey(3), testKey(4)
 	f := byKey{
@@ -141,8 +140,7 @@ func TestBatchSaysOfEachKeyWhetherItIsDecided(t *testing.T) {
 	}
 }
 
-// TestBatchesAreBounded: in keys, in bytes and in form. Nothing is looked up of
-// one that is refused.
+// TestBatchesAreBounded checks that batches are rejected without any lookup if they have too many keys, are too large or are malformed.
 func TestBatchesAreBounded(t *testing.T) {
 	srv := batchServer(t, &static{between: func(int) { t.Error("something was looked up") }}, true)
 	many := make([]multihash.Multihash, MaxBatch+1)
@@ -171,7 +169,7 @@ func TestBatchesAreBounded(t *testing.T) {
 	}
 }
 
-// TestOneBadCIDOfABatch is reported for itself.
+// TestOneBadCIDOfABatch checks that an invalid CID is reported separately, without failing the batch.
 func TestOneBadCIDOfABatch(t *testing.T) {
 	srv := batchServer(t, &static{}, true)
 	resp, text := postBatch(t, srv.URL+"/cid", `{"Cids":["`+exampleCID+`","oops"]}`)
@@ -180,7 +178,7 @@ func TestOneBadCIDOfABatch(t *testing.T) {
 	}
 }
 
-// TestClientAsksInOneRequest, and reads what was answered back into a Batch.
+// TestClientAsksInOneRequest checks that the client sends a batch as one request, and decodes the response into a Batch.
 func TestClientAsksInOneRequest(t *testing.T) {
 	found, none, open := testKey(1), testKey(3), testKey(4)
 	f := byKey{string(found): {results: extendedResults}, string(open): {err: missingB}}
@@ -217,8 +215,8 @@ func TestClientAsksInOneRequest(t *testing.T) {
 	}
 }
 
-// TestServerWithoutBatchesIsAskedOneByOne: of it a 404 to a batch says nothing.
-// It is not asked for one again.
+// TestServerWithoutBatchesIsAskedOneByOne checks that the client falls back to single lookups instead of treating a 404 as a miss, and
+// sends no further batches to that server.
 func TestServerWithoutBatchesIsAskedOneByOne(t *testing.T) {
 	found, none := testKey(1), testKey(2)
 	inner := NewHandler(byKey{string(found): {results: extendedResults[:1]}}, Config{})
@@ -253,7 +251,7 @@ func TestServerWithoutBatchesIsAskedOneByOne(t *testing.T) {
 	}
 }
 
-// TestBatchThatFailedLeavesAllOpen: errors of a server are errors.
+// TestBatchThatFailedLeavesAllOpen checks that a server error or a truncated response fails the batch.
 func TestBatchThatFailedLeavesAllOpen(t *testing.T) {
 	c := answers(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "", http.StatusBadGateway) })
 	if b, err := FindBatch(t.Context(), c, []multihash.Multihash{testKey(1)}); !errors.Is(err, ErrUnavailable) {
@@ -268,8 +266,7 @@ func TestBatchThatFailedLeavesAllOpen(t *testing.T) {
 	}
 }
 
-// TestWebPagesMayAskInBatches: the preflight lets them send JSON, and the answer is for
-// them.
+// TestWebPagesMayAskInBatches checks the CORS headers of the preflight and of the batch response.
 func TestWebPagesMayAskInBatches(t *testing.T) {
 	for _, frontend := range []bool{true, false} {
 		h := NewHandler(&static{}, Config{Frontend: frontend})

@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// TestThePageWorksBehindAPath of another site, whose proxy passes on what is below it: no link of the
-// page leads out of the path.
+// TestThePageWorksBehindAPath serves the page below a path prefix, as a reverse proxy would. No link may lead outside the prefix.
 func TestThePageWorksBehindAPath(t *testing.T) {
 	h := NewHandler(&static{results: extendedResults}, Config{Frontend: true})
 	srv := httptest.NewServer(http.StripPrefix("/index", h))

@@ -12,8 +12,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// endless knows more of a multihash than anybody could send, and one thing of
-// every other.
+// endless is a Finder with an unlimited number of results for one multihash, and a single result for every other.
 type endless struct {
 	static
 	of multihash.Multihash
@@ -30,7 +29,7 @@ func (e *endless) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[Prov
 	}
 }
 
-// TestAnAnswerInOnePieceIsBoundedAndSaysSo, however much is known.
+// TestAnAnswerInOnePieceIsBoundedAndSaysSo checks that a non-streamed response is truncated at the size limit, and marked as truncated.
 func TestAnAnswerInOnePieceIsBoundedAndSaysSo(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -57,7 +56,8 @@ func TestAnAnswerInOnePieceIsBoundedAndSaysSo(t *testing.T) {
 	}
 }
 
-// TestAKeyOfWhichTooMuchIsKnownStaysOpenInABatch, and is nobody else's trouble.
+// TestAKeyOfWhichTooMuchIsKnownStaysOpenInABatch checks that a key with too many results is reported as inconclusive, without affecting
+// other keys.
 func TestAKeyOfWhichTooMuchIsKnownStaysOpenInABatch(t *testing.T) {
 	srv := batchServer(t, &endless{of: testKey(1)}, false)
 	keys := []string{base64.StdEncoding.EncodeToString(testKey(2)), base64.StdEncoding.EncodeToString(testKey(1))}
@@ -67,7 +67,8 @@ func TestAKeyOfWhichTooMuchIsKnownStaysOpenInABatch(t *testing.T) {
 	}
 }
 
-// TestTheRecordsThatAStoreFollowsFitInOneAnswer, at the length metadata may have.
+// TestTheRecordsThatAStoreFollowsFitInOneAnswer checks that the most records that a store returns fit in one response, even with
+// metadata of the maximum length.
 func TestTheRecordsThatAStoreFollowsFitInOneAnswer(t *testing.T) {
 	s := &static{}
 	for n := range 16_384 {

@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 )
 
-// answers is a client of a server that answers everything with h.
+// answers returns a client for a server that handles every request with h.
 func answers(t *testing.T, h http.HandlerFunc) *Client {
 	t.Helper()
 	srv := httptest.NewServer(h)
@@ -29,7 +29,7 @@ func answers(t *testing.T, h http.HandlerFunc) *Client {
 	return client
 }
 
-// typed answers 200 with a body of a type.
+// typed returns a handler that responds with 200 and the given content type and body.
 func typed(contentType, body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		if contentType == "" {
@@ -102,7 +102,8 @@ func TestClientReadsWhatServersSend(t *testing.T) {
 	}
 }
 
-// TestTheNotFoundOfAnotherServerSaysNothing: it is asked once what it is.
+// TestTheNotFoundOfAnotherServerSaysNothing checks that a 404 from a server without the find API is an error, not a miss. The client
+// identifies a server only once.
 func TestTheNotFoundOfAnotherServerSaysNothing(t *testing.T) {
 	for name, answer := range map[string]http.HandlerFunc{
 		"an API without lookups": http.NotFound,
@@ -194,8 +195,7 @@ func TestClientErrorsOfAServerThatIsNotThereAreUnavailable(t *testing.T) {
 	}
 }
 
-// TestPartialAnswersStayPartialAcrossTheWire serves a partial Finder, asks it
-// by HTTP, and gets the same results and the same error.
+// TestPartialAnswersStayPartialAcrossTheWire checks that the results and the error of a partial answer are preserved over HTTP.
 func TestPartialAnswersStayPartialAcrossTheWire(t *testing.T) {
 	f := &static{results: extendedResults, infos: []ProviderInfo{{AddrInfo: provider}}, stats: Stats{EntriesEstimate: 3, EntriesCount: 2}, err: missingB}
 	client := answers(t, NewHandler(f, Config{Frontend: true}).ServeHTTP)

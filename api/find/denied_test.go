@@ -26,8 +26,8 @@ var (
 	goneMute = &DeniedError{Kind: DenyContext}
 )
 
-// TestDeniedIsGoneWithTheReason: on every path and in every form, at indexers and
-// frontends; results that came before count for nothing where nothing was sent yet.
+// TestDeniedIsGoneWithTheReason checks that indexers and frontends respond to a denial with 410 and the reason, on every route and in
+// every format. Earlier results are discarded if they have not been sent yet.
 func TestDeniedIsGoneWithTheReason(t *testing.T) {
 	const key = "bafkreick5v2e7bfmkaau7vqpxq2wknsj3vmgaiz5sit22heoekeguth7qa"
 	for _, frontend := range []bool{false, true} {
@@ -90,8 +90,7 @@ func TestAStreamThatIsDeniedLateSaysSo(t *testing.T) {
 	}
 }
 
-// TestDenialsCrossTheWire: what a server of ours denies the client denies, for the same
-// reason; and it is neither not found nor unavailable.
+// TestDenialsCrossTheWire checks that the client returns the server's DeniedError, which is neither ErrNotFound nor ErrUnavailable.
 func TestDenialsCrossTheWire(t *testing.T) {
 	for _, want := range []*DeniedError{goneKey, goneSome, goneMute, {Kind: DenyDoubleHash, Reason: strings.Repeat("x", 1000)}} {
 		srv := httptest.NewServer(NewHandler(&static{err: want}, Config{}))
@@ -115,8 +114,8 @@ func TestDenialsCrossTheWire(t *testing.T) {
 	}
 }
 
-// TestStrangersDenialIsOfTheKey: a 410 of a server that says no more, whatever its
-// body is.
+// TestStrangersDenialIsOfTheKey checks that a 410 without Signpost's headers denies the complete key. Its body is sanitized and
+// truncated.
 func TestStrangersDenialIsOfTheKey(t *testing.T) {
 	client := answers(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusGone)
@@ -133,13 +132,12 @@ func TestStrangersDenialIsOfTheKey(t *testing.T) {
 	}
 }
 
-// TestBatchesListDeniedKeys as they were asked for, apart from those found and those
-// unknown.
+// TestBatchesListDeniedKeys checks that denied keys are listed in request order, separately from found and inconclusive keys.
 func TestBatchesListDeniedKeys(t *testing.T) {
 	found, part, none, open, key, some := testKey(1), testKey(2), testKey(3), testKey(4), testKey(5), testKey(6)
 	f := byKey{
 		string(found): {results: extendedResults[:1]},
-		string(part):  {results: extendedResults[:1], err: goneKey}, // of the key, late
+		string(part):  {results: extendedResults[:1], err: goneKey}, // the key is denied after a first result
 		string(open):  {err: missingB},
 		string(key):   {err: goneKey},
 		string(some):  {err: goneSome},
@@ -199,7 +197,8 @@ func TestBatchesListDeniedKeys(t *testing.T) {
 	}
 }
 
-// TestHostileBatchesDenyOnlyWhatWasAsked, in words of a bounded length.
+// TestHostileBatchesDenyOnlyWhatWasAsked checks that the client ignores denials of keys that it did not request, and sanitizes and
+// truncates reasons.
 func TestHostileBatchesDenyOnlyWhatWasAsked(t *testing.T) {
 	asked, other := testKey(1), testKey(2)
 	client := answers(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -217,7 +216,7 @@ func TestHostileBatchesDenyOnlyWhatWasAsked(t *testing.T) {
 	}
 }
 
-// TestFrontPageTellsTheReason, as text and not as markup.
+// TestFrontPageTellsTheReason checks that the page shows the reason for a denial, with HTML escaped.
 func TestFrontPageTellsTheReason(t *testing.T) {
 	for denied, want := range map[*DeniedError]string{
 		{Kind: DenyMultihash, Reason: `<script>alert(1)</script> & 7`}: "Reason: &lt;script&gt;alert(1)&lt;/script&gt; &amp; 7.",

@@ -21,7 +21,7 @@ func wantErr(t *testing.T, err error, text string) {
 	}
 }
 
-// The oracle: the reference's types with encoding/json.
+// These types mirror those of go-libipni. Their encoding/json output is the oracle for our encoder.
 type (
 	oracleResult struct {
 		ContextID []byte `json:",omitempty"`
@@ -34,8 +34,8 @@ type (
 	}
 )
 
-// TestEncoderWritesWhatEncodingJSONDoes compares random results, and strings
-// that need escaping.
+// TestEncoderWritesWhatEncodingJSONDoes compares the encoder with encoding/json on random results, including strings that need
+// escaping.
 func TestEncoderWritesWhatEncodingJSONDoes(t *testing.T) {
 	seed := seedtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -55,7 +55,8 @@ func TestEncoderWritesWhatEncodingJSONDoes(t *testing.T) {
 		var results []ProviderResult
 		for range random.IntN(4) {
 			r := ProviderResult{ContextID: bytesOf(65), Metadata: bytesOf(100), Provider: randomPeer(random)}
-			if before := len(results) - 1; before >= 0 && results[before].Provider != nil && r.Provider != nil { // another record of the same provider, or that record again
+			// Sometimes repeat the previous provider, or the complete previous record.
+			if before := len(results) - 1; before >= 0 && results[before].Provider != nil && r.Provider != nil {
 				r.Provider.ID = results[before].Provider.ID
 				if random.IntN(2) == 0 {
 					r.Provider = results[before].Provider
@@ -74,7 +75,7 @@ func TestEncoderWritesWhatEncodingJSONDoes(t *testing.T) {
 	}
 }
 
-// randomPeer has addresses of which some need escaping in JSON.
+// randomPeer returns nil or a random peer. Some of its addresses need escaping in JSON.
 func randomPeer(random *rand.Rand) *peer.AddrInfo {
 	hosts := []string{"example.com", "a<b>.com", `quo"te`, `back\slash`, "ünïcode", "amp&ersand", "line\u2028separator", "bad\xffutf8", "tab\t"}
 	if random.IntN(8) == 0 {
@@ -100,8 +101,7 @@ func TestAppendStringEscapesAsEncodingJSON(t *testing.T) {
 	}
 }
 
-// TestLinesStayBelowTheLimit gives a provider more addresses than a line
-// takes: the first ones are kept.
+// TestLinesStayBelowTheLimit gives a provider more addresses than fit in an NDJSON line. The first ones must be kept.
 func TestLinesStayBelowTheLimit(t *testing.T) {
 	many := mustInfo(provider.ID.String())
 	for range 4000 {
@@ -214,7 +214,7 @@ func BenchmarkAppendMultihashResult(b *testing.B) {
 	}
 }
 
-// BenchmarkHandler is a find as JSON, without the network.
+// BenchmarkHandler measures a lookup with a JSON response, without the network.
 func BenchmarkHandler(b *testing.B) {
 	b.ReportAllocs()
 	h := NewHandler(&static{results: extendedResults}, Config{})

@@ -11,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// Who provides a CID, asked of a frontend.
+// This example asks a frontend for the providers of a CID.
 func ExampleClient_Find() {
 	ctx, c := context.Background(), cid.MustParse("bafkreick5v2e7bfmkaau7vqpxq2wknsj3vmgaiz5sit22heoekeguth7qa")
 	client, err := find.NewClient("http://FRONTEND:3000", nil)

@@ -25,7 +25,7 @@ import (
 	"github.com/signpost-index/signpost/internal/webui"
 )
 
-// exampleMultihash is that of exampleCID.
+// exampleMultihash is the multihash of exampleCID.
 const exampleMultihash = "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn"
 
 // The default Cache-Control values of a frontend.
@@ -34,7 +34,7 @@ const (
 	cacheMissed = "public, max-age=5"
 )
 
-// static is a Finder with given answers. err ends every one of them.
+// static is a Finder with fixed answers, each of which ends with err.
 type static struct {
 	results []ProviderResult
 	infos   []ProviderInfo
@@ -83,8 +83,7 @@ var (
 	errBroken = errors.New("the disk is on fire")
 )
 
-// TestAnswersSayWhetherTheyAreWhole is the table of found, not found, and not
-// known.
+// TestAnswersSayWhetherTheyAreWhole checks the status, headers and body for found, missing and inconclusive lookups.
 func TestAnswersSayWhetherTheyAreWhole(t *testing.T) {
 	found, info := extendedResults[:1], []ProviderInfo{{AddrInfo: provider}}
 	const (
@@ -102,7 +101,7 @@ func TestAnswersSayWhetherTheyAreWhole(t *testing.T) {
 		partial  string
 		cache    string
 		trailer  string
-		body     string // its start
+		body     string // expected prefix
 	}{
 		{"found at indexer", false, find, "", static{results: found}, 200, "", "", "", `{"MultihashResults"`},
 		{"found", true, find, "", static{results: found}, 200, "", cacheFound, "", `{"MultihashResults"`},
@@ -162,7 +161,7 @@ func TestAnswersSayWhetherTheyAreWhole(t *testing.T) {
 	}
 }
 
-// get asks without following redirects and reads the whole answer.
+// get sends a GET request without following redirects, and returns the response and its body.
 func get(t *testing.T, srv *httptest.Server, path, accept string) (*http.Response, string) {
 	t.Helper()
 	req, err := http.NewRequest(http.MethodGet, srv.URL+path, nil)
@@ -184,7 +183,7 @@ func get(t *testing.T, srv *httptest.Server, path, accept string) (*http.Respons
 	return resp, string(body)
 }
 
-// collect finds mhA.
+// collect looks up mhA and returns all results.
 func collect(t *testing.T, f Finder) (results []ProviderResult, err error) {
 	t.Helper()
 	for r, err := range f.Find(t.Context(), mhA) {
@@ -196,8 +195,7 @@ func collect(t *testing.T, f Finder) (results []ProviderResult, err error) {
 	return results, nil
 }
 
-// TestStreamSendsEachResultAsItComes reads each line before the finder is let
-// go on to the next.
+// TestStreamSendsEachResultAsItComes lets the finder produce the next result only after the client has read the previous one.
 func TestStreamSendsEachResultAsItComes(t *testing.T) {
 	read := make(chan struct{})
 	f := &static{results: extendedResults, between: func(sent int) {
@@ -225,7 +223,8 @@ func TestStreamSendsEachResultAsItComes(t *testing.T) {
 	}
 }
 
-// TestStreamLeavesOutWhatFitsNoLine counts and logs it, and sends the rest.
+// TestStreamLeavesOutWhatFitsNoLine checks that a result that is too large for an NDJSON line is omitted and counted, and that the
+// others are sent.
 func TestStreamLeavesOutWhatFitsNoLine(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	huge := result("huge", make([]byte, 60<<10), provider)
@@ -335,8 +334,8 @@ func TestHealthSaysWhyNot(t *testing.T) {
 	}
 }
 
-// TestFrontPageAnswersPeople: without scripts, nothing of strangers is taken for
-// markup, and nothing is said to be nowhere that is not decided.
+// TestFrontPageAnswersPeople checks that the front page works without scripts, escapes untrusted text, and never presents an
+// inconclusive lookup as a miss.
 func TestFrontPageAnswersPeople(t *testing.T) {
 	found := []ProviderResult{result("a", bitswap, provider), result("b", bitswap, provider)}
 	const key = "bafkreick5v2e7bfmkaau7vqpxq2wknsj3vmgaiz5sit22heoekeguth7qa"
@@ -376,8 +375,7 @@ func TestFrontPageAnswersPeople(t *testing.T) {
 	}
 }
 
-// TestFrontPageIsBounded: a thousand providers do not make a page that no phone
-// can show.
+// TestFrontPageIsBounded checks that the page shows a limited number of providers, so that it stays usable on a phone.
 func TestFrontPageIsBounded(t *testing.T) {
 	var results []ProviderResult
 	for n := range 1000 {
@@ -390,8 +388,7 @@ func TestFrontPageIsBounded(t *testing.T) {
 	}
 }
 
-// TestFrontPageLinksToGateways: only to addresses of HTTP, and in a form that each
-// trustless gateway gives.
+// TestFrontPageLinksToGateways checks that the page links only to HTTP addresses, in a format that every trustless gateway supports.
 func TestFrontPageLinksToGateways(t *testing.T) {
 	file, block := cid.MustParse(exampleCID), cid.NewCidV1(cid.Raw, cid.MustParse(exampleCID).Hash())
 	for _, c := range []struct {
@@ -435,7 +432,7 @@ func TestFrontPageSaysWhatThisIs(t *testing.T) {
 	}
 }
 
-// TestABatchIsChargedByItsKeys to a client whose rate is limited.
+// TestABatchIsChargedByItsKeys checks that each key of a batch counts toward the client's rate limit.
 func TestABatchIsChargedByItsKeys(t *testing.T) {
 	h := api.LimitClients(NewHandler(&static{}, Config{Frontend: true}), api.LimitConfig{Rate: 0.001})
 	for _, want := range []int{http.StatusNotFound, http.StatusTooManyRequests} {

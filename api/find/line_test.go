@@ -31,7 +31,7 @@ import (
 	"github.com/signpost-index/signpost/internal/fastpath"
 )
 
-// lineTo is a client that asks f on a line, which stands already.
+// lineTo returns a client with an established multiplexed connection to a server for f.
 func lineTo(t *testing.T, f Finder, reg prometheus.Registerer) *Client {
 	t.Helper()
 	c := answers(t, NewHandler(f, Config{LineToken: "secret", Registerer: reg}).ServeHTTP)
@@ -46,7 +46,7 @@ func untilLine(t *testing.T, c *Client) *line {
 		if l := c.line.get(); l != nil {
 			return l
 		}
-		<-time.After(time.Millisecond) // the processor is for those who make the line
+		<-time.After(time.Millisecond) // yields the CPU to the goroutines that connect
 	}
 	t.Fatal("no line")
 	return nil
@@ -62,7 +62,7 @@ func (l *line) find(ctx context.Context, mh multihash.Multihash) ([]ProviderResu
 	return p.finish(ctx)
 }
 
-// counts counts finds that came by HTTP and on lines.
+// counts returns the number of lookups that arrived over HTTP and over multiplexed connections.
 func counts(t *testing.T, reg *prometheus.Registry) (byHTTP, onLine int) {
 	t.Helper()
 	all, err := reg.Gather()
@@ -85,8 +85,8 @@ func counts(t *testing.T, reg *prometheus.Registry) (byHTTP, onLine int) {
 	return byHTTP, onLine
 }
 
-// TestALineAnswersAsHTTPDoes: results of all kinds, none, errors, denials, and
-// answers too long for a line.
+// TestALineAnswersAsHTTPDoes compares a multiplexed connection with HTTP for all kinds of results, misses, errors, denials and
+// oversized answers.
 func TestALineAnswersAsHTTPDoes(t *testing.T) {
 	var many []ProviderResult
 	for n := range 2000 {
@@ -113,7 +113,7 @@ func TestALineAnswersAsHTTPDoes(t *testing.T) {
 			if diff := diffResults(want, got); diff != "" {
 				t.Errorf("(-http +line)\n%s", diff)
 			}
-			text := func(err error) string { // but for the address
+			text := func(err error) string { // ignores the server's address
 				if err == nil {
 					return ""
 				}
@@ -149,7 +149,7 @@ func collectFind(seq iter.Seq2[ProviderResult, error]) (results []ProviderResult
 	return results, nil
 }
 
-// TestALineGivesEachFindItsOwnAnswer: of thousands at once, some of which give up.
+// TestALineGivesEachFindItsOwnAnswer runs thousands of concurrent lookups on one connection, and cancels some of them.
 func TestALineGivesEachFindItsOwnAnswer(t *testing.T) {
 	c := lineTo(t, &echo{}, nil)
 	var wg sync.WaitGroup
@@ -172,7 +172,7 @@ func TestALineGivesEachFindItsOwnAnswer(t *testing.T) {
 	wg.Wait()
 }
 
-// echo knows every multihash, under itself.
+// echo is a Finder that returns one result for every multihash, with that multihash as its context ID.
 type echo struct{ static }
 
 func (*echo) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[ProviderResult, error] {
@@ -181,8 +181,8 @@ func (*echo) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[ProviderR
 	}
 }
 
-// TestALineThatBreaksCostsNobodyAnAnswer: whoever waits on it asks by HTTP, and
-// later there is another line.
+// TestALineThatBreaksCostsNobodyAnAnswer checks that pending lookups fall back to HTTP when the multiplexed connection fails, and that
+// it is replaced later.
 func TestALineThatBreaksCostsNobodyAnAnswer(t *testing.T) {
 	var lines atomic.Int32
 	inner := NewHandler(&static{results: extendedResults[:1]}, Config{LineToken: "secret"})
@@ -190,15 +190,15 @@ func TestALineThatBreaksCostsNobodyAnAnswer(t *testing.T) {
 		head := make([]byte, findHeader)
 		_, _ = io.ReadFull(conn, head)
 		switch how {
-		case 1: // closed
-		case 2: // an answer far too long
+		case 1: // close without an answer
+		case 2: // an oversized answer
 			_, _ = conn.Write(binary.BigEndian.AppendUint32(head[:4:4], 1<<31))
-		case 3: // cut off
+		case 3: // a truncated answer
 			_, _ = conn.Write(append(head[:4:4], 0, 0, 0, 9, kindResults, 1))
-		case 4: // malformed
+		case 4: // a malformed answer
 			_, _ = conn.Write(append(head[:4:4], 0, 0, 0, 2, kindResults, 200, 200))
 			_, _ = io.Copy(io.Discard, conn)
-		case 5: // to nobody
+		case 5: // an answer with an unknown request ID
 			_, _ = conn.Write([]byte{9, 9, 9, 9, 0, 0, 0, 1, kindResults, 0})
 		}
 	}
@@ -233,7 +233,8 @@ func TestALineThatBreaksCostsNobodyAnAnswer(t *testing.T) {
 	}
 }
 
-// TestLinesAreForThoseWithTheToken: and a server without lines is asked by HTTP.
+// TestLinesAreForThoseWithTheToken checks that the client uses HTTP if its token is wrong or the server does not offer multiplexed
+// connections.
 func TestLinesAreForThoseWithTheToken(t *testing.T) {
 	for token, server := range map[string]http.Handler{
 		"wrong":  NewHandler(&static{results: extendedResults}, Config{LineToken: "secret"}),
@@ -262,7 +263,7 @@ func TestLinesAreForThoseWithTheToken(t *testing.T) {
 	}
 }
 
-// TestLinesEndWithTheServer: what was asked is answered, and no handler is left.
+// TestLinesEndWithTheServer checks that a shutdown answers the pending lookups and leaves no handler running.
 func TestLinesEndWithTheServer(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -302,7 +303,8 @@ func TestLinesEndWithTheServer(t *testing.T) {
 	<-l.done
 }
 
-// TestALineThatIsNotReadIsEnded: before what waits for it takes much memory.
+// TestALineThatIsNotReadIsEnded checks that the server closes a connection whose client does not read, before the backlog uses much
+// memory.
 func TestALineThatIsNotReadIsEnded(t *testing.T) {
 	var many []ProviderResult
 	for n := range 300 {
@@ -331,7 +333,7 @@ func TestALineThatIsNotReadIsEnded(t *testing.T) {
 	<-first
 }
 
-// inPipe serves a line of f to the connection that it returns. It is for synctest.
+// inPipe returns an in-memory multiplexed connection to a server for f. It works in a synctest bubble.
 func inPipe(t *testing.T, f Finder) net.Conn {
 	t.Helper()
 	ours, theirs := net.Pipe()
@@ -353,7 +355,7 @@ func (h hijacked) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return h.conn, bufio.NewReadWriter(bufio.NewReader(h.conn), nil), nil
 }
 
-// TestALineLastsAsLongAsItIsUsed: the limit on a write is for each write.
+// TestALineLastsAsLongAsItIsUsed checks that the write deadline applies to each write, not to the connection's lifetime.
 func TestALineLastsAsLongAsItIsUsed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn := inPipe(t, &static{})
@@ -384,8 +386,7 @@ func (g *gated) Find(context.Context, multihash.Multihash) iter.Seq2[ProviderRes
 	}
 }
 
-// FuzzReadBinary: whatever bytes come, reading them ends, and what is read is
-// written as it was.
+// FuzzReadBinary checks that decoding terminates on any input, and that decoded results survive a round trip.
 func FuzzReadBinary(f *testing.F) {
 	good := binary.AppendUvarint(nil, uint64(len(extendedResults)))
 	for i := range extendedResults {
@@ -413,7 +414,7 @@ func FuzzReadBinary(f *testing.F) {
 	})
 }
 
-// onDisk is an echo whose finds take long. The find of stuck lasts until release is closed.
+// onDisk is an echo with slow lookups. The lookup of stuck blocks until release is closed.
 type onDisk struct {
 	echo
 	stuck          multihash.Multihash
@@ -451,7 +452,7 @@ func TestFindsThatReadFromDiskDoNotWaitForOneAnother(t *testing.T) {
 	ask(3)
 	close(d.release)
 	wg.Wait()
-	// The goroutines that this took end before the line does.
+	// The extra workers must exit while the connection is still open.
 	stacks := make([]byte, 1<<20)
 	for limit := time.Now().Add(30 * time.Second); bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("(*servedLine).worker")); {
 		if <-time.After(workerIdle / 10); time.Now().After(limit) {
@@ -460,7 +461,7 @@ func TestFindsThatReadFromDiskDoNotWaitForOneAnother(t *testing.T) {
 	}
 }
 
-// TCP may cut finds anywhere.
+// TCP may split the stream of requests at any byte.
 func TestFindsAreReadWholeAndWithoutWaitingForMore(t *testing.T) {
 	var line []byte
 	var ends []int

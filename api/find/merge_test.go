@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// randomResults draws from few identities and few address lists, so that
-// repetitions with and without other addresses come up often.
+// randomResults returns n results that are drawn from few identities and addresses, so that duplicates with equal or different
+// addresses are common.
 func randomResults(random *rand.Rand, n int) []ProviderResult {
 	peers := []peer.AddrInfo{provider, extended1, noAddress}
 	addrs := []multiaddr.Multiaddr{}
@@ -64,8 +64,8 @@ func TestMergeIgnoresOrderRepetitionAndGrouping(t *testing.T) {
 	}
 }
 
-// TestOnlyWhatIsNewerInOneChainWins: results of other publishers, of other contexts, in
-// another role, or without a position are all kept.
+// TestOnlyWhatIsNewerInOneChainWins checks that a result replaces only older versions from the same chain. Results of other publishers,
+// contexts or roles are kept, as are results without a position.
 func TestOnlyWhatIsNewerInOneChainWins(t *testing.T) {
 	at := func(metadata string, chain byte, height uint64, extended bool) ProviderResult {
 		r := result("a", []byte(metadata), provider)

@@ -18,8 +18,8 @@ func placedResults() []ProviderResult {
 	return results
 }
 
-// TestPositionsComeOverTheWire to whoever asks for them, in all forms of an answer and
-// on a line; to nobody else.
+// TestPositionsComeOverTheWire checks that positions are sent in every response format and on multiplexed connections, but only to
+// clients that request them.
 func TestPositionsComeOverTheWire(t *testing.T) {
 	want := placedResults()
 	f := &static{results: want}
@@ -74,8 +74,7 @@ func TestAStreamLeavesOutWhatIsOutOfDate(t *testing.T) {
 	}
 }
 
-// TestOddPositionsAreNone: what says nothing of its place is kept as such, and a line
-// that breaks the rules is malformed.
+// TestOddPositionsAreNone checks that an invalid position in JSON is ignored, and that one in the binary encoding is an error.
 func TestOddPositionsAreNone(t *testing.T) {
 	for _, text := range []string{`null`, `[]`, `7`, `{"Chain":"AAAA","Height":5}`, `{"Height":5}`, `{"Chain":"AQAAAAAAAAAAAAAAAAAAAA==","Height":0}`,
 		`{"Chain":"AAAAAAAAAAAAAAAAAAAAAA==","Height":5}`, `{"Chain":"AQAAAAAAAAAAAAAAAAAAAA==","Height":-1}`, `{"Chain":7,"Height":5}`,
@@ -85,7 +84,7 @@ func TestOddPositionsAreNone(t *testing.T) {
 			t.Errorf("%s: %+v, %v", text, r.Position, err)
 		}
 	}
-	// What is no height is not sent on a line either, where twice it has to fit.
+	// The binary encoding doubles the height, so a height that would overflow is not sent.
 	if b := appendBinaryPosition(nil, Position{[16]byte{1}, 1 << 63, false}); len(b) != 1 || b[0] != 0 {
 		t.Errorf("sent %v", b)
 	}

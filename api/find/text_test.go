@@ -17,7 +17,7 @@ const (
 	somePath = "a dir/b%c"
 )
 
-// pastedCIDs are ways to write one CID and the path below it.
+// pastedCIDs lists notations of one CID, each with the path that follows the CID.
 var pastedCIDs = []struct{ text, below string }{
 	{someV1, ""},
 	{" \t" + someV1 + "\u00a0\r\n", ""},
@@ -33,7 +33,7 @@ var pastedCIDs = []struct{ text, below string }{
 	{"/ipfs/" + someV1, ""},
 	{"/ipfs/" + someV0 + "/", ""},
 	{"/ipfs/" + someV1 + "?format=raw", ""},
-	{"/ipfs/" + someV1 + "/#a", "#a"}, // no URL: files have such names
+	{"/ipfs/" + someV1 + "/#a", "#a"}, // not a URL, so # is part of the file name
 	{"/ipfs/" + someV1 + "/*", "*"},
 	{"/ipfs/" + someV1 + "/ipfs/" + exampleCID, "ipfs/" + exampleCID},
 	{"ipfs://" + someV1, ""},
@@ -68,7 +68,7 @@ func TestCIDsAreReadAsPeopleHaveThem(t *testing.T) {
 	}
 }
 
-// notCIDs are what people take for a CID, and what the message calls it.
+// notCIDs maps text that users may mistake for a CID to its description in the error message.
 var notCIDs = map[string]string{
 	someKey:                     "a peer ID",
 	"https://x/ipfs/" + someKey: "a peer ID",
@@ -95,7 +95,7 @@ func TestWhatIsNoCIDIsCalledByItsName(t *testing.T) {
 	}
 }
 
-// TestPastedCIDsAreAnswered at every place where a person may put one.
+// TestPastedCIDsAreAnswered checks that every route that takes a key accepts all of pastedCIDs.
 func TestPastedCIDsAreAnswered(t *testing.T) {
 	mh := cid.MustParse(someV1).Hash()
 	for _, frontend := range []bool{false, true} {
@@ -109,7 +109,7 @@ func TestPastedCIDsAreAnswered(t *testing.T) {
 				}
 			}
 		}
-		// As a person types it behind the address of this server.
+		// A user may also append an unescaped URL to the server's address.
 		if resp, body := get(t, srv, "/cid/ipfs://"+someV1+"/a", ""); resp.StatusCode != 200 {
 			t.Errorf("a URL in the path: %d %q", resp.StatusCode, body)
 		}

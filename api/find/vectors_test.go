@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// vector returns the body named name of testdata/find.json.
+// vector returns the body of the named vector in testdata/find.json.
 func vector(t testing.TB, name string) string {
 	t.Helper()
 	b, err := os.ReadFile("testdata/find.json")
@@ -40,7 +40,7 @@ func vector(t testing.TB, name string) string {
 	return ""
 }
 
-// The identities and contents of the vectors.
+// These are the peers and content that the vectors use.
 var (
 	provider  = mustInfo("12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw", "/ip4/203.0.113.7/tcp/24001")
 	extended1 = mustInfo("12D3KooWJVDiU86JfSLGRZmkQrbBqCW4zUxopxxoo1hYSePJ6M8q", "/ip4/198.51.100.1/tcp/1001", "/dns4/gw.example.com/tcp/443/https")
@@ -101,7 +101,7 @@ var compare = cmp.Options{
 	cmpopts.EquateEmpty(),
 }
 
-// diffResults spares cmp, which is slow, the results that are plainly equal.
+// diffResults is like cmp.Diff, but first checks for equality, because cmp is slow.
 func diffResults(want, got []ProviderResult) string {
 	if reflect.DeepEqual(want, got) {
 		return ""
@@ -109,8 +109,7 @@ func diffResults(want, got []ProviderResult) string {
 	return cmp.Diff(want, got, compare)
 }
 
-// TestVectorsMarshalByteForByte marshals the vectors' values, and reads and
-// marshals them again.
+// TestVectorsMarshalByteForByte checks that each value marshals to the bytes of its vector, also after a round trip.
 func TestVectorsMarshalByteForByte(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	full := ProviderInfo{
@@ -158,7 +157,7 @@ func TestVectorsMarshalByteForByte(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// The exact bytes of a binary context ID are our only addition.
+			// Our only addition is the field with the exact bytes of a binary context ID.
 			if diff := cmp.Diff(want, regexp.MustCompile(`,"ContextIDBytes":"[^"]*"`).ReplaceAllString(string(got), "")); diff != "" {
 				t.Fatalf("-want +got\n%s", diff)
 			}
@@ -198,7 +197,7 @@ func TestVectorsMarshalByteForByte(t *testing.T) {
 	})
 
 	t.Run("full read again", func(t *testing.T) {
-		// All but the binary context ID, which JSON has damaged, survives.
+		// Everything is preserved except the binary context ID, which the vector's JSON has corrupted.
 		var got ProviderInfo
 		if err := json.Unmarshal([]byte(vector(t, "provider-info-full")), &got); err != nil {
 			t.Fatal(err)

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/api/frontend"
 )
 
-// A program answers lookups for a pool of two indexers.
+// This example serves lookups for a pool of two indexers.
 func Example() {
 	one, two := startIndexer("12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw"), startIndexer("12D3KooWAT6v4tnGjEs9azNk6Xv5k9GKWxW19rzB3REo7j1gVSd6")
 	defer one.Close()
@@ -60,7 +60,7 @@ func Example() {
 	// 12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw
 }
 
-// startIndexer serves lookups as an indexer that has everything of one provider.
+// startIndexer starts a fake indexer that returns the given provider for every lookup.
 func startIndexer(provider string) *httptest.Server {
 	id, err := peer.Decode(provider)
 	if err != nil {

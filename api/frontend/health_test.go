@@ -39,7 +39,7 @@ func TestAnAssignerThatIsSilentSaysNothingOfClocks(t *testing.T) {
 	}
 }
 
-// keysOfNone is an indexer without keys, which lets frontends in if its secret is theirs.
+// keysOfNone is a fake indexer without keys. It accepts only frontends that present its token.
 type keysOfNone struct{ token string }
 
 func (keysOfNone) OpenKeys(context.Context, string) (filter.Opened, error) {
@@ -65,8 +65,8 @@ func (k keysOfNone) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// TestFiltersThatFailAreAnAlarmWithItsCause: keys that cannot be read for a minute, and a key
-// that the frontend should have known of.
+// TestFiltersThatFailAreAnAlarmWithItsCause checks the health conditions for keys that stay unreadable for a minute, and for a false
+// negative.
 func TestFiltersThatFailAreAnAlarmWithItsCause(t *testing.T) {
 	secret := []byte("the secret of the pool")
 	for name, tc := range map[string]struct {
@@ -86,7 +86,7 @@ func TestFiltersThatFailAreAnAlarmWithItsCause(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				f.finder.SetBackends(nil) // whose silence has a condition of its own
+				f.finder.SetBackends(nil) // an unresponsive backend would raise another condition
 				ctx, cancel := context.WithCancel(t.Context())
 				done := make(chan error, 1)
 				go func() { done <- f.filters.Run(ctx) }()

@@ -14,7 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 )
 
-// board is a Board whose clock and findings a test sets.
+// board returns a Board whose clock and check results the test controls.
 func board(t *testing.T, codes ...Code) (b *Board, now *time.Time, found map[Code]string) {
 	t.Helper()
 	at := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC)
@@ -115,7 +115,7 @@ func TestGrowthForgetsWhatIsLongAgo(t *testing.T) {
 			t.Errorf("after %s: %v lately, want %v", after, got, n)
 		}
 	}
-	want(0, 0) // what was there before does not count
+	want(0, 0) // earlier increments do not count
 	c.Add(3)
 	want(time.Minute, 3)
 	c.Add(2)

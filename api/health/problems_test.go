@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestOneCauseIsOneProblem, however many daemons report it, and whatever follows from it.
+// TestOneCauseIsOneProblem checks that a cause counts as one problem, even if several daemons report it or it causes other conditions.
 func TestOneCauseIsOneProblem(t *testing.T) {
 	of := func(code Code) Condition { return code.Since(time.Now()) }
 	starting, refusing := of(PoolNodeSilent), of(PoolNodeSilent)

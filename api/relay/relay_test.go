@@ -12,7 +12,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// counting is a Store that counts what is put.
+// counting is a Store that counts the multihashes it receives.
 type counting struct{ mhs int }
 
 func (*counting) Find(context.Context, multihash.Multihash) ([]Value, error) { return nil, nil }
@@ -22,7 +22,7 @@ func (c *counting) Put(_ context.Context, _ Value, mhs []multihash.Multihash) er
 }
 func (*counting) Remove(context.Context, peer.ID, []byte) error { return nil }
 
-// TestEntriesAreBounded, and those that no index can have are left out.
+// TestEntriesAreBounded checks the limits on a request, and that invalid multihashes are skipped.
 func TestEntriesAreBounded(t *testing.T) {
 	entry := func(mh ...byte) string { return `"` + base64.StdEncoding.EncodeToString(mh) + `"` }
 	long := entry(append([]byte{0, maxDigest + 1, 1}, make([]byte, maxDigest+1)...)...)

@@ -7,8 +7,8 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// TestDeniedIsGone: providers and peers, in both forms, with the reason and for at most
-// a minute; a stream that has begun ends and says so.
+// TestDeniedIsGone checks that denied provider and peer lookups get 410 with the reason, as JSON and as NDJSON, and are cacheable for
+// at most a minute.
 func TestDeniedIsGone(t *testing.T) {
 	const ndjson = "application/x-ndjson"
 	found := []find.ProviderResult{result("P", "a", bitswap, tcp4)}

@@ -10,7 +10,7 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// A frontend asked with boxo's client, as any delegated router is.
+// This example queries a frontend with boxo's client, like any other delegated router.
 func Example() {
 	ctx, c := context.Background(), cid.MustParse("bafkreick5v2e7bfmkaau7vqpxq2wknsj3vmgaiz5sit22heoekeguth7qa")
 	router, err := client.New("http://FRONTEND:3000", client.WithProtocolFilter(nil)) // it asks for Bitswap alone otherwise

@@ -35,8 +35,8 @@ func knows(id peer.ID, addrs ...string) *registry {
 	return &registry{infos: map[peer.ID]*find.ProviderInfo{id: info}}
 }
 
-// TestPeersAreTheProvidersKnown: one record, an empty list, or 503 if somebody
-// who might know did not answer; in both forms, filtered as providers are.
+// TestPeersAreTheProvidersKnown checks that a peer lookup returns one record, an empty list, or 503 if it is inconclusive. It covers
+// both formats, and the same filters as provider lookups.
 func TestPeersAreTheProvidersKnown(t *testing.T) {
 	id := peerOf("P")
 	const ndjson = "application/x-ndjson"
@@ -74,7 +74,7 @@ func TestPeersAreTheProvidersKnown(t *testing.T) {
 	}
 }
 
-// TestBoxoClientFindsPeers: Kubo asks with it.
+// TestBoxoClientFindsPeers looks up a peer with the client that Kubo uses.
 func TestBoxoClientFindsPeers(t *testing.T) {
 	id := peerOf("P")
 	srv := httptest.NewServer(NewHandler(knows(id, tcp4, quic), Config{}))

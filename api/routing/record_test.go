@@ -16,8 +16,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// TestMergePutsAProtocolInTheFirstRecordItFits, as going through all records of
-// the peer finds it.
+// TestMergePutsAProtocolInTheFirstRecordItFits compares the merge with a linear search through the peer's records.
 func TestMergePutsAProtocolInTheFirstRecordItFits(t *testing.T) {
 	choices := [][]byte{bitswap, gateway, both, unreadable, vendorOne, vendorOther, append(append([]byte{}, bitswap...), vendorOther...), nil}
 	random := rand.New(rand.NewPCG(1, 2))
@@ -73,8 +72,8 @@ func TestMergePutsAProtocolInTheFirstRecordItFits(t *testing.T) {
 	}
 }
 
-// TestMergeOfAPeerThatContradictsItselfIsQuick: as many records as a store follows,
-// each with other parameters of one protocol, which anybody can publish.
+// TestMergeOfAPeerThatContradictsItselfIsQuick merges the most records that a store returns, each with different parameters for the
+// same protocol. Any publisher can create such records.
 func TestMergeOfAPeerThatContradictsItselfIsQuick(t *testing.T) {
 	slowtest.Mark(t)
 	var results []find.ProviderResult

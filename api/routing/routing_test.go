@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("go.opencensus.io/stats/view.(*worker).start"))
 }
 
-// static is a Finder with one answer to every find.
+// static is a Finder that returns the same answer for every lookup.
 type static struct {
 	find.Finder
 	results []find.ProviderResult
@@ -87,7 +87,7 @@ func encoded(codes ...metadata.Code) []byte {
 	return md
 }
 
-// peerOf makes a peer ID of a name; names sort as their IDs do.
+// peerOf returns a peer ID that embeds name. The IDs sort in the same order as the names.
 func peerOf(name string) peer.ID {
 	mh, err := multihash.Sum([]byte(name), multihash.IDENTITY, -1)
 	if err != nil {
@@ -242,8 +242,7 @@ func TestFilters(t *testing.T) {
 	}
 }
 
-// TestFiltersKeepWhatALookupLeadsTo: a /dnsaddr may lead to any transport, so only a
-// filter that names it leaves it out.
+// TestFiltersKeepWhatALookupLeadsTo checks that a /dnsaddr address passes transport filters, because it may resolve to any transport.
 func TestFiltersKeepWhatALookupLeadsTo(t *testing.T) {
 	const dnsaddr = "/dnsaddr/bitswap.example.org"
 	for query, want := range map[string]int{
@@ -284,7 +283,7 @@ func FuzzParseFilter(f *testing.F) {
 	})
 }
 
-// ask gets a whole answer.
+// ask sends a request, and returns the response and its body.
 func ask(t *testing.T, f find.Finder, method, path, accept string) (*http.Response, string) {
 	t.Helper()
 	srv := httptest.NewUnstartedServer(NewHandler(f, Config{}))
@@ -310,8 +309,7 @@ func ask(t *testing.T, f find.Finder, method, path, accept string) (*http.Respon
 	return resp, string(body)
 }
 
-// TestAnswersSayWhetherTheyAreWhole is the table of found, nothing, and not
-// known.
+// TestAnswersSayWhetherTheyAreWhole checks the status, headers and body for found, empty and inconclusive lookups.
 func TestAnswersSayWhetherTheyAreWhole(t *testing.T) {
 	found := []find.ProviderResult{result("P", "a", bitswap, tcp4)}
 	const ndjson, noMatch = "application/x-ndjson", "?filter-addrs=https"
@@ -323,7 +321,7 @@ func TestAnswersSayWhetherTheyAreWhole(t *testing.T) {
 		status  int
 		cache   string
 		partial string // header or trailer
-		body    string // its start or, after "...", its end
+		body    string // expected prefix, or suffix if it starts with "..."
 	}{
 		{"found", static{results: found}, "", "", 200, cacheFound, "", `{"Providers":[{"Addrs":`},
 		{"nothing", static{}, "", "", 200, cacheEmpty, "", `{"Providers":[]}`},
@@ -431,8 +429,8 @@ func TestJSONHasAtMostAHundredRecords(t *testing.T) {
 	}
 }
 
-// TestStreamHasEachRecordOnce: addresses and context IDs make no other record,
-// protocols and their parameters do.
+// TestStreamHasEachRecordOnce checks that results are duplicates if they differ only in addresses or context IDs, but not if they
+// differ in protocols or their parameters.
 func TestStreamHasEachRecordOnce(t *testing.T) {
 	f := &static{results: []find.ProviderResult{
 		result("P", "a", bitswap, tcp4),
@@ -459,8 +457,7 @@ func TestStreamHasEachRecordOnce(t *testing.T) {
 	}
 }
 
-// TestBoxoClientUnderstandsUs asks with the client of Kubo and someguy, in
-// both forms.
+// TestBoxoClientUnderstandsUs queries the handler with the client that Kubo and someguy use, as JSON and as NDJSON.
 func TestBoxoClientUnderstandsUs(t *testing.T) {
 	f := &static{results: []find.ProviderResult{
 		result("P", "a", both, tcp4, https),
@@ -508,7 +505,8 @@ func TestBoxoClientUnderstandsUs(t *testing.T) {
 	}
 }
 
-// TestALongAnswerIsCompressed if the client takes that. A short one and a stream stay as they are.
+// TestALongAnswerIsCompressed checks that a long response is compressed if the client accepts gzip. Short and streamed responses are
+// not.
 func TestALongAnswerIsCompressed(t *testing.T) {
 	many := &static{}
 	for n := range maxRecords {

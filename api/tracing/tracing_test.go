@@ -29,7 +29,7 @@ func TestWithoutAnEndpointNothingIsWrapped(t *testing.T) {
 	}
 }
 
-// TestTheEnvironmentGoesFirst: OpenTelemetry's variables hold in every program that has it.
+// TestTheEnvironmentGoesFirst checks that the standard OpenTelemetry environment variables take precedence over the configuration.
 func TestTheEnvironmentGoesFirst(t *testing.T) {
 	sent := make(chan string, 1)
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

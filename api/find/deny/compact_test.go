@@ -12,10 +12,10 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// ruleOf is the compact rule for a text.
+// ruleOf returns the rule in IPFS's compact denylist format for mhOf(text).
 func ruleOf(text string) string { return "/ipfs/" + cid.NewCidV1(cid.Raw, mhOf(text)).String() }
 
-// doubleRuleOf is the same as a double hash of some function.
+// doubleRuleOf is like ruleOf, but returns a double-hash rule that uses the given hash function.
 func doubleRuleOf(text string, function uint64) string {
 	mh, err := multihash.Sum([]byte(mhOf(text).B58String()), function, -1)
 	if err != nil {
@@ -24,8 +24,7 @@ func doubleRuleOf(text string, function uint64) string {
 	return "//" + mh.B58String()
 }
 
-// TestDenylistsOfIPFSAreTakenAsTheyAre: each a form of the compact format, and what it
-// makes of "a".
+// TestDenylistsOfIPFSAreTakenAsTheyAre checks, for each form of the compact denylist format, whether it denies the key "a".
 func TestDenylistsOfIPFSAreTakenAsTheyAre(t *testing.T) {
 	a, b := ruleOf("a"), ruleOf("b")
 	sha, blake := doubleRuleOf("a", multihash.SHA2_256), doubleRuleOf("a", multihash.BLAKE3)
@@ -33,7 +32,7 @@ func TestDenylistsOfIPFSAreTakenAsTheyAre(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		lines  []string
-		denied string // the kind; "": it is not
+		denied string // kind of denial, or "" if the key is allowed
 		left   string
 	}{
 		{"CID", []string{a}, "multihash", ""},
@@ -91,7 +90,7 @@ func multihashText(code uint64, digest string) string {
 	return multihash.Multihash(mh).B58String()
 }
 
-// TestHashFunctionsAreBounded, as each costs all lookups.
+// TestHashFunctionsAreBounded checks the limit on the number of hash functions, each of which slows down every lookup.
 func TestHashFunctionsAreBounded(t *testing.T) {
 	var lines []string
 	for n := range uint64(40) {
@@ -103,7 +102,7 @@ func TestHashFunctionsAreBounded(t *testing.T) {
 	}
 }
 
-// TestEmptyBlockAndDirectoryAreNeverDenied, whatever names them.
+// TestEmptyBlockAndDirectoryAreNeverDenied checks that no kind of rule can deny the empty block or the empty directory.
 func TestEmptyBlockAndDirectoryAreNeverDenied(t *testing.T) {
 	for _, text := range []string{
 		"bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku", // raw, no bytes
@@ -123,7 +122,7 @@ func TestEmptyBlockAndDirectoryAreNeverDenied(t *testing.T) {
 	}
 }
 
-// TestAListThatShrinksLiftsNoTakedown, until the file says that it is meant.
+// TestAListThatShrinksLiftsNoTakedown checks that a much shorter list takes effect only if the file confirms its number of entries.
 func TestAListThatShrinksLiftsNoTakedown(t *testing.T) {
 	lines := func(n int, more ...string) (out []string) {
 		for k := range n {
@@ -167,7 +166,7 @@ func TestAListThatShrinksLiftsNoTakedown(t *testing.T) {
 	})
 }
 
-// TestRulesThatDoNotApplyAreTold at the start and of each new list.
+// TestRulesThatDoNotApplyAreTold checks that unsupported rules are reported in the log and by Left.
 func TestRulesThatDoNotApplyAreTold(t *testing.T) {
 	watched(t, []string{"/ipns/domain.example", ruleOf("a")}, func(b *bench) {
 		if log := b.log.take(); !strings.Contains(log, "level=WARN") || !strings.Contains(log, `rules="1 for names`) || !b.denies("a") {

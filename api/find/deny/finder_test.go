@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// listOf is a list in force, of lines.
+// listOf opens a denylist with the given lines.
 func listOf(t *testing.T, lines ...string) *List {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "deny.txt")
@@ -46,13 +46,12 @@ func contextLine(text, contextID, reason string) string {
 
 var errMissing = &find.PartialError{Missing: []string{"x"}}
 
-// stories are what a list makes of an index's answer about "a", of results by letter:
-// P/1 is a result of provider P under context ID 1.
+// stories lists how a denylist changes the index's answer for the key "a". P/1 stands for a result of provider P with context ID 1.
 var stories = []struct {
 	name  string
 	lines []string
-	found string // by the index
-	err   error  // of the index
+	found string // results of the index
+	err   error  // error of the index
 	want  string // "results | error"
 	asked bool
 }{
@@ -101,7 +100,7 @@ func words(results []find.ProviderResult, err error) string {
 	return strings.TrimSpace(strings.Join(out, " ") + " | " + text)
 }
 
-// TestWhatAListMakesOfAnAnswer: each story, alone and as a key of a batch.
+// TestWhatAListMakesOfAnAnswer runs each story as a single lookup and as part of a batch.
 func TestWhatAListMakesOfAnAnswer(t *testing.T) {
 	for _, c := range stories {
 		t.Run(c.name, func(t *testing.T) {
@@ -134,7 +133,7 @@ func TestWhatAListMakesOfAnAnswer(t *testing.T) {
 	}
 }
 
-// batchWords is what a batch says of "a", as words has it.
+// batchWords formats a batch's answer for the key "a" in the same way as words.
 func batchWords(b find.Batch) string {
 	var results []find.ProviderResult
 	for _, r := range b.Results {
@@ -151,8 +150,8 @@ func batchWords(b find.Batch) string {
 	return words(results, nil)
 }
 
-// TestBatchesKeepTheOrderAskedFor: of results, of unknown and of denied keys; each is
-// in one of these at most.
+// TestBatchesKeepTheOrderAskedFor checks that found, inconclusive and denied keys are each listed in request order, and that no key is
+// in two lists.
 func TestBatchesKeepTheOrderAskedFor(t *testing.T) {
 	x := &index{results: map[string][]find.ProviderResult{}}
 	var keys []multihash.Multihash
@@ -180,7 +179,8 @@ func TestBatchesKeepTheOrderAskedFor(t *testing.T) {
 	}
 }
 
-// TestPeersAreDeniedWhereTheyAreAskedFor: at a frontend, not where a handoff reads.
+// TestPeersAreDeniedWhereTheyAreAskedFor checks that provider lookups are denied only if enabled. Frontends enable it, but a handoff
+// must be able to read a denied provider from an indexer.
 func TestPeersAreDeniedWhereTheyAreAskedFor(t *testing.T) {
 	l := listOf(t, providerLine("P", "spam"))
 	for _, c := range []struct {

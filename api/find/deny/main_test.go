@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// mhOf is the multihash of a text.
+// mhOf returns the sha2-256 multihash of text.
 func mhOf(text string) multihash.Multihash {
 	mh, err := multihash.Sum([]byte(text), multihash.SHA2_256, -1)
 	if err != nil {
@@ -24,7 +24,7 @@ func mhOf(text string) multihash.Multihash {
 	return mh
 }
 
-// peerOf is a peer ID made of a text.
+// peerOf returns a peer ID that is derived from text.
 func peerOf(text string) peer.ID {
 	id, err := peer.IDFromBytes(mhOf(text))
 	if err != nil {
@@ -33,7 +33,7 @@ func peerOf(text string) peer.ID {
 	return id
 }
 
-// index is a Finder of results by multihash, and what its answers end with.
+// index is a Finder with fixed results for each multihash. Every answer ends with err.
 type index struct {
 	find.Finder
 	results map[string][]find.ProviderResult

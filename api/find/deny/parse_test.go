@@ -29,7 +29,7 @@ func parsed(t *testing.T, text string) *set {
 	return s
 }
 
-// saltedOf is the second multihash of IPNI's reader privacy.
+// saltedOf returns the double hash of mh that IPNI's reader privacy defines.
 func saltedOf(mh multihash.Multihash) multihash.Multihash {
 	sum := salted(mh)
 	second, err := multihash.Encode(sum[:], multihash.DBL_SHA2_256)
@@ -39,8 +39,7 @@ func saltedOf(mh multihash.Multihash) multihash.Multihash {
 	return second
 }
 
-// TestEveryFormOfAKeyDeniesIt: whatever a key is written as, it is that multihash,
-// and no other.
+// TestEveryFormOfAKeyDeniesIt checks that each notation of a key denies its multihash and no other.
 func TestEveryFormOfAKeyDeniesIt(t *testing.T) {
 	mh := mhOf("a")
 	base36, err := cid.NewCidV1(cid.Raw, mh).StringOfBase(multibase.Base36)
@@ -77,8 +76,7 @@ func legacyOf(c cid.Cid) string {
 	return hex.EncodeToString(mhOf(c.String() + "/")[2:])
 }
 
-// TestDoubleHashesAreThoseOfOthers: vectors made with go-libipni's dhash, and those of
-// nopfs' README.
+// TestDoubleHashesAreThoseOfOthers uses vectors from go-libipni's dhash package and from the README of nopfs.
 func TestDoubleHashesAreThoseOfOthers(t *testing.T) {
 	for _, v := range []struct{ key, line string }{
 		{"QmbKKpEWFQMhASzcsMJSnbMKBmbHTaSb6Lr2RgFsnKmeir", "double-hash 2wvp2A4RPC7KDB2c8qFUQAu1BWGZSm7xeHNPAKyJzfGzvhb"},
@@ -96,8 +94,8 @@ func TestDoubleHashesAreThoseOfOthers(t *testing.T) {
 	}
 }
 
-// TestReasonsAreTheRestOfTheLine: as one line of plain text; the first entry for a
-// thing counts.
+// TestReasonsAreTheRestOfTheLine checks that the rest of a line becomes the reason, as sanitized text. For duplicate entries, the first
+// reason wins.
 func TestReasonsAreTheRestOfTheLine(t *testing.T) {
 	key := mhOf("a").B58String()
 	for line, want := range map[string]string{
@@ -116,8 +114,7 @@ func TestReasonsAreTheRestOfTheLine(t *testing.T) {
 	}
 }
 
-// TestErrorsNameLineAndRemedy: whatever is wrong with a file, the operator is told
-// where, and what to do.
+// TestErrorsNameLineAndRemedy checks that each parse error gives the line number and a remedy.
 func TestErrorsNameLineAndRemedy(t *testing.T) {
 	key, id := mhOf("a").B58String(), peerOf("P").String()
 	long := strings.Repeat("x", maxEntry)
@@ -147,7 +144,7 @@ func TestErrorsNameLineAndRemedy(t *testing.T) {
 	} {
 		_, err := parse(strings.NewReader(c.text), fileLimits)
 		if err == nil || !strings.Contains(err.Error(), c.want) {
-			// The first words are shown without what does not print.
+			// The error omits unprintable characters, so for such input only the line number is checked.
 			if err == nil || c.text[0] != 0 || !strings.HasPrefix(err.Error(), ":1: ") {
 				t.Errorf("%.60q: got %v, want %s", c.text, err, c.want)
 			}
@@ -158,7 +155,7 @@ func TestErrorsNameLineAndRemedy(t *testing.T) {
 	}
 }
 
-// TestFilesAreBounded in bytes and entries; and a file of the longest line is one.
+// TestFilesAreBounded checks the limits on the size of a file and on its number of entries.
 func TestFilesAreBounded(t *testing.T) {
 	var text bytes.Buffer
 	for n := range 10 {
@@ -182,7 +179,7 @@ func TestFilesAreBounded(t *testing.T) {
 	parsed(t, "#"+strings.Repeat("x", maxLine-1)+"\r\n")
 }
 
-// TestOnlyRegularFilesAreRead: nothing that would keep a start waiting, or never ends.
+// TestOnlyRegularFilesAreRead checks that Open rejects special and oversized files, which could block the start or never end.
 func TestOnlyRegularFilesAreRead(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{dir, os.DevNull, filepath.Join(dir, "none")} {
@@ -202,7 +199,7 @@ func TestOnlyRegularFilesAreRead(t *testing.T) {
 	}
 }
 
-// TestTheManualsExampleIsAList of the kinds it shows.
+// TestTheManualsExampleIsAList checks that the example in the manual parses, and has the expected kinds of entries.
 func TestTheManualsExampleIsAList(t *testing.T) {
 	doc, err := os.ReadFile("../../../doc/manual/policy.md")
 	if err != nil {
@@ -217,7 +214,7 @@ func TestTheManualsExampleIsAList(t *testing.T) {
 	}
 }
 
-// TestListsAreReadHoweverTheyWereSaved: by editors, on Windows, from a spreadsheet.
+// TestListsAreReadHoweverTheyWereSaved covers files from various editors, from Windows and from spreadsheets.
 func TestListsAreReadHoweverTheyWereSaved(t *testing.T) {
 	text := "# takedowns\nmultihash " + mhOf("a").B58String() + " court order 7\nprovider " + peerOf("P").String() + " spam\n"
 	want := parsed(t, text)
@@ -241,7 +238,7 @@ func TestListsAreReadHoweverTheyWereSaved(t *testing.T) {
 	}
 }
 
-// FuzzParse: no file brings the parser down, and what it takes it can look up.
+// FuzzParse checks that no input makes the parser panic, and that every accepted list supports lookups and has valid reasons.
 func FuzzParse(f *testing.F) {
 	f.Add([]byte("multihash " + mhOf("a").B58String() + " x\n//" + legacyOf(cid.NewCidV1(cid.Raw, mhOf("a")))))
 	f.Add([]byte("name: x\n---\n" + ruleOf("a") + " x:y\n!" + ruleOf("a") + "/path\n# confirm 1 entries"))
@@ -262,8 +259,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// BenchmarkLookup is what a list of a million entries of each form costs a lookup
-// that it does not deny.
+// BenchmarkLookup measures the overhead for an allowed lookup of a list with a million entries of each kind.
 func BenchmarkLookup(b *testing.B) {
 	s := &set{reasons: []string{""}, doubles: doubleForms{salted: true, legacy: true, functions: []uint64{multihash.SHA2_256}}}
 	for k := range s.entries {

@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// journal is a log to read.
+// journal is a log destination that the test can read concurrently.
 type journal struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -32,7 +32,7 @@ func (j *journal) Write(p []byte) (int, error) {
 	return j.text.Write(p)
 }
 
-// take is what was logged since the last take.
+// take returns what was logged since the previous call.
 func (j *journal) take() string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -41,8 +41,7 @@ func (j *journal) take() string {
 	return s
 }
 
-// bench is a list that runs in a bubble's time, over a real file whose times are
-// those of the bubble.
+// bench is a List that runs in a synctest bubble. Its file is real, but gets modification times from the bubble's clock.
 type bench struct {
 	t    *testing.T
 	list *List
@@ -63,7 +62,7 @@ func (b *bench) denies(text string) bool {
 	return b.list.now.Load().matchKey(mhOf(text)) != nil
 }
 
-// watched runs a list of lines while do changes its file.
+// watched opens a list with the given lines, and watches its file while do runs.
 func watched(t *testing.T, lines []string, do func(b *bench)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -85,17 +84,17 @@ func watched(t *testing.T, lines []string, do func(b *bench)) {
 	})
 }
 
-// within is the promise for a change.
+// within waits for the time within which a change is promised to take effect.
 func within() { pass(5 * time.Second) }
 
-// pass lets time pass in a bubble, and what is due then be done.
+// pass advances the bubble's clock by d, and waits for the work that becomes due.
 func pass(d time.Duration) {
 	<-time.After(d)
 	synctest.Wait()
 }
 
-// TestAChangeIsInForceWithinFiveSeconds: replaced, written in place, or touched; and the
-// log has how many entries there are, and were.
+// TestAChangeIsInForceWithinFiveSeconds replaces, overwrites and touches the file. The log must show the old and new numbers of
+// entries.
 func TestAChangeIsInForceWithinFiveSeconds(t *testing.T) {
 	watched(t, []string{multihashLine("a", "one"), providerLine("P", "")}, func(b *bench) {
 		log := b.log.take()
@@ -114,7 +113,7 @@ func TestAChangeIsInForceWithinFiveSeconds(t *testing.T) {
 		if !strings.Contains(log, "entries.multihash=2 entries.double-hash=1 before.multihash=1 before.provider=1") {
 			t.Errorf("log: %s", log)
 		}
-		// In place, of the same size.
+		// Overwrite the file in place, without changing its size.
 		if err := os.WriteFile(b.file, []byte(multihashLine("z", "two")+"\n"+multihashLine("b", "")+"\n"+doubleLine("c", "")), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -141,8 +140,8 @@ func TestAChangeIsInForceWithinFiveSeconds(t *testing.T) {
 	})
 }
 
-// TestABrokenListChangesNothing: the one before stays in force, the log says so once with
-// line and remedy, and the figures until it is mended. So it is with one that is gone.
+// TestABrokenListChangesNothing checks that the previous list stays in effect if the file is invalid or missing. The error is logged
+// once with its line and a remedy, and the metrics show it until the file is fixed.
 func TestABrokenListChangesNothing(t *testing.T) {
 	watched(t, []string{multihashLine("a", "")}, func(b *bench) {
 		reg := prometheus.NewRegistry()
@@ -189,7 +188,7 @@ func TestABrokenListChangesNothing(t *testing.T) {
 	})
 }
 
-// TestAListHalfWrittenIsNotRead: while the file changes, what is in force does not.
+// TestAListHalfWrittenIsNotRead checks that a file is not loaded while it is still changing.
 func TestAListHalfWrittenIsNotRead(t *testing.T) {
 	watched(t, []string{multihashLine("a", "")}, func(b *bench) {
 		within()
@@ -209,8 +208,7 @@ func TestAListHalfWrittenIsNotRead(t *testing.T) {
 	})
 }
 
-// TestAListThatNeverRestsIsToldOf: it is not read, and the operator knows, once; when it
-// rests it is in force.
+// TestAListThatNeverRestsIsToldOf checks that a file that keeps changing causes one warning, and is loaded once it stops changing.
 func TestAListThatNeverRestsIsToldOf(t *testing.T) {
 	watched(t, []string{multihashLine("a", "")}, func(b *bench) {
 		within()
@@ -232,7 +230,8 @@ func TestAListThatNeverRestsIsToldOf(t *testing.T) {
 	})
 }
 
-// TestReloadIsAtOnce, and its error is told to who asked and not again.
+// TestReloadIsAtOnce checks that Reload takes effect immediately. Its error goes to the caller, and the watcher does not report it
+// again.
 func TestReloadIsAtOnce(t *testing.T) {
 	watched(t, nil, func(b *bench) {
 		b.write(multihashLine("b", ""))
@@ -251,8 +250,8 @@ func TestReloadIsAtOnce(t *testing.T) {
 	})
 }
 
-// TestAListReadAsItChangesIsReadAgain: the second of two changes within a tick of the file
-// system's clock is not missed, though the file looks as it did when it was read.
+// TestAListReadAsItChangesIsReadAgain changes the file twice within one tick of the file system's clock. The second change must be
+// noticed, although size and modification time are the same.
 func TestAListReadAsItChangesIsReadAgain(t *testing.T) {
 	watched(t, nil, func(b *bench) {
 		at := time.Now()
@@ -276,8 +275,8 @@ func TestAListReadAsItChangesIsReadAgain(t *testing.T) {
 	})
 }
 
-// TestClientsCannotFillTheLog: ten lookups a minute are in it, and each counts in the
-// figures. What a double hash hides stays hidden.
+// TestClientsCannotFillTheLog checks that at most ten denied lookups per minute are logged, while the metrics count all of them. The
+// log must not reveal the key behind a double hash.
 func TestClientsCannotFillTheLog(t *testing.T) {
 	watched(t, []string{multihashLine("a", "one"), doubleLine("b", "two"), providerLine("P", "three")}, func(b *bench) {
 		b.log.take()
@@ -312,7 +311,7 @@ func TestClientsCannotFillTheLog(t *testing.T) {
 	})
 }
 
-// TestAListIsSwappedUnderLookups: while it changes, each lookup has one list or the other.
+// TestAListIsSwappedUnderLookups checks that each concurrent lookup sees either the old or the new list.
 func TestAListIsSwappedUnderLookups(t *testing.T) {
 	l := listOf(t, multihashLine("a", ""))
 	x := &index{results: map[string][]find.ProviderResult{}}

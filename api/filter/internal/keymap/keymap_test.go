@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// model is a map beside a plain one that says the same.
+// model pairs a Map with a Go map that holds its expected contents.
 type model struct {
 	t     *testing.T
 	cfg   Config
@@ -21,7 +21,7 @@ type model struct {
 	has   map[uint64][]uint16
 	live  []bool
 	state string
-	waits bool // for merges after each change, so that the runs do not depend on timing
+	waits bool // wait for merges after each change, which makes the runs deterministic
 }
 
 func newModel(t *testing.T, entries uint64, memory int64) *model {
@@ -65,7 +65,7 @@ func (x *model) note(node uint16, keys []uint64) {
 	}
 }
 
-// load gives the map all keys of a node at once.
+// load bulk-loads the keys of a node.
 func (x *model) load(node uint16, keys []uint64) {
 	x.t.Helper()
 	space := x.m.Space()
@@ -80,7 +80,7 @@ func (x *model) load(node uint16, keys []uint64) {
 		}
 		entries = x.m.AppendPart(entries, node, region, keyset.NewPart(values, space.Width()))
 	}
-	// Lookups find them in whatever order the pages came.
+	// The order in which pages arrive must not matter.
 	rand.Shuffle(len(entries), func(i, j int) { entries[i], entries[j] = entries[j], entries[i] })
 	if err := x.m.AddEntries(entries); err != nil {
 		x.t.Fatal(err)
@@ -88,12 +88,12 @@ func (x *model) load(node uint16, keys []uint64) {
 	x.note(node, keys)
 }
 
-// check fails the test unless each node is named for its keys, and few for others.
+// check verifies that lookups return each node for its keys, and that there are few false positives.
 func (x *model) check() {
 	x.t.Helper()
 	var nodes []uint16
 	checked := 0
-	for k, want := range x.has { // in any order
+	for k, want := range x.has { // a random sample
 		if checked++; checked > 5000 {
 			break
 		}
@@ -117,8 +117,8 @@ func (x *model) check() {
 	}
 }
 
-// TestEachNodeIsNamedForItsKeys: while keys are added and loaded, runs are merged, and the
-// map is closed and opened again, with all blocks in memory and with few.
+// TestEachNodeIsNamedForItsKeys compares the map with the model while keys are added and loaded, runs are merged, and the map is
+// reopened. It runs with enough memory for all blocks, and with too little.
 func TestEachNodeIsNamedForItsKeys(t *testing.T) {
 	for name, memory := range map[string]int64{"in memory": 2 << 20, "on disk": 300 << 10, "merge by merge": 300 << 10} {
 		t.Run(name, func(t *testing.T) {
@@ -163,7 +163,7 @@ func TestEachNodeIsNamedForItsKeys(t *testing.T) {
 			x.m.merges.Wait()
 			x.check()
 			entries, mem, disk := x.m.Stats()
-			// Which runs were merged depends on timing. But each run is larger than all smaller ones together.
+			// Which runs were merged depends on timing, but each run must be larger than all smaller ones together.
 			if runs := *x.m.runs.Load(); len(runs) > bits.Len64(uint64(entries)/runs[0].n) || x.waits && len(runs) > 6 {
 				t.Errorf("%d runs, the smallest of %d entries", len(runs), runs[0].n)
 			}
@@ -175,7 +175,7 @@ func TestEachNodeIsNamedForItsKeys(t *testing.T) {
 	}
 }
 
-// TestATinyRunKeepsNoOthersApart: few runs are left, whatever their sizes.
+// TestATinyRunKeepsNoOthersApart checks that tiny runs do not prevent larger ones from being merged.
 func TestATinyRunKeepsNoOthersApart(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	x := newModel(t, 1<<20, 1<<20)
@@ -194,7 +194,7 @@ func TestATinyRunKeepsNoOthersApart(t *testing.T) {
 	}
 }
 
-// TestAKilledMapHasWhatWasSaved: what was not saved is gone, and so is the state after it.
+// TestAKilledMapHasWhatWasSaved checks that after a crash, both the entries and the caller's state are those of the last Save.
 func TestAKilledMapHasWhatWasSaved(t *testing.T) {
 	x := newModel(t, 1000, 1<<20)
 	x.state = "one"
@@ -206,7 +206,7 @@ func TestAKilledMapHasWhatWasSaved(t *testing.T) {
 	if err := x.m.Add(2, []uint64{3 << 60}); err != nil {
 		t.Fatal(err)
 	}
-	_ = x.m.lock.Close() // as the kernel does
+	_ = x.m.lock.Close() // the kernel releases the lock of a killed process
 	if got := x.open(); string(got) != "one" {
 		t.Errorf("state %q", got)
 	}
@@ -216,7 +216,7 @@ func TestAKilledMapHasWhatWasSaved(t *testing.T) {
 	}
 }
 
-// TestADamagedFileNeverSaysNo: a lookup fails, and a new map takes the old one's place.
+// TestADamagedFileNeverSaysNo checks that corruption never causes a false negative. Either the lookup fails, or the map starts empty.
 func TestADamagedFileNeverSaysNo(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	keys := make([]uint64, 20_000)
@@ -245,7 +245,7 @@ func TestADamagedFileNeverSaysNo(t *testing.T) {
 		if err := os.WriteFile(files[0], b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if state := x.open(); state == nil { // the index was hit: the map begins anew
+		if state := x.open(); state == nil { // the index was damaged, so the map starts empty
 			if n, _, _ := x.m.Stats(); n != 0 {
 				t.Fatalf("%d entries without a state", n)
 			}
@@ -264,7 +264,7 @@ func TestADamagedFileNeverSaysNo(t *testing.T) {
 	}
 }
 
-// TestTwoProgramsDoNotShareADirectory, and one map can follow another that was discarded.
+// TestTwoProgramsDoNotShareADirectory checks that the directory is locked, and that it can be reused after Discard.
 func TestTwoProgramsDoNotShareADirectory(t *testing.T) {
 	x := newModel(t, 10, 1<<20)
 	if _, _, err := Open(x.cfg); err == nil {
@@ -327,7 +327,7 @@ func BenchmarkAppendNodes(b *testing.B) {
 	}
 }
 
-// BenchmarkAdd is what a key takes that comes to a large map, with all merging.
+// BenchmarkAdd measures the cost of adding keys to a large map, including merges.
 func BenchmarkAdd(b *testing.B) {
 	m, _, err := Open(Config{
 		Dir: b.TempDir(), MemoryBytes: 16 << 20, Entries: 1 << 30, Logger: slog.New(slog.DiscardHandler),

@@ -41,7 +41,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 type known struct {
 	find.Finder
 	results []find.ProviderResult
-	silent  bool // an indexer hangs
+	silent  bool // simulates an unresponsive indexer
 }
 
 func (k known) Find(ctx context.Context, _ multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
@@ -68,7 +68,7 @@ var held = func() cid.Cid {
 	return c
 }()
 
-// server is an HTTP server of the test, and counts its requests.
+// server starts an HTTP server, and returns its multiaddr and a counter of its requests.
 func server(t *testing.T, h http.HandlerFunc) (addr string, asked *atomic.Int32) {
 	t.Helper()
 	asked = new(atomic.Int32)
@@ -88,7 +88,7 @@ func server(t *testing.T, h http.HandlerFunc) (addr string, asked *atomic.Int32)
 	return a.String(), asked
 }
 
-// swapper is a peer that answers by Bitswap that it has the content, or that it has not.
+// swapper starts a Bitswap peer that reports that it has the content if has is true, and that it does not otherwise.
 func swapper(t *testing.T, has bool) host.Host {
 	t.Helper()
 	h, err := libp2p.New(libp2p.ListenAddrStrings("/ip4/127.0.0.1/tcp/0"), libp2p.DisableMetrics())
@@ -119,12 +119,12 @@ func swapper(t *testing.T, has bool) host.Host {
 			return
 		}
 		defer back.Close()
-		_ = answer.ToNetV1(back) // the test sees that nothing came
+		_ = answer.ToNetV1(back) // a failure shows as a missing response
 	})
 	return h
 }
 
-// TestACheckSaysWhatAProviderDoesNow: green only if it has the content.
+// TestACheckSaysWhatAProviderDoesNow checks the outcome for various providers. Only one that has the content may pass.
 func TestACheckSaysWhatAProviderDoesNow(t *testing.T) {
 	has, _ := server(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.RequestURI() != "/ipfs/"+held.String()+"?format=raw" {
@@ -142,7 +142,7 @@ func TestACheckSaysWhatAProviderDoesNow(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer plain.Close()
-	port, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0) // bound and not listening, it refuses connections
+	port, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0) // a bound port that is not listening refuses connections
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -203,7 +203,7 @@ func result(t *testing.T, id peer.ID, addrs []string, offers ...metadata.Code) f
 	}
 	for _, code := range offers {
 		if code == metadata.GraphsyncFilecoinV1 {
-			r.Metadata = []byte{0x90, 0x12, 0xa0} // its payload may be anything here
+			r.Metadata = []byte{0x90, 0x12, 0xa0} // the payload is irrelevant here
 			return r
 		}
 	}
@@ -214,7 +214,7 @@ func result(t *testing.T, id peer.ID, addrs []string, offers ...metadata.Code) f
 	return r
 }
 
-// check is what a visitor sees of a provider.
+// check runs a check of a provider, and returns the findings that a visitor sees.
 func check(t *testing.T, allowPrivate bool, r find.ProviderResult) string {
 	t.Helper()
 	w := post(NewHandler(known{results: []find.ProviderResult{r}}, allowPrivate), held.String()+"/"+r.Provider.ID.String())
@@ -235,7 +235,8 @@ func post(h http.Handler, path string) *httptest.ResponseRecorder {
 	return w
 }
 
-// TestACheckStaysOutOfTheOperatorsNetwork: by address and by name, and no request is sent.
+// TestACheckStaysOutOfTheOperatorsNetwork checks that no request is sent to a private address, whether it is given as an IP address or
+// as a name.
 func TestACheckStaysOutOfTheOperatorsNetwork(t *testing.T) {
 	addr, asked := server(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, content) })
 	swaps := swapper(t, true)
@@ -255,7 +256,7 @@ func TestACheckStaysOutOfTheOperatorsNetwork(t *testing.T) {
 	}
 }
 
-// TestOnlyProvidersOfTheContentAreChecked: a visitor names no address, and no other peer.
+// TestOnlyProvidersOfTheContentAreChecked checks that a visitor cannot direct a check at an arbitrary address or peer.
 func TestOnlyProvidersOfTheContentAreChecked(t *testing.T) {
 	addr, asked := server(t, http.NotFound)
 	id, other := swapper(t, true).ID(), swapper(t, true).ID()
@@ -274,8 +275,8 @@ func TestOnlyProvidersOfTheContentAreChecked(t *testing.T) {
 	}
 }
 
-// TestASilentIndexerIsNotHeldAgainstAProvider: what only that indexer knows is not "not found", and a
-// provider has its own time to answer.
+// TestASilentIndexerIsNotHeldAgainstAProvider checks that an unresponsive indexer causes 503 instead of "not found", and does not use
+// up the provider's timeout.
 func TestASilentIndexerIsNotHeldAgainstAProvider(t *testing.T) {
 	addr, _ := server(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, content) })
 	id := swapper(t, true).ID()
@@ -291,7 +292,7 @@ func TestASilentIndexerIsNotHeldAgainstAProvider(t *testing.T) {
 	})
 }
 
-// TestAProviderIsReadOneMessageAtATime: each may have 4 MiB.
+// TestAProviderIsReadOneMessageAtATime checks that a provider's messages are not read concurrently, because each may take 4 MiB.
 func TestAProviderIsReadOneMessageAtATime(t *testing.T) {
 	h := swapper(t, true)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -308,7 +309,8 @@ func TestAProviderIsReadOneMessageAtATime(t *testing.T) {
 				}
 				defer back.Reset()
 				_ = back.SetWriteDeadline(time.Now().Add(300 * time.Millisecond))
-				if _, err := back.Write(append(binary.AppendUvarint(nil, 4<<20), make([]byte, 2<<20)...)); err == nil { // more than fits in a window
+				// More than the stream's flow-control window.
+				if _, err := back.Write(append(binary.AppendUvarint(nil, 4<<20), make([]byte, 2<<20)...)); err == nil {
 					taken.Add(1)
 					<-ctx.Done()
 				}
