@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
-// TestAnOwnerIsToldTheAddressThatAnotherMemberLists, of whatever kind both are, and the alarm
-// names a publisher whose address no member knows.
+// TestAnOwnerIsToldTheAddressThatAnotherMemberLists checks that a new owner gets the publisher's address from another member, with or
+// without the roles API. A health condition must name a publisher whose address no member knows.
 func TestAnOwnerIsToldTheAddressThatAnotherMemberLists(t *testing.T) {
 	for _, pool := range []string{"A\nB ours", "A\nB"} {
 		poolOf(t, pool, func(s *story) {
@@ -39,7 +39,7 @@ func TestAnOwnerIsToldTheAddressThatAnotherMemberLists(t *testing.T) {
 	}
 }
 
-// TestAHungOwnerKeepsAddressesFromNoOther.
+// TestAHungOwnerKeepsAddressesFromNoOther checks that an unresponsive owner does not delay sending addresses to other owners.
 func TestAHungOwnerKeepsAddressesFromNoOther(t *testing.T) {
 	poolOf(t, "A\nB ours\nC ours", func(s *story) {
 		ids := manyIDs(100)
@@ -72,7 +72,7 @@ func TestAHungOwnerKeepsAddressesFromNoOther(t *testing.T) {
 	})
 }
 
-// noAddress is what the alarm about publishers without an address says.
+// noAddress returns the message of the health check for publishers without a known address.
 func noAddress(a *Assigner) string {
 	for _, c := range a.announces.Checks() {
 		if c.Code == health.PublisherUnfetched {

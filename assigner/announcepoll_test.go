@@ -19,7 +19,7 @@ const (
 	pollWorkers = 4
 )
 
-// polled is whom the indexer was asked to poll, sorted.
+// polled returns the sorted publishers that the indexer was asked to poll.
 func (s *story) polled(name string) (ids []peer.ID) {
 	s.fakes[name].set(func() { ids = slices.Sorted(slices.Values(s.fakes[name].synced)) })
 	return ids
@@ -77,7 +77,7 @@ func TestIndexerThatComesLaterIsAskedWhenFirstRead(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		s.fakes["A"].set(func() { s.fakes["A"].mode = up })
 		time.Sleep(pollWithin)
-		s.fakes["A"].set(func() { s.fakes["A"].mode = isDown }) // being down once more changes nothing
+		s.fakes["A"].set(func() { s.fakes["A"].mode = isDown }) // a second outage must not cause more polls
 		time.Sleep(time.Minute)
 		s.fakes["A"].set(func() { s.fakes["A"].mode = up })
 		time.Sleep(2 * pollWithin)
@@ -122,8 +122,8 @@ func TestFailedPollsAreRepeatedUntilTheySucceed(t *testing.T) {
 	})
 }
 
-// TestRefusedPollsDoNotHoldUpAnnounces: an indexer that knows no address of a publisher says so to
-// every poll.
+// TestRefusedPollsDoNotHoldUpAnnounces uses an indexer that rejects every poll request, as it does if it has no address for the
+// publisher.
 func TestRefusedPollsDoNotHoldUpAnnounces(t *testing.T) {
 	ids := publisherIDs(t, 1, 200)
 	inBubble(t, "A", func(t *testing.T, s *story) {
@@ -146,7 +146,7 @@ func TestPublisherAnnouncedSinceTheStartIsNotPolled(t *testing.T) {
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.assign("A", ids...)
 		s.mustStart()
-		for i := range 3 { // of those asked for last
+		for i := range 3 { // publishers at the end of the poll queue
 			if w := putAnnounce(s.assigner, announceOf(ids[7+i], fmt.Sprint(i)), false); w.Code != http.StatusNoContent {
 				t.Fatal(w.Code)
 			}
@@ -159,8 +159,8 @@ func TestPublisherAnnouncedSinceTheStartIsNotPolled(t *testing.T) {
 	})
 }
 
-// TestWhatAPlainIndexerCouldNotFetchIsTriedAgain where the publisher was announced, and only as
-// long as it is necessary.
+// TestWhatAPlainIndexerCouldNotFetchIsTriedAgain checks that the assigner makes an indexer without roles retry a failed sync at the
+// announced address, until the error clears.
 func TestWhatAPlainIndexerCouldNotFetchIsTriedAgain(t *testing.T) {
 	p, well := realID(t, 1), realID(t, 2)
 	inBubble(t, "A", func(t *testing.T, s *story) {

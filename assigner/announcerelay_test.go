@@ -80,7 +80,7 @@ func TestDirectAnnouncesAreGossipedOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := realID(t, 1)
-	for range 2 { // what is repeated is not published again
+	for range 2 { // the duplicate is not published again
 		if err := announce.NewSender(http.DefaultClient).Send(ctx, a.URL(), announceOf(p, "1")); err != nil {
 			t.Fatal(err)
 		}
@@ -96,14 +96,13 @@ func TestDirectAnnouncesAreGossipedOnce(t *testing.T) {
 			t.Fatalf("%s did not come by gossip", want)
 		}
 	}
-	gossiped("1") // before the next, which else may take its place
+	gossiped("1") // wait, or the next announce could replace this one in the queue
 	if err := announce.NewSender(http.DefaultClient).Send(ctx, a.URL(), announceOf(p, "2")); err != nil {
 		t.Fatal(err)
 	}
 	http.DefaultClient.CloseIdleConnections()
 	gossiped("2")
-	// Our own publication has come back to us by now, or never does, and is no
-	// new announce.
+	// Any echo of our own gossip message has arrived by now. It must not count as a new announce.
 	if n := testutil.ToFloat64(a.announceMetrics.Received.WithLabelValues("gossip")); n != 0 {
 		t.Errorf("%v announces heard from ourselves", n)
 	}

@@ -13,12 +13,13 @@ import (
 
 const year = 365 * 24 * time.Hour
 
-// heldFacts returns the facts of an indexer that restarts.
+// heldFacts returns the facts of an indexer that is in a planned restart.
 func heldFacts(id peer.ID, until time.Time) *pool.Facts {
 	return &pool.Facts{ID: id, Frozen: true, HeldUntil: until, Node: admin.NodeStatus{FrozenBy: admin.FrozenByMaintenance}}
 }
 
-// TestTimesAreSentByTheCurrentClock: frontends and other assigners compare them with the time of sending.
+// TestTimesAreSentByTheCurrentClock checks that times are adjusted after a jump of the wall clock, because frontends and other
+// assigners compare them with the time of sending.
 func TestTimesAreSentByTheCurrentClock(t *testing.T) {
 	for _, jump := range []time.Duration{-year, -time.Minute, time.Minute, year} {
 		read := time.Now()
@@ -38,7 +39,8 @@ func TestTimesAreSentByTheCurrentClock(t *testing.T) {
 	}
 }
 
-// TestAHoldInAPoolMapFromTheFutureIsIgnored: it may have ended, and frontends would report the indexer's new content as absent.
+// TestAHoldInAPoolMapFromTheFutureIsIgnored checks that a hold in a pool map with a future timestamp is not trusted. It may have ended,
+// and frontends would then report the indexer's new content as absent.
 func TestAHoldInAPoolMapFromTheFutureIsIgnored(t *testing.T) {
 	now := time.Now()
 	written := now.Add(30 * time.Minute).Round(0)
@@ -53,14 +55,15 @@ func TestAHoldInAPoolMapFromTheFutureIsIgnored(t *testing.T) {
 	}
 }
 
-// TestPoolMapsOutrankThoseOfAClockThatIsAhead: an indexer ignores a map unless its version is higher than that of its own.
+// TestPoolMapsOutrankThoseOfAClockThatIsAhead checks that a new pool map has a higher version than every stored one, because an indexer
+// ignores it otherwise.
 func TestPoolMapsOutrankThoseOfAClockThatIsAhead(t *testing.T) {
 	now := time.Now()
 	a := idleAssigner(t, "A")
 	a.pool.Learn(url("admin", "A"), &pool.Facts{ID: realID(t, 1)}, nil, now)
 	a.pool.LearnMap(url("admin", "A"), &admin.PoolMap{}, now)
 
-	stored := uint64(now.Add(year).UnixMilli()) // by the other assigner, during a partition
+	stored := uint64(now.Add(year).UnixMilli()) // written by another assigner during a partition
 	a.pool.Learn(url("admin", "A"), &pool.Facts{ID: realID(t, 1), Node: admin.NodeStatus{PoolMapVersion: stored}}, nil, now)
 	if got := a.pool.Map(now).Version; got <= stored {
 		t.Errorf("the next map has version %d, want more than %d", got, stored)

@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// TestCoverageIsThePoolsUnion: what each member said, also of one that is down, and
-// which are not known at all.
+// TestCoverageIsThePoolsUnion checks that the coverage has the last report of each member, even of one that is down, and marks members
+// that have never reported.
 func TestCoverageIsThePoolsUnion(t *testing.T) {
 	a := idleAssigner(t, "A", "B", "C")
 	x, y, p := realID(t, 1), realID(t, 2), realID(t, 11)
@@ -46,8 +46,8 @@ func TestCoverageIsThePoolsUnion(t *testing.T) {
 	}
 }
 
-// TestAnAssignerThatStartsKnowsWhoRestarts from the pool map, whether the indexer is at its old address, or
-// does not answer at a new one yet.
+// TestAnAssignerThatStartsKnowsWhoRestarts checks that a new assigner learns from the pool map which indexer is restarting. The indexer
+// may be at its old address, or at a new one where it does not respond yet.
 func TestAnAssignerThatStartsKnowsWhoRestarts(t *testing.T) {
 	x, y, now := realID(t, 1), realID(t, 2), time.Now()
 	facts := func(id peer.ID) *pool.Facts {
@@ -72,12 +72,12 @@ func TestAnAssignerThatStartsKnowsWhoRestarts(t *testing.T) {
 	}
 }
 
-// TestAFormerAddressIsNoUnknownMember: in Kubernetes an indexer restarts at a new address, and the old one stays a
-// member for some seconds. Frontends learn which indexer was there. A standby that begins or ceases to act
-// meanwhile does not wait for a pool map from there.
+// TestAFormerAddressIsNoUnknownMember covers Kubernetes, where an indexer restarts at a new address and the old one stays a member for
+// some seconds. Frontends must learn which indexer was at the old address. A standby assigner that becomes active or passive must not
+// wait for a pool map from there.
 func TestAFormerAddressIsNoUnknownMember(t *testing.T) {
 	x, now := realID(t, 1), time.Now()
-	for _, read := range []bool{true, false} { // else a pool map names the indexer at its old address
+	for _, read := range []bool{true, false} { // if false, only a pool map identifies the old address
 		a := idleWith(t, AnnounceConfig{StandbyFor: "http://primary.example"}, "old", "new", "B")
 		a.pool.Learn(url("admin", "B"), &pool.Facts{ID: realID(t, 2)}, nil, now)
 		a.pool.LearnMap(url("admin", "B"), &admin.PoolMap{Version: 1, Members: []admin.MappedMember{(&pool.Facts{ID: x}).Mapped(url("admin", "old"))}}, now)
@@ -101,8 +101,8 @@ func TestAFormerAddressIsNoUnknownMember(t *testing.T) {
 	}
 }
 
-// TestAnAddressFromAStaleDNSCacheIsNotWaitedFor: an assigner starts while an indexer restarts. The pool map has
-// the new address, and DNS still the old one. The old one may go when it vanishes from DNS.
+// TestAnAddressFromAStaleDNSCacheIsNotWaitedFor starts an assigner while an indexer restarts. The pool map has the new address, but DNS
+// still returns the old one. The assigner must not wait for the old address while the hold lasts.
 func TestAnAddressFromAStaleDNSCacheIsNotWaitedFor(t *testing.T) {
 	now := time.Now()
 	for _, left := range []time.Duration{time.Minute, -time.Second} {

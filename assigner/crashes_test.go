@@ -12,9 +12,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// TestAnIndexerThatCrashesAgainAndAgainIsLostInTheEnd, although it answers most of
-// the time: it gets nothing new, after the grace its publishers go to another, and
-// it is well when it has run for long.
+// TestAnIndexerThatCrashesAgainAndAgainIsLostInTheEnd covers an indexer in a crash loop that still responds most of the time. It gets
+// no new publishers, and loses its own after the grace period. It counts as healthy again after it has run for long enough.
 func TestAnIndexerThatCrashesAgainAndAgainIsLostInTheEnd(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {

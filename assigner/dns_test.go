@@ -13,8 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// serveDNS answers questions from records until the test ends, and returns its
-// address.
+// serveDNS runs a DNS server for records until the test ends, and returns its address.
 func serveDNS(t *testing.T, records map[string][]dnsmessage.ResourceBody) string {
 	t.Helper()
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
@@ -36,7 +35,7 @@ func serveDNS(t *testing.T, records map[string][]dnsmessage.ResourceBody) string
 				continue
 			}
 			if out, err := answerDNS(m, records).Pack(); err == nil {
-				_, _ = conn.WriteTo(out, from) // who did not wait has gone
+				_, _ = conn.WriteTo(out, from) // fails only if the client has gone
 			}
 		}
 	}()
@@ -94,7 +93,8 @@ func TestTheDNSServerGivenIsAsked(t *testing.T) {
 	const names = "dns=p.test find-port=1 ingest-port=2 admin-port=3\nsrv=s.test find-port=1 ingest-port=2\ndns=gone.test find-port=1 ingest-port=2 admin-port=3\n"
 	for lines, want := range map[string]string{
 		names: "http://10.0.0.1:3 http://10.0.0.2:3 http://[fd00::1]:3 http://10.0.0.1:7",
-		names + "find=p.test:1 ingest=p.test:2 admin=p.test:3": "http://10.0.0.1:7 http://p.test:3", // which is all three
+		// P.test covers the first three addresses.
+		names + "find=p.test:1 ingest=p.test:2 admin=p.test:3": "http://10.0.0.1:7 http://p.test:3",
 	} {
 		members, errs := n.Members(t.Context(), poolLines(t, lines), 0)
 		var got []string
@@ -110,7 +110,7 @@ func TestTheDNSServerGivenIsAsked(t *testing.T) {
 	}
 }
 
-// TestAPoolOfNamesIsReadAtStart: its indexers get publishers like others.
+// TestAPoolOfNamesIsReadAtStart checks that indexers that are discovered through DNS get publishers like any others.
 func TestAPoolOfNamesIsReadAtStart(t *testing.T) {
 	c := newCluster(t, 2, "")
 	port := func(i int) int {
@@ -130,7 +130,7 @@ func TestAPoolOfNamesIsReadAtStart(t *testing.T) {
 	writeFile(t, file, "srv=s.test find-port=1 ingest-port=2\n")
 	a, _ := run(t, Config{Replication: 2, PollInterval: 50 * time.Millisecond, Operating: Operating{PoolFile: file, Resolver: addr}})
 	publisher := realID(t, 11)
-	if err := a.announces.Hear(t.Context(), announceOf(publisher, "h")); err != nil { // nothing takes it at port 2
+	if err := a.announces.Hear(t.Context(), announceOf(publisher, "h")); err != nil { // delivery fails, because nothing listens on port 2
 		t.Fatal(err)
 	}
 	await(t, c.fakes, "both have the publisher", func() bool {
@@ -142,8 +142,8 @@ func TestAPoolOfNamesIsReadAtStart(t *testing.T) {
 	})
 }
 
-// TestOneIndexerAtTwoAddressesIsOne: it gets a publisher once, and nobody waits for
-// the other address to be read.
+// TestOneIndexerAtTwoAddressesIsOne checks that an indexer that is listed twice gets each publisher once, and that the assigner does
+// not wait for its second address.
 func TestOneIndexerAtTwoAddressesIsOne(t *testing.T) {
 	c := newCluster(t, 1, "")
 	other := c.members[0]

@@ -16,18 +16,18 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 )
 
-// oursIndexer is a fakeIndexer with roles: an indexer of ours, in memory. An
-// announce it takes as owner becomes its mark at once.
+// oursIndexer is an in-memory Signpost indexer: a fakeIndexer with the roles API. When it accepts an announce as owner, the head
+// immediately becomes its checkpoint.
 type oursIndexer struct {
 	*fakeIndexer
 
 	roles    map[peer.ID]*admin.PublisherRole
-	frozenAt map[peer.ID]string // marks when it froze
+	frozenAt map[peer.ID]string // the checkpoints at the time of the freeze
 	version  int
 	poolMap  *admin.PoolMap
 	state    *poolstate.Store // nil for a release that does not store intents
 	mapErr   error            // returned by SetPoolMap
-	dropTake bool             // the next TakeOver is not done, and not answered
+	dropTake bool             // the next TakeOver has no effect and gets no response
 }
 
 var _ pool.Client = (*oursIndexer)(nil)
@@ -78,7 +78,7 @@ func (o *oursIndexer) Roles(ctx context.Context, version string) (*admin.Roles, 
 	return r, nil
 }
 
-// step is a call about several publishers.
+// step executes a batch call. It runs do for each publisher and collects the outcomes.
 func (o *oursIndexer) step(ctx context.Context, what string, ids []peer.ID, do func(p peer.ID) error) ([]admin.Outcome, error) {
 	if err := o.lock(ctx, true); err != nil {
 		return nil, err
@@ -188,7 +188,7 @@ func (o *oursIndexer) TakeOver(ctx context.Context, t admin.TakeOver) ([]admin.O
 	})
 }
 
-// Handoff goes on where a frozen indexer without roles stopped.
+// Handoff takes a publisher over from a frozen indexer without roles.
 func (o *oursIndexer) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff) error {
 	var mark string
 	frozen := o.fakes(h.FrozenURL)
@@ -265,7 +265,7 @@ func (o *oursIndexer) UpdateState(ctx context.Context, u poolstate.Update) error
 	return o.state.UpdateState(ctx, u)
 }
 
-// announced takes an announce of a publisher it owns or holds.
+// announced accepts an announce for a publisher that the indexer owns or holds.
 func (o *oursIndexer) announced(ctx context.Context, a announce.Announce) error {
 	if err := o.lock(ctx, false); err != nil {
 		return err
@@ -289,7 +289,7 @@ func (o *oursIndexer) announced(ctx context.Context, a announce.Announce) error 
 	return nil
 }
 
-// change does what a story says happens to it, or reports false.
+// change applies a story's command to the indexer. It reports whether it handled the command.
 func (o *oursIndexer) change(what string, publishers []peer.ID) bool {
 	o.version++
 	switch what {
@@ -326,7 +326,7 @@ func (o *oursIndexer) change(what string, publishers []peer.ID) bool {
 		for _, p := range publishers {
 			delete(o.roles, p)
 		}
-	case "publishes": // words "publisher:multihashes a second"
+	case "publishes": // each argument is "publisher:multihashes per second"
 		for _, w := range publishers {
 			p, load, _ := strings.Cut(string(w), ":")
 			o.roles[peer.ID(p)].MultihashesPerSecond, _ = strconv.ParseFloat(load, 64)

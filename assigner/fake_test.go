@@ -26,54 +26,53 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// mode is how a fake behaves towards whoever calls it.
+// mode selects how a fake indexer responds to calls.
 type mode string
 
 const (
 	up        mode = "up"
 	isDown    mode = "down" // connection refused
-	hung      mode = "hung" // accepts, never answers
+	hung      mode = "hung" // accepts calls but never responds
 	hungSteps mode = "hung-steps"
-	locked    mode = "locked"     // refuses every token
+	locked    mode = "locked"     // rejects every token
 	alone     mode = "standalone" // started without --assigned-only
 )
 
-// fakeIndexer is an admin.Indexer with an announce endpoint, in memory. What it
-// is told to do it does as the reference would, a handoff of what the frozen
-// indexer has no content of included.
+// fakeIndexer is an in-memory admin.Indexer with an announce endpoint. It behaves like storetheindex. In particular, a handoff succeeds
+// without any effect if the frozen indexer has no content for the publisher.
 type fakeIndexer struct {
 	noRoles
 	id    peer.ID
-	fakes func(findURL string) *fakeIndexer // whom a handoff asks
-	head  func(publisher peer.ID) cid.Cid   // what a publisher serves; nil: nothing
-	takes time.Duration                     // each call; not changed once it is called
+	fakes func(findURL string) *fakeIndexer // finds the frozen indexer of a handoff
+	head  func(publisher peer.ID) cid.Cid   // returns the head that a publisher serves; may be nil
+	takes time.Duration                     // latency of each call; constant after the first call
 
 	mu          sync.Mutex
 	mode        mode
 	frozen      bool
-	strict      bool                // refuses a handoff of what the frozen indexer does not know
-	assigned    map[peer.ID]peer.ID // publisher -> continued
+	strict      bool                // reject a handoff if the frozen indexer has no content
+	assigned    map[peer.ID]peer.ID // maps each publisher to the indexer that it was taken over from
 	preferred   []peer.ID
 	refuses     map[peer.ID]bool
-	content     map[peer.ID]bool    // publishers it has ads of
-	heads       map[peer.ID]cid.Cid // newest announce accepted
-	slow        map[peer.ID]bool    // publishers whose ads it has not applied yet
-	failed      map[peer.ID]string  // the last error with each publisher, until it is asked to poll that
-	asked       int                 // calls of Status
-	announces   int                 // announces accepted
-	synced      []peer.ID           // publishers it was asked to poll
-	syncTakes   time.Duration       // how long that takes
-	syncFails   int                 // how many of the next such calls fail
-	syncErr     error               // what the others return
-	syncing     int                 // such calls now
+	content     map[peer.ID]bool    // publishers for which the indexer has ads
+	heads       map[peer.ID]cid.Cid // head of the last accepted announce
+	slow        map[peer.ID]bool    // publishers whose ads are not applied yet
+	failed      map[peer.ID]string  // last error of each publisher; a sync with an address clears it
+	asked       int                 // number of Status calls
+	announces   int                 // number of accepted announces
+	synced      []peer.ID           // publishers passed to Sync
+	syncTakes   time.Duration       // duration of a Sync call
+	syncFails   int                 // number of upcoming Sync calls that fail
+	syncErr     error               // result of the remaining Sync calls
+	syncing     int                 // number of Sync calls in progress
 	mostSyncing int
-	did         []string      // assignments and handoffs carried out
-	acted       chan struct{} // signalled after did or heads grew; may be nil
+	did         []string      // log of the executed steps
+	acted       chan struct{} // signalled after a step, announce or sync; may be nil
 }
 
 var _ pool.Client = (*fakeIndexer)(nil)
 
-// noRoles is what an indexer of others says to what only ours do.
+// noRoles implements Signpost's extensions of the admin API for an indexer that does not support them.
 type noRoles struct{}
 
 func (noRoles) Node(context.Context) (admin.NodeStatus, error) {
@@ -120,7 +119,7 @@ func newFake(id peer.ID) *fakeIndexer {
 	}
 }
 
-// lock answers as the fake's mode has it: nil, with mu held, or an error.
+// lock simulates the latency and the failure mode of a call. It returns nil with f.mu held, or an error with f.mu released.
 func (f *fakeIndexer) lock(ctx context.Context, isStep bool) error {
 	if f.takes > 0 {
 		time.Sleep(f.takes)
@@ -211,7 +210,7 @@ func (f *fakeIndexer) Handoff(ctx context.Context, publisher peer.ID, h admin.Ha
 	}
 	err := f.take(publisher, h.FrozenID, "handoff "+string(publisher)+" from "+string(h.FrozenID))
 	if err == nil {
-		f.content[publisher] = true // it lists the provider from now on
+		f.content[publisher] = true // the new owner lists the provider from now on
 	}
 	return err
 }
@@ -243,7 +242,7 @@ func (f *fakeIndexer) signal() {
 	}
 }
 
-// announced is the announce endpoint.
+// announced implements the announce endpoint.
 func (f *fakeIndexer) announced(ctx context.Context, a announce.Announce) error {
 	if err := f.lock(ctx, false); err != nil {
 		return err
@@ -261,7 +260,7 @@ func (f *fakeIndexer) announced(ctx context.Context, a announce.Announce) error 
 	return nil
 }
 
-// Providers lists each publisher assigned as its own provider.
+// Providers returns one provider for each assigned publisher, with the publisher's ID.
 func (f *fakeIndexer) Providers(ctx context.Context) ([]find.ProviderInfo, error) {
 	if err := f.lock(ctx, false); err != nil {
 		return nil, err
@@ -270,7 +269,7 @@ func (f *fakeIndexer) Providers(ctx context.Context) ([]find.ProviderInfo, error
 	var infos []find.ProviderInfo
 	for publisher := range f.assigned {
 		info := find.ProviderInfo{AddrInfo: peer.AddrInfo{ID: publisher}, LastAdvertisement: f.heads[publisher]}
-		if info.LastAdvertisement.Defined() { // it has been reached
+		if info.LastAdvertisement.Defined() { // the indexer has reached the publisher
 			at := announceOf(publisher, "").Publisher
 			info.Publisher = &at
 		}
@@ -301,7 +300,7 @@ var errNotUsed = errors.New("the assigner does not call this")
 func (f *fakeIndexer) Freeze(context.Context) error             { return errNotUsed }
 func (f *fakeIndexer) Syncs(context.Context) ([]peer.ID, error) { return nil, errNotUsed }
 
-// poll notes whom it was asked to poll, and refuses as often as it was told.
+// poll records a sync request for the publisher. The next syncFails calls fail instead.
 func (f *fakeIndexer) poll(ctx context.Context, publisher peer.ID, o admin.SyncOptions) error {
 	if err := f.lock(ctx, false); err != nil {
 		return err
@@ -332,7 +331,7 @@ func (f *fakeIndexer) poll(ctx context.Context, publisher peer.ID, o admin.SyncO
 	return f.syncErr
 }
 
-// polled polls a publisher, and takes what it serves at an address.
+// polled records a sync request. If the request has an address and the publisher serves a head, it passes that head to take.
 func (f *fakeIndexer) polled(ctx context.Context, publisher peer.ID, o admin.SyncOptions, take func(context.Context, announce.Announce) error) error {
 	err := f.poll(ctx, publisher, o)
 	if err != nil || o.Addr == nil || f.head == nil || !f.head(publisher).Defined() {
@@ -345,7 +344,7 @@ func (f *fakeIndexer) Sync(ctx context.Context, publisher peer.ID, o admin.SyncO
 	return f.polled(ctx, publisher, o, f.announced)
 }
 
-// String shows assignments as "publisher<frozen@head".
+// String formats each assignment as "publisher<predecessor@head".
 func (f *fakeIndexer) String() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -366,7 +365,7 @@ func (f *fakeIndexer) String() string {
 	return strings.Join(words, " ")
 }
 
-// Short names for what most tests need.
+// These are short names for helpers that most tests use.
 var (
 	head       = announcetest.Head
 	headWord   = announcetest.Word
@@ -374,8 +373,7 @@ var (
 	madeUp     = announcetest.Publisher
 )
 
-// idleListener is a listener to which nobody connects; unlike a real one it
-// lets a synctest bubble come to rest.
+// idleListener is a listener that never receives a connection. Unlike a real listener, it lets a synctest bubble become idle.
 type idleListener struct {
 	once   sync.Once
 	closed chan struct{}

@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// restartable is an indexer of ours that says goodbye when it is restarted.
+// restartable is a fake Signpost indexer that enters a maintenance hold when it is restarted.
 type restartable struct {
 	*oursIndexer
 	reindexing
@@ -26,9 +26,9 @@ type restartable struct {
 	heldUntil time.Time
 	by        admin.FrozenBy
 	restarts  int
-	sick      bool // its find port does not answer
-	fails     bool // a restart fails
-	stays     bool // a restart does nothing
+	sick      bool // its find port is unresponsive
+	fails     bool // the restart command fails
+	stays     bool // the restart command has no effect
 	downFor   time.Duration
 	upAt      time.Time
 }
@@ -62,7 +62,7 @@ func (r *restartable) Node(ctx context.Context) (admin.NodeStatus, error) {
 	return n, err
 }
 
-// restart is what an operator's command does.
+// restart simulates the operator's restart command.
 func (r *restartable) restart() error {
 	if r.fails {
 		return errors.New("no such version")
@@ -76,17 +76,16 @@ func (r *restartable) restart() error {
 	return nil
 }
 
-// upgradeTest is a pool of three, which has two copies of everything, and an
-// assigner that can be killed. It runs in virtual time.
+// upgradeTest is a pool of three indexers with two replicas per publisher, and an assigner that can be killed. It runs in virtual time.
 type upgradeTest struct {
 	*Assigner
 	t     *testing.T
 	file  string
 	nodes []*restartable
-	ran   map[string]bool // command was run by this life of who gives commands
-	most  int             // how many were out of service at once
-	exec  bool            // a command of the operator restarts indexers
-	// unheld: indexers may be down that are not held, and publishers move.
+	ran   map[string]bool // indexers that the current command runner has restarted
+	most  int             // maximum number of indexers that were down at the same time
+	exec  bool            // the operator's command restarts the indexers
+	// unheld allows indexers to be down without a hold, and publishers to move.
 	unheld bool
 }
 
@@ -106,7 +105,7 @@ func newUpgradeTest(t *testing.T, dir string) *upgradeTest {
 	return u
 }
 
-// launch opens the assigner, anew if there was one.
+// launch opens a new assigner, after closing the previous one.
 func (u *upgradeTest) launch() {
 	u.t.Helper()
 	if u.Assigner != nil {
@@ -135,8 +134,8 @@ func (u *upgradeTest) launch() {
 	}
 }
 
-// tick lets a second pass: indexers come back, are looked at, and the upgrade and
-// whoever gives commands look once.
+// tick advances the test by one second. Restarted indexers come back, all indexers are polled, and the task advances once. If command
+// is true, the command runner also gets a turn.
 func (u *upgradeTest) tick(command bool) {
 	out := 0
 	for _, r := range u.nodes {
@@ -163,7 +162,7 @@ func (u *upgradeTest) tick(command bool) {
 	time.Sleep(time.Second)
 }
 
-// commands does what signpost pool upgrade --exec does.
+// commands simulates `signpost pool upgrade --exec`.
 func (u *upgradeTest) commands() {
 	t, ok := u.operators.ActiveTask()
 	if !ok {
@@ -202,7 +201,7 @@ func (u *upgradeTest) begin() {
 	}
 }
 
-// states are the steps of the newest task, in a word each.
+// states returns the state of the newest task, followed by the state of each step.
 func (u *upgradeTest) states() string {
 	all := u.operators.Requested()
 	if len(all) == 0 {
@@ -227,7 +226,7 @@ func (u *upgradeTest) until(state string) {
 	u.t.Fatalf("it is %q, want %q", u.states(), state)
 }
 
-// wait is until without anybody who gives commands.
+// wait is like until, but does not run restart commands.
 func (u *upgradeTest) wait(state string) {
 	u.t.Helper()
 	for range 100 {

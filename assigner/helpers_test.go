@@ -8,7 +8,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// members are those that GET /signpost/v1/pool shows.
+// members returns the members and publisher counts that GET /signpost/v1/pool reports.
 func (a *Assigner) members(now time.Time) (ms []Member, publishers, unplaced int) {
 	p := a.pages.Summary(now, false)
 	return p.Members, p.Publishers, p.Unplaced
@@ -16,7 +16,7 @@ func (a *Assigner) members(now time.Time) (ms []Member, publishers, unplaced int
 
 func (a *Assigner) explain(id peer.ID) Explanation { return a.operators.Explain(id) }
 
-// says is what a health condition of the pool says, empty if it does not hold.
+// says returns the message of the pool's health check with the given code, or "" if the check passes.
 func (a *Assigner) says(code health.Code, now time.Time) string {
 	for _, c := range a.operators.Checks() {
 		if c.Code == code {

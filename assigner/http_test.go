@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// idleAssigner is an assigner that does not run, with one member per name.
+// idleAssigner returns an assigner that is not running, with one member per name.
 func idleAssigner(t testing.TB, names ...string) *Assigner {
 	t.Helper()
 	return idleWith(t, AnnounceConfig{}, names...)
@@ -45,7 +45,7 @@ func idleConfigured(t testing.TB, cfg Config, names ...string) *Assigner {
 	return a
 }
 
-// exchange is one recorded request with the reference's answer.
+// exchange is a recorded request with the response of storetheindex's assigner.
 type exchange struct {
 	Method          string            `json:"method"`
 	Path            string            `json:"path"`
@@ -58,14 +58,14 @@ type exchange struct {
 	Note            string            `json:"note"`
 }
 
-// expected is the reference's answer with our departures put in.
+// expected returns the recorded response, with our intentional differences applied.
 func (e exchange) expected() exchange {
 	switch {
 	case e.Path == "/health":
 		e.ResponseBody = "assigner ready\n" // without a version
 		delete(e.ResponseHeaders, "Content-Length")
 	case e.Note == "JSON is not understood by the assigner":
-		e.Status, e.ResponseBody = http.StatusNoContent, "" // we do
+		e.Status, e.ResponseBody = http.StatusNoContent, "" // we accept JSON
 		e.ResponseHeaders = map[string]string{"Content-Type": "application/json"}
 	}
 	return e
@@ -179,7 +179,7 @@ func TestPoolPageNamesEveryMember(t *testing.T) {
 	names := strings.NewReplacer(`"X"`, `"`+x.String()+`"`, `"Y"`, `"`+y.String()+`"`,
 		"REST", `"MultihashesPerSecond":0,"PendingAds":0,"StoredBytes":0,"RoomBytes":-1`,
 		`"P"`, `"`+p[0].String()+`"`, `"Q"`, `"`+p[1].String()+`"`)
-	vitals := regexp.MustCompile(`,"Vitals":.*\]`) // and what comes after them, Worst
+	vitals := regexp.MustCompile(`,"Vitals":.*\]`) // also matches the following field, Worst
 	if diff := cmp.Diff(names.Replace(want), vitals.ReplaceAllString(get(PoolPath), "")); diff != "" {
 		t.Errorf("pool page (-want +got):\n%s", diff)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// playJoining plays a start of an assigner with A, which answers, and B, which is
-// in mode m. A has a pool map that names B, if B is known.
+// playJoining starts an assigner with two indexers and runs play. A responds, and B is in mode m. If known is true, A has a pool map
+// that lists B.
 func playJoining(t *testing.T, known bool, m mode, play func(s *story)) {
 	t.Helper()
 	inBubble(t, "", func(t *testing.T, s *story) {
@@ -30,7 +30,7 @@ func (s *story) setMode(name string, m mode) {
 	s.fakes[name].set(func() { s.fakes[name].mode = m })
 }
 
-// silence is what signpost health says of indexers that cannot be read.
+// silence returns the detail of the health condition for unresponsive indexers, or "" if there is none.
 func (s *story) silence() string {
 	for _, c := range s.assigner.Health().Report().Conditions {
 		if c.Code == health.PoolNodeSilent {
@@ -40,8 +40,8 @@ func (s *story) silence() string {
 	return ""
 }
 
-// TestIndexersThatStartWithTheAssignerAreNoFault: an indexer that was never read is
-// joining, whether it refuses connections, hangs or has left traces in a pool map.
+// TestIndexersThatStartWithTheAssignerAreNoFault checks that an indexer that has never responded raises no condition at first. This
+// holds whether it refuses connections or hangs, and even if a pool map lists it.
 func TestIndexersThatStartWithTheAssignerAreNoFault(t *testing.T) {
 	for _, known := range []bool{false, true} {
 		for _, m := range []mode{isDown, hung} {
@@ -70,8 +70,8 @@ func TestIndexersThatStartWithTheAssignerAreNoFault(t *testing.T) {
 	}
 }
 
-// TestIndexerThatNeverComesUpIsTold within two minutes, also one that is added to a
-// pool that runs.
+// TestIndexerThatNeverComesUpIsTold checks that an indexer that never responds is reported within two minutes, even if it was added to
+// a running pool.
 func TestIndexerThatNeverComesUpIsTold(t *testing.T) {
 	for name, known := range map[string]bool{"is unknown": false, "is down": true} {
 		playJoining(t, known, isDown, func(s *story) {
@@ -80,7 +80,7 @@ func TestIndexerThatNeverComesUpIsTold(t *testing.T) {
 				t.Errorf("%q after two minutes, want that B %s", said, name)
 			}
 			s.member([]string{"C", "ours"})
-			s.setMode("C", isDown) // before the assigner can read it
+			s.setMode("C", isDown) // before the assigner can poll it
 			s.pool("A ours\nC ours")
 			time.Sleep(10 * time.Second)
 			if said := s.silence(); said != "" {
@@ -94,8 +94,8 @@ func TestIndexerThatNeverComesUpIsTold(t *testing.T) {
 	}
 }
 
-// TestStateIsUnknownUntilTheFirstLookHasEnded, also of an indexer that a pool map
-// names.
+// TestStateIsUnknownUntilTheFirstLookHasEnded checks that an indexer is not reported as down before its first poll has finished, even
+// if a pool map lists it.
 func TestStateIsUnknownUntilTheFirstLookHasEnded(t *testing.T) {
 	playJoining(t, true, hung, func(s *story) {
 		state := func() State {
@@ -109,7 +109,7 @@ func TestStateIsUnknownUntilTheFirstLookHasEnded(t *testing.T) {
 		if n := down(); n != 0 {
 			t.Errorf("%v indexers are counted as down", n)
 		}
-		time.Sleep(time.Second + DefaultPollInterval) // a call's time-out, and a plan
+		time.Sleep(time.Second + DefaultPollInterval) // one call timeout and one planning round
 		synctest.Wait()
 		if got := state(); got != StateDown || down() != 1 {
 			t.Errorf("%s after the first look has failed, want down, and to be counted", got)

@@ -24,8 +24,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// patience is how long a test waits for what must happen; it ends only tests
-// that fail.
+// patience limits how long a test waits for an expected event. Only failing tests reach it.
 const patience = 20 * time.Second
 
 func realKey(t *testing.T, seed int64) crypto.PrivKey {
@@ -46,7 +45,7 @@ func realID(t *testing.T, seed int64) peer.ID {
 	return id
 }
 
-// cluster is fakes served over HTTP.
+// cluster is a set of fake indexers that are served over HTTP.
 type cluster struct {
 	fakes   []*fakeIndexer
 	members []admin.PoolMember
@@ -70,7 +69,7 @@ func newCluster(t *testing.T, size int, token string) *cluster {
 	return c
 }
 
-// run runs an assigner until the returned function or the end of the test.
+// run runs an assigner until stop is called or the test ends.
 func run(t *testing.T, cfg Config) (a *Assigner, stop func()) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -97,7 +96,7 @@ func run(t *testing.T, cfg Config) (a *Assigner, stop func()) {
 	return a, stop
 }
 
-// send announces to the assigner over HTTP, in JSON every other time.
+// send announces each publisher to the assigner over HTTP, alternating between CBOR and JSON.
 func send(t *testing.T, a *Assigner, publishers []peer.ID, word string) {
 	t.Helper()
 	hc := &http.Client{Transport: &http.Transport{}}
@@ -114,8 +113,7 @@ func send(t *testing.T, a *Assigner, publishers []peer.ID, word string) {
 	}
 }
 
-// await waits until done holds, looking again whenever one of the fakes did
-// something.
+// await waits until done returns true. It checks again whenever one of the fakes signals activity.
 func await(t *testing.T, fakes []*fakeIndexer, what string, done func() bool) {
 	t.Helper()
 	deadline := time.After(patience)
@@ -147,7 +145,7 @@ func await(t *testing.T, fakes []*fakeIndexer, what string, done func() bool) {
 	}
 }
 
-// holders counts, for each publisher, the fakes that have it with that head.
+// holders returns, for each publisher, the number of fakes that have it assigned and have received the given head.
 func holders(fakes []*fakeIndexer, word string) map[peer.ID]int {
 	n := make(map[peer.ID]int)
 	for _, f := range fakes {
@@ -216,7 +214,7 @@ func TestAnnouncesReachTheIndexerAssigned(t *testing.T) {
 		t.Errorf("%v assigns, want 12", got)
 	}
 
-	// Another assigner finds all that and changes nothing.
+	// A new assigner finds the same state and changes nothing.
 	stop()
 	before := didAll(c)
 	asked := c.fakes[0].lookedAt()
@@ -228,8 +226,8 @@ func TestAnnouncesReachTheIndexerAssigned(t *testing.T) {
 	}
 }
 
-// pollUntil makes a condition that await sees only once, true: for what no
-// channel tells.
+// pollUntil returns a function that polls done until it is true or patience expires. Use it with await for conditions that no fake
+// signals.
 func pollUntil(done func() bool) func() bool {
 	return func() bool {
 		for until := time.Now().Add(patience); time.Now().Before(until); {
@@ -294,7 +292,7 @@ func TestFrozenIndexerHandsOffOverHTTP(t *testing.T) {
 			}
 		})
 	}
-	// The frozen indexer hears of what it has, so that removals reach it.
+	// The frozen indexer still gets announces for its publishers, so that removals reach it.
 	send(t, a, publishers, "2")
 	await(t, c.fakes, "second announce", func() bool {
 		return allOnce(moved, holders(c.fakes[:1], "2")) && allOnce(publishers, holders(rest, "2"))
@@ -329,8 +327,7 @@ func hungListener(t *testing.T) string {
 	return "http://" + ln.Addr().String()
 }
 
-// TestHungIndexerDelaysNobody has a member that accepts connections and never
-// answers, with calls that may take far longer than the test.
+// TestHungIndexerDelaysNobody uses a member that accepts connections but never responds. The call timeout is far longer than the test.
 func TestHungIndexerDelaysNobody(t *testing.T) {
 	c := newCluster(t, 2, "")
 	u := hungListener(t)
@@ -347,7 +344,7 @@ func TestForwardsToAHungIndexerDelayNobody(t *testing.T) {
 	c := newCluster(t, 2, "")
 	c.members[0].Ingest = hungListener(t)
 	a, _ := run(t, Config{Members: c.members, CallTimeout: 10 * time.Minute, Replication: 2})
-	publishers := publisherIDs(t, 4000, 40) // more than one indexer is sent at once
+	publishers := publisherIDs(t, 4000, 40) // more than are sent to one indexer concurrently
 	for _, word := range []string{"1", "2"} {
 		send(t, a, publishers, word)
 		await(t, c.fakes, "announce "+word, func() bool { return allOnce(publishers, holders(c.fakes[1:], word)) })
@@ -398,7 +395,7 @@ func TestGossipIsHeard(t *testing.T) {
 	if got := counted(t, reg, "signpost_assigner_announces_received_total", "gossip"); got < 1 {
 		t.Error("gossiped announces are not counted")
 	}
-	stop() // before the gossip it uses is closed
+	stop() // stop the assigner before its gossip node is closed
 }
 
 func TestPoolIsReloadedUnderLoad(t *testing.T) {
@@ -508,5 +505,5 @@ func TestRunReturnsTheListenersError(t *testing.T) {
 	if err := a.Run(t.Context()); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("run: %v, want the listener's error", err)
 	}
-	a.Close() // once more does no harm
+	a.Close() // Close is idempotent
 }

@@ -49,8 +49,8 @@ func (f thawing) Node(context.Context) (admin.NodeStatus, error) {
 	return admin.NodeStatus{}, errNotUsed
 }
 
-// operatorTest is an assigner that does not run, over two indexers it has read, X
-// with a publisher and Y without one, and a third it has not.
+// operatorTest is an assigner that is not running, with three members. Indexer x owns the publisher p, y owns nothing, and z has never
+// responded.
 type operatorTest struct {
 	*Assigner
 	client *Client
@@ -89,7 +89,7 @@ func newOperatorTest(t *testing.T, o Operating) *operatorTest {
 	return ot
 }
 
-// hosts are those of the pool's members.
+// hosts returns the host names of the pool's members.
 func (ot *operatorTest) hosts() string {
 	all, _, _ := ot.members(time.Now())
 	var hosts []string
@@ -99,7 +99,7 @@ func (ot *operatorTest) hosts() string {
 	return strings.Join(hosts, " ")
 }
 
-// TestTheOperatorsWishesAreKept, over HTTP and in the file, and each is an event.
+// TestTheOperatorsWishesAreKept checks that each intent is accepted over HTTP, stored in the file, and recorded as an event.
 func TestTheOperatorsWishesAreKept(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	ot := newOperatorTest(t, Operating{IntentsFile: file})
@@ -109,7 +109,7 @@ func TestTheOperatorsWishesAreKept(t *testing.T) {
 	for _, step := range []struct {
 		name string
 		do   func() (Done, error)
-		says string // in the answer
+		says string // expected substring of the response
 	}{
 		{"drain", func() (Done, error) { return c.Drain(ctx, x, why) }, "indexer " + x + " hands off its 1 publisher"},
 		{"drain by URL", func() (Done, error) { return c.Drain(ctx, url("admin", "y"), why) }, "indexer " + y},
@@ -185,7 +185,7 @@ func TestFreezingGoesToTheIndexerNamed(t *testing.T) {
 	}
 }
 
-// TestRemovalIsRefusedWhereItWouldDoHarm, and a dry run changes nothing.
+// TestRemovalIsRefusedWhereItWouldDoHarm also checks that a dry run changes nothing.
 func TestRemovalIsRefusedWhereItWouldDoHarm(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	for _, dry := range []bool{true, false} {
@@ -196,14 +196,13 @@ func TestRemovalIsRefusedWhereItWouldDoHarm(t *testing.T) {
 	if done, err := ot.client.Remove(t.Context(), ot.y.id.String(), true, Wish{}); err != nil || !done.DryRun || ot.hosts() != "x y z" || len(ot.intents.Current().Removed) > 0 {
 		t.Errorf("%+v, %v, pool %s", done, err, ot.hosts())
 	}
-	ot.pool.Learn(url("admin", "x"), nil, admin.ErrUnavailable, time.Now().Add(-time.Hour)) // so it is lost
+	ot.pool.Learn(url("admin", "x"), nil, admin.ErrUnavailable, time.Now().Add(-time.Hour)) // down for longer than the grace period
 	if done, err := ot.client.Remove(t.Context(), ot.x.id.String(), false, Wish{}); err != nil || !strings.Contains(done.Note, "content of 1 publisher is only on a removed indexer") || !strings.HasPrefix(ot.hosts(), "y z "+strings.ToLower(ot.x.id.String())) {
 		t.Errorf("one that is lost: %+v, %v, pool %s", done, err, ot.hosts())
 	}
 }
 
-// TestRemovalOfAnIndexerThatRunsDoesNotCallItDown: its publishers are on others, and these
-// were read to have as much.
+// TestRemovalOfAnIndexerThatRunsDoesNotCallItDown removes a running indexer after other indexers have reported the same content.
 func TestRemovalOfAnIndexerThatRunsDoesNotCallItDown(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	read := func(mark string) {
@@ -230,7 +229,7 @@ func TestRemovalOfAnIndexerThatRunsDoesNotCallItDown(t *testing.T) {
 	}
 }
 
-// TestANameIsAddedAndRemoved by the operator.
+// TestANameIsAddedAndRemoved checks that an operator can add and remove a DNS name.
 func TestANameIsAddedAndRemoved(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	l := poolLine(t, "dns=p.example find-port=1 ingest-port=2 admin-port=3")
@@ -308,8 +307,8 @@ func TestBadRequestsAreRefused(t *testing.T) {
 	}
 }
 
-// TestTheOperatorsAPIIsGuarded: by the token, or else against web pages, and it is
-// not at the public listener.
+// TestTheOperatorsAPIIsGuarded checks that the API requires the token if one is set, and otherwise rejects requests for a foreign host
+// name. The public listener must not serve it.
 func TestTheOperatorsAPIIsGuarded(t *testing.T) {
 	ot := newOperatorTest(t, Operating{Access: admin.Access{Token: "a token of some length"}})
 	if _, err := ot.client.Intents(t.Context()); err != nil {
@@ -339,7 +338,8 @@ func TestTheOperatorsAPIIsGuarded(t *testing.T) {
 	}
 }
 
-// TestAMoveKeepsAnOwnerThatRestarts: the publisher would have one copy fewer for good.
+// TestAMoveKeepsAnOwnerThatRestarts checks that a move keeps a restarting owner in the pin. Otherwise the publisher would permanently
+// lose a replica.
 func TestAMoveKeepsAnOwnerThatRestarts(t *testing.T) {
 	ot, now := newOperatorTest(t, Operating{}), time.Now()
 	z := &pool.Facts{ID: realID(t, 3), Frozen: true, HeldUntil: now.Add(time.Minute), Node: admin.NodeStatus{FrozenBy: admin.FrozenByMaintenance}}

@@ -15,8 +15,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// twoOperators is an assigner with the two-person rule, and a client each of alice, bob
-// and an operator without a name.
+// twoOperators is an assigner with the two-person rule. It has clients for alice, bob and an unnamed operator.
 type twoOperators struct {
 	*operatorTest
 	alice, bob, unnamed *Client
@@ -42,12 +41,12 @@ func newTwoOperators(t *testing.T, intents string) *twoOperators {
 	return &twoOperators{ot, as("alice-0123456789"), as("bob-0123456789ab"), ot.client}
 }
 
-// TestASecondOperatorHasToConfirm what empties an indexer, removes it, changes the policy
-// or restarts indexers, under the name that each shows a token for.
+// TestASecondOperatorHasToConfirm checks that drains, removals, policy changes and upgrades need a second operator. Operators are
+// identified by their tokens, not by the names that they claim.
 func TestASecondOperatorHasToConfirm(t *testing.T) {
 	o := newTwoOperators(t, filepath.Join(t.TempDir(), "intents"))
 	ctx, x, y := t.Context(), o.x.id.String(), o.y.id.String()
-	why := Wish{By: "bob", Reason: "disk is dying"} // alice says that she is bob
+	why := Wish{By: "bob", Reason: "disk is dying"} // alice claims to be bob
 	upgrade := UpgradeSettings{MaxDown: "1", DownFor: time.Second, BackWithin: time.Minute}
 	for _, step := range []struct {
 		name string
@@ -94,7 +93,7 @@ func TestASecondOperatorHasToConfirm(t *testing.T) {
 	}
 }
 
-// TestAProposalWaitsOnDisk for a day, unless it is withdrawn.
+// TestAProposalWaitsOnDisk checks that a proposal survives a restart, can be withdrawn, and expires after a day.
 func TestAProposalWaitsOnDisk(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	o := newTwoOperators(t, file)
@@ -130,7 +129,7 @@ func TestAProposalWaitsOnDisk(t *testing.T) {
 	}
 }
 
-// TestAnOverrideNeedsAReason, and is an event of its own, which the public does not see.
+// TestAnOverrideNeedsAReason also checks that an override is recorded as a separate event, which the public page does not show.
 func TestAnOverrideNeedsAReason(t *testing.T) {
 	o := newTwoOperators(t, "")
 	ctx := t.Context()
@@ -154,14 +153,15 @@ func TestAnOverrideNeedsAReason(t *testing.T) {
 	}
 }
 
-// TestAProposalThatCannotBeCarriedOutWaitsOn, as what is in the way may pass.
+// TestAProposalThatCannotBeCarriedOutWaitsOn checks that a proposal is kept if its confirmation fails, because the cause may be
+// temporary.
 func TestAProposalThatCannotBeCarriedOutWaitsOn(t *testing.T) {
 	o := newTwoOperators(t, "")
 	asked, err := o.alice.Remove(t.Context(), o.y.id.String(), false, Wish{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	o.pool.Learn(url("admin", "y"), &pool.Facts{ID: realID(t, 77)}, nil, time.Now()) // it is another one now
+	o.pool.Learn(url("admin", "y"), &pool.Facts{ID: realID(t, 77)}, nil, time.Now()) // another indexer now has this address
 	if _, err := o.bob.Confirm(t.Context(), asked.Proposal, false, Wish{}); !errors.Is(err, admin.ErrNotFound) || len(o.intents.Current().Proposals) != 1 {
 		t.Errorf("%v; waiting %+v", err, o.intents.Current().Proposals)
 	}
@@ -171,8 +171,7 @@ func TestAProposalThatCannotBeCarriedOutWaitsOn(t *testing.T) {
 	}
 }
 
-// TestThePoolPageShowsWhatWaitsForASecondOperator, with buttons that decide on it, and to
-// operators only.
+// TestThePoolPageShowsWhatWaitsForASecondOperator checks that the page shows proposals with working buttons, and only to operators.
 func TestThePoolPageShowsWhatWaitsForASecondOperator(t *testing.T) {
 	o := newTwoOperators(t, "")
 	asked, err := o.alice.Drain(t.Context(), o.x.id.String(), Wish{Reason: "disk is dying"})

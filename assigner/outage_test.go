@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// poolOf plays with a pool of indexers, all with roles or none, that were read once.
+// poolOf starts an assigner for the given members in a bubble, waits until it has polled them, and runs play.
 func poolOf(t *testing.T, members string, play func(s *story)) {
 	t.Helper()
 	inBubble(t, "", func(t *testing.T, s *story) {
@@ -31,7 +31,7 @@ func (s *story) pass(d time.Duration) {
 	synctest.Wait()
 }
 
-// said are the texts of the events about members since the last call.
+// said returns the texts of the member events after *since, and advances *since.
 func (s *story) said(since *uint64) (texts []string) {
 	found, newest := s.assigner.events.Find(EventQuery{Since: *since})
 	*since = newest
@@ -56,8 +56,8 @@ func (s *story) mustSay(texts []string, want ...string) {
 	}
 }
 
-// TestIndexerThatCannotBeUsedIsNamedWithItsRemedy: at once, in health, events and
-// states, whether the indexer was read before or not, and also after the grace.
+// TestIndexerThatCannotBeUsedIsNamedWithItsRemedy checks that health, events and states immediately show why an indexer is unusable.
+// This holds whether or not it has responded before, and after the grace period.
 func TestIndexerThatCannotBeUsedIsNamedWithItsRemedy(t *testing.T) {
 	for _, tc := range []struct {
 		mode    mode
@@ -93,7 +93,7 @@ func TestIndexerThatCannotBeUsedIsNamedWithItsRemedy(t *testing.T) {
 
 				s.pool(strings.ReplaceAll(tc.members, "B", "C"))
 				s.setMode("C", up)
-				s.pool(tc.members) // B joins anew
+				s.pool(tc.members) // B joins again
 				s.pass(time.Second)
 				look("never read")
 			})
@@ -101,7 +101,7 @@ func TestIndexerThatCannotBeUsedIsNamedWithItsRemedy(t *testing.T) {
 	}
 }
 
-// m is the beginning of a remedy that stands first in a text, else nothing.
+// m returns the expected start of the error text: the remedy if it begins with "it ", and otherwise just "it ".
 func m(remedy string) string {
 	if strings.HasPrefix(remedy, "it ") {
 		return remedy
@@ -109,7 +109,7 @@ func m(remedy string) string {
 	return "it "
 }
 
-// TestExplainNamesIndexersThatCannotBeUsed: a publisher that waits for one says why.
+// TestExplainNamesIndexersThatCannotBeUsed checks that the explanation of a waiting publisher says why the indexer is unusable.
 func TestExplainNamesIndexersThatCannotBeUsed(t *testing.T) {
 	poolOf(t, "A ours", func(s *story) {
 		s.ours["A"].set(func() { s.ours["A"].change("owned", []peer.ID{"p"}) })
@@ -127,8 +127,7 @@ func TestExplainNamesIndexersThatCannotBeUsed(t *testing.T) {
 	})
 }
 
-// TestOutagesAreEvents: with the cause, when its publishers go elsewhere, and how
-// long it was.
+// TestOutagesAreEvents checks that the events of an outage give its cause, the time at which publishers will move, and its duration.
 func TestOutagesAreEvents(t *testing.T) {
 	poolOf(t, "A ours\nB ours", func(s *story) {
 		s.ours["B"].set(func() { s.ours["B"].change("owned", []peer.ID{"p"}) })
@@ -141,7 +140,7 @@ func TestOutagesAreEvents(t *testing.T) {
 		s.setMode("B", up)
 		s.pass(30 * time.Second)
 		back := s.said(&since)
-		for n := range back { // an outage is pool.Seen at the next look, up to a second late
+		for n := range back { // the next poll detects an outage up to a second late
 			back[n] = strings.Replace(back[n], "after 1m59s", "after 2m", 1)
 		}
 		s.mustSay(back, "admin.B is responding again after 2m")
@@ -156,7 +155,7 @@ func TestOutagesAreEvents(t *testing.T) {
 	})
 }
 
-// TestFlappingIndexerMakesNoEvents until an outage lasts.
+// TestFlappingIndexerMakesNoEvents checks that short outages cause no events, but a long one does.
 func TestFlappingIndexerMakesNoEvents(t *testing.T) {
 	poolOf(t, "A ours\nB ours", func(s *story) {
 		s.pass(time.Minute)
@@ -175,7 +174,7 @@ func TestFlappingIndexerMakesNoEvents(t *testing.T) {
 	})
 }
 
-// TestErrorsOfCallsBeginWithTheCause, and say it once.
+// TestErrorsOfCallsBeginWithTheCause checks that the error of a call starts with its cause, and does not repeat it.
 func TestErrorsOfCallsBeginWithTheCause(t *testing.T) {
 	ours := newOurs(newFake(realID(t, 1)))
 	ours.set(func() { ours.mode = alone })
@@ -220,8 +219,8 @@ func TestErrorsOfCallsBeginWithTheCause(t *testing.T) {
 	}
 }
 
-// TestPublisherNeverFetchedIsToldWithTheCause, in what explain, the pool and the
-// assignments say.
+// TestPublisherNeverFetchedIsToldWithTheCause checks that the explanation, the member list and the assignments all report a publisher
+// that was never fetched.
 func TestPublisherNeverFetchedIsToldWithTheCause(t *testing.T) {
 	poolOf(t, "A ours", func(s *story) {
 		s.ours["A"].set(func() {
@@ -243,7 +242,7 @@ func TestPublisherNeverFetchedIsToldWithTheCause(t *testing.T) {
 	})
 }
 
-// TestRemovalOfADeadIndexerDoesNotAskToDrainIt: it says when the indexer can go.
+// TestRemovalOfADeadIndexerDoesNotAskToDrainIt checks that the error instead says when the indexer can be removed.
 func TestRemovalOfADeadIndexerDoesNotAskToDrainIt(t *testing.T) {
 	poolOf(t, "A ours\nB ours", func(s *story) {
 		s.ours["B"].set(func() { s.ours["B"].change("owned", []peer.ID{"p"}) })

@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
-// problemLines are the problems of the page, a line each, for operators or for all.
+// problemLines returns the problems on the operator's or the public page, one per line.
 func problemLines(a *Assigner, operator bool) string {
 	full, open := a.pages.Make(time.Now())
 	p := open
@@ -36,8 +36,8 @@ func problemLines(a *Assigner, operator bool) string {
 	return strings.Join(lines, "\n")
 }
 
-// TestThePageSaysWhatIsWrongAndWhatToDo, of assigner, indexers and frontends. What an admin
-// port protects is for operators.
+// TestThePageSaysWhatIsWrongAndWhatToDo checks the problems and remedies for the assigner, indexers and frontends. Details from admin
+// ports are shown only to operators.
 func TestThePageSaysWhatIsWrongAndWhatToDo(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	if got := problemLines(ot.Assigner, true); got != "info: admin.z has not responded yet | admin.z:  -> wait a minute; it may still be starting" {
@@ -114,8 +114,8 @@ func TestThePageSaysWhatIsWrongAndWhatToDo(t *testing.T) {
 	}
 }
 
-// TestASearchShowsFirstWhoNeedsALook: the page leads from an indexer that is down to the publishers that
-// cannot be found, however many others it has.
+// TestASearchShowsFirstWhoNeedsALook checks that a search for a down indexer shows its unavailable publishers, regardless of how many
+// others it has.
 func TestASearchShowsFirstWhoNeedsALook(t *testing.T) {
 	a, now := idleAssigner(t, "up", "down"), time.Now()
 	learn := func(name string, publishers ...peer.ID) {
@@ -140,8 +140,8 @@ func TestASearchShowsFirstWhoNeedsALook(t *testing.T) {
 	}
 }
 
-// TestTheAlarmNamesWhomNoIndexerTakes, and why: a publisher that is bound to a frozen
-// indexer wants no further indexer.
+// TestTheAlarmNamesWhomNoIndexerTakes checks that the condition names an unplaced publisher and the cause. If it is pinned to a frozen
+// indexer, adding an indexer would not help.
 func TestTheAlarmNamesWhomNoIndexerTakes(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	members := slices.Clone(ot.cfg.Members)

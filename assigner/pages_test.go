@@ -30,7 +30,7 @@ import (
 
 const pageToken = "a token that is long enough"
 
-// ask asks a handler as somebody from that host would.
+// ask sends a request with the given Host header and token to h, and returns the status and body.
 func ask(t testing.TB, h http.Handler, method, target, host, token string) (int, string) {
 	t.Helper()
 	r := httptest.NewRequest(method, target, nil)
@@ -47,8 +47,8 @@ func ask(t testing.TB, h http.Handler, method, target, host, token string) (int,
 	return w.Code, string(b)
 }
 
-// TestWhoHasNoTokenSeesThePoolAndCannotAct: the page is there, without what
-// operators say to each other; each of its buttons asks an address that refuses.
+// TestWhoHasNoTokenSeesThePoolAndCannotAct checks that the page is visible without a token, but omits operators' names and reasons. The
+// request behind each button must be rejected.
 func TestWhoHasNoTokenSeesThePoolAndCannotAct(t *testing.T) {
 	ot := newOperatorTest(t, Operating{Access: admin.Access{Token: pageToken}})
 	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), Wish{By: "a private name", Reason: "a private reason"}); err != nil {
@@ -108,8 +108,7 @@ func buttons(body, end string) int {
 	return len(regexp.MustCompile(`<button[^>]*data-do="[^>]*`+end).FindAllString(body, -1))
 }
 
-// TestThePageOnLoopbackIsForThisMachine: without a token, who comes by another name
-// of this machine or from another page does not get in.
+// TestThePageOnLoopbackIsForThisMachine checks that without a token, requests with a foreign Host or Origin are rejected.
 func TestThePageOnLoopbackIsForThisMachine(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	h := ot.operatorHandler()
@@ -132,8 +131,7 @@ func TestThePageOnLoopbackIsForThisMachine(t *testing.T) {
 	}
 }
 
-// largeFacts are those of an indexer that owns many publishers: of each hundred one
-// lags, and of each thousand one fails.
+// largeFacts returns the facts of an indexer that owns many publishers. One in 100 lags, and one in 1,000 fails.
 func largeFacts(n, publishers int) *pool.Facts {
 	f := &pool.Facts{ID: peer.ID(fmt.Sprintf("node-%05d", n)), Node: admin.NodeStatus{Version: "1.2.3", Disks: []admin.Disk{{FreeBytes: 1 << 30, Usage: 12.5}}}, Usage: 12.5}
 	var roles []admin.PublisherRole
@@ -151,8 +149,8 @@ func largeFacts(n, publishers int) *pool.Facts {
 	return f
 }
 
-// largePool has a thousand indexers, which own so many publishers each, with steps under way
-// and a day of charts.
+// largePool returns an assigner with 1,000 indexers, steps in progress and a day of charts. The n-th indexer owns publishers(n)
+// publishers.
 func largePool(t testing.TB, steps int, publishers func(n int) int) *Assigner {
 	const nodes = 1000
 	a := idleAssigner(t, "seed")
@@ -196,7 +194,7 @@ func largePool(t testing.TB, steps int, publishers func(n int) int) *Assigner {
 	return a
 }
 
-// TestThePageOfALargePoolIsBounded, however many publishers, steps and events there are.
+// TestThePageOfALargePoolIsBounded checks that the size of the page does not grow with the number of publishers, steps and events.
 func TestThePageOfALargePoolIsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -233,7 +231,8 @@ func TestThePageOfALargePoolIsBounded(t *testing.T) {
 
 func leavingOf(full, _ *page.Pool) []page.Leaving { return full.Leaving }
 
-// TestAPicturesProgressBeginsWhereTheFreezeDid: what has gone on elsewhere since.
+// TestAPicturesProgressBeginsWhereTheFreezeDid checks that the page measures the progress of handoffs from the state at the time of the
+// freeze.
 func TestAPicturesProgressBeginsWhereTheFreezeDid(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	show := func(frozen bool, owned, held int) []string {
@@ -271,8 +270,7 @@ func TestAPicturesProgressBeginsWhereTheFreezeDid(t *testing.T) {
 	}
 }
 
-// TestAViewerSeesThePoolAndCannotAct: with a viewer's token the page has no button that
-// can be pressed, and what the buttons of others ask is refused.
+// TestAViewerSeesThePoolAndCannotAct checks that with a viewer's token, all buttons are disabled and their requests are rejected.
 func TestAViewerSeesThePoolAndCannotAct(t *testing.T) {
 	const viewer = "viewer-0123456789abcdef"
 	file := filepath.Join(t.TempDir(), "callers")

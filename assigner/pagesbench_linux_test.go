@@ -9,9 +9,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 )
 
-// BenchmarkPoolPage is what the page of 1,000 indexers and 100,000 publishers takes for a refresh
-// by an operator, with its share of the plans that the page asks for, and while a publisher is
-// searched for.
+// BenchmarkPoolPage measures an operator's refresh of the page for 1,000 indexers and 100,000 publishers, with and without a search.
+// The result includes a share of the cost of the plans that the page requests.
 func BenchmarkPoolPage(b *testing.B) {
 	a := largePool(b, 4, func(int) int { return 100 })
 	h := a.operatorHandler()
@@ -23,11 +22,11 @@ func BenchmarkPoolPage(b *testing.B) {
 			Plan(v)
 			plan.Advise(v)
 			planning := cpuTime(b) - before
-			ask(b, h, http.MethodGet, "/?part=live", "127.0.0.1", "") // has a plan made
+			ask(b, h, http.MethodGet, "/?part=live", "127.0.0.1", "") // triggers a plan
 			size, made := 0, a.pages.Page(true).At
 			before = cpuTime(b)
 			for b.Loop() {
-				if a.pages.Page(true).At.Equal(made) { // else that was it
+				if a.pages.Page(true).At.Equal(made) { // rebuild the page, unless Page just did
 					a.pages.Make(time.Now())
 				}
 				made = a.pages.Page(true).At
@@ -42,7 +41,7 @@ func BenchmarkPoolPage(b *testing.B) {
 	}
 }
 
-// cpuTime is what this process has used.
+// cpuTime returns the user and system CPU time that this process has used.
 func cpuTime(t testing.TB) time.Duration {
 	t.Helper()
 	var u syscall.Rusage

@@ -17,8 +17,8 @@ import (
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
-// TestAnIndexerWithAnEmptyDiskReplacesNobody: who had its address before is missed until
-// others have what it had, or until an operator gives it up.
+// TestAnIndexerWithAnEmptyDiskReplacesNobody checks that the previous indexer at an address counts as lost until other indexers have
+// its content, or an operator gives it up.
 func TestAnIndexerWithAnEmptyDiskReplacesNobody(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	sees := func(name string, id peer.ID, roles ...admin.PublisherRole) {
@@ -51,7 +51,7 @@ func TestAnIndexerWithAnEmptyDiskReplacesNobody(t *testing.T) {
 	m := ot.pool.Map(time.Now())
 	later := newOperatorTest(t, Operating{})
 	later.pool.SetMembers(nil, time.Now())
-	if err := later.SetPool(later.cfg.Members); err != nil { // it has read none yet
+	if err := later.SetPool(later.cfg.Members); err != nil { // no member has been polled yet
 		t.Fatal(err)
 	}
 	later.pool.LearnMap(url("admin", "y"), &m, time.Now())
@@ -71,8 +71,8 @@ func TestAnIndexerWithAnEmptyDiskReplacesNobody(t *testing.T) {
 	}
 }
 
-// TestWhatNoChainHasIsMissed although another indexer has other such content, until an indexer has the same. Pool maps
-// tell of it too.
+// TestWhatNoChainHasIsMissed checks that the off-chain content of a removed indexer counts as missing until another indexer has the
+// same content, not just any. Pool maps carry this information too.
 func TestWhatNoChainHasIsMissed(t *testing.T) {
 	rt := newRemovedTest(t)
 	sees := func(name string, id peer.ID, parts ...string) {
@@ -100,8 +100,8 @@ func TestWhatNoChainHasIsMissed(t *testing.T) {
 	}
 }
 
-// TestTheLastMomentsOfAnOwnerCount: it had taken nothing new when it was read last, and others have the rest. They
-// replace it when one of them takes what comes next.
+// TestTheLastMomentsOfAnOwnerCount removes an owner that had no content at its last poll, but may have ingested some since. It counts
+// as replaced only once another indexer owns the publisher.
 func TestTheLastMomentsOfAnOwnerCount(t *testing.T) {
 	rt := newRemovedTest(t)
 	sees := func(name string, id peer.ID, role admin.PublisherRole) {
@@ -126,8 +126,8 @@ func TestTheLastMomentsOfAnOwnerCount(t *testing.T) {
 	}
 }
 
-// TestWhatARestoredIndexerForgotIsMissed: a publisher that it got after the snapshot. What it was
-// told to release is not. In Kubernetes it comes back at another address.
+// TestWhatARestoredIndexerForgotIsMissed restores an indexer from a snapshot. A publisher that it got after the snapshot counts as
+// missing, but one that it was told to release does not. The indexer may return at another address, as in Kubernetes.
 func TestWhatARestoredIndexerForgotIsMissed(t *testing.T) {
 	for _, back := range []string{"x", "z"} {
 		t.Run("at "+back, func(t *testing.T) { whatARestoredIndexerForgotIsMissed(t, back) })
@@ -170,7 +170,7 @@ func newRemovedTest(t *testing.T) *removedTest {
 	return rt
 }
 
-// sees has the assigner read an indexer that owns p, with so many advertisements, or nothing.
+// sees simulates a poll of an indexer that owns p with the given number of ads. If ads is 0, the indexer has no roles.
 func (rt *removedTest) sees(name string, id peer.ID, ads uint64) {
 	f := &pool.Facts{ID: id}
 	if ads > 0 {
@@ -185,11 +185,11 @@ func (rt *removedTest) without(name string) []admin.PoolMember {
 	return slices.DeleteFunc(slices.Clone(rt.cfg.Members), func(m admin.PoolMember) bool { return m.Admin == url("admin", name) })
 }
 
-// TestWhatARemovedIndexerHadIsMissed while it was down, until others have it, or an operator gives
-// it up.
+// TestWhatARemovedIndexerHadIsMissed removes an indexer that is down. Its content counts as missing until other indexers have it, or an
+// operator gives it up.
 func TestWhatARemovedIndexerHadIsMissed(t *testing.T) {
 	rt := newRemovedTest(t)
-	for _, want := range []judge.State{judge.Silent, judge.Waiting} { // the second time the operator gives it up
+	for _, want := range []judge.State{judge.Silent, judge.Waiting} { // the second removal gives the content up
 		if _, err := rt.client.Remove(t.Context(), rt.x.id.String(), false, Wish{}); err != nil {
 			t.Fatal(err)
 		}
@@ -214,7 +214,8 @@ func TestWhatARemovedIndexerHadIsMissed(t *testing.T) {
 	}
 }
 
-// TestWhatLeftThePoolFileIsMissed, whether the indexer was up, and also if no assigner ran then.
+// TestWhatLeftThePoolFileIsMissed checks that the content of an indexer that leaves the pool file counts as missing, even if the
+// indexer was up or no assigner was running.
 func TestWhatLeftThePoolFileIsMissed(t *testing.T) {
 	rt := newRemovedTest(t)
 	rt.sees("x", rt.x.id, 2)
@@ -241,7 +242,8 @@ func TestWhatLeftThePoolFileIsMissed(t *testing.T) {
 	}
 }
 
-// TestARemovedIndexerThatOthersReplaceIsGoneAtOnce: no lookup notices the removal.
+// TestARemovedIndexerThatOthersReplaceIsGoneAtOnce checks that an indexer whose content is replicated is forgotten immediately, so that
+// lookups are not affected.
 func TestARemovedIndexerThatOthersReplaceIsGoneAtOnce(t *testing.T) {
 	rt := newRemovedTest(t)
 	rt.sees("y", rt.y.id, 2)
@@ -251,7 +253,8 @@ func TestARemovedIndexerThatOthersReplaceIsGoneAtOnce(t *testing.T) {
 	}
 }
 
-// TestARemovedIndexerThatComesBackIsOneMember, at its old address or at another one.
+// TestARemovedIndexerThatComesBackIsOneMember checks that a removed indexer is listed once after it returns, at its old address or at a
+// new one.
 func TestARemovedIndexerThatComesBackIsOneMember(t *testing.T) {
 	for _, name := range []string{"x", "elsewhere"} {
 		rt := newRemovedTest(t)

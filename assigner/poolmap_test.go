@@ -15,9 +15,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 )
 
-// TestAMapShowsNoTokenToAStranger: an indexer that names another one in its pool map gets no
-// token sent there but the one it was shown itself. Lines that make no sense are passed over,
-// and a map of later is that of another pool.
+// TestAMapShowsNoTokenToAStranger checks that a member from an indexer's pool map may use only that indexer's own token, so that a map
+// cannot leak other tokens. Invalid lines are skipped. A later map is ignored, because it may come from another pool.
 func TestAMapShowsNoTokenToAStranger(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "pool.txt")
@@ -45,14 +44,14 @@ func TestAMapShowsNoTokenToAStranger(t *testing.T) {
 	}
 }
 
-// poolPage is what the assigner answers frontends.
+// poolPage returns the assigner's response to frontends.
 func (s *story) poolPage() PoolPage {
 	s.assigner.pool.AwaitFirstPlan()
 	return s.assigner.pages.Summary(time.Now(), false)
 }
 
-// TestARequestThatSucceededOutlivesTheAssignersDisk: indexers of an earlier release have it in
-// their pool map before the operator has the answer.
+// TestARequestThatSucceededOutlivesTheAssignersDisk checks that with indexers of an earlier release, an intent is in their pool maps
+// before the operator gets the response.
 func TestARequestThatSucceededOutlivesTheAssignersDisk(t *testing.T) {
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)
@@ -75,8 +74,8 @@ func TestARequestThatSucceededOutlivesTheAssignersDisk(t *testing.T) {
 	})
 }
 
-// TestAnAssignerThatLostItsRequestsSaysThatMembersMayBeMissing, from the start until it has read the
-// only pool map that names them, and they are in the pool.
+// TestAnAssignerThatLostItsRequestsSaysThatMembersMayBeMissing checks that an assigner without its intents reports an incomplete pool
+// until it has read the only pool map that lists the added members.
 func TestAnAssignerThatLostItsRequestsSaysThatMembersMayBeMissing(t *testing.T) {
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)
@@ -94,7 +93,7 @@ func TestAnAssignerThatLostItsRequestsSaysThatMembersMayBeMissing(t *testing.T) 
 		s.stop()
 		s.fakes["A"].set(func() { s.fakes["A"].mode = isDown })
 		s.mustStart()
-		for range 2 { // longer than the grace
+		for range 2 { // longer than the grace period
 			if p := s.poolPage(); !p.Incomplete || len(p.Members) != 1 {
 				t.Errorf("%d members, incomplete %v: the indexer with the map does not answer", len(p.Members), p.Incomplete)
 			}
@@ -113,8 +112,8 @@ func TestAnAssignerThatLostItsRequestsSaysThatMembersMayBeMissing(t *testing.T) 
 	})
 }
 
-// TestRequestsThatWereNeverMadeAreNotLost: once an assigner has read all pool maps, the next one knows all
-// members, although one of them does not answer.
+// TestRequestsThatWereNeverMadeAreNotLost checks that once an assigner has read all pool maps, its successor reports a complete pool
+// even if a member is down.
 func TestRequestsThatWereNeverMadeAreNotLost(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	inBubble(t, "", func(t *testing.T, s *story) {
@@ -138,14 +137,14 @@ func TestRequestsThatWereNeverMadeAreNotLost(t *testing.T) {
 	})
 }
 
-// TestAnAnnounceFromBeforeThePoolMapReachesItsOwner: the assigner starts, and has an announce, as from its
-// journal, before it has read an indexer. The pool map then names the owner, which has to get the announce.
+// TestAnAnnounceFromBeforeThePoolMapReachesItsOwner gives a new assigner an announce before it has polled any indexer, as its journal
+// can. The owner that the pool map names must still receive that announce.
 func TestAnAnnounceFromBeforeThePoolMapReachesItsOwner(t *testing.T) {
 	publisher := realID(t, 11)
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)
 		s.pool("A ours")
-		for _, word := range []string{"first", "second"} { // the first assigner leaves the map
+		for _, word := range []string{"first", "second"} { // the first assigner writes the pool map
 			s.fakes["A"].set(func() { s.fakes["A"].mode = isDown })
 			s.mustStart()
 			if err := s.assigner.announces.Hear(t.Context(), announceOf(publisher, word)); err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// historyOf writes the states of an indexer, with who asked for them and why.
+// historyOf formats the state history of an indexer, with the operator and reason for each requested state.
 func historyOf(log *events.Log, id peer.ID) string {
 	var words []string
 	found, _ := log.Find(EventQuery{States: true, Indexer: id})
@@ -29,8 +29,8 @@ func historyOf(log *events.Log, id peer.ID) string {
 	return strings.Join(words, " ")
 }
 
-// TestHistoryHasEachStateAndWhoAskedForIt, from the first look at an indexer until it
-// leaves the pool. Short outages are left out.
+// TestHistoryHasEachStateAndWhoAskedForIt follows an indexer from its first poll until it leaves the pool. Short outages are not
+// recorded.
 func TestHistoryHasEachStateAndWhoAskedForIt(t *testing.T) {
 	poolOf(t, "A ours\nB ours", func(s *story) {
 		b := s.ours["B"]
@@ -52,7 +52,7 @@ func TestHistoryHasEachStateAndWhoAskedForIt(t *testing.T) {
 		s.pass(time.Minute)
 		then("read", "")
 		why := Wish{By: "alice", Reason: "disk is dying"}
-		b.set(func() { b.mode = hungSteps }) // so that the publisher stays
+		b.set(func() { b.mode = hungSteps }) // keeps the publisher from moving
 		wish(func(in *intents.Requests) error {
 			return in.Drain(intents.Drain{Indexer: "B", Wish: why})
 		})
@@ -89,7 +89,7 @@ func TestHistoryHasEachStateAndWhoAskedForIt(t *testing.T) {
 	})
 }
 
-// TestHistoryHasWhoAddedAndRemovedAnIndexer, over the operator's API.
+// TestHistoryHasWhoAddedAndRemovedAnIndexer adds and removes an indexer through the operator's API.
 func TestHistoryHasWhoAddedAndRemovedAnIndexer(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	if _, err := ot.client.Add(t.Context(), poolLine(t, "find=h:1 ingest=h:2 admin=h:3"), Wish{By: "alice", Reason: "more room"}); err != nil {
@@ -103,8 +103,8 @@ func TestHistoryHasWhoAddedAndRemovedAnIndexer(t *testing.T) {
 	}
 }
 
-// TestHistoryOutlivesTheAssigner in a file beside the operators' requests, and a restart
-// of the assigner is no new state.
+// TestHistoryOutlivesTheAssigner checks that the history is stored next to the intents file, and that restarting the assigner adds no
+// entry.
 func TestHistoryOutlivesTheAssigner(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	for range 3 {
@@ -121,7 +121,7 @@ func TestHistoryOutlivesTheAssigner(t *testing.T) {
 	}
 }
 
-// TestThePoolPageShowsTheHistoryOfAnIndexer; who asked for a state is for operators.
+// TestThePoolPageShowsTheHistoryOfAnIndexer also checks that only operators see who requested a state.
 func TestThePoolPageShowsTheHistoryOfAnIndexer(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), Wish{By: "alice", Reason: "disk is dying"}); err != nil {

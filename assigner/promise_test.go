@@ -23,8 +23,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/announces"
 )
 
-// inBubble runs play in a bubble with time of its own, with a pool of these
-// members that no assigner drives yet.
+// inBubble runs play in a synctest bubble, with a pool of the given members. It does not start an assigner.
 func inBubble(t *testing.T, members string, play func(t *testing.T, s *story)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -52,8 +51,7 @@ func (s *story) assign(name string, publishers ...peer.ID) {
 	})
 }
 
-// announcesTaken is how many announces the indexer has accepted, and headOf the
-// last of a publisher.
+// announcesTaken returns the number of announces that the indexer has accepted.
 func (s *story) announcesTaken(name string) (n int) {
 	s.fakes[name].set(func() { n = s.fakes[name].announces })
 	return n
@@ -69,7 +67,7 @@ func (s *story) headOf(name string, publisher peer.ID) (word string) {
 	return word
 }
 
-// put announces to the handler, as a publisher would, and returns the answer.
+// putAnnounce sends an announce to the assigner's handler, as a publisher would, and returns the response.
 func putAnnounce(a *Assigner, an announce.Announce, asJSON bool) *httptest.ResponseRecorder {
 	var m announce.Message
 	m.Cid = an.Head
@@ -116,7 +114,7 @@ func TestWithoutAJournalTheAnswerWaitsForAnOwner(t *testing.T) {
 		s.assign("A", p)
 		s.mustStart()
 		s.fakes["A"].set(func() { s.fakes["A"].mode = isDown })
-		for range 2 { // the same announce again is not promised either
+		for range 2 { // repeating the announce must not make it succeed
 			began := time.Now()
 			w := putAnnounce(s.assigner, announceOf(p, "1"), false)
 			if w.Code != http.StatusServiceUnavailable || w.Header().Get("Retry-After") != "30" {
@@ -129,7 +127,7 @@ func TestWithoutAJournalTheAnswerWaitsForAnOwner(t *testing.T) {
 				t.Errorf("answered after %s, want 4s", took)
 			}
 		}
-		// One that waits is answered as soon as an owner has it, or a newer one.
+		// A waiting request succeeds as soon as an owner has accepted its announce or a newer one.
 		codes := make(chan int, 2)
 		for _, word := range []string{"1", "2"} {
 			go func() { codes <- putAnnounce(s.assigner, announceOf(p, word), false).Code }()
@@ -160,8 +158,8 @@ func TestPublisherThatNobodyHasIsAssignedBeforeTheAnswer(t *testing.T) {
 	})
 }
 
-// TestARepeatedAnnounceReachesTheOwnerAgain: its sender may have mended what kept the
-// owner from fetching the head.
+// TestARepeatedAnnounceReachesTheOwnerAgain checks that a repeated announce is forwarded again, because the publisher may have fixed
+// what prevented the owner from fetching the head.
 func TestARepeatedAnnounceReachesTheOwnerAgain(t *testing.T) {
 	p := realID(t, 1)
 	inBubble(t, "A", func(t *testing.T, s *story) {
@@ -271,7 +269,7 @@ func TestAnsweredAnnounceSurvivesARestart(t *testing.T) {
 		if s.headOf("A", q)+s.headOf("B", q) != "stranger" {
 			t.Error("the publisher that nobody had was not assigned with its announce")
 		}
-		// Once delivered it does not come again.
+		// A delivered announce is not sent again after a restart.
 		s.stop()
 		taken := s.announcesTaken("A") + s.announcesTaken("B")
 		s.mustStart()
@@ -328,7 +326,7 @@ func TestFullJournalIs503(t *testing.T) {
 	if got := testutil.ToFloat64(a.announceMetrics.Unavailable.WithLabelValues("journal_full")); int(got) != codes[503] {
 		t.Errorf("counted %v of %v", got, codes)
 	}
-	// A newer announce of a publisher that is in it has room.
+	// A newer announce still fits if it replaces one that is in the journal.
 	if w := putAnnounce(a, announceOf(realID(t, 0), "i"), false); w.Code != http.StatusNoContent {
 		t.Errorf("newer one: %d %s", w.Code, w.Body)
 	}

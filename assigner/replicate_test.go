@@ -143,7 +143,7 @@ func TestAssignerMovesNothingWhenItsPartitionFromAllIndexersEnds(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute)
-		for _, name := range s.names() { // one after the other, so that their retries are not in step
+		for _, name := range s.names() { // one at a time, so that their retries are not synchronized
 			s.setMode(name, isDown)
 			time.Sleep(3 * time.Second)
 		}

@@ -65,7 +65,7 @@ func TestPassiveAssignerDoesNothingUntilThePrimaryIsGone(t *testing.T) {
 					&announce.StatusError{Code: 503}: http.StatusServiceUnavailable,
 				} {
 					answer = err
-					for range 2 { // as Curio repeats it
+					for range 2 { // Curio repeats announces in this way
 						w := putAnnounce(s.assigner, announceOf(r, "direct"), false)
 						if w.Code != want || want == http.StatusServiceUnavailable && w.Header().Get("Retry-After") == "" {
 							t.Errorf("direct announce to which the primary says %v: %d %s", err, w.Code, w.Body)
@@ -118,7 +118,7 @@ func TestPassiveAssignerDoesNothingUntilThePrimaryIsGone(t *testing.T) {
 	}
 }
 
-// pageAndHealth is what the assigner says of itself.
+// pageAndHealth returns the assigner's /health response, and whether it reports itself as passive.
 func (s *story) pageAndHealth() string {
 	get := func(path string) string {
 		w := httptest.NewRecorder()
@@ -185,7 +185,8 @@ func TestHealthOfThePrimaryIsItsStatus(t *testing.T) {
 	}
 }
 
-// TestAStandbyKnowsTheMembersThatWereAddedAtThePrimary, though its own requests have none.
+// TestAStandbyKnowsTheMembersThatWereAddedAtThePrimary checks that a standby learns added members from the pool map, although its own
+// intents have none.
 func TestAStandbyKnowsTheMembersThatWereAddedAtThePrimary(t *testing.T) {
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)
@@ -213,8 +214,8 @@ func TestAStandbyKnowsTheMembersThatWereAddedAtThePrimary(t *testing.T) {
 	})
 }
 
-// TestWhatAStandbyTookReachesThePrimary, which came back before an indexer had it: so soon that the standby
-// never acted, or after the standby has restarted too.
+// TestWhatAStandbyTookReachesThePrimary checks that a standby forwards an undelivered announce when the primary returns. The primary
+// returns before the standby becomes active, with or without a restart of the standby.
 func TestWhatAStandbyTookReachesThePrimary(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
 		inBubble(t, "A", func(t *testing.T, s *story) {

@@ -10,9 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestStartOnAHundredIndexersIsQuick: an assigner reads 10,000 publishers from 100
-// indexers, each call to which takes a tenth of a second, and places a new one
-// within a second. So it reads them all at once, and waits for nothing besides.
+// TestStartOnAHundredIndexersIsQuick starts an assigner on 100 indexers with 10,000 publishers, where each call takes 100 ms. It must
+// assign a new publisher within a second, which requires polling all indexers concurrently and no other delay.
 func TestStartOnAHundredIndexersIsQuick(t *testing.T) {
 	const indexers, each, call = 100, 100, 100 * time.Millisecond
 	inBubble(t, "", func(t *testing.T, s *story) {

@@ -23,8 +23,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// TestStories plays the scripts in testdata/stories, each in a bubble with
-// time of its own. See testdata/README.md for the commands.
+// TestStories runs the scripts in testdata/stories, each in its own synctest bubble. See testdata/README.md for the commands.
 func TestStories(t *testing.T) {
 	files, err := filepath.Glob("testdata/stories/*")
 	if err != nil || len(files) == 0 {
@@ -43,18 +42,18 @@ func TestStories(t *testing.T) {
 	}
 }
 
-// story is a pool of fakes and perhaps an assigner that runs.
+// story is a pool of fake indexers, and optionally a running assigner.
 type story struct {
 	t       *testing.T
 	fakes   map[string]*fakeIndexer
-	ours    map[string]*oursIndexer // those with roles
+	ours    map[string]*oursIndexer // the fakes that have the roles API
 	members []admin.PoolMember
-	intents string // the file of requests; empty for none
+	intents string // path of the intents file; empty for none
 
 	announces AnnounceConfig
 	journal   announces.JournalConfig                                        // without Dir
 	primary   func(ctx context.Context, u string) error                      // answers health checks
-	other     func(ctx context.Context, u string, a announce.Announce) error // takes what goes outside the pool
+	other     func(ctx context.Context, u string, a announce.Announce) error // receives announces that are forwarded outside the pool
 
 	assigner *Assigner
 	registry *prometheus.Registry
@@ -97,7 +96,7 @@ func (s *story) do(td *datadriven.TestData) string {
 	return ""
 }
 
-// pool takes lines of "name [ours] [valid-id] [standby] [preset=publisher,...]".
+// pool sets the members. Each line of input has the form "name [ours] [valid-id] [standby] [preset=publisher,...]".
 func (s *story) pool(input string) string {
 	s.members = nil
 	for line := range strings.Lines(input) {
@@ -112,7 +111,7 @@ func (s *story) pool(input string) string {
 	return "ok"
 }
 
-// member makes a member, and its indexer if that was not pool.Seen before.
+// member returns the member that fields describe, and creates its fake indexer if necessary.
 func (s *story) member(fields []string) admin.PoolMember {
 	name := fields[0]
 	m := admin.PoolMember{Find: url("find", name), Ingest: url("ingest", name), Admin: url("admin", name)}
@@ -123,7 +122,7 @@ func (s *story) member(fields []string) admin.PoolMember {
 			s.ours[name] = newOurs(s.fakes[name])
 			continue
 		}
-		if f == "valid-id" { // intents that name the indexer can be parsed again
+		if f == "valid-id" { // makes intents that name the indexer parsable
 			s.fakes[name].id = realID(s.t, int64(name[0]))
 		}
 		if presets, ok := strings.CutPrefix(f, "preset="); ok {
@@ -138,7 +137,7 @@ func (s *story) member(fields []string) admin.PoolMember {
 	return m
 }
 
-// served is the head that some indexer has of a publisher.
+// served returns the head that any of the indexers has received for the publisher.
 func (s *story) served(publisher peer.ID) (head cid.Cid) {
 	for _, f := range s.fakes {
 		f.set(func() {
@@ -182,7 +181,7 @@ func (s *story) start(td *datadriven.TestData) string {
 			} else if f := s.byURL(u); f != nil {
 				err = f.announced(ctx, a)
 			} else {
-				err = s.other(ctx, u, a) // an assigner
+				err = s.other(ctx, u, a) // another assigner
 			}
 			if err == announce.ErrNotAllowed {
 				return &announce.StatusError{Code: 403}
@@ -213,7 +212,7 @@ func (s *story) stop() string {
 	return "ok"
 }
 
-// announce takes words "publisher@head".
+// announce sends an announce for each argument of the form "publisher@head".
 func (s *story) announce(td *datadriven.TestData) string {
 	for _, arg := range td.CmdArgs {
 		publisher, headWord, _ := strings.Cut(arg.Key, "@")
@@ -224,7 +223,7 @@ func (s *story) announce(td *datadriven.TestData) string {
 	return "ok"
 }
 
-// change takes "name what [publishers]".
+// change modifies a fake indexer. Its arguments are "name what [publishers]".
 func (s *story) change(td *datadriven.TestData) string {
 	f := s.fakes[td.CmdArgs[0].Key]
 	what := td.CmdArgs[1].Key
@@ -265,7 +264,7 @@ func (s *story) change(td *datadriven.TestData) string {
 	return "ok"
 }
 
-// show writes the pool, one indexer a line.
+// show formats the pool, with one indexer per line.
 func (s *story) show() string {
 	var b strings.Builder
 	for _, name := range s.names() {
@@ -287,7 +286,7 @@ func (s *story) names() []string {
 	return names
 }
 
-// calls writes, sorted, what the indexers were made to do since last asked.
+// calls returns the sorted steps that the indexers have executed since the previous call.
 func (s *story) calls() string {
 	var all []string
 	for name, f := range s.fakes {
@@ -305,7 +304,7 @@ func (s *story) calls() string {
 	return strings.Join(all, "\n")
 }
 
-// states writes the pool page.
+// states formats the member states and publisher counts of the pool page.
 func (s *story) states() string {
 	members, publishers, unplaced := s.assigner.members(time.Now())
 	var b strings.Builder
@@ -316,10 +315,10 @@ func (s *story) states() string {
 	return b.String()
 }
 
-// wish takes "drain name", "undrain name", "pin publisher name...", "copies
-// publisher=n", "rebalance-off", or "clean".
+// wish applies an operator's command, such as "drain name", "undrain name", "pin publisher name...", "copies publisher=n",
+// "rebalance-off" or "clean".
 func (s *story) wish(td *datadriven.TestData) string {
-	synctest.Wait() // the assigner may still connect to members, which this may add to
+	synctest.Wait() // the assigner may still be reading the fakes, to which this command can add
 	args := td.CmdArgs
 	if args[0].Key == "clean" {
 		s.assigner.pool.Clean()
@@ -362,7 +361,7 @@ func (s *story) wish(td *datadriven.TestData) string {
 	return "ok"
 }
 
-// plan writes what would be done now.
+// plan formats the steps that the assigner would plan now.
 func (s *story) plan() string {
 	if steps := Plan(s.assigner.pool.Peek(time.Now())); len(steps) > 0 {
 		return signs(steps)
@@ -370,7 +369,7 @@ func (s *story) plan() string {
 	return "nothing"
 }
 
-// explain writes why a publisher is where it is.
+// explain formats the explanation of a publisher's placement.
 func (s *story) explain(td *datadriven.TestData) string {
 	x := Explain(s.assigner.pool.Peek(time.Now()), peer.ID(td.CmdArgs[0].Key))
 	var b strings.Builder
@@ -387,8 +386,7 @@ func (s *story) explain(td *datadriven.TestData) string {
 	return b.String()
 }
 
-// ids makes peer IDs of words; the words are the raw bytes of the IDs, so they
-// sort as written.
+// ids returns a peer ID for each word. The words are the raw bytes of the IDs, so the IDs sort like the words.
 func ids(words string) []peer.ID {
 	var out []peer.ID
 	for w := range strings.FieldsSeq(words) {
@@ -397,8 +395,7 @@ func ids(words string) []peer.ID {
 	return out
 }
 
-// signs writes steps as "p>A" (assign), "p>A<F" (handoff), "p-A" (close), "p^A"
-// (backfill) and "p!A" (release).
+// signs formats steps as "p>A" (assign), "p>A<F" (handoff), "p-A" (close), "p^A" (backfill) and "p!A" (release).
 func signs(steps []Step) string {
 	sign := map[Kind]string{Assign: ">", Handoff: ">", Close: "-", Backfill: "^", Release: "!"}
 	var words []string

@@ -11,8 +11,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// TestTasksSayHowMuchTimeIsLeft, also of chains that an owner fetches anew since another
-// indexer was lost.
+// TestTasksSayHowMuchTimeIsLeft checks the estimated time for chains that a new owner fetches again after an indexer was lost.
 func TestTasksSayHowMuchTimeIsLeft(t *testing.T) {
 	a, now := idleAssigner(t, "lost", "heir"), time.Now()
 	see := func(name string, after time.Duration, roles ...admin.PublisherRole) {

@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 )
 
-// TestTasksOverHTTP: an upgrade is begun, paused, goes on, has steps skipped, and
-// is ended; what makes no sense is refused, and all of it is in the file.
+// TestTasksOverHTTP starts, pauses, resumes and ends an upgrade, and skips some of its steps. Invalid requests must be rejected, and
+// every change must be stored.
 func TestTasksOverHTTP(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	ot := newOperatorTest(t, Operating{IntentsFile: file})
@@ -109,8 +109,8 @@ func TestTasksOverHTTP(t *testing.T) {
 	}
 }
 
-// TestAReindexOverHTTP is begun, paused, retried, skipped and ended as an upgrade is,
-// by the same requests, and only if no task is under way.
+// TestAReindexOverHTTP checks that a reindex is controlled by the same requests as an upgrade, and can start only if no other task is
+// in progress.
 func TestAReindexOverHTTP(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	ot := newOperatorTest(t, Operating{IntentsFile: file})
@@ -175,8 +175,8 @@ func TestAReindexOverHTTP(t *testing.T) {
 	}
 }
 
-// TestThePageShowsTheTaskUnderWay, with what can be asked for; to anybody not why,
-// nor what a command or an indexer has said.
+// TestThePageShowsTheTaskUnderWay checks that the page shows the active task and its actions. The public page must omit the reason and
+// the messages of commands and indexers.
 func TestThePageShowsTheTaskUnderWay(t *testing.T) {
 	ot := newOperatorTest(t, Operating{Access: admin.Access{Token: pageToken}})
 	set := ReindexSettings{BackWithin: time.Minute}
@@ -205,7 +205,7 @@ func TestThePageShowsTheTaskUnderWay(t *testing.T) {
 	}
 }
 
-// TestDrainsAreTasks, with what is left, and can be paused, which is kept.
+// TestDrainsAreTasks checks that a drain is listed as a task with its remaining work, and that pausing it is persistent.
 func TestDrainsAreTasks(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	ot := newOperatorTest(t, Operating{IntentsFile: file})

@@ -15,17 +15,17 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 )
 
-// reindexing is what a restartable does of a re-index.
+// reindexing holds the state and behaviour of a restartable during a reindex.
 type reindexing struct {
-	takes   time.Duration // how long it applies ads again
+	takes   time.Duration // duration of a reindex
 	until   time.Time
 	asked   int
 	refuses error
-	passes  int // publishers it passes over
-	closed  int // publishers it cannot apply again by then
+	passes  int // number of publishers that it skips from the start
+	closed  int // number of publishers that it later cannot reindex
 	lost    float64
-	whole   int  // times it was marked as whole
-	silent  bool // it does not tell how far it is
+	whole   int  // number of times that it was marked as complete
+	silent  bool // it does not report its progress
 	during  func()
 }
 
@@ -51,7 +51,7 @@ func (r *restartable) MarkWhole(_ context.Context, force bool) error {
 	return nil
 }
 
-// tell adds what it tells to its status.
+// tell adds the progress of the reindex to the status n.
 func (r *restartable) tell(n *admin.NodeStatus) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -65,10 +65,10 @@ func (r *restartable) tell(n *admin.NodeStatus) {
 	}
 }
 
-// newReindexTest is an upgradeTest whose indexers apply ads again, for a while.
+// newReindexTest returns an upgradeTest whose indexers take five seconds for a reindex.
 func newReindexTest(t *testing.T, dir string) *upgradeTest {
 	u := newUpgradeTest(t, dir)
-	u.unheld = true // they may be down by themselves
+	u.unheld = true // indexers may go down without a hold
 	for _, r := range u.nodes {
 		r.takes = 5 * time.Second
 	}
@@ -97,7 +97,7 @@ func (u *upgradeTest) all() (ids []peer.ID) {
 	return ids
 }
 
-// asked are how often each indexer was asked, and busy how many are under way.
+// asked returns the number of reindex requests that each indexer has received, and the number of indexers that are still reindexing.
 func (u *upgradeTest) asked() (n []int, busy int) {
 	for _, r := range u.nodes {
 		n = append(n, r.reindexing.asked)
@@ -121,8 +121,8 @@ func (u *upgradeTest) text(n int) string {
 	return all[len(all)-1].Steps[n].Text
 }
 
-// TestAReindexTakesOneIndexerAfterTheOtherAfterAnyKill of the assigner: never two at
-// once, each is asked, and all are done in the end.
+// TestAReindexTakesOneIndexerAfterTheOtherAfterAnyKill kills the assigner at each tick in turn. Every indexer must be reindexed exactly
+// once, and never two at the same time.
 func TestAReindexTakesOneIndexerAfterTheOtherAfterAnyKill(t *testing.T) {
 	for kill := range 30 {
 		dir := t.TempDir()
@@ -149,8 +149,8 @@ func TestAReindexTakesOneIndexerAfterTheOtherAfterAnyKill(t *testing.T) {
 	}
 }
 
-// TestAnAnswerThatIsLostHasAnIndexerAskedAgain: it was asked, and the assigner was
-// killed before that was on disk.
+// TestAnAnswerThatIsLostHasAnIndexerAskedAgain covers an assigner that is killed after it has sent the reindex request, but before it
+// has stored that fact.
 func TestAnAnswerThatIsLostHasAnIndexerAskedAgain(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -168,8 +168,8 @@ func TestAnAnswerThatIsLostHasAnIndexerAskedAgain(t *testing.T) {
 	})
 }
 
-// TestTheFirstFailureStopsAReindex, whatever it is; then it is tried again, or
-// skipped for a reason.
+// TestTheFirstFailureStopsAReindex checks that every kind of failure stops the task, after which the step can be retried or skipped
+// with a reason.
 func TestTheFirstFailureStopsAReindex(t *testing.T) {
 	for _, c := range []struct {
 		what          string
@@ -224,7 +224,8 @@ func TestTheFirstFailureStopsAReindex(t *testing.T) {
 	}
 }
 
-// TestNoIndexerWasSilentBeforeTheAssignerBegan: the step is old, and the indexer not read yet.
+// TestNoIndexerWasSilentBeforeTheAssignerBegan checks that a restarted assigner does not time out an old step before it has polled the
+// indexer.
 func TestNoIndexerWasSilentBeforeTheAssignerBegan(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -239,7 +240,7 @@ func TestNoIndexerWasSilentBeforeTheAssignerBegan(t *testing.T) {
 	})
 }
 
-// TestAPausedReindexAsksNobodyElse: the indexer that was asked comes to its end.
+// TestAPausedReindexAsksNobodyElse checks that a pause lets the current indexer finish, but starts no other.
 func TestAPausedReindexAsksNobodyElse(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -261,8 +262,8 @@ func TestAPausedReindexAsksNobodyElse(t *testing.T) {
 	})
 }
 
-// TestAnIndexerThatIsFrozenIsAskedWhenItTakesContent: nothing would come back before,
-// and what was applied again while it was frozen is not counted.
+// TestAnIndexerThatIsFrozenIsAskedWhenItTakesContent checks that a frozen indexer is not reindexed until it is unfrozen, because it
+// would restore nothing. A freeze during the reindex restarts the step.
 func TestAnIndexerThatIsFrozenIsAskedWhenItTakesContent(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -289,8 +290,8 @@ func TestAnIndexerThatIsFrozenIsAskedWhenItTakesContent(t *testing.T) {
 	})
 }
 
-// TestAReindexOfTheDamagedMarksThemWhole if that is wished, when each is done, and
-// nobody of whom something stays lost.
+// TestAReindexOfTheDamagedMarksThemWhole checks that with MarkWhole, each indexer is marked as complete when its reindex finishes,
+// unless it has skipped publishers.
 func TestAReindexOfTheDamagedMarksThemWhole(t *testing.T) {
 	t.Run("passed over at once", func(t *testing.T) { marksWhole(t, func(r *restartable) { r.passes = 3 }) })
 	t.Run("closed meanwhile", func(t *testing.T) { marksWhole(t, func(r *restartable) { r.closed = 3 }) })

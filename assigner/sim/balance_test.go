@@ -8,8 +8,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// balanced is a pool of ten nodes and Zipf's publishers, in which load has become
-// known and even, and has stayed so for a while, as a row of the report.
+// balanced simulates a pool whose publishers have Zipf-distributed loads with exponent s. It checks that the load becomes and stays
+// even, first from an empty pool and then after join nodes are added. Each phase adds a row to table.
 func balanced(t *testing.T, cfg Config, publishers int, s float64, join int, stays time.Duration, table *Table) *World {
 	t.Helper()
 	quiet := cfg
@@ -29,12 +29,12 @@ func balanced(t *testing.T, cfg Config, publishers int, s float64, join int, sta
 		if !even || last.maxToMean > last.balanceBound() {
 			t.Errorf("s=%.1f, %s: max/mean is %.3f, want at most %.3f", s, what, last.maxToMean, last.balanceBound())
 		}
-		limit := least + max(least*3/10, 5) // where few are needed, the pass packs less well
+		limit := least + max(least*3/10, 5) // the heuristic is relatively worse when few moves are needed
 		if moves > limit {
 			t.Errorf("s=%.1f, %s: %d moves, at least %d", s, what, moves, least)
 		}
 	}
-	// Loads of the first minutes are mostly noise: let them become known.
+	// Balancing was disabled so far, because the loads of the first minutes are mostly noise.
 	w.cfg.Moves = cfg.Moves
 	w.RestartAssigner(0)
 	row("from empty")
@@ -65,7 +65,7 @@ func TestLoadBecomesEvenAndStays(t *testing.T) {
 	t.Logf("balance\n%s", table)
 }
 
-// loadsPlot is the load of each node.
+// loadsPlot plots the load of each node over time.
 func loadsPlot(w *World) Plot {
 	p := Plot{Title: "load of each node: 10 nodes, 2 more join", Unit: "multihashes a second"}
 	for n := range w.nodes {

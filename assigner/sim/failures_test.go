@@ -9,9 +9,9 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// disturb has something happen to the pool: crashes (most return, some after the grace), losses,
-// freezes and thaws, joins, restarts of an assigner. A quarter of the nodes is down or frozen at
-// most. ends has, for each node that is, when and how that ends.
+// disturb applies one random event to the pool: a crash, the loss of a node, a freeze, a join, or the restart of an assigner. Most
+// crashed nodes return within the grace period. At most a quarter of the nodes are down or frozen at a time, and ends records when and
+// how each of them recovers.
 func disturb(w *World, ends map[*node]end) {
 	n := w.nodes[w.rand.IntN(len(w.nodes))]
 	switch what := w.rand.IntN(100); {
@@ -22,7 +22,7 @@ func disturb(w *World, ends map[*node]end) {
 	case n.lost || !n.ingests() || len(ends) >= w.cfg.Nodes/4:
 	case what < 15:
 		w.Lose(n)
-		w.Join() // its replacement, empty
+		w.Join() // an empty replacement
 	case what < 30:
 		w.freeze(n)
 		ends[n] = end{w.now + time.Duration(1+w.rand.IntN(6))*time.Hour, func() { w.growAndUnfreeze(n, 1.5) }}
@@ -38,9 +38,8 @@ type end struct {
 	do func()
 }
 
-// mostMovesADay is how often a publisher is moved for balance, on average, although
-// something happens to the pool every half hour. The first hours, which are all that
-// the short form has, need more: load is not even yet.
+// These constants limit how often a publisher is moved for balance, on average per day, while the pool is disturbed about every half
+// hour. Runs without SIGNPOST_SOAK get the higher limit, because the load is still uneven during the first hours.
 const (
 	mostMovesADay   = 4
 	mostMovesAtOnce = 25
@@ -50,7 +49,7 @@ func failures(t *testing.T, cfg Config, publishers int, days float64, table *Tab
 	t.Helper()
 	w := NewWorld(cfg)
 	w.AddPublishers(publishers, 1.0, 1e5, 24*time.Hour, 0)
-	w.AddPublishers(publishers/10, 1.0, 1e4, time.Hour, time.Duration(days*20)*time.Hour) // join over time
+	w.AddPublishers(publishers/10, 1.0, 1e4, time.Hour, time.Duration(days*20)*time.Hour) // these publishers appear over time
 	w.Run(10 * time.Minute)
 	ends, until := make(map[*node]end), w.now+time.Duration(days*24*float64(time.Hour))
 	for next := w.now; w.now < until; w.Run(w.cfg.Tick) {
@@ -68,7 +67,7 @@ func failures(t *testing.T, cfg Config, publishers int, days float64, table *Tab
 	}
 	perDay := float64(w.moves) / float64(len(w.publishers)) / days
 	table.Add(what, days, len(w.publishers), w.longestOwnerless, w.longestSurplus, w.unexplained, w.moves, perDay)
-	// A restarted assigner waits for a grace anew.
+	// A restarted assigner starts the grace period again.
 	if limit := 2*cfg.Grace + time.Minute; w.longestOwnerless > limit {
 		t.Errorf("%s: a publisher had no owner for %s, want at most %s", what, w.longestOwnerless, limit)
 	}

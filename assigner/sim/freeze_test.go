@@ -7,15 +7,14 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// TestAFreezeWaveIsHandedOffWithinAMinute freezes three of ten nodes at once; the
-// others have different room.
+// TestAFreezeWaveIsHandedOffWithinAMinute freezes three of ten nodes simultaneously. The others have different amounts of free space.
 func TestAFreezeWaveIsHandedOffWithinAMinute(t *testing.T) {
 	publishers := 2_000
 	if soak() {
 		publishers = 10_000
 	}
 	w := NewWorld(Config{Seed: seedtest.Seed(t), Nodes: 10, Moves: -1, Sample: time.Second})
-	for i, n := range w.nodes { // room of 0.7 to 1.5 times the mean
+	for i, n := range w.nodes { // scale the disks by 0.7 to 1.5
 		n.disk *= 0.7 + 0.8*float64(i%5)/4
 	}
 	w.AddPublishers(publishers, 0.8, 1e5, time.Hour, 0)

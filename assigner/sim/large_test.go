@@ -8,14 +8,13 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// planTimes are the median and the longest of the plans since the from-th.
+// planTimes returns the median and maximum duration of the plans, starting at index from.
 func (w *World) planTimes(from int) (median, longest time.Duration) {
 	took := slices.Sorted(slices.Values(w.planning[from:]))
 	return took[len(took)/2], took[len(took)-1]
 }
 
-// TestALargePoolIsPlannedWithinAPoll has two assigners fill an empty pool, then
-// freezes and loses some of it.
+// TestALargePoolIsPlannedWithinAPoll lets two assigners fill an empty pool, and then freezes and loses some of its nodes.
 func TestALargePoolIsPlannedWithinAPoll(t *testing.T) {
 	nodes, publishers := 100, 1_000
 	if soak() {

@@ -9,7 +9,7 @@ import (
 
 var plots = flag.String("plots", "", "directory to write the plots of doc/reference/scale.md to")
 
-// TestMain leaves the pools out of the short form: each takes a processor for seconds.
+// TestMain skips all simulations with -short, because each takes seconds of CPU time.
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if testing.Short() {
@@ -19,10 +19,10 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// soak tells whether the full sizes are to be run.
+// soak reports whether the simulations should run at full size.
 func soak() bool { return os.Getenv("SIGNPOST_SOAK") != "" }
 
-// plot writes a plot if that was asked for.
+// plot writes p as an SVG file, if the flag for plots is set.
 func plot(t *testing.T, p Plot, name string) {
 	if *plots == "" {
 		return

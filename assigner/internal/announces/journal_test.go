@@ -23,7 +23,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/announcetest"
 )
 
-// journalCase is a journal in a directory of its own, opened again and again.
+// journalCase is a journal in its own directory, which a test can reopen.
 type journalCase struct {
 	t       *testing.T
 	cfg     JournalConfig
@@ -43,8 +43,8 @@ func (c *journalCase) tryOpen() (*Table, error) {
 	})
 }
 
-// open opens the journal and returns what is in it, the oldest first, as "publisher@head" with
-// the numbers of announcetest.Publisher.
+// open opens the journal and returns its undelivered announces, oldest first. Each has the form "n@head", where n is the argument of
+// announcetest.Publisher.
 func (c *journalCase) open() (words []string) {
 	c.t.Helper()
 	var err error
@@ -65,7 +65,7 @@ func (c *journalCase) open() (words []string) {
 	return words
 }
 
-// mustKeep waits until an announce is on disk.
+// mustKeep adds an announce, and waits until it is on disk.
 func (c *journalCase) mustKeep(publisher int, word string) {
 	c.t.Helper()
 	if err := c.Accept(c.t.Context(), announcetest.Of(announcetest.Publisher(publisher), word)); err != nil {
@@ -73,14 +73,14 @@ func (c *journalCase) mustKeep(publisher int, word string) {
 	}
 }
 
-// take has an owner take the announce with that number.
+// take marks the announce with the given sequence number as delivered to an owner.
 func (c *journalCase) take(publisher int, seq uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.setDelivered(announcetest.Publisher(publisher), seq)
 }
 
-// file is what kill -9 would leave now.
+// file returns the contents that the journal would have after kill -9.
 func (c *journalCase) file() []byte {
 	c.t.Helper()
 	b, err := os.ReadFile(filepath.Join(c.cfg.Dir, journalFile))
@@ -96,7 +96,7 @@ func openedWith(t *testing.T, file []byte) (*journalCase, []string) {
 	if err := os.WriteFile(filepath.Join(c.cfg.Dir, journalFile), file, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c.cfg.Sync = func(*os.File) error { return nil } // it is opened hundreds of times
+	c.cfg.Sync = func(*os.File) error { return nil } // skip fsync, because tests open hundreds of journals
 	got := c.open()
 	c.Close()
 	return c, got
@@ -112,9 +112,9 @@ func TestJournalKeepsTheNewestOfEachPublisherUntilAnOwnerHasIt(t *testing.T) {
 	}
 	c.mustKeep(0, "new 0")
 	c.take(1, 2)
-	c.take(0, 1)                                       // the one before: says nothing
-	c.Close()                                          // writes what no sender waits for
-	for _, when := range []string{"first", "second"} { // opening changes nothing of it
+	c.take(0, 1)                                       // an outdated announce, so this has no effect
+	c.Close()                                          // flushes the records that no sender waits for
+	for _, when := range []string{"first", "second"} { // opening must not change the contents
 		if got := c.open(); !slices.Equal(got, []string{"2@old 2", "0@new 0"}) {
 			t.Errorf("%s time: found %v", when, got)
 		}
@@ -122,9 +122,8 @@ func TestJournalKeepsTheNewestOfEachPublisherUntilAnOwnerHasIt(t *testing.T) {
 	}
 }
 
-// TestJournalOfFormat1IsReadWhole: a release that had the journal in a package of its own wrote
-// the file, and was killed. Publisher 0 announced twice. An owner had what 1 and 3 announced
-// first. No indexer had publisher 2, whose announce came by gossip.
+// TestJournalOfFormat1IsReadWhole reads a journal that an earlier release left when it was killed. Publisher 0 announced twice. The
+// first announces of publishers 1 and 3 were delivered. Publisher 2 announced by gossip and was not assigned to any indexer.
 func TestJournalOfFormat1IsReadWhole(t *testing.T) {
 	file, err := os.ReadFile("testdata/format-1.journal")
 	if err != nil {
@@ -150,7 +149,7 @@ func TestJournalOfFormat1IsReadWhole(t *testing.T) {
 func TestJournalTornAtAnyByteKeepsAllWholeRecords(t *testing.T) {
 	c := newJournalCase(t)
 	c.open()
-	var ends []int // of whole records
+	var ends []int // end offset of each record
 	var words []string
 	for i := range 5 {
 		word := fmt.Sprint("head ", i)
@@ -224,8 +223,7 @@ func TestHostileRecordsAreSkipped(t *testing.T) {
 }
 
 func TestAnnounceCannotHoldWhatPassesForARecord(t *testing.T) {
-	// A publisher puts a record into an announce, and then that announce's own record is
-	// damaged.
+	// A publisher embeds a forged record in an announce, and the enclosing record is then damaged.
 	other := newSalt()
 	inner, err := encode(announcetest.Of(announcetest.Publisher(1), "forged"), time.Now())
 	if err != nil {
@@ -301,7 +299,7 @@ func TestJournalStaysWithinItsBounds(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, e := range entries {
-			if info, err := e.Info(); err == nil { // else renamed meanwhile
+			if info, err := e.Info(); err == nil { // the file may just have been renamed
 				size += info.Size()
 			}
 		}
@@ -393,7 +391,8 @@ func TestHungJournalHoldsUpNoSenderAndTakesNoMemory(t *testing.T) {
 	})
 }
 
-// TestAFloodSharesTheJournalsSyncs: on a fast disk, a sync for each announce would take a third of the announces a second.
+// TestAFloodSharesTheJournalsSyncs checks that concurrent announces share an fsync. Even on a fast disk, one fsync per announce would
+// cost a third of the throughput.
 func TestAFloodSharesTheJournalsSyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const announces, apart = 1000, 100 * time.Microsecond
@@ -438,7 +437,7 @@ func FuzzJournal(f *testing.F) {
 		if damaged > found || torn > len(b) {
 			t.Errorf("%d damaged, %d torn, %d found", damaged, torn, found)
 		}
-		// What is behind any rubbish is found.
+		// A valid record must be found after arbitrary garbage.
 		whole := s.appendRecord(slices.Clone(b), recordDone, encodeDone(id, 9))
 		last := false
 		s.scan(whole, func(kind byte, payload []byte) {
@@ -452,7 +451,7 @@ func FuzzJournal(f *testing.F) {
 	})
 }
 
-// TestAnnouncesFromTheFutureMakeRoom: a journal that filled up while the clock was ahead does not stay full until that date.
+// TestAnnouncesFromTheFutureMakeRoom checks that a journal that filled up while the clock was ahead does not stay full until that date.
 func TestAnnouncesFromTheFutureMakeRoom(t *testing.T) {
 	journal := JournalConfig{Bytes: 8 << 10, Dir: t.TempDir()}
 	n := 10

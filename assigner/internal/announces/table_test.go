@@ -25,9 +25,9 @@ import (
 type fakePool struct {
 	mu     sync.Mutex
 	owned  map[peer.ID]bool
-	answer error    // to announces
+	answer error    // the result of sending an announce
 	calls  int      // announces sent to the indexer
-	got    []string // heads that it has taken
+	got    []string // heads that it has accepted
 }
 
 func (p *fakePool) Having(publisher peer.ID) []Indexer {
@@ -96,7 +96,7 @@ func newTableCase(t *testing.T, journal JournalConfig) *tableCase {
 	return c
 }
 
-// run has the table send announces until the end of the bubble.
+// run starts delivering announces, and returns a function that stops it.
 func (c *tableCase) run() (stop func()) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var wg sync.WaitGroup
@@ -109,7 +109,7 @@ func (c *tableCase) hear(publisher int, word string) error {
 	return c.Hear(c.t.Context(), announcetest.Of(announcetest.Publisher(publisher), word))
 }
 
-// mustHear lets what follows from an announce happen.
+// mustHear adds an announce, and waits until the resulting work is done.
 func (c *tableCase) mustHear(publisher int, word string) {
 	c.t.Helper()
 	if err := c.hear(publisher, word); err != nil {
@@ -185,7 +185,8 @@ func TestFloodOfStrangersKeepsNobodyOut(t *testing.T) {
 	}
 }
 
-// TestTakenAnnouncesAreBounded: they are only for indexers that get the publisher later.
+// TestTakenAnnouncesAreBounded checks the size limit for delivered announces, which are kept only for indexers that get the publisher
+// later.
 func TestTakenAnnouncesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTableCase(t, JournalConfig{})
@@ -209,7 +210,7 @@ func TestReceiversGetTheNewestOnce(t *testing.T) {
 		synctest.Wait()
 		c.pool.expect(t, 1, "2")
 		c.out.expect(t, 1, "2")
-		c.mustHear(1, "2") // its sender may have mended what kept the owner from fetching the head
+		c.mustHear(1, "2") // sent again, because the publisher may have fixed a fetch problem
 		c.pool.expect(t, 2, "2", "2")
 		c.out.expect(t, 1, "2")
 		c.mustHear(1, "3")
@@ -242,7 +243,7 @@ func TestGossipOfAPublisherThatMovesOrReturnsReachesItsOwner(t *testing.T) {
 		hearAt(b)
 		hearAt(a)
 		c.pool.expect(t, 3, "1", "1", "1")
-		hearAt(a) // a copy that took another path
+		hearAt(a) // a duplicate that arrived by another route
 		c.pool.expect(t, 3, "1", "1", "1")
 		time.Sleep(8 * 24 * time.Hour)
 		hearAt(a)
@@ -264,7 +265,7 @@ func TestWhatAnIndexerRefusesIsTriedAgain(t *testing.T) {
 			t.Errorf("%d tries in a day, want one in about five minutes", n)
 		}
 		c.pool.set(nil)
-		c.mustHear(1, "1") // a repetition ends the wait
+		c.mustHear(1, "1") // a repeated announce ends the backoff
 		c.mustHear(2, "2")
 		if _, got := c.pool.sent(); !slices.Equal(got, []string{"1", "2"}) {
 			t.Errorf("it got %q", got)
@@ -321,7 +322,7 @@ func TestOversizedAnnounceIsCut(t *testing.T) {
 	}
 }
 
-// TestAnnouncesGoBelowThePathOfAProxy: one host may serve several indexers.
+// TestAnnouncesGoBelowThePathOfAProxy checks that the path of an ingest URL is kept, because one proxy may serve several indexers.
 func TestAnnouncesGoBelowThePathOfAProxy(t *testing.T) {
 	for ingest, want := range map[string]string{
 		"http://10.0.0.1:3001":               "http://10.0.0.1:3001/announce",

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// known are the values that a chart has, the newest first.
+// known returns the values of a chart without gaps, newest first.
 func known(d *Day, name string) (values []float64) {
 	all := d.Of(name).Values
 	for i := len(all) - 1; i >= 0; i-- {
@@ -20,7 +20,7 @@ func known(d *Day, name string) (values []float64) {
 	return values
 }
 
-// TestARestartDoesNotLoseTheDay: charts are in a file beside the intents file.
+// TestARestartDoesNotLoseTheDay checks that charts are restored from their file next to the intents file.
 func TestARestartDoesNotLoseTheDay(t *testing.T) {
 	intents := filepath.Join(t.TempDir(), "intents")
 	open := func() *Day { return Open(intents, slog.New(slog.DiscardHandler)) }
@@ -45,8 +45,7 @@ func TestARestartDoesNotLoseTheDay(t *testing.T) {
 	}
 }
 
-// TestADamagedFileCostsOnlyCharts, and so does one of an older release: the assigner starts, and charts
-// begin anew.
+// TestADamagedFileCostsOnlyCharts checks that the charts start empty if their file is damaged or from an older release.
 func TestADamagedFileCostsOnlyCharts(t *testing.T) {
 	intents := filepath.Join(t.TempDir(), "intents")
 	for _, content := range []string{"", "{", "null", `{"Slot":1960000,"Members":{"a":{"Ingest":[1]}}}`, `{"Every":60000000000,"Count":1,"Next":"9999-01-01T00:00:00Z","Charts":{"a":[1]}}`,
@@ -66,8 +65,7 @@ func TestADamagedFileCostsOnlyCharts(t *testing.T) {
 	}
 }
 
-// TestAChartFitsItsData: it is as long as there are samples, up to a day, and tells the greatest of each
-// time, as far as that is known.
+// TestAChartFitsItsData checks that a chart spans its samples, up to a day, and shows the largest known value of each interval.
 func TestAChartFitsItsData(t *testing.T) {
 	d := Open("", slog.New(slog.DiscardHandler))
 	begin, minute := time.Now().Truncate(time.Minute), 0

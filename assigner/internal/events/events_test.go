@@ -40,7 +40,7 @@ func TestEventsAreFoundByNumberAndWhomTheyConcern(t *testing.T) {
 		{Query{}, "[1 2 3 4 5 6]"},
 		{Query{Since: 4}, "[5 6]"},
 		{Query{Since: 6}, "[]"},
-		{Query{Since: 600}, "[1 2 3 4 5 6]"}, // asked of a process before this one
+		{Query{Since: 600}, "[1 2 3 4 5 6]"}, // a sequence number from before a restart
 		{Query{Limit: 2}, "[5 6]"},
 		{Query{Publisher: "P"}, "[1 3 5]"},
 		{Query{Indexer: "X", Limit: 1}, "[6]"},
@@ -70,7 +70,7 @@ func TestOnlyTheLastEventsAreRemembered(t *testing.T) {
 	}
 }
 
-// readEvents reads a file of events, every line of which has to be one.
+// readEvents reads an events file, and fails the test if a line is not a valid event.
 func readEvents(t *testing.T, path string) (all []Event) {
 	t.Helper()
 	b, err := os.ReadFile(path)
@@ -88,7 +88,7 @@ func readEvents(t *testing.T, path string) (all []Event) {
 	return all
 }
 
-// runEvents has events written to path until stop is called.
+// runEvents opens a log that writes events to path until stop is called.
 func runEvents(t *testing.T, path string, limit int64) (l *Log, stop func()) {
 	t.Helper()
 	l, err := Open(path, "", prometheus.NewCounter(prometheus.CounterOpts{}), slog.New(slog.DiscardHandler))
@@ -114,7 +114,7 @@ func TestEventsGoOnInTheirFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := f.WriteString(`{"Seq":900,"Ti`); err != nil { // as a crash leaves it
+	if _, err := f.WriteString(`{"Seq":900,"Ti`); err != nil { // a partial line, as after a crash
 		t.Fatal(err)
 	}
 	if err := f.Close(); err != nil {
@@ -155,7 +155,8 @@ func TestTheEventsFileIsBounded(t *testing.T) {
 	}
 }
 
-// TestASlowDiskCostsEventLinesOnly: nobody writes here at all.
+// TestASlowDiskCostsEventLinesOnly simulates a stalled disk by never running the writer. Events are dropped from the file's queue, but
+// stay in memory.
 func TestASlowDiskCostsEventLinesOnly(t *testing.T) {
 	dropped := prometheus.NewCounter(prometheus.CounterOpts{})
 	l, err := Open(filepath.Join(t.TempDir(), "events"), "", dropped, slog.New(slog.DiscardHandler))
@@ -174,7 +175,8 @@ func TestASlowDiskCostsEventLinesOnly(t *testing.T) {
 	}
 }
 
-// TestHistoryFollowsTheIndexer to another address, and leaves out the one that was there before.
+// TestHistoryFollowsTheIndexer checks that an indexer's history continues at a new address, and omits the previous indexer at that
+// address.
 func TestHistoryFollowsTheIndexer(t *testing.T) {
 	l := &Log{log: slog.New(slog.DiscardHandler)}
 	for _, e := range []Event{

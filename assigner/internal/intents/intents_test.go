@@ -25,7 +25,7 @@ func poolLine(t *testing.T, text string) admin.PoolLine {
 	return l
 }
 
-// changed applies changes to intents, all of which have to be taken.
+// changed applies changes to in, and fails the test if one is rejected.
 func changed(t *testing.T, in Requests, changes ...func(*Requests) error) Requests {
 	t.Helper()
 	for i, change := range changes {
@@ -36,7 +36,7 @@ func changed(t *testing.T, in Requests, changes ...func(*Requests) error) Reques
 	return in
 }
 
-// fullIntents have a wish of every kind.
+// fullIntents returns intents of every kind.
 func fullIntents(t *testing.T) Requests {
 	x, p := announcetest.Publisher(1), announcetest.Publisher(11)
 	since := time.Date(2026, 11, 27, 3, 0, 0, 0, time.UTC)
@@ -73,7 +73,7 @@ func TestIntentsReadBackAsWritten(t *testing.T) {
 	}
 }
 
-// TestTheFileStaysAsItIs: people edit it, and older releases have written it.
+// TestTheFileStaysAsItIs pins the file format, because operators edit the file and older releases have written it.
 func TestTheFileStaysAsItIs(t *testing.T) {
 	id := func(n int) string { return announcetest.Publisher(n).String() }
 	why := ` since=2026-11-27T03:00:00Z by="root" reason="disk is \"dying\""`
@@ -143,7 +143,7 @@ func TestWishesAreTakenBack(t *testing.T) {
 	}
 }
 
-// TestAChangeLeavesOldIntentsAlone: a value that was read is never edited.
+// TestAChangeLeavesOldIntentsAlone checks that changing a copy of the intents never modifies the original.
 func TestAChangeLeavesOldIntentsAlone(t *testing.T) {
 	old := fullIntents(t)
 	before := string(old.text())
@@ -191,8 +191,8 @@ func TestBadWishesAreRefused(t *testing.T) {
 	}
 }
 
-// TestReasonsCannotBreakOutOfTheirLine: whatever is given as a reason reads back
-// as one text.
+// TestReasonsCannotBreakOutOfTheirLine checks that any reason survives a round trip through the file, and cannot inject fields or
+// lines.
 func TestReasonsCannotBreakOutOfTheirLine(t *testing.T) {
 	for _, reason := range []string{"a\nrebalance off", "\x1b[2J", `" by="x`, "\u202e", strings.Repeat("ü", 400), "# c", "\\"} {
 		in := changed(t, Requests{}, func(in *Requests) error {
@@ -239,8 +239,8 @@ func TestIntentsFileKeepsWishes(t *testing.T) {
 	}
 }
 
-// TestAChangeThatCannotBeWrittenIsNotInForce, as it would be gone at the next
-// start.
+// TestAChangeThatCannotBeWrittenIsNotInForce checks that a change takes effect only if it is stored, because it would otherwise be lost
+// at the next start.
 func TestAChangeThatCannotBeWrittenIsNotInForce(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -261,7 +261,7 @@ func TestAChangeThatCannotBeWrittenIsNotInForce(t *testing.T) {
 	}
 }
 
-// TestIntentsAreReadHoweverTheyWereSaved by a person who has edited them.
+// TestIntentsAreReadHoweverTheyWereSaved covers variations that manual editing introduces.
 func TestIntentsAreReadHoweverTheyWereSaved(t *testing.T) {
 	want := string(fullIntents(t).text())
 	for name, text := range map[string]string{

@@ -73,7 +73,7 @@ func TestRandomCommandsAtTwoAssignersConverge(t *testing.T) {
 			func(in *Requests) error { in.NoRebalance = on; return nil },
 		}
 		s := stores[r.IntN(2)]
-		_ = s.Change(commands[r.IntN(len(commands))]) // some are refused
+		_ = s.Change(commands[r.IntN(len(commands))]) // some commands are rejected
 		if r.IntN(5) > 0 {
 			continue
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
-// TestATasksFileThatCannotBeCarriedOutIsRefused, with what to do about it: a task
-// whose settings are missing, or of a kind that is not known, is none to go by.
+// TestATasksFileThatCannotBeCarriedOutIsRefused checks that Open fails with a remedy if the file is truncated, or has a task without
+// settings or of an unknown kind.
 func TestATasksFileThatCannotBeCarriedOutIsRefused(t *testing.T) {
 	for name, tc := range map[string]struct {
 		text string
@@ -37,7 +37,7 @@ func TestATasksFileThatCannotBeCarriedOutIsRefused(t *testing.T) {
 	}
 }
 
-// TestATaskOfAnOlderReleaseGoesOn: its file is read, with the step that is under way.
+// TestATaskOfAnOlderReleaseGoesOn checks that the tasks file of an older release is read, including the step in progress.
 func TestATaskOfAnOlderReleaseGoesOn(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "tasks")
 	const older = `{

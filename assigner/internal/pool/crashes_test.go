@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// TestRestartsFarApartAreNoCrashes: an indexer may be restarted now and then.
+// TestRestartsFarApartAreNoCrashes checks that occasional restarts do not count as a crash loop.
 func TestRestartsFarApartAreNoCrashes(t *testing.T) {
 	var c crashes
 	now := time.Now()

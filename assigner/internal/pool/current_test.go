@@ -22,7 +22,7 @@ func TestAwaitCurrentPollsMembersInBackoff(t *testing.T) {
 		respond := func() { p.Learn("http://a", &Facts{ID: "indexer"}, nil, time.Now()) }
 		respond()
 		select {
-		case <-member.pollNow: // that poll has also served any request from the start
+		case <-member.pollNow: // discard any poll request from the start
 		default:
 		}
 

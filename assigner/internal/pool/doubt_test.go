@@ -12,8 +12,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 )
 
-// doubtPool is a pool of two indexers with roles, of which the first was given a
-// publisher and has not answered.
+// doubtPool returns a pool in which the member hung was sent a step for a publisher, and the call timed out.
 func doubtPool(t *testing.T, kind plan.Kind, now time.Time) (p *Pool, hung *Member) {
 	t.Helper()
 	p = newPool()
@@ -33,9 +32,8 @@ func doubtPool(t *testing.T, kind plan.Kind, now time.Time) (p *Pool, hung *Memb
 	return p, hung
 }
 
-// TestNobodyWaitsForAStepAtAnIndexerThatHangs: a publisher given to an indexer that
-// did not answer, and does not answer looks either, can go to another at once. If
-// the indexer answers again it is waited for until it says that it has it or not.
+// TestNobodyWaitsForAStepAtAnIndexerThatHangs covers a step whose call timed out. If polls of the indexer fail too, the publisher can
+// go to another indexer immediately. If the indexer responds again, the pool waits for a new poll to show whether the step took effect.
 func TestNobodyWaitsForAStepAtAnIndexerThatHangs(t *testing.T) {
 	for _, kind := range []plan.Kind{plan.Assign, plan.Handoff} {
 		t.Run(kind.String(), func(t *testing.T) {
@@ -64,7 +62,8 @@ func TestNobodyWaitsForAStepAtAnIndexerThatHangs(t *testing.T) {
 	}
 }
 
-// TestIndexerThatIsSlowToBeReadGetsNothingNew, from long before its look fails.
+// TestIndexerThatIsSlowToBeReadGetsNothingNew checks that an indexer counts as unreachable once a poll is slow, long before that poll
+// times out.
 func TestIndexerThatIsSlowToBeReadGetsNothingNew(t *testing.T) {
 	p, hung := doubtPool(t, plan.Assign, time.Now())
 	hung.underway, hung.stepsAfter = make(map[peer.ID]*Underway), time.Time{}
@@ -80,8 +79,8 @@ func TestIndexerThatIsSlowToBeReadGetsNothingNew(t *testing.T) {
 	}
 }
 
-// TestASpareWaitsForAnIndexerThatIsSlow: what the slow one takes a moment later must not go
-// to the spare.
+// TestASpareWaitsForAnIndexerThatIsSlow checks that a standby indexer does not get a publisher that a slow regular indexer could accept
+// a moment later.
 func TestASpareWaitsForAnIndexerThatIsSlow(t *testing.T) {
 	p, busy := doubtPool(t, plan.Assign, time.Now())
 	busy.underway, busy.stepsAfter = make(map[peer.ID]*Underway), time.Time{}

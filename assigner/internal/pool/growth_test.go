@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestGrowthIsThatOfTheLastWeeks, and not known on the first day.
+// TestGrowthIsThatOfTheLastWeeks checks that the growth rate reflects only recent weeks, and is unknown during the first day.
 func TestGrowthIsThatOfTheLastWeeks(t *testing.T) {
 	var g growth
 	at, bytes := time.Unix(1e9, 0), 0.0

@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
-// newPool is a pool without members, whose assigner acts.
+// newPool returns an empty pool of an active assigner.
 func newPool() *Pool {
 	log := slog.New(slog.DiscardHandler)
 	requests, _ := intents.Open("") // in memory only
@@ -27,8 +27,8 @@ func newPool() *Pool {
 	})
 }
 
-// TestNobodyWaitsForAnIndexerThatHasMoved: one that was read at another address holds
-// up no new publisher at the old one, and the old one may be forgotten.
+// TestNobodyWaitsForAnIndexerThatHasMoved checks that once an indexer has responded at a new address, the pool no longer waits for its
+// old one.
 func TestNobodyWaitsForAnIndexerThatHasMoved(t *testing.T) {
 	now := time.Now()
 	old, at := newMember(now), newMember(now)
@@ -47,7 +47,7 @@ func TestNobodyWaitsForAnIndexerThatHasMoved(t *testing.T) {
 	}
 }
 
-// TestAnIndexerIsFoundByItsNameInTables, which has no scheme, whether it speaks TLS or not.
+// TestAnIndexerIsFoundByItsNameInTables checks that Find ignores the URL scheme, because tables show names without one.
 func TestAnIndexerIsFoundByItsNameInTables(t *testing.T) {
 	p := newPool()
 	m := newMember(time.Now())
@@ -60,8 +60,8 @@ func TestAnIndexerIsFoundByItsNameInTables(t *testing.T) {
 	}
 }
 
-// TestNoLostIndexerIsForgottenInSilence: a whole zone may be lost at once. If the pool cannot keep all of them, it
-// says that members are missing, so that frontends call nothing absent.
+// TestNoLostIndexerIsForgottenInSilence loses many indexers at once, as in the outage of a zone. If the pool cannot remember all of
+// them, it must report itself as incomplete, so that frontends do not report their content as absent.
 func TestNoLostIndexerIsForgottenInSilence(t *testing.T) {
 	const many = 200
 	p := newPool()

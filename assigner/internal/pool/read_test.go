@@ -19,7 +19,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/announcetest"
 )
 
-// TestFactsAreTakenWithinBounds, whatever an indexer says.
+// TestFactsAreTakenWithinBounds checks that extreme or invalid values in an indexer's report are clamped or dropped.
 func TestFactsAreTakenWithinBounds(t *testing.T) {
 	f := new(Facts)
 	last := admin.Range{From: "last"}
@@ -43,7 +43,7 @@ func TestACauseIsTheErrorThatItWas(t *testing.T) {
 	}
 }
 
-// TestARefusalIsToldWithItsCause, and not as one of the token if it is another.
+// TestARefusalIsToldWithItsCause checks that the error for a rejected call names the actual cause, and does not always blame the token.
 func TestARefusalIsToldWithItsCause(t *testing.T) {
 	refuse := func(status int) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<html>no</html>", status) })
@@ -92,8 +92,9 @@ type listing struct {
 
 func (l listing) Providers(context.Context) ([]find.ProviderInfo, error) { return l.infos, nil }
 
-// TestProvidersTellHowFarAPlainIndexerIs: with all providers of a publisher, and not if it
-// is behind or stopped at an error; and of a publisher without one it has nothing.
+// TestProvidersTellHowFarAPlainIndexerIs checks how the progress of an indexer without roles is derived from its providers. The
+// checkpoint combines all providers of a publisher, which is not current if one lags or has an error. A publisher without providers has
+// no content.
 func TestProvidersTellHowFarAPlainIndexerIs(t *testing.T) {
 	f := PlainFacts(admin.Status{ID: "X"}, []admin.Assignment{{Publisher: "p"}, {Publisher: "behind"}, {Publisher: "failed"}, {Publisher: "empty"}})
 	info := func(provider, publisher, ad string) find.ProviderInfo {
@@ -112,8 +113,8 @@ func TestProvidersTellHowFarAPlainIndexerIs(t *testing.T) {
 	}
 }
 
-// TestAPublisherWithContentIsNotStale, though its first advertisements are gone and it has no
-// mark: the assigner would have its content removed.
+// TestAPublisherWithContentIsNotStale covers a publisher that has content but no checkpoint, because its first ads are missing. If it
+// counted as stale, the assigner would delete its content.
 func TestAPublisherWithContentIsNotStale(t *testing.T) {
 	f, long := new(Facts), time.Now().Add(-time.Hour-staleAfter)
 	f.SetRoles([]admin.PublisherRole{

@@ -7,12 +7,12 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestAnEmptyRoleIsStaleAfterAnHourWhateverTheIndexersClock: releasing it early interrupts a new publisher's first sync,
-// and never releasing it uses up the quota of unknown publishers.
+// TestAnEmptyRoleIsStaleAfterAnHourWhateverTheIndexersClock checks that clock skew does not affect when an empty role is released. Too
+// early would interrupt a new publisher's first sync, and too late would use up the quota of unknown publishers.
 func TestAnEmptyRoleIsStaleAfterAnHourWhateverTheIndexersClock(t *testing.T) {
 	const day = 24 * time.Hour
 	for name, test := range map[string]struct {
-		offset     time.Duration // of the role's time from its first poll
+		offset     time.Duration // the role's timestamp, relative to its first poll
 		seenBefore bool          // the assigner has polled the indexer before it had the role
 		staleAt    time.Duration
 	}{

@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 )
 
-// brokenSource breaks off every close, as an indexer that is killed does.
+// brokenSource is a Client whose Close calls fail, as if the indexer had been killed.
 type brokenSource struct {
 	Client
 	err error
@@ -23,9 +23,8 @@ type brokenSource struct {
 
 func (s brokenSource) Close(context.Context, []peer.ID) ([]admin.Offer, error) { return nil, s.err }
 
-// TestSourceThatBreaksOffIsNoDoubtAboutTheTarget: when the source of a handoff dies
-// before it has answered, the target was not told anything. It is neither waited
-// for nor kept from steps; the source is asked again after a pause.
+// TestSourceThatBreaksOffIsNoDoubtAboutTheTarget covers a handoff whose source dies before it responds. The target was never called, so
+// the pool must neither wait for it nor withhold steps from it. The source is retried after a backoff.
 func TestSourceThatBreaksOffIsNoDoubtAboutTheTarget(t *testing.T) {
 	for name, broken := range map[string]error{
 		"refused":  syscall.ECONNREFUSED,

@@ -21,8 +21,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/members"
 )
 
-// fakeDNS is a resolver in memory. A name without addresses fails, one that hangs
-// waits for ctx.
+// fakeDNS is an in-memory resolver. Lookups fail for a name without addresses, and block until ctx is done for a name in hangs.
 type fakeDNS struct {
 	members.Resolver // not called: no line has srv=
 
@@ -66,7 +65,7 @@ func poolLines(t *testing.T, text string) []admin.PoolLine {
 	return lines
 }
 
-// rosterTest is a roster whose pool is a list.
+// rosterTest is a roster that applies its members to a slice instead of a real pool.
 type rosterTest struct {
 	*Roster
 	dns      *fakeDNS
@@ -76,7 +75,7 @@ type rosterTest struct {
 	news    []string
 	pool    []admin.PoolMember
 	applied int
-	ids     map[string]peer.ID // of members that were read, by admin URL
+	ids     map[string]peer.ID // IDs of the members that have responded, by admin URL
 	refuse  error
 }
 
@@ -130,7 +129,7 @@ func openRosterTest(t *testing.T, file string, added, given []admin.PoolLine) *r
 	return rt
 }
 
-// request has an operator ask for a change.
+// request changes the operator's intents.
 func (rt *rosterTest) request(t *testing.T, change func(*intents.Requests) error) {
 	t.Helper()
 	if err := rt.requests.Change(change); err != nil {
@@ -138,7 +137,7 @@ func (rt *rosterTest) request(t *testing.T, change func(*intents.Requests) error
 	}
 }
 
-// start runs the roster until the test's function ends.
+// start runs the roster until stop is called.
 func (rt *rosterTest) start(t *testing.T) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
@@ -150,9 +149,9 @@ func (rt *rosterTest) start(t *testing.T) (stop func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-// after waits and returns the hosts of the pool's members.
+// after waits for d, and returns the hosts of the pool's members.
 func (rt *rosterTest) after(d time.Duration) string {
-	time.Sleep(d) // in a bubble: until nothing is left to do at that time
+	time.Sleep(d) // virtual time
 	synctest.Wait()
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
@@ -181,7 +180,7 @@ const (
 	urlLine  = "find=h:1 ingest=h:2 admin=h:3\n"
 )
 
-// expect compares the pool after each step.
+// expect fails the test if the pool differs from want.
 func expect(t *testing.T, what, got, want string) {
 	t.Helper()
 	if got != want {
@@ -189,8 +188,8 @@ func expect(t *testing.T, what, got, want string) {
 	}
 }
 
-// TestThePoolFollowsDNS: what is new joins, what vanishes stays, and a look-up that
-// fails or hangs changes nothing.
+// TestThePoolFollowsDNS checks that new addresses join the pool, that removed ones stay members, and that a failed or blocked lookup
+// changes nothing.
 func TestThePoolFollowsDNS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rt := newRosterTest(t, "")
@@ -231,8 +230,8 @@ func TestThePoolFollowsDNS(t *testing.T) {
 	})
 }
 
-// TestAVanishedAddressOfWhichNothingIsKnownIsForgotten: its indexer answers at
-// another address now, or never did. So is that of an indexer that was drained.
+// TestAVanishedAddressOfWhichNothingIsKnownIsForgotten checks that an address that has left DNS is dropped if it never responded, or if
+// its indexer has moved or is drained.
 func TestAVanishedAddressOfWhichNothingIsKnownIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rt := newRosterTest(t, "")
@@ -246,7 +245,7 @@ func TestAVanishedAddressOfWhichNothingIsKnownIsForgotten(t *testing.T) {
 		rt.dns.set("p", "10.0.0.3")
 		expect(t, "moved", rt.after(members.LookUpEvery+fileCheckInterval), "10.0.0.1 10.0.0.3")
 		rt.read("10.0.0.1", "")
-		rt.read("10.0.0.3", "X") // it was X that moved
+		rt.read("10.0.0.3", "X") // X has moved here
 		expect(t, "read elsewhere", rt.after(members.LookUpEvery+fileCheckInterval), "10.0.0.3")
 		rt.read("10.0.0.3", "drained")
 		expect(t, "drained", rt.after(members.LookUpEvery+fileCheckInterval), "10.0.0.3")
@@ -255,8 +254,8 @@ func TestAVanishedAddressOfWhichNothingIsKnownIsForgotten(t *testing.T) {
 	})
 }
 
-// TestThePoolFollowsItsFile: a change is seen without a signal, and only once it
-// is written; what cannot be read leaves the pool as it was.
+// TestThePoolFollowsItsFile checks that a changed file is loaded without a signal, once it has stopped changing. An invalid file leaves
+// the pool unchanged.
 func TestThePoolFollowsItsFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "pool")
@@ -290,7 +289,8 @@ func TestThePoolFollowsItsFile(t *testing.T) {
 	})
 }
 
-// TestAnEmptyPoolFileIsEnoughIfTheOperatorAddedMembers, and takes no member away that the file had.
+// TestAnEmptyPoolFileIsEnoughIfTheOperatorAddedMembers also checks that emptying the file later does not remove the members that it
+// listed.
 func TestAnEmptyPoolFileIsEnoughIfTheOperatorAddedMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "pool")
@@ -311,7 +311,7 @@ func TestAnEmptyPoolFileIsEnoughIfTheOperatorAddedMembers(t *testing.T) {
 	})
 }
 
-// TestGivenMembersStayWhenThePoolFileChanges: a program may give some beside the file.
+// TestGivenMembersStayWhenThePoolFileChanges covers members that a program configures in addition to the file.
 func TestGivenMembersStayWhenThePoolFileChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "pool")
@@ -324,8 +324,8 @@ func TestGivenMembersStayWhenThePoolFileChanges(t *testing.T) {
 	})
 }
 
-// TestThePoolFollowsTheOperator: members he adds join, those he removes leave,
-// whatever brings them, and come back when they are added again.
+// TestThePoolFollowsTheOperator checks that added members join, that removed ones leave even if the file or DNS lists them, and that
+// they can be added again.
 func TestThePoolFollowsTheOperator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rt := newRosterTest(t, "")
@@ -355,7 +355,7 @@ func TestThePoolFollowsTheOperator(t *testing.T) {
 	})
 }
 
-// TestAPoolThatCannotBeAppliedIsTriedAgain, such as while a token file is missing.
+// TestAPoolThatCannotBeAppliedIsTriedAgain checks that a failure to apply the members, such as a missing token file, is retried.
 func TestAPoolThatCannotBeAppliedIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rt := newRosterTest(t, "")
@@ -378,7 +378,7 @@ func TestAPoolThatCannotBeAppliedIsTriedAgain(t *testing.T) {
 	})
 }
 
-// TestANewTokenNeedsNoSignal: Apply reads the tokens.
+// TestANewTokenNeedsNoSignal checks that a changed token file causes one call of Apply, which reads the tokens.
 func TestANewTokenNeedsNoSignal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
