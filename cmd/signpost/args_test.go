@@ -30,7 +30,7 @@ func TestFlagsMayFollowArguments(t *testing.T) {
 	}
 }
 
-// TestStrayArgumentsAreNamed in words that say what the command takes.
+// TestStrayArgumentsAreNamed checks that the error for unexpected arguments says what the command accepts.
 func TestStrayArgumentsAreNamed(t *testing.T) {
 	withoutSettings(t)
 	for args, want := range map[string]string{

@@ -28,7 +28,7 @@ func TestACommandSaysWhomItWaitsFor(t *testing.T) {
 				}
 				resp.Body.Close()
 			}
-			synctest.Wait() // for the timer that writes
+			synctest.Wait() // waits for the timer that prints the message
 			if got := strings.Count(said.String(), "waiting for http://127.0.0.1:3102, which"); got != says {
 				t.Errorf("an answer after %v: said %d times: %q", after, got, &said)
 			}

@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// TestWhatWasNotCheckedIsNotSound: a store that cannot be read, and one whose secret is
-// elsewhere.
+// TestWhatWasNotCheckedIsNotSound checks that the command does not report success if the store is unreadable or its secret is missing.
 func TestWhatWasNotCheckedIsNotSound(t *testing.T) {
 	dir := t.TempDir()
 	secret := filepath.Join(dir, "secret")

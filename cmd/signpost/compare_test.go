@@ -19,12 +19,12 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// shelf is an index that knows one provider of some multihashes.
+// shelf is an index with one provider, which has the given multihashes.
 type shelf struct {
 	provider peer.ID
 	has      []multihash.Multihash
-	missing  *find.PartialError // after what it has not
-	partial  *find.PartialError // after what it has
+	missing  *find.PartialError // returned for multihashes that it does not have
+	partial  *find.PartialError // returned after the result for multihashes that it has
 }
 
 func (s shelf) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {

@@ -247,8 +247,8 @@ func TestTheReferenceListsEverySetting(t *testing.T) {
 	}
 }
 
-// TestTheNewIndexerTakesNoPortOfTheOldOne: neither with the settings that config import writes, nor with
-// a port that the operator gives.
+// TestTheNewIndexerTakesNoPortOfTheOldOne checks that config import replaces the ports that the old indexer is using, and that an
+// indexer refuses to start on such a port.
 func TestTheNewIndexerTakesNoPortOfTheOldOne(t *testing.T) {
 	withoutSettings(t)
 	t.Chdir(t.TempDir())

@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestWhatADemoPublishedIsForgotten when dev starts again without it: otherwise the
-// indexers ask a publisher that is gone, and warn of it, again and again.
+// TestWhatADemoPublishedIsForgotten checks that dev removes the demo's publisher when it restarts without --demo. Otherwise the
+// indexers would keep polling it and logging warnings.
 func TestWhatADemoPublishedIsForgotten(t *testing.T) {
 	t.Setenv("SIGNPOST_FREEZE_AT", "-1")
 	dir := t.TempDir()

@@ -8,7 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// parsedFlags are the values that arguments give to the flags of their command.
+// parsedFlags parses a command line, and returns the values of the command's flags.
 func parsedFlags(t *testing.T, args []string) map[string]string {
 	t.Helper()
 	cmd := newApp(io.Discard, io.Discard).Command(args[0])
@@ -30,7 +30,7 @@ func parsedFlags(t *testing.T, args []string) map[string]string {
 	return values
 }
 
-// commandVariables are the environment variables of a command.
+// commandVariables returns the names of a command's environment variables.
 func commandVariables(role string) (names []string) {
 	for _, f := range newApp(io.Discard, io.Discard).Command(role).Flags {
 		if d, ok := f.(cli.DocGenerationFlag); ok {

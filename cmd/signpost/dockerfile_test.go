@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// instructions are the words of each line of a Dockerfile that is none of comments
-// and continuations.
+// instructions returns the words of each line of a Dockerfile, except for comments and blank lines.
 func instructions(t *testing.T, file string) (all [][]string) {
 	t.Helper()
 	text, err := os.ReadFile(file)
@@ -25,15 +24,15 @@ func instructions(t *testing.T, file string) (all [][]string) {
 	return all
 }
 
-// TestTheImageIsOurBinaryAndNeedsNoShell: what the Dockerfile copies and makes is there,
-// and its last stage runs nothing, as a user who is not root.
+// TestTheImageIsOurBinaryAndNeedsNoShell checks that the files and make targets that the Dockerfile uses exist. Its last stage must run
+// no command, and must use a non-root user.
 func TestTheImageIsOurBinaryAndNeedsNoShell(t *testing.T) {
 	const top = "../.."
 	makefile, err := os.ReadFile(filepath.Join(top, "Makefile"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	last := make(map[string][]string) // words of instructions of the stage, by the first
+	last := make(map[string][]string) // arguments of the current stage's instructions, by keyword
 	var copied []string
 	for _, words := range instructions(t, "deploy/Dockerfile") {
 		switch words[0] {

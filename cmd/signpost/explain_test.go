@@ -8,13 +8,13 @@ import (
 	"testing"
 )
 
-// TestStatusOfContentThatIsNotDecided is not "not found": an indexer that may know it did
-// not answer.
+// TestStatusOfContentThatIsNotDecided checks that an inconclusive lookup is not reported as "not found".
 func TestStatusOfContentThatIsNotDecided(t *testing.T) {
 	for status, want := range map[int]string{http.StatusServiceUnavailable: "inconclusive", http.StatusNotFound: "not found", http.StatusGone: "taken down"} {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch {
-			case strings.HasPrefix(r.URL.Path, "/multihash/0"), strings.HasPrefix(r.URL.Path, "/cid/0"): // who is there?
+			// The client's probe for the find API.
+			case strings.HasPrefix(r.URL.Path, "/multihash/0"), strings.HasPrefix(r.URL.Path, "/cid/0"):
 				http.Error(w, "find: input is not a valid base58 or hex encoded multihash", http.StatusBadRequest)
 			case strings.HasPrefix(r.URL.Path, "/providers"):
 				_, _ = w.Write([]byte("[]"))

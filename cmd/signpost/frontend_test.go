@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// oneProvider is a Finder that knows one provider for everything.
+// oneProvider is a Finder that returns the same provider for every multihash.
 type oneProvider struct{ id peer.ID }
 
 func (o oneProvider) Find(context.Context, multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
@@ -80,7 +80,7 @@ const (
 	key = "QmYwAPJzv5CZsnA625s3Xf2nemtYgPpHdWEz79ojWnPbdG"
 )
 
-// TestFrontendLearnsThePoolFromFileAndAssigner: both lists count, each node once.
+// TestFrontendLearnsThePoolFromFileAndAssigner checks that the frontend uses the union of both member lists, without duplicates.
 func TestFrontendLearnsThePoolFromFileAndAssigner(t *testing.T) {
 	a, b := serveOne(t, idA), serveOne(t, idB)
 	asn := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -142,8 +142,8 @@ func TestIdentityIsMadeOnceAndKept(t *testing.T) {
 	}
 }
 
-// TestAGroupMayReadASecretAndNobodyElse, as on Kubernetes, where secrets are root's: a
-// file that a shell has made, open to all, is closed to others.
+// TestAGroupMayReadASecretAndNobodyElse checks that loading a secret removes access for other users, but keeps read access for the
+// group. Kubernetes needs that, because root owns its secrets.
 func TestAGroupMayReadASecretAndNobodyElse(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "index-secret")
 	secret, err := loadSecret(file)

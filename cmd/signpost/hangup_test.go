@@ -26,7 +26,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 )
 
-// hangup sends this process SIGHUP, which daemons in it hear.
+// hangup sends SIGHUP to this process, and so to the daemons that run in it.
 func hangup(t *testing.T) {
 	t.Helper()
 	if err := syscall.Kill(os.Getpid(), syscall.SIGHUP); err != nil {
@@ -34,7 +34,7 @@ func hangup(t *testing.T) {
 	}
 }
 
-// soon asks until it is true: a signal has no answer to wait for.
+// soon polls until is returns true. A signal has no response to wait for.
 func soon(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
@@ -58,7 +58,7 @@ func getJSON(t *testing.T, url string, v any) {
 	}
 }
 
-// TestADaemonOutlivesTheReaderOfItsLog, such as journald or tee.
+// TestADaemonOutlivesTheReaderOfItsLog checks that a daemon keeps running when the reader of its log, such as journald or tee, exits.
 func TestADaemonOutlivesTheReaderOfItsLog(t *testing.T) {
 	withoutSettings(t)
 	self, err := os.Executable()
@@ -106,7 +106,8 @@ func TestADaemonOutlivesTheReaderOfItsLog(t *testing.T) {
 	})
 }
 
-// TestAHangupEndsNoDaemonThatCloses: systemctl reload may come while the store is closing.
+// TestAHangupEndsNoDaemonThatCloses checks that SIGHUP does not kill a daemon during shutdown. A `systemctl reload` may arrive while
+// the store is closing.
 func TestAHangupEndsNoDaemonThatCloses(t *testing.T) {
 	app := newApp(io.Discard, io.Discard)
 	hangups := make(chan os.Signal, 1)
@@ -151,8 +152,8 @@ func TestTheFreezeLimitChangesAtHangup(t *testing.T) {
 	soon(t, "the limit is 99.5", func() bool { return limit() == 99.5 })
 }
 
-// TestAHangupCountsWhileADaemonReadsItsSettings: the file is a pipe until the daemon reads it, and then
-// another one.
+// TestAHangupCountsWhileADaemonReadsItsSettings sends SIGHUP during startup. The configuration file is a named pipe, which is replaced
+// by a regular file once the daemon has opened it.
 func TestAHangupCountsWhileADaemonReadsItsSettings(t *testing.T) {
 	withoutSettings(t)
 	dir := t.TempDir()
@@ -164,7 +165,7 @@ func TestAHangupCountsWhileADaemonReadsItsSettings(t *testing.T) {
 	}
 	written := make(chan error, 1)
 	go func() {
-		pipe, err := os.OpenFile(path, os.O_WRONLY, 0) // when the daemon has opened it
+		pipe, err := os.OpenFile(path, os.O_WRONLY, 0) // blocks until the daemon opens the pipe
 		if err == nil {
 			err = errors.Join(syscall.Kill(os.Getpid(), syscall.SIGHUP), os.Remove(path), os.WriteFile(path, []byte(text+"99.5\n"), 0o600))
 			_, werr := io.WriteString(pipe, text+"100\n")
@@ -206,14 +207,14 @@ func TestTheCacheTimeChangesAtHangup(t *testing.T) {
 	text := "frontend:\n  pool: " + pool + "\n  listen: 127.0.0.1:0\n  drain-for: 0s\n  cache-for: "
 	configText(t, path, text+"5s\n")
 	ready := startApp(t, "frontend", "--config", path)
-	more := func() int64 { // how often the indexer is asked for two finds
+	more := func() int64 { // returns how many of two lookups reach the indexer
 		before := asked.Load()
 		for range 2 {
 			getJSON(t, ready.HTTP+"/multihash/"+key, new(any))
 		}
 		return asked.Load() - before
 	}
-	// Not at once: what the frontend learns of its indexers when it starts makes it forget.
+	// Caching may start late, because the frontend clears its cache when it first learns about its indexers.
 	soon(t, "finds are answered without asking", func() bool { return more() == 0 })
 	configText(t, path, text+"0s\n")
 	hangup(t)
@@ -259,7 +260,7 @@ func TestAFrontendFollowsItsPoolFile(t *testing.T) {
 		return slices.ContainsFunc(report.Conditions, func(c health.Condition) bool { return c.Code == health.PoolFileStale })
 	}
 	write(line(a) + "nonsense\n")
-	hangup(t) // at once
+	hangup(t) // reloads immediately
 	soon(t, "the broken file is reported", stale)
 	if got := providers(); got != 2 {
 		t.Errorf("%d providers with a broken file, want 2", got)

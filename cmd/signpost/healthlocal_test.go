@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/api/relay"
 )
 
-// silent takes connections and never says a word, as a stopped process does.
+// silent returns an address that accepts connections but never responds, like a stopped process.
 func silent(t *testing.T) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -42,7 +42,8 @@ func TestASilentListenerDoesNotHideTheHealthOfItsDaemon(t *testing.T) {
 	}
 }
 
-// TestOnlyTheAdminAPIRefusesOurToken: the listener for storetheindex has another one.
+// TestOnlyTheAdminAPIRefusesOurToken checks that a rejection by the relay listener, which has its own token, is not reported as a wrong
+// admin token.
 func TestOnlyTheAdminAPIRefusesOurToken(t *testing.T) {
 	relay := httptest.NewServer(relay.NewHandler(nil, relay.Config{Token: func() string { return "of the relay" }}))
 	defer relay.Close()
@@ -68,7 +69,8 @@ func TestADaemonThatSaysNothingDoesNotAnswer(t *testing.T) {
 	}
 }
 
-// TestAFrontendNeedsNoMetricsForItsHealth: the first pool in doc/manual/install.md has none.
+// TestAFrontendNeedsNoMetricsForItsHealth checks that health works for a frontend without a metrics listener, as in the first pool of
+// doc/manual/install.md.
 func TestAFrontendNeedsNoMetricsForItsHealth(t *testing.T) {
 	for status, healthy := range map[int]bool{http.StatusOK: true, http.StatusServiceUnavailable: false} {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -20,7 +20,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestAnImportSurvivesAnIndexerThatStartsEarly: the store of that indexer is in the way, and nothing is lost.
+// TestAnImportSurvivesAnIndexerThatStartsEarly covers an indexer that creates its store before the import has finished. The import must
+// fail without losing its work, and succeed once that store is removed.
 func TestAnImportSurvivesAnIndexerThatStartsEarly(t *testing.T) {
 	im := &indexImport{data: t.TempDir(), begunImport: begunImport{Done: &imported{}}}
 	early := filepath.Join(im.place(), "log")
@@ -39,7 +40,7 @@ func TestAnImportSurvivesAnIndexerThatStartsEarly(t *testing.T) {
 	}
 }
 
-// fullAfter is a disk that has room for some more files.
+// fullAfter is a disk that becomes full after the given number of files.
 type fullAfter struct {
 	vfs.FS
 	files int
@@ -52,7 +53,7 @@ func (fs *fullAfter) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 	return fs.FS.Create(name, c)
 }
 
-// writeOldIndex makes the directory of a storetheindex with one provider and its multihashes in one context.
+// writeOldIndex creates a storetheindex data directory with one provider, whose multihashes are all in one context.
 func writeOldIndex(t *testing.T, multihashes int) string {
 	t.Helper()
 	dir, provider := t.TempDir(), peer.ID("\x00\x08provider")
@@ -88,7 +89,7 @@ func writeOldIndex(t *testing.T, multihashes int) string {
 	return dir
 }
 
-// TestAnImportGoesOnAfterAFullDisk, and says what was wrong.
+// TestAnImportGoesOnAfterAFullDisk checks that an import reports a full disk, and resumes afterwards.
 func TestAnImportGoesOnAfterAFullDisk(t *testing.T) {
 	from, err := storetheindex.Open(writeOldIndex(t, 5000), "")
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// TestWhoHasNoPermissionIsNamed: a service runs as another user than its operator.
+// TestWhoHasNoPermissionIsNamed checks that a permission error names the current user, because a service usually runs as a different
+// user than its operator.
 func TestWhoHasNoPermissionIsNamed(t *testing.T) {
 	u, err := user.Current()
 	if err != nil {

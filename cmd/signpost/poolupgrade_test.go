@@ -25,8 +25,8 @@ func upgradeStep(t *testing.T, state assigner.StepState) (assigner.Task, assigne
 		Settings: &assigner.UpgradeSettings{DownFor: time.Minute, BackWithin: time.Minute}}, s
 }
 
-// TestTheCommandOfAnUpgradeKnowsItsIndexer, by its arguments and its environment,
-// and what it says last is why it failed.
+// TestTheCommandOfAnUpgradeKnowsItsIndexer checks that the restart command gets the indexer in its arguments and environment. If it
+// fails, its last output becomes the error.
 func TestTheCommandOfAnUpgradeKnowsItsIndexer(t *testing.T) {
 	for _, name := range []string{"printenv", "echo", "ls"} {
 		if _, err := exec.LookPath(name); err != nil {
@@ -55,8 +55,7 @@ func TestTheCommandOfAnUpgradeKnowsItsIndexer(t *testing.T) {
 	}
 }
 
-// TestTasksAreShown with their steps, and no text of an answer reaches the terminal
-// as anything but text.
+// TestTasksAreShown checks that tasks are printed with their steps, and that escape sequences in a response do not reach the terminal.
 func TestTasksAreShown(t *testing.T) {
 	task, _ := upgradeStep(t, assigner.StepPending)
 	task.Steps[0].Text = "others lack\x1b[31m much"
@@ -70,8 +69,7 @@ func TestTasksAreShown(t *testing.T) {
 	}
 }
 
-// TestAReindexThatStopsSaysHowToGoOn, each step once before, and with the command
-// that began it.
+// TestAReindexThatStopsSaysHowToGoOn checks that each step is printed once, and that a failure names the command that resumes the task.
 func TestAReindexThatStopsSaysHowToGoOn(t *testing.T) {
 	task, _ := upgradeStep(t, assigner.StepRunning)
 	task.ID, task.Kind = "reindex-1", assigner.TaskReindex

@@ -15,8 +15,8 @@ import (
 	"testing"
 )
 
-// TestAPublisherGoesOnIfOneAssignerTakesItsAnnounce: the other one of a pool stands by,
-// and answers 503. While none takes it, the publisher serves and tries again.
+// TestAPublisherGoesOnIfOneAssignerTakesItsAnnounce checks that one accepted announce is enough, because a standby assigner may respond
+// with 503. Until one is accepted, the publisher keeps serving and retries.
 func TestAPublisherGoesOnIfOneAssignerTakesItsAnnounce(t *testing.T) {
 	if ranAside(t) {
 		return

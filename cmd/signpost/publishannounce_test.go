@@ -19,7 +19,8 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// TestAFrozenIndexDoesNotHaveWhatItLeavesOut: --wait goes on, and says why.
+// TestAFrozenIndexDoesNotHaveWhatItLeavesOut checks that --wait keeps waiting if a frozen index has skipped the content, and explains
+// why.
 func TestAFrozenIndexDoesNotHaveWhatItLeavesOut(t *testing.T) {
 	before, head := cid.MustParse("baguqeeraoc5dg4emx6yqh4ni4nfp54ztxj64aiicfmwzvksyhkv3qbmnrvtq"), cid.MustParse("baguqeeratsm35tbc7ggbqj3hgt4s2lcyzmncs2wzlxalu7gjc7t5kv3l4mbq")
 	id, err := peer.Decode("12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw")

@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// serveNode is the admin API of a node that answers publishers as told.
+// serveNode serves a fake admin API, which lists publishers by calling the given function.
 func serveNode(t *testing.T, publishers func() (status int, body string)) string {
 	t.Helper()
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -36,8 +36,7 @@ func serveNode(t *testing.T, publishers func() (status int, body string)) string
 	return srv.URL
 }
 
-// hostileList has a publisher that lags, and one whose texts are made to take
-// over a terminal.
+// hostileList returns a list with one lagging publisher, and one whose fields contain terminal escape sequences.
 func hostileList() (int, string) {
 	return http.StatusOK, fmt.Sprintf(`[
 		{"ID":%q,"State":"polled","Allowed":true,"LastContact":%q,"LastAd":"baguqeera2ocl5mgh7zoitqrmfykahhhsgsgl7o53oluagt7ffqvaxxrazjiq",
@@ -49,8 +48,7 @@ func hostileList() (int, string) {
 
 func stamp(before time.Duration) string { return time.Now().Add(-before).Format(time.RFC3339) }
 
-// TestStatusListsTheNodesPublishers: a row for each, and nothing of a node's
-// answer but text reaches the terminal.
+// TestStatusListsTheNodesPublishers checks that status prints a row for each publisher, and no control characters from the response.
 func TestStatusListsTheNodesPublishers(t *testing.T) {
 	url := serveNode(t, hostileList)
 	var out, errs bytes.Buffer
@@ -91,8 +89,7 @@ next:
 	return false
 }
 
-// TestStatusOfANodeAsJSON: all the node says of its publishers, and no
-// provider, as no frontend was named.
+// TestStatusOfANodeAsJSON checks that the JSON has the node's publishers unchanged, and no providers because no frontend was given.
 func TestStatusOfANodeAsJSON(t *testing.T) {
 	url := serveNode(t, hostileList)
 	var out, errs bytes.Buffer
@@ -112,7 +109,7 @@ func TestStatusOfANodeAsJSON(t *testing.T) {
 	}
 }
 
-// TestStatusOfANodeThatListsNoPublishers: the reference's, or one that fails.
+// TestStatusOfANodeThatListsNoPublishers covers storetheindex, which has no list of publishers, and a node whose list fails.
 func TestStatusOfANodeThatListsNoPublishers(t *testing.T) {
 	for _, tc := range []struct {
 		status, code int
@@ -129,12 +126,13 @@ func TestStatusOfANodeThatListsNoPublishers(t *testing.T) {
 	}
 }
 
-// TestWatchedPublishersAreShownAtEachChange, and not when only time has passed.
+// TestWatchedPublishersAreShownAtEachChange checks that the table is printed again when a publisher changes, but not when only time has
+// passed.
 func TestWatchedPublishersAreShownAtEachChange(t *testing.T) {
 	if ranAside(t) {
 		return
 	}
-	const asked = 3 // of the first state, then of the second
+	const asked = 3 // number of requests that return the first state
 	var n atomic.Int64
 	contact := stamp(time.Hour)
 	url := serveNode(t, func() (int, string) {

@@ -47,7 +47,7 @@ func served(t *testing.T, args ...string) {
 	}
 }
 
-// publishes runs the command to its end, and returns its exit status and what it printed.
+// publishes runs `signpost publish` to completion, and returns its exit code and output.
 func publishes(t *testing.T, args ...string) (code int, said string) {
 	t.Helper()
 	out, err := os.Create(filepath.Join(t.TempDir(), "out"))
@@ -63,8 +63,8 @@ func publishes(t *testing.T, args ...string) (code int, said string) {
 	return code, string(b)
 }
 
-// TestAnotherRunHandsItsChangesOver to the process that serves the directory, however long its path
-// is, and reports as if it were alone.
+// TestAnotherRunHandsItsChangesOver checks that a second run forwards its changes to the process that serves the directory, even if the
+// path is very long. Its output must be the same as if it ran alone.
 func TestAnotherRunHandsItsChangesOver(t *testing.T) {
 	if ranAside(t) {
 		return
@@ -120,7 +120,7 @@ func TestAnotherRunHandsItsChangesOver(t *testing.T) {
 	}
 }
 
-// TestAnOrderOfManyPathsIsAnnouncedOnce, when all of them are published.
+// TestAnOrderOfManyPathsIsAnnouncedOnce checks that a request with many paths causes one announce, after all of them are published.
 func TestAnOrderOfManyPathsIsAnnouncedOnce(t *testing.T) {
 	dir := t.TempDir()
 	var announces atomic.Int32
@@ -136,7 +136,7 @@ func TestAnOrderOfManyPathsIsAnnouncedOnce(t *testing.T) {
 		args = append(args, file)
 	}
 	start := time.Now()
-	if code, said := publishes(t, args[:3]...); code != 0 { // from now on the receiver is told of each change
+	if code, said := publishes(t, args[:3]...); code != 0 { // from now on, each change is announced
 		t.Fatal(said)
 	}
 	if code, said := publishes(t, args...); code != 0 {
@@ -147,14 +147,15 @@ func TestAnOrderOfManyPathsIsAnnouncedOnce(t *testing.T) {
 	}
 }
 
-// TestAWarningForAnAddressWithAPath: clients drop the path, and would not find the content.
+// TestAWarningForAnAddressWithAPath checks the warning for an address with a path. Clients drop the path, and would not find the
+// content.
 func TestAWarningForAnAddressWithAPath(t *testing.T) {
 	for at, want := range map[string]bool{"https://pub.example.com/signpost": true, "https://pub.example.com": false} {
 		content := filepath.Join(t.TempDir(), "a")
 		if err := os.WriteFile(content, []byte("a"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		receiver := httptest.NewServer(http.NotFoundHandler()) // at which the command ends
+		receiver := httptest.NewServer(http.NotFoundHandler()) // its 404 ends the command
 		t.Cleanup(receiver.Close)
 		_, said := publishes(t, "--data", t.TempDir(), "--listen", "127.0.0.1:0", "--announce", receiver.URL, "--find", "none", "--publisher-addr", at, content)
 		if strings.Contains(said, "clients drop the path of /dns/pub.example.com/tcp/443/https/http-path/%2Fsignpost") != want || strings.Contains(said, "--provider-addr") != want {
@@ -163,15 +164,15 @@ func TestAWarningForAnAddressWithAPath(t *testing.T) {
 	}
 }
 
-// TestARunThatServesDoesNotEndWithOneThatWaits: it begins once that has ended, so that clients can
-// fetch what is published.
+// TestARunThatServesDoesNotEndWithOneThatWaits checks that a serving run starts after a --wait run on the same directory has ended, so
+// that the content stays available.
 func TestARunThatServesDoesNotEndWithOneThatWaits(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "a")
 	if err := os.WriteFile(file, []byte("a"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	index := httptest.NewServer(http.NotFoundHandler()) // which never has anything
+	index := httptest.NewServer(http.NotFoundHandler()) // never has the content
 	t.Cleanup(index.Close)
 	start := func(args ...string) (events *json.Decoder, end func()) {
 		pr, pw := io.Pipe()
@@ -201,8 +202,8 @@ func TestARunThatServesDoesNotEndWithOneThatWaits(t *testing.T) {
 	await(second, "waiting")
 }
 
-// TestOrdersAtTheSocket: only this user gives them, each gets an answer, whatever its length and
-// version, and a process that sends none does not keep the publisher from ending.
+// TestOrdersAtTheSocket checks that only this user can access the control socket, and that requests of any length or version get a
+// response. An idle connection must not block the shutdown.
 func TestOrdersAtTheSocket(t *testing.T) {
 	data := t.TempDir()
 	served(t, "--data", data, "--announce", "none", "--find", "none")
@@ -210,7 +211,7 @@ func TestOrdersAtTheSocket(t *testing.T) {
 	if info, err := os.Stat(socket); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("socket: %v, %v", info, err)
 	}
-	if _, err := net.Dial("unix", socket); err != nil { // and nothing more
+	if _, err := net.Dial("unix", socket); err != nil { // this connection stays idle
 		t.Fatal(err)
 	}
 	list := `{"List":true,"Dir":"%s"}`
@@ -219,7 +220,7 @@ func TestOrdersAtTheSocket(t *testing.T) {
 		status byte
 		says   string
 	}{
-		{fmt.Sprintf(list, strings.Repeat("x", 512+2-len(list))), 0, "nothing is published yet"}, // what a decoder reads at once
+		{fmt.Sprintf(list, strings.Repeat("x", 512+2-len(list))), 0, "nothing is published yet"}, // exactly fills the decoder's first read
 		{`{"List":true,"Later":1}`, 1, "a different version"},
 	} {
 		conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket, Net: "unix"})

@@ -20,7 +20,7 @@ type reloading struct {
 	path  string
 	level *slog.LevelVar
 	out   strings.Builder
-	set   map[string]string // what was put in force
+	set   map[string]string // the settings that were applied
 }
 
 func newReloading(t *testing.T, name, text string, args ...string) *reloading {
@@ -45,7 +45,7 @@ func newReloading(t *testing.T, name, text string, args ...string) *reloading {
 	return x
 }
 
-// with reads another text, and returns what was logged of it.
+// with reloads the configuration from text, and returns what the reload logged.
 func (x *reloading) with(text string) string {
 	x.t.Helper()
 	if err := os.WriteFile(x.path, []byte(text), 0o600); err != nil {
@@ -110,7 +110,7 @@ func TestABrokenFileChangesNothing(t *testing.T) {
 	}
 }
 
-// TestAChangedLevelIsTold whichever of the two is the lower.
+// TestAChangedLevelIsTold checks that a change of the log level is logged, whether the level goes up or down.
 func TestAChangedLevelIsTold(t *testing.T) {
 	x := newReloading(t, "indexer", "indexer: {data: d}\n")
 	for _, level := range []string{"error", "debug", "warn", "info"} {

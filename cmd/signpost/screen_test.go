@@ -20,8 +20,8 @@ import (
 
 const refused = `read status: unavailable: Get "http://signpost-indexer-0.signpost:3002/status": dial tcp 10.0.0.7:3002: connect: connection refused`
 
-// TestTablesFitATerminal: lines have 80 characters, peer IDs are short, and an error
-// stands below its row and begins with its cause.
+// TestTablesFitATerminal checks that lines fit in 80 columns, that peer IDs are shortened, and that an error appears below its row with
+// its cause first.
 func TestTablesFitATerminal(t *testing.T) {
 	now, full := time.Now(), 90000.0
 	a, b := mustPeer(t, idA), mustPeer(t, idB)
@@ -65,8 +65,8 @@ func TestTablesFitATerminal(t *testing.T) {
 	}
 }
 
-// TestEventsAreGroupedAsOnThePage: those that differ only by time and publisher are one line. Programs get
-// whole IDs.
+// TestEventsAreGroupedAsOnThePage checks that events that differ only in time and publisher share a line. Output for programs has
+// complete IDs.
 func TestEventsAreGroupedAsOnThePage(t *testing.T) {
 	a, b := mustPeer(t, idA), mustPeer(t, idB)
 	at := time.Date(2026, 11, 27, 3, 0, 0, 0, time.UTC)
@@ -91,7 +91,7 @@ func mustPeer(t *testing.T, text string) peer.ID {
 	return id
 }
 
-// TestExplainSaysOfWhomNothingIsKnown, in place of "holds nothing".
+// TestExplainSaysOfWhomNothingIsKnown checks that an indexer that does not report its content is not described as holding nothing.
 func TestExplainSaysOfWhomNothingIsKnown(t *testing.T) {
 	text := explainText(screen.Layout{}, assigner.Explanation{Whole: -1, Places: []assigner.Place{{Indexer: "theirs", Role: admin.RoleOwner, Plain: true}}}, time.Now())
 	if strings.Contains(text, "nothing") || !strings.Contains(text, "does not report what it stores") {
@@ -99,8 +99,8 @@ func TestExplainSaysOfWhomNothingIsKnown(t *testing.T) {
 	}
 }
 
-// TestShortPeerIDsAreTaken where one peer of the pool has them, and the person is told
-// what to do where none or several have.
+// TestShortPeerIDsAreTaken checks that a shortened ID is accepted if it matches exactly one peer of the pool. Otherwise the error must
+// say what to do.
 func TestShortPeerIDsAreTaken(t *testing.T) {
 	short := func(id string) string { return id[:4] + "…" + id[len(id)-6:] }
 	typed := strings.Replace(short(idB), "…", "...", 1)
@@ -150,7 +150,7 @@ func TestShortPeerIDsAreTaken(t *testing.T) {
 	}
 }
 
-// TestWhatWasDoneIsToldInSentences, as what is told is one line.
+// TestWhatWasDoneIsToldInSentences checks that the parts of a one-line result are separated as sentences.
 func TestWhatWasDoneIsToldInSentences(t *testing.T) {
 	url, _ := servePool(t, map[string]string{"/signpost/v1/store/reindex": `{"Publishers":3,"PassedOver":1}`})
 	var errs strings.Builder
@@ -159,7 +159,8 @@ func TestWhatWasDoneIsToldInSentences(t *testing.T) {
 	}
 }
 
-// TestAPublisherThatIsOutOfReachIsNotJustDone in the story that the alarm about its lag leads to.
+// TestAPublisherThatIsOutOfReachIsNotJustDone checks that the progress summary mentions a failed sync. The lag alert directs operators
+// to this summary.
 func TestAPublisherThatIsOutOfReachIsNotJustDone(t *testing.T) {
 	now := time.Now()
 	if first, _, _ := strings.Cut(progressStory(admin.Progress{NextTry: now.Add(time.Minute)}, now), "\n"); !strings.HasSuffix(first, "the last sync with the publisher failed") {

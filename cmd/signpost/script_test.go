@@ -18,9 +18,9 @@ func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"signpost": main})
 }
 
-// ranAside runs a test that mostly waits in a process of its own, in parallel with others: the
-// commands of one process share signals and the variables of the package cli. In that
-// process it returns false, and the test goes on.
+// ranAside runs the current test in a child process, in parallel with other tests, and returns true. In the child it returns false, and
+// the test continues. It is for tests that mostly wait, but cannot share a process because commands share signals and the variables of
+// package cli.
 func ranAside(t *testing.T) bool {
 	t.Helper()
 	const variable = "TEST_ASIDE"
@@ -41,20 +41,19 @@ func ranAside(t *testing.T) bool {
 	return true
 }
 
-// TestCommandLine runs the scripts of testdata/script: what a person types and
-// what it answers.
+// TestCommandLine runs the scripts in testdata/script, which contain commands and their expected output.
 func TestCommandLine(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script", RequireExplicitExec: true,
 		Setup: func(e *testscript.Env) error {
-			// How full the disk of this machine is, is no matter.
+			// The tests must not depend on how full this machine's disk is.
 			e.Setenv("SIGNPOST_FREEZE_AT", "-1")
 			return nil
 		},
 	})
 }
 
-// TestHelpIsInTheDocs holds doc/reference/commands.md against the help texts.
+// TestHelpIsInTheDocs compares doc/reference/commands.md with the help texts.
 func TestHelpIsInTheDocs(t *testing.T) {
 	var doc strings.Builder
 	doc.WriteString("# Commands\n\nThe `--help` of each command; `make golden` writes this page. In the examples `12D3KooW...` stands for a peer ID, `bafy...` for a CID, and\n" +
@@ -85,7 +84,7 @@ func TestHelpIsInTheDocs(t *testing.T) {
 	holdManPage(t)
 }
 
-// holdManPage holds the man page of the Debian package against the help texts.
+// holdManPage compares the man page of the Debian package with the help texts.
 func holdManPage(t *testing.T) {
 	t.Helper()
 	app := newApp(&bytes.Buffer{}, &bytes.Buffer{})

@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 )
 
-// aboveRole is the context of the command line with the command of a role.
+// aboveRole returns the parent CLI context for resolving a role's settings.
 func aboveRole(r settings.Role) *cli.Context {
 	app := newApp(io.Discard, io.Discard)
 	app.Metadata = make(map[string]any)
@@ -38,12 +38,12 @@ func configText(t *testing.T, file, text string) *settings.File {
 	return f
 }
 
-// withoutSettings unsets the variables of all flags until the test ends.
+// withoutSettings unsets all SIGNPOST_ environment variables until the test ends.
 func withoutSettings(t *testing.T) {
 	t.Helper()
 	for _, v := range os.Environ() {
 		if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, "SIGNPOST_") {
-			t.Setenv(name, "") // is put back
+			t.Setenv(name, "") // restores the value when the test ends
 			if err := os.Unsetenv(name); err != nil {
 				t.Fatal(err)
 			}
@@ -51,7 +51,7 @@ func withoutSettings(t *testing.T) {
 	}
 }
 
-// samples are three values a flag takes, none of which is its default.
+// samples returns three valid values for a flag, to be given in the file, the environment and the command line.
 func samples(t *testing.T, f cli.Flag) [3]string {
 	switch f.(type) {
 	case *cli.BoolFlag:
@@ -69,7 +69,7 @@ func samples(t *testing.T, f cli.Flag) [3]string {
 	return [3]string{}
 }
 
-// TestFlagBeforeEnvironmentBeforeFileBeforeDefault of each flag of each role.
+// TestFlagBeforeEnvironmentBeforeFileBeforeDefault checks the precedence for every flag of every role.
 func TestFlagBeforeEnvironmentBeforeFileBeforeDefault(t *testing.T) {
 	withoutSettings(t)
 	path := filepath.Join(t.TempDir(), "signpost.yaml")
@@ -134,7 +134,7 @@ func TestListsOfTheFileAreListsOfTheFlag(t *testing.T) {
 	}
 }
 
-// TestWhatIsShownGivesTheSameValues when it is read again.
+// TestWhatIsShownGivesTheSameValues checks that the printed settings can be read back unchanged.
 func TestWhatIsShownGivesTheSameValues(t *testing.T) {
 	withoutSettings(t)
 	path := filepath.Join(t.TempDir(), "shown.yaml")
@@ -166,7 +166,8 @@ func TestWhatIsShownGivesTheSameValues(t *testing.T) {
 	}
 }
 
-// TestTheExampleOfTheDocsIsGood for what it names: only its pool file is not here.
+// TestTheExampleOfTheDocsIsGood checks that the example configuration in the manual is valid. Only the path of its pool file is
+// replaced.
 func TestTheExampleOfTheDocsIsGood(t *testing.T) {
 	withoutSettings(t)
 	doc, err := os.ReadFile(filepath.Join("..", "..", "doc", "manual", "configuration.md"))

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 )
 
-// shapes is the part of doc/reference/commands.md about --json. Every command but completion has the flag.
+// shapes returns the section of doc/reference/commands.md about --json. Every command except completion must have that flag.
 func shapes(t *testing.T) string {
 	t.Helper()
 	rows := []struct{ commands, prints string }{
@@ -69,7 +69,7 @@ func shapes(t *testing.T) string {
 	return b.String()
 }
 
-// jsonFields are the names that a struct has in JSON.
+// jsonFields formats the JSON field names of a struct.
 func jsonFields(v any) string {
 	var names []string
 	for _, f := range reflect.VisibleFields(reflect.TypeOf(v)) {

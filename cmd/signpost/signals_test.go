@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// guard keeps signals from ending the test, and starts what hears them outside of bubbles.
+// guard prevents SIGTERM from killing the test. It also starts the runtime's signal goroutine outside any synctest bubble.
 func guard(t *testing.T) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGTERM)
 	t.Cleanup(func() { signal.Stop(signals) })
 }
 
-// TestASignalEndsTheDrain, in good order.
+// TestASignalEndsTheDrain checks that another signal ends the drain early.
 func TestASignalEndsTheDrain(t *testing.T) {
 	guard(t)
 	ctx, first := context.WithCancel(t.Context())
@@ -31,7 +31,7 @@ func TestASignalEndsTheDrain(t *testing.T) {
 	}
 }
 
-// TestADrainEndsWhenItsTimeIsOver, and not before.
+// TestADrainEndsWhenItsTimeIsOver checks that a drain lasts exactly its configured time.
 func TestADrainEndsWhenItsTimeIsOver(t *testing.T) {
 	guard(t)
 	synctest.Test(t, func(t *testing.T) {

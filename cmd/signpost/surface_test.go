@@ -25,8 +25,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
-// TestCommandsStay holds doc/surface/commands.txt: commands and flags, settings of
-// the configuration file, and environment variables.
+// TestCommandsStay compares doc/surface/commands.txt with the commands, flags, configuration settings and environment variables.
 func TestCommandsStay(t *testing.T) {
 	app := newApp(io.Discard, io.Discard)
 	app.Setup()
@@ -57,8 +56,7 @@ func TestCommandsStay(t *testing.T) {
 	surfacetest.Check(t, "commands.txt", now)
 }
 
-// flagPromises are the names of a command's flags with what they take, and the
-// variables that stand for them.
+// flagPromises returns a promise for each name and environment variable of the flags, including the type of value.
 func flagPromises(command string, flags []cli.Flag) (all []surfacetest.Promise) {
 	for _, f := range flags {
 		doc := f.(cli.DocGenerationFlag)
@@ -73,7 +71,7 @@ func flagPromises(command string, flags []cli.Flag) (all []surfacetest.Promise) 
 	return all
 }
 
-// flagKind is what a flag takes; how many bits that has does not count.
+// flagKind returns the type of a flag's value, without its bit size.
 func flagKind(f cli.Flag) string {
 	if _, list := f.(*settings.List); list {
 		return "stringslice"
@@ -82,8 +80,8 @@ func flagKind(f cli.Flag) string {
 	return strings.ToLower(strings.TrimRight(kind, "0123456789"))
 }
 
-// libraryVariables are what a library reads when it is used by this name. They are
-// those that the documents name, and AWS's own.
+// libraryVariables maps a library identifier to the environment variables that using it reads. It lists the variables that our docs
+// mention, and the standard ones of AWS.
 var libraryVariables = map[string][]string{
 	"credentials.EnvAWS":             {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"},
 	"credentials.FileAWSCredentials": {"AWS_SHARED_CREDENTIALS_FILE", "AWS_PROFILE"},
@@ -157,7 +155,7 @@ func fileVariables(file *ast.File) []string {
 	return found
 }
 
-// upgradeVariables are what the command of an upgrade is given.
+// upgradeVariables returns the environment variables that an upgrade passes to its restart command.
 func upgradeVariables(t *testing.T) []string {
 	t.Helper()
 	var out bytes.Buffer

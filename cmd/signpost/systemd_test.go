@@ -37,9 +37,8 @@ func readService(t *testing.T, file string) map[string]string {
 	return options
 }
 
-// TestUnitsStartOurDaemons: each unit parses, is shut in, and starts its role with
-// flags that are there, writing only where the unit lets it; and its settings file
-// has variables of that role only.
+// TestUnitsStartOurDaemons checks that each unit parses, is sandboxed, starts its role with valid flags, and writes only to permitted
+// paths. Its settings file may contain only variables of that role.
 func TestUnitsStartOurDaemons(t *testing.T) {
 	for _, role := range []string{"indexer", "assigner", "frontend", "publisher"} {
 		command := strings.Replace(role, "publisher", "publish", 1)
@@ -49,7 +48,7 @@ func TestUnitsStartOurDaemons(t *testing.T) {
 			"NoNewPrivileges": "yes", "ProtectSystem": "strict", "ProtectHome": "yes", "PrivateTmp": "yes", "CapabilityBoundingSet": "",
 			"MemoryDenyWriteExecute": "yes", "ExecReload": "/bin/kill -HUP $MAINPID", "LimitNOFILE": "1048576",
 		}
-		if role == "publisher" { // reads what people publish, and has no settings that change without a restart
+		if role == "publisher" { // it reads users' files, and cannot reload its settings
 			wanted["ProtectHome"] = "read-only"
 			delete(wanted, "PrivateTmp")
 			delete(wanted, "ExecReload")
@@ -75,7 +74,8 @@ func TestUnitsStartOurDaemons(t *testing.T) {
 	}
 }
 
-// TestThePackageDependsOnWhatItRuns: kill of the units, and what makes the user.
+// TestThePackageDependsOnWhatItRuns checks that the package depends on procps for the units' kill command, and on adduser for creating
+// the user.
 func TestThePackageDependsOnWhatItRuns(t *testing.T) {
 	control, err := os.ReadFile("deploy/debian/control")
 	if err != nil {
@@ -92,7 +92,7 @@ func TestThePackageDependsOnWhatItRuns(t *testing.T) {
 	}
 }
 
-// checkSettings holds the settings file of a role, comments too, against its flags.
+// checkSettings checks that each variable in a role's settings file, even a commented-out one, belongs to one of its flags.
 func checkSettings(t *testing.T, role string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(unitDir, role+".env"))

@@ -14,8 +14,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 )
 
-// TestHelpFitsATerminal: no line of any --help is too long, unless it is one word or an
-// example.
+// TestHelpFitsATerminal checks that no line of any --help is too long, unless it is a single word or an example.
 func TestHelpFitsATerminal(t *testing.T) {
 	defer func(was func(io.Writer, string, any)) { cli.HelpPrinter = was }(cli.HelpPrinter)
 	var look func(names []string, commands []*cli.Command)
@@ -45,7 +44,7 @@ func TestHelpFitsATerminal(t *testing.T) {
 	look([]string{"signpost"}, newApp(nil, nil).Commands)
 }
 
-// TestPeopleReadWhereADaemonServes: what programs read as JSON fills a terminal.
+// TestPeopleReadWhereADaemonServes checks the text form of the ready line, which a terminal shows instead of JSON.
 func TestPeopleReadWhereADaemonServes(t *testing.T) {
 	got := readyLine{ID: idA, Find: "http://127.0.0.1:4000", P2P: []string{"/ip4/127.0.0.1/udp/1", "/ip4/127.0.0.1/tcp/1"}}.text()
 	want := "ready, as " + idA + "\n  find    http://127.0.0.1:4000\n  gossip  /ip4/127.0.0.1/udp/1\n  gossip  /ip4/127.0.0.1/tcp/1\n"
@@ -54,7 +53,8 @@ func TestPeopleReadWhereADaemonServes(t *testing.T) {
 	}
 }
 
-// TestAServersSentenceStandsAlone, without the request that it answers.
+// TestAServersSentenceStandsAlone checks that a descriptive error from a server is shown without the URL and status, but a generic one
+// with them.
 func TestAServersSentenceStandsAlone(t *testing.T) {
 	for body, want := range map[string]string{
 		"not found: no indexer \"x\" in the pool": "ask: not found: no indexer \"x\" in the pool",

@@ -21,8 +21,8 @@ func TestLongLinesAreFoldedAtSpaces(t *testing.T) {
 	}
 }
 
-// TestLongLinesBreakAtSpaces on a terminal; what a program or a person copies as it is
-// stays whole.
+// TestLongLinesBreakAtSpaces checks the wrapping of terminal output. URLs, commands and JSON must stay intact, so that they can be
+// copied.
 func TestLongLinesBreakAtSpaces(t *testing.T) {
 	for _, c := range [][2]string{
 		{"short\n", "short\n"},

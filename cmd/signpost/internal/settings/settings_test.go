@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// TestSettingsAreReadHoweverTheyWereSaved by editors on Windows, or pasted from a page.
+// TestSettingsAreReadHoweverTheyWereSaved covers files that were saved by Windows editors or pasted from a web page.
 func TestSettingsAreReadHoweverTheyWereSaved(t *testing.T) {
 	const clean = "# für alle\nindexer:\n  data: d#1 # here\n  gossip-peer:\n    - a\n    - b\n"
 	path := filepath.Join(t.TempDir(), "f")

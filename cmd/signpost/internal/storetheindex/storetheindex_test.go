@@ -28,7 +28,7 @@ const (
 	p3 = "12D3KooWGQJYqGWmkLdiGiBn7Dp532suKT2pgRLaNTCSv2EmHwsj"
 )
 
-// TestIDsAreThoseOfTheLibrary: both were seen in indexes that go-indexer-core wrote.
+// TestIDsAreThoseOfTheLibrary compares record IDs with two from indexes that go-indexer-core wrote.
 func TestIDsAreThoseOfTheLibrary(t *testing.T) {
 	for _, c := range []struct{ provider, context, want string }{
 		{p1, "ctx-1", "d809c969dd8d8e73653fa144655411367f20c5d2"},
@@ -40,7 +40,8 @@ func TestIDsAreThoseOfTheLibrary(t *testing.T) {
 	}
 }
 
-// TestTheLastPieceOfARecordCounts in all forms that the library has written.
+// TestTheLastPieceOfARecordCounts checks that the last operation on a record wins, in every value encoding that go-indexer-core has
+// used.
 func TestTheLastPieceOfARecordCounts(t *testing.T) {
 	a, b := strings.Repeat("a1", 20), strings.Repeat("b2", 20)
 	for _, c := range []struct{ pieces, want string }{
@@ -115,8 +116,8 @@ func openWriter(t *testing.T, dir string, format uint64) (w writer) {
 	return newWriter{db}
 }
 
-// writeIndex makes an index with a multihash in both contexts of p1, one that has left the second, one
-// of a removed context, and one that the health check has left.
+// writeIndex creates an index with these multihashes: one in both contexts of p1, one that was removed from the second context, one of
+// a removed context, and one that the health check left behind.
 func writeIndex(t *testing.T, dir string, format uint64) (mhs []multihash.Multihash) {
 	t.Helper()
 	w := openWriter(t, dir, format)
@@ -158,14 +159,14 @@ func writeIndex(t *testing.T, dir string, format uint64) (mhs []multihash.Multih
 	return mhs
 }
 
-// TestEachFormatIsRead, from a directory that nobody may write to, and that stays as it is.
+// TestEachFormatIsRead checks that each Pebble format can be read from a read-only directory, without modifying it.
 func TestEachFormatIsRead(t *testing.T) {
 	for _, format := range []uint64{1, 12, 13, uint64(pebble.FormatNewest)} {
 		t.Run(fmt.Sprint(format), func(t *testing.T) {
 			dir := writeDir(t, nil)
 			mhs := writeIndex(t, filepath.Join(dir, "valuestore"), format)
 			before := contentOf(t, dir)
-			var open [2]*Dir // two can read at once
+			var open [2]*Dir // two readers can be open concurrently
 			for i := range open {
 				d, err := Open(dir+"/", "")
 				if err != nil {
@@ -215,7 +216,8 @@ func TestEachFormatIsRead(t *testing.T) {
 	}
 }
 
-// TestTheContextMapSaysWhichRecordCounts: a context that was added again has a new token.
+// TestTheContextMapSaysWhichRecordCounts covers a context that was added again, and so has a new token. Only the record with that token
+// is valid.
 func TestTheContextMapSaysWhichRecordCounts(t *testing.T) {
 	dir, id := writeDir(t, nil), decode(t, p1)
 	writeIndex(t, filepath.Join(dir, "valuestore"), 13)
@@ -240,7 +242,7 @@ func TestTheContextMapSaysWhichRecordCounts(t *testing.T) {
 	}
 }
 
-// TestACopyThatIsNotWholeIsRefused, or found out when the missing part is read.
+// TestACopyThatIsNotWholeIsRefused checks that missing files cause an error, either in Open or when they are read.
 func TestACopyThatIsNotWholeIsRefused(t *testing.T) {
 	for _, missing := range []string{"valuestore/*.sst", "valuestore/MANIFEST-*", "datastore/MANIFEST-*"} {
 		dir := writeDir(t, map[string]string{"/dsInfo/version": "002"})
@@ -265,7 +267,7 @@ func TestACopyThatIsNotWholeIsRefused(t *testing.T) {
 	}
 }
 
-// contentOf reads all files.
+// contentOf returns the contents of all files below dir, by path.
 func contentOf(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	all := make(map[string]string)
@@ -305,8 +307,8 @@ func writeDir(t *testing.T, rows map[string]string) string {
 	return dir
 }
 
-// TestPositionsThatCount: that of a publisher whose chain is to be applied again does not, and one that a
-// frozen daemon has passed without content is replaced by the last one before, of the same publisher.
+// TestPositionsThatCount checks which sync positions are imported. The position of a publisher that needs a resync is ignored. If a
+// frozen daemon has skipped content, the position is the publisher's last ad before the freeze.
 func TestPositionsThatCount(t *testing.T) {
 	const passed, frozenAt = "baguqeeratsm35tbc7ggbqj3hgt4s2lcyzmncs2wzlxalu7gjc7t5kv3l4mbq", "baguqeera3x6jh3cuuwrsvfhnpoteru2lw2jt3o7hws7di472wdwbeuh2haea"
 	ad, other := cid.MustParse(passed), cid.NewCidV1(cid.Raw, cid.MustParse(passed).Hash())
@@ -318,7 +320,8 @@ func TestPositionsThatCount(t *testing.T) {
 			"LastAdvertisement":{"/":"` + passed + `"},"LastAdvertisementTime":"2026-12-01T10:00:00Z","Publisher":"` + p3 + `","FrozenAt":{"/":"` + frozenAt + `"},
 			"ExtendedProviders":{"Providers":[{"PeerID":"` + p2 + `","Metadata":"gBI=","Addrs":[]}],
 				"ContextualProviders":{"�":{"Providers":[],"Override":true,"ContextID":"/w=="},"�":{"Override":true,"ContextID":"/g=="}}}}`,
-		"/registry/pinfo/" + p2: `{"FrozenAt":{"/":"` + other.String() + `"},"FrozenAtTime":"2026-12-02T10:00:00Z","Publisher":"` + p3 + `"}`, // p2 published before
+		// p2 used to be its own publisher.
+		"/registry/pinfo/" + p2: `{"FrozenAt":{"/":"` + other.String() + `"},"FrozenAtTime":"2026-12-02T10:00:00Z","Publisher":"` + p3 + `"}`,
 		"/registry/pinfo/" + p1: `damaged`,
 	})
 	writeIndex(t, filepath.Join(dir, "valuestore"), 13)
@@ -338,7 +341,7 @@ func TestPositionsThatCount(t *testing.T) {
 	if !r.Frozen || len(r.Continued) != 1 || r.Continued[0] != decode(t, p1) || len(r.Providers) != 3 {
 		t.Errorf("registry is %+v", r)
 	}
-	p := r.Providers[2] // the newest is the last
+	p := r.Providers[2] // the newest provider is last
 	if p.ID != decode(t, p3) || len(p.PublisherAddrs) != 1 || len(p.Addrs) != 1 || len(p.Extended.Providers) != 1 || !bytes.Equal(p.Extended.Providers[0].Metadata, []byte{0x80, 0x12}) ||
 		len(p.Contextual) != 2 || p.Contextual[1].ContextID[0] != 0xfe {
 		t.Errorf("provider is %+v", p)
@@ -361,7 +364,7 @@ func TestAProviderWithoutAPublisherAddressIsPolledAtItsOwn(t *testing.T) {
 	}
 }
 
-// TestRefusalsSayWhatToDo for each directory that cannot be imported.
+// TestRefusalsSayWhatToDo checks the error for each kind of directory that cannot be imported.
 func TestRefusalsSayWhatToDo(t *testing.T) {
 	good := writeDir(t, nil)
 	writeIndex(t, filepath.Join(good, "valuestore"), 13)
