@@ -16,10 +16,10 @@ import (
 
 const module = "github.com/signpost-index/signpost"
 
-// packageRow is one of the package table in engineers/packages.md.
+// packageRow is a row of the package table in engineers/packages.md.
 type packageRow struct {
 	may      []string // import patterns, relative to the module
-	reserved []string // parts of import paths that only rows with them may import
+	reserved []string // import path elements that only the packages that list them may import
 }
 
 // readPackageTable returns the rows of the package table by package.
@@ -107,8 +107,7 @@ func TestPackageTableMatchesImports(t *testing.T) {
 	}
 }
 
-// checkImports holds the shipped imports against the table; e2e ships nothing,
-// so its test imports count.
+// checkImports compares a package's imports with the table. For e2e, which has only tests, the test imports count too.
 func checkImports(t *testing.T, name string, r packageRow, p goPackage) {
 	imports := p.Imports
 	if name == "e2e" {
@@ -125,7 +124,7 @@ func checkImports(t *testing.T, name string, r packageRow, p goPackage) {
 	}
 }
 
-// checkReserved holds imports of libraries against the table's last column.
+// checkReserved compares a package's library imports with the table's last column.
 func checkReserved(t *testing.T, table map[string]packageRow, name string, p goPackage) {
 	for owner, r := range table {
 		for _, what := range r.reserved {
@@ -138,7 +137,7 @@ func checkReserved(t *testing.T, table map[string]packageRow, name string, p goP
 	}
 }
 
-// touches says whether an import path has what as consecutive elements.
+// touches reports whether the import path imp contains what as consecutive elements.
 func touches(imp, what string) bool {
 	return strings.Contains("/"+imp+"/", "/"+what+"/")
 }
@@ -148,7 +147,7 @@ func pathMatch(pattern, name string) bool {
 	return err == nil && ok
 }
 
-// TestTopLevelIsFixed: nothing is added to the root of the repository by accident.
+// TestTopLevelIsFixed checks that nothing is added to the root of the repository by accident.
 func TestTopLevelIsFixed(t *testing.T) {
 	out, err := exec.Command("git", "-C", "..", "ls-files").Output()
 	if err != nil {

@@ -9,11 +9,11 @@ import (
 	"testing"
 )
 
-// ownHTTP finds code that makes HTTP clients, or takes those of Go.
+// ownHTTP matches code that creates an HTTP client or uses the default one.
 var ownHTTP = regexp.MustCompile(`\bhttp\.(DefaultClient|DefaultTransport|Get\(|Post\(|PostForm\(|Head\(|Client\{|Transport\{)`)
 
-// TestHTTPClientsComeFromOnePlace: package api makes them, so all parts of a daemon trust the
-// same authorities, and ask members of the pool directly.
+// TestHTTPClientsComeFromOnePlace checks that HTTP clients come from package api. All components of a daemon then trust the same
+// certificate authorities, and connect to pool members directly.
 func TestHTTPClientsComeFromOnePlace(t *testing.T) {
 	others := map[string]string{
 		"api/client.go":                       "makes them",

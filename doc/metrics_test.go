@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestMonitoringNamesMetricsThatExist: a metric on a hand-written page is one.
+// TestMonitoringNamesMetricsThatExist checks that every metric that the docs mention exists.
 func TestMonitoringNamesMetricsThatExist(t *testing.T) {
 	made, found := metricNames(t), 0
 	for _, page := range pages(t) {
@@ -23,8 +23,7 @@ func TestMonitoringNamesMetricsThatExist(t *testing.T) {
 	}
 }
 
-// metricNames reads surface/metrics.txt, which a test in e2e/surface holds against
-// the code.
+// metricNames reads surface/metrics.txt, which a test in e2e/surface compares with the code.
 func metricNames(t *testing.T) (names []string) {
 	t.Helper()
 	list, err := os.ReadFile("surface/metrics.txt")

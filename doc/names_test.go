@@ -11,9 +11,8 @@ import (
 	"testing"
 )
 
-// declared are the names of the code by file, from the root of the repository: functions, types and
-// values as they are, methods and fields with their type before them. Functions also stand with their
-// package before them.
+// declared returns the names that each non-test Go file declares, keyed by the file's path from the repository root. Methods and fields
+// are qualified with their type. Functions appear both with and without their package.
 func declared(t *testing.T) map[string]map[string]bool {
 	t.Helper()
 	files := make(map[string]map[string]bool)
@@ -84,8 +83,8 @@ var (
 	codeName = regexp.MustCompile(`^[A-Za-z]\w*(\.[A-Za-z]\w*)?$`)
 )
 
-// TestArchitectureNamesWhatIsThere: where the page names a file of the code, the names before it in
-// the same sentence or cell are declared there.
+// TestArchitectureNamesWhatIsThere checks each reference to a source file in architecture.md. The names that precede it in the same
+// sentence or table cell must be declared in that file.
 func TestArchitectureNamesWhatIsThere(t *testing.T) {
 	files, count := declared(t), 0
 	prose, _ := split(read(t, "engineers/architecture.md"))

@@ -11,8 +11,8 @@ import (
 	"unicode"
 )
 
-// pages are the documents that people read, from this folder; commands.md is made by
-// cmd/signpost.
+// pages returns the paths of all documentation pages, relative to this directory. They include commands.md, which cmd/signpost
+// generates.
 func pages(t *testing.T) []string {
 	t.Helper()
 	var all []string
@@ -43,14 +43,14 @@ var (
 	heading = regexp.MustCompile(`(?m)^#+ +(.*)$`)
 )
 
-// fenced is a block between fences.
+// fenced is a fenced code block.
 type fenced struct {
 	before   string // the line before it
 	language string
 	text     string
 }
 
-// split is the prose of a page, and the blocks in it.
+// split separates a page into its prose and its code blocks.
 func split(text string) (prose string, blocks []fenced) {
 	var inside *fenced
 	before := ""
@@ -71,7 +71,7 @@ func split(text string) (prose string, blocks []fenced) {
 	return prose, blocks
 }
 
-// anchors are those of a page's headings, as GitHub makes them.
+// anchors returns the anchors that GitHub generates for a page's headings.
 func anchors(text string) []string {
 	var all []string
 	prose, _ := split(text)
@@ -93,8 +93,7 @@ func anchors(text string) []string {
 	return all
 }
 
-// TestLinksLeadSomewhere: a relative link names a file or folder that is there, and
-// what follows # a heading of it.
+// TestLinksLeadSomewhere checks that each relative link names an existing file or directory, and that its fragment names a heading.
 func TestLinksLeadSomewhere(t *testing.T) {
 	count := 0
 	for _, page := range pages(t) {
@@ -128,8 +127,8 @@ var (
 	shown = regexp.MustCompile("(?m)^ *(bin/)?signpost [a-z]|^ *curl |^ *go run |^ *make ")
 )
 
-// TestEachBlockOfCommandsIsMarked: what a reader is shown to type is run by a test of
-// e2e, or says why not.
+// TestEachBlockOfCommandsIsMarked checks that each block of commands is marked either to be run by an e2e test, or with the reason why
+// not.
 func TestEachBlockOfCommandsIsMarked(t *testing.T) {
 	run := 0
 	for _, page := range pages(t) {
@@ -139,7 +138,7 @@ func TestEachBlockOfCommandsIsMarked(t *testing.T) {
 		_, blocks := split(read(t, page))
 		for _, b := range blocks {
 			if b.language != "sh" && (b.language != "" || !shown.MatchString(b.text)) {
-				continue // an answer, a drawing
+				continue // output or a diagram
 			}
 			switch {
 			case b.language == "":
@@ -156,7 +155,7 @@ func TestEachBlockOfCommandsIsMarked(t *testing.T) {
 	}
 }
 
-// usage is what commands.md says of each command: its section, by name.
+// usage returns the section of commands.md for each command, by name.
 func usage(t *testing.T) map[string]string {
 	t.Helper()
 	all := make(map[string]string)
@@ -173,7 +172,7 @@ var (
 	flagInText = regexp.MustCompile(`(?:^|[\s\[(])(--[a-z][a-z0-9-]*)`)
 )
 
-// TestCommandsThatAreShownExist: each command on a page is one, with flags that it has.
+// TestCommandsThatAreShownExist checks that every command and flag that the docs show exists.
 func TestCommandsThatAreShownExist(t *testing.T) {
 	commands, count := usage(t), 0
 	for _, page := range pages(t) {
@@ -201,7 +200,7 @@ func TestCommandsThatAreShownExist(t *testing.T) {
 	}
 }
 
-// checkCommand looks command up by as many of its words as name one.
+// checkCommand finds the longest prefix of command that names a command, and checks that this command has the given flags.
 func checkCommand(t *testing.T, commands map[string]string, page, command string) {
 	t.Helper()
 	words := strings.FieldsFunc(command, func(r rune) bool { return r == ' ' || r == ',' })
@@ -223,14 +222,14 @@ func checkCommand(t *testing.T, commands map[string]string, page, command string
 	}
 }
 
-// examples are Go files whose code pages show.
+// examples lists the Go files from which the docs quote code.
 var examples = []string{
 	"../api/find/example_test.go", "../api/routing/example_test.go", "../api/frontend/example_test.go",
 	"../indexer/example_test.go", "../ingest/publish/example_test.go", "../ingest/ipnisync/ipnihttp/example_test.go",
 }
 
-// TestGoThatIsShownCompiles: a block of Go on a page stands in an example, which the
-// compiler has seen. How far it is indented does not matter.
+// TestGoThatIsShownCompiles checks that each Go block in the docs appears in an example, and therefore compiles. Indentation is
+// ignored.
 func TestGoThatIsShownCompiles(t *testing.T) {
 	flat := func(text string) string {
 		var lines []string
@@ -253,7 +252,7 @@ func TestGoThatIsShownCompiles(t *testing.T) {
 	}
 }
 
-// TestEachVerdictOfAProbeIsExplained to programs; signpost announce --probe tells people what to do.
+// TestEachVerdictOfAProbeIsExplained checks that wire.md documents every problem code of a probe.
 func TestEachVerdictOfAProbeIsExplained(t *testing.T) {
 	page := read(t, "reference/wire.md")
 	found := regexp.MustCompile(`Problem = "([a-z-]+)"`).FindAllStringSubmatch(read(t, "../ingest/ipnisync/ipnihttp/problem.go"), -1)

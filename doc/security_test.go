@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// TestEachThreatHasItsTest: every row of the table of threats names a test or a make
-// target that is there.
+// TestEachThreatHasItsTest checks that every row of the table of threats names an existing test or make target.
 func TestEachThreatHasItsTest(t *testing.T) {
 	doc, err := os.ReadFile("engineers/threats.md")
 	if err != nil {

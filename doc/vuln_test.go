@@ -16,8 +16,7 @@ import (
 
 var vulnFile = flag.String("vuln", "", "what govulncheck -format json said of the whole module; see make vuln")
 
-// hole is a message of govulncheck's, as far as it says that our code calls what is
-// vulnerable.
+// hole is the part of a govulncheck message that shows whether our code calls a vulnerable function.
 type hole struct {
 	Finding *struct {
 		OSV   string `json:"osv"`
@@ -26,7 +25,7 @@ type hole struct {
 	}
 }
 
-// holes are the known holes our code comes to, with where they are.
+// holes returns the vulnerabilities that our code reaches, each with its package and version.
 func holes(r io.Reader) (map[string]string, error) {
 	found := make(map[string]string)
 	d := json.NewDecoder(r)
@@ -45,7 +44,7 @@ func holes(r io.Reader) (map[string]string, error) {
 	}
 }
 
-// accepted are the holes that threats.md says do not reach us.
+// accepted returns the vulnerabilities that threats.md explains as not affecting us.
 func accepted(t *testing.T) map[string]bool {
 	doc, err := os.ReadFile("engineers/threats.md")
 	if err != nil {
@@ -60,8 +59,7 @@ func accepted(t *testing.T) map[string]bool {
 	return ids
 }
 
-// judge says what is wrong about the holes found: those nobody has looked at, and
-// those looked at that are no more.
+// judge returns a message for each vulnerability that is found but not accepted, or accepted but no longer found.
 func judge(found map[string]string, accepted map[string]bool) (wrong []string) {
 	for _, id := range slices.Sorted(maps.Keys(found)) {
 		if !accepted[id] {
@@ -76,7 +74,7 @@ func judge(found map[string]string, accepted map[string]bool) (wrong []string) {
 	return wrong
 }
 
-// TestKnownHolesAreLookedAt judges what make vuln has found, or an example of it.
+// TestKnownHolesAreLookedAt checks the findings of `make vuln`. Without them, it checks an example.
 func TestKnownHolesAreLookedAt(t *testing.T) {
 	ids := accepted(t)
 	if *vulnFile != "" {
