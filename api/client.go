@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/signpost-index/signpost/api/internal/deadconn"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/internal/userinput"
@@ -74,8 +75,7 @@ func newTransport(proxy func(*http.Request) (*url.URL, error)) *http.Transport {
 // plainHost is a RoundTripper that removes the trailing dot of a fully qualified name from the Host header, because
 // many servers and proxies do not recognize their name with the dot.
 //
-// plainHost also fails requests to names under .invalid (RFC 6761) without a DNS query. The assigner uses such names as
-// placeholders for lost indexers.
+// plainHost also refuses a request to a lost indexer, so that it causes no DNS query and discloses no token.
 type plainHost struct {
 	*http.Transport
 	guard *deadconn.Guard // sends requests through Transport
@@ -83,11 +83,11 @@ type plainHost struct {
 
 func (p plainHost) RoundTrip(r *http.Request) (*http.Response, error) {
 	name := r.URL.Hostname()
-	if strings.HasSuffix(name, ".invalid.") {
+	if lost.IsURL(name) {
 		if r.Body != nil {
 			_ = r.Body.Close() // required of a RoundTripper
 		}
-		return nil, &net.DNSError{Err: "no such host", Name: name, IsNotFound: true}
+		return nil, lost.ErrNoAddress
 	}
 	if strings.HasSuffix(name, ".") && (r.Host == "" || r.Host == r.URL.Host) {
 		r = r.WithContext(r.Context()) // copy r, because a RoundTripper must not modify the request

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/httpclients"
 )
 
@@ -61,16 +62,15 @@ func TestMembersOfAPoolAreAskedDirectly(t *testing.T) {
 	}
 }
 
-// TestNoServerIsAskedForALostMember: neither one of DNS nor another.
 func TestNoServerIsAskedForALostMember(t *testing.T) {
 	hc := NewHTTPClient()
 	hc.Transport.(plainHost).DialContext = func(_ context.Context, _, addr string) (net.Conn, error) {
 		t.Errorf("dialled %s", addr)
 		return nil, net.ErrClosed
 	}
-	resp, err := hc.Post("http://12d3koow.invalid./", "text/plain", strings.NewReader("body"))
-	if no := (*net.DNSError)(nil); !errors.As(err, &no) || !no.IsNotFound {
-		t.Errorf("got %v, %v", resp, err)
+	resp, err := hc.Post(lost.Indexer("12D3KooW").URL(), "text/plain", strings.NewReader("body"))
+	if !errors.Is(err, lost.ErrNoAddress) {
+		t.Errorf("got %v, %v; want %v", resp, err, lost.ErrNoAddress)
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pages"
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/service/states"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -63,7 +64,11 @@ func (a *Assigner) handler() http.Handler {
 	mux.HandleFunc(PoolPath, func(w http.ResponseWriter, r *http.Request) { a.servePool(w, r, false) })
 	status := adstatus.NewPool(func() (all []adstatus.Indexer) {
 		for _, s := range a.pool.Members(time.Now()) {
-			all = append(all, adstatus.Indexer{Find: s.Find, Ingest: s.Ingest, Joining: s.New})
+			ix := adstatus.Indexer{Find: s.Find, Ingest: s.Ingest, Joining: s.New}
+			if s.LostDisk {
+				ix.Absent = lost.Of(s.ID()).Name()
+			}
+			all = append(all, ix)
 		}
 		return all
 	}, a.http).Awaiting(a.pool.Awaits)
@@ -187,7 +192,7 @@ type CoveredMember struct {
 func (a *Assigner) coverage(now time.Time) PoolCoverage {
 	c := PoolCoverage{Version: a.pool.Version(), Members: []CoveredMember{}}
 	for _, s := range a.pool.Members(now) {
-		m := CoveredMember{Find: s.Find, State: s.State, AsOf: s.ReadAt, Publishers: []admin.CoveredPublisher{}}
+		m := CoveredMember{Find: s.Listed().Find, State: s.State, AsOf: s.ReadAt, Publishers: []admin.CoveredPublisher{}}
 		if s.Moved != "" { // the indexer has moved: frontends can ignore this address once they query the new one
 			m.ID, m.Known, m.AsOf = s.Moved, true, cmp.Or(s.ReadAt, s.Failing)
 		} else if !s.Expected.IsZero() {

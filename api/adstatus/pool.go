@@ -48,7 +48,13 @@ type Indexer struct {
 	// Joining is true while some frontends may not know the indexer yet. Those frontends would answer "not found" for
 	// content that only this indexer has, so the pool does not report that content as indexed.
 	Joining bool
+	// Absent is set instead of the URLs for a member that has no server, such as a lost indexer. The member is not queried,
+	// and each answer is partial, with this text in PartialError.Missing.
+	Absent string
 }
+
+// errAbsent is used in place of the response from a member that has no server (see Indexer.Absent).
+var errAbsent = errors.New("there is no server to ask")
 
 // errJoining is used in place of the response from a new indexer that some frontends may not know yet (see
 // Indexer.Joining). The pool's answer is then marked partial, and does not include that indexer's progress.
@@ -276,7 +282,7 @@ func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Index
 		if lacks, ok := errors.AsType[*find.PartialError](err); ok {
 			missing = append(missing, lacks.Missing...)
 		} else if err != nil {
-			missing = append(missing, indexers[n].Find)
+			missing = append(missing, cmp.Or(indexers[n].Absent, indexers[n].Find))
 			continue
 		}
 		answers = append(answers, got[n])
@@ -292,6 +298,10 @@ func askAll[T any](ctx context.Context, p *Pool, ask func(context.Context, Index
 // hung indexer does not delay every answer. The request continues in the background until its deadline, to find out
 // whether the indexer has recovered.
 func askOne[T any](ctx context.Context, p *Pool, ix Indexer, ask func(context.Context, Indexer) (T, error)) (T, error) {
+	if ix.Absent != "" {
+		var none T
+		return none, errAbsent
+	}
 	run := func(ctx context.Context) (T, error) {
 		start := time.Now()
 		answer, err := ask(ctx, ix)

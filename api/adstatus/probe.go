@@ -66,6 +66,10 @@ func (p *Pool) Probe(ctx context.Context, id peer.ID) (found Probed, err error) 
 	defer cancel()
 	err = ErrNoAddress
 	for _, ix := range p.indexers() {
+		if ix.Absent != "" {
+			err = errors.Join(find.ErrUnavailable, errAbsent)
+			continue
+		}
 		perr := p.ask(ctx, ix.Find, fetch.Ask{Method: http.MethodPost, Path: ProbePath + id.String()}, &found)
 		switch status := fetch.StatusOf(perr); {
 		case perr == nil:

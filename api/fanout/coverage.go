@@ -37,6 +37,10 @@ type coverage struct {
 	// moved is the set of backend addresses that are obsolete, because the same indexer has since responded at another
 	// address. This happens in Kubernetes.
 	moved map[string]bool
+	// starting lists the addresses at which a restarting indexer is expected. They have no content of their own, so lookups
+	// are complete without them until startingUntil.
+	starting      []string
+	startingUntil time.Time
 	// versions maps a backend's name to the version of its roles and stored chain ranges.
 	versions map[string]string
 	// supply lists, for each publisher, the content that each backend stores. It includes only backends whose reports
@@ -157,6 +161,9 @@ func (c *coverage) completeWithout(unresponsive []string, now time.Time) bool {
 		unresponsive = append(restarted, unresponsive...)
 		slices.Sort(unresponsive)
 		unresponsive = slices.Compact(unresponsive)
+	}
+	if !now.After(c.startingUntil) {
+		unresponsive = slices.DeleteFunc(unresponsive, func(name string) bool { return slices.Contains(c.starting, name) })
 	}
 	for _, name := range unresponsive {
 		if now.After(c.frozen[name].until) && now.After(c.replicated[name].until) {

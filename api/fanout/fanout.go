@@ -164,15 +164,18 @@ func (f *Finder) SetCacheFor(d time.Duration) {
 // clearCache clears the cache. The caller must hold f.updateMu.
 func (f *Finder) clearCache() { f.answers.Store(newAnswerCache(f.answers.Load().keepFor)) }
 
-// SetBackends replaces the backends. Lookups in flight continue with the backends that they started with.
-func (f *Finder) SetBackends(backends []Backend) {
+// SetBackends is SetMembers for a pool that consists only of the given backends.
+func (f *Finder) SetBackends(backends []Backend) { f.SetMembers(Members{Backends: backends}) }
+
+// SetMembers replaces the members. Lookups in flight continue with the members that they started with.
+func (f *Finder) SetMembers(members Members) {
 	f.updateMu.Lock()
 	defer f.updateMu.Unlock()
 	before := f.links.Load().all
 	after := &links{by: make(map[Filter]*link)}
 	_, looks := f.filters.(Looker)
 	working := slices.ContainsFunc(before, func(l *link) bool { return l.lastResponse.Load() != nil })
-	for _, b := range backends {
+	for _, b := range members.Backends {
 		l := newLink(b, f.onBreakerChange)
 		if working {
 			l.addedAt = time.Now()
@@ -197,15 +200,21 @@ func (f *Finder) SetBackends(backends []Backend) {
 			after.by[l.filter] = l
 		}
 	}
+	absent := members.absentLinks()
+	after.all = append(after.all, absent...)
+	after.plain = append(after.plain, absent...)
 	f.updateCoverage(after)
 	f.links.Store(after)
 	f.clearCache()
 	for _, old := range before {
-		if !slices.ContainsFunc(backends, func(b Backend) bool { return b.Name == old.Name }) {
+		if !slices.ContainsFunc(after.all, func(l *link) bool { return l.Name == old.Name }) {
 			f.metrics.forget(old.Name)
 		}
 	}
-	f.metrics.backends.Set(float64(len(backends)))
+	for _, l := range absent {
+		f.metrics.open.WithLabelValues(l.Name).Set(1) // dashboards show it among the backends that do not answer
+	}
+	f.metrics.backends.Set(float64(len(after.all)))
 }
 
 // Ready reports whether any backend has responded within the last 10 s. If none has, the returned string names the

@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
@@ -162,12 +163,13 @@ func (f *Finder) updateCoverage(set *links) {
 		return moved[h.Backend]
 	})
 	for _, l := range links {
-		if _, reported := moved[l.Name]; !reported && isRedundantPlaceholder(l.Name, all) {
+		if _, reported := moved[l.Name]; !reported && l.presence == absentLost && hasSilentAddress(l.lost, all) {
 			moved[l.Name] = true
 		}
 	}
-	c := newCoverage(append(all, reportsForNewAddresses(links, f.lastReports, moved, now)...), now)
+	c := newCoverage(all, now)
 	c.moved = moved
+	c.starting, c.startingUntil = startingAddresses(links, f.lastReports, moved, now)
 	c.stale = f.lags.update(all, now)
 	for _, h := range all {
 		if _, supplies := c.versions[h.Backend]; supplies {
@@ -189,25 +191,23 @@ func (f *Finder) updateCoverage(set *links) {
 	f.metrics.spare.Set(float64(spare))
 }
 
-// isRedundantPlaceholder reports whether the named backend is only a placeholder for an unresponsive indexer that
-// already has a report in the given list.
+// hasSilentAddress reports whether a lost indexer still has a report under its former address, which no longer responds.
 //
-// When an indexer is lost, the assigner lists it under a placeholder URL that is derived from the indexer's ID. A
-// frontend receives that URL a few seconds before it receives a report of the content for that URL. In the meantime,
-// the report for the indexer's former address describes the same content, so the placeholder can be ignored.
-func isRedundantPlaceholder(name string, all []Holdings) bool {
+// A frontend learns that an indexer is lost a few seconds before it receives the assigner's report of the lost content. In
+// the meantime, the report for the former address describes that content, so the loss is not a second failure.
+func hasSilentAddress(indexer lost.Indexer, all []Holdings) bool {
 	return slices.ContainsFunc(all, func(h Holdings) bool {
-		return h.silent && h.Coverage.ID != "" && name == holdings.LostURL(h.Coverage.ID)
+		return h.silent && h.Coverage.ID != "" && indexer.Is(lost.Of(h.Coverage.ID))
 	})
 }
 
-// reportsForNewAddresses returns an empty report for each address that is probably the new address of a restarting
-// indexer, so that lookups are complete without that address. In Kubernetes, a restarted indexer gets its new address
-// before it answers there, and the report for its old address still describes its content.
+// startingAddresses returns the addresses that are probably the new address of a restarting indexer, and until when lookups
+// are complete without them. In Kubernetes, a restarted indexer gets its new address before it answers there, and the report
+// for its old address still describes its content.
 //
 // An address qualifies if DNS has added it and it has never answered, but only while another backend is restarting or
 // has crashed.
-func reportsForNewAddresses(links []*link, all []Holdings, moved map[string]bool, now time.Time) (empty []Holdings) {
+func startingAddresses(links []*link, all []Holdings, moved map[string]bool, now time.Time) (names []string, until time.Time) {
 	var valid time.Duration
 	for _, h := range all {
 		switch {
@@ -220,8 +220,8 @@ func reportsForNewAddresses(links []*link, all []Holdings, moved map[string]bool
 	for _, l := range links {
 		reported := slices.ContainsFunc(all, func(h Holdings) bool { return h.Backend == l.Name })
 		if valid > 0 && l.joined && l.lastResponse.Load() == nil && !reported {
-			empty = append(empty, Holdings{Backend: l.Name, AsOf: now, HeldFor: valid, Coverage: admin.Coverage{Frozen: true}})
+			names = append(names, l.Name)
 		}
 	}
-	return empty
+	return names, now.Add(valid)
 }

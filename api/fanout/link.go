@@ -10,6 +10,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/process"
 )
 
@@ -23,6 +24,9 @@ type link struct {
 	client *find.Client
 	// process identifies the backend's current process. It is nil if the Teller cannot tell.
 	process *process.Server
+	// presence says whether there is a server. lost identifies the indexer if that is absentLost.
+	presence presence
+	lost     lost.Indexer
 	*state
 }
 
@@ -140,6 +144,9 @@ func isBackendFailure(err error) bool {
 // callWithBreaker calls the given function, which queries the backend, and reports the outcome to the circuit breaker.
 // If the breaker is open, it returns errOpen without calling the function.
 func (l *link) callWithBreaker(do func() error) error {
+	if l.presence != present {
+		return errAbsent
+	}
 	done, err := l.breaker.Allow()
 	if err != nil {
 		return errOpen
@@ -162,6 +169,9 @@ func (l *link) callWithBreaker(do func() error) error {
 
 // callUnrecorded is like callWithBreaker, but does not report the outcome to the circuit breaker.
 func (l *link) callUnrecorded(do func() error) error {
+	if l.presence != present {
+		return errAbsent
+	}
 	if l.breaker.State() == gobreaker.StateOpen {
 		return errOpen
 	}

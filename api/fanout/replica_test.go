@@ -14,7 +14,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // replica is holds for a backend of a pool with two replicas that is not frozen.
@@ -210,19 +209,23 @@ func TestANewAddressStandsForACrashedReplica(t *testing.T) {
 	})
 }
 
-func TestThePlaceholderOfALostIndexerIsNoSecondFailure(t *testing.T) {
+func TestALostIndexerIsNoSecondFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, a, b, _ := followTwo(t)
-		lost, other := holdings.LostURL("a"), holdings.LostURL("c")
-		backends := []Backend{{"a", &actor{}, a}, {"b", &actor{}, b}, {lost, &actor{}, nil}, {other, &actor{}, nil}}
+		members := Members{
+			Backends: []Backend{{"a", &actor{}, a}, {"b", &actor{}, b}},
+			Lost:     []string{peer.ID("a").String(), peer.ID("c").String()},
+		}
+		lost, other := members.Absent()[0], members.Absent()[1]
 		without := func(names ...string) bool { return f.coverage.Load().completeWithout(names, time.Now()) }
-		if f.SetBackends(backends); without(lost) {
-			t.Error("the placeholder is dispensable although its former address responds")
+		f.SetMembers(members)
+		if without(lost) {
+			t.Error("the lost indexer is dispensable although its former address responds")
 		}
 		a.down.Store(true)
 		time.Sleep(holdingsEvery)
 		if !without("a", lost) || without("a", other) {
-			t.Errorf("dispensable with its own placeholder: %v, with another: %v; want true, false", without("a", lost), without("a", other))
+			t.Errorf("dispensable if it is lost: %v, if another is: %v; want true, false", without("a", lost), without("a", other))
 		}
 	})
 }

@@ -10,10 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/fetch"
 )
 
@@ -62,6 +65,7 @@ type poolAnswer struct {
 }
 
 type poolMember struct {
+	ID           peer.ID
 	Find, Ingest string
 	Publishers   int
 	Error        string
@@ -166,8 +170,12 @@ func (a *assignerLink) pollHoldings(ctx context.Context) error {
 		if m.Known && !m.Plain && !m.AsOf.IsZero() {
 			// Add a second, because the Date header is truncated to seconds.
 			age := max(clock.Add(time.Second).Sub(m.AsOf), 0)
+			name := strings.TrimRight(m.Find, "/")
+			if ix, isLost := lost.FromURL(m.Find, m.ID); isLost {
+				name = ix.Name()
+			}
 			held = append(held, fanout.Holdings{
-				Backend: strings.TrimRight(m.Find, "/"), AsOf: asked.Add(-age), Rough: true,
+				Backend: name, AsOf: asked.Add(-age), Rough: true,
 				HeldFor:  time.Duration(min(m.HeldSeconds, admin.MaxHold.Seconds()) * float64(time.Second)),
 				Coverage: m.Coverage,
 			})

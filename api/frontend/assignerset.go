@@ -46,7 +46,7 @@ type assignerSet struct {
 
 	mu         sync.Mutex
 	discovered []*assignerLink
-	relayed    []adstatus.Indexer // the members that indexers have named; see relayMembers
+	relayed    memberList // the members that indexers have named; see relayMembers
 }
 
 // links returns the configured assigners, followed by the discovered ones.
@@ -193,7 +193,7 @@ func (f *Frontend) newAssignerSet() (*assignerSet, error) {
 		log:      f.log,
 		file:     assignersFile(f.cfg.FilterDir),
 		report:   f.report,
-		indexers: func() []adstatus.Indexer { return *f.asked.Load() },
+		indexers: func() []adstatus.Indexer { return f.asked.Load().indexers },
 		polled:   f.polled,
 	}
 	for _, u := range f.cfg.assignerURLs() {

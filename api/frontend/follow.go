@@ -51,7 +51,7 @@ func (f *Frontend) findMembers(ctx context.Context) error {
 	}
 	if f.assigners != nil {
 		if len(f.cfg.Members) == 0 && f.file == nil {
-			f.assigned = []adstatus.Indexer{{Find: incompleteListURL}}
+			f.assigned.incomplete = true
 		}
 		fromFile := f.members()
 		f.asked.Store(&fromFile) // if no assigner responds, discovery asks these indexers for other assigners
@@ -87,9 +87,9 @@ func (f *Frontend) followMembers(ctx context.Context) error {
 		case <-f.polled:
 			f.useAssigners()
 		}
-		if now := f.members(); ctx.Err() == nil && !slices.Equal(now, *f.asked.Load()) {
+		if now := f.members(); ctx.Err() == nil && !now.equal(*f.asked.Load()) {
 			f.setIndexers(now)
-			f.log.Info("pool changed", "indexers", len(now))
+			f.log.Info("pool changed", "indexers", len(now.indexers), "lost", len(now.lost), "incomplete", now.incomplete)
 		}
 	}
 }
@@ -99,9 +99,7 @@ func (f *Frontend) followMembers(ctx context.Context) error {
 func (f *Frontend) applyPoolFile(ctx context.Context, lines []admin.PoolLine) error {
 	f.names.LookUp(ctx, lines)
 	before := *f.asked.Load()
-	added := slices.DeleteFunc(indexersOf(f.names.Members(lines)), func(ix adstatus.Indexer) bool {
-		return slices.ContainsFunc(before, func(b adstatus.Indexer) bool { return b.Find == ix.Find })
-	})
+	added := slices.DeleteFunc(listOf(f.names.Members(lines)).indexers, func(ix adstatus.Indexer) bool { return before.has(ix.Find) })
 	_, wrong := fetch.All(added, maxConcurrentProbes, func(ix adstatus.Indexer) (*find.Client, error) {
 		client, err := find.NewClient(ix.Find, f.http)
 		if err == nil {
@@ -127,7 +125,7 @@ func (f *Frontend) applyPoolFile(ctx context.Context, lines []admin.PoolLine) er
 // the address before that promise expires.
 func (f *Frontend) vanishedFor() time.Duration {
 	switch {
-	case len(f.assigned) == 0:
+	case f.assigned.equal(memberList{}):
 		return vanishedFor
 	case time.Since(f.completeAt) < confirmedRetention:
 		return confirmedRetention
@@ -141,48 +139,32 @@ func (f *Frontend) useAssigners() {
 	f.relayed = f.assigners.relayedMembers() // read first, because it is cleared after an assigner has responded
 	states, now := statesOf(f.assigners.links()), time.Now()
 	f.assigned = assignedIndexers(states, f.assigned, now)
-	switch known := withoutPlaceholder(f.assigned); {
-	case len(known) == len(f.assigned) && slices.ContainsFunc(states, assignerState.responds):
+	switch {
+	case !f.assigned.incomplete && slices.ContainsFunc(states, assignerState.responds):
 		f.completeAt = now
 	case now.Sub(f.completeAt) < failoverGrace:
-		// An assigner that has just restarted may report an incomplete pool for a few seconds. Omit the
-		// incompleteListURL placeholder during that time, so that misses do not become 503. The frontend still queries
-		// every indexer of the last complete list, just as it does when no assigner responds.
-		f.assigned = known
+		// An assigner that has just restarted may report an incomplete pool for a few seconds. Ignore that,
+		// so that misses do not become 503. The frontend still queries every indexer of the last complete list, just as
+		// it does when no assigner responds.
+		f.assigned.incomplete = false
 	}
 }
 
 // members returns the indexers from the pool file, the configuration and the assigners, without duplicates.
-func (f *Frontend) members() []adstatus.Indexer {
-	return concatUnique(indexersOf(f.names.Members(f.lines)), indexersOf(f.cfg.Members), f.assigned, f.relayed)
-}
-
-// concatUnique concatenates lists, keeping only the first entry for each find URL.
-func concatUnique(lists ...[]adstatus.Indexer) (all []adstatus.Indexer) {
-	known := make(map[string]bool)
-	for _, ix := range slices.Concat(lists...) {
-		if !known[ix.Find] {
-			known[ix.Find] = true
-			all = append(all, ix)
-		}
-	}
-	return all
+func (f *Frontend) members() memberList {
+	return union(listOf(f.names.Members(f.lines)), listOf(f.cfg.Members), f.assigned, f.relayed)
 }
 
 // setIndexers replaces the set of indexers to query. It sets up the filters of new indexers before it queries them, and
 // disconnects from indexers that have left.
-func (f *Frontend) setIndexers(indexers []adstatus.Indexer) {
-	f.asked.Store(&indexers)
+func (f *Frontend) setIndexers(members memberList) {
+	f.asked.Store(&members)
 	var urls []string
 	var backends []fanout.Backend
-	named := indexersOf(f.names.Members(slices.DeleteFunc(slices.Clone(f.lines), func(l admin.PoolLine) bool { return l.Name() == "" })))
-	var listed []string
-	for _, ix := range indexers {
-		listed = append(listed, ix.Find)
-	}
-	processes := f.processes.Set(listed)
-	for _, ix := range indexers {
-		b, err := f.backendAt(&f.indexers, ix.Find, teller{fromDNS: slices.Contains(named, ix), process: processes[ix.Find]})
+	named := listOf(f.names.Members(slices.DeleteFunc(slices.Clone(f.lines), func(l admin.PoolLine) bool { return l.Name() == "" })))
+	processes := f.processes.Set(members.urls())
+	for _, ix := range members.indexers {
+		b, err := f.backendAt(&f.indexers, ix.Find, teller{fromDNS: slices.Contains(named.indexers, ix), process: processes[ix.Find]})
 		if err != nil {
 			f.log.Error("ignoring an invalid backend", "backend", ix.Find, "err", err)
 			continue
@@ -192,7 +174,7 @@ func (f *Frontend) setIndexers(indexers []adstatus.Indexer) {
 	if f.filters != nil {
 		f.filters.Set(urls)
 	}
-	f.finder.SetBackends(backends)
+	f.finder.SetMembers(members.withBackends(backends))
 	f.disconnectOthers(&f.indexers, backends)
 }
 

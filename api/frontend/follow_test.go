@@ -18,7 +18,6 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/cluster/members"
@@ -47,7 +46,7 @@ func TestAMemberThatJoinsIsAskedBeforeOthersLetGo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := len(*f.asked.Load()); n != 1 {
+	if n := len(f.asked.Load().indexers); n != 1 {
 		t.Fatalf("%d indexers at the start, want 1", n)
 	}
 	<-members
@@ -55,7 +54,7 @@ func TestAMemberThatJoinsIsAskedBeforeOthersLetGo(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- f.Run(ctx) }()
-	for end := time.Now().Add(frontendPollInterval / 2); len(*f.asked.Load()) < 2; time.Sleep(10 * time.Millisecond) {
+	for end := time.Now().Add(frontendPollInterval / 2); len(f.asked.Load().indexers) < 2; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("the new indexer is not asked until the pool is read again")
 		}
@@ -113,8 +112,8 @@ func TestWhatAnUnknownMemberMayHaveIsNotCalledAbsent(t *testing.T) {
 	}{
 		{`{"Members":[{"Find":"http://a"},{"Find":"http://b"}]}`, []string{"http://a", "http://b"}, true},
 		{`{"Members":[{"Find":"http://a"}],"Incomplete":true}`, []string{"http://a", "http://b"}, true},
-		{`{"Members":[{"Find":"http://a"}],"Incomplete":true}`, []string{"http://a", "http://b", incompleteListURL}, false},
-		{`{"Members":[{"Find":"http://a"},{"Find":"http://c"}],"Incomplete":true}`, []string{"http://a", "http://c", "http://b", incompleteListURL}, false},
+		{`{"Members":[{"Find":"http://a"}],"Incomplete":true}`, []string{"http://a", "http://b", incompleteMark}, false},
+		{`{"Members":[{"Find":"http://a"},{"Find":"http://c"}],"Incomplete":true}`, []string{"http://a", "http://c", "http://b", incompleteMark}, false},
 		{`{"Members":[{"Find":"http://a"}]}`, []string{"http://a"}, true},
 	} {
 		pool.assigner = c.says
@@ -124,7 +123,7 @@ func TestWhatAnUnknownMemberMayHaveIsNotCalledAbsent(t *testing.T) {
 		f.assigners.configured[0].pollPool(t.Context(), "")
 		f.useAssigners()
 		f.setIndexers(f.members())
-		if got := *f.asked.Load(); !slices.EqualFunc(got, c.asked, func(ix adstatus.Indexer, u string) bool { return ix.Find == u }) {
+		if got := describeList(*f.asked.Load()); !slices.Equal(got, c.asked) {
 			t.Errorf("%s: it asks %v, want %v", c.says, got, c.asked)
 		}
 		var missing *find.PartialError
@@ -210,7 +209,7 @@ func TestAnAddressThatLeftDNSAndThePoolIsDroppedQuickly(t *testing.T) {
 					f.useAssigners()
 					f.names.LookUp(t.Context(), f.lines)
 				}
-				queried := slices.ContainsFunc(f.members(), func(ix adstatus.Indexer) bool { return ix.Find == "http://10.0.0.2:80" })
+				queried := f.members().has("http://10.0.0.2:80")
 				if queried != c.wantQueried {
 					t.Errorf("the address is queried after 10 s: %v, want %v", queried, c.wantQueried)
 				}

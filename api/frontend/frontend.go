@@ -35,7 +35,6 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/find/deny"
@@ -149,14 +148,14 @@ type Frontend struct {
 	frontends backendSet // connections to the other frontends
 	closeIdle func()     // closes the HTTP client's idle connections
 
-	processes  *process.Tracker                   // notices restarts of indexers
-	asked      atomic.Pointer[[]adstatus.Indexer] // the indexers that are currently queried
-	lines      []admin.PoolLine                   // content of the pool file; owned by followMembers
-	assigned   []adstatus.Indexer                 // listed by the assigners; owned by followMembers
-	relayed    []adstatus.Indexer                 // named by indexers while no assigner responds; owned by followMembers
-	completeAt time.Time                          // when an assigner last listed all indexers; owned by followMembers
-	reload     chan struct{}                      // signalled by Reload; capacity 1
-	polled     chan struct{}                      // signalled after each poll of an assigner; capacity 1
+	processes  *process.Tracker           // notices restarts of indexers
+	asked      atomic.Pointer[memberList] // the members that lookups currently use
+	lines      []admin.PoolLine           // content of the pool file; owned by followMembers
+	assigned   memberList                 // listed by the assigners; owned by followMembers
+	relayed    memberList                 // named by indexers while no assigner responds; owned by followMembers
+	completeAt time.Time                  // when an assigner last listed all indexers; owned by followMembers
+	reload     chan struct{}              // signalled by Reload; capacity 1
+	polled     chan struct{}              // signalled after each poll of an assigner; capacity 1
 }
 
 // Open creates a frontend. It reads the pool file, and asks DNS and the assigners for the indexers, but serves nothing
@@ -180,6 +179,7 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	f := &Frontend{cfg: cfg, log: cfg.Logger, http: hc, registry: prometheus.NewRegistry()}
 	f.reload = make(chan struct{}, 1)
 	f.polled = make(chan struct{}, 1)
+	f.asked.Store(new(memberList))
 	f.started = time.Now()
 	f.lookups.From = f.registry
 	if f.id, err = peer.IDFromPrivateKey(key); err != nil {

@@ -1,6 +1,7 @@
 package frontend
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"slices"
@@ -40,7 +41,7 @@ func (f *Frontend) handler() http.Handler {
 		Frontend: true, CachePolicy: f.cfg.CachePolicy, Health: f.ready, Logger: f.log, Registerer: f.registry, Version: f.cfg.Version,
 	})
 	h = follow.NewFeed(answers.Providers).Handler(h)
-	h = metering.Handler(metering.NewPool(f.indexerURLs, f.http).Report, h)
+	h = metering.Handler(f.countsOf(metering.NewPool(func() []string { return f.asked.Load().urls() }, f.http)), h)
 	h = api.Below("/routing/",
 		routing.NewHandler(answers, routing.Config{CachePolicy: f.cfg.CachePolicy, Logger: f.log, Registerer: f.registry}), h)
 	h = api.Below(blockcheck.Path, f.visitors.Handler(blockcheck.NewHandler(answers, f.cfg.AllowPrivate)), h)
@@ -58,19 +59,27 @@ func (f *Frontend) handler() http.Handler {
 
 // statusSources returns the indexers to ask for the status of advertisements.
 func (f *Frontend) statusSources() []adstatus.Indexer {
-	indexers := slices.Clone(*f.asked.Load())
+	members := f.asked.Load()
+	indexers := slices.Clone(members.indexers)
 	for i := range indexers {
 		indexers[i].Joining = f.finder.Joining(indexers[i].Find)
+	}
+	for _, name := range members.absent() {
+		indexers = append(indexers, adstatus.Indexer{Absent: name})
 	}
 	return indexers
 }
 
-// indexerURLs returns the base URLs of the indexers' find APIs.
-func (f *Frontend) indexerURLs() (urls []string) {
-	for _, ix := range *f.asked.Load() {
-		urls = append(urls, ix.Find)
+// countsOf returns a function that reports the counts of the indexers. The report is partial if any member has no server.
+func (f *Frontend) countsOf(indexers *metering.Pool) func(context.Context, http.Header) (*metering.Report, error) {
+	return func(ctx context.Context, header http.Header) (*metering.Report, error) {
+		report, err := indexers.Report(ctx, header)
+		if absent := f.asked.Load().absent(); err == nil && len(absent) > 0 {
+			header.Set(find.HeaderPartial, strings.Join(slices.Concat(header.Values(find.HeaderPartial), absent), ", "))
+			header.Set("Cache-Control", "no-store")
+		}
+		return report, err
 	}
-	return urls
 }
 
 // exposedHeaders lists the response headers that cross-origin pages may read. All responses share the slice.

@@ -87,7 +87,7 @@ func (f *Frontend) newBoard() *health.Board {
 
 // ready reports whether a load balancer should send lookups to this frontend, and if not, why.
 func (f *Frontend) ready() (bool, string) {
-	if len(withoutPlaceholder(*f.asked.Load())) == 0 && f.assigners != nil && f.assigners.describe((*assignerLink).describeError) != "" {
+	if len(f.asked.Load().indexers) == 0 && f.assigners != nil && f.assigners.describe((*assignerLink).describeError) != "" {
 		return false, "no assigner has reported the pool's indexers yet"
 	}
 	return f.finder.Ready()

@@ -2,11 +2,7 @@ package frontend
 
 import (
 	"slices"
-	"strings"
 	"time"
-
-	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/adstatus"
 )
 
 // This file decides which indexers a frontend queries when its assigners disagree. Querying one indexer too many causes
@@ -16,11 +12,6 @@ import (
 // keeps querying the indexers in that assigner's last member list for this long. The list may include an indexer that
 // was added just before the failure, and the standby assigner needs time to learn of that indexer.
 const failoverGrace = 10 * time.Second
-
-// incompleteListURL is a placeholder URL that the frontend adds to its member list when the list may be incomplete. No
-// server responds at this URL. While it is in the list, a lookup that finds nothing therefore returns 503 instead of
-// 404.
-const incompleteListURL = "http://members-that-the-assigner-lost.invalid."
 
 // reliesOn reports whether the frontend relies on the assigner whose state is s. The frontend relies on every active
 // assigner. It relies on a passive (standby) assigner only while no active assigner knows the complete pool.
@@ -32,11 +23,11 @@ func reliesOn(s assignerState, all []assignerState) bool {
 }
 
 // assignedIndexers returns the indexers to query, given the states of all assigners and the previous result.
-func assignedIndexers(all []assignerState, previous []adstatus.Indexer, now time.Time) []adstatus.Indexer {
+func assignedIndexers(all []assignerState, previous memberList, now time.Time) memberList {
 	if !slices.ContainsFunc(all, assignerState.responds) {
 		return previous
 	}
-	var named []adstatus.Indexer
+	var named memberList
 	complete := false
 	for _, s := range all {
 		trusted := reliesOn(s, all)
@@ -47,25 +38,12 @@ func assignedIndexers(all []assignerState, previous []adstatus.Indexer, now time
 			// frontend does not rely on this assigner, it adds only the indexers that respond and have publishers.
 			serving := s.responds() && m.Error == "" && m.Publishers > 0
 			if trusted || justFailed || serving {
-				named = append(named, adstatus.Indexer{Find: strings.TrimRight(m.Find, "/"), Ingest: m.Ingest})
+				named.add(m.Find, m.Ingest, m.ID)
 			}
 		}
 	}
 	if !complete {
-		return concatUnique(named, withoutPlaceholder(previous), []adstatus.Indexer{{Find: incompleteListURL}})
+		return union(named, previous, memberList{incomplete: true})
 	}
-	return concatUnique(named)
-}
-
-func withoutPlaceholder(indexers []adstatus.Indexer) []adstatus.Indexer {
-	return slices.DeleteFunc(slices.Clone(indexers), func(ix adstatus.Indexer) bool { return ix.Find == incompleteListURL })
-}
-
-// indexersOf returns the find and ingest URLs of pool members.
-func indexersOf(members []admin.PoolMember) []adstatus.Indexer {
-	indexers := make([]adstatus.Indexer, len(members))
-	for n, m := range members {
-		indexers[n] = adstatus.Indexer{Find: strings.TrimRight(m.Find, "/"), Ingest: m.Ingest}
-	}
-	return indexers
+	return named
 }

@@ -14,6 +14,16 @@ import (
 	"github.com/signpost-index/signpost/api/adstatus"
 )
 
+const incompleteMark = "(incomplete)"
+
+// describeList returns the find URLs of a list, followed by incompleteMark if it is incomplete.
+func describeList(l memberList) []string {
+	if l.incomplete {
+		return append(l.urls(), incompleteMark)
+	}
+	return l.urls()
+}
+
 func TestAssignedIndexers(t *testing.T) {
 	now := time.Now()
 	active := func(finds ...string) assignerState {
@@ -43,12 +53,10 @@ func TestAssignedIndexers(t *testing.T) {
 		"neither responds":               {failed(active("a"), time.Minute), assignerState{}, "before"},
 		"a passive one is incomplete":    {active("a"), passive(incomplete(active("a"))), "a"},
 		"the standby fills the gap":      {incomplete(active("a")), passive(active("a", "b")), "a b"},
-		"neither is complete":            {incomplete(active("a")), passive(incomplete(active("b"))), "a b before " + incompleteListURL},
+		"neither is complete":            {incomplete(active("a")), passive(incomplete(active("b"))), "a b before " + incompleteMark},
 	} {
-		var got []string
-		for _, ix := range assignedIndexers([]assignerState{c.primary, c.standby}, []adstatus.Indexer{{Find: "before"}}, now) {
-			got = append(got, ix.Find)
-		}
+		previous := memberList{indexers: []adstatus.Indexer{{Find: "before"}}}
+		got := describeList(assignedIndexers([]assignerState{c.primary, c.standby}, previous, now))
 		if strings.Join(got, " ") != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
@@ -90,9 +98,7 @@ func askedAtStart(t *testing.T, cfg Config, network hosts) (finds []string) {
 		if took := time.Since(began); took > 0 {
 			t.Errorf("holdings waited %v for an assigner", took)
 		}
-		for _, ix := range *f.asked.Load() {
-			finds = append(finds, ix.Find)
-		}
+		finds = describeList(*f.asked.Load())
 	})
 	return finds
 }
@@ -114,7 +120,7 @@ func TestSavedAssignersAreUsedOnlyForTheSamePool(t *testing.T) {
 	network := hosts{"primary": poolJSON("http://a", primaryEntry, standbyEntry), "standby": poolJSON("http://a", standbyEntry)}
 	askedAtStart(t, Config{Assigner: "http://primary", FilterDir: dir}, network)
 	delete(network, "primary")
-	for _, c := range [][2]string{{"http://primary", "http://a"}, {"http://another-pool", incompleteListURL}} {
+	for _, c := range [][2]string{{"http://primary", "http://a"}, {"http://another-pool", incompleteMark}} {
 		if got := askedAtStart(t, Config{Assigner: c[0], FilterDir: dir}, network); !slices.Equal(got, c[1:]) {
 			t.Errorf("with --assigner %s the frontend asks %v, want %v", c[0], got, c[1:])
 		}

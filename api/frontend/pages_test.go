@@ -41,7 +41,7 @@ func TestChecksHaveALimitForEachVisitor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f, err := open(t.Context(), Config{Listener: ln, Members: []admin.PoolMember{{Find: "http://members.invalid."}}}, &http.Client{Transport: nobody{}})
+	f, err := open(t.Context(), Config{Listener: ln, Members: []admin.PoolMember{{Find: "http://indexer"}}}, &http.Client{Transport: nobody{}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -101,7 +101,7 @@ func (f *Frontend) measuredIndexers(now time.Time) []frontends.Indexer {
 	}
 	if silent, _ := f.finder.Silent(); now.Sub(f.started) >= startupGrace {
 		for _, name := range silent {
-			find, _, _ := strings.Cut(name, " ") // the URL may be followed by an explanation
+			find, _, _ := strings.Cut(name, " (") // the name may be followed by an explanation
 			ix := measured[find]
 			ix.Find, ix.State = find, frontends.IndexerUnreachable
 			measured[find] = ix
@@ -110,13 +110,8 @@ func (f *Frontend) measuredIndexers(now time.Time) []frontends.Indexer {
 	return slices.SortedFunc(maps.Values(measured), func(a, b frontends.Indexer) int { return strings.Compare(a.Find, b.Find) })
 }
 
-// indexerName returns the name for an indexer in the details of a health condition.
-func indexerName(find string) string {
-	if find == incompleteListURL {
-		return "a member that no assigner has reported"
-	}
-	return find
-}
+// indexerName returns the name for an indexer in the details of a health condition. A frontend uses the backend's name.
+func indexerName(backend string) string { return backend }
 
 // failingLookups is the check for health.LookupsFailing.
 func (f *Frontend) failingLookups(now time.Time) string {
@@ -144,6 +139,11 @@ func (f *Frontend) failingIndexers(now time.Time) string {
 func (f *Frontend) report() frontends.Report {
 	id := f.id.String()
 	r := frontends.Report{ID: id[len(id)-idLength:], Indexers: f.measuredIndexers(time.Now())}
+	for _, gone := range f.asked.Load().lost {
+		if i := slices.IndexFunc(r.Indexers, func(ix frontends.Indexer) bool { return ix.Find == gone.Name() }); i >= 0 {
+			r.Indexers[i].Find = gone.URL()
+		}
+	}
 	_, r.Port, _ = net.SplitHostPort(f.cfg.Listener.Addr().String()) // a TCP address has a port
 	r.FailedShare, r.PartialShare = f.currentQuality().failureRates()
 	if rate := f.lookups.Look(time.Now()); rate != nil {

@@ -30,20 +30,20 @@ const (
 // relayMembers keeps s.relayed up to date until ctx ends. Members are only added, until an assigner responds again.
 func (s *assignerSet) relayMembers(ctx context.Context) {
 	current := func(a assignerState) bool { return a.active() && time.Since(a.respondedAt) < relayAfter }
-	var members []adstatus.Indexer
+	var members memberList
 	confirmedAt := time.Now()
 	for range wait.Ticks(ctx, pollInterval) {
 		if slices.ContainsFunc(statesOf(s.links()), current) {
-			members = nil
+			members = memberList{}
 			confirmedAt = time.Now()
 		} else if named, responded := s.askForMembers(ctx); responded {
-			members = concatUnique(withoutPlaceholder(members), named)
-			members = members[:min(len(members), maxRelayedMembers)]
+			members = union(members, named).limited()
+			members.incomplete = false
 			confirmedAt = time.Now()
 		} else if time.Since(confirmedAt) >= isolatedAfter {
-			members = concatUnique(members, []adstatus.Indexer{{Find: incompleteListURL}})
+			members.incomplete = true
 		}
-		if !slices.Equal(members, s.relayedMembers()) {
+		if !members.equal(s.relayedMembers()) {
 			s.mu.Lock()
 			s.relayed = members
 			s.mu.Unlock()
@@ -52,7 +52,14 @@ func (s *assignerSet) relayMembers(ctx context.Context) {
 	}
 }
 
-func (s *assignerSet) relayedMembers() []adstatus.Indexer {
+// limited returns the list without the members beyond maxRelayedMembers.
+func (l memberList) limited() memberList {
+	l.indexers = l.indexers[:min(len(l.indexers), maxRelayedMembers)]
+	l.lost = l.lost[:min(len(l.lost), maxRelayedMembers)]
+	return l
+}
+
+func (s *assignerSet) relayedMembers() memberList {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.relayed
@@ -60,7 +67,7 @@ func (s *assignerSet) relayedMembers() []adstatus.Indexer {
 
 // askForMembers returns the members that a sample of the indexers names, and reports whether any of them responded.
 // storetheindex and older releases respond, but name no members.
-func (s *assignerSet) askForMembers(ctx context.Context) (members []adstatus.Indexer, responded bool) {
+func (s *assignerSet) askForMembers(ctx context.Context) (members memberList, responded bool) {
 	ctx, cancel := context.WithTimeout(ctx, pollInterval)
 	defer cancel()
 	lists, errs := fetch.All(s.sampleOfIndexers(), indexersPerRound, func(ix adstatus.Indexer) ([]string, error) {
@@ -71,14 +78,15 @@ func (s *assignerSet) askForMembers(ctx context.Context) (members []adstatus.Ind
 		return assigners.Members(ctx, server)
 	})
 	for _, url := range slices.Concat(lists...) {
-		members = append(members, adstatus.Indexer{Find: url})
+		members.add(url, "", "")
+		members = members.limited()
 	}
 	return members, slices.ContainsFunc(errs, func(err error) bool { return err == nil || fetch.StatusOf(err) != 0 })
 }
 
 // sampleOfIndexers returns up to indexersPerRound random indexers.
 func (s *assignerSet) sampleOfIndexers() []adstatus.Indexer {
-	indexers := withoutPlaceholder(s.indexers())
+	indexers := slices.Clone(s.indexers())
 	rand.Shuffle(len(indexers), func(i, j int) { indexers[i], indexers[j] = indexers[j], indexers[i] })
 	return indexers[:min(len(indexers), indexersPerRound)]
 }

@@ -147,8 +147,8 @@ type Trouble struct {
 // Node is one indexer.
 type Node struct {
 	ID    peer.ID // empty if not known yet
-	Name  string  // host and port
-	Admin string  // URL
+	Name  string  // host and port, or the peer ID of an indexer that is gone
+	Admin string  // URL; empty for an indexer that is gone
 	State string
 	Why   string // the reason for State
 	Error string // error of the last poll

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -69,7 +70,7 @@ func poolNames(ctx context.Context, client *assigner.Client) (names map[string]s
 	names = make(map[string]string)
 	pool, err := client.Pool(ctx)
 	for _, m := range pool.Members {
-		names[m.ID.String()] = text.Host(m.Admin)
+		names[m.ID.String()] = cmp.Or(text.Host(addressOf(m.Admin)), m.ID.String()) // pool remove needs the whole ID
 	}
 	requests, _ := client.Intents(ctx) // on error, publishers remain unnamed
 	for _, n := range requests.Intents.Names {

@@ -16,8 +16,11 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 )
 
 // servePool is the admin API of an assigner that answers as told, and notes what
@@ -316,5 +319,24 @@ func TestAWrongPortIsNamed(t *testing.T) {
 		if code != exitFailed || !strings.Contains(errs.String(), "running, and does its --listen-admin match --admin?") {
 			t.Errorf("%s: status %d, %s", args, code, errs.String())
 		}
+	}
+}
+
+func TestPoolListNamesALostIndexerByItsID(t *testing.T) {
+	placeholder := lost.Indexer(idA).URL()
+	url, _ := servePool(t, map[string]string{"/signpost/v1/intents": `{}`, "/signpost/v1/pool": fmt.Sprintf(`{
+		"Members":[{"ID":%q,"Find":%[2]q,"Admin":%[2]q,"State":"lost","Usage":-1}],
+		"Frontends":[{"Address":"fe:3000","State":"up","Indexers":[{"Find":%[2]q,"State":"unreachable"}]}]}`, idA, placeholder)})
+	var out, errs bytes.Buffer
+	if code := run([]string{"signpost", "pool", "list", "--admin", url}, &out, &errs); code != 0 {
+		t.Fatalf("status %d: %s", code, errs.String())
+	}
+	lines := strings.Split(out.String(), "\n")
+	if strings.Contains(out.String(), ".invalid") || !hasLine(lines, []string{idA, "lost"}) || !hasLine(lines, []string{idA, "unreachable"}) {
+		t.Errorf("got\n%s\nwant the peer ID instead of the placeholder", out.String())
+	}
+	id, _ := peer.Decode(idA)
+	if got := indexerName(screen.Layout{Width: 80}, id, placeholder); got != idA {
+		t.Errorf("got the name %q on a terminal, want the peer ID", got)
 	}
 }

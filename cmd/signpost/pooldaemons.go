@@ -1,6 +1,8 @@
 package main
 
 import (
+	"cmp"
+
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
@@ -52,7 +54,8 @@ func measuredTable(s screen.Layout, p assigner.PoolPage) string {
 	for _, m := range p.Members {
 		if ix, frontend := frontends.Worst(p.Frontends, m.Find); frontend != "" {
 			state := api.PlainText(ix.State, maxStateShown)
-			rows = append(rows, []any{text.Host(m.Admin), state, latency(ix.Seconds99), frontends.Percent(ix.FailedShare), frontend})
+			name := cmp.Or(text.Host(addressOf(m.Admin)), m.ID.String())
+			rows = append(rows, []any{name, state, latency(ix.Seconds99), frontends.Percent(ix.FailedShare), frontend})
 		}
 	}
 	if len(rows) == 0 {

@@ -18,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/text"
 )
@@ -75,7 +76,7 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 		free, limit, left := diskCells(m)
 		owned, held := humanize.Comma(int64(m.Owned)), humanize.Comma(int64(m.Publishers-m.Owned))
 		name := indexerName(s, m.ID, m.Admin)
-		rows = append(rows, []any{name, m.Admin, state, owned, held, rate, lag, usage, free, limit, left, s.Cause(problem)})
+		rows = append(rows, []any{name, addressOf(m.Admin), state, owned, held, rate, lag, usage, free, limit, left, s.Cause(problem)})
 	}
 	unplaced := ""
 	if len(p.Standings) > 0 {
@@ -185,9 +186,17 @@ func worstTable(s screen.Layout, worst []page.Publisher) string {
 	return "\n" + s.Table([]string{"publisher", "state", "owners", "ads behind", screen.Below + "last error"}, rows)
 }
 
+// addressOf returns a member's URL for display. It returns "" for a lost indexer, which has no address.
+func addressOf(url string) string {
+	if lost.IsURL(url) {
+		return ""
+	}
+	return url
+}
+
 // indexerName returns an indexer's name for tables: host and port on a terminal, and otherwise its peer ID.
 func indexerName(s screen.Layout, id peer.ID, admin string) string {
-	if s.Width > 0 && admin != "" {
+	if s.Width > 0 && addressOf(admin) != "" {
 		return text.Host(admin)
 	}
 	return cmp.Or(id.String(), "(not read yet)")
@@ -351,9 +360,10 @@ func historyTable(s screen.Layout, states []assigner.Event) string {
 		return "the assigner has recorded no states for this indexer\n"
 	}
 	var rows [][]any
-	ended := make(map[string]time.Time) // by indexer's admin URL: when the state being formatted ended
+	ended := make(map[string]time.Time) // by admin URL, or by ID without one: when the state being formatted ended
 	for _, e := range slices.Backward(states) {
-		end, over := ended[e.Admin]
+		key := cmp.Or(e.Admin, string(e.Indexer))
+		end, over := ended[key]
 		if !over {
 			end = time.Now()
 		}
@@ -361,10 +371,10 @@ func historyTable(s screen.Layout, states []assigner.Event) string {
 		if e.State == assigner.StateRemoved {
 			lasted = ""
 		}
-		ended[e.Admin] = e.Time
+		ended[key] = e.Time
 		why := strings.TrimPrefix(strings.TrimPrefix(e.Text, string(e.State)), ": ") // the state has its own column
 		rows = append(rows, []any{
-			indexerName(s, e.Indexer, e.Admin), e.Admin, e.State,
+			indexerName(s, e.Indexer, e.Admin), addressOf(e.Admin), e.State,
 			e.Time.UTC().Format(time.RFC3339), lasted, e.By, s.Cause(strings.Trim(e.Reason+"; "+why, "; ")),
 		})
 	}

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 )
 
 // Server is a client for one HTTP server. It is safe for concurrent use.
@@ -62,6 +63,9 @@ type Ask struct {
 // Do sends a request, decodes the JSON response into answer, and returns the response header. If answer is a *[]byte,
 // it receives the raw body instead. Nothing is decoded if answer is nil or the status is 204.
 func (s *Server) Do(ctx context.Context, a Ask, answer any) (http.Header, error) {
+	if lost.IsURL(s.Base.Host) { // the error of an http.Client would contain the URL
+		return nil, s.silent(lost.ErrNoAddress)
+	}
 	u := s.Base.JoinPath(a.Path)
 	u.RawQuery = a.Query.Encode()
 	req, err := a.request(ctx, u.String())

@@ -108,6 +108,7 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 	missed := o.Pool.Missed(m.ID(), time.Now())
 	switch {
 	case m.LostDisk:
+		done.Text = fmt.Sprintf("lost indexer %s is removed from the pool", m.Name())
 		done.Note = fmt.Sprintf("the pool abandons content that only this indexer had, which affects %s", text.Count(missed, "publisher"))
 	case missed > 0:
 		done.Note = missedNote(missed)

@@ -24,8 +24,9 @@ func (ps *Pages) frontendView(now time.Time, known []pool.Seen) frontendView {
 	v := frontendView{members: make(map[string]pool.Seen, len(known))}
 	var finds []string
 	for _, m := range known {
-		v.members[m.Find] = m
-		finds = append(finds, m.Find)
+		find := m.Listed().Find
+		v.members[find] = m
+		finds = append(finds, find)
 	}
 	var others []string
 	for _, a := range ps.Assigners()[1:] {
@@ -121,7 +122,7 @@ func (ps *Pages) addDaemons(p *page.Pool, known []pool.Seen) {
 	v := ps.frontendView(p.At, known)
 	v.addVitals(&p.Vitals)
 	for n, m := range known {
-		if ix, address := frontends.Worst(v.all, m.Find); address != "" {
+		if ix, address := frontends.Worst(v.all, m.Listed().Find); address != "" {
 			p.Nodes[n].Measured = page.Measured{Frontend: address, State: ix.State, Seconds: ix.Seconds99, FailedShare: ix.FailedShare}
 		}
 	}

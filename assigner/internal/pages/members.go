@@ -82,8 +82,9 @@ type Member struct {
 
 // MemberOf converts a member to its API representation.
 func MemberOf(s pool.Seen) Member {
+	urls := s.Listed()
 	m := Member{
-		Find: s.Find, Ingest: s.Ingest, Admin: s.Admin, State: s.State, Error: s.Error, Steps: s.Steps, Usage: -1, RoomBytes: -1,
+		Find: urls.Find, Ingest: urls.Ingest, Admin: urls.Admin, State: s.State, Error: s.Error, Steps: s.Steps, Usage: -1, RoomBytes: -1,
 	}
 	f := s.Facts
 	if f == nil {

@@ -104,7 +104,7 @@ func (ps *Pages) task() []page.Task {
 func nodeOf(k pool.Seen) page.Node {
 	m := MemberOf(k)
 	n := page.Node{
-		ID: m.ID, Name: k.Host(), Admin: m.Admin, State: string(m.State), Why: m.FrozenWhy, Error: m.Error, Moves: k.LostAt,
+		ID: m.ID, Name: k.Host(), Admin: k.Admin, State: string(m.State), Why: m.FrozenWhy, Error: m.Error, Moves: k.LostAt,
 		Usage: m.Usage, UsageOf: m.UsageOf, DiskUsage: -1, RoomBytes: m.RoomBytes, FreeBytes: -1, StoredBytes: m.StoredBytes,
 		Owned: m.Owned, Held: m.Publishers - m.Owned, Rate: m.MultihashesPerSecond,
 		Lag: m.PendingAds, Plain: m.Plain, Seen: k.ReadAt, Lookups: -1,
@@ -237,6 +237,9 @@ func (ps *Pages) Samples() map[string]float64 {
 		all["lagging"] = -1
 	}
 	for _, n := range p.Nodes {
+		if n.Admin == "" { // a lost indexer has no figures
+			continue
+		}
 		ingest, disk := n.Rate, n.Usage
 		if n.Old || n.ID == "" {
 			ingest, disk = -1, -1

@@ -39,7 +39,7 @@ func (p *Pool) OwnerURL(publisher peer.ID) (url string, up bool) {
 	defer p.mu.Unlock()
 	for _, n := range p.members {
 		if n.isOwner(publisher) && !up {
-			url, up = n.Ingest, n.up()
+			url, up = n.listed().Ingest, n.up()
 		}
 	}
 	return url, up

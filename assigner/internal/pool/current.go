@@ -115,6 +115,6 @@ func (p *Pool) mayPlan(now time.Time) bool {
 	if p.suspended(now) {
 		return false
 	}
-	outdated := func(n *Member) bool { return !n.isLostDisk() && n.polled.Before(p.refreshed) }
+	outdated := func(n *Member) bool { return !n.lostDisk && n.polled.Before(p.refreshed) }
 	return now.Sub(p.refreshed) > p.cfg.CallTimeout+firstPollWait || !slices.ContainsFunc(p.members, outdated)
 }

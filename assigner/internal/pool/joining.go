@@ -40,7 +40,7 @@ func (p *Pool) discoveryLeft(n *Member, now time.Time) time.Duration {
 		return left
 	}
 	// It is also new if the newest pool map does not list it, because it was then added while no assigner was running.
-	isMapped := func(m admin.MappedMember) bool { return m.Admin == n.Admin }
+	isMapped := func(m admin.MappedMember) bool { return m.Admin == n.listed().Admin }
 	if p.newestMap != nil && !slices.ContainsFunc(p.newestMap.Members, isMapped) {
 		return left
 	}

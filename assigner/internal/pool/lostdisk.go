@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -24,17 +24,14 @@ import (
 //
 // If an indexer restarts with an empty disk, it responds at its old address with a new identity. Its old content may
 // then be missing from the pool. The same happens when an indexer is removed too early. Until other indexers have that
-// content, the pool keeps a placeholder for the old indexer, called a lost member. The placeholder has an address that
-// never responds. Frontends query that address like any other, so they report a partial result instead of "not found".
-
-// lostDisk is the URL suffix that marks a member as the placeholder for a lost indexer.
-const lostDisk = holdings.LostSuffix
+// content, the pool keeps a placeholder for the old indexer, called a lost member. It has no address, and is never polled.
+// While it is listed, frontends report a partial result instead of "not found". Package lost has its form on the wire.
 
 // maxLostRoles limits the total number of publisher roles that the pool remembers for lost indexers. Without a limit, a
 // faulty indexer could add any number of lost indexers by reporting a new identity at each poll. A faulty pool map
 // could also list any number of them.
 //
-// Each lost indexer also adds a request to every lookup, so it counts as lostMemberCost additional roles.
+// Each lost indexer also adds work to every lookup, so it counts as lostMemberCost additional roles.
 const (
 	maxLostRoles   = 100_000
 	lostMemberCost = 100
@@ -43,7 +40,19 @@ const (
 var errLostDisk = errors.New("it is gone, and other indexers have not fetched all of its content yet: to abandon that content, " +
 	"remove the indexer")
 
-func (n *Member) isLostDisk() bool { return strings.HasSuffix(n.Find, lostDisk) }
+// Listed returns the URLs under which pool maps and the API list the member.
+func (s Seen) Listed() admin.PoolMember {
+	if !s.LostDisk {
+		return s.PoolMember
+	}
+	url := lost.Of(s.ID()).URL()
+	return admin.PoolMember{Find: url, Ingest: url, Admin: url}
+}
+
+// listed is like Seen.Listed. The caller holds mu.
+func (n *Member) listed() admin.PoolMember {
+	return Seen{PoolMember: n.PoolMember, Facts: n.facts, LostDisk: n.lostDisk}.Listed()
+}
 
 // addLostMember adds a placeholder member for an indexer that is gone. The placeholder lists only the publishers with
 // content that the other members do not have. If there are no such publishers, it adds nothing. The caller holds
@@ -61,7 +70,7 @@ func (p *Pool) addLostMember(f *Facts, now time.Time) {
 	f = &gone
 	kept := lostMemberCost + len(f.Roles)
 	for _, n := range p.members {
-		if n.isLostDisk() {
+		if n.lostDisk {
 			kept += lostMemberCost + len(n.facts.Roles)
 		}
 	}
@@ -72,12 +81,11 @@ func (p *Pool) addLostMember(f *Facts, now time.Time) {
 		return
 	}
 	n := newMember(now)
-	url := holdings.LostURL(f.ID)
-	n.PoolMember = admin.PoolMember{Find: url, Ingest: url, Admin: url}
+	n.lostDisk = true
 	n.facts, n.err, n.failing, n.lastSuccess = f, errLostDisk, now.Add(-p.cfg.Grace), now
 	n.started, n.reportedState = true, StateLost // so that Run starts no goroutines for the placeholder
 	p.members = append(p.members, n)
-	p.note(events.Event{Kind: EventMember, Indexer: f.ID, State: StateLost, Admin: url,
+	p.note(events.Event{Kind: EventMember, Indexer: f.ID, State: StateLost,
 		Text: fmt.Sprintf("gone, with content of %s that other indexers have yet to fetch", text.Count(len(f.Roles), "publisher"))})
 	p.changeCount++
 	wait.Wake(p.replan)
@@ -100,9 +108,9 @@ func (p *Pool) trackRestoreLoss(n *Member, old, f *Facts, now time.Time) {
 	if len(roles) == 0 || err != nil {
 		return
 	}
-	lost := &Facts{ID: peer.ID(id), Frozen: true, Usage: -1}
-	lost.SetRoles(roles)
-	p.addLostMember(lost, now)
+	gone := &Facts{ID: peer.ID(id), Frozen: true, Usage: -1}
+	gone.SetRoles(roles)
+	p.addLostMember(gone, now)
 }
 
 // addLostMembersFromMap adds a placeholder member for each lost indexer that a pool map lists. The map may also list
@@ -112,7 +120,7 @@ func (p *Pool) addLostMembersFromMap(m *admin.PoolMap, now time.Time) {
 	own := (m.Assigner == p.cfg.ID || p.cfg.Standby || p.ownMap) && p.cfg.Absent(now) == 0
 	for _, mm := range m.Members {
 		left := own && !slices.ContainsFunc(p.members, func(n *Member) bool { return n.Admin == mm.Admin })
-		if mm.ID != "" && (left || strings.HasSuffix(mm.Admin, lostDisk)) {
+		if mm.ID != "" && (left || lost.IsURL(mm.Admin)) {
 			p.addLostMember(FactsOf(mm), now)
 		}
 	}
@@ -163,7 +171,7 @@ func (p *Pool) cancelGiveUp(n *Member, id peer.ID) {
 func (p *Pool) DropLost(id peer.ID, why string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	i := slices.IndexFunc(p.members, func(n *Member) bool { return n.isLostDisk() && n.facts.ID == id })
+	i := slices.IndexFunc(p.members, func(n *Member) bool { return n.lostDisk && n.facts.ID == id })
 	if i < 0 {
 		return false
 	}
@@ -171,7 +179,6 @@ func (p *Pool) DropLost(id peer.ID, why string) bool {
 		Kind:    EventMember,
 		Indexer: id,
 		State:   StateRemoved,
-		Admin:   p.members[i].Admin,
 		Text:    "lost indexer dropped: " + why,
 	})
 	p.members = slices.Delete(slices.Clone(p.members), i, i+1)

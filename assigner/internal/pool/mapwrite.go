@@ -184,7 +184,7 @@ func (p *Pool) memberListKey() string {
 	var b strings.Builder
 	for _, n := range p.members {
 		if n.facts != nil {
-			b.WriteString(string(n.facts.ID) + n.Find)
+			b.WriteString(string(n.facts.ID) + n.listed().Find)
 		}
 	}
 	return b.String()
@@ -301,8 +301,9 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapRecipient) {
 		if n.facts == nil {
 			continue
 		}
-		mm := n.facts.Mapped(n.Admin)
-		mm.Find = n.Find
+		urls := n.listed()
+		mm := n.facts.Mapped(urls.Admin)
+		mm.Find = urls.Find
 		mm.HeldUntil = wait.Rebase(mm.HeldUntil, now)
 		mm.Draining = p.requests().Drained(mm.ID)
 		m.Members = append(m.Members, mm)

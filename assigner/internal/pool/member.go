@@ -52,6 +52,8 @@ type Member struct {
 	started    bool
 	membership context.Context // canceled when it leaves the pool
 	leave      func()
+	// lostDisk is true for a lost member (see lostdisk.go), which has neither URLs nor a client. It is immutable.
+	lostDisk bool
 
 	facts        *Facts // last known state; nil if there is none yet
 	fromMap      bool   // the state above came from a pool map, not from a poll
@@ -216,7 +218,7 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 		return since
 	}
 	at := since.Add(grace)
-	if f := n.facts; f != nil && f.Frozen && !n.isLostDisk() {
+	if f := n.facts; f != nil && f.Frozen && !n.lostDisk {
 		// Frontends rely on a frozen indexer's last report until its maintenance hold ends, or otherwise for
 		// holdings.ReliedOn. During that time, they do not require the indexer if other indexers seem to have its
 		// content. Declaring the indexer lost would give its publishers to new owners, so wait until the report has
@@ -236,7 +238,7 @@ func (n *Member) lostAt(now time.Time, grace time.Duration) time.Time {
 
 // has reports whether member n owns the publisher or keeps its older content, and should therefore get its announces.
 func (n *Member) has(publisher peer.ID) bool {
-	return n.facts != nil && !n.isLostDisk() && (n.facts.Role(publisher) != nil || n.becameOwner(publisher))
+	return n.facts != nil && !n.lostDisk && (n.facts.Role(publisher) != nil || n.becameOwner(publisher))
 }
 
 // becameOwner reports whether a successful step has made member n the publisher's owner, even if no poll has shown that

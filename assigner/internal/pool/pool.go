@@ -183,7 +183,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 	defer p.mu.Unlock()
 	old := make(map[string]*Member, len(p.members))
 	for _, n := range p.members {
-		old[n.Admin] = n
+		old[n.listed().Admin] = n
 	}
 	p.members = make([]*Member, 0, len(members))
 	for _, m := range members {
@@ -203,10 +203,10 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 		p.members = append(p.members, n)
 	}
 	maps.DeleteFunc(old, func(_ string, n *Member) bool {
-		if n.isLostDisk() {
+		if n.lostDisk {
 			p.members = append(p.members, n)
 		}
-		return n.isLostDisk()
+		return n.lostDisk
 	})
 	for _, n := range p.members {
 		p.applyMap(n)
@@ -488,7 +488,7 @@ func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
 		if !other.fromMap {
 			p.trackRestoreLoss(other, other.facts, f, now)
 		}
-		if other.isLostDisk() { // the indexer was not lost after all; it has a new address
+		if other.lostDisk { // the indexer was not lost after all; it has a new address
 			p.members = slices.DeleteFunc(slices.Clone(p.members), func(o *Member) bool { return o == other })
 			continue
 		}

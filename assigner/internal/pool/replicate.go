@@ -200,7 +200,7 @@ func (p *Pool) Replicate(ctx context.Context) (stored int) {
 func (p *Pool) CanReplicate() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.ContainsFunc(p.members, func(n *Member) bool { return !n.isLostDisk() && !errors.Is(n.replica.err, errNoIntentStore) })
+	return slices.ContainsFunc(p.members, func(n *Member) bool { return !n.lostDisk && !errors.Is(n.replica.err, errNoIntentStore) })
 }
 
 // NeedsMap reports whether the pool has a Signpost indexer that is too old to store operator settings. Such an indexer

@@ -75,6 +75,9 @@ const PinnedNote = "publishers that are pinned to it stay assigned until you unp
 // be reassigned.
 func (s Seen) Trouble() string {
 	msg := s.Admin
+	if s.LostDisk {
+		msg = s.Name()
+	}
 	if s.State != StateStandalone && s.State != StateRefusing {
 		msg += " is " + string(s.State)
 	}
@@ -114,7 +117,7 @@ func (p *Pool) snapshots(now time.Time) []Seen {
 func (p *Pool) snapshot(n *Member, now time.Time) Seen {
 	s := Seen{
 		PoolMember: n.PoolMember, At: now, Client: n.indexer, Facts: n.facts, State: p.state(n, now), Up: n.up(), Hinted: n.fromMap,
-		Joins: n.joining(now, p.cfg.Grace), LostDisk: n.isLostDisk(), Failing: n.failing, ReadAt: n.lastSuccess,
+		Joins: n.joining(now, p.cfg.Grace), LostDisk: n.lostDisk, Failing: n.failing, ReadAt: n.lastSuccess,
 		Steps: len(n.underway), Leaving: n.leaving, Expected: p.assumedRestartingUntil(n, now), Moved: n.movedID,
 	}
 	s.New = p.discoveryLeft(n, now) > 0
@@ -141,15 +144,20 @@ func (p *Pool) Find(adminURL string, id peer.ID) (Seen, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.members {
-		if text.Host(n.Admin) == text.Host(adminURL) || id != "" && n.facts != nil && n.facts.ID == id {
+		if text.Host(n.listed().Admin) == text.Host(adminURL) || id != "" && n.facts != nil && n.facts.ID == id {
 			return p.snapshot(n, time.Now()), true
 		}
 	}
 	return Seen{}, false
 }
 
-// Host returns the host and port of the member's admin URL.
-func (s Seen) Host() string { return text.Host(s.Admin) }
+// Host returns the member's display name: the host and port of its admin URL, or the peer ID of a lost member.
+func (s Seen) Host() string {
+	if s.LostDisk {
+		return s.Name()
+	}
+	return text.Host(s.Admin)
+}
 
 // Awaits reports whether the member with this find URL keeps a publisher, and was below the height at its last poll. A height
 // of 0 means unknown. It is the argument of adstatus.Pool.Awaiting.

@@ -71,7 +71,7 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 func newCall(s plan.Step, previousOwner *Member) *call {
 	c := &call{Kind: s.Kind}
 	if s.Kind == plan.Handoff {
-		c.Handoff = admin.Handoff{FrozenID: s.From, FrozenURL: previousOwner.Find}
+		c.Handoff = admin.Handoff{FrozenID: s.From, FrozenURL: previousOwner.listed().Find}
 		if !previousOwner.facts.Plain {
 			c.From = previousOwner.indexer
 		}
