@@ -119,7 +119,7 @@ func TestAnUpgradeWaitsForTheGate(t *testing.T) {
 		other.set(func() { other.mode, other.frozen = up, false })
 		other.heldUntil = time.Time{}
 		p, first := realID(t, 12), u.nodes[0] // of 0 and 2
-		first.set(func() { first.roles[p].Height, first.version = 100, first.version+1 })
+		first.set(func() { first.roles[p].Height, first.roles[p].Mark, first.version = 100, "ad 100", first.version+1 })
 		for range 30 {
 			u.tick(true)
 		}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
-	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
@@ -196,8 +195,8 @@ func (c *coverage) verdictOn(unresponsive []string) verdict {
 		compute, _ = c.verdicts.LoadOrStore(key, sync.OnceValue(func() verdict {
 			v := make(verdict, len(names))
 			for i, name := range names {
-				v[i].frozen = c.isCovered(c.frozen, name, names, replacesFrozen)
-				v[i].replicated = c.isCovered(c.replicated, name, names, replacesReplica)
+				v[i].frozen = c.isCovered(c.frozen, name, names, holdings.FinalContent)
+				v[i].replicated = c.isCovered(c.replicated, name, names, holdings.ConfirmedContent)
 			}
 			return v
 		}))
@@ -207,9 +206,7 @@ func (c *coverage) verdictOn(unresponsive []string) verdict {
 
 // isCovered reports whether the responding backends have all the content of the named backend. The map lists the
 // content of each backend. If the map has no entry for the name, isCovered returns false.
-func (c *coverage) isCovered(
-	requirements map[string]requirement, name string, unresponsive []string, replaces func([]holdings.Replica, holdings.Replica) bool,
-) bool {
+func (c *coverage) isCovered(requirements map[string]requirement, name string, unresponsive []string, scope holdings.Scope) bool {
 	r, exists := requirements[name]
 	var responding []holdings.Replica
 	for _, needed := range r.content {
@@ -219,27 +216,9 @@ func (c *coverage) isCovered(
 				responding = append(responding, h.Replica)
 			}
 		}
-		if !replaces(responding, needed) {
+		if !holdings.Compare(responding, needed, scope, 1).Enough() {
 			return false
 		}
 	}
 	return exists
-}
-
-// replacesFrozen reports whether the responding backends have all of one publisher's content that a frozen backend
-// stores.
-func replacesFrozen(responding []holdings.Replica, needed holdings.Replica) bool {
-	// If the frozen backend was ingesting a chain with missing ads, it has content that is newer than its checkpoint.
-	// That content cannot be compared exactly, so assume that the other backends do not have all of it.
-	if needed.Role == admin.RoleOwner && (needed.More || len(needed.Gaps) > 0) {
-		return false
-	}
-	return holdings.Contains(responding, needed)
-}
-
-// replacesReplica reports whether the responding backends can replace a replicated backend for one publisher. They must
-// have all of that backend's content. If that backend was ingesting the publisher's new ads, one of them must be doing
-// so too.
-func replacesReplica(responding []holdings.Replica, needed holdings.Replica) bool {
-	return (needed.Role != admin.RoleOwner || holdings.Continues(responding, needed)) && holdings.Contains(responding, needed)
 }

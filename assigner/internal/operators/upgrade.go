@@ -137,18 +137,7 @@ func (o *Operators) restartBlocker(m pool.Seen, set UpgradeSettings, now time.Ti
 		return fmt.Sprintf("waiting for %s, such as %s, because at most %d may be down at a time",
 			text.Count(len(others), "unavailable indexer"), others[0].Name(), most)
 	}
-	v := o.Pool.Peek(now)
-	for _, ix := range v.Indexers {
-		for n := range ix.Held {
-			if ix.ID == m.ID() {
-				// Do not require replicas of the indexer's newest ads: pretend that it has behindAds fewer ads. This is
-				// safe, because the indexer waits for those ads to be replicated when it shuts down.
-				h := &ix.Held[n]
-				h.Height, h.Top, h.Unsure = h.Height-min(h.Height, behindAds), 0, false
-			}
-		}
-	}
-	publishers := plan.LackingCopies(v, m.ID(), set.MinCopies)
+	publishers := plan.LackingCopies(o.Pool.Peek(now), m.ID(), set.MinCopies, behindAds)
 	if len(publishers) == 0 {
 		return ""
 	}

@@ -40,15 +40,15 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 			unread++
 		}
 	}
-	counts := countReplicas(members, replication, requests, func(m pool.Seen) bool { return !m.Missing || m.Resting })
+	counts := countReplicas(members, replication, requests)
 	maps.DeleteFunc(counts, func(id peer.ID, s shortfall) bool {
 		return min(s.owners, s.stored)+unread >= s.wanted || !requests.Policy.Allows(id)
 	})
 	return counts
 }
 
-// countReplicas counts the replicas of all publishers on the members for which present returns true.
-func countReplicas(members []pool.Seen, replication int, requests intents.Requests, present func(pool.Seen) bool) map[peer.ID]shortfall {
+// countReplicas counts the replicas of all publishers on the members that respond or are restarting.
+func countReplicas(members []pool.Seen, replication int, requests intents.Requests) map[peer.ID]shortfall {
 	type replicas struct {
 		owners     int
 		parts      []holdings.Part
@@ -58,11 +58,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 		plain      bool // some indexer does not report which ranges of the chain it stores
 	}
 	all := make(map[peer.ID]*replicas)
-	pinned := make(map[peer.ID]int)
 	for _, m := range members {
-		for _, id := range m.Preset {
-			pinned[id]++
-		}
 		if m.Facts == nil {
 			continue
 		}
@@ -74,7 +70,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 				all[role.Publisher] = r
 			}
 			r.hasContent = r.hasContent || role.Mark != ""
-			if !present(m) {
+			if m.Missing && !m.Resting {
 				continue
 			}
 			if role.Role == admin.RoleOwner && (!m.Facts.Frozen || m.Resting) {
@@ -88,23 +84,10 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 			}
 		}
 	}
-	for _, pin := range requests.Pins {
-		pinned[pin.Publisher] += len(pin.Indexers)
-	}
-	configured := make(map[peer.ID]int, len(requests.Copies))
-	for _, c := range requests.Copies {
-		configured[c.Publisher] = c.Copies
-	}
-
+	wantedFor := wantedReplicas(members, replication, requests)
 	counts := make(map[peer.ID]shortfall, len(all))
 	for id, r := range all {
-		wanted := replication
-		if n := configured[id]; n > 0 {
-			wanted = n
-		}
-		if n := pinned[id]; n > 0 {
-			wanted = min(wanted, n)
-		}
+		wanted := wantedFor(id)
 		s := shortfall{wanted: wanted, owners: r.owners, stored: wanted}
 		if r.hasContent && !r.plain {
 			s.stored = storedReplicas(r.parts, wanted)
@@ -115,6 +98,33 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 		counts[id] = s
 	}
 	return counts
+}
+
+// wantedReplicas returns a function that returns the number of replicas that a publisher should have.
+func wantedReplicas(members []pool.Seen, replication int, requests intents.Requests) func(peer.ID) int {
+	pinned := make(map[peer.ID]int)
+	for _, m := range members {
+		for _, id := range m.Preset {
+			pinned[id]++
+		}
+	}
+	for _, pin := range requests.Pins {
+		pinned[pin.Publisher] += len(pin.Indexers)
+	}
+	configured := make(map[peer.ID]int, len(requests.Copies))
+	for _, c := range requests.Copies {
+		configured[c.Publisher] = c.Copies
+	}
+	return func(id peer.ID) int {
+		wanted := replication
+		if n := configured[id]; n > 0 {
+			wanted = n
+		}
+		if n := pinned[id]; n > 0 {
+			wanted = min(wanted, n)
+		}
+		return wanted
+	}
 }
 
 // storedReplicas counts the replicas of a chain, up to the desired number. The content of a frozen indexer counts as a

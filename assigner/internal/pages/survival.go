@@ -3,6 +3,8 @@ package pages
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -11,11 +13,12 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// This file answers one question: would the pool survive the loss of any one indexer? It would if each publisher has two
-// replicas of its older content, and two owners that keep up with each other, on indexers that work.
+// This file answers one question: would the pool survive the loss of any one indexer? It would if, for each indexer,
+// the others contain the content that the pool has confirmed. An owner may lag behind another for a short time.
 
 // behindAfter is how long an owner may take to reach the progress of another. It exceeds the age of the assigner's reports.
 const behindAfter = pool.RefreshFacts + 5*time.Second
@@ -61,16 +64,11 @@ func judgeSurvival(members []pool.Seen, replication int, requests intents.Reques
 		s.text = "it is not known yet whether the pool would survive the loss of an indexer"
 		return s
 	}
-	counts := countReplicas(members, replication, requests, works)
-	for _, l := range behind {
-		count := counts[l.publisher]
-		count.owners--
-		counts[l.publisher] = count
-	}
-	var atRisk []peer.ID
-	for id, count := range counts {
-		if min(count.owners, count.stored) < 2 {
-			atRisk = append(atRisk, id)
+	replicas := replicasByPublisher(members, behind)
+	atRisk := make(map[peer.ID]holdings.Result)
+	for id, all := range replicas {
+		if result := compareEach(all); !result.Enough() {
+			atRisk[id] = result
 		}
 	}
 	if len(atRisk) == 0 {
@@ -83,10 +81,56 @@ func judgeSurvival(members []pool.Seen, replication int, requests intents.Reques
 		s.survives, s.text = true, "the pool would survive the loss of any one indexer"
 		return s
 	}
-	example := slices.Min(atRisk)
+	example := slices.Min(slices.Collect(maps.Keys(atRisk)))
+	wanted := wantedReplicas(members, replication, requests)(example)
 	s.text = no + fmt.Sprintf("%d of %s without a second replica; for example, %s",
-		len(atRisk), text.Count(len(counts), "publisher"), whyAtRisk(example, counts[example], members, behind))
+		len(atRisk), text.Count(len(replicas), "publisher"), whyAtRisk(example, wanted, atRisk[example], members, behind))
 	return s
+}
+
+// replicasByPublisher returns what the members have reported. Only the owners in behind are compared by their progress.
+func replicasByPublisher(members []pool.Seen, behind []laggard) map[peer.ID][]holdings.Replica {
+	lagging := make(map[ownerKey]bool, len(behind))
+	for _, l := range behind {
+		lagging[ownerKey{l.indexer, l.publisher}] = true
+	}
+	replicas := make(map[peer.ID][]holdings.Replica)
+	hidden := make(map[peer.ID]bool)
+	for _, m := range members {
+		for i := range m.Publishers() {
+			role := &m.Facts.Roles[i]
+			r := m.Replica(role)
+			if !lagging[ownerKey{m.ID(), role.Publisher}] {
+				r.Tolerance = math.MaxUint32
+			}
+			if pool.HidesContent(role) {
+				hidden[role.Publisher] = true
+			}
+			replicas[role.Publisher] = append(replicas[role.Publisher], r)
+		}
+	}
+	for id := range hidden {
+		for i := range replicas[id] {
+			replicas[id][i].OffChain = false // hidden content is not replicated
+		}
+	}
+	return replicas
+}
+
+// compareEach compares each of a publisher's replicas with the others, and returns the first result with too few. The content of
+// an indexer that has already failed needs two other replicas.
+func compareEach(all []holdings.Replica) (result holdings.Result) {
+	for i, needed := range all {
+		wanted := 1
+		if needed.Unavailable || needed.Damaged {
+			wanted = 2
+		}
+		result = holdings.Compare(slices.Concat(all[:i], all[i+1:]), needed, holdings.ConfirmedContent, wanted)
+		if !result.Enough() {
+			break
+		}
+	}
+	return result
 }
 
 // whyIndispensable returns why frontends would not answer without a member, even if others have all of its publishers. It
@@ -106,9 +150,9 @@ func whyIndispensable(m pool.Seen) string {
 }
 
 // whyAtRisk names the cause for one publisher, and the progress of its repair.
-func whyAtRisk(publisher peer.ID, count shortfall, members []pool.Seen, behind []laggard) string {
+func whyAtRisk(publisher peer.ID, wanted int, result holdings.Result, members []pool.Seen, behind []laggard) string {
 	name := text.Short(publisher.String())
-	if count.wanted < 2 {
+	if wanted < 2 {
 		return name + " is configured with one"
 	}
 	if i := slices.IndexFunc(behind, func(l laggard) bool { return l.publisher == publisher }); i >= 0 {
@@ -132,15 +176,13 @@ func whyAtRisk(publisher peer.ID, count shortfall, members []pool.Seen, behind [
 			return fmt.Sprintf("%s is on %s, whose store is damaged", name, m.Host())
 		}
 	}
-	if count.owners < 2 {
-		return fmt.Sprintf("%s has %s that can ingest it", name, text.Count(count.owners, "indexer"))
-	}
-	return "older content of " + name + " is on one indexer"
+	return "for " + name + ", " + result.Describe(pool.HostOf(members, result.Indexer))
 }
 
 // laggard is an owner that has not kept up with another owner of its publisher.
 type laggard struct {
 	publisher peer.ID
+	indexer   peer.ID
 	host      string
 	has, of   uint64 // the numbers of advertisements that it and the leading owner have applied
 	stuck     bool   // it is neither working on them nor making progress
@@ -177,10 +219,14 @@ func progressOf(r *admin.PublisherRole) progress { return progress{r.Mark, r.Hei
 
 // reaches reports whether an owner at p has caught up with one at target.
 func (p progress) reaches(target progress) bool {
-	if p.mark == target.mark {
-		return p.above >= target.above
-	}
-	return p.height > target.height
+	return p == target || holdings.Compare([]holdings.Replica{p.replica()}, target.replica(), holdings.ConfirmedContent, 1).Enough()
+}
+
+// replica returns an owner with the complete chain up to p.
+func (p progress) replica() holdings.Replica {
+	return holdings.Replica{CoveredPublisher: &admin.CoveredPublisher{
+		Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: p.mark, Height: p.height, Above: p.above,
+	}}
 }
 
 // update records the members' progress, and returns the owners that have been behind for behindAfter.
@@ -222,7 +268,10 @@ func (w *lagWatch) update(members []pool.Seen, now time.Time) (behind []laggard)
 		w.lags[key] = l
 		if now.Sub(l.since) >= behindAfter {
 			busy := role.Pending > 0 && role.LastError == "" || now.Sub(l.changed) < behindAfter
-			behind = append(behind, laggard{role.Publisher, m.Host(), own.height + own.above, leader.height + leader.above, !busy})
+			behind = append(behind, laggard{
+				publisher: role.Publisher, indexer: m.ID(), host: m.Host(),
+				has: own.height + own.above, of: leader.height + leader.above, stuck: !busy,
+			})
 		}
 	})
 	slices.SortStableFunc(behind, func(a, b laggard) int { return cmp.Compare(a.publisher, b.publisher) })

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // Account describes the replication state of one publisher, and what its next steps are waiting for.
@@ -26,7 +28,7 @@ func AccountOf(v View, p peer.ID) Account {
 		plain, height = plain || c.on.Plain, max(height, c.Height)
 	}
 	if !plain {
-		a.Whole = t.replicasOn(p, func(placement) bool { return true }, height, len(t.indexers)+1)
+		a.Whole = holdings.Count(t.replicas(p, nil), height, len(t.indexers)+1)
 	}
 	for _, e := range t.pinnedTo[p] {
 		a.Bound = append(a.Bound, e.ID)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/rejected"
 )
 
 // lacksReplicas reports whether publisher p will have fewer complete replicas than desired. Lost and draining indexers
@@ -96,13 +95,19 @@ func (t *tally) release(s *shortage, steps []Step, stuck map[peer.ID]int) []Step
 	for _, c := range t.placements[p] {
 		switch {
 		case !c.on.Reachable || c.on.refused[p]:
+			continue
 		case s.stale:
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonStale})
+			continue
 		case !c.on.Draining || s.stepped:
-		case t.replicasWithout(p, c, s.desired) >= s.desired, c.isEmpty(c.on.Plain) && s.owned >= s.desired:
+			continue
+		}
+		result := t.compareForDrain(c)
+		switch {
+		case result.Enough(), c.isEmpty(c.on.Plain) && s.owned >= s.desired && result.Cause != holdings.OtherBranch:
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonDrain})
-		case s.owned < s.desired || t.beginningLost(p) || t.hasUniqueOffChain(c, nil) && !isFilling(t.placements[p]),
-			slices.ContainsFunc(t.placements[p], func(d placement) bool { return t.owns(d) && d.on.Damaged }):
+		case s.owned < s.desired || t.beginningLost(p) || result.Cause == holdings.OffChain && !isFilling(t.placements[p]),
+			result.Cause == holdings.Damaged:
 			stuck[c.on.ID]++
 		}
 	}
@@ -116,17 +121,6 @@ func (t *tally) beginningLost(p peer.ID) bool {
 	return !slices.ContainsFunc(t.placements[p], func(c placement) bool {
 		return c.countsAsReplica() && (!c.on.Plain || c.Continued == "")
 	})
-}
-
-// replicasWithout counts, up to limit, the complete replicas of publisher p that lookups would find without the indexer
-// in c. Only reachable indexers count, and an owner counts only if it has caught up with the indexer in c.
-func (t *tally) replicasWithout(p peer.ID, c placement, limit int) int {
-	if t.hasUniqueOffChain(c, nil) {
-		return 0
-	}
-	return t.replicasOn(p, func(d placement) bool {
-		return d.on != c.on && d.on.Reachable && d.caughtUpWith(c) && d.canReplace(c)
-	}, max(c.Height, c.Top), limit)
 }
 
 // lacksBeginning reports whether the owner c will never have the start of the chain. That is the case if both of these
@@ -159,79 +153,10 @@ func (t *tally) lacksBeginning(c placement) bool {
 	return false
 }
 
-// caughtUpWith reports whether this indexer has applied all ads that the other indexer has. It handles only indexers
-// without the roles API, which report no height. If both indexers report a height, it returns true and leaves the
-// comparison to replicasOn.
-func (p placement) caughtUpWith(other placement) bool {
-	switch {
-	case p.on.Plain:
-		// Current is not enough, so compare the checkpoints too. After a restart, an indexer without the roles API
-		// forgets the ads that it has not applied yet. It then appears to be up to date even if it is behind.
-		return p.reported.Current && p.reported.Mark == other.Mark
-	case other.on.Plain:
-		return p.reported.Current
-	}
-	return true
-}
-
-// canReplace reports whether this indexer's ranges and height can be trusted when the content of another is deleted.
-func (p placement) canReplace(other placement) bool {
-	return p.reported != nil && !p.on.Damaged && !p.hasFinishedFewer(other) && !p.hasUncomparedFailures(other) &&
-		!p.isStalledBehind(other)
-}
-
-// isStalledBehind reports whether this indexer has no checkpoint, cannot reach the publisher, and has applied fewer ads than
-// another indexer. Its height is then 0, so comparing heights does not show the difference.
-func (p placement) isStalledBehind(other placement) bool {
-	return p.Loose && p.Stalled && p.Above < other.Height+other.Above
-}
-
-// hasUncomparedFailures reports whether this indexer has given up ads that another may have. Once the other has compared them,
-// it reports those that it has as off-chain content.
-func (p placement) hasUncomparedFailures(other placement) bool {
-	if p.GivenUp == "" || !other.on.Compares {
-		return false
-	}
-	return p.GivenUp == rejected.Unknown || p.GivenUp != other.GivenUp && !slices.Contains(other.Compared, p.GivenUp)
-}
-
-// hasFinishedFewer reports whether this indexer is an owner that has finished fewer ads than another indexer, which has
-// stopped ingesting with content beyond its checkpoint. A handoff does not transfer that content, so reaching the checkpoint
-// is not enough. If the publisher has died, the owner may never get the rest.
-func (p placement) hasFinishedFewer(stopped placement) bool {
-	ingests := func(c placement) bool { return c.reported.Role == admin.RoleOwner && !c.on.Frozen }
-	if stopped.reported == nil || stopped.reported.Above == 0 || ingests(stopped) || !ingests(p) || p.on.Plain {
-		return false
-	}
-	return p.reported.Height+p.reported.Above < stopped.reported.Height+stopped.reported.Above
-}
-
 // isEmpty reports whether the indexer is known to have no content for the publisher.
 func (h *Held) isEmpty(noRolesAPI bool) bool {
 	if noRolesAPI {
 		return !h.Unsure
 	}
 	return h.Mark == "" && max(h.Height, h.Top) == 0 && !h.Loose
-}
-
-// replicasOn counts, up to limit, the complete replicas of publisher p on the indexers for which include returns true.
-// Lost and draining indexers never count.
-//
-// It uses the state that the indexers reported, and ignores planned steps. An indexer that is still ingesting the chain
-// counts only if it has reached the given height.
-func (t *tally) replicasOn(p peer.ID, include func(placement) bool, height uint64, limit int) int {
-	var parts []holdings.Part
-	for _, c := range t.placements[p] {
-		if c.reported == nil || !c.countsAsReplica() || !include(c) {
-			continue
-		}
-		part := c.reported.part()
-		part.Leans = len(c.reported.LeansOn) > 0
-		part.Empty = c.reported.isEmpty(c.on.Plain) || c.reported.Loose && c.reported.Pending > 0 && !c.reported.Stalled
-		if c.on.Plain && c.reported.Current && c.reported.Continued == "" && !c.on.Frozen {
-			part.Ranges, part.Height, part.Empty = []admin.Range{{}}, height, false
-		}
-		parts = append(parts, part)
-	}
-	return holdings.Copies(parts, admin.Range{}, height, limit)
 }

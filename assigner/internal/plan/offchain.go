@@ -4,28 +4,10 @@ import (
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
-
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // This file plans the replication of off-chain content: imports, and abandoned branches of a chain. The publisher does
 // not serve such content, so indexers can get it only from each other. It consists of parts, which are compared by name.
-
-// hasUniqueOffChain reports whether the indexer in c may have the only copy of content that cannot be fetched from the
-// publisher. Examples are an import and an abandoned branch of the chain. Copies on unreachable, lost, draining or
-// excluded indexers do not count.
-func (t *tally) hasUniqueOffChain(c placement, excluded map[*entry]bool) bool {
-	if !c.OffChain {
-		return false
-	}
-	var elsewhere []string
-	for _, d := range t.placements[c.Publisher] {
-		if d.on != c.on && d.reported != nil && d.countsAsReplica() && d.on.Reachable && !excluded[d.on] {
-			elsewhere = append(elsewhere, d.reported.OffChainParts...)
-		}
-	}
-	return !holdings.OffChainCovered(c.OffChainParts, elsewhere)
-}
 
 // lacksOffChainReplicas reports whether an owner of publisher p has to copy off-chain content.
 func (t *tally) lacksOffChainReplicas(p peer.ID) bool { return t.offChainTarget(p) != nil }

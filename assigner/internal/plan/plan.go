@@ -41,6 +41,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
 // View is the input of Plan: what the indexers reported and what the operator requested. The order of its lists is
@@ -136,6 +137,8 @@ type Indexer struct {
 	Exempt bool
 	// Lag is the number of ads that the indexer knows of but has not applied.
 	Lag int
+
+	branches branch.Known // see SetBranches
 }
 
 // Held describes an indexer's role for one publisher, and the part of the publisher's chain that the indexer stores.
@@ -181,6 +184,8 @@ type Held struct {
 	Load, Weight float64
 	// Stale is true if the indexer has owned the publisher for a long time without learning of any ad.
 	Stale bool
+
+	passed string // as in admin.PublisherRole
 }
 
 // Kind is the type of a Step.

@@ -7,6 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // Needing returns the publishers that would have too few complete replicas without the indexer. If there are any, the
@@ -34,21 +35,28 @@ func (t *tally) needs(c placement) bool {
 		return !slices.ContainsFunc(t.placements[p], func(d placement) bool { return d.on != e && t.owns(d) })
 	}
 	desired := t.desiredReplicas(p)
-	left := t.replicasWithout(p, c, desired)
-	return left == 0 || left < desired && (e.Plain || left < t.replicasOn(p, func(placement) bool { return true }, 0, desired))
+	left := holdings.Compare(t.replicas(p, e), c.replica(), holdings.AllContent, desired).Replicas
+	return left == 0 || left < desired && (e.Plain || left < holdings.Count(t.replicas(p, nil), 0, desired))
 }
 
 // Surplus returns the Release steps that delete redundant content from former owners. Content is redundant if other
 // indexers have enough complete replicas of it. An operator has to request these steps; Plan never removes surplus
 // content.
-func Surplus(v View) []Step {
+//
+// Surplus assumes that no chain has forked, because the assigner compares branches only once a cleanup has begun.
+func Surplus(v View) []Step { return surplusSteps(v, false) }
+
+// VerifiedSurplus is like Surplus, but omits the content that may be on another branch than that of the owners.
+func VerifiedSurplus(v View) []Step { return surplusSteps(v, true) }
+
+func surplusSteps(v View, verify bool) []Step {
 	t := newTally(v)
 	var steps []Step
 	for p, cs := range t.placements {
 		if t.busy[p] || slices.ContainsFunc(cs, func(c placement) bool { return c.on.Plain }) {
 			continue
 		}
-		steps = t.surplus(p, steps)
+		steps = t.surplus(p, verify, steps)
 	}
 	slices.SortFunc(steps, func(a, b Step) int {
 		return cmp.Or(cmp.Compare(a.Publisher, b.Publisher), cmp.Compare(a.Indexer, b.Indexer))
@@ -58,39 +66,38 @@ func Surplus(v View) []Step {
 
 // surplus appends a Release step for each former owner of publisher p whose content is redundant, starting with the
 // indexer that has the least free space.
-func (t *tally) surplus(p peer.ID, steps []Step) []Step {
+func (t *tally) surplus(p peer.ID, verify bool, steps []Step) []Step {
 	holders := slices.DeleteFunc(slices.Clone(t.placements[p]), func(c placement) bool {
 		return c.Role != admin.RoleHolder || !c.on.Reachable || c.on.refused[p]
 	})
 	slices.SortFunc(holders, func(a, b placement) int {
 		return cmp.Or(cmp.Compare(a.on.Room, b.on.Room), cmp.Compare(a.on.ID, b.on.ID))
 	})
-	gone := make(map[*entry]bool)
-	desired := t.desiredReplicas(p)
+	gone := make(map[peer.ID]bool)
 	for _, c := range holders {
-		gone[c.on] = true
-		left := t.replicasOn(p, func(d placement) bool { return !gone[d.on] && d.canReplace(c) }, c.Height, desired)
-		if left < desired || t.hasUniqueOffChain(c, gone) {
-			delete(gone, c.on)
-			continue
+		others := slices.DeleteFunc(t.replicas(p, c.on), func(r holdings.Replica) bool { return gone[r.End.Indexer] })
+		if verify {
+			t.addBranches(others)
 		}
-		steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonClean})
+		if holdings.Compare(others, c.replica(), holdings.AllContent, t.desiredReplicas(p)).Enough() {
+			gone[c.on.ID] = true
+			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonClean})
+		}
 	}
 	return steps
 }
 
 // LackingCopies returns the publishers that would have fewer than the given number of complete replicas if the indexer
-// went down. It considers only publishers for which the indexer has content. A replica counts only if it is stored on
-// other, reachable indexers and includes the newest ad that the given indexer has. Frontends count replicas in the same
-// way.
-func LackingCopies(v View, indexer peer.ID, copies int) (publishers []peer.ID) {
+// went down. It considers only publishers for which the indexer has content, and compares it as frontends do.
+//
+// Another owner may lag by tolerance advertisements, if it is expected to catch up while the indexer shuts down.
+func LackingCopies(v View, indexer peer.ID, copies int, tolerance uint64) (publishers []peer.ID) {
 	if copies == 0 {
 		return nil
 	}
 	t := newTally(v)
 	return t.publishersOn(indexer, func(c placement) bool {
-		others := func(d placement) bool { return d.on != c.on && d.on.Reachable && !d.on.Plain && !d.isStalledBehind(c) }
 		has := c.on.Plain || len(c.Ranges) > 0 && !c.isEmpty(false)
-		return has && (c.Unsure || t.replicasOn(c.Publisher, others, max(c.Height, c.Top), copies) < copies)
+		return has && !t.compareForRestart(c, copies, tolerance).Enough()
 	})
 }

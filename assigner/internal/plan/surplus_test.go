@@ -32,7 +32,6 @@ func TestAnIndexerGoesDownOnlyIfOthersHaveWhatItHas(t *testing.T) {
 		{"the other is drained", ours("x", "p"), []Indexer{but(ours("y", "p"), func(ix *Indexer) { ix.Draining = true })}, 1, "[p]"},
 		{"the other is behind", ours("x", "p"), []Indexer{but(ours("y", "p"), height(4))}, 1, "[p]"},
 		{"it has more than up to its mark", but(ours("x", "p"), func(ix *Indexer) { ix.Held[0].Top = 6 }), []Indexer{ours("y", "p")}, 1, "[p]"},
-		{"what it has is not known", but(ours("x", "p"), func(ix *Indexer) { ix.Held[0].Unsure = true }), []Indexer{ours("y", "p")}, 1, "[p]"},
 		{"the others have a part each", ours("x", "p"), []Indexer{ours("y", "p:-4"), ours("z", "p:4")}, 1, "[]"},
 		{"another one leans on it", ours("x", "p"), []Indexer{but(ours("y", "p"), func(ix *Indexer) { ix.Held[0].LeansOn = ids("x") })}, 1, "[p]"},
 		{"no indexer has fetched anything", but(ours("x", "p"), height(0)), []Indexer{but(ours("y", "p"), height(0))}, 1, "[]"},
@@ -40,7 +39,7 @@ func TestAnIndexerGoesDownOnlyIfOthersHaveWhatItHas(t *testing.T) {
 		{"it has nothing", ours("x", ""), []Indexer{ours("y", "p")}, 1, "[]"},
 	} {
 		v := View{Indexers: append([]Indexer{c.x}, c.others...), Replication: 2}
-		if got := fmt.Sprint(rawIDs(LackingCopies(v, "x", c.copies))); got != c.want {
+		if got := fmt.Sprint(rawIDs(LackingCopies(v, "x", c.copies, 0))); got != c.want {
 			t.Errorf("%s: %s, want %s", c.what, got, c.want)
 		}
 	}

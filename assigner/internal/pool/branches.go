@@ -2,11 +2,9 @@ package pool
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
@@ -53,22 +51,4 @@ func (p *Pool) unavailableOrReleasing(now time.Time) (facts []*Facts) {
 		}
 	}
 	return facts
-}
-
-// mayBeForked reports whether a Release step must wait because the publisher's chain may have forked. It compares each
-// owner with the indexer that would delete its content. It suspects a fork if the owner is at least as far along the
-// chain, but is not known to be on the same branch. The caller holds mu.
-func (p *Pool) mayBeForked(release plan.Step) bool {
-	from := p.byID(release.Indexer)
-	if from == nil || from.facts.Plain || from.facts.Role(release.Publisher) == nil {
-		return false
-	}
-	has := from.facts.Role(release.Publisher)
-	return slices.ContainsFunc(p.members, func(n *Member) bool {
-		if n == from || !n.up() {
-			return false
-		}
-		r := n.facts.Role(release.Publisher)
-		return r != nil && r.Role == admin.RoleOwner && r.Height >= has.Height && !n.facts.branches.Has(n.facts.end(r), from.facts.end(has))
-	})
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // doneWith is an indexer that is done with these ads.
@@ -39,9 +38,9 @@ func TestContentStaysUntilAnOwnerIsOnItsBranch(t *testing.T) {
 		owner := member("owner", admin.PublisherRole{Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "new", Height: 3})
 		p.Clean()
 		p.readBranches(t.Context(), has, nil, owner.facts)
-		release := []plan.Step{{Kind: plan.Release, Publisher: "publisher", Indexer: "holder", Why: plan.ReasonClean}}
-		p.dropUnsafeReleases(release, now)
-		released, replaced := len(p.dropUnsafeReleases(release, now.Add(holdings.LookupTime))) > 0, len(missingRoles(p.snapshots(now), holder.facts, true)) == 0
+		var d plan.Decision
+		p.addSurplus(p.Peek(now), &d)
+		released, replaced := len(d.Steps) > 0, len(missingRoles(p.snapshots(now), holder.facts, true)) == 0
 		if want := slices.Contains(has, "old"); released != want || replaced != want {
 			t.Errorf("the owner has %q: released %v, replaced %v", has, released, replaced)
 		}

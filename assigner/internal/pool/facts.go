@@ -12,6 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -155,19 +156,23 @@ func (f *Facts) dateEmptyRoles(previous *Facts, now time.Time) {
 func (f *Facts) Held(now time.Time) []plan.Held {
 	hs := make([]plan.Held, 0, len(f.Roles))
 	for _, r := range f.Roles {
-		loose := r.Mark == "" && r.Multihashes > 0
+		h := plan.HeldOf(&r, f.Plain)
 		since, empty := f.emptySince[r.Publisher]
-		hs = append(hs, plan.Held{
-			Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, LeansOn: r.LeansOn,
-			Height: r.Height, Top: r.Top, Unsure: r.Unsure || f.Plain && r.Mark != "", Mark: r.Mark,
-			Current: r.Mark != "" && r.Pending == 0 && r.Gaps == 0 && !r.Unsure,
-			Above:   r.Above, Loose: loose, Pending: r.Pending, OffChain: r.OffChain, OffChainParts: r.OffChainParts,
-			Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
-			Stale: empty && now.Sub(since) > staleAfter, Hidden: HidesContent(&r),
-			GivenUp: r.GivenUp, Compared: r.Compared, Stalled: r.Obstacles.Unreachable,
-		})
+		h.Stale, h.Hidden = empty && now.Sub(since) > staleAfter, HidesContent(&r)
+		hs = append(hs, h)
 	}
 	return hs
+}
+
+// Replica converts one of the member's roles to the input of holdings.Compare. It includes no information about branches.
+func (s *Seen) Replica(r *admin.PublisherRole) holdings.Replica {
+	f := s.Facts
+	ix := plan.Indexer{
+		ID: f.ID, Reachable: !s.Missing, Frozen: f.Frozen && !s.Resting, Plain: f.Plain,
+		Damaged: f.Node.Damaged || f.Node.LostShare > 0, Compares: f.Node.Compares,
+	}
+	h := plan.HeldOf(r, f.Plain)
+	return plan.ReplicaOf(&ix, &h)
 }
 
 // HidesContent reports whether an indexer hides some of a publisher's content, because of its policy or because the

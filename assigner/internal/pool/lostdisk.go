@@ -15,7 +15,6 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
-	"github.com/signpost-index/signpost/internal/judge"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -219,26 +218,11 @@ func (p *Pool) Missed(id peer.ID, now time.Time) int {
 // unavailable.
 func missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (roles []admin.PublisherRole) {
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == departed.ID })
-	unread := Unread(others)
 	for _, r := range departed.Roles {
 		if !departed.rolesReadAt.IsZero() && !r.Unsure && r.Mark == "" && r.Multihashes == 0 && max(r.Height, r.Top) == 0 {
 			continue // the indexer had no content for this publisher
 		}
-		had := r // compare only what the indexer had stored, and ignore ads that it had not fetched yet
-		had.Pending, had.Gaps, had.LeftOut, had.Unsure = 0, 0, 0, false
-		readings := append(Readings(others, r.Publisher), judge.Reading{
-			Indexer:       departed.ID,
-			Silent:        true,
-			Plain:         departed.Plain,
-			PublisherRole: had,
-		})
-		for i := 0; i < len(readings) && !requireSameBranch; i++ {
-			readings[i].Known = nil
-		}
-		// A departed owner may have ingested more ads after its last poll. Its content is therefore considered missing
-		// until another indexer owns the publisher.
-		wasIngesting := r.Role == admin.RoleOwner && slices.ContainsFunc(r.Ranges, func(r admin.Range) bool { return r.To == "" })
-		if s := judge.Coverage(readings, unread).State; !s.Found() || s == judge.Stopped && wasIngesting {
+		if !replaces(others, departed, &r, requireSameBranch) {
 			roles = append(roles, r)
 		}
 	}

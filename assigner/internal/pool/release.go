@@ -13,9 +13,6 @@ import (
 // A Release step must wait until every plan has contained it for at least holdings.LookupTime. Otherwise a slow lookup could
 // miss the content everywhere. It might query the other indexers before they have the content, and query the deleting
 // indexer after the deletion.
-//
-// A Release step also waits while an owner may be on another branch of the chain. The deleting indexer may then have
-// the only copy of an abandoned branch, without knowing it yet.
 func (p *Pool) dropUnsafeReleases(steps []plan.Step, now time.Time) []plan.Step {
 	since := make(map[plan.Step]time.Time)
 	steps = slices.DeleteFunc(slices.Clone(steps), func(s plan.Step) bool {
@@ -27,7 +24,7 @@ func (p *Pool) dropUnsafeReleases(steps []plan.Step, now time.Time) []plan.Step 
 			first = now
 		}
 		since[s] = first
-		return now.Sub(first) < holdings.LookupTime || p.mayBeForked(s)
+		return now.Sub(first) < holdings.LookupTime
 	})
 	p.releases = since
 	return steps

@@ -159,6 +159,14 @@ func (s Seen) Host() string {
 	return text.Host(s.Admin)
 }
 
+// HostOf returns the host of the member with the given ID, or the ID if there is no such member.
+func HostOf(members []Seen, id peer.ID) string {
+	if i := slices.IndexFunc(members, func(m Seen) bool { return id != "" && m.ID() == id }); i >= 0 {
+		return members[i].Host()
+	}
+	return id.String()
+}
+
 // Awaits reports whether the member with this find URL keeps a publisher, and was below the height at its last poll. A height
 // of 0 means unknown. It is the argument of adstatus.Pool.Awaiting.
 func (p *Pool) Awaits(find string, publisher peer.ID, height uint64) bool {

@@ -50,6 +50,9 @@ func (p *Pool) viewNow(now time.Time) plan.View {
 			}
 		}
 		ix := n.view(now, p.cfg.Grace)
+		if n.up() {
+			plan.SetBranches(&ix, n.facts.branches)
+		}
 		drain, drained := requests.DrainOf(ix.ID)
 		ix.Draining, ix.NoNew = drained && !drain.Paused, drain.Paused
 		ix.Growth, ix.Watched = n.growth.rate(now, ix.Stored)
@@ -131,12 +134,12 @@ func (p *Pool) addSurplus(v plan.View, d *plan.Decision) {
 	for _, s := range d.Steps {
 		busy[s.Publisher] = true
 	}
-	for _, s := range plan.Surplus(v) {
+	for _, s := range plan.VerifiedSurplus(v) {
 		if !busy[s.Publisher] {
 			d.Steps = append(d.Steps, s)
 		}
 	}
-	if len(d.Steps) == 0 && len(v.Busy) == 0 {
+	if len(d.Steps) == 0 && len(v.Busy) == 0 && len(plan.Surplus(v)) == 0 {
 		p.cleaning.Store(false)
 	}
 }

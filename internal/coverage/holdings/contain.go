@@ -4,85 +4,194 @@ import (
 	"slices"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/rejected"
 )
 
-// Replica is what one indexer has reported about one publisher's chain.
-type Replica struct {
-	*admin.CoveredPublisher
-	Frozen bool
-	// Rough is true if the assigner has relayed the report, which then omits content beyond the ranges.
-	Rough bool
-	End   branch.End
-	Known branch.Known // the ends of other indexers that are on this indexer's branch
-}
+// Scope selects the content of an indexer that others must have.
+type Scope int
 
-// ReplicasOf returns one Replica for each publisher in a coverage report.
-func ReplicasOf(c admin.Coverage, known branch.Known) []Replica {
-	replicas := make([]Replica, len(c.Publishers))
-	for i := range c.Publishers {
-		p := &c.Publishers[i]
-		replicas[i] = Replica{CoveredPublisher: p, Frozen: c.Frozen, End: branch.EndOf(c.ID, p.Ranges, p.Mark, p.Passed), Known: known}
-	}
-	return replicas
-}
+const (
+	// CheckpointedContent is the content up to the indexer's checkpoint, and its off-chain content.
+	CheckpointedContent Scope = iota
+	// ConfirmedContent is the content that the pool may have reported as indexed. If the indexer is an owner, another must continue
+	// the chain, and must have applied as many advertisements. Lookups, upgrades and health ask about it.
+	ConfirmedContent
+	// FinalContent is like ConfirmedContent, for an indexer that is known to ingest no more. No other has to continue the chain.
+	FinalContent
+	// AllContent is everything that the indexer stores. Drains and cleanups ask about it, because they delete the content.
+	AllContent
+)
 
-func (r Replica) part() Part {
-	return Part{Ranges: r.Ranges, Height: r.Height, Empty: r.Mark == "" && max(r.Height, r.Top) == 0, Leans: len(r.Lacks) > 0}
-}
-
-// Progress returns an upper bound of the number of a chain's advertisements that an indexer has applied.
-func Progress(p *admin.CoveredPublisher) uint64 { return max(p.Height+p.Above, p.Top) }
-
-// Contains reports whether the other replicas together have the content of needed, up to its checkpoint. They must have its
-// off-chain content, and one of these:
+// Compare counts the replicas of needed's content on the other indexers, up to the wanted number, and says why there are too
+// few. It is the only function that decides this, and uses only what the indexers have applied.
 //
-//   - The complete chain, on the same branch and at least to the same height.
-//   - Each of its ranges.
+// The others must have needed's off-chain content, at least once. A replica then consists of one of these:
+//
+//   - Adjoining ranges that form the complete chain, on the same branch and at least to the same height.
+//   - Each of needed's ranges, if it has no content beyond them. That is not enough for the scope AllContent.
+func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
+	c := comparison{others, &needed, scope}
+	if scope == FinalContent && needed.Role == admin.RoleOwner && (needed.More || len(needed.Gaps) > 0) {
+		// It was ingesting a chain with missing advertisements, so its content beyond the checkpoint cannot be compared exactly.
+		return Result{Cause: Unknown}
+	}
+	if r := c.forkedOwner(); r != nil {
+		return Result{Cause: OtherBranch, Indexer: r.End.Indexer}
+	}
+	if needed.OffChain && !OffChainCovered(needed.OffChainParts, c.offChainParts()) {
+		return c.explainOffChain()
+	}
+	replicas := c.chainReplicas(wanted)
+	if scope == ConfirmedContent && needed.Role == admin.RoleOwner {
+		replicas = min(replicas, c.successors())
+	}
+	if replicas >= wanted {
+		return Result{Replicas: replicas}
+	}
+	result := c.explainChain()
+	result.Replicas = replicas
+	return result
+}
+
+// Contains reports whether the other replicas together have the content of needed, up to its checkpoint.
 func Contains(others []Replica, needed Replica) bool {
-	var parts []Part
-	var offChain []string
-	for _, r := range others {
-		part := r.part()
-		part.Empty = part.Empty || !r.Known.Has(r.End, needed.End)
-		parts = append(parts, part)
-		offChain = append(offChain, r.OffChainParts...)
-	}
-	has := func(stretch admin.Range, height uint64) bool { return Copies(parts, stretch, height, 1) > 0 }
-	switch {
-	case needed.OffChain && !OffChainCovered(needed.OffChainParts, offChain):
-		return false
-	case needed.Role == admin.RoleOwner && needed.part().Empty, has(admin.Range{}, max(needed.Height, needed.Top)):
-		return true
-	case needed.Rough || len(needed.Also) > 0 || needed.Top > 0:
-		return false
-	}
-	return !slices.ContainsFunc(needed.Ranges, func(r admin.Range) bool { return !has(r, needed.Height) })
+	return Compare(others, needed, CheckpointedContent, 1).Enough()
 }
 
 // Continues reports whether one of the other replicas ingests the chain, and has applied as many advertisements as needed has.
-//
-// This covers the advertisements beyond the checkpoint, which Contains ignores. They are compared by count, because all owners
-// apply them in the same order.
+// This covers the advertisements beyond the checkpoint, which Contains ignores.
 func Continues(others []Replica, needed Replica) bool {
-	return slices.ContainsFunc(others, func(r Replica) bool {
-		applied := r.Height
-		if !r.Unsure {
-			applied += r.Above
-		}
-		return r.Role == admin.RoleOwner && !r.Frozen && applied >= Progress(needed.CoveredPublisher)
-	})
+	return comparison{others, &needed, CheckpointedContent}.successors() > 0
 }
 
-// Walked returns the number of a chain's advertisements that an indexer has read. An indexer applies a removal as soon as it
-// has read it, even if it is frozen or still has older advertisements to apply.
-func Walked(p *admin.CoveredPublisher) uint64 { return p.Height + max(p.Above, p.Ahead) }
+// comparison holds the arguments of Compare.
+type comparison struct {
+	others []Replica
+	needed *Replica
+	scope  Scope
+}
 
-// MayMissRemovals reports whether the indexer of own has read less of the chain than that of other.
-func MayMissRemovals(own, other *admin.CoveredPublisher) bool {
-	if own.Mark == other.Mark && own.Passed == "" && other.Passed == "" {
-		// Equal replicas can disagree about their height, because it may be an estimate.
-		return Walked(own)-own.Height < Walked(other)-other.Height
+// forkedOwner returns an owner that rules out a deletion, or nil. An owner that has reached needed's height on another branch
+// suggests that the publisher has abandoned needed's branch, and that needed does not report it as off-chain content yet.
+func (c comparison) forkedOwner() *Replica {
+	for i := 0; i < len(c.others) && c.scope == AllContent; i++ {
+		if r := &c.others[i]; r.Role == admin.RoleOwner && r.Height >= c.needed.Height && !c.onSameBranch(r) {
+			return r
+		}
 	}
-	return Walked(own) < Walked(other)
+	return nil
+}
+
+func (c comparison) onSameBranch(r *Replica) bool {
+	n := c.needed
+	if r.Known == nil && c.scope == ConfirmedContent && r.Tolerance == 0 && r.ingests() && n.ingests() && r.Height > 0 && r.Height == n.Height {
+		return r.Mark == n.Mark // nobody has asked r, but a branch has only one advertisement at each height
+	}
+	return r.Known.Has(r.End, n.End)
+}
+
+// offChainParts returns the names of the off-chain content that lookups find on the other indexers.
+func (c comparison) offChainParts() (names []string) {
+	for i := range c.others {
+		if r := &c.others[i]; !r.Leaving && !r.Unavailable && !r.Damaged {
+			names = append(names, r.OffChainParts...)
+		}
+	}
+	return names
+}
+
+// chainReplicas counts the replicas of needed's ranges, up to the limit.
+func (c comparison) chainReplicas(limit int) int {
+	n := c.needed
+	if c.scope != AllContent && n.Role == admin.RoleOwner && !n.hasCheckpoint() {
+		return limit
+	}
+	height := max(n.Height, n.Top)
+	var parts []Part
+	for i := range c.others {
+		if r := &c.others[i]; !r.Leaving && c.objection(r) == None {
+			parts = append(parts, c.part(r))
+		}
+	}
+	whole := Copies(parts, admin.Range{}, height, limit)
+	if whole == limit || c.scope == AllContent || n.Rough || len(n.Also) > 0 || n.Top > 0 {
+		return whole
+	}
+	for _, stretch := range n.Ranges {
+		limit = Copies(parts, stretch, n.Height, limit)
+	}
+	return max(whole, limit)
+}
+
+// part returns what r contributes to a replica. Its open range does not count if it is on another branch.
+func (c comparison) part(r *Replica) Part {
+	p := r.part(max(c.needed.Height, c.needed.Top))
+	p.Height = max(p.Height, c.height(r))
+	p.Empty = p.Empty || !c.onSameBranch(r)
+	return p
+}
+
+// height returns the height of r's checkpoint. A height can be an estimate, so lookups trust equal checkpoints more.
+func (c comparison) height(r *Replica) uint64 {
+	if (c.scope == ConfirmedContent || c.scope == FinalContent) && r.Mark != "" && r.Mark == c.needed.Mark {
+		return max(r.Height, c.needed.Height)
+	}
+	return r.Height
+}
+
+// successors counts the other indexers that ingest the chain, and have applied as many advertisements as needed has.
+func (c comparison) successors() (n int) {
+	for i := range c.others {
+		if r := &c.others[i]; r.ingests() && !r.Leaving && c.objection(r) == None && c.keepsUp(r) {
+			n++
+		}
+	}
+	return n
+}
+
+// keepsUp compares the advertisements beyond the checkpoint by count, because all owners apply them in the same order.
+func (c comparison) keepsUp(r *Replica) bool {
+	if r.Plain {
+		return r.Current
+	}
+	return c.applied(r)+r.Tolerance >= Progress(c.needed.CoveredPublisher)
+}
+
+// applied returns a lower bound of the number of advertisements that r has applied.
+func (c comparison) applied(r *Replica) uint64 {
+	if r.Unsure {
+		return c.height(r)
+	}
+	return c.height(r) + r.Above
+}
+
+// objection returns why none of r's ranges count, or None.
+func (c comparison) objection(r *Replica) Cause {
+	n := c.needed
+	switch {
+	case r.Unavailable:
+		return Unavailable
+	case r.Damaged:
+		return Damaged
+	case c.scope != AllContent:
+		return None
+	case (r.Plain || n.Plain) && !r.Current:
+		return Unknown // there are no heights to compare
+	case r.Plain && r.Mark != n.Mark:
+		// After a restart, such an indexer forgets the advertisements that it has not applied, so it can appear to be current.
+		return Unknown
+	case n.Compares && !n.hasCompared(r.GivenUp):
+		return Uncompared
+	case r.Loose && r.Stalled && r.Above < n.Height+n.Above:
+		return Behind // its height is 0, so comparing heights does not show the difference
+	case n.Above > 0 && r.ingests() && !r.Plain && r.Height+r.Above < n.Height+n.Above:
+		return Behind // a handoff does not transfer the content beyond the checkpoint, and the publisher may have died
+	}
+	return None
+}
+
+// hasCompared reports whether the indexer has looked for the advertisements that another has given up, which the digest
+// identifies. It then reports those that it has as off-chain content.
+func (r *Replica) hasCompared(digest string) bool {
+	return digest == "" || digest != rejected.Unknown && (digest == r.GivenUp || slices.Contains(r.Compared, digest))
 }

@@ -1,6 +1,6 @@
-// Package holdings compares what the indexers of a pool store. [Copies] counts the complete replicas of a chain, for the
-// assigner's plans. [Contains] decides whether some indexers have another's content, for frontends and for the repair of a
-// damaged store. The timers on which these decisions depend are in timers.go.
+// Package holdings compares what the indexers of a pool store. [Compare] decides whether some indexers have another's content,
+// for lookups, repairs, drains, upgrades and health. [Copies] assembles replicas from ranges of a chain. The timers on which
+// these decisions depend are in timers.go.
 package holdings
 
 import (

@@ -1,0 +1,99 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+)
+
+// This file converts the indexers' reports for holdings.Compare, which decides whether other indexers have an indexer's content.
+
+// HeldOf converts a role that an indexer has reported. It sets neither Stale nor Hidden.
+func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
+	return Held{
+		Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, LeansOn: r.LeansOn,
+		Height: r.Height, Top: r.Top, Unsure: r.Unsure || noRolesAPI && r.Mark != "", Mark: r.Mark, passed: r.Passed,
+		Current: r.Mark != "" && r.Pending == 0 && r.Gaps == 0 && !r.Unsure,
+		Above:   r.Above, Loose: r.Mark == "" && r.Multihashes > 0, Pending: r.Pending,
+		OffChain: r.OffChain, OffChainParts: r.OffChainParts,
+		Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
+		GivenUp: r.GivenUp, Compared: r.Compared, Stalled: r.Obstacles.Unreachable,
+	}
+}
+
+// SetBranches records which of the indexers that are about to delete content are on the same branch as ix. Without it, the planner
+// assumes that all are. It is a function and not a field, because Indexer is part of the exported API.
+func SetBranches(ix *Indexer, known branch.Known) { ix.branches = known }
+
+// ReplicaOf converts one of an indexer's roles. The result includes no information about branches.
+func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
+	r := holdings.Replica{
+		CoveredPublisher: &admin.CoveredPublisher{
+			Publisher: h.Publisher, Role: h.Role, Ranges: h.Ranges, Mark: h.Mark, Height: h.Height, Top: h.Top,
+			Above: h.Above, Unsure: h.Unsure, Passed: h.passed, OffChain: h.OffChain, OffChainParts: h.OffChainParts,
+		},
+		Frozen: ix.Frozen, Rough: true, End: branch.End{Indexer: ix.ID},
+		Unavailable: !ix.Reachable, Damaged: ix.Damaged, Leaving: ix.Lost || ix.Draining,
+		Plain: ix.Plain, TookOver: h.Continued != "",
+		Current: h.Current, Pending: h.Pending > 0, Stalled: h.Stalled, Loose: h.Loose,
+		GivenUp: h.GivenUp, Compared: h.Compared, Compares: ix.Compares,
+	}
+	if !ix.Plain {
+		r.End = branch.EndOf(ix.ID, h.Ranges, h.Mark, h.passed)
+	}
+	for _, id := range h.LeansOn {
+		r.Lacks = append(r.Lacks, admin.Lack{Indexer: id})
+	}
+	return r
+}
+
+// replica returns what c's indexer has reported. c must not be the result of a planned step.
+func (c placement) replica() holdings.Replica { return ReplicaOf(&c.on.Indexer, c.reported) }
+
+// replicas returns what the indexers have reported about publisher p, and ignores planned steps. It omits one indexer, which
+// may be nil.
+func (t *tally) replicas(p peer.ID, omit *entry) []holdings.Replica {
+	replicas := make([]holdings.Replica, 0, len(t.placements[p]))
+	for _, c := range t.placements[p] {
+		if c.reported != nil && c.on != omit {
+			replicas = append(replicas, c.replica())
+		}
+	}
+	return replicas
+}
+
+// addBranches adds what SetBranches has recorded.
+func (t *tally) addBranches(replicas []holdings.Replica) {
+	for i := range replicas {
+		n, _ := slices.BinarySearchFunc(t.indexers, replicas[i].End.Indexer, func(e *entry, id peer.ID) int { return cmp.Compare(e.ID, id) })
+		replicas[i].Known = t.indexers[n].branches
+	}
+}
+
+// compareForDrain determines whether the draining indexer in c may delete its content.
+func (t *tally) compareForDrain(c placement) holdings.Result {
+	others := t.replicas(c.Publisher, c.on)
+	t.addBranches(others)
+	return holdings.Compare(others, c.replica(), holdings.AllContent, t.desiredReplicas(c.Publisher))
+}
+
+// compareForRestart determines whether lookups can do without the indexer in c; see LackingCopies.
+func (t *tally) compareForRestart(c placement, copies int, tolerance uint64) holdings.Result {
+	// Frontends get no reports from an indexer without the roles API.
+	others := slices.DeleteFunc(t.replicas(c.Publisher, c.on), func(r holdings.Replica) bool { return r.Plain })
+	for i := range others {
+		// An indexer that cannot reach the publisher catches up only by a repair. An older release has no repairs, so an upgrade
+		// would wait forever.
+		if r := &others[i]; r.Mark != "" && !(r.Stalled && r.Compares) {
+			r.Tolerance = tolerance
+		}
+	}
+	needed := c.replica()
+	needed.OffChain = needed.OffChain && !c.Hidden // hidden content is not replicated
+	return holdings.Compare(others, needed, holdings.ConfirmedContent, copies)
+}

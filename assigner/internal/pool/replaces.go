@@ -1,0 +1,44 @@
+package pool
+
+import (
+	"slices"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/judge"
+)
+
+// replaces reports whether lookups can do without one role of an indexer that has left the pool, or is about to; see missingRoles.
+func replaces(others []Seen, departed *Facts, role *admin.PublisherRole, requireSameBranch bool) bool {
+	var replicas []holdings.Replica
+	for i := range others {
+		if f := others[i].Facts; f != nil && f.Role(role.Publisher) != nil {
+			r := others[i].Replica(f.Role(role.Publisher))
+			r.Unavailable = !others[i].Up // an indexer that cannot write still has its content
+			if requireSameBranch {
+				r.Known = f.branches
+			}
+			replicas = append(replicas, r)
+		}
+	}
+	needed := (&Seen{Facts: departed}).Replica(role)
+	needed.Rough = false
+	scope := holdings.FinalContent
+	if role.Role == admin.RoleOwner && slices.ContainsFunc(role.Ranges, func(r admin.Range) bool { return r.To == "" }) {
+		scope = holdings.ConfirmedContent
+	}
+	return holdings.Compare(replicas, needed, scope, 1).Enough() && hasCaughtUp(others, departed, role)
+}
+
+// hasCaughtUp reports whether the other members have applied all advertisements that they know. The departed indexer may have
+// ingested any of those after its last poll.
+func hasCaughtUp(others []Seen, departed *Facts, role *admin.PublisherRole) bool {
+	had := *role // ignore the advertisements that only the departed indexer knew, and had not fetched
+	had.Pending, had.Gaps, had.LeftOut, had.Unsure = 0, 0, 0, false
+	readings := Readings(others, role.Publisher)
+	for i := range readings {
+		readings[i].Known = nil
+	}
+	readings = append(readings, judge.Reading{Indexer: departed.ID, Silent: true, Plain: departed.Plain, PublisherRole: had})
+	return judge.Coverage(readings, Unread(others)).State.Found()
+}

@@ -1,0 +1,47 @@
+package holdings
+
+import (
+	"testing"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
+)
+
+func TestCompareNamesTheCause(t *testing.T) {
+	owner := func() Replica {
+		p := &admin.CoveredPublisher{Role: admin.RoleOwner, Ranges: spans("-"), Mark: "5", Height: 5}
+		return Replica{CoveredPublisher: p, Compares: true, Current: true}
+	}
+	for name, tc := range map[string]struct {
+		change         func(needed, other *Replica)
+		confirmed, all Cause
+	}{
+		"equal":                 {func(_, _ *Replica) {}, None, None},
+		"lower":                 {func(_, o *Replica) { o.Mark, o.Height = "4", 4 }, Behind, Behind},
+		"beyond the checkpoint": {func(n, _ *Replica) { n.Above = 2 }, Behind, Behind},
+		"estimated height":      {func(_, o *Replica) { o.Height = 4 }, None, Behind},
+		"higher on a fork":      {func(_, o *Replica) { o.Mark, o.Height, o.Known = "x", 6, branch.Known{} }, OtherBranch, OtherBranch},
+		"off-chain":             {func(n, _ *Replica) { n.OffChain, n.OffChainParts = true, []string{"x"} }, OffChain, OffChain},
+		"given up":              {func(_, o *Replica) { o.GivenUp = "x" }, None, Uncompared},
+		"damaged":               {func(_, o *Replica) { o.Damaged = true }, Damaged, Damaged},
+		"unavailable":           {func(_, o *Replica) { o.Unavailable = true }, Unavailable, Unavailable},
+		"no progress reported":  {func(_, o *Replica) { o.Plain, o.Current, o.Ranges = true, false, nil }, Unknown, Unknown},
+		"after a handoff":       {func(n, o *Replica) { n.Rough, o.Ranges = true, spans("3-") }, Incomplete, Incomplete},
+		"leaving":               {func(_, o *Replica) { o.Leaving = true }, TooFew, TooFew},
+		"only its own range": {func(n, o *Replica) {
+			n.Role, n.Ranges, o.Ranges = admin.RoleHolder, spans("2-3"), spans("2-3 3-")
+		}, None, Incomplete},
+	} {
+		needed, other := owner(), owner()
+		tc.change(&needed, &other)
+		needed.End = branch.EndOf("A", needed.Ranges, needed.Mark, "")
+		other.End = branch.EndOf("B", other.Ranges, other.Mark, "")
+		for scope, cause := range map[Scope]Cause{ConfirmedContent: tc.confirmed, AllContent: tc.all} {
+			got := Compare([]Replica{other}, needed, scope, 1)
+			namesOther := cause != None && cause != TooFew
+			if got.Cause != cause || (got.Replicas == 1) != (cause == None) || (got.Indexer == "B") != namesOther {
+				t.Errorf("%s, in scope %d: got %+v, want the cause %d", name, scope, got, cause)
+			}
+		}
+	}
+}
