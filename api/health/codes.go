@@ -174,8 +174,8 @@ var definitions = []Definition{
 		"check that the indexer reaches the publisher and the other indexers; otherwise drain the indexer that is behind"},
 	{JournalFailed, Critical, "assigner", "the announce journal cannot be written",
 		"check the disk of --journal"},
-	{DrainStuck, Warning, "assigner", "a drain cannot finish, because no other indexer can accept the content",
-		"add an indexer, or cancel the drain with signpost pool undrain"},
+	{DrainStuck, Warning, "assigner", "a drain cannot finish, or has made no progress for a minute",
+		"fix the cause in the detail, add an indexer, or cancel the drain with signpost pool undrain"},
 	{PoolMapFailed, Warning, "assigner", "the assigner cannot save its publisher assignments (pool map) or the operators' requests " +
 		"(intents) on some indexers",
 		"check the disk and the log of the indexers that the detail names"},

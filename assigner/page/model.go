@@ -223,6 +223,7 @@ type Leaving struct {
 	Drained bool // the indexer is draining, so its stored content must move too
 	Since   time.Time
 	Why     string
+	Waiting string // the publishers that a drain waits for, and the cause
 	// Owned is the number of publishers that the indexer still owns. Held is Owned plus the publishers for which it
 	// only keeps older content. OwnedTotal and HeldTotal are the initial values of these two counts, from when this
 	// assigner first saw the indexer frozen or draining.

@@ -243,7 +243,10 @@ func planText(_ screen.Layout, p assigner.PlanPage) string {
 	for _, s := range p.Steps {
 		t.Line("%s", stepText(s))
 	}
-	if len(p.Steps) == 0 {
+	for _, waiting := range p.Waiting {
+		t.Line("%s", waiting)
+	}
+	if len(p.Steps)+len(p.Underway)+len(p.Waiting) == 0 {
 		t.Line("nothing to do")
 	}
 	return t.String()

@@ -60,7 +60,7 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 	var rows [][]any
 	copies := ""
 	for _, m := range p.Members {
-		copies += copyLines(m.Copies)
+		copies += copyLines(m.Copies) + waitingLine(m)
 		state, usage := api.PlainText(string(m.State), maxStateShown), ""
 		if m.Usage >= 0 && m.AsOf.IsZero() {
 			usage = fmt.Sprintf("%.1f %% %s", m.Usage, m.UsageOf)
@@ -209,6 +209,15 @@ func fullIn(seconds *float64) string {
 		return ""
 	}
 	return text.Seconds(*seconds)
+}
+
+// waitingLine says what the drain of an indexer waits for. It returns "" if there is no such drain.
+func waitingLine(m assigner.Member) string {
+	var t screen.Text
+	if m.Waiting != "" {
+		t.Line("waiting    the drain of %s waits for %s", text.Host(m.Admin), m.Waiting)
+	}
+	return t.String()
 }
 
 // copyLines formats one line for each running transfer between indexers.

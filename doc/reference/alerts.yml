@@ -330,8 +330,8 @@ groups:
         annotations:
           code: drain-stuck
           doc: doc/reference/health.md#drain-stuck
-          summary: "a drain cannot finish, because no other indexer can accept the content"
-          remedy: "add an indexer, or cancel the drain with signpost pool undrain"
+          summary: "a drain cannot finish, or has made no progress for a minute"
+          remedy: "fix the cause in the detail, add an indexer, or cancel the drain with signpost pool undrain"
       - alert: SignpostPoolMapFailed
         expr: signpost_health_condition{code="pool-map-failed"} == 1
         for: 2m

@@ -45,6 +45,8 @@ type PlanPage struct {
 	// Unread is the number of members whose state is still unknown. The assigner waits for them before it assigns new
 	// publishers.
 	Unread int `json:",omitzero"`
+	// Waiting has one sentence for each drain that Steps do not finish. It names a publisher and the cause.
+	Waiting []string `json:",omitempty"`
 }
 
 func (o *Operators) getPlan(*http.Request) (any, error) {
@@ -57,6 +59,14 @@ func (o *Operators) getPlan(*http.Request) (any, error) {
 	}
 	for _, s := range o.Pool.Steps() {
 		p.Underway = append(p.Underway, planned(s.Step))
+	}
+	members := o.Pool.Members(now)
+	for _, m := range members {
+		if w, waits := d.Waits[m.ID()]; waits {
+			p.Waiting = append(p.Waiting, fmt.Sprintf("the drain of %s waits for %s", m.Host(), pool.DescribeWait(w, members)))
+		} else if content := m.UnassignedContent(); content != "" && m.State == pool.StateDraining {
+			p.Waiting = append(p.Waiting, fmt.Sprintf("the drain of %s cannot finish: %s", m.Host(), content))
+		}
 	}
 	slices.SortFunc(p.Underway, func(a, b PlannedStep) int { return cmp.Compare(a.Publisher, b.Publisher) })
 	return p, nil

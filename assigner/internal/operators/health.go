@@ -66,20 +66,16 @@ func (o *Operators) noRoom(now time.Time) string {
 	return strings.Join(summary, "; ")
 }
 
-// stuckDrains describes the drains that cannot finish.
+// stuckDrains describes the drains that cannot finish, or have stopped making progress.
 func (o *Operators) stuckDrains(now time.Time) string {
+	var details []string
+	stuck := o.Pool.Outcome().Stuck
 	for _, m := range o.Pool.Members(now) {
 		if content := m.UnassignedContent(); content != "" && m.State == pool.StateDraining && m.Publishers() == 0 {
-			return fmt.Sprintf("indexer %s: %s", m.Name(), content)
+			details = append(details, fmt.Sprintf("indexer %s: %s", m.Name(), content))
+		} else if m.Leaving.Stalled || stuck[m.ID()] > 0 {
+			details = append(details, fmt.Sprintf("indexer %s waits for %s", m.Name(), m.Leaving.Waiting))
 		}
 	}
-	publishers, some, drains := 0, "", o.Pool.Outcome().Stuck
-	for id, n := range drains {
-		publishers += n
-		some = max(some, id.String())
-	}
-	if publishers == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%s at %s, such as %s", text.Count(publishers, "publisher"), text.Count(len(drains), "indexer"), some)
+	return text.Some(details, maxListedIndexers, "; ")
 }

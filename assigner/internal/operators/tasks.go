@@ -240,6 +240,9 @@ func drainTask(d intents.Drain, members []pool.Seen) Task {
 		s.Admin = m.Admin
 		s.Text = fmt.Sprintf("the indexer still owns %s and stores older "+
 			"content of %d more", text.Count(owned, "publisher"), m.Publishers()-owned)
+		if m.Leaving.Waiting != "" {
+			s.Text += "; it waits for " + m.Leaving.Waiting
+		}
 		if m.Up && m.Publishers() == 0 {
 			t.State, s.State = TaskDone, StepDone
 		}

@@ -137,13 +137,12 @@ func (o *Operators) restartBlocker(m pool.Seen, set UpgradeSettings, now time.Ti
 		return fmt.Sprintf("waiting for %s, such as %s, because at most %d may be down at a time",
 			text.Count(len(others), "unavailable indexer"), others[0].Name(), most)
 	}
-	publishers := plan.LackingCopies(o.Pool.Peek(now), m.ID(), set.MinCopies, behindAds)
-	if len(publishers) == 0 {
+	w := plan.RestartWait(o.Pool.Peek(now), m.ID(), set.MinCopies, behindAds)
+	if w.Publishers == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s with fewer than %d complete replicas on other responding indexers, such as %s",
-		text.Count(len(publishers), "publisher"), set.MinCopies,
-		strings.ReplaceAll(intents.PeerList(publishers[:min(len(publishers), 3)]), ",", ", "))
+	return fmt.Sprintf("waiting for %s on other indexers of %s",
+		text.Count(set.MinCopies, "complete replica"), pool.DescribeWait(w, o.Pool.Members(now)))
 }
 
 // Results that a client reports for the command that restarts an indexer.

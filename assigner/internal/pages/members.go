@@ -76,6 +76,8 @@ type Member struct {
 	Plain  bool         `json:",omitzero"`  // it has no roles API, so it is not a Signpost indexer
 	Steps  int          `json:",omitzero"`  // number of steps in progress
 	Error  string       `json:",omitempty"` // why the last poll failed, with the remedy if one is known
+	// Waiting is set while a drain of the indexer waits. It gives the number of publishers, an example, and the cause.
+	Waiting string `json:",omitempty"`
 	// AsOf is when these figures were read. It is present only if the indexer is currently not responding.
 	AsOf time.Time `json:",omitzero"`
 }
@@ -94,6 +96,7 @@ func MemberOf(s pool.Seen) Member {
 	m.Plain, m.FrozenWhy, m.LostShare = f.Plain, f.Node.FrozenWhy, f.Node.LostShare
 	m.MultihashesPerSecond, m.PendingAds = f.Node.MultihashesPerSecond, f.Node.PendingAds
 	m.Copies = slices.DeleteFunc(slices.Clone(f.Node.Copies), func(c admin.Copy) bool { return c.To != f.ID })
+	m.Waiting = s.Leaving.Waiting
 	m.StoredBytes, m.RoomBytes = f.Node.StoredBytes, f.Room()
 	m.FreezePercent, m.Full = max(f.Node.FreezePercent, 0), isFull(s)
 	if d, ok := tightestDisk(f.Node); ok {

@@ -154,7 +154,7 @@ func leavingOf(m pool.Seen, requests intents.Requests) *page.Leaving {
 		return nil
 	}
 	return &page.Leaving{
-		Node: m.ID(), Drained: drained, Why: d.Reason, Since: m.Leaving.Since,
+		Node: m.ID(), Drained: drained, Why: d.Reason, Since: m.Leaving.Since, Waiting: m.Leaving.Waiting,
 		Owned: m.Facts.Owned(), OwnedTotal: m.Leaving.Owned, Held: m.Publishers(), HeldTotal: m.Leaving.Held,
 	}
 }

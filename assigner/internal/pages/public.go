@@ -20,7 +20,7 @@ var public = map[reflect.Type]string{
 		"Full ReserveBytes ReserveAt",
 	reflect.TypeFor[page.Daemon]():     "Name Role State Self Silent",
 	reflect.TypeFor[page.Task]():       "ID State Done Total Node Step Actions",
-	reflect.TypeFor[page.Leaving]():    "Node Drained Since Owned OwnedTotal Held HeldTotal",
+	reflect.TypeFor[page.Leaving]():    "Node Drained Since Owned OwnedTotal Held HeldTotal Waiting",
 	reflect.TypeFor[page.Steps]():      "Kind Why On From Total Done Unsure",
 	reflect.TypeFor[page.Publisher]():  "ID Node Owners Standing Lag Gaps Rate LastError IndexSeconds Multihashes",
 	reflect.TypeFor[judge.Judgement](): "State Finds Unreachable Gap Detail Missing Whole Cause Subjects",

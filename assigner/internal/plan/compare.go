@@ -82,7 +82,7 @@ func (t *tally) compareForDrain(c placement) holdings.Result {
 	return holdings.Compare(others, c.replica(), holdings.AllContent, t.desiredReplicas(c.Publisher))
 }
 
-// compareForRestart determines whether lookups can do without the indexer in c; see LackingCopies.
+// compareForRestart determines whether lookups can do without the indexer in c; see lackingCopies.
 func (t *tally) compareForRestart(c placement, copies int, tolerance uint64) holdings.Result {
 	// Frontends get no reports from an indexer without the roles API.
 	others := slices.DeleteFunc(t.replicas(c.Publisher, c.on), func(r holdings.Replica) bool { return r.Plain })

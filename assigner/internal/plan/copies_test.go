@@ -65,7 +65,7 @@ func TestUnfinishedChainNeedsAReplicaWithAsManyAds(t *testing.T) {
 		if got := len(Needing(v, "A")) > 0; got != want {
 			t.Errorf("B has %d of 20 ads: a removal of A is refused: got %v, want %v", applied, got, want)
 		}
-		if got := len(LackingCopies(v, "A", 1, 64)) > 0; got != want {
+		if got := len(newTally(v).lackingCopies("A", 1, 64)) > 0; got != want {
 			t.Errorf("B has %d of 20 ads: a restart of A must wait: got %v, want %v", applied, got, want)
 		}
 	}

@@ -51,7 +51,7 @@ func TestNoGateHidesContent(t *testing.T) {
 			}
 		}
 		for _, ix := range v.Indexers {
-			needing, lacking := setOf(Needing(v, ix.ID)), setOf(LackingCopies(v, ix.ID, 1, 0))
+			needing, lacking := setOf(Needing(v, ix.ID)), setOf(newTally(v).lackingCopies(ix.ID, 1, 0))
 			for _, h := range ix.Held {
 				if !needing[h.Publisher] {
 					hides("the removal of "+ix.ID.String(), h.Publisher, ix.ID)

@@ -290,6 +290,8 @@ type Decision struct {
 	Homeless []peer.ID
 	// Stuck counts, for each draining indexer, the publishers that cannot be moved to another indexer.
 	Stuck map[peer.ID]int
+	// Waits says, for each draining indexer, why it keeps some publishers after Steps.
+	Waits map[peer.ID]Wait
 }
 
 // maxHomeless is the maximum length of Decision.Homeless.
@@ -320,6 +322,7 @@ func Decide(v View) Decision {
 		fills = t.backfillOffChain(&short[i], t.backfill(&short[i], fills))
 		releases = t.release(&short[i], releases, d.Stuck)
 	}
+	d.Waits = t.drainWaits(short, releases)
 	d.Steps = append(append(append(d.Steps, closes...), fills...), releases...)
 	d.Steps = t.balance(d.Steps)
 	return d

@@ -87,15 +87,14 @@ func (t *tally) surplus(p peer.ID, verify bool, steps []Step) []Step {
 	return steps
 }
 
-// LackingCopies returns the publishers that would have fewer than the given number of complete replicas if the indexer
+// lackingCopies returns the publishers that would have fewer than the given number of complete replicas if the indexer
 // went down. It considers only publishers for which the indexer has content, and compares it as frontends do.
 //
 // Another owner may lag by tolerance advertisements, if it is expected to catch up while the indexer shuts down.
-func LackingCopies(v View, indexer peer.ID, copies int, tolerance uint64) (publishers []peer.ID) {
+func (t *tally) lackingCopies(indexer peer.ID, copies int, tolerance uint64) (publishers []peer.ID) {
 	if copies == 0 {
 		return nil
 	}
-	t := newTally(v)
 	return t.publishersOn(indexer, func(c placement) bool {
 		has := c.on.Plain || len(c.Ranges) > 0 && !c.isEmpty(false)
 		return has && !t.compareForRestart(c, copies, tolerance).Enough()

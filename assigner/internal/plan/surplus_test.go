@@ -39,7 +39,7 @@ func TestAnIndexerGoesDownOnlyIfOthersHaveWhatItHas(t *testing.T) {
 		{"it has nothing", ours("x", ""), []Indexer{ours("y", "p")}, 1, "[]"},
 	} {
 		v := View{Indexers: append([]Indexer{c.x}, c.others...), Replication: 2}
-		if got := fmt.Sprint(rawIDs(LackingCopies(v, "x", c.copies, 0))); got != c.want {
+		if got := fmt.Sprint(rawIDs(newTally(v).lackingCopies("x", c.copies, 0))); got != c.want {
 			t.Errorf("%s: %s, want %s", c.what, got, c.want)
 		}
 	}

@@ -1,6 +1,17 @@
 package pool
 
-import "time"
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+// stalledAfter is how long a drain may wait without progress before health reports it.
+const stalledAfter = time.Minute
 
 // Leaving records how many publishers a member had when it froze or started to drain, as far as this assigner has
 // observed. The counts are raised if the member later reports more. They are the totals against which the progress of
@@ -8,10 +19,23 @@ import "time"
 type Leaving struct {
 	Since       time.Time // zero if the member is neither frozen nor draining
 	Owned, Held int       // Owned counts owned publishers; Held also counts those for which it keeps older content
+	// Waiting says what a drain waits for, if anything. Stalled is true if it has made no progress for stalledAfter.
+	Waiting string
+	Stalled bool
+
+	progress   drainProgress
+	progressed time.Time // when progress last changed
 }
 
-// noteLeaving updates the Leaving record of each member. The caller holds mu.
-func (p *Pool) noteLeaving(now time.Time) {
+// drainProgress changes whenever a drain makes progress. Its values have no other meaning.
+type drainProgress struct {
+	publishers int
+	fetched    uint64  // the work of the members that lack content of the draining one
+	copied     float64 // the sum of the completed fractions of their copies
+}
+
+// noteLeaving updates the Leaving record of each member from a plan. The caller holds mu.
+func (p *Pool) noteLeaving(d plan.Decision, now time.Time) {
 	requests := p.requests()
 	for _, n := range p.members {
 		f := n.facts
@@ -24,5 +48,72 @@ func (p *Pool) noteLeaving(now time.Time) {
 		}
 		n.leaving.Owned = max(n.leaving.Owned, f.Owned())
 		n.leaving.Held = max(n.leaving.Held, len(f.Roles))
+		if w, waits := d.Waits[f.ID]; waits {
+			members := p.snapshots(now)
+			n.leaving.noteWait(DescribeWait(w, members), progressOfDrain(f, members), now)
+		} else {
+			n.leaving.noteWait("", drainProgress{}, now)
+		}
 	}
+}
+
+func (l *Leaving) noteWait(waiting string, progress drainProgress, now time.Time) {
+	if waiting == "" || progress != l.progress {
+		l.progress, l.progressed = progress, now
+	}
+	l.Waiting, l.Stalled = waiting, now.Sub(l.progressed) >= stalledAfter
+}
+
+// progressOfDrain measures the progress of a drain. It ignores the owners that only keep up with new advertisements, because a busy
+// publisher would otherwise hide that the drain has stalled.
+func progressOfDrain(draining *Facts, members []Seen) drainProgress {
+	progress := drainProgress{publishers: len(draining.Roles)}
+	for _, m := range members {
+		if !m.Up || m.ID() == draining.ID {
+			continue
+		}
+		shares := false
+		for i := range draining.Roles {
+			had, r := &draining.Roles[i], m.Facts.Role(draining.Roles[i].Publisher)
+			if r == nil || r.Role != admin.RoleOwner {
+				continue
+			}
+			shares = true
+			if r.Filling || r.Height+r.Above < had.Height+had.Above || r.Height < max(had.Height, had.Top) || m.Facts.Plain && r.Pending > 0 {
+				progress.fetched += r.Multihashes + r.Height + r.Above + uint64(r.Pending)
+			}
+		}
+		for _, c := range m.Facts.Node.Copies {
+			if shares && c.To == m.ID() {
+				progress.copied += c.Done
+			}
+		}
+	}
+	return progress
+}
+
+// DescribeWait names the number of publishers that a drain or a restart waits for, an example, and the cause.
+func DescribeWait(w plan.Wait, members []Seen) string {
+	cause := string(w.Reason)
+	if cause == "" {
+		cause = w.Result.Describe(HostOf(members, w.Result.Indexer))
+		lacking := slices.IndexFunc(members, func(m Seen) bool { return m.Up && m.ID() == w.Result.Indexer })
+		if lacking >= 0 {
+			cause += fetchState(members[lacking].Facts.Role(w.Example))
+		}
+	}
+	return fmt.Sprintf("%s, such as %s: %s", text.Count(w.Publishers, "publisher"), w.Example, cause)
+}
+
+// fetchState returns a clause that says whether an indexer is getting the content that it lacks. The role may be nil.
+func fetchState(r *admin.PublisherRole) string {
+	switch {
+	case r == nil:
+		return ""
+	case r.Obstacles.Unreachable || r.NeverFetched:
+		return ", and cannot reach the publisher"
+	case r.Filling:
+		return ", and is backfilling"
+	}
+	return ""
 }

@@ -55,7 +55,6 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
-	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -247,17 +246,17 @@ func (p *Pool) takeUnstarted() []*Member {
 
 // noteOutcome records a plan for the pool page and the metrics. The caller holds mu.
 func (p *Pool) noteOutcome(d plan.Decision, now time.Time) {
-	for id, n := range d.Stuck {
+	for id := range d.Stuck {
 		if p.last.Stuck[id] == 0 {
 			p.note(events.Event{
 				Kind:    EventStuck,
 				Indexer: id,
-				Text:    fmt.Sprintf("the drain cannot finish: no other indexer can accept %s", text.Count(n, "publisher")),
+				Text:    "the drain cannot finish: it waits for " + DescribeWait(d.Waits[id], p.snapshots(now)),
 			})
 		}
 	}
 	p.last = d
-	p.noteLeaving(now)
+	p.noteLeaving(d, now)
 	states := make(map[State]int, len(p.members))
 	for _, n := range p.members {
 		states[p.state(n, now)]++
