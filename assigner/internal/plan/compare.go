@@ -86,14 +86,16 @@ func (t *tally) compareForDrain(c placement) holdings.Result {
 func (t *tally) compareForRestart(c placement, copies int, tolerance uint64) holdings.Result {
 	// Frontends get no reports from an indexer without the roles API.
 	others := slices.DeleteFunc(t.replicas(c.Publisher, c.on), func(r holdings.Replica) bool { return r.Plain })
+	// Some differences end only by a repair. An older release takes no part in repairs, so its upgrade must not wait for one.
+	repairable := c.on.Compares
 	for i := range others {
-		// An indexer that cannot reach the publisher catches up only by a repair. An older release has no repairs, so an upgrade
-		// would wait forever.
-		if r := &others[i]; r.Mark != "" && !(r.Stalled && r.Compares) {
+		r := &others[i]
+		awaitsRepair := repairable && r.Compares && r.Stalled
+		if r.Mark != "" && !awaitsRepair {
 			r.Tolerance = tolerance
 		}
 	}
 	needed := c.replica()
-	needed.OffChain = needed.OffChain && !c.Hidden // hidden content is not replicated
+	needed.OffChain = needed.OffChain && repairable && !c.Hidden // hidden content is not replicated
 	return holdings.Compare(others, needed, holdings.ConfirmedContent, copies)
 }
