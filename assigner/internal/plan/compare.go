@@ -69,8 +69,9 @@ func (t *tally) replicas(p peer.ID, omit *entry) []holdings.Replica {
 
 // addBranches adds what SetBranches has recorded.
 func (t *tally) addBranches(replicas []holdings.Replica) {
+	byID := func(e *entry, id peer.ID) int { return cmp.Compare(e.ID, id) }
 	for i := range replicas {
-		n, _ := slices.BinarySearchFunc(t.indexers, replicas[i].End.Indexer, func(e *entry, id peer.ID) int { return cmp.Compare(e.ID, id) })
+		n, _ := slices.BinarySearchFunc(t.indexers, replicas[i].End.Indexer, byID)
 		replicas[i].Known = t.indexers[n].branches
 	}
 }

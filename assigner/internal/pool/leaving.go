@@ -79,7 +79,8 @@ func progressOfDrain(draining *Facts, members []Seen) drainProgress {
 				continue
 			}
 			shares = true
-			if r.Filling || r.Height+r.Above < had.Height+had.Above || r.Height < max(had.Height, had.Top) || m.Facts.Plain && r.Pending > 0 {
+			behind := r.Height+r.Above < had.Height+had.Above || r.Height < max(had.Height, had.Top)
+			if behind || r.Filling || m.Facts.Plain && r.Pending > 0 {
 				progress.fetched += r.Multihashes + r.Height + r.Above + uint64(r.Pending)
 			}
 		}

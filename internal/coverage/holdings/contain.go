@@ -84,7 +84,8 @@ func (c comparison) forkedOwner() *Replica {
 
 func (c comparison) onSameBranch(r *Replica) bool {
 	n := c.needed
-	if r.Known == nil && c.scope == ConfirmedContent && r.Tolerance == 0 && r.ingests() && n.ingests() && r.Height > 0 && r.Height == n.Height {
+	level := r.ingests() && n.ingests() && r.Height > 0 && r.Height == n.Height
+	if level && r.Known == nil && c.scope == ConfirmedContent && r.Tolerance == 0 {
 		return r.Mark == n.Mark // nobody has asked r, but a branch has only one advertisement at each height
 	}
 	return r.Known.Has(r.End, n.End)
