@@ -69,6 +69,7 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 		PoolMap:     ix.poolMap,
 		CurrentFor:  ix.restored.CurrentFor,
 		Incomplete:  ix.damage.Incomplete,
+		Repaired:    ix.repaired,
 		Log:         ix.log,
 		Registerer:  ix.registry,
 	})
@@ -76,14 +77,12 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 
 func (ix *Indexer) openRestored() *restore.Tracker {
 	return restore.Open(restore.Config{
-		DataDir:   ix.cfg.DataDir,
-		Store:     ix.store,
-		Policy:    ix.policy,
-		Liveness:  ix.liveness,
-		Ingester:  ix.ingester,
-		Inventory: ix.inventory,
-		Handover:  ix.handover,
-		Log:       ix.log,
+		DataDir:  ix.cfg.DataDir,
+		Store:    ix.store,
+		Policy:   ix.policy,
+		Liveness: ix.liveness,
+		Ingester: ix.ingester,
+		Log:      ix.log,
 	})
 }
 

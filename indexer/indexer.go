@@ -102,6 +102,7 @@ type Indexer struct {
 	copier      *backfill.Copier
 	recent      *recent.Cache    // nil unless the indexer is a pool member with an index secret
 	repairer    *repair.Repairer // nil if recent is nil
+	repaired    prometheus.Counter
 	damage      *damage.Record
 	inventory   *inventory.Inventory
 	jobs        *storejobs.Runner
@@ -258,6 +259,7 @@ func (ix *Indexer) open() error {
 	ix.handover = ix.newHandover()
 	ix.poolMap = poolmap.File{DataDir: ix.cfg.DataDir, Log: ix.log}
 	ix.restored = ix.openRestored()
+	ix.repaired = ix.newRepairedCounter()
 	ix.copier = ix.newCopier()
 	ix.repairer = ix.newRepairer()
 	ix.replica = ix.newReplicaReporter()

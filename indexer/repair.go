@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/damage"
@@ -32,6 +33,18 @@ func (ix *Indexer) limitRecent() {
 	ix.recent.SetLimit(untilFrozen / 8)
 }
 
+// newRepairedCounter returns the counter of repaired advertisements. It is exported only if the indexer can repair.
+func (ix *Indexer) newRepairedCounter() prometheus.Counter {
+	counter := prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "signpost_indexer_repaired_ads_total",
+		Help: "Advertisements that the indexer got from another replica, because it could not fetch them from the publisher.",
+	})
+	if ix.recent != nil {
+		ix.registry.MustRegister(counter)
+	}
+	return counter
+}
+
 func (ix *Indexer) newRepairer() *repair.Repairer {
 	if ix.recent == nil {
 		return nil
@@ -39,16 +52,16 @@ func (ix *Indexer) newRepairer() *repair.Repairer {
 	client := httpclients.Member(simulated.NetworkOf(ix.cfg.Find))
 	client.Timeout = 0
 	return repair.New(repair.Config{
-		Store:      ix.store,
-		Cache:      ix.recent,
-		Policy:     ix.policy,
-		Liveness:   ix.liveness,
-		Ingester:   ix.ingester,
-		Members:    ix.copier.Members,
-		HTTP:       client,
-		Token:      backfill.Token(ix.cfg.IndexSecret),
-		Log:        ix.log,
-		Registerer: ix.registry,
+		Store:    ix.store,
+		Cache:    ix.recent,
+		Policy:   ix.policy,
+		Liveness: ix.liveness,
+		Ingester: ix.ingester,
+		Members:  ix.copier.Members,
+		HTTP:     client,
+		Token:    backfill.Token(ix.cfg.IndexSecret),
+		Log:      ix.log,
+		Repaired: ix.repaired,
 	})
 }
 

@@ -1,5 +1,6 @@
 // Package backfill adds the older content of a chain to an indexer that took over the publisher in the middle of that
-// chain. It decides what to copy, and from which member of the pool. Package copies implements the transfer.
+// chain. It decides what to copy, and from which member of the pool. It also merges the replicas of other members when
+// a publisher is unavailable (merge.go). Package copies implements the transfers.
 package backfill
 
 import (
@@ -82,6 +83,7 @@ type Config struct {
 	PoolMap     poolmap.File
 	CurrentFor  func(peer.ID) time.Duration // see copies.Handler
 	Incomplete  func() bool                 // see copies.Handler
+	Repaired    prometheus.Counter          // counts the ads that merges supply
 	Log         *slog.Logger
 	Registerer  prometheus.Registerer
 }
@@ -108,6 +110,7 @@ type Copier struct {
 	now     atomic.Pointer[copies.Progress] // progress of the running copy, or nil
 
 	unresponsive   sync.Map // peer IDs of the members whose last query failed
+	merger         merger
 	heightFailures wait.Streak
 	planFailures   wait.Streak
 }
@@ -189,16 +192,18 @@ func (c *Copier) RequestBackfill(publisher peer.ID) error {
 // Run executes copies, one at a time, until ctx is done.
 func (c *Copier) Run(ctx context.Context) error {
 	defer c.client.HTTP.CloseIdleConnections()
-	for ctx.Err() == nil {
+	for pause := recheckInterval; ctx.Err() == nil; {
 		cp := new(copies.Copy)
 		if err := durable.ReadJSON(c.path, cp); err != nil {
 			c.cfg.Log.Warn("cannot read the state of an interrupted copy; it will start over", "err", err)
 		}
-		if len(cp.Parts) == 0 && wait.Or(ctx, recheckInterval, c.wake) && wait.For(ctx, batchDelay) {
+		if len(cp.Parts) == 0 && wait.Or(ctx, pause, c.wake) && wait.For(ctx, batchDelay) {
 			cp = c.planCopy(ctx)
 		}
 		if len(cp.Parts) > 0 {
 			c.runCopy(ctx, cp)
+		} else if ctx.Err() == nil {
+			pause = c.mergeStalled(ctx)
 		}
 	}
 	return nil

@@ -86,6 +86,8 @@ type Request struct {
 	Taken map[peer.ID]uint64
 	// Lost asks for the hashes in some ranges instead of a copy; see lost.go. It is nil otherwise.
 	Lost *Lost
+	// Merge asks for a step of a merge instead of a copy; see merge.go. It is nil otherwise.
+	Merge *MergeRequest
 	Place
 }
 
@@ -108,6 +110,7 @@ type frame struct {
 	End       bool    // set in the last frame
 	Ledger    []bulk.LedgerRow
 	Hashes    []bulk.RecordHashes // only in response to Request.Lost
+	Merge     *mergeFrame         // only in response to Request.Merge
 	Records   []bulk.StoredRecord
 	Providers []store.Provider // the providers that the records refer to
 	Until     uint64           // first record ID after this pass; set in the last frame with records

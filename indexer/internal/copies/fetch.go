@@ -263,15 +263,22 @@ func (in *incoming) records(f frame) error {
 
 const postingBytes = len(postings.Hash{}) + 8
 
-func (in *incoming) postings(f frame) error {
-	if len(f.Next) != len(in.at.Hash) || len(f.Postings)%postingBytes != 0 {
-		return errFrame
+// appendPostings appends the frame's postings to dst, with local IDs. It omits those whose IDs the map does not have.
+func (f frame) appendPostings(dst []postings.Posting, ids map[uint64]uint64) ([]postings.Posting, error) {
+	if len(f.Next) != len(postings.Hash{}) || len(f.Postings)%postingBytes != 0 {
+		return nil, errFrame
 	}
-	in.ps = in.ps[:0]
 	for b := f.Postings; len(b) > 0; b = b[postingBytes:] {
-		if id := in.ids[binary.BigEndian.Uint64(b[len(f.Next):])]; id != 0 {
-			in.ps = append(in.ps, postings.Posting{Hash: postings.Hash(b[:len(f.Next)]), ID: id})
+		if id := ids[binary.BigEndian.Uint64(b[len(f.Next):])]; id != 0 {
+			dst = append(dst, postings.Posting{Hash: postings.Hash(b[:len(f.Next)]), ID: id})
 		}
+	}
+	return dst, nil
+}
+
+func (in *incoming) postings(f frame) (err error) {
+	if in.ps, err = f.appendPostings(in.ps[:0], in.ids); err != nil {
+		return err
 	}
 	next := postings.Hash(f.Next)
 	// The zero hash marks the end of the postings. Store the maximum hash instead, so that a pass that is interrupted

@@ -43,8 +43,9 @@ type Handler struct {
 	// Ended is closed when the indexer stops.
 	Ended <-chan struct{}
 
-	mu     sync.Mutex
-	served map[peer.ID]*servedCopy // running copies, by requesting indexer; guarded by mu
+	mu      sync.Mutex
+	process string                  // see mergeFrame.Process
+	served  map[peer.ID]*servedCopy // running copies, by requesting indexer; guarded by mu
 }
 
 type servedCopy struct {
@@ -138,6 +139,9 @@ func (h *Handler) answer(ctx context.Context, q Request, abort context.CancelFun
 	if q.Lost != nil {
 		return h.sendLost(ctx, *q.Lost, send)
 	}
+	if q.Merge != nil {
+		return h.sendMerge(ctx, q, abort, send)
+	}
 	for id, to := range q.Taken {
 		if err := bulk.Of(h.Store).LeftElsewhere(id, to); err != nil {
 			return err
@@ -204,11 +208,15 @@ func (h *Handler) sendLedger(parts []Part, send func(frame) error) (err error) {
 	return err
 }
 
+// isDamaged reports whether the store may have lost content. It then offers nothing, because the target could not tell which.
+func (h *Handler) isDamaged() bool {
+	return h.Store.Condition().LostShare > 0 || h.Incomplete != nil && h.Incomplete()
+}
+
 // availableParts returns an Answer that lists which of the requested content the store contains.
 func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 	counts, err := h.Store.Counts()
-	// A damaged store offers nothing, because the target could not tell which content was lost.
-	if err != nil || h.Store.Condition().LostShare > 0 || h.Incomplete != nil && h.Incomplete() {
+	if err != nil || h.isDamaged() {
 		return a, err
 	}
 	a.Postings = counts.Postings

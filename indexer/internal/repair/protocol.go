@@ -6,7 +6,7 @@
 // publisher, it fetches it from them, and the ingester verifies and applies it as usual.
 //
 // The cost is proportional to the publisher's share of the cache, and does not depend on the size of the index. Differences
-// that are no longer in any cache are not repaired in this way.
+// that are no longer in any cache are merged instead; see package backfill.
 //
 // Members also compare the advertisements that they have failed to fetch (failures.go and compare.go). A member that has applied
 // one of them reports it as off-chain content, which the assigner then tells the others to copy.

@@ -47,11 +47,11 @@ type Config struct {
 	Liveness *liveness.Tracker
 	Ingester *ingest.Ingester
 	// Members returns the find URLs of the other members of the pool.
-	Members    func() map[peer.ID]string
-	HTTP       *http.Client // must not have an overall timeout
-	Token      string
-	Log        *slog.Logger
-	Registerer prometheus.Registerer
+	Members  func() map[peer.ID]string
+	HTTP     *http.Client // must not have an overall timeout
+	Token    string
+	Log      *slog.Logger
+	Repaired prometheus.Counter // counts the repaired ads
 }
 
 // shares reports whether the indexer exchanges a publisher's blocks with other members. It does not while it hides the
@@ -67,7 +67,6 @@ func (c *Config) shares(publisher peer.ID) bool {
 // Repairer fetches from other members what the indexer has failed to fetch from publishers.
 type Repairer struct {
 	cfg      Config
-	repaired prometheus.Counter
 	failures wait.Streak
 	wake     chan struct{}
 
@@ -119,7 +118,7 @@ type state struct {
 
 // New returns a Repairer that does nothing until Run is called.
 func New(cfg Config) *Repairer {
-	r := &Repairer{
+	return &Repairer{
 		cfg:             cfg,
 		wake:            make(chan struct{}, 1),
 		failed:          failureFeed{store: cfg.Store, started: time.Now()},
@@ -127,13 +126,7 @@ func New(cfg Config) *Repairer {
 		members:         make(map[peer.ID]*member),
 		running:         make(map[peer.ID]bool),
 		results:         make(chan result, maxRunning),
-		repaired: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "signpost_indexer_repaired_ads_total",
-			Help: "Advertisements that the indexer got from another replica, because it could not fetch them from the publisher.",
-		}),
 	}
-	cfg.Registerer.MustRegister(r.repaired)
-	return r
 }
 
 // Run repairs chains until ctx ends, and then returns nil.
@@ -293,7 +286,7 @@ func (r *Repairer) repair(ctx context.Context, m *member, publisher peer.ID, c c
 		finished, more, err = r.cfg.Ingester.Repair(ctx, publisher, offered)
 	}
 	if finished > 0 {
-		r.repaired.Add(float64(finished))
+		r.cfg.Repaired.Add(float64(finished))
 		r.cfg.Log.Info("fetched ads from another replica", "publisher", publisher, "from", m.id, "ads", finished)
 	}
 	switch {

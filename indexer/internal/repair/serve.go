@@ -68,7 +68,7 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 		known := r.FormValue("failures")
 		return known != "" && (since == 0 || known != strconv.FormatUint(failed.Version, 10))
 	}
-	if version == since && !hasNewFailures() {
+	if r.FormValue("process") == h.process && version == since && !hasNewFailures() {
 		_ = control.Flush() // an error also cancels the request
 		select {
 		case <-changed:
@@ -78,6 +78,13 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 		case <-time.After(longPoll):
 		case <-h.ended:
 		case <-r.Context().Done():
+		}
+	}
+	if r.FormValue("process") != h.process {
+		// Chains without recent blocks can differ too. The client then asks their publishers, and merges if that fails.
+		publishers = nil
+		for _, a := range h.Store.Assignments() {
+			publishers = append(publishers, a.Publisher)
 		}
 	}
 	response := changes{Process: h.process, Version: version}

@@ -2,14 +2,12 @@ package restore
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/copies"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -24,9 +22,7 @@ import (
 //  3. The member is at the same checkpoint as the snapshot, or has the complete chain up to and including that
 //     checkpoint.
 //
-// If the member is ahead, the restored indexer discards its outdated replica and copies the member's. A copy only adds
-// records, so the outdated replica would keep the content that was withdrawn after the snapshot. During the copy, the
-// member answers the lookups, as it does during any backfill.
+// The member then answers the lookups, until the restored indexer has merged its replica (package backfill).
 
 // CatchUpEvery is the interval at which a restored indexer asks other members about unreachable publishers.
 const CatchUpEvery = 2 * time.Second
@@ -47,8 +43,7 @@ func (r *Tracker) CurrentFor(id peer.ID) time.Duration {
 	return max(time.Since(role.Time), 0)
 }
 
-// CatchUp stops waiting for an unreachable publisher if another pool member has an up-to-date replica of its chain. If
-// that replica is ahead, CatchUp replaces the local replica with a copy.
+// CatchUp stops waiting for an unreachable publisher if another pool member has an up-to-date replica of its chain.
 func (r *Tracker) CatchUp(ctx context.Context, copier *backfill.Copier) {
 	waiting := r.waiting.Load()
 	if waiting == nil {
@@ -65,7 +60,6 @@ func (r *Tracker) CatchUp(ctx context.Context, copier *backfill.Copier) {
 	}
 	restoredFor := time.Since(r.since)
 	sources, _ := copier.AskMembers(ctx, backfill.AskWithin, wanted)
-	var outdated []peer.ID
 	for _, source := range sources {
 		for _, part := range source.Parts {
 			own, ok, err := r.cfg.Store.RoleState(part.Publisher)
@@ -77,13 +71,7 @@ func (r *Tracker) CatchUp(ctx context.Context, copier *backfill.Copier) {
 			}
 			r.cfg.Log.Info("another indexer has a current replica of an unreachable publisher",
 				"publisher", part.Publisher, "at", source.ID)
-			if !part.Top.Equals(own.Ad) && hasOffChainOf(part, own) {
-				outdated = append(outdated, part.Publisher)
-			}
 		}
-	}
-	if len(outdated) > 0 && !r.cfg.Store.Frozen() {
-		r.replace(ctx, copier, outdated)
 	}
 }
 
@@ -95,26 +83,4 @@ func coversSnapshot(part copies.Part, own store.RoleState) bool {
 	}
 	includesMark := !part.Behind || !own.Ad.Defined()
 	return includesMark && !part.From.Defined()
-}
-
-// hasOffChainOf reports whether another member's replica includes everything that this indexer stores but the publisher
-// no longer serves, such as an abandoned branch of the chain.
-func hasOffChainOf(part copies.Part, own store.RoleState) bool {
-	return !own.OffChain || holdings.OffChainCovered(own.OffChainParts, part.OffChainParts())
-}
-
-// replace discards the replicas of some publishers and copies them from other members. If replace is interrupted, the
-// assigner notices the missing replicas and assigns the publishers again.
-func (r *Tracker) replace(ctx context.Context, copier *backfill.Copier, publishers []peer.ID) {
-	errs, err := r.cfg.Handover.ReleaseAll(ctx, publishers)
-	if err == nil {
-		err = r.cfg.Inventory.Sweep(ctx)
-	}
-	if err != nil {
-		r.cfg.Log.Error("cannot replace outdated replicas", "publishers", len(publishers), "err", err)
-		return
-	}
-	publishers = slices.DeleteFunc(publishers, func(id peer.ID) bool { return errs[id] != nil })
-	adopted := copier.Adopt(ctx, backfill.AskWithin, publishers)
-	r.cfg.Log.Info("outdated replicas are being copied from other indexers", "publishers", len(adopted))
 }

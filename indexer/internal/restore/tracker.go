@@ -17,8 +17,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/indexer/internal/handover"
-	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
@@ -33,14 +31,12 @@ const MarkerFile = "restored"
 
 // Config holds the settings and components that a Tracker uses.
 type Config struct {
-	DataDir   string
-	Store     *store.Store
-	Policy    *policy.Keeper
-	Liveness  *liveness.Tracker
-	Ingester  *ingest.Ingester
-	Inventory *inventory.Inventory
-	Handover  *handover.Handover
-	Log       *slog.Logger
+	DataDir  string
+	Store    *store.Store
+	Policy   *policy.Keeper
+	Liveness *liveness.Tracker
+	Ingester *ingest.Ingester
+	Log      *slog.Logger
 }
 
 // Tracker tracks the catch-up of an indexer whose data directory was restored from a snapshot. The indexer may

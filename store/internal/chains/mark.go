@@ -190,3 +190,12 @@ func PlaceMark(t *state.Tx, pub peer.ID, mark rows.AdRef) error {
 	}
 	return DropCursors(t, pub, mark.Pos)
 }
+
+// JumpMark is like PlaceMark, for a newer ad whose height and place another store has supplied. The caller must record the ad's
+// outcome.
+func JumpMark(t *state.Tx, pub peer.ID, mark rows.AdRef, height uint64, place rows.Place) error {
+	noteUnknownHeight(t, pub, mark)
+	SetPlace(t, pub, mark.Pos, place)
+	t.ChangeProgress(pub).Height = height
+	return errors.Join(moveMark(t, pub, mark, time.Now()), DropCursors(t, pub, mark.Pos))
+}

@@ -18,10 +18,11 @@ func (c *Store) AddPending(publisher peer.ID, ads []rows.AdRef) error {
 	if err := rows.CheckRefs(ads); err != nil {
 		return err
 	}
-	return c.s.Change("add pending ads of", publisher, func(t *state.Tx) error { return addPending(t, publisher, ads) })
+	return c.s.Change("add pending ads of", publisher, func(t *state.Tx) error { return QueuePending(t, publisher, ads) })
 }
 
-func addPending(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
+// QueuePending is like AddPending, but runs within a transaction and does not validate its arguments.
+func QueuePending(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	for _, ad := range ads {
 		if t.Progress(pub).Passed(ad.Pos) {
 			continue

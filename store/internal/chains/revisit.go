@@ -292,3 +292,22 @@ func RevisitLeaning(t *state.Tx, retired peer.ID) error {
 		return errors.Join(t.Delete(k), NoteRevisit(t, p, rows.Revisit{All: true}))
 	})
 }
+
+// EndRevisitBelow is called when another store has supplied all removals and updates up to the given ad, and also all content if
+// withContent is true. It drops that part of the reprocessing request, and restarts the rest. The queue must have only ads that
+// the request would queue again.
+func EndRevisitBelow(t *state.Tx, pub peer.ID, at rows.Stand, withContent bool) error {
+	w := t.Revisit(pub)
+	if rows.EmptyRevisit(w) || onlyLostAdsRemain(t.Publisher(pub)) {
+		return nil
+	}
+	w.Follow, w.Since, w.Until = false, rows.AdRef{}, rows.AdRef{}
+	w.Copied = w.Copied && w.Fill
+	if w.Skipped && withContent {
+		w.Floor = at
+	}
+	w.Walked = false
+	w.Number++
+	t.ChangeProgress(pub).Again = 0
+	return errors.Join(t.DeletePrefix(rows.PeerKey(rows.PrefixAgain, pub)), t.SetRevisit(pub, w))
+}

@@ -21,11 +21,11 @@ func (c *Store) AddScanned(publisher peer.ID, ads []rows.AdRef, from rows.Positi
 		if err := addVisited(t, publisher, ads); err != nil {
 			return err
 		}
-		return moveScan(t, publisher, from, next)
+		return MoveScan(t, publisher, from, next)
 	})
 }
 
-// addVisited is like addPending for ads that are ordered newest first. Usually no rows exist at the positions of these
+// addVisited is like QueuePending for ads that are ordered newest first. Usually no rows exist at the positions of these
 // ads. addVisited checks this with a range scan, which is cheaper than a point read for each ad.
 func addVisited(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	if len(ads) == 0 {
@@ -34,7 +34,7 @@ func addVisited(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 	w := t.Progress(pub)
 	lowest, highest := ads[len(ads)-1].Pos, ads[0].Pos
 	if w.Passed(lowest) {
-		return addPending(t, pub, ads)
+		return QueuePending(t, pub, ads)
 	}
 	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
 		if *w.Count(prefix) == 0 {
@@ -46,7 +46,7 @@ func addVisited(t *state.Tx, pub peer.ID, ads []rows.AdRef) error {
 			return err
 		}
 		if len(used) > 0 {
-			return addPending(t, pub, ads)
+			return QueuePending(t, pub, ads)
 		}
 	}
 	for _, ad := range ads {
@@ -85,9 +85,9 @@ func checkScanned(ads []rows.AdRef, next *rows.Scan) error {
 	return nil
 }
 
-// moveScan advances a chain walk. It deletes the resume point at oldPos, and stores newScan as the new resume point. If
+// MoveScan advances a chain walk. It deletes the resume point at oldPos, and stores newScan as the new resume point. If
 // newScan is nil, the walk has finished.
-func moveScan(t *state.Tx, pub peer.ID, oldPos rows.Position, newScan *rows.Scan) error {
+func MoveScan(t *state.Tx, pub peer.ID, oldPos rows.Position, newScan *rows.Scan) error {
 	if _, err := deleteRow(t, rows.PrefixScan, pub, oldPos); err != nil {
 		return err
 	}
@@ -166,5 +166,5 @@ func (c *Store) SetScanTrouble(publisher peer.ID, pos rows.Position, trouble row
 
 // DropScan implements store.Store.DropScan.
 func (c *Store) DropScan(publisher peer.ID, pos rows.Position) error {
-	return c.s.Change("change scan of", publisher, func(t *state.Tx) error { return moveScan(t, publisher, pos, nil) })
+	return c.s.Change("change scan of", publisher, func(t *state.Tx) error { return MoveScan(t, publisher, pos, nil) })
 }

@@ -19,11 +19,7 @@ import (
 // An advertisement that one store has applied and another cannot fetch is off-chain content, like an import. It gets a name, and
 // the pool then counts, copies and protects it like any other off-chain part.
 
-// unservedPrefix starts the names of such parts. Their positions are not recorded, so a copy of only a section of the chain may
-// not include them, and must not pass their names on.
-const unservedPrefix = "gone"
-
-func isUnserved(name [16]byte) bool { return bytes.HasPrefix(name[:], []byte(unservedPrefix)) }
+func isUnserved(name [16]byte) bool { return rows.ChainID(name).IsUnserved() }
 
 // LedgerKey implements bulk.Store.
 func (c Store) LedgerKey(ad cid.Cid) []byte { return c.s.KeySecret.LedgerKey(ad)[1:] }
@@ -61,7 +57,7 @@ func (c Store) Applied(publisher peer.ID, keys [][]byte) (applied [][]byte, err 
 func (c Store) NameUnserved(publisher peer.ID, keys [][]byte) (string, error) {
 	sum := sha256.Sum256(bytes.Join(slices.SortedFunc(slices.Values(keys), bytes.Compare), nil))
 	var name rows.ChainID
-	copy(name[:], append([]byte(unservedPrefix), sum[:]...))
+	copy(name[:], append([]byte(rows.UnservedPrefix), sum[:]...))
 	named := true
 	err := c.s.AdministerPeer("name the unserved content of", publisher, func(t *state.Tx) error {
 		before := t.Publisher(publisher).Runs

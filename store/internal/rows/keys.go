@@ -86,9 +86,9 @@ func NumberKey(prefix byte, n uint32) []byte {
 	return binary.BigEndian.AppendUint32([]byte{prefix}, n)
 }
 
-// keyHashBytes is the length of a hash in a key. With 10^10 records and ads, the probability of any collision
+// KeyHashBytes is the length of a hash in a key. With 10^10 records and ads, the probability of any collision
 // is 1e-9.
-const keyHashBytes = 12
+const KeyHashBytes = 12
 
 // KeySecret is the key for the hashes in row keys. It is derived from the index secret, which prevents an
 // attacker from constructing collisions.
@@ -100,7 +100,7 @@ func NewKeySecret(secret []byte) KeySecret {
 }
 
 // hash returns the keyed hash that represents a context ID or CID in a row key.
-func (s *KeySecret) hash(b []byte) (h [keyHashBytes]byte) {
+func (s *KeySecret) hash(b []byte) (h [KeyHashBytes]byte) {
 	var buf [32 + maxCIDBytes]byte
 	sum := sha256.Sum256(append(append(buf[:0], s[:]...), b...))
 	copy(h[:], sum[:])
@@ -186,7 +186,7 @@ func ParseHashKey(prefix byte, k []byte) (n uint32, err error) {
 	if prefix == PrefixContext {
 		n = uint32(c.uintPart(4))
 	}
-	c.consume(keyHashBytes)
+	c.consume(KeyHashBytes)
 	return n, c.keyEnd()
 }
 

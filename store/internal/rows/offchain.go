@@ -15,6 +15,13 @@ import (
 // stored in the ChainID of an extra Run. The extra Run follows the branch's Run, and covers one unused position.
 var abandonedBranch = ChainID{1}
 
+// UnservedPrefix starts the names of parts that another store could not fetch. Their positions are not recorded, so a copy of only
+// a section of the chain may not include them, and must not pass their names on.
+const UnservedPrefix = "gone"
+
+// IsUnserved reports whether a name starts with UnservedPrefix.
+func (c ChainID) IsUnserved() bool { return string(c[:len(UnservedPrefix)]) == UnservedPrefix }
+
 func (r Run) isName() bool {
 	return r.Height == 0 && r.Chain != ChainID{} && r.Chain != abandonedBranch
 }

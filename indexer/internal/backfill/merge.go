@@ -1,0 +1,147 @@
+package backfill
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// This file decides when the indexer merges another member's replica into its own. That is the repair for differences that are
+// in no cache of recent blocks. A merge scans both stores, so it is the last resort, and it serves all publishers in one scan.
+
+// stalledAfter is how long a replica of an unavailable publisher must be unchanged before it is merged. That leaves time for a
+// repair from recent blocks.
+const stalledAfter = 15 * time.Second
+
+// stall is the unchanged state of a replica whose publisher is unavailable.
+type stall struct {
+	summary bulk.ChainSummary
+	since   time.Time
+	// merged has each member's summary from before the last merge. The merge is not repeated until either replica changes.
+	merged map[peer.ID]bulk.ChainSummary
+}
+
+// merger holds the state of the merges. Only Copier.Run uses it.
+type merger struct {
+	stalls   map[peer.ID]*stall
+	failures wait.Streak
+}
+
+// mergeStalled merges what other members have of the stalled chains, and returns when it should be called again.
+func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
+	stalled, next := c.findStalled()
+	if len(stalled) == 0 || len(c.cfg.IndexSecret) == 0 {
+		return next
+	}
+	find := c.members.Load().find
+	ids := slices.Sorted(maps.Keys(find))
+	asking, cancel := context.WithTimeout(ctx, AskWithin)
+	// A member that does not answer is asked again in the next round.
+	answers, _ := fetch.All(ids, len(ids), func(id peer.ID) ([]bulk.ChainSummary, error) {
+		return c.client.Summaries(asking, find[id], stalled)
+	})
+	cancel()
+	for i, id := range ids {
+		changed, err := c.mergeFrom(ctx, id, find[id], answers[i])
+		if err != nil && ctx.Err() == nil {
+			c.cfg.Log.Log(ctx, c.merger.failures.Fail(slog.LevelWarn), "cannot merge another replica; will retry", "from", id, "err", err)
+		}
+		if changed {
+			c.merger.failures.End()
+			return 0 // the other answers are outdated
+		}
+	}
+	return next
+}
+
+// findStalled updates the stalls. It returns the publishers that are due for a merge, and the time until it should be called again.
+func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
+	before, members := c.merger.stalls, c.members.Load()
+	c.merger.stalls, next = make(map[peer.ID]*stall), recheckInterval
+	for _, a := range c.cfg.Store.Assignments() {
+		id := a.Publisher
+		if !members.mayHave(id) || !c.cfg.Policy.Allowed(id) || !c.PublisherUnavailable(id) {
+			continue
+		}
+		summary, keeps, err := bulk.MergerOf(c.cfg.Store).Summary(id)
+		if err != nil || !keeps { // health reports an unreadable store
+			continue
+		}
+		s := before[id]
+		if s == nil || s.summary != summary {
+			s = &stall{summary: summary, since: time.Now()}
+		}
+		c.merger.stalls[id] = s
+		if left := stalledAfter - time.Since(s.since); left > 0 {
+			next = min(next, left)
+		} else {
+			due = append(due, id)
+		}
+	}
+	return due, next
+}
+
+// mayAdd reports whether another replica may have something for this one.
+func mayAdd(theirs, ours bulk.ChainSummary) bool {
+	return theirs.Above+theirs.Pending > 0 || theirs.Mark.Defined() && (theirs.Mark != ours.Mark || ours.Follows) ||
+		ours.Takes && theirs.Stand.Defined() && theirs.Stand != ours.Stand
+}
+
+// mergeFrom merges the chains of one member, and reports whether that has changed any replica.
+func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summaries []bulk.ChainSummary) (changed bool, err error) {
+	var own []bulk.ChainSummary
+	theirs := make(map[peer.ID]bulk.ChainSummary)
+	for _, summary := range summaries {
+		if s := c.merger.stalls[summary.Publisher]; s != nil && s.merged[member] != summary && mayAdd(summary, s.summary) {
+			own = append(own, s.summary)
+			theirs[summary.Publisher] = summary
+		}
+	}
+	if len(own) == 0 {
+		return false, nil
+	}
+	progress := copies.NewProgress(member, c.cfg.Self, len(own))
+	c.now.Store(progress)
+	defer c.now.Store(nil)
+	var stopped []peer.ID
+	results, err := c.client.Merge(ctx, url, own, progress, func(publisher peer.ID) {
+		c.cfg.Liveness.Forget(publisher)
+		stopped = append(stopped, publisher)
+	})
+	for _, publisher := range stopped {
+		c.cfg.Liveness.Sync(peer.AddrInfo{ID: publisher})
+	}
+	for _, r := range results {
+		log := c.cfg.Log.With("publisher", r.Publisher, "from", member)
+		if r.Err != nil {
+			log.Info("a merge with another replica was interrupted; will retry", "err", r.Err)
+			continue
+		}
+		s := c.merger.stalls[r.Publisher]
+		if s.merged == nil {
+			s.merged = make(map[peer.ID]bulk.ChainSummary)
+		}
+		s.merged[member] = theirs[r.Publisher]
+		if now, _, _ := bulk.MergerOf(c.cfg.Store).Summary(r.Publisher); now != s.summary || r.Ads > 0 {
+			changed = true
+			c.cfg.Repaired.Add(float64(r.Ads))
+			log.Info("merged another replica", "ads", r.Ads)
+		}
+		if r.Kept > 0 {
+			log.Warn("keeping content that may have been removed, because the other replica never had it", "records", r.Kept)
+		}
+		if r.Obstacle != "" {
+			log.Warn("cannot merge everything that another replica has; both keep their content", "why", r.Obstacle)
+		}
+	}
+	return changed, err
+}

@@ -1,0 +1,281 @@
+package copies
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/store/postings"
+)
+
+// This file transfers the data of a merge (bulk.Merger). A merge takes three requests, and each response ends with an End frame:
+//
+//  1. Summarize: the source's summaries of some chains.
+//  2. Describe: what the source has beyond the target's summaries.
+//  3. Selections: the records, their providers and their postings, and then the summaries again.
+
+// MergeRequest is one of these requests.
+type MergeRequest struct {
+	Summarize  []peer.ID
+	Describe   []bulk.ChainSummary
+	Selections []bulk.Selection
+}
+
+// mergeFrame is a part of the response.
+type mergeFrame struct {
+	// Process identifies the source's process. A restart can lose content without changing the summaries.
+	Process   string
+	Summaries []bulk.ChainSummary
+	// Chain starts the description of a chain, whose lists follow in the fields below.
+	Chain        *bulk.Chain
+	Tail, Passed []bulk.ChainAd
+	Applied      []uint64
+	Records      []bulk.MergedRecord
+	Providers    []bulk.MergedProvider
+}
+
+const (
+	// adsAtOnce and keysAtOnce are the numbers of items per frame.
+	adsAtOnce  = 1 << 12
+	keysAtOnce = 1 << 18
+	// After each page of a scan, a merge pauses for scanRest times as long as it has worked, so that lookups stay fast.
+	scanRest     = 3
+	maxScanPause = time.Second
+)
+
+var errOlderRelease = errors.New("the indexer runs an older release, which cannot merge replicas")
+
+// pacer returns a function that is called after each page of a scan.
+func pacer(ctx context.Context) func() error {
+	resumed := time.Now()
+	return func() error {
+		wait.For(ctx, min(scanRest*time.Since(resumed), maxScanPause))
+		resumed = time.Now()
+		return ctx.Err()
+	}
+}
+
+// processID returns the value of mergeFrame.Process.
+func (h *Handler) processID() string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.process == "" {
+		h.process = rand.Text()
+	}
+	return h.process
+}
+
+// sendMerge answers a MergeRequest.
+func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.CancelFunc, send func(frame) error) error {
+	publishers := q.Merge.Summarize
+	if publishers == nil {
+		progress := NewProgress(h.Self, q.From, len(q.Merge.Describe)+len(q.Merge.Selections))
+		release, err := h.admit(q.From, &servedCopy{progress, abort})
+		if err != nil {
+			return err
+		}
+		defer release()
+		pause := pacer(ctx)
+		paced := func(f frame) error { return errors.Join(send(f), pause()) }
+		if len(q.Merge.Describe) > 0 {
+			err = h.sendChains(ctx, q.Merge.Describe, paced)
+		} else {
+			err = h.sendSelected(ctx, q.Merge.Selections, progress, paced)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	for _, s := range q.Merge.Selections {
+		publishers = append(publishers, s.Publisher)
+	}
+	last := &mergeFrame{Process: h.processID()}
+	for _, publisher := range publishers {
+		summary, keeps, err := bulk.MergerOf(h.Store).Summary(publisher)
+		if err != nil {
+			return err
+		}
+		if keeps {
+			last.Summaries = append(last.Summaries, summary)
+		}
+	}
+	if h.isDamaged() {
+		last.Summaries = nil
+	}
+	return send(frame{Merge: last, End: true})
+}
+
+func (h *Handler) sendChains(ctx context.Context, theirs []bulk.ChainSummary, send func(frame) error) error {
+	// The empty frames keep the target waiting during a long scan.
+	chains, err := bulk.MergerOf(h.Store).Describe(ctx, theirs, func() error { return send(frame{}) })
+	if err != nil {
+		return err
+	}
+	for _, chain := range chains {
+		header := chain
+		header.Tail, header.Passed, header.Applied = nil, nil, nil
+		frames := []mergeFrame{{Chain: &header}}
+		for page := range slices.Chunk(chain.Tail, adsAtOnce) {
+			frames = append(frames, mergeFrame{Tail: page})
+		}
+		for page := range slices.Chunk(chain.Passed, adsAtOnce) {
+			frames = append(frames, mergeFrame{Passed: page})
+		}
+		for page := range slices.Chunk(chain.Applied, keysAtOnce) {
+			frames = append(frames, mergeFrame{Applied: page})
+		}
+		for _, f := range frames {
+			if err := send(frame{Merge: &f}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (h *Handler) sendSelected(ctx context.Context, selections []bulk.Selection, p *Progress, send func(frame) error) error {
+	ids := &idSet{}
+	err := bulk.MergerOf(h.Store).Export(ctx, selections, func(records []bulk.MergedRecord, providers []bulk.MergedProvider) error {
+		for _, r := range records {
+			for _, gen := range r.Generations {
+				ids.add(gen.ID)
+			}
+		}
+		return send(frame{Merge: &mergeFrame{Records: records, Providers: providers}})
+	})
+	if err != nil || ids.n == 0 {
+		return err
+	}
+	return h.sendPostings(postings.Hash{}, ids, p, send)
+}
+
+// request sends a MergeRequest, and passes each frame but the last to handle, which may be nil. It returns the last frame.
+func (c *Client) request(ctx context.Context, base string, q MergeRequest, handle func(frame) error) (last mergeFrame, err error) {
+	err = c.open(ctx, base, Request{Merge: &q}, func(f frame) (bool, error) {
+		switch {
+		case f.Has != nil: // gob has ignored the unknown field
+			return true, errOlderRelease
+		case f.End && f.Merge != nil:
+			last = *f.Merge
+			return true, nil
+		case f.End || handle == nil:
+			return true, errFrame
+		}
+		return false, handle(f)
+	})
+	return last, err
+}
+
+// Summaries returns another indexer's summaries of the chains that it keeps. base is the URL of its find API. A damaged indexer
+// and an older release have none.
+func (c *Client) Summaries(ctx context.Context, base string, publishers []peer.ID) ([]bulk.ChainSummary, error) {
+	last, err := c.request(ctx, base, MergeRequest{Summarize: publishers}, nil)
+	if errors.Is(err, errOlderRelease) {
+		return nil, nil
+	}
+	return last.Summaries, err
+}
+
+// Merge adds what another indexer has of the chains that own summarizes, and returns the results of those that it got to. It calls
+// stopSync for each publisher before it records the progress. Merge must not run concurrently with Run.
+func (c *Client) Merge(
+	ctx context.Context, base string, own []bulk.ChainSummary, p *Progress, stopSync func(peer.ID),
+) ([]bulk.MergeResult, error) {
+	described := describedChains{asked: make(map[peer.ID]bool)}
+	for _, summary := range own {
+		described.asked[summary.Publisher] = true
+	}
+	before, err := c.request(ctx, base, MergeRequest{Describe: own}, described.add)
+	if err != nil {
+		return nil, err
+	}
+	merge, err := bulk.MergerOf(c.Store).Begin(ctx, described.chains, c.MayPublish, pacer(ctx))
+	if err != nil {
+		return nil, err
+	}
+	selections := merge.Selections()
+	if len(selections) == 0 {
+		return merge.Results(), nil
+	}
+	after, err := c.loadSelected(ctx, base, merge, selections, p)
+	if err != nil {
+		return nil, err
+	}
+	if after.Process != before.Process {
+		return nil, errors.New("the indexer has restarted during the merge")
+	}
+	for _, s := range selections {
+		stopSync(s.Publisher)
+	}
+	if err := merge.Commit(ctx, after.Summaries); err != nil {
+		return nil, err
+	}
+	return merge.Results(), nil
+}
+
+// describedChains collects the response to MergeRequest.Describe.
+type describedChains struct {
+	asked         map[peer.ID]bool
+	chains        []bulk.Chain
+	ads, compared int
+}
+
+func (d *describedChains) add(f frame) error {
+	part := f.Merge
+	switch {
+	case part == nil:
+		return nil
+	case part.Chain != nil && d.asked[part.Chain.Publisher]:
+		delete(d.asked, part.Chain.Publisher)
+		d.chains = append(d.chains, *part.Chain)
+	case part.Chain != nil || len(d.chains) == 0:
+		return errFrame
+	}
+	chain := &d.chains[len(d.chains)-1]
+	chain.Tail = append(chain.Tail, part.Tail...)
+	chain.Passed = append(chain.Passed, part.Passed...)
+	chain.Applied = append(chain.Applied, part.Applied...)
+	d.ads += len(part.Tail) + len(part.Passed)
+	d.compared += len(part.Applied)
+	// The source only estimates the sizes when it chooses the chains.
+	if d.ads > 4*bulk.MaxMergedAds || d.compared > 4*bulk.MaxComparedAds {
+		return fmt.Errorf("%w: it describes too many advertisements", errFrame)
+	}
+	return nil
+}
+
+// loadSelected loads the records and postings of a merge durably, and returns the last frame.
+func (c *Client) loadSelected(
+	ctx context.Context, base string, merge bulk.Merge, selections []bulk.Selection, p *Progress,
+) (last mergeFrame, err error) {
+	load, err := bulk.Of(c.Store).Loader(loadName)
+	if err != nil {
+		return last, err
+	}
+	end := sync.OnceValue(load.End)
+	defer end() // after an error, the next load ends this one if it is still open
+	ids := make(map[uint64]uint64)
+	var received []postings.Posting
+	last, err = c.request(ctx, base, MergeRequest{Selections: selections}, func(f frame) (err error) {
+		if f.Merge != nil {
+			return errors.Join(merge.AddRecords(f.Merge.Records, ids), merge.AddProviders(f.Merge.Providers))
+		}
+		if received, err = f.appendPostings(received[:0], ids); err != nil {
+			return err
+		}
+		p.add(len(received), postings.Hash(f.Next))
+		return load.Put(received, nil)
+	})
+	if err != nil {
+		return last, err
+	}
+	return last, end()
+}

@@ -1,0 +1,142 @@
+package bulk
+
+import (
+	"context"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+)
+
+// MergerOf returns the Merger of a *store.Store. It is set by package store.
+var MergerOf func(store any) Merger
+
+// MaxMergedAds limits the advertisements of one merge, because both stores keep them in memory.
+const MaxMergedAds = 1 << 20
+
+// MaxComparedAds limits the total length of Chain.Applied in one merge.
+const MaxComparedAds = 1 << 24
+
+// Merger gives a store what another store with the same index secret has of a chain. Package store/internal/merge describes the
+// steps. All positions in these types are those of the source. The types are sent with gob, so field names must not change.
+type Merger interface {
+	// Summary returns the state of a chain. ok is false if the store does not keep the publisher.
+	Summary(publisher peer.ID) (_ ChainSummary, ok bool, err error)
+	// Describe returns what this store has beyond the summaries of another. It omits the chains that exceed the limits when
+	// added to the earlier ones. It calls pause between pages of a scan, and returns its error.
+	Describe(ctx context.Context, theirs []ChainSummary, pause func() error) ([]Chain, error)
+	// Export passes the selected records to send, and then their providers. Pages may be empty.
+	Export(ctx context.Context, selections []Selection, send func([]MergedRecord, []MergedProvider) error) error
+	// Begin plans a merge, and changes nothing. mayPublish is the policy.
+	Begin(ctx context.Context, chains []Chain, mayPublish func(publisher, provider peer.ID) bool, pause func() error) (Merge, error)
+}
+
+// Merge is a merge in progress. It may be abandoned at any point. It is not safe for concurrent use.
+type Merge interface {
+	// Selections returns what the source must export. It is empty if the source has nothing that can be merged.
+	Selections() []Selection
+	// AddRecords applies records, and adds the local ID of each of their generations to ids, by its ID at the source.
+	AddRecords(records []MergedRecord, ids map[uint64]uint64) error
+	// AddProviders applies providers.
+	AddProviders(providers []MergedProvider) error
+	// Commit finishes the merge durably. The postings must be durable, and no sync of the publishers should be running. after
+	// has the source's summaries from after it has sent the postings.
+	Commit(ctx context.Context, after []ChainSummary) error
+	// Results returns the outcome for each chain so far.
+	Results() []MergeResult
+}
+
+// MergeResult is the outcome of a merge for one publisher.
+type MergeResult struct {
+	Publisher peer.ID
+	Ads       int // the number of advertisements that got an outcome
+	Kept      int // the number of records that may have been removed, and were kept because the source never had them
+	// Obstacle says why a difference remains although neither store has changed. Err is why the merge was abandoned.
+	Obstacle string
+	Err      error
+}
+
+// ChainSummary identifies the state of one store's replica of a chain. It is comparable.
+type ChainSummary struct {
+	Publisher peer.ID
+	// Stand is the advertisement up to which the store has content, and Mark the one up to which it has applied removals.
+	Stand, Mark    cid.Cid
+	Above, Pending uint64 // the numbers of finished and unfinished advertisements beyond Mark
+	Takes          bool   // the store accepts the publisher's content
+	Follows        bool   // it has yet to apply some removals below Mark
+	// Life changes when content disappears other than by an advertisement. Other is a digest of the remaining state that a
+	// merge depends on.
+	Life, Other uint64
+}
+
+// Chain describes what the source has of a chain, beyond the target's checkpoint.
+type Chain struct {
+	ChainSummary
+	// Obstacle says why the source offers no Checkpoint although it is ahead.
+	Obstacle string
+	Addrs    []string
+	// Tail lists the source's mark, if it has one, and all newer advertisements, oldest first.
+	Tail []ChainAd
+
+	// Checkpoint is the advertisement to which the target can move its mark. It is nil if the source is not ahead. The
+	// remaining fields are set only with it.
+	Checkpoint *Checkpoint
+	Floor      uint64    // the position of the target's checkpoint, or 0 if it has none
+	Passed     []ChainAd // the advertisements from Floor to Checkpoint, in no order and without CIDs
+	Applied    []uint64  // the first bytes of the keys of all advertisements that the source has applied, sorted
+	Lossless   bool      // it has applied every advertisement up to Checkpoint
+	From       cid.Cid   // the advertisement before its content; undefined if it has the start of the chain
+	OffChain   [][16]byte
+}
+
+// Checkpoint is an advertisement that is done along with all older ones.
+type Checkpoint struct {
+	ChainAd
+	Height      uint64
+	Chain       [16]byte // with ChainHeight, the advertisement's place; zero if it is unknown
+	ChainHeight uint64
+}
+
+// ChainAd is an advertisement and its outcome at the source.
+type ChainAd struct {
+	Key      []byte // as in LedgerRow
+	Ad, Prev cid.Cid
+	Pos      uint64
+	Verdict  uint8 // a store.Verdict
+	Reason   string
+	Time     time.Time
+	// Gap is true if the source has not read the advertisement. It is where an unfinished walk resumes.
+	Gap bool
+}
+
+// Selection says which records of a publisher the source must export.
+type Selection struct {
+	Publisher peer.ID
+	// All selects every record, and not only those that have changed above the position Since.
+	All   bool
+	Since uint64
+	// The postings of a generation are sent if it overlaps (Since, Until], or includes one of the positions in Ads.
+	Until uint64
+	Ads   []uint64 // sorted
+}
+
+// MergedRecord is one publisher's part of a record.
+type MergedRecord struct {
+	Publisher, Provider peer.ID
+	ContextID, Metadata []byte
+	// First is the position of the oldest advertisement whose content remains, Updated that of the metadata, and Removed that of
+	// a removal that the source still remembers. Each is 0 if there is none.
+	First, Updated, Removed uint64
+	Generations             []MergedGeneration
+}
+
+// MergedGeneration is a group of postings that were added between two removals.
+type MergedGeneration struct{ ID, First, Last, Postings uint64 }
+
+// MergedProvider is a provider's registry entry, or one of its sets of extended providers.
+type MergedProvider struct {
+	Publisher, Provider peer.ID
+	Extended            bool
+	ContextID           []byte
+	Row                 []byte // as stored; empty if the provider has no set for the whole chain
+}

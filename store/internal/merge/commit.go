@@ -1,0 +1,257 @@
+package merge
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// Commit implements bulk.Merge.
+func (m *merge) Commit(ctx context.Context, after []bulk.ChainSummary) error {
+	current := make(map[peer.ID]bulk.ChainSummary, len(after))
+	for _, summary := range after {
+		current[summary.Publisher] = summary
+	}
+	for publisher, p := range m.active {
+		now, keeps := current[publisher]
+		switch {
+		case !keeps || now.Life != p.source.Life || now.Follows && !p.source.Follows:
+			m.abandon(p, errSourceChanged)
+		case now.Mark != p.source.Mark:
+			p.tail = nil // the source may have forgotten removals in the tail before it exported them
+		}
+	}
+	if err := m.prune(ctx); err != nil {
+		return err
+	}
+	for _, p := range slices.Collect(maps.Values(m.active)) {
+		if err := m.commit(p); err != nil {
+			return err
+		}
+	}
+	return m.s.ChangeNow("finish the merge", func(*state.Tx) error { return nil })
+}
+
+func (m *merge) commit(p *plan) error {
+	gaps := make(map[string]rows.Position) // the target's gaps, by ledger key
+	for _, row := range p.layout.tail {
+		if row.gap {
+			gaps[string(m.s.KeySecret.LedgerKey(row.Ad)[1:])] = row.Pos
+		}
+	}
+	if p.checkpoint != nil {
+		if err := m.update(p, func(t *state.Tx) error { return p.catchUp(t, gaps) }); err != nil {
+			return err
+		}
+		if err := m.recordPassed(p); err != nil {
+			return err
+		}
+	}
+	if err := m.walkTail(p, gaps); err != nil {
+		return err
+	}
+	if err := m.finishTail(p); err != nil {
+		return err
+	}
+	return m.endSkipped(p)
+}
+
+// catchUp moves the mark to the checkpoint. It records the rejections in the same transaction, because the store would otherwise
+// claim their content after a crash.
+func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
+	publisher, to := p.source.Publisher, p.checkpoint
+	for _, s := range append(slices.Clip(p.passed), *to) {
+		if err := closeGap(t, publisher, gaps, s); err != nil {
+			return err
+		}
+		if rows.Verdict(s.Verdict) == rows.Rejected || s.Ad.Defined() {
+			if err := p.recordPassed(t, s); err != nil {
+				return err
+			}
+		}
+	}
+	if len(t.Publisher(publisher).Info.Addrs) == 0 {
+		if err := t.SetPublisherAddrs(publisher, p.source.Addrs); err != nil {
+			return err
+		}
+	}
+	stand := rows.Stand{Ad: to.Ad, Pos: to.pos, Height: p.source.Checkpoint.Height}
+	if err := chains.EndRevisitBelow(t, publisher, stand, p.expected.Takes); err != nil {
+		return err
+	}
+	if to.pos == t.Progress(publisher).Mark.Pos {
+		return nil
+	}
+	place := rows.Place{Chain: p.source.Checkpoint.Chain, Height: p.source.Checkpoint.ChainHeight}
+	return chains.JumpMark(t, publisher, rows.AdRef{Ad: to.Ad, Prev: to.Prev, Pos: to.pos}, stand.Height, place)
+}
+
+// closeGap deletes the target's walk that would resume at an ad, if there is one.
+func closeGap(t *state.Tx, publisher peer.ID, gaps map[string]rows.Position, s step) error {
+	pos, resumes := gaps[string(s.Key)]
+	if !resumes {
+		return nil
+	}
+	delete(gaps, string(s.Key))
+	return chains.MoveScan(t, publisher, pos, nil)
+}
+
+// recordPassed records the outcomes of the ads below the checkpoint. Their content is in place, so a crash loses only their status.
+func (m *merge) recordPassed(p *plan) error {
+	if m.active[p.source.Publisher] == nil {
+		return nil
+	}
+	// The mark may be advancing in the background, which must not interrupt this.
+	for batch := range slices.Chunk(p.passed, batchSize) {
+		err := m.s.Change("merge the ledger of", p.source.Publisher, func(t *state.Tx) (err error) {
+			if t.Progress(p.source.Publisher).Epoch != p.before.Progress.Epoch || m.s.Incarnation != p.incarnation {
+				return nil
+			}
+			for _, s := range batch {
+				if rows.Verdict(s.Verdict) != rows.Rejected && string(s.Key) != string(p.checkpoint.Key) {
+					err = errors.Join(err, p.recordPassed(t, s))
+				}
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recordPassed records the outcome of the checkpoint or of an older ad.
+func (p *plan) recordPassed(t *state.Tx, s step) error {
+	verdict := rows.Verdict(s.Verdict)
+	switch {
+	case s.known && s.pos <= p.floor:
+		return nil
+	case p.finishes(s):
+	case tookEffect(s.own) && tookEffect(verdict) && p.expected.Takes: // only its position changes
+	case s.own != 0 && s.own != rows.Pending:
+		return nil
+	case p.expected.Takes:
+		verdict = rows.MarkedDone
+	default:
+		verdict = rows.SkippedFrozen
+		if t.Committed().Frozen() {
+			t.ChangePublisher(p.source.Publisher).LeftOut++
+		}
+	}
+	// The ad's content is at the checkpoint, so its entry goes where that of a copied ad would.
+	if !s.Ad.Defined() {
+		s.pos = max(s.pos, p.checkpoint.pos-1)
+	}
+	return p.setOutcome(t, s, verdict)
+}
+
+func (p *plan) setOutcome(t *state.Tx, s step, verdict rows.Verdict) error {
+	publisher := p.source.Publisher
+	number, err := t.MakeNumber(publisher)
+	if err != nil {
+		return err
+	}
+	prior, by, known, err := chains.LedgerAt(t, ledgerKey(s.ChainAd))
+	if err != nil || known && by != publisher {
+		return err
+	}
+	// The pool reports an ad some time after an indexer has applied it, so the time must be this store's.
+	entry := rows.Ledger{Publisher: number, Pos: s.pos, Verdict: verdict, Time: time.Now()}
+	if verdict == rows.Verdict(s.Verdict) {
+		entry.Reason = rows.CutReason(s.Reason)
+	}
+	if !tookEffect(s.own) {
+		t.After(func() { p.result.Ads++ })
+	}
+	return chains.PutLedger(t, ledgerKey(s.ChainAd), publisher, entry, prior)
+}
+
+// walkTail adds the unknown ads of the tail as pending, as a walk would. After each transaction, a gap marks where it has stopped.
+func (m *merge) walkTail(p *plan, gaps map[string]rows.Position) error {
+	publisher := p.source.Publisher
+	var unknown []step // newest first
+	for _, s := range slices.Backward(p.tail) {
+		if !s.known {
+			unknown = append(unknown, s)
+		}
+	}
+	for start := 0; start < len(unknown); start += batchSize {
+		end := min(start+batchSize, len(unknown))
+		batch := slices.Clone(unknown[start:end])
+		if end < len(unknown) && unknown[end].pos == unknown[end-1].pos-1 {
+			batch = append(batch, unknown[end])
+			batch[len(batch)-1].Gap = true
+		}
+		err := m.update(p, func(t *state.Tx) (err error) {
+			for _, s := range batch {
+				err = errors.Join(err, closeGap(t, publisher, gaps, s))
+				if s.Gap {
+					gaps[string(s.Key)] = s.pos
+					err = errors.Join(err, chains.MoveScan(t, publisher, 0, &rows.Scan{Next: s.Ad, Pos: s.pos}))
+				} else {
+					err = errors.Join(err, chains.QueuePending(t, publisher, []rows.AdRef{{Ad: s.Ad, Prev: s.Prev, Pos: s.pos}}))
+				}
+			}
+			if len(t.Publisher(publisher).Info.Addrs) == 0 {
+				err = errors.Join(err, t.SetPublisherAddrs(publisher, p.source.Addrs))
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finishTail records the outcomes of the tail. It starts with the newest ad, so that the mark moves only at the end.
+func (m *merge) finishTail(p *plan) error {
+	publisher := p.source.Publisher
+	finished := slices.DeleteFunc(slices.Clone(p.tail), func(s step) bool { return !p.finishes(s) })
+	slices.Reverse(finished)
+	return updateEach(m, p, finished, func(t *state.Tx, s step) error {
+		ref := rows.AdRef{Ad: s.Ad, Prev: s.Prev, Pos: s.pos}
+		if own := p.layout.above(s.pos - 1); s.known && len(own) > 0 && own[0].Ad == s.Ad {
+			ref = own[0].AdRef
+		}
+		_, err := chains.Done(t, publisher, ref, time.Now())
+		if err != nil {
+			return err
+		}
+		_, err = chains.DropCursor(t, publisher, s.pos)
+		return errors.Join(err, chains.DropAgainAt(t, publisher, s.pos), p.setOutcome(t, s, rows.Verdict(s.Verdict)))
+	})
+}
+
+// endSkipped ends the request for the ads that were skipped during a freeze or after a handoff, if the merge has supplied them all.
+func (m *merge) endSkipped(p *plan) error {
+	if p.checkpoint == nil || !p.expected.Takes || !p.before.Revisit.Skipped {
+		return nil
+	}
+	var done []bulk.ChainAd
+	for _, row := range p.layout.above(p.checkpoint.pos) {
+		if row.done {
+			done = append(done, m.chainAd(row))
+		}
+	}
+	steps, err := m.stepsOf(p, done)
+	if err != nil || slices.ContainsFunc(steps, func(s step) bool { return s.own == rows.SkippedFrozen || s.own == rows.Pending }) {
+		return err
+	}
+	return m.update(p, func(t *state.Tx) error {
+		request := t.Revisit(p.source.Publisher)
+		request.Skipped, request.Floor = false, rows.Stand{}
+		request.Number++
+		return t.SetRevisit(p.source.Publisher, request)
+	})
+}

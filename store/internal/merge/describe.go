@@ -1,0 +1,262 @@
+package merge
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"hash/fnv"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// Reasons why a source offers no checkpoint, or why a target cannot move to it.
+const (
+	tooLarge       = "the replicas differ by too many advertisements"
+	sharedAds      = "the chain shares advertisements with that of another publisher"
+	reprocessing   = "a replica is reprocessing older advertisements"
+	otherRange     = "the other replica has only the newer part of the chain"
+	otherOffChain  = "the other replica does not have this one's off-chain content yet"
+	unknownOrder   = "each replica has advertisements that the other has not read, as after a fork"
+	removedHere    = "an operator has removed a provider from only this replica"
+	differentRules = "the policy does not allow some content of the other replica"
+)
+
+// Summary implements bulk.Merger.
+func (c Store) Summary(publisher peer.ID) (summary bulk.ChainSummary, ok bool, err error) {
+	err = c.s.ReadSnapshot("summarize the chain of", publisher, func(r engine.Reader) (err error) {
+		summary, ok, err = c.summarize(r, publisher, c.s.Known(publisher))
+		return err
+	})
+	return summary, ok, err
+}
+
+// summarize returns the summary of a chain. keeps is false if the store has no role, or has removed the publisher's content.
+func (c Store) summarize(r engine.Reader, publisher peer.ID, p *state.Publisher) (_ bulk.ChainSummary, keeps bool, err error) {
+	liveness, _, err := engine.Get[rows.PublisherState](r, publisher)
+	role, request := p.Assignment.Role, p.Revisit
+	removed := liveness.Phase == rows.PhaseRemoved || liveness.Phase == rows.PhaseReturning
+	if err != nil || removed || role != rows.RoleOwner && role != rows.RoleHolder {
+		return bulk.ChainSummary{}, false, err
+	}
+	other := fnv.New64a()
+	fmt.Fprint(other, p.Runs.LeftNames(), p.Assignment.Ranges, request.All, request.Fill, request.Skipped, p.Progress.Again)
+	return bulk.ChainSummary{
+		Publisher: publisher,
+		Stand:     c.standOf(p).Ad,
+		Mark:      p.Progress.Mark.Ad,
+		Above:     p.Progress.Above,
+		Pending:   p.Progress.Pending,
+		Takes:     role == rows.RoleOwner && !c.s.Frozen.Load(),
+		Follows:   request.Follow,
+		Life:      uint64(p.Progress.Epoch) + liveness.Removals + c.s.Incarnation,
+		Other:     other.Sum64(),
+	}, true, nil
+}
+
+// standOf returns the point up to which the store has a publisher's content.
+func (c Store) standOf(p *state.Publisher) rows.Stand {
+	stand := rows.StandOf(p.Progress, p.Revisit)
+	switch {
+	case p.Assignment.Role == rows.RoleHolder:
+		return p.Assignment.Stop
+	case c.s.Frozen.Load() && p.Info.Frozen.Pos < stand.Pos:
+		return p.Info.Frozen
+	}
+	return stand
+}
+
+// description is a bulk.Chain that is being built.
+type description struct {
+	bulk.Chain
+	epoch rows.Position
+}
+
+// Describe implements bulk.Merger.
+func (c Store) Describe(ctx context.Context, theirs []bulk.ChainSummary, pause func() error) ([]bulk.Chain, error) {
+	sharing, err := c.sharingAds()
+	if err != nil {
+		return nil, err
+	}
+	var all []*description
+	ahead := make(map[peer.ID]*description)
+	var ads, compared uint64
+	for _, target := range theirs {
+		d, size, err := c.describe(target, sharing[target.Publisher])
+		if err != nil {
+			return nil, err
+		}
+		if d == nil {
+			continue
+		}
+		ads += size
+		if d.Checkpoint != nil {
+			compared += d.Checkpoint.Height
+		}
+		if len(all) > 0 && (ads > bulk.MaxMergedAds || compared > bulk.MaxComparedAds) {
+			break
+		}
+		all = append(all, d)
+		if d.Checkpoint != nil {
+			ahead[d.Publisher] = d
+		}
+	}
+	if len(ahead) > 0 {
+		if err := c.addLedgers(ctx, ahead, pause); err != nil {
+			return nil, err
+		}
+	}
+	described := make([]bulk.Chain, len(all))
+	for i, d := range all {
+		described[i] = d.Chain
+	}
+	return described, nil
+}
+
+// describe returns everything that needs no scan of the ledger, and estimates the number of ads in the complete description.
+// It returns nil if the store does not keep the publisher.
+func (c Store) describe(target bulk.ChainSummary, sharesAds bool) (d *description, ads uint64, err error) {
+	if err := c.s.Enter(); err != nil {
+		return nil, 0, err
+	}
+	defer c.s.Exit()
+	var snapshot *engine.Snapshot
+	var tail uint64
+	err = c.s.Read(func(t *state.Tx) error {
+		p := t.Publisher(target.Publisher)
+		summary, keeps, err := c.summarize(t.Batch, target.Publisher, p)
+		if err != nil || !keeps {
+			return err
+		}
+		d = &description{Chain: bulk.Chain{ChainSummary: summary, Addrs: p.Info.Addrs}, epoch: p.Progress.Epoch}
+		tail = summary.Above + summary.Pending + p.Progress.Scans
+		switch {
+		case sharesAds:
+			d.Obstacle = sharedAds
+			return nil
+		case tail >= bulk.MaxMergedAds:
+			d.Obstacle = tooLarge
+			return nil
+		}
+		if mark := p.Progress.Mark; mark.Ad.Defined() {
+			d.Tail = append(d.Tail, c.chainAd(tailRow{AdRef: mark}))
+		}
+		if ads, err = c.offerCheckpoint(t, d, target); err == nil {
+			snapshot = c.s.Rows.NewSnapshot()
+		}
+		return err
+	})
+	if snapshot == nil {
+		return d, 0, err
+	}
+	defer snapshot.Close() // it fails only if it is closed twice
+	return d, ads + tail, cmp.Or(err, c.addTail(snapshot, d))
+}
+
+func (c Store) chainAd(row tailRow) bulk.ChainAd {
+	return bulk.ChainAd{Key: c.s.KeySecret.LedgerKey(row.Ad)[1:], Ad: row.Ad, Prev: row.Prev, Pos: uint64(row.Pos), Gap: row.gap}
+}
+
+// offerCheckpoint sets d.Checkpoint if this store is ahead of the target, and estimates by how many ads.
+func (c Store) offerCheckpoint(t *state.Tx, d *description, target bulk.ChainSummary) (ads uint64, err error) {
+	p := t.Publisher(d.Publisher)
+	mark := p.Progress.Mark
+	stand, floorAd := c.standOf(p), target.Stand
+	if !target.Takes { // it needs only the removals and updates
+		stand, floorAd = rows.Stand{Ad: mark.Ad, Pos: mark.Pos, Height: p.Progress.Height}, target.Mark
+	}
+	if !stand.Ad.Defined() || stand.Ad == floorAd && !target.Follows {
+		return 0, nil
+	}
+	// Content that is loaded below the target's mark must reflect all removals up to that mark.
+	theirMark, markKnown, err := chains.LedgerEntry(t, d.Publisher, target.Mark)
+	if err != nil || target.Mark.Defined() && (!markKnown || theirMark.Pos > stand.Pos) {
+		return 0, err
+	}
+	floor, floorKnown, err := chains.LedgerEntry(t, d.Publisher, floorAd)
+	switch request := p.Revisit; {
+	case err != nil:
+		return 0, err
+	case floorAd.Defined() && !floorKnown, len(p.Assignment.Ranges) == 0:
+		d.Obstacle = otherRange
+		return 0, nil
+	case request.Follow, request.All && !request.Lost:
+		d.Obstacle = reprocessing
+		return 0, nil
+	case floorAd.Defined():
+		d.Floor = uint64(floor.Pos)
+	}
+	ref := rows.AdRef{Ad: stand.Ad, Pos: stand.Pos}
+	if stand.Ad == mark.Ad {
+		ref = mark
+	}
+	place := p.Runs.At(stand.Pos)
+	d.Checkpoint = &bulk.Checkpoint{ChainAd: c.chainAd(tailRow{AdRef: ref}), Height: stand.Height, Chain: place.Chain, ChainHeight: place.Height}
+	d.From = p.Assignment.Run()[0].From
+	d.Lossless = true
+	for _, name := range p.Runs.LeftNames() {
+		d.OffChain = append(d.OffChain, name)
+	}
+	return stand.Height - min(p.Runs.At(rows.Position(d.Floor)).Height, stand.Height), nil
+}
+
+// addTail appends the rows above the mark to d.Tail, and adds the outcomes.
+func (c Store) addTail(r engine.Reader, d *description) error {
+	var mark rows.Position
+	if len(d.Tail) > 0 {
+		mark = rows.Position(d.Tail[0].Pos)
+	}
+	err := scanTail(r, d.Publisher, mark, func(row tailRow) error {
+		d.Tail = append(d.Tail, c.chainAd(row))
+		return nil
+	})
+	slices.SortFunc(d.Tail, func(a, b bulk.ChainAd) int { return cmp.Compare(a.Pos, b.Pos) })
+	for i := 0; i < len(d.Tail) && err == nil; i++ {
+		err = c.addOutcome(r, &d.Tail[i])
+	}
+	if err != nil || d.Checkpoint == nil {
+		return err
+	}
+	return c.addOutcome(r, &d.Checkpoint.ChainAd)
+}
+
+func (c Store) addOutcome(r engine.Reader, ad *bulk.ChainAd) error {
+	entry, known, err := engine.GetRow(r, c.s.KeySecret.LedgerKey(ad.Ad), rows.Decode[rows.Ledger])
+	if !known || ad.Gap {
+		entry = rows.Ledger{Verdict: rows.Pending}
+	}
+	ad.Verdict, ad.Reason, ad.Time = uint8(entry.Verdict), entry.Reason, entry.Time
+	return err
+}
+
+// addLedgers completes the descriptions of the chains that have a checkpoint, with one scan of the ledger.
+func (c Store) addLedgers(ctx context.Context, ahead map[peer.ID]*description, pause func() error) error {
+	return c.scanLedger(ctx, func(publisher peer.ID, key []byte, entry rows.Ledger) {
+		d := ahead[publisher]
+		if d == nil || entry.Pos <= d.epoch {
+			return
+		}
+		pos := uint64(entry.Pos)
+		if tookEffect(entry.Verdict) {
+			d.Applied = append(d.Applied, keyPrefix(key))
+		} else if pos <= d.Checkpoint.Pos {
+			d.Lossless = false
+		}
+		// All ads of a copy have the same position, so some at the floor may be newer than the target's checkpoint.
+		if d.Floor <= pos && pos <= d.Checkpoint.Pos {
+			ad := bulk.ChainAd{Key: bytes.Clone(key), Pos: pos, Verdict: uint8(entry.Verdict), Reason: entry.Reason, Time: entry.Time}
+			d.Passed = append(d.Passed, ad)
+		}
+		if len(d.Passed) > bulk.MaxMergedAds || len(d.Applied) > bulk.MaxComparedAds {
+			d.Checkpoint, d.Passed, d.Applied, d.Obstacle = nil, nil, nil, tooLarge
+			delete(ahead, publisher)
+		}
+	}, pause)
+}

@@ -1,0 +1,46 @@
+// Package merge implements [bulk.Merger]. It gives a store (the target) what another store (the source) has of a publisher's
+// chain, without the publisher and without any of its blocks.
+//
+//	target   ✓ ✓ ✓ ? ? ? ? ? · ✓            ✓ done   · pending   ? not read
+//	source   ✓ ✓ ✓ ✓ ✓ ✓ ? ? ✓ · ✓ ✓
+//	result   ✓ ✓ ✓ ✓ ✓ ✓ ? ? ✓ ✓ ✓ ✓
+//	             ▲     ▲ └─ tail ──┘
+//	         floor     checkpoint
+//
+// The two parts of a chain need different methods.
+//
+// Above its mark, a store has the CID of each advertisement (ad) and remembers each removal. The ads of this tail are merged one
+// by one, at positions that fit between the target's own (place.go). Both stores can merge from each other, and then are equal.
+//
+// Below its mark, a store has forgotten the removals. If the source is ahead, the target therefore catches up in one step. It
+// loads the source's newer content at the position of the checkpoint, deletes what the source no longer has, and moves its mark.
+//
+// A merge has these steps:
+//
+//  1. The source describes its chain (describe.go), and the target plans the merge (plan.go).
+//  2. The source exports records (export.go), and the target loads them (load.go) and their postings.
+//  3. The target deletes removed content (prune.go), and records its progress (commit.go).
+//
+// # Guarantees
+//
+//  1. Content is deleted only if the source has applied every ad that added it, and no longer has it. If the source never had
+//     some content, it cannot tell whether that was removed, and the target keeps it.
+//  2. No removed content returns. Content from the tail is checked against the removals that the target remembers, and older
+//     content comes only from a source that has applied all others.
+//  3. An ad is recorded as done only after its postings are durable, and new content is loaded before old content is deleted.
+//  4. A merge can be abandoned at any point. An ad that the target has not read gets a lower position than a walk would give it,
+//     so everything that is later fetched from the publisher takes precedence.
+//  5. If each store has ads that the other has not read, and their order is unknown, those ads are not merged. That is the case
+//     if each store has seen a different branch of a fork.
+package merge
+
+import (
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// Store implements bulk.Merger.
+type Store struct{ s *state.State }
+
+// On returns the Merger of a store.
+func On(s *state.State) bulk.Merger { return Store{s} }

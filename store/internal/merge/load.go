@@ -1,0 +1,204 @@
+package merge
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// inTail returns the target's position of the ad of the tail that has a position at the source, or 0.
+func (p *plan) inTail(pos uint64) rows.Position {
+	i, found := slices.BinarySearchFunc(p.tail, pos, func(s step, pos uint64) int { return cmp.Compare(s.Pos, pos) })
+	if !found || p.tail[i].Gap {
+		return 0
+	}
+	return p.tail[i].pos
+}
+
+// valuePosition returns the position at which the target applies a value, such as metadata, that was written at a position of
+// the source. It returns 0 if the target does not need the value.
+func (p *plan) valuePosition(pos uint64) rows.Position {
+	if own := p.inTail(pos); own != 0 || p.checkpoint == nil || pos == 0 {
+		return own
+	}
+	if pos > p.source.Floor || p.before.Revisit.Follow {
+		return p.checkpoint.pos
+	}
+	return 0
+}
+
+// contentPosition returns the position at which the target loads a generation, or 0.
+func (p *plan) contentPosition(gen bulk.MergedGeneration) rows.Position {
+	if !p.expected.Takes {
+		return 0
+	}
+	if p.checkpoint != nil && gen.First <= p.checkpoint.Pos {
+		return p.checkpoint.pos
+	}
+	// A generation of the tail has one ad, unless the source has made progress since it described the chain.
+	if i, _ := slices.BinarySearch(p.wanted, gen.First); i < len(p.wanted) && p.wanted[i] <= gen.Last {
+		return p.inTail(p.wanted[i])
+	}
+	return 0
+}
+
+// inBatches calls apply for each item of an active plan, in transactions.
+func inBatches[T any](m *merge, items []T, publisherOf func(T) peer.ID, apply func(*state.Tx, *plan, T) error) error {
+	byPlan := make(map[*plan][]T)
+	for _, item := range items {
+		if p := m.active[publisherOf(item)]; p != nil {
+			byPlan[p] = append(byPlan[p], item)
+		}
+	}
+	for p, own := range byPlan {
+		if err := updateEach(m, p, own, func(t *state.Tx, item T) error { return apply(t, p, item) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// updateEach calls apply for each item, in transactions of one plan.
+func updateEach[T any](m *merge, p *plan, items []T, apply func(*state.Tx, T) error) error {
+	for batch := range slices.Chunk(items, batchSize) {
+		err := m.update(p, func(t *state.Tx) error {
+			for _, item := range batch {
+				if err := apply(t, item); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// AddRecords implements bulk.Merge.
+func (m *merge) AddRecords(page []bulk.MergedRecord, ids map[uint64]uint64) error {
+	for _, r := range page {
+		// The ads of such a record would be recorded as applied, without their content.
+		if p := m.active[r.Publisher]; p != nil && len(r.Generations) > 0 && !m.mayPublish(r.Publisher, r.Provider) {
+			m.abandon(p, nil)
+			p.result.Obstacle = differentRules
+		}
+	}
+	publisherOf := func(r bulk.MergedRecord) peer.ID { return r.Publisher }
+	return inBatches(m, page, publisherOf, func(t *state.Tx, p *plan, r bulk.MergedRecord) error {
+		id, err := m.addRecord(t, p, r, ids)
+		if id != 0 && r.First != 0 && p.checkpoint != nil {
+			p.remaining = append(p.remaining, id)
+			// Content up to the floor is at most one position above it, where a copy puts it.
+			if r.First > p.source.Floor+1 {
+				p.readded = append(p.readded, id)
+			}
+		}
+		return err
+	})
+}
+
+// addRecord applies a record's removal, content and metadata, in that order. It returns the record's local ID, or 0.
+func (m *merge) addRecord(t *state.Tx, p *plan, r bulk.MergedRecord, ids map[uint64]uint64) (uint64, error) {
+	ad := records.Ad{Publisher: r.Publisher, Provider: r.Provider, ContextID: r.ContextID, Metadata: r.Metadata}
+	if err := records.CheckRecord(ad); err != nil {
+		return 0, err
+	}
+	if ad.Pos = p.inTail(r.Removed); ad.Pos != 0 {
+		if err := records.MergeRemoval(t, ad); err != nil {
+			return 0, err
+		}
+	}
+	for _, gen := range r.Generations {
+		if ad.Pos = p.contentPosition(gen); ad.Pos == 0 {
+			continue
+		}
+		overlaps := gen.First <= p.source.Floor
+		if overlaps && p.before.Assignment.Whole() {
+			if removed, err := records.RemovedWithProvider(t, ad); err != nil || removed {
+				return 0, cmp.Or(err, errRemovedHere)
+			}
+		}
+		id, err := records.MergeContent(t, ad, gen.Postings, overlaps)
+		if err != nil {
+			return 0, err
+		}
+		ids[gen.ID] = id
+	}
+	if ad.Pos = p.valuePosition(r.Updated); ad.Pos != 0 && m.mayPublish(r.Publisher, r.Provider) {
+		if err := records.MergeMetadata(t, ad, !p.expected.Takes || r.Updated <= p.source.Floor); err != nil {
+			return 0, err
+		}
+	}
+	id, _, err := records.Record(t, r.Provider, r.ContextID)
+	return id, err
+}
+
+// AddProviders implements bulk.Merge.
+func (m *merge) AddProviders(page []bulk.MergedProvider) error {
+	publisherOf := func(x bulk.MergedProvider) peer.ID { return x.Publisher }
+	return inBatches(m, page, publisherOf, func(t *state.Tx, p *plan, x bulk.MergedProvider) error {
+		ad := records.Ad{Publisher: x.Publisher, Provider: x.Provider, ContextID: x.ContextID}
+		if err := records.CheckRecord(ad); err != nil {
+			return err
+		}
+		if p.checkpoint != nil && !x.Extended {
+			p.providers[x.Provider] = true
+		}
+		registered, err := t.Has(rows.PeerKey(rows.PrefixProvider, x.Provider))
+		switch {
+		case err != nil || !m.mayPublish(x.Publisher, x.Provider) || !registered && !p.expected.Takes:
+			return err
+		case x.Extended:
+			return p.addExtended(t, ad, x.Row)
+		}
+		return p.addProvider(t, ad, x.Row, registered)
+	})
+}
+
+func (p *plan) addProvider(t *state.Tx, ad records.Ad, encoded []byte, registered bool) error {
+	row, err := rows.Decode[rows.Provider](encoded)
+	if err != nil {
+		return err
+	}
+	if row.Last.Publisher == ad.Publisher && row.LastAd.Defined() {
+		ad.Ad, ad.Pos = row.LastAd, p.valuePosition(uint64(row.Last.Pos))
+	}
+	switch {
+	case ad.Pos != 0:
+		return records.MergeProvider(t, ad, records.ProviderUpdate{Addrs: row.Addrs, Time: row.LastAdTime})
+	case !registered: // lookups need its addresses
+		return records.TakeOverProvider(t, records.Provider{ID: ad.Provider, Addrs: row.Addrs, Publisher: ad.Publisher}, 0)
+	}
+	return nil
+}
+
+func (p *plan) addExtended(t *state.Tx, ad records.Ad, encoded []byte) (err error) {
+	var row rows.Extended
+	if len(encoded) > 0 {
+		if row, err = rows.Decode[rows.Extended](encoded); err != nil {
+			return err
+		}
+	}
+	written := row.SeenList.Of(ad.Publisher).Last
+	if row.Publisher == ad.Publisher {
+		written = max(written, row.Pos)
+	}
+	ad.Pos = p.valuePosition(uint64(written))
+	// The source has no position for a set that was deleted long ago, or that came with a copy.
+	unplaced := written == 0 && (!row.Held() || row.Publisher == ad.Publisher)
+	if unplaced && p.checkpoint != nil && (row.Held() || p.source.Lossless) {
+		ad.Pos = p.checkpoint.pos
+	}
+	if ad.Pos == 0 {
+		return nil
+	}
+	return records.MergeExtended(t, ad, row.Set)
+}

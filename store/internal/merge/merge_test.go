@@ -1,0 +1,127 @@
+package merge_test
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/signpost-index/signpost/store"
+)
+
+// TestMergeOfRandomReplicas lets two stores read and apply random parts of a chain, and merges them in both directions. Some
+// merges are abandoned. In the end the publisher returns, and both stores must have exactly the chain's content.
+func TestMergeOfRandomReplicas(t *testing.T) {
+	seeds, decided := uint64(150), 0
+	if testing.Short() {
+		seeds = 30
+	}
+	for seed := range seeds {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			rng := rand.New(rand.NewPCG(seed, 0))
+			chain := randomChain(rng, 5+rng.IntN(25))
+			a, b := newReplica(t, chain), newReplica(t, chain)
+			for head := rng.IntN(6); head < len(chain)-1; head += 1 + rng.IntN(6) {
+				for _, r := range []*replica{a, b} {
+					r.syncPartly(rng, head)
+				}
+				if rng.IntN(4) == 0 {
+					a.merge(b, rng.IntN(2) == 0)
+					a, b = b, a
+				}
+			}
+
+			applied := a.applied()
+			maps.Copy(applied, b.applied())
+			obstacle := ""
+			for range 2 {
+				obstacle = a.merge(b, true).Obstacle + b.merge(a, true).Obstacle
+			}
+			if obstacle == "" {
+				decided++
+				a.check(applied)
+				b.check(applied)
+				if own, other := a.summary(), b.summary(); own != other {
+					t.Errorf("the replicas differ: %+v and %+v", own, other)
+				}
+			}
+
+			for _, r := range []*replica{a, b} {
+				r.syncFully()
+				r.check(r.applied())
+				if got := r.summary(); got.Mark != chain[len(chain)-1].cid || got.Above+got.Pending > 0 {
+					t.Errorf("after a full sync: got %+v, want the mark at the head", got)
+				}
+				r.verify()
+			}
+		})
+	}
+	if decided < int(seeds)*3/4 {
+		t.Errorf("%d of %d pairs were merged completely, want at least three quarters", decided, seeds)
+	}
+}
+
+func TestMergeKeepsContentThatTheSourceNeverHad(t *testing.T) {
+	chain := newChain(change{add, 0}, change{add, 1}, change{add, 2}, change{remove, 2})
+	source, target := newReplica(t, chain), newReplica(t, chain)
+	source.givesUp = 0
+	source.syncFully()
+	target.walk(2, len(chain))
+	target.applyPending(func() bool { return true })
+
+	result := target.merge(source, true)
+	if result.Kept != 1 {
+		t.Errorf("got %+v, want one kept record", result)
+	}
+	target.check(map[int]bool{0: true, 1: true, 2: true, 3: true})
+}
+
+func TestMergeAppliesOnlyRemovalsToAFrozenStore(t *testing.T) {
+	chain := newChain(change{add, 0}, change{add, 1}, change{remove, 0}, change{add, 2}, change{update, 1})
+	source, target := newReplica(t, chain), newReplica(t, chain)
+	source.syncFully()
+	target.walk(1, len(chain))
+	target.applyPending(func() bool { return true })
+	target.must(target.Freeze(testTime))
+
+	target.merge(source, true)
+	if got := slices.Sorted(maps.Keys(target.content())); !slices.Equal(got, []int{1}) {
+		t.Errorf("the frozen store has the content of the ads %v, want only that of ad 1", got)
+	}
+
+	target.must(target.Unfreeze())
+	target.merge(source, true)
+	target.check(source.applied())
+	if _, pending, _ := target.Revisit(publisher); pending || target.summary().Stand != chain[4].cid {
+		t.Errorf("after the unfreeze: got %+v and a reprocessing request (%v), want a complete replica", target.summary(), pending)
+	}
+	target.verify()
+}
+
+func TestMergeLeavesDifferentBranchesAlone(t *testing.T) {
+	older := newChain(change{add, 0}, change{add, 1})
+	newer := append(slices.Clone(older[:1]), testAd{change: change{remove, 0}, cid: cidOf("other branch")})
+	a, b := newReplica(t, older), newReplica(t, newer)
+	a.syncFully()
+	b.syncFully()
+
+	for _, pair := range [][2]*replica{{a, b}, {b, a}} {
+		if result := pair[0].merge(pair[1], true); result.Obstacle == "" || result.Ads > 0 {
+			t.Errorf("got %+v, want an obstacle", result)
+		}
+		pair[0].check(map[int]bool{0: true, 1: true})
+	}
+}
+
+func TestMergeRespectsThePolicy(t *testing.T) {
+	chain := newChain(change{add, 0}, change{add, 1})
+	source, target := newReplica(t, chain), newReplica(t, chain)
+	source.syncFully()
+	target.blocks = true
+
+	result := target.merge(source, true)
+	if result.Obstacle == "" || len(target.content()) > 0 || target.ProgressSummary(publisher).Mark != (store.AdRef{}) {
+		t.Errorf("got %+v with the content %v, want an obstacle and no change", result, target.content())
+	}
+}

@@ -1,0 +1,126 @@
+package merge
+
+import (
+	"slices"
+	"sort"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/rows"
+)
+
+const (
+	// walkStride is the distance from the highest position at which package ingest starts a walk from a new head.
+	walkStride rows.Position = 1 << 32
+	// minGap is the least number of positions that is left for the unread ads of a gap.
+	minGap rows.Position = 1 << 20
+)
+
+// step is one of the source's ads, with what the target knows about it.
+type step struct {
+	bulk.ChainAd
+	known bool         // the target has read the ad, or has a gap at the same ad
+	own   rows.Verdict // its outcome at the target; 0 if the target has not read it
+	// pos is its position at the target. It is 0 if the target does not know the ad, and no position fits.
+	pos rows.Position
+}
+
+// layout describes the positions that the target uses.
+type layout struct {
+	mark rows.Position // of the mark, or else the epoch
+	tail []tailRow     // sorted by position
+}
+
+// above returns the rows above a position.
+func (l layout) above(pos rows.Position) []tailRow {
+	return l.tail[sort.Search(len(l.tail), func(i int) bool { return l.tail[i].Pos > pos }):]
+}
+
+// place gives positions to the steps that the target does not know. The steps are in the order of the chain, and each one
+// directly follows the previous one unless it is a gap. base is the position of the ad before the first step, which is 0 if that
+// ad is unknown. place reports whether all steps have a position.
+//
+// Consecutive unknown steps form a piece. The order of a piece among the target's own ads is known in three cases:
+//
+//  1. It ends where one of the target's walks resumes.
+//  2. It directly follows a known ad, after which the target has a gap or nothing.
+//  3. It is in a gap of the target, and the source knows the ads on both sides of that gap.
+func (l layout) place(steps []step, base rows.Position) (complete bool) {
+	shared := make(map[rows.Position]bool)
+	gapsLeft := rows.Position(0)
+	for _, s := range steps {
+		if s.known {
+			shared[s.pos] = true
+		} else if s.Gap {
+			gapsLeft++
+		}
+	}
+	limit := l.mark + walkStride
+	gaps := make(map[string]int) // the index in l.tail, by CID
+	for i, row := range l.tail {
+		limit = row.Pos + walkStride
+		if row.gap {
+			gaps[row.Ad.KeyString()] = i
+		}
+	}
+
+	complete = true
+	highest, previous := base, base // previous is 0 after a piece without positions
+	for len(steps) > 0 {
+		if steps[0].known {
+			previous = steps[0].pos
+			highest = max(highest, previous)
+			steps = steps[1:]
+			continue
+		}
+		end := 1
+		for end < len(steps) && !steps[end].known && !steps[end].Gap {
+			end++
+		}
+		piece := steps[:end]
+		steps = steps[end:]
+
+		after, fits := highest, false
+		if i, resumes := gaps[piece[end-1].Ad.KeyString()]; resumes {
+			after = max(after, l.mark)
+			if i > 0 {
+				after = max(after, l.tail[i-1].Pos)
+			}
+			fits = after < l.tail[i].Pos && (piece[0].Gap || previous != 0)
+		} else if previous == highest && highest >= l.mark {
+			fits = l.hasRoomAfter(after, piece[0].Gap, shared)
+		}
+		before := limit
+		if newer := l.above(after); len(newer) > 0 {
+			before = newer[0].Pos
+		}
+		// Only the lower half of the free positions is used, because a walk would use the highest ones.
+		room, gap := (before-after)/2, rows.Position(1)
+		if piece[0].Gap {
+			gap = room / (gapsLeft + 1)
+			gapsLeft--
+			fits = fits && gap >= minGap
+		}
+		if !fits || gap+rows.Position(len(piece)) > room {
+			complete, previous = false, 0
+			continue
+		}
+		for i := range piece {
+			piece[i].pos = after + gap + rows.Position(i) + 1
+		}
+		highest, previous = piece[end-1].pos, piece[end-1].pos
+	}
+	return complete
+}
+
+// hasRoomAfter implements the cases 2 and 3 of place. shared has the positions of the ads that both stores know.
+func (l layout) hasRoomAfter(pos rows.Position, afterGap bool, shared map[rows.Position]bool) bool {
+	newer := l.above(pos)
+	if len(newer) == 0 {
+		return true
+	}
+	if !newer[0].gap {
+		return false
+	}
+	next := slices.IndexFunc(newer, func(row tailRow) bool { return !row.gap })
+	return !afterGap || next < 0 || shared[newer[next].Pos]
+}

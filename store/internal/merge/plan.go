@@ -1,0 +1,437 @@
+package merge
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/rejected"
+	"github.com/signpost-index/signpost/store/internal/chains"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+const (
+	// batchSize is the number of ads or records in one transaction.
+	batchSize = 256
+	// maxRejected limits the rejected ads that a catch-up passes, because one transaction records them all.
+	maxRejected = 1 << 16
+)
+
+var (
+	errChanged       = errors.New("the replica has changed during the merge")
+	errRemovedHere   = errors.New(removedHere)
+	errSourceChanged = errors.New("the other replica has lost content during the merge")
+)
+
+// merge implements bulk.Merge.
+type merge struct {
+	Store
+	mayPublish func(publisher, provider peer.ID) bool
+	pause      func() error
+	plans      []*plan
+	active     map[peer.ID]*plan // those that have work to do, and have not been abandoned
+}
+
+// plan is the merge of one chain.
+type plan struct {
+	source bulk.Chain
+	result bulk.MergeResult
+
+	// before is the target's state when the plan was made. expected is its summary after the last transaction of the merge.
+	before      *state.Publisher
+	expected    bulk.ChainSummary
+	layout      layout
+	floor       rows.Position // of the target's checkpoint
+	incarnation uint64
+
+	tail   []step   // the source's ads above checkpoint, or else above its mark
+	wanted []uint64 // the source's positions of those whose content the target needs
+
+	// checkpoint is nil unless the target catches up. The remaining fields are set only with it.
+	checkpoint *step
+	passed     []step
+	// unconfirmed has the sorted positions of the ads that the target has applied, and the source has not. The content at or
+	// below keepBelow has no ledger entries, so it cannot be compared.
+	unconfirmed []uint64
+	keepBelow   rows.Position
+	// remaining has the local IDs of the records that the source has too, and readded those whose older content it has removed.
+	remaining, readded []uint64
+	providers          map[peer.ID]bool // those in the source's registry
+}
+
+// Begin implements bulk.Merger.
+func (c Store) Begin(
+	ctx context.Context, described []bulk.Chain, mayPublish func(publisher, provider peer.ID) bool, pause func() error,
+) (bulk.Merge, error) {
+	sharing, err := c.sharingAds()
+	if err != nil {
+		return nil, err
+	}
+	m := &merge{Store: c, mayPublish: mayPublish, pause: pause, active: make(map[peer.ID]*plan)}
+	for _, chain := range described {
+		p := &plan{source: chain, result: bulk.MergeResult{Publisher: chain.Publisher, Obstacle: chain.Obstacle}}
+		m.plans = append(m.plans, p)
+		if sharing[chain.Publisher] {
+			p.result.Obstacle = sharedAds
+			continue
+		}
+		p.result.Err = m.makePlan(p)
+		if p.result.Err == nil && (p.checkpoint != nil || slices.ContainsFunc(p.tail, p.changes)) {
+			m.active[chain.Publisher] = p
+		}
+	}
+	return m, m.findUnconfirmed(ctx)
+}
+
+func (m *merge) makePlan(p *plan) error {
+	if err := checkChain(p.source); err != nil {
+		return err
+	}
+	if err := m.readOwnState(p); err != nil || p.before == nil {
+		return err
+	}
+	tail, err := m.stepsOf(p, p.source.Tail)
+	if err != nil {
+		return err
+	}
+	if p.source.Checkpoint != nil {
+		if p.result.Obstacle = p.catchUpObstacle(); p.result.Obstacle == "" {
+			if err := m.planCatchUp(p); err != nil {
+				return err
+			}
+		}
+	}
+	p.placeTail(tail)
+	for _, s := range p.tail {
+		if p.finishes(s) && tookEffect(rows.Verdict(s.Verdict)) {
+			p.wanted = append(p.wanted, s.Pos)
+		}
+	}
+	return nil
+}
+
+// checkChain returns an error if a description is malformed.
+func checkChain(c bulk.Chain) error {
+	named := c.Tail
+	if c.Checkpoint != nil {
+		named = append(slices.Clip(named), c.Checkpoint.ChainAd)
+	}
+	for _, ad := range named {
+		if err := rows.CheckRef(rows.AdRef{Ad: ad.Ad, Prev: ad.Prev, Pos: rows.Position(ad.Pos)}); err != nil {
+			return err
+		}
+	}
+	malformed := func(ad bulk.ChainAd) bool {
+		return len(ad.Key) != rows.KeyHashBytes || rows.Verdict(ad.Verdict) < rows.Pending || rows.Verdict(ad.Verdict) > rows.MarkedDone
+	}
+	byPos := func(a, b bulk.ChainAd) int { return cmp.Compare(a.Pos, b.Pos) }
+	if slices.ContainsFunc(named, malformed) || slices.ContainsFunc(c.Passed, malformed) ||
+		!slices.IsSortedFunc(c.Tail, byPos) || !slices.IsSorted(c.Applied) {
+		return fmt.Errorf("the description of the chain is malformed: %w", rows.ErrInvalid)
+	}
+	return cmp.Or(rows.CheckPeer("publisher", c.Publisher), rows.CheckAddrs(c.Addrs))
+}
+
+// readOwnState reads the target's state of the chain. It leaves p.before nil if the target cannot merge anything.
+func (m *merge) readOwnState(p *plan) error {
+	publisher := p.source.Publisher
+	return m.s.ReadSnapshot("plan the merge of", publisher, func(r engine.Reader) error {
+		before := m.s.Known(publisher)
+		summary, keeps, err := m.summarize(r, publisher, before)
+		if err != nil || !keeps {
+			return err
+		}
+		if summary.Above+summary.Pending > bulk.MaxMergedAds {
+			p.result.Obstacle = tooLarge
+			return nil
+		}
+		stored, _, err := engine.Get[rows.Progress](r, publisher)
+		if err != nil || !sameProgress(stored, before.Progress) {
+			return cmp.Or(err, errChanged)
+		}
+		p.before, p.expected, p.incarnation = before, summary, m.s.Incarnation
+		p.floor = stored.Mark.Pos
+		if summary.Takes {
+			p.floor = m.standOf(before).Pos
+		}
+		p.layout.mark = max(stored.Mark.Pos, stored.Epoch, 1)
+		err = scanTail(r, publisher, stored.Mark.Pos, func(row tailRow) error {
+			p.layout.tail = append(p.layout.tail, row)
+			return nil
+		})
+		slices.SortFunc(p.layout.tail, func(a, b tailRow) int { return cmp.Compare(a.Pos, b.Pos) })
+		return err
+	})
+}
+
+func sameProgress(a, b rows.Progress) bool {
+	return a.Mark == b.Mark && a.Above == b.Above && a.Pending == b.Pending && a.Scans == b.Scans && a.Epoch == b.Epoch
+}
+
+// stepsOf looks up the source's ads in the target's ledger and among its gaps.
+func (m *merge) stepsOf(p *plan, ads []bulk.ChainAd) ([]step, error) {
+	if err := m.s.Enter(); err != nil {
+		return nil, err
+	}
+	defer m.s.Exit()
+	gaps := make(map[string]rows.Position)
+	for _, row := range p.layout.tail {
+		if row.gap {
+			gaps[row.Ad.KeyString()] = row.Pos
+		}
+	}
+	steps := make([]step, 0, len(ads))
+	for batch := range slices.Chunk(ads, batchSize) {
+		err := m.s.Read(func(t *state.Tx) error {
+			for _, ad := range batch {
+				entry, by, known, err := chains.LedgerAt(t, ledgerKey(ad))
+				if err != nil {
+					return err
+				}
+				s := step{ChainAd: ad}
+				if known && by == p.source.Publisher {
+					s.known, s.own, s.pos = true, entry.Verdict, entry.Pos
+					if entry.Verdict == rows.Rejected && rejected.WasGivenUp(entry.Reason) {
+						s.own = givenUp
+					}
+				} else if ad.Gap {
+					s.pos, s.known = gaps[ad.Ad.KeyString()]
+				}
+				steps = append(steps, s)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return steps, nil
+}
+
+// givenUp is the value of step.own for an ad that the target has rejected only because it could not fetch it.
+const givenUp rows.Verdict = 255
+
+func ledgerKey(ad bulk.ChainAd) []byte { return append([]byte{rows.PrefixLedger}, ad.Key...) }
+
+// catchUpObstacle returns why the target cannot move its mark to the source's checkpoint, or "".
+func (p *plan) catchUpObstacle() string {
+	own, request := p.before.Assignment, p.before.Revisit
+	switch {
+	case p.source.From.Defined() && (request.Fill || len(own.Ranges) > 0 && own.Ranges[0].From != p.source.From):
+		return otherRange
+	case request.Fill && !own.Whole(),
+		// The target would not remember the removals that it passes, so a queued ad could bring back removed content.
+		p.before.Progress.Again > 0 && (request.All || !request.Skipped && !request.Follow):
+		return reprocessing
+	}
+	for _, name := range p.before.Runs.LeftNames() {
+		if !p.sourceHas(name) && !name.IsUnserved() {
+			return otherOffChain
+		}
+	}
+	return ""
+}
+
+// sourceHas reports whether the source has an off-chain part.
+func (p *plan) sourceHas(name rows.ChainID) bool {
+	return name != rows.ChainID{} && slices.Contains(p.source.OffChain, [16]byte(name))
+}
+
+// planCatchUp gives the source's checkpoint a position. If none fits, it records the obstacle.
+func (m *merge) planCatchUp(p *plan) error {
+	passed, err := m.stepsOf(p, append(slices.Clip(p.source.Passed), p.source.Checkpoint.ChainAd))
+	if err != nil {
+		return err
+	}
+	newestKnown, rejections := p.layout.mark, 0
+	shared := make(map[rows.Position]bool)
+	for _, s := range passed {
+		if s.known {
+			newestKnown = max(newestKnown, s.pos)
+			shared[s.pos] = true
+		}
+		if rows.Verdict(s.Verdict) == rows.Rejected {
+			rejections++
+		}
+	}
+	checkpoint := passed[len(passed)-1:]
+	p.layout.place(checkpoint, newestKnown)
+	pos := checkpoint[0].pos
+	onlyHere := func(row tailRow) bool { return !row.gap && row.Pos <= pos && !shared[row.Pos] }
+	switch {
+	case pos < newestKnown || slices.ContainsFunc(p.layout.tail, onlyHere):
+		p.result.Obstacle = unknownOrder
+		return nil
+	case rejections > maxRejected:
+		p.result.Obstacle = tooLarge
+		return nil
+	}
+	p.checkpoint, p.passed = &checkpoint[0], passed[:len(passed)-1]
+	p.providers = make(map[peer.ID]bool)
+	epoch := p.before.Progress.Epoch
+	if slices.ContainsFunc(p.before.Runs.LeftNames(), func(name rows.ChainID) bool { return !p.sourceHas(name) }) {
+		p.keepBelow = epoch + 2 // where bulk.Store.FillLeft loads off-chain content
+	} else if !p.source.Lossless {
+		p.keepBelow = epoch
+	}
+	return nil
+}
+
+// placeTail sets p.tail from the steps of source.Tail.
+func (p *plan) placeTail(tail []step) {
+	base := rows.Position(0)
+	switch {
+	case !p.source.Mark.Defined() || len(tail) == 0:
+		if !p.before.Progress.Mark.Ad.Defined() {
+			base = p.layout.mark // the start of the chain
+		}
+	case p.checkpoint != nil && p.checkpoint.Ad == tail[0].Ad:
+		base, tail = p.checkpoint.pos, tail[1:]
+	default:
+		base, tail = tail[0].pos, tail[1:]
+		if !p.isAtOrBeyond(base) && p.result.Obstacle == "" {
+			p.result.Obstacle = unknownOrder
+			if base != 0 {
+				p.result.Obstacle = otherRange
+			}
+		}
+	}
+	l := p.layout
+	if p.checkpoint != nil {
+		l = layout{mark: p.checkpoint.pos, tail: l.above(p.checkpoint.pos)}
+	}
+	if !l.place(tail, base) {
+		p.result.Obstacle = cmp.Or(p.result.Obstacle, unknownOrder)
+	}
+	p.tail = slices.DeleteFunc(tail, func(s step) bool { return s.pos <= l.mark })
+}
+
+// isAtOrBeyond reports whether the target's mark will be at or beyond a position, which is 0 if it is unknown.
+func (p *plan) isAtOrBeyond(pos rows.Position) bool {
+	return pos != 0 && (pos <= p.layout.mark || p.checkpoint != nil && pos <= p.checkpoint.pos)
+}
+
+// finishes reports whether an ad gets the outcome that it has at the source.
+func (p *plan) finishes(s step) bool {
+	theirs := rows.Verdict(s.Verdict)
+	switch {
+	case s.Gap || !p.expected.Takes:
+		return false
+	case s.own == 0 || s.own == rows.Pending:
+		return tookEffect(theirs) || theirs == rows.Rejected
+	case s.own == givenUp || s.own == rows.SkippedFrozen || s.own == rows.MarkedDone:
+		return tookEffect(theirs)
+	}
+	return false
+}
+
+// changes reports whether an ad of the tail changes the target.
+func (p *plan) changes(s step) bool {
+	// A target that accepts no content still needs the removals and updates.
+	return !s.known || p.finishes(s) || s.own == rows.Pending && rows.Verdict(s.Verdict) == rows.Applied
+}
+
+// findUnconfirmed sets plan.unconfirmed, with one scan of the ledger.
+func (m *merge) findUnconfirmed(ctx context.Context) error {
+	if len(m.catchingUp()) == 0 {
+		return nil
+	}
+	err := m.scanLedger(ctx, func(publisher peer.ID, key []byte, entry rows.Ledger) {
+		p := m.active[publisher]
+		if p == nil || p.checkpoint == nil || entry.Verdict != rows.Applied || entry.Pos <= p.before.Progress.Epoch {
+			return
+		}
+		if _, confirmed := slices.BinarySearch(p.source.Applied, keyPrefix(key)); confirmed {
+			return
+		}
+		p.unconfirmed = append(p.unconfirmed, uint64(entry.Pos))
+		if p.before.Runs.At(entry.Pos).Height == 0 {
+			// The ad may have been copied, and its content is then at the next position.
+			p.unconfirmed = append(p.unconfirmed, uint64(entry.Pos)+1)
+		}
+	}, m.pause)
+	for _, p := range m.catchingUp() {
+		slices.Sort(p.unconfirmed)
+	}
+	return err
+}
+
+// catchingUp returns the active plans that have a checkpoint.
+func (m *merge) catchingUp() (plans []*plan) {
+	for _, p := range m.active {
+		if p.checkpoint != nil {
+			plans = append(plans, p)
+		}
+	}
+	return plans
+}
+
+// Selections implements bulk.Merge.
+func (m *merge) Selections() (all []bulk.Selection) {
+	for publisher, p := range m.active {
+		s := bulk.Selection{Publisher: publisher, Ads: p.wanted}
+		switch {
+		case p.checkpoint != nil:
+			s.All, s.Since = true, p.source.Floor
+			if p.expected.Takes {
+				s.Until = p.checkpoint.Pos
+			}
+		case p.source.Mark.Defined():
+			s.Since = p.source.Tail[0].Pos
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// Results implements bulk.Merge.
+func (m *merge) Results() (all []bulk.MergeResult) {
+	for _, p := range m.plans {
+		all = append(all, p.result)
+	}
+	return all
+}
+
+// update runs one transaction of an active plan. If the chain has changed since the previous one, it abandons the plan, and
+// returns nil.
+func (m *merge) update(p *plan, change func(*state.Tx) error) error {
+	publisher := p.source.Publisher
+	if m.active[publisher] == nil {
+		return nil
+	}
+	var after bulk.ChainSummary
+	err := m.s.Change("merge the chain of", publisher, func(t *state.Tx) error {
+		now, _, err := m.summarize(t.Batch, publisher, t.Publisher(publisher))
+		if err != nil || now != p.expected || now.Takes != t.Takes(publisher) {
+			return cmp.Or(err, errChanged)
+		}
+		if err := change(t); err != nil {
+			return err
+		}
+		after, _, err = m.summarize(t.Batch, publisher, t.Publisher(publisher))
+		return err
+	})
+	if errors.Is(err, errRemovedHere) {
+		m.abandon(p, nil)
+		p.result.Obstacle = removedHere
+		return nil
+	}
+	if errors.Is(err, errChanged) {
+		m.abandon(p, errChanged)
+		return nil
+	}
+	p.expected = after
+	return err
+}
+
+func (m *merge) abandon(p *plan, err error) {
+	p.result.Err = err
+	delete(m.active, p.source.Publisher)
+}

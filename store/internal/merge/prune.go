@@ -1,0 +1,79 @@
+package merge
+
+import (
+	"context"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/records"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// prune deletes the content that was removed between the target's mark and the source's checkpoint, with one scan of the records.
+func (m *merge) prune(ctx context.Context) error {
+	if len(m.catchingUp()) == 0 {
+		return nil
+	}
+	for _, p := range m.catchingUp() {
+		slices.Sort(p.remaining)
+		slices.Sort(p.readded)
+	}
+	type removal struct {
+		publisher peer.ID
+		record    uint64
+	}
+	var page []removal
+	visit := func(r engine.Reader, id uint64, rec rows.Record) error {
+		return records.Generations(r, id, rec, func(gen rows.Generation) error {
+			publisher, err := m.s.Peers.Name(r, gen.Publisher)
+			p := m.active[publisher]
+			if err != nil || p == nil || p.checkpoint == nil || !p.isMissingAtSource(id, gen) {
+				return err
+			}
+			// The source's operator may have removed the provider, which says nothing about this store.
+			provider, err := m.s.Peers.Name(r, rec.Provider)
+			if p.providers[provider] && p.wasAtSource(gen) {
+				page = append(page, removal{publisher, id})
+			} else {
+				p.result.Kept++
+			}
+			return err
+		})
+	}
+	drop := func(t *state.Tx, p *plan, r removal) error {
+		t.After(m.s.Reclaims.Soon)
+		return records.DropGenerations(t, r.record, r.publisher, p.checkpoint.pos, func(gen rows.Generation) bool {
+			return p.isMissingAtSource(r.record, gen) && p.wasAtSource(gen)
+		})
+	}
+	return m.scanRecords(ctx, visit, func() error {
+		err := inBatches(m, slices.Compact(page), func(r removal) peer.ID { return r.publisher }, drop)
+		page = nil
+		if err != nil {
+			return err
+		}
+		return m.pause()
+	})
+}
+
+// isMissingAtSource reports whether a generation is older than the checkpoint, and the source does not have its content.
+func (p *plan) isMissingAtSource(record uint64, gen rows.Generation) bool {
+	if _, remains := slices.BinarySearch(p.remaining, record); !remains {
+		return gen.Last <= p.checkpoint.pos
+	}
+	if _, readded := slices.BinarySearch(p.readded, record); !readded {
+		return false
+	}
+	if p.expected.Takes {
+		return gen.Last < p.checkpoint.pos // all content that remains has been loaded at the checkpoint
+	}
+	return gen.Last <= p.before.Progress.Mark.Pos
+}
+
+// wasAtSource reports whether the source has applied every ad of a generation.
+func (p *plan) wasAtSource(gen rows.Generation) bool {
+	return gen.First > p.keepBelow && !includesAny(p.unconfirmed, uint64(gen.First), uint64(gen.Last))
+}

@@ -1,0 +1,129 @@
+package merge
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+)
+
+// pageRows is the number of rows that a scan reads from one snapshot.
+const pageRows = 1 << 12
+
+// scanPages calls visit for each row with a prefix, and endPage after each page. It holds no lock while endPage runs.
+func (c Store) scanPages(ctx context.Context, prefix byte, visit func(r engine.Reader, key, value []byte) error, endPage func() error) error {
+	for next := []byte{prefix}; next != nil; {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		start, read := next, 0
+		next = nil
+		err := c.s.ReadSnapshot("compare replicas", nil, func(r engine.Reader) error {
+			return engine.Scan(r, start, []byte{prefix + 1}, func(key, value []byte) error {
+				read++
+				if read > pageRows {
+					next = bytes.Clone(key)
+					return engine.ErrStop
+				}
+				return visit(r, key, value)
+			})
+		})
+		if err == nil {
+			err = endPage()
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// scanLedger calls visit for each ledger entry, in the order of the keys. The key has no prefix, and is valid only during the call.
+func (c Store) scanLedger(ctx context.Context, visit func(publisher peer.ID, key []byte, entry rows.Ledger), endPage func() error) error {
+	return c.scanPages(ctx, rows.PrefixLedger, func(r engine.Reader, key, value []byte) error {
+		entry, err := rows.Decode[rows.Ledger](value)
+		if err != nil {
+			return err
+		}
+		publisher, err := c.s.Peers.Name(r, entry.Publisher)
+		if err == nil {
+			visit(publisher, key[1:], entry)
+		}
+		return err
+	}, endPage)
+}
+
+// scanRecords calls visit for each record, except those of removed providers.
+func (c Store) scanRecords(ctx context.Context, visit func(r engine.Reader, id uint64, rec rows.Record) error, endPage func() error) error {
+	return c.scanPages(ctx, rows.PrefixRecord, func(r engine.Reader, key, value []byte) error {
+		id, err := rows.ParseIDKey(rows.PrefixRecord, key)
+		if err != nil || rows.IsForward(value) {
+			return err
+		}
+		rec, err := rows.DecodeRecord(id, value)
+		if err != nil || (*c.s.Peers.Removed.Load())[rec.Provider] {
+			return err
+		}
+		return visit(r, id, rec)
+	}, endPage)
+}
+
+// keyPrefix returns the element of bulk.Chain.Applied for a ledger key.
+func keyPrefix(key []byte) uint64 { return binary.BigEndian.Uint64(key) }
+
+// tookEffect reports whether a store with this outcome has everything that remains of the ad.
+func tookEffect(v rows.Verdict) bool { return v == rows.Applied || v == rows.Superseded }
+
+// sharingAds returns the publishers whose chains have an ad in common with another chain. The ledger and the records name only
+// one publisher for such an ad, so they do not describe either chain.
+func (c Store) sharingAds() (map[peer.ID]bool, error) {
+	sharing := make(map[peer.ID]bool)
+	return sharing, c.s.ReadSnapshot("find chains with shared ads", nil, func(r engine.Reader) error {
+		return engine.ScanPrefix(r, []byte{rows.PrefixLeans}, func(key, _ []byte) error {
+			one, other, err := rows.ParseLeansKey(key)
+			sharing[one], sharing[other] = true, true
+			return err
+		})
+	})
+}
+
+// tailRow is an ad above the mark, or the place where an unfinished walk resumes.
+type tailRow struct {
+	rows.AdRef
+	done, gap bool
+}
+
+// scanTail calls visit for each row above a publisher's mark, in no order.
+func scanTail(r engine.Reader, publisher peer.ID, mark rows.Position, visit func(tailRow) error) error {
+	for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending, rows.PrefixScan} {
+		start, end := rows.PeerPosKey(prefix, publisher, mark+1), rows.KeyEnd(rows.PeerKey(prefix, publisher))
+		err := engine.Scan(r, start, end, func(key, value []byte) error {
+			row, err := decodeTailRow(key, value)
+			if err != nil {
+				return err
+			}
+			return visit(row)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func decodeTailRow(key, value []byte) (tailRow, error) {
+	if key[0] != rows.PrefixScan {
+		ad, err := rows.DecodeAd(key, value)
+		return tailRow{AdRef: ad.AdRef, done: key[0] == rows.PrefixAbove}, err
+	}
+	_, pos, err := rows.ParsePeerPosKey(rows.PrefixScan, key)
+	if err != nil {
+		return tailRow{}, err
+	}
+	scan, err := rows.Decode[rows.Scan](value)
+	return tailRow{AdRef: rows.AdRef{Ad: scan.Next, Pos: pos}, gap: true}, err
+}
