@@ -1,6 +1,10 @@
 package indexer
 
 import (
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
@@ -67,7 +71,7 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 		Liveness:    ix.liveness,
 		Handover:    ix.handover,
 		PoolMap:     ix.poolMap,
-		CurrentFor:  ix.restored.CurrentFor,
+		CurrentFor:  func(id peer.ID) time.Duration { return ix.restored.CurrentFor(id, ix.copier.PublisherUnavailable(id)) },
 		Incomplete:  ix.damage.Incomplete,
 		Repaired:    ix.repaired,
 		Log:         ix.log,

@@ -173,12 +173,14 @@ func Open(cfg Config) (*Indexer, error) {
 
 func (ix *Indexer) open() error {
 	start := time.Now()
+	ix.poolMap = poolmap.File{DataDir: ix.cfg.DataDir, Log: ix.log}
+	ix.damage = damage.Open(ix.cfg.DataDir, ix.log)
 	st, err := ix.openStore()
 	if err != nil {
 		return err
 	}
 	ix.store = st
-	ix.damage = damage.Open(ix.cfg.DataDir, st, ix.log)
+	ix.damage.SetStore(st)
 	ix.jobs = storejobs.New(st, ix.damage, ix.log)
 	ix.meter = meter.New(ix.jobs.Context(), st)
 	ix.checkpoints = ix.openCheckpoints()
@@ -230,6 +232,7 @@ func (ix *Indexer) open() error {
 		Allow:       ix.policy.Admit,
 		MayPublish:  ix.policy.MayPublish,
 		Reached:     ix.liveness.Reached,
+		MayGiveUp:   func(since time.Time) bool { return ix.repairer.AllHaveExamined(since) },
 		Mirror:      ix.mirror,
 		MirrorFrom:  ix.mirrorFrom,
 		Recent:      ix.recent,
@@ -257,7 +260,6 @@ func (ix *Indexer) open() error {
 		ix.closers = append(ix.closers, ix.gossip.Close)
 	}
 	ix.handover = ix.newHandover()
-	ix.poolMap = poolmap.File{DataDir: ix.cfg.DataDir, Log: ix.log}
 	ix.restored = ix.openRestored()
 	ix.repaired = ix.newRepairedCounter()
 	ix.copier = ix.newCopier()
@@ -295,7 +297,7 @@ func (ix *Indexer) P2PAddrs() []multiaddr.Multiaddr {
 }
 
 // Run serves until ctx is canceled or a component fails. It returns once the listeners have drained and ingest has
-// stopped. The store stays open until Close.
+// stopped. The store stays open until Close. After ErrReopen, the caller must close the indexer and open it again.
 func (ix *Indexer) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	serve := func(ln net.Listener, h http.Handler) {

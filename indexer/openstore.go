@@ -1,12 +1,16 @@
 package indexer
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
 
+	"github.com/signpost-index/signpost/indexer/internal/damage"
+	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/secretfile"
+	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -33,7 +37,7 @@ func (ix *Indexer) openStore() (*store.Store, error) {
 		}
 		cfg.Secret = secret
 	}
-	st, err := store.Open(cfg)
+	st, err := ix.openOrReplace(cfg)
 	if errors.Is(err, store.ErrOtherSecret) && len(cfg.Secret) > 0 {
 		cfg.Secret = nil
 		st, err = store.Open(cfg)
@@ -51,5 +55,35 @@ func (ix *Indexer) openStore() (*store.Store, error) {
 			"from it; to change that, index its publishers into a new data directory", "data", ix.cfg.DataDir)
 	}
 	ix.storeSecret = cfg.Secret
+	return st, nil
+}
+
+// ErrReopen is returned by Run in a replicated pool if the store is damaged, and other members have its content. The next call of
+// Open replaces the store.
+var ErrReopen = damage.ErrReplace
+
+// openOrReplace opens the store. In a replicated pool, it replaces a damaged one if other members have its content.
+func (ix *Indexer) openOrReplace(cfg store.Config) (*store.Store, error) {
+	ctx := context.Background()
+	if !ix.cfg.AssignedOnly || len(ix.cfg.IndexSecret) == 0 {
+		return store.Open(cfg)
+	}
+	if ix.damage.MustReplace() {
+		return ix.damage.Replace(ctx, cfg)
+	}
+	st, err := store.Open(cfg)
+	if !damage.IsCorruption(err) {
+		return st, err
+	}
+	client := httpclients.Member(simulated.NetworkOf(ix.cfg.Find))
+	defer client.CloseIdleConnections()
+	obstacle := damage.CheckMappedContent(ctx, client, ix.id, ix.poolMap.Read())
+	if obstacle == nil {
+		ix.log.Error("the store does not open; replacing its damaged parts, because other members have its content", "err", err)
+		st, obstacle = ix.damage.Replace(ctx, cfg)
+	}
+	if obstacle != nil {
+		return nil, fmt.Errorf("%w; it was not replaced from other replicas: %v", err, obstacle)
+	}
 	return st, nil
 }

@@ -52,6 +52,7 @@ func (ix *Indexer) newRepairer() *repair.Repairer {
 	client := httpclients.Member(simulated.NetworkOf(ix.cfg.Find))
 	client.Timeout = 0
 	return repair.New(repair.Config{
+		Self:     ix.id,
 		Store:    ix.store,
 		Cache:    ix.recent,
 		Policy:   ix.policy,
@@ -68,11 +69,13 @@ func (ix *Indexer) newRepairer() *repair.Repairer {
 // newRestorer must be called only if ix.repairer is not nil.
 func (ix *Indexer) newRestorer() *damage.Restorer {
 	return &damage.Restorer{
-		Record:      ix.damage,
-		Client:      ix.copier.Client(),
-		Members:     ix.copier.Members,
-		Coverage:    ix.admin.Keeper.Coverage,
-		HasCompared: ix.repairer.HasCompared,
+		Record:       ix.damage,
+		Client:       ix.copier.Client(),
+		Members:      ix.copier.Members,
+		PoolMap:      ix.poolMap.Read,
+		Coverage:     ix.admin.Keeper.Coverage,
+		LastCoverage: ix.admin.Keeper.LastCoverage,
+		HasCompared:  ix.repairer.HasCompared,
 		WithoutSync: func(publisher peer.ID, fn func() error) error {
 			ix.ingester.Forget(publisher)
 			defer ix.liveness.Sync(peer.AddrInfo{ID: publisher})

@@ -59,7 +59,8 @@ func (l *lane) attempt(ctx context.Context, j job) (again time.Time) {
 // failing for Config.GiveUpAfter while the publisher serves other blocks.
 func (l *lane) scheduleRetry(j job, err error, k errorKind) time.Time {
 	now := time.Now()
-	if shouldGiveUp(j.Trouble, k, now, l.i.cfg.GiveUpAfter) && l.hasServed() {
+	due := shouldGiveUp(j.Trouble, k, now, l.i.cfg.GiveUpAfter) && l.hasServed()
+	if due && (l.i.cfg.MayGiveUp == nil || l.i.cfg.MayGiveUp(j.Trouble.Since)) {
 		no := &rejection{fmt.Errorf(rejected.GivenUp+"%d attempts since %s: %w", j.Trouble.Attempts+1,
 			j.Trouble.Since.UTC().Format(time.RFC3339), err)}
 		if err := l.giveUp(j, no); err != nil {

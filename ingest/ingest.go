@@ -158,6 +158,8 @@ type Config struct {
 	// GiveUpAfter is how long missing entries are retried before their ad is rejected. An ad is rejected only while
 	// the publisher serves other blocks. The default is 6 h.
 	GiveUpAfter time.Duration
+	// MayGiveUp reports whether an ad that has been failing since the given time may be rejected now. If it is nil, every ad may.
+	MayGiveUp func(failingSince time.Time) bool
 	// Allowance is the quota of each publisher.
 	Allowance Allowance
 	// Reached is called after each attempt to fetch a publisher's head. err is nil if the head was fetched and

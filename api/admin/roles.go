@@ -244,6 +244,8 @@ type Coverage struct {
 	// Incomplete is true if the indexer has lost content that another member may have, and an operator has marked its store as
 	// complete. Its lookups do not reveal that loss, so it replaces no other indexer until it has repaired it.
 	Incomplete bool `json:",omitzero"`
+	// Damaged is true if the store has damage that is not repaired yet. The lookups that it affects fail.
+	Damaged bool `json:",omitzero"`
 	// Replicas is the pool's number of replicas. It is set only if both of these are true: the pool has at least 2
 	// replicas, and the Publishers list describes all of the indexer's content.
 	//

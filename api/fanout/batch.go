@@ -40,6 +40,7 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 		return find.Batch{}, context.Cause(ctx)
 	}
 	found, denials := make([][]find.ProviderResult, len(keys)), make([]denial, len(keys))
+	suspects := make(map[int][]withheld) // by the index of the key
 	var truncated []multihash.Multihash
 	for i, b := range answers {
 		if b == nil {
@@ -48,7 +49,13 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 		truncated = append(truncated, b.Truncated...)
 		for _, r := range b.Results {
 			n := place[string(r.Multihash)]
-			found[n] = append(found[n], r.ProviderResults...)
+			for _, result := range r.ProviderResults {
+				if result.Provider != nil && held.isSuspect(asked[i], result.Provider.ID) {
+					suspects[n] = append(suspects[n], withheld{asked[i].Name, result})
+				} else {
+					found[n] = append(found[n], result)
+				}
+			}
 		}
 		for _, mh := range b.Unknown {
 			n := place[string(mh)]
@@ -61,7 +68,14 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 	open, denied, now := make([]bool, len(keys)), make([]*find.DeniedError, len(keys)), time.Now()
 	for n, mh := range keys {
 		slices.Sort(silent[n])
-		open[n], denied[n] = !held.completeWithout(silent[n], now), denials[n].err
+		var passed []find.ProviderResult
+		var doubtful []string
+		if suspects[n] != nil {
+			passed, doubtful = held.resolve(suspects[n], silent[n], found[n])
+		}
+		found[n] = append(found[n], passed...)
+		missing = append(missing, doubtful...)
+		open[n], denied[n] = len(doubtful) > 0 || !held.completeWithout(silent[n], now), denials[n].err
 		if !open[n] && denied[n] == nil && len(found[n]) == 0 {
 			found[n] = f.spotCheck(ctx, mh)
 		}
@@ -69,7 +83,8 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 	if !slices.Contains(open, true) {
 		missing = nil
 	}
-	all := find.NewBatch(keys, found, open, denied, missing)
+	slices.Sort(missing)
+	all := find.NewBatch(keys, found, open, denied, slices.Compact(missing))
 	all.Truncated = truncated
 	return all, nil
 }

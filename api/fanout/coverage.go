@@ -50,6 +50,10 @@ type coverage struct {
 	// stale lists the backends that may return removed content, including the unwritable ones; see stale.go.
 	stale   []string
 	skipped atomic.Pointer[skipList]
+	// replacements lists, for each replica that is behind, the other backends that have its content. processes has each
+	// replicated backend's process at the time of its report. See withhold.go.
+	replacements map[lagKey][]string
+	processes    map[string]string
 	// incomplete lists the backends that have lost content, and therefore replace no other.
 	incomplete []string
 	// reporters lists the backends whose reports are in supply.

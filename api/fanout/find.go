@@ -124,17 +124,21 @@ func (f *Finder) find(
 		}
 		return yield(r)
 	}
-	if !g.queryAll(mh, give) || !yieldAll(g.newerVersions(ctx, mh), give) {
+	if !g.queryAll(mh, give) {
+		return nil, selection.Nothing, nil
+	}
+	passed, doubtful := g.resolveSuspects()
+	if !yieldAll(passed, give) || !yieldAll(g.newerVersions(ctx, mh), give) {
 		return nil, selection.Nothing, nil
 	}
 	for _, o := range g.omitted {
 		omitted = max(omitted, o)
 	}
-	switch decided := g.isComplete(); {
+	switch decided := len(doubtful) == 0 && g.isComplete(); {
 	case g.denial.deniesKey(), decided && g.denial.err != nil && len(whole) == 0 && omitted != selection.Truncated:
 		err = g.denial.err
 	case !decided:
-		err = partialError(ctx, missingOf(asked, g.errs))
+		err = partialError(ctx, append(doubtful, missingOf(asked, g.errs)...))
 	case len(whole) == 0 && omitted == selection.Nothing:
 		if !yieldAll(f.spotCheck(ctx, mh), give) {
 			return nil, selection.Nothing, nil
@@ -158,6 +162,7 @@ type gathering struct {
 	finished atomic.Int32       // number of backends that have answered completely
 	errs     []error            // each backend's error; nil for success or a denial
 	denial   denial
+	suspects []withheld
 
 	query   selection.Query
 	omitted []selection.Omitted     // what each backend omitted from its answer
@@ -220,6 +225,7 @@ func (g *gathering) queryAll(mh multihash.Multihash, give func(find.ProviderResu
 		case e.ended:
 			g.recordOutcome(e.backend, e.omitted, e.err)
 			open--
+		case g.withhold(e.backend, e.result):
 		case !give(e.result):
 			return false
 		default:
@@ -234,6 +240,9 @@ func (g *gathering) queryAll(mh multihash.Multihash, give func(find.ProviderResu
 func (g *gathering) askInline(i int, mh multihash.Multihash, inFlight lookup, give func(find.ProviderResult) bool) bool {
 	more := true
 	omitted, err := g.queryBackend(i, mh, inFlight, func(r find.ProviderResult) bool {
+		if g.withhold(i, r) {
+			return true
+		}
 		g.recordResult(i, r)
 		more = give(r)
 		return more
@@ -262,6 +271,23 @@ func (g *gathering) recordResult(i int, r find.ProviderResult) {
 	if g.got != nil && len(g.got[i]) < checkedResults {
 		g.got[i] = append(g.got[i], r)
 	}
+}
+
+// withhold keeps a result of backend i back if it is suspect, and reports whether it has.
+func (g *gathering) withhold(i int, r find.ProviderResult) bool {
+	if len(g.suspects) == checkedResults || !g.coverage.isSuspect(g.backends[i], r.Provider.ID) {
+		return false
+	}
+	g.suspects = append(g.suspects, withheld{g.backends[i].Name, r})
+	return true
+}
+
+// resolveSuspects returns the results of coverage.resolve for the withheld results.
+func (g *gathering) resolveSuspects() (pass []find.ProviderResult, doubtful []string) {
+	if len(g.suspects) == 0 {
+		return nil, nil
+	}
+	return g.coverage.resolve(g.suspects, g.silent(), g.got...)
 }
 
 // sendEvent sends an event to the calling goroutine of the lookup. It returns false if the lookup has ended.
@@ -417,7 +443,10 @@ func (g *gathering) recordOutcome(i int, omitted selection.Omitted, err error) {
 
 // isComplete reports whether the answer is complete. It is complete if the backends that responded have all the content
 // of the backends that did not.
-func (g *gathering) isComplete() bool {
+func (g *gathering) isComplete() bool { return g.coverage.completeWithout(g.silent(), time.Now()) }
+
+// silent returns the sorted names of the backends that may have the key, and did not answer.
+func (g *gathering) silent() []string {
 	silent := slices.Clone(g.skipped)
 	for i, err := range g.errs {
 		if err != nil {
@@ -425,7 +454,7 @@ func (g *gathering) isComplete() bool {
 		}
 	}
 	slices.Sort(silent)
-	return g.coverage.completeWithout(silent, time.Now())
+	return silent
 }
 
 // fingerprint is a 128-bit hash of a result, used for deduplication. Storing the results themselves would let a backend

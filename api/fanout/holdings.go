@@ -170,8 +170,14 @@ func (f *Finder) updateCoverage(set *links) {
 	c := newCoverage(all, now)
 	c.moved = moved
 	c.starting, c.startingUntil = startingAddresses(links, f.lastReports, moved, now)
-	c.stale = f.lags.update(all, now)
+	stale, behind := f.lags.update(all, now)
+	c.stale = stale
+	c.replacements = c.findReplacements(all, behind)
+	c.processes = make(map[string]string)
 	for _, h := range all {
+		if h.Coverage.Replicas > 1 {
+			c.processes[h.Backend] = h.process
+		}
 		if _, supplies := c.versions[h.Backend]; supplies {
 			i := slices.IndexFunc(links, func(l *link) bool { return l.Name == h.Backend })
 			c.reporters = append(c.reporters, reporter{links[i], h.process})

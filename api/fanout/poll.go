@@ -179,7 +179,7 @@ func (f *Finder) askHoldings(ctx context.Context, last map[string]Holdings) map[
 }
 
 // askBranches checks that backends are on the same branch of each chain, because a publisher's chain can fork. Each
-// responding backend is compared with the frozen and replicated backends, which it may have to replace in lookups. The
+// responding backend is compared with the frozen, stale and replicated backends, which it may have to replace in lookups. The
 // results are by backend name, and are nil for a backend whose Teller is not a branch.Witness.
 func (f *Finder) askBranches(ctx context.Context, current, previous map[string]Holdings) map[string]branch.Known {
 	needed := make(map[peer.ID][]branch.End)
@@ -189,8 +189,9 @@ func (f *Finder) askBranches(ctx context.Context, current, previous map[string]H
 			needed[p.Publisher] = append(needed[p.Publisher], h.end(p))
 		}
 	}
+	stale := f.coverage.Load().stale
 	for _, h := range current {
-		if h.Coverage.Frozen {
+		if h.Coverage.Frozen || slices.Contains(stale, h.Backend) {
 			add(h)
 		}
 		if h.Coverage.Replicas > 1 {

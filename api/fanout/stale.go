@@ -12,14 +12,12 @@ import (
 )
 
 // A backend is stale if it may return content that has been removed. Lookups treat it as if it had crashed, provided that the
-// other backends have its content. Otherwise stale results are better than none. A backend is stale in these cases:
+// other backends have its content; otherwise see withhold.go. A backend is stale in these cases:
 //
 //   - It cannot write to its disk.
 //   - It has not read as much of a chain as another backend had read holdings.StaleAfter ago.
 //   - Another backend has read further while this one was away, and it has not caught up since. The pool does not wait for
 //     an unresponsive backend before it reports a removal. A backend also was away if it has restarted or is new.
-//
-// Only the backends of a replicated pool can lag.
 
 // lags tracks the backends that have read less of a chain than others. The zero value is ready for use.
 type lags struct {
@@ -38,8 +36,10 @@ type lag struct {
 	due time.Time
 }
 
-// update records the reports of a polling round, and returns the names of the stale backends in sorted order.
-func (l *lags) update(all []Holdings, now time.Time) (stale []string) {
+// update records the reports of a polling round, and returns the names of the stale backends in sorted order. It also
+// returns which of their replicas are behind.
+func (l *lags) update(all []Holdings, now time.Time) (stale []string, behind map[lagKey]bool) {
+	behind = make(map[lagKey]bool)
 	furthest := furthestWalks(all)
 	before := *l
 	*l = lags{of: make(map[lagKey]lag), processes: make(map[string]string)}
@@ -51,7 +51,7 @@ func (l *lags) update(all []Holdings, now time.Time) (stale []string) {
 		for i := range h.Coverage.Publishers {
 			own := &h.Coverage.Publishers[i]
 			other := furthest[own.Publisher]
-			if h.Coverage.Replicas < 2 || other == nil || !holdings.MayMissRemovals(own, other) {
+			if other == nil || !holdings.MayMissRemovals(own, other) {
 				continue
 			}
 			key := lagKey{h.Backend, own.Publisher}
@@ -62,14 +62,17 @@ func (l *lags) update(all []Holdings, now time.Time) (stale []string) {
 				current = lag{holdings.Walked(other), now.Add(holdings.StaleAfter)}
 			}
 			l.of[key] = current
-			isStale = isStale || !now.Before(current.due)
+			if !now.Before(current.due) || h.Coverage.Unwritable {
+				behind[key] = true
+				isStale = true
+			}
 		}
 		if isStale {
 			stale = append(stale, h.Backend)
 		}
 	}
 	slices.Sort(stale)
-	return stale
+	return stale, behind
 }
 
 // furthestWalks returns, for each publisher, the report of the responding backend that has read the most of its chain.

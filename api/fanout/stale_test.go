@@ -48,7 +48,7 @@ func TestLagsFindStaleBackends(t *testing.T) {
 		"has read the chain, and still fetches entries": {
 			{a: "p[..]@3", b: "p[..]@1", change: func(b *Holdings) { b.Coverage.Publishers[0].Ahead = 2 }},
 		},
-		"not replicated": {{a: "p[..]@3", b: "p[..]@1", change: func(b *Holdings) { b.Coverage.Replicas = 0 }}},
+		"not replicated": {{a: "p[..]@3", b: "p[..]@1", change: func(b *Holdings) { b.Coverage.Replicas = 0 }, want: "b"}},
 	} {
 		var l lags
 		now := time.Now()
@@ -61,7 +61,8 @@ func TestLagsFindStaleBackends(t *testing.T) {
 			if r.change != nil {
 				r.change(&all[1])
 			}
-			if got := strings.Join(l.update(all, now), " "); got != r.want {
+			stale, _ := l.update(all, now)
+			if got := strings.Join(stale, " "); got != r.want {
 				t.Errorf("%s, round %d: got the stale backends %q, want %q", name, n, got, r.want)
 			}
 		}

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"log/slog"
 	"math"
 	"os"
@@ -122,7 +123,7 @@ func indexerCommand() *cli.Command {
 			stringFlag(flagRelayToken, "", "`FILE` with the password that the client of --listen-relay must put in its URL; "+
 				"required unless --listen-relay is a loopback address"),
 		}, slices.Concat(followFlags(), adminServerFlags(), clientFlags(0), gossipFlags(":3003"))...),
-		Action: asService(runIndexer),
+		Action: restartIfAsked(asService(runIndexer)),
 	}
 }
 
@@ -217,6 +218,21 @@ const (
 	minStoreMemory  = 64 << 20
 	minIngestMemory = 32 << 20
 )
+
+// restartIfAsked replaces the process with a new one if the indexer must be opened again. That works without a supervisor.
+func restartIfAsked(run cli.ActionFunc) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		err := run(c)
+		if !errors.Is(err, indexer.ErrReopen) || c.Context.Err() != nil {
+			return err
+		}
+		binary, execErr := os.Executable()
+		if execErr == nil {
+			execErr = syscall.Exec(binary, os.Args, os.Environ())
+		}
+		return fmt.Errorf("%w; start the indexer again, because it cannot restart: %w", err, execErr)
+	}
+}
 
 func runIndexer(s *service) error {
 	c := s.c

@@ -11,7 +11,7 @@
 //  5. Once the faults stop, the pool returns to full redundancy and every drain ends, although dead publishers stay dead.
 //     An operator is needed only to give up content whose last copy was destroyed.
 //
-// The bugs in known_test.go violate these properties today. Any other violation fails the test.
+// limits_test.go lists the situations in which a property cannot hold. Any other violation fails the test.
 //
 // # Running it
 //
@@ -19,14 +19,15 @@
 //	go test -C e2e ./sim -run TestRandomHistories -focus 'fork|drain'
 //	go test -C e2e ./sim -run TestScripts -script testdata/NAME.txt -logs
 //
-// A failure prints its seed and a minimized script. Save the script in testdata to make it a regression test. A seed fixes
+// A failure prints its seed and a minimized script. The flag -save keeps its log. Save the script in testdata to make it a regression test. A seed fixes
 // the steps, the identities and the latencies, but not the order of goroutines or the daemons' own random numbers, so a
 // failure may need several runs to recur.
 //
 // # Scripts
 //
 // A script has one step on each line, or several with semicolons between them. Comments start with "#". The first line
-// describes the pool, and has the word "pool-file" if the assigners read their first members from a file:
+// describes the pool, and has the word "pool-file" if the assigners read their first members from a file. The word "uncached"
+// disables the recent blocks, so that replicas must merge their stores instead:
 //
 //	pool indexers=3 replicas=2 assigners=2 frontends=2 seed=7
 //	publish p1 3; wait 5s
@@ -78,6 +79,7 @@
 //	unlist I, list I       delete or restore its line in the pool file
 //	block P                block it at every indexer
 //	skip P                 skip, at every indexer, what the publisher does not serve to it
+//	check I                check a store, as the scrub would
 //	repair I               check, repair and re-index a store, and mark it as complete
 //
 // A scenario that needs other assertions is a Go test that calls run, and passes steps to world.do.

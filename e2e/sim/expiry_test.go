@@ -20,7 +20,6 @@ const hiddenAfter = indexer.DefaultPollInterval + indexer.DefaultDeactivateAfter
 // therefore restore the majority first.
 func (w *world) expire(p *publisher) {
 	w.settle()
-	w.locked(func() { w.noteDivergence(p) })
 	p.stop()
 	for n := 1; slices.ContainsFunc(w.running(indexerKind), w.mostlyDead); n++ {
 		if n > 50 {

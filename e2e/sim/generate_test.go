@@ -55,7 +55,7 @@ var faults = []event{
 	{1, "at A clone N I"},
 	{2, "disk I {nearly-full,full} ... disk I healthy"},
 	{2, "disk I {read-only,stalled} ... disk I healthy"},
-	{1, "flip I {postings,postings,rows} ... repair I"},
+	{1, "flip I {postings,postings,rows} ... {repair I,check I,check I}"},
 
 	{2, "at A add N"},
 	{2, "at A join N P {,,frozen}"},
@@ -95,6 +95,7 @@ func generate(seed uint64, length int, focus *regexp.Regexp) script {
 	replicas := []int{1, 2, 2, 2, 2, 3}[g.IntN(6)]
 	g.shape = shape{seed: seed, replicas: replicas, indexers: max(2, replicas+g.IntN(2)), assigners: 1 + g.IntN(2), frontends: 1 + g.IntN(3)}
 	g.shape.poolFile = g.IntN(2) == 0
+	g.shape.uncached = seed%3 == 2
 	g.indexers = g.shape.indexers
 	g.publishers = 3 + g.IntN(3)
 

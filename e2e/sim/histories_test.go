@@ -13,15 +13,17 @@ import (
 )
 
 var (
-	firstSeed   = flag.Uint64("seed", 1, "the first seed of TestRandomHistories")
-	seedCount   = flag.Uint64("histories", 20, "the number of random histories")
-	stepCount   = flag.Int("steps", 30, "the number of steps of a random history")
-	focusOn     = flag.String("focus", "", "a regular expression for the faults that are frequent in every history, such as fork|drain")
-	minimizeFor = flag.Duration("minimize", time.Minute, "the time to spend on minimizing each failed history")
-	wantedBug   = flag.String("bug", "", "a known bug that fails a random history, which is then minimized")
-	scriptFiles = flag.String("script", "testdata/*.txt", "the files that TestScripts runs")
-	printLogs   = flag.Bool("logs", false, "print the steps and the logs of all daemons")
-	stallLimit  = flag.Duration("stall", 2*time.Minute, "the real time after which a stopped virtual clock ends the tests")
+	firstSeed     = flag.Uint64("seed", 1, "the first seed of TestRandomHistories")
+	seedCount     = flag.Uint64("histories", 20, "the number of random histories")
+	stepCount     = flag.Int("steps", 30, "the number of steps of a random history")
+	focusOn       = flag.String("focus", "", "a regular expression for the faults that are frequent in every history, such as fork|drain")
+	minimizeFor   = flag.Duration("minimize", time.Minute, "the time to spend on minimizing each failed history")
+	wantedLimit   = flag.String("limit", "", "a known limit that fails a random history, which is then minimized")
+	scriptFiles   = flag.String("script", "testdata/*.txt", "the files that TestScripts runs")
+	printLogs     = flag.Bool("logs", false, "print the steps and the logs of all daemons")
+	saveTo        = flag.String("save", "", "a directory for the logs of failed histories")
+	recoverWithin = flag.Duration("recover", 75*time.Minute, "the virtual time that a pool has to recover; the longest backoff is an hour")
+	stallLimit    = flag.Duration("stall", 2*time.Minute, "the real time after which a stopped virtual clock ends the tests")
 )
 
 func TestRandomHistories(t *testing.T) {
@@ -33,8 +35,10 @@ func TestRandomHistories(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			s := generate(seed, *stepCount, focus)
-			for _, v := range s.play(t).violations {
-				if v.known == "" || v.known == knownBug(*wantedBug) {
+			w := s.play(t)
+			for _, v := range w.violations {
+				if v.known == "" || v.known == knownLimit(*wantedLimit) {
+					w.saveLog(t)
 					t.Fatalf("seed %d: %v\nSave this script in testdata, and run it with -run TestScripts -logs:\n%s",
 						seed, v, s.minimize(t, v, *minimizeFor))
 				}
@@ -67,7 +71,7 @@ func playFiles(t *testing.T, pattern string, check func(t *testing.T, name strin
 	}
 }
 
-// TestScripts runs the regression tests. They tolerate no violation, not even of a known bug.
+// TestScripts runs the regression tests. They tolerate no violation, not even of a known limit.
 func TestScripts(t *testing.T) {
 	playFiles(t, *scriptFiles, func(t *testing.T, _ string, violations []violation) {
 		for _, v := range violations {
@@ -76,11 +80,22 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// TestKnownBugs checks that each known bug still occurs, so that no excuse outlives its bug.
-func TestKnownBugs(t *testing.T) {
-	playFiles(t, "testdata/known/*.txt", func(t *testing.T, name string, violations []violation) {
-		if !slices.ContainsFunc(violations, func(v violation) bool { return v.known == knownBug(name) }) {
-			t.Errorf("got %v, want the bug; if it is fixed, remove it from known_test.go and move its script to testdata", violations)
+// TestLimits checks that each known limit still occurs, so that no excuse outlives its cause.
+func TestLimits(t *testing.T) {
+	playFiles(t, "testdata/limits/*.txt", func(t *testing.T, name string, violations []violation) {
+		if !slices.ContainsFunc(violations, func(v violation) bool { return v.known == knownLimit(name) }) {
+			t.Errorf("got %v, want the limit; if it is gone, remove it from limits_test.go and move its script to testdata", violations)
 		}
 	})
+}
+
+// saveLog writes the log to the directory of the flag -save, because a failure may not recur.
+func (w *world) saveLog(t *testing.T) {
+	if *saveTo == "" {
+		return
+	}
+	text := strings.NewReplacer(w.log.names...).Replace(w.log.String())
+	if err := os.WriteFile(filepath.Join(*saveTo, fmt.Sprint(w.shape.seed, ".log")), []byte(text), 0o600); err != nil {
+		t.Error(err)
+	}
 }

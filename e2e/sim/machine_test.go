@@ -69,14 +69,14 @@ type machine struct {
 	snapshot simdisk.Image
 	restored time.Time // when the disk was last restored
 
-	member      bool // an indexer that belongs to the pool
-	draining    bool
-	cloneOf     *machine
-	hung        bool
-	damaged     bool      // a bit of its disk was flipped
-	markedWhole bool      // an operator has declared its damaged store complete
-	unlisted    bool      // its line was deleted from the pool file
-	impaired    time.Time // when it was last seen unable to apply changes
+	member   bool // an indexer that belongs to the pool
+	draining bool
+	cloneOf  *machine
+	hung     bool
+	damaged  bool      // a bit of its disk was flipped
+	exit     error     // why the daemon has failed since its last start
+	unlisted bool      // its line was deleted from the pool file
+	impaired time.Time // when it was last seen unable to apply changes
 }
 
 // process is one run of a daemon.
@@ -176,10 +176,15 @@ func (m *machine) operator() *assigner.Client {
 
 // start starts the daemon unless it is running. The disk is healthy afterwards, apart from flipped bits.
 func (m *machine) start() {
+	w := m.w
+	failed := false
+	w.locked(func() { failed = m.exit != nil })
+	if failed {
+		m.crash()
+	}
 	if m.proc != nil {
 		return
 	}
-	w := m.w
 	dir, err := os.MkdirTemp(w.dir, m.name+"-")
 	w.must(err)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -189,6 +194,10 @@ func (m *machine) start() {
 	w.must(err)
 	if _, ok := m.image[restoredMarker]; ok {
 		w.must(os.Chtimes(filepath.Join(dir, restoredMarker), m.restored, m.restored))
+	}
+
+	if m.kind() == indexerKind && w.shape.uncached { // a file in the place of the directory disables the cache
+		w.must(os.WriteFile(filepath.Join(dir, "recent"), nil, 0o600))
 	}
 
 	var run func(context.Context) error
@@ -203,19 +212,31 @@ func (m *machine) start() {
 	}
 	if err != nil {
 		p.host.Kill()
-		w.locked(func() { w.report(violation{property: recovers, machine: m, text: "it does not start: " + err.Error()}) })
+		m.image, _ = p.disk.Image() // the disk is healthy
+		w.locked(func() { m.noteExit(fmt.Errorf("it does not start: %w", err)) })
 		return
 	}
 	w.locked(func() {
 		m.proc = p
+		m.exit = nil
 		m.impaired = time.Now()
 	})
 	w.tasks.Go(func() {
 		defer close(p.exited)
 		if err := run(ctx); ctx.Err() == nil {
-			w.locked(func() { w.report(violation{property: recovers, machine: m, text: fmt.Sprint("it has exited: ", err)}) })
+			w.locked(func() { m.noteExit(fmt.Errorf("it has exited: %w", err)) })
 		}
 	})
+}
+
+// noteExit records that the daemon has failed. Only one with a damaged disk may, and settle checks that it recovers. It needs
+// world.mu.
+func (m *machine) noteExit(err error) {
+	m.w.log.printf("", "%s: %v", m, err)
+	m.exit = err
+	if !m.damaged {
+		m.w.report(violation{property: recovers, machine: m, text: err.Error()})
+	}
 }
 
 // restoredMarker is the file that tells an indexer that its disk was restored.
@@ -250,8 +271,24 @@ func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Co
 	if m.configureIndexer != nil {
 		m.configureIndexer(&cfg)
 	}
-	p.indexer, err = indexer.Open(cfg)
-	return func(ctx context.Context) error { return errors.Join(p.indexer.Run(ctx), p.indexer.Close()) }, err
+	ix, err := indexer.Open(cfg)
+	if err != nil {
+		return nil, err
+	}
+	m.w.locked(func() { p.indexer = ix })
+	return func(ctx context.Context) error {
+		err := errors.Join(ix.Run(ctx), ix.Close())
+		if !errors.Is(err, indexer.ErrReopen) || ctx.Err() != nil {
+			return err
+		}
+		// The signpost command replaces its process.
+		m.w.locked(func() { m.w.forgetVolatile() })
+		run, err := m.openIndexer(p, log)
+		if err != nil {
+			return err
+		}
+		return run(ctx)
+	}, nil
 }
 
 // awayFor is the default of --away-for.
@@ -350,7 +387,7 @@ func (m *machine) crash() {
 func (m *machine) stop() {
 	if p := m.proc; p != nil && !m.hung && p.disk.State() != simdisk.Stalled {
 		close(p.draining)
-		if p.indexer == nil { // an indexer decides when to exit
+		if m.kind() != indexerKind { // an indexer decides when to exit
 			p.cancel()
 		}
 		select {

@@ -75,7 +75,7 @@ type violation struct {
 
 	at    time.Duration
 	step  int
-	known knownBug // empty for a new bug
+	known knownLimit // empty for a new bug
 }
 
 func (v violation) String() string {
@@ -88,7 +88,7 @@ func (v violation) String() string {
 	}
 	text += " " + strings.ReplaceAll(v.text, "\n", " ")
 	if v.known != "" {
-		text += " (known bug " + string(v.known) + ")"
+		text += " (known limit " + string(v.known) + ")"
 	}
 	return text
 }

@@ -71,7 +71,7 @@ func (w *world) addIndexer(c *assigner.Client, name string, original *machine) {
 	}
 	if original != nil {
 		m.image, m.key, m.id = original.currentImage(), original.key, original.id
-		w.locked(func() { m.cloneOf = original })
+		w.locked(func() { m.cloneOf, m.damaged = original, original.damaged })
 	}
 	m.start()
 	if w.logResult(c.Add(w.ctx, admin.PoolLine{PoolMember: m.poolMember()}, assigner.Wish{})) {

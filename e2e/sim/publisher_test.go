@@ -54,10 +54,8 @@ type publisher struct {
 	blocked   bool // an operator has blocked or denied it
 	// replicas is the number that an operator has asked for, or 0 for the pool's default.
 	replicas int
-	// diverged is set if the publisher stopped serving something that not all replicas had.
-	diverged   bool
-	restricted time.Time // when it first stopped serving a block
-	skipped    bool      // an operator has told an indexer to skip such a block
+	forked   bool // it has abandoned advertisements
+	skipped  bool // an operator has told an indexer to skip an advertisement
 }
 
 // publisher returns the publisher of the given name, and starts it if it is new.

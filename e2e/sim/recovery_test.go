@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
@@ -20,11 +21,9 @@ const (
 	noticeWithin = 30 * time.Second
 	// invisibleAfter is how long clients may notice the loss of a machine.
 	invisibleAfter = 5 * time.Second
-	// recoverWithin exceeds the longest backoff, which is an hour.
-	recoverWithin = 75 * time.Minute
-	// knownBugPatience is how long to wait for a recovery that known bugs prevent. It exceeds the assigner's --grace, and
+	// limitPatience is how long to wait for a recovery that known limits prevent. It exceeds the assigner's --grace, and
 	// the ten minutes for which it distrusts an indexer after a crash loop.
-	knownBugPatience = 11 * time.Minute
+	limitPatience = 11 * time.Minute
 )
 
 // healthy reports whether signpost health would exit with code 0 at every assigner.
@@ -123,6 +122,50 @@ func (w *world) giveUpDestroyedContent() {
 	}
 }
 
+// attendToDamage checks each damaged store, as the weekly scrub would, and restarts a daemon that has failed, as its supervisor
+// would. An operator replaces the disk only if the pool cannot repair it.
+func (w *world) attendToDamage(since time.Time) {
+	for _, m := range w.machines {
+		if !m.member || !m.damaged {
+			continue
+		}
+		m.start()
+		if m.proc != nil && time.Since(since) < time.Minute {
+			m.runJob(admin.JobCheck)
+		}
+		needsOperator := false
+		w.locked(func() { needsOperator = w.isIrreparable(m) })
+		if damage := w.damageOf(m); damage != "" && time.Since(since) > 2*time.Minute && needsOperator {
+			w.log.printf("", "the operator replaces the disk of %s: %s", m, damage)
+			m.wipe()
+		}
+	}
+}
+
+// isIrreparable reports whether a damaged indexer may have content that no sound indexer has. It needs world.mu.
+func (w *world) isIrreparable(damaged *machine) bool {
+	sound := func(m *machine) bool { return m != damaged && !m.damaged && m.cloneOf == nil }
+	return w.shape.replicas < 2 || slices.ContainsFunc(w.records, func(r *record) bool {
+		return r.removal == nil && (r.findable || !r.added.reported.IsZero()) && !slices.ContainsFunc(w.holders(r), sound)
+	})
+}
+
+// damageOf returns why an indexer has failed, or the detail of its condition store-damaged, or "".
+func (w *world) damageOf(m *machine) (damage string) {
+	w.locked(func() {
+		if m.exit != nil {
+			damage = m.exit.Error()
+		}
+	})
+	report, _ := health.Ask(w.ctx, w.client, m.url(adminPort), "") // lookups reveal an indexer that does not respond
+	for _, c := range report.Conditions {
+		if c.Code == health.StoreDamaged {
+			return c.Detail
+		}
+	}
+	return damage
+}
+
 // settle ends all faults, and checks that the pool recovers and has lost nothing.
 func (w *world) settle() {
 	w.heal()
@@ -134,13 +177,14 @@ func (w *world) settle() {
 	}
 	start := time.Now()
 	for {
+		w.attendToDamage(start)
 		w.undoRestrictions()
 		w.giveUpDestroyedContent()
 		defects := w.defects()
-		limit := knownBugPatience
+		limit := limitPatience
 		w.locked(func() {
 			if slices.ContainsFunc(defects, func(v violation) bool { return w.explain(v) == "" }) {
-				limit = recoverWithin
+				limit = *recoverWithin
 			}
 		})
 		if len(defects) == 0 {
@@ -178,6 +222,14 @@ func (w *world) defects() (defects []violation) {
 			if _, err := w.machine("a1").operator().Remove(w.ctx, m.url(adminPort), true, assigner.Wish{}); err != nil {
 				defects = append(defects, violation{property: recovers, machine: m, text: "the drain does not end: " + err.Error()})
 			}
+		}
+	}
+	for _, m := range w.machines {
+		if !m.member || !m.damaged {
+			continue
+		}
+		if damage := w.damageOf(m); damage != "" {
+			defects = append(defects, violation{property: recovers, machine: m, text: "the damage is not repaired: " + damage})
 		}
 	}
 	if detail := w.underReplicated(); detail != "" {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/indexer"
 )
 
@@ -22,18 +21,6 @@ func (w *world) damagePostings(m *machine) {
 	}
 }
 
-// damageDetail returns the detail of an indexer's condition store-damaged, or "".
-func (w *world) damageDetail(m *machine) string {
-	report, err := health.Ask(w.ctx, w.client, m.url(adminPort), "")
-	w.must(err)
-	for _, c := range report.Conditions {
-		if c.Code == health.StoreDamaged {
-			return c.Detail
-		}
-	}
-	return ""
-}
-
 // awaitRestored waits until an indexer has completed the given number of repairs. It then checks that the indexer finds every
 // multihash of the live records, and none of the removed ones.
 func (w *world) awaitRestored(m *machine, repairs int, limit time.Duration) {
@@ -42,7 +29,7 @@ func (w *world) awaitRestored(m *machine, repairs int, limit time.Duration) {
 		if got := strings.Count(w.log.String(), `msg="restored lost postings`); got < repairs {
 			return fmt.Errorf("got %d repairs, want %d", got, repairs)
 		}
-		if detail := w.damageDetail(m); detail != "" {
+		if detail := w.damageOf(m); detail != "" {
 			return fmt.Errorf("health reports %s", detail)
 		}
 		return nil
@@ -108,7 +95,7 @@ func TestDamageIsNotRepairedFromAStaleReplica(t *testing.T) {
 		w.damagePostings(i1)
 		i1.runJob(admin.JobCheck)
 		w.do("wait 1m")
-		if detail := w.damageDetail(i1); !strings.Contains(detail, "no other replica has all content of 1 publisher") {
+		if detail := w.damageOf(i1); !strings.Contains(detail, "no other replica has all content of 1 publisher") {
 			t.Errorf("health reports %q, want the publisher that cannot be restored", detail)
 		}
 		w.do("heal")
@@ -124,7 +111,7 @@ func TestDamageThatRecursNeedsANewDisk(t *testing.T) {
 			w.do("flip i1 postings")
 			i1.runJob(admin.JobCheck)
 			w.do("wait 20s")
-			if detail := w.damageDetail(i1); !strings.Contains(detail, "replace it") {
+			if detail := w.damageOf(i1); !strings.Contains(detail, "replace it") {
 				return fmt.Errorf("health reports %q", detail)
 			}
 			return nil
@@ -135,15 +122,34 @@ func TestDamageThatRecursNeedsANewDisk(t *testing.T) {
 	})
 }
 
-func TestDamageOfRowsIsReported(t *testing.T) {
-	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
+// damageRows flips bits of an indexer's rows. It flips several, because some bits of a table are never read.
+const damageRows = "flip i1 rows; flip i1 rows; flip i1 rows; flip i1 rows"
+
+func TestDamageOfRowsReplacesTheStore(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1 uncached", func(w *world) {
 		i1 := w.machine("i1")
 		i1.configureIndexer = func(cfg *indexer.Config) { cfg.ScrubInterval = time.Minute }
 		w.do(deadPublisher + "; stop i1; start i1; wait 5s")
-		w.do("flip i1 rows; flip i1 rows; flip i1 rows; flip i1 rows")
-		w.within(2*time.Minute, "the scrub finds the damage", func() error {
-			detail := w.damageDetail(i1)
-			return expect(strings.HasPrefix(detail, "the rows database is damaged"), "health reports %q", detail)
+		w.do(damageRows)
+		w.within(3*time.Minute, "the store is replaced", func() error {
+			return expect(strings.Contains(w.log.String(), "moved damaged files aside"), "health reports %q", w.damageOf(i1))
 		})
+		w.do("wait 1m; crash i2; wait 10s")
+		w.must(w.lookUpAll(w.machine("f1")).err)
+	})
+}
+
+func TestDamageOfTheOnlyCopyIsReportedAndKept(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
+		i1 := w.machine("i1")
+		i1.configureIndexer = func(cfg *indexer.Config) { cfg.ScrubInterval = time.Minute }
+		w.do("publish p1 1; wait 10s; cut i2 publishers; cut i2 i1; stop i1; start i1; wait 5s; " + deadPublisher)
+		w.do(damageRows + "; wait 5m")
+		if detail := w.damageOf(i1); !strings.HasPrefix(detail, "the rows database is damaged") {
+			t.Errorf("health reports %q, want the damage", detail)
+		}
+		if strings.Contains(w.log.String(), "moved damaged files aside") {
+			t.Error("the store was replaced, although no other indexer has its content")
+		}
 	})
 }

@@ -18,6 +18,8 @@ type shape struct {
 	stopped, unobserved bool
 	// poolFile makes the assigners read the first indexers from a file.
 	poolFile bool
+	// uncached disables the recent blocks, so that every difference between replicas is as hard to repair as an old one.
+	uncached bool
 }
 
 // parseShape parses words such as "indexers=3".
@@ -32,6 +34,8 @@ func parseShape(words []string) (shape, error) {
 			s.stopped = true
 		case word == "unobserved":
 			s.unobserved = true
+		case word == "uncached":
+			s.uncached = true
 		case word == "pool-file":
 			s.poolFile = true
 		case err == nil && name == "seed":
@@ -79,6 +83,9 @@ func (s script) String() string {
 	if s.shape.poolFile {
 		pool += " pool-file"
 	}
+	if s.shape.uncached {
+		pool += " uncached"
+	}
 	return pool + "\n" + strings.Join(s.steps, "\n") + "\n"
 }
 
@@ -94,7 +101,7 @@ func (s script) play(t *testing.T) *world {
 	})
 }
 
-// newBug returns the first violation that no known bug explains.
+// newBug returns the first violation that no known limit explains.
 func (w *world) newBug() (violation, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

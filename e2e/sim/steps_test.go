@@ -122,7 +122,6 @@ func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
 	case "fork":
 		p.fork(w.number(args[0]))
 	case "die":
-		w.locked(func() { w.noteDivergence(p) })
 		p.stop()
 	case "revive":
 		if time.Since(p.died) < indexer.DefaultDeactivateAfter {
@@ -164,10 +163,6 @@ func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
 func (p *publisher) restrict(block cid.Cid, except *machine) {
 	p.w.mu.Lock()
 	defer p.w.mu.Unlock()
-	p.w.noteDivergence(p)
-	if len(p.only) == 0 {
-		p.restricted = time.Now()
-	}
 	p.only[block] = netip.Addr{}
 	if except != nil {
 		p.only[block] = except.addr
@@ -177,7 +172,7 @@ func (p *publisher) restrict(block cid.Cid, except *machine) {
 // fork forgets the newest advertisements, as after a restore from a backup, and publishes another one.
 func (p *publisher) fork(forgotten int) {
 	p.w.locked(func() {
-		p.w.noteDivergence(p)
+		p.forked = true
 		kept := max(len(p.chain)-forgotten, 0)
 		for _, a := range p.chain[kept:] {
 			p.blocks.Delete(a.cid)
@@ -250,6 +245,8 @@ func (w *world) machineStep(verb string, m *machine, args []string) bool {
 	case "unlist", "list":
 		w.locked(func() { m.unlisted = verb == "unlist" })
 		w.updatePoolFile()
+	case "check":
+		m.runJob(admin.JobCheck)
 	case "repair":
 		m.repair()
 	case "snapshot":
@@ -257,16 +254,25 @@ func (w *world) machineStep(verb string, m *machine, args []string) bool {
 	case "rollback", "restore":
 		m.revert(verb == "restore")
 	case "wipe":
-		m.replaceDisk(nil)
-		m.snapshot = nil
-		w.locked(func() { m.draining = false }) // a drain applies to an identity
-		m.key, m.id = w.identity(fmt.Sprint(m.name, ".", w.steps))
-		m.start()
-		w.announceAll()
+		m.wipe()
 	default:
 		return false
 	}
 	return true
+}
+
+// wipe starts the machine with an empty disk and a new identity.
+func (m *machine) wipe() {
+	w := m.w
+	m.replaceDisk(nil)
+	m.snapshot = nil
+	w.locked(func() {
+		m.draining = false // a drain applies to an identity
+		m.damaged = false
+	})
+	m.key, m.id = w.identity(fmt.Sprint(m.name, ".", w.steps, ".", elapsed()))
+	m.start()
+	w.announceAll()
 }
 
 // announceAll makes all publishers announce again after a disk was destroyed. The pool may have lost their last announces,
@@ -312,11 +318,6 @@ func (m *machine) revert(declared bool) {
 		m.restored = time.Now()
 	}
 	m.replaceDisk(image)
-	m.w.locked(func() {
-		for _, p := range m.w.publishers {
-			p.diverged = p.diverged || p.host == nil || len(p.only) > 0
-		}
-	})
 	m.start()
 	m.w.announceAll()
 }
@@ -348,10 +349,7 @@ func (m *machine) repair() {
 	w.logResult(m.admin().Reindex(w.ctx))
 	time.Sleep(time.Minute)
 	if m.damaged {
-		w.locked(func() {
-			w.excuseOnlyCopies(m)
-			m.markedWhole = true
-		})
+		w.locked(func() { w.excuseOnlyCopies(m) })
 		w.logResult("mark-whole", m.admin().MarkWhole(w.ctx, true))
 	}
 }

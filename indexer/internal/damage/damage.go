@@ -2,7 +2,8 @@
 //
 // A lookup, a compaction, a check or the periodic scrub (scrub.go) finds damaged postings. The store then drops them, and records
 // which ranges of hashes may be incomplete. In a replicated pool, the [Restorer] fetches those ranges from the other members
-// (restore.go). Damaged rows cannot be repaired in place, so they are only reported.
+// (restore.go). Damaged rows cannot be repaired in place, so the store is replaced once other members have its content
+// (replace.go).
 package damage
 
 import (
@@ -35,6 +36,10 @@ type state struct {
 	Cursor   bulk.ScrubCursor `json:",omitzero"`
 	// Rows describes the damage of the rows database, if the last scrub or check has found any.
 	Rows string `json:",omitempty"`
+	// Replace is true if the next start must replace the store. Contained is true if other members have reported all of its
+	// content, and not only what it had at some earlier time.
+	Replace   bool `json:",omitzero"`
+	Contained bool `json:",omitzero"`
 	// Accepted lists the lost ranges that the store has forgotten, because an operator has marked it as complete.
 	Accepted []bulk.Span `json:",omitempty"`
 	// Repairs has the times of the latest repairs.
@@ -55,9 +60,9 @@ type Record struct {
 	obstacle atomic.Pointer[string]
 }
 
-// Open reads the record of a data directory.
-func Open(dataDir string, st *store.Store, log *slog.Logger) *Record {
-	r := &Record{store: st, path: filepath.Join(dataDir, file), log: log}
+// Open reads the record of a data directory. Except for Replace and MustReplace, its methods need a call of SetStore.
+func Open(dataDir string, log *slog.Logger) *Record {
+	r := &Record{path: filepath.Join(dataDir, file), log: log}
 	s := new(state)
 	if err := durable.ReadJSON(r.path, s); err != nil {
 		log.Warn("cannot read the record of damage; the scrub starts over, and accepted losses are forgotten", "err", err)
@@ -67,6 +72,17 @@ func Open(dataDir string, st *store.Store, log *slog.Logger) *Record {
 	r.checked.Store(new(""))
 	r.obstacle.Store(new(""))
 	return r
+}
+
+// SetStore must be called once, before r is shared.
+func (r *Record) SetStore(st *store.Store) { r.store = st }
+
+// damagedRows describes the damage of the rows database, or returns "".
+func (r *Record) damagedRows() string {
+	if corrupt := r.store.Condition().Corrupt; corrupt != nil {
+		return cmp.Or(r.state.Load().Rows, corrupt.Error())
+	}
+	return r.state.Load().Rows
 }
 
 // change modifies the state. The change takes effect even if it cannot be saved. The function must not modify slices in place.
@@ -139,9 +155,9 @@ func (r *Record) Incomplete() bool { return len(r.state.Load().Accepted) > 0 }
 func (r *Record) Detail() string {
 	s, share := r.state.Load(), r.store.Condition().LostShare
 	var detail string
-	switch {
-	case s.Rows != "":
-		return "the rows database is damaged; replace this indexer, or restore a snapshot: " + s.Rows
+	switch rows := r.damagedRows(); {
+	case rows != "":
+		detail = "the rows database is damaged, so the store must be replaced from a replica or a snapshot: " + rows
 	case share > 0:
 		detail = fmt.Sprintf("index entries may be lost for a fraction of all multihashes (%.4g)", share)
 	case len(s.Accepted) > 0:
@@ -162,3 +178,11 @@ func (r *Record) Detail() string {
 func (s *state) failsRepeatedly(now time.Time) bool {
 	return len(s.Repairs) >= maxRepairs && now.Sub(s.Repairs[len(s.Repairs)-maxRepairs]).Abs() < repairWindow
 }
+
+// noteRepair records that a repair has finished.
+func (s *state) noteRepair(now time.Time) {
+	s.Repairs = slices.Concat(s.Repairs[max(len(s.Repairs)+1-maxRepairs, 0):], []time.Time{now})
+}
+
+var errFailing = fmt.Errorf("this disk has needed %d repairs within %.0f days, so it is not repaired again: replace it",
+	maxRepairs, repairWindow.Hours()/24)

@@ -42,7 +42,10 @@ type Restorer struct {
 	Client *copies.Client
 	// Members returns the find URLs of the other members.
 	Members  func() map[peer.ID]string
+	PoolMap  func() admin.PoolMap
 	Coverage func(context.Context) (admin.Coverage, error)
+	// LastCoverage returns the newest successful result of Coverage, or nil.
+	LastCoverage func() *admin.Coverage
 	// HasCompared reports whether the advertisements that a member has given up are known; see repair.Repairer.
 	HasCompared func(member, publisher peer.ID) bool
 	// WithoutSync calls a function while no sync of the publisher is running.
@@ -57,19 +60,22 @@ type repair struct {
 	remaining map[peer.ID]bool
 }
 
-// Run restores lost postings until ctx ends, and then returns nil.
+// Run restores lost postings until ctx ends, and then returns nil. It returns ErrReplace if the store must be replaced.
 func (r *Restorer) Run(ctx context.Context) error {
 	var current repair
 	for attempts := 0; wait.For(ctx, wait.Backoff(attempts+1, checkEvery, maxBackoff)); {
 		obstacle := ""
-		if err := r.attempt(ctx, &current); err != nil {
+		if err := r.attempt(ctx, &current); errors.Is(err, ErrReplace) {
+			r.log.Error("restarting to replace the damaged store", "err", r.damagedRows())
+			return err
+		} else if err != nil {
 			attempts++
 			obstacle = err.Error()
 		} else {
 			attempts = 0
 		}
 		if before := r.obstacle.Swap(&obstacle); obstacle != "" && obstacle != *before && ctx.Err() == nil {
-			r.log.Warn("cannot restore lost postings from other replicas yet", "err", obstacle)
+			r.log.Warn("cannot repair the store from other replicas yet", "err", obstacle)
 		}
 	}
 	return nil
@@ -77,6 +83,9 @@ func (r *Restorer) Run(ctx context.Context) error {
 
 // attempt returns nil if there is no damage, or if it has repaired it.
 func (r *Restorer) attempt(ctx context.Context, current *repair) error {
+	if r.damagedRows() != "" {
+		return r.requestReplacement(ctx)
+	}
 	if *r.checked.Load() != "" && len(r.Members()) > 0 {
 		if _, err := r.store.Repair(ctx); err != nil {
 			return err
@@ -87,8 +96,7 @@ func (r *Restorer) attempt(ctx context.Context, current *repair) error {
 		return nil
 	}
 	if s := r.state.Load(); s.failsRepeatedly(time.Now()) {
-		return fmt.Errorf("this disk has needed %d repairs within %.0f days, so it is not repaired again: replace it",
-			maxRepairs, repairWindow.Hours()/24)
+		return errFailing
 	}
 	if err := r.noteLoss(current); err != nil {
 		return err
@@ -101,7 +109,7 @@ func (r *Restorer) attempt(ctx context.Context, current *repair) error {
 	if err != nil || !wait.For(ctx, reportDelay) {
 		return errors.Join(err, ctx.Err())
 	}
-	members, askErr := r.askMembers(ctx, own)
+	members, askErr := askMembers(ctx, r.Client.HTTP, r.Members(), own)
 	if err := r.fetch(ctx, current, bounds, r.chooseSources(own, members, askErr == nil)); err != nil {
 		return err
 	}
@@ -198,7 +206,7 @@ func (r *Restorer) finish(current *repair, described bool, askErr error) error {
 				s.Accepted = nil
 			}
 			if restored {
-				s.Repairs = slices.Concat(s.Repairs[max(len(s.Repairs)+1-maxRepairs, 0):], []time.Time{time.Now()})
+				s.noteRepair(time.Now())
 			}
 		})
 		if err != nil {

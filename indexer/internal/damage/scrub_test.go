@@ -27,7 +27,9 @@ func TestScrubKeepsItsScheduleAcrossRestarts(t *testing.T) {
 			var log bytes.Buffer
 			ctx, cancel := context.WithTimeout(t.Context(), d)
 			defer cancel()
-			if err := Open(dir, st, slog.New(slog.NewTextHandler(&log, nil))).Scrub(ctx, 10*time.Minute); err != nil {
+			record := Open(dir, slog.New(slog.NewTextHandler(&log, nil)))
+			record.SetStore(st)
+			if err := record.Scrub(ctx, 10*time.Minute); err != nil {
 				t.Fatal(err)
 			}
 			return strings.Count(log.String(), "scrubbed the store")
@@ -40,7 +42,7 @@ func TestScrubKeepsItsScheduleAcrossRestarts(t *testing.T) {
 		}
 
 		// A pass takes no virtual time, so leave the file as an interrupted one would.
-		if err := Open(dir, st, slog.Default()).change(func(s *state) { s.Cursor.Region = 200 }); err != nil {
+		if err := Open(dir, slog.Default()).change(func(s *state) { s.Cursor.Region = 200 }); err != nil {
 			t.Fatal(err)
 		}
 		if got := runFor(time.Minute); got != 1 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"time"
 
@@ -28,15 +29,15 @@ type member struct {
 }
 
 // askMembers returns the coverage of the members that respond, and an error if any does not.
-func (r *Restorer) askMembers(ctx context.Context, own admin.Coverage) (responding []member, err error) {
+func askMembers(ctx context.Context, hc *http.Client, find map[peer.ID]string, own admin.Coverage) (responding []member, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
 	ends := make(map[peer.ID]branch.End)
 	for _, replica := range holdings.ReplicasOf(own, nil) {
 		ends[replica.Publisher] = replica.End
 	}
-	urls := slices.Sorted(maps.Values(r.Members()))
-	members, errs := fetch.All(urls, max(len(urls), 1), func(url string) (member, error) { return r.askMember(ctx, url, ends) })
+	urls := slices.Sorted(maps.Values(find))
+	members, errs := fetch.All(urls, max(len(urls), 1), func(url string) (member, error) { return askMember(ctx, hc, url, ends) })
 	for i, m := range members {
 		if errs[i] != nil {
 			err = fmt.Errorf("ask %s for its content: %w", urls[i], errs[i])
@@ -48,13 +49,13 @@ func (r *Restorer) askMembers(ctx context.Context, own admin.Coverage) (respondi
 }
 
 // askMember returns a member's coverage, and finds out whether it is on the same branches as the given ends of this indexer.
-func (r *Restorer) askMember(ctx context.Context, url string, ends map[peer.ID]branch.End) (member, error) {
+func askMember(ctx context.Context, hc *http.Client, url string, ends map[peer.ID]branch.End) (member, error) {
 	m := member{url: url}
-	server, err := fetch.At(url, r.Client.HTTP, "")
+	server, err := fetch.At(url, hc, "")
 	if err != nil {
 		return m, err
 	}
-	client, err := admin.NewClient(url, r.Client.HTTP, "")
+	client, err := admin.NewClient(url, hc, "")
 	if err != nil {
 		return m, err
 	}

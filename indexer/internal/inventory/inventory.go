@@ -136,6 +136,3 @@ func (v *Inventory) Unassigned(ctx context.Context, rolesVersion string) *admin.
 		}
 	})
 }
-
-// Sweep deletes the records of released publishers, and returns when it has finished.
-func (v *Inventory) Sweep(ctx context.Context) error { return v.store.SweepReleased(ctx) }

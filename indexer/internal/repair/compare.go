@@ -66,6 +66,25 @@ func (r *Repairer) HasCompared(id, publisher peer.ID) bool {
 	return digest == "" || digest == rejected.Of(r.cfg.Store).Digest(publisher) || slices.Contains(r.Compared()[publisher], digest)
 }
 
+// AllHaveExamined reports whether every other member has had the time to examine an advertisement that has been failing since the
+// given time. Until then, the indexer must not give it up: a member that is down may have applied it, and lookups would take this
+// indexer's checkpoint as proof that they can do without that member. The receiver may be nil.
+func (r *Repairer) AllHaveExamined(failingSince time.Time) bool {
+	if r == nil {
+		return true
+	}
+	if failingSince.Before(r.failed.started) {
+		failingSince = r.failed.started
+	}
+	published := failingSince.Add(failingFor + compareEvery + maxPause)
+	for _, m := range r.currentMembers() {
+		if !m.hasWatchedSince(published) {
+			return false
+		}
+	}
+	return true
+}
+
 // compareFailures runs the comparisons until ctx ends. They use at most 5 % of the time.
 func (r *Repairer) compareFailures(ctx context.Context) {
 	var errs wait.Streak

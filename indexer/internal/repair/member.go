@@ -33,6 +33,7 @@ const (
 // member is a client for the recent blocks of another member of the pool.
 type member struct {
 	id     peer.ID
+	self   peer.ID // this indexer
 	url    string
 	server *fetch.Server
 	stop   func()
@@ -40,8 +41,10 @@ type member struct {
 	mu       sync.Mutex
 	chains   map[peer.ID]progress // what it has reported; nil while it does not respond
 	polls    uint64
-	failures failures // the last that it has reported, even if it no longer responds
-	process  string   // empty while it does not respond
+	failures failures  // the last that it has reported, even if it no longer responds
+	process  string    // empty while it does not respond
+	refuses  bool      // it runs an older release, or has another index secret
+	watched  time.Time // when it last asked for changes, and already had this indexer's current failures
 }
 
 // progress is a member's last report about one publisher.
@@ -56,7 +59,7 @@ func (m *member) watch(ctx context.Context, log *slog.Logger, newBlocks, newFail
 	var refusals wait.Streak
 	for errs := 0; ; {
 		next, err := m.awaitChanges(ctx, last)
-		pause := watchPause
+		pause, refuses := watchPause, false
 		if err == nil {
 			errs = 0
 			refusals.End()
@@ -65,14 +68,14 @@ func (m *member) watch(ctx context.Context, log *slog.Logger, newBlocks, newFail
 			pause = wait.Backoff(errs, watchPause, maxWatchBackoff)
 			level := slog.LevelDebug // the assigner reports a member that is down
 			if status := fetch.StatusOf(err); status == http.StatusNotFound || status == http.StatusUnauthorized {
-				pause = refusedPause
+				pause, refuses = refusedPause, true
 				level = refusals.Fail(slog.LevelWarn)
 			}
 			log.Log(ctx, level, "cannot repair replicas from another indexer; it needs the same index secret and a current release",
 				"from", m.id, "in", pause, "err", err)
 			next = changes{}
 		}
-		m.record(next, next.Process != last.Process)
+		m.record(next, next.Process != last.Process, refuses)
 		if len(next.Chains) > 0 {
 			wait.Wake(newBlocks)
 		}
@@ -90,14 +93,16 @@ func (m *member) awaitChanges(ctx context.Context, last changes) (next changes, 
 	ctx, cancel := context.WithTimeout(ctx, longPoll+requestTimeout)
 	defer cancel()
 	query := url.Values{"process": {last.Process}, "version": {strconv.FormatUint(last.Version, 10)}}
+	query.Set("from", m.self.String())
 	query.Set("failures", strconv.FormatUint(m.failed().Version, 10))
 	_, err = m.server.Do(ctx, fetch.Ask{Path: changesPath, Query: query, Limit: maxResponseBytes}, &next)
 	return next, err
 }
 
-func (m *member) record(c changes, complete bool) {
+func (m *member) record(c changes, complete, refuses bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.refuses = refuses
 	if complete || m.chains == nil {
 		m.chains = make(map[peer.ID]progress, len(c.Chains))
 	}
@@ -110,6 +115,19 @@ func (m *member) record(c changes, complete bool) {
 	for _, one := range c.Chains {
 		m.chains[one.Publisher] = progress{one.Newest, m.polls}
 	}
+}
+
+func (m *member) noteWatching() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.watched = time.Now()
+}
+
+// hasWatchedSince reports whether the member knows the failures that this indexer had at the given time, or never will.
+func (m *member) hasWatchedSince(t time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.refuses || m.watched.After(t)
 }
 
 // reports returns a copy of the member's reports, by publisher.

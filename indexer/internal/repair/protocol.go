@@ -26,7 +26,8 @@
 //	GET failed?publisher=ID
 //		Lists the advertisements that the member could not fetch.
 //
-// If a request for changes has the parameter "failures", it also waits for a new version of the member's failures.
+// If a request for changes has the parameter "failures", it also waits for a new version of the member's failures. The
+// parameter "from" then names the client, so that the member knows who has seen them.
 package repair
 
 import (

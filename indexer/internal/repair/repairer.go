@@ -41,6 +41,7 @@ const (
 
 // Config holds the settings and components that a Repairer uses.
 type Config struct {
+	Self     peer.ID
 	Store    *store.Store
 	Cache    *recent.Cache
 	Policy   *policy.Keeper
@@ -167,7 +168,7 @@ func (r *Repairer) updateMembers(ctx context.Context) {
 			continue
 		}
 		watching, stop := context.WithCancel(ctx)
-		m := &member{id: id, url: url, server: server, stop: stop}
+		m := &member{id: id, self: r.cfg.Self, url: url, server: server, stop: stop}
 		r.members[id] = m
 		r.tasks.Go(func() { m.watch(watching, r.cfg.Log, r.wake, r.failuresChanged) })
 	}

@@ -20,13 +20,14 @@ import (
 type handler struct {
 	Config
 	failed  *failureFeed
+	members func() map[peer.ID]*member
 	process string
 	ended   <-chan struct{}
 }
 
 // Handler returns the handler for the paths below Prefix. Its long polls end when the channel is closed.
 func (r *Repairer) Handler(ended <-chan struct{}) http.Handler {
-	return &handler{Config: r.cfg, failed: &r.failed, process: rand.Text(), ended: ended}
+	return &handler{Config: r.cfg, failed: &r.failed, members: r.currentMembers, process: rand.Text(), ended: ended}
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -67,6 +68,11 @@ func (h *handler) serveChanges(w http.ResponseWriter, r *http.Request) {
 	hasNewFailures := func() bool {
 		known := r.FormValue("failures")
 		return known != "" && (since == 0 || known != strconv.FormatUint(failed.Version, 10))
+	}
+	if from, err := peer.Decode(r.FormValue("from")); err == nil && !hasNewFailures() {
+		if m := h.members()[from]; m != nil {
+			m.noteWatching()
+		}
 	}
 	if r.FormValue("process") == h.process && version == since && !hasNewFailures() {
 		_ = control.Flush() // an error also cancels the request

@@ -15,8 +15,8 @@ import (
 // the indexer can use another pool member instead. That member's replica must contain everything that the restored
 // indexer may have lost, which is the case if:
 //
-//  1. The member ingests the chain, has applied every ad that it knows of, and is not itself catching up after a
-//     restore.
+//  1. The member ingests the chain, has applied every ad that it knows of and can fetch, and is not itself
+//     catching up after a restore.
 //  2. The member became an owner of the publisher before the restore. A later owner may have copied the outdated
 //     content from the restored indexer.
 //  3. The member is at the same checkpoint as the snapshot, or has the complete chain up to and including that
@@ -29,12 +29,15 @@ const CatchUpEvery = 2 * time.Second
 
 // CurrentFor returns how long this indexer has owned a publisher, provided that the indexer's replica is up to date. It
 // returns 0 if the indexer does not ingest the chain, has ads left to apply, or is still catching up after a restore.
-func (r *Tracker) CurrentFor(id peer.ID) time.Duration {
+//
+// If the publisher is unavailable, the ads that are left do not count. Replicas give each other what they have applied, so no
+// other member is likely to have had them.
+func (r *Tracker) CurrentFor(id peer.ID, unavailable bool) time.Duration {
 	if r.Waiting(id) {
 		return 0
 	}
 	role, ok, err := r.cfg.Store.RoleState(id)
-	if err != nil || !ok || role.Role != store.RoleOwner || role.Pending > 0 || role.Walks > 0 || role.Behind {
+	if err != nil || !ok || role.Role != store.RoleOwner || role.Behind || !unavailable && (role.Pending > 0 || role.Walks > 0) {
 		return 0
 	}
 	if !r.cfg.Store.Takes(id) || r.cfg.Policy.Admit(id) != nil {

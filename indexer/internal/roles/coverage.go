@@ -20,10 +20,16 @@ func (k *Keeper) Coverage(context.Context) (admin.Coverage, error) {
 	}
 	said := k.covered.Get(struct{}{}, func(time.Time) (is cachedCoverage) {
 		is.Coverage, is.err = k.coverage()
+		if is.err == nil {
+			k.lastCoverage.Store(new(is.Coverage))
+		}
 		return is
 	})
 	return said.Coverage, said.err
 }
+
+// LastCoverage returns the newest successful result of Coverage, or nil.
+func (k *Keeper) LastCoverage() *admin.Coverage { return k.lastCoverage.Load() }
 
 // cachedCoverage is a cached coverage report, or the error from building it. It must not be modified.
 type cachedCoverage struct {
@@ -48,6 +54,7 @@ func (k *Keeper) coverage() (admin.Coverage, error) {
 	c.Version, c.Frozen = version, c.Frozen && k.cfg.Store.Frozen()
 	c.Unwritable = apiform.Unwritable(k.cfg.Store.Condition())
 	c.Incomplete = k.cfg.Damage.Incomplete()
+	c.Damaged = k.cfg.Damage.Detail() != ""
 	if k.cfg.Copier.Replicas() > 1 {
 		k.cfg.Replica.Reported(states, time.Now())
 		if k.cfg.Inventory.Unassigned(context.Background(), version) == nil {

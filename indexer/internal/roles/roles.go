@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -68,6 +69,8 @@ type Keeper struct {
 	cfg     Config
 	mapping sync.Mutex // guards the pool map file
 	covered memo.Last[struct{}, cachedCoverage]
+	// lastCoverage outlasts damage that makes the roles unreadable.
+	lastCoverage atomic.Pointer[admin.Coverage]
 	// unassigned is the set of publishers that were unassigned since startup. Preferred does not list them.
 	unassigned sync.Map
 }

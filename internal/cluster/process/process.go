@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/signpost-index/signpost/internal/wait"
@@ -34,8 +35,9 @@ func Handler(h http.Handler) http.Handler {
 type Server struct {
 	path string // of the base URL, with a trailing slash
 
+	id atomic.Pointer[string] // read for each result of a lookup
+
 	mu       sync.Mutex
-	id       string
 	changed  chan struct{}
 	notified time.Time
 }
@@ -45,9 +47,10 @@ func (s *Server) ID() string {
 	if s == nil {
 		return ""
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.id
+	if id := s.id.Load(); id != nil {
+		return *id
+	}
+	return ""
 }
 
 // Notify makes s signal the channel, without blocking, when one ID replaces another.
@@ -60,11 +63,15 @@ func (s *Server) Notify(changed chan struct{}) {
 func (s *Server) observe(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.id != id && s.id != "" && time.Since(s.notified) >= notifyEvery {
+	before := s.ID()
+	if before == id {
+		return
+	}
+	s.id.Store(new(id))
+	if before != "" && time.Since(s.notified) >= notifyEvery {
 		s.notified = time.Now()
 		wait.Wake(s.changed)
 	}
-	s.id = id
 }
 
 // Tracker is an http.RoundTripper that records Header for a set of servers. It is safe for concurrent use.

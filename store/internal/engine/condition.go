@@ -10,6 +10,8 @@ type Condition struct {
 	NoSpace error
 	// LostShare is the fraction of multihashes whose postings may have been lost, as in Stats.
 	LostShare float64
+	// Corrupt is nil unless a read or a compaction has found a damaged file of the rows database since the store was opened.
+	Corrupt error
 	// DurableLag is the age of the oldest commit that is not durable.
 	DurableLag time.Duration
 }
@@ -17,6 +19,9 @@ type Condition struct {
 // Condition implements store.Store.Condition.
 func (c *Store) Condition() (now Condition) {
 	now.NoSpace = c.s.Space.err()
+	if corrupt := c.s.corrupt.Load(); corrupt != nil {
+		now.Corrupt = *corrupt
+	}
 	err := c.s.Enter()
 	if err != nil {
 		c.s.lifecycle.RLock()

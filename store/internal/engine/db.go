@@ -49,9 +49,10 @@ type DB struct {
 
 	lifecycle   sync.RWMutex
 	closed      bool
-	Incarnation uint64        // number of recoveries so far
-	down        error         // wraps ErrFailed while a recovery has closed the databases; otherwise nil
-	recovered   chan struct{} // closed and replaced after each recovery
+	corrupt     atomic.Pointer[error] // see Condition.Corrupt
+	Incarnation uint64                // number of recoveries so far
+	down        error                 // wraps ErrFailed while a recovery has closed the databases; otherwise nil
+	recovered   chan struct{}         // closed and replaced after each recovery
 
 	durablePos atomic.Uint64 // the log is known to be durable below this position
 	stopWatch  context.CancelFunc

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -8,6 +9,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/signpost-index/signpost/store/internal/database"
+	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/postings"
 )
 
@@ -57,7 +59,10 @@ func (s *DB) eventListener() *pebble.EventListener {
 		},
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
 			s.Metrics.backgroundErrors.Inc()
-			log.Error("database file is corrupt", "err", info)
+			err := fmt.Errorf("%s: %w", info.Path, rows.ErrCorrupt)
+			if before := s.corrupt.Swap(&err); before == nil || (*before).Error() != err.Error() { // every read reports it again
+				log.Error("database file is corrupt", "err", info)
+			}
 		},
 		WriteStallBegin: func(info pebble.WriteStallBeginInfo) {
 			s.Metrics.stalls.Inc()

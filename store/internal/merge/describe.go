@@ -23,6 +23,7 @@ const (
 	sharedAds      = "the chain shares advertisements with that of another publisher"
 	reprocessing   = "a replica is reprocessing older advertisements"
 	otherRange     = "the other replica has only the newer part of the chain"
+	skippedContent = "the other replica has skipped the content of its newest advertisements"
 	otherOffChain  = "the other replica does not have this one's off-chain content yet"
 	unknownOrder   = "each replica has advertisements that the other has not read, as after a fork"
 	removedHere    = "an operator has removed a provider from only this replica"
@@ -198,7 +199,9 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target bulk.ChainSum
 		ref = mark
 	}
 	place := p.Runs.At(stand.Pos)
-	d.Checkpoint = &bulk.Checkpoint{ChainAd: c.chainAd(tailRow{AdRef: ref}), Height: stand.Height, Chain: place.Chain, ChainHeight: place.Height}
+	d.Checkpoint = &bulk.Checkpoint{
+		ChainAd: c.chainAd(tailRow{AdRef: ref}), Height: stand.Height, Chain: place.Chain, ChainHeight: place.Height,
+	}
 	d.From = p.Assignment.Run()[0].From
 	d.Lossless = true
 	for _, name := range p.Runs.LeftNames() {

@@ -297,10 +297,7 @@ func (p *plan) placeTail(tail []step) {
 	default:
 		base, tail = tail[0].pos, tail[1:]
 		if !p.isAtOrBeyond(base) && p.result.Obstacle == "" {
-			p.result.Obstacle = unknownOrder
-			if base != 0 {
-				p.result.Obstacle = otherRange
-			}
+			p.result.Obstacle = p.whyBehind(base)
 		}
 	}
 	l := p.layout
@@ -311,6 +308,21 @@ func (p *plan) placeTail(tail []step) {
 		p.result.Obstacle = cmp.Or(p.result.Obstacle, unknownOrder)
 	}
 	p.tail = slices.DeleteFunc(tail, func(s step) bool { return s.pos <= l.mark })
+}
+
+// whyBehind returns the obstacle for a target whose mark stays below that of the source, which is at the given position, or at 0
+// if the target has not read it.
+func (p *plan) whyBehind(theirMark rows.Position) string {
+	unread := func(row tailRow) bool { return row.gap && row.Pos <= theirMark }
+	switch {
+	case p.source.Stand == p.source.Mark && theirMark == 0:
+		return unknownOrder
+	case p.source.Stand == p.source.Mark:
+		return otherRange
+	case theirMark == 0 || slices.ContainsFunc(p.layout.tail, unread):
+		return skippedContent
+	}
+	return "" // the source has only the removals of those ads, and so has the target
 }
 
 // isAtOrBeyond reports whether the target's mark will be at or beyond a position, which is 0 if it is unknown.

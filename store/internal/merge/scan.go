@@ -15,7 +15,9 @@ import (
 const pageRows = 1 << 12
 
 // scanPages calls visit for each row with a prefix, and endPage after each page. It holds no lock while endPage runs.
-func (c Store) scanPages(ctx context.Context, prefix byte, visit func(r engine.Reader, key, value []byte) error, endPage func() error) error {
+func (c Store) scanPages(
+	ctx context.Context, prefix byte, visit func(r engine.Reader, key, value []byte) error, endPage func() error,
+) error {
 	for next := []byte{prefix}; next != nil; {
 		if err := ctx.Err(); err != nil {
 			return err

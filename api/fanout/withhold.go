@@ -1,0 +1,101 @@
+package fanout
+
+import (
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+)
+
+// Lookups cannot always leave out a stale backend (stale.go). They may need it for other publishers, and they learn only from its
+// response that it has restarted, perhaps with an older disk. Such a backend is queried, but its suspect results are withheld until
+// the others have answered. A suspect result is then:
+//
+//   - dropped, if the answer is complete without its backend, or if another backend has returned the same record;
+//   - passed on, if the backends that have the same content did not answer, because a stale result is better than none;
+//   - dropped otherwise, and the answer is partial. The result has probably been removed, but it may also be very new.
+//
+// Results do not name their publisher, so this works only for a provider that is its own publisher.
+
+// withheld is a suspect result.
+type withheld struct {
+	backend string
+	result  find.ProviderResult
+}
+
+// findReplacements returns, for each stale replica, the backends that together have its content and all removals.
+func (c *coverage) findReplacements(all []Holdings, stale map[lagKey]bool) map[lagKey][]string {
+	replacements := make(map[lagKey][]string)
+	for _, h := range all {
+		if !slices.Contains(c.stale, h.Backend) {
+			continue
+		}
+		for _, needed := range h.content() {
+			key := lagKey{h.Backend, needed.Publisher}
+			if !stale[key] {
+				continue
+			}
+			var names []string
+			var others []holdings.Replica
+			for _, other := range c.supply[needed.Publisher] {
+				if !stale[lagKey{other.backend, needed.Publisher}] && !slices.Contains(c.incomplete, other.backend) {
+					names = append(names, other.backend)
+					others = append(others, other.Replica)
+				}
+			}
+			if len(others) > 0 && holdings.Contains(others, needed) {
+				replacements[key] = names
+			}
+		}
+	}
+	return replacements
+}
+
+// isSuspect reports whether a backend's result for a provider must be withheld.
+func (c *coverage) isSuspect(l *link, provider peer.ID) bool {
+	if len(c.replacements) > 0 && c.replacements[lagKey{l.Name, provider}] != nil {
+		return true
+	}
+	reported := c.processes[l.Name]
+	return reported != "" && reported != l.process.ID()
+}
+
+// resolve decides about the suspect results of one key. silent lists the backends that did not answer, and others has the results
+// that were not withheld. It returns the results to pass on, and the backends that make the answer partial.
+func (c *coverage) resolve(
+	suspects []withheld, silent []string, others ...[]find.ProviderResult,
+) (pass []find.ProviderResult, doubtful []string) {
+	type record struct {
+		provider peer.ID
+		context  string
+	}
+	returned := make(map[record]bool)
+	for _, r := range slices.Concat(others...) {
+		if r.Provider != nil {
+			returned[record{r.Provider.ID, string(r.ContextID)}] = true
+		}
+	}
+	absent, now := slices.Clone(silent), time.Now()
+	for _, s := range suspects {
+		if slices.Contains(absent, s.backend) && !slices.Contains(silent, s.backend) {
+			continue
+		}
+		trial := append(slices.Clone(absent), s.backend)
+		slices.Sort(trial)
+		if trial = slices.Compact(trial); c.completeWithout(slices.Clone(trial), now) {
+			absent = trial
+			continue
+		}
+		replacements := c.replacements[lagKey{s.backend, s.result.Provider.ID}]
+		switch {
+		case replacements == nil || slices.ContainsFunc(replacements, func(name string) bool { return slices.Contains(absent, name) }):
+			pass = append(pass, s.result)
+		case !returned[record{s.result.Provider.ID, string(s.result.ContextID)}] && !slices.Contains(doubtful, s.backend):
+			doubtful = append(doubtful, s.backend)
+		}
+	}
+	return pass, doubtful
+}

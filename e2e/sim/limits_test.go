@@ -1,0 +1,61 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/e2e/internal/simdisk"
+	"github.com/signpost-index/signpost/e2e/internal/simnet"
+)
+
+// knownLimit names a situation in which a property cannot hold. A history continues after it, so that it hides no bug. Each has a
+// script in testdata/limits, which fails if the property does hold: then remove the limit from this file.
+type knownLimit string
+
+const (
+	// undecidedFork: each replica has seen another branch of a chain, and the publisher no longer says which one is current.
+	// Advertisements have no time, so either choice could bring back removed content. Both keep theirs, and health reports it.
+	undecidedFork knownLimit = "undecided-fork"
+	// skipWithoutComparison: an operator skips an advertisement at one replica, while the only indexer that has it is unreachable.
+	// The command exists to give up content, so the replica obeys, and then counts as complete.
+	skipWithoutComparison knownLimit = "skip-without-comparison"
+)
+
+// explain returns the known limit whose precondition holds for a violation, or "". It needs world.mu.
+func (w *world) explain(v violation) knownLimit {
+	switch v.property {
+	case indexedIsFound:
+		p := v.record.publisher
+		if p.skipped && !p.serves(v.record.added) && slices.ContainsFunc(w.machines, w.recentlyImpaired) {
+			return skipWithoutComparison
+		}
+	case recovers:
+		undecided := func(p *publisher) bool {
+			return p.forked && (p.host == nil || len(p.only) > 0) && (v.record == nil || v.record.publisher == p)
+		}
+		if slices.ContainsFunc(w.publishers, undecided) {
+			return undecidedFork
+		}
+	}
+	return ""
+}
+
+// isImpaired reports whether a fault keeps an indexer from applying changes. It needs world.mu.
+func (w *world) isImpaired(m *machine) bool {
+	if m.proc == nil || m.hung || m.damaged || m.cloneOf != nil || m.unlisted && w.shape.poolFile {
+		return true
+	}
+	// The assigner sends announces to only one of two indexers with the same identity, and that can be the clone.
+	if slices.ContainsFunc(w.machines, func(clone *machine) bool { return clone.member && clone.cloneOf == m }) {
+		return true
+	}
+	if state := m.proc.disk.State(); state != simdisk.Healthy && state != simdisk.NearlyFull {
+		return true
+	}
+	return slices.ContainsFunc(w.publishers, func(p *publisher) bool { return w.net.IsCut(simnet.Link{From: m.addr, To: p.addr}) }) ||
+		slices.ContainsFunc(w.running(assignerKind), func(a *machine) bool { return w.net.IsCut(simnet.Link{From: a.addr, To: m.addr}) })
+}
+
+func (w *world) recentlyImpaired(m *machine) bool {
+	return m.member && (w.isImpaired(m) || time.Since(m.impaired) < time.Minute)
+}
