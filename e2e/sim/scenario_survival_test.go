@@ -30,7 +30,7 @@ func TestSurvivalNamesItsObstacle(t *testing.T) {
 		w.awaitSurvival(5*time.Second, survives)
 
 		w.do("crash i2")
-		w.awaitSurvival(5*time.Second, `not survive.* is on \S+, which is down`)
+		w.awaitSurvival(5*time.Second, `not survive.* is on \S+, which is down; the repair starts at \d\d:\d\d`)
 		w.do("start i2")
 		w.awaitSurvival(10*time.Second, survives)
 
@@ -45,6 +45,18 @@ func TestSurvivalNamesItsObstacle(t *testing.T) {
 		w.awaitSurvival(30*time.Second, survives)
 		w.do("crash i1; wait 5s")
 		w.must(w.lookUpAll(w.machine("f1")).err)
+	})
+}
+
+func TestSurvivalIsNotClaimedWhileAnEmptyDiskFills(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
+		w.do("publish p1 30; wait 1m; slow p1 1s; wipe i1; wait 5s")
+		for range 10 {
+			w.awaitSurvival(0, "not survive")
+			time.Sleep(2 * time.Second)
+		}
+		w.awaitSurvival(0, `has \d+ of the 30 advertisements`)
+		w.awaitSurvival(2*time.Minute, "^the pool would survive")
 	})
 }
 

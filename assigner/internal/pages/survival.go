@@ -166,17 +166,29 @@ func whyAtRisk(publisher peer.ID, wanted int, result holdings.Result, members []
 		if copies := MemberOf(m).Copies; len(copies) > 0 {
 			return fmt.Sprintf("%s is copying %s, and is %.0f %% done", m.Host(), name, 100*min(max(copies[0].Done, 0), 1))
 		}
-		return fmt.Sprintf("%s is fetching the older content of %s", m.Host(), name)
+		fetching := fmt.Sprintf("%s is fetching the older content of %s", m.Host(), name)
+		if pending := m.Facts.Role(publisher).Pending; pending > 0 {
+			fetching += ", with " + text.Count(pending, "advertisement") + " pending"
+		}
+		return fetching
 	}
 	for _, m := range keepers {
 		switch {
 		case m.Missing:
-			return fmt.Sprintf("%s is on %s, which is %s", name, m.Host(), m.State)
+			return fmt.Sprintf("%s is on %s, which is %s%s", name, m.Host(), m.State, repairStart(m))
 		case !works(m):
 			return fmt.Sprintf("%s is on %s, whose store is damaged", name, m.Host())
 		}
 	}
 	return "for " + name + ", " + result.Describe(pool.HostOf(members, result.Indexer))
+}
+
+// repairStart returns a clause that says when the pool starts to replace a missing member, or "" if that is not scheduled.
+func repairStart(m pool.Seen) string {
+	if m.Bound || !m.At.Before(m.LostAt) {
+		return ""
+	}
+	return "; the repair starts at " + pool.Clock(m.LostAt) + " unless it returns"
 }
 
 // laggard is an owner that has not kept up with another owner of its publisher.
@@ -198,7 +210,22 @@ func (l laggard) String() string {
 
 // lagWatch tracks the owners that are behind another. The zero value is ready for use.
 type lagWatch struct {
-	lags map[ownerKey]lag
+	lags  map[ownerKey]lag
+	leads map[peer.ID]lead // by publisher
+}
+
+// lead holds two samples of the progress of a publisher's leading owner. The older one is at least behindAfter old, or zero.
+type lead struct {
+	older, newer progress
+	sampled      time.Time // when newer was seen
+}
+
+// advance returns the samples after the given progress has been seen.
+func (l lead) advance(p progress, now time.Time) lead {
+	if now.Sub(l.sampled) < behindAfter {
+		return l
+	}
+	return lead{older: l.newer, newer: p, sampled: now}
 }
 
 type ownerKey struct{ indexer, publisher peer.ID }
@@ -229,7 +256,7 @@ func (p progress) replica() holdings.Replica {
 	}}
 }
 
-// update records the members' progress, and returns the owners that have been behind for behindAfter.
+// update records the members' progress, and returns the owners that lack content that another has had for behindAfter.
 func (w *lagWatch) update(members []pool.Seen, now time.Time) (behind []laggard) {
 	eachOwner := func(visit func(pool.Seen, *admin.PublisherRole)) {
 		for _, m := range members {
@@ -250,8 +277,12 @@ func (w *lagWatch) update(members []pool.Seen, now time.Time) (behind []laggard)
 			leading[role.Publisher] = progressOf(role)
 		}
 	})
+	leads := make(map[peer.ID]lead, len(leading))
+	for publisher, p := range leading {
+		leads[publisher] = w.leads[publisher].advance(p, now)
+	}
 	before := w.lags
-	w.lags = make(map[ownerKey]lag)
+	w.lags, w.leads = make(map[ownerKey]lag), leads
 	eachOwner(func(m pool.Seen, role *admin.PublisherRole) {
 		own, leader := progressOf(role), leading[role.Publisher]
 		if own.reaches(leader) || leader == (progress{}) {
@@ -266,7 +297,8 @@ func (w *lagWatch) update(members []pool.Seen, now time.Time) (behind []laggard)
 			l.own, l.changed = own, now
 		}
 		w.lags[key] = l
-		if now.Sub(l.since) >= behindAfter {
+		// An owner that is new, or has lost its disk, has only just fallen behind, but lacks content that is not new.
+		if now.Sub(l.since) >= behindAfter || !own.reaches(leads[role.Publisher].older) {
 			busy := role.Pending > 0 && role.LastError == "" || now.Sub(l.changed) < behindAfter
 			behind = append(behind, laggard{
 				publisher: role.Publisher, indexer: m.ID(), host: m.Host(),
