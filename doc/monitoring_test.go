@@ -55,7 +55,7 @@ func TestEveryConditionThatWantsALookHasAnAlert(t *testing.T) {
 		if _, ok := health.Of(code); !ok || doc != "doc/reference/health.md#"+string(code) {
 			t.Errorf("%s: code %q, doc %q: want a health code and its paragraph", a.Alert, code, doc)
 		}
-		if a.Expr == fmt.Sprintf(`signpost_health_condition{code="%s"} == 1`, code) {
+		if expr, _, _ := strings.Cut(a.Expr, " unless "); expr == fmt.Sprintf(`signpost_health_condition{code="%s"} == 1`, code) {
 			ofCode[code] = a
 		}
 	}

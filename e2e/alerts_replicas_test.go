@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
+	"regexp"
 	"testing"
 )
 
@@ -21,7 +21,7 @@ func TestAlertsWhenAReplicaStaysBehind(t *testing.T) {
 	untilDone(t, ahead.Ingest, publisher.chain)
 	untilDone(t, behind.Ingest, publisher.chain)
 	eventually(t, "the pool is redundant", func() error {
-		if said := command(t, "health", p.admin).stdout; !strings.Contains(said, "\nthe pool would survive") {
+		if said := command(t, "health", p.admin).stdout; !regexp.MustCompile(`^.*; the pool would survive`).MatchString(said) {
 			return fmt.Errorf("health says %q", said)
 		}
 		return nil

@@ -20,6 +20,7 @@ import (
 
 	"github.com/signpost-index/signpost/announce"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
 // troubledPool is a pool of three indexers that Prometheus scrapes, and that gets lookups and content
@@ -75,17 +76,30 @@ func repeat(t *testing.T, every time.Duration, do func(n int)) {
 	t.Cleanup(running.Wait)
 }
 
-// trouble has one indexer fill up, and a publisher with a name announce an ad that cannot be fetched.
-func (p *troubledPool) trouble(t *testing.T, name string) {
-	busy, gone := p.chains[1], p.chains[0]
+// trouble fills up one indexer. The publisher "Gone Storage" announces an ad and dies, and "Example Storage" then starts to
+// serve a long backlog slowly.
+func (p *troubledPool) trouble(t *testing.T) {
+	busy, gone, slow := p.chains[1], p.chains[0], p.chains[3]
 	repeat(t, time.Second, func(n int) {
 		busy.add(fmt.Sprint(n), multihashes(fmt.Sprint("more ", n), 1000))
 		_ = announce.NewSender(client).Send(t.Context(), p.announce, busy.announced()) // the next one makes up for it
 	})
-	commandOK(t, "pool", "name", "--admin", p.admin, gone.id.String(), name)
+	commandOK(t, "pool", "name", "--admin", p.admin, gone.id.String(), "Gone Storage")
 	gone.add("second", multihashes("never fetched", 50))
 	gone.leave()
 	gone.announce(p.announce)
+
+	commandOK(t, "pool", "name", "--admin", p.admin, slow.id.String(), "Example Storage")
+	handler, tick := ipnisync.NewHandler(slow.mem), time.Tick(250*time.Millisecond)
+	slow.leave()
+	slow.addr = slow.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		<-tick
+		handler.ServeHTTP(w, r)
+	}))
+	for n := range 1000 {
+		slow.add(fmt.Sprint(n), multihashes(fmt.Sprint("backlog ", n), 1))
+	}
+	slow.announce(p.announce)
 }
 
 // startPrometheus has the real Prometheus scrape daemons each second, and returns its URL.
@@ -167,7 +181,7 @@ func TestEachScreenAnswersTheFourQuestions(t *testing.T) {
 	tells(tb, `(?s)6 publishers: 6 indexed.*Lookups\s+[0-9.]+/s`)
 	everyLook(tb, keep, "pool-healthy", checkPoolPage)
 
-	p.trouble(t, "Example Storage")
+	p.trouble(t)
 	p.hung.hang()
 	hung, filling, gone := hostport(p.hung.Admin), hostport(p.filling.Admin), p.chains[0].id.String()
 	began := time.Now()
@@ -181,15 +195,16 @@ func TestEachScreenAnswersTheFourQuestions(t *testing.T) {
 			}
 		}
 		told := command(t, "health", p.admin).stdout
-		verdict, _, _ := strings.Cut(told, "\n") // critical because lookups fail; also a warning if the quota is near
+		verdict, _, _ := strings.Cut(told, ";") // critical because lookups fail; also a warning if the quota is near
 		warnings := fmt.Sprint(strings.Count(verdict, "warning"))
 		says("the page", read(tb, "text", chromedp.Text(pageBody)), `(?m)^`+verdict+`$`,
 			`Time until full\s+\d.*\s+for `+filling+`.*\s+entire pool: (in|not within) `,
-			`slowest: Example Storage, waiting for `, `p99\s+`+slow+`\s+no response from `+hung, `(?s)Example Storage\s+Not reached.*?1 ad\b`,
+			`slowest: Example Storage, waiting for `, `p99\s+`+slow+`\s+no response from `+hung, `(?s)Gone Storage\s+Not reached.*?1 ad\b`,
 			`(?s)`+hung+` is down.*pinned to it stay.*2 publishers cannot be found\.`, `Stale figures`)
-		says("signpost health", told, `^1 critical(, 1 warning)?\n`, hung+` is down`, `backend-down`, `% of lookups fail`)
+		says("signpost health", told, `^1 critical(, 1 warning)?; the pool would not survive `,
+			hung+` is down`, `backend-down`, `% of lookups fail`)
 		says("signpost pool list", p.command(t, "list").stdout, `health +`+verdict+`\n`, `first full: `+p.filling.ID+`, in `, `the whole pool is full: (in|not within) `,
-			`slowest publisher is `+gone+`, waiting for `, `p99 latency `+slow+`; no answer from `+hung, gone+` +not reached +\w+ +1 `)
+			`slowest publisher is `+p.chains[3].id.String()+`, waiting for `, `p99 latency `+slow+`; no answer from `+hung, gone+` +not reached +\w+ +1 `)
 		panels, err := p.dashboard()
 		says("the dashboard", panels, `Problems \| critical \| 1\n`, `Problems \| warnings \| `+warnings+`\n`, `First indexer full \| `+filling+` \| [1-9]`,
 			`Time until full \| the whole pool \| [1-9]`, `Slowest publisher \| Example Storage \| [1-9]`, `Lookup latency by indexer \| `+p.hung.Find+` does not answer \| [0-9]`,

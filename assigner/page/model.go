@@ -20,9 +20,12 @@ type Pool struct {
 	//
 	//   - Publishers: assigned to an indexer.
 	//   - Unplaced: not ingested by any indexer.
-	//   - Lagging: with content that is not completely findable.
+	//   - Lagging: with content that is not completely findable, unless they are dead or broken.
 	//   - Failing: with failing fetches.
 	Publishers, Unplaced, Lagging, Failing int
+	// Broken is the number of publishers that are dead, or whose content no indexer can fetch or use. They do not affect the
+	// pool's health.
+	Broken int
 	// Standings counts the publishers by state. Unread is the number of indexers that have not responded yet.
 	Standings map[judge.State]int
 	Unread    int
@@ -80,7 +83,8 @@ type Vitals struct {
 	AskedSlowestSeconds float64 `json:",omitzero"`
 	// IndexSeconds is the median indexing delay across publishers: the time from an announce until its content is
 	// findable. LongestIndex is the delay of the slowest publisher, SlowPublisher. If StillWaits is true, that
-	// publisher's content is not findable yet, and LongestIndex is the time elapsed so far.
+	// publisher's content is not findable yet, and LongestIndex is the time elapsed so far. These figures omit dead and
+	// broken publishers.
 	IndexSeconds, LongestIndex float64
 	SlowPublisher              peer.ID `json:",omitempty"`
 	StillWaits                 bool    `json:",omitzero"`

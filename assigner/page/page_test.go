@@ -461,3 +461,12 @@ func TestEventsAreFoundByAPeerIDInCIDForm(t *testing.T) {
 		t.Errorf("searched the events for %q, want %q", searched, id)
 	}
 }
+
+func TestFirstLineSaysWhetherThePoolWouldSurvive(t *testing.T) {
+	p := &Pool{Vitals: Vitals{Survival: "the pool would not survive"}, Problems: []Problem{{Severity: "critical"}}}
+	body := textOf(t, get(t, ReadOnly, p, nil, "part=live"))
+	shown := strings.TrimSpace(regexp.MustCompile(`<[^>]*>`).ReplaceAllString(body, ""))
+	if want := "The pool would not survive.\n1 critical"; !strings.HasPrefix(shown, want) {
+		t.Errorf("got %.100q, want it to start with %q", shown, want)
+	}
+}

@@ -87,6 +87,7 @@ func runHealth(c *cli.Context) error {
 		if err != nil {
 			return cli.Exit(err, exitUnknown)
 		}
+		daemons = withAssignersVerdicts(daemons)
 		return showHealth(c, daemons, daemons)
 	}
 	if _, err := api.ParseBaseURL(at); err != nil {
@@ -112,7 +113,7 @@ func showHealth(c *cli.Context, answer any, daemons []daemon) error {
 		}
 	}
 	return cmp.Or(show(c, answer, func(s screen.Layout) string {
-		text := summary(daemons) + "\n" + survivalLine(daemons) + problemLines(s, problemsOf(daemons))
+		text := firstLine(daemons) + "\n" + problemLines(s, problemsOf(daemons))
 		if daemons[0].PID == 0 {
 			return text
 		}
@@ -122,6 +123,34 @@ func showHealth(c *cli.Context, answer any, daemons []daemon) error {
 		}
 		return text + "\n" + s.Table([]string{"daemon", "process", "url", "says"}, rows)
 	}), error(cli.Exit("", code)))
+}
+
+// withAssignersVerdicts returns a copy of the reports in which an indexer's condition has the severity Info if its assigner
+// relays it with that severity. Only the assigner knows whether a dead or broken publisher is the cause.
+func withAssignersVerdicts(daemons []daemon) []daemon {
+	var notes []health.Condition
+	for _, d := range daemons {
+		for _, c := range d.Conditions {
+			if c.From != "" && c.Severity == health.Info {
+				notes = append(notes, c)
+			}
+		}
+	}
+	daemons = slices.Clone(daemons)
+	for n := range daemons {
+		d := &daemons[n]
+		conditions := slices.Clone(d.Conditions)
+		for i, c := range conditions {
+			at := slices.IndexFunc(notes, func(note health.Condition) bool { return note.Code == c.Code && note.From == text.Host(d.URL) })
+			if at >= 0 {
+				conditions[i] = notes[at]
+			}
+		}
+		if !slices.Equal(conditions, d.Conditions) {
+			d.Conditions, d.Severity = conditions, health.ReportOf(conditions).Severity
+		}
+	}
+	return daemons
 }
 
 // problemsOf merges the conditions of all daemons and groups them by cause.
@@ -158,14 +187,13 @@ func summary(daemons []daemon) string {
 	return cmp.Or(said, "ok")
 }
 
-// survivalLine returns an assigner's statement of whether the pool would survive the loss of an indexer, or "". It follows the
-// summary, because scripts compare the first line.
-func survivalLine(daemons []daemon) string {
-	var t screen.Text
-	if i := slices.IndexFunc(daemons, func(d daemon) bool { return d.Survival != "" }); i >= 0 {
-		t.Line("%s", daemons[i].Survival)
+// firstLine returns the summary, followed by an assigner's statement of whether the pool would survive the loss of an indexer.
+func firstLine(daemons []daemon) string {
+	i := slices.IndexFunc(daemons, func(d daemon) bool { return d.Survival != "" })
+	if i < 0 {
+		return summary(daemons)
 	}
-	return t.String()
+	return summary(daemons) + "; " + api.PlainText(daemons[i].Survival, 0)
 }
 
 func problemLines(s screen.Layout, found []health.Problem) string {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
@@ -70,5 +71,39 @@ func TestHealthLooksBelowHostProc(t *testing.T) {
 	var errs strings.Builder
 	if code := run([]string{"signpost", "health"}, io.Discard, &errs); code != exitUnknown || !strings.Contains(errs.String(), "no signpost daemon runs") {
 		t.Errorf("status %d: %s", code, errs.String())
+	}
+}
+
+func TestHealthOfAMachineFollowsItsAssignerAboutPublishers(t *testing.T) {
+	gap := health.PublisherGap.Since(time.Now())
+	note := gap
+	note.From, note.Severity = "10.0.0.1:3002", health.Info
+	for url, want := range map[string]health.Severity{"http://10.0.0.1:3002": health.Info, "http://10.0.0.2:3002": health.Warning} {
+		daemons := withAssignersVerdicts([]daemon{
+			{Role: "indexer", URL: url, Report: health.ReportOf([]health.Condition{gap})},
+			{Role: "assigner", URL: "http://10.0.0.1:3004", Report: health.ReportOf([]health.Condition{note})},
+		})
+		if got := daemons[0].Severity; got != want || (summary(daemons) == "ok") != (want == health.Info) {
+			t.Errorf("%s: got the severity %q and the summary %q, want %s", url, got, summary(daemons), want)
+		}
+	}
+}
+
+func TestFirstLineOfHealthSaysWhetherThePoolWouldSurvive(t *testing.T) {
+	for _, c := range []struct {
+		report, want string
+		code         int
+	}{
+		{`{}`, "ok", 0},
+		{`{"Survival":"the pool would survive"}`, "ok; the pool would survive", 0},
+		{`{"Severity":"warning","Conditions":[{"Code":"frozen","Severity":"warning"}],"Survival":"the pool would not\nsurvive"}`,
+			"1 warning; the pool would not survive", exitWarning},
+	} {
+		url, _ := servePool(t, map[string]string{health.Path: c.report})
+		var out strings.Builder
+		code := run([]string{"signpost", "health", url}, &out, io.Discard)
+		if first, _, _ := strings.Cut(out.String(), "\n"); first != c.want || code != c.code {
+			t.Errorf("got %q and the exit code %d, want %q and %d", first, code, c.want, c.code)
+		}
 	}
 }

@@ -80,8 +80,12 @@ groups:
           doc: doc/reference/health.md#store-slow
           summary: "commits take more than 5 seconds to reach the disk"
           remedy: "find out what else is using the disk, or move the store to a faster one"
+      # An indexer also reports the next three conditions for dead and broken publishers, which
+      # are normal. The alerts stay silent while an assigner says that those are the only cause.
+      # If this Prometheus also scrapes other pools or standalone indexers, add a label that
+      # identifies the pool to "on (code)".
       - alert: SignpostPublisherGap
-        expr: signpost_health_condition{code="publisher-gap"} == 1
+        expr: signpost_health_condition{code="publisher-gap"} == 1 unless on (code) signpost_assigner_publisher_fault == 1
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -90,7 +94,7 @@ groups:
           summary: "a publisher's chain has a gap: an advertisement cannot be fetched"
           remedy: "ask the publisher to serve the advertisement, or skip it with signpost ad skip"
       - alert: SignpostPublisherLagging
-        expr: signpost_health_condition{code="publisher-lagging"} == 1
+        expr: signpost_health_condition{code="publisher-lagging"} == 1 unless on (code) signpost_assigner_publisher_fault == 1
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -99,7 +103,7 @@ groups:
           summary: "a publisher's advertisements have been pending for half an hour"
           remedy: "run signpost status --publisher ID to see the response of the publisher's server"
       - alert: SignpostPublishersUnreachable
-        expr: signpost_health_condition{code="publishers-unreachable"} == 1
+        expr: signpost_health_condition{code="publishers-unreachable"} == 1 unless on (code) signpost_assigner_publisher_fault == 1
         for: 2m
         labels: {severity: warning}
         annotations:

@@ -2,16 +2,18 @@ package pages
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner/page"
 )
 
 var (
 	notFindable = prometheus.NewDesc("signpost_assigner_publishers_not_findable",
-		"Publishers whose content is not completely findable yet. The pool page lists them with the cause.",
+		"Working publishers whose content is not completely findable yet. The pool page lists them, and also the dead and broken ones.",
 		nil, nil)
 	fewReplicas = prometheus.NewDesc("signpost_assigner_publishers_under_replicated",
 		"Publishers whose new or older content has fewer replicas than configured. Above 0: restart, unfreeze or add indexers.",
@@ -22,12 +24,15 @@ var (
 		nil, nil)
 	problems = prometheus.NewDesc("signpost_assigner_problems",
 		"Problems of the whole pool, by severity. The pool page and signpost health show the same counts.", []string{"severity"}, nil)
+	publisherFault = prometheus.NewDesc("signpost_assigner_publisher_fault",
+		"1 if only dead and broken publishers cause the pool's health condition with this code, and otherwise 0. "+
+			"The alert for the code then stays silent.", []string{"code"}, nil)
 	allFull = prometheus.NewDesc("signpost_assigner_pool_full_seconds",
 		"Seconds until all indexers are full at the current growth rate, at most a year. 0 if they are full now; "+
 			"absent while no indexer's disk usage is growing.",
 		nil, nil)
 	slowest = prometheus.NewDesc("signpost_assigner_slowest_publisher_seconds",
-		"Seconds from announce to indexed for the slowest publisher; if it is still waiting, the wait so far. "+
+		"Seconds from announce to indexed for the slowest working publisher; if it is still waiting, the wait so far. "+
 			"The name label has the publisher's display name or peer ID.",
 		[]string{"publisher", "name"}, nil)
 )
@@ -35,7 +40,7 @@ var (
 // Describe implements prometheus.Collector. The metrics come from the same data as the pool page, so that dashboards
 // agree with the page.
 func (ps *Pages) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{notFindable, fewReplicas, survives, problems, allFull, slowest} {
+	for _, d := range []*prometheus.Desc{notFindable, fewReplicas, survives, problems, publisherFault, allFull, slowest} {
 		ch <- d
 	}
 }
@@ -54,6 +59,14 @@ func (ps *Pages) Collect(ch chan<- prometheus.Metric) {
 	}
 	for _, s := range []health.Severity{health.Critical, health.Warning} {
 		ch <- prometheus.MustNewConstMetric(problems, prometheus.GaugeValue, float64(p.Severities()[s]), string(s))
+	}
+	for _, code := range []health.Code{health.PublisherGap, health.PublisherLagging, health.PublishersUnreachable} {
+		excused := func(q page.Problem) bool { return q.Code == string(code) && q.Severity == string(health.Info) }
+		value := 0.0
+		if slices.ContainsFunc(p.Problems, excused) {
+			value = 1
+		}
+		ch <- prometheus.MustNewConstMetric(publisherFault, prometheus.GaugeValue, value, string(code))
 	}
 	if p.AllFullIn > 0 || p.PoolFull {
 		ch <- prometheus.MustNewConstMetric(allFull, prometheus.GaugeValue, p.AllFullIn.Seconds())

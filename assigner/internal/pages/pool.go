@@ -67,6 +67,7 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	p.NoAnswer = text.Some(unanswered, 3, ", ")
 	ps.addDaemons(p, known)
 	p.Worst, p.Standings, p.Lagging, p.Failing = summary.Worst, summary.Publishers, summary.Lagging, summary.Publishers[judge.Failing]
+	p.Broken = summary.Broken
 	happened, _ := ps.Events.Find(events.Query{Limit: EventsShown})
 	slices.Reverse(happened)
 	for _, e := range happened {
@@ -166,7 +167,7 @@ func vitals(nodes []page.Node, s publisherSummary) page.Vitals {
 		IndexSeconds:  -1,
 		LongestIndex:  s.Slowest.IndexSeconds,
 		SlowPublisher: s.Slowest.ID,
-		StillWaits:    s.Slowest.Lag > 0,
+		StillWaits:    s.Slowest.Lag > 0 || s.Slowest.Standing.Gap, // the length of a gap is unknown
 	}
 	var room, growth float64 // total free bytes, and total growth in bytes per second
 	hasRoom := false

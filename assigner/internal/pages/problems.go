@@ -67,10 +67,10 @@ func (ps *Pages) conditions(now time.Time, known []pool.Seen, operator bool) (al
 		all = slices.DeleteFunc(all, func(c health.Condition) bool { return c.Code == health.FrontendDown })
 	}
 	cards = make(map[health.Condition]card)
+	ps.networks.keepOnly(known)
 	for _, k := range known {
 		if k.Up {
-			for _, c := range k.Facts.Node.Conditions {
-				c.From = k.Host()
+			for _, c := range ps.relayed(k, known) {
 				if c.Code != health.Frozen {
 					all = append(all, c)
 				}

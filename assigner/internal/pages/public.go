@@ -11,7 +11,7 @@ import (
 // public lists the fields of the pool page that anyone may see. All other fields are visible only to operators.
 var public = map[reflect.Type]string{
 	reflect.TypeFor[page.Pool](): "At ID Passive Publishers Unplaced Lagging Failing Standings Unread Nodes Tasks Leaving Steps " +
-		"MoreSteps Vitals Worst Events Actions Names Assigners",
+		"Broken MoreSteps Vitals Worst Events Actions Names Assigners",
 	reflect.TypeFor[page.Vitals](): "Lookups LookupSeconds SlowIndexer NoAnswer IndexSeconds LongestIndex SlowPublisher StillWaits " +
 		"FirstFull FirstFullIn AllFullIn FullNow PoolFull Survives Survival UnderReplicated WaitingAnnounces",
 	reflect.TypeFor[page.Node](): "ID Name Admin State Why Error Moves Usage FreezeAt UsageOf DiskUsage RoomBytes FreeBytes " +

@@ -20,7 +20,8 @@ const WorstShown = 50
 type publisherSummary struct {
 	Publishers map[judge.State]int
 	Worst      []page.Publisher
-	Lagging    int // number of publishers with acceptable content that is not findable yet
+	Lagging    int // number of working publishers with content that is not findable yet
+	Broken     int // number of dead or broken publishers; see isBroken
 	// Missing maps the name of each unresponsive indexer to the number of publishers that are unfindable because of it.
 	Missing map[string]int
 	Slowest page.Publisher
@@ -57,19 +58,15 @@ func summarizePublishers(
 		}
 		p := publisherOf(id, readings, unread, admission(id))
 		s.Publishers[p.Standing.State]++
-		if p.Standing.State.Lagging() || p.Standing.State.Found() && p.Lag > 0 {
-			s.Lagging++
+		if isBroken(p) {
+			s.Broken++
+		} else {
+			s.addWorking(p)
 		}
 		for _, at := range places {
 			if m := &members[at.member]; p.Standing.State == judge.Silent && slices.Contains(p.Standing.At, m.ID()) {
 				s.Missing[m.Host()]++
 			}
-		}
-		if p.IndexSeconds > 0 {
-			s.seconds = append(s.seconds, p.IndexSeconds)
-		}
-		if p.IndexSeconds > s.Slowest.IndexSeconds {
-			s.Slowest = p
 		}
 		if len(s.Worst) == WorstShown && compareByUrgency(p, s.Worst[WorstShown-1]) >= 0 {
 			continue
@@ -80,6 +77,19 @@ func summarizePublishers(
 		s.Worst = s.Worst[:min(len(s.Worst), WorstShown)]
 	}
 	return s
+}
+
+// addWorking adds a publisher that is neither dead nor broken to the figures that measure the pool.
+func (s *publisherSummary) addWorking(p page.Publisher) {
+	if p.Standing.State.Lagging() || p.Standing.State.Found() && p.Lag > 0 {
+		s.Lagging++
+	}
+	if p.IndexSeconds > 0 {
+		s.seconds = append(s.seconds, p.IndexSeconds)
+	}
+	if p.IndexSeconds > s.Slowest.IndexSeconds {
+		s.Slowest = p
+	}
 }
 
 // publisherOf evaluates one publisher. If the publisher's state is due to a specific indexer, the result's Node field
