@@ -61,7 +61,7 @@ func TestHealthWhileAPoolFills(t *testing.T) {
 	}, map[string]string{"assigner": "under-replicated"})
 	f.fires(t, dir, map[string][]string{"SignpostUnderReplicated": {"assigner"}, "SignpostAssignerNoRoom": nil})
 	f.fires(t, dir, map[string][]string{"SignpostWouldNotSurvive": {"assigner"}})
-	shows("list", `^the pool would not survive the loss of one indexer: 1 of 1 publisher .* has 1 indexer that can ingest it\n`)
+	shows("list", `^the pool would not survive the loss of one indexer: 1 of 1 publisher .* too few other indexers ingest it\n`)
 	shows("health", `1 publisher is under-replicated; for example, new content of \S+ has 1 of 2 replicas`, `free, and the reserve is`)
 	shows("metrics", `signpost_assigner_publishers_under_replicated 1\n`)
 	shows("list", `replicas +1 publisher under-replicated`, `full now: 2 indexers`, `frozen .* [TP]iB free +now`)

@@ -93,8 +93,11 @@ func (p *troubledPool) trouble(t *testing.T) {
 	handler, tick := ipnisync.NewHandler(slow.mem), time.Tick(250*time.Millisecond)
 	slow.leave()
 	slow.addr = slow.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		<-tick
-		handler.ServeHTTP(w, r)
+		select {
+		case <-tick:
+			handler.ServeHTTP(w, r)
+		case <-r.Context().Done():
+		}
 	}))
 	for n := range 1000 {
 		slow.add(fmt.Sprint(n), multihashes(fmt.Sprint("backlog ", n), 1))
