@@ -96,7 +96,7 @@ func (p *troubledPool) trouble(t *testing.T) {
 		select {
 		case <-tick:
 			handler.ServeHTTP(w, r)
-		case <-r.Context().Done():
+		case <-t.Context().Done():
 		}
 	}))
 	for n := range 1000 {
