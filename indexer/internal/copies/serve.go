@@ -1,6 +1,7 @@
 package copies
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/subtle"
@@ -11,6 +12,7 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -238,7 +240,7 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 		if p.ChainPart, ok, err = bulk.Of(h.Store).PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft); err != nil {
 			return a, err
 		}
-		if !ok {
+		if !ok || mustCatchUpFirst(p) {
 			continue
 		}
 		role, _, err := h.Store.RoleState(p.Publisher)
@@ -249,6 +251,19 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 		a.Parts = append(a.Parts, p)
 	}
 	return a, nil
+}
+
+// unservedPrefix starts the names that bulk.Store.NameUnserved gives to off-chain parts.
+const unservedPrefix = "gone"
+
+// mustCatchUpFirst reports whether the source withholds off-chain content until it has reached the target's checkpoint.
+//
+// A copy of advertisements that the target could not fetch includes all records of the publisher, even those whose removal the
+// source has missed. If the publisher is dead, the target could not apply those removals again, and the source could no longer
+// merge them from the target. Other off-chain content cannot wait, because a merge requires that it has been copied.
+func mustCatchUpFirst(p Part) bool {
+	isOther := func(name [16]byte) bool { return !bytes.HasPrefix(name[:], []byte(unservedPrefix)) }
+	return p.OnlyLeft && p.Behind && len(p.LeftNames) > 0 && !slices.ContainsFunc(p.LeftNames, isOther)
 }
 
 // sendRecords sends the records of one pass and adds their IDs to ids. It returns the first record ID after the pass,
