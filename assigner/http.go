@@ -176,8 +176,12 @@ type CoveredMember struct {
 	Known bool
 	Plain bool `json:",omitzero"`
 	// AsOf is when the indexer last reported this state. It is zero if the assigner has only read the state from a
-	// stored snapshot of the pool. There is one exception: AsOf is the current time while the indexer is restarting and
-	// has promised to ingest nothing, because the snapshot is then still accurate.
+	// stored snapshot of the pool. There are two exceptions:
+	//
+	//   - It is the current time while the indexer is restarting and has promised to ingest nothing, because the snapshot
+	//     is then still accurate.
+	//   - It is the Unix epoch if the indexer's newer content is known to be replicated. Frontends then use the snapshot,
+	//     unless they have any other report.
 	AsOf time.Time `json:",omitzero"`
 	// Frozen is true if the indexer was frozen at the time AsOf. The indexer stays frozen for at least HeldSeconds
 	// after that time, even if it is unresponsive.
@@ -207,9 +211,7 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 				m.AsOf = now
 			}
 			m.ID, m.Known, m.Plain, m.Frozen = f.ID, true, f.Plain, f.Frozen
-			if f.Unassigned == nil {
-				m.Replicas = f.Node.Replicas
-			}
+			m.Replicas = f.Replicas()
 			if !m.AsOf.IsZero() {
 				m.HeldSeconds = max(f.HeldUntil.Sub(m.AsOf), 0).Seconds()
 			}
@@ -234,6 +236,9 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 			}
 		}
 		m.AsOf = wait.Rebase(m.AsOf, now) // frontends compare AsOf with the response's Date header
+		if replicas := a.pool.MappedReplicas(s.ID(), now); replicas > 1 && m.AsOf.IsZero() {
+			m.Replicas, m.AsOf = replicas, time.Unix(0, 0).UTC()
+		}
 		c.Members = append(c.Members, m)
 	}
 	return c

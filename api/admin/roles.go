@@ -203,6 +203,8 @@ type MappedMember struct {
 	// HeldUntil is the time, by the assigner's clock, until which the indexer is guaranteed to stay frozen. See
 	// Node.Hold.
 	HeldUntil time.Time `json:",omitzero"`
+	// Replicas is the same as in Coverage. Older releases omit it.
+	Replicas int `json:",omitzero"`
 }
 
 // MemberSummary is the short form of a MappedMember. It has only the fields that other indexers need.

@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// powerUpOrders lists orders in which the machines start after a power loss. The indexer i1 stays off.
-var powerUpOrders = map[string]string{
-	"indexers first": "i2 i3 a1 f1 f2",
-	"assigner first": "a1 i3 f1 f2 i2",
-	"assigner last":  "f1 f2 i2 i3 a1",
-}
+// These are orders in which the machines start after a power loss. The indexer i1 stays off.
+const (
+	indexersFirst = "i2 i3 a1 f1 f2"
+	assignerFirst = "a1 i3 f1 f2 i2"
+	assignerLast  = "f1 f2 i2 i3 a1"
+)
 
 func (w *world) losePower() {
 	for _, m := range w.machines {
@@ -21,11 +21,15 @@ func (w *world) losePower() {
 	}
 }
 
-// powerUp starts machines in the given order, and calls check between them.
+// powerUp starts machines in the given order, and calls check between them. The prefix "wipe-" gives a machine an empty disk.
 func (w *world) powerUp(order string, check func() error) {
 	w.t.Helper()
 	for name := range strings.FieldsSeq(order) {
-		w.do("start " + name)
+		if wiped, found := strings.CutPrefix(name, "wipe-"); found {
+			w.do("wipe " + wiped)
+		} else {
+			w.do("start " + name)
+		}
 		w.throughout(2*time.Second, check)
 	}
 }
@@ -39,36 +43,65 @@ func (w *world) noFrontendDenies(r *record) (err error) {
 	return err
 }
 
+func TestPowerLossKeepsMissesConclusive(t *testing.T) {
+	for name, tc := range map[string]struct{ pool, steps, order string }{
+		"indexers first": {"indexers=3", "wait 1m", indexersFirst},
+		"assigner first": {"indexers=3", "die p1; wait 1m", assignerFirst},
+		"during ingest":  {"indexers=3", strings.Repeat("publish p1 1; wait 700ms; ", 40) + "wait 1s", assignerLast},
+		"after a repair": {"indexers=3", "crash i2; publish p1 1; wait 20s; die p1; start i2; wait 1m", assignerLast},
+		"two indexers":   {"indexers=2", "wait 10s", "f1 f2 a1 i2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, tc.pool+" replicas=2 unobserved", func(w *world) {
+				w.machine("a1").pin("p1", "i1", "i2")
+				w.do("publish p1 2; publish p2 2; publish p3 2; wait 5s; " + tc.steps)
+				w.awaitContent(5 * time.Second)
+				for range 2 { // the second time, the map is from an assigner that has never reached i1
+					w.losePower()
+					w.powerUp(tc.order, func() error { return w.noFrontendDenies(w.records[0]) })
+					w.awaitContent(15 * time.Second)
+					for range 15 {
+						w.do("wait 5s")
+						w.must(w.frontendsFind(w.records...))
+					}
+				}
+			})
+		})
+	}
+}
+
 // In each case, the power fails as soon as the pool has reported an advertisement that only i1 has.
 func TestPowerLossKeepsMissesInconclusive(t *testing.T) {
-	for name, steps := range map[string]string{
-		"the replica is cut off": "cut i2 publishers; cut i2 i1; publish p1 1; wait 1s; die p1",
-		"the replica is down":    "crash i2; publish p1 1; wait 1s; die p1",
-		"beyond the checkpoint":  "publish p1 1; lose-entries p1 0; wait 5s; crash i2; publish p1 1; wait 1s; die p1",
+	const cutOff, publish = "cut i2 publishers; cut i2 i1; ", "publish p1 1; wait 1s; die p1"
+	for name, tc := range map[string]struct{ pool, steps, order string }{
+		"the replica is cut off": {"indexers=3", cutOff + publish, indexersFirst},
+		"the assigner fails too": {"indexers=3", "crash i2; wait 15s; " + publish + "; crash a1", assignerFirst},
+		"beyond the checkpoint":  {"indexers=3", "publish p1 1; lose-entries p1 0; wait 5s; " + cutOff + publish, assignerLast},
+		"the mark is on i3":      {"indexers=3", "crash i2; " + publish, "i2 f1 f2 wipe-a1 i3"},
+		"the mark is on a1":      {"indexers=2", "crash i2; " + publish, "f1 f2 i2 a1"},
+		"the mark is lost":       {"indexers=2", "crash i2; " + publish, "f1 f2 i2 wipe-a1"},
 	} {
-		for orderName, order := range powerUpOrders {
-			t.Run(name+", "+orderName, func(t *testing.T) {
-				run(t, "indexers=3 replicas=2 unobserved", func(w *world) {
-					p := w.publisher("p1")
-					w.machine("a1").pin("p1", "i1", "i2")
-					w.do("publish p1 2; wait 10s; " + steps)
-					only := w.records[len(w.records)-1]
-					w.within(70*time.Second, "the pool reports the advertisement", func() error {
-						time.Sleep(100 * time.Millisecond)
-						return w.machine("f1").reportsIndexed(p.head())
-					})
-					w.losePower()
-					w.do("mend i2")
-					w.powerUp(order, func() error { return w.noFrontendDenies(only) })
-					w.do("wait 5s")
-					for range 15 { // longer than frontends treat a failure as recent
-						for _, f := range w.running(frontendKind) {
-							w.must(f.answers(only.multihashes[0], http.StatusServiceUnavailable, w.machine("i1")))
-						}
-						w.do("wait 5s")
-					}
+		t.Run(name, func(t *testing.T) {
+			run(t, tc.pool+" replicas=2 unobserved", func(w *world) {
+				p := w.publisher("p1")
+				w.machine("a1").pin("p1", "i1", "i2")
+				w.do("publish p1 2; wait 10s; " + tc.steps)
+				only := w.records[len(w.records)-1]
+				w.within(70*time.Second, "the pool reports the advertisement", func() error {
+					time.Sleep(100 * time.Millisecond)
+					return w.machine("f1").reportsIndexed(p.head())
 				})
+				w.losePower()
+				w.do("mend i2")
+				w.powerUp(tc.order, func() error { return w.noFrontendDenies(only) })
+				w.do("wait 5s")
+				for range 15 { // longer than frontends treat a failure as recent
+					for _, f := range w.running(frontendKind) {
+						w.must(f.answers(only.multihashes[0], http.StatusServiceUnavailable, w.machine("i1")))
+					}
+					w.do("wait 5s")
+				}
 			})
-		}
+		})
 	}
 }

@@ -61,6 +61,16 @@ type Facts struct {
 	// branches records whether this indexer is on the same branch of each chain as the members that are unavailable or
 	// leaving.
 	branches branch.Known
+	// mappedReplicas is admin.MappedMember.Replicas, if the state comes from a pool map.
+	mappedReplicas int
+}
+
+// Replicas returns the value of admin.Coverage.Replicas at the last poll, or 0 if the indexer has not been polled.
+func (f *Facts) Replicas() int {
+	if f.Unassigned != nil {
+		return 0
+	}
+	return f.Node.Replicas
 }
 
 // Resting reports whether the indexer is briefly frozen for maintenance. Like an indexer that is down, it keeps its
@@ -226,7 +236,7 @@ func PlainFacts(st admin.Status, assigned []admin.Assignment) *Facts {
 
 // FactsOf returns the state of an indexer according to its entry in a pool map.
 func FactsOf(m admin.MappedMember) *Facts {
-	f := &Facts{ID: m.ID, Plain: m.Plain, Frozen: m.Frozen, Usage: -1}
+	f := &Facts{ID: m.ID, Plain: m.Plain, Frozen: m.Frozen, Usage: -1, mappedReplicas: m.Replicas}
 	if !m.HeldUntil.IsZero() {
 		f.HeldUntil, f.Node.FrozenBy = m.HeldUntil, admin.FrozenByMaintenance
 	}
@@ -258,6 +268,7 @@ func (f *Facts) Mapped(adminURL string) admin.MappedMember {
 		Admin:      adminURL,
 		Plain:      f.Plain,
 		Frozen:     f.Frozen,
+		Replicas:   max(f.Replicas(), f.mappedReplicas),
 		Publishers: make([]admin.MappedPublisher, 0, len(f.Roles)),
 	}
 	if f.Node.FrozenBy == admin.FrozenByMaintenance {

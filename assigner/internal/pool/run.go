@@ -26,6 +26,7 @@ func (p *Pool) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { p.distributeMaps(ctx) })
+	wg.Go(func() { p.recordUnreplicated(ctx) })
 	tick := time.Tick(p.cfg.PollInterval)
 	first, markReady := time.After(firstPollWait), sync.OnceFunc(p.firstPlan.Done)
 	defer markReady()

@@ -37,6 +37,10 @@ const (
 	StalledAfter = 10 * time.Second
 	// StaleAfter is how long a responding indexer may lag behind another before frontends stop querying it.
 	StaleAfter = 30 * time.Second
+	// UnreplicatedAfter is how long content may be on only one indexer before the assigner durably records that. The assigner
+	// checks this every UnreplicatedEvery.
+	UnreplicatedAfter = 10 * time.Second
+	UnreplicatedEvery = 2 * time.Second
 )
 
 // Each line is an inequality: a negative difference cannot be converted to uint64, so it does not compile.
@@ -47,6 +51,8 @@ const (
 	// Frontends stop querying an indexer that lags or cannot write before the pool reports a removal that it has missed.
 	_ = uint64(RelayedAfter - (noticedWithin + StaleAfter + noticedWithin))
 	_ = uint64(ReportedAfter - (StalledAfter + CoverageAge + PollEvery))
+	// The assigner records that an indexer has the only replica of an advertisement before the pool reports that advertisement.
+	_ = uint64(ReportedAfter - (syncedWithin + UnreplicatedAfter + UnreplicatedEvery))
 	// Frontends learn of a maintenance hold before the indexer exits.
 	_ = uint64(HoldNoticeDelay - noticedWithin)
 	// A report stays valid until the next one arrives, even if one poll fails.

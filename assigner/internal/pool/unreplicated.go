@@ -1,0 +1,184 @@
+package pool
+
+import (
+	"context"
+	"log/slog"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// This file lets lookups do without an indexer that stays off after a site-wide power loss.
+//
+// No daemon then remembers the indexer's last report, and the pool map can be a minute older. That is harmless if the pool has
+// reported only content that has a second replica. The pool reports other content only after holdings.ReportedAfter. Before that,
+// the active assigner marks the indexer as unreplicated. The mark is saved with the operator settings, so it is on the assigner's
+// disk and on all responding indexers. After a restart, the assigner passes an indexer's entry in the map on to frontends only if
+// nobody has such a mark.
+//
+// No mark is saved while no assigner is active, or if the active one cannot reach the indexer.
+
+const (
+	// unreplicatedPrefix is the prefix of the replicated keys that are the marks.
+	unreplicatedPrefix = "unreplicated "
+	// unmarkAfter is how long the others must keep up with an indexer before its mark is deleted. It limits the rate of writes.
+	unmarkAfter = 30 * time.Second
+	// maxWatchedRoles is the number of publishers above which an indexer's progress is read too rarely. It then keeps its mark.
+	maxWatchedRoles = int(holdings.UnreplicatedAfter / refreshPerPublisher)
+)
+
+func unreplicatedKey(id peer.ID) string { return unreplicatedPrefix + id.String() }
+
+// MappedReplicas returns the value of admin.Coverage.Replicas for an indexer that is known only from a pool map. It returns 0 if
+// the pool may have reported content that only this indexer has, and for all other indexers.
+func (p *Pool) MappedReplicas(id peer.ID, now time.Time) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	n := p.byID(id)
+	if n == nil || !n.fromMap || p.unmergedMap != nil || p.cfg.Pending() || p.cfg.Absent(now) > 0 {
+		return 0
+	}
+	// Any other member may have the only copy of the mark, or a newer map.
+	unread := func(other *Member) bool {
+		return other != n && (!other.up() || other.oldMapUnread || other.replica.err != nil)
+	}
+	// In a pool of two, the other indexer may have been down, so that only the intents file had the mark.
+	markLost := p.cfg.Requests.Lost() && len(p.members) <= 2
+	if markLost || slices.ContainsFunc(p.members, unread) || p.cfg.Requests.Value(unreplicatedKey(id)) != "" {
+		return 0
+	}
+	return n.facts.mappedReplicas
+}
+
+// recordUnreplicated keeps the marks up to date until ctx is canceled.
+func (p *Pool) recordUnreplicated(ctx context.Context) {
+	if p.cfg.Replication < 2 {
+		return
+	}
+	var watches map[peer.ID]*replicationWatch
+	var failures wait.Streak
+	for range wait.Ticks(ctx, holdings.UnreplicatedEvery) {
+		now := time.Now()
+		members := p.Members(now)
+		watches = watchReplication(watches, members, now)
+		if active, _ := p.cfg.Active(); !active {
+			continue
+		}
+		err := p.cfg.Requests.ChangeValues(unreplicatedPrefix, func(marks map[string]string) error {
+			updateMarks(marks, watches, members, now)
+			return nil
+		})
+		if err != nil {
+			p.cfg.Logger.Log(ctx, failures.Fail(slog.LevelWarn), "cannot record which indexers have unreplicated content", "err", err)
+		} else {
+			failures.End()
+		}
+	}
+}
+
+// updateMarks sets and deletes marks. It leaves those of indexers that have not been polled unchanged.
+func updateMarks(marks map[string]string, watches map[peer.ID]*replicationWatch, members []Seen, now time.Time) {
+	current := make(map[string]bool, len(watches))
+	for id, w := range watches {
+		key := unreplicatedKey(id)
+		current[key] = true
+		if w.overdue {
+			marks[key] = "true"
+		} else if now.Sub(w.timelySince) >= unmarkAfter {
+			delete(marks, key)
+		}
+	}
+	if len(members) > 0 && len(watches) == len(members) {
+		maps.DeleteFunc(marks, func(key, _ string) bool { return !current[key] }) // these indexers have left the pool
+	}
+}
+
+// replicationWatch tracks how long the other members take to get one indexer's content.
+type replicationWatch struct {
+	// target is the state that the others have to reach next. They are not compared with the newest state alone, because they never
+	// reach that under continuous ingest.
+	target      *Facts
+	replicated  time.Time // the others have all content that the indexer had at this time
+	overdue     bool      // that was more than holdings.UnreplicatedAfter ago
+	timelySince time.Time // when it was last overdue, or when the watch began
+}
+
+// watchReplication returns an updated watch for each member that has been polled.
+func watchReplication(previous map[peer.ID]*replicationWatch, members []Seen, now time.Time) map[peer.ID]*replicationWatch {
+	stored := rolesByPublisher(members)
+	watches := make(map[peer.ID]*replicationWatch, len(members))
+	for _, m := range members {
+		if m.Facts == nil || m.Hinted || m.LostDisk {
+			continue
+		}
+		w := previous[m.ID()]
+		if w == nil {
+			w = &replicationWatch{target: m.Facts, replicated: now, timelySince: now}
+		}
+		switch {
+		case stored.contain(m.Facts):
+			w.target, w.replicated = m.Facts, m.Facts.rolesReadAt
+			if !m.Up {
+				w.replicated = now // it is presumed to ingest nothing
+			}
+		case !w.target.rolesReadAt.After(w.replicated), now.Sub(w.target.rolesReadAt) > holdings.UnreplicatedAfter:
+			w.target = m.Facts // reaching the old target would show nothing new
+		case stored.contain(w.target):
+			w.target, w.replicated = m.Facts, w.target.rolesReadAt
+		}
+		w.overdue = now.Sub(w.replicated) > holdings.UnreplicatedAfter
+		if w.overdue {
+			w.timelySince = now
+		}
+		watches[m.ID()] = w
+	}
+	return watches
+}
+
+// storedRoles lists the last known roles of the members, by publisher.
+type storedRoles map[peer.ID][]storedRole
+
+type storedRole struct {
+	member *Seen
+	role   *admin.PublisherRole
+}
+
+func rolesByPublisher(members []Seen) storedRoles {
+	stored := make(storedRoles)
+	for i := range members {
+		m := &members[i]
+		for n := 0; n < m.Publishers() && !m.LostDisk; n++ {
+			role := &m.Facts.Roles[n]
+			stored[role.Publisher] = append(stored[role.Publisher], storedRole{m, role})
+		}
+	}
+	return stored
+}
+
+// contain reports whether the other responding members have the content that an indexer had in the state f. An indexer whose replica
+// is down is thus marked even before it has new content, in case the assigner fails next.
+func (s storedRoles) contain(f *Facts) bool {
+	if f.Replicas() < 2 || len(f.Roles) > maxWatchedRoles {
+		return false
+	}
+	var others []holdings.Replica
+	for i := range f.Roles {
+		others = others[:0]
+		for _, other := range s[f.Roles[i].Publisher] {
+			if other.member.ID() != f.ID {
+				others = append(others, other.member.Replica(other.role))
+			}
+		}
+		needed := (&Seen{Facts: f}).Replica(&f.Roles[i])
+		if !holdings.Compare(others, needed, holdings.ConfirmedContent, 1).Enough() {
+			return false
+		}
+	}
+	return true
+}
