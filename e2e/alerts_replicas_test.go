@@ -2,14 +2,12 @@ package e2e
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"testing"
 )
 
-// TestAlertsWhenAReplicaStaysBehind has one indexer miss the last advertisement of a publisher that then goes away. The other
-// indexer loses its recent blocks, so nothing can repair the difference.
+// TestAlertsWhenAReplicaStaysBehind shows each indexer another branch of a chain, whose publisher then goes away. Nothing can
+// repair that difference.
 func TestAlertsWhenAReplicaStaysBehind(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, workDir(t), 2, "--replication", "2", "--listen-metrics", anyPort)
@@ -29,16 +27,21 @@ func TestAlertsWhenAReplicaStaysBehind(t *testing.T) {
 	o.untilHealthy()
 
 	f := o.after(func() {
-		behind.kill()
-		publisher.add("second", multihashes("on one", 10))
-		publisher.announce(p.announce)
-		untilDone(t, ahead.Ingest, publisher.chain)
-		publisher.leave()
 		ahead.kill()
-		if err := os.RemoveAll(filepath.Join(ahead.dir, "recent")); err != nil {
-			t.Fatal(err)
-		}
+		publisher.add("abandoned", multihashes("on one", 10))
+		publisher.announce(behind.Ingest)
+		untilDone(t, behind.Ingest, publisher.chain)
+		behind.kill()
+		publisher.leave()
+
 		ahead.restart()
+		restored := newLeaver(t, "goes away")
+		restored.add("first", multihashes("on both", 10))
+		restored.add("second", multihashes("on the other", 10))
+		restored.add("third", multihashes("also on the other", 10))
+		restored.announce(p.announce)
+		untilDone(t, ahead.Ingest, restored.chain)
+		restored.leave()
 		behind.restart()
 	}, map[string]string{"assigner": "replica-behind"})
 	f.fires(t, p.dir, map[string][]string{"SignpostReplicaBehind": {"assigner"}})

@@ -81,6 +81,7 @@ type machine struct {
 
 // process is one run of a daemon.
 type process struct {
+	started  time.Time
 	host     *simnet.Host
 	disk     *simdisk.Disk
 	indexer  *indexer.Indexer // nil for other daemons
@@ -189,6 +190,7 @@ func (m *machine) start() {
 	w.must(err)
 	ctx, cancel := context.WithCancel(context.Background())
 	p := &process{host: w.net.NewHost(m.addr), draining: make(chan struct{}), cancel: cancel, exited: make(chan struct{})}
+	p.started = time.Now()
 	p.host.KeepAlive = 4 * time.Second // as set by package deadconn
 	p.disk, err = simdisk.Mount(dir, m.image)
 	w.must(err)

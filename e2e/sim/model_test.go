@@ -148,10 +148,11 @@ func (w *world) forgetVolatile() {
 }
 
 // excuseOnlyCopies is called when an indexer's data is destroyed. It excuses the records that no other sound indexer is
-// known to have.
+// known to have. An indexer that has only just started does not count, because frontends still treat it as down.
 func (w *world) excuseOnlyCopies(destroyed *machine) {
 	sound := func(m *machine) bool {
-		return m != destroyed && m.cloneOf == nil && !m.damaged && m.proc.disk.State() != simdisk.Stalled
+		return m != destroyed && m.cloneOf == nil && !m.damaged && m.proc.disk.State() != simdisk.Stalled &&
+			time.Since(m.proc.started) > invisibleAfter
 	}
 	for _, r := range w.records {
 		if !slices.ContainsFunc(w.holders(r), sound) {
