@@ -99,10 +99,11 @@ func (w *world) unreported() (ads []*ad) {
 }
 
 // noteReport records that the pool has just called an advertisement indexed. It needs world.mu.
-func (a *ad) noteReport(by string) {
+func (a *ad) noteReport(by *machine, route string) {
 	if a.reported.IsZero() {
 		a.reported = time.Now()
-		a.reportedBy = by
+		a.reportedBy = by.name + " " + route
+		a.partitioned = by.w.isCutFromAnIndexer(by)
 	}
 }
 
@@ -118,7 +119,7 @@ func (w *world) collectStatuses(m *machine, port int) {
 		w.locked(func() {
 			for i, status := range statuses {
 				if status.Indexed {
-					ads[i].noteReport(m.name + " /sync/status")
+					ads[i].noteReport(m, "/sync/status")
 				}
 			}
 		})
@@ -148,7 +149,7 @@ func (w *world) collectProviders(f *machine) {
 			}
 			last := slices.IndexFunc(p.chain, func(a *ad) bool { return a.cid == info.LastAdvertisement })
 			for _, a := range p.chain[:last+1] {
-				a.noteReport(f.name + " /providers")
+				a.noteReport(f, "/providers")
 			}
 		}
 	}

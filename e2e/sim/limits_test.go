@@ -6,6 +6,7 @@ import (
 
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // knownLimit names a situation in which a property cannot hold. A history continues after it, so that it hides no bug. Each has a
@@ -19,6 +20,13 @@ const (
 	// skipWithoutComparison: an operator skips an advertisement at one replica, while the only indexer that has it is unreachable.
 	// The command exists to give up content, so the replica obeys, and then counts as complete.
 	skipWithoutComparison knownLimit = "skip-without-comparison"
+	// clonedIdentity: two indexers run with one identity, which the manual forbids. The pool can send announces to only one of
+	// them, and cannot tell their reports apart, so the other misses removals.
+	clonedIdentity knownLimit = "cloned-identity"
+	// partialPartition: an indexer misses a removal and cannot get it from a replica either. A daemon that cannot reach the indexer
+	// reports the removal, up to a minute before the frontends that can reach it stop querying it. To that daemon, the indexer looks
+	// crashed. Waiting for it would delay every report during every crash.
+	partialPartition knownLimit = "partial-partition"
 )
 
 // explain returns the known limit whose precondition holds for a violation, or "". It needs world.mu.
@@ -28,6 +36,13 @@ func (w *world) explain(v violation) knownLimit {
 		p := v.record.publisher
 		if p.skipped && !p.serves(v.record.added) && slices.ContainsFunc(w.machines, w.recentlyImpaired) {
 			return skipWithoutComparison
+		}
+	case removedIsGone:
+		if slices.ContainsFunc(w.machines, func(m *machine) bool { return m.cloneOf != nil && m.member }) {
+			return clonedIdentity
+		}
+		if removal := v.record.removal; removal.partitioned && time.Since(removal.reported) < holdings.RelayedAfter {
+			return partialPartition
 		}
 	case recovers:
 		undecided := func(p *publisher) bool {
@@ -58,4 +73,9 @@ func (w *world) isImpaired(m *machine) bool {
 
 func (w *world) recentlyImpaired(m *machine) bool {
 	return m.member && (w.isImpaired(m) || time.Since(m.impaired) < time.Minute)
+}
+
+// isCutFromAnIndexer reports whether the network keeps a machine from reaching a running indexer. It needs world.mu.
+func (w *world) isCutFromAnIndexer(from *machine) bool {
+	return slices.ContainsFunc(w.running(indexerKind), func(m *machine) bool { return w.net.IsCut(simnet.Link{From: from.addr, To: m.addr}) })
 }

@@ -37,6 +37,8 @@ type ad struct {
 	// reported is when a client first heard from a frontend or an assigner that the advertisement is indexed.
 	reported   time.Time
 	reportedBy string
+	// partitioned is set if the daemon that reported it could not reach a running indexer.
+	partitioned bool
 }
 
 // record is one context ID of a publisher. It is added once, may be updated, and is removed at most once.

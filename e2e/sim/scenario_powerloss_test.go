@@ -75,7 +75,7 @@ func TestPowerLossKeepsMissesInconclusive(t *testing.T) {
 	const cutOff, publish = "cut i2 publishers; cut i2 i1; ", "publish p1 1; wait 1s; die p1"
 	for name, tc := range map[string]struct{ pool, steps, order string }{
 		"the replica is cut off": {"indexers=3", cutOff + publish, indexersFirst},
-		"the assigner fails too": {"indexers=3", "crash i2; wait 15s; " + publish + "; crash a1", assignerFirst},
+		"the assigner fails too": {"indexers=3", "crash i2; " + publish + "; wait 15s; crash a1", assignerFirst},
 		"beyond the checkpoint":  {"indexers=3", "publish p1 1; lose-entries p1 0; wait 5s; " + cutOff + publish, assignerLast},
 		"the mark is on i3":      {"indexers=3", "crash i2; " + publish, "i2 f1 f2 wipe-a1 i3"},
 		"the mark is on a1":      {"indexers=2", "crash i2; " + publish, "f1 f2 i2 a1"},

@@ -22,7 +22,8 @@ import (
 // disk and on all responding indexers. After a restart, the assigner passes an indexer's entry in the map on to frontends only if
 // nobody has such a mark.
 //
-// No mark is saved while no assigner is active, or if the active one cannot reach the indexer.
+// No mark is saved while no assigner is active, or if the active one cannot reach the indexer. An indexer that no assigner
+// polls therefore stops the age of its advertisements, so that the pool reports them only once they are replicated.
 
 const (
 	// unreplicatedPrefix is the prefix of the replicated keys that are the marks.

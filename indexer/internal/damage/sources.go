@@ -2,6 +2,7 @@ package damage
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/fetch"
@@ -39,10 +41,13 @@ func askMembers(ctx context.Context, hc *http.Client, find map[peer.ID]string, o
 	urls := slices.Sorted(maps.Values(find))
 	members, errs := fetch.All(urls, max(len(urls), 1), func(url string) (member, error) { return askMember(ctx, hc, url, ends) })
 	for i, m := range members {
-		if errs[i] != nil {
-			err = fmt.Errorf("ask %s for its content: %w", urls[i], errs[i])
-		} else {
+		switch {
+		case errs[i] == nil:
 			responding = append(responding, m)
+		case lost.IsURL(urls[i]):
+			err = errors.New("a lost indexer may have had the content")
+		default:
+			err = fmt.Errorf("ask %s for its content: %w", urls[i], errs[i])
 		}
 	}
 	return responding, err

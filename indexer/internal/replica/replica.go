@@ -4,6 +4,7 @@ package replica
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -34,17 +35,32 @@ type Reporter struct {
 	started  time.Time
 	// lastProgress is when a checkpoint last advanced before the indexer started. The previous run lasted at least until then.
 	lastProgress time.Time
+	polled       atomic.Pointer[time.Time] // when an assigner last asked for the roles
 }
 
 // New returns a new Reporter.
 func New(cfg Config) *Reporter {
 	r := &Reporter{cfg: cfg, started: time.Now()}
+	r.Polled()
 	for _, id := range cfg.Store.Publishers() {
 		if t := cfg.Store.ProgressSummary(id).MarkTime; t.After(r.lastProgress) {
 			r.lastProgress = t
 		}
 	}
 	return r
+}
+
+// Polled records that an assigner is watching the indexer.
+func (r *Reporter) Polled() { r.polled.Store(new(time.Now())) }
+
+// watchedUntil returns the time up to which ages are measured. They stop growing while no assigner polls the indexer, because
+// nobody would then record that it has the only replica of an advertisement.
+func (r *Reporter) watchedUntil() time.Time {
+	now := time.Now()
+	if until := r.polled.Load().Add(holdings.WatchedFor); until.Before(now) {
+		return until
+	}
+	return now
 }
 
 // Reported records the checkpoints of a coverage report, so that provider records can list them later.
@@ -77,21 +93,21 @@ func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
 // its age, unless the previous run may have ended before it reported the progress. Frontends learned nothing while the
 // indexer was down, so the age then counts from the start of this run.
 func (r *Reporter) visibleFor(processed time.Time) time.Duration {
-	age := ageOf(processed)
+	until := r.watchedUntil()
+	age := ageOf(processed, until)
 	if !r.lastProgress.IsZero() && r.lastProgress.Sub(processed) < holdings.RelayedAfter {
-		return min(age, ageOf(r.started))
+		return min(age, ageOf(r.started, until))
 	}
 	return age
 }
 
-// ageOf returns the age of a stored time, capped at holdings.RelayedAfter. If the time is further in the future than
-// that cap, the clock must have been set back, and ageOf returns the maximum age.
-func ageOf(stored time.Time) time.Duration {
-	age := time.Since(stored)
-	if age.Abs() >= holdings.RelayedAfter {
+// ageOf returns the age that a stored time had at another time, capped at holdings.RelayedAfter. If the stored time is further in
+// the future than that cap, the clock must have been set back, and ageOf returns the maximum age.
+func ageOf(stored, at time.Time) time.Duration {
+	if time.Until(stored) >= holdings.RelayedAfter {
 		return holdings.RelayedAfter
 	}
-	return max(age, 0).Truncate(time.Millisecond)
+	return min(max(at.Sub(stored), 0), holdings.RelayedAfter).Truncate(time.Millisecond)
 }
 
 // JustTakenOver reports whether this indexer very recently took over a publisher in the middle of its chain. The older
@@ -100,7 +116,7 @@ func JustTakenOver(a store.Assignment) bool {
 	if a.Role != store.RoleOwner || len(a.Ranges) == 0 {
 		return false
 	}
-	return a.Ranges[len(a.Ranges)-1].From.Defined() && ageOf(a.Time) < holdings.ReportedAfter
+	return a.Ranges[len(a.Ranges)-1].From.Defined() && ageOf(a.Time, time.Now()) < holdings.ReportedAfter
 }
 
 // WithReplica adds the progress of this indexer's replica to a provider record, if the indexer owns the publisher in a
@@ -136,7 +152,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 			info.Replica.Checkpoints = append(info.Replica.Checkpoints, previous)
 		}
 		info.Replica.Checkpoints = append(info.Replica.Checkpoints,
-			r.reported.earlierCheckpoints(st.Publisher, st.Height, time.Now())...)
+			r.reported.earlierCheckpoints(st.Publisher, st.Height, r.watchedUntil())...)
 	}
 	return info
 }

@@ -87,6 +87,7 @@ func (k *Keeper) Roles(ctx context.Context, version string) (*admin.Roles, error
 	if err := k.assignerMode(); err != nil {
 		return nil, err
 	}
+	k.cfg.Replica.Polled()
 	compared := k.cfg.Repairer.Compared()
 	now, states, err := k.states(version)
 	if err != nil || now == version {

@@ -41,6 +41,8 @@ const (
 	// checks this every UnreplicatedEvery.
 	UnreplicatedAfter = 10 * time.Second
 	UnreplicatedEvery = 2 * time.Second
+	// WatchedFor is how long the age of an advertisement keeps growing after an assigner has last polled the indexer.
+	WatchedFor = 2 * time.Second
 )
 
 // Each line is an inequality: a negative difference cannot be converted to uint64, so it does not compile.
@@ -52,7 +54,7 @@ const (
 	_ = uint64(RelayedAfter - (noticedWithin + StaleAfter + noticedWithin))
 	_ = uint64(ReportedAfter - (StalledAfter + CoverageAge + PollEvery))
 	// The assigner records that an indexer has the only replica of an advertisement before the pool reports that advertisement.
-	_ = uint64(ReportedAfter - (syncedWithin + UnreplicatedAfter + UnreplicatedEvery))
+	_ = uint64(ReportedAfter - (syncedWithin + UnreplicatedAfter + UnreplicatedEvery + WatchedFor))
 	// Frontends learn of a maintenance hold before the indexer exits.
 	_ = uint64(HoldNoticeDelay - noticedWithin)
 	// A report stays valid until the next one arrives, even if one poll fails.
