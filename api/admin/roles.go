@@ -82,6 +82,9 @@ type PublisherRole struct {
 	// digest, or lists their content in OffChainParts. Both fields are set only if NodeStatus.Compares is true.
 	GivenUp  string   `json:",omitempty"`
 	Compared []string `json:",omitempty"`
+	// Retried is a digest of the pending ads, if the indexer has read the whole chain and has failed to fetch each of them. A
+	// holder lists it in Compared in the same way as GivenUp.
+	Retried string `json:",omitempty"`
 	// Pending is the number of known ads that are not processed yet. Gaps is the number of missing sections in the
 	// chain.
 	Pending int

@@ -22,7 +22,7 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 		Above:   r.Above, Loose: r.Mark == "" && r.Multihashes > 0, Pending: r.Pending,
 		OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 		Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
-		GivenUp: r.GivenUp, Compared: r.Compared, Stalled: r.Obstacles.Unreachable,
+		GivenUp: r.GivenUp, Retried: r.Retried, Compared: r.Compared, Stalled: r.Obstacles.Unreachable,
 	}
 }
 
@@ -42,6 +42,7 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 		Plain: ix.Plain, TookOver: h.Continued != "",
 		Current: h.Current, Pending: h.Pending > 0, Stalled: h.Stalled, Loose: h.Loose,
 		GivenUp: h.GivenUp, Compared: h.Compared, Compares: ix.Compares,
+		Retried: h.Retried, RetriedAds: uint64(max(h.Pending, 0)),
 	}
 	if !ix.Plain {
 		r.End = branch.EndOf(ix.ID, h.Ranges, h.Mark, h.passed)

@@ -174,8 +174,9 @@ type Held struct {
 	OffChain      bool
 	OffChainParts []string
 	Filling       bool // a backfill is in progress
-	// GivenUp and Compared are the same as in admin.PublisherRole.
+	// GivenUp, Retried and Compared are the same as in admin.PublisherRole.
 	GivenUp  string
+	Retried  string
 	Compared []string
 	// Hidden is true if the indexer hides some of the content, because of its policy or because the publisher is inactive.
 	Hidden bool

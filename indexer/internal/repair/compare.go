@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/store"
 )
 
 // An indexer's checkpoint passes an advertisement that it gives up, so equal checkpoints do not imply equal content. Each indexer
@@ -27,6 +28,7 @@ type examination struct {
 	theirs    failure
 	ours      applied
 	givenUp   string // the member's digest that was examined
+	retried   string // likewise, but only if this indexer was a holder, whose content cannot grow
 	notBefore time.Time
 	// keys are the advertisements that this indexer has, and name is the off-chain part that includes them.
 	keys map[string]bool
@@ -39,6 +41,7 @@ type applied struct {
 	above        int
 	givenUp      string
 	role         time.Time
+	holds        bool
 	reprocessing bool
 }
 
@@ -125,8 +128,14 @@ func (r *Repairer) examineAll(ctx context.Context, previous map[pair]examination
 				}
 			}
 			current[p] = e
-			if e.givenUp != "" && e.givenUp != rejected.Unknown && !slices.Contains(digests[p.publisher], e.givenUp) {
-				digests[p.publisher] = append(digests[p.publisher], e.givenUp)
+			examined := []string{e.givenUp}
+			if e.ours.role.Equal(ours.role) {
+				examined = append(examined, e.retried)
+			}
+			for _, digest := range examined {
+				if digest != "" && digest != rejected.Unknown && !slices.Contains(digests[p.publisher], digest) {
+					digests[p.publisher] = append(digests[p.publisher], digest)
+				}
 			}
 		}
 	}
@@ -142,7 +151,8 @@ func (r *Repairer) appliedOf(publisher peer.ID) (_ applied, keeps bool) {
 	}
 	at := st.ProgressSummary(publisher)
 	_, reprocessing, _ := st.Revisit(publisher) // examine reports an unreadable store
-	return applied{at.Mark.Ad, at.AppliedCount, rejected.Of(st).Digest(publisher), role.Time, reprocessing}, true
+	holds := role.Role == store.RoleHolder
+	return applied{at.Mark.Ad, at.AppliedCount, rejected.Of(st).Digest(publisher), role.Time, holds, reprocessing}, true
 }
 
 // examine looks up a member's failures for one publisher. After an error, it returns the previous examination.
@@ -161,6 +171,9 @@ func (r *Repairer) examine(ctx context.Context, m *member, theirs failure, ours 
 		return previous, err
 	}
 	e := examination{theirs: theirs, ours: ours, givenUp: list.GivenUp}
+	if ours.holds {
+		e.retried = list.Retried
+	}
 	if slices.Contains(role.OffChainParts, previous.name) {
 		e.keys, e.name = previous.keys, previous.name
 	}

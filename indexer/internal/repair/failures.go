@@ -55,11 +55,7 @@ func (f *failureFeed) update() error {
 		if err != nil {
 			return err
 		}
-		one := failure{Publisher: a.Publisher, GivenUp: tally.Digest(a.Publisher)}
-		if len(retried) > 0 {
-			sum := sha256.Sum256(bytes.Join(retried, nil))
-			one.Retried = hex.EncodeToString(sum[:8])
-		}
+		one := failure{Publisher: a.Publisher, GivenUp: tally.Digest(a.Publisher), Retried: digestOf(retried)}
 		if one.GivenUp != "" || one.Retried != "" {
 			all = append(all, one)
 		}
@@ -97,5 +93,26 @@ func (f *failureFeed) retriedAds(publisher peer.ID) (keys [][]byte, err error) {
 func (f *failureFeed) list(publisher peer.ID) (failedAds, error) {
 	keys, digest := rejected.Of(f.store).GivenUp(publisher)
 	retried, err := f.retriedAds(publisher)
-	return failedAds{GivenUp: digest, Keys: append(keys, retried...)}, err
+	return failedAds{GivenUp: digest, Retried: digestOf(retried), Keys: append(keys, retried...)}, err
+}
+
+// digestOf returns the digest of the keys of retried advertisements, or "" if there are none.
+func digestOf(keys [][]byte) string {
+	if len(keys) == 0 {
+		return ""
+	}
+	sum := sha256.Sum256(bytes.Join(keys, nil))
+	return hex.EncodeToString(sum[:8])
+}
+
+// Retried returns the value of admin.PublisherRole.Retried.
+func (r *Repairer) Retried(role store.RoleState) string {
+	if role.Pending == 0 || role.Pending > maxRetried || role.Walks > 0 || role.Behind || role.Filling || role.LastError == "" {
+		return ""
+	}
+	keys, err := r.failed.retriedAds(role.Publisher)
+	if err != nil || len(keys) != role.Pending { // health reports an unreadable store
+		return ""
+	}
+	return digestOf(keys)
 }

@@ -84,6 +84,7 @@ func byPublisher(a, b failure) int { return cmp.Compare(a.Publisher, b.Publisher
 // failedAds is the response of failedPath.
 type failedAds struct {
 	GivenUp string
+	Retried string   `json:",omitempty"`
 	Keys    [][]byte // ledger keys of the advertisements that it has given up or still retries
 }
 

@@ -101,6 +101,7 @@ func (k *Keeper) Roles(ctx context.Context, version string) (*admin.Roles, error
 		role.IndexSeconds = max(k.cfg.Lag.Of(st.Publisher).Seconds(), k.cfg.Ingester.IndexSeconds(st.Publisher))
 		if k.cfg.Repairer != nil {
 			role.GivenUp, role.Compared = rejected.Of(k.cfg.Store).Digest(st.Publisher), compared[st.Publisher]
+			role.Retried = k.cfg.Repairer.Retried(st)
 		}
 		if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
 			k.addUnfetched(&role)

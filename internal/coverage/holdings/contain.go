@@ -128,7 +128,7 @@ func (c comparison) chainReplicas(limit int) int {
 func (c comparison) part(r *Replica) Part {
 	p := r.part(max(c.needed.Height, c.needed.Top))
 	p.Height = max(p.Height, c.height(r))
-	p.Empty = p.Empty || !c.onSameBranch(r)
+	p.Empty = p.Empty && !c.hasAllItCan(r) || !c.onSameBranch(r)
 	return p
 }
 
@@ -137,7 +137,16 @@ func (c comparison) height(r *Replica) uint64 {
 	if (c.scope == ConfirmedContent || c.scope == FinalContent) && r.Mark != "" && r.Mark == c.needed.Mark {
 		return max(r.Height, c.needed.Height)
 	}
+	if c.hasAllItCan(r) {
+		return r.Height + r.Above + r.RetriedAds
+	}
 	return r.Height
+}
+
+// hasAllItCan reports whether r lacks only advertisements that needed has looked up. needed has none of them, or reports them as
+// off-chain content. A holder's checkpoint passes those advertisements, so it would otherwise stay ahead of r.
+func (c comparison) hasAllItCan(r *Replica) bool {
+	return c.scope == AllContent && r.Retried != "" && r.ingests() && slices.Contains(c.needed.Compared, r.Retried)
 }
 
 // successors counts the other indexers that ingest the chain, and have applied as many advertisements as needed has.
@@ -183,6 +192,8 @@ func (c comparison) objection(r *Replica) Cause {
 		return Unknown
 	case n.Compares && !n.hasCompared(r.GivenUp):
 		return Uncompared
+	case c.hasAllItCan(r) && c.height(r) >= n.Height+n.Above:
+		return None
 	case r.Loose && r.Stalled && r.Above < n.Height+n.Above:
 		return Behind // its height is 0, so comparing heights does not show the difference
 	case n.Above > 0 && r.ingests() && !r.Plain && r.Height+r.Above < n.Height+n.Above:

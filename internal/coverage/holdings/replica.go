@@ -33,6 +33,9 @@ type Replica struct {
 	GivenUp  string
 	Compared []string
 	Compares bool
+	// Retried is the same as in admin.PublisherRole. If it is set, RetriedAds is the number of those advertisements.
+	Retried    string
+	RetriedAds uint64
 }
 
 // ReplicasOf returns one Replica for each publisher in a coverage report.
