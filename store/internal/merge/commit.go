@@ -235,17 +235,24 @@ func (m *merge) finishTail(p *plan) error {
 
 // endSkipped ends the request for the ads that were skipped during a freeze or after a handoff, if the merge has supplied them all.
 func (m *merge) endSkipped(p *plan) error {
-	if p.checkpoint == nil || !p.expected.Takes || !p.before.Revisit.Skipped {
+	if !p.expected.Takes || !p.before.Revisit.Skipped {
 		return nil
 	}
+	complete := p.floor // the target has all content up to this position
+	if p.checkpoint != nil {
+		complete = p.checkpoint.pos
+	} else if before := p.before.Progress; p.floor != before.Mark.Pos || before.Again > 0 {
+		return nil // some skipped ads are not in the tail
+	}
 	var done []bulk.ChainAd
-	for _, row := range p.layout.above(p.checkpoint.pos) {
+	for _, row := range p.layout.above(complete) {
 		if row.done {
 			done = append(done, m.chainAd(row))
 		}
 	}
 	steps, err := m.stepsOf(p, done)
-	if err != nil || slices.ContainsFunc(steps, func(s step) bool { return s.own == rows.SkippedFrozen || s.own == rows.Pending }) {
+	lacksContent := func(s step) bool { return !s.known || s.own == rows.SkippedFrozen || s.own == rows.Pending }
+	if err != nil || slices.ContainsFunc(steps, lacksContent) {
 		return err
 	}
 	return m.update(p, func(t *state.Tx) error {

@@ -99,6 +99,29 @@ func TestMergeAppliesOnlyRemovalsToAFrozenStore(t *testing.T) {
 	target.verify()
 }
 
+// A restart freezes the store, which then assumes that it has skipped the ads above its mark.
+func TestMergeOfTheTailCompletesAnUnfrozenStore(t *testing.T) {
+	chain := newChain(change{add, 0}, change{add, 1}, change{add, 2}, change{add, 3})
+	source, target := newReplica(t, chain), newReplica(t, chain)
+	for missing, r := range map[int]*replica{1: source, 2: target} {
+		r.walk(3, len(chain))
+		index := -1
+		r.applyPending(func() bool {
+			index++
+			return index != missing
+		})
+	}
+	target.must(target.Freeze(testTime))
+	target.must(target.Unfreeze())
+
+	target.merge(source, true)
+	target.check(map[int]bool{0: true, 1: true, 2: true, 3: true})
+	if _, pending, _ := target.Revisit(publisher); pending || target.summary().Stand != chain[3].cid {
+		t.Errorf("got %+v and a reprocessing request (%v), want a complete replica", target.summary(), pending)
+	}
+	target.verify()
+}
+
 func TestMergeLeavesDifferentBranchesAlone(t *testing.T) {
 	older := newChain(change{add, 0}, change{add, 1})
 	newer := append(slices.Clone(older[:1]), testAd{change: change{remove, 0}, cid: cidOf("other branch")})
