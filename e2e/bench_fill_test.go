@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/ipfs/go-cid"
@@ -16,13 +17,24 @@ import (
 const (
 	// fillAd is how many multihashes an ad has that fills a store.
 	fillAd = 1_000_000
+	// fillChunk is the number of multihashes in each call to Put.
+	fillChunk = 16 << 10
 	// fillSample: one of so many that were put is looked up.
 	fillSample = 997
 )
 
 // fillStore puts n multihashes of a provider into the store of an indexer that does not run,
 // which takes a fraction of the time that it takes over HTTP. It returns one in oneIn of them.
-func fillStore(t *testing.T, data, secretFile string, provider peer.ID, node, n, oneIn int) (sample []multihash.Multihash) {
+func fillStore(t *testing.T, data, secretFile string, provider peer.ID, node, n, oneIn int) []multihash.Multihash {
+	t.Helper()
+	sample, _ := fillChain(t, data, secretFile, "fills stores", provider, node, n, oneIn)
+	return sample
+}
+
+// fillChain is like fillStore, but for a given publisher. It also returns the last advertisement, from which the chain can continue.
+func fillChain(
+	t *testing.T, data, secretFile string, publisher, provider peer.ID, node, n, oneIn int,
+) (sample []multihash.Multihash, head cid.Cid) {
 	t.Helper()
 	secret, err := os.ReadFile(secretFile)
 	if err != nil { // the first indexer is not there yet
@@ -35,28 +47,21 @@ func fillStore(t *testing.T, data, secretFile string, provider peer.ID, node, n,
 	if err != nil {
 		t.Fatal(err)
 	}
-	numbered := func(k int) multihash.Multihash {
-		mh := make(multihash.Multihash, 34)
-		mh[0], mh[1] = multihash.SHA2_256, 32
-		for i := range 4 {
-			binary.LittleEndian.PutUint64(mh[2+8*i:], splitMix(uint64(node)<<40|uint64(4*k+i)))
-		}
-		return mh
-	}
-	publisher, prev := peer.ID("fills stores"), store.AdRef{}
+	// Put does not retain its argument, so all chunks share one buffer.
+	buffer := make([]multihash.Multihash, fillChunk)
+	var prev store.AdRef
 	for first := 0; first < n; first += fillAd {
-		ad := store.AdRef{Ad: cid.NewCidV1(cid.DagJSON, numbered(1<<35+first)), Prev: prev.Ad, Pos: prev.Pos + 1}
+		ad := store.AdRef{Ad: cid.NewCidV1(cid.DagJSON, appendNumbered(nil, node, 1<<35+first)), Prev: prev.Ad, Pos: prev.Pos + 1}
 		w, err := s.Begin(store.Ad{AdRef: ad, Publisher: publisher, Provider: provider, ContextID: ad.Ad.Bytes(), Metadata: bitswap})
 		if err != nil {
 			t.Fatal(err)
 		}
-		const chunk = 16 << 10
-		for from := first; from < min(first+fillAd, n); from += chunk {
-			mhs := make([]multihash.Multihash, 0, chunk)
-			for k := from; k < min(from+chunk, first+fillAd, n); k++ {
-				mhs = append(mhs, numbered(k))
-				if k%oneIn == 0 {
-					sample = append(sample, mhs[len(mhs)-1])
+		for from, end := first, min(first+fillAd, n); from < end; from += fillChunk {
+			mhs := buffer[:min(fillChunk, end-from)]
+			for i := range mhs {
+				mhs[i] = appendNumbered(mhs[i][:0], node, from+i)
+				if (from+i)%oneIn == 0 {
+					sample = append(sample, slices.Clone(mhs[i]))
 				}
 			}
 			if err := w.Put(mhs); err != nil {
@@ -71,7 +76,16 @@ func fillStore(t *testing.T, data, secretFile string, provider peer.ID, node, n,
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	return sample
+	return sample, prev.Ad
+}
+
+// appendNumbered appends a node's k-th multihash to dst.
+func appendNumbered(dst multihash.Multihash, node, k int) multihash.Multihash {
+	dst = append(dst, multihash.SHA2_256, 32)
+	for i := range 4 {
+		dst = binary.LittleEndian.AppendUint64(dst, splitMix(uint64(node)<<40|uint64(4*k+i)))
+	}
+	return dst
 }
 
 // splitMix is the n-th output of SplitMix64 (Steele, Lea and Flood 2014).

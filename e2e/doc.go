@@ -42,5 +42,6 @@
 // # Benchmarks
 //
 // SIGNPOST_BENCH=1 enables the benchmarks, which produce the figures in doc/reference/benchmarks.md. SIGNPOST_BENCH_CASES
-// selects the cases of TestBenchWholeWay, and SIGNPOST_BENCH_POOL selects the pool sizes.
+// selects the cases of TestBenchWholeWay, and SIGNPOST_BENCH_POOL selects the pool sizes. SIGNPOST_BENCH_REPAIR_MHS sets the
+// size of the index in TestBenchRepair.
 package e2e

@@ -1,0 +1,333 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/signpost-index/signpost/store"
+)
+
+const (
+	// A replica misses repairAds advertisements, with repairAdSize multihashes each.
+	repairAds    = 100
+	repairAdSize = 1000
+	// repairLimit is how long the benchmark waits for a repair.
+	repairLimit = 20 * time.Minute
+
+	// Each connection sends a lookup every repairConns milliseconds, so the rate is 1,000 per second. With this many connections,
+	// a short stall does not reduce the rate.
+	repairConns = 64
+	// repairWindow is the duration of each latency measurement, except those that last as long as a repair.
+	repairWindow = 20 * time.Second
+	warmUpWindow = 3 * time.Second
+
+	// An indexer logs these messages after a repair from recent blocks, after a merge, and after a pass of the scrub.
+	recentFetched = "fetched ads from another replica"
+	mergeFinished = "merged another replica"
+	scrubFinished = "scrubbed the store"
+)
+
+// TestBenchRepair measures what repairs and scrubs cost in a pool of two replicas. It runs only with SIGNPOST_BENCH=1.
+// SIGNPOST_BENCH_REPAIR_MHS is the number of multihashes in each replica.
+//
+// A recent difference should be repaired within 30 s, and neither a merge nor a scrub should more than double the p99 of lookups.
+// These figures depend on the machine, so the benchmark only reports them.
+func TestBenchRepair(t *testing.T) {
+	if os.Getenv("SIGNPOST_BENCH") != "1" {
+		t.Skip("SIGNPOST_BENCH=1 is not set")
+	}
+	mhs, err := strconv.Atoi(envOr("SIGNPOST_BENCH_REPAIR_MHS", "2000000"))
+	if err != nil || mhs < 1 {
+		t.Fatal("SIGNPOST_BENCH_REPAIR_MHS: want a positive number")
+	}
+	b := startRepairBench(t, mhs)
+	defer func() { t.Logf("%d multihashes in each replica:\n%s", mhs, &b.table) }()
+	b.measureRecent()
+	b.measureScrub()
+	b.measureMerge()
+}
+
+// repairBench is a pool of two indexers with equal stores. The target misses advertisements, and gets them from the source.
+type repairBench struct {
+	*pool
+	t              *testing.T
+	source, target *indexer
+	daemons        []*process
+	load           load
+	table          sideTable
+}
+
+func startRepairBench(t *testing.T, mhs int) *repairBench {
+	began := time.Now()
+	b := &repairBench{pool: &pool{dir: workDir(t)}, t: t}
+	secret := filepath.Join(b.dir, "secret")
+	sourceDir, targetDir := filepath.Join(b.dir, "source"), filepath.Join(b.dir, "target")
+	large := newLedger(t, "large")
+	sample, head := fillChain(t, sourceDir, secret, large.id, large.id, 0, mhs, max(1, mhs/100_000))
+	t.Logf("filled a store in %v", time.Since(began).Round(time.Millisecond))
+	compactStore(t, sourceDir, secret)
+	if err := os.CopyFS(filepath.Join(targetDir, "store"), os.DirFS(filepath.Join(sourceDir, "store"))); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(holdInCache(t, sourceDir, targetDir))
+	debug.FreeOSMemory()
+	t.Logf("built two stores of %d MB in %v", diskUse(t, sourceDir)/1e6, time.Since(began).Round(time.Millisecond))
+
+	flags := []string{"--assigned-only", "--index-secret", secret, "--store-memory", "1GiB", "--away-for", "10s"}
+	b.source, b.target = startIndexer(t, b.dir, "source", flags...), startIndexer(t, b.dir, "target", flags...)
+	b.indexers = []*indexer{b.source, b.target}
+	b.file = writePool(t, b.dir, b.indexers...)
+	b.startAssigner(t, freeAddr(t), "--replication", "2", "--poll-interval", "2s")
+	// Without filters, every lookup reaches the indexers, and no restart causes a scan for a new filter.
+	frontend := spawn(t, b.dir, "frontend", "frontend", "--listen", anyPort, "--assigner", b.announce, "--filter-memory", "0")
+	b.frontend = frontend.ready().HTTP
+	b.daemons = []*process{b.source.process, b.target.process, b.assigner, frontend}
+	b.load = load{
+		addr: hostport(b.frontend), conns: repairConns, every: repairConns * time.Millisecond,
+		hits: 0.5, stocks: []stock{{large.id, sample}},
+	}
+
+	// The large chain needs one real advertisement, because lookups return only providers that have addresses. The other publishers
+	// outnumber those that die later, so that the indexers do not suspect their own network.
+	large.head = head
+	healthy := []*ledger{large, newLedger(t, "small 1"), newLedger(t, "small 2")}
+	for _, publisher := range healthy {
+		publisher.publish(1)
+		publisher.announce(b.announce)
+	}
+	b.twoCopies(t, healthy)
+	b.awaitSteady()
+	return b
+}
+
+// compactStore compacts the store of an indexer that does not run.
+func compactStore(t *testing.T, data, secretFile string) {
+	secret, err := os.ReadFile(secretFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := store.Open(store.Config{Dir: filepath.Join(data, "store"), Secret: secret, MemoryBytes: 2 << 30})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(s.Compact(t.Context()), s.Close()); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// measureRecent measures a repair from the source's recent blocks, without lookups.
+func (b *repairBench) measureRecent() {
+	idle := b.startCosts("idle pool")
+	<-time.After(5 * time.Second)
+	idle()
+
+	missed := b.missAds("recent")
+	b.target.restart()
+	done := b.startCosts("recent difference")
+	b.awaitRepair(missed, func() {})
+	done()
+	missed.want.mustFind(b.t, b.target.Find, "after the repair")
+	b.awaitSteady()
+	if !strings.Contains(b.target.log(), recentFetched) {
+		b.t.Errorf("the target did not log %q, so the repair did not use the recent blocks", recentFetched)
+	}
+}
+
+// measureScrub measures lookups while both indexers scrub continuously.
+func (b *repairBench) measureScrub() {
+	before := b.measureWindow("before the scrub")
+	b.restartBoth("--scrub-interval", "1s")
+	during := b.measureWindow("during the scrub")
+	progress, _ := os.ReadFile(filepath.Join(b.source.dir, "damage.json")) // if it is unreadable, the check below needs the log
+	if !strings.Contains(string(progress), "Cursor") && !strings.Contains(b.source.log(), scrubFinished) {
+		b.t.Error("the source has neither started nor finished a scrub")
+	}
+	b.restartBoth("--scrub-interval", "0") // with any other interval, the pass would continue
+	b.addRatios("scrub", before, during, b.measureWindow("after the scrub"))
+}
+
+// measureMerge measures the repair of a difference that is in no recent blocks, and lookups during that merge.
+func (b *repairBench) measureMerge() {
+	before := b.measureWindow("before the merge")
+	missed := b.missAds("old")
+	b.source.stop()
+	if err := os.RemoveAll(filepath.Join(b.source.dir, "recent")); err != nil {
+		b.t.Fatal(err)
+	}
+	b.source.restart()
+	eventually(b.t, "the source is healthy", func() error { return checkHealthy(b.source.Find) })
+
+	b.target.restart()
+	done := b.startCosts("old difference, with lookups")
+	stop, merging := b.startLookups("until the merge starts"), false
+	b.awaitRepair(missed, func() {
+		if !merging && b.targetIsCopying() {
+			stop()
+			stop, merging = b.startLookups("during the merge"), true
+		}
+	})
+	during := stop()
+	done()
+	missed.want.mustFind(b.t, b.target.Find, "after the repair")
+	if !merging {
+		b.t.Fatal("the target has not merged, or has finished between two polls; try more multihashes")
+	}
+	b.awaitSteady()
+	if !strings.Contains(b.target.log(), mergeFinished) {
+		b.t.Errorf("the target did not log %q, so the repair was no merge", mergeFinished)
+	}
+	b.addRatios("merge", before, during, b.measureWindow("after the merge"))
+}
+
+// missAds kills the target, and returns a publisher that has added repairAds advertisements since then, and has died.
+func (b *repairBench) missAds(name string) *ledger {
+	missed := newLedger(b.t, name)
+	missed.publish(repairAdSize)
+	missed.announce(b.announce)
+	b.twoCopies(b.t, []*ledger{missed})
+	b.target.kill()
+	for range repairAds {
+		missed.publish(repairAdSize)
+	}
+	missed.announce(b.source.Ingest)
+	untilDone(b.t, b.source.Ingest, missed.chain)
+	missed.leave()
+	return missed
+}
+
+// awaitRepair returns when the target finds a multihash of each advertisement, and runs no copy. It calls poll every 50 ms.
+func (b *repairBench) awaitRepair(missed *ledger, poll func()) {
+	began := time.Now()
+	for waiting := missed.ads; ; <-time.After(pollEvery) {
+		for len(waiting) > 0 && b.targetFinds(missed, waiting[0]) {
+			waiting = waiting[1:]
+		}
+		poll()
+		if len(waiting) == 0 && !b.targetIsCopying() {
+			return
+		}
+		if time.Since(began) > repairLimit {
+			b.t.Fatalf("the repair has not finished after %v; the target lacks up to %d advertisements", repairLimit, len(waiting))
+		}
+	}
+}
+
+func (b *repairBench) targetFinds(missed *ledger, ad ledgerAd) bool {
+	found, err := missed.foundOn(b.target, ad.mhs[len(ad.mhs)-1:])
+	if err != nil && !errors.Is(err, errUndecided) {
+		b.t.Fatal(err)
+	}
+	return found
+}
+
+func (b *repairBench) targetIsCopying() bool {
+	node, err := b.target.api().Node(b.t.Context())
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	return len(node.Copies) > 0
+}
+
+// restartBoth restarts the indexers with additional flags.
+func (b *repairBench) restartBoth(flags ...string) {
+	for _, ix := range b.indexers {
+		ix.kill()
+		ix.extra = append(ix.extra, flags...)
+		ix.restart()
+	}
+	b.awaitSteady()
+}
+
+// awaitSteady waits until the pool is healthy, and has answered all lookups of a short warm-up completely.
+func (b *repairBench) awaitSteady() {
+	eventually(b.t, "the pool is steady", func() error {
+		if err := errors.Join(checkHealthy(b.source.Find), checkHealthy(b.target.Find), b.checkSurvival(b.t)); err != nil {
+			return err
+		}
+		if err := miss(b.frontend, multihashes("absent", 1)[0], http.StatusNotFound, ""); err != nil {
+			return err
+		}
+		f, err := b.load.run(warmUpWindow)
+		if err != nil {
+			b.t.Fatal(err)
+		}
+		if f.undecided > 0 {
+			return fmt.Errorf("%d answers were 503 or partial", f.undecided)
+		}
+		return nil
+	})
+}
+
+// startCosts returns a function that records the elapsed time and each daemon's CPU time since the call.
+func (b *repairBench) startCosts(name string) (done func()) {
+	began := time.Now()
+	var before []time.Duration
+	for _, p := range b.daemons {
+		before = append(before, cpuTime(b.t, p))
+	}
+	return func() {
+		b.table.add(name+": elapsed, s", sideThis, time.Since(began).Seconds())
+		for n, p := range b.daemons {
+			b.table.add(name+": CPU time of the "+p.name+", s", sideThis, (cpuTime(b.t, p) - before[n]).Seconds())
+		}
+	}
+}
+
+// startLookups starts the load. stop ends it, and records its figures.
+func (b *repairBench) startLookups(name string) (stop func() loadFigures) {
+	l := b.load
+	l.seed, l.stop = name, new(atomic.Bool)
+	var f loadFigures
+	var err error
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		f, err = l.run(repairLimit)
+	}()
+	b.t.Cleanup(func() {
+		l.stop.Store(true)
+		<-ended
+	})
+	began, sourceCPU := time.Now(), cpuTime(b.t, b.source.process)
+	return func() loadFigures {
+		<-time.After(time.Until(began.Add(l.every))) // each connection sends at least one lookup
+		l.stop.Store(true)
+		<-ended
+		if err != nil {
+			b.t.Fatalf("lookups %s: %v", name, err)
+		}
+		sourceCPU = cpuTime(b.t, b.source.process) - sourceCPU
+		b.table.add(name+": elapsed, s", sideThis, f.elapsed.Seconds())
+		b.table.add(name+": CPU time of the source, s", sideThis, sourceCPU.Seconds())
+		b.table.add(name+": lookups", sideThis, float64(len(f.took)))
+		b.table.add(name+": lookups that were 503 or partial", sideThis, float64(f.undecided))
+		b.table.add(name+": p50, ms", sideThis, milliseconds(f.at(0.5)))
+		b.table.add(name+": p99, ms", sideThis, milliseconds(f.at(0.99)))
+		return f
+	}
+}
+
+func (b *repairBench) measureWindow(name string) loadFigures {
+	stop := b.startLookups(name)
+	<-time.After(repairWindow)
+	return stop()
+}
+
+// addRatios compares the latencies during some work with both baselines. The difference between the two ratios shows the noise.
+func (b *repairBench) addRatios(work string, before, during, after loadFigures) {
+	for _, percent := range []float64{50, 99} {
+		row := fmt.Sprintf("**p%v during the %s**, relative to ", percent, work)
+		share := percent / 100
+		b.table.add(row+"before", sideThis, float64(during.at(share))/float64(before.at(share)))
+		b.table.add(row+"after", sideThis, float64(during.at(share))/float64(after.at(share)))
+	}
+}
