@@ -19,6 +19,8 @@ OTHER   ?=
 FLAGS   ?=
 # The commit that rollback goes back to: a release with the previous store format.
 OLDER   ?= 50c7eec
+# The commit that upgrade starts from: a release that does not repair replicas.
+FROM    ?= b0803ca
 # The store benchmarks of bench and bench-long, as KIND/SIZE[/MEMORY[/WRITERS]].
 # Each case runs in its own process, and in its own directory below TMPDIR.
 BENCH_CASES      ?= store/1M plain/1M store/20M plain/20M ads10/200k ads100/50k
@@ -37,7 +39,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist deb image release units chart help build test test-all modules std quick unit race checks simulator histories processes lint tidy fuzz bench side-by-side rollback bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist deb image release units chart help build test test-all modules std quick unit race checks simulator histories processes lint tidy fuzz bench side-by-side rollback upgrade bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -202,12 +204,21 @@ ifneq ($(OTHER),)
 endif
 	bin/bench/sidebyside -bin bin/bench $(if $(OTHER),-other bin/bench/signpost-other) $(FLAGS)
 
+# build-older builds bin/signpost-older from the commit in its argument.
+define build-older
+@git cat-file -e '$(1)^{commit}' || { echo 'this clone lacks commit $(1): run git fetch --unshallow'; exit 1; }
+rm -rf bin/older && mkdir -p bin/older && git archive $(1) | tar -x -C bin/older
+cd bin/older && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../signpost-older ./cmd/signpost
+rm -rf bin/older
+endef
+
 rollback: ## test rolling a pool back to the commit OLDER, as doc/manual/upgrade.md describes
-	@git cat-file -e '$(OLDER)^{commit}' || { echo 'this clone lacks commit $(OLDER): run git fetch --unshallow'; exit 1; }
-	rm -rf bin/older && mkdir -p bin/older && git archive $(OLDER) | tar -x -C bin/older
-	cd bin/older && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../signpost-older ./cmd/signpost
-	rm -rf bin/older
+	$(call build-older,$(OLDER))
 	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -C e2e -count 1 -parallel 4 -run '^TestRollback'
+
+upgrade: ## test upgrading pools of the commit FROM whose replicas differ, and their repair
+	$(call build-older,$(FROM))
+	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -C e2e -count 1 -timeout 30m -parallel 6 -run '^TestUpgradeRepairsReplicas$$'
 
 bench-long: ## benchmark stores of 200M and 1e9 multihashes; prints the required resources first
 	$(GO) test -count 1 -timeout 0 -run '^TestFigures$$' -v ./store -figures '$(BENCH_LONG_CASES)'

@@ -5,11 +5,11 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
-// olderEnv names a binary that cannot open the current store format. make rollback builds one.
+// olderEnv names an older binary. make rollback builds one that cannot open the current store format, and make upgrade builds one
+// that does not repair replicas.
 const olderEnv = "SIGNPOST_OLDER_BINARY"
 
 // rollback follows "Go back to an older store format" in doc/manual/upgrade.md.
@@ -73,14 +73,7 @@ func (r *rollback) addOlder(name string) {
 	ix.readyLine = ix.ready()
 	r.indexers = append(r.indexers, ix)
 	writePool(r.t, r.dir, r.indexers...)
-	eventually(r.t, "the older indexer is active", func() error {
-		for line := range strings.Lines(r.command(r.t, "list", "--wide").stdout) {
-			if strings.Contains(line, ix.ID) && strings.Contains(line, "active") {
-				return nil
-			}
-		}
-		return fmt.Errorf("pool list does not show %s as active", ix.ID)
-	})
+	eventually(r.t, "the older indexer is active", func() error { return r.checkActive(r.t, ix) })
 }
 
 // removable is the check that operators repeat while an indexer drains.

@@ -1,0 +1,273 @@
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/api/find"
+)
+
+const (
+	auditEvery       = 40 * time.Millisecond // between two lookups
+	auditReportEvery = 500 * time.Millisecond
+	// Each healthy publisher adds an advertisement every healthyPublishers * auditPublishEvery.
+	auditPublishEvery = time.Second
+	healthyPublishers = 3
+)
+
+// auditedContent is the content of one advertisement. Its fields are guarded by auditedLoad.mu.
+type auditedContent struct {
+	name     string
+	mhs      []multihash.Multihash
+	versions []holding // all that were published
+	addition cid.Cid
+	removal  cid.Cid // undefined until the removal is published
+	// Lookups that are sent before excusedUntil may return the content despite its removal, because the older pool did.
+	excusedUntil time.Time
+}
+
+// auditedLoad publishes to a pool, and compares the answers of its frontend with what that frontend has reported as indexed.
+type auditedLoad struct {
+	t    *testing.T
+	pool *pool
+	// stopPublishing returns the healthy publishers.
+	stopPublishing func() []*ledger
+
+	mu       sync.Mutex
+	dead     []*auditedContent // of the publishers that were passed to track
+	live     []*auditedContent
+	reported map[cid.Cid]time.Time // zero until the frontend reports the advertisement as indexed
+	streak   int                   // consecutive lookups with a complete answer
+
+	// These fields describe the current phase.
+	began           time.Time
+	lookups, failed int
+	wrong           map[string]int // the number of times that each wrong answer was given
+}
+
+func startAuditedLoad(t *testing.T, p *pool) *auditedLoad {
+	l := &auditedLoad{t: t, pool: p, reported: make(map[cid.Cid]time.Time), began: time.Now(), wrong: make(map[string]int)}
+	var publishers []*ledger
+	for n := range healthyPublishers {
+		publishers = append(publishers, newLedger(t, fmt.Sprint("healthy ", n)))
+	}
+	turn := 0
+	stop := callEvery(t, auditPublishEvery, func(ctx context.Context) {
+		l.extend(ctx, publishers[turn%len(publishers)])
+		turn++
+	})
+	l.stopPublishing = func() []*ledger {
+		stop()
+		return publishers
+	}
+	callEvery(t, auditReportEvery, func(context.Context) { l.pollReports() })
+	callEvery(t, auditEvery, func(context.Context) { l.lookUp(l.pick()) })
+	return l
+}
+
+// callEvery calls f periodically in one goroutine, until stop is called or the test ends.
+func callEvery(t *testing.T, interval time.Duration, f func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() {
+		for tick := time.Tick(interval); ctx.Err() == nil; <-tick {
+			f(ctx)
+		}
+	})
+	stop = func() {
+		cancel()
+		running.Wait()
+	}
+	t.Cleanup(stop)
+	return stop
+}
+
+// extend adds an advertisement to a healthy publisher's chain. Every third one is a removal.
+func (l *auditedLoad) extend(ctx context.Context, b *ledger) {
+	l.mu.Lock() // no lookup may be judged between the publication and its record
+	if len(b.ads)%3 == 2 {
+		b.withdrawOldest()
+	} else {
+		b.publish(8)
+	}
+	l.live = l.record(l.live, b, b.ads[len(b.ads)-1])
+	l.mu.Unlock()
+	_ = announce.NewSender(client).Send(ctx, l.pool.announce, b.announced()) // if the assigner is down, the next announce includes it
+}
+
+// track adds the content of a dead publisher. Removed content that the frontend returns now is excused until endExcuses is called.
+func (l *auditedLoad) track(b *ledger) {
+	var list []*auditedContent
+	l.mu.Lock()
+	for _, ad := range b.ads {
+		list = l.record(list, b, ad)
+	}
+	l.mu.Unlock()
+	for _, c := range list {
+		eventually(l.t, "a complete answer for "+c.name, func() error {
+			got, err := findJSON(l.pool.frontend, raw(c.mhs[0]))
+			if c.removal.Defined() && len(got) > 0 {
+				c.excusedUntil = time.Now().Add(time.Hour)
+			}
+			return err
+		})
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.dead = append(l.dead, list...)
+}
+
+// record applies an advertisement to a list of content, and returns the list. The caller must hold l.mu.
+func (l *auditedLoad) record(list []*auditedContent, b *ledger, ad ledgerAd) []*auditedContent {
+	l.reported[ad.cid] = time.Time{}
+	name := fmt.Sprintf("%s of %s", ad.name, b.id)
+	if len(ad.mhs) == 0 {
+		removed := slices.IndexFunc(list, func(c *auditedContent) bool { return c.name == name })
+		list[removed].removal = ad.cid
+		return list
+	}
+	versions := append([]holding{newHolding(b.id, []byte(ad.name), bitswap)}, b.want[string(ad.mhs[0])]...)
+	return append(list, &auditedContent{name: name, mhs: ad.mhs, versions: versions, addition: ad.cid})
+}
+
+// pollReports asks the frontend about the advertisements that it has not reported yet.
+func (l *auditedLoad) pollReports() {
+	l.mu.Lock()
+	reported := maps.Clone(l.reported)
+	l.mu.Unlock()
+	for ad, at := range reported {
+		if !at.IsZero() {
+			continue
+		}
+		if status, err := getAdStatus(l.pool.frontend, ad); err == nil && status.Indexed {
+			l.mu.Lock()
+			l.reported[ad] = time.Now()
+			l.mu.Unlock()
+		}
+	}
+}
+
+// checkReported returns an error unless the frontend has reported the advertisements as indexed.
+func (l *auditedLoad) checkReported(ads []cid.Cid) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, ad := range ads {
+		if l.reported[ad].IsZero() {
+			return fmt.Errorf("%s is not reported", ad)
+		}
+	}
+	return nil
+}
+
+// endExcuses requires that later lookups do not return the removed content of dead publishers.
+func (l *auditedLoad) endExcuses() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, c := range l.dead {
+		c.excusedUntil = time.Now()
+	}
+}
+
+// pick returns content of a dead publisher, of a healthy one, or of nobody.
+func (l *auditedLoad) pick() *auditedContent {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	newest := l.live[max(len(l.live)-healthyPublishers, 0):]
+	lists := [][]*auditedContent{l.dead, l.dead, l.live, newest, nil}
+	list := lists[rand.IntN(len(lists))]
+	if len(list) == 0 {
+		return &auditedContent{name: "content that was never published", mhs: multihashes(fmt.Sprint("absent ", rand.Uint64()), 1)}
+	}
+	return list[rand.IntN(len(list))]
+}
+
+// lookUpDead looks up all content of the dead publishers once. Random lookups would miss a wrong answer that lasts only a moment.
+func (l *auditedLoad) lookUpDead() {
+	for _, c := range l.dead {
+		l.lookUp(c)
+	}
+}
+
+// lookUp makes one lookup, and records its outcome. A 503 or a partial answer is a failure, but it is not wrong in itself.
+func (l *auditedLoad) lookUp(c *auditedContent) {
+	sent := time.Now()
+	a, err := get(l.pool.frontend+"/multihash/"+c.mhs[rand.IntN(len(c.mhs))].B58String(), asJSON)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.lookups++
+	l.streak++
+	if err != nil || a.status != http.StatusOK && a.status != http.StatusNotFound || a.header.Get(find.HeaderPartial) != "" {
+		l.failed++
+		l.streak = 0
+	}
+	if wrong := l.judge(c, sent, a); wrong != "" {
+		if l.wrong[wrong] == 0 {
+			l.t.Logf("%s: %s", clockTime(sent), wrong)
+		}
+		l.wrong[wrong]++
+	}
+}
+
+// judge returns what is wrong with an answer, or "". The caller must hold l.mu.
+func (l *auditedLoad) judge(c *auditedContent, sent time.Time, a answer) string {
+	wasReported := func(ad cid.Cid) bool { return !l.reported[ad].IsZero() && l.reported[ad].Before(sent) }
+	if a.status == http.StatusNotFound && wasReported(c.addition) && !c.removal.Defined() {
+		return "404 for " + c.name + ", which was reported as indexed"
+	}
+	if a.status != http.StatusOK {
+		return ""
+	}
+	if wasReported(c.removal) && !sent.Before(c.excusedUntil) {
+		return "found " + c.name + ", whose removal was reported"
+	}
+	var r find.Response
+	if json.Unmarshal(a.body, &r) != nil || len(r.MultihashResults) != 1 {
+		return fmt.Sprintf("malformed answer for %s: %s", c.name, a.body)
+	}
+	got, err := holdings(r.MultihashResults[0].ProviderResults)
+	isUnknown := func(h holding) bool { return !slices.Contains(c.versions, h) }
+	if err != nil || len(got) == 0 || slices.ContainsFunc(got, isUnknown) {
+		return fmt.Sprintf("unexpected results for %s: %s", c.name, a.body)
+	}
+	return ""
+}
+
+// expectStreak returns a check that passes once n consecutive lookups after this call have got a complete answer.
+func (l *auditedLoad) expectStreak(n int) func() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.streak = 0
+	return func() error {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.streak < n {
+			return fmt.Errorf("only the last %d lookups got a complete answer, want %d", l.streak, n)
+		}
+		return nil
+	}
+}
+
+// endPhase fails the test for each wrong answer since the previous call.
+func (l *auditedLoad) endPhase(name string) {
+	l.t.Helper()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.t.Logf("%s (%v): %d lookups, %d without a complete answer", name, time.Since(l.began).Round(time.Second), l.lookups, l.failed)
+	for wrong, count := range l.wrong {
+		l.t.Errorf("wrong answer %s, %d times: %s", name, count, wrong)
+	}
+	l.began, l.lookups, l.failed = time.Now(), 0, 0
+	clear(l.wrong)
+}
