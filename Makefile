@@ -234,6 +234,7 @@ soak: tools kubo ## run the long forms of all tests, all unit tests under the ra
 	cd e2e && $(TEST) -count 1 -timeout 1h -run TestScripts ./sim -script 'testdata/slow/*.txt'
 	@$(MAKE) histories
 	@$(MAKE) rollback
+	@$(MAKE) upgrade
 	@$(MAKE) debian
 	@$(MAKE) kubernetes
 

@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ipfs/go-cid"
+
 	"github.com/signpost-index/signpost/api/health"
 )
 
@@ -23,7 +25,7 @@ const (
 )
 
 // TestUpgradeRepairsReplicas upgrades pools of an older binary whose replicas differ, and whose publishers are dead. No answer may
-// be wrong, and the replicas must become equal without an operator.
+// be wrong, except as difference.looksEqual describes, and the replicas must become equal without an operator.
 //
 // Each difference first gets a pool of its own. An indexer with unique content makes all misses inconclusive while it restarts,
 // which would hide a wrong 404 that another difference causes.
@@ -59,7 +61,7 @@ func testUpgradeRepairs(t *testing.T, older string, differences ...difference) {
 	}
 	load.endPhase("before the upgrade")
 
-	p.upgradeAll(load)
+	p.upgradeAll(load, chains)
 
 	upgraded, repaired := time.Now(), true
 	for _, c := range chains {
@@ -130,7 +132,7 @@ func startOlderPool(t *testing.T, older string) *olderPool {
 }
 
 // upgradeAll follows "Install another version" in doc/manual/upgrade.md.
-func (p *olderPool) upgradeAll(load *auditedLoad) {
+func (p *olderPool) upgradeAll(load *auditedLoad, chains []*unequalChain) {
 	replace := func(daemon *process, url string) {
 		daemon.stop()
 		load.lookUpDead()
@@ -142,7 +144,13 @@ func (p *olderPool) upgradeAll(load *auditedLoad) {
 		load.endPhase("during the upgrade of " + daemon.name)
 	}
 	for _, ix := range p.indexers {
+		var overlooked []cid.Cid
+		for _, c := range chains {
+			overlooked = append(overlooked, c.overlookedOn(ix)...)
+		}
+		load.excuseMisses(overlooked)
 		replace(ix.process, ix.Find)
+		load.excuseMisses(nil)
 	}
 	replace(p.frontendProcess, p.frontend)
 	replace(p.assigner, p.announce)

@@ -18,16 +18,19 @@ import (
 type difference struct {
 	name   string
 	create func(c *unequalChain)
+	// looksEqual is true if the older binary reports the same progress for both replicas. Its frontend then returns 404 for the
+	// content that only one of them has, while that indexer restarts. No newer binary needs to be running for that.
+	looksEqual bool
 }
 
 // These functions rely on the older binary in two ways. It tells no indexer of an announce that was sent to another one, and it
 // retries a failed fetch only after a minute, or after an announce.
 var differences = []difference{
-	{"missed", missChanges},
-	{"unfinished", interruptFirstSync},
-	{"gap", interruptFirstWalk},
-	{"skipped", skipAtOneReplica},
-	{"crossed", applyDifferentAds},
+	{name: "missed", create: missChanges},
+	{name: "unfinished", create: interruptFirstSync},
+	{name: "gap", create: interruptFirstWalk},
+	{name: "skipped", create: skipAtOneReplica, looksEqual: true},
+	{name: "crossed", create: applyDifferentAds, looksEqual: true},
 }
 
 // missChanges makes one replica miss two additions, an update and a removal.
@@ -86,6 +89,7 @@ func applyDifferentAds(c *unequalChain) {
 type unequalChain struct {
 	*ledger
 	name          string
+	looksEqual    bool
 	pool          *pool
 	source        *withholder
 	aheadFirst    bool // the upgrade reaches the owner ahead before the owner behind
@@ -95,6 +99,7 @@ type unequalChain struct {
 
 func newUnequalChain(t *testing.T, p *pool, d difference, aheadFirst bool) *unequalChain {
 	c := &unequalChain{name: d.name + ", behind first", pool: p, aheadFirst: aheadFirst, has: make(map[*indexer][]int)}
+	c.looksEqual = d.looksEqual
 	if aheadFirst {
 		c.name = d.name + ", ahead first"
 	}
@@ -194,6 +199,16 @@ func (c *unequalChain) checkReplicas() error {
 func (c *unequalChain) stored() (ads []cid.Cid) {
 	for _, n := range slices.Concat(c.has[c.ahead], c.has[c.behind]) {
 		ads = append(ads, c.ads[n].cid)
+	}
+	return ads
+}
+
+// overlookedOn returns the advertisements that only the given indexer has, if the older frontend cannot know that.
+func (c *unequalChain) overlookedOn(ix *indexer) (ads []cid.Cid) {
+	for _, n := range c.has[ix] {
+		if c.looksEqual && slices.Contains(c.has[c.ahead], n) != slices.Contains(c.has[c.behind], n) {
+			ads = append(ads, c.ads[n].cid)
+		}
 	}
 	return ads
 }

@@ -49,6 +49,7 @@ type auditedLoad struct {
 	dead     []*auditedContent // of the publishers that were passed to track
 	live     []*auditedContent
 	reported map[cid.Cid]time.Time // zero until the frontend reports the advertisement as indexed
+	missable []cid.Cid             // see excuseMisses
 	streak   int                   // consecutive lookups with a complete answer
 
 	// These fields describe the current phase.
@@ -180,6 +181,13 @@ func (l *auditedLoad) endExcuses() {
 	}
 }
 
+// excuseMisses allows 404s for the content of the given advertisements, until the next call.
+func (l *auditedLoad) excuseMisses(ads []cid.Cid) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.missable = ads
+}
+
 // pick returns content of a dead publisher, of a healthy one, or of nobody.
 func (l *auditedLoad) pick() *auditedContent {
 	l.mu.Lock()
@@ -223,7 +231,7 @@ func (l *auditedLoad) lookUp(c *auditedContent) {
 // judge returns what is wrong with an answer, or "". The caller must hold l.mu.
 func (l *auditedLoad) judge(c *auditedContent, sent time.Time, a answer) string {
 	wasReported := func(ad cid.Cid) bool { return !l.reported[ad].IsZero() && l.reported[ad].Before(sent) }
-	if a.status == http.StatusNotFound && wasReported(c.addition) && !c.removal.Defined() {
+	if a.status == http.StatusNotFound && wasReported(c.addition) && !c.removal.Defined() && !slices.Contains(l.missable, c.addition) {
 		return "404 for " + c.name + ", which was reported as indexed"
 	}
 	if a.status != http.StatusOK {
