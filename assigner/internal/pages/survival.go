@@ -270,8 +270,9 @@ func (w *lagWatch) update(members []pool.Seen, now time.Time) (behind []laggard)
 			}
 		}
 	}
-	leading := make(map[peer.ID]progress)
+	leading, owners := make(map[peer.ID]progress), make(map[peer.ID]int)
 	eachOwner(func(_ pool.Seen, role *admin.PublisherRole) {
+		owners[role.Publisher]++
 		best := leading[role.Publisher]
 		if cmp.Or(cmp.Compare(role.Height, best.height), cmp.Compare(role.Above, best.above)) > 0 {
 			leading[role.Publisher] = progressOf(role)
@@ -285,6 +286,9 @@ func (w *lagWatch) update(members []pool.Seen, now time.Time) (behind []laggard)
 	w.lags, w.leads = make(map[ownerKey]lag), leads
 	eachOwner(func(m pool.Seen, role *admin.PublisherRole) {
 		own, leader := progressOf(role), leading[role.Publisher]
+		if role.Unsure && owners[role.Publisher] > 1 {
+			own.above = 0 // it is only an upper bound, so frontends do not count it either
+		}
 		if own.reaches(leader) || leader == (progress{}) {
 			return
 		}

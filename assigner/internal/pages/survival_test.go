@@ -3,7 +3,9 @@ package pages
 import (
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
@@ -27,6 +29,30 @@ func TestSurvivalNeedsReportsThatFrontendsRelyOn(t *testing.T) {
 		got := judgeSurvival(members, 2, intents.Requests{}, nil)
 		if !strings.Contains(got.text, want) || got.survives != (want == "the pool would survive") {
 			t.Errorf("got %+v, want %q", got, want)
+		}
+	}
+}
+
+// Frontends do not rely on an upper bound of what an owner has applied, so that owner must not count as a replica.
+func TestLagWatchDoesNotCountUpperBounds(t *testing.T) {
+	owner := func(id peer.ID, unsure bool) pool.Seen {
+		facts := &pool.Facts{ID: id}
+		facts.SetRoles([]admin.PublisherRole{{Publisher: "p", Role: admin.RoleOwner, Mark: "second", Height: 2, Above: 3, Unsure: unsure}})
+		return pool.Seen{Facts: facts, Up: true}
+	}
+	for _, tc := range []struct {
+		members []pool.Seen
+		want    int
+	}{
+		{[]pool.Seen{owner("a", false), owner("b", false)}, 0},
+		{[]pool.Seen{owner("a", false), owner("b", true)}, 1},
+		{[]pool.Seen{owner("b", true)}, 0},
+	} {
+		var w lagWatch
+		now := time.Now()
+		w.update(tc.members, now)
+		if got := w.update(tc.members, now.Add(behindAfter)); len(got) != tc.want {
+			t.Errorf("got the laggards %v among %d owners, want %d", got, len(tc.members), tc.want)
 		}
 	}
 }
