@@ -159,12 +159,47 @@ func (c comparison) successors() (n int) {
 	return n
 }
 
-// keepsUp compares the advertisements beyond the checkpoint by count, because all owners apply them in the same order.
+// keepsUp compares the advertisements beyond the checkpoint by count, because all owners apply them in the same order. A failed
+// fetch breaks that order, so it also compares the pending advertisements.
 func (c comparison) keepsUp(r *Replica) bool {
 	if r.Plain {
 		return r.Current
 	}
-	return c.applied(r)+r.Tolerance >= Progress(c.needed.CoveredPublisher)
+	return c.applied(r)+r.Tolerance >= Progress(c.needed.CoveredPublisher) && (r.Tolerance > 0 || !c.awaitsAppliedAd(r))
+}
+
+// awaitsAppliedAd reports whether one of r's pending advertisements is certain to be one that needed has applied. That is the case if
+// it is not pending at needed, and cannot be newer than everything that needed has read.
+func (c comparison) awaitsAppliedAd(r *Replica) bool {
+	n := c.needed.CoveredPublisher
+	theirs := pendingAds(n)
+	if n.Above == 0 || n.More || n.Ahead == 0 || len(theirs) != len(n.Gaps) || c.height(r) >= Walked(n) {
+		return false
+	}
+	shared := make(map[string]bool, len(theirs))
+	for _, ad := range theirs {
+		shared[ad] = true
+	}
+	newer := Walked(r.CoveredPublisher) - min(Walked(n), Walked(r.CoveredPublisher))
+	unshared := uint64(0)
+	for i, ad := range pendingAds(r.CoveredPublisher) {
+		if !shared[ad] {
+			unshared++
+		}
+		// The first one directly follows r's checkpoint, which is below needed's newest advertisement.
+		if unshared > newer || unshared > 0 && (i == 0 || shared[ad]) {
+			return true
+		}
+	}
+	return false
+}
+
+// pendingAds returns the pending advertisements that a report lists, oldest first. They follow the unread sections in Gaps.
+func pendingAds(p *admin.CoveredPublisher) []string {
+	if p.Unsure || p.Ahead < p.Above {
+		return nil
+	}
+	return p.Gaps[uint64(len(p.Gaps))-min(p.Ahead-p.Above, uint64(len(p.Gaps))):]
 }
 
 // applied returns a lower bound of the number of advertisements that r has applied.
