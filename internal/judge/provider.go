@@ -35,9 +35,9 @@ func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 	}
 	confirmed, top := highestConfirmed(replicas)
 	switch {
-	case top == 0:
+	case top == 0 && (len(replicas) == 0 || len(others) == 0):
 		// No replica reports a checkpoint, so keep the newest record unchanged.
-	case confirmed.Height == top && !merged.FrozenAtTime.IsZero():
+	case top > 0 && confirmed.Height == top && !merged.FrozenAtTime.IsZero():
 		// Keep the frozen indexer's record unchanged. Its LastAdvertisement is the last ad that the indexer processed,
 		// and its FrozenAt is the last ad whose content the indexer stored.
 	case confirmed.Height == 0 && len(others) > 0:
@@ -45,6 +45,9 @@ func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 		previous := slices.MaxFunc(others, Newer)
 		merged.LastAdvertisement, merged.LastAdvertisementTime = previous.LastAdvertisement, previous.LastAdvertisementTime
 		merged.FrozenAt, merged.FrozenAtTime = previous.FrozenAt, previous.FrozenAtTime
+		if !previous.FrozenAtTime.IsZero() {
+			merged.LastAdvertisement = previous.FrozenAt // it has skipped the content of later advertisements
+		}
 	default:
 		merged.LastAdvertisement, merged.LastAdvertisementTime = confirmed.Ad, confirmed.Time
 		merged.Lag = max(merged.Lag, int(min(top-confirmed.Height, 1<<30)))

@@ -47,6 +47,11 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		info.Replica.Partial = true
 		return info
 	}
+	// A holder keeps reading the chain, but stores no content after the advertisement at which it has stopped.
+	holder := func(info *find.ProviderInfo, stop uint64) *find.ProviderInfo {
+		info.FrozenAt, info.FrozenAtTime = adAt(stop), time.Unix(1e9, 0)
+		return plain(info)
+	}
 	for _, c := range []struct {
 		name    string
 		records []*find.ProviderInfo
@@ -61,6 +66,8 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		{"one answers at two addresses", []*find.ProviderInfo{record("a", 0, 1, 0), record("a", 0, 1, 0)}, 0},
 		{"the other is far behind", []*find.ProviderInfo{record("a", 0, 9, 0, 5, 15, 3, 60), record("b", 8, 1, 0)}, 3},
 		{"a new owner continues from a holder", []*find.ProviderInfo{record("a", 0, 9, 0), plain(record("b", 0, 8, 30))}, 8},
+		{"a holder is ahead of a new owner", []*find.ProviderInfo{record("a", 0, 8, 0), holder(record("b", 0, 9, 0), 8)}, 8},
+		{"a holder is ahead of an empty owner", []*find.ProviderInfo{record("a", 0), holder(record("b", 0, 9, 0), 8)}, 8},
 		{"one has taken over without the content", []*find.ProviderInfo{record("a", 0, 9, 1, 5, 15), partial(record("b", 0, 9, 0))}, 5},
 		{"the pool is not replicated", []*find.ProviderInfo{plain(record("a", 0, 9, 0)), plain(record("b", 0, 8, 30))}, 9},
 	} {
