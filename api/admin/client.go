@@ -25,6 +25,7 @@ const maxAnswer = 64 << 20
 type Client struct{ server *fetch.Server }
 
 var _ interface {
+	DeltaReporter
 	Indexer
 	IngestOperator
 	Node
@@ -247,6 +248,24 @@ func (c *Client) Roles(ctx context.Context, version string) (*Roles, error) {
 	return roles, err
 }
 
+func (c *Client) RolesSince(ctx context.Context, cursor string) (Roles, error) {
+	return getSince[Roles](ctx, c, RolesPath, cursor)
+}
+
+func (c *Client) CoverageSince(ctx context.Context, cursor string) (Coverage, error) {
+	return getSince[Coverage](ctx, c, CoveragePath, cursor)
+}
+
+// getSince requests the changes of a report.
+func getSince[T any](ctx context.Context, c *Client, path, cursor string) (report T, err error) {
+	var query url.Values
+	if cursor != "" {
+		query = url.Values{"since": {cursor}}
+	}
+	err = c.call(ctx, http.MethodGet, path, query, nil, &report)
+	return report, notFoundAsUnsupported(err)
+}
+
 func (c *Client) Close(ctx context.Context, publishers []peer.ID) ([]Offer, error) {
 	return askBatch[Offer](ctx, c, closePath, publishers, len(publishers))
 }
@@ -268,8 +287,7 @@ func (c *Client) Release(ctx context.Context, publishers []peer.ID) ([]Outcome, 
 }
 
 func (c *Client) Coverage(ctx context.Context) (Coverage, error) {
-	answer, err := getJSON[Coverage](ctx, c, CoveragePath)
-	return answer, notFoundAsUnsupported(err)
+	return c.CoverageSince(ctx, "")
 }
 
 func (c *Client) PoolMap(ctx context.Context) (PoolMap, error) {

@@ -126,6 +126,10 @@ type Roles struct {
 	// Unassigned describes stored content that does not belong to any of the indexer's roles. It is nil if there is no
 	// such content.
 	Unassigned *Unassigned `json:",omitempty"`
+	// Cursor, Since and Removed are the same as in Coverage.
+	Cursor  string    `json:",omitempty"`
+	Since   string    `json:",omitempty"`
+	Removed []peer.ID `json:",omitempty"`
 }
 
 // MaxUnassigned is the maximum length of each list in Unassigned.
@@ -258,6 +262,13 @@ type Coverage struct {
 	// Coverage lists it. A frontend may therefore keep using this Coverage when the indexer stops responding.
 	Replicas   int                `json:",omitzero"`
 	Publishers []CoveredPublisher // sorted by publisher
+	// Cursor identifies the list of publishers, and the process that reported it. Older releases omit it.
+	Cursor string `json:",omitempty"`
+	// Since is set only if the response is a delta, and is then the cursor in the request. Publishers then lists only the
+	// entries that have changed since that cursor, and Removed lists the publishers that no longer have an entry. Removed
+	// may include publishers that the client has never seen. All other fields are complete.
+	Since   string    `json:",omitempty"`
+	Removed []peer.ID `json:",omitempty"`
 }
 
 // CoveredPublisher is the part of one publisher's chain that an indexer has.
@@ -333,6 +344,15 @@ type RoleKeeper interface {
 	// PoolMap returns the stored pool map, or ErrNotFound. SetPoolMap stores m unless the stored map is newer.
 	PoolMap(ctx context.Context) (PoolMap, error)
 	SetPoolMap(ctx context.Context, m PoolMap) error
+}
+
+// DeltaReporter is a RoleKeeper that can report only what has changed. Both the indexer and Client implement it.
+//
+// The cursor is from an earlier response of the same kind. The result is a complete report if the cursor is empty, unknown or too
+// old, or if the indexer runs an older release.
+type DeltaReporter interface {
+	RolesSince(ctx context.Context, cursor string) (Roles, error)
+	CoverageSince(ctx context.Context, cursor string) (Coverage, error)
 }
 
 // Paths of the RoleKeeper interface, which are Signpost extensions. An indexer also serves CoveragePath on its find

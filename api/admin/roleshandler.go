@@ -15,14 +15,27 @@ func NewCoverageHandler(k RoleKeeper, cfg HandlerConfig) http.Handler {
 
 func coverage(k RoleKeeper) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
-		c, err := k.Coverage(r.Context())
+		var c Coverage
+		var err error
+		if deltas, ok := k.(DeltaReporter); ok {
+			c, err = deltas.CoverageSince(r.Context(), r.URL.Query().Get("since"))
+		} else {
+			c, err = k.Coverage(r.Context())
+		}
 		c.Publishers = emptyIfNil(c.Publishers)
 		return c, err
 	}
 }
 
-// rolesSince responds with the roles, or with 204 if the caller already has the current version.
+// rolesSince responds with the roles that have changed since the caller's cursor. Without a cursor, it responds with all roles, or
+// with 204 if the caller already has the current version.
 func rolesSince(r *http.Request, k RoleKeeper) (any, error) {
+	cursor := r.URL.Query().Get("since")
+	if deltas, ok := k.(DeltaReporter); ok && cursor != "" {
+		roles, err := deltas.RolesSince(r.Context(), cursor)
+		roles.Publishers = emptyIfNil(roles.Publishers)
+		return roles, err
+	}
 	version := r.URL.Query().Get("version")
 	if len(version) > maxVersionText {
 		version = "" // no indexer issues a version that is this long
