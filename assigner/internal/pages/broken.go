@@ -48,8 +48,8 @@ const publisherRemedy = "no action is needed, because the publishers are at faul
 // the severity Info. An indexer cannot tell that by itself, because it does not know whether its replicas fare better.
 func (ps *Pages) relayed(m pool.Seen, members []pool.Seen) (all []health.Condition) {
 	onlyBroken := func(affected func(*admin.PublisherRole) bool) bool {
-		for i := range m.Facts.Roles {
-			if r := &m.Facts.Roles[i]; r.Role == admin.RoleOwner && affected(r) {
+		for _, r := range m.Facts.Roles {
+			if r.Role == admin.RoleOwner && affected(r) {
 				p := publisherOf(r.Publisher, pool.Readings(members, r.Publisher), pool.Unread(members), ps.Admission(r.Publisher))
 				if !isBroken(p) {
 					return false
@@ -108,8 +108,7 @@ func (w *networkWatch) works(f *pool.Facts, since time.Time) bool {
 	defer w.mu.Unlock()
 	last, known := w.outages[f.ID]
 	unreachable, progressed := 0, false
-	for i := range f.Roles {
-		r := &f.Roles[i]
+	for _, r := range f.Roles {
 		if isUnreachable(r) {
 			unreachable++
 			continue

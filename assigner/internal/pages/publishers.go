@@ -54,7 +54,7 @@ func summarizePublishers(
 		readings = readings[:0]
 		for _, at := range places {
 			m := &members[at.member]
-			readings = append(readings, m.Reading(&m.Facts.Roles[at.role]))
+			readings = append(readings, m.Reading(m.Facts.Roles[at.role]))
 		}
 		p := publisherOf(id, readings, unread, admission(id))
 		s.Publishers[p.Standing.State]++

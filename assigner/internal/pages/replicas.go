@@ -62,8 +62,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 		if m.Facts == nil {
 			continue
 		}
-		for i := range m.Facts.Roles {
-			role := &m.Facts.Roles[i]
+		for _, role := range m.Facts.Roles {
 			r := all[role.Publisher]
 			if r == nil {
 				r = new(replicas)

@@ -98,7 +98,7 @@ func replicasByPublisher(members []pool.Seen, behind []laggard) map[peer.ID][]ho
 	hidden := make(map[peer.ID]bool)
 	for _, m := range members {
 		for i := range m.Publishers() {
-			role := &m.Facts.Roles[i]
+			role := m.Facts.Roles[i]
 			r := m.Replica(role)
 			if !lagging[ownerKey{m.ID(), role.Publisher}] {
 				r.Tolerance = math.MaxUint32
@@ -263,8 +263,8 @@ func (w *lagWatch) update(members []pool.Seen, now time.Time) (behind []laggard)
 			if !works(m) || m.Facts.Plain || m.Facts.Frozen {
 				continue
 			}
-			for i := range m.Facts.Roles {
-				if role := &m.Facts.Roles[i]; role.Role == admin.RoleOwner {
+			for _, role := range m.Facts.Roles {
+				if role.Role == admin.RoleOwner {
 					visit(m, role)
 				}
 			}

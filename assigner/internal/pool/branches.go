@@ -20,7 +20,7 @@ func (p *Pool) readBranches(ctx context.Context, w branch.Witness, previous, cur
 			if r := current.Role(other.Roles[i].Publisher); r != nil {
 				questions = append(questions, branch.Question{
 					Own:     current.end(r),
-					Other:   other.end(&other.Roles[i]),
+					Other:   other.end(other.Roles[i]),
 					Unasked: r.Role != admin.RoleOwner,
 					Parts:   r.OffChainParts,
 				})

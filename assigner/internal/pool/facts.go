@@ -49,12 +49,12 @@ type Facts struct {
 	HeldUntil   time.Time
 	Usage       float64 // percentage of its file system in use; -1 if unknown
 	Node        admin.NodeStatus
-	version     string                // the version of Roles
-	Roles       []admin.PublisherRole // sorted by publisher
-	index       map[peer.ID]int       // each publisher's index in Roles
-	Preferred   []peer.ID             // publishers with content here, but not assigned here; sorted
-	Unassigned  *admin.Unassigned     // content that belongs to no publisher assigned to the indexer; may be nil
-	rolesReadAt time.Time             // when Roles and Preferred were read
+	version     string                 // the version of Roles
+	Roles       []*admin.PublisherRole // sorted by publisher
+	index       map[peer.ID]int        // each publisher's index in Roles
+	Preferred   []peer.ID              // publishers with content here, but not assigned here; sorted
+	Unassigned  *admin.Unassigned      // content that belongs to no publisher assigned to the indexer; may be nil
+	rolesReadAt time.Time              // when Roles and Preferred were read
 	// emptySince records when the indexer got each publisher for which it has no ads yet. The times are on the
 	// assigner's clock; see dateEmptyRoles.
 	emptySince map[peer.ID]time.Time
@@ -82,10 +82,10 @@ func (f *Facts) Resting(now time.Time, grace time.Duration) bool {
 // SetRoles sorts the roles, removes duplicate publishers, clamps the values, and stores the result in f.
 func (f *Facts) SetRoles(roles []admin.PublisherRole) {
 	slices.SortStableFunc(roles, func(a, b admin.PublisherRole) int { return cmp.Compare(a.Publisher, b.Publisher) })
-	f.Roles = slices.CompactFunc(roles, func(a, b admin.PublisherRole) bool { return a.Publisher == b.Publisher })
-	f.index = make(map[peer.ID]int, len(f.Roles))
-	for n := range f.Roles {
-		r := &f.Roles[n]
+	roles = slices.CompactFunc(roles, func(a, b admin.PublisherRole) bool { return a.Publisher == b.Publisher })
+	f.Roles, f.index = make([]*admin.PublisherRole, len(roles)), make(map[peer.ID]int, len(roles))
+	for n := range roles {
+		r := &roles[n]
 		r.Ranges = r.Ranges[max(0, len(r.Ranges)-maxRanges):]
 		r.LeansOn = r.LeansOn[:min(len(r.LeansOn), maxRanges)]
 		if len(r.OffChainParts) > maxRanges {
@@ -97,7 +97,7 @@ func (f *Facts) SetRoles(roles []admin.PublisherRole) {
 		if len(r.LastError) > maxError {
 			r.LastError = api.PlainText(r.LastError[:min(len(r.LastError), utf8.UTFMax*maxError)], maxError)
 		}
-		f.index[r.Publisher] = n
+		f.Roles[n], f.index[r.Publisher] = r, n
 	}
 }
 
@@ -107,7 +107,7 @@ func (f *Facts) Role(publisher peer.ID) *admin.PublisherRole {
 	if !ok {
 		return nil
 	}
-	return &f.Roles[n]
+	return f.Roles[n]
 }
 
 // owns reports whether the indexer has the owner role for the publisher, even if it is frozen.
@@ -128,7 +128,7 @@ func (f *Facts) Same(g *Facts) bool {
 	}
 	return f.ID == g.ID && f.Frozen == g.Frozen && f.HeldUntil.Sub(g.HeldUntil).Abs() < holdJitter &&
 		f.Node.Unwritable == g.Node.Unwritable && f.Plain == g.Plain && slices.Equal(f.Preferred, g.Preferred) &&
-		slices.EqualFunc(f.Roles, g.Roles, func(a, b admin.PublisherRole) bool {
+		slices.EqualFunc(f.Roles, g.Roles, func(a, b *admin.PublisherRole) bool {
 			return a.Publisher == b.Publisher && a.Role == b.Role && (a.Unsure == b.Unsure || !f.Frozen) && a.Continued == b.Continued &&
 				a.Filling == b.Filling && slices.Equal(a.Ranges, b.Ranges) && slices.Equal(a.LeansOn, b.LeansOn) &&
 				slices.Equal(a.OffChainParts, b.OffChainParts)
@@ -166,9 +166,9 @@ func (f *Facts) dateEmptyRoles(previous *Facts, now time.Time) {
 func (f *Facts) Held(now time.Time) []plan.Held {
 	hs := make([]plan.Held, 0, len(f.Roles))
 	for _, r := range f.Roles {
-		h := plan.HeldOf(&r, f.Plain)
+		h := plan.HeldOf(r, f.Plain)
 		since, empty := f.emptySince[r.Publisher]
-		h.Stale, h.Hidden = empty && now.Sub(since) > staleAfter, HidesContent(&r)
+		h.Stale, h.Hidden = empty && now.Sub(since) > staleAfter, HidesContent(r)
 		hs = append(hs, h)
 	}
 	return hs
@@ -275,15 +275,16 @@ func (f *Facts) Mapped(adminURL string) admin.MappedMember {
 		m.HeldUntil = f.HeldUntil
 	}
 	for _, r := range f.Roles {
+		mark := r.Mark
 		if f.Plain {
-			r.Mark = "" // omit the checkpoint, which a reader of the map would mistake for current progress
+			mark = "" // omit the checkpoint, which a reader of the map would mistake for current progress
 		}
 		m.Publishers = append(m.Publishers, admin.MappedPublisher{
 			Publisher:     r.Publisher,
 			Role:          r.Role,
 			Continued:     r.Continued,
 			Ranges:        r.Ranges,
-			Mark:          r.Mark,
+			Mark:          mark,
 			Height:        r.Height,
 			Top:           r.Top,
 			Unsure:        r.Unsure,

@@ -73,8 +73,8 @@ func progressOfDrain(draining *Facts, members []Seen) drainProgress {
 			continue
 		}
 		shares := false
-		for i := range draining.Roles {
-			had, r := &draining.Roles[i], m.Facts.Role(draining.Roles[i].Publisher)
+		for _, had := range draining.Roles {
+			r := m.Facts.Role(had.Publisher)
 			if r == nil || r.Role != admin.RoleOwner {
 				continue
 			}

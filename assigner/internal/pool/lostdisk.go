@@ -98,7 +98,7 @@ func (p *Pool) trackRestoreLoss(n *Member, old, f *Facts, now time.Time) {
 	for _, r := range old.Roles {
 		released := n.underway[r.Publisher] != nil && n.underway[r.Publisher].Kind == plan.Release
 		if f.Role(r.Publisher) == nil && r.Mark != "" && !released {
-			roles = append(roles, r)
+			roles = append(roles, *r)
 		}
 	}
 	// Each restore gets its own placeholder ID. Otherwise an operator who abandons the content lost in one restore
@@ -222,8 +222,8 @@ func missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (role
 		if !departed.rolesReadAt.IsZero() && !r.Unsure && r.Mark == "" && r.Multihashes == 0 && max(r.Height, r.Top) == 0 {
 			continue // the indexer had no content for this publisher
 		}
-		if !replaces(others, departed, &r, requireSameBranch) {
-			roles = append(roles, r)
+		if !replaces(others, departed, r, requireSameBranch) {
+			roles = append(roles, *r)
 		}
 	}
 	return roles

@@ -216,7 +216,7 @@ func (p *Pool) hasUnmappedOffChain() bool {
 	defer p.mu.Unlock()
 	unmapped := func(n *Member) bool { return n.up() && !n.startedAtLastMap.Equal(n.facts.Node.Started) }
 	hasOffChain := func(n *Member) bool {
-		return n.up() && slices.ContainsFunc(n.facts.Roles, func(r admin.PublisherRole) bool { return r.OffChain })
+		return n.up() && slices.ContainsFunc(n.facts.Roles, func(r *admin.PublisherRole) bool { return r.OffChain })
 	}
 	return slices.ContainsFunc(p.members, unmapped) && slices.ContainsFunc(p.members, hasOffChain)
 }

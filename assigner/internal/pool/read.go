@@ -108,8 +108,7 @@ func (p *Pool) readPlain(ctx context.Context, ix Client, old *Facts) (*Facts, er
 // keepCheckpoints copies the progress of each publisher from the previous poll's result.
 func (f *Facts) keepCheckpoints(old *Facts) {
 	f.checkpointsAt, f.checkpointsTook = old.checkpointsAt, old.checkpointsTook
-	for n := range f.Roles {
-		r := &f.Roles[n]
+	for _, r := range f.Roles {
 		if was := old.Role(r.Publisher); was != nil {
 			r.Mark, r.Pending, r.LastError, r.Unsure, r.Addr = was.Mark, was.Pending, was.LastError, was.Unsure, was.Addr
 		}

@@ -155,7 +155,7 @@ func rolesByPublisher(members []Seen) storedRoles {
 	for i := range members {
 		m := &members[i]
 		for n := 0; n < m.Publishers() && !m.LostDisk; n++ {
-			role := &m.Facts.Roles[n]
+			role := m.Facts.Roles[n]
 			stored[role.Publisher] = append(stored[role.Publisher], storedRole{m, role})
 		}
 	}
@@ -176,7 +176,7 @@ func (s storedRoles) contain(f *Facts) bool {
 				others = append(others, other.member.Replica(other.role))
 			}
 		}
-		needed := (&Seen{Facts: f}).Replica(&f.Roles[i])
+		needed := (&Seen{Facts: f}).Replica(f.Roles[i])
 		if !holdings.Compare(others, needed, holdings.ConfirmedContent, 1).Enough() {
 			return false
 		}
