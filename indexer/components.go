@@ -1,6 +1,9 @@
 package indexer
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -93,6 +96,7 @@ func (ix *Indexer) openRestored() *restore.Tracker {
 func (ix *Indexer) newReplicaReporter() *replica.Reporter {
 	return replica.New(replica.Config{
 		Self:     ix.id,
+		Zone:     ix.cfg.Zone,
 		Store:    ix.store,
 		Restored: ix.restored,
 		Replicas: ix.copier.Replicas,
@@ -191,6 +195,7 @@ func (ix *Indexer) newRegistry() *registry.Registry {
 func (ix *Indexer) newOperator() *operator.Operator {
 	return operator.New(operator.Config{
 		Self:           ix.id,
+		Zone:           ix.cfg.Zone,
 		Version:        ix.cfg.Version,
 		Started:        ix.since,
 		DiskQuotaBytes: ix.cfg.DiskQuotaBytes,
@@ -219,6 +224,8 @@ func (ix *Indexer) newRoleKeeper() *roles.Keeper {
 		Self:         ix.id,
 		Started:      ix.since,
 		AssignedOnly: ix.cfg.AssignedOnly,
+		Zone:         ix.cfg.Zone,
+		Rules:        ix.rulesDigest,
 		Store:        ix.store,
 		Policy:       ix.policy,
 		Liveness:     ix.liveness,
@@ -236,4 +243,10 @@ func (ix *Indexer) newRoleKeeper() *roles.Keeper {
 		Rates:        &ix.rates,
 		Log:          ix.log,
 	})
+}
+
+// rulesDigest returns the value of admin.Coverage.Rules.
+func (ix *Indexer) rulesDigest() string {
+	sum := sha256.Sum256(fmt.Appendln(nil, ix.policy.Digest(), ix.cfg.Denylist.Digest(), ix.cfg.AllowPrivate))
+	return hex.EncodeToString(sum[:12])
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -57,6 +58,9 @@ type Config struct {
 	// AssignedOnly makes the indexer a member of a pool. The indexer then accepts announces only from publishers that
 	// an assigner has assigned to it, or whose content it already stores.
 	AssignedOnly bool
+	// Zone names the indexer's failure domain, such as a data centre or a rack. A pool keeps the replicas of a publisher in
+	// different zones. An indexer without a zone is a failure domain of its own.
+	Zone string
 	// AllowPrivate allows connections to publishers at private and loopback addresses.
 	AllowPrivate bool
 	// ExplicitPrivateOnly limits AllowPrivate to publisher addresses that are a private IP address, or localhost over HTTP.
@@ -156,6 +160,9 @@ func (c Config) Validate() error {
 		return errors.New("indexer: there is no mirror to serve")
 	case c.AssignedOnly && len(c.Follow) > 0:
 		return errors.New("indexer: a member of a pool cannot follow an index; its assigner can")
+	}
+	if _, err := userinput.Zone(c.Zone); err != nil {
+		return fmt.Errorf("indexer: %w", err)
 	}
 	if err := follow.Validate(c.Follow, c.FollowInterval); err != nil {
 		return fmt.Errorf("indexer: follow: %w", err)

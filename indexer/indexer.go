@@ -75,6 +75,7 @@ import (
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
 	"github.com/signpost-index/signpost/internal/service/states"
+	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -140,6 +141,7 @@ func Open(cfg Config) (*Indexer, error) {
 		return nil, err
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.Zone, _ = userinput.Zone(cfg.Zone) // Validate has checked it
 	cfg.FreezePercent = cmp.Or(cfg.FreezePercent, DefaultFreezePercent)
 	id, err := peer.IDFromPrivateKey(cfg.Key)
 	if err != nil {

@@ -60,6 +60,8 @@ const (
 type NodeStatus struct {
 	ID      peer.ID
 	Version string `json:",omitempty"` // of the binary
+	// Zone is the indexer's failure domain, in lower case. An indexer without a zone is a failure domain of its own.
+	Zone string `json:",omitempty"`
 	// Started is the start time of the process, so it changes with each restart.
 	Started time.Time `json:",omitzero"`
 	Frozen  bool

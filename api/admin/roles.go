@@ -255,6 +255,11 @@ type Coverage struct {
 	Incomplete bool `json:",omitzero"`
 	// Damaged is true if the store has damage that is not repaired yet. The lookups that it affects fail.
 	Damaged bool `json:",omitzero"`
+	// Zone is the same as in NodeStatus.
+	Zone string `json:",omitempty"`
+	// Rules identifies the settings that decide which results the indexer returns: its policy, its denylist, and whether it
+	// returns private addresses. Frontends divide lookups among replicas only if all indexers report the same value.
+	Rules string `json:",omitempty"`
 	// Replicas is the pool's number of replicas. It is set only if both of these are true: the pool has at least 2
 	// replicas, and the Publishers list describes all of the indexer's content.
 	//

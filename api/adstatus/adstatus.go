@@ -73,6 +73,7 @@ type Ad struct {
 // Recent describes an advertisement that an indexer processed less than a minute ago.
 type Recent struct {
 	Indexer    peer.ID
+	Zone       string  `json:",omitempty"` // the indexer's zone
 	Replicas   int     // the pool's number of replicas
 	AgeSeconds float64 // time since the indexer processed the advertisement
 	// Publisher and Height locate the advertisement. Height is 0 if it is unknown.

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/peer"
-
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
@@ -58,7 +56,7 @@ func withholdAll(statuses []Ad) {
 // confirmed reports whether enough indexers agree on a property of an advertisement, such as Indexed, for the pool to
 // report that property. The predicate tests one indexer's status for the property.
 func confirmed(answers []Ad, awaited bool, has func(Ad) bool) bool {
-	indexers := make(map[peer.ID]bool) // an indexer that answers at two addresses counts once
+	domains := make(map[holdings.Domain]bool) // an indexer that answers at two addresses counts once
 	replicas, seconds, lagging := 0, 0.0, false
 	for _, a := range answers {
 		switch {
@@ -69,13 +67,13 @@ func confirmed(answers []Ad, awaited bool, has func(Ad) bool) bool {
 			// other indexer has to confirm the status.
 			return true
 		default:
-			indexers[a.Recent.Indexer] = true
+			domains[holdings.DomainOf(a.Recent.Indexer, a.Recent.Zone)] = true
 			replicas = max(replicas, a.Recent.Replicas)
 			seconds = max(seconds, a.Recent.AgeSeconds)
 		}
 	}
 	age := time.Duration(min(seconds, holdings.RelayedAfter.Seconds()) * float64(time.Second))
 	// Once enough replicas have the advertisement, a pending status alone causes no delay, because it may be that of a backfill.
-	lagging = awaited || lagging && len(indexers) < replicas
-	return len(indexers) > 0 && holdings.Confirmed(replicas, len(indexers), age, lagging)
+	lagging = awaited || lagging && len(domains) < replicas
+	return len(domains) > 0 && holdings.Confirmed(replicas, len(domains), age, lagging)
 }

@@ -80,6 +80,8 @@ type Config struct {
 	CacheFor time.Duration
 	// Filters identifies the backends that do not have a key. If it is nil, every lookup queries all backends.
 	Filters Filters
+	// Zone is the zone whose backends lookups prefer (see admin.Coverage.Zone). It may be empty.
+	Zone string
 	// Logger may be nil.
 	Logger *slog.Logger
 	// Registerer may be nil.

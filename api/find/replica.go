@@ -12,6 +12,7 @@ import (
 // advertisement that stays indexed if any one indexer crashes.
 type ReplicaProgress struct {
 	Indexer peer.ID
+	Zone    string `json:",omitempty"` // the indexer's zone
 	// Replicas is the number of replicas that the pool keeps.
 	Replicas int
 	// Checkpoints are the current checkpoint and some earlier ones, newest first.

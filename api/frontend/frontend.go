@@ -47,6 +47,7 @@ import (
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/simulated"
+	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -64,6 +65,8 @@ type Config struct {
 	// Resolver is the host:port of the DNS server for names in PoolFile and Frontends. If it is empty, the system
 	// resolver is used.
 	Resolver string
+	// Zone is the frontend's zone, and may be empty. Lookups prefer the indexers of that zone.
+	Zone string
 
 	// IndexSecret is the pool's index secret. If it is set, the frontend keeps a filter of each indexer's keys, and
 	// queries only the indexers that may have a key.
@@ -104,6 +107,9 @@ func (c Config) Validate() error {
 	case len(c.Frontends) > 0 && (len(c.IndexSecret) == 0 || c.FilterMemory < 0):
 		return errors.New(
 			"--frontends requires --index-secret and a --filter-memory above 0, because it shards the filters across frontends")
+	}
+	if _, err := userinput.Zone(c.Zone); err != nil {
+		return fmt.Errorf("--zone: %w", err)
 	}
 	for _, u := range c.assignerURLs() {
 		if _, err := api.ParseBaseURL(u); err != nil {
@@ -172,6 +178,7 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 		return nil, err
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	cfg.Zone, _ = userinput.Zone(cfg.Zone) // Validate has checked it
 	key, _, err := crypto.GenerateEd25519Key(rand.Reader)
 	if err != nil {
 		return nil, err
@@ -215,7 +222,7 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 			return nil, err
 		}
 	}
-	asking := fanout.Config{CacheFor: cfg.CacheFor, Logger: f.log, Registerer: f.registry}
+	asking := fanout.Config{Zone: cfg.Zone, CacheFor: cfg.CacheFor, Logger: f.log, Registerer: f.registry}
 	if len(cfg.IndexSecret) > 0 && cfg.FilterMemory >= 0 {
 		f.filters = filter.NewPool(filter.Config{Secret: cfg.IndexSecret, HTTP: hc, MemoryBytes: cfg.FilterMemory,
 			Dir: cfg.FilterDir, Logger: f.log, Registerer: f.registry})

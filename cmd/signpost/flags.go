@@ -27,6 +27,7 @@ import (
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 // Flags shared by several commands. Each flag has an environment variable, whose name is SIGNPOST_ followed by the
@@ -310,6 +311,17 @@ func drainConfig(c *cli.Context) (draining <-chan struct{}, err error) {
 }
 
 const flagDenylist = "denylist"
+
+const flagZone = "zone"
+
+// zone returns the canonical form of --zone.
+func zone(c *cli.Context) (string, error) {
+	name, err := userinput.Zone(c.String(flagZone))
+	if err != nil {
+		return "", misused("--%s: %v", flagZone, err)
+	}
+	return name, nil
+}
 
 func denylistFlag() cli.Flag {
 	return stringFlag(flagDenylist, "",

@@ -40,6 +40,7 @@ func frontendCommand() *cli.Command {
 				"`URL` of an assigner, whose indexers are added to those of --pool; "+
 					"the pool's other assigner is discovered automatically; repeatable"),
 			resolverFlag(),
+			stringFlag(flagZone, "", "`NAME` of the frontend's zone; lookups prefer the indexers with the same --zone"),
 			stringFlag(flagIndexSecret, "", "`FILE` with the pool's index secret, created if missing; "+
 				"the secret lets the frontend skip indexers that do not have a multihash"),
 			stringFlag(flagFilterMemory, defaultFilterMemory, "`BYTES` of memory for the filters of the indexers' multihashes: "+
@@ -81,10 +82,11 @@ func frontendValues(c *cli.Context) (frontend.Config, error) {
 		FilterDir: c.String(flagFilterDir), Frontends: settings.ListOf(c, flagFrontends),
 		AllowPrivate: c.Bool(flagAllowPrivate), Version: version,
 	}
-	errs := [6]error{checkResolver(cfg.Resolver)}
+	errs := [7]error{checkResolver(cfg.Resolver)}
 	cfg.CacheFor, errs[1] = cacheFor(c)
 	cfg.CachePolicy, errs[5] = cachePolicy(c)
 	cfg.ClientLimit, cfg.Draining, errs[2] = clientConfig(c)
+	cfg.Zone, errs[6] = zone(c)
 	cfg.FilterMemory, errs[3] = byteSize(c, flagFilterMemory)
 	if cfg.FilterMemory == 0 {
 		cfg.FilterMemory = -1

@@ -74,6 +74,7 @@ func indexerCommand() *cli.Command {
 			stringFlag(flagListenAdmin, "127.0.0.1:3002", "`ADDR` to listen on for the admin API"),
 			metricsFlag(),
 			boolFlag(flagAssignedOnly, "ingest only publishers that an assigner has assigned"),
+			stringFlag(flagZone, "", "`NAME` of the indexer's data centre or rack; a pool keeps its replicas in different zones"),
 			boolFlag(flagAllowPrivate,
 				"fetch from publishers at private and loopback addresses, and return such provider addresses to clients"),
 			boolFlag(flagAnyPublisher,
@@ -133,12 +134,13 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 		Version: version, AssignedOnly: c.Bool(flagAssignedOnly), AllowPrivate: c.Bool(flagAllowPrivate),
 		AnyPublisher: c.Bool(flagAnyPublisher), NoFilter: c.Bool(flagNoFilter),
 	}
-	errs := [6]error{dataGiven(c)}
+	errs := [7]error{dataGiven(c)}
 	cfg.Polling, errs[1] = pollConfig(c)
 	cfg.ClientLimit, cfg.Draining, errs[2] = clientConfig(c)
 	cfg.MirrorTo, cfg.MirrorFrom, errs[3] = mirrorURLs(c)
 	cfg.FreezePercent, errs[4] = freezePercent(c)
 	cfg.Follow, cfg.FollowInterval, errs[5] = followConfig(c)
+	cfg.Zone, errs[6] = zone(c)
 	err = errors.Join(errs[:]...)
 	sizes := map[string]*int64{flagDiskQuota: &cfg.DiskQuotaBytes, flagStoreMemory: &cfg.StoreMemory, flagIngestMemory: &cfg.IngestMemory,
 		flagPublisherRate: &cfg.PublisherRate, flagPublisherByte: &cfg.PublisherAllowance.BytesAnHour}

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/ipfs/go-cid"
-	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
@@ -91,23 +90,24 @@ func highestConfirmed(replicas []*find.ProviderInfo) (confirmed find.Checkpoint,
 	return confirmed, top
 }
 
-// countAtCheckpoint counts the indexers whose records list the checkpoint c, and reports whether any other indexer is
+// countAtCheckpoint counts the failure domains whose records list the checkpoint c, and reports whether any indexer is
 // still catching up to it. An indexer is not counted just because it reports a greater height, since it may be on
 // another branch. An indexer that answers at two addresses is counted once.
 func countAtCheckpoint(replicas []*find.ProviderInfo, c find.Checkpoint) (have int, lagging bool) {
-	var indexers []peer.ID
+	var domains []holdings.Domain
 	for _, r := range replicas {
 		own := r.Replica.Checkpoints[:min(len(r.Replica.Checkpoints), maxCheckpoints)]
+		domain := holdings.DomainOf(r.Replica.Indexer, r.Replica.Zone)
 		switch {
 		case !slices.ContainsFunc(own, func(o find.Checkpoint) bool { return o.Ad == c.Ad }):
 			// An indexer that knows of no newer advertisement lags too, because it may be cut off.
 			behind := len(own) == 0 || own[0].Height < c.Height || own[0].Height == c.Height && r.Lag > 0
 			lagging = lagging || behind && r.FrozenAtTime.IsZero()
-		case !r.Replica.Partial && !slices.Contains(indexers, r.Replica.Indexer):
-			indexers = append(indexers, r.Replica.Indexer)
+		case !r.Replica.Partial && !slices.Contains(domains, domain):
+			domains = append(domains, domain)
 		}
 	}
-	return len(indexers), lagging
+	return len(domains), lagging
 }
 
 // Newer compares two records of one provider from different indexers. The result is positive if the first record is

@@ -244,6 +244,14 @@ func (l *List) logOnce(err error) {
 	l.log.Error("cannot load the denylist; the previous version remains in effect", "err", err, "sha256", cmp.Or(l.now.Load().sum, "none"))
 }
 
+// Digest returns the SHA-256 of the file that is in effect, in hexadecimal. It returns "" if l is nil.
+func (l *List) Digest() string {
+	if l == nil {
+		return ""
+	}
+	return l.now.Load().sum
+}
+
 // MemoryBytes returns the approximate memory used by the list. A reload temporarily needs twice as much.
 func (l *List) MemoryBytes() int64 {
 	if l == nil {

@@ -15,6 +15,7 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	st := o.cfg.Store
 	s := admin.NodeStatus{
 		ID:                   o.cfg.Self,
+		Zone:                 o.cfg.Zone,
 		Version:              o.cfg.Version,
 		Started:              o.cfg.Started,
 		StoredBytes:          st.DiskUsage(),

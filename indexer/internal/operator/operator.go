@@ -35,6 +35,7 @@ import (
 // Config holds the settings and components that an Operator uses.
 type Config struct {
 	Self           peer.ID
+	Zone           string
 	Version        string
 	Started        time.Time
 	DiskQuotaBytes int64

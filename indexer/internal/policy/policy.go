@@ -3,6 +3,7 @@ package policy
 import (
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -15,6 +16,7 @@ type policy struct {
 	allowExcept   map[peer.ID]bool
 	publishExcept map[peer.ID]bool
 	publishers    map[peer.ID]publisherSet // by provider
+	digest        func() string
 }
 
 // publisherSet defines which peers may publish for one provider. If allowByDefault is true, all peers except the listed
@@ -31,6 +33,7 @@ func newPolicy(rules admin.Policy) (*policy, error) {
 		allowExcept: peerSet(rules.AllowExcept), publishExcept: peerSet(rules.PublishExcept),
 		publishers: make(map[peer.ID]publisherSet),
 	}
+	p.digest = sync.OnceValue(p.computeDigest)
 	all := [][]peer.ID{rules.AllowExcept, rules.PublishExcept}
 	for _, l := range rules.Publishers {
 		if _, repeated := p.publishers[l.Provider]; repeated {

@@ -23,6 +23,7 @@ import (
 // Config holds the settings and components that a Reporter uses.
 type Config struct {
 	Self     peer.ID
+	Zone     string
 	Store    *store.Store
 	Restored *restore.Tracker
 	Replicas func() int // the number of replicas that the pool keeps, or 0 if unknown
@@ -84,7 +85,7 @@ func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
 		return nil
 	}
 	return &adstatus.Recent{
-		Indexer: r.cfg.Self, Replicas: r.cfg.Replicas(), AgeSeconds: age.Seconds(),
+		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(), AgeSeconds: age.Seconds(),
 		Publisher: ad.Publisher, Height: r.cfg.Store.PlaceOf(ad.Publisher, ad.Pos).Height,
 	}
 }
@@ -131,7 +132,9 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 	if err == nil && (!known || st.Role != store.RoleOwner) {
 		return info
 	}
-	info.Replica = &find.ReplicaProgress{Indexer: r.cfg.Self, Replicas: r.cfg.Replicas(), Partial: JustTakenOver(st.Assignment)}
+	info.Replica = &find.ReplicaProgress{
+		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(), Partial: JustTakenOver(st.Assignment),
+	}
 	if !st.Ad.Defined() || bulk.IsPlaceholder(st.Ad) {
 		return info
 	}

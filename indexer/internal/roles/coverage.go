@@ -53,6 +53,7 @@ func (k *Keeper) coverage() (admin.Coverage, error) {
 	}
 	c.Version, c.Frozen = version, c.Frozen && k.cfg.Store.Frozen()
 	c.Unwritable = apiform.Unwritable(k.cfg.Store.Condition())
+	c.Zone, c.Rules = k.cfg.Zone, k.cfg.Rules()
 	c.Incomplete = k.cfg.Damage.Incomplete()
 	c.Damaged = k.cfg.Damage.Detail() != ""
 	if k.cfg.Copier.Replicas() > 1 {

@@ -46,6 +46,8 @@ type Config struct {
 	Self         peer.ID
 	Started      time.Time
 	AssignedOnly bool // the indexer is a member of a pool
+	Zone         string
+	Rules        func() string // returns admin.Coverage.Rules
 	Store        *store.Store
 	Policy       *policy.Keeper
 	Liveness     *liveness.Tracker

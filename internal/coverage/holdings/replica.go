@@ -9,6 +9,7 @@ import (
 type Replica struct {
 	*admin.CoveredPublisher
 	Frozen bool
+	Zone   string // the indexer's zone; see [DomainOf]
 	// Rough is true if the report omits content beyond the ranges, as those of the assigner do.
 	Rough bool
 	End   branch.End   // End.Indexer identifies the indexer
@@ -43,7 +44,9 @@ func ReplicasOf(c admin.Coverage, known branch.Known) []Replica {
 	replicas := make([]Replica, len(c.Publishers))
 	for i := range c.Publishers {
 		p := &c.Publishers[i]
-		replicas[i] = Replica{CoveredPublisher: p, Frozen: c.Frozen, End: branch.EndOf(c.ID, p.Ranges, p.Mark, p.Passed), Known: known}
+		replicas[i] = Replica{
+			CoveredPublisher: p, Frozen: c.Frozen, Zone: c.Zone, End: branch.EndOf(c.ID, p.Ranges, p.Mark, p.Passed), Known: known,
+		}
 	}
 	return replicas
 }
