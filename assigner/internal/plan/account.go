@@ -50,6 +50,9 @@ func (t *tally) waitReason(p peer.ID) Reason {
 	t.handOff(&s, nil)
 	t.assign(&s, nil)
 	t.backfill(&s, nil)
+	if s.waiting == "" && !t.isOnDrainingIndexer(p) {
+		t.closeSurplus(&s, nil)
+	}
 	if s.surplus > 0 && slices.ContainsFunc(t.placements[p], func(c placement) bool { return t.owns(c) && !c.on.Reachable }) {
 		return WaitsOwner
 	}

@@ -64,12 +64,15 @@ type move struct {
 // the move that reduces the imbalance most, which keeps the number of moves small. No stored content is transferred,
 // because the previous owner keeps what it has. Idle publishers are never moved.
 func (t *tally) balance(steps []Step) []Step {
-	if t.v.Moves == 0 || t.v.Unread > 0 {
+	if t.moves == 0 || t.v.Unread > 0 {
 		return steps
 	}
 	participants := t.participants()
 	if len(participants) < 2 {
 		return steps
+	}
+	if t.zoned {
+		t.limitZoneShares(participants)
 	}
 	setTargetLoads(participants)
 	// Exclude unresponsive indexers only after computing the target loads. An unresponsive indexer then keeps its share
@@ -83,7 +86,7 @@ func (t *tally) balance(steps []Step) []Step {
 			s.owned[n].movable = t.movable(s.owned[n].publisher, s.entry)
 		}
 	}
-	for made := 0; made != t.v.Moves; made++ {
+	for made := 0; made != t.moves; made++ {
 		m := t.bestMove(participants, false)
 		if m.to == nil { // return a publisher to its previous owner only if no other move helps
 			m = t.bestMove(participants, true)
@@ -96,6 +99,7 @@ func (t *tally) balance(steps []Step) []Step {
 		m.from.rates -= o.rate
 		m.to.rates += o.rate
 		m.to.incoming[o.publisher] = true
+		t.moved[o.publisher] = true
 		steps = append(steps, Step{Kind: Handoff, Publisher: o.publisher, Indexer: m.to.ID, From: m.from.ID, Why: ReasonBalance})
 	}
 	return steps
@@ -135,7 +139,7 @@ func (t *tally) improve(best *move, source, dest *participant, allowReturn bool)
 		}
 		gain := now - source.imbalance(-o.rate) - dest.imbalance(o.rate)
 		if gain > best.gain && o.movable && (allowReturn || o.previousOwner != dest.ID) && !dest.incoming[o.publisher] && !dest.Plain &&
-			t.canAccept(dest.entry, o.publisher) {
+			t.canAccept(dest.entry, o.publisher) && t.staysSpread(o.publisher, source.entry, dest.entry) {
 			*best = move{source, dest, n, gain}
 		}
 	}

@@ -37,7 +37,7 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 			Publisher: h.Publisher, Role: h.Role, Ranges: h.Ranges, Mark: h.Mark, Height: h.Height, Top: h.Top,
 			Above: h.Above, Unsure: h.Unsure, Passed: h.passed, OffChain: h.OffChain, OffChainParts: h.OffChainParts,
 		},
-		Frozen: ix.Frozen, Rough: true, End: branch.End{Indexer: ix.ID},
+		Frozen: ix.Frozen, Rough: true, End: branch.End{Indexer: ix.ID}, Zone: ix.Zone,
 		Unavailable: !ix.Reachable, Damaged: ix.Damaged, Leaving: ix.Lost || ix.Draining,
 		Plain: ix.Plain, TookOver: h.Continued != "",
 		Current: h.Current, Pending: h.Pending > 0, Stalled: h.Stalled, Loose: h.Loose,
@@ -81,7 +81,12 @@ func (t *tally) addBranches(replicas []holdings.Replica) {
 func (t *tally) compareForDrain(c placement) holdings.Result {
 	others := t.replicas(c.Publisher, c.on)
 	t.addBranches(others)
-	return holdings.Compare(others, c.replica(), holdings.AllContent, t.desiredReplicas(c.Publisher))
+	result := holdings.Compare(others, c.replica(), holdings.AllContent, t.desiredReplicas(c.Publisher))
+	if !result.Enough() {
+		return result
+	}
+	// If all owners are in one zone, no other zone can accept the publisher. The drain does not wait for that to change.
+	return t.compareAcrossZones(c, others, t.ownerDomains(c.Publisher)-1)
 }
 
 // compareForRestart determines whether lookups can do without the indexer in c; see lackingCopies.

@@ -70,6 +70,11 @@ func (t *tally) backfill(s *shortage, steps []Step) []Step {
 			c.Ranges = []admin.Range{{}} // once the backfill ends, the indexer has the complete chain
 		}
 	}
+	if t.usesZones(p) {
+		slices.SortStableFunc(eligible, func(a, b *placement) int {
+			return falseFirst(t.hasReplicaIn(a.on.domain, p), t.hasReplicaIn(b.on.domain, p))
+		})
+	}
 	for _, c := range eligible {
 		if !lacks() {
 			break

@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // This file plans the replication of off-chain content: imports, and abandoned branches of a chain. The publisher does
@@ -30,9 +32,23 @@ func (t *tally) backfillOffChain(s *shortage, steps []Step) []Step {
 	return append(steps, Step{Kind: Backfill, Publisher: s.publisher, Indexer: target.on.ID, Why: why})
 }
 
-// offChainTarget returns an owner of publisher p that lacks an off-chain part with too few replicas, or nil. It prefers an
-// owner with the complete chain, because any other owner first backfills all older content.
-func (t *tally) offChainTarget(p peer.ID) (target *placement) {
+// offChainTarget returns an owner of publisher p that lacks an off-chain part with too few replicas, or nil. It prefers a
+// zone without that part.
+func (t *tally) offChainTarget(p peer.ID) *placement {
+	if t.usesZones(p) {
+		target := t.findOffChainTarget(p, func(source placement, name string, target placement) bool {
+			return t.needsAnotherReplica(source, name) && !t.hasOffChainPartIn(target.on.domain, source, name)
+		})
+		if target != nil {
+			return target
+		}
+	}
+	return t.findOffChainTarget(p, func(source placement, name string, _ placement) bool { return t.needsAnotherReplica(source, name) })
+}
+
+// findOffChainTarget returns an owner of publisher p that lacks an off-chain part and needs it, or nil. It prefers an owner with
+// the complete chain, because any other owner first backfills all older content.
+func (t *tally) findOffChainTarget(p peer.ID, needs func(source placement, name string, target placement) bool) (target *placement) {
 	cs := t.placements[p]
 	for _, source := range cs {
 		if !source.OffChain || !source.on.Reachable || source.on.Lost {
@@ -43,12 +59,9 @@ func (t *tally) offChainTarget(p peer.ID) (target *placement) {
 			names = []string{""}
 		}
 		for _, name := range names {
-			if !t.needsAnotherReplica(source, name) {
-				continue
-			}
 			for i, c := range cs {
 				better := target == nil || c.hasCompleteReplica() && !target.hasCompleteReplica()
-				if better && t.canCopyOffChain(c) && !c.hasOffChainPart(source, name) {
+				if better && t.canCopyOffChain(c) && !c.hasOffChainPart(source, name) && needs(source, name, c) {
 					target = &cs[i]
 				}
 			}
@@ -68,15 +81,26 @@ func (t *tally) canCopyOffChain(c placement) bool {
 // and would bring back the content of an inactive publisher that some indexers have already deleted.
 func (t *tally) needsAnotherReplica(source placement, name string) bool {
 	replicas, desired := 0, t.desiredReplicas(source.Publisher)
+	if isHidden(t.placements[source.Publisher]) {
+		desired = 1
+	}
 	for _, c := range t.placements[source.Publisher] {
-		if c.Hidden {
-			desired = 1
-		}
 		if c.countsAsReplica() && c.hasOffChainPart(source, name) {
 			replicas++
 		}
 	}
 	return replicas < desired
+}
+
+func isHidden(cs []placement) bool {
+	return slices.ContainsFunc(cs, func(c placement) bool { return c.Hidden })
+}
+
+// hasOffChainPartIn reports whether an indexer in domain d is known to have the named off-chain part of source, and will keep it.
+func (t *tally) hasOffChainPartIn(d holdings.Domain, source placement, name string) bool {
+	return slices.ContainsFunc(t.placements[source.Publisher], func(c placement) bool {
+		return c.on.domain == d && c.countsAsReplica() && c.hasOffChainPart(source, name)
+	})
 }
 
 // hasOffChainPart reports whether c's indexer is known to have the named off-chain part of source. Only the source is

@@ -6,7 +6,7 @@
 // Every publisher should have the configured number of owners, which are the indexers that ingest its new
 // advertisements (ads). Its chain should have the same number of complete replicas. Load should be spread so that the
 // disks of the pool fill up at about the same time. The planner meets these goals with few steps, and avoids moving
-// content that is already stored.
+// content that is already stored. If indexers have zones, the replicas should be in different ones (zones.go).
 //
 // A replica need not be on one indexer. After a handoff, the former owner is a holder: it keeps the older range of
 // the chain, and the new owner ingests the rest. Adjoining ranges that cover the chain form one replica, and no range
@@ -23,7 +23,7 @@
 //  2. Replace stopped owners by handoff (handOff).
 //  3. Assign the owners that are still missing (assign).
 //  4. Backfill incomplete replicas (backfill, backfillOffChain), and delete content that is not needed (release).
-//  5. Move publishers to even out the load (balance).
+//  5. Move publishers to spread their replicas over the zones (spreadMoves), and to even out the load (balance).
 //
 // # Invariants
 //
@@ -37,6 +37,7 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -71,7 +72,7 @@ type View struct {
 	// MaxStrangers limits how many publishers may be assigned although no indexer has fetched an ad from them yet. Zero
 	// means no limit.
 	MaxStrangers int
-	// Moves limits the number of publishers that are moved to balance load. A negative value means no limit.
+	// Moves limits the number of steps that balance load or spread replicas over the zones. A negative value means no limit.
 	Moves int
 	// Fills has no effect.
 	//
@@ -83,6 +84,8 @@ type View struct {
 // change them. The planner relies on the last known roles until the indexer is Lost.
 type Indexer struct {
 	ID peer.ID
+	// Zone names the indexers that can fail together with this one. If it is empty, the indexer is a failure domain of its own.
+	Zone string
 	// Reachable is true if the indexer answered the last poll. A plan contains steps only for reachable indexers.
 	Reachable bool
 	// Resting is true during a planned restart for maintenance. Frozen and Reachable are then both false.
@@ -237,7 +240,11 @@ const (
 	ReasonClean   Reason = "other indexers hold as many copies as wished"
 
 	ReasonOffChain Reason = "content that the publisher no longer serves is on too few indexers"
+	ReasonZone     Reason = "its replicas depend on the same zone"
 )
+
+// IsMove reports whether a step with the given reason counts toward View.Moves.
+func IsMove(why Reason) bool { return why == ReasonBalance || why == ReasonZone }
 
 // Step is one call to an indexer. The steps for one publisher are executed in plan order; steps for different
 // publishers are independent. A step can safely be repeated, or dropped and planned again.
@@ -261,22 +268,25 @@ type Step struct {
 //     completed handoff is never repeated or reversed. If the source is unreachable, the plan waits until it returns or
 //     is lost. If the source is draining and the new owner has no roles API, the plan uses an assignment, because the
 //     new owner could not fetch the older ads after a handoff.
-//  3. The new owner is chosen by these criteria, in order: not on standby, preferred, lowest load index
-//     (including what this plan gives it; see loadIndex), fewest publishers, lowest ID.
+//  3. The new owner is chosen by these criteria, in order: not on standby, fewest owners in its zone, preferred, no
+//     other replica in its zone, lowest load index (including what this plan gives it; see loadIndex), fewest
+//     publishers, lowest ID.
 //  4. If there are too many owners and all are reachable, those furthest along the chain remain, and the others get a
-//     Close step. In a tie, the owner with the lowest ID remains.
+//     Close step. In a tie, the owner with the lowest ID remains. Owners that share a zone are closed first, but only
+//     once those in other zones have caught up.
 //  5. If the indexers that are neither lost nor draining have too few complete replicas, an owner that is missing
 //     the start of the chain backfills it. If they have too few replicas of content that the publisher no longer serves,
 //     an owner that is missing this content copies it.
 //  6. A Release step is planned in only two cases: for a draining indexer, once the other indexers have enough complete
-//     replicas, and for a publisher that never had an advertisement.
+//     replicas in different zones, and for a publisher that never had an advertisement.
 //  7. Load moves from the most loaded to the least loaded indexers, in few moves, until all are near their
-//     share. See balance.
+//     share. See balance. Before that, moves spread replicas over the zones, and no balancing move undoes that.
 //  8. Plans converge. If every step succeeds, the next plan contains only Release steps for draining indexers. Later
-//     plans are empty until an indexer reports that it has finished a backfill or caught up.
+//     plans are empty until an indexer reports that it has finished a backfill or caught up. With zones, a publisher
+//     can need a few more plans, because each plan has only one step that spreads it.
 //
 // The steps are ordered by kind: handoffs, assignments, closes, backfills and releases, each sorted by publisher.
-// Balancing moves come last, the largest first.
+// The steps that spread replicas follow. Balancing moves come last, the largest first.
 func Plan(v View) []Step {
 	return Decide(v).Steps
 }
@@ -302,7 +312,7 @@ const maxHomeless = 3
 func Decide(v View) Decision {
 	t := newTally(v)
 	d := Decision{Publishers: len(t.placements), Stuck: make(map[peer.ID]int)}
-	var closes, fills, releases []Step
+	var closes, fills, releases, spreading []Step
 	short := t.shortages()
 	for i := range short {
 		closes = t.closeSurplus(&short[i], closes)
@@ -321,10 +331,11 @@ func Decide(v View) Decision {
 	}
 	for i := range short {
 		fills = t.backfillOffChain(&short[i], t.backfill(&short[i], fills))
+		spreading = t.spreadForDrain(&short[i], spreading)
 		releases = t.release(&short[i], releases, d.Stuck)
 	}
 	d.Waits = t.drainWaits(short, releases)
-	d.Steps = append(append(append(d.Steps, closes...), fills...), releases...)
-	d.Steps = t.balance(d.Steps)
+	d.Steps = slices.Concat(d.Steps, closes, fills, releases, spreading)
+	d.Steps = t.balance(t.spreadMoves(d.Steps))
 	return d
 }

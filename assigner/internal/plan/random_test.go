@@ -68,6 +68,18 @@ func randomView(r *rand.Rand) View {
 	return v
 }
 
+// withRandomZones puts most indexers into one of up to three zones.
+func withRandomZones(r *rand.Rand, v View) View {
+	v.Indexers = slices.Clone(v.Indexers)
+	zones := 1 + r.IntN(3)
+	for i := range v.Indexers {
+		if r.IntN(8) > 0 {
+			v.Indexers[i].Zone = fmt.Sprint("zone ", r.IntN(zones))
+		}
+	}
+	return v
+}
+
 // nameContinued makes the Continued fields for publisher p consistent with the ranges. Each indexer names a predecessor with a range
 // that ends where its own last run of ranges starts. No predecessor is named twice. If there is no such indexer, Continued is empty.
 func (v View) nameContinued(p peer.ID) {
@@ -361,6 +373,10 @@ func TestPlanKeepsItsRules(t *testing.T) {
 	r := seeded(t)
 	for range soak(2000, 20_000) {
 		v := randomView(r)
+		zoned := r.IntN(2) == 0
+		if zoned {
+			v = withRandomZones(r, v)
+		}
 		before := fmt.Sprintf("%+v", v)
 		steps := Plan(v)
 		if after := fmt.Sprintf("%+v", v); before != after {
@@ -374,6 +390,10 @@ func TestPlanKeepsItsRules(t *testing.T) {
 			if broken := checkStep(apply(v, steps[:i]), s); broken != "" {
 				t.Fatalf("step %d of %s: %s for\n%+v", i, text(steps), broken, v)
 			}
+		}
+		if zoned {
+			checkConvergence(t, v)
+			continue
 		}
 		// The plan must converge. The next two plans may contain only the following steps, and the third must be empty:
 		//   - Releases. A draining indexer can drop content once the steps have completed other replicas, and a publisher that only
@@ -413,12 +433,36 @@ func TestPlanKeepsItsRules(t *testing.T) {
 	}
 }
 
+// checkConvergence checks that plans consist of valid steps, and soon become empty.
+func checkConvergence(t *testing.T, start View) {
+	t.Helper()
+	v := start
+	var all []string
+	for range 8 {
+		steps := Plan(v)
+		if len(steps) == 0 {
+			return
+		}
+		all = append(all, text(steps))
+		for _, s := range steps {
+			if broken := checkStep(v, s); broken != "" {
+				t.Fatalf("%s in the plans %q: %s for\n%+v", text([]Step{s}), all, broken, start)
+			}
+			v = apply(v, []Step{s})
+		}
+	}
+	t.Fatalf("the plans %q do not end for\n%+v", all, start)
+}
+
 // TestPlanNeverMakesTooManyOwners repeatedly executes a random prefix of a plan and plans again, as the assigner does when calls fail.
 // The number of owners must not grow beyond the desired number, apart from the Plain indexers that goingOn counts.
 func TestPlanNeverMakesTooManyOwners(t *testing.T) {
 	r := seeded(t)
 	for range soak(1000, 5000) {
 		v := randomView(r)
+		if r.IntN(2) == 0 {
+			v = withRandomZones(r, v)
+		}
 		start := make(map[peer.ID]int)
 		for _, p := range ids("p q r s t u v w") {
 			start[p] = v.owners(p)

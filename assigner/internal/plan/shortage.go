@@ -34,6 +34,7 @@ const (
 	waitsDenied   Reason = "the policy denies the publisher"
 	waitsFilling  Reason = "older ads are being fetched"
 	waitsReplicas Reason = "other indexers do not have all content of the draining indexer yet"
+	waitsZone     Reason = "the publisher has too many owners, and the one in another zone is catching up"
 	waitsUnproven Reason = "too many assigned publishers have never served an advertisement"
 )
 
@@ -235,7 +236,7 @@ func (t *tally) handOff(s *shortage, steps []Step) []Step {
 		if t.ownsNow(from.on, s.publisher) {
 			continue // this plan has already made the previous owner an owner again
 		}
-		e := t.choose(s.publisher)
+		e := t.choose(s.publisher, from.on)
 		if e == nil {
 			s.waiting = WaitsTarget
 			break
@@ -272,7 +273,7 @@ func (t *tally) assign(s *shortage, steps []Step) []Step {
 		return steps
 	}
 	for s.missing > 0 {
-		e := t.choose(s.publisher)
+		e := t.choose(s.publisher, nil)
 		if e == nil {
 			s.waiting = WaitsTarget
 			break
@@ -301,7 +302,7 @@ func (t *tally) toAssign(s *shortage, e *entry, why Reason) Step {
 }
 
 // closeSurplus appends Close steps, which make surplus owners stop ingesting. It starts with the owner that is furthest
-// behind.
+// behind, among those in the zones with the most owners.
 func (t *tally) closeSurplus(s *shortage, steps []Step) []Step {
 	if s.surplus <= 0 {
 		return steps
@@ -316,15 +317,16 @@ func (t *tally) closeSurplus(s *shortage, steps []Step) []Step {
 		}
 	}
 	slices.SortFunc(owners, func(a, b *placement) int { return highestFirst(*a, *b) })
-	closed := 0
-	for _, c := range slices.Backward(owners) {
-		if closed == s.surplus {
+	slices.Reverse(owners)
+	owners = slices.DeleteFunc(owners, func(c *placement) bool { return c.on.Plain || c.on.refused[s.publisher] })
+	crowd := func(c *placement) int { return t.rankOf(c.on, s.publisher, c.on).owners }
+	for range min(s.surplus, len(owners)) {
+		c := slices.MaxFunc(owners, func(a, b *placement) int { return cmp.Compare(crowd(a), crowd(b)) })
+		if c.Height > owners[0].Height {
+			s.waiting = waitsZone // closing c now would leave too few owners with the newest content
 			break
 		}
-		if c.on.Plain || c.on.refused[s.publisher] {
-			continue
-		}
-		closed++
+		owners = slices.DeleteFunc(owners, func(other *placement) bool { return other == c })
 		s.stepped = true
 		t.stop(c)
 		steps = append(steps, Step{Kind: Close, Publisher: s.publisher, Indexer: c.on.ID, Why: ReasonSurplus})

@@ -10,6 +10,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 const (
@@ -43,7 +44,7 @@ type Advice struct {
 // the least content. The remaining indexers must be able to:
 //
 //   - keep the desired number of replicas while one of them is down,
-//   - store the content at the observed growth rate, and
+//   - store the content at the observed growth rate, without putting more replicas into one zone, and
 //   - sustain the ingest load.
 //
 // Advise is a pure function.
@@ -92,6 +93,7 @@ func Advise(v View) Advice {
 			continue
 		}
 		days := daysLeft(room-float64(ix.Room)-float64(ix.Stored), growth)
+		days = min(days, daysLeftInZone(eligible, ix, copies))
 		if days >= minDaysLeft {
 			return adviceToDrain(v, ix, days)
 		}
@@ -122,6 +124,25 @@ func daysLeft(freeBytes, bytesPerSecond float64) float64 {
 		return math.Inf(1)
 	}
 	return freeBytes / bytesPerSecond / (24 * time.Hour).Seconds()
+}
+
+// daysLeftInZone is like daysLeft, for the other indexers in the zone of ix after they have taken over its content. It returns
+// infinity if the pool has more zones than replicas, because other zones can then take that content.
+func daysLeftInZone(eligible []*Indexer, ix *Indexer, replicas int) float64 {
+	domains := make(map[holdings.Domain]bool)
+	room, growth := -float64(ix.Room)-float64(ix.Stored), 0.0
+	for _, other := range eligible {
+		d := holdings.DomainOf(other.ID, other.Zone)
+		domains[d] = true
+		if d == holdings.DomainOf(ix.ID, ix.Zone) {
+			room += float64(other.Room)
+			growth += other.Growth
+		}
+	}
+	if len(domains) > replicas || len(domains) == 1 {
+		return math.Inf(1)
+	}
+	return daysLeft(room, growth)
 }
 
 // adviceToDrain returns the Advice to drain indexer ix. diskDaysLeft is the number of days for which the remaining

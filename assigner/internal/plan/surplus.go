@@ -36,12 +36,15 @@ func (t *tally) needs(c placement) bool {
 	}
 	desired := t.desiredReplicas(p)
 	left := holdings.Compare(t.replicas(p, e), c.replica(), holdings.AllContent, desired).Replicas
-	return left == 0 || left < desired && (e.Plain || left < holdings.Count(t.replicas(p, nil), 0, desired))
+	if left == desired {
+		return !t.compareAcrossZones(c, t.replicas(p, e), t.ownerDomains(p)-1).Enough()
+	}
+	return left == 0 || e.Plain || left < holdings.Count(t.replicas(p, nil), 0, desired)
 }
 
 // Surplus returns the Release steps that delete redundant content from former owners. Content is redundant if other
-// indexers have enough complete replicas of it. An operator has to request these steps; Plan never removes surplus
-// content.
+// indexers have enough complete replicas of it, and these would survive the loss of a zone. An operator has to request
+// these steps; Plan never removes surplus content.
 //
 // Surplus assumes that no chain has forked, because the assigner compares branches only once a cleanup has begun.
 func Surplus(v View) []Step { return surplusSteps(v, false) }
@@ -79,7 +82,8 @@ func (t *tally) surplus(p peer.ID, verify bool, steps []Step) []Step {
 		if verify {
 			t.addBranches(others)
 		}
-		if holdings.Compare(others, c.replica(), holdings.AllContent, t.desiredReplicas(p)).Enough() {
+		replicated := holdings.Compare(others, c.replica(), holdings.AllContent, t.desiredReplicas(p)).Enough()
+		if replicated && t.compareAcrossZones(c, others, max(t.ownerDomains(p)-1, 1)).Enough() {
 			gone[c.on.ID] = true
 			steps = append(steps, Step{Kind: Release, Publisher: p, Indexer: c.on.ID, Why: ReasonClean})
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // maxPublishers limits the number of publishers that one indexer owns, so that forged announces cannot give it an
@@ -26,6 +27,9 @@ type tally struct {
 	prefer     map[peer.ID][]*entry
 	pinnedTo   map[peer.ID][]*entry
 	scale      scale
+	zoned      bool             // some indexer has a zone
+	moves      int              // what is left of View.Moves
+	moved      map[peer.ID]bool // the publishers for which this plan has a move
 	// unprovenQuota is how many more publishers may be assigned under View.MaxStrangers. A negative value means no
 	// limit.
 	unprovenQuota int
@@ -37,6 +41,7 @@ type tally struct {
 type entry struct {
 	Indexer
 	presets, refused, spent map[peer.ID]bool
+	domain                  holdings.Domain
 
 	weight     float64 // relative capacity for load; about 1 for an average indexer
 	load       int64   // total load of its publishers, including planned ones; see loadUnit
@@ -82,12 +87,15 @@ func newTally(v View) *tally {
 		v: v, placements: make(map[peer.ID][]placement),
 		pinned: setOf(v.Bound), denied: setOf(v.Denied), busy: setOf(v.Busy), wanted: setOf(v.Wanted),
 		prefer: make(map[peer.ID][]*entry), pinnedTo: make(map[peer.ID][]*entry),
+		moves: v.Moves, moved: make(map[peer.ID]bool),
 	}
 	for _, ix := range v.Indexers {
 		t.indexers = append(t.indexers, &entry{Indexer: ix, presets: setOf(ix.Presets), refused: setOf(ix.Refused), spent: setOf(ix.Spent)})
 	}
 	slices.SortFunc(t.indexers, func(a, b *entry) int { return cmp.Compare(a.ID, b.ID) })
 	for _, e := range t.indexers {
+		e.domain = holdings.DomainOf(e.ID, e.Zone)
+		t.zoned = t.zoned || e.Zone != ""
 		for i, h := range e.Held {
 			t.placements[h.Publisher] = append(t.placements[h.Publisher], placement{e, h, &e.Held[i]})
 		}
@@ -138,22 +146,36 @@ func (t *tally) canAccept(e *entry, p peer.ID) bool {
 		})
 }
 
-// choose returns the best new owner for p, or nil if no indexer can accept it.
-func (t *tally) choose(p peer.ID) *entry {
-	if some := t.among(t.prefer[p], p); some != nil && !some.Standby {
-		return some
-	}
+// choose returns the best new owner for p, or nil if no indexer can accept it. previous is the source of the handoff, or nil.
+func (t *tally) choose(p peer.ID, previous *entry) *entry {
+	candidates := t.indexers
 	if t.pinned[p] {
-		return t.among(t.pinnedTo[p], p)
+		candidates = t.pinnedTo[p]
 	}
-	return t.among(t.indexers, p)
+	preferred := t.among(t.prefer[p], p, previous)
+	if preferred == nil || preferred.Standby {
+		return t.among(candidates, p, previous)
+	}
+	if crowd := t.rankOf(preferred, p, previous).owners; crowd > 0 {
+		if best := t.among(candidates, p, previous); t.rankOf(best, p, previous).owners < crowd {
+			return best
+		}
+	}
+	return preferred
 }
 
-func (t *tally) among(es []*entry, p peer.ID) *entry {
+// among is like choose, but considers only the given indexers, and ignores their preferences.
+func (t *tally) among(es []*entry, p peer.ID, previous *entry) *entry {
 	var best *entry
+	var bestRank zoneRank
 	for _, e := range es {
-		if (best == nil || e.betterThan(best)) && t.canAccept(e, p) {
-			best = e
+		rank := t.rankOf(e, p, previous)
+		better := best == nil || e.betterThan(best)
+		if best != nil && e.Standby == best.Standby && rank != bestRank {
+			better = rank.less(bestRank)
+		}
+		if better && t.canAccept(e, p) {
+			best, bestRank = e, rank
 		}
 	}
 	return best

@@ -1,0 +1,205 @@
+package plan
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+)
+
+// This file repairs publishers that have enough replicas, but are not spread over the zones (see zones.go). A handoff first moves an
+// owner to another zone. Backfills then copy the older content and the off-chain content. No step deletes anything, so the number of
+// replicas never falls.
+
+// spreadMoves appends one step for each publisher that is not spread, until the moves are used up. Backfills come first, because
+// they finish the repairs that earlier plans have begun.
+func (t *tally) spreadMoves(steps []Step) []Step {
+	if !t.zoned || t.moves == 0 || !t.hasSeveralDomains() {
+		return steps
+	}
+	stepped := make(map[peer.ID]bool, len(steps))
+	for _, s := range steps {
+		stepped[s.Publisher] = true
+	}
+	unspread := slices.DeleteFunc(slices.Collect(maps.Keys(t.placements)), func(p peer.ID) bool {
+		return stepped[p] || !t.maySpread(p) || t.spreadingTarget(p) == nil && t.crowdedOwner(p) == nil
+	})
+	slices.Sort(unspread)
+	for _, plan := range []func(peer.ID) (Step, bool){t.backfillAcrossZones, t.handOffAcrossZones} {
+		for _, p := range unspread {
+			if t.moves == 0 {
+				return steps
+			}
+			if step, ok := plan(p); ok {
+				steps = append(steps, step)
+				t.moves--
+			}
+		}
+	}
+	return steps
+}
+
+// hasSeveralDomains reports whether the indexers that are not lost are in more than one domain.
+func (t *tally) hasSeveralDomains() bool {
+	domains := make(map[holdings.Domain]bool)
+	for _, e := range t.indexers {
+		if !e.Lost {
+			domains[e.domain] = true
+		}
+	}
+	return len(domains) > 1
+}
+
+// spreadForDrain appends a step if a draining indexer has the publisher, and the other indexers do not have it spread. The drain waits
+// for that step, so View.Moves does not limit it.
+func (t *tally) spreadForDrain(s *shortage, steps []Step) []Step {
+	p := s.publisher
+	if s.stepped || !t.isOnDrainingIndexer(p) || !t.maySpread(p) {
+		return steps
+	}
+	step, ok := t.backfillAcrossZones(p)
+	if !ok {
+		step, ok = t.handOffAcrossZones(p)
+	}
+	if !ok {
+		return steps
+	}
+	s.stepped = true
+	return append(steps, step)
+}
+
+// maySpread reports whether publisher p may get a step that spreads it. All of its indexers must have the roles API, because it is
+// otherwise unknown what they store.
+func (t *tally) maySpread(p peer.ID) bool {
+	return t.usesZones(p) && t.v.Unread == 0 && !t.busy[p] && !t.denied[p] && !t.isStale(p) &&
+		!slices.ContainsFunc(t.placements[p], func(c placement) bool { return c.on.Plain })
+}
+
+// backfillAcrossZones returns a Backfill step if too much of publisher p's content depends on one domain.
+func (t *tally) backfillAcrossZones(p peer.ID) (Step, bool) {
+	return t.startBackfill(t.spreadingTarget(p))
+}
+
+// startBackfill returns a Backfill step for the target, unless that is nil.
+func (t *tally) startBackfill(target *placement) (Step, bool) {
+	if target == nil {
+		return Step{}, false
+	}
+	target.Filling, t.moved[target.Publisher] = true, true
+	return Step{Kind: Backfill, Publisher: target.Publisher, Indexer: target.on.ID, Why: ReasonZone}, true
+}
+
+// spreadingTarget returns an owner whose backfill would make publisher p depend less on another domain, or nil. Owners backfill one at
+// a time, because one backfill often makes the next unnecessary.
+func (t *tally) spreadingTarget(p peer.ID) *placement {
+	cs := t.placements[p]
+	if isFilling(cs) {
+		return nil
+	}
+	if target := t.incompleteOwner(p, t.backfillSeparates); target != nil {
+		return target
+	}
+	return t.findOffChainTarget(p, func(source placement, name string, target placement) bool {
+		has := func(c placement) bool { return c.countsAsReplica() && c.hasOffChainPart(source, name) }
+		return !isHidden(cs) && !t.hasOffChainPartIn(target.on.domain, source, name) && countDomains(cs, has) < t.ownerDomains(p)
+	})
+}
+
+// incompleteOwner returns an owner of publisher p that can backfill and satisfies the predicate, or nil. It prefers one without older
+// ranges. Those may belong to another replica, which could no longer use them once the backfill has merged them.
+func (t *tally) incompleteOwner(p peer.ID, wanted func(placement) bool) (target *placement) {
+	for i, c := range t.placements[p] {
+		available := t.owns(c) && c.on.Reachable && !c.on.refused[p]
+		better := target == nil || len(c.Ranges) < len(target.Ranges)
+		if available && better && len(c.Ranges) > 0 && !c.hasCompleteReplica() && wanted(c) {
+			target = &t.placements[p][i]
+		}
+	}
+	return target
+}
+
+// backfillSeparates reports whether the owner c lacks content that its own domain must have, because too few replicas would remain
+// after the loss of another domain.
+func (t *tally) backfillSeparates(c placement) bool {
+	p := c.Publisher
+	wanted := t.ownerDomains(p) - 1
+	return !t.hasReplicaIn(c.on.domain, p) && slices.ContainsFunc(t.placements[p], func(failed placement) bool {
+		return failed.on.domain != c.on.domain && t.replicasOutside(failed.on.domain, p, nil, wanted) < wanted
+	})
+}
+
+// handOffAcrossZones returns a Handoff step if an owner of publisher p can move to a domain with at least two owners fewer. If the other
+// replicas depend too much on that domain, it returns a Backfill step that must come first.
+func (t *tally) handOffAcrossZones(p peer.ID) (Step, bool) {
+	from := t.crowdedOwner(p)
+	if from == nil || t.moved[p] {
+		return Step{}, false
+	}
+	crowd := t.ownersIn(from.domain, p, from)
+	candidates := slices.DeleteFunc(slices.Clone(t.indexers), func(e *entry) bool {
+		return e.Plain || e.Standby || t.ownersIn(e.domain, p, from) >= crowd
+	})
+	to := t.among(candidates, p, from)
+	if to == nil {
+		return Step{}, false
+	}
+	if !t.staysSpread(p, from, to) {
+		return t.startBackfill(t.incompleteOwner(p, func(c placement) bool { return c.on != from && c.on.domain != to.domain }))
+	}
+	t.addOwner(to, p, from.ID)
+	t.moved[p] = true
+	return Step{Kind: Handoff, Publisher: p, Indexer: to.ID, From: from.ID, Why: ReasonZone}, true
+}
+
+// crowdedOwner returns the owner of publisher p that should leave the domain with the most owners. It prefers an incomplete replica,
+// so that the domain keeps a complete one, and then the most loaded indexer. It returns nil if no domain has two owners, or if the
+// publisher has another problem.
+func (t *tally) crowdedOwner(p peer.ID) *entry {
+	cs := t.placements[p]
+	crowd := func(c placement) int { return t.ownersIn(c.on.domain, p, c.on) }
+	if !slices.ContainsFunc(cs, func(c placement) bool { return t.owns(c) && crowd(c) > 0 }) {
+		return nil
+	}
+	unsettled := func(c placement) bool { return !c.on.Lost && (!c.on.Reachable || c.on.Damaged || c.Filling) }
+	owners := slices.DeleteFunc(slices.Clone(cs), func(c placement) bool { return !t.owns(c) })
+	if slices.ContainsFunc(cs, unsettled) || len(owners) > t.desiredReplicas(p) || t.lacksReplicas(p, len(owners)) {
+		return nil
+	}
+	owners = slices.DeleteFunc(owners, func(c placement) bool { return len(c.Ranges) == 0 || c.on.refused[p] || c.on.spent[p] })
+	if len(owners) == 0 {
+		return nil
+	}
+	return slices.MinFunc(owners, func(a, b placement) int {
+		return cmp.Or(
+			cmp.Compare(crowd(b), crowd(a)),
+			falseFirst(a.hasCompleteReplica(), b.hasCompleteReplica()),
+			cmp.Compare(b.on.index, a.on.index),
+			cmp.Compare(a.on.ID, b.on.ID),
+		)
+	}).on
+}
+
+// hasReplicaIn reports whether the indexers of one domain will have a complete replica of publisher p.
+func (t *tally) hasReplicaIn(d holdings.Domain, p peer.ID) bool {
+	var within Held
+	for _, c := range t.placements[p] {
+		if c.on.domain == d && c.countsAsReplica() {
+			within.Ranges = append(within.Ranges, c.Ranges...)
+		}
+	}
+	return within.hasCompleteReplica()
+}
+
+// falseFirst compares two booleans like cmp.Compare.
+func falseFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case b:
+		return -1
+	}
+	return 1
+}

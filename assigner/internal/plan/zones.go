@@ -1,0 +1,173 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+)
+
+// This file has the rules that keep a publisher's replicas in different zones. spread.go repairs the publishers that break them.
+//
+// A publisher is spread if both of these are true:
+//
+//   - Its owners are distributed over the zones as evenly as the available indexers and its pins allow.
+//   - If the owners are in n zones, n-1 complete replicas remain after the loss of any one zone.
+//
+// A replica may thus span several zones, provided that no other replica depends on them. That saves a copy in most handoffs. If
+// there are only as many zones as replicas, it follows that each zone has a complete replica.
+//
+// An indexer without a zone is a failure domain of its own. No rule applies unless some indexer has a zone, and the publisher
+// has at least two replicas.
+
+// usesZones reports whether zones affect the placement of publisher p.
+func (t *tally) usesZones(p peer.ID) bool { return t.zoned && t.desiredReplicas(p) > 1 }
+
+// ownersIn counts the active owners of publisher p in a domain. It omits one indexer, which may be nil.
+func (t *tally) ownersIn(d holdings.Domain, p peer.ID, omit *entry) (n int) {
+	for _, c := range t.placements[p] {
+		if c.on.domain == d && c.on != omit && t.owns(c) {
+			n++
+		}
+	}
+	return n
+}
+
+// ownerDomains counts the domains in which publisher p has an active owner, up to the desired number of replicas.
+func (t *tally) ownerDomains(p peer.ID) int {
+	return min(countDomains(t.placements[p], t.owns), t.desiredReplicas(p))
+}
+
+// countDomains counts the domains of the placements that satisfy the predicate.
+func countDomains(cs []placement, counts func(placement) bool) (n int) {
+	for i, c := range cs {
+		counted := func(earlier placement) bool { return earlier.on.domain == c.on.domain && counts(earlier) }
+		if counts(c) && !slices.ContainsFunc(cs[:i], counted) {
+			n++
+		}
+	}
+	return n
+}
+
+// zoneRank rates the domain of a possible new owner. Lower values are better.
+type zoneRank struct {
+	owners int // the publisher's other owners in the domain
+	// shared is 1 if the domain has older content, and is not that of the previous owner. The content probably belongs to another
+	// replica, so a backfill would be needed to separate the two.
+	shared int
+}
+
+func (r zoneRank) less(o zoneRank) bool {
+	return r.owners < o.owners || r.owners == o.owners && r.shared < o.shared
+}
+
+// rankOf rates indexer e as a new owner of publisher p. previous is the source of the handoff, or nil.
+func (t *tally) rankOf(e *entry, p peer.ID, previous *entry) (r zoneRank) {
+	if !t.usesZones(p) {
+		return r
+	}
+	r.owners = t.ownersIn(e.domain, p, previous)
+	hasContent := func(c placement) bool { return c.on.domain == e.domain && c.countsAsReplica() }
+	if (previous == nil || previous.domain != e.domain) && slices.ContainsFunc(t.placements[p], hasContent) {
+		r.shared = 1
+	}
+	return r
+}
+
+// replicasOutside counts the complete replicas of publisher p that will have no range in domain d, up to the limit. If stopping is
+// not nil, that owner is assumed to hand the publisher off into d.
+func (t *tally) replicasOutside(d holdings.Domain, p peer.ID, stopping *entry, limit int) int {
+	var parts []holdings.Part
+	for _, c := range t.placements[p] {
+		if c.on.domain == d || !c.countsAsReplica() {
+			continue
+		}
+		part := holdings.Part{Ranges: c.Ranges, Empty: c.on == stopping}
+		if c.on.Plain && c.Continued == "" || c.Filling && t.owns(c) {
+			part.Ranges = []admin.Range{{}}
+		}
+		parts = append(parts, part)
+	}
+	return holdings.Copies(parts, admin.Range{}, 0, limit)
+}
+
+// staysSpread reports whether a move leaves publisher p at least as well spread as it is.
+func (t *tally) staysSpread(p peer.ID, from, to *entry) bool {
+	switch {
+	case !t.usesZones(p):
+		return true
+	case t.moved[p]:
+		return false // the model does not reflect balancing moves
+	case from.domain == to.domain:
+		return true
+	case t.ownersIn(to.domain, p, from) > t.ownersIn(from.domain, p, from):
+		return false
+	}
+	wanted := t.ownerDomains(p) - 1
+	return t.replicasOutside(to.domain, p, from, wanted) == wanted
+}
+
+// compareAcrossZones determines whether the content in c would still survive the loss of another domain if c's indexer deleted it.
+// That is the case if the other replicas contain it the wanted number of times, without any one domain.
+func (t *tally) compareAcrossZones(c placement, others []holdings.Replica, wanted int) (result holdings.Result) {
+	cs := t.placements[c.Publisher]
+	if !t.usesZones(c.Publisher) || wanted < 1 || slices.ContainsFunc(cs, func(d placement) bool { return d.on.Plain }) {
+		return result
+	}
+	needed := c.replica()
+	needed.OffChain = needed.OffChain && !isHidden(cs) // hidden content is not replicated
+	for _, failed := range cs {
+		if failed.on.domain == c.on.domain {
+			continue
+		}
+		remaining := slices.DeleteFunc(slices.Clone(others), func(r holdings.Replica) bool {
+			return holdings.DomainOf(r.End.Indexer, r.Zone) == failed.on.domain
+		})
+		result = holdings.Compare(remaining, needed, holdings.AllContent, wanted)
+		if !result.Enough() {
+			break
+		}
+	}
+	return result
+}
+
+// limitZoneShares lowers the weights in zones that cannot get their share of the load. A zone gets no more owners of a publisher than
+// an even distribution gives it. With two zones and two replicas, each therefore has half of the load, whatever its size.
+func (t *tally) limitZoneShares(participants []*participant) {
+	weights := make(map[holdings.Domain]float64)
+	var domains []holdings.Domain
+	var allWeights float64
+	for _, s := range participants {
+		if weights[s.domain] == 0 {
+			domains = append(domains, s.domain)
+		}
+		weights[s.domain] += s.weight
+		allWeights += s.weight
+	}
+	var load, zoneLoad float64 // in the whole pool, and at most in one zone
+	for _, s := range participants {
+		for _, o := range s.owned {
+			owners := max(min(t.desiredReplicas(o.publisher), len(participants)), 1)
+			perZone := (owners + len(domains) - 1) / len(domains)
+			load += o.rate
+			zoneLoad += o.rate * float64(perZone) / float64(owners)
+		}
+	}
+	if load == 0 {
+		return
+	}
+	slices.SortStableFunc(domains, func(a, b holdings.Domain) int { return cmp.Compare(weights[b], weights[a]) })
+	loadPerWeight := make(map[holdings.Domain]float64, len(domains))
+	for _, d := range domains {
+		share := min(zoneLoad, load*weights[d]/allWeights)
+		loadPerWeight[d] = share / weights[d]
+		load -= share
+		allWeights -= weights[d]
+	}
+	for _, s := range participants {
+		s.weight *= loadPerWeight[s.domain]
+	}
+}
