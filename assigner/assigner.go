@@ -237,7 +237,8 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 	replicas := pages.NewReplicaWatch(a.operators)
 	checks := slices.Concat(a.announces.Checks(), a.operators.Checks(), a.peerChecks())
 	checks = append(checks, health.Check{Code: health.UnderReplicated, Look: replicas.Detail},
-		health.Check{Code: health.ReplicaBehind, Look: replicas.BehindDetail})
+		health.Check{Code: health.ReplicaBehind, Look: replicas.BehindDetail},
+		health.Check{Code: health.ZoneAtRisk, Look: replicas.ZoneDetail})
 	if len(cfg.Follow) > 0 {
 		checks = append(checks, a.follower.Checks()...)
 	}

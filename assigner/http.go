@@ -187,8 +187,9 @@ type CoveredMember struct {
 	// after that time, even if it is unresponsive.
 	Frozen      bool    `json:",omitzero"`
 	HeldSeconds float64 `json:",omitzero"`
-	// Replicas has the same meaning as in admin.Coverage.
-	Replicas   int `json:",omitzero"`
+	// Replicas and Zone have the same meaning as in admin.Coverage.
+	Replicas   int    `json:",omitzero"`
+	Zone       string `json:",omitempty"`
 	Publishers []admin.CoveredPublisher
 }
 
@@ -211,7 +212,7 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 				m.AsOf = now
 			}
 			m.ID, m.Known, m.Plain, m.Frozen = f.ID, true, f.Plain, f.Frozen
-			m.Replicas = f.Replicas()
+			m.Replicas, m.Zone = f.Replicas(), f.Node.Zone
 			if !m.AsOf.IsZero() {
 				m.HeldSeconds = max(f.HeldUntil.Sub(m.AsOf), 0).Seconds()
 			}

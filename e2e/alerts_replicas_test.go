@@ -46,3 +46,32 @@ func TestAlertsWhenAReplicaStaysBehind(t *testing.T) {
 	}, map[string]string{"assigner": "replica-behind"})
 	f.fires(t, p.dir, map[string][]string{"SignpostReplicaBehind": {"assigner"}})
 }
+
+// TestAlertsWhenAZoneIsAtRisk moves one of two indexers into the zone of the other.
+func TestAlertsWhenAZoneIsAtRisk(t *testing.T) {
+	t.Parallel()
+	p := &pool{dir: workDir(t)}
+	stays := startIndexer(t, p.dir, "stays", "--assigned-only", "--zone", "east")
+	moves := startIndexer(t, p.dir, "moves", "--assigned-only", "--zone", "west")
+	p.file = writePool(t, p.dir, stays, moves)
+	p.startAssigner(t, anyPort, "--replication", "2", "--listen-metrics", anyPort)
+	o := &observed{t: t, dir: p.dir, daemons: map[string]string{"assigner": p.assigner.ready().Metrics}}
+	eventually(t, "the pool survives a zone", func() error {
+		said := command(t, "pool", "list", "--admin", p.admin).stdout
+		if !regexp.MustCompile(`(?s)^the pool would survive the loss of any one zone\n.*\beast\b.*\bwest\b`).MatchString(said) {
+			return fmt.Errorf("pool list says %q", said)
+		}
+		return metricIs(p.assigner.ready().Metrics, "signpost_assigner_survives_zone_loss", 1)
+	})
+	o.untilHealthy()
+
+	f := o.after(func() {
+		moves.kill()
+		moves.extra = stays.extra
+		moves.restart()
+	}, map[string]string{"assigner": "zone-at-risk"})
+	f.fires(t, p.dir, map[string][]string{"SignpostZoneAtRisk": {"assigner"}})
+	if err := metricIs(p.assigner.ready().Metrics, "signpost_assigner_survives_zone_loss", 0); err != nil {
+		t.Error(err)
+	}
+}

@@ -212,6 +212,8 @@ type MappedMember struct {
 	HeldUntil time.Time `json:",omitzero"`
 	// Replicas is the same as in Coverage. Older releases omit it.
 	Replicas int `json:",omitzero"`
+	// Zone is the same as in NodeStatus.
+	Zone string `json:",omitempty"`
 }
 
 // MemberSummary is the short form of a MappedMember. It has only the fields that other indexers need.

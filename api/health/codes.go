@@ -73,6 +73,7 @@ const (
 	AssignerNoRoom  Code = "assigner-no-room"
 	UnderReplicated Code = "under-replicated"
 	ReplicaBehind   Code = "replica-behind"
+	ZoneAtRisk      Code = "zone-at-risk"
 	JournalFailed   Code = "journal-failed"
 	DrainStuck      Code = "drain-stuck"
 	StandingBy      Code = "standing-by"
@@ -172,6 +173,8 @@ var definitions = []Definition{
 		"restart, unfreeze or add indexers; the assigner then restores the replicas automatically"},
 	{ReplicaBehind, Warning, "assigner", "some replicas are behind another one, and are not catching up",
 		"check that the indexer reaches the publisher and the other indexers; otherwise drain the indexer that is behind"},
+	{ZoneAtRisk, Warning, "assigner", "the pool would not survive the loss of one zone",
+		"give every indexer a --zone, keep room in at least two zones, and leave rebalancing on"},
 	{JournalFailed, Critical, "assigner", "the announce journal cannot be written",
 		"check the disk of --journal"},
 	{DrainStuck, Warning, "assigner", "a drain cannot finish, or has made no progress for a minute",

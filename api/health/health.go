@@ -75,7 +75,8 @@ type Report struct {
 	// Doubt is set by an assigner that does not consider its pool healthy, even though no condition needs action. It
 	// gives the reason, for example "Waiting for 3 indexers".
 	Doubt string `json:",omitempty"`
-	// Survival is set by an assigner. It says whether the pool would survive the loss of any one indexer, and if not, why.
+	// Survival is set by an assigner. It says whether the pool would survive the loss of any one indexer or, if the
+	// indexers have zones, of any one zone. If not, it says why.
 	Survival string `json:",omitempty"`
 }
 

@@ -30,6 +30,7 @@ var possibleCauses = map[Code][]Code{
 	AnnouncesDropped: {AssignerNoRoom},
 	UnderReplicated:  {Frozen, PoolNodeSilent, AssignerNoRoom},
 	ReplicaBehind:    {PoolNodeSilent, PublishersUnreachable},
+	ZoneAtRisk:       {Frozen, PoolNodeSilent},
 	DrainStuck:       {AssignerNoRoom},
 }
 

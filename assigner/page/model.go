@@ -103,6 +103,9 @@ type Vitals struct {
 	// and the progress of the repair.
 	Survives bool   `json:",omitzero"`
 	Survival string `json:",omitempty"`
+	// SurvivesZone is true if the indexers have zones, and the pool is known to survive the loss of any one. If they have zones
+	// and Survives is true, Survival is about the loss of a zone.
+	SurvivesZone bool `json:",omitzero"`
 	// UnderReplicated is the number of publishers that have fewer replicas than configured.
 	UnderReplicated int `json:",omitzero"`
 	// WaitingAnnounces is the number of publishers with an announce that no indexer has accepted. These waits are also
@@ -153,6 +156,7 @@ type Node struct {
 	ID    peer.ID // empty if not known yet
 	Name  string  // host and port, or the peer ID of an indexer that is gone
 	Admin string  // URL; empty for an indexer that is gone
+	Zone  string  // empty if it has none
 	State string
 	Why   string // the reason for State
 	Error string // error of the last poll

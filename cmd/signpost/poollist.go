@@ -25,6 +25,12 @@ import (
 
 const flagIndexerID = "indexer"
 
+// The table of indexers has a column for zones only if some indexer has one.
+const (
+	zoneColumn   = 3
+	maxZoneShown = 64
+)
+
 // poolList is what signpost pool list --json prints.
 type poolList struct {
 	Pool   assigner.PoolPage
@@ -59,6 +65,7 @@ func runPoolList(c *cli.Context, client *assigner.Client) (err error) {
 func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 	var rows [][]any
 	copies := ""
+	zoned := slices.ContainsFunc(p.Members, func(m assigner.Member) bool { return m.Zone != "" })
 	for _, m := range p.Members {
 		copies += copyLines(m.Copies) + waitingLine(m)
 		state, usage := api.PlainText(string(m.State), maxStateShown), ""
@@ -76,7 +83,11 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 		free, limit, left := diskCells(m)
 		owned, held := humanize.Comma(int64(m.Owned)), humanize.Comma(int64(m.Publishers-m.Owned))
 		name := indexerName(s, m.ID, m.Admin)
-		rows = append(rows, []any{name, addressOf(m.Admin), state, owned, held, rate, lag, usage, free, limit, left, s.Cause(problem)})
+		row := []any{name, addressOf(m.Admin), state, owned, held, rate, lag, usage, free, limit, left, s.Cause(problem)}
+		if zoned {
+			row = slices.Insert(row, zoneColumn, any(api.PlainText(m.Zone, maxZoneShown)))
+		}
+		rows = append(rows, row)
 	}
 	unplaced := ""
 	if len(p.Standings) > 0 {
@@ -88,6 +99,9 @@ func memberTable(s screen.Layout, p assigner.PoolPage, verdict string) string {
 	head := []string{
 		"indexer", screen.WideOnly + "admin", "state", "owns", "holds", screen.WideOnly + "mhs/s", "lag",
 		"used", screen.WideOnly + "free", "limit", "full in", screen.Below + "last error",
+	}
+	if zoned {
+		head = slices.Insert(head, zoneColumn, "zone")
 	}
 	var survival screen.Text
 	if p.Vitals.Survival != "" { // an older assigner does not send it

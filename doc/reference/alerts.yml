@@ -318,6 +318,15 @@ groups:
           doc: doc/reference/health.md#replica-behind
           summary: "some replicas are behind another one, and are not catching up"
           remedy: "check that the indexer reaches the publisher and the other indexers; otherwise drain the indexer that is behind"
+      - alert: SignpostZoneAtRisk
+        expr: signpost_health_condition{code="zone-at-risk"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          code: zone-at-risk
+          doc: doc/reference/health.md#zone-at-risk
+          summary: "the pool would not survive the loss of one zone"
+          remedy: "give every indexer a --zone, keep room in at least two zones, and leave rebalancing on"
       - alert: SignpostJournalFailed
         expr: signpost_health_condition{code="journal-failed"} == 1
         for: 1m

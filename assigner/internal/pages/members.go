@@ -46,6 +46,7 @@ type Member struct {
 	Find       string
 	Ingest     string
 	Admin      string
+	Zone       string `json:",omitempty"`
 	State      pool.State
 	Publishers int // number of publishers that it owns, or for which it keeps older content
 	Owned      int // number of publishers that it owns
@@ -96,7 +97,7 @@ func MemberOf(s pool.Seen) Member {
 	m.Plain, m.FrozenWhy, m.LostShare = f.Plain, f.Node.FrozenWhy, f.Node.LostShare
 	m.MultihashesPerSecond, m.PendingAds = f.Node.MultihashesPerSecond, f.Node.PendingAds
 	m.Copies = slices.DeleteFunc(slices.Clone(f.Node.Copies), func(c admin.Copy) bool { return c.To != f.ID })
-	m.Waiting = s.Leaving.Waiting
+	m.Zone, m.Waiting = f.Node.Zone, s.Leaving.Waiting
 	m.StoredBytes, m.RoomBytes = f.Node.StoredBytes, f.Room()
 	m.FreezePercent, m.Full = max(f.Node.FreezePercent, 0), isFull(s)
 	if d, ok := tightestDisk(f.Node); ok {

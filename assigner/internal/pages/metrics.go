@@ -22,6 +22,10 @@ var (
 		"1 if the pool would survive the loss of any one indexer, and 0 if not. Absent with --replication 1, and until all indexers "+
 			"have responded.",
 		nil, nil)
+	survivesZone = prometheus.NewDesc("signpost_assigner_survives_zone_loss",
+		"1 if the pool would survive the loss of any one zone, and 0 if not. Absent if no indexer has a zone, with --replication 1, "+
+			"and until all indexers have responded.",
+		nil, nil)
 	problems = prometheus.NewDesc("signpost_assigner_problems",
 		"Problems of the whole pool, by severity. The pool page and signpost health show the same counts.", []string{"severity"}, nil)
 	publisherFault = prometheus.NewDesc("signpost_assigner_publisher_fault",
@@ -40,7 +44,7 @@ var (
 // Describe implements prometheus.Collector. The metrics come from the same data as the pool page, so that dashboards
 // agree with the page.
 func (ps *Pages) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{notFindable, fewReplicas, survives, problems, publisherFault, allFull, slowest} {
+	for _, d := range []*prometheus.Desc{notFindable, fewReplicas, survives, survivesZone, problems, publisherFault, allFull, slowest} {
 		ch <- d
 	}
 }
@@ -51,21 +55,17 @@ func (ps *Pages) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(notFindable, prometheus.GaugeValue, float64(p.Lagging))
 	ch <- prometheus.MustNewConstMetric(fewReplicas, prometheus.GaugeValue, float64(p.UnderReplicated))
 	if s := ps.Replicas.survival(); s.known && ps.Replicas.operators.Replication > 1 {
-		value := 0.0
-		if s.survives {
-			value = 1
+		ch <- prometheus.MustNewConstMetric(survives, prometheus.GaugeValue, oneIf(s.survives))
+		if s.zoned {
+			ch <- prometheus.MustNewConstMetric(survivesZone, prometheus.GaugeValue, oneIf(s.survivesZone))
 		}
-		ch <- prometheus.MustNewConstMetric(survives, prometheus.GaugeValue, value)
 	}
 	for _, s := range []health.Severity{health.Critical, health.Warning} {
 		ch <- prometheus.MustNewConstMetric(problems, prometheus.GaugeValue, float64(p.Severities()[s]), string(s))
 	}
 	for _, code := range []health.Code{health.PublisherGap, health.PublisherLagging, health.PublishersUnreachable} {
 		excused := func(q page.Problem) bool { return q.Code == string(code) && q.Severity == string(health.Info) }
-		value := 0.0
-		if slices.ContainsFunc(p.Problems, excused) {
-			value = 1
-		}
+		value := oneIf(slices.ContainsFunc(p.Problems, excused))
 		ch <- prometheus.MustNewConstMetric(publisherFault, prometheus.GaugeValue, value, string(code))
 	}
 	if p.AllFullIn > 0 || p.PoolFull {
@@ -75,4 +75,11 @@ func (ps *Pages) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(slowest, prometheus.GaugeValue, p.LongestIndex, id.String(),
 			strings.ToValidUTF8(cmp.Or(p.Called[id], id.String()), ""))
 	}
+}
+
+func oneIf(condition bool) float64 {
+	if condition {
+		return 1
+	}
+	return 0
 }

@@ -62,7 +62,7 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	p.Vitals = vitals(p.Nodes, summary)
 	p.UnderReplicated = ps.Replicas.current().publishers
 	survival := ps.Replicas.survival()
-	p.Survives, p.Survival = survival.survives, survival.text
+	p.Survives, p.SurvivesZone, p.Survival = survival.survives, survival.survivesZone, survival.text
 	addBacklog(&p.Vitals, ps.Announces.Backlog(now, minAnnounceWait))
 	p.NoAnswer = text.Some(unanswered, 3, ", ")
 	ps.addDaemons(p, known)
@@ -108,7 +108,7 @@ func nodeOf(k pool.Seen) page.Node {
 		ID: m.ID, Name: k.Host(), Admin: k.Admin, State: string(m.State), Why: m.FrozenWhy, Error: m.Error, Moves: k.LostAt,
 		Usage: m.Usage, UsageOf: m.UsageOf, DiskUsage: -1, RoomBytes: m.RoomBytes, FreeBytes: -1, StoredBytes: m.StoredBytes,
 		Owned: m.Owned, Held: m.Publishers - m.Owned, Rate: m.MultihashesPerSecond,
-		Lag: m.PendingAds, Plain: m.Plain, Seen: k.ReadAt, Lookups: -1,
+		Lag: m.PendingAds, Plain: m.Plain, Zone: m.Zone, Seen: k.ReadAt, Lookups: -1,
 		Actions: nodeActions(k),
 	}
 	f := k.Facts

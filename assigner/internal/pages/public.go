@@ -13,11 +13,11 @@ var public = map[reflect.Type]string{
 	reflect.TypeFor[page.Pool](): "At ID Passive Publishers Unplaced Lagging Failing Standings Unread Nodes Tasks Leaving Steps " +
 		"Broken MoreSteps Vitals Worst Events Actions Names Assigners",
 	reflect.TypeFor[page.Vitals](): "Lookups LookupSeconds SlowIndexer NoAnswer IndexSeconds LongestIndex SlowPublisher StillWaits " +
-		"FirstFull FirstFullIn AllFullIn FullNow PoolFull Survives Survival UnderReplicated WaitingAnnounces",
+		"FirstFull FirstFullIn AllFullIn FullNow PoolFull Survives SurvivesZone Survival UnderReplicated WaitingAnnounces",
 	reflect.TypeFor[page.Node](): "ID Name Admin State Why Error Moves Usage FreezeAt UsageOf DiskUsage RoomBytes FreeBytes " +
 		"FullIn NearFull QuotaUsage StoredBytes " +
 		"QuotaBytes Owned Held Rate Lag Lookups LookupSeconds Plain Old Filling Version Seen Actions Keep " +
-		"Full ReserveBytes ReserveAt",
+		"Full ReserveBytes ReserveAt Zone",
 	reflect.TypeFor[page.Daemon]():     "Name Role State Self Silent",
 	reflect.TypeFor[page.Task]():       "ID State Done Total Node Step Actions",
 	reflect.TypeFor[page.Leaving]():    "Node Drained Since Owned OwnedTotal Held HeldTotal Waiting",

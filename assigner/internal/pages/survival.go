@@ -19,6 +19,7 @@ import (
 
 // This file answers one question: would the pool survive the loss of any one indexer? It would if, for each indexer,
 // the others contain the content that the pool has confirmed. An owner may lag behind another for a short time.
+// zones.go asks the same about zones.
 
 // behindAfter is how long an owner may take to reach the progress of another. It exceeds the age of the assigner's reports.
 const behindAfter = pool.RefreshFacts + 5*time.Second
@@ -29,6 +30,10 @@ type survival struct {
 	known    bool   // false until all members have responded
 	text     string // one sentence, without a capital letter and a full stop
 	stuck    string // the detail of health.ReplicaBehind
+
+	zoned        bool   // some indexer has a zone
+	survivesZone bool   // implies survives
+	zoneRisk     string // the detail of health.ZoneAtRisk
 }
 
 // survival returns a cached answer.
@@ -36,7 +41,7 @@ func (w *ReplicaWatch) survival() survival {
 	return w.lastSurvival.Get(struct{}{}, func(now time.Time) survival {
 		o := w.operators
 		members := o.Pool.Members(now)
-		return judgeSurvival(members, o.Replication, o.Requests.Current(), w.lags.update(members, now))
+		return judgeSurvival(members, o.Replication, o.Requests.Current(), o.Pool.Rebalances(), w.lags.update(members, now))
 	})
 }
 
@@ -49,8 +54,8 @@ func works(m pool.Seen) bool {
 }
 
 // judgeSurvival is a pure function. behind must be sorted by publisher.
-func judgeSurvival(members []pool.Seen, replication int, requests intents.Requests, behind []laggard) survival {
-	s := survival{known: true}
+func judgeSurvival(members []pool.Seen, replication int, requests intents.Requests, rebalances bool, behind []laggard) survival {
+	s := survival{known: true, zoned: hasZones(members)}
 	if stuck := slices.DeleteFunc(slices.Clone(behind), func(l laggard) bool { return !l.stuck }); len(stuck) > 0 {
 		s.stuck = fmt.Sprintf("%s; for example, %s", text.Count(len(stuck), "replica"), stuck[0])
 	}
@@ -71,6 +76,9 @@ func judgeSurvival(members []pool.Seen, replication int, requests intents.Reques
 			atRisk[id] = result
 		}
 	}
+	if s.zoned {
+		s.zoneRisk = zoneRisk(members, replicas, atRisk, requests, rebalances)
+	}
 	if len(atRisk) == 0 {
 		for _, m := range members {
 			if why := whyIndispensable(m); why != "" {
@@ -79,6 +87,11 @@ func judgeSurvival(members []pool.Seen, replication int, requests intents.Reques
 			}
 		}
 		s.survives, s.text = true, "the pool would survive the loss of any one indexer"
+		if s.zoneRisk != "" {
+			s.text = "the pool would not survive the loss of one zone: " + s.zoneRisk
+		} else if s.zoned {
+			s.survivesZone, s.text = true, "the pool would survive the loss of any one zone"
+		}
 		return s
 	}
 	example := slices.Min(slices.Collect(maps.Keys(atRisk)))
@@ -158,7 +171,29 @@ func whyAtRisk(publisher peer.ID, wanted int, result holdings.Result, members []
 	if i := slices.IndexFunc(behind, func(l laggard) bool { return l.publisher == publisher }); i >= 0 {
 		return behind[i].String()
 	}
-	keepers := slices.DeleteFunc(slices.Clone(members), func(m pool.Seen) bool { return m.Facts == nil || m.Facts.Role(publisher) == nil })
+	keepers := keepersOf(publisher, members)
+	if progress := backfillProgress(publisher, keepers); progress != "" {
+		return progress
+	}
+	for _, m := range keepers {
+		switch {
+		case m.Missing:
+			return fmt.Sprintf("%s is on %s, which is %s%s", name, m.Host(), m.State, repairStart(m))
+		case !works(m):
+			return fmt.Sprintf("%s is on %s, whose store is damaged", name, m.Host())
+		}
+	}
+	return "for " + name + ", " + result.Describe(pool.HostOf(members, result.Indexer))
+}
+
+// keepersOf returns the members that own a publisher or keep its older content.
+func keepersOf(publisher peer.ID, members []pool.Seen) []pool.Seen {
+	return slices.DeleteFunc(slices.Clone(members), func(m pool.Seen) bool { return m.Facts == nil || m.Facts.Role(publisher) == nil })
+}
+
+// backfillProgress describes a backfill of the publisher at one of its keepers. It returns "" if there is none.
+func backfillProgress(publisher peer.ID, keepers []pool.Seen) string {
+	name := text.Short(publisher.String())
 	for _, m := range keepers {
 		if !works(m) || !m.Facts.Role(publisher).Filling {
 			continue
@@ -172,15 +207,7 @@ func whyAtRisk(publisher peer.ID, wanted int, result holdings.Result, members []
 		}
 		return fetching
 	}
-	for _, m := range keepers {
-		switch {
-		case m.Missing:
-			return fmt.Sprintf("%s is on %s, which is %s%s", name, m.Host(), m.State, repairStart(m))
-		case !works(m):
-			return fmt.Sprintf("%s is on %s, whose store is damaged", name, m.Host())
-		}
-	}
-	return "for " + name + ", " + result.Describe(pool.HostOf(members, result.Indexer))
+	return ""
 }
 
 // repairStart returns a clause that says when the pool starts to replace a missing member, or "" if that is not scheduled.

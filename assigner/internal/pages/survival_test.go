@@ -26,7 +26,7 @@ func TestSurvivalNeedsReportsThatFrontendsRelyOn(t *testing.T) {
 	} {
 		members := []pool.Seen{owner(), owner()}
 		change(members[1].Facts)
-		got := judgeSurvival(members, 2, intents.Requests{}, nil)
+		got := judgeSurvival(members, 2, intents.Requests{}, true, nil)
 		if !strings.Contains(got.text, want) || got.survives != (want == "the pool would survive") {
 			t.Errorf("got %+v, want %q", got, want)
 		}

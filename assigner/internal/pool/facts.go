@@ -32,6 +32,7 @@ const (
 	maxRanges  = 256
 	maxRate    = 1e12 // multihashes per second
 	maxSeconds = 1e9
+	maxZone    = 64   // characters
 	maxError   = 1000 // characters of an error text, which pages and responses to frontends repeat
 )
 
@@ -72,6 +73,9 @@ func (f *Facts) Replicas() int {
 	}
 	return f.Node.Replicas
 }
+
+// Domain returns the indexer's failure domain.
+func (f *Facts) Domain() holdings.Domain { return holdings.DomainOf(f.ID, f.Node.Zone) }
 
 // Resting reports whether the indexer is briefly frozen for maintenance. Like an indexer that is down, it keeps its
 // publishers until the grace period ends.
@@ -127,7 +131,8 @@ func (f *Facts) Same(g *Facts) bool {
 		return false
 	}
 	return f.ID == g.ID && f.Frozen == g.Frozen && f.HeldUntil.Sub(g.HeldUntil).Abs() < holdJitter &&
-		f.Node.Unwritable == g.Node.Unwritable && f.Plain == g.Plain && slices.Equal(f.Preferred, g.Preferred) &&
+		f.Node.Unwritable == g.Node.Unwritable && f.Plain == g.Plain && f.Node.Zone == g.Node.Zone &&
+		slices.Equal(f.Preferred, g.Preferred) &&
 		slices.EqualFunc(f.Roles, g.Roles, func(a, b *admin.PublisherRole) bool {
 			return a.Publisher == b.Publisher && a.Role == b.Role && (a.Unsure == b.Unsure || !f.Frozen) && a.Continued == b.Continued &&
 				a.Filling == b.Filling && slices.Equal(a.Ranges, b.Ranges) && slices.Equal(a.LeansOn, b.LeansOn) &&
@@ -178,7 +183,7 @@ func (f *Facts) Held(now time.Time) []plan.Held {
 func (s *Seen) Replica(r *admin.PublisherRole) holdings.Replica {
 	f := s.Facts
 	ix := plan.Indexer{
-		ID: f.ID, Reachable: !s.Missing, Frozen: f.Frozen && !s.Resting, Plain: f.Plain,
+		ID: f.ID, Zone: f.Node.Zone, Reachable: !s.Missing, Frozen: f.Frozen && !s.Resting, Plain: f.Plain,
 		Damaged: f.Node.Damaged || f.Node.LostShare > 0, Compares: f.Node.Compares,
 	}
 	h := plan.HeldOf(r, f.Plain)
@@ -237,6 +242,7 @@ func PlainFacts(st admin.Status, assigned []admin.Assignment) *Facts {
 // FactsOf returns the state of an indexer according to its entry in a pool map.
 func FactsOf(m admin.MappedMember) *Facts {
 	f := &Facts{ID: m.ID, Plain: m.Plain, Frozen: m.Frozen, Usage: -1, mappedReplicas: m.Replicas}
+	f.Node.Zone = api.PlainText(m.Zone, maxZone)
 	if !m.HeldUntil.IsZero() {
 		f.HeldUntil, f.Node.FrozenBy = m.HeldUntil, admin.FrozenByMaintenance
 	}
@@ -266,6 +272,7 @@ func (f *Facts) Mapped(adminURL string) admin.MappedMember {
 	m := admin.MappedMember{
 		ID:         f.ID,
 		Admin:      adminURL,
+		Zone:       f.Node.Zone,
 		Plain:      f.Plain,
 		Frozen:     f.Frozen,
 		Replicas:   max(f.Replicas(), f.mappedReplicas),

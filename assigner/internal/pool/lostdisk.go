@@ -107,7 +107,7 @@ func (p *Pool) trackRestoreLoss(n *Member, old, f *Facts, now time.Time) {
 	if len(roles) == 0 || err != nil {
 		return
 	}
-	gone := &Facts{ID: peer.ID(id), Frozen: true, Usage: -1}
+	gone := &Facts{ID: peer.ID(id), Frozen: true, Usage: -1, Node: admin.NodeStatus{Zone: old.Node.Zone}}
 	gone.SetRoles(roles)
 	p.addLostMember(gone, now)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -273,7 +274,7 @@ func (p *Pool) writeMap(ctx context.Context, t mapRecipient, m *encodedMap) {
 }
 
 // newMap returns a new pool map and the members to send it to. In a large pool, only the first few members get the
-// complete map, so members whose last write failed come last.
+// complete map, so those are in different domains, and members whose last write failed come last.
 //
 // It returns no members while the assigner is still recovering a lost intents file from the members.
 func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapRecipient) {
@@ -296,7 +297,8 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapRecipient) {
 		m.Added = append(m.Added, l.String())
 	}
 	roster := p.memberListKey()
-	var failing []mapRecipient
+	var sameDomain, failing []mapRecipient
+	domains := make(map[holdings.Domain]bool)
 	for _, n := range p.members {
 		if n.facts == nil {
 			continue
@@ -312,13 +314,17 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapRecipient) {
 		}
 		n.sentRoster = roster
 		t := mapRecipient{n, n.indexer, errors.Is(n.replica.err, errNoIntentStore)}
-		if n.mapFailure.err != nil {
+		switch {
+		case n.mapFailure.err != nil:
 			failing = append(failing, t)
-		} else {
+		case domains[n.facts.Domain()]:
+			sameDomain = append(sameDomain, t)
+		default:
+			domains[n.facts.Domain()] = true
 			targets = append(targets, t)
 		}
 	}
-	return m, append(targets, failing...)
+	return m, slices.Concat(targets, sameDomain, failing)
 }
 
 // failure records the latest error of an operation, and since when it has been failing. The zero value means success.

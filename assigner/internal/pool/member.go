@@ -262,6 +262,7 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 	f := n.facts
 	ix := plan.Indexer{
 		ID:        f.ID,
+		Zone:      f.Node.Zone,
 		Reachable: n.acceptsSteps(now),
 		Frozen:    f.Frozen,
 		Standby:   n.Standby,

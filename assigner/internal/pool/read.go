@@ -10,6 +10,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 )
 
@@ -50,6 +51,7 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 		return nil, fmt.Errorf("read status: %w", err)
 	}
 	f.ID, f.Frozen, f.Usage, f.Node = node.ID, node.Frozen, node.Usage, node
+	f.Node.Zone = api.PlainText(node.Zone, maxZone)
 	f.HeldUntil = holdEnds(node, old, began)
 	if err := f.ID.Validate(); err != nil {
 		return nil, fmt.Errorf("read status: the indexer reports no valid peer ID: %w", err)

@@ -57,7 +57,7 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 		t.Steps = append(t.Steps, s)
 		dispatched[s.Publisher] = s.Kind
 		n.underway[s.Publisher] = &Underway{Step: s}
-		if s.Why == plan.ReasonBalance {
+		if plan.IsMove(s.Why) {
 			p.moves.AllowN(now, 1)
 		}
 	}

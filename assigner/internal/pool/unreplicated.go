@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -21,6 +20,8 @@ import (
 // the active assigner marks the indexer as unreplicated. The mark is saved with the operator settings, so it is on the assigner's
 // disk and on all responding indexers. After a restart, the assigner passes an indexer's entry in the map on to frontends only if
 // nobody has such a mark.
+//
+// A whole zone may stay off, so a replica in the same zone does not count, and the marks are not expected from that zone.
 //
 // No mark is saved while no assigner is active, or if the active one cannot reach the indexer. An indexer that no assigner
 // polls therefore stops the age of its advertisements, so that the pool reports them only once they are replicated.
@@ -45,13 +46,17 @@ func (p *Pool) MappedReplicas(id peer.ID, now time.Time) int {
 	if n == nil || !n.fromMap || p.unmergedMap != nil || p.cfg.Pending() || p.cfg.Absent(now) > 0 {
 		return 0
 	}
-	// Any other member may have the only copy of the mark, or a newer map.
-	unread := func(other *Member) bool {
-		return other != n && (!other.up() || other.oldMapUnread || other.replica.err != nil)
+	domains := make(map[holdings.Domain]bool)
+	for _, other := range p.members {
+		failedTogether := other.fromMap && other.facts.Domain() == n.facts.Domain()
+		if !failedTogether && (!other.up() || other.oldMapUnread || other.replica.err != nil) {
+			return 0 // it may have the only copy of the mark, or a newer map
+		}
+		domains[other.facts.Domain()] = true
 	}
-	// In a pool of two, the other indexer may have been down, so that only the intents file had the mark.
-	markLost := p.cfg.Requests.Lost() && len(p.members) <= 2
-	if markLost || slices.ContainsFunc(p.members, unread) || p.cfg.Requests.Value(unreplicatedKey(id)) != "" {
+	// With two domains, the other one may have been down, so that only the intents file had the mark.
+	markLost := p.cfg.Requests.Lost() && len(domains) <= 2
+	if markLost || p.cfg.Requests.Value(unreplicatedKey(id)) != "" {
 		return 0
 	}
 	return n.facts.mappedReplicas
@@ -162,8 +167,8 @@ func rolesByPublisher(members []Seen) storedRoles {
 	return stored
 }
 
-// contain reports whether the other responding members have the content that an indexer had in the state f. An indexer whose replica
-// is down is thus marked even before it has new content, in case the assigner fails next.
+// contain reports whether the responding members in other domains have the content that an indexer had in the state f. An indexer
+// whose replica is down is thus marked even before it has new content, in case the assigner fails next.
 func (s storedRoles) contain(f *Facts) bool {
 	if f.Replicas() < 2 || len(f.Roles) > maxWatchedRoles {
 		return false
@@ -172,7 +177,7 @@ func (s storedRoles) contain(f *Facts) bool {
 	for i := range f.Roles {
 		others = others[:0]
 		for _, other := range s[f.Roles[i].Publisher] {
-			if other.member.ID() != f.ID {
+			if other.member.Facts.Domain() != f.Domain() {
 				others = append(others, other.member.Replica(other.role))
 			}
 		}

@@ -23,11 +23,14 @@ func (p *Pool) plannerInput(now time.Time) plan.View {
 		p.firstPlanned = now
 	}
 	v := p.viewNow(now)
-	if p.cfg.Moves > 0 && !p.requests().NoRebalance && len(v.Busy) == 0 {
+	if p.Rebalances() && len(v.Busy) == 0 {
 		v.Moves = int(p.moves.TokensAt(now))
 	}
 	return v
 }
+
+// Rebalances reports whether the assigner moves publishers to balance load and to spread replicas over the zones.
+func (p *Pool) Rebalances() bool { return p.cfg.Moves > 0 && !p.requests().NoRebalance }
 
 // viewNow returns the planner's input with no rebalancing moves allowed. The caller holds mu.
 func (p *Pool) viewNow(now time.Time) plan.View {

@@ -1,0 +1,134 @@
+package sim
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/indexer"
+)
+
+const survivesZone = "^the pool would survive the loss of any one zone"
+
+// restartInZone restarts indexers, one at a time, with a zone.
+func (w *world) restartInZone(zone string, names ...string) {
+	for _, name := range names {
+		w.do("stop " + name)
+		w.machine(name).configureIndexer = func(c *indexer.Config) { c.Zone = zone }
+		w.do("start " + name + "; wait 2s")
+		w.machine(name).awaitState(time.Minute, assigner.StateActive)
+	}
+}
+
+// restartInTwoZones puts i1 and i2 into the zone east, and i3 and i4 into the zone west.
+func (w *world) restartInTwoZones() {
+	w.restartInZone("east", "i1", "i2")
+	w.restartInZone("west", "i3", "i4")
+}
+
+// haveOneReplica checks that some indexers together own each publisher once, and store nothing else.
+func (w *world) haveOneReplica(names ...string) error {
+	var roles []admin.PublisherRole
+	for _, name := range names {
+		roles = append(roles, w.machine(name).roles()...)
+	}
+	for _, p := range w.publishers {
+		own := slices.DeleteFunc(slices.Clone(roles), func(r admin.PublisherRole) bool { return r.Publisher != p.id })
+		if len(own) != 1 || own[0].Role != admin.RoleOwner {
+			return expect(false, "%v have the roles %+v for %s, want one owner", names, own, p.name)
+		}
+	}
+	return nil
+}
+
+// cleanToOneReplicaPerZone deletes the surplus replicas of a pool in two zones.
+func (w *world) cleanToOneReplicaPerZone() {
+	w.do("at a1 clean")
+	w.within(time.Minute, "each zone has one replica", func() error {
+		return errors.Join(w.haveOneReplica("i1", "i2"), w.haveOneReplica("i3", "i4"))
+	})
+}
+
+func TestExistingPoolSpreadsOverZones(t *testing.T) {
+	run(t, "indexers=4 replicas=2 frontends=1", func(w *world) {
+		a := w.machine("a1")
+		for _, p := range []string{"p1", "p2", "p3"} {
+			a.pin(p, "i1", "i2")
+		}
+		w.do("publish p1 3; publish p2 3; publish p3 3; wait 5s; fork p3 2; wait 20s; die p2")
+		w.awaitSurvival(10*time.Second, "^the pool would survive the loss of any one indexer")
+
+		w.restartInZone("east", "i1", "i2")
+		report := w.awaitSurvival(10*time.Second, "not survive the loss of one zone: 2 indexers without --zone")
+		if !slices.ContainsFunc(report.Conditions, func(c health.Condition) bool { return c.Code == health.ZoneAtRisk }) {
+			t.Errorf("got the conditions %v, want %s", report.Conditions, health.ZoneAtRisk)
+		}
+		w.restartInZone("west", "i3", "i4")
+		w.awaitSurvival(10*time.Second, "3 of 3 publishers .* depends on zone east, and it is pinned there")
+		w.must(a.shows(adminPort, "/", "zone west"))
+
+		w.ok(a.operator().SetRebalance(w.ctx, false, assigner.Wish{}))
+		for _, p := range w.publishers {
+			w.ok(a.operator().Pin(w.ctx, p.id, nil, assigner.Wish{}))
+		}
+		w.do("wait 20s")
+		w.awaitSurvival(0, "3 of 3 publishers .* rebalancing is off")
+
+		w.ok(a.operator().SetRebalance(w.ctx, true, assigner.Wish{}))
+		w.awaitSurvival(2*time.Minute, survivesZone)
+		w.cleanToOneReplicaPerZone()
+
+		w.do("wait 10s; die p1; die p3; crash i1; crash i2; wait 70s")
+		w.must(w.lookUpAll(w.machine("f1")).err)
+	})
+}
+
+func TestZoneIsLostAndReturns(t *testing.T) {
+	run(t, "indexers=4 replicas=2 frontends=1", func(w *world) {
+		w.restartInTwoZones()
+		w.do("publish p1 3; publish p2 3; publish p3 3; wait 20s")
+		w.awaitSurvival(10*time.Second, survivesZone)
+
+		w.do("crash i3; crash i4; publish p1 1; publish p2 1; publish p4 1; wait 20s; die p2; wait 5m")
+		w.awaitSurvival(time.Minute, "4 of 4 publishers .* depends on zone east, and no indexer in another zone can accept it")
+		w.awaitContent(5 * time.Second)
+
+		w.do("start i3; start i4")
+		w.awaitSurvival(2*time.Minute, survivesZone)
+		w.cleanToOneReplicaPerZone()
+
+		w.do("wait 10s; crash i1; crash i2; wait 70s")
+		w.awaitContent(5 * time.Second)
+	})
+}
+
+func TestZoneStaysOffAfterPowerLoss(t *testing.T) {
+	for name, sameZone := range map[string]bool{"replicas in both zones": false, "replicas in one zone": true} {
+		t.Run(name, func(t *testing.T) {
+			run(t, "indexers=4 replicas=2 frontends=1 unobserved", func(w *world) {
+				w.restartInTwoZones()
+				w.do("publish p1 2; wait 70s")
+				if sameZone {
+					w.machine("a1").pin("p2", "i1", "i2")
+					w.do("publish p2 1; wait 20s; die p2")
+				}
+				newest := w.records[len(w.records)-1]
+				w.awaitContent(5 * time.Second)
+				w.losePower()
+				w.powerUp("f1 i3 i4 a1", func() error { return w.noFrontendDenies(newest) })
+				if sameZone {
+					w.throughout(10*time.Second, func() error { return w.noFrontendDenies(newest) })
+					return
+				}
+				w.awaitContent(15 * time.Second)
+				coverage := w.machine("a1").page(ingestPort, admin.CoveragePath)
+				w.must(expect(strings.Count(coverage, `"Zone":"east"`) == 2, "got the coverage %s, want two indexers in zone east", coverage))
+			})
+		})
+	}
+}
