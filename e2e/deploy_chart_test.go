@@ -275,9 +275,27 @@ func TestChartTakesValues(t *testing.T) {
 		case map[string]any:
 			other = map[string]any{"other": "value"}
 		}
-		more := v.with(values{"frontend.autoscaling.enabled": true, "monitoring.enabled": true})
+		more := v.with(values{"frontend.autoscaling.enabled": true, "monitoring.enabled": true, "zones.enabled": true})
 		if maps.Equal(files, renderChart(t, v.with(values{name: other}))) && maps.Equal(renderChart(t, more), renderChart(t, more.with(values{name: other}))) {
 			t.Errorf("the value %s changes nothing", name)
+		}
+	}
+}
+
+func TestChartTellsPodsTheirZone(t *testing.T) {
+	extra := []any{map[string]any{"name": "EXTRA", "value": "kept"}}
+	v := chartValues(t).with(values{"zones.enabled": true, "indexer.extraEnv": extra})
+	for _, w := range parseManifests(t, renderChart(t, v)).workloads() {
+		c := w.container()
+		if c.Args[0] == "assigner" {
+			continue
+		}
+		const want = "metadata.labels['topology.kubernetes.io/zone']"
+		if len(c.Env) == 0 || c.Env[0].Name != "SIGNPOST_ZONE" || c.Env[0].ValueFrom.FieldRef.FieldPath != want {
+			t.Errorf("%s: got the environment %+v, want SIGNPOST_ZONE from %s", w.name, c.Env, want)
+		}
+		if c.Args[0] == "indexer" && len(c.Env) != 2 {
+			t.Errorf("%s: got the environment %+v, want extraEnv too", w.name, c.Env)
 		}
 	}
 }
@@ -373,7 +391,8 @@ func TestFewerIndexersAreDrainedFirst(t *testing.T) {
 func TestChartTakesSettingsOfOlderReleases(t *testing.T) {
 	v := chartValues(t)
 	maps.DeleteFunc(v, func(name string, _ any) bool {
-		return strings.HasPrefix(name, "frontend.autoscaling.") || strings.HasPrefix(name, "monitoring.") || name == "frontend.filterMemory"
+		return strings.HasPrefix(name, "frontend.autoscaling.") || strings.HasPrefix(name, "monitoring.") ||
+			strings.HasPrefix(name, "zones.") || name == "frontend.filterMemory"
 	})
 	files, err := renderChartIn(t, v, chartFuncs, "missingkey=zero")
 	if diff := cmp.Diff(renderChart(t, chartValues(t)), files); err != nil || diff != "" {

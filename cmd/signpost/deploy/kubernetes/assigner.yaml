@@ -44,6 +44,13 @@ spec:
                   matchLabels:
                     app.kubernetes.io/name: signpost
                     app.kubernetes.io/component: assigner
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: signpost
+                    app.kubernetes.io/component: assigner
       containers:
         - name: signpost
           image: signpost

@@ -9,6 +9,11 @@ imagePullSecrets: [] # such as {name: registry}
 # The Secret with the files index-secret and admin-token. Create it before installing: see doc/manual/kubernetes.md.
 secret: signpost
 
+# Keep the replicas of the content in different zones, and let frontends prefer their own: see doc/manual/kubernetes.md.
+zones:
+  enabled: false
+  label: topology.kubernetes.io/zone # the pod label that names the zone; Kubernetes 1.35 and later copy this one from the node
+
 indexer:
   replicas: 3 # if you lower it, the surplus indexers are drained before they are removed
   storage:

@@ -43,6 +43,13 @@ spec:
                   matchLabels:
                     app.kubernetes.io/name: signpost
                     app.kubernetes.io/component: assigner
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: signpost
+                    app.kubernetes.io/component: assigner
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets:
         {{- toYaml . | nindent 8 }}

@@ -41,6 +41,11 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: *labels
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: *labels
       {{- with $.Values.imagePullSecrets }}
       imagePullSecrets:
         {{- toYaml . | nindent 8 }}
@@ -91,9 +96,16 @@ spec:
             {{- range $.Values.frontend.extraArgs }}
             - {{ quote . }}
             {{- end }}
-          {{- with $.Values.frontend.extraEnv }}
+          {{- if or ($.Values.zones).enabled $.Values.frontend.extraEnv }}
           env:
+            {{- if ($.Values.zones).enabled }}
+            - name: SIGNPOST_ZONE
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['{{ $.Values.zones.label | default "topology.kubernetes.io/zone" }}']"}
+            {{- end }}
+            {{- with $.Values.frontend.extraEnv }}
             {{- toYaml . | nindent 12 }}
+            {{- end }}
           {{- end }}
           ports:
             - {name: http, containerPort: 3000}

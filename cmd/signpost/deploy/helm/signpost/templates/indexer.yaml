@@ -71,9 +71,16 @@ spec:
             {{- range $.Values.indexer.extraArgs }}
             - {{ quote . }}
             {{- end }}
-          {{- with $.Values.indexer.extraEnv }}
+          {{- if or ($.Values.zones).enabled $.Values.indexer.extraEnv }}
           env:
+            {{- if ($.Values.zones).enabled }}
+            - name: SIGNPOST_ZONE
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['{{ $.Values.zones.label | default "topology.kubernetes.io/zone" }}']"}
+            {{- end }}
+            {{- with $.Values.indexer.extraEnv }}
             {{- toYaml . | nindent 12 }}
+            {{- end }}
           {{- end }}
           ports:
             - {name: find, containerPort: 3000}
