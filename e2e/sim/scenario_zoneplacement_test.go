@@ -108,27 +108,28 @@ func TestZoneIsLostAndReturns(t *testing.T) {
 }
 
 func TestZoneStaysOffAfterPowerLoss(t *testing.T) {
-	for name, sameZone := range map[string]bool{"replicas in both zones": false, "replicas in one zone": true} {
-		t.Run(name, func(t *testing.T) {
-			run(t, "indexers=4 replicas=2 frontends=1 unobserved", func(w *world) {
-				w.restartInTwoZones()
-				w.do("publish p1 2; wait 70s")
-				if sameZone {
-					w.machine("a1").pin("p2", "i1", "i2")
-					w.do("publish p2 1; wait 20s; die p2")
-				}
-				newest := w.records[len(w.records)-1]
-				w.awaitContent(5 * time.Second)
-				w.losePower()
-				w.powerUp("f1 i3 i4 a1", func() error { return w.noFrontendDenies(newest) })
-				if sameZone {
-					w.throughout(10*time.Second, func() error { return w.noFrontendDenies(newest) })
-					return
-				}
-				w.awaitContent(15 * time.Second)
-				coverage := w.machine("a1").page(ingestPort, admin.CoveragePath)
-				w.must(expect(strings.Count(coverage, `"Zone":"east"`) == 2, "got the coverage %s, want two indexers in zone east", coverage))
-			})
-		})
-	}
+	run(t, "indexers=4 replicas=2 frontends=1 unobserved", func(w *world) {
+		w.restartInTwoZones()
+		w.do("publish p1 2; publish p2 2; wait 70s")
+		w.losePower()
+		w.powerUp("f1 i3 i4 a1", func() error { return w.noFrontendDenies(w.records[0]) })
+		w.awaitContent(15 * time.Second)
+		coverage := w.machine("a1").page(ingestPort, admin.CoveragePath)
+		w.must(expect(strings.Count(coverage, `"Zone":"east"`) == 2, "got the coverage %s, want two indexers in zone east", coverage))
+	})
+}
+
+// The power fails as soon as the pool has reported an advertisement that two indexers have, both in the zone that stays off.
+func TestZoneStaysOffWithItsOnlyReplicas(t *testing.T) {
+	run(t, "indexers=4 replicas=2 frontends=1 unobserved", func(w *world) {
+		w.restartInTwoZones()
+		p := w.publisher("p1")
+		w.machine("a1").pin("p1", "i1", "i2", "i3")
+		w.do("at a1 replication p1 3; publish p1 2; wait 70s; crash i3; wait 15s; publish p1 1; wait 1s; die p1")
+		newest := w.records[len(w.records)-1]
+		w.within(20*time.Second, "the pool reports the advertisement", func() error { return w.machine("f1").reportsIndexed(p.head()) })
+		w.losePower()
+		w.powerUp("f1 i3 i4 a1", func() error { return w.noFrontendDenies(newest) })
+		w.throughout(20*time.Second, func() error { return w.noFrontendDenies(newest) })
+	})
 }

@@ -86,7 +86,10 @@ func (t *tally) compareForDrain(c placement) holdings.Result {
 		return result
 	}
 	// If all owners are in one zone, no other zone can accept the publisher. The drain does not wait for that to change.
-	return t.compareAcrossZones(c, others, t.ownerDomains(c.Publisher)-1)
+	if across := t.compareAcrossZones(c, others, t.ownerDomains(c.Publisher)-1); !across.Enough() {
+		return across
+	}
+	return result
 }
 
 // compareForRestart determines whether lookups can do without the indexer in c; see lackingCopies.
