@@ -25,12 +25,30 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 	if len(known.all) == 0 {
 		return find.Batch{Unknown: keys, Missing: []string{noBackends}}, nil
 	}
+	routes := held.currentRoutes(known.all, f.zone)
+	if len(keys) > 0 && len(routes.reserves) > 0 {
+		b, err := f.findBatch(ctx, known, held, keys, routes.reserveFor(keys[0]), true)
+		if err != nil || len(b.Unknown) == 0 {
+			return b, err
+		}
+		f.metrics.hedged.Inc()
+	}
+	return f.findBatch(ctx, known, held, keys, routes.stale, false)
+}
+
+// findBatch is FindBatch without the omitted backends, which are either a reserve or stale.
+func (f *Finder) findBatch(
+	ctx context.Context, known *links, held *coverage, keys []multihash.Multihash, omit []string, isReserve bool,
+) (find.Batch, error) {
 	place, parts := make(map[string]int, len(keys)), make(map[*link][]multihash.Multihash)
-	stale, silent := held.dispensableStale(known.all), make([][]string, len(keys))
+	silent := make([][]string, len(keys))
 	for n, mh := range keys {
 		place[string(mh)] = n
 		var candidates []*link
-		candidates, silent[n] = without(f.candidates(known, mh), stale)
+		candidates, silent[n] = without(f.candidates(known, mh), omit)
+		if isReserve {
+			silent[n] = slices.Clone(omit) // the verdict on the whole reserve is already known
+		}
 		for _, l := range candidates {
 			parts[l] = append(parts[l], mh)
 		}
@@ -44,6 +62,7 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 	var truncated []multihash.Multihash
 	for i, b := range answers {
 		if b == nil {
+			held.avoid(asked[i])
 			b = &find.Batch{Unknown: parts[asked[i]]}
 		}
 		truncated = append(truncated, b.Truncated...)

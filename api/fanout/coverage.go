@@ -1,13 +1,12 @@
 package fanout
 
 import (
+	"math"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
@@ -21,8 +20,8 @@ import (
 //
 //   - The backend is frozen, and has promised to stay frozen. It has no newer content.
 //   - The backend is replicated (admin.Coverage.Replicas). The pool reports newer content as indexed only when enough
-//     other indexers have it too (holdings.Confirmed). This is safe only while the number of recently failed backends
-//     is below the number of replicas, and responding backends continue to ingest the affected publishers.
+//     other indexers have it too (holdings.Confirmed). This is safe only while the number of recently failed domains
+//     (holdings.Domain) is below the number of replicas, and responding backends continue to ingest the affected publishers.
 //
 // Replicas ingest independently, so at any moment one is slightly ahead of another. A replicated backend's report from
 // the previous polling round is therefore compared with the current reports of the others. As a result, no lookup fails
@@ -42,21 +41,20 @@ type coverage struct {
 	startingUntil time.Time
 	// versions maps a backend's name to the version of its roles and stored chain ranges.
 	versions map[string]string
-	// supply lists, for each publisher, the content that each backend stores. It includes only backends whose reports
-	// are recent.
-	supply map[peer.ID][]holding
+	// reports are the sharded reports from which the coverage was built, sorted by backend.
+	reports []Holdings
+	// shards describes the content of each shard of the publishers. An element is nil if the shard is empty.
+	shards [shardCount]*contents
 	// unwritable lists the backends that cannot apply changes, and silent those that did not answer the last poll.
 	unwritable, silent []string
 	// stale lists the backends that may return removed content, including the unwritable ones; see stale.go.
-	stale   []string
-	skipped atomic.Pointer[skipList]
-	// replacements lists, for each replica that is behind, the other backends that have its content. processes has each
-	// replicated backend's process at the time of its report. See withhold.go.
-	replacements map[lagKey][]string
-	processes    map[string]string
-	// incomplete lists the backends that have lost content, and therefore replace no other.
-	incomplete []string
-	// reporters lists the backends whose reports are in supply.
+	stale []string
+	// reserves is the result of findReserves. It is nil if there are none, or if they are not computed yet.
+	reserves atomic.Pointer[[]reserve]
+	routes   atomic.Pointer[routes] // caches the result of currentRoutes
+	// processes has each replicated backend's process at the time of its report. See withhold.go.
+	processes map[string]string
+	// reporters lists the backends whose reports are recent.
 	reporters []reporter
 	// frozen and replicated hold, by backend name, the requirement for answering lookups without that backend. A
 	// backend that is both frozen and replicated is in both maps, and meeting either requirement is enough.
@@ -81,12 +79,12 @@ func (c *coverage) restarted() (names []string) {
 	return names
 }
 
-// requirement is the condition for a lookup to be complete without one backend. It lists that backend's content, all of
-// which the other backends must have.
+// requirement is the condition for a lookup to be complete without one backend, apart from the condition that other backends
+// have its content.
 type requirement struct {
-	content []holdings.Replica
-	until   time.Time // when the requirement expires; after that, it cannot be met
-	// replicas is the pool's number of replicas. Fewer backends than this may have failed recently. It is 0 if this
+	until  time.Time // when the requirement expires; after that, it cannot be met
+	domain holdings.Domain
+	// replicas is the pool's number of replicas. Fewer domains than this may have failed recently. It is 0 if this
 	// backend is exempt from that limit, because it is frozen or has been unreachable for a minute.
 	replicas int
 }
@@ -95,75 +93,82 @@ type requirement struct {
 // responding backends meet that backend's requirement in coverage.frozen and in coverage.replicated.
 type verdict []struct{ frozen, replicated bool }
 
-// holding describes the part of one publisher's content that one backend stores.
-type holding struct {
-	backend string
-	holdings.Replica
-}
-
-// content returns what the backend stores, with one element for each publisher.
-func (h Holdings) content() []holdings.Replica {
-	content := holdings.ReplicasOf(h.Coverage, h.known)
-	for i := range content {
-		content[i].Rough = h.Rough
-	}
-	return content
-}
-
 // newCoverage builds a coverage from the backends' reports of what they store. The reports are evaluated as of the
-// given time.
-func newCoverage(all []Holdings, now time.Time) *coverage {
+// given time. It reuses the shards of the previous coverage that have not changed.
+func newCoverage(all []Holdings, before *coverage, now time.Time) *coverage {
 	c := &coverage{
-		versions: make(map[string]string), supply: make(map[peer.ID][]holding),
+		reports:  sortedReports(all),
+		versions: make(map[string]string), processes: make(map[string]string),
 		frozen: make(map[string]requirement), replicated: make(map[string]requirement),
 	}
-	for _, h := range all {
-		if n := h.Coverage.Replicas; n > 1 {
-			if now.Sub(h.AsOf) > holdings.RelayedAfter {
-				// Neither this frontend nor the assigner has reached the backend for a minute, so its failure is no
-				// longer recent. Otherwise the pool would tolerate one failure fewer until an operator removes the
-				// backend.
-				n = 0
-			}
-			// The requirement expires so that it is not trusted indefinitely if the polling loop stalls, as it does in
-			// a suspended process.
-			c.replicated[h.Backend] = requirement{h.baseline().content(), now.Add(ConfirmedFor), n}
-		}
-		if h.silent {
-			c.silent = append(c.silent, h.Backend)
-		}
-		if now.After(h.until()) {
-			continue
-		}
-		if h.Coverage.Unwritable {
-			c.unwritable = append(c.unwritable, h.Backend)
-		}
-		content := h.content()
-		c.versions[h.Backend] = h.Coverage.Version
-		if h.Coverage.Frozen {
-			c.frozen[h.Backend] = requirement{content: content, until: h.until()}
-		}
-		if h.Coverage.Incomplete {
-			c.incomplete = append(c.incomplete, h.Backend)
-		}
-		for _, p := range content {
-			c.supply[p.Publisher] = append(c.supply[p.Publisher], holding{h.Backend, p})
-		}
+	for i := range c.reports {
+		h := &c.reports[i]
+		h.expired = now.After(h.until())
+		h.wasAway = h.silent || !slices.ContainsFunc(before.reports, func(earlier Holdings) bool {
+			return earlier.Backend == h.Backend && earlier.process == h.process
+		})
+		c.addBackend(*h, now)
 	}
+	changed := changedShards(before.reports, c.reports)
+	for n, shard := range before.shards {
+		// Lags depend on the time, so a shard that has any is evaluated in every round.
+		if changed[n] || shard != nil && len(shard.lags) > 0 {
+			shard = newContents(c.reports, n, shard, now)
+		}
+		c.shards[n] = shard
+	}
+	c.stale = c.findStale()
 	return c
+}
+
+// sortedReports returns a sharded copy of the reports, sorted by backend.
+func sortedReports(all []Holdings) []Holdings {
+	sorted := make([]Holdings, len(all))
+	for i, h := range all {
+		sorted[i] = h.sharded()
+	}
+	slices.SortStableFunc(sorted, func(a, b Holdings) int { return strings.Compare(a.Backend, b.Backend) })
+	return sorted
+}
+
+// addBackend records the parts of a report that do not concern a particular publisher.
+func (c *coverage) addBackend(h Holdings, now time.Time) {
+	if n := h.Coverage.Replicas; n > 1 {
+		if now.Sub(h.AsOf) > holdings.RelayedAfter {
+			// Neither this frontend nor the assigner has reached the backend for a minute, so its failure is no
+			// longer recent. Otherwise the pool would tolerate one failure fewer until an operator removes the
+			// backend.
+			n = 0
+		}
+		// The requirement expires so that it is not trusted indefinitely if the polling loop stalls, as it does in
+		// a suspended process.
+		c.replicated[h.Backend] = requirement{until: now.Add(ConfirmedFor), domain: h.domain(), replicas: n}
+		c.processes[h.Backend] = h.process
+	}
+	if h.silent {
+		c.silent = append(c.silent, h.Backend)
+	}
+	if h.expired {
+		return
+	}
+	if h.Coverage.Unwritable {
+		c.unwritable = append(c.unwritable, h.Backend)
+	}
+	c.versions[h.Backend] = h.Coverage.Version
+	if h.Coverage.Frozen {
+		c.frozen[h.Backend] = requirement{until: h.until()}
+	}
 }
 
 // completeWithout reports whether an answer is complete without the unresponsive backends. The list of names must be
 // sorted.
 func (c *coverage) completeWithout(unresponsive []string, now time.Time) bool {
-	unresponsive = slices.DeleteFunc(unresponsive, func(name string) bool { return c.moved[name] })
+	unresponsive = slices.DeleteFunc(slices.Clone(unresponsive), func(name string) bool { return c.moved[name] })
 	if len(unresponsive) == 0 {
 		return true
 	}
 	if restarted := c.restarted(); len(restarted) > 0 {
-		unresponsive = append(restarted, unresponsive...)
-		slices.Sort(unresponsive)
-		unresponsive = slices.Compact(unresponsive)
+		unresponsive = sortedUnion(restarted, unresponsive)
 	}
 	if !now.After(c.startingUntil) {
 		unresponsive = slices.DeleteFunc(unresponsive, func(name string) bool { return slices.Contains(c.starting, name) })
@@ -173,24 +178,29 @@ func (c *coverage) completeWithout(unresponsive []string, now time.Time) bool {
 			return false
 		}
 	}
-	var replicas []int // requirement.replicas of each backend that has failed recently
+	var failed []holdings.Domain // the domains in which a backend has failed recently
+	replicas := math.MaxInt
 	for i, met := range c.verdictOn(unresponsive) {
 		frozen, replicated := c.frozen[unresponsive[i]], c.replicated[unresponsive[i]]
 		switch {
 		case met.frozen && !now.After(frozen.until):
 		case met.replicated && !now.After(replicated.until):
-			if replicated.replicas > 0 {
-				replicas = append(replicas, replicated.replicas)
+			if replicated.replicas == 0 {
+				continue
+			}
+			replicas = min(replicas, replicated.replicas)
+			if !slices.Contains(failed, replicated.domain) {
+				failed = append(failed, replicated.domain)
 			}
 		default:
 			return false
 		}
 	}
-	return len(replicas) == 0 || len(replicas) < slices.Min(replicas)
+	return len(failed) < replicas
 }
 
-// verdictOn checks, for each unresponsive backend, whether the responding backends have its content. The check is
-// linear in the number of publishers, so it runs once for each set of backends, and lookups share the result.
+// verdictOn checks, for each unresponsive backend, whether the responding backends have its content. The check
+// visits every shard, so it runs once for each set of backends, and lookups share the result.
 func (c *coverage) verdictOn(unresponsive []string) verdict {
 	key := strings.Join(unresponsive, "\n")
 	compute, known := c.verdicts.Load(key)
@@ -199,30 +209,20 @@ func (c *coverage) verdictOn(unresponsive []string) verdict {
 		compute, _ = c.verdicts.LoadOrStore(key, sync.OnceValue(func() verdict {
 			v := make(verdict, len(names))
 			for i, name := range names {
-				v[i].frozen = c.isCovered(c.frozen, name, names, holdings.FinalContent)
-				v[i].replicated = c.isCovered(c.replicated, name, names, holdings.ConfirmedContent)
+				_, v[i].frozen = c.frozen[name]
+				_, v[i].replicated = c.replicated[name]
+			}
+			for _, shard := range c.shards {
+				if shard == nil {
+					continue
+				}
+				for i, met := range shard.verdictOn(key, names) {
+					v[i].frozen = v[i].frozen && met.frozen
+					v[i].replicated = v[i].replicated && met.replicated
+				}
 			}
 			return v
 		}))
 	}
 	return compute.(func() verdict)()
-}
-
-// isCovered reports whether the responding backends have all the content of the named backend. The map lists the
-// content of each backend. If the map has no entry for the name, isCovered returns false.
-func (c *coverage) isCovered(requirements map[string]requirement, name string, unresponsive []string, scope holdings.Scope) bool {
-	r, exists := requirements[name]
-	var responding []holdings.Replica
-	for _, needed := range r.content {
-		responding = responding[:0]
-		for _, h := range c.supply[needed.Publisher] {
-			if !slices.Contains(unresponsive, h.backend) && !slices.Contains(c.incomplete, h.backend) {
-				responding = append(responding, h.Replica)
-			}
-		}
-		if !holdings.Compare(responding, needed, scope, 1).Enough() {
-			return false
-		}
-	}
-	return exists
 }

@@ -69,7 +69,7 @@ func TestWhoseSilenceAnAnswerCanDoWithout(t *testing.T) {
 			if c.change != nil {
 				c.change(&all[0].Coverage.Publishers[0], &all[1].Coverage.Publishers[0])
 			}
-			cov := newCoverage(all, now)
+			cov := newCoverage(all, new(coverage), now)
 			for words, want := range c.want {
 				for range 2 { // decided, and remembered
 					if got := cov.completeWithout(strings.Fields(words), now); got != want {
@@ -86,7 +86,7 @@ func TestWhoseSilenceAnAnswerCanDoWithout(t *testing.T) {
 // is not frozen.
 func TestOldHoldingsStandForNobody(t *testing.T) {
 	now := time.Now()
-	cov := newCoverage([]Holdings{holds("a", now, "p[..]@5"), holds("b", now, "p[..]@5")}, now)
+	cov := newCoverage([]Holdings{holds("a", now, "p[..]@5"), holds("b", now, "p[..]@5")}, new(coverage), now)
 	for _, c := range []struct {
 		silent string
 		at     time.Duration
@@ -98,10 +98,10 @@ func TestOldHoldingsStandForNobody(t *testing.T) {
 	}
 	active := holds("a", now, "p[..]@5")
 	active.Coverage.Frozen = false
-	if newCoverage([]Holdings{active, holds("b", now, "p[..]@5")}, now).completeWithout([]string{"a"}, now) {
+	if newCoverage([]Holdings{active, holds("b", now, "p[..]@5")}, new(coverage), now).completeWithout([]string{"a"}, now) {
 		t.Error("one that takes new content is not needed")
 	}
-	if newCoverage(nil, now).completeWithout([]string{"a"}, now) {
+	if newCoverage(nil, new(coverage), now).completeWithout([]string{"a"}, now) {
 		t.Error("nothing is known, and somebody can be done without")
 	}
 }
@@ -198,7 +198,7 @@ func TestNobodyDoesWithoutABackendWhoseHoldIsOver(t *testing.T) {
 	now := time.Now()
 	held := holds("a", now, "p[..]@5")
 	held.HeldFor = time.Second
-	cov := newCoverage([]Holdings{held, holds("b", now, "p[..]@5")}, now)
+	cov := newCoverage([]Holdings{held, holds("b", now, "p[..]@5")}, new(coverage), now)
 	if !cov.completeWithout([]string{"a"}, now.Add(time.Second)) || cov.completeWithout([]string{"a"}, now.Add(time.Second+1)) {
 		t.Error("a hold of a second is relied on for another time")
 	}

@@ -20,6 +20,8 @@
 //     spot check, one in a thousand lookups that found nothing also queries such backends (Doubted).
 //   - An answer is complete without a frozen or replicated backend if the backends that responded have all of its
 //     content (SetHoldings).
+//   - In a replicated pool, a lookup queries only backends that together have all confirmed content, preferably in Config.Zone.
+//     It queries the others if one of those fails or is slow.
 //   - A replicated backend that reports that it cannot apply changes is not queried while the others have its content.
 //   - A key on the denylist of one backend is denied even if other backends have results (find.DeniedError). A denial
 //     is a valid response, not a failure.
@@ -125,6 +127,7 @@ type Finder struct {
 	pace        latencyEstimate
 	coverage    atomic.Pointer[coverage]
 	timeout     time.Duration
+	zone        string
 	filters     Filters
 	answers     atomic.Pointer[answerCache]
 	spotChecks  spotCheckLimits
@@ -132,7 +135,8 @@ type Finder struct {
 	log         *slog.Logger
 	updateMu    sync.Mutex // serializes updates of links, coverage and answers
 	lastReports []Holdings // the last reports passed to SetHoldings; guarded by f.updateMu
-	lags        lags       // guarded by updateMu
+
+	staleAtLastCheck []string // the stale backends in the last call of askBranches; used only by FollowHoldings
 
 	recovered chan struct{} // signals FollowHoldings that a circuit breaker has closed, or that a backend has restarted
 }
@@ -143,6 +147,7 @@ var _ find.Finder = (*Finder)(nil)
 func New(cfg Config) *Finder {
 	f := &Finder{
 		timeout:    cmp.Or(cfg.Timeout, DefaultTimeout),
+		zone:       cfg.Zone,
 		filters:    cfg.Filters,
 		spotChecks: newSpotCheckLimits(),
 		metrics:    newFinderMetrics(cfg.Registerer),

@@ -87,16 +87,19 @@ func (f *Finder) find(
 		return nil, selection.Nothing, &find.PartialError{Missing: []string{noBackends}}
 	}
 	held := known.coverage.Load()
-	asked, skipped := without(f.candidates(known, mh), held.dispensableStale(known.all))
+	routes := held.currentRoutes(known.all, f.zone)
+	asked, skipped := without(f.candidates(known, mh), routes.stale)
 	if len(asked) == 0 { // the fast path for nearly all misses
 		yieldAll(f.spotCheck(ctx, mh), yield)
 		return nil, selection.Nothing, nil
 	}
+	asked, first := reserveLast(asked, routes.reserveFor(mh))
 	g := &gathering{
 		f:        f,
 		ctx:      ctx,
 		query:    q,
 		backends: asked,
+		first:    first,
 		skipped:  skipped,
 		coverage: held,
 		wait:     f.adaptiveTimeout(),
@@ -150,26 +153,29 @@ func (f *Finder) find(
 // gathering is the state of one lookup in flight. Only the calling goroutine modifies it. The goroutines that query
 // backends communicate through the events channel and the two atomic counters.
 type gathering struct {
-	f        *Finder
-	ctx      context.Context // passed to the backends; when it is done, g.events is no longer read
-	backends []*link         // the backends that may have the key
-	skipped  []string        // backends that may have the key, but are not queried because they are stale
-	coverage *coverage
-	wait     time.Duration      // timeout for each backend's first result
-	events   chan event         // from backends queried in the background; nil if there are none
-	cancel   context.CancelFunc // cancels ctx; set when the events channel is created
-	arrived  atomic.Int32       // count of results and end-of-answer signals received
-	finished atomic.Int32       // number of backends that have answered completely
-	errs     []error            // each backend's error; nil for success or a denial
-	denial   denial
-	suspects []withheld
+	f          *Finder
+	ctx        context.Context // passed to the backends; when it is done, g.events is no longer read
+	backends   []*link         // the backends that may have the key
+	first      int             // the backends from this index on are in reserve
+	skipped    []string        // backends that may have the key, but are not queried because they are stale
+	coverage   *coverage
+	wait       time.Duration      // timeout for each backend's first result
+	events     chan event         // from backends queried in the background; nil if there are none
+	cancel     context.CancelFunc // cancels ctx; set when the events channel is created
+	open       int                // number of backends queried in the background whose answer has not ended
+	sufficient bool               // the answer is complete without the backends that have not answered
+	arrived    atomic.Int32       // count of results and end-of-answer signals received
+	finished   atomic.Int32       // number of backends that have answered completely
+	errs       []error            // each backend's error; nil for success or a denial
+	denial     denial
+	suspects   []withheld
 
 	query   selection.Query
 	omitted []selection.Omitted     // what each backend omitted from its answer
 	got     [][]find.ProviderResult // each backend's first checkedResults results; nil with only one backend
 }
 
-// errPending is the placeholder error in gathering.errs for a backend that was queried but has not finished its answer.
+// errPending is the placeholder error in gathering.errs for a backend that has not finished its answer, or is in reserve.
 var errPending = errors.New("asked")
 
 // lookup is a lookup that was started on a multiplexed connection.
@@ -177,9 +183,6 @@ type lookup = pending.Lookup[find.ProviderResult]
 
 // queryAll queries the backends and passes every result to the callback. It returns false as soon as the
 // callback does.
-//
-// Starting a goroutine and passing events costs more than a lookup on a multiplexed connection. Responses that arrive
-// promptly on such a connection are therefore read inline, and goroutines are started only for the remaining backends.
 func (g *gathering) queryAll(mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
 	if len(g.backends) == 1 && g.backends[0].client != nil {
 		return g.askInline(0, mh, nil, give)
@@ -189,15 +192,67 @@ func (g *gathering) queryAll(mh multihash.Multihash, give func(find.ProviderResu
 			g.cancel()
 		}
 	}()
-	started := make([]lookup, len(g.backends))
-	open := 0
-	for i, l := range g.backends {
+	if g.first < len(g.backends) {
+		return g.queryWithReserve(mh, give)
+	}
+	// Wait for a backend even if other backends have all the content that it last reported. There is no reserve, so it may be
+	// the only one with some results, or with a denial.
+	return g.start(0, len(g.backends), mh, give) && g.receive(give, nil, func() bool { return false })
+}
+
+// queryWithReserve is queryAll for a lookup that has a reserve. It queries the reserve only if another backend fails or is slow,
+// and then waits only until the answer is complete.
+func (g *gathering) queryWithReserve(mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
+	began := time.Now()
+	if !g.start(0, g.first, mh, give) {
+		return false
+	}
+	if g.open > 0 {
+		hedge := time.NewTimer(g.f.hedgeDelay() - time.Since(began))
+		defer hedge.Stop()
+		if !g.receive(give, hedge.C, g.hasFailure) {
+			return false
+		}
+	}
+	if g.checkSufficient() || g.ctx.Err() != nil {
+		return true
+	}
+	g.f.metrics.hedged.Inc()
+	if !g.start(g.first, len(g.backends), mh, give) || !g.receive(give, nil, g.checkSufficient) {
+		return false
+	}
+	for i, l := range g.backends[:g.first] {
+		if g.errs[i] != nil && g.ctx.Err() == nil {
+			g.coverage.avoid(l)
+		}
+	}
+	return true
+}
+
+// hasFailure reports whether a backend has ended its answer with an error.
+func (g *gathering) hasFailure() bool {
+	return slices.ContainsFunc(g.errs, func(err error) bool { return err != nil && err != errPending })
+}
+
+// checkSufficient updates and returns g.sufficient.
+func (g *gathering) checkSufficient() bool {
+	g.sufficient = g.coverage.completeWithoutReserve(g.silent(), time.Now())
+	return g.sufficient
+}
+
+// start queries the backends g.backends[from:to]. It returns false as soon as the callback does.
+//
+// Starting a goroutine and passing events costs more than a lookup on a multiplexed connection. Responses that arrive
+// promptly on such a connection are therefore read inline, and goroutines are started only for the remaining backends.
+func (g *gathering) start(from, to int, mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
+	started := make([]lookup, to)
+	for i := from; i < to; i++ {
+		l := g.backends[i]
 		if l.client != nil && l.breaker.State() == gobreaker.StateClosed {
 			started[i] = l.client.Start(g.ctx, mh)
 		}
 		if started[i] == nil {
 			g.askInBackground(i, mh, nil)
-			open++
 		}
 	}
 	pending.Send(started...)
@@ -206,17 +261,25 @@ func (g *gathering) queryAll(mh multihash.Multihash, give func(find.ProviderResu
 		case s == nil:
 		case !s.Wait():
 			g.askInBackground(i, mh, s)
-			open++
 		case !g.askInline(i, mh, s, give):
 			return false
 		}
 	}
-	// Wait for a backend even if other backends have all the content that it last reported, because it may have indexed
-	// more since that report.
-	for open > 0 {
+	return true
+}
+
+// receive passes the results of the backends that are queried in the background to the callback, and returns false as soon as
+// the callback does. It returns true when all of them have answered, when the timeout fires, or when done returns true.
+func (g *gathering) receive(give func(find.ProviderResult) bool, timeout <-chan time.Time, done func() bool) bool {
+	if done() {
+		return true
+	}
+	for g.open > 0 {
 		var e event
 		select {
 		case e = <-g.events:
+		case <-timeout:
+			return true
 		case <-g.ctx.Done():
 			return true
 		}
@@ -224,7 +287,10 @@ func (g *gathering) queryAll(mh multihash.Multihash, give func(find.ProviderResu
 		case g.errs[e.backend] != errPending: // the backend has already timed out
 		case e.ended:
 			g.recordOutcome(e.backend, e.omitted, e.err)
-			open--
+			g.open--
+			if done() {
+				return true
+			}
 		case g.withhold(e.backend, e.result):
 		case !give(e.result):
 			return false
@@ -258,6 +324,7 @@ func (g *gathering) askInBackground(i int, mh multihash.Multihash, inFlight look
 		g.ctx, g.cancel = context.WithCancel(g.ctx)
 		g.events = make(chan event, queueLen)
 	}
+	g.open++
 	go func() {
 		omitted, err := g.queryBackend(i, mh, inFlight, func(r find.ProviderResult) bool {
 			return g.sendEvent(event{backend: i, result: r})
@@ -443,7 +510,9 @@ func (g *gathering) recordOutcome(i int, omitted selection.Omitted, err error) {
 
 // isComplete reports whether the answer is complete. It is complete if the backends that responded have all the content
 // of the backends that did not.
-func (g *gathering) isComplete() bool { return g.coverage.completeWithout(g.silent(), time.Now()) }
+func (g *gathering) isComplete() bool {
+	return g.sufficient || g.coverage.completeWithout(g.silent(), time.Now())
+}
 
 // silent returns the sorted names of the backends that may have the key, and did not answer.
 func (g *gathering) silent() []string {

@@ -32,11 +32,25 @@ type Holdings struct {
 	// chain ranges. Other backends can therefore replace this backend only if together they have the complete chain.
 	Rough bool
 
-	// known records which other backends are confirmed to be on the same branch of a chain as this backend.
+	// shards replaces Coverage.Publishers; see shards.go.
+	shards *shards
+	// branches records which other backends are confirmed to be on the same branch of a chain as this backend. It is nil if the
+	// backend cannot be asked. known is the element for one shard; see inShard.
+	branches *[shardCount]*shardBranches
 	known    branch.Known
+
 	previous *Holdings // the report of the previous polling round, if it is recent
 	silent   bool      // the backend did not answer in this polling round
 	process  string    // the backend's process that has last answered a poll; see process.Server.ID
+
+	// newCoverage sets these fields.
+	expired bool // see the method until
+	wasAway bool // the backend is silent or new, or has restarted
+}
+
+// domain returns the backend's failure domain. Without a zone, each address is a domain of its own.
+func (h Holdings) domain() holdings.Domain {
+	return holdings.DomainOf(peer.ID(h.Backend), h.Coverage.Zone)
 }
 
 func (h Holdings) end(p *admin.CoveredPublisher) branch.End {
@@ -83,7 +97,7 @@ func (h Holdings) withPrevious(previous Holdings) Holdings {
 		recent = time.Since(previous.AsOf) <= ConfirmedFor
 	}
 	if recent && previous.Coverage.Replicas > 1 && previous.Coverage.ID == h.Coverage.ID {
-		previous.previous, previous.known = nil, nil
+		previous.previous, previous.branches = nil, nil
 		h.previous = &previous
 	}
 	return h
@@ -93,14 +107,14 @@ func (h Holdings) withPrevious(previous Holdings) Holdings {
 // publisher, it uses the direct report's entry if that entry has the same chain ranges and more applied ads. The direct
 // report can be ahead, because the assigner reads the progress of a large indexer less often than frontends do.
 func (h Holdings) withProgressOf(direct Holdings) Holdings {
-	if direct.Coverage.ID != h.Coverage.ID || len(direct.Coverage.Publishers) == 0 {
+	if direct.Coverage.ID != h.Coverage.ID || direct.shards == nil {
 		return h
 	}
-	reported := direct.byPublisher()
 	h.Coverage.Publishers = slices.Clone(h.Coverage.Publishers)
 	for i := range h.Coverage.Publishers {
 		p := &h.Coverage.Publishers[i]
-		if q := reported[p.Publisher]; q != nil && slices.Equal(p.Ranges, q.Ranges) && holdings.Progress(q) > holdings.Progress(p) {
+		q := direct.shards.find(p.Publisher)
+		if q != nil && slices.Equal(p.Ranges, q.Ranges) && holdings.Progress(q) > holdings.Progress(p) {
 			*p = *q
 		}
 	}
@@ -113,7 +127,7 @@ func (h Holdings) withProgressOf(direct Holdings) Holdings {
 func (f *Finder) SetHoldings(all []Holdings) {
 	f.updateMu.Lock()
 	defer f.updateMu.Unlock()
-	f.lastReports = all
+	f.lastReports = sortedReports(all)
 	f.updateCoverage(f.links.Load())
 }
 
@@ -167,27 +181,30 @@ func (f *Finder) updateCoverage(set *links) {
 			moved[l.Name] = true
 		}
 	}
-	c := newCoverage(all, now)
+	before := cmp.Or(f.coverage.Load(), new(coverage))
+	c := newCoverage(all, before, now)
 	c.moved = moved
 	c.starting, c.startingUntil = startingAddresses(links, f.lastReports, moved, now)
-	stale, behind := f.lags.update(all, now)
-	c.stale = stale
-	c.replacements = c.findReplacements(all, behind)
-	c.processes = make(map[string]string)
 	for _, h := range all {
-		if h.Coverage.Replicas > 1 {
-			c.processes[h.Backend] = h.process
-		}
 		if _, supplies := c.versions[h.Backend]; supplies {
 			i := slices.IndexFunc(links, func(l *link) bool { return l.Name == h.Backend })
 			c.reporters = append(c.reporters, reporter{links[i], h.process})
 		}
 	}
-	if before := f.coverage.Load(); before == nil || !maps.Equal(before.versions, c.versions) || !slices.Equal(before.stale, c.stale) {
+	if !maps.Equal(before.versions, c.versions) || !slices.Equal(before.stale, c.stale) {
 		f.clearCache()
 	}
 	set.coverage.Store(c)
 	f.coverage.Store(c)
+
+	// Finding the reserves can take a while, and lookups must not use the outdated coverage in the meantime.
+	reserves := c.findReserves(links, now)
+	if len(reserves) > 0 {
+		c.reserves.Store(&reserves)
+	}
+	if c.rulesDiffer() && !before.rulesDiffer() {
+		f.log.Info("the indexers' policies, denylists or --allow-private settings differ, so lookups query all replicas")
+	}
 	spare := 0
 	for _, h := range all {
 		if c.completeWithout([]string{h.Backend}, now) {
@@ -195,6 +212,11 @@ func (f *Finder) updateCoverage(set *links) {
 		}
 	}
 	f.metrics.spare.Set(float64(spare))
+	inReserve := 0
+	for _, r := range c.preferredReserves(links, f.zone, now) {
+		inReserve = max(inReserve, len(r))
+	}
+	f.metrics.reserve.Set(float64(inReserve))
 }
 
 // hasSilentAddress reports whether a lost indexer still has a report under its former address, which no longer responds.

@@ -46,6 +46,8 @@ type state struct {
 	breaker      *gobreaker.TwoStepCircuitBreaker[struct{}]
 	failure      atomic.Pointer[error]     // the last failure reported to the breaker
 	lastResponse atomic.Pointer[time.Time] // time of the last response to any request
+	lastPoll     atomic.Pointer[time.Time] // start of the last poll that it has answered
+	lastSlow     atomic.Pointer[time.Time] // when a lookup last had to use its reserve instead
 	mean         atomic.Int64              // moving average of the latency in nanoseconds; 0 if unknown
 	joined       bool                      // the address appeared in DNS after startup; immutable
 	addedAt      time.Time                 // when it was added to a working pool, or zero; immutable

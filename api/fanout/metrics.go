@@ -13,6 +13,8 @@ type finderMetrics struct {
 	skipped  *prometheus.CounterVec
 	open     *prometheus.GaugeVec
 	spare    prometheus.Gauge
+	reserve  prometheus.Gauge
+	hedged   prometheus.Counter
 	spared   prometheus.Counter
 	doubted  prometheus.Counter
 	again    *prometheus.CounterVec
@@ -48,6 +50,15 @@ func newFinderMetrics(reg prometheus.Registerer) *finderMetrics {
 			Name: "signpost_fanout_spare_backends",
 			Help: "Indexers whose content is all replicated on other indexers. " +
 				"The failure of one such indexer does not make responses partial. With two complete replicas, every indexer is counted.",
+		}),
+		reserve: factory.NewGauge(prometheus.GaugeOpts{
+			Name: "signpost_fanout_reserve_backends",
+			Help: "Indexers that a lookup leaves out because it queries other replicas of their content. " +
+				"It is 0 while an indexer is down or behind, or while the indexers' policies or denylists differ.",
+		}),
+		hedged: factory.NewCounter(prometheus.CounterOpts{
+			Name: "signpost_fanout_hedged_total",
+			Help: "Lookups that also queried the replicas that they had left out, because an indexer failed or was slow.",
 		}),
 		spared: factory.NewCounter(prometheus.CounterOpts{
 			Name: "signpost_fanout_spared_total",

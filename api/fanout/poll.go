@@ -3,15 +3,12 @@ package fanout
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
-	"github.com/libp2p/go-libp2p/core/peer"
-
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/fetch"
 )
@@ -22,6 +19,12 @@ const (
 	holdingsWithin = holdings.PollWithin
 	holdingsAtOnce = 32
 )
+
+// pollOverdue is how long a poll may take before the assigner's reports are needed. They then arrive before the next round.
+const pollOverdue = 500 * time.Millisecond
+
+// maxPublishers limits how far changes can grow a report. Beyond it, the whole report is requested, whose size is limited.
+const maxPublishers = 1 << 20
 
 // Teller reports which parts of which chains a backend stores. An admin.Client for the backend's find URL implements
 // it.
@@ -94,9 +97,9 @@ func (f *Finder) awaitRound(ctx context.Context, tick <-chan time.Time, last map
 // apply adds branch information (see askBranches) to the reports of a polling round, passes the reports to SetHoldings,
 // and returns them.
 func (f *Finder) apply(ctx context.Context, current, previous map[string]Holdings) map[string]Holdings {
-	for name, known := range f.askBranches(ctx, current, previous) {
+	for name, branches := range f.askBranches(ctx, current, previous) {
 		if h, ok := current[name]; ok {
-			h.known = known
+			h.branches = branches
 			current[name] = h
 		}
 	}
@@ -139,7 +142,7 @@ func chooseReports(own map[string]Holdings, relayed []Holdings, previous map[str
 	for name, h := range current {
 		h.silent, h.previous = !answered(name), nil
 		h.process = own[name].process
-		current[name] = h.withPrevious(previous[name])
+		current[name] = h.sharded().withPrevious(previous[name])
 	}
 	return current
 }
@@ -164,72 +167,53 @@ func (f *Finder) askHoldings(ctx context.Context, last map[string]Holdings) map[
 			return Holdings{}
 		}
 		start := time.Now()
-		c, err := l.Teller.Coverage(ctx)
+		c, publishers, err := askCoverage(ctx, l.Teller, last[l.Name])
 		switch {
 		case err == nil:
 			held := time.Duration(min(c.HeldSeconds, admin.MaxHold.Seconds()) * float64(time.Second))
-			return Holdings{Backend: l.Name, AsOf: start, HeldFor: held, Coverage: c, process: l.process.ID()}
+			l.lastPoll.Store(&start)
+			return Holdings{Backend: l.Name, AsOf: start, HeldFor: held, Coverage: c, shards: publishers, process: l.process.ID()}
 		case !errors.Is(err, admin.ErrNotSupported):
 			return last[l.Name]
 		case l.answersLookups(ctx):
+			l.lastPoll.Store(&start)
 			l.noteAnswer()
 		}
 		return Holdings{}
 	})
 }
 
-// askBranches checks that backends are on the same branch of each chain, because a publisher's chain can fork. Each
-// responding backend is compared with the frozen, stale and replicated backends, which it may have to replace in lookups. The
-// results are by backend name, and are nil for a backend whose Teller is not a branch.Witness.
-func (f *Finder) askBranches(ctx context.Context, current, previous map[string]Holdings) map[string]branch.Known {
-	needed := make(map[peer.ID][]branch.End)
-	add := func(h Holdings) {
-		for i := range h.Coverage.Publishers {
-			p := &h.Coverage.Publishers[i]
-			needed[p.Publisher] = append(needed[p.Publisher], h.end(p))
-		}
-	}
-	stale := f.coverage.Load().stale
-	for _, h := range current {
-		if h.Coverage.Frozen || slices.Contains(stale, h.Backend) {
-			add(h)
-		}
-		if h.Coverage.Replicas > 1 {
-			add(h.baseline())
-		}
-	}
-	return askAll(f, func(l *link) branch.Known {
-		w, ok := l.Teller.(branch.Witness)
-		if !ok {
-			return nil
-		}
-		h, was := current[l.Name], previous[l.Name]
-		// If the backend does not respond, it is treated as being on a different branch.
-		known, _ := was.known.Ask(ctx, w, h.branchQuestions(needed, was))
-		return known
+// askCoverage requests a backend's report, and returns its publishers separately. If the Teller supports it, only the changes since
+// the last report are transferred.
+func askCoverage(ctx context.Context, t Teller, last Holdings) (c admin.Coverage, publishers *shards, err error) {
+	cursor := last.Coverage.Cursor
+	deltas, ok := t.(interface {
+		CoverageSince(ctx context.Context, cursor string) (admin.Coverage, error)
 	})
+	if ok && cursor != "" && last.shards.len() <= maxPublishers {
+		c, err = deltas.CoverageSince(ctx, cursor)
+	} else {
+		c, err = t.Coverage(ctx)
+	}
+	switch {
+	case err != nil:
+		return c, nil, err
+	case c.Since == "":
+		publishers = new(shards).with(c.Publishers, nil)
+	case c.Since == cursor:
+		publishers = last.shards.with(c.Publishers, c.Removed)
+	default:
+		return c, nil, fmt.Errorf("coverage report lists the changes since %.80q instead of %q", c.Since, cursor)
+	}
+	c.Publishers, c.Removed = nil, nil
+	return c, publishers, nil
 }
 
-// branchQuestions returns the queries that check whether this backend is on the same branch of each chain as other
-// indexers. A query asks whether this backend has the other indexer's newest advertisement. No query is needed if both
-// have the same newest advertisement. lastRound is this backend's report from the previous polling round.
-func (h Holdings) branchQuestions(ends map[peer.ID][]branch.End, lastRound Holdings) []branch.Question {
-	var questions []branch.Question
-	previous := sync.OnceValue(lastRound.byPublisher)
-	for i := range h.Coverage.Publishers {
-		p := &h.Coverage.Publishers[i]
-		own := h.end(p)
-		for _, other := range ends[p.Publisher] {
-			if other.Indexer == own.Indexer || other.Ad == own.Ad {
-				continue
-			}
-			// Also compare with this backend's newest advertisement of the previous round. It is often the same as the
-			// other indexer's newest advertisement, which proves without a request that both are on the same branch.
-			if q := previous()[p.Publisher]; q != nil && lastRound.Coverage.ID == own.Indexer {
-				questions = append(questions, branch.Question{Own: lastRound.end(q), Other: other, Unasked: true})
-			}
-			questions = append(questions, branch.Question{Own: own, Other: other, Unasked: h.silent || p.Role != admin.RoleOwner})
-		}
-	}
-	return questions
+// NeedsAssignerReports reports whether a member has missed a poll, or cannot be polled. Until then, FollowHoldings has no use
+// for the assigner's reports, so the caller need not fetch them. Signpost's own components use NeedsAssignerReports.
+func (f *Finder) NeedsAssignerReports() bool {
+	return slices.ContainsFunc(f.links.Load().all, func(l *link) bool {
+		at := l.lastPoll.Load()
+		return at == nil || time.Since(*at) > holdingsEvery+pollOverdue
+	})
 }

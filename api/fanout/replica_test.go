@@ -62,7 +62,7 @@ func TestWhenReplicasReplaceABackendThatIngests(t *testing.T) {
 			if c.change != nil {
 				c.change(&all[0], &all[1])
 			}
-			cov := newCoverage(all, now)
+			cov := newCoverage(all, new(coverage), now)
 			for names, want := range c.want {
 				if got := cov.completeWithout(strings.Fields(names), now); got != want {
 					t.Errorf("dispensable(%s) = %v, want %v", names, got, want)

@@ -19,12 +19,6 @@ import (
 //   - Another backend has read further while this one was away, and it has not caught up since. The pool does not wait for
 //     an unresponsive backend before it reports a removal. A backend also was away if it has restarted or is new.
 
-// lags tracks the backends that have read less of a chain than others. The zero value is ready for use.
-type lags struct {
-	of        map[lagKey]lag
-	processes map[string]string // each backend's process in the previous round
-}
-
 type lagKey struct {
 	backend   string
 	publisher peer.ID
@@ -36,18 +30,12 @@ type lag struct {
 	due time.Time
 }
 
-// update records the reports of a polling round, and returns the names of the stale backends in sorted order. It also
-// returns which of their replicas are behind.
-func (l *lags) update(all []Holdings, now time.Time) (stale []string, behind map[lagKey]bool) {
-	behind = make(map[lagKey]bool)
+// findLags returns the replicas that have read less of a chain than others, and those of them that make their backend stale.
+// earlier is the first result of the previous polling round.
+func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[lagKey]lag, behind map[lagKey]bool) {
+	lags, behind = make(map[lagKey]lag), make(map[lagKey]bool)
 	furthest := furthestWalks(all)
-	before := *l
-	*l = lags{of: make(map[lagKey]lag), processes: make(map[string]string)}
 	for _, h := range all {
-		process, observed := before.processes[h.Backend]
-		l.processes[h.Backend] = h.process
-		wasAway := h.silent || !observed || process != h.process
-		isStale := h.Coverage.Unwritable
 		for i := range h.Coverage.Publishers {
 			own := &h.Coverage.Publishers[i]
 			other := furthest[own.Publisher]
@@ -55,24 +43,37 @@ func (l *lags) update(all []Holdings, now time.Time) (stale []string, behind map
 				continue
 			}
 			key := lagKey{h.Backend, own.Publisher}
-			current, known := before.of[key]
-			if wasAway {
+			current, known := earlier[key]
+			if h.wasAway {
 				current = lag{holdings.Walked(other), now}
 			} else if !known || holdings.Walked(own) >= current.ads {
 				current = lag{holdings.Walked(other), now.Add(holdings.StaleAfter)}
 			}
-			l.of[key] = current
+			lags[key] = current
 			if !now.Before(current.due) || h.Coverage.Unwritable {
 				behind[key] = true
-				isStale = true
 			}
 		}
-		if isStale {
+	}
+	return lags, behind
+}
+
+// findStale returns the names of the stale backends in sorted order.
+func (c *coverage) findStale() (stale []string) {
+	for _, h := range c.reports {
+		if h.Coverage.Unwritable {
 			stale = append(stale, h.Backend)
 		}
 	}
-	slices.Sort(stale)
-	return stale, behind
+	for _, shard := range c.shards {
+		if shard == nil {
+			continue
+		}
+		for key := range shard.behind {
+			stale = append(stale, key.backend)
+		}
+	}
+	return sortedUnion(stale)
 }
 
 // furthestWalks returns, for each publisher, the report of the responding backend that has read the most of its chain.
@@ -92,30 +93,11 @@ func furthestWalks(all []Holdings) map[peer.ID]*admin.CoveredPublisher {
 	return furthest
 }
 
-// skipFor is how long lookups share a choice of backends to skip. Choosing reads the circuit breakers of all backends.
-const skipFor = 100 * time.Millisecond
-
-// skipList is a result of chooseDispensable.
-type skipList struct {
-	names []string
-	until time.Time
-}
-
-// dispensableStale returns the names of as many stale backends as lookups can do without. The caller must not modify them.
-func (c *coverage) dispensableStale(all []*link) []string {
+// dispensableStale returns the names of as many stale backends as lookups can do without.
+func (c *coverage) dispensableStale(all []*link, now time.Time) (dispensable []string) {
 	if len(c.stale) == 0 {
 		return nil
 	}
-	now := time.Now()
-	list := c.skipped.Load()
-	if list == nil || !now.Before(list.until) {
-		list = &skipList{c.chooseDispensable(all, now), now.Add(skipFor)}
-		c.skipped.Store(list)
-	}
-	return list.names
-}
-
-func (c *coverage) chooseDispensable(all []*link, now time.Time) (dispensable []string) {
 	absent := slices.Clone(c.silent)
 	for _, l := range all {
 		if l.breaker.State() != gobreaker.StateClosed {
@@ -123,9 +105,7 @@ func (c *coverage) chooseDispensable(all []*link, now time.Time) (dispensable []
 		}
 	}
 	for _, name := range c.stale {
-		trial := slices.Concat(absent, dispensable, []string{name})
-		slices.Sort(trial)
-		trial = slices.Compact(trial)
+		trial := sortedUnion(absent, dispensable, []string{name})
 		if len(trial) < len(all) && c.completeWithout(trial, now) {
 			dispensable = append(dispensable, name)
 		}
@@ -138,22 +118,8 @@ func (c *coverage) chooseDispensable(all []*link, now time.Time) (dispensable []
 // height of 0 means unknown. Signpost's own components use Awaits.
 func (f *Finder) Awaits(backend string, publisher peer.ID, height uint64) bool {
 	c := f.coverage.Load()
-	return !slices.Contains(c.unwritable, backend) && slices.ContainsFunc(c.supply[publisher], func(h holding) bool {
+	shard := c.shards[shardOf(publisher)]
+	return shard != nil && !slices.Contains(c.unwritable, backend) && slices.ContainsFunc(shard.supply[publisher], func(h holding) bool {
 		return h.backend == backend && (height == 0 || h.Height < height)
 	})
-}
-
-// without removes the named backends from a list, and also returns the names that it has removed. It does not modify the list.
-func without(links []*link, names []string) (kept []*link, removed []string) {
-	if len(names) == 0 {
-		return links, nil
-	}
-	for _, l := range links {
-		if slices.Contains(names, l.Name) {
-			removed = append(removed, l.Name)
-		} else {
-			kept = append(kept, l)
-		}
-	}
-	return kept, removed
 }

@@ -50,7 +50,7 @@ func TestLagsFindStaleBackends(t *testing.T) {
 		},
 		"not replicated": {{a: "p[..]@3", b: "p[..]@1", change: func(b *Holdings) { b.Coverage.Replicas = 0 }, want: "b"}},
 	} {
-		var l lags
+		c := new(coverage)
 		now := time.Now()
 		for n, r := range rounds {
 			now = now.Add(r.after)
@@ -61,8 +61,8 @@ func TestLagsFindStaleBackends(t *testing.T) {
 			if r.change != nil {
 				r.change(&all[1])
 			}
-			stale, _ := l.update(all, now)
-			if got := strings.Join(stale, " "); got != r.want {
+			c = newCoverage(all, c, now)
+			if got := strings.Join(c.stale, " "); got != r.want {
 				t.Errorf("%s, round %d: got the stale backends %q, want %q", name, n, got, r.want)
 			}
 		}

@@ -27,21 +27,21 @@ type withheld struct {
 }
 
 // findReplacements returns, for each stale replica, the backends that together have its content and all removals.
-func (c *coverage) findReplacements(all []Holdings, stale map[lagKey]bool) map[lagKey][]string {
+func (c *contents) findReplacements(all []Holdings) map[lagKey][]string {
+	if len(c.behind) == 0 {
+		return nil
+	}
 	replacements := make(map[lagKey][]string)
 	for _, h := range all {
-		if !slices.Contains(c.stale, h.Backend) {
-			continue
-		}
 		for _, needed := range h.content() {
 			key := lagKey{h.Backend, needed.Publisher}
-			if !stale[key] {
+			if !c.behind[key] {
 				continue
 			}
 			var names []string
 			var others []holdings.Replica
 			for _, other := range c.supply[needed.Publisher] {
-				if !stale[lagKey{other.backend, needed.Publisher}] && !slices.Contains(c.incomplete, other.backend) {
+				if !c.behind[lagKey{other.backend, needed.Publisher}] && !other.incomplete {
 					names = append(names, other.backend)
 					others = append(others, other.Replica)
 				}
@@ -54,9 +54,21 @@ func (c *coverage) findReplacements(all []Holdings, stale map[lagKey]bool) map[l
 	return replacements
 }
 
+// replacementsOf returns the backends that can replace a stale replica, or nil.
+func (c *coverage) replacementsOf(backend string, publisher peer.ID) []string {
+	if len(c.stale) == 0 {
+		return nil
+	}
+	shard := c.shards[shardOf(publisher)]
+	if shard == nil {
+		return nil
+	}
+	return shard.replacements[lagKey{backend, publisher}]
+}
+
 // isSuspect reports whether a backend's result for a provider must be withheld.
 func (c *coverage) isSuspect(l *link, provider peer.ID) bool {
-	if len(c.replacements) > 0 && c.replacements[lagKey{l.Name, provider}] != nil {
+	if c.replacementsOf(l.Name, provider) != nil {
 		return true
 	}
 	reported := c.processes[l.Name]
@@ -83,13 +95,11 @@ func (c *coverage) resolve(
 		if slices.Contains(absent, s.backend) && !slices.Contains(silent, s.backend) {
 			continue
 		}
-		trial := append(slices.Clone(absent), s.backend)
-		slices.Sort(trial)
-		if trial = slices.Compact(trial); c.completeWithout(slices.Clone(trial), now) {
+		if trial := sortedUnion(absent, []string{s.backend}); c.completeWithout(trial, now) {
 			absent = trial
 			continue
 		}
-		replacements := c.replacements[lagKey{s.backend, s.result.Provider.ID}]
+		replacements := c.replacementsOf(s.backend, s.result.Provider.ID)
 		switch {
 		case replacements == nil || slices.ContainsFunc(replacements, func(name string) bool { return slices.Contains(absent, name) }):
 			pass = append(pass, s.result)

@@ -34,12 +34,13 @@ const (
 // assignerSet polls all assigners of the pool: those in the configuration, and those that it discovers (discovery.go).
 // Each assigner has its own goroutines, so an assigner that hangs delays nothing else. It is safe for concurrent use.
 type assignerSet struct {
-	http     *http.Client
-	log      *slog.Logger
-	file     string                    // remembers discovered assigners across restarts; "" if there is none
-	report   func() frontends.Report   // returns the frontend's current status report
-	indexers func() []adstatus.Indexer // returns the indexers that the frontend queries
-	polled   chan struct{}             // signalled after each poll; capacity 1
+	http          *http.Client
+	log           *slog.Logger
+	file          string                    // remembers discovered assigners across restarts; "" if there is none
+	report        func() frontends.Report   // returns the frontend's current status report
+	indexers      func() []adstatus.Indexer // returns the indexers that the frontend queries
+	needsHoldings func() bool               // reports whether the frontend has a use for the assigners' coverage reports
+	polled        chan struct{}             // signalled after each poll; capacity 1
 
 	configured []*assignerLink
 	saved      []assigners.Assigner // the content of the file; used only by the discover method
@@ -127,7 +128,11 @@ func (s *assignerSet) start(ctx context.Context, a *assignerLink, loops *sync.Wa
 	loops.Go(func() {
 		for pause := pollInterval; wait.For(ctx, pause); {
 			began := time.Now()
-			s.pollHoldings(ctx, a)
+			if s.needsHoldings() {
+				s.pollHoldings(ctx, a)
+			} else {
+				a.lastHoldings.Store(nil)
+			}
 			pause = min(max(holdingsPause*time.Since(began), pollInterval), maxHoldingsPause)
 		}
 	})
@@ -189,12 +194,13 @@ func (s *assignerSet) describe(describeOne func(*assignerLink) string) string {
 // newAssignerSet returns the set of the frontend's configured assigners, or nil if there are none.
 func (f *Frontend) newAssignerSet() (*assignerSet, error) {
 	s := &assignerSet{
-		http:     f.http,
-		log:      f.log,
-		file:     assignersFile(f.cfg.FilterDir),
-		report:   f.report,
-		indexers: func() []adstatus.Indexer { return f.asked.Load().indexers },
-		polled:   f.polled,
+		http:          f.http,
+		log:           f.log,
+		file:          assignersFile(f.cfg.FilterDir),
+		report:        f.report,
+		indexers:      func() []adstatus.Indexer { return f.asked.Load().indexers },
+		needsHoldings: func() bool { return f.finder.NeedsAssignerReports() },
+		polled:        f.polled,
 	}
 	for _, u := range f.cfg.assignerURLs() {
 		server, err := fetch.At(u, f.http, "")

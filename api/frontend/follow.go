@@ -195,7 +195,7 @@ func (f *Frontend) backendAt(set *backendSet, u string, t teller) (fanout.Backen
 	}
 	coverage, err := admin.NewClient(u, f.http, "")
 	status, statusErr := fetch.At(u, f.http, "")
-	t.Teller, t.Witness = coverage, branch.Client{Server: status}
+	t.coverageReporter, t.Witness = coverage, branch.Client{Server: status}
 	return fanout.Backend{Name: u, Finder: client, Teller: t}, cmp.Or(err, statusErr)
 }
 
@@ -217,10 +217,16 @@ func (f *Frontend) newFindClient(u string) (*find.Client, error) {
 
 // teller is a client that asks an indexer which content it stores, and which branch of each chain it is on.
 type teller struct {
-	fanout.Teller
+	coverageReporter
 	branch.Witness
 	fromDNS bool
 	process *process.Server // nil for a frontend
+}
+
+// coverageReporter is a fanout.Teller that can also report only what has changed.
+type coverageReporter interface {
+	fanout.Teller
+	CoverageSince(ctx context.Context, cursor string) (admin.Coverage, error)
 }
 
 // Process returns the record of which process responds at the indexer's address.

@@ -132,6 +132,19 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 	return known, nil
 }
 
+// Select returns the entries of k that the questions mention. It also reports whether a later call of Ask may learn more.
+func (k Known) Select(questions []Question) (selected Known, open bool) {
+	selected = make(Known)
+	for _, q := range questions {
+		if k[q.Other.key()] {
+			selected[q.Other.key()] = true
+		} else if q.Other.Ad != "" && !q.Unasked {
+			open = true
+		}
+	}
+	return selected, open
+}
+
 // Client is a Witness that queries an indexer's find or ingest API.
 type Client struct{ Server *fetch.Server }
 

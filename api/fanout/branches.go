@@ -1,0 +1,140 @@
+package fanout
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
+)
+
+// shardBranches lists the other backends that are on the same branch as one backend, for the publishers of one shard. It is
+// immutable.
+type shardBranches struct {
+	known branch.Known
+	open  bool // some questions have no positive answer yet, so they are asked again in the next round
+}
+
+// noQuestions is the result for a shard in which there is nothing to ask.
+var noQuestions = &shardBranches{known: branch.Known{}}
+
+// askBranches checks that backends are on the same branch of each chain, because a publisher's chain can fork. Each
+// responding backend is compared with the frozen, stale and replicated backends, which it may have to replace in lookups. The
+// results are by backend name, and are nil for a backend whose Teller is not a branch.Witness.
+func (f *Finder) askBranches(ctx context.Context, current, previous map[string]Holdings) map[string]*[shardCount]*shardBranches {
+	stale := f.coverage.Load().stale
+	reports := sortedReports(slices.Collect(maps.Values(current)))
+	changed := changedShards(withoutBranches(sortedReports(slices.Collect(maps.Values(previous)))), withoutBranches(reports))
+	var needed [shardCount]map[peer.ID][]branch.End // nil for the shards that need no questions
+	for n := range needed {
+		if changed[n] || hasOpenQuestions(previous, n) || !slices.Equal(stale, f.staleAtLastCheck) {
+			needed[n] = neededEnds(reports, n, stale)
+		}
+	}
+	f.staleAtLastCheck = stale
+	return askAll(f, func(l *link) *[shardCount]*shardBranches {
+		w, ok := l.Teller.(branch.Witness)
+		if !ok {
+			return nil
+		}
+		return current[l.Name].askBranches(ctx, w, &needed, previous[l.Name])
+	})
+}
+
+// withoutBranches returns a copy of the reports without the results of askBranches.
+func withoutBranches(reports []Holdings) []Holdings {
+	reports = slices.Clone(reports)
+	for i := range reports {
+		reports[i].branches = nil
+	}
+	return reports
+}
+
+func hasOpenQuestions(reports map[string]Holdings, n int) bool {
+	for _, h := range reports {
+		if h.branches != nil && h.branches[n].open {
+			return true
+		}
+	}
+	return false
+}
+
+// neededEnds returns, for each publisher of shard n, the newest advertisements of the backends that others may have to replace.
+func neededEnds(reports []Holdings, n int, stale []string) map[peer.ID][]branch.End {
+	needed := make(map[peer.ID][]branch.End)
+	add := func(h Holdings) {
+		publishers := h.shards[n].list()
+		for i := range publishers {
+			p := &publishers[i]
+			needed[p.Publisher] = append(needed[p.Publisher], h.end(p))
+		}
+	}
+	for _, h := range reports {
+		if h.Coverage.Frozen || slices.Contains(stale, h.Backend) {
+			add(h)
+		}
+		if h.Coverage.Replicas > 1 {
+			add(h.baseline())
+		}
+	}
+	return needed
+}
+
+// askBranches asks this backend about the needed advertisements of all shards at once. For the other shards, it keeps the results
+// of the previous round.
+func (h Holdings) askBranches(
+	ctx context.Context, w branch.Witness, needed *[shardCount]map[peer.ID][]branch.End, lastRound Holdings,
+) *[shardCount]*shardBranches {
+	results := [shardCount]*shardBranches(slices.Repeat([]*shardBranches{noQuestions}, shardCount))
+	if lastRound.branches != nil {
+		results = *lastRound.branches
+	}
+	var questions [shardCount][]branch.Question
+	earlier := make(branch.Known)
+	for n, ends := range needed {
+		if ends != nil {
+			questions[n] = h.inShard(n).branchQuestions(ends, lastRound.inShard(n))
+			maps.Copy(earlier, results[n].known)
+		}
+	}
+	// If the backend does not respond, it is treated as being on a different branch.
+	answers, _ := earlier.Ask(ctx, w, slices.Concat(questions[:]...))
+	for n, ends := range needed {
+		if ends == nil {
+			continue
+		}
+		known, open := answers.Select(questions[n])
+		if open != results[n].open || !maps.Equal(known, results[n].known) {
+			results[n] = &shardBranches{known, open}
+		}
+	}
+	return &results
+}
+
+// branchQuestions returns the queries that check whether this backend is on the same branch of each chain as other
+// indexers. A query asks whether this backend has the other indexer's newest advertisement. No query is needed if both
+// have the same newest advertisement. lastRound is this backend's report from the previous polling round.
+func (h Holdings) branchQuestions(ends map[peer.ID][]branch.End, lastRound Holdings) []branch.Question {
+	var questions []branch.Question
+	previous := sync.OnceValue(lastRound.byPublisher)
+	for i := range h.Coverage.Publishers {
+		p := &h.Coverage.Publishers[i]
+		own := h.end(p)
+		for _, other := range ends[p.Publisher] {
+			if other.Indexer == own.Indexer || other.Ad == own.Ad {
+				continue
+			}
+			// Also compare with this backend's newest advertisement of the previous round. It is often the same as the
+			// other indexer's newest advertisement, which proves without a request that both are on the same branch.
+			if q := previous()[p.Publisher]; q != nil && lastRound.Coverage.ID == own.Indexer {
+				questions = append(questions, branch.Question{Own: lastRound.end(q), Other: other, Unasked: true})
+			}
+			questions = append(questions, branch.Question{Own: own, Other: other, Unasked: h.silent || p.Role != admin.RoleOwner})
+		}
+	}
+	return questions
+}

@@ -1,0 +1,128 @@
+package fanout
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
+)
+
+// contents describes what the backends store of the publishers of one shard. It is immutable apart from its cache, and safe for
+// concurrent use.
+type contents struct {
+	// supply lists, for each publisher, the content that each backend stores. It includes only backends whose reports
+	// are recent.
+	supply map[peer.ID][]holding
+	// frozen and replicated list, by backend name, the content that other backends must have for the corresponding
+	// requirement in coverage.
+	frozen, replicated map[string][]holdings.Replica
+	// lags lists the replicas that have read less of a chain than others, and behind those of them that are stale. See stale.go.
+	lags   map[lagKey]lag
+	behind map[lagKey]bool
+	// replacements lists, for each replica that is behind, the other backends that have its content. See withhold.go.
+	replacements map[lagKey][]string
+
+	mu       sync.Mutex
+	verdicts map[string]verdict // caches the result of verdictOn
+}
+
+// maxVerdicts limits the size of contents.verdicts.
+const maxVerdicts = 256
+
+// holding describes the part of one publisher's content that one backend stores.
+type holding struct {
+	backend    string
+	incomplete bool // the backend has lost content, and therefore replaces no other
+	holdings.Replica
+}
+
+// content returns what the backend stores, with one element for each publisher.
+func (h Holdings) content() []holdings.Replica {
+	content := holdings.ReplicasOf(h.Coverage, h.known)
+	for i := range content {
+		content[i].Rough = h.Rough
+	}
+	return content
+}
+
+// newContents evaluates shard n of the reports. before is the previous result for that shard, or nil. The result is nil if the
+// shard has no publishers.
+func newContents(reports []Holdings, n int, before *contents, now time.Time) *contents {
+	var all []Holdings
+	for _, h := range reports {
+		if len(h.shards[n].list()) > 0 || len(h.baseline().shards[n].list()) > 0 {
+			all = append(all, h.inShard(n))
+		}
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	c := &contents{
+		supply:     make(map[peer.ID][]holding),
+		frozen:     make(map[string][]holdings.Replica),
+		replicated: make(map[string][]holdings.Replica),
+		verdicts:   make(map[string]verdict),
+	}
+	for _, h := range all {
+		if h.Coverage.Replicas > 1 {
+			c.replicated[h.Backend] = h.baseline().content()
+		}
+		if h.expired {
+			continue
+		}
+		content := h.content()
+		if h.Coverage.Frozen {
+			c.frozen[h.Backend] = content
+		}
+		for _, p := range content {
+			c.supply[p.Publisher] = append(c.supply[p.Publisher], holding{h.Backend, h.Coverage.Incomplete, p})
+		}
+	}
+	var earlierLags map[lagKey]lag
+	if before != nil {
+		earlierLags = before.lags
+	}
+	c.lags, c.behind = findLags(all, earlierLags, now)
+	c.replacements = c.findReplacements(all)
+	return c
+}
+
+// verdictOn checks, for each unresponsive backend, whether the responding backends have its content in this shard. The key
+// identifies the list of backends. The caller must not modify the result.
+func (c *contents) verdictOn(key string, unresponsive []string) verdict {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if v, known := c.verdicts[key]; known {
+		return v
+	}
+	v := make(verdict, len(unresponsive))
+	for i, name := range unresponsive {
+		v[i].frozen = c.isCovered(c.frozen[name], unresponsive, holdings.FinalContent)
+		v[i].replicated = c.isCovered(c.replicated[name], unresponsive, holdings.ConfirmedContent)
+	}
+	if len(c.verdicts) == maxVerdicts {
+		clear(c.verdicts)
+	}
+	c.verdicts[key] = v
+	return v
+}
+
+// isCovered reports whether the responding backends have all of the given content.
+func (c *contents) isCovered(content []holdings.Replica, unresponsive []string, scope holdings.Scope) bool {
+	var responding []holdings.Replica
+	for _, needed := range content {
+		responding = responding[:0]
+		for _, h := range c.supply[needed.Publisher] {
+			if !h.incomplete && !slices.Contains(unresponsive, h.backend) {
+				responding = append(responding, h.Replica)
+			}
+		}
+		if !holdings.Compare(responding, needed, scope, 1).Enough() {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,180 @@
+package fanout
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/multiformats/go-multihash"
+)
+
+// zonedPool is a Finder over replicated backends, which are named a, b, c and so on.
+type zonedPool struct {
+	*Finder
+	backends []*dial
+	reports  []Holdings
+}
+
+// newZonedPool builds a pool from one description for each backend: its zone or "-", and the publishers that it owns.
+func newZonedPool(zone string, replicas int, descriptions ...string) *zonedPool {
+	p := new(zonedPool)
+	var names []string
+	for i, description := range descriptions {
+		name := string(rune('a' + i))
+		words := strings.Fields(description)
+		h := replica(name, time.Now(), strings.Join(append(words[1:], ""), "[..]@5 "))
+		h.Coverage.Zone, h.Coverage.Replicas, h.Coverage.Rules = strings.Trim(words[0], "-"), replicas, "rules"
+		names, p.reports = append(names, name), append(p.reports, h)
+	}
+	backends, ds := dials(names...)
+	p.Finder, p.backends = New(Config{Backends: backends, Zone: zone}), ds
+	p.SetHoldings(p.reports)
+	return p
+}
+
+func numberedKey(n int) multihash.Multihash {
+	key, _ := multihash.Sum(fmt.Append(nil, n), multihash.SHA2_256, -1) // the hash function is always available
+	return key
+}
+
+// lookUp looks up a key that no backend has. It returns the names of the backends that were queried, and the duration.
+func (p *zonedPool) lookUp(t *testing.T, key multihash.Multihash) (queried string, took time.Duration) {
+	t.Helper()
+	start := time.Now()
+	for _, err := range p.Find(t.Context(), key) {
+		t.Errorf("got %v, want a complete answer", err)
+	}
+	took = time.Since(start)
+	synctest.Wait()
+	for i, d := range p.backends {
+		if d.asked.Swap(0) > 0 {
+			queried += string(rune('a' + i))
+		}
+	}
+	return queried, took
+}
+
+// queriedSets returns the distinct sets of backends that 200 lookups query, and checks that they are about equally frequent.
+func (p *zonedPool) queriedSets(t *testing.T) string {
+	t.Helper()
+	const lookups = 200
+	counts := make(map[string]int)
+	var sets []string
+	for n := range lookups {
+		queried, _ := p.lookUp(t, numberedKey(n))
+		counts[queried]++
+		sets = append(sets, queried)
+	}
+	for queried, n := range counts {
+		if n < lookups/len(counts)*2/3 {
+			t.Errorf("only %d of %d lookups queried %s", n, lookups, queried)
+		}
+	}
+	slices.Sort(sets)
+	return strings.Join(slices.Compact(sets), " ")
+}
+
+func TestLookupsQueryOnlySufficientReplicas(t *testing.T) {
+	twoZones := []string{"x p", "x q", "y p", "y q"}
+	for _, c := range []struct {
+		name, zone string
+		replicas   int
+		pool       []string
+		change     func(a *Holdings)
+		want       string
+	}{
+		{name: "two replicas", replicas: 2, pool: []string{"- p", "- p"}, want: "a b"},
+		{name: "three indexers", replicas: 2, pool: []string{"- p q", "- q r", "- r p"}, want: "ab ac bc"},
+		{name: "three replicas", replicas: 3, pool: []string{"- p", "- p", "- p"}, want: "a b c"},
+		{name: "one replica", replicas: 0, pool: []string{"- p", "- p"}, want: "ab"},
+		{name: "a publisher with one replica", replicas: 2, pool: []string{"- p q", "- p"}, want: "a"},
+		{name: "without zones, new content can be on any two", replicas: 2, pool: []string{"- p", "- q", "- p", "- q"}, want: "abc abd acd bcd"},
+		{name: "a frontend outside the zones", replicas: 2, pool: twoZones, want: "ab cd"},
+		{name: "a frontend in a zone", zone: "y", replicas: 2, pool: twoZones, want: "cd"},
+		{name: "three zones and replicas", zone: "y", replicas: 3, pool: []string{"x p", "y p", "z p"}, want: "b"},
+		{name: "three zones and two replicas", zone: "y", replicas: 2, pool: []string{"x p q", "y q r", "z r p"}, want: "ab bc"},
+		{name: "both replicas in one zone", zone: "y", replicas: 2, pool: []string{"x p r", "x q r", "y p", "y q"}, want: "acd bcd"},
+		{name: "a single zone", zone: "x", replicas: 2, pool: []string{"x p", "x p"}, want: "a b"},
+		{name: "another denylist", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Rules = "other" }, want: "abcd"},
+		{name: "an older release", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Rules = "" }, want: "abcd"},
+		{name: "damage", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Damaged = true }, want: "abcd"},
+		{name: "a missed poll", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.silent = true }, want: "abcd"},
+		{name: "a replica that lags", zone: "x", replicas: 2, pool: twoZones, want: "abc",
+			change: func(a *Holdings) { a.Coverage.Publishers[0].Height, a.Coverage.Publishers[0].Ahead = 4, 1 }},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newZonedPool(c.zone, c.replicas, c.pool...)
+				if c.change != nil {
+					c.change(&p.reports[0])
+					p.SetHoldings(p.reports)
+				}
+				if got := p.queriedSets(t); got != c.want {
+					t.Errorf("lookups queried %q, want %q", got, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestLookupQueriesTheOtherZoneIfItsOwnFailsOrIsSlow(t *testing.T) {
+	for step, want := range map[string]time.Duration{"fail": time.Millisecond, "hang": minHedgeDelay + time.Millisecond} {
+		t.Run(step, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := newZonedPool("x", 2, "x p", "x q", "y p", "y q")
+				p.backends[0].set(step)
+				if queried, took := p.lookUp(t, mh); queried != "abcd" || took != want {
+					t.Errorf("the first lookup queried %s and took %v, want abcd and %v", queried, took, want)
+				}
+				if queried, took := p.lookUp(t, mh); queried != "cd" || took != time.Millisecond {
+					t.Errorf("the second lookup queried %s and took %v, want cd and 1ms", queried, took)
+				}
+				p.backends[0].set("wait 1ms")
+				time.Sleep(avoidFor)
+				if queried, _ := p.lookUp(t, mh); queried != "ab" {
+					t.Errorf("after the recovery, the lookup queried %s, want ab", queried)
+				}
+			})
+		})
+	}
+}
+
+func TestLookupIsPartialIfBothReplicasFail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newZonedPool("x", 2, "x p", "x q", "y p", "y q")
+		p.backends[0].set("fail")
+		p.backends[2].set("hang")
+		if _, missing := oneFind(t, p.Finder); strings.Join(missing, "") != "ac" {
+			t.Errorf("got the missing backends %v, want a and c", missing)
+		}
+	})
+}
+
+func TestLookupQueriesAllReplicasWhenReportsExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newZonedPool("", 2, "- p", "- p")
+		time.Sleep(ConfirmedFor + time.Second)
+		if got := p.queriedSets(t); got != "ab" {
+			t.Errorf("lookups queried %q, want ab", got)
+		}
+	})
+}
+
+func TestBatchQueriesTheOtherZoneOnlyAfterAFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newZonedPool("x", 2, "x p", "y p")
+		for _, c := range []struct {
+			step      string
+			wantOther bool
+		}{{"wait 1ms", false}, {"fail", true}} {
+			p.backends[0].set(c.step)
+			b, err := p.FindBatch(t.Context(), []multihash.Multihash{numberedKey(1), numberedKey(2)})
+			if other := p.backends[1].asked.Load() > 0; err != nil || len(b.Unknown) > 0 || other != c.wantOther {
+				t.Errorf("%s: got %+v, %v, and queried the other zone: %v", c.step, b, err, other)
+			}
+		}
+	})
+}

@@ -1,0 +1,138 @@
+package fanout
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/testutil/seedtest"
+)
+
+// changingBackend reports content that a test changes between two polls. It keeps all versions, so that it can answer any cursor.
+type changingBackend struct {
+	header   admin.Coverage
+	versions []map[peer.ID]admin.CoveredPublisher
+	down     bool
+	forked   bool // it denies having the advertisements of other backends
+}
+
+func (b *changingBackend) Coverage(ctx context.Context) (admin.Coverage, error) { return b.changes("") }
+
+func (b *changingBackend) changes(cursor string) (admin.Coverage, error) {
+	if b.down {
+		return admin.Coverage{}, admin.ErrUnavailable
+	}
+	c, current := b.header, b.versions[len(b.versions)-1]
+	c.Cursor, c.Since = fmt.Sprint(len(b.versions)-1), cursor
+	var known map[peer.ID]admin.CoveredPublisher
+	if n := 0; cursor != "" {
+		_, _ = fmt.Sscan(cursor, &n) // the backend has issued the cursor
+		known = b.versions[n]
+	}
+	for id, p := range current {
+		if known[id].Mark != p.Mark {
+			c.Publishers = append(c.Publishers, p)
+		}
+	}
+	for id := range known {
+		if _, kept := current[id]; !kept {
+			c.Removed = append(c.Removed, id)
+		}
+	}
+	return c, nil
+}
+
+func (b *changingBackend) Done(_ context.Context, ads []string) ([]bool, error) {
+	return slices.Repeat([]bool{!b.forked}, len(ads)), nil
+}
+
+// deltaBackend is a changingBackend that also reports changes.
+type deltaBackend struct{ *changingBackend }
+
+func (b deltaBackend) CoverageSince(_ context.Context, cursor string) (admin.Coverage, error) {
+	return b.changes(cursor)
+}
+
+func (b *changingBackend) setHeight(id peer.ID, height uint64) {
+	current := b.versions[len(b.versions)-1]
+	current[id] = admin.CoveredPublisher{
+		Publisher: id, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: fmt.Sprintf("%x-%d", string(id), height), Height: height,
+	}
+	if height == 0 {
+		delete(current, id)
+	}
+}
+
+// TestIncrementalReportsGiveTheSameDecisions lets two Finders follow the same random pool. One receives only changes, and reuses
+// its results for unchanged shards. The other receives complete reports, and therefore evaluates everything in each round.
+func TestIncrementalReportsGiveTheSameDecisions(t *testing.T) {
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+	synctest.Test(t, func(t *testing.T) {
+		var pool []*changingBackend
+		var withDeltas, withoutDeltas []Backend
+		for _, name := range []string{"a", "b", "c"} {
+			b := &changingBackend{header: admin.Coverage{ID: peer.ID(name), Replicas: 2}}
+			b.versions = append(b.versions, make(map[peer.ID]admin.CoveredPublisher))
+			pool = append(pool, b)
+			withDeltas = append(withDeltas, Backend{name, &actor{}, deltaBackend{b}})
+			withoutDeltas = append(withoutDeltas, Backend{name, &actor{}, b})
+		}
+		incremental, complete := New(Config{Backends: withDeltas}), New(Config{Backends: withoutDeltas})
+		go incremental.FollowHoldings(t.Context(), nil)
+		go complete.FollowHoldings(t.Context(), nil)
+		time.Sleep(holdingsEvery / 2)
+
+		outcomes := make(map[bool]int)
+		for round := range 600 {
+			synctest.Wait()
+			changePool(rng, pool)
+			time.Sleep(holdingsEvery)
+			got, want := incremental.coverage.Load(), complete.coverage.Load()
+			if !slices.Equal(got.stale, want.stale) {
+				t.Fatalf("round %d: got the stale backends %v, want %v", round, got.stale, want.stale)
+			}
+			for _, names := range [][]string{{"a"}, {"b"}, {"c"}, {"a", "b"}, {"b", "c"}} {
+				dispensable := want.completeWithout(names, time.Now())
+				if got.completeWithout(names, time.Now()) != dispensable {
+					t.Fatalf("round %d: complete without %v: got %v, want %v", round, names, !dispensable, dispensable)
+				}
+				outcomes[dispensable]++
+			}
+		}
+		if outcomes[true] < 100 || outcomes[false] < 100 {
+			t.Errorf("the history is too uniform: its outcomes are %v", outcomes)
+		}
+	})
+}
+
+// changePool makes at most one random change to the backends.
+func changePool(rng *rand.Rand, pool []*changingBackend) {
+	for _, b := range pool {
+		b.versions = append(b.versions, maps.Clone(b.versions[len(b.versions)-1]))
+	}
+	b, id, height := pool[rng.IntN(len(pool))], peer.ID(fmt.Sprint("p", rng.IntN(4))), rng.Uint64N(4)
+	switch rng.IntN(16) {
+	case 0, 1, 2:
+		b.setHeight(id, height)
+	case 3, 4, 5, 6:
+		for _, b := range pool {
+			b.setHeight(id, height)
+		}
+	case 7:
+		b.down = !b.down && rng.IntN(3) == 0
+	case 8:
+		b.forked = !b.forked
+	case 9:
+		b.header.Frozen = rng.IntN(4) == 0
+	case 10:
+		b.header.Incomplete, b.header.Unwritable = rng.IntN(4) == 0, rng.IntN(4) == 0
+	}
+}
