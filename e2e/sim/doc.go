@@ -7,7 +7,7 @@
 //  1. Content that was reported as indexed is never "not found".
 //  2. Content whose removal was reported as indexed is never returned, once caches have expired.
 //  3. No drain, move or cleanup loses content that was findable.
-//  4. If health is ok in a replicated pool, the loss of any one machine is invisible after 5 seconds.
+//  4. If health is ok in a replicated pool, the loss of any one machine or zone is invisible after 5 seconds.
 //  5. Once the faults stop, the pool returns to full redundancy and every drain ends, although dead publishers stay dead.
 //     An operator is needed only to give up content whose last copy was destroyed.
 //
@@ -44,6 +44,10 @@
 //	settle                 heal, undo freezes and blocks, and check properties 3 and 5
 //	probe M                check property 4 by crashing M, and start it again
 //	get M PATH             log the response of its admin API, for debugging
+//
+// With "zones=N" in the first line, the machines of each kind are dealt out to the zones z1 to zN. A zone can take the place of M.
+//
+//	isolate Z              drop all connections between a zone and the other machines
 //
 //	publish P N            advertise N new contexts
 //	withdraw P K           remove a context

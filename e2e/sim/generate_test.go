@@ -9,8 +9,8 @@ import (
 )
 
 // event is a kind of random event. In its text, {a,b} is a choice, and these letters stand for random names: I and J
-// for indexers, N for a new indexer, A for an assigner, M and O for any machines, and P for a publisher. Other events can
-// happen at each "...".
+// for indexers, N for a new indexer, A for an assigner, M and O for any machines, P for a publisher, and Z for a zone.
+// Other events can happen at each "...".
 type event struct {
 	weight int
 	text   string
@@ -70,6 +70,17 @@ var faults = []event{
 	{1, "{block,at A deny} P"},
 }
 
+// zoneEvents occur in every history of a pool with zones.
+var zoneEvents = []event{
+	{3, "probe Z"},
+	{2, "crash Z ... heal"},
+	{1, "crash Z; wait {20s,6m} ... start Z"},
+	{2, "publish P 1; wait {100ms,200ms,400ms,700ms}; crash Z ... start Z"},
+	{1, "cut Z publishers; publish P 1; wait {500ms,2s,20s}; crash I ... heal"},
+	{1, "hang Z ... resume Z"},
+	{2, "isolate Z ... mend Z"},
+}
+
 const pause = "wait {10ms,300ms,1s,1s,3s,3s,8s,20s,20s,70s}"
 
 var (
@@ -88,6 +99,7 @@ type generator struct {
 // generate returns the history of a seed. It has at least the given number of steps, not counting pauses. If focus is
 // not nil, the faults that it matches are frequent in every history.
 //
+// Two of five seeds have zones.
 // Every twentieth seed crosses the six hours after which indexers reject an advertisement, and every five hundredth the
 // week after which they hide a dead publisher.
 func generate(seed uint64, length int, focus *regexp.Regexp) script {
@@ -96,6 +108,10 @@ func generate(seed uint64, length int, focus *regexp.Regexp) script {
 	g.shape = shape{seed: seed, replicas: replicas, indexers: max(2, replicas+g.IntN(2)), assigners: 1 + g.IntN(2), frontends: 1 + g.IntN(3)}
 	g.shape.poolFile = g.IntN(2) == 0
 	g.shape.uncached = seed%3 == 2
+	if seed%5 == 1 || seed%5 == 3 {
+		g.shape.zones = 2 + g.IntN(3)/2
+		g.shape.indexers = max(g.shape.indexers, 3+g.IntN(2))
+	}
 	g.indexers = g.shape.indexers
 	g.publishers = 3 + g.IntN(3)
 
@@ -105,6 +121,11 @@ func generate(seed uint64, length int, focus *regexp.Regexp) script {
 			events = append(events, slices.Repeat([]event{e}, 4*e.weight)...)
 		}
 		if slices.Contains(ordinaryEvents, e) || g.IntN(3) == 0 {
+			events = append(events, slices.Repeat([]event{e}, e.weight)...)
+		}
+	}
+	if g.shape.zones > 0 {
+		for _, e := range zoneEvents {
 			events = append(events, slices.Repeat([]event{e}, e.weight)...)
 		}
 	}
@@ -154,6 +175,9 @@ func (g *generator) expand(text string) string {
 		"P": pick("p", g.publishers),
 		"M": anyMachine(),
 		"O": anyMachine(),
+	}
+	if strings.Contains(text, "Z") {
+		names["Z"] = pick("z", g.shape.zones)
 	}
 	if strings.Contains(text, "N") {
 		g.indexers++

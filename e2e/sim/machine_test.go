@@ -261,6 +261,7 @@ func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Co
 		Admin:        p.host.Listen(adminPort),
 		Access:       admin.Access{Insecure: true},
 		AssignedOnly: true,
+		Zone:         m.zone(),
 		AllowPrivate: true,
 		IndexSecret:  indexSecret,
 		StoreMemory:  16 << 20,
@@ -331,6 +332,7 @@ func (m *machine) openFrontend(ctx context.Context, p *process, log *slog.Logger
 	cfg := frontend.Config{
 		Listener: p.host.Listen(findPort),
 		Metrics:  p.host.Listen(metricsPort),
+		Zone:     m.zone(),
 		Draining: p.draining,
 		Logger:   log,
 	}

@@ -183,11 +183,10 @@ func (m *machine) has(r *record) bool {
 
 // wantedReplicas returns the number of indexers that should have a publisher's content.
 func (w *world) wantedReplicas(p *publisher) int {
-	usable := 0
-	for _, m := range w.machines {
-		if m.member && !m.draining && m.cloneOf == nil {
-			usable++
-		}
-	}
-	return min(usable, cmp.Or(p.replicas, w.shape.replicas))
+	return min(len(w.usableIndexers()), cmp.Or(p.replicas, w.shape.replicas))
+}
+
+// usableIndexers returns the indexers that can keep replicas.
+func (w *world) usableIndexers() []*machine {
+	return slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return !m.member || m.draining || m.cloneOf != nil })
 }

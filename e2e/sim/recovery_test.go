@@ -41,27 +41,31 @@ func (w *world) healthy() bool {
 	return true
 }
 
-// probe crashes a machine of a healthy, replicated pool, checks that clients do not notice, and starts it again.
-func (w *world) probe(m *machine) {
+// probe crashes a machine or a zone of a healthy, replicated pool, checks that clients do not notice, and starts it again.
+func (w *world) probe(machines ...*machine) {
 	if w.shape.replicas < 2 || slices.ContainsFunc(w.publishers, func(p *publisher) bool { return p.replicas == 1 }) {
 		return
 	}
 	time.Sleep(noticeWithin)
-	if m.proc == nil || !w.healthy() {
+	if slices.ContainsFunc(machines, func(m *machine) bool { return m.proc == nil }) || !w.healthy() {
 		return
 	}
-	w.log.printf("", "the pool is healthy, and loses %s", m)
-	m.crash()
+	w.log.printf("", "the pool is healthy, and loses %v", machines)
+	for _, m := range machines {
+		m.crash()
+	}
 	for range 3 {
 		time.Sleep(invisibleAfter)
 		for _, f := range w.running(frontendKind) {
 			if err := w.lookUpAll(f).err; err != nil {
-				text := fmt.Sprintf("health was ok, but its loss is visible at %s: %v", f, err)
-				w.locked(func() { w.report(violation{property: healthyIsRedundant, machine: m, text: text}) })
+				text := fmt.Sprintf("health was ok, but the loss of %v is visible at %s: %v", machines, f, err)
+				w.locked(func() { w.report(violation{property: healthyIsRedundant, text: text}) })
 			}
 		}
 	}
-	m.start()
+	for _, m := range machines {
+		m.start()
+	}
 }
 
 // heal ends all faults of machines and of the network. Dead publishers stay dead, and lost blocks stay lost.
@@ -271,6 +275,8 @@ func (w *world) recordDefect(r *record, s survey) (property, string) {
 		return recovers, "has outdated metadata"
 	case len(w.holders(r)) < w.wantedReplicas(p):
 		return recovers, fmt.Sprintf("has fewer than %d replicas", w.wantedReplicas(p))
+	case zonesOf(w.holders(r)) < w.wantedZones(p):
+		return recovers, fmt.Sprintf("is in fewer than %d zones", w.wantedZones(p))
 	case r.added.reported.IsZero() && p.serves(r.added) && !w.shape.unobserved:
 		return recovers, "is not reported as indexed"
 	}

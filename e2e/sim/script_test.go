@@ -12,6 +12,8 @@ import (
 // shape describes the pool with which a history starts.
 type shape struct {
 	indexers, replicas, assigners, frontends int
+	// zones is the number of zones, or 0.
+	zones int
 	// seed determines identities, latencies, start times and flipped bits.
 	seed uint64
 	// stopped leaves it to the test to start the daemons, and unobserved runs no clients in the background.
@@ -25,7 +27,9 @@ type shape struct {
 // parseShape parses words such as "indexers=3".
 func parseShape(words []string) (shape, error) {
 	s := shape{indexers: 3, replicas: 2, assigners: 1, frontends: 2}
-	counts := map[string]*int{"indexers": &s.indexers, "replicas": &s.replicas, "assigners": &s.assigners, "frontends": &s.frontends}
+	counts := map[string]*int{
+		"indexers": &s.indexers, "replicas": &s.replicas, "assigners": &s.assigners, "frontends": &s.frontends, "zones": &s.zones,
+	}
 	for _, word := range words {
 		name, value, _ := strings.Cut(word, "=")
 		n, err := strconv.ParseUint(value, 10, 64)
@@ -80,6 +84,9 @@ func parseScript(text string) (script, error) {
 func (s script) String() string {
 	pool := fmt.Sprintf("pool indexers=%d replicas=%d assigners=%d frontends=%d seed=%d",
 		s.shape.indexers, s.shape.replicas, s.shape.assigners, s.shape.frontends, s.shape.seed)
+	if s.shape.zones > 0 {
+		pool += fmt.Sprint(" zones=", s.shape.zones)
+	}
 	if s.shape.poolFile {
 		pool += " pool-file"
 	}

@@ -58,6 +58,8 @@ func (w *world) dispatch(verb, subject string, args []string) bool {
 		return false
 	case subject[0] == 'p':
 		return w.publisherStep(verb, w.publisher(subject), args)
+	case subject[0] == 'z':
+		return w.zoneStep(verb, subject, args)
 	case w.existing(subject) == nil:
 	case verb == "at":
 		return w.operatorStep(w.machine(subject).operator(), args[0], args[1:])

@@ -1,0 +1,56 @@
+package sim
+
+import (
+	"testing"
+	"time"
+)
+
+// lookupsAt returns the number of requests that a frontend has sent to each of the indexers.
+func (w *world) lookupsAt(f *machine, indexers ...string) (counts []float64) {
+	for _, name := range indexers {
+		counts = append(counts, f.metric(metricsPort, `signpost_fanout_backend_seconds_count{backend="`+w.machine(name).url(findPort)+`"}`))
+	}
+	return counts
+}
+
+// requestsOfASurvey looks up all records at a frontend, and returns the number of requests that this caused at each indexer.
+func (w *world) requestsOfASurvey(f *machine, indexers ...string) []float64 {
+	before := w.lookupsAt(f, indexers...)
+	w.must(w.lookUpAll(f).err)
+	after := w.lookupsAt(f, indexers...)
+	for i := range after {
+		after[i] -= before[i]
+	}
+	return after
+}
+
+func TestFrontendQueriesOnlyItsZone(t *testing.T) {
+	run(t, "indexers=4 replicas=2 zones=2 frontends=2 unobserved", func(w *world) {
+		f2 := w.machine("f2") // in z2, with i2 and i4
+		w.do("publish p1 5; publish p2 5; publish p3 5; publish p4 5; wait 30s")
+		got := w.requestsOfASurvey(f2, "i1", "i2", "i3", "i4")
+		w.must(expect(got[0] == 0 && got[2] == 0 && got[1] > 0 && got[3] > 0, "got the requests %v, want them only at i2 and i4", got))
+
+		// No lookup may fail, although the frontend has not noticed the failures yet.
+		w.do("hang i2; crash i4")
+		w.awaitContent(0)
+		w.do("heal; wait 30s; crash z1")
+		w.throughout(20*time.Second, func() error { return w.lookUpAll(f2).err })
+	})
+}
+
+func TestTwoReplicasShareLookupsUnlessTheirPoliciesDiffer(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=2 unobserved", func(w *world) {
+		f2 := w.machine("f2")
+		w.do("publish p1 40; wait 30s")
+		shared := w.requestsOfASurvey(f2, "i1", "i2")
+		total := shared[0] + shared[1]
+		w.must(expect(min(shared[0], shared[1]) > total/4, "got the requests %v, want about half at each", shared))
+
+		_, stranger := w.identity("stranger")
+		w.must(w.machine("i1").admin().Block(w.ctx, stranger))
+		w.do("wait 5s")
+		got := w.requestsOfASurvey(f2, "i1", "i2")
+		w.must(expect(got[0] == total && got[1] == total, "got the requests %v, want %v at each", got, total))
+	})
+}
