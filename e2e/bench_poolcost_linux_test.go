@@ -3,6 +3,7 @@ package e2e
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"encoding/binary"
 	"fmt"
@@ -58,12 +59,13 @@ var (
 
 // costRow is one kind of lookup at one frontend, and its measurements.
 type costRow struct {
-	name     string
-	nodes    []*poolNode
-	frontend func() *process // starts the frontend on the first call
-	route    costRoute
-	hit      bool
-	tls      *tls.Config // nil for plain HTTP
+	name        string
+	servers     []*process // the daemons behind the frontend
+	stocks      []stock
+	frontend    func() *process // starts the frontend on the first call
+	route       costRoute
+	missPercent int
+	tls         *tls.Config // nil for plain HTTP
 
 	clients                 []costClient
 	lookups                 atomic.Int64
@@ -141,8 +143,11 @@ func startCostRows(t *testing.T, prefix string, n int, selected *regexp.Regexp) 
 	askAll := frontend("all")
 	withTLS := frontend("tls", append(ca.issue("frontend"), "--index-secret", secret)...)
 	add := func(name string, frontend func() *process, route costRoute, config *tls.Config) {
-		for _, outcome := range []string{"hit", "miss"} {
-			row := &costRow{nodes: nodes, frontend: frontend, route: route, hit: outcome == "hit", tls: config}
+		for i, outcome := range []string{"hit", "miss"} {
+			row := &costRow{frontend: frontend, route: route, missPercent: 100 * i, tls: config}
+			for _, nd := range nodes {
+				row.servers, row.stocks = append(row.servers, nd.process), append(row.stocks, nd.stock)
+			}
 			row.name = fmt.Sprintf("%s%s, %s, %s", prefix, name, route.name, outcome)
 			if selected.MatchString(row.name) {
 				row.connect(t)
@@ -180,7 +185,8 @@ func untilFilters(t *testing.T, hc *http.Client, metricsURL string, n int) {
 
 // connect creates the row's clients.
 func (r *costRow) connect(t *testing.T) {
-	addr := strings.TrimPrefix(strings.TrimPrefix(r.frontend().ready().HTTP, "https://"), "http://")
+	ready := r.frontend().ready()
+	addr := hostport(cmp.Or(ready.Find, ready.HTTP))
 	for range poolConns {
 		r.clients = append(r.clients, r.newClient(t, addr))
 	}
@@ -220,9 +226,9 @@ func (r *costRow) newClient(t *testing.T, addr string) costClient {
 // turn sends lookups for costTurn, checks the responses, and adds to the row's measurements. A rate of 0 is unlimited.
 func (r *costRow) turn(t *testing.T, rate int) {
 	frontendBefore, indexersBefore := r.cpu(t)
-	providers := make([][]byte, len(r.nodes))
-	for i, nd := range r.nodes {
-		providers[i] = []byte(`"ID":"` + nd.stock.provider.String() + `"`)
+	providers := make([][]byte, len(r.stocks))
+	for i, s := range r.stocks {
+		providers[i] = []byte(`"ID":"` + s.provider.String() + `"`)
 	}
 	start := time.Now()
 	var g errgroup.Group
@@ -233,15 +239,15 @@ func (r *costRow) turn(t *testing.T, rate int) {
 				if rate > 0 {
 					<-time.After(time.Until(start.Add(time.Duration(sent) * time.Second / time.Duration(rate))))
 				}
-				node := rand.N(len(r.nodes))
-				target = r.appendTarget(target[:0], r.nodes[node].stock.mhs)
+				node, hit := rand.N(len(r.stocks)), rand.N(100) >= r.missPercent
+				target = r.appendTarget(target[:0], r.stocks[node].mhs, hit)
 				status, body, err := ask(target)
 				switch {
 				case err != nil:
 					return err
 				case status == http.StatusServiceUnavailable: // an indexer was too slow on a busy machine
-				case r.hit && status == http.StatusOK && bytes.Contains(body, providers[node]),
-					!r.hit && status == r.route.missStatus && !bytes.Contains(body, []byte(`"ID"`)):
+				case hit && status == http.StatusOK && bytes.Contains(body, providers[node]),
+					!hit && status == r.route.missStatus && !bytes.Contains(body, []byte(`"ID"`)):
 					r.lookups.Add(1)
 				default:
 					return fmt.Errorf("GET %s: got %d %s", target, status, body)
@@ -258,10 +264,10 @@ func (r *costRow) turn(t *testing.T, rate int) {
 	r.indexerCPU += indexers - indexersBefore
 }
 
-// appendTarget appends the request target for one of the stored multihashes, or for a random one if the row has misses.
-func (r *costRow) appendTarget(b []byte, stored []multihash.Multihash) []byte {
+// appendTarget appends the request target for one of the stored multihashes, or for a random one if hit is false.
+func (r *costRow) appendTarget(b []byte, stored []multihash.Multihash, hit bool) []byte {
 	mh := stored[rand.N(len(stored))]
-	if !r.hit {
+	if !hit {
 		mh = slices.Clone(mh)
 		binary.BigEndian.PutUint64(mh[2:], rand.Uint64())
 	}
@@ -274,8 +280,8 @@ func (r *costRow) appendTarget(b []byte, stored []multihash.Multihash) []byte {
 
 // cpu returns the CPU time that the row's daemons have used so far.
 func (r *costRow) cpu(t *testing.T) (frontend, indexers time.Duration) {
-	for _, nd := range r.nodes {
-		indexers += preciseCPU(t, nd.process)
+	for _, p := range r.servers {
+		indexers += preciseCPU(t, p)
 	}
 	return preciseCPU(t, r.frontend()), indexers
 }
@@ -316,5 +322,5 @@ func measureCosts(t *testing.T, rows []*costRow, duration time.Duration, rate in
 		fmt.Fprintf(&table, "| %s | %.0f | %.1f | %.1f | %.1f | %.2f |\n", r.name, float64(r.lookups.Load())/duration.Seconds(),
 			cost(r, r.frontendCPU), cost(r, r.indexerCPU), total, total/first)
 	}
-	t.Logf("%d indexers\n%s", len(rows[0].nodes), table.String())
+	t.Logf("\n%s", table.String())
 }

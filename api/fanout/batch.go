@@ -27,7 +27,7 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 	}
 	routes := held.currentRoutes(known.all, f.zone)
 	if len(keys) > 0 && len(routes.reserves) > 0 {
-		b, err := f.findBatch(ctx, known, held, keys, routes.reserveFor(keys[0]), true)
+		b, err := f.findBatch(ctx, known, held, keys, routes.reserveFor(keys[len(keys)-1]), true)
 		if err != nil || len(b.Unknown) == 0 {
 			return b, err
 		}

@@ -5,23 +5,20 @@ import (
 	"time"
 )
 
-// lookupsAt returns the number of requests that a frontend has sent to each of the indexers.
-func (w *world) lookupsAt(f *machine, indexers ...string) (counts []float64) {
-	for _, name := range indexers {
-		counts = append(counts, f.metric(metricsPort, `signpost_fanout_backend_seconds_count{backend="`+w.machine(name).url(findPort)+`"}`))
-	}
-	return counts
-}
-
 // requestsOfASurvey looks up all records at a frontend, and returns the number of requests that this caused at each indexer.
-func (w *world) requestsOfASurvey(f *machine, indexers ...string) []float64 {
-	before := w.lookupsAt(f, indexers...)
-	w.must(w.lookUpAll(f).err)
-	after := w.lookupsAt(f, indexers...)
-	for i := range after {
-		after[i] -= before[i]
+func (w *world) requestsOfASurvey(f *machine, indexers ...string) []int {
+	requests := make([]int, len(indexers))
+	count := func(name string) int {
+		return f.metric(metricsPort, `signpost_fanout_backend_seconds_count{backend="`+w.machine(name).url(findPort)+`"}`)
 	}
-	return after
+	for i, name := range indexers {
+		requests[i] = -count(name)
+	}
+	w.must(f.finds(w.allRecords()...))
+	for i, name := range indexers {
+		requests[i] += count(name)
+	}
+	return requests
 }
 
 func TestFrontendQueriesOnlyItsZone(t *testing.T) {
