@@ -19,9 +19,11 @@ import (
 // the filter before they make their postings visible.
 
 const (
-	// minFilterEntries is the threshold for giving a memtable a Bloom filter. A lookup requests a filter if it has to
-	// search a partition with at least this many entries.
-	minFilterEntries = 2 * slabEntries
+	// A memtable gets a Bloom filter once lookups have searched partitions with at least minFilterEntries entries, on
+	// average searchesPerPartition times each. Adding an entry to the filter is a cache miss, and costs far more than
+	// scanning that entry. The memtables of a fast ingest therefore fill up before a filter would pay off.
+	minFilterEntries     = 2 * slabEntries
+	searchesPerPartition = 8
 	// wordEntries is the target number of entries per 64-bit word in the Bloom filter of a region's buckets. If the
 	// memory budget is tight, a filter may have up to maxWordEntries entries per word. Beyond that, its false-positive
 	// rate would be too high for it to be useful.
@@ -67,13 +69,17 @@ func (x *Index) mayBeInMemtable(m *memtable, h *Hash) bool {
 	if f := m.filter.Load(); f != nil {
 		return f.mayHave(h.Prefix())
 	}
-	if m.partitionEntries(h) >= minFilterEntries && !m.wantsFilter.Load() {
-		m.wantsFilter.Store(true)
-	}
-	if m.wantsFilter.Load() {
+	if m.wantsFilter() {
 		wait.Wake(x.unfiltered)
+	} else if m.partitionEntries(h) >= minFilterEntries {
+		m.longSearches.Add(1)
 	}
 	return true
+}
+
+// wantsFilter reports whether lookups have searched the memtable often enough to justify a Bloom filter.
+func (m *memtable) wantsFilter() bool {
+	return m.longSearches.Load() >= searchesPerPartition*int64(len(m.parts))
 }
 
 // startFilters creates empty Bloom filters in a new meta row, for each region that has no buckets yet. The filters are
@@ -130,7 +136,7 @@ func (x *Index) buildFilters() (err error) {
 	// Do not wait for the lock, to avoid a deadlock: the goroutine that holds the lock may be waiting for Close, and
 	// Close waits for this goroutine. If the lock is taken, the next lookup causes another attempt.
 	if x.putting.TryLock() {
-		if m := x.view.Load().active; m.wantsFilter.Load() && m.filter.Load() == nil {
+		if m := x.view.Load().active; m.wantsFilter() && m.filter.Load() == nil {
 			m.buildFilter(x.pace.yield)
 		}
 		x.putting.Unlock()

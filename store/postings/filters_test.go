@@ -46,6 +46,9 @@ func TestLookupsSkipUnrelatedPostings(t *testing.T) {
 		check := func(step string) {
 			t.Helper()
 			findAll() // with the filters that writers have updated
+			for _, h := range testHashes(1<<41, 3*absent) {
+				wantIDs(t, x, h) // a memtable gets a filter only after many lookups
+			}
 			time.Sleep(time.Second)
 			findAll() // with the filters that the lookups have asked for
 			before, searches := blockReads(), 0
@@ -87,5 +90,20 @@ func TestLookupsSkipUnrelatedPostings(t *testing.T) {
 			}
 		}
 		check("in pages and buckets")
+	})
+}
+
+// A memtable's filter slows down every Put, so a few lookups must not cause one.
+func TestRareLookupsLeaveTheMemtableUnfiltered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := openTest(t, Config{FS: vfs.NewMem(), Dir: "data", MemoryBytes: 2 << 20, Processors: 64})
+		put(t, x, 1, 1, testHashes(0, 30_000)...)
+		for _, h := range testHashes(0, 100) {
+			wantIDs(t, x, h, 1)
+		}
+		time.Sleep(time.Second)
+		if x.view.Load().active.filter.Load() != nil {
+			t.Error("the memtable has a filter after 100 lookups of its 30,000 entries, want none")
+		}
 	})
 }
