@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
+	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
 	"github.com/signpost-index/signpost/indexer/internal/operator"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
@@ -24,6 +25,8 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/indexer/internal/roles"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/simulated"
 )
@@ -47,6 +50,20 @@ func (ix *Indexer) openInventory() *inventory.Inventory {
 		AssignedOnly: ix.cfg.AssignedOnly,
 		AdoptRelayed: ix.cfg.Relay == nil,
 		Log:          ix.log,
+	})
+}
+
+func (ix *Indexer) newLagWatch() *lag.Watch {
+	return lag.New(lag.Config{
+		Changes:    changelog.Of(ix.store),
+		Publishers: ix.store.Publishers,
+		Count: func() int {
+			publishers, _ := bulk.InventoryOf(ix.store).Counts()
+			return publishers
+		},
+		Progress:   ix.store.ProgressSummary,
+		Awaited:    ix.ingester.Awaited,
+		Registerer: ix.registry,
 	})
 }
 

@@ -67,6 +67,7 @@ import (
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/fastpath"
@@ -247,12 +248,7 @@ func (ix *Indexer) open() error {
 	}
 	ix.closers = append(ix.closers, ix.ingester.Close)
 	ix.liveness.SetSyncer(ix.ingester)
-	ix.lag = lag.New(lag.Config{
-		Publishers: st.Publishers,
-		Progress:   st.ProgressSummary,
-		Awaited:    ix.ingester.Awaited,
-		Registerer: ix.registry,
-	})
+	ix.lag = ix.newLagWatch()
 	if ix.cfg.Gossip != nil {
 		cfg := *ix.cfg.Gossip
 		cfg.Registerer = ix.registry
@@ -369,7 +365,9 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		})
 	})
 	g.Go(func() error {
-		return runPeriodically(ctx, growth.SampleInterval, func() { ix.rates.Update(time.Now(), ix.store.PutCounts()) })
+		return runPeriodically(ctx, growth.SampleInterval, func() {
+			changelog.Of(ix.store).Note(ix.rates.Update(time.Now(), ix.store.PutCounts())...)
+		})
 	})
 	if ix.gossip != nil {
 		g.Go(func() error { return ix.gossip.Run(ctx, ix.intake.ReceiveAnnounce) })
@@ -428,6 +426,7 @@ func (ix *Indexer) closeComponents() (err error) {
 // policyChanged reacts to a change of the policy. It cancels the syncs of newly blocked publishers. It syncs newly
 // unblocked publishers, and schedules a scan so that the indexer becomes the owner of those whose content it stores.
 func (ix *Indexer) policyChanged(change policy.Change) {
+	changelog.Of(ix.store).NoteAll()
 	ix.inventory.AdoptSoon()
 	known := maps.Keys(ix.liveness.Snapshot())
 	for _, id := range change.Blocked(known) {

@@ -21,6 +21,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/internal/cluster/poolmaps"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -356,6 +357,41 @@ func TestCoverageIsServedToFrontends(t *testing.T) {
 	}
 	if code, _, _ := n.call(http.MethodGet, n.find+"/health", ""); code != 200 {
 		t.Errorf("health at the find listener: %d", code)
+	}
+}
+
+// TestPatchedPoolMapSurvivesARestart patches a compressed map twice.
+func TestPatchedPoolMapSurvivesARestart(t *testing.T) {
+	ctx, dir, key := t.Context(), t.TempDir(), newKey(t)
+	start := func() *node { return startNode(t, func(c *Config) { pooled(c); c.DataDir, c.Key = dir, key }) }
+	member, a, b := newPeer(t), newPeer(t), newPeer(t)
+	mapOf := func(version uint64, publishers ...admin.MappedPublisher) admin.PoolMap {
+		return admin.PoolMap{Version: version, Members: []admin.MappedMember{{ID: member, Publishers: publishers}}}
+	}
+	at := func(id peer.ID, height uint64) admin.MappedPublisher { return admin.MappedPublisher{Publisher: id, Height: height} }
+	encoded, err := json.Marshal(mapOf(5, at(a, 1), at(b, 1)))
+	succeed(t, err)
+	n := start()
+	packed := admin.PoolMap{Version: 5, Summary: []admin.MemberSummary{{ID: member}}, Packed: poolmaps.Pack(string(encoded))}
+	succeed(t, n.roleClient().SetPoolMap(ctx, packed))
+	succeed(t, n.roleClient().PatchPoolMap(ctx, 5, mapOf(6, at(a, 2))))
+	n.stop()
+
+	c := start().roleClient()
+	if status, err := c.Node(ctx); err != nil || status.PoolMapVersion != 6 {
+		t.Errorf("got the version %d and %v, want 6", status.PoolMapVersion, err)
+	}
+	if err := c.PatchPoolMap(ctx, 6, mapOf(9)); !errors.Is(err, admin.ErrNotFound) {
+		t.Errorf("patch for another map: got %v, want %v", err, admin.ErrNotFound)
+	}
+	succeed(t, c.PatchPoolMap(ctx, 5, mapOf(8, at(b, 3))))
+	succeed(t, c.PatchPoolMap(ctx, 5, mapOf(7, at(b, 2))))
+	stored, err := c.PoolMap(ctx)
+	succeed(t, err)
+	got, err := poolmaps.Unpack(stored)
+	succeed(t, err)
+	if diff := cmp.Diff(mapOf(8, at(a, 1), at(b, 3)), got); diff != "" {
+		t.Errorf("map (-want +got):\n%s", diff)
 	}
 }
 

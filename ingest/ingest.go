@@ -43,6 +43,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/recent"
@@ -256,7 +257,7 @@ func Open(cfg Config) (*Ingester, error) {
 		ctx:     ctx,
 		cancel:  cancel,
 		workers: make(map[peer.ID]*worker), unverified: make(map[peer.ID]*worker),
-		status: newStatusBook(),
+		status: newStatusBook(changelog.Of(cfg.Store)),
 
 		cursorEvery: cursorEvery, maxLanes: maxLanes, maxWalk: maxScanAds, maxUnverified: maxUnverified,
 		tryUnverifiedFor: tryUnverifiedFor, headLagTimeout: headLagTimeout, handoffLagTimeout: handoffLagTimeout,

@@ -225,7 +225,7 @@ func (w *worker) runRepair() bool {
 	deadline := time.Now().Add(sessionTimeSlice)
 	s := w.i.newSession(w, func() bool { return time.Now().After(deadline) })
 	s.repair = r
-	s.st = new(statusEntry) // see rule 3
+	s.st = &statusEntry{noteChange: func() {}} // see rule 3
 	r.err = s.runRepair(w.ctx)
 	r.more = s.feed.sliceEnded()
 

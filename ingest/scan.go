@@ -183,7 +183,7 @@ func (s *session) syncToHead(ctx context.Context, t *syncRequest) error {
 		}
 	}
 	empty := errors.Is(r.err, ipnihttp.ErrNoHead)
-	s.st.awaited.Store(r.err != nil && !empty && !s.i.isUnverified(s.publisher) && slices.ContainsFunc(t.notices, s.isNews))
+	s.st.setAwaited(r.err != nil && !empty && !s.i.isUnverified(s.publisher) && slices.ContainsFunc(t.notices, s.isNews))
 	if empty {
 		return s.checkAnnounced(t, cid.Undef)
 	}

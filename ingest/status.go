@@ -10,6 +10,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/memo"
 )
 
@@ -164,9 +165,10 @@ func (i *Ingester) Statuses() map[peer.ID]SyncStatus {
 	return out
 }
 
-func newStatusBook() *memo.Memo[peer.ID, *statusEntry] {
+func newStatusBook(changes *changelog.Log) *memo.Memo[peer.ID, *statusEntry] {
 	return memo.New(statusEntries, func(publisher peer.ID) *statusEntry {
-		return &statusEntry{s: SyncStatus{Provider: publisher.String()}}
+		noteChange := func() { changes.Note(publisher) }
+		return &statusEntry{s: SyncStatus{Provider: publisher.String()}, noteChange: noteChange}
 	})
 }
 
@@ -176,6 +178,8 @@ type statusEntry struct {
 	// unreachable is set when a head request or a session fails, and cleared when the publisher serves its head.
 	unreachable atomic.Bool
 	addrs       addrState
+	// noteChange must be called after a change to awaited, ScanHistory or IndexTimes, which are in the indexer's report of its roles.
+	noteChange func()
 
 	mu      sync.Mutex
 	s       SyncStatus
@@ -192,6 +196,7 @@ func (e *statusEntry) refuse(ad cid.Cid, reason string) {
 }
 
 func (e *statusEntry) begin(ads int) {
+	defer e.noteChange() // the entry may be new
 	run := startRun()
 	e.with(func(s *SyncStatus) {
 		e.scanning, e.processing = cid.Undef, cid.Undef
@@ -202,6 +207,7 @@ func (e *statusEntry) begin(ads int) {
 }
 
 func (e *statusEntry) end(err error) {
+	defer e.noteChange()
 	e.with(func(s *SyncStatus) {
 		if err != nil {
 			s.Processing.ErrorCount++
@@ -267,6 +273,13 @@ func (e *statusEntry) applied() {
 
 func (e *statusEntry) indexed(took time.Duration) {
 	e.with(func(s *SyncStatus) { s.IndexTimes = addIndexTime(s.IndexTimes, time.Now(), took) })
+	e.noteChange()
+}
+
+func (e *statusEntry) setAwaited(awaited bool) {
+	if e.awaited.Swap(awaited) != awaited {
+		e.noteChange()
+	}
 }
 
 func (e *statusEntry) failed() {

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/store/internal/chains"
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -44,6 +45,7 @@ func Open(cfg Config) (*Store, error) {
 
 func init() {
 	rejected.Of = func(s any) *rejected.Tally { return &s.(*Store).state.Rejections }
+	changelog.Of = func(s any) *changelog.Log { return &s.(*Store).state.ChangeLog }
 	bulk.Of = func(s any) bulk.Store { return load.On(s.(*Store).state) }
 	bulk.DamageOf = func(s any) bulk.Damage { return repair.On(s.(*Store).state) }
 	bulk.MergerOf = func(s any) bulk.Merger { return merge.On(s.(*Store).state) }

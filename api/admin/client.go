@@ -30,6 +30,7 @@ var _ interface {
 	IngestOperator
 	Node
 	Operator
+	PoolMapPatcher
 	Registry
 	RoleKeeper
 	Snapshotter
@@ -297,4 +298,9 @@ func (c *Client) PoolMap(ctx context.Context) (PoolMap, error) {
 
 func (c *Client) SetPoolMap(ctx context.Context, m PoolMap) error {
 	return notFoundAsUnsupported(c.sendCommand(ctx, http.MethodPut, PoolMapPath, m))
+}
+
+func (c *Client) PatchPoolMap(ctx context.Context, base uint64, patch PoolMap) error {
+	query := url.Values{"base": {strconv.FormatUint(base, 10)}}
+	return notFoundAsUnsupported(c.call(ctx, http.MethodPut, poolMapPatchPath, query, patch, nil))
 }

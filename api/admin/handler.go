@@ -158,6 +158,7 @@ func NewHandler(ix Indexer, cfg HandlerConfig) http.Handler {
 			http.MethodGet: valueEndpoint(k.PoolMap),
 			http.MethodPut: putEndpoint(readBody, k.SetPoolMap),
 		}))
+		mux.HandleFunc(poolMapPatchPath, h.serve(methods{http.MethodPut: patchPoolMap(k)}))
 		mux.HandleFunc(closePath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Close)}))
 		mux.HandleFunc(takeOverPath, h.serve(methods{http.MethodPost: batchEndpoint(checkTakeOver, k.TakeOver)}))
 		mux.HandleFunc(openPath, h.serve(methods{http.MethodPost: batchEndpoint(checkBatch[peer.ID], k.Open)}))

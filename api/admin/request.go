@@ -12,7 +12,9 @@ import (
 
 // limitBodies limits the size of request bodies, depending on the path.
 func limitBodies(h http.Handler) http.Handler {
-	limits := map[string]int64{takeOverPath: maxTakeOver, PoolMapPath: MaxPoolMapBytes, PoolStatePath: MaxPoolMapBytes}
+	limits := map[string]int64{
+		takeOverPath: maxTakeOver, PoolMapPath: MaxPoolMapBytes, poolMapPatchPath: MaxPoolMapBytes, PoolStatePath: MaxPoolMapBytes,
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Body = http.MaxBytesReader(w, r.Body, cmp.Or(limits[r.URL.Path], maxRequestBody))
 		h.ServeHTTP(w, r)

@@ -362,6 +362,14 @@ type DeltaReporter interface {
 	CoverageSince(ctx context.Context, cursor string) (Coverage, error)
 }
 
+// PoolMapPatcher is a RoleKeeper that can update its pool map without receiving all of it. Both the indexer and Client implement it.
+type PoolMapPatcher interface {
+	// PatchPoolMap applies a patch to the map with the version base, and discards earlier patches. The map gets the Version, Time and
+	// Assigner of the patch. The patch's members, and the publishers that they list, replace those with the same IDs. It cannot add or
+	// remove any. PatchPoolMap returns ErrNotFound if base is not the last map that SetPoolMap has stored.
+	PatchPoolMap(ctx context.Context, base uint64, patch PoolMap) error
+}
+
 // Paths of the RoleKeeper interface, which are Signpost extensions. An indexer also serves CoveragePath on its find
 // listener.
 const (
@@ -371,6 +379,8 @@ const (
 	// PoolStatePath serves a copy of the changes that operators have requested for the pool (intents). An indexer
 	// stores that copy on behalf of the assigners.
 	PoolStatePath = "/signpost/v1/poolstate"
+
+	poolMapPatchPath = PoolMapPath + "/patch"
 
 	closePath    = RolesPath + "/close"
 	takeOverPath = RolesPath + "/takeover"

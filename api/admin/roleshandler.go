@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"strconv"
 )
 
 // NewCoverageHandler serves CoveragePath without authentication. It logs failures to
@@ -46,6 +47,24 @@ func rolesSince(r *http.Request, k RoleKeeper) (any, error) {
 	}
 	roles.Publishers = emptyIfNil(roles.Publishers)
 	return roles, nil
+}
+
+func patchPoolMap(k RoleKeeper) func(*http.Request) (any, error) {
+	return actionEndpoint(func(r *http.Request) error {
+		patcher, ok := k.(PoolMapPatcher)
+		if !ok {
+			return ErrNotSupported
+		}
+		base, err := strconv.ParseUint(r.URL.Query().Get("base"), 10, 64)
+		if err != nil {
+			return badRequest(fmt.Errorf("base: %w", err))
+		}
+		var patch PoolMap
+		if err := readBody(r, &patch); err != nil {
+			return err
+		}
+		return patcher.PatchPoolMap(r.Context(), base, patch)
+	})
 }
 
 // batchEndpoint returns an endpoint that decodes a batch request and validates it with the check function. The endpoint

@@ -152,6 +152,7 @@ var bodies = map[string]string{
 	"POST /signpost/v1/roles/takeover":          `{"From":"%[1]s","Offers":[{"Publisher":"%[1]s","Height":0}]}`,
 	"PATCH /signpost/v1/poolstate":              `{"Entries":{"rebalance":{"Stamp":1,"Value":"rebalance off"}}}`,
 	"PUT /signpost/v1/poolmap":                  `{"Version":1,"Time":"2026-01-02T03:04:05Z","Members":[]}`,
+	"PUT /signpost/v1/poolmap/patch":            `{"Version":2,"Time":"2026-01-02T03:04:05Z","Members":[]}`,
 	"POST /ingest/handoff/{publisher}":          `{"FrozenID":"%s","FrozenURL":"http://127.0.0.1:1"}`,
 	"POST /importproviders":                     `{"indexer":"aHR0cDovLzEyNy4wLjAuMTox"}`,
 	"POST /signpost/v1/pool/members":            "find=http://127.0.0.1:1 ingest=http://127.0.0.1:2 admin=http://127.0.0.1:3 standby",
@@ -170,6 +171,7 @@ var queries = map[string]string{
 	"PUT /signpost/v1/pool/pin": "publisher=%s", "PUT /signpost/v1/pool/policy": "allow=%s", "PUT /signpost/v1/pool/rebalance": "on=true",
 	"PUT /signpost/v1/pool/clean": "dry-run=true", "PUT /signpost/v1/pool/proposals": "id=none", "DELETE /signpost/v1/pool/proposals": "id=none", "PUT /signpost/v1/hold": "seconds=1",
 	"PUT /signpost/v1/pool/tasks": "id=upgrade-1&do=pause", "DELETE /signpost/v1/pool/members": "dry-run=true&indexer=http://127.0.0.1:3",
+	"PUT /signpost/v1/poolmap/patch": "base=1",
 }
 
 // request is op as it is asked of the listener at base, about the peer id.

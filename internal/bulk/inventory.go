@@ -37,6 +37,12 @@ type Inventory interface {
 	// records, and returns true if there are more.
 	HasContent(provider peer.ID) (bool, error)
 
+	// Counts returns the length of Store.Publishers, and the sum of their Progress.Pending.
+	Counts() (publishers, pendingAds int)
+
+	// Unfinished reports whether a publisher has advertisements that are waiting to be applied or reprocessed.
+	Unfinished(publisher peer.ID) bool
+
 	// ProviderVersion returns a number that changes when a provider is added or removed, or gets another publisher.
 	ProviderVersion() uint64
 

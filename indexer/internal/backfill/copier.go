@@ -32,6 +32,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/internal/fetch"
@@ -109,8 +110,10 @@ type Copier struct {
 	members atomic.Pointer[poolMembers]
 	now     atomic.Pointer[copies.Progress] // progress of the running copy, or nil
 
-	unresponsive   sync.Map // peer IDs of the members whose last query failed
+	unresponsive   sync.Map          // peer IDs of the members whose last query failed
+	unavailable    *changelog.Subset // assigned publishers for which PublisherUnavailable is true; only Run uses it
 	merger         merger
+	aligner        aligner
 	heightFailures wait.Streak
 	planFailures   wait.Streak
 }
@@ -131,6 +134,11 @@ func New(cfg Config) *Copier {
 		Store: c.cfg.Store, Self: c.cfg.Self, Token: token,
 		Offers: c.offers, CurrentFor: c.cfg.CurrentFor, Incomplete: c.cfg.Incomplete, Log: c.cfg.Log,
 	}
+	c.unavailable = c.assignedSubset(c.PublisherUnavailable)
+	c.aligner.estimated = c.assignedSubset(func(id peer.ID) bool {
+		_, _, estimated := bulk.InventoryOf(cfg.Store).EstimatedHeight(id)
+		return estimated
+	})
 	c.SetMap(c.cfg.PoolMap.Read())
 	c.cfg.Registerer.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "signpost_indexer_copy_ratio",
 		Help: "Progress of the current copy of content from another indexer, from 0 to 1; 0 if no copy is in progress."}, func() float64 {
@@ -140,6 +148,20 @@ func New(cfg Config) *Copier {
 		return 0
 	}))
 	return c
+}
+
+// assignedSubset tracks the assigned publishers that meet a condition.
+func (c *Copier) assignedSubset(meets func(peer.ID) bool) *changelog.Subset {
+	all := func() (ids []peer.ID) {
+		for _, a := range c.cfg.Store.Assignments() {
+			ids = append(ids, a.Publisher)
+		}
+		return ids
+	}
+	return changelog.NewSubset(changelog.Of(c.cfg.Store), all, func(id peer.ID) bool {
+		_, assigned := c.cfg.Store.Assignment(id)
+		return assigned && meets(id)
+	})
 }
 
 // Token returns the token with which an indexer proves that it knows the pool's index secret. The proof is required
@@ -289,9 +311,9 @@ func (c *Copier) hasOffChainOf(p copies.Part) bool {
 func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 	cp := &copies.Copy{Number: rand.Uint64(), Since: time.Now()}
 	var failing []peer.ID // owned publishers that are unavailable; this indexer may have none of their ads
-	for _, a := range c.cfg.Store.Assignments() {
-		if a.Role == store.RoleOwner && c.PublisherUnavailable(a.Publisher) {
-			failing = append(failing, a.Publisher)
+	for _, id := range c.unavailable.Current() {
+		if a, _ := c.cfg.Store.Assignment(id); a.Role == store.RoleOwner {
+			failing = append(failing, id)
 		}
 	}
 	c.Adopt(ctx, AskWithin, failing)

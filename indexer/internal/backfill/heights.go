@@ -1,6 +1,7 @@
 package backfill
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -13,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/store"
 )
@@ -20,39 +22,62 @@ import (
 // AlignEvery is the interval at which an indexer compares its estimated heights with other members.
 const AlignEvery = 10 * time.Second
 
+// aligner holds the state of AlignHeights.
+type aligner struct {
+	estimated *changelog.Subset        // the assigned publishers whose height is an estimate
+	others    map[string]*ownersReport // by the member's URL
+}
+
+// ownersReport is a copy of the entries in a member's coverage that it owns.
+type ownersReport struct {
+	cursor string
+	owned  map[peer.ID]admin.CoveredPublisher
+}
+
+// maxOwned limits the size of an ownersReport, which a faulty member could otherwise grow with each response.
+const maxOwned = 1 << 18
+
+// apply updates the copy with a response to CoverageSince.
+func (r *ownersReport) apply(c admin.Coverage) {
+	if c.Since == "" || r.owned == nil {
+		r.owned = make(map[peer.ID]admin.CoveredPublisher)
+	}
+	for _, id := range c.Removed {
+		delete(r.owned, id)
+	}
+	for _, p := range c.Publishers {
+		delete(r.owned, p.Publisher)
+		if p.Role == admin.RoleOwner && len(r.owned) < maxOwned {
+			r.owned[p.Publisher] = admin.CoveredPublisher{Mark: p.Mark, Height: p.Height, ExactHeight: p.ExactHeight}
+		}
+	}
+	r.cursor = c.Cursor
+}
+
 // AlignHeights corrects heights that are only estimates.
 //
 // The pool compares replicas by the height of their checkpoints, which is the number of ads from the start of the
 // chain. If equal replicas disagree about it, the pool never considers the lower one complete. An import does not know
 // the length of a chain, so it counts too few ads. A copy does not know the heights of its ads, so after a fork at one of
 // them, it counts too many.
+//
+// It must not be called concurrently.
 func (c *Copier) AlignHeights(ctx context.Context) {
 	members := c.members.Load()
 	estimated := c.estimatedMarks(members)
 	if len(estimated) == 0 {
+		c.aligner.others = nil
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, AskWithin)
-	defer cancel()
-	urls := slices.Collect(maps.Values(members.find))
-	// A member that does not answer contributes nothing, and is asked again in the next round.
-	coverages, _ := fetch.All(urls, len(urls), func(url string) (admin.Coverage, error) {
-		client, err := admin.NewClient(url, c.client.HTTP, "")
-		if err != nil {
-			return admin.Coverage{}, err
-		}
-		return client.Coverage(ctx)
-	})
-	owners := make(map[peer.ID][]admin.CoveredPublisher)
-	for _, coverage := range coverages {
-		for _, other := range coverage.Publishers {
-			if _, ok := estimated[other.Publisher]; ok && other.Role == admin.RoleOwner {
-				owners[other.Publisher] = append(owners[other.Publisher], other)
+	c.pollOwners(ctx, slices.Collect(maps.Values(members.find)))
+	for publisher, own := range estimated {
+		var owners []admin.CoveredPublisher
+		for _, report := range c.aligner.others {
+			if other, ok := report.owned[publisher]; ok {
+				owners = append(owners, other)
 			}
 		}
-	}
-	for publisher, own := range estimated {
-		height := own.alignedHeight(owners[publisher])
+		height := own.alignedHeight(owners)
 		if height == own.Height {
 			continue
 		}
@@ -61,6 +86,33 @@ func (c *Copier) AlignHeights(ctx context.Context) {
 		if err != nil {
 			c.cfg.Log.Log(ctx, level, "the estimated height of a chain was not corrected; retrying later", "err", err)
 			return
+		}
+	}
+}
+
+// pollOwners updates c.aligner.others. A member that does not answer contributes nothing, and is asked again in the next round.
+func (c *Copier) pollOwners(ctx context.Context, urls []string) {
+	ctx, cancel := context.WithTimeout(ctx, AskWithin)
+	defer cancel()
+	slices.Sort(urls)
+	urls = slices.Compact(urls) // a faulty pool map may repeat a URL
+	reports, errs := fetch.All(urls, len(urls), func(url string) (*ownersReport, error) {
+		client, err := admin.NewClient(url, c.client.HTTP, "")
+		if err != nil {
+			return nil, err
+		}
+		report := cmp.Or(c.aligner.others[url], new(ownersReport))
+		coverage, err := client.CoverageSince(ctx, report.cursor)
+		if err != nil {
+			return nil, err
+		}
+		report.apply(coverage)
+		return report, nil
+	})
+	c.aligner.others = make(map[string]*ownersReport, len(urls))
+	for i, url := range urls {
+		if errs[i] == nil {
+			c.aligner.others[url] = reports[i]
 		}
 	}
 }
@@ -91,12 +143,12 @@ func (m estimatedMark) alignedHeight(owners []admin.CoveredPublisher) uint64 {
 func (c *Copier) estimatedMarks(members *poolMembers) map[peer.ID]estimatedMark {
 	st := c.cfg.Store
 	marks := make(map[peer.ID]estimatedMark)
-	for _, a := range st.Assignments() {
-		if a.Role != store.RoleOwner || !members.mayHave(a.Publisher) {
+	for _, id := range c.aligner.estimated.Current() {
+		if a, _ := st.Assignment(id); a.Role != store.RoleOwner || !members.mayHave(id) {
 			continue
 		}
-		if ad, height, ok := bulk.InventoryOf(st).EstimatedHeight(a.Publisher); ok {
-			marks[a.Publisher] = estimatedMark{Ad: ad, Height: height}
+		if ad, height, ok := bulk.InventoryOf(st).EstimatedHeight(id); ok {
+			marks[id] = estimatedMark{Ad: ad, Height: height}
 		}
 	}
 	return marks

@@ -49,6 +49,13 @@ func (c *Copier) SetMap(poolMap admin.PoolMap) {
 	wait.Wake(c.wake)
 }
 
+// SetMapVersion records the version of a pool map whose members and publishers are unchanged. It must not run concurrently with SetMap.
+func (c *Copier) SetMapVersion(version uint64) {
+	m := *c.members.Load()
+	m.version = version
+	c.members.Store(&m)
+}
+
 // MapVersion returns the version of the pool map, or 0 if there is none.
 func (c *Copier) MapVersion() uint64 { return c.members.Load().version }
 

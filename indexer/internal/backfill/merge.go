@@ -67,9 +67,8 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 	before, members := c.merger.stalls, c.members.Load()
 	c.merger.stalls, next = make(map[peer.ID]*stall), recheckInterval
-	for _, a := range c.cfg.Store.Assignments() {
-		id := a.Publisher
-		if !members.mayHave(id) || !c.cfg.Policy.Allowed(id) || !c.PublisherUnavailable(id) {
+	for _, id := range c.unavailable.Current() {
+		if !members.mayHave(id) || !c.cfg.Policy.Allowed(id) {
 			continue
 		}
 		summary, keeps, err := bulk.MergerOf(c.cfg.Store).Summary(id)

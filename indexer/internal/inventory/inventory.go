@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -48,6 +50,17 @@ type Inventory struct {
 	wake       chan struct{} // capacity 1
 	shouldScan atomic.Bool   // there may be publishers to adopt
 	report     memo.Last[string, *admin.Unassigned]
+
+	changes  *changelog.Log
+	assigned func(peer.ID) bool
+	mu       wait.Mutex // guards clean; held while the store is read
+	clean    cleanState
+}
+
+// cleanState is a state of the store that had no unassigned content. The zero value matches no state.
+type cleanState struct {
+	rolesVersion string
+	next         changelog.Position
 }
 
 // Open creates the inventory. In a pool, the indexer also becomes the owner of every publisher whose content
@@ -59,6 +72,11 @@ func Open(cfg Config) *Inventory {
 		adoption: bulk.Adoption{Allowed: cfg.Allowed, Relayed: cfg.AdoptRelayed, NamePart: branch.NamePart},
 		log:      cfg.Log,
 		wake:     make(chan struct{}, 1),
+		changes:  changelog.Of(cfg.Store),
+		assigned: func(id peer.ID) bool {
+			_, ok := cfg.Store.Assignment(id)
+			return ok
+		},
 	}
 	v.report.Rest = unassignedCacheFactor
 	if cfg.AssignedOnly && v.adopt(context.Background()) != nil {
@@ -117,22 +135,39 @@ func (v *Inventory) adopt(ctx context.Context) error {
 }
 
 // Unassigned reports stored content whose publishers are not assigned to this indexer, or returns nil if there is none.
-// The report is cached under the key rolesVersion.
+// The report is cached under the key rolesVersion. A result of nil stays valid while only assigned publishers change.
 func (v *Inventory) Unassigned(ctx context.Context, rolesVersion string) *admin.Unassigned {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	changes := v.changes.Since(v.clean.next)
+	unassigned := func(id peer.ID) bool { return !v.assigned(id) }
+	if rolesVersion == v.clean.rolesVersion && !changes.All && !slices.ContainsFunc(changes.Publishers, unassigned) {
+		v.clean.next = changes.Next
+		return nil
+	}
 	return v.report.Get(rolesVersion, func(time.Time) *admin.Unassigned {
 		// The report is cached for other callers, so it must not depend on this caller's deadline.
-		found, err := v.store.Unassigned(context.WithoutCancel(ctx), v.adoption.Allowed)
-		if err != nil {
-			// Flag the report as unreadable instead of returning an error. The same response lists the indexer's roles,
-			// which are still valid. The assigner needs those roles to replace a damaged indexer.
-			return &admin.Unassigned{Unreadable: true}
+		found := v.findUnassigned(context.WithoutCancel(ctx))
+		v.clean = cleanState{}
+		if found == nil && v.adoption.Relayed { // the change log omits relayed records, so there must be no relay
+			v.clean = cleanState{rolesVersion, changes.Next}
 		}
-		if len(found.Publishers)+len(found.Relayed) == 0 {
-			return nil
-		}
-		return &admin.Unassigned{
-			Publishers: found.Publishers[:min(len(found.Publishers), admin.MaxUnassigned)],
-			Relayed:    found.Relayed[:min(len(found.Relayed), admin.MaxUnassigned)],
-		}
+		return found
 	})
+}
+
+func (v *Inventory) findUnassigned(ctx context.Context) *admin.Unassigned {
+	found, err := v.store.Unassigned(ctx, v.adoption.Allowed)
+	if err != nil {
+		// Flag the report as unreadable instead of returning an error. The same response lists the indexer's roles,
+		// which are still valid. The assigner needs those roles to replace a damaged indexer.
+		return &admin.Unassigned{Unreadable: true}
+	}
+	if len(found.Publishers)+len(found.Relayed) == 0 {
+		return nil
+	}
+	return &admin.Unassigned{
+		Publishers: found.Publishers[:min(len(found.Publishers), admin.MaxUnassigned)],
+		Relayed:    found.Relayed[:min(len(found.Relayed), admin.MaxUnassigned)],
+	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/api/health"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
 )
@@ -57,7 +58,9 @@ type lagReport struct {
 
 // Config configures a Watch.
 type Config struct {
+	Changes    *changelog.Log // Measure also notes the changes of the lag in it
 	Publishers func() []peer.ID
+	Count      func() int // returns the length of Publishers
 	Progress   func(peer.ID) store.Progress
 	Awaited    func(peer.ID) bool // reports whether an announced ad has not reached the store yet
 	Registerer prometheus.Registerer
@@ -68,12 +71,17 @@ type Watch struct {
 	cfg     Config
 	metrics *lagMetrics
 	now     func() time.Time
+	waiting *changelog.Subset         // the publishers that may have a lag
 	last    atomic.Pointer[lagReport] // nil before the first measurement
 }
 
 // New returns a Watch that reports no lag until Measure is called.
 func New(cfg Config) *Watch {
-	return &Watch{cfg: cfg, metrics: newMetrics(cfg.Registerer), now: time.Now}
+	waiting := changelog.NewSubset(cfg.Changes, cfg.Publishers, func(id peer.ID) bool {
+		p := cfg.Progress(id)
+		return p.Pending > 0 || len(p.Scans) > 0 || cfg.Awaited(id)
+	})
+	return &Watch{cfg: cfg, metrics: newMetrics(cfg.Registerer), now: time.Now, waiting: waiting}
 }
 
 // Checks returns the health checks for chains with a gap, and for lagging publishers.
@@ -87,12 +95,11 @@ func (w *Watch) Checks() []health.Check {
 // Measure measures the lag of all publishers and replaces the report. It must not be called concurrently.
 func (w *Watch) Measure(ctx context.Context) {
 	now, before := w.now(), w.result()
-	v := lagReport{byPublisher: make(map[peer.ID]publisherLag)}
-	for _, id := range w.cfg.Publishers() {
+	v := lagReport{byPublisher: make(map[peer.ID]publisherLag), publishers: w.cfg.Count()}
+	for _, id := range w.waiting.Current() {
 		if ctx.Err() != nil {
 			return
 		}
-		v.publishers++
 		p := w.cfg.Progress(id)
 		b := publisherLag{publisher: id, since: now, mark: p.Mark.Ad, pending: p.Pending}
 		if w.cfg.Awaited(id) {
@@ -124,6 +131,9 @@ func (w *Watch) Measure(ctx context.Context) {
 	})
 	w.metrics.show(v)
 	w.last.Store(&v)
+	for _, b := range slices.Concat(before.behind, v.behind) {
+		w.cfg.Changes.Note(b.publisher)
+	}
 }
 
 // result returns the latest report.

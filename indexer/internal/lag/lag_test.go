@@ -14,6 +14,7 @@ import (
 	"github.com/multiformats/go-multihash"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -22,6 +23,8 @@ type lagBook map[peer.ID]store.Progress
 
 func (l lagBook) watch(now *time.Time) *Watch {
 	w := New(Config{
+		Changes:    new(changelog.Log),
+		Count:      func() int { return len(l) },
 		Publishers: func() []peer.ID { return slices.Collect(maps.Keys(l)) },
 		Progress:   func(id peer.ID) store.Progress { return l[id] },
 		Awaited:    func(id peer.ID) bool { return id == "awaited" },
@@ -82,6 +85,7 @@ func TestAPublisherThatWasIdleForLongDoesNotLagAtOnce(t *testing.T) {
 	s := book.watch(&now)
 	s.Measure(context.Background())
 	book["p"] = store.Progress{MarkTime: book["p"].MarkTime, Pending: 1}
+	s.cfg.Changes.Note("p")
 	s.Measure(context.Background())
 	if v := s.result(); v.behind[0].lag != 0 || v.describeLagging() != "" {
 		t.Errorf("lag %s as soon as an ad comes", v.behind[0].lag)

@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/store"
 )
@@ -18,7 +19,14 @@ import (
 // reindexRetry is the delay before retrying a reindex that ingest rejected.
 const reindexRetry = time.Minute
 
-// pass holds the state of one review of all publishers.
+// schedule lets the passes between two reviews of all publishers skip those that have nothing due.
+type schedule struct {
+	until   time.Time        // when all publishers are reviewed again
+	soon    map[peer.ID]bool // the publishers that may need an action before then, even if they do not change
+	changes changelog.Position
+}
+
+// pass holds the state of one review.
 type pass struct {
 	now     time.Time
 	frozen  bool             // the indexer is frozen
@@ -31,21 +39,47 @@ type pass struct {
 // review performs the polls, phase changes and removals that are due, and returns the time of the next pass.
 func (t *Tracker) review(ctx context.Context, now time.Time) time.Time {
 	t.addNewPublishers(now)
-	l := pass{now: now, frozen: t.store.Frozen(), running: make(map[peer.ID]bool), next: now.Add(maxPassInterval)}
+	t.schedule = schedule{until: now.Add(maxPassInterval), changes: t.changes.Since(0).Next}
+	t.mu.Lock()
+	ids := slices.Collect(maps.Keys(t.entries))
+	t.mu.Unlock()
+	return t.reviewSome(ctx, ids, now)
+}
+
+// reviewChanged is like review, but normally examines only the publishers that have changed or are due soon.
+func (t *Tracker) reviewChanged(ctx context.Context, now time.Time) time.Time {
+	changes := t.changes.Since(t.schedule.changes)
+	if changes.All || !now.Before(t.schedule.until) {
+		return t.review(ctx, now)
+	}
+	t.schedule.changes = changes.Next
+	return t.reviewSome(ctx, slices.AppendSeq(changes.Publishers, maps.Keys(t.schedule.soon)), now)
+}
+
+// reviewSome reviews the given publishers, which must include all that are due soon.
+func (t *Tracker) reviewSome(ctx context.Context, ids []peer.ID, now time.Time) time.Time {
+	l := pass{now: now, frozen: t.store.Frozen(), running: make(map[peer.ID]bool), next: t.schedule.until}
 	for _, id := range t.syncs.Syncing() {
 		l.running[id] = true
 	}
 	t.mu.Lock()
 	t.updateMajority(now)
-	for _, e := range t.entries {
-		if now.Sub(e.asked) < pollTimeout {
+	t.schedule.soon = make(map[peer.ID]bool)
+	for _, id := range ids {
+		if e := t.entries[id]; e != nil && t.dueBefore(e, t.schedule.until) {
+			t.schedule.soon[id] = true
+		}
+	}
+	ids = slices.Sorted(maps.Keys(t.schedule.soon))
+	for _, id := range ids {
+		if now.Sub(t.entries[id].asked) < pollTimeout {
 			l.asking++
 		}
 	}
-	ids := slices.Sorted(maps.Keys(t.entries))
 	t.mu.Unlock()
 	for _, id := range ids {
 		if t.allow(id) != nil {
+			delete(t.schedule.soon, id) // only a change can allow it
 			continue
 		}
 		action, addrs, stopSync := t.decide(&l, id)
@@ -61,12 +95,18 @@ func (t *Tracker) review(ctx context.Context, now time.Time) time.Time {
 	}
 	t.remove(ctx, l.remove, now)
 	t.mu.Lock()
-	t.showPhases()
+	t.metrics.show(t.phases)
 	t.mu.Unlock()
 	if len(l.remove) > 0 {
 		return now // more removals may be due
 	}
 	return l.next
+}
+
+// dueBefore reports whether decide may have anything to do for a publisher before the given time. The caller holds mu.
+func (t *Tracker) dueBefore(e *publisherEntry, until time.Time) bool {
+	action, _ := nextPoll(e.st, t.cfg.withOverrides(e.st), until)
+	return action != pollWait || !e.asked.IsZero() || e.failures >= maxSyncFailures
 }
 
 // decide applies any phase change that is due for one publisher, and returns the action that is due. For pollAsk, the
@@ -116,6 +156,7 @@ func (t *Tracker) decide(l *pass, id peer.ID) (action pollAction, addrs []string
 			return pollWait, nil, stopSync
 		case e.reindexed:
 			e.st.Phase, e.st.Addrs, e.reindexed, t.changed[id] = store.PhaseActive, nil, false, true
+			t.publish(id, e)
 			t.log.Info("re-indexing a publisher that has returned", "publisher", id)
 			return pollWait, nil, stopSync
 		}

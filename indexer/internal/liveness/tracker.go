@@ -25,6 +25,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -41,10 +42,10 @@ const (
 	maxSyncFailures = 4
 	// retryAnnounceFor is how long a failing sync keeps retrying after an announce, regardless of maxSyncFailures.
 	retryAnnounceFor = time.Hour
-	// minPassInterval and maxPassInterval are the minimum and maximum interval between passes over all publishers.
+	// minPassInterval is the minimum interval between passes. maxPassInterval is the interval between passes over all publishers.
 	minPassInterval = time.Second
 	maxPassInterval = time.Minute
-	// pausePerPublisher sets the minimum pause between two passes over all publishers, in proportion to their number.
+	// pausePerPublisher sets the minimum pause between two passes, in proportion to the number of publishers that are due.
 	// It matters only above 20,000 publishers, where the pause exceeds minPassInterval.
 	pausePerPublisher = 50 * time.Microsecond
 	// maxRemovals limits the removals in one pass.
@@ -72,13 +73,14 @@ type Config struct {
 // a call to the store or to the Syncer.
 type Tracker struct {
 	store   *store.Store
+	changes *changelog.Log
 	syncs   Syncer
 	allow   func(peer.ID) error
 	cfg     PollConfig
 	log     *slog.Logger
 	metrics *pollMetrics
 	now     func() time.Time
-	wake    chan struct{} // capacity 1; triggers another pass over all publishers
+	wake    chan struct{} // capacity 1; triggers another pass
 
 	// inactive is the set of publishers whose content is hidden. failing is the set of publishers that did not respond
 	// to the last attempt. Lookups read both sets without locking mu.
@@ -86,7 +88,10 @@ type Tracker struct {
 
 	mu      sync.Mutex
 	entries map[peer.ID]*publisherEntry
-	changed map[peer.ID]bool // entries that need to be saved
+	changed map[peer.ID]bool    // entries that need to be saved
+	phases  map[store.Phase]int // counts the entries by publisherEntry.counted
+
+	schedule schedule // only Run uses it
 
 	// majorityReachableSince is the time since which at least half of the recently tried publishers have been
 	// reachable. It is zero while fewer than half are reachable.
@@ -99,10 +104,11 @@ type Tracker struct {
 // publisherEntry is the in-memory state of one publisher.
 type publisherEntry struct {
 	st        store.PublisherState
-	failures  int       // consecutive failed attempts
-	asked     time.Time // start of the poll in progress; zero if there is none
-	notBefore time.Time // no action is started before this time
-	reindexed bool      // a reindex has been requested
+	counted   store.Phase // the phase under which Tracker.phases counts it
+	failures  int         // consecutive failed attempts
+	asked     time.Time   // start of the poll in progress; zero if there is none
+	notBefore time.Time   // no action is started before this time
+	reindexed bool        // a reindex has been requested
 
 	// announcedAddrs and announcedAt describe the last announce since the publisher was last reached.
 	announcedAddrs []string
@@ -115,6 +121,7 @@ func Open(cfg Config) (*Tracker, error) { return open(cfg, time.Now) }
 func open(cfg Config, now func() time.Time) (*Tracker, error) {
 	t := &Tracker{
 		store:   cfg.Store,
+		changes: changelog.Of(cfg.Store),
 		allow:   cfg.Admit,
 		cfg:     cfg.Polling.withDefaults(),
 		log:     cfg.Log,
@@ -145,13 +152,15 @@ func (t *Tracker) load() error {
 	now := t.now()
 	for id := range t.entries {
 		if _, stored := states[id]; !stored {
-			t.publish(id, &publisherEntry{})
+			t.inactive.Delete(id)
+			t.failing.Delete(id)
 		}
 	}
-	t.entries = make(map[peer.ID]*publisherEntry, len(states))
+	t.entries, t.phases = make(map[peer.ID]*publisherEntry, len(states)), make(map[store.Phase]int)
 	for id, st := range states {
-		t.entries[id] = &publisherEntry{st: rebaseTimes(st, now)}
-		t.publish(id, t.entries[id])
+		e := t.entry(id, now)
+		e.st = rebaseTimes(st, now)
+		t.publish(id, e)
 	}
 	for _, a := range announces {
 		if e := t.entries[a.Publisher]; e != nil {
@@ -159,7 +168,8 @@ func (t *Tracker) load() error {
 			e.announcedAt = wait.Past(a.Time, now)
 		}
 	}
-	t.showPhases()
+	t.metrics.show(t.phases)
+	t.changes.NoteAll()
 	return nil
 }
 
@@ -170,6 +180,8 @@ func (t *Tracker) entry(id peer.ID, now time.Time) *publisherEntry {
 	if e == nil {
 		e = &publisherEntry{st: store.PublisherState{Contact: now}}
 		t.entries[id] = e
+		t.phases[e.counted]++
+		t.changes.Note(id)
 	}
 	return e
 }
@@ -218,21 +230,48 @@ func (t *Tracker) recordContact(id peer.ID, e *publisherEntry, now time.Time) {
 func (t *Tracker) countRecent(now time.Time) (tried, reached int) {
 	since := now.Add(-t.cfg.contactWindow())
 	for _, e := range t.entries {
-		switch {
-		case e.st.Phase == store.PhaseRemoved:
-		case Unanswered(e.st) && !e.st.Tried.Before(since):
+		if e.reachedSince(since) {
+			reached++
 			tried++
-		case !Unanswered(e.st) && !e.st.Contact.Before(since):
-			tried, reached = tried+1, reached+1
+		} else if e.failedSince(since) {
+			tried++
 		}
 	}
 	return tried, reached
 }
 
+// majorityReachable equals silenceCounts(t.countRecent(now)), but stops counting once the result is certain. The caller holds mu.
+func (t *Tracker) majorityReachable(now time.Time) bool {
+	since := now.Add(-t.cfg.contactWindow())
+	failed, reached := 0, 0
+	for id := range t.failing.Range {
+		if t.entries[id.(peer.ID)].failedSince(since) {
+			failed++
+		}
+	}
+	for _, e := range t.entries {
+		if e.reachedSince(since) {
+			reached++
+		}
+		if silenceCounts(failed+reached, reached) {
+			return true
+		}
+	}
+	return false
+}
+
+func (e *publisherEntry) reachedSince(t time.Time) bool {
+	return e.st.Phase != store.PhaseRemoved && !Unanswered(e.st) && !e.st.Contact.Before(t)
+}
+
+func (e *publisherEntry) failedSince(t time.Time) bool {
+	return e.st.Phase != store.PhaseRemoved && Unanswered(e.st) && !e.st.Tried.Before(t)
+}
+
 // updateMajority updates t.majorityReachableSince. Failed attempts add to a publisher's unresponsive time only while
 // that field is set. The caller holds mu.
 func (t *Tracker) updateMajority(now time.Time) {
-	ok := silenceCounts(t.countRecent(now))
+	ok := t.majorityReachable(now)
 	switch {
 	case !ok && !t.majorityReachableSince.IsZero():
 		t.log.Warn(
@@ -244,20 +283,15 @@ func (t *Tracker) updateMajority(now time.Time) {
 	}
 }
 
-// showPhases updates the metric that counts the publishers in each phase. The caller holds mu.
-func (t *Tracker) showPhases() {
-	phases := make(map[store.Phase]int)
-	for _, e := range t.entries {
-		phases[e.st.Phase]++
-	}
-	t.metrics.show(phases)
-}
-
-// publish updates the sets that lookups read, after a publisher's phase or the time of its last contact or failure has
-// changed. The caller holds mu.
+// publish updates the sets that lookups read, the counts of the phases and the change log. It must be called after a publisher's phase,
+// or the time of its last contact or failure, has changed. The caller holds mu.
 func (t *Tracker) publish(id peer.ID, e *publisherEntry) {
 	setMember(&t.inactive, id, e.st.Phase == store.PhaseInactive)
 	setMember(&t.failing, id, Unanswered(e.st))
+	t.phases[e.counted]--
+	e.counted = e.st.Phase
+	t.phases[e.counted]++
+	t.changes.Note(id)
 }
 
 func setMember(set *sync.Map, id peer.ID, member bool) {
@@ -354,6 +388,7 @@ func (t *Tracker) Forget(id peer.ID) {
 	t.mu.Lock()
 	if e := t.entries[id]; e != nil {
 		e.reindexed, e.asked = false, time.Time{}
+		t.changes.Note(id)
 	}
 	t.mu.Unlock()
 	t.syncs.Forget(id)
@@ -382,6 +417,7 @@ func (t *Tracker) SetPolling(id peer.ID, interval, retry time.Duration) (known b
 	e := t.entries[id]
 	if e != nil {
 		e.st.PollInterval, e.st.PollRetry = interval, retry
+		t.changes.Note(id)
 	}
 	t.mu.Unlock()
 	if e == nil {
@@ -439,7 +475,7 @@ func (t *Tracker) addNewPublishers(now time.Time) {
 func (t *Tracker) Run(ctx context.Context) error {
 	recovered := t.store.Recovered()
 	for {
-		next := t.review(ctx, t.now())
+		next := t.reviewChanged(ctx, t.now())
 		t.save()
 		least := t.minPause()
 		rest := min(max(next.Sub(t.now()), least), maxPassInterval)
@@ -462,13 +498,10 @@ func (t *Tracker) Run(ctx context.Context) error {
 	}
 }
 
-// minPause returns the minimum time between two passes over all publishers, even if the wake channel is signaled. The
-// pause grows with the number of publishers. After a restart, the first contact with each publisher triggers a pass, so
-// a constant pause would make the total cost quadratic.
+// minPause returns the minimum time between two passes, even if the wake channel is signaled. The pause grows with the number of
+// publishers that are due. Each contact with one of them triggers a pass, so a constant pause would make the total cost quadratic.
 func (t *Tracker) minPause() time.Duration {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return min(max(time.Duration(len(t.entries))*pausePerPublisher, minPassInterval), maxPassInterval)
+	return min(max(time.Duration(len(t.schedule.soon))*pausePerPublisher, minPassInterval), maxPassInterval)
 }
 
 // save writes the changed entries to the store. Only the run loop calls it.
@@ -504,8 +537,11 @@ func (t *Tracker) save() {
 func (t *Tracker) CheckReachable(now time.Time) string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.majorityReachable(now) {
+		return ""
+	}
 	tried, reached := t.countRecent(now)
-	if tried == 0 || silenceCounts(tried, reached) {
+	if tried == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%d of %d responded to the last attempt", reached, tried)

@@ -141,7 +141,7 @@ func (w *world) pass(d time.Duration) {
 func (w *world) settle() {
 	for idle := 0; idle < 6; {
 		w.syncs.asked = nil
-		next := w.tracker.review(w.t.Context(), w.clock)
+		next := w.tracker.reviewChanged(w.t.Context(), w.clock)
 		for _, id := range w.syncs.asked {
 			if w.down || w.dead[id] {
 				w.tracker.Reached(id, errors.New("no answer"))

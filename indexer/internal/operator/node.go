@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
+	"github.com/signpost-index/signpost/internal/bulk"
 )
 
 // Node implements admin.Node.
@@ -28,11 +29,7 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	s.Replicas = o.cfg.Replica.ReliableReplicas()
 	s.Copies = o.cfg.Copier.Progress()
 	s.Following = o.cfg.Follower.Status()
-	publishers := st.Publishers()
-	s.Publishers = len(publishers)
-	for _, id := range publishers {
-		s.PendingAds += st.ProgressSummary(id).Pending
-	}
+	s.Publishers, s.PendingAds = bulk.InventoryOf(st).Counts()
 	condition := st.Condition()
 	s.LostShare, s.Unwritable = condition.LostShare, apiform.Unwritable(condition)
 	s.Damaged = o.cfg.Damage.Detail() != ""

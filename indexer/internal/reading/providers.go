@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/changelog"
 )
 
 // providerCache holds the providers of each publisher. The store can find them only by reading all providers.
@@ -26,7 +27,8 @@ type providerIndex struct {
 // refreshPauseFactor is the ratio of the shortest pause between two refreshes to the duration of a refresh.
 const refreshPauseFactor = 20
 
-// ProvidersByPublisher returns the providers of each publisher. The caller must not modify the result.
+// ProvidersByPublisher returns the providers of each publisher. The caller must not modify the result. It notes the
+// publishers whose providers have changed in the change log.
 func (r *Reader) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 	c, start := &r.providers, time.Now()
 	last, version := c.last.Load(), bulk.InventoryOf(r.Store).ProviderVersion()
@@ -37,10 +39,50 @@ func (r *Reader) ProvidersByPublisher() (map[peer.ID][]peer.ID, error) {
 		defer c.refreshing.Unlock()
 	}
 	all, err := r.Store.ProvidersByPublisher()
-	if err == nil {
-		c.last.Store(&providerIndex{all, version, start.Add(refreshPauseFactor * time.Since(start))})
+	if err != nil {
+		return all, err
 	}
-	return all, err
+	replaced := c.last.Swap(&providerIndex{all, version, start.Add(refreshPauseFactor * time.Since(start))})
+	if replaced == nil {
+		changelog.Of(r.Store).NoteAll()
+	} else {
+		changelog.Of(r.Store).Note(differing(replaced.byPublisher, all)...)
+	}
+	return all, nil
+}
+
+// differing returns the publishers whose providers differ.
+func differing(before, after map[peer.ID][]peer.ID) (publishers []peer.ID) {
+	for id, providers := range after {
+		if !slices.Equal(before[id], providers) {
+			publishers = append(publishers, id)
+		}
+	}
+	for id := range before {
+		if after[id] == nil {
+			publishers = append(publishers, id)
+		}
+	}
+	return publishers
+}
+
+// WithDependents returns the changed publishers, and those whose Role may have changed with them. A publisher's report depends on the
+// records of its own provider, which another publisher's advertisements can change.
+func (r *Reader) WithDependents(changed []peer.ID) []peer.ID {
+	index := r.providers.last.Load()
+	if index == nil {
+		return changed
+	}
+	all := slices.Clone(changed)
+	for _, id := range changed {
+		for _, provider := range index.byPublisher[id] {
+			if _, assigned := r.Store.Assignment(provider); assigned {
+				all = append(all, provider)
+			}
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // providersOf returns the registered providers of a publisher, or just the provider only if that is not empty.

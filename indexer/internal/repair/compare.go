@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
@@ -139,8 +140,27 @@ func (r *Repairer) examineAll(ctx context.Context, previous map[pair]examination
 			}
 		}
 	}
-	r.digests.Store(&digests)
+	for _, list := range digests {
+		slices.Sort(list)
+	}
+	r.setCompared(digests)
 	return current, lastErr
+}
+
+// setCompared replaces the result of Compared, and notes the differences in the change log.
+func (r *Repairer) setCompared(digests map[peer.ID][]string) {
+	before := r.Compared()
+	r.digests.Store(&digests)
+	for publisher, list := range digests {
+		if !slices.Equal(before[publisher], list) {
+			changelog.Of(r.cfg.Store).Note(publisher)
+		}
+	}
+	for publisher := range before {
+		if digests[publisher] == nil {
+			changelog.Of(r.cfg.Store).Note(publisher)
+		}
+	}
 }
 
 func (r *Repairer) appliedOf(publisher peer.ID) (_ applied, keeps bool) {

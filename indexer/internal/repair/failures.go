@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/store"
 )
@@ -27,10 +28,20 @@ const (
 type failureFeed struct {
 	store   *store.Store
 	started time.Time
+	// candidates are the assigned publishers that have pending or given-up advertisements. Only update uses them.
+	candidates *changelog.Subset
 
 	mu      sync.Mutex
 	current failures
 	changed chan struct{}
+}
+
+func newFailureFeed(st *store.Store) *failureFeed {
+	candidates := changelog.NewSubset(changelog.Of(st), st.Publishers, func(id peer.ID) bool {
+		_, assigned := st.Assignment(id)
+		return assigned && (rejected.Of(st).Digest(id) != "" || bulk.InventoryOf(st).Unfinished(id))
+	})
+	return &failureFeed{store: st, started: time.Now(), candidates: candidates}
 }
 
 // get returns the current failures, and a channel that is closed when they change.
@@ -50,17 +61,16 @@ func (f *failureFeed) update() error {
 		return nil
 	}
 	var all []failure
-	for _, a := range f.store.Assignments() {
-		retried, err := f.retriedAds(a.Publisher)
+	for _, id := range f.candidates.Current() {
+		retried, err := f.retriedAds(id)
 		if err != nil {
 			return err
 		}
-		one := failure{Publisher: a.Publisher, GivenUp: tally.Digest(a.Publisher), Retried: digestOf(retried)}
+		one := failure{Publisher: id, GivenUp: tally.Digest(id), Retried: digestOf(retried)}
 		if one.GivenUp != "" || one.Retried != "" {
 			all = append(all, one)
 		}
 	}
-	slices.SortFunc(all, byPublisher)
 
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -16,6 +16,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/recent"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -40,6 +41,7 @@ type member struct {
 
 	mu       sync.Mutex
 	chains   map[peer.ID]progress // what it has reported; nil while it does not respond
+	changed  map[peer.ID]bool     // the publishers that it has reported since the last call of takeReports
 	polls    uint64
 	failures failures  // the last that it has reported, even if it no longer responds
 	process  string    // empty while it does not respond
@@ -114,6 +116,7 @@ func (m *member) record(c changes, complete, refuses bool) {
 	}
 	for _, one := range c.Chains {
 		m.chains[one.Publisher] = progress{one.Newest, m.polls}
+		m.changed[one.Publisher] = true
 	}
 }
 
@@ -130,11 +133,22 @@ func (m *member) hasWatchedSince(t time.Time) bool {
 	return m.refuses || m.watched.After(t)
 }
 
-// reports returns a copy of the member's reports, by publisher.
-func (m *member) reports() map[peer.ID]progress {
+// takeReports returns the member's reports that are new since the last call, and those about the publishers that have changed here.
+func (m *member) takeReports(own changelog.Changes) map[peer.ID]progress {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return maps.Clone(m.chains)
+	publishers := slices.AppendSeq(slices.Clone(own.Publishers), maps.Keys(m.changed))
+	m.changed = make(map[peer.ID]bool)
+	if own.All {
+		return maps.Clone(m.chains)
+	}
+	reports := make(map[peer.ID]progress)
+	for _, id := range publishers {
+		if report, ok := m.chains[id]; ok {
+			reports[id] = report
+		}
+	}
+	return reports
 }
 
 // responds reports whether the last request for changes succeeded.

@@ -16,6 +16,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/recent"
 	"github.com/signpost-index/signpost/internal/rejected"
@@ -71,7 +72,7 @@ type Repairer struct {
 	failures wait.Streak
 	wake     chan struct{}
 
-	failed          failureFeed
+	failed          *failureFeed
 	failuresChanged chan struct{} // signals new failures at another member
 	digests         atomic.Pointer[map[peer.ID][]string]
 
@@ -80,7 +81,8 @@ type Repairer struct {
 	members   map[peer.ID]*member
 
 	// Only Run uses these fields.
-	compared map[pair]comparison
+	compared map[pair]comparison // the replicas that differed
+	next     changelog.Position
 	running  map[peer.ID]bool // by publisher
 	results  chan result
 	tasks    sync.WaitGroup
@@ -122,7 +124,7 @@ func New(cfg Config) *Repairer {
 	return &Repairer{
 		cfg:             cfg,
 		wake:            make(chan struct{}, 1),
-		failed:          failureFeed{store: cfg.Store, started: time.Now()},
+		failed:          newFailureFeed(cfg.Store),
 		failuresChanged: make(chan struct{}, 1),
 		members:         make(map[peer.ID]*member),
 		running:         make(map[peer.ID]bool),
@@ -168,13 +170,14 @@ func (r *Repairer) updateMembers(ctx context.Context) {
 			continue
 		}
 		watching, stop := context.WithCancel(ctx)
-		m := &member{id: id, self: r.cfg.Self, url: url, server: server, stop: stop}
+		m := &member{id: id, self: r.cfg.Self, url: url, server: server, stop: stop, changed: make(map[peer.ID]bool)}
 		r.members[id] = m
 		r.tasks.Go(func() { m.watch(watching, r.cfg.Log, r.wake, r.failuresChanged) })
 	}
 }
 
-// compareAll returns the replicas that may have something for this indexer.
+// compareAll returns the replicas that may have something for this indexer. It skips those that were equal, unless one of
+// the two has changed.
 func (r *Repairer) compareAll() (due []result) {
 	for len(r.results) > 0 {
 		r.finish(<-r.results)
@@ -182,10 +185,16 @@ func (r *Repairer) compareAll() (due []result) {
 	before := r.compared
 	r.compared = make(map[pair]comparison)
 	if r.cfg.Store.Condition().Failed != nil {
+		r.next = 0
 		return nil
 	}
+	own := changelog.Of(r.cfg.Store).Since(r.next)
+	r.next = own.Next
+	for p := range before {
+		own.Publishers = append(own.Publishers, p.publisher)
+	}
 	for id, m := range r.members {
-		for publisher, theirs := range m.reports() {
+		for publisher, theirs := range m.takeReports(own) {
 			if !r.cfg.shares(publisher) {
 				continue
 			}

@@ -27,7 +27,7 @@ type handler struct {
 
 // Handler returns the handler for the paths below Prefix. Its long polls end when the channel is closed.
 func (r *Repairer) Handler(ended <-chan struct{}) http.Handler {
-	return &handler{Config: r.cfg, failed: &r.failed, members: r.currentMembers, process: rand.Text(), ended: ended}
+	return &handler{Config: r.cfg, failed: r.failed, members: r.currentMembers, process: rand.Text(), ended: ended}
 }
 
 func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {

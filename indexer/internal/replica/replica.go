@@ -64,8 +64,11 @@ func (r *Reporter) watchedUntil() time.Time {
 	return now
 }
 
-// Reported records the checkpoints of a coverage report, so that provider records can list them later.
-func (r *Reporter) Reported(states []store.RoleState, now time.Time) { r.reported.record(states, now) }
+// Reported records the checkpoints of a coverage report, so that provider records can list them later. It takes the roles that have
+// changed since the previous report, and the publishers that no longer have one.
+func (r *Reporter) Reported(changed []store.RoleState, ended []peer.ID, now time.Time) {
+	r.reported.record(changed, ended, now)
+}
 
 // ReliableReplicas returns the value of admin.Coverage.Replicas. It returns 0 if the pool is not replicated, or if the
 // indexer is still catching up after a restore from a snapshot. Such an indexer does not know what content it had
@@ -174,13 +177,19 @@ type reportedCheckpoint struct {
 	since time.Time // when it was first reported
 }
 
-// record adds the checkpoints of a coverage report to the history, and forgets publishers that are not in the report.
-func (h *checkpointHistory) record(states []store.RoleState, now time.Time) {
+// record adds the checkpoints of a coverage report to the history; see Reporter.Reported.
+func (h *checkpointHistory) record(changed []store.RoleState, ended []peer.ID, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	next := make(map[peer.ID][]reportedCheckpoint, len(states))
-	for _, st := range states {
+	if h.byPublisher == nil {
+		h.byPublisher = make(map[peer.ID][]reportedCheckpoint)
+	}
+	for _, id := range ended {
+		delete(h.byPublisher, id)
+	}
+	for _, st := range changed {
 		if st.Role != store.RoleOwner || !st.Ad.Defined() || bulk.IsPlaceholder(st.Ad) {
+			delete(h.byPublisher, st.Publisher)
 			continue
 		}
 		list := h.byPublisher[st.Publisher]
@@ -192,9 +201,8 @@ func (h *checkpointHistory) record(states []store.RoleState, now time.Time) {
 		for len(list) > 1 && now.Sub(list[1].since) >= holdings.RelayedAfter {
 			list = list[1:]
 		}
-		next[st.Publisher] = list
+		h.byPublisher[st.Publisher] = list
 	}
-	h.byPublisher = next
 }
 
 // earlierCheckpoints returns up to two past checkpoints of a publisher that are lower than the given height. One is the

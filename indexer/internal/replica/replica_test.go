@@ -23,7 +23,7 @@ func TestEarlierCheckpointsOfABusyPublisher(t *testing.T) {
 		var st store.RoleState
 		st.Publisher, st.Role, st.Ad, st.Height = "p", store.RoleOwner, cid.NewCidV1(cid.DagJSON, mh), height
 		now = now.Add(time.Second)
-		history.record([]store.RoleState{st}, now)
+		history.record([]store.RoleState{st}, nil, now)
 	}
 	check := func(when string, current uint64, want ...uint64) {
 		t.Helper()

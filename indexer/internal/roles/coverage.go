@@ -9,85 +9,131 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
+// coverageReport is the report of the coverage.
+type coverageReport struct {
+	mu wait.Mutex // guards the other fields; held while the store is read
+	*report[admin.CoveredPublisher]
+	maxAge  time.Duration
+	updated time.Time
+	err     error // of the last update
+	// header has the fields of the last successful update, except for the publishers. It is nil before the first one.
+	header *admin.Coverage
+	// frozen and replicated are the conditions under which the entries were built.
+	frozen, replicated bool
+}
+
+// since returns the report for a client with the given cursor. r.header must not be nil.
+func (r *coverageReport) since(cursor string) admin.Coverage {
+	c, delta := *r.header, r.Since(cursor)
+	c.Publishers, c.Cursor, c.Since, c.Removed = delta.Entries, delta.Cursor, delta.Since, delta.Removed
+	return c
+}
+
 // Coverage returns which ads of each publisher's chain the indexer stores durably. The result is cached, and may be up
 // to holdings.CoverageAge old.
-func (k *Keeper) Coverage(context.Context) (admin.Coverage, error) {
+func (k *Keeper) Coverage(ctx context.Context) (admin.Coverage, error) {
+	return k.CoverageSince(ctx, "")
+}
+
+// CoverageSince implements admin.DeltaReporter.
+func (k *Keeper) CoverageSince(_ context.Context, cursor string) (admin.Coverage, error) {
 	if err := k.assignerMode(); err != nil {
 		return admin.Coverage{}, err
 	}
-	said := k.covered.Get(struct{}{}, func(time.Time) (is cachedCoverage) {
-		is.Coverage, is.err = k.coverage()
-		if is.err == nil {
-			k.lastCoverage.Store(new(is.Coverage))
-		}
-		return is
-	})
-	return said.Coverage, said.err
+	r := &k.covered
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now := time.Now(); now.Sub(r.updated) >= r.maxAge {
+		r.updated, r.err = now, k.updateCoverage()
+	}
+	if r.err != nil {
+		return admin.Coverage{}, r.err
+	}
+	return r.since(cursor), nil
 }
 
-// LastCoverage returns the newest successful result of Coverage, or nil.
-func (k *Keeper) LastCoverage() *admin.Coverage { return k.lastCoverage.Load() }
-
-// cachedCoverage is a cached coverage report, or the error from building it. It must not be modified.
-type cachedCoverage struct {
-	admin.Coverage
-	err error
+// LastCoverage returns the newest successful result of Coverage, or nil. It outlasts damage that makes the roles unreadable.
+func (k *Keeper) LastCoverage() *admin.Coverage {
+	r := &k.covered
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.header == nil {
+		return nil
+	}
+	return new(r.since(""))
 }
 
 // SetCoverageAge changes how long k caches its coverage. It is for tests.
-func SetCoverageAge(k *Keeper, age time.Duration) { k.covered.Age = age }
+func SetCoverageAge(k *Keeper, age time.Duration) { k.covered.maxAge = age }
 
-func (k *Keeper) coverage() (admin.Coverage, error) {
+// WithoutReports returns a Keeper like k that has not built any report yet. It is for tests.
+func WithoutReports(k *Keeper) *Keeper { return New(k.cfg) }
+
+// updateCoverage brings k.covered up to date. The caller must hold its lock.
+func (k *Keeper) updateCoverage() error {
 	frozen := k.cfg.Disk.Frozen()
 	held := max(frozen.Held-holdings.CoverageAge, 0) // allow for the age of the cached result
 	c := admin.Coverage{ID: k.cfg.Self, AsOf: time.Now().UTC(), HeldSeconds: held.Seconds()}
 	// After the indexer reports that it is frozen, frontends assume that it stays frozen for holdings.ReliedOn. Do not
 	// report a freeze for maintenance that will end sooner than that.
-	c.Frozen = frozen.Frozen && (held > holdings.ReliedOn || frozen.By != admin.FrozenByMaintenance)
-	version, states, err := k.states("")
-	if err != nil {
-		return c, err
+	c.Frozen = frozen.Frozen && (held > holdings.ReliedOn || frozen.By != admin.FrozenByMaintenance) && k.cfg.Store.Frozen()
+
+	r, replicated := &k.covered, k.cfg.Copier.Replicas() > 1
+	if r.frozen != c.Frozen || r.replicated != replicated {
+		r.frozen, r.replicated = c.Frozen, replicated
+		r.invalidate()
 	}
-	c.Version, c.Frozen = version, c.Frozen && k.cfg.Store.Frozen()
+	states, ended, err := r.update(r.changes(), func(st store.RoleState) *admin.CoveredPublisher { return k.coverageOf(st, c.Frozen) })
+	if err != nil {
+		return err
+	}
+	if c.Frozen && !k.cfg.Store.Frozen() {
+		return k.updateCoverage() // the freeze has ended in the meantime
+	}
+	c.Version = k.versionOf(r.sum)
 	c.Unwritable = apiform.Unwritable(k.cfg.Store.Condition())
 	c.Zone, c.Rules = k.cfg.Zone, k.cfg.Rules()
 	c.Incomplete = k.cfg.Damage.Incomplete()
 	c.Damaged = k.cfg.Damage.Detail() != ""
-	if k.cfg.Copier.Replicas() > 1 {
-		k.cfg.Replica.Reported(states, time.Now())
-		if k.cfg.Inventory.Unassigned(context.Background(), version) == nil {
+	if replicated {
+		k.cfg.Replica.Reported(states, ended, time.Now())
+		if k.cfg.Inventory.Unassigned(context.Background(), c.Version) == nil {
 			c.Replicas = k.cfg.Replica.ReliableReplicas()
 		}
 	}
-	for _, st := range states {
-		if k.cfg.Liveness.IsGone(st.Publisher) {
-			continue // its content was removed and is not reindexed yet
-		}
-		p := admin.CoveredPublisher{
-			Publisher: st.Publisher, Role: apiform.Role(st.Role), Ranges: apiform.Ranges(st.Ranges),
-			Mark: apiform.CID(st.Ad), Height: st.Height, Top: st.Top, More: st.Behind || st.Unsure,
-			OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, Unsure: st.Behind || st.Unsure,
-			Ahead: st.Ahead,
-		}
-		p.ExactHeight = st.Height > 0 && k.cfg.Store.PlaceOf(st.Publisher, st.Pos).Height == st.Height
-		if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {
-			p.Mark = p.Ranges[n-1].To // the content of later ads was skipped
-		}
-		if passed := cmp.Or(apiform.CID(st.Passed.Ad), apiform.CID(st.Ad)); passed != p.Mark {
-			p.Passed = passed
-		}
-		p.Also = text.All(st.Also())
-		// A frozen indexer reports no gaps. A gap is content that is not stored yet, whereas a frozen indexer skips the
-		// content of all further ads.
-		if !c.Frozen && st.Role == store.RoleOwner && (st.Pending > 0 || st.Walks > 0) {
-			k.gaps(&p)
-		}
-		c.Publishers = append(c.Publishers, p)
+	r.header = &c
+	return nil
+}
+
+// coverageOf returns the entry for one role, or nil if the report omits it.
+func (k *Keeper) coverageOf(st store.RoleState, frozen bool) *admin.CoveredPublisher {
+	if k.cfg.Liveness.IsGone(st.Publisher) {
+		return nil // its content was removed and is not reindexed yet
 	}
-	return c, nil
+	p := &admin.CoveredPublisher{
+		Publisher: st.Publisher, Role: apiform.Role(st.Role), Ranges: apiform.Ranges(st.Ranges),
+		Mark: apiform.CID(st.Ad), Height: st.Height, Top: st.Top, More: st.Behind || st.Unsure,
+		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, Unsure: st.Behind || st.Unsure,
+		Ahead: st.Ahead,
+	}
+	p.ExactHeight = st.Height > 0 && k.cfg.Store.PlaceOf(st.Publisher, st.Pos).Height == st.Height
+	if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {
+		p.Mark = p.Ranges[n-1].To // the content of later ads was skipped
+	}
+	if passed := cmp.Or(apiform.CID(st.Passed.Ad), apiform.CID(st.Ad)); passed != p.Mark {
+		p.Passed = passed
+	}
+	p.Also = text.All(st.Also())
+	// A frozen indexer reports no gaps. A gap is content that is not stored yet, whereas a frozen indexer skips the
+	// content of all further ads.
+	if !frozen && st.Role == store.RoleOwner && (st.Pending > 0 || st.Walks > 0) {
+		k.gaps(p)
+	}
+	return p
 }
 
 // gaps adds to p.Gaps the ads after the checkpoint that are known but whose content is not stored yet.

@@ -12,7 +12,7 @@ func (k *Keeper) PoolMap(context.Context) (admin.PoolMap, error) {
 	if err := k.assignerMode(); err != nil {
 		return admin.PoolMap{}, err
 	}
-	m := k.cfg.PoolMap.Read()
+	m := k.cfg.PoolMap.ReadPacked()
 	if m.Version == 0 {
 		return m, fmt.Errorf("pool map %w", admin.ErrNotFound)
 	}
@@ -35,5 +35,26 @@ func (k *Keeper) SetPoolMap(_ context.Context, m admin.PoolMap) error {
 		return fmt.Errorf("%w: store the pool map: %w", admin.ErrUnavailable, err)
 	}
 	k.cfg.Copier.SetMap(m)
+	return nil
+}
+
+// PatchPoolMap implements admin.PoolMapPatcher. It ignores a patch that is older than the stored map.
+func (k *Keeper) PatchPoolMap(_ context.Context, base uint64, patch admin.PoolMap) error {
+	if err := k.assignerMode(); err != nil {
+		return err
+	}
+	k.mapping.Lock()
+	defer k.mapping.Unlock()
+	version := k.cfg.Copier.MapVersion()
+	if version == 0 || k.cfg.PoolMap.Base(version) != base {
+		return fmt.Errorf("pool map %d %w", base, admin.ErrNotFound)
+	}
+	if patch.Version < version {
+		return nil
+	}
+	if err := k.cfg.PoolMap.WritePatch(base, patch); err != nil {
+		return fmt.Errorf("%w: store the pool map: %w", admin.ErrUnavailable, err)
+	}
+	k.cfg.Copier.SetMapVersion(patch.Version)
 	return nil
 }

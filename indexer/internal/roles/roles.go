@@ -3,16 +3,12 @@
 package roles
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -33,8 +29,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
-	"github.com/signpost-index/signpost/internal/memo"
-	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -66,70 +60,23 @@ type Config struct {
 	Log          *slog.Logger
 }
 
-// Keeper implements admin.RoleKeeper and admin.Indexer. It is safe for concurrent use.
+// Keeper implements admin.RoleKeeper, admin.DeltaReporter and admin.Indexer. It is safe for concurrent use.
 type Keeper struct {
 	cfg     Config
 	mapping sync.Mutex // guards the pool map file
-	covered memo.Last[struct{}, cachedCoverage]
-	// lastCoverage outlasts damage that makes the roles unreadable.
-	lastCoverage atomic.Pointer[admin.Coverage]
+	roles   roleList
+	covered coverageReport
 	// unassigned is the set of publishers that were unassigned since startup. Preferred does not list them.
 	unassigned sync.Map
 }
 
 // New returns a new Keeper.
 func New(cfg Config) *Keeper {
-	k := &Keeper{cfg: cfg}
-	k.covered.Age = holdings.CoverageAge
-	return k
-}
-
-// Roles implements admin.RoleKeeper.
-func (k *Keeper) Roles(ctx context.Context, version string) (*admin.Roles, error) {
-	if err := k.assignerMode(); err != nil {
-		return nil, err
+	return &Keeper{
+		cfg:     cfg,
+		roles:   roleList{report: newReport[admin.PublisherRole](cfg.Store)},
+		covered: coverageReport{report: newReport[admin.CoveredPublisher](cfg.Store), maxAge: holdings.CoverageAge},
 	}
-	k.cfg.Replica.Polled()
-	compared := k.cfg.Repairer.Compared()
-	now, states, err := k.states(version)
-	if err != nil || now == version {
-		return nil, err
-	}
-	out := &admin.Roles{Version: now, Publishers: make([]admin.PublisherRole, 0, len(states))}
-	out.Unassigned = k.cfg.Inventory.Unassigned(ctx, now)
-	for _, st := range states {
-		role := k.cfg.Reader.Role(st)
-		role.MultihashesPerSecond, role.RateWeight = k.cfg.Rates.Rate(st.Publisher)
-		role.IndexSeconds = max(k.cfg.Lag.Of(st.Publisher).Seconds(), k.cfg.Ingester.IndexSeconds(st.Publisher))
-		if k.cfg.Repairer != nil {
-			role.GivenUp, role.Compared = rejected.Of(k.cfg.Store).Digest(st.Publisher), compared[st.Publisher]
-			role.Retried = k.cfg.Repairer.Retried(st)
-		}
-		if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
-			k.addUnfetched(&role)
-		}
-		out.Publishers = append(out.Publishers, role)
-	}
-	return out, nil
-}
-
-// addUnfetched sets role.LastError if the indexer has never had an address at which to try the publisher.
-func (k *Keeper) addUnfetched(role *admin.PublisherRole) {
-	if len(k.cfg.Store.PublisherAddrs(role.Publisher)) > 0 {
-		return
-	}
-	if _, known := k.cfg.Ingester.Status(role.Publisher); !known {
-		role.LastError = cmp.Or(role.LastError, "no address is known for the publisher: it must send an announce")
-	}
-}
-
-// states returns the version of the roles and all roles, sorted by publisher. The version includes the start time of
-// the process, so it changes with each restart.
-func (k *Keeper) states(version string) (string, []store.RoleState, error) {
-	prefix := strconv.FormatInt(k.cfg.Started.UnixNano(), 36) + "-"
-	now, states, err := k.cfg.Store.RoleStates(strings.TrimPrefix(version, prefix))
-	slices.SortFunc(states, func(a, b store.RoleState) int { return cmp.Compare(a.Publisher, b.Publisher) })
-	return prefix + now, states, err
 }
 
 // batchMode checks the preconditions of a batch call with n publishers.

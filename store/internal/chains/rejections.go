@@ -32,6 +32,7 @@ func PutLedger(t *state.Tx, key []byte, pub peer.ID, entry, prior rows.Ledger) e
 
 func countOnCommit(t *state.Tx, pub peer.ID, key []byte, reason string, delta int) {
 	tally, epoch := &t.State.Rejections, uint64(t.Progress(pub).Epoch)
+	t.Peers = append(t.Peers, pub)
 	t.After(func() {
 		tally.Add(pub, epoch, reason, delta)
 		tally.AddKey(pub, epoch, key[1:], reason, delta)
@@ -88,6 +89,7 @@ func countRejections(ctx context.Context, s *state.State, r engine.Reader, limit
 	})
 	if err == nil && limit != 0 {
 		s.Rejections.SetComplete()
+		s.ChangeLog.NoteAll()
 	}
 	return err
 }

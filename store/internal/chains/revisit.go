@@ -94,7 +94,7 @@ func (c *Store) Revisit(publisher peer.ID) (request rows.Revisit, ok bool, err e
 
 // Revisits implements store.Store.Revisits.
 func (c *Store) Revisits() (ids []peer.ID, err error) {
-	err = c.forEachPublisher(func(id peer.ID, p *state.Publisher) {
+	err = c.forEachUnfinished(func(id peer.ID, p *state.Publisher) {
 		if !rows.EmptyRevisit(p.Revisit) && !onlyLostAdsRemain(p) {
 			ids = append(ids, id)
 		}
@@ -112,21 +112,21 @@ func (c *Store) Reapplying() (int, error) {
 // ReapplyingOf implements store.Store.ReapplyingOf.
 func (c *Store) ReapplyingOf() (map[peer.ID]bool, error) {
 	left := make(map[peer.ID]bool)
-	return left, c.forEachPublisher(func(id peer.ID, p *state.Publisher) {
+	return left, c.forEachUnfinished(func(id peer.ID, p *state.Publisher) {
 		if lost := onlyLostAdsRemain(p); p.Progress.Again > 0 || p.Revisit.All && (!lost || c.s.Index.LostShare() > 0) {
 			left[id] = lost
 		}
 	})
 }
 
-// forEachPublisher calls fn for every publisher within one View, so that no publisher changes during the iteration.
-func (c *Store) forEachPublisher(fn func(peer.ID, *state.Publisher)) error {
+// forEachUnfinished calls fn for every publisher in View.Unfinished. No publisher changes during the iteration.
+func (c *Store) forEachUnfinished(fn func(peer.ID, *state.Publisher)) error {
 	if err := c.s.Enter(); err != nil {
 		return err
 	}
 	defer c.s.Exit()
 	c.s.View(func(v state.View) {
-		for id, p := range v.Publishers() {
+		for id, p := range v.Unfinished() {
 			fn(id, p)
 		}
 	})

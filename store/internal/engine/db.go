@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store/internal/database"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -43,6 +44,7 @@ type DB struct {
 	RecordLog        RecordLog
 	ProviderVersions ProviderVersions
 	Watches          Watches
+	ChangeLog        changelog.Log
 
 	load  func() error // loads the in-memory state of the layers above; called on open and after each recovery
 	tasks []*Task      // background tasks: those of the layers above, and log truncation

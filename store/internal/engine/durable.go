@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -32,7 +35,8 @@ type syncer struct {
 	syncMu   wait.Mutex // serializes syncs
 	followed uint64     // number of index keys that frontends are known to have received; guarded by syncMu
 
-	seq         Seq // last commit; guarded by DB.txMu
+	seq         Seq              // last commit; guarded by DB.txMu
+	changed     map[peer.ID]bool // peers changed by the commits that no sync has captured; guarded by DB.txMu
 	unsynced    atomic.Int64
 	syncNow     chan struct{}   // requests an immediate sync
 	syncShortly chan struct{}   // like syncNow, but limited to one sync per minSyncInterval
@@ -73,6 +77,7 @@ func (y *syncer) reset(quit <-chan struct{}) (lost Seq) {
 	defer y.mu.Unlock()
 	y.disk, y.snap, y.quit = y.s.Disk, y.s.Rows.NewSnapshot(), quit
 	y.unsynced.Store(0)
+	y.changed = make(map[peer.ID]bool)
 	y.pendingRemovals, y.waiting, y.syncing = nil, time.Time{}, time.Time{}
 	lost = y.seq - y.durable
 	if lost > 0 {
@@ -129,8 +134,11 @@ func (y *syncer) noteWrite(n int) {
 
 // noteCommit assigns a sequence number to a commit that was just applied. The commit's removedIDs are added to the dead
 // set once the commit is durable. The caller must hold DB.txMu.
-func (y *syncer) noteCommit(removedIDs []uint64) Seq {
+func (y *syncer) noteCommit(removedIDs []uint64, changed []peer.ID) Seq {
 	y.seq++
+	for _, id := range changed {
+		y.changed[id] = true
+	}
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	if len(removedIDs) > 0 {
@@ -147,7 +155,7 @@ func (y *syncer) Sync() error {
 	y.syncMu.Lock()
 	defer y.syncMu.Unlock()
 	start := time.Now()
-	seq, snap := y.capture()
+	seq, snap, changed := y.capture()
 	keys := y.s.tail.end()
 	if err := y.s.syncLog(); err != nil {
 		return errors.Join(err, snap.Close())
@@ -160,12 +168,12 @@ func (y *syncer) Sync() error {
 		}
 		y.s.Metrics.followSeconds.Observe(time.Since(start).Seconds())
 	}
-	return y.publish(seq, snap).Close()
+	return y.publish(seq, snap, changed).Close()
 }
 
-// capture returns the state that the next sync will make durable: the last commit, and a snapshot of the rows. Every
-// change in the snapshot has already been appended to the log.
-func (y *syncer) capture() (Seq, *pebble.Snapshot) {
+// capture returns the state that the next sync will make durable: the last commit, a snapshot of the rows, and the peers
+// that have changed since the last call. Every change in the snapshot has already been appended to the log.
+func (y *syncer) capture() (Seq, *pebble.Snapshot, []peer.ID) {
 	y.s.txMu.Lock()
 	defer y.s.txMu.Unlock()
 	y.unsynced.Store(0)
@@ -175,16 +183,19 @@ func (y *syncer) capture() (Seq, *pebble.Snapshot) {
 		y.syncing = y.waiting
 	}
 	y.waiting = time.Time{}
-	return y.seq, y.s.Rows.NewSnapshot()
+	changed := slices.Collect(maps.Keys(y.changed))
+	y.changed = make(map[peer.ID]bool)
+	return y.seq, y.s.Rows.NewSnapshot(), changed
 }
 
 // publish installs snap as the durable state and then marks all commits up to seq as durable. It returns the previous
 // snapshot, which the caller must close.
-func (y *syncer) publish(seq Seq, snap *pebble.Snapshot) *pebble.Snapshot {
+func (y *syncer) publish(seq Seq, snap *pebble.Snapshot, changed []peer.ID) *pebble.Snapshot {
 	y.snapMu.Lock()
 	old := y.snap
 	y.snap = snap
 	y.snapMu.Unlock()
+	y.s.ChangeLog.Note(changed...)
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	if !y.syncing.IsZero() {

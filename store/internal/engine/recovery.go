@@ -161,6 +161,7 @@ func (s *DB) reopen(cause error) error {
 	s.Incarnation++
 	s.Changes.Add(2) // invalidate cached reads, because commits may have been lost
 	s.ProviderVersions.invalidateAll()
+	s.ChangeLog.NoteAll()
 	close(s.recovered)
 	s.recovered = make(chan struct{})
 	s.Metrics.failed.Set(0)

@@ -21,6 +21,8 @@ type Tx struct {
 	applied []func() // in-memory updates to run after the batch is applied
 	Dead    []uint64 // record IDs that the transaction removes
 	Records []uint64 // IDs of the record rows that the transaction modifies
+	// Peers lists the publishers and providers whose state the transaction changes, for DB.ChangeLog. It may have duplicates.
+	Peers []peer.ID
 
 	providers []peer.ID // providers whose registry entry or extended providers the transaction modifies
 }
@@ -80,7 +82,8 @@ func (s *DB) Commit(t *Tx, err error) (Seq, error) {
 		f()
 	}
 	s.view.Unlock()
-	return s.Syncer.noteCommit(t.Dead), nil
+	s.ChangeLog.Note(t.Peers...)
+	return s.Syncer.noteCommit(t.Dead, t.Peers), nil
 }
 
 // apply logs, applies and closes a batch. A disk failure may be reported only by the next call. The caller must
@@ -107,7 +110,7 @@ func (t *Tx) Delete(key []byte) error {
 	return t.Batch.Delete(key, nil)
 }
 
-// noteModified remembers the record or provider that a modified key belongs to, so that Commit can invalidate caches.
+// noteModified remembers the record or peer that a modified key belongs to, so that Commit can invalidate caches.
 func (t *Tx) noteModified(key []byte) {
 	switch key[0] {
 	case rows.PrefixRecord:
@@ -115,6 +118,16 @@ func (t *Tx) noteModified(key []byte) {
 		t.Records = append(t.Records, id)
 	case rows.PrefixProvider, rows.PrefixExtended:
 		t.providers = append(t.providers, rows.PeerOfKey(key))
+		t.notePeer(key)
+	case rows.PrefixPending, rows.PrefixScan: // a failed attempt changes only these rows
+		t.notePeer(key)
+	}
+}
+
+// notePeer adds the peer of a key to t.Peers.
+func (t *Tx) notePeer(key []byte) {
+	if n := len(t.Peers); n == 0 || !rows.KeyHasPeer(key, t.Peers[n-1]) {
+		t.Peers = append(t.Peers, rows.PeerOfKey(key))
 	}
 }
 

@@ -41,6 +41,20 @@ func (c Store) HasContent(provider peer.ID) (found bool, err error) {
 	return found, err
 }
 
+// Counts implements bulk.Inventory.
+func (c Store) Counts() (publishers, pendingAds int) {
+	c.s.View(func(v state.View) {
+		publishers = v.NumKnown()
+		for _, p := range v.Unfinished() {
+			pendingAds += int(p.Progress.Pending)
+		}
+	})
+	return publishers, pendingAds
+}
+
+// Unfinished implements bulk.Inventory.
+func (c Store) Unfinished(publisher peer.ID) bool { return c.s.Known(publisher).Unfinished() }
+
 // ProviderVersion implements bulk.Inventory.
 func (c Store) ProviderVersion() uint64 { return c.s.ProviderVersions.Current() }
 

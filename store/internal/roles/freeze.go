@@ -84,6 +84,7 @@ func (c *Store) setFrozen(operation string, frozen bool, changeFn func(*state.Tx
 		}
 		if err == nil {
 			s.Frozen.Store(frozen)
+			s.ChangeLog.NoteAll()
 			s.Config.Logger.Info(map[bool]string{true: "frozen", false: "unfrozen"}[frozen], "mhs", s.CurrentCounts().Postings)
 		}
 		return err

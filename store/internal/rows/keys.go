@@ -150,6 +150,11 @@ func ParsePeerKey(prefix byte, k []byte) (peer.ID, error) {
 // PeerOfKey returns the peer ID that follows the prefix of a key. It ignores the remaining components.
 func PeerOfKey(k []byte) peer.ID { return keyReader(k[0], k).peerPart() }
 
+// KeyHasPeer reports whether PeerOfKey would return p. It does not allocate.
+func KeyHasPeer(k []byte, p peer.ID) bool {
+	return len(k) >= 2+len(p) && int(k[1]) == len(p) && string(k[2:2+len(p)]) == string(p)
+}
+
 func ParsePeerPosKey(prefix byte, k []byte) (peer.ID, Position, error) {
 	c := keyReader(prefix, k)
 	p, pos := c.peerPart(), Position(c.uintPart(8))

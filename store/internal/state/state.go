@@ -46,6 +46,8 @@ type State struct {
 	// These fields are written with both the transaction lock and the view lock held, so either lock suffices for
 	// reading.
 	publishers      map[peer.ID]*Publisher // the values are copy-on-write
+	unfinished      map[peer.ID]*Publisher // the subset for which Publisher.Unfinished is true
+	known           int                    // number of publishers with Publisher.Known
 	freezeCommitted bool                   // a freeze is committed, but may not be durable yet
 	freezeTime      time.Time
 	freezeReason    string
@@ -69,6 +71,11 @@ type Publisher struct {
 	// LeftOut is the number of ads whose content was skipped because the store is frozen. It is not persisted:
 	// after a restart, it is estimated as the number of all ads processed since the freeze.
 	LeftOut uint64
+}
+
+// Unfinished reports whether the publisher has advertisements that are waiting to be applied or reprocessed.
+func (p *Publisher) Unfinished() bool {
+	return p.Progress.Pending > 0 || p.Progress.Again > 0 || !rows.EmptyRevisit(p.Revisit)
 }
 
 // The row cache gets 1/rowCacheDivisor of Config.MemoryBytes, up to maxRowCacheBytes. A chain walk writes rows for an
@@ -108,7 +115,9 @@ func (s *State) load() error {
 	if err := errors.Join(err, whyErr, s.Peers.load(s.Rows), next.loadPublishers(s.Rows)); err != nil {
 		return err
 	}
-	s.publishers, s.announced, s.cursors = next.publishers, next.announced, next.cursors
+	s.publishers, s.unfinished, s.known = make(map[peer.ID]*Publisher, len(next.publishers)), make(map[peer.ID]*Publisher), 0
+	s.setPublishers(next.publishers)
+	s.announced, s.cursors = next.announced, next.cursors
 	s.freezeCommitted, s.freezeTime, s.freezeReason = frozen, latch.Time, why.Text
 	s.Frozen.Store(frozen)
 	return nil
@@ -145,6 +154,24 @@ func (s *State) loadPublishers(r engine.Reader) error {
 			return nil
 		}),
 		engine.ScanPrefix(r, []byte{rows.PrefixCursor}, func(_, _ []byte) error { s.cursors++; return nil }))
+}
+
+// setPublishers replaces the state of some publishers. The caller must hold the view lock.
+func (s *State) setPublishers(changed map[peer.ID]*Publisher) {
+	for id, p := range changed {
+		if before := s.publishers[id]; before != nil && before.Known {
+			s.known--
+		}
+		if p.Known {
+			s.known++
+		}
+		s.publishers[id] = p
+		if p.Unfinished() {
+			s.unfinished[id] = p
+		} else {
+			delete(s.unfinished, id)
+		}
+	}
 }
 
 // publisher returns the state of a publisher, which is empty if the publisher is unknown. The caller must hold the

@@ -2,7 +2,6 @@ package state
 
 import (
 	"errors"
-	"maps"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -69,6 +68,7 @@ func (t *Tx) Has(key []byte) (bool, error) { return engine.Has(t.Batch, key) }
 // transaction may update them many times. finish also schedules the in-memory updates.
 func (t *Tx) finish() error {
 	for id, p := range t.changed {
+		t.Peers = append(t.Peers, id)
 		before := t.State.publisher(id)
 		if p.Progress != before.Progress {
 			if err := t.Put(id, &p.Progress); err != nil {
@@ -86,7 +86,7 @@ func (t *Tx) finish() error {
 		t.After(func() { t.State.Records.drop(t.Records) })
 	}
 	if len(t.changed) > 0 {
-		t.After(func() { maps.Copy(t.State.publishers, t.changed) })
+		t.After(func() { t.State.setPublishers(t.changed) })
 	}
 	return nil
 }

@@ -33,6 +33,12 @@ func (v View) Publishers() iter.Seq2[peer.ID, *Publisher] { return maps.All(v.s.
 // NumPublishers returns the number of publishers that Publishers yields.
 func (v View) NumPublishers() int { return len(v.s.publishers) }
 
+// Unfinished iterates over the publishers that have pending advertisements or a reprocessing request, in unspecified order.
+func (v View) Unfinished() iter.Seq2[peer.ID, *Publisher] { return maps.All(v.s.unfinished) }
+
+// NumKnown returns the number of publishers for which Publisher.Known is true.
+func (v View) NumKnown() int { return v.s.known }
+
 // Frozen reports whether a freeze is committed. Unlike State.Frozen, it does not imply that the freeze is durable.
 func (v View) Frozen() bool { return v.s.freezeCommitted }
 
