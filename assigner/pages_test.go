@@ -239,9 +239,14 @@ func TestAPicturesProgressBeginsWhereTheFreezeDid(t *testing.T) {
 		t.Helper()
 		f := largeFacts(0, owned+held)
 		f.ID, f.Frozen = ot.x.id, frozen
-		for i := range held {
-			f.Roles[i].Role = admin.RoleHolder
+		var roles []admin.PublisherRole
+		for i, r := range f.Roles {
+			roles = append(roles, *r)
+			if i < held {
+				roles[i].Role = admin.RoleHolder
+			}
 		}
+		f.SetRoles(roles)
 		ot.pool.Learn(url("admin", "x"), f, nil, time.Now())
 		ot.pool.Dispatch(plan.Decision{}, time.Now())
 		var out []string

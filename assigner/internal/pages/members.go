@@ -116,11 +116,7 @@ func MemberOf(s pool.Seen) Member {
 	if !f.Plain {
 		m.UsageOf = f.Node.UsageOf()
 	}
-	for _, r := range f.Roles {
-		if r.NeverFetched {
-			m.Unfetched++
-		}
-	}
+	m.Unfetched = f.NeverFetched()
 	return m
 }
 

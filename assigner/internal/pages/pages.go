@@ -44,9 +44,10 @@ type Config struct {
 type Pages struct {
 	Config
 	// dataCache caches the page data. Its key is the time of the plan preview, so a new preview invalidates it.
-	dataCache memo.Last[time.Time, views]
-	next      memo.Last[struct{}, preview]
-	networks  networkWatch
+	dataCache  memo.Last[time.Time, views]
+	next       memo.Last[struct{}, preview]
+	networks   networkWatch
+	publishers publisherWatch
 }
 
 // views holds two versions of the page data, one for operators and one for the public.

@@ -25,7 +25,8 @@ const EventsShown = 1000
 // the plan preview.
 func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	p := &page.Pool{At: now, ID: ps.ID, Passive: !ps.Active(), Names: make(map[peer.ID]string), Called: make(map[peer.ID]string)}
-	known := ps.Pool.Members(now)
+	state := stateOf(ps.Pool, now)
+	known := state.members
 	requests := ps.Requests.Current()
 	for _, n := range requests.Names {
 		p.Called[n.Publisher] = n.Name
@@ -58,7 +59,7 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	p.Steps, p.MoreSteps = groups.Largest(len(underway))
 	last := ps.Pool.Outcome()
 	p.Publishers, p.Unplaced = last.Publishers, last.Unplaced
-	summary := summarizePublishers(known, ps.Admission, func(peer.ID, string) bool { return true })
+	summary := ps.publishers.summary(state, ps.Admission)
 	p.Vitals = vitals(p.Nodes, summary)
 	p.UnderReplicated = ps.Replicas.current().publishers
 	survival := ps.Replicas.survival()

@@ -33,6 +33,19 @@ type publisherSummary struct {
 func summarizePublishers(
 	members []pool.Seen, admission func(peer.ID) judge.Admission, wanted func(publisher peer.ID, indexer string) bool,
 ) publisherSummary {
+	return summarize(members, judgePublishers(members, admission, wanted))
+}
+
+// judgedPublisher is the evaluation of a publisher, without the field Owners, and the admission that it assumes.
+type judgedPublisher struct {
+	page.Publisher
+	admission judge.Admission
+}
+
+// judgePublishers evaluates the publishers that satisfy the predicate; see summarizePublishers.
+func judgePublishers(
+	members []pool.Seen, admission func(peer.ID) judge.Admission, wanted func(publisher peer.ID, indexer string) bool,
+) map[peer.ID]*judgedPublisher {
 	type place struct{ member, role int32 }
 	all := make(map[peer.ID][]place)
 	for m, mm := range members {
@@ -44,7 +57,7 @@ func summarizePublishers(
 			all[id] = append(all[id], place{int32(m), int32(r)})
 		}
 	}
-	s := publisherSummary{Publishers: make(map[judge.State]int), Missing: make(map[string]int)}
+	judged := make(map[peer.ID]*judgedPublisher)
 	var readings []judge.Reading
 	unread := pool.Unread(members)
 	for id, places := range all {
@@ -56,25 +69,36 @@ func summarizePublishers(
 			m := &members[at.member]
 			readings = append(readings, m.Reading(m.Facts.Roles[at.role]))
 		}
-		p := publisherOf(id, readings, unread, admission(id))
+		admitted := admission(id)
+		judged[id] = &judgedPublisher{publisherOf(id, readings, unread, admitted), admitted}
+	}
+	return judged
+}
+
+func summarize(members []pool.Seen, judged map[peer.ID]*judgedPublisher) publisherSummary {
+	s := publisherSummary{Publishers: make(map[judge.State]int), Missing: make(map[string]int)}
+	for id, j := range judged {
+		p := j.Publisher
 		s.Publishers[p.Standing.State]++
 		if isBroken(p) {
 			s.Broken++
 		} else {
 			s.addWorking(p)
 		}
-		for _, at := range places {
-			if m := &members[at.member]; p.Standing.State == judge.Silent && slices.Contains(p.Standing.At, m.ID()) {
+		for i := 0; p.Standing.State == judge.Silent && i < len(members); i++ {
+			if m := &members[i]; m.Facts != nil && slices.Contains(p.Standing.At, m.ID()) && m.Facts.Role(id) != nil {
 				s.Missing[m.Host()]++
 			}
 		}
 		if len(s.Worst) == WorstShown && compareByUrgency(p, s.Worst[WorstShown-1]) >= 0 {
 			continue
 		}
-		p.Owners = ownersOf(readings)
 		n, _ := slices.BinarySearchFunc(s.Worst, p, compareByUrgency)
 		s.Worst = slices.Insert(s.Worst, n, p)
 		s.Worst = s.Worst[:min(len(s.Worst), WorstShown)]
+	}
+	for i := range s.Worst {
+		s.Worst[i].Owners = ownersOf(pool.Readings(members, s.Worst[i].ID))
 	}
 	return s
 }

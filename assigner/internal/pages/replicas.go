@@ -188,9 +188,10 @@ type ReplicaWatch struct {
 	last      memo.Last[struct{}, underReplicated]
 	// firstSeen records when each current shortfall was first seen. The lock of the cache above guards it.
 	firstSeen map[peer.ID]time.Time
+	counted   poolState // likewise
 
 	lastSurvival memo.Last[struct{}, survival]
-	lags         lagWatch // guarded by the lock of lastSurvival
+	judged       survivalWatch // guarded by the lock of lastSurvival
 }
 
 // NewReplicaWatch returns a ReplicaWatch for o's pool.
@@ -206,8 +207,7 @@ func NewReplicaWatch(o *operators.Operators) *ReplicaWatch {
 // a CPU.
 func (w *ReplicaWatch) current() underReplicated {
 	return w.last.Get(struct{}{}, func(now time.Time) underReplicated {
-		o := w.operators
-		return w.update(shortfalls(o.Pool.Members(now), o.Replication, o.Requests.Current()), now)
+		return w.update(w.currentShortfalls(now), now)
 	})
 }
 

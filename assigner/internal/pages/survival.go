@@ -40,8 +40,9 @@ type survival struct {
 func (w *ReplicaWatch) survival() survival {
 	return w.lastSurvival.Get(struct{}{}, func(now time.Time) survival {
 		o := w.operators
-		members := o.Pool.Members(now)
-		return judgeSurvival(members, o.Replication, o.Requests.Current(), o.Pool.Rebalances(), w.lags.update(members, now))
+		return w.judged.update(stateOf(o.Pool, now), now, func(members []pool.Seen, behind []laggard) survival {
+			return judgeSurvival(members, o.Replication, o.Requests.Current(), o.Pool.Rebalances(), behind)
+		})
 	})
 }
 
@@ -239,6 +240,8 @@ func (l laggard) String() string {
 type lagWatch struct {
 	lags  map[ownerKey]lag
 	leads map[peer.ID]lead // by publisher
+	// advancing has the publishers whose lead will change even if they make no progress.
+	advancing map[peer.ID]bool
 }
 
 // lead holds two samples of the progress of a publisher's leading owner. The older one is at least behindAfter old, or zero.
@@ -249,11 +252,14 @@ type lead struct {
 
 // advance returns the samples after the given progress has been seen.
 func (l lead) advance(p progress, now time.Time) lead {
-	if now.Sub(l.sampled) < behindAfter {
+	if now.Sub(l.sampled) < behindAfter || l.restsAt(p) {
 		return l
 	}
 	return lead{older: l.newer, newer: p, sampled: now}
 }
+
+// restsAt reports whether both samples are p.
+func (l lead) restsAt(p progress) bool { return l.older == p && l.newer == p }
 
 type ownerKey struct{ indexer, publisher peer.ID }
 
@@ -306,8 +312,13 @@ func (w *lagWatch) update(members []pool.Seen, now time.Time) (behind []laggard)
 		}
 	})
 	leads := make(map[peer.ID]lead, len(leading))
+	w.advancing = make(map[peer.ID]bool)
 	for publisher, p := range leading {
-		leads[publisher] = w.leads[publisher].advance(p, now)
+		l := w.leads[publisher].advance(p, now)
+		leads[publisher] = l
+		if !l.restsAt(p) {
+			w.advancing[publisher] = true
+		}
 	}
 	before := w.lags
 	w.lags, w.leads = make(map[ownerKey]lag), leads

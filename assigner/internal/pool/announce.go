@@ -55,9 +55,9 @@ func (p *Pool) Unfetched() map[peer.ID]multiaddr.Multiaddr {
 		if !n.up() {
 			continue
 		}
-		for _, r := range n.facts.Roles {
-			if r.Role == admin.RoleOwner && !n.facts.Frozen && r.Mark == "" && !r.Unsure && r.Pending == 0 &&
-				r.Gaps == 0 && !r.NeverFetched {
+		for id := range n.facts.unmarked {
+			r := n.facts.Role(id)
+			if !n.facts.Frozen && r.Mark == "" && !r.Unsure && r.Pending == 0 && r.Gaps == 0 && !r.NeverFetched {
 				publishers[r.Publisher] = nil
 			}
 		}

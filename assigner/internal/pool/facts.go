@@ -1,10 +1,8 @@
 package pool
 
 import (
-	"cmp"
 	"slices"
 	"time"
-	"unicode/utf8"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -25,17 +23,6 @@ const staleAfter = time.Hour
 // indexer promises to ingest nothing. End times that differ by less are treated as equal.
 const holdJitter = 5 * time.Second
 
-// Values that an indexer reports are clamped to these limits. maxRanges is the maximum number of chain ranges that a
-// Signpost indexer stores per publisher; of a longer list, the newest ranges are kept. maxRate is higher than any real
-// ingest rate.
-const (
-	maxRanges  = 256
-	maxRate    = 1e12 // multihashes per second
-	maxSeconds = 1e9
-	maxZone    = 64   // characters
-	maxError   = 1000 // characters of an error text, which pages and responses to frontends repeat
-)
-
 // Facts is the state of an indexer. It normally comes from one poll. If the indexer has not responded yet, it may come
 // from the pool map (see map.go). Once shared, a Facts value is immutable; each poll creates a new one.
 type Facts struct {
@@ -47,15 +34,16 @@ type Facts struct {
 	Frozen          bool
 	// HeldUntil is the time until which a restarting indexer has promised to ingest no new content (its maintenance
 	// hold). It is zero if there is no such promise.
-	HeldUntil   time.Time
-	Usage       float64 // percentage of its file system in use; -1 if unknown
-	Node        admin.NodeStatus
-	version     string                 // the version of Roles
-	Roles       []*admin.PublisherRole // sorted by publisher
-	index       map[peer.ID]int        // each publisher's index in Roles
-	Preferred   []peer.ID              // publishers with content here, but not assigned here; sorted
-	Unassigned  *admin.Unassigned      // content that belongs to no publisher assigned to the indexer; may be nil
-	rolesReadAt time.Time              // when Roles and Preferred were read
+	HeldUntil time.Time
+	Usage     float64 // percentage of its file system in use; -1 if unknown
+	Node      admin.NodeStatus
+	roleSet
+	version        string            // the version of Roles
+	cursor         string            // for the next request for changes; empty if the indexer does not report changes
+	Preferred      []peer.ID         // publishers with content here, but not assigned here; sorted
+	Unassigned     *admin.Unassigned // content that belongs to no publisher assigned to the indexer; may be nil
+	rolesReadAt    time.Time         // when Roles was read
+	preferredStale bool              // the last attempt to read Preferred failed
 	// emptySince records when the indexer got each publisher for which it has no ads yet. The times are on the
 	// assigner's clock; see dateEmptyRoles.
 	emptySince map[peer.ID]time.Time
@@ -83,43 +71,6 @@ func (f *Facts) Resting(now time.Time, grace time.Duration) bool {
 	return f.Frozen && f.Node.FrozenBy == admin.FrozenByMaintenance && now.Before(f.HeldUntil.Add(grace))
 }
 
-// SetRoles sorts the roles, removes duplicate publishers, clamps the values, and stores the result in f.
-func (f *Facts) SetRoles(roles []admin.PublisherRole) {
-	slices.SortStableFunc(roles, func(a, b admin.PublisherRole) int { return cmp.Compare(a.Publisher, b.Publisher) })
-	roles = slices.CompactFunc(roles, func(a, b admin.PublisherRole) bool { return a.Publisher == b.Publisher })
-	f.Roles, f.index = make([]*admin.PublisherRole, len(roles)), make(map[peer.ID]int, len(roles))
-	for n := range roles {
-		r := &roles[n]
-		r.Ranges = r.Ranges[max(0, len(r.Ranges)-maxRanges):]
-		r.LeansOn = r.LeansOn[:min(len(r.LeansOn), maxRanges)]
-		if len(r.OffChainParts) > maxRanges {
-			r.OffChainParts = nil
-		}
-		r.MultihashesPerSecond = min(max(r.MultihashesPerSecond, 0), maxRate)
-		r.RateWeight = min(max(r.RateWeight, 0), 1)
-		r.IndexSeconds = min(max(r.IndexSeconds, 0), maxSeconds)
-		if len(r.LastError) > maxError {
-			r.LastError = api.PlainText(r.LastError[:min(len(r.LastError), utf8.UTFMax*maxError)], maxError)
-		}
-		f.Roles[n], f.index[r.Publisher] = r, n
-	}
-}
-
-// Role returns the indexer's role for the publisher, or nil.
-func (f *Facts) Role(publisher peer.ID) *admin.PublisherRole {
-	n, ok := f.index[publisher]
-	if !ok {
-		return nil
-	}
-	return f.Roles[n]
-}
-
-// owns reports whether the indexer has the owner role for the publisher, even if it is frozen.
-func (f *Facts) owns(publisher peer.ID) bool {
-	r := f.Role(publisher)
-	return r != nil && r.Role == admin.RoleOwner
-}
-
 // end returns the point up to which the indexer stores the chain of r's publisher.
 func (f *Facts) end(r *admin.PublisherRole) branch.End {
 	return branch.EndOf(f.ID, r.Ranges, r.Mark, r.Passed)
@@ -134,6 +85,9 @@ func (f *Facts) Same(g *Facts) bool {
 		f.Node.Unwritable == g.Node.Unwritable && f.Plain == g.Plain && f.Node.Zone == g.Node.Zone &&
 		slices.Equal(f.Preferred, g.Preferred) &&
 		slices.EqualFunc(f.Roles, g.Roles, func(a, b *admin.PublisherRole) bool {
+			if a == b {
+				return true
+			}
 			return a.Publisher == b.Publisher && a.Role == b.Role && (a.Unsure == b.Unsure || !f.Frozen) && a.Continued == b.Continued &&
 				a.Filling == b.Filling && slices.Equal(a.Ranges, b.Ranges) && slices.Equal(a.LeansOn, b.LeansOn) &&
 				slices.Equal(a.OffChainParts, b.OffChainParts)
@@ -151,7 +105,8 @@ func (f *Facts) dateEmptyRoles(previous *Facts, now time.Time) {
 		dated = previous.emptySince
 	}
 	f.emptySince = make(map[peer.ID]time.Time)
-	for _, r := range f.Roles {
+	for id := range f.unmarked {
+		r := f.Role(id)
 		if f.Plain || r.Role != admin.RoleOwner || r.Mark != "" || r.Pending > 0 || r.Multihashes > 0 || r.Since.IsZero() {
 			continue
 		}
@@ -217,16 +172,6 @@ func (f *Facts) Room() int64 {
 	return room
 }
 
-// Owned returns the number of publishers that the indexer owns.
-func (f *Facts) Owned() (n int) {
-	for _, r := range f.Roles {
-		if r.Role == admin.RoleOwner {
-			n++
-		}
-	}
-	return n
-}
-
 // PlainFacts builds the Facts of an indexer without the roles API from its status and assignments. The progress of each
 // publisher is marked as unknown.
 func PlainFacts(st admin.Status, assigned []admin.Assignment) *Facts {
@@ -282,24 +227,29 @@ func (f *Facts) Mapped(adminURL string) admin.MappedMember {
 		m.HeldUntil = f.HeldUntil
 	}
 	for _, r := range f.Roles {
-		mark := r.Mark
-		if f.Plain {
-			mark = "" // omit the checkpoint, which a reader of the map would mistake for current progress
-		}
-		m.Publishers = append(m.Publishers, admin.MappedPublisher{
-			Publisher:     r.Publisher,
-			Role:          r.Role,
-			Continued:     r.Continued,
-			Ranges:        r.Ranges,
-			Mark:          mark,
-			Height:        r.Height,
-			Top:           r.Top,
-			Unsure:        r.Unsure,
-			LeansOn:       r.LeansOn,
-			Addr:          r.Addr,
-			OffChain:      r.OffChain,
-			OffChainParts: r.OffChainParts,
-		})
+		m.Publishers = append(m.Publishers, f.mappedRole(r))
 	}
 	return m
+}
+
+// mappedRole converts one of the indexer's roles to an entry of the pool map.
+func (f *Facts) mappedRole(r *admin.PublisherRole) admin.MappedPublisher {
+	p := admin.MappedPublisher{
+		Publisher:     r.Publisher,
+		Role:          r.Role,
+		Continued:     r.Continued,
+		Ranges:        r.Ranges,
+		Mark:          r.Mark,
+		Height:        r.Height,
+		Top:           r.Top,
+		Unsure:        r.Unsure,
+		LeansOn:       r.LeansOn,
+		Addr:          r.Addr,
+		OffChain:      r.OffChain,
+		OffChainParts: r.OffChainParts,
+	}
+	if f.Plain {
+		p.Mark = "" // omit the checkpoint, which a reader of the map would mistake for current progress
+	}
+	return p
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/poolmaps"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -46,7 +47,7 @@ func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, previous, curr
 	m, err := ix.PoolMap(ctx)
 	read := err == nil || isUnsupported(err)
 	if read {
-		if m, err = unpack(m); err != nil {
+		if m, err = poolmaps.Unpack(m); err != nil {
 			p.cfg.Logger.Warn("ignoring a damaged pool map (the saved publisher assignments)", "url", n.url, "err", err)
 			m = admin.PoolMap{}
 		}
@@ -225,5 +226,8 @@ func (p *Pool) hasUnmappedOffChain() bool {
 func (p *Pool) Version() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.changeCount + p.cfg.Requests.Changes()
+	return p.currentVersion()
 }
+
+// currentVersion is like Version, but the caller must hold mu.
+func (p *Pool) currentVersion() uint64 { return p.changeCount + p.cfg.Requests.Changes() }

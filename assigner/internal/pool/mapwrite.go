@@ -1,21 +1,20 @@
 package pool
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/klauspost/compress/gzip"
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/poolmaps"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -34,11 +33,9 @@ const (
 	maxPlainTraffic   = 16 << 20
 	mapKeepers        = 3
 	mapBytesPerSecond = 2 << 20
-	// maxUnpackedMap limits the size of a compressed pool map after decompression, in bytes.
-	maxUnpackedMap = 256 << 20
 
 	// mapPause is the minimum interval between writes of the pool map when the members' state changes. Even without
-	// such a change, the map is rewritten after mapAge, to record the progress of publishers.
+	// such a change, the map is refreshed after mapAge, to record the progress of publishers.
 	mapPause = time.Second
 	mapAge   = time.Minute
 	// finalMapTimeout bounds how long the shutdown waits for the last write.
@@ -92,11 +89,11 @@ func encodeMapFor(m admin.PoolMap, recipients []mapRecipient) []*encodedMap {
 	}
 	m.Members = nil
 	summary := encodeMap(m)
-	m.Packed = compress(plain.json)
+	m.Packed = poolmaps.Pack(plain.json)
 	packed := encodeMap(m)
-	if len(plain.json) > maxUnpackedMap {
+	if len(plain.json) > poolmaps.MaxUnpackedBytes {
 		packed.err = fmt.Errorf("the map's uncompressed size is %d MiB, "+
-			"above the limit of %d MiB", len(plain.json)>>20, maxUnpackedMap>>20)
+			"above the limit of %d MiB", len(plain.json)>>20, poolmaps.MaxUnpackedBytes>>20)
 	}
 	keepers := 0
 	for i, t := range recipients {
@@ -112,41 +109,14 @@ func encodeMapFor(m admin.PoolMap, recipients []mapRecipient) []*encodedMap {
 	return forms
 }
 
-func compress(s string) []byte {
-	var b bytes.Buffer
-	w := gzip.NewWriter(&b)
-	_, _ = io.WriteString(w, s) // writes to a buffer do not fail
-	_ = w.Close()
-	return b.Bytes()
-}
-
-// unpack returns the complete pool map, decompressing m if necessary. It returns an empty map if m is only a summary.
-func unpack(m admin.PoolMap) (whole admin.PoolMap, err error) {
-	if m.Summary == nil {
-		return m, nil
-	}
-	if m.Packed == nil {
-		return whole, nil
-	}
-	r, err := gzip.NewReader(bytes.NewReader(m.Packed))
-	if err != nil {
-		return whole, err
-	}
-	b, err := io.ReadAll(io.LimitReader(r, maxUnpackedMap))
-	if err != nil {
-		return whole, err
-	}
-	err = json.Unmarshal(b, &whole)
-	return whole, err
-}
-
 // distributeMaps writes the pool map whenever a write is due, and one last time when ctx is canceled.
 func (p *Pool) distributeMaps(ctx context.Context) {
 	var (
-		version uint64 // Pool.Version at the last write
-		began   time.Time
-		elapsed time.Duration
-		sent    int
+		version   uint64 // Pool.Version at the last write
+		began     time.Time
+		elapsed   time.Duration
+		sent      int
+		refreshed time.Time // when the stored maps were last known to be current
 	)
 	tick := time.Tick(mapPause)
 	for {
@@ -169,12 +139,15 @@ func (p *Pool) distributeMaps(ctx context.Context) {
 		outdated, failed := p.mapState()
 		urgent = urgent || outdated && now.Sub(began) >= 2*elapsed
 		pause := max(mapPause, min(20*elapsed, 10*time.Second), time.Duration(sent)*time.Second/mapBytesPerSecond)
-		due := now.Sub(began) >= pause && (current != version || failed || now.Sub(began) > mapAge)
+		due := now.Sub(began) >= pause && (current != version || failed || now.Sub(refreshed) > mapAge)
 		if !urgent && !due || !p.mayPlan(now) {
 			continue
 		}
-		if n, ok := p.distributeMap(ctx, nil); ok {
+		if onlyOld := !urgent && !failed && current == version; onlyOld && p.refreshMap(ctx) {
+			refreshed = now
+		} else if n, ok := p.distributeMap(ctx, nil); ok {
 			version, began, elapsed, sent = current, now, time.Since(now), n
+			refreshed = now
 		}
 	}
 }
@@ -223,7 +196,7 @@ func (p *Pool) distributeMap(ctx context.Context, needed func() bool) (sent int,
 		return 0, false
 	}
 	members := p.Members(time.Now())
-	m, targets := p.newMap(time.Now())
+	m, written, targets := p.newMap(time.Now())
 	if len(targets) == 0 {
 		return 0, false
 	}
@@ -239,6 +212,7 @@ func (p *Pool) distributeMap(ctx context.Context, needed func() bool) (sent int,
 	wg.Wait()
 	p.cfg.Metrics.mapBytes.Set(float64(largest))
 	p.noteMapped(members)
+	p.written = written
 	return sent, true
 }
 
@@ -273,25 +247,18 @@ func (p *Pool) writeMap(ctx context.Context, t mapRecipient, m *encodedMap) {
 	t.member.mapFailure.note(err)
 }
 
-// newMap returns a new pool map and the members to send it to. In a large pool, only the first few members get the
+// newMap returns a new pool map, its description, and the members to send it to. In a large pool, only the first few members get the
 // complete map, so those are in different domains, and members whose last write failed come last.
 //
 // It returns no members while the assigner is still recovering a lost intents file from the members.
-func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapRecipient) {
+func (p *Pool) newMap(now time.Time) (m admin.PoolMap, written writtenMap, targets []mapRecipient) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.hasAllSettings(func(n *Member) bool { return n.awaited(now, p.cfg.Grace) }) {
-		return m, nil
+		return m, written, nil
 	}
-	for _, n := range p.members {
-		// An indexer ignores a map with a lower version than the one it stores. Versions are timestamps, and the stored
-		// map may come from an assigner whose clock is ahead, so continue from the highest version.
-		if n.facts != nil && n.facts.Node.PoolMapVersion < maxMapVersion {
-			p.version = max(p.version, n.facts.Node.PoolMapVersion)
-		}
-	}
-	p.version = max(p.version+1, uint64(now.UnixMilli()))
-	m.Version, m.Time, m.Assigner = p.version, now, p.cfg.ID
+	m.Version, m.Time, m.Assigner = p.nextMapVersion(now), now, p.cfg.ID
+	written = writtenMap{base: m.Version, version: m.Version, facts: make(map[peer.ID]*Facts)}
 	m.Replicas = p.cfg.Replication
 	for _, l := range p.requests().Added {
 		m.Added = append(m.Added, l.String())
@@ -303,12 +270,9 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapRecipient) {
 		if n.facts == nil {
 			continue
 		}
-		urls := n.listed()
-		mm := n.facts.Mapped(urls.Admin)
-		mm.Find = urls.Find
-		mm.HeldUntil = wait.Rebase(mm.HeldUntil, now)
-		mm.Draining = p.requests().Drained(mm.ID)
-		m.Members = append(m.Members, mm)
+		m.Members = append(m.Members, p.mapped(n, n.facts, now))
+		written.facts[n.facts.ID] = n.facts
+		written.patched = append(written.patched, p.mapped(n, n.facts.only(nil), now))
 		if !n.up() || n.facts.Plain {
 			continue
 		}
@@ -324,7 +288,30 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, targets []mapRecipient) {
 			targets = append(targets, t)
 		}
 	}
-	return m, slices.Concat(targets, sameDomain, failing)
+	return m, written, slices.Concat(targets, sameDomain, failing)
+}
+
+// nextMapVersion returns the version for a new map or patch. The caller holds mu.
+func (p *Pool) nextMapVersion(now time.Time) uint64 {
+	for _, n := range p.members {
+		// An indexer ignores a map with a lower version than the one it stores. Versions are timestamps, and the stored
+		// map may come from an assigner whose clock is ahead, so continue from the highest version.
+		if n.facts != nil && n.facts.Node.PoolMapVersion < maxMapVersion {
+			p.version = max(p.version, n.facts.Node.PoolMapVersion)
+		}
+	}
+	p.version = max(p.version+1, uint64(now.UnixMilli()))
+	return p.version
+}
+
+// mapped returns a member's entry in the pool map, with the roles in f. The caller holds mu.
+func (p *Pool) mapped(n *Member, f *Facts, now time.Time) admin.MappedMember {
+	urls := n.listed()
+	m := f.Mapped(urls.Admin)
+	m.Find = urls.Find
+	m.HeldUntil = wait.Rebase(m.HeldUntil, now)
+	m.Draining = p.requests().Drained(m.ID)
+	return m
 }
 
 // failure records the latest error of an operation, and since when it has been failing. The zero value means success.

@@ -16,6 +16,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/poolmaps"
 )
 
 // TestMapOfALargePool writes the map of 100,000 publishers with two replicas each to 100 servers. With -v it prints the costs.
@@ -87,7 +88,7 @@ func TestMapOfALargePool(t *testing.T) {
 			continue
 		}
 		began := time.Now()
-		whole, err := unpack(stored)
+		whole, err := poolmaps.Unpack(stored)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -257,7 +257,7 @@ func (n *Member) expire(now time.Time) {
 	maps.DeleteFunc(n.refused, func(_ peer.ID, r *refusal) bool { return now.Sub(r.until) > maxRefusal })
 }
 
-// view converts n to the planner's representation. n.facts must not be nil.
+// view converts n to the planner's representation, without the field Held. n.facts must not be nil.
 func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 	f := n.facts
 	ix := plan.Indexer{
@@ -268,7 +268,6 @@ func (n *Member) view(now time.Time, grace time.Duration) plan.Indexer {
 		Standby:   n.Standby,
 		Lost:      n.lost(now, grace),
 		Plain:     f.Plain,
-		Held:      f.Held(now),
 		Preferred: f.Preferred,
 		Presets:   n.Preset,
 		Spent:     slices.Collect(maps.Keys(n.spent)),

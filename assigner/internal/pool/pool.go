@@ -16,13 +16,13 @@
 // The indexers are the source of truth for their roles. Each [Member] has a goroutine that polls the indexer and stores
 // the reported state, called its [Facts]. An indexer without the roles API, such as storetheindex, is called "plain".
 //
-// [Pool.Run] computes a plan whenever the facts or the operator settings (intents) change, and once per poll interval.
-// [Pool.Dispatch] batches the steps into calls, which each member's workers execute. A step stays [Underway] until a
-// later poll shows its outcome, and the planner normally leaves its publisher alone until then. A failed step is not
+// [Pool.Run] computes a plan whenever the facts or the operator settings (intents) change, and once per poll interval unless that
+// plan would be empty (settled.go). [Pool.Dispatch] batches the steps into calls, which each member's workers execute. A step stays
+// [Underway] until a later poll shows its outcome, and the planner normally leaves its publisher alone until then. A failed step is not
 // retried directly: the next plan includes it again if it is still needed.
 //
 // The pool also stores two things at the indexers: the operators' intents (replicate.go), and the pool map, which lists
-// the roles of all members (map.go, mapwrite.go). An indexer that disappears with content that no other member has is
+// the roles of all members (map.go, mapwrite.go, mappatch.go). An indexer that disappears with content that no other member has is
 // kept as a lost member (lostdisk.go).
 //
 // # Invariants
@@ -114,6 +114,7 @@ type Pool struct {
 	roundDone chan struct{}
 	// writingMap is a semaphore that serializes writes of the pool map.
 	writingMap chan struct{}
+	written    writtenMap
 	// firstPlan is done when Run is ready to make its first plan. All members are known by then.
 	firstPlan sync.WaitGroup
 	// identified ensures that the pool's identity is created at most once.
@@ -155,6 +156,7 @@ type Pool struct {
 	changeCount uint64
 
 	last     plan.Decision           // the last plan
+	inputs   planInputs              // of the last plan
 	releases map[plan.Step]time.Time // when each Release step in the last plan was first planned
 }
 
@@ -364,11 +366,15 @@ func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool 
 		p.addLostMember(old, now)
 		old = nil
 	}
-	for _, r := range f.Roles {
-		if n.fromMap || !n.has(r.Publisher) {
+	known := new(roleSet)
+	if old != nil && !n.fromMap {
+		known = &old.roleSet
+	}
+	for _, id := range f.changedSince(known) {
+		if f.Role(id) != nil && (n.fromMap || !n.has(id)) {
 			// Send n the publisher's stored announce. Do this even if the pool map already showed that n has the
 			// publisher, because an announce that arrived before the map was read has not been sent to n.
-			p.notifyAssigned(n, r.Publisher)
+			p.notifyAssigned(n, id)
 		}
 	}
 	restarted := old != nil && !n.fromMap && !f.Node.Started.Equal(old.Node.Started)

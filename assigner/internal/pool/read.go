@@ -20,13 +20,18 @@ import (
 const checkpointsPauseFactor = 20
 
 // RefreshFacts is the maximum age of the polled values that change continuously: the progress and load of publishers. A
-// change of roles is not delayed by this limit; the next poll reads it.
+// change of roles is not delayed by this limit; the next poll reads it. The limit applies only to indexers of older releases, because
+// the others report their changes at each poll.
 const RefreshFacts = 15 * time.Second
 
 // refreshPerPublisher lowers the maximum age below RefreshFacts for an indexer with few publishers. The maximum age is
 // then this duration times the number of publishers. Reading the progress of a few publishers is cheap, and fresh
 // values let a new provider watch its first advertisement being indexed.
 const refreshPerPublisher = 2 * time.Millisecond
+
+// maxAccumulatedRoles is the number of roles above which a complete report is requested. Its size is limited, whereas a faulty indexer
+// could add roles with each delta.
+const maxAccumulatedRoles = 1 << 18
 
 // read fetches an indexer's state, with one call timeout for all requests. It reuses data that is still current from
 // the previous poll's result, which may be nil. Errors are wrapped by WithCause.
@@ -56,29 +61,61 @@ func (p *Pool) readFacts(ctx context.Context, ix Client, old *Facts) (*Facts, er
 	if err := f.ID.Validate(); err != nil {
 		return nil, fmt.Errorf("read status: the indexer reports no valid peer ID: %w", err)
 	}
-	version := ""
-	if old != nil && old.ID == f.ID && time.Since(old.rolesReadAt) < min(RefreshFacts, time.Duration(len(old.Roles))*refreshPerPublisher) &&
-		old.Frozen == f.Frozen {
-		version = old.version
+	if old != nil && old.ID != f.ID {
+		old = nil
 	}
-	roles, err := ix.Roles(ctx, version)
+	err = p.readRoles(ctx, ix, old, f)
 	switch {
 	case isUnsupported(err):
 		return p.readPlain(ctx, ix, old)
 	case err != nil:
 		return nil, fmt.Errorf("read roles: %w", err)
-	case roles == nil && version == "":
-		return nil, errors.New("read roles: the indexer responded \"not modified\" to an unconditional request")
-	case roles == nil:
-		f.version, f.Roles, f.index, f.Preferred, f.rolesReadAt = old.version, old.Roles, old.index, old.Preferred, old.rolesReadAt
-		f.Unassigned = old.Unassigned
-		return f, nil
 	}
-	f.version, f.rolesReadAt = roles.Version, time.Now()
-	f.SetRoles(roles.Publishers)
-	f.Unassigned = roles.Unassigned
-	p.readPreferred(ctx, ix, f)
 	return f, nil
+}
+
+// readRoles sets the roles in f, and what belongs to them. old is the result of the previous poll of the same indexer, or nil.
+func (p *Pool) readRoles(ctx context.Context, ix Client, old, f *Facts) error {
+	roles, err := requestRoles(ctx, ix, old, f)
+	switch {
+	case err != nil:
+		return err
+	case roles == nil:
+		f.roleSet, f.version, f.rolesReadAt = old.roleSet, old.version, old.rolesReadAt
+		f.Unassigned, f.Preferred = old.Unassigned, old.Preferred
+		return nil
+	case roles.Since == "":
+		f.SetRoles(roles.Publishers)
+	case old == nil || roles.Since != old.cursor:
+		return errors.New("the indexer responded with changes that were not requested")
+	default:
+		f.roleSet = old.with(roles.Publishers, roles.Removed)
+	}
+	f.version, f.cursor, f.Unassigned, f.rolesReadAt = roles.Version, roles.Cursor, roles.Unassigned, time.Now()
+	if roles.Since != "" && f.version == old.version && f.Frozen == old.Frozen && !old.preferredStale {
+		f.Preferred = old.Preferred
+	} else {
+		p.readPreferred(ctx, ix, f)
+	}
+	return nil
+}
+
+// requestRoles asks for the changes since the previous poll if possible. It returns nil if the previous roles are recent enough.
+func requestRoles(ctx context.Context, ix Client, old, f *Facts) (*admin.Roles, error) {
+	if deltas, ok := ix.(admin.DeltaReporter); ok && old != nil && old.cursor != "" && len(old.Roles) <= maxAccumulatedRoles {
+		roles, err := deltas.RolesSince(ctx, old.cursor)
+		return &roles, err
+	}
+	version := ""
+	if old != nil && old.Frozen == f.Frozen &&
+		time.Since(old.rolesReadAt) < min(RefreshFacts, time.Duration(len(old.Roles))*refreshPerPublisher) {
+		version = old.version
+	}
+	roles, err := ix.Roles(ctx, version)
+	if err == nil && roles == nil && version == "" {
+		err = errors.New("the indexer responded \"not modified\" to an unconditional request")
+	}
+	return roles, err
 }
 
 // readPlain fetches the state of an indexer without the roles API.
@@ -165,6 +202,7 @@ func (p *Pool) readPreferred(ctx context.Context, ix Client, f *Facts) {
 	}
 	preferred, err := ix.Preferred(ctx)
 	if err != nil {
+		f.preferredStale = true
 		p.cfg.Metrics.preferredFailures.Inc()
 		p.cfg.Logger.Debug("cannot read an indexer's preferred publishers", "indexer", f.ID, "err", err)
 	}

@@ -30,6 +30,7 @@ func (p *Pool) Run(ctx context.Context) {
 	tick := time.Tick(p.cfg.PollInterval)
 	first, markReady := time.After(firstPollWait), sync.OnceFunc(p.firstPlan.Done)
 	defer markReady()
+	periodic := false // the ticker has started this round, and the previous round has planned
 	for {
 		for _, n := range p.takeUnstarted() {
 			p.start(ctx, &wg, n)
@@ -55,16 +56,21 @@ func (p *Pool) Run(ctx context.Context) {
 		p.RecordStates(time.Now())
 		active, changed := p.cfg.Active()
 		var elapsed time.Duration
+		planned := false
 		if active && p.mayPlan(time.Now()) {
 			started := time.Now()
-			p.Plan(started)
+			if !periodic || !p.isSettled(started) {
+				p.Plan(started)
+			}
 			elapsed = time.Since(started)
 			p.cfg.Metrics.planSeconds.Observe(elapsed.Seconds())
+			planned = true
 		}
 		wait.Wake(p.roundDone)
 		if !wait.For(ctx, planPause*elapsed) {
 			return
 		}
+		periodic = false
 		select {
 		case <-ctx.Done():
 			return
@@ -72,6 +78,7 @@ func (p *Pool) Run(ctx context.Context) {
 		case <-changed:
 		case <-requested:
 		case <-tick:
+			periodic = planned
 		}
 	}
 }
@@ -89,6 +96,9 @@ func (p *Pool) Plan(now time.Time) {
 	d := plan.Decide(v)
 	p.addSurplus(v, &d)
 	p.Dispatch(d, now)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.inputs.empty = isEmpty(v, d)
 }
 
 // start starts a member's goroutines: one that polls, several that execute steps, and one that delivers announces. They

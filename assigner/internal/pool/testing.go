@@ -28,7 +28,7 @@ func (p *Pool) LearnMap(adminURL string, m *admin.PoolMap, now time.Time) {
 
 // Map returns the pool map that would be written to the indexers.
 func (p *Pool) Map(now time.Time) admin.PoolMap {
-	m, _ := p.newMap(now)
+	m, _, _ := p.newMap(now)
 	return m
 }
 

@@ -31,7 +31,8 @@ const (
 	unreplicatedPrefix = "unreplicated "
 	// unmarkAfter is how long the others must keep up with an indexer before its mark is deleted. It limits the rate of writes.
 	unmarkAfter = 30 * time.Second
-	// maxWatchedRoles is the number of publishers above which an indexer's progress is read too rarely. It then keeps its mark.
+	// maxWatchedRoles is the number of publishers above which the progress of an indexer of an older release is read too rarely. It
+	// then keeps its mark.
 	maxWatchedRoles = int(holdings.UnreplicatedAfter / refreshPerPublisher)
 )
 
@@ -68,11 +69,13 @@ func (p *Pool) recordUnreplicated(ctx context.Context) {
 		return
 	}
 	var watches map[peer.ID]*replicationWatch
+	var compared []Seen
 	var failures wait.Streak
 	for range wait.Ticks(ctx, holdings.UnreplicatedEvery) {
 		now := time.Now()
 		members := p.Members(now)
-		watches = watchReplication(watches, members, now)
+		watches = watchReplication(watches, compared, members, now)
+		compared = members
 		if active, _ := p.cfg.Active(); !active {
 			continue
 		}
@@ -113,13 +116,20 @@ type replicationWatch struct {
 	replicated  time.Time // the others have all content that the indexer had at this time
 	overdue     bool      // that was more than holdings.UnreplicatedAfter ago
 	timelySince time.Time // when it was last overdue, or when the watch began
+	// missing has the publishers of which the others lack content that the indexer had at the last comparison.
+	missing map[peer.ID]bool
 }
 
-// watchReplication returns an updated watch for each member that has been polled.
-func watchReplication(previous map[peer.ID]*replicationWatch, members []Seen, now time.Time) map[peer.ID]*replicationWatch {
-	stored := rolesByPublisher(members)
+// watchReplication returns an updated watch for each member that has been polled. compared is the snapshot of the previous call.
+func watchReplication(previous map[peer.ID]*replicationWatch, compared, members []Seen, now time.Time) map[peer.ID]*replicationWatch {
+	changed, all := Changed(compared, members)
+	narrowed := members
+	if !all {
+		narrowed = Only(members, changed)
+	}
+	stored := rolesByPublisher(narrowed)
 	watches := make(map[peer.ID]*replicationWatch, len(members))
-	for _, m := range members {
+	for i, m := range members {
 		if m.Facts == nil || m.Hinted || m.LostDisk {
 			continue
 		}
@@ -127,15 +137,24 @@ func watchReplication(previous map[peer.ID]*replicationWatch, members []Seen, no
 		if w == nil {
 			w = &replicationWatch{target: m.Facts, replicated: now, timelySince: now}
 		}
+		if all {
+			w.missing = make(map[peer.ID]bool)
+		}
+		for _, id := range changed {
+			delete(w.missing, id)
+		}
+		for _, id := range stored.missing(narrowed[i].Facts) {
+			w.missing[id] = true
+		}
 		switch {
-		case stored.contain(m.Facts):
+		case canWatch(m.Facts) && len(w.missing) == 0:
 			w.target, w.replicated = m.Facts, m.Facts.rolesReadAt
 			if !m.Up {
 				w.replicated = now // it is presumed to ingest nothing
 			}
 		case !w.target.rolesReadAt.After(w.replicated), now.Sub(w.target.rolesReadAt) > holdings.UnreplicatedAfter:
 			w.target = m.Facts // reaching the old target would show nothing new
-		case stored.contain(w.target):
+		case w.reachedTarget(members, m.Facts):
 			w.target, w.replicated = m.Facts, w.target.rolesReadAt
 		}
 		w.overdue = now.Sub(w.replicated) > holdings.UnreplicatedAfter
@@ -145,6 +164,28 @@ func watchReplication(previous map[peer.ID]*replicationWatch, members []Seen, no
 		watches[m.ID()] = w
 	}
 	return watches
+}
+
+// canWatch reports whether the reports of an indexer can show that its content is replicated.
+func canWatch(f *Facts) bool {
+	return f.Replicas() >= 2 && (f.cursor != "" || len(f.Roles) <= maxWatchedRoles)
+}
+
+// reachedTarget reports whether the others have the content of w.target. current is the state from which w.missing was derived.
+func (w *replicationWatch) reachedTarget(members []Seen, current *Facts) bool {
+	if !canWatch(w.target) {
+		return false
+	}
+	if w.target.condition() != current.condition() {
+		return len(rolesByPublisher(members).missing(w.target)) == 0
+	}
+	for id := range w.missing {
+		if w.target.Role(id) == current.Role(id) {
+			return false
+		}
+	}
+	changed := current.changedSince(&w.target.roleSet)
+	return len(rolesByPublisher(Only(members, changed)).missing(w.target.only(changed))) == 0
 }
 
 // storedRoles lists the last known roles of the members, by publisher.
@@ -167,24 +208,20 @@ func rolesByPublisher(members []Seen) storedRoles {
 	return stored
 }
 
-// contain reports whether the responding members in other domains have the content that an indexer had in the state f. An indexer
-// whose replica is down is thus marked even before it has new content, in case the assigner fails next.
-func (s storedRoles) contain(f *Facts) bool {
-	if f.Replicas() < 2 || len(f.Roles) > maxWatchedRoles {
-		return false
-	}
+// missing returns the publishers of which the responding members in other domains lack content that an indexer had in the state f. An
+// indexer whose replica is down is thus marked even before it has new content, in case the assigner fails next.
+func (s storedRoles) missing(f *Facts) (publishers []peer.ID) {
 	var others []holdings.Replica
-	for i := range f.Roles {
+	for _, role := range f.Roles {
 		others = others[:0]
-		for _, other := range s[f.Roles[i].Publisher] {
+		for _, other := range s[role.Publisher] {
 			if other.member.Facts.Domain() != f.Domain() {
 				others = append(others, other.member.Replica(other.role))
 			}
 		}
-		needed := (&Seen{Facts: f}).Replica(f.Roles[i])
-		if !holdings.Compare(others, needed, holdings.ConfirmedContent, 1).Enough() {
-			return false
+		if !holdings.Compare(others, (&Seen{Facts: f}).Replica(role), holdings.ConfirmedContent, 1).Enough() {
+			publishers = append(publishers, role.Publisher)
 		}
 	}
-	return true
+	return publishers
 }

@@ -22,20 +22,33 @@ func (p *Pool) plannerInput(now time.Time) plan.View {
 	if p.firstPlanned.IsZero() {
 		p.firstPlanned = now
 	}
+	version := p.currentVersion()
 	v := p.viewNow(now)
-	if p.Rebalances() && len(v.Busy) == 0 {
-		v.Moves = int(p.moves.TokensAt(now))
-	}
+	v.Moves = p.allowedMoves(v, now)
+	p.inputs = planInputs{planned: now, version: version, outline: outlineOf(v), members: p.snapshots(now)}
 	return v
 }
 
 // Rebalances reports whether the assigner moves publishers to balance load and to spread replicas over the zones.
 func (p *Pool) Rebalances() bool { return p.cfg.Moves > 0 && !p.requests().NoRebalance }
 
+// allowedMoves returns the value of plan.View.Moves. The caller holds mu.
+func (p *Pool) allowedMoves(v plan.View, now time.Time) int {
+	if !p.Rebalances() || len(v.Busy) > 0 {
+		return 0
+	}
+	return int(p.moves.TokensAt(now))
+}
+
 // viewNow returns the planner's input with no rebalancing moves allowed. The caller holds mu.
 func (p *Pool) viewNow(now time.Time) plan.View {
+	return p.viewOf(now, p.cfg.Announced(), func(f *Facts) *Facts { return f })
+}
+
+// viewOf is like viewNow, but has only the given announced publishers, and the roles that narrow keeps.
+func (p *Pool) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *Facts) plan.View {
 	requests := p.requests()
-	v := plan.View{Replication: p.cfg.Replication, Wanted: p.cfg.Announced(), Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
+	v := plan.View{Replication: p.cfg.Replication, Wanted: wanted, Unread: p.cfg.Absent(now), MaxStrangers: maxUnproven}
 	// regularMayRecover becomes true if a regular indexer is slow to respond, but may soon accept publishers. Standby
 	// indexers then get no new publishers.
 	regularMayRecover := false
@@ -53,6 +66,7 @@ func (p *Pool) viewNow(now time.Time) plan.View {
 			}
 		}
 		ix := n.view(now, p.cfg.Grace)
+		ix.Held = narrow(n.facts).Held(now)
 		if n.up() {
 			plan.SetBranches(&ix, n.facts.branches)
 		}
