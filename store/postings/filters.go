@@ -19,11 +19,11 @@ import (
 // the filter before they make their postings visible.
 
 const (
-	// A memtable gets a Bloom filter once lookups have searched partitions with at least minFilterEntries entries, on
-	// average searchesPerPartition times each. Adding an entry to the filter is a cache miss, and costs far more than
-	// scanning that entry. The memtables of a fast ingest therefore fill up before a filter would pay off.
-	minFilterEntries     = 2 * slabEntries
-	searchesPerPartition = 8
+	// A lookup requests a Bloom filter for a memtable if it has to search a partition with at least minFilterEntries
+	// entries, and there has been a lookup for every maxPutsPerLookup entries. Adding an entry to the filter is a cache
+	// miss, so with fewer lookups the filter would cost writers far more than it saves.
+	minFilterEntries = 2 * slabEntries
+	maxPutsPerLookup = 100
 	// wordEntries is the target number of entries per 64-bit word in the Bloom filter of a region's buckets. If the
 	// memory budget is tight, a filter may have up to maxWordEntries entries per word. Beyond that, its false-positive
 	// rate would be too high for it to be useful.
@@ -69,17 +69,13 @@ func (x *Index) mayBeInMemtable(m *memtable, h *Hash) bool {
 	if f := m.filter.Load(); f != nil {
 		return f.mayHave(h.Prefix())
 	}
-	if m.wantsFilter() {
+	entries := int64(m.partitionEntries(h))
+	frequent := m.searches.Add(1)*maxPutsPerLookup >= entries*int64(len(m.parts))
+	if frequent && entries >= minFilterEntries {
+		m.wantsFilter.Store(true)
 		wait.Wake(x.unfiltered)
-	} else if m.partitionEntries(h) >= minFilterEntries {
-		m.longSearches.Add(1)
 	}
 	return true
-}
-
-// wantsFilter reports whether lookups have searched the memtable often enough to justify a Bloom filter.
-func (m *memtable) wantsFilter() bool {
-	return m.longSearches.Load() >= searchesPerPartition*int64(len(m.parts))
 }
 
 // startFilters creates empty Bloom filters in a new meta row, for each region that has no buckets yet. The filters are
@@ -136,7 +132,7 @@ func (x *Index) buildFilters() (err error) {
 	// Do not wait for the lock, to avoid a deadlock: the goroutine that holds the lock may be waiting for Close, and
 	// Close waits for this goroutine. If the lock is taken, the next lookup causes another attempt.
 	if x.putting.TryLock() {
-		if m := x.view.Load().active; m.wantsFilter() && m.filter.Load() == nil {
+		if m := x.view.Load().active; m.wantsFilter.Load() && m.filter.Load() == nil {
 			m.buildFilter(x.pace.yield)
 		}
 		x.putting.Unlock()

@@ -46,9 +46,6 @@ func TestLookupsSkipUnrelatedPostings(t *testing.T) {
 		check := func(step string) {
 			t.Helper()
 			findAll() // with the filters that writers have updated
-			for _, h := range testHashes(1<<41, 3*absent) {
-				wantIDs(t, x, h) // a memtable gets a filter only after many lookups
-			}
 			time.Sleep(time.Second)
 			findAll() // with the filters that the lookups have asked for
 			before, searches := blockReads(), 0

@@ -25,8 +25,9 @@ type memtable struct {
 	hashes   [putBatch]Hash // buffer for the batch being written
 	numbers  [putBatch]uint32
 
-	filter       atomic.Pointer[bloom] // Bloom filter of the hashes' first 64 bits, or nil (see filters.go)
-	longSearches atomic.Int64          // lookups that had to search a long partition
+	filter      atomic.Pointer[bloom] // Bloom filter of the hashes' first 64 bits, or nil (see filters.go)
+	wantsFilter atomic.Bool           // set by a lookup that would have benefited from a filter
+	searches    atomic.Int64          // lookups that had no filter
 }
 
 // shapeOf returns the layout of a memtable with the given size in bytes: the number of hash bits that select a
