@@ -2,10 +2,13 @@ package sim
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
@@ -31,16 +34,22 @@ func (w *world) restartInTwoZones() {
 	w.restartInZone("west", "i3", "i4")
 }
 
-// haveOneReplica checks that some indexers together own each publisher once, and store nothing else.
+// haveOneReplica checks that some indexers together own each publisher once, and store the start of its chain once.
 func (w *world) haveOneReplica(names ...string) error {
-	var roles []admin.PublisherRole
+	owners, starts := make(map[peer.ID]int), make(map[peer.ID]int)
 	for _, name := range names {
-		roles = append(roles, w.machine(name).roles()...)
+		for _, role := range w.machine(name).roles() {
+			if role.Role == admin.RoleOwner {
+				owners[role.Publisher]++
+			}
+			if slices.ContainsFunc(role.Ranges, func(r admin.Range) bool { return r.From == "" }) {
+				starts[role.Publisher]++
+			}
+		}
 	}
 	for _, p := range w.publishers {
-		own := slices.DeleteFunc(slices.Clone(roles), func(r admin.PublisherRole) bool { return r.Publisher != p.id })
-		if len(own) != 1 || own[0].Role != admin.RoleOwner {
-			return expect(false, "%v have the roles %+v for %s, want one owner", names, own, p.name)
+		if owners[p.id] != 1 || starts[p.id] != 1 {
+			return fmt.Errorf("%v have %d owners and %d starts of %s, want one of each", names, owners[p.id], starts[p.id], p.name)
 		}
 	}
 	return nil
