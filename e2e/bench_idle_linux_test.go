@@ -95,7 +95,7 @@ func startIdlePool(t *testing.T, publishers int) *idlePool {
 		ix := startIndexer(t, dir, fmt.Sprint("indexer-", i), "--assigned-only", "--index-secret", secretFile, "--freeze-at", "-1",
 			"--store-memory", "512MiB", "--ingest-memory", "512MiB")
 		p.indexers = append(p.indexers, ix)
-		lines = append(lines, fmt.Sprintf("find=%s ingest=%s admin=%s", p.counted(t, ix.Find), p.counted(t, ix.Ingest), p.counted(t, ix.Admin)))
+		lines = append(lines, "find="+p.counted(t, ix.Find)+" ingest="+p.counted(t, ix.Ingest)+" admin="+p.counted(t, ix.Admin))
 	}
 	listen := freeAddr(t)
 	assignerURL := p.counted(t, "http://"+listen)
@@ -160,7 +160,8 @@ func (p *idlePool) prepareStores(t *testing.T, dir string, secret []byte) {
 // storeOneAd stores a chain of one advertisement with one multihash. The advertisement's CID has the same multihash.
 func storeOneAd(s *store.Store, publisher peer.ID, addr string, mh multihash.Multihash) error {
 	w, err := s.Begin(store.Ad{
-		AdRef: store.AdRef{Ad: raw(mh), Pos: 1 << 32}, Publisher: publisher, Provider: publisher, ContextID: []byte("only"), Metadata: bitswap,
+		AdRef: store.AdRef{Ad: raw(mh), Pos: 1 << 32}, Publisher: publisher, Provider: publisher,
+		ContextID: []byte("only"), Metadata: bitswap,
 	})
 	if err != nil {
 		return err

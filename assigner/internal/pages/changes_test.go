@@ -23,7 +23,9 @@ func TestIncrementalResultsEqualFreshOnes(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	roleAt := func(n int, height uint64) admin.PublisherRole {
 		id := peer.ID(fmt.Sprint(n))
-		return admin.PublisherRole{Publisher: id, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: fmt.Sprint(height), Height: height}
+		return admin.PublisherRole{
+			Publisher: id, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: fmt.Sprint(height), Height: height,
+		}
 	}
 	members := make([]pool.Seen, 2)
 	for i := range members {
