@@ -368,7 +368,9 @@ func TestPatchedPoolMapSurvivesARestart(t *testing.T) {
 	mapOf := func(version uint64, publishers ...admin.MappedPublisher) admin.PoolMap {
 		return admin.PoolMap{Version: version, Members: []admin.MappedMember{{ID: member, Publishers: publishers}}}
 	}
-	at := func(id peer.ID, height uint64) admin.MappedPublisher { return admin.MappedPublisher{Publisher: id, Height: height} }
+	at := func(id peer.ID, height uint64) admin.MappedPublisher {
+		return admin.MappedPublisher{Publisher: id, Height: height}
+	}
 	encoded, err := json.Marshal(mapOf(5, at(a, 1), at(b, 1)))
 	succeed(t, err)
 	n := start()
