@@ -17,6 +17,8 @@ VULNDB  ?= latest
 # OTHER is a commit that side-by-side also measures. FLAGS are options for side-by-side, such as -size 40000.
 OTHER   ?=
 FLAGS   ?=
+# The systems that side-by-side measures. Without reference, it does not build storetheindex and indexstar.
+SYSTEMS ?= indexer,pool,replicated,reference,floor
 # The commit that rollback goes back to: a release with the previous store format.
 OLDER   ?= 50c7eec
 # The commit that upgrade starts from: a release that does not repair replicas.
@@ -194,15 +196,17 @@ bench: ## print the figures of doc/reference/benchmarks.md on this machine
 side-by-side: export CGO_ENABLED := 0
 side-by-side: ## compare with storetheindex on the production mix; FLAGS=-h lists the options
 	$(GO) build -trimpath -ldflags '-s -w' -o bin/bench/ ./cmd/signpost
-	cd e2e && $(GO) build -trimpath -ldflags '-s -w' -o ../bin/bench/ ./sidebyside
+	cd e2e && $(GO) build -trimpath -ldflags '-s -w' -o ../bin/bench/ ./sidebyside/...
+ifneq ($(findstring reference,$(SYSTEMS)),)
 	cd e2e/interop && $(GO) build -trimpath -ldflags '-s -w' -o ../../bin/bench/ github.com/ipni/storetheindex github.com/ipni/indexstar
+endif
 ifneq ($(OTHER),)
 	@git cat-file -e '$(OTHER)^{commit}' || { echo 'this clone lacks commit $(OTHER): run git fetch --unshallow'; exit 1; }
 	rm -rf bin/other && mkdir -p bin/other && git archive $(OTHER) | tar -x -C bin/other
 	cd bin/other && $(GO) build -trimpath -ldflags '-s -w' -o ../bench/signpost-other ./cmd/signpost
 	rm -rf bin/other
 endif
-	bin/bench/sidebyside -bin bin/bench $(if $(OTHER),-other bin/bench/signpost-other) $(FLAGS)
+	bin/bench/sidebyside -bin bin/bench -systems $(SYSTEMS) $(if $(OTHER),-other bin/bench/signpost-other) $(FLAGS)
 
 # build-older builds bin/signpost-older from the commit in its argument.
 define build-older

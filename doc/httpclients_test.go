@@ -22,6 +22,7 @@ func TestHTTPClientsComeFromOnePlace(t *testing.T) {
 		"ingest/ipnisync/ipnihttp/streams.go": "asks publishers on libp2p streams",
 		"announce/message/sender.go":          "is for programs that give no client",
 		"e2e/sidebyside/lookups.go":           "is the client of a benchmark, not part of a daemon",
+		"e2e/sidebyside/floor/main.go":        "is the baseline of a benchmark, and must not depend on Signpost",
 		"ingest/publish/fetch.go":             "is for programs that give no client",
 	}
 	err := filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {

@@ -31,6 +31,8 @@ type options struct {
 	seed               uint64
 	workloads, systems string
 	indexers           int
+	runs, seconds      int
+	https              bool
 	frontendFlags      string
 	rest               time.Duration
 	profiles           string
@@ -38,13 +40,17 @@ type options struct {
 
 func main() {
 	var o options
-	flag.StringVar(&o.bin, "bin", "bin", "`directory` with signpost, storetheindex and indexstar")
+	flag.StringVar(&o.bin, "bin", "bin", "`directory` with signpost, floor, storetheindex and indexstar")
 	flag.StringVar(&o.other, "other", "", "another signpost `binary` to measure in the same way")
-	flag.IntVar(&o.size, "size", 4000, "advertisements in the production mix; the other workloads grow in proportion")
+	flag.IntVar(&o.size, "size", 4000, "advertisements in the production mix; tiny and best grow in proportion")
+	flag.IntVar(&o.seconds, "seconds", 20, "duration of the live workload")
+	flag.IntVar(&o.runs, "runs", 1, "runs of each system, in alternation; the report shows medians")
+	flag.BoolVar(&o.https, "https", false, "publishers serve HTTPS with HTTP/2")
 	flag.Uint64Var(&o.seed, "seed", 1, "seed of all workloads")
-	flag.StringVar(&o.workloads, "workloads", "mix,tiny,best", "`list` of workloads")
-	flag.StringVar(&o.systems, "systems", "indexer,pool,reference", "`list` of systems; the pool runs only the mix")
-	flag.IntVar(&o.indexers, "indexers", 4, "indexers in the pool")
+	flag.StringVar(&o.workloads, "workloads", "live,mix,tiny,best", "`list` of workloads")
+	flag.StringVar(&o.systems, "systems", strings.Join(allSystems, ","),
+		"`list` of systems; pool runs only mix, replicated runs mix and live, and floor runs only live")
+	flag.IntVar(&o.indexers, "indexers", 4, "indexers in the system pool")
 	flag.StringVar(&o.frontendFlags, "frontend-flags", "", "additional `flags` for Signpost's frontend")
 	flag.DurationVar(&o.rest, "rest", 70*time.Second, "idle time before disk use is measured")
 	flag.StringVar(&o.profiles, "profiles", "", "`directory` for CPU profiles of Signpost's indexers")
@@ -58,17 +64,25 @@ func main() {
 	}
 }
 
+// allSystems lists the values of the -systems flag. The system replicated is the pool that the manual sets up: three
+// indexers with two replicas.
+var allSystems = []string{"indexer", "pool", "replicated", "reference", "floor"}
+
 // workload is a named workload generator. Each workload produces one table in the report.
 type workload struct {
 	name     string
+	systems  []string // the systems that run it, in addition to indexer and reference
 	generate func() (*mix.Workload, error)
 }
 
+// allWorkloads returns the workloads in the order in which they run. The live workload comes first, because the resting
+// systems of another workload would keep the CPUs awake, and so change the cost of each wakeup.
 func (o *options) allWorkloads() []workload {
 	return []workload{
-		{"mix", func() (*mix.Workload, error) { return mix.Production(o.seed, o.size) }},
-		{"tiny", func() (*mix.Workload, error) { return mix.Uniform(o.seed, 40, o.size/20, 3) }},
-		{"best", func() (*mix.Workload, error) { return mix.Uniform(o.seed, 1, o.size/100, 5*16_384) }},
+		{"live", []string{"replicated", "floor"}, func() (*mix.Workload, error) { return liveWorkload(o.seed, o.seconds) }},
+		{"mix", []string{"pool", "replicated"}, func() (*mix.Workload, error) { return mix.Production(o.seed, o.size) }},
+		{"tiny", nil, func() (*mix.Workload, error) { return mix.Uniform(o.seed, 40, o.size/20, 3) }},
+		{"best", nil, func() (*mix.Workload, error) { return mix.Uniform(o.seed, 1, o.size/100, 5*16_384) }},
 	}
 }
 
@@ -79,13 +93,16 @@ type setup struct {
 	binary string
 }
 
-func (o *options) setups(workload string) []setup {
+func (o *options) setups(wl workload) []setup {
 	var setups []setup
 	for kind := range strings.SplitSeq(o.systems, ",") {
 		switch {
 		case kind == "reference":
 			setups = append(setups, setup{kind, kind, filepath.Join(o.bin, "storetheindex")})
-		case kind == "indexer" || workload == "mix":
+		case kind != "indexer" && !slices.Contains(wl.systems, kind):
+		case kind == "floor":
+			setups = append(setups, setup{kind, kind, filepath.Join(o.bin, "floor")})
+		default:
 			setups = append(setups, setup{kind, kind, filepath.Join(o.bin, "signpost")})
 			if o.other != "" {
 				setups = append(setups, setup{"other-" + kind, kind, o.other})
@@ -99,9 +116,12 @@ func (o *options) validate() error {
 	if o.size < mix.MinSize || o.indexers < 1 || flag.NArg() > 0 {
 		return fmt.Errorf("-size must be at least %d and -indexers at least 1, and there are no positional arguments", mix.MinSize)
 	}
+	if o.runs < 1 || o.seconds < 1 {
+		return errors.New("-runs and -seconds must be at least 1")
+	}
 	return errors.Join(
-		checkList("-workloads", o.workloads, "mix", "tiny", "best"),
-		checkList("-systems", o.systems, "indexer", "pool", "reference"))
+		checkList("-workloads", o.workloads, "live", "mix", "tiny", "best"),
+		checkList("-systems", o.systems, allSystems...))
 }
 
 func checkList(name, list string, known ...string) error {
@@ -136,8 +156,9 @@ func (o *options) run(ctx context.Context) error {
 			}
 			t := newTable(wl.name, w)
 			tables = append(tables, t)
-			for _, s := range o.setups(wl.name) {
-				r := &run{options: o, setup: s, name: wl.name + "-" + s.name, workload: w, column: t.addColumn(s.name)}
+			for n, s := range slices.Repeat(o.setups(wl), o.runs) {
+				name := fmt.Sprintf("%s-%d-%s", wl.name, n+1, s.name)
+				r := &run{options: o, setup: s, name: name, kind: wl.name, workload: w, column: t.column(s.name)}
 				if err := r.measure(ctx, dir); err != nil {
 					return fmt.Errorf("%s: %w", r.name, err)
 				}

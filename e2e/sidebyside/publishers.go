@@ -24,7 +24,7 @@ import (
 // slowDelay is the time that a slow publisher takes for each response.
 const slowDelay = 200 * time.Millisecond
 
-// publishers serves the chains of a workload over plain HTTP, without Signpost's protocol extensions.
+// publishers serves the chains of a workload over HTTP or HTTPS, without Signpost's protocol extensions.
 type publishers struct {
 	workload *mix.Workload
 	all      []*publisher
@@ -48,23 +48,39 @@ type publisher struct {
 var blockBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // startPublishers starts a server for each publisher. Each server has its own loopback IP address, because indexers
-// treat hosts separately.
-func startPublishers(w *mix.Workload) (*publishers, error) {
+// treat hosts separately. The servers use HTTPS unless ca is nil.
+func startPublishers(w *mix.Workload, ca *authority) (*publishers, error) {
 	ps := &publishers{workload: w}
 	for n, described := range w.Publishers {
-		ip := fmt.Sprintf("127.1.%d.%d", n/250, 1+n%250)
-		ln, err := net.Listen("tcp", ip+":0")
-		if err != nil {
+		p := &publisher{Publisher: described}
+		p.server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { ps.serve(p, w, r) })}
+		ps.all = append(ps.all, p)
+		if err := p.listen(fmt.Sprintf("127.1.%d.%d", n/250, 1+n%250), ca); err != nil {
 			ps.stop()
 			return nil, err
 		}
-		p := &publisher{Publisher: described}
-		p.addr = multiaddr.StringCast(fmt.Sprintf("/ip4/%s/tcp/%d/http", ip, ln.Addr().(*net.TCPAddr).Port))
-		p.server = &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { ps.serve(p, w, r) })}
-		ps.all = append(ps.all, p)
-		go func() { _ = p.server.Serve(ln) }() // returns when stop closes the server
 	}
 	return ps, nil
+}
+
+// listen serves in the background until the server is closed.
+func (p *publisher) listen(ip string, ca *authority) (err error) {
+	scheme, serve := "http", p.server.Serve
+	if ca != nil {
+		p.server.TLSConfig, err = ca.serverConfig(ip)
+		if err != nil {
+			return err
+		}
+		scheme = "https"
+		serve = func(ln net.Listener) error { return p.server.ServeTLS(ln, "", "") }
+	}
+	ln, err := net.Listen("tcp", ip+":0")
+	if err != nil {
+		return err
+	}
+	p.addr = multiaddr.StringCast(fmt.Sprintf("/ip4/%s/tcp/%d/%s", ip, ln.Addr().(*net.TCPAddr).Port, scheme))
+	go func() { _ = serve(ln) }()
+	return nil
 }
 
 func (ps *publishers) stop() {
@@ -138,12 +154,16 @@ func (ps *publishers) headOf(p *publisher) cid.Cid {
 }
 
 // announce announces the head of a publisher, and retries while the receiver responds with 503.
-func (ps *publishers) announce(ctx context.Context, url string, p *publisher) error {
+func (ps *publishers) announce(ctx context.Context, to *system, p *publisher) error {
 	p.announcing.Lock()
 	defer p.announcing.Unlock()
 	a := message.Announce{Head: ps.headOf(p), Publisher: peer.AddrInfo{ID: p.ID, Addrs: []multiaddr.Multiaddr{p.addr}}}
+	send := message.NewSender(client).Send
+	if to.isFloor() {
+		send = message.NewSender(client).SendJSON
+	}
 	return poll(ctx, patience, "an announce to be accepted", func() (bool, error) {
-		err := message.NewSender(client).Send(ctx, url, a)
+		err := send(ctx, to.announce, a)
 		var status *message.StatusError
 		if errors.As(err, &status) && status.Code == http.StatusServiceUnavailable {
 			return false, nil

@@ -34,6 +34,7 @@ type run struct {
 	*options
 	setup    setup
 	name     string
+	kind     string // a value of the -workloads flag
 	workload *mix.Workload
 	column   *column
 
@@ -41,9 +42,8 @@ type run struct {
 	publishers *publishers
 	checker    *checker
 	rnd        *rand.Rand
+	phasesCPU  time.Duration // of the backlog and the first live phase of the production mix
 }
-
-func (r *run) hasLivePhases() bool { return r.workload.Backlog.To < len(r.workload.Ads) }
 
 // measure starts the system in a subdirectory of dir and runs all phases. If it succeeds, the caller must call the
 // finish method.
@@ -54,44 +54,61 @@ func (r *run) measure(ctx context.Context, dir string) (err error) {
 			r.stop()
 		}
 	}()
+	if err := os.MkdirAll(r.system.data(""), 0o700); err != nil {
+		return err
+	}
+	var ca *authority
+	if r.https {
+		ca, err = newAuthority(r.system.roots())
+		if err != nil {
+			return err
+		}
+	}
 	if err := r.startSystem(ctx); err != nil {
 		return err
 	}
-	r.publishers, err = startPublishers(r.workload)
+	r.publishers, err = startPublishers(r.workload, ca)
 	if err != nil {
 		return err
 	}
 	r.checker = newChecker(r.workload, r.system.find)
 	r.rnd = rand.New(rand.NewPCG(r.seed, 1))
 
-	backlogCPU, err := r.measureBacklog(ctx)
-	if err != nil {
-		return err
+	switch r.kind {
+	case "live":
+		err = r.measureSteadyState(ctx)
+	case "mix":
+		err = r.measureMix(ctx)
+	default:
+		_, err = r.measureBacklog(ctx)
 	}
-	if r.hasLivePhases() {
-		if err := r.measureLive(ctx, backlogCPU); err != nil {
-			return err
-		}
+	if err != nil || r.system.isFloor() {
+		return err
 	}
 	return r.verify(ctx)
 }
 
-// startSystem starts the daemons. A workload that only measures ingest gets no frontend.
+// startSystem starts the daemons. A single indexer gets a frontend only in the production mix.
 func (r *run) startSystem(ctx context.Context) error {
-	if err := os.MkdirAll(r.system.data(""), 0o700); err != nil {
-		return err
-	}
 	var err error
 	switch r.setup.kind {
 	case "indexer":
 		err = r.system.startStandalone(ctx, r.setup.binary)
 	case "pool":
-		err = r.system.startPool(ctx, r.setup.binary, r.indexers)
+		err = r.system.startPool(ctx, r.setup.binary, r.indexers, 1)
+	case "replicated":
+		err = r.system.startPool(ctx, r.setup.binary, 3, 2)
+	case "floor":
+		scheme := "http"
+		if r.https {
+			scheme = "https"
+		}
+		err = r.system.startFloor(ctx, r.setup.binary, scheme)
 	case "reference":
 		err = r.system.startReference(ctx, r.setup.binary)
 	}
 	switch {
-	case err != nil || !r.hasLivePhases():
+	case err != nil || r.kind != "mix" && r.system.assigner == "":
 		return err
 	case r.setup.kind == "reference":
 		return r.system.startIndexstar(ctx, filepath.Join(r.bin, "indexstar"))
@@ -110,6 +127,16 @@ func (r *run) stop() {
 // phase calls the given function and then waits for the daemons to finish their background work. It returns the CPU
 // time that all daemons used during both steps.
 func (r *run) phase(ctx context.Context, name string, work func() error) (time.Duration, error) {
+	return r.measureCPU(ctx, name, func() (cpuTimes, error) {
+		if err := work(); err != nil {
+			return nil, err
+		}
+		return r.system.awaitIdle(ctx)
+	})
+}
+
+// measureCPU returns the CPU time that all daemons use from now until the reading that the given function returns.
+func (r *run) measureCPU(ctx context.Context, name string, work func() (cpuTimes, error)) (time.Duration, error) {
 	start := time.Now()
 	before, err := r.system.cpuSince(nil)
 	if err != nil {
@@ -118,22 +145,16 @@ func (r *run) phase(ctx context.Context, name string, work func() error) (time.D
 	if r.profiles != "" {
 		defer startProfiles(ctx, r.system.admins, filepath.Join(r.profiles, r.name+"-"+name))()
 	}
-	if err := work(); err != nil {
-		return 0, fmt.Errorf("%s: %w", name, err)
-	}
-	if err := r.system.awaitIdle(ctx); err != nil {
-		return 0, err
-	}
-	used, err := r.system.cpuSince(before)
+	after, err := work()
 	if err != nil {
-		return 0, err
+		return 0, fmt.Errorf("%s: %w", name, err)
 	}
 	var each []string
 	for n, d := range r.system.daemons {
-		each = append(each, fmt.Sprintf("%s %.2f s", d.name, used[n].Seconds()))
+		each = append(each, fmt.Sprintf("%s %.2f s", d.name, (after[n]-before[n]).Seconds()))
 	}
 	log.Printf("%s: %s took %.1f s; CPU: %s", r.name, name, time.Since(start).Seconds(), strings.Join(each, ", "))
-	return used.total(), nil
+	return after.total() - before.total(), nil
 }
 
 // measureBacklog makes all publishers announce their existing chains to the empty index, and measures the ingest. It
@@ -149,7 +170,7 @@ func (r *run) measureBacklog(ctx context.Context) (time.Duration, error) {
 		var announces errgroup.Group
 		announces.SetLimit(maxClients)
 		for _, p := range r.publishers.all {
-			announces.Go(func() error { return r.publishers.announce(ctx, r.system.announce, p) })
+			announces.Go(func() error { return r.publishers.announce(ctx, r.system, p) })
 		}
 		if err := announces.Wait(); err != nil {
 			return err
@@ -171,6 +192,9 @@ func (r *run) measureBacklog(ctx context.Context) (time.Duration, error) {
 // awaitHeads waits until the system reports the head of every chain. It queries the system only while no blocks are
 // being fetched, so that the queries add little to the measured CPU time.
 func (r *run) awaitHeads(ctx context.Context) error {
+	if r.system.isFloor() { // it fetches an advertisement before it acknowledges the announce
+		return nil
+	}
 	return poll(ctx, patience, "all chains to be ingested", func() (bool, error) {
 		if !r.publishers.quiet() {
 			return false, nil
@@ -196,10 +220,14 @@ func (r *run) awaitHeads(ctx context.Context) error {
 	})
 }
 
-// measureLive runs the two phases that publish in real time, and then a phase with only lookups. The first phase
-// measures CPU time. The second measures latencies; it delays the publishers' responses to simulate a network, and
+// measureMix runs the backlog, two phases that publish in real time, and then a phase with only lookups. The first live
+// phase measures CPU time. The second measures latencies; it delays the publishers' responses to simulate a network, and
 // polls until new content is found.
-func (r *run) measureLive(ctx context.Context, backlogCPU time.Duration) error {
+func (r *run) measureMix(ctx context.Context) error {
+	backlogCPU, err := r.measureBacklog(ctx)
+	if err != nil {
+		return err
+	}
 	cpu, err := r.phase(ctx, "live", func() error {
 		_, _, err := r.runLive(ctx, r.workload.Live[0], false)
 		return err
@@ -208,7 +236,8 @@ func (r *run) measureLive(ctx context.Context, backlogCPU time.Duration) error {
 		return err
 	}
 	r.column.set(liveCPU, cpu.Seconds())
-	r.column.set(totalCPU, (backlogCPU + cpu).Seconds())
+	r.phasesCPU = backlogCPU + cpu
+	r.column.set(totalCPU, r.phasesCPU.Seconds())
 
 	r.publishers.distance.Store(int64(distance))
 	_, err = r.phase(ctx, "distant", func() error {
@@ -253,7 +282,7 @@ func (r *run) runLive(ctx context.Context, p mix.Phase, probe bool) (lookups, fi
 		ad := &r.workload.Ads[n]
 		group.Go(func() error {
 			announced := time.Now()
-			err := r.publishers.announce(groupCtx, r.system.announce, publisher)
+			err := r.publishers.announce(groupCtx, r.system, publisher)
 			if err != nil || !probe || ad.Kind != mix.Content || ad.ChangedBy != 0 || publisher.Health != mix.Healthy {
 				return err
 			}
@@ -312,9 +341,13 @@ func (r *run) verify(ctx context.Context) error {
 	return nil
 }
 
-// finish lets the system idle, measures its memory and disk use, and stops it.
+// finish lets the system idle, measures its memory and disk use, and stops it. The live workload is too small for
+// these figures.
 func (r *run) finish(ctx context.Context) error {
 	defer r.stop()
+	if r.kind == "live" {
+		return nil
+	}
 	before, err := r.system.cpuSince(nil)
 	if err != nil {
 		return err
@@ -339,6 +372,9 @@ func (r *run) finish(ctx context.Context) error {
 		return err
 	}
 	r.column.set(restCPU, used.total().Seconds())
+	if r.kind == "mix" {
+		r.column.set(totalCPUWithRest, (r.phasesCPU + used.total()).Seconds())
+	}
 	r.column.set(peakMemory, float64(memory)/(1<<20))
 	r.column.set(diskPerEntry, float64(disk)/float64(r.workload.LiveEntries()))
 	r.column.set(indexPerEntry, float64(disk-logs)/float64(r.workload.LiveEntries()))

@@ -15,6 +15,7 @@ const (
 	anyPort    = "127.0.0.1:0"
 	poolFile   = "pool.txt"
 	secretFile = "index-secret"
+	rootsFile  = "roots.pem"
 )
 
 // system is a running set of daemons under test. The daemons have their default memory settings, and never freeze.
@@ -22,7 +23,7 @@ type system struct {
 	dir     string // holds the logs; the daemons' files are in the subdirectory "data"
 	daemons []*daemon
 
-	// The base URLs for announces, for lookups and for /providers.
+	// The base URLs for announces, for lookups and for /providers. The floor has only the first.
 	announce, find, providers string
 
 	// The remaining fields are set only for Signpost.
@@ -33,8 +34,15 @@ type system struct {
 
 func (s *system) data(name string) string { return filepath.Join(s.dir, "data", name) }
 
+func (s *system) isFloor() bool { return s.find == "" }
+
+// roots returns the file with the certificate authority of HTTPS publishers.
+func (s *system) roots() string { return filepath.Join(s.dir, rootsFile) }
+
 func (s *system) start(name, binary string, args ...string) (*daemon, error) {
-	d, err := startDaemon(name, command(s.data(name), binary, args...), filepath.Join(s.dir, name+".log"))
+	cmd := command(s.data(name), binary, args...)
+	cmd.Env = append(cmd.Env, "SSL_CERT_FILE="+s.roots())
+	d, err := startDaemon(name, cmd, filepath.Join(s.dir, name+".log"))
 	if err != nil {
 		return nil, err
 	}
@@ -100,14 +108,14 @@ func (s *system) startStandalone(ctx context.Context, binary string) error {
 }
 
 // startPool starts Signpost indexers, and an assigner with a journal.
-func (s *system) startPool(ctx context.Context, binary string, indexers int) error {
+func (s *system) startPool(ctx context.Context, binary string, indexers, replicas int) error {
 	for n := range indexers {
 		if _, err := s.startIndexer(ctx, fmt.Sprint("indexer", n+1), binary, "--assigned-only"); err != nil {
 			return err
 		}
 	}
 	ready, err := s.startSignpost(ctx, "assigner", binary, "assigner", "--pool", s.data(poolFile), "--journal", s.data("journal"),
-		"--listen", anyPort, "--listen-admin", anyPort, "--listen-p2p", "none")
+		"--replication", fmt.Sprint(replicas), "--listen", anyPort, "--listen-admin", anyPort, "--listen-p2p", "none")
 	s.announce = ready.HTTP
 	s.assigner = ready.HTTP
 	return err
@@ -129,6 +137,17 @@ func (s *system) startFrontend(ctx context.Context, binary string, flags []strin
 	s.find = ready.HTTP
 	s.providers = ready.HTTP
 	return err
+}
+
+// startFloor starts the floor, for publishers with the given URL scheme.
+func (s *system) startFloor(ctx context.Context, binary, scheme string) error {
+	ports, err := freePorts(1)
+	if err != nil {
+		return err
+	}
+	listen := fmt.Sprint("127.0.0.1:", ports[0])
+	s.announce = "http://" + listen
+	return s.startServer(ctx, s.announce, "floor", binary, "-listen", listen, "-log", s.data("floor.wal"), "-scheme", scheme)
 }
 
 // startReference starts storetheindex.
@@ -242,20 +261,4 @@ func (s *system) cpuSince(before cpuTimes) (cpuTimes, error) {
 		times[n] = used
 	}
 	return times, nil
-}
-
-// awaitIdle waits until the daemons have finished their background work, such as compactions.
-func (s *system) awaitIdle(ctx context.Context) error {
-	const window = time.Second
-	return poll(ctx, patience, "the daemons to become idle", func() (bool, error) {
-		before, err := s.cpuSince(nil)
-		if err != nil {
-			return false, err
-		}
-		if err := sleep(ctx, window); err != nil {
-			return false, err
-		}
-		used, err := s.cpuSince(before)
-		return used.total() < window/10, err
-	})
 }
