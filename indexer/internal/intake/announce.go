@@ -101,6 +101,10 @@ func (in *Receiver) usesAddrs(announced peer.AddrInfo) bool {
 // needsNoSync reports whether an announce requires no work. That is the case if the announced head has already been
 // processed in this publisher's chain, and no other ad is pending.
 func (in *Receiver) needsNoSync(publisher peer.ID, head cid.Cid) bool {
+	// Most heads are new. Unlike AdState, InChain caches that result for the sync that follows.
+	if known, err := in.cfg.Store.InChain(publisher, head); err != nil || !known {
+		return false
+	}
 	st, ok, err := in.cfg.Store.AdState(head)
 	if err != nil || !ok || st.Publisher != publisher || st.Verdict == store.Pending {
 		return false

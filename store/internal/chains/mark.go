@@ -60,6 +60,14 @@ func Done(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) (before bool, 
 	if ad.Pos <= t.Progress(pub).Mark.Pos {
 		return true, nil
 	}
+	// Delete the ad's pending row first. If no other ad is pending, the steps below then need no range scans.
+	pending, err := getAdRow(t, rows.PrefixPending, pub, ad.Pos)
+	if err == nil && pending.Ad.Defined() && pending.Ad.Equals(ad.Ad) {
+		err = deleteExistingRow(t, rows.PrefixPending, pub, ad.Pos)
+	}
+	if err != nil {
+		return false, err
+	}
 	next, err := isNext(t, pub, ad)
 	if err != nil {
 		return false, err
@@ -70,11 +78,7 @@ func Done(t *state.Tx, pub peer.ID, ad rows.AdRef, now time.Time) (before bool, 
 	if before, err = hasRow(t, rows.PrefixAbove, pub, ad.Pos); err != nil {
 		return false, err
 	}
-	pending, err := getAdRow(t, rows.PrefixPending, pub, ad.Pos)
-	if err == nil && pending.Ad.Defined() && pending.Ad.Equals(ad.Ad) {
-		err = deleteExistingRow(t, rows.PrefixPending, pub, ad.Pos)
-	}
-	return before, errors.Join(err, setRow(t, rows.PrefixAbove, pub, ad.Pos, before, &rows.PendingAd{AdRef: ad}))
+	return before, setRow(t, rows.PrefixAbove, pub, ad.Pos, before, &rows.PendingAd{AdRef: ad})
 }
 
 // moveMark sets the progress mark to the given ad, and advances the mark over the completed ads that follow. It then

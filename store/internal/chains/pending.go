@@ -106,6 +106,9 @@ func (c *Store) AgainBacklog(publisher peer.ID, after rows.Position, limit int) 
 }
 
 func (c *Store) backlog(prefix byte, publisher peer.ID, after rows.Position, limit int) (ads []rows.PendingAd, err error) {
+	if w, ok := c.cachedProgress(publisher); ok && *w.Count(prefix) == 0 {
+		return nil, nil
+	}
 	err = c.s.ReadSnapshot("list the unapplied ads of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher) // the in-memory copy may be older than the snapshot
 		if prefix == rows.PrefixPending {

@@ -48,12 +48,29 @@ func (c *Store) DurableProgress(publisher peer.ID) Progress {
 
 // ProgressSummary implements store.Store.ProgressSummary.
 func (c *Store) ProgressSummary(publisher peer.ID) Progress {
+	if w, ok := c.cachedProgress(publisher); ok && w.Scans == 0 {
+		return summaryOf(w)
+	}
 	return c.progress(publisher, c.readCommitted, readSummary)
 }
 
 // DurableProgressSummary implements store.Store.DurableProgressSummary.
 func (c *Store) DurableProgressSummary(publisher peer.ID) Progress {
 	return c.progress(publisher, c.readDurable, readSummary)
+}
+
+// cachedProgress returns the in-memory copy of a publisher's progress. Its counters show that most publishers have no rows
+// above the progress mark, which saves the caller a snapshot. ok is false if the store is not open, or if a commit is in
+// progress, because the copy may then be older than what other methods have already read from the rows.
+func (c *Store) cachedProgress(publisher peer.ID) (w rows.Progress, ok bool) {
+	if c.s.Enter() != nil {
+		return w, false
+	}
+	defer c.s.Exit()
+	if c.s.Changes.Load()%2 != 0 {
+		return w, false
+	}
+	return c.s.Known(publisher).Progress, true
 }
 
 // rowView calls fn with a consistent view of the rows.
@@ -92,9 +109,14 @@ func readSummary(r engine.Reader, pub peer.ID) (Progress, error) {
 	if err != nil {
 		return Progress{}, err
 	}
-	p := Progress{Mark: w.Mark, MarkTime: w.MarkTime, AppliedCount: int(w.Above), Pending: int(w.Pending)}
+	p := summaryOf(w)
 	p.Scans, err = ListScans(r, pub, w)
 	return p, err
+}
+
+// summaryOf returns a Progress without its lists. Like a stored time, its MarkTime has no monotonic clock reading.
+func summaryOf(w rows.Progress) Progress {
+	return Progress{Mark: w.Mark, MarkTime: w.MarkTime.Round(0), AppliedCount: int(w.Above), Pending: int(w.Pending)}
 }
 
 func readProgress(r engine.Reader, pub peer.ID) (Progress, error) {
@@ -124,11 +146,10 @@ func (c *Store) Publishers() (ids []peer.ID) {
 
 // Newest implements store.Store.Newest.
 func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error) {
+	if w, ok := c.cachedProgress(publisher); ok && w.Above == 0 && w.Pending == 0 {
+		return w.Mark, w.Mark.Ad.Defined(), nil
+	}
 	err = c.s.ReadSnapshot("find newest ad of", publisher, func(r engine.Reader) error {
-		if w := &c.s.Known(publisher).Progress; w.Above == 0 && w.Pending == 0 { // fast path for most publishers
-			newest = w.Mark
-			return nil
-		}
 		w, _, err := engine.Get[rows.Progress](r, publisher)
 		newest = w.Mark
 		for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
@@ -164,6 +185,9 @@ func newestAd(r engine.Reader, prefix byte, pub peer.ID, afterPos rows.Position)
 
 // Top implements store.Store.Top.
 func (c *Store) Top(publisher peer.ID) (top rows.Position, err error) {
+	if w, ok := c.cachedProgress(publisher); ok && w.Above+w.Pending+w.Again+w.Scans == 0 {
+		return max(w.Mark.Pos, w.Epoch), nil
+	}
 	err = c.s.ReadSnapshot("find highest position of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher) // the in-memory copy may be older than the snapshot
 		if err == nil {

@@ -156,7 +156,9 @@ func TestChainsAreReadFromRowsOfOneMoment(t *testing.T) {
 		inMemory := s.Known("pub")
 		after := *inMemory
 		*inMemory = *before
+		s.Changes.Add(1) // the counter is odd during a commit
 		look()
+		s.Changes.Add(1)
 		*inMemory = after
 	}
 	storetest.Must(t, chains.On(s).AddPending("pub", []rows.AdRef{ad.AdRef}))

@@ -115,6 +115,9 @@ func recheckMove(t *state.Tx, pub peer.ID) {
 
 // Scans implements store.Store.Scans.
 func (c *Store) Scans(publisher peer.ID) (scans []rows.Scan, err error) {
+	if w, ok := c.cachedProgress(publisher); ok && w.Scans == 0 {
+		return nil, nil
+	}
 	err = c.s.ReadSnapshot("list scans of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher)
 		if err == nil {

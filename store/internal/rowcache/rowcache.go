@@ -27,7 +27,10 @@ import (
 )
 
 // prefixes lists the kinds of row that are cached: those that applying an advertisement reads repeatedly.
-var prefixes = []byte{rows.PrefixLedger, rows.PrefixPending, rows.PrefixAbove, rows.PrefixContext, rows.PrefixRecord, rows.PrefixProvider}
+var prefixes = []byte{
+	rows.PrefixAnnounced, rows.PrefixState, rows.PrefixLedger, rows.PrefixPending, rows.PrefixAbove,
+	rows.PrefixContext, rows.PrefixRecord, rows.PrefixProvider,
+}
 
 func isCached(key []byte) bool { return len(key) > 0 && bytes.IndexByte(prefixes, key[0]) >= 0 }
 
