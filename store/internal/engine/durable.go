@@ -97,30 +97,36 @@ func (y *syncer) reset(quit <-chan struct{}) (lost Seq) {
 // those commits stopped waiting long ago. The caller must hold y.mu.
 func (y *syncer) wasLost(seq Seq) bool { return y.lost.from < seq && seq <= y.lost.to }
 
-// minSyncInterval is the minimum interval between syncs triggered by SyncShortly.
+// minSyncInterval is how long SyncShortly waits after the syncer's previous sync. If announces arrive more often than
+// that, their syncs make the other commits durable too, and SyncShortly costs nothing.
 const minSyncInterval = 50 * time.Millisecond
 
 func (y *syncer) run() {
 	tick := time.Tick(y.s.Config.SyncEvery)
 	hasten, rested := y.syncShortly, (<-chan time.Time)(nil)
 	for {
+		runTasks := false
 		select {
 		case <-y.quit:
 			return
 		case <-tick:
+			runTasks = true
 		case <-y.syncNow:
+			runTasks = y.unsynced.Load() >= y.s.Config.SyncBytes
 		case <-hasten:
-			hasten, rested = nil, time.After(minSyncInterval)
 		case <-rested:
 			hasten = y.syncShortly
 			continue
 		}
 		_ = y.s.Space.Admit(0) // detect freed disk space even when no Put is running
 		if y.unsynced.Load() > 0 {
+			hasten, rested = nil, time.After(minSyncInterval)
 			_ = y.Sync() // the error can be ignored, because Disk has already logged the failure
 		}
-		for _, t := range y.s.tasks {
-			t.Soon()
+		if runTasks {
+			for _, t := range y.s.tasks {
+				t.Soon()
+			}
 		}
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// Task is a background job that the engine runs while the store is open. It runs each time the goroutine that syncs the
-// log wakes up, and when the Soon method is called. After an error, it does not run again for taskRetry.
+// Task is a background job that the engine runs while the store is open. It runs after every SyncEvery interval or
+// SyncBytes of writes, and when the Soon method is called. After an error, it does not run again for taskRetry.
 type Task struct {
 	wake    chan struct{}
 	run     func(context.Context) error
@@ -22,7 +22,7 @@ func NewTask(failure string, run func(context.Context) error) *Task {
 	return &Task{wake: make(chan struct{}, 1), run: run, failure: failure}
 }
 
-// Soon wakes the task without waiting for the next sync.
+// Soon wakes the task without waiting for its next turn.
 func (t *Task) Soon() { wait.Wake(t.wake) }
 
 // runTask runs a task each time it is woken, until ctx is done.
