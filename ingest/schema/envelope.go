@@ -59,8 +59,17 @@ var (
 	ed25519Options  = &ed25519.Options{Verify: ed25519.VerifyOptionsStdLib}
 )
 
-// openEnvelope is equivalent to record.ConsumeTypedEnvelope, but verifies Ed25519 signatures faster. Signature
-// verification is the largest cost of processing a small advertisement.
+// verifySignature is equivalent to key.Verify, but faster for Ed25519 keys. Signature verification is the largest cost of
+// processing a small advertisement.
+func verifySignature(key crypto.PubKey, data, signature []byte) (bool, error) {
+	if key.Type() != crypto.Ed25519 {
+		return key.Verify(data, signature)
+	}
+	raw, err := key.Raw()
+	return err == nil && ed25519Verifier.VerifyWithOptions(raw, data, signature, ed25519Options), err
+}
+
+// openEnvelope is equivalent to record.ConsumeTypedEnvelope, but uses verifySignature.
 func openEnvelope(sealed []byte) (key crypto.PubKey, payload []byte, err error) {
 	var e pb.Envelope
 	if err := proto.Unmarshal(sealed, &e); err != nil {
@@ -73,10 +82,8 @@ func openEnvelope(sealed []byte) (key crypto.PubKey, payload []byte, err error) 
 	for _, field := range [][]byte{[]byte(envelopeDomain), e.PayloadType, e.Payload} {
 		signed = append(binary.AppendUvarint(signed, uint64(len(field))), field...)
 	}
-	var valid bool
-	if key.Type() == crypto.Ed25519 {
-		valid = ed25519Verifier.VerifyWithOptions(e.PublicKey.Data, signed, e.Signature, ed25519Options)
-	} else if valid, err = key.Verify(signed, e.Signature); err != nil {
+	valid, err := verifySignature(key, signed, e.Signature)
+	if err != nil {
 		return nil, nil, err
 	}
 	if !valid {
