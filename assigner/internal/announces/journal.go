@@ -22,6 +22,9 @@ const (
 	// flushInterval is the maximum delay before the journal writes a record that no HTTP request is waiting for. It is
 	// also the retry interval after a failed write.
 	flushInterval = time.Second
+	// syncAfter is how long an HTTP request waits for an owner to accept its announce before it asks the journal for a sync.
+	// An owner syncs the announce to its own disk, so a healthy pool needs only one sync of the journal per flushInterval.
+	syncAfter = 10 * time.Millisecond
 
 	journalFile = "announces.journal"
 )
@@ -173,7 +176,9 @@ func (t *Table) write(e *entry) {
 	if t.journal != nil {
 		setSequence(e.record, e.seq, e.partition == &t.unassigned)
 		t.addRecord(recordPut, e.record)
-		wait.Wake(t.journal.wake)
+		if !e.Direct || e.partition == &t.unassigned { // otherwise see syncAfter
+			wait.Wake(t.journal.wake)
+		}
 	}
 }
 

@@ -419,6 +419,37 @@ func TestAFloodSharesTheJournalsSyncs(t *testing.T) {
 	})
 }
 
+// TestJournalIsSyncedForAnAnnounceOnlyIfNoOwnerAcceptsIt checks that a healthy pool does not sync each announce twice, and
+// that a sender barely notices a failed owner.
+func TestJournalIsSyncedForAnAnnounceOnlyIfNoOwnerAcceptsIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var syncs atomic.Int64
+		c := newTableCase(t, JournalConfig{Dir: t.TempDir(), Sync: func(*os.File) error { syncs.Add(1); return nil }})
+		defer c.run()()
+		accept := func(word string) {
+			t.Helper()
+			if err := c.Accept(t.Context(), announcetest.Of(announcetest.Publisher(1), word)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		syncs.Store(0)
+		for i := range 20 {
+			accept(fmt.Sprint("head ", i))
+			time.Sleep(20 * time.Millisecond)
+		}
+		if n := syncs.Load(); n > 0 {
+			t.Errorf("got %d syncs while the owner accepted every announce, want 0", n)
+		}
+
+		c.pool.set(errors.New("connection refused"))
+		start := time.Now()
+		accept("undelivered")
+		if n, took := syncs.Load(), time.Since(start); n != 1 || took > 20*time.Millisecond {
+			t.Errorf("without an owner, the announce was acknowledged after %d syncs and %v, want 1 and at most 20 ms", n, took)
+		}
+	})
+}
+
 func FuzzJournal(f *testing.F) {
 	s := salt{1, 2, 3, 4, 5, 6, 7, 8}
 	id := peer.ID("publisher")

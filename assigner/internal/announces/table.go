@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 const (
@@ -258,6 +259,10 @@ func (t *Table) setDelivered(publisher peer.ID, seq uint64) {
 // awaitStored waits until an owner or the journal has stored the publisher's announce with sequence number seq, or a
 // newer one. It returns [ErrNotTaken] if ctx is done first.
 func (t *Table) awaitStored(ctx context.Context, publisher peer.ID, seq uint64) error {
+	if t.journal != nil {
+		hasten := time.AfterFunc(syncAfter, func() { wait.Wake(t.journal.wake) })
+		defer hasten.Stop()
+	}
 	for {
 		t.mu.Lock()
 		e := t.by[publisher]
