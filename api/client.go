@@ -15,6 +15,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/internal/deadconn"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
+	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/internal/userinput"
@@ -45,7 +46,7 @@ func init() {
 		if network != nil {
 			t.DialContext = network.SimulatedDialer(dialTimeout)
 		}
-		t.DialContext = deadconn.Probe(t.DialContext)
+		t.DialContext = fastpath.RawDial(deadconn.Probe(t.DialContext))
 		t.DialTLSContext = deadconn.Probe(t.DialTLSContext)
 		return clientWith(t)
 	}

@@ -31,6 +31,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/certexpiry"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
+	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/service/follow"
@@ -343,7 +344,7 @@ func (a *Assigner) Run(ctx context.Context) error {
 	}
 	start("announces", a.announces.Run)
 	start("serve", func(ctx context.Context) error {
-		return api.ServeDraining(ctx, a.cfg.Draining, a.cfg.Listener, a.handler(), a.cfg.Logger)
+		return api.ServeDraining(ctx, a.cfg.Draining, fastpath.RawListener(a.cfg.Listener), a.handler(), a.cfg.Logger)
 	})
 	start("follow", a.follower.Run)
 	start("health", a.board.Run)

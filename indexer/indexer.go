@@ -309,7 +309,9 @@ func (ix *Indexer) Run(ctx context.Context) error {
 			return api.ServeDraining(ctx, ix.cfg.Draining, ix.cfg.Find, fastpath.Handler{Handler: ix.findHandler(ctx)}, ix.log)
 		})
 	}
-	serve(ix.cfg.Ingest, ix.ingestHandler())
+	if ix.cfg.Ingest != nil {
+		serve(fastpath.RawListener(ix.cfg.Ingest), ix.ingestHandler())
+	}
 	status := ix.syncStatus()
 	serve(ix.cfg.Admin, api.Below("/sync/", status, ix.meter.Handler(admin.NewHandler(ix.Admin(), admin.HandlerConfig{
 		Token: ix.cfg.Access.Token, Callers: ix.cfg.Access.Callers, Insecure: ix.cfg.Access.Insecure, Audit: ix.cfg.Access.Audit,

@@ -1,7 +1,7 @@
 // Package fastpath serves simple HTTP lookups without net/http's server. For a typical lookup, net/http costs more than
 // the handler does, because of its general parser, its buffers, and the goroutine that detects client disconnects.
 //
-// Only lookup listeners use the package: the public listener of a frontend, and the find listener of an indexer. They
+// Only lookup listeners use the fast path: the public listener of a frontend, and the find listener of an indexer. They
 // opt in by passing a [Handler] to api.ServeDraining. All other listeners are served by net/http alone.
 //
 // # Design
@@ -54,7 +54,8 @@
 // for blocked calls. A daemon that serves a few lookups at a time goes idle thousands of times per second, and these
 // wakeups can consume a quarter of its CPU time. [RawConn] therefore reads and writes non-blocking sockets with raw
 // system calls, which bypass the Go scheduler. A Listener applies RawConn to all of its TCP connections, and package
-// find applies it to the client side of a multiplexed lookup connection.
+// find applies it to the client side of a multiplexed lookup connection. A trickle of announces has the same problem, so
+// [RawListener] and [RawDial] apply it to the connections of announces, of publishers, and between the members of a pool.
 //
 // Raw system calls are used only on Linux. They are also disabled under the race detector, which relies on ordinary
 // calls to see that a read happens after a write.

@@ -70,6 +70,9 @@ func (d *direction) transfer(with func(func(uintptr) bool) error, b []byte) int 
 	return d.n
 }
 
+// NetConn returns the wrapped connection, like the method of tls.Conn.
+func (c *rawConn) NetConn() net.Conn { return c.Conn }
+
 func (c *rawConn) Read(b []byte) (int, error) {
 	c.in.mu.Lock()
 	defer c.in.mu.Unlock()

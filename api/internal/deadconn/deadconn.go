@@ -9,7 +9,6 @@ package deadconn
 
 import (
 	"context"
-	"crypto/tls"
 	"net"
 	"time"
 )
@@ -55,8 +54,8 @@ func AllowBackpressure(conn net.Conn) {
 
 // tcpOf returns the TCP connection that carries conn, or nil if there is none.
 func tcpOf(conn net.Conn) *net.TCPConn {
-	if secure, ok := conn.(*tls.Conn); ok {
-		conn = secure.NetConn()
+	if wrapper, ok := conn.(interface{ NetConn() net.Conn }); ok { // TLS, or fastpath.RawConn
+		return tcpOf(wrapper.NetConn())
 	}
 	tcp, _ := conn.(*net.TCPConn)
 	return tcp

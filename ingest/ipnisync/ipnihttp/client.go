@@ -13,6 +13,7 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/memo"
 )
 
@@ -106,9 +107,10 @@ func guarded(allowPrivate bool, roots func() *x509.CertPool) *http.Client {
 	if !allowPrivate {
 		dialer.ControlContext = refusePrivate
 	}
+	dial := fastpath.RawDial(dialer.DialContext)
 	return &http.Client{CheckRedirect: boundRedirects, Transport: &http.Transport{
-		DialContext:            dialer.DialContext,
-		DialTLSContext:         dialTLS(dialer, roots),
+		DialContext:            dial,
+		DialTLSContext:         dialTLS(dial, roots),
 		ForceAttemptHTTP2:      true,
 		TLSHandshakeTimeout:    connectTimeout,
 		IdleConnTimeout:        idleTimeout,
@@ -126,16 +128,28 @@ func guarded(allowPrivate bool, roots func() *x509.CertPool) *http.Client {
 
 // dialTLS returns a TLS dial function that trusts the certificate authorities from rootCAs. If rootCAs is nil, dialTLS
 // returns nil, which selects the default behavior of net/http.
-func dialTLS(dialer *net.Dialer, rootCAs func() *x509.CertPool) func(ctx context.Context, network, addr string) (net.Conn, error) {
+func dialTLS(dial fastpath.DialFunc, rootCAs func() *x509.CertPool) fastpath.DialFunc {
 	if rootCAs == nil {
 		return nil
 	}
-	both := *dialer
-	both.Timeout *= 2 // the timeout also covers the TLS handshake
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		d := tls.Dialer{NetDialer: &both,
-			Config: &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: rootCAs(), NextProtos: []string{"h2", "http/1.1"}}}
-		return d.DialContext(ctx, network, addr)
+		host, _, err := net.SplitHostPort(addr)
+		if err != nil {
+			return nil, err
+		}
+		ctx, cancel := context.WithTimeout(ctx, 2*connectTimeout) // for the connection and the handshake
+		defer cancel()
+		conn, err := dial(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		cfg := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12, RootCAs: rootCAs(), NextProtos: []string{"h2", "http/1.1"}}
+		secure := tls.Client(conn, cfg)
+		if err := secure.HandshakeContext(ctx); err != nil {
+			_ = conn.Close()
+			return nil, err
+		}
+		return secure, nil
 	}
 }
 
