@@ -24,6 +24,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/httpath"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -74,51 +75,88 @@ func (s *session) fetchHead(ctx context.Context, stored, announced []multiaddr.M
 	if len(addrs) == 0 {
 		return headResult{err: ErrUnknownPublisher}
 	}
-	preferred := len(stored)
-	if s.st.addrs.unreachable {
-		preferred = 0
+	race := &headRace{s: s, addrs: addrs, stored: len(stored), arrived: make(chan *headResult, maxAskedAddrs)}
+	if !s.st.addrs.unreachable {
+		race.preferred = len(stored)
 	}
-	var requests sync.WaitGroup
-	defer requests.Wait()
+	defer race.requests.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	var asked []multiaddr.Multiaddr
-	var results []*headResult // parallel to asked; nil while the request is in flight
-	arrived := make(chan headResult, maxAskedAddrs)
-	ask := func(addrs []multiaddr.Multiaddr) {
-		for _, addr := range addrs {
-			if len(asked) < maxAskedAddrs && !multiaddr.Contains(asked, addr) {
-				asked = append(asked, addr)
-				results = append(results, nil)
-				requests.Go(func() { arrived <- s.fetchHeadAt(ctx, addr) })
-			}
-		}
+	// The first address nearly always responds in time, so this goroutine makes that request. Another goroutine takes over
+	// the race only if the request is slow.
+	race.add(addrs[0])
+	var result headResult
+	join := wait.Later(hedgeDelay, func() {
+		defer cancel()
+		race.hedge(ctx)
+		result = race.run(ctx)
+	})
+	race.arrived <- new(s.fetchHeadAt(ctx, addrs[0]))
+	if !join() {
+		result = race.run(ctx)
 	}
-	ask(addrs[:1])
+	return result
+}
+
+// headRace holds the concurrent head requests of one call of session.fetchHead.
+type headRace struct {
+	s         *session
+	addrs     []multiaddr.Multiaddr // the stored addresses, followed by the announced ones
+	stored    int                   // number of stored addresses
+	preferred int                   // number of addresses that take precedence over the others
+
+	asked    []multiaddr.Multiaddr
+	results  []*headResult // parallel to asked; nil while the request is in flight
+	arrived  chan *headResult
+	requests sync.WaitGroup
+}
+
+// run waits for the results of the requests, and makes further requests as necessary.
+func (h *headRace) run(ctx context.Context) headResult {
 	hedge := time.NewTicker(hedgeDelay)
 	defer hedge.Stop()
 	for {
 		select {
-		case r := <-arrived:
-			results[slices.IndexFunc(asked, r.addr.Equal)] = &r
+		case r := <-h.arrived:
+			h.results[slices.IndexFunc(h.asked, r.addr.Equal)] = r
 		case <-hedge.C:
-			ask(addrs)
-			// Also try the addresses that were announced in the meantime, so that a hanging old address cannot delay
-			// the switch to a new one. Skip this for an unverified publisher, which has no stored address. Its
-			// addresses must first pass the rate limits in worker.admit.
-			if len(stored) > 0 {
-				ask(s.dialable(s.w.waitingAddrs()))
-			}
+			h.hedge(ctx)
 		}
-		if r := firstSuccess(results, preferred); r != nil {
+		if r := firstSuccess(h.results, h.preferred); r != nil {
 			return *r
 		}
-		ask(addrs)
-		if !slices.Contains(results, nil) {
-			return joinFailures(slices.Concat(results[len(stored):], results[:len(stored)]))
+		h.ask(ctx, h.addrs)
+		if !slices.Contains(h.results, nil) {
+			return joinFailures(slices.Concat(h.results[h.stored:], h.results[:h.stored]))
 		}
 	}
+}
+
+// hedge asks the remaining addresses. It also tries the addresses that were announced in the meantime, so that a hanging
+// old address cannot delay the switch to a new one. It skips those for an unverified publisher, which has no stored
+// address, because they must first pass the rate limits in worker.admit.
+func (h *headRace) hedge(ctx context.Context) {
+	h.ask(ctx, h.addrs)
+	if h.stored > 0 {
+		h.ask(ctx, h.s.dialable(h.s.w.waitingAddrs()))
+	}
+}
+
+// ask starts a request to each address that has not been asked yet.
+func (h *headRace) ask(ctx context.Context, addrs []multiaddr.Multiaddr) {
+	for _, addr := range addrs {
+		if len(h.asked) < maxAskedAddrs && !multiaddr.Contains(h.asked, addr) {
+			h.add(addr)
+			h.requests.Go(func() { h.arrived <- new(h.s.fetchHeadAt(ctx, addr)) })
+		}
+	}
+}
+
+// add records that a request to addr is in flight.
+func (h *headRace) add(addr multiaddr.Multiaddr) {
+	h.asked = append(h.asked, addr)
+	h.results = append(h.results, nil)
 }
 
 // firstSuccess returns the first result without an error, or nil if there is none. A nil element is a request that is
@@ -199,8 +237,14 @@ func (s *session) dialStored() *source {
 	return &source{pub}
 }
 
+// storedAddrs returns the publisher's stored addresses. It parses them again only if they have changed.
 func (s *session) storedAddrs() []multiaddr.Multiaddr {
-	return mergeAddrs(nil, httpath.Parse(s.i.cfg.Store.PublisherAddrs(s.publisher)))
+	a := &s.st.addrs
+	if texts := s.i.cfg.Store.PublisherAddrs(s.publisher); !slices.Equal(texts, a.storedTexts) {
+		a.storedTexts = texts
+		a.stored = mergeAddrs(nil, httpath.Parse(texts))
+	}
+	return slices.Clone(a.stored)
 }
 
 func (s *session) setAddrs(addrs []multiaddr.Multiaddr) error {
@@ -249,6 +293,9 @@ func mergeAddrs(first, then []multiaddr.Multiaddr) []multiaddr.Multiaddr {
 // goroutine (the scanner) uses it.
 type addrState struct {
 	unreachable bool // the last head request failed at all addresses
+
+	stored      []multiaddr.Multiaddr // the parsed form of storedTexts; see session.storedAddrs
+	storedTexts []string
 
 	replaced   multiaddr.Multiaddr // the primary address that failed; may be nil
 	replacedAt time.Time

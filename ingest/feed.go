@@ -112,6 +112,13 @@ func newFeed(read func(bool, store.Position, int) ([]store.PendingAd, error), sl
 	}
 }
 
+// noteEmptyBacklog tells a new feed that no ads are waiting on disk, so that no lane has to start only to find that out.
+func (f *feed) noteEmptyBacklog() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.pass.ended = true
+}
+
 // beginWrite tells the feed that a walk is about to write ads to disk. The walk will then queue those ads with
 // feed.push, or apply them itself. Backlog reads are suspended until feed.push is called, so that the ads are not
 // handed out twice.
@@ -184,7 +191,9 @@ func (f *feed) noteOnDisk(again ...store.AdRef) {
 func (f *feed) skipBackoff() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.missed, f.hurried = true, true
+	if f.missed || !f.pass.ended || len(f.pass.page) > 0 || !f.pass.next.IsZero() { // otherwise no ad is delayed
+		f.missed, f.hurried = true, true
+	}
 	for _, b := range f.busy {
 		b.noted = true // the attempt in progress may have started before the publisher fixed the problem
 	}
@@ -239,11 +248,15 @@ func (f *feed) next(maxBatch int) (jobs []job, wait <-chan struct{}) {
 	return nil, nil
 }
 
-// hasWork reports whether the feed may have more ads to hand out immediately.
-func (f *feed) hasWork() bool {
+// needsLane reports whether the feed may have work for one more lane, in addition to the given number of running ones.
+func (f *feed) needsLane(running int) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.state != feedClosed && (len(f.fresh) > 0 || len(f.pass.page) > 0 || !f.pass.ended)
+	waiting := len(f.fresh) + len(f.pass.page)
+	if f.missed {
+		waiting++ // one lane must read the backlog again
+	}
+	return f.state != feedClosed && (!f.pass.ended || waiting > 0 && running < len(f.busy)+waiting)
 }
 
 // hasMany reports whether the in-memory queue is at least a quarter full.

@@ -36,6 +36,7 @@ const (
 
 // run applies ads until none remain, or until the session needs to reduce its concurrency.
 func (l *lane) run(ctx context.Context) {
+	growStack()
 	defer l.releaseCPU()
 	left := true
 	for n := l.nextBatchSize(left); n > 0; n = l.nextBatchSize(left && ctx.Err() == nil) {

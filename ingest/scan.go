@@ -120,6 +120,9 @@ func (s *session) loadStopAds() ([]store.Scan, error) {
 
 // dueWalks returns the unfinished walks that can resume now, newest first.
 func (s *session) dueWalks() ([]store.Scan, error) {
+	if scans, err := s.i.cfg.Store.Scans(s.publisher); err != nil || len(scans) == 0 {
+		return nil, err
+	}
 	scans, err := s.loadStopAds()
 	now := time.Now()
 	return slices.DeleteFunc(scans, func(sc store.Scan) bool { return sc.Trouble.Next.After(now) && sc.Pos >= s.skipBackoffBelow }), err

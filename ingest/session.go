@@ -188,6 +188,9 @@ func (s *session) run(ctx context.Context) (out outcome) {
 		s.pub.Store(stored)
 	}
 	s.prefetcher = newPrefetcher(ctx, s)
+	if !s.anythingLeft() {
+		s.feed.noteEmptyBacklog()
+	}
 	// If a sync request is due, fetch the head before applying any ads. Otherwise fetches from an outdated address
 	// could fail and end the session before the new address is found.
 	if !s.w.requestIsDue() {
@@ -286,7 +289,7 @@ func (s *session) addLanes(ctx context.Context) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for s.lanes < s.laneLimit() && s.feed.hasWork() && ctx.Err() == nil {
+	for s.lanes < s.laneLimit() && s.feed.needsLane(s.lanes) && ctx.Err() == nil {
 		extra := s.lanes > 0
 		if extra && !s.i.lanes.TryAcquire(1) {
 			return // the limit across all publishers is reached

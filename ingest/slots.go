@@ -241,9 +241,8 @@ func (s *slot) release() {
 // The caller must call cleanup when the session ends.
 func (s *slot) supervise(ctx context.Context) (_ context.Context, cleanup func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	var supervisor sync.WaitGroup
-	supervisor.Go(func() {
-		grace := s.s.slice / 5
+	grace := s.s.slice / 5
+	join := wait.Later(grace, func() {
 		for !s.expired() {
 			if !wait.For(ctx, grace) {
 				return
@@ -262,7 +261,7 @@ func (s *slot) supervise(ctx context.Context) (_ context.Context, cleanup func()
 	})
 	return ctx, func() {
 		cancel(nil)
-		supervisor.Wait()
+		join()
 		s.release()
 	}
 }

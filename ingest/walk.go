@@ -215,8 +215,11 @@ func (w *walk) flush(ctx context.Context, walkComplete bool) error {
 	s.feed.beginWrite()
 	err := w.record(jobs, walkComplete)
 	if err == nil {
+		found := len(jobs)
 		jobs, err = w.applyRemovals(ctx, jobs)
-		s.i.flush()
+		if !walkComplete || w.streams || len(jobs) < found { // a short walk is cheap to repeat, and its lanes flush anyway
+			s.i.flush()
+		}
 	}
 	if err != nil {
 		s.feed.push(nil, false)

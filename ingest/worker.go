@@ -320,6 +320,7 @@ func (w *worker) work() {
 	if err != nil {
 		return
 	}
+	growStack()
 	ctx, leave := slot.supervise(w.ctx)
 	defer leave()
 	ctx, interrupt := context.WithCancelCause(ctx)

@@ -23,6 +23,25 @@ func Or(ctx context.Context, d time.Duration, early <-chan struct{}) bool {
 	return ctx.Err() == nil
 }
 
+// Later calls f in a new goroutine after the duration d. The caller must call join once. If f has not started yet, join
+// cancels it and returns false. Otherwise join waits for f to return.
+//
+// Unlike a goroutine that sleeps first, Later costs only a timer if f is canceled.
+func Later(d time.Duration, f func()) (join func() (ran bool)) {
+	done := make(chan struct{})
+	timer := time.AfterFunc(d, func() {
+		defer close(done)
+		f()
+	})
+	return func() bool {
+		if timer.Stop() {
+			return false
+		}
+		<-done
+		return true
+	}
+}
+
 // Wake sends a signal on a buffered channel without blocking. If the channel is full, a signal is already pending.
 func Wake(c chan<- struct{}) {
 	select {

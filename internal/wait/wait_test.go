@@ -53,3 +53,20 @@ func TestBackoffDoublesUpToItsLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestLaterRunsOnlyIfNotJoinedInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, joinAfter := range []time.Duration{time.Second, 3 * time.Second} {
+			finished := false
+			join := Later(2*time.Second, func() {
+				time.Sleep(time.Minute)
+				finished = true
+			})
+			time.Sleep(joinAfter)
+			want := joinAfter > 2*time.Second
+			if ran := join(); ran != want || finished != want {
+				t.Errorf("joined after %v: got ran %t and finished %t, want %t", joinAfter, ran, finished, want)
+			}
+		}
+	})
+}
