@@ -259,6 +259,8 @@ type Coverage struct {
 	Damaged bool `json:",omitzero"`
 	// Zone is the same as in NodeStatus.
 	Zone string `json:",omitempty"`
+	// Releasing is true if the indexer may delete content that this report lists. Frontends then query all replicas.
+	Releasing bool `json:",omitzero"`
 	// Rules identifies the settings that decide which results the indexer returns: its policy, its denylist, and whether it
 	// returns private addresses. Frontends divide lookups among replicas only if all indexers report the same value.
 	Rules string `json:",omitempty"`
@@ -345,6 +347,9 @@ type RoleKeeper interface {
 	// of each chain. The work runs in the background.
 	Backfill(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
 	// Release tells the indexer to give up its role for the publishers and to remove their content.
+	//
+	// In a replicated pool, Release first waits for up to 6 seconds, until frontends have seen Coverage.Releasing. An empty batch
+	// only sets that field, so that a call within the next 15 seconds waits for less.
 	Release(ctx context.Context, publishers []peer.ID) ([]Outcome, error)
 	// Coverage returns the parts of publishers' chains that the indexer stores, in either role.
 	Coverage(ctx context.Context) (Coverage, error)

@@ -49,6 +49,8 @@ type coverage struct {
 	unwritable, silent []string
 	// stale lists the backends that may return removed content, including the unwritable ones; see stale.go.
 	stale []string
+	// disturbed is when a backend was last away or left the pool.
+	disturbed time.Time
 	// reserves is the result of findReserves. It is nil if there are none, or if they are not computed yet.
 	reserves atomic.Pointer[[]reserve]
 	routes   atomic.Pointer[routes] // caches the result of currentRoutes
@@ -108,6 +110,10 @@ func newCoverage(all []Holdings, before *coverage, now time.Time) *coverage {
 			return earlier.Backend == h.Backend && earlier.process == h.process
 		})
 		c.addBackend(*h, now)
+	}
+	c.disturbed = before.disturbed
+	if len(c.reports) != len(before.reports) || slices.ContainsFunc(c.reports, func(h Holdings) bool { return h.wasAway }) {
+		c.disturbed = now
 	}
 	changed := changedShards(before.reports, c.reports)
 	for n, shard := range before.shards {

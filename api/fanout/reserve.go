@@ -15,9 +15,12 @@ import (
 // failure would not make the answer incomplete (see coverage.go). Replicas thereby add lookup capacity, and a frontend can stay
 // within its zone. The lookup queries the reserve after all if another backend fails or is slow.
 //
-// Leaving out a reserve uses up the failures that the pool tolerates. There are therefore no reserves while any backend is
-// unresponsive, stale or damaged. There are none either while the backends' policies or denylists differ, because each backend
-// must then be able to deny a key.
+// Leaving out a reserve uses up the failures that the pool tolerates. There are therefore no reserves in these cases:
+//
+//   - A backend is unresponsive, stale or damaged, or is about to delete content.
+//   - A backend has recently restarted or left. It may have lost content that the pool has confirmed, and that the reports of the
+//     remaining replicas do not list yet.
+//   - The backends' policies or denylists differ. Each backend must then be able to deny a key.
 
 const (
 	// A lookup queries its reserve when it has waited for hedgeFactor times the median latency, and at least for minHedgeDelay.
@@ -36,7 +39,7 @@ type reserve []string
 // With N replicas, a reserve consists of up to N-1 consecutive failure domains. If lookups need some backend of a zone, each of
 // the zone's other backends is a reserve by itself.
 func (c *coverage) findReserves(all []*link, now time.Time) (reserves []reserve) {
-	if !c.isUniform(all) {
+	if now.Sub(c.disturbed) < holdings.ReportedAfter || !c.isUniform(all) {
 		return nil
 	}
 	add := func(r reserve) {
@@ -75,7 +78,7 @@ func (c *coverage) isUniform(all []*link) bool {
 	}
 	for _, h := range c.reports {
 		sound := !h.silent && !h.expired && !h.Rough && !h.Coverage.Damaged && !h.Coverage.Incomplete
-		if !sound || h.Coverage.Rules == "" {
+		if !sound || h.Coverage.Releasing || h.Coverage.Rules == "" {
 			return false
 		}
 	}

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
 // zonedPool is a Finder over replicated backends, which are named a, b, c and so on.
@@ -31,8 +33,18 @@ func newZonedPool(zone string, replicas int, descriptions ...string) *zonedPool 
 	}
 	backends, ds := dials(names...)
 	p.Finder, p.backends = New(Config{Backends: backends, Zone: zone}), ds
-	p.SetHoldings(p.reports)
+	p.pollAfter(0)
+	p.pollAfter(holdings.ReportedAfter)
 	return p
+}
+
+// pollAfter lets time pass, and then renews the reports.
+func (p *zonedPool) pollAfter(d time.Duration) {
+	time.Sleep(d)
+	for i := range p.reports {
+		p.reports[i].AsOf = time.Now()
+	}
+	p.SetHoldings(p.reports)
 }
 
 func numberedKey(n int) multihash.Multihash {
@@ -101,6 +113,8 @@ func TestLookupsQueryOnlySufficientReplicas(t *testing.T) {
 		{name: "another denylist", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Rules = "other" }, want: "abcd"},
 		{name: "an older release", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Rules = "" }, want: "abcd"},
 		{name: "damage", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Damaged = true }, want: "abcd"},
+		{name: "a release", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.Coverage.Releasing = true }, want: "abcd"},
+		{name: "a restart", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.process = "new" }, want: "abcd"},
 		{name: "a missed poll", replicas: 2, pool: twoZones, change: func(a *Holdings) { a.silent = true }, want: "abcd"},
 		{name: "a replica that lags", zone: "x", replicas: 2, pool: twoZones, want: "abc",
 			change: func(a *Holdings) { a.Coverage.Publishers[0].Height, a.Coverage.Publishers[0].Ahead = 4, 1 }},

@@ -36,6 +36,26 @@ func TestFrontendQueriesOnlyItsZone(t *testing.T) {
 	})
 }
 
+// TestDeletingAReplicaCausesNoMiss checks that no lookup relies on a report that still lists the deleted replica.
+func TestDeletingAReplicaCausesNoMiss(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=2", func(w *world) {
+		w.do("publish p1 4; wait 30s; at a1 replication p1 1; wait 5s; at a1 clean")
+		w.throughout(30*time.Second, func() error { return w.machine("f2").finds(w.allRecords()...) })
+		holders := len(w.machine("i1").roles()) + len(w.machine("i2").roles())
+		w.must(expect(holders == 1, "%d indexers have the publisher, want 1", holders))
+	})
+}
+
+// TestRollbackOfOneReplicaCausesNoMiss loses a new publisher at one replica, before the other has listed it in a report.
+func TestRollbackOfOneReplicaCausesNoMiss(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=2", func(w *world) {
+		w.do("publish p1 1; wait 30s; snapshot i1; publish p2 4")
+		w.machine("f2").awaitIndexed(5*time.Second, w.publisher("p2"))
+		w.do("die p2; rollback i1")
+		w.throughout(20*time.Second, func() error { return w.machine("f2").finds(w.allRecords()...) })
+	})
+}
+
 func TestTwoReplicasShareLookupsUnlessTheirPoliciesDiffer(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=2 unobserved", func(w *world) {
 		f2 := w.machine("f2")

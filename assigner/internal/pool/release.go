@@ -1,8 +1,11 @@
 package pool
 
 import (
+	"context"
 	"slices"
 	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
@@ -28,4 +31,26 @@ func (p *Pool) dropUnsafeReleases(steps []plan.Step, now time.Time) []plan.Step 
 	})
 	p.releases = since
 	return steps
+}
+
+// announceReleases tells a member that it is about to release publishers, if a Release step is waiting. The member can then warn
+// the frontends during that wait, instead of delaying the deletion after the assigner has last checked that it is safe.
+func (p *Pool) announceReleases(ctx context.Context, ix Client, member peer.ID) {
+	if !p.awaitsRelease(member) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
+	defer cancel()
+	_, _ = ix.Release(ctx, []peer.ID{}) // after a failure, the member only waits for longer
+}
+
+func (p *Pool) awaitsRelease(member peer.ID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for s := range p.releases {
+		if s.Indexer == member {
+			return true
+		}
+	}
+	return false
 }

@@ -131,6 +131,9 @@ func (p *Pool) poll(ctx context.Context, n *Member) time.Duration {
 	if err == nil {
 		p.readShared(ctx, n, ix, old, f, mapped)
 	}
+	if err == nil && !f.Plain && f.Node.Replicas > 1 {
+		p.announceReleases(ctx, ix, f.ID)
+	}
 	if w, ok := ix.(branch.Witness); ok && err == nil && !f.Plain {
 		p.readBranches(ctx, w, old, f)
 	}

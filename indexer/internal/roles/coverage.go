@@ -99,6 +99,7 @@ func (k *Keeper) updateCoverage() error {
 	c.Zone, c.Rules = k.cfg.Zone, k.cfg.Rules()
 	c.Incomplete = k.cfg.Damage.Incomplete()
 	c.Damaged = k.cfg.Damage.Detail() != ""
+	c.Releasing = k.notice.isActive()
 	if replicated {
 		k.cfg.Replica.Reported(states, ended, time.Now())
 		if k.cfg.Inventory.Unassigned(context.Background(), c.Version) == nil {

@@ -63,6 +63,7 @@ type Config struct {
 // Keeper implements admin.RoleKeeper, admin.DeltaReporter and admin.Indexer. It is safe for concurrent use.
 type Keeper struct {
 	cfg     Config
+	notice  releaseNotice
 	mapping sync.Mutex // guards the pool map file
 	roles   roleList
 	covered coverageReport
@@ -142,7 +143,20 @@ func (k *Keeper) Release(ctx context.Context, publishers []peer.ID) ([]admin.Out
 	if err := k.batchMode(len(publishers)); err != nil {
 		return nil, err
 	}
-	errs, err := k.cfg.Handover.ReleaseAll(ctx, publishers)
+	var errs map[peer.ID]error
+	release := func() (err error) {
+		errs, err = k.cfg.Handover.ReleaseAll(ctx, publishers)
+		return err
+	}
+	var err error
+	switch {
+	case len(publishers) == 0:
+		k.notice.give()
+	case k.cfg.Copier.Replicas() > 1:
+		err = k.notice.during(ctx, release)
+	default:
+		err = release()
+	}
 	if err != nil {
 		return nil, err
 	}

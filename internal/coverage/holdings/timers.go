@@ -21,6 +21,8 @@ const (
 	ReliedOn = 10 * time.Second
 	// HoldNoticeDelay is how long an indexer keeps running after it has started a maintenance hold.
 	HoldNoticeDelay = 6 * time.Second
+	// ReleaseNoticeDelay is how long an indexer reports that it will delete a replica before it does so.
+	ReleaseNoticeDelay = 6 * time.Second
 	// DiscoveryTime is how long the pool withholds the progress of a new member. Frontends poll the assigners every second,
 	// and read their pool file every 2 seconds. The remaining time is a margin for slow responses.
 	DiscoveryTime = 4 * time.Second
@@ -57,6 +59,8 @@ const (
 	_ = uint64(ReportedAfter - (syncedWithin + UnreplicatedAfter + UnreplicatedEvery + WatchedFor))
 	// Frontends learn of a maintenance hold before the indexer exits.
 	_ = uint64(HoldNoticeDelay - noticedWithin)
+	// Frontends query all replicas before an indexer deletes one.
+	_ = uint64(ReleaseNoticeDelay - noticedWithin)
 	// A report stays valid until the next one arrives, even if one poll fails.
 	_ = uint64(ReliedOn - (2*PollEvery + PollWithin))
 )
