@@ -311,6 +311,10 @@ type CoveredPublisher struct {
 	// OffChain and OffChainParts are the same as in PublisherRole.
 	OffChain      bool     `json:",omitzero"`
 	OffChainParts []string `json:",omitempty"`
+	// Unreachable is true if the indexer's last attempt to reach the publisher failed. Hidden is true if those attempts have failed
+	// for so long that its lookups omit the content.
+	Unreachable bool `json:",omitzero"`
+	Hidden      bool `json:",omitzero"`
 	// Lacks lists ads that are within Ranges, but whose content is stored only on another indexer. Only data written by
 	// an older release has such ads. The field is cleared when this indexer has fetched their content.
 	//

@@ -24,6 +24,8 @@ type contents struct {
 	behind map[lagKey]bool
 	// replacements lists, for each replica that is behind, the other backends that have its content. See withhold.go.
 	replacements map[lagKey][]string
+	// hidesLive is true if one backend hides the content of a publisher that another can reach.
+	hidesLive bool
 
 	mu       sync.Mutex
 	verdicts map[string]verdict // caches the result of verdictOn
@@ -80,6 +82,11 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 		for _, p := range content {
 			c.supply[p.Publisher] = append(c.supply[p.Publisher], holding{h.Backend, h.Coverage.Incomplete, p})
 		}
+	}
+	for _, replicas := range c.supply {
+		hidden := slices.ContainsFunc(replicas, func(h holding) bool { return h.Hidden })
+		reached := slices.ContainsFunc(replicas, func(h holding) bool { return !h.Hidden && !h.Unreachable })
+		c.hidesLive = c.hidesLive || hidden && reached
 	}
 	var earlierLags map[lagKey]lag
 	if before != nil {
