@@ -68,6 +68,7 @@ type revisit struct {
 	trouble     store.Trouble     // retry state of the ad to examine next
 	began       cid.Cid           // the ad at which the walk started
 	missing     cid.Cid           // the ad that could not be loaded, if that made the walk restart
+	gap         *openedGap        // set while the walk is behind a gap; see revisitgap.go
 }
 
 // dueRevisit returns the publisher's reprocessing walk if the walk can make progress now, and nil otherwise.
@@ -149,6 +150,11 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 	if rv.request.Depth > 0 && rv.next == s.w.limit.stop { // see SyncOptions.StopAt
 		rv.request.All = false
 	}
+	if rv.gap != nil {
+		if err := rv.closeGap(s); err != nil {
+			return false, err
+		}
+	}
 	if !rv.maySelectOlder() || !rv.next.Defined() {
 		return true, nil
 	}
@@ -160,7 +166,7 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 		return false, err
 	}
 	at := visitedAd{ad: rv.next, state: st, known: ok}
-	if !ok && !rv.request.Follow && !rv.request.Fill {
+	if !ok && !rv.request.Follow && !rv.request.Fill && rv.gap == nil {
 		role, _, err := s.i.cfg.Store.RoleState(s.publisher)
 		if err == nil && rv.entireChain && len(role.Ranges) > 1 && s.i.cfg.Store.Condition().LostShare > 0 {
 			err = errOlder
@@ -249,7 +255,19 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 	if readmitted {
 		rv.readmit--
 	}
+	opened := false
+	if rv.wanted[ref.Ad] && rv.gap == nil {
+		var err error
+		if opened, err = rv.openGap(s, at, openedGap{ref: ref, ad: ad, superseded: superseded}); err != nil {
+			return err
+		}
+	}
 	switch {
+	case opened:
+	case rv.gap != nil:
+		if !superseded {
+			rv.gap.hidden = append(rv.gap.hidden, ref)
+		}
 	case rv.wanted[ref.Ad], readmitted && superseded:
 		if err := rv.requeue(s, ref, ad, superseded); err != nil {
 			return err
