@@ -66,3 +66,11 @@ func TestSurvivalNeedsTwoReplicas(t *testing.T) {
 		w.awaitSurvival(10*time.Second, "not survive.*1 of 2 publishers.* is configured with one")
 	})
 }
+
+func TestPublisherThatHangsUpKeepsThePoolHealthy(t *testing.T) {
+	run(t, "indexers=2 replicas=2", func(w *world) {
+		// Each step cancels the announce of the previous one.
+		w.do("publish p1 3; wait 20s; publish p1 3; withdraw p1 1; withdraw p1 3; publish p1 2; wait 30s")
+		w.must(expect(w.healthy(), "the pool is not healthy"))
+	})
+}

@@ -163,7 +163,9 @@ func (t *Table) Run(ctx context.Context) error {
 // stored, Accept returns [message.ErrNotAllowed] or an [Error].
 func (t *Table) Accept(ctx context.Context, an message.Announce) (err error) {
 	defer func() {
-		if un := (*Error)(nil); errors.As(err, &un) {
+		// A publisher that hangs up has not been refused, and the table still delivers its announce.
+		hungUp := errors.Is(err, ErrNotTaken) && errors.Is(ctx.Err(), context.Canceled)
+		if un := (*Error)(nil); errors.As(err, &un) && !hungUp {
 			t.cfg.Metrics.Unavailable.WithLabelValues(un.Reason).Inc()
 		}
 	}()
@@ -182,9 +184,9 @@ func (t *Table) Accept(ctx context.Context, an message.Announce) (err error) {
 		return err
 	}
 	t.queueForPrimary(an.Publisher.ID)
-	ctx, cancel := context.WithTimeout(ctx, acceptTimeout)
+	limited, cancel := context.WithTimeout(ctx, acceptTimeout)
 	defer cancel()
-	return t.awaitStored(ctx, an.Publisher.ID, seq)
+	return t.awaitStored(limited, an.Publisher.ID, seq)
 }
 
 // Hear handles an announce received from gossip. It does not wait for delivery.
