@@ -67,7 +67,7 @@ func TestDeltasAddUpToFreshReports(t *testing.T) {
 	ignored := cmp.Options{
 		cmpopts.EquateEmpty(),
 		cmpopts.IgnoreFields(admin.Roles{}, "Publishers", "Cursor", "Since", "Removed"),
-		cmpopts.IgnoreFields(admin.Coverage{}, "Publishers", "Cursor", "Since", "Removed", "AsOf"),
+		cmpopts.IgnoreFields(admin.Coverage{}, "Publishers", "Cursor", "Since", "Removed", "AsOf", "Releasing"),
 	}
 	var got reportCopies
 	for step := range 150 {

@@ -31,7 +31,7 @@ func TestIndexTimesAreBounded(t *testing.T) {
 // TestAStatusIsReadWithoutACopy checks that reading a status does not allocate, because an assigner reads the status of every publisher
 // each second. A snapshot must still not change afterwards.
 func TestAStatusIsReadWithoutACopy(t *testing.T) {
-	var e statusEntry
+	e := statusEntry{noteChange: func() {}}
 	for range 2 * historyLength {
 		e.begin(1)
 		e.indexed(time.Second)
