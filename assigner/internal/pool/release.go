@@ -36,7 +36,8 @@ func (p *Pool) dropUnsafeReleases(steps []plan.Step, now time.Time) []plan.Step 
 // announceReleases tells a member that it is about to release publishers, if a Release step is waiting. The member can then warn
 // the frontends during that wait, instead of delaying the deletion after the assigner has last checked that it is safe.
 func (p *Pool) announceReleases(ctx context.Context, ix Client, member peer.ID) {
-	if !p.awaitsRelease(member) {
+	// An assigner that has become passive keeps the steps of its last plan, but does not execute them.
+	if active, _ := p.cfg.Active(); !active || !p.awaitsRelease(member) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
