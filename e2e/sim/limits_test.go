@@ -27,17 +27,27 @@ const (
 	// reports the removal, up to a minute before the frontends that can reach it stop querying it. To that daemon, the indexer looks
 	// crashed. Waiting for it would delay every report during every crash.
 	partialPartition knownLimit = "partial-partition"
+	// isolatedFrontend: a frontend can reach neither a running indexer nor any assigner that does, and the other side reports an
+	// advertisement in the meantime. Each side takes the other for crashed. Lookups could be right only by failing, or the pool by
+	// reporting nothing, whenever a zone is really lost.
+	isolatedFrontend knownLimit = "isolated-frontend"
 )
 
 // explain returns the known limit whose precondition holds for a violation, or "". It needs world.mu.
 func (w *world) explain(v violation) knownLimit {
 	switch v.property {
 	case indexedIsFound:
+		if v.machine.missedReportOf(v.record.added) {
+			return isolatedFrontend
+		}
 		p := v.record.publisher
 		if p.skipped && !p.serves(v.record.added) && slices.ContainsFunc(w.machines, w.recentlyImpaired) {
 			return skipWithoutComparison
 		}
 	case removedIsGone:
+		if v.machine.missedReportOf(v.record.removal) {
+			return isolatedFrontend
+		}
 		if slices.ContainsFunc(w.machines, func(m *machine) bool { return m.cloneOf != nil && m.member }) {
 			return clonedIdentity
 		}
@@ -78,4 +88,37 @@ func (w *world) recentlyImpaired(m *machine) bool {
 // isCutFromAnIndexer reports whether the network keeps a machine from reaching a running indexer. It needs world.mu.
 func (w *world) isCutFromAnIndexer(from *machine) bool {
 	return slices.ContainsFunc(w.running(indexerKind), func(m *machine) bool { return w.net.IsCut(simnet.Link{From: from.addr, To: m.addr}) })
+}
+
+// isolation is the last period in which a frontend was isolated. Its end is zero while it lasts.
+type isolation struct{ start, end time.Time }
+
+// noteIsolation updates the isolation of a frontend after a step. It needs world.mu.
+func (f *machine) noteIsolation() {
+	lasts := !f.isolation.start.IsZero() && f.isolation.end.IsZero()
+	switch isolated := f.isIsolated(); {
+	case isolated && !lasts:
+		f.isolation = isolation{start: time.Now()}
+	case !isolated && lasts:
+		f.isolation.end = time.Now()
+	}
+}
+
+// isIsolated reports whether assigners can poll an indexer, but the frontend can reach neither them nor that indexer.
+func (f *machine) isIsolated() bool {
+	w := f.w
+	reaches := func(from, to *machine) bool {
+		return !from.hung && !to.hung && !w.net.IsCut(simnet.Link{From: from.addr, To: to.addr})
+	}
+	return slices.ContainsFunc(w.running(indexerKind), func(ix *machine) bool {
+		relays := slices.DeleteFunc(w.running(assignerKind), func(a *machine) bool { return !reaches(a, ix) })
+		return !reaches(f, ix) && len(relays) > 0 && !slices.ContainsFunc(relays, func(a *machine) bool { return reaches(f, a) })
+	})
+}
+
+// missedReportOf reports whether the pool reported an advertisement after the frontend was isolated, and the frontend has had no time
+// to poll the indexers since. It needs world.mu.
+func (f *machine) missedReportOf(a *ad) bool {
+	start, end := f.isolation.start, f.isolation.end
+	return !start.IsZero() && a.reported.After(start) && (end.IsZero() || time.Since(end) < holdings.PollEvery+holdings.PollWithin)
 }

@@ -77,6 +77,8 @@ type machine struct {
 	exit     error     // why the daemon has failed since its last start
 	unlisted bool      // its line was deleted from the pool file
 	impaired time.Time // when it was last seen unable to apply changes
+
+	isolation isolation // of a frontend
 }
 
 // process is one run of a daemon.

@@ -83,6 +83,9 @@ func (w *world) heal() {
 		for _, p := range w.publishers {
 			p.delay = 0
 		}
+		for _, f := range w.running(frontendKind) {
+			f.noteIsolation()
+		}
 	})
 }
 

@@ -34,6 +34,9 @@ func (w *world) do(text string) {
 				if m.member && w.isImpaired(m) {
 					m.impaired = time.Now()
 				}
+				if m.kind() == frontendKind {
+					m.noteIsolation()
+				}
 			}
 		})
 		words := append(strings.Fields(step), "", "", "")
