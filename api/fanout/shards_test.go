@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,6 +19,7 @@ import (
 
 // changingBackend reports content that a test changes between two polls. It keeps all versions, so that it can answer any cursor.
 type changingBackend struct {
+	mu       sync.Mutex // guards the other fields
 	header   admin.Coverage
 	versions []map[peer.ID]admin.CoveredPublisher
 	down     bool
@@ -27,6 +29,8 @@ type changingBackend struct {
 func (b *changingBackend) Coverage(ctx context.Context) (admin.Coverage, error) { return b.changes("") }
 
 func (b *changingBackend) changes(cursor string) (admin.Coverage, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	if b.down {
 		return admin.Coverage{}, admin.ErrUnavailable
 	}
@@ -51,6 +55,8 @@ func (b *changingBackend) changes(cursor string) (admin.Coverage, error) {
 }
 
 func (b *changingBackend) Done(_ context.Context, ads []string) ([]bool, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	return slices.Repeat([]bool{!b.forked}, len(ads)), nil
 }
 
@@ -116,6 +122,8 @@ func TestIncrementalReportsGiveTheSameDecisions(t *testing.T) {
 // changePool makes at most one random change to the backends.
 func changePool(rng *rand.Rand, pool []*changingBackend) {
 	for _, b := range pool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
 		b.versions = append(b.versions, maps.Clone(b.versions[len(b.versions)-1]))
 	}
 	b, id, height := pool[rng.IntN(len(pool))], peer.ID(fmt.Sprint("p", rng.IntN(4))), rng.Uint64N(4)
