@@ -24,13 +24,13 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// artefactsEnv names the directory for what a test leaves for people to look at.
+// artefactsEnv is the environment variable that names the directory for test artefacts, such as screenshots.
 const artefactsEnv = "SIGNPOST_ARTEFACTS"
 
-// chromiumNames are the commands that may be the browser.
+// chromiumNames lists the command names under which the browser may be installed.
 var chromiumNames = []string{"chromium", "chromium-browser", "google-chrome"}
 
-// chromium is the path of the browser. A test without one fails.
+// chromium returns the path of the browser, and fails the test if none is installed.
 func chromium(t testing.TB) string {
 	t.Helper()
 	for _, name := range chromiumNames {
@@ -43,14 +43,12 @@ func chromium(t testing.TB) string {
 	return ""
 }
 
-// browser is one Chromium process. It has a home of its own, and what is not on
-// loopback does not exist for it.
+// browser is a Chromium process. It has its own home directory and can only reach the loopback address.
 type browser struct {
 	ctx context.Context
 }
 
-// startBrowser starts Chromium. When the test ends it is closed, and none of
-// its processes may be left.
+// startBrowser starts Chromium. When the test ends, it closes the browser and checks that none of its processes remain.
 func startBrowser(t testing.TB, dir string) *browser {
 	t.Helper()
 	home := filepath.Join(dir, "browser")
@@ -60,13 +58,13 @@ func startBrowser(t testing.TB, dir string) *browser {
 	var output bytes.Buffer
 	opts := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
 		chromedp.ExecPath(chromium(t)), chromedp.UserDataDir(home), chromedp.Env("HOME="+home),
-		chromedp.CombinedOutput(&output), // read when it has ended
+		chromedp.CombinedOutput(&output), // read only after the browser has exited
 		chromedp.WindowSize(1280, 900),
-		chromedp.NoSandbox, // root and many containers can have none; it sees pages of ours only
+		chromedp.NoSandbox, // the sandbox is unavailable to root and in many containers; only our own pages are loaded
 		chromedp.Flag("no-proxy-server", true),
 		chromedp.Flag("disable-component-update", true),
-		// Pages of Chromium's own address bar, which nobody sees and which never rest, took
-		// a third of its time.
+		// The WebUIOmnibox features are invisible pages behind Chromium's address bar. They never go idle, and account for a
+		// third of its CPU time.
 		chromedp.Flag("disable-features", "Translate,BlinkGenPropertyTrees,WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup"),
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
 	)
@@ -85,15 +83,14 @@ func startBrowser(t testing.TB, dir string) *browser {
 		}
 		eventually(t, "the browser's processes are gone", func() error { return unusedBy(home) })
 	})
-	// The browser lives until it is closed, not as long as its first step may take.
+	// Start the browser with a context that has no timeout, because the browser exits when the context of its first action ends.
 	if err := chromedp.Do(ctx); err != nil {
 		t.Fatalf("start %s: %v", chromium(t), err)
 	}
 	return &browser{ctx}
 }
 
-// unusedBy reports nil if no process has dir in its command line. Chromium
-// gives it to each of its processes.
+// unusedBy returns an error if any process has dir in its command line. Chromium passes the directory to each of its processes.
 func unusedBy(dir string) error {
 	files, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	if err != nil {
@@ -107,17 +104,16 @@ func unusedBy(dir string) error {
 	return nil
 }
 
-// tab is a tab of a browser, and what happened in it. Its methods are for the
-// test's goroutine.
+// tab is a browser tab together with a record of its events. Its methods must be called from the test's goroutine.
 type tab struct {
 	t   testing.TB
 	ctx context.Context
 
 	mu       sync.Mutex
 	requests []string // URLs
-	console  []string // what it said, errors and warnings among it
+	console  []string // console messages, including errors and warnings
 
-	statuses []string // what it has to say of pages that are no 200
+	statuses []string // the console messages that are expected for pages with an HTTP error status
 }
 
 // open opens a tab. It is closed when the test ends.
@@ -132,7 +128,7 @@ func (b *browser) open(t testing.TB) *tab {
 	return tb
 }
 
-// heard notes an event, in the order in which they come.
+// heard records a browser event. Events are recorded in order of arrival.
 func (tb *tab) heard(event any) {
 	tb.mu.Lock()
 	defer tb.mu.Unlock()
@@ -150,7 +146,7 @@ func (tb *tab) heard(event any) {
 	}
 }
 
-// do does steps, one after the other.
+// do runs the steps in order, and fails the test if one of them fails.
 func (tb *tab) do(what string, steps ...chromedp.Action[chromedp.Void]) {
 	tb.t.Helper()
 	ctx, cancel := context.WithTimeout(tb.ctx, patience)
@@ -160,7 +156,7 @@ func (tb *tab) do(what string, steps ...chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// dark makes it night.
+// dark switches the tab to the dark colour scheme.
 func (tb *tab) dark() { tb.prefer("dark") }
 
 // prefer sets the colour scheme.
@@ -174,7 +170,7 @@ func (tb *tab) prefer(scheme string) {
 	}))
 }
 
-// load does a step that loads a page, and returns the answer.
+// load runs steps that load a page, and returns the HTTP response.
 func (tb *tab) load(what string, steps ...chromedp.Action[chromedp.Void]) *network.Response {
 	tb.t.Helper()
 	ctx, cancel := context.WithTimeout(tb.ctx, patience)
@@ -190,7 +186,7 @@ func (tb *tab) load(what string, steps ...chromedp.Action[chromedp.Void]) *netwo
 	return resp
 }
 
-// read is the value of one action in a tab.
+// read runs an action in a tab and returns its result.
 func read[T any](tb *tab, what string, action chromedp.Action[T]) T {
 	tb.t.Helper()
 	ctx, cancel := context.WithTimeout(tb.ctx, patience)
@@ -202,8 +198,8 @@ func read[T any](tb *tab, what string, action chromedp.Action[T]) T {
 	return value
 }
 
-// stayedAt fails the test if the tab asked for anything that is not below base,
-// or its console said anything but what Chromium says of any page that is an error.
+// stayedAt fails the test if the tab made a request to any origin other than that of base, or if its console contains any message
+// other than those that Chromium logs for pages with an HTTP error status.
 func (tb *tab) stayedAt(base string) {
 	tb.t.Helper()
 	tb.mu.Lock()
@@ -226,14 +222,13 @@ func (tb *tab) stayedAt(base string) {
 	}
 }
 
-// screenshot keeps the whole page, as it looks, as an artefact of the test, if dir is
-// not empty.
+// screenshot saves an image of the full page in dir. It does nothing if dir is empty.
 func (tb *tab) screenshot(dir, name string) {
 	tb.t.Helper()
 	if dir == "" {
 		return
 	}
-	const quality = 100 // that is PNG
+	const quality = 100 // selects PNG
 	image := read(tb, "screenshot", chromedp.FullScreenshot(quality))
 	size, err := png.DecodeConfig(bytes.NewReader(image))
 	if err != nil || size.Width < 300 || size.Height < 300 {
@@ -246,9 +241,9 @@ func (tb *tab) screenshot(dir, name string) {
 	tb.t.Logf("screenshot of %d bytes: %s", len(image), file)
 }
 
-// artefacts is the directory for what the test leaves: what the environment says, or that
-// of the go command with -artifacts. It is never in the repository. It is empty if nothing is
-// to be kept: pictures of whole pages cost the browser a fifth of its time.
+// artefacts returns the directory for the test's artefacts: the one named by artefactsEnv, which must be outside the repository,
+// or else the one that "go test -artifacts" provides. It returns "" if artefacts were not requested, because full-page
+// screenshots account for a fifth of the browser's time.
 func artefacts(t testing.TB) string {
 	t.Helper()
 	dir := os.Getenv(artefactsEnv)

@@ -27,7 +27,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// The metadata of synthetic ads: transport-bitswap, and with the HTTP gateway.
+// The metadata of synthetic ads: transport-bitswap alone, and transport-bitswap plus the HTTP gateway.
 var (
 	bitswap        = []byte{0x80, 0x12}
 	bitswapGateway = []byte{0x80, 0x12, 0xa0, 0x12, 0x00}
@@ -35,8 +35,8 @@ var (
 
 const providerAddr = "/ip4/192.0.2.1/tcp/4001"
 
-// chain is a publisher made by the test: a chain in memory, served over HTTP
-// by the test's own process, which can therefore lie, stall and watch.
+// chain is a test publisher. It keeps its chain in memory and serves it over HTTP from the test process, so a test can serve
+// invalid data, stall responses and observe requests.
 type chain struct {
 	t     testing.TB
 	key   crypto.PrivKey
@@ -45,14 +45,14 @@ type chain struct {
 	mem   *ipnisync.Memory
 	head  cid.Cid
 	addr  multiaddr.Multiaddr
-	made  []cid.Cid // blocks put since they were taken over by a wire
+	made  []cid.Cid // blocks added since a wire last copied them
 
-	leave func()       // ends the publisher for good
-	heads atomic.Int64 // times the head was asked for
+	leave func()       // shuts the publisher down permanently
+	heads atomic.Int64 // the number of requests for the head
 	gate  gate
 }
 
-// newChain makes the publisher of this name: the same name has the same key.
+// newChain returns a publisher whose key is derived from name.
 func newChain(t testing.TB, name string) *chain {
 	t.Helper()
 	c := &chain{t: t, key: keyOf(t, name), codec: schema.DagJSON}
@@ -62,7 +62,7 @@ func newChain(t testing.TB, name string) *chain {
 	return c
 }
 
-// keyOf is the ed25519 key of a name.
+// keyOf derives an ed25519 key from a name.
 func keyOf(t testing.TB, name string) crypto.PrivKey {
 	t.Helper()
 	var seed [32]byte
@@ -74,8 +74,8 @@ func keyOf(t testing.TB, name string) crypto.PrivKey {
 	return key
 }
 
-// serveAt is where publishers listen. The hostile ones have an address of their own, as
-// new publishers at one share a limit.
+// serveAt is the address on which publishers listen. Hostile publishers use a separate address, because new publishers at the
+// same address share a limit.
 var serveAt = anyPort
 
 // serve serves h until the test ends and returns its address.
@@ -106,21 +106,21 @@ func (c *chain) serve(h http.Handler) multiaddr.Multiaddr {
 	return addrOf(c.t, srv.URL)
 }
 
-// begun is an answer whose header was sent.
+// begun is a ResponseWriter whose header has already been sent.
 type begun struct{ http.ResponseWriter }
 
 func (begun) WriteHeader(int) {}
 
-// begin sends the header of an answer whose body has to wait at the gate. A fetch waits ten
-// seconds for a body, and two for a header where answers are fast; once it gives up, the
-// ad is not tried again for a minute.
+// begin sends the header of a response whose body has to wait at the gate. This gives the test more time: a fetch waits ten
+// seconds for a body, but only two for the header of a publisher that usually responds quickly. After a timeout, the ad is not
+// retried for a minute.
 func begin(w http.ResponseWriter) http.ResponseWriter {
 	w.WriteHeader(http.StatusOK)
-	_ = http.NewResponseController(w).Flush() // who has left needs none
+	_ = http.NewResponseController(w).Flush() // fails only if the client has disconnected
 	return begun{w}
 }
 
-// addrOf is the multiaddr of an HTTP URL.
+// addrOf converts an HTTP URL to a multiaddr.
 func addrOf(t testing.TB, rawURL string) multiaddr.Multiaddr {
 	t.Helper()
 	u, err := url.Parse(rawURL)
@@ -134,24 +134,24 @@ func addrOf(t testing.TB, rawURL string) multiaddr.Multiaddr {
 	return addr
 }
 
-// announced is the announce of the chain's head.
+// announced returns an announce for the chain's head.
 func (c *chain) announced() announce.Announce {
 	return announce.Announce{Head: c.head, Publisher: peer.AddrInfo{ID: c.id, Addrs: []multiaddr.Multiaddr{c.addr}}}
 }
 
-// announce tells the indexer or assigner at url of the head.
+// announce announces the chain's head to the indexer or assigner at url.
 func (c *chain) announce(url string) {
 	c.t.Helper()
 	send(c.t, url, c.announced())
 }
 
-// send announces as publishers do: again, if the receiver asks for that with a 503.
+// send sends an announce. Like a real publisher, it retries while the receiver responds with 503.
 func send(t testing.TB, url string, a announce.Announce) {
 	t.Helper()
 	eventually(t, "the announce is taken", func() error { return sendOnce(t, url, a) })
 }
 
-// sendOnce returns an error if the receiver asks to announce again.
+// sendOnce sends an announce once. It returns an error if the receiver responds with 503, and fails the test on any other error.
 func sendOnce(t testing.TB, url string, a announce.Announce) error {
 	t.Helper()
 	err := announce.NewSender(client).Send(t.Context(), url, a)
@@ -187,7 +187,7 @@ func (c *chain) entries(mhs []multihash.Multihash, per int) []cid.Cid {
 	return links
 }
 
-// ad is an ad of the chain's own provider, not yet signed or linked.
+// ad returns an unsigned, unlinked ad whose provider is the chain's publisher.
 func (c *chain) ad(contextID string, entries cid.Cid) schema.Advertisement {
 	return schema.Advertisement{
 		Provider: c.id.String(), Addresses: []string{providerAddr},
@@ -205,7 +205,7 @@ func (c *chain) push(ad schema.Advertisement) cid.Cid {
 	return c.pushRaw(ad)
 }
 
-// pushRaw makes the ad the head as it is, whatever it is.
+// pushRaw makes the ad the head without linking, signing or validating it.
 func (c *chain) pushRaw(ad schema.Advertisement) cid.Cid {
 	c.t.Helper()
 	c.setHead(c.block(ad.Encode(c.codec)))
@@ -234,7 +234,7 @@ func (c *chain) remove(contextID string) cid.Cid {
 	return c.push(ad)
 }
 
-// multihashes makes n sha2-256 multihashes, always the same for a seed.
+// multihashes returns n sha2-256 multihashes that are derived deterministically from seed.
 func multihashes(seed string, n int) []multihash.Multihash {
 	rnd := rand.NewChaCha8(sha256.Sum256([]byte(seed)))
 	const size = 2 + sha256.Size
@@ -251,16 +251,16 @@ func multihashes(seed string, n int) []multihash.Multihash {
 	return out
 }
 
-// gate holds up requests for one resource.
+// gate blocks requests for one resource.
 type gate struct {
 	mu      sync.Mutex
 	what    string
-	reached chan struct{} // closed when somebody asks for what
-	open    chan struct{} // closed to let them in
+	reached chan struct{} // closed when the first request for what arrives
+	open    chan struct{} // closed to release the blocked requests
 }
 
-// close holds up requests for what, a CID or "head", until the gate is opened.
-// The channel is closed when the first one has come.
+// close blocks requests for what, which is a CID or "head", until letGo is called. The returned channel is closed when the first
+// such request arrives.
 func (g *gate) close(what string) (reached <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -278,7 +278,7 @@ func (g *gate) letGo() {
 	}
 }
 
-// await waits until somebody is at the gate.
+// await waits until a request has reached the gate.
 func (c *chain) await(reached <-chan struct{}) {
 	c.t.Helper()
 	select {
@@ -288,14 +288,14 @@ func (c *chain) await(reached <-chan struct{}) {
 	}
 }
 
-// holds says whether a request for what has to wait.
+// holds reports whether requests for what are blocked.
 func (g *gate) holds(what string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.what != "" && g.what == what
 }
 
-// pass waits at the gate; false if the client has left meanwhile.
+// pass waits until the gate lets a request for what through. It returns false if the client disconnects first.
 func (g *gate) pass(ctx context.Context, what string) bool {
 	g.mu.Lock()
 	if g.what == "" || g.what != what {
@@ -317,7 +317,7 @@ func (g *gate) pass(ctx context.Context, what string) bool {
 	}
 }
 
-// fetchAd is an ad as the publisher at addr serves it.
+// fetchAd fetches an ad from a publisher and verifies its signature.
 func fetchAd(t testing.TB, info peer.AddrInfo, c cid.Cid) *schema.Advertisement {
 	t.Helper()
 	ad, err := func() (*schema.Advertisement, error) {

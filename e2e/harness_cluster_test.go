@@ -22,8 +22,7 @@ import (
 
 const anyPort = "127.0.0.1:0"
 
-// client is the HTTP client of the tests: no proxy, and as many connections
-// kept as there are workers asking.
+// client is the HTTP client of the tests. It uses no proxy, and keeps enough idle connections for all concurrent workers.
 var client = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}, Timeout: patience}
 
 // indexer is a signpost indexer process.
@@ -34,7 +33,7 @@ type indexer struct {
 	extra []string
 }
 
-// startIndexer starts an indexer on any ports; flags are added to its own.
+// startIndexer starts an indexer on free ports, with flags appended to the default flags.
 func startIndexer(t testing.TB, dir, name string, flags ...string) *indexer {
 	t.Helper()
 	ix := &indexer{dir: filepath.Join(dir, name), extra: flags}
@@ -48,10 +47,10 @@ func (ix *indexer) flags(find, ingest, admin string) []string {
 		"indexer", "--data", ix.dir, "--listen-find", find, "--listen-ingest", ingest, "--listen-admin", admin,
 		"--allow-private", "--listen-p2p", "none",
 		"--store-memory", "128MiB", "--ingest-memory", "128MiB",
-	}, ix.extra...) // a flag given again wins
+	}, ix.extra...) // the last occurrence of a flag takes effect
 }
 
-// restart starts a dead indexer again, at the ports it had.
+// restart starts an indexer that has exited, on the same ports as before.
 func (ix *indexer) restart() {
 	ix.t.Helper()
 	before := ix.readyLine
@@ -63,7 +62,7 @@ func (ix *indexer) restart() {
 	}
 }
 
-// api is the admin client of the indexer.
+// api returns an admin client for the indexer.
 func (ix *indexer) api() *admin.Client {
 	ix.t.Helper()
 	c, err := admin.NewClient(ix.Admin, client, "")
@@ -73,7 +72,7 @@ func (ix *indexer) api() *admin.Client {
 	return c
 }
 
-// assigned is what the indexer says is assigned to it.
+// assigned returns the assignments that the indexer reports.
 func (ix *indexer) assigned() map[peer.ID]admin.Assignment {
 	ix.t.Helper()
 	list, err := ix.api().Assigned(ix.t.Context())
@@ -95,7 +94,7 @@ func hostport(rawURL string) string {
 	return u.Host
 }
 
-// pool is a whole pool: indexers, an assigner and a frontend.
+// pool is a complete pool: indexers, an assigner and a frontend.
 type pool struct {
 	dir      string
 	file     string
@@ -105,10 +104,10 @@ type pool struct {
 	admin    string // URL of its admin API
 	frontend string // URL of the frontend
 	gossip   []string
-	flags    []string // of the assigner, besides its own
+	flags    []string // additional flags of the assigner
 }
 
-// startPool starts a pool of n indexers; flags are added to the assigner's.
+// startPool starts a pool of n indexers, with flags appended to the assigner's default flags.
 func startPool(t testing.TB, dir string, n int, flags ...string) *pool {
 	t.Helper()
 	p := &pool{dir: dir}
@@ -133,7 +132,7 @@ func (p *pool) startAssigner(t testing.TB, listen string, flags ...string) {
 	p.announce, p.admin, p.gossip = r.HTTP, r.Admin, r.P2P
 }
 
-// restartAssigner starts an assigner that was killed again, where it was.
+// restartAssigner starts a killed assigner again on the same announce address.
 func (p *pool) restartAssigner(t testing.TB) {
 	t.Helper()
 	p.startAssigner(t, hostport(p.announce), p.flags...)
@@ -144,7 +143,7 @@ func startFrontend(t testing.TB, dir, poolFile string) string {
 	return spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", poolFile).ready().HTTP
 }
 
-// writePool writes the pool file of these indexers.
+// writePool writes a pool file that lists the indexers, and returns its path.
 func writePool(t testing.TB, dir string, indexers ...*indexer) string {
 	t.Helper()
 	var lines []string
@@ -154,7 +153,7 @@ func writePool(t testing.TB, dir string, indexers ...*indexer) string {
 	return writePoolLines(t, dir, lines...)
 }
 
-// poolLine is the line of an indexer in a pool file.
+// poolLine returns the indexer's line in a pool file.
 func poolLine(ix *indexer) string {
 	return fmt.Sprintf("find=%s ingest=%s admin=%s", ix.Find, ix.Ingest, ix.Admin)
 }
@@ -169,19 +168,18 @@ func writePoolLines(t testing.TB, dir string, lines ...string) string {
 	return file
 }
 
-// freePorts is where ports are that no system gives to a connection or to a listener
-// that asks for any: they are still free when a process comes back.
+// freePorts and freePortsEnd delimit a range below the ephemeral ports. The kernel never assigns these ports by itself, so they
+// are still free when a process restarts.
 const freePorts, freePortsEnd = 20_000, 32_000
 
-var nextPort atomic.Int64 // begins anywhere, as other tests may run on this machine
+var nextPort atomic.Int64 // starts at a random offset, because other tests may be running on this machine
 
 func init() { nextPort.Store(rand.Int64N(freePortsEnd - freePorts)) }
 
-// freeAddr is a loopback address for a process that has to come back at the same place.
-// It is given once.
+// freeAddr returns an unused loopback address for a process that must restart on the same address. Each call returns a different port.
 func freeAddr(t testing.TB) string {
 	t.Helper()
-	// A process that another test starts meanwhile would keep the port for a moment.
+	// Block forks, because a child of a concurrent test would inherit the listener and briefly keep the port in use.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	for range freePortsEnd - freePorts {
@@ -195,14 +193,14 @@ func freeAddr(t testing.TB) string {
 	return ""
 }
 
-// publishArgs are the flags of a publisher that keeps its place.
+// publishArgs returns the arguments of a "signpost publish" process with a persistent data directory and listen address.
 func publishArgs(dir, listen, announce, find string, more ...string) []string {
 	return append([]string{
 		"publish", "--data", dir, "--listen", listen, "--announce", announce, "--find", find, "--json",
 	}, more...)
 }
 
-// roles are those the indexer tells an assigner.
+// roles returns the roles that the indexer reports to an assigner.
 func (ix *indexer) roles() []admin.PublisherRole {
 	ix.t.Helper()
 	r, err := ix.api().Roles(ix.t.Context(), "")
@@ -212,7 +210,7 @@ func (ix *indexer) roles() []admin.PublisherRole {
 	return r.Publishers
 }
 
-// holder returns the indexer that has the publisher assigned.
+// holder waits until the publisher is assigned to exactly one indexer, and returns that indexer.
 func (p *pool) holder(t testing.TB, publisher peer.ID) *indexer {
 	t.Helper()
 	var found *indexer
@@ -234,7 +232,7 @@ func (p *pool) holder(t testing.TB, publisher peer.ID) *indexer {
 	return found
 }
 
-// hang stops the process where it is, and returns when it has stopped.
+// hang suspends the process with SIGSTOP, and returns once it no longer responds.
 func (ix *indexer) hang() {
 	ix.t.Helper()
 	ix.signal(syscall.SIGSTOP)

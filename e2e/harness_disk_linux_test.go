@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// diskEnv makes this test binary the keeper of a small disk: "SIZE DIR", of which
-// DIR is where it is mounted.
+// diskEnv is the environment variable that makes this test binary run as the keeper of a small disk (see smallDisk). Its value is
+// "SIZE DIR", where DIR is the mount point.
 const diskEnv = "SIGNPOST_E2E_DISK"
 
 func init() {
@@ -23,19 +23,20 @@ func init() {
 	}
 }
 
-// smallDisk makes a file system of so many bytes, and returns its directory. A
-// process of its own has mounted it, in name spaces of its own, which needs no
-// privilege on most systems; others reach it by that process's root in /proc. The
-// kernel drops it with the last process that uses it, however the test ends. dir
-// is made, and a link in it is what is returned.
+// smallDisk creates a file system of the given size. It creates dir, and returns the path of a symlink in dir that leads to the
+// file system.
+//
+// A separate process, the keeper, mounts the file system in its own namespaces, which requires no privileges on most systems.
+// Other processes access it through the keeper's root directory in /proc. The kernel releases the file system when the last
+// process that uses it exits, regardless of how the test ends.
 func smallDisk(t testing.TB, dir string, bytes int) string {
 	t.Helper()
-	at := filepath.Join(dir, "mounted") // stays empty, but for the keeper
+	at := filepath.Join(dir, "mounted") // appears empty to every process except the keeper
 	if err := os.MkdirAll(at, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	var errs []error
-	// Root in a container may be allowed one of these and not the other.
+	// Try with and without a user namespace, because root in a container may be permitted only one of the two.
 	for _, flags := range []uintptr{syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS, syscall.CLONE_NEWNS} {
 		keeper, err := startKeeper(t, flags, fmt.Sprintf("%d %s", bytes, at))
 		if err == nil {
@@ -54,7 +55,7 @@ func smallDisk(t testing.TB, dir string, bytes int) string {
 	return ""
 }
 
-// startKeeper returns the ID of a process that has mounted a disk.
+// startKeeper starts a keeper, waits until it has mounted its disk, and returns its process ID.
 func startKeeper(t testing.TB, flags uintptr, spec string) (pid int, err error) {
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Env = append(os.Environ(), diskEnv+"="+spec)
@@ -88,10 +89,10 @@ func startKeeper(t testing.TB, flags uintptr, spec string) (pid int, err error) 
 	return cmd.Process.Pid, nil
 }
 
-// keepDisk is the main function of a keeper: it ends when stdin does.
+// keepDisk is the main function of a keeper. It returns when stdin is closed.
 func keepDisk(spec string) int {
 	size, dir, _ := strings.Cut(spec, " ")
-	// What is mounted here must not spread to where it came from.
+	// Keep the mount from propagating to the parent namespace.
 	err := syscall.Mount("none", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, "")
 	if err == nil {
 		err = syscall.Mount("tmpfs", dir, "tmpfs", syscall.MS_NOSUID|syscall.MS_NODEV, "mode=0700,size="+size)
@@ -105,7 +106,7 @@ func keepDisk(spec string) int {
 	return 0
 }
 
-// fileSystem is the size of a file system and what is free of it, bytes.
+// fileSystem returns the total and the available size of a file system in bytes.
 func fileSystem(t testing.TB, dir string) (size, free int64) {
 	t.Helper()
 	var s syscall.Statfs_t

@@ -16,18 +16,17 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// ledger is a publisher that remembers what it has published. Its methods are for
-// one goroutine.
+// ledger is a publisher that records what it has published, so that tests can check a pool against it. It is not safe for concurrent use.
 type ledger struct {
 	*chain
-	ads  []ledgerAd // the oldest first
-	want index      // what should be found
+	ads  []ledgerAd // oldest first
+	want index      // the expected lookup results
 }
 
 // ledgerAd is an ad of a ledger; it has multihashes unless it is a removal.
 type ledgerAd struct {
 	cid  cid.Cid
-	name string // of its context
+	name string // the context ID
 	mhs  []multihash.Multihash
 	gone bool // a later ad removes it
 }
@@ -37,7 +36,7 @@ func newLedger(t testing.TB, name string) *ledger {
 	return &ledger{chain: newChain(t, name), want: make(index)}
 }
 
-// publish adds n multihashes under a context of their own.
+// publish publishes n multihashes under a new context ID.
 func (b *ledger) publish(n int) {
 	b.t.Helper()
 	name := fmt.Sprintf("context %d", len(b.ads))
@@ -62,7 +61,7 @@ func (b *ledger) withdraw(n int) {
 	b.ads = append(b.ads, ledgerAd{cid: b.remove(a.name), name: a.name})
 }
 
-// withdrawOldest publishes the removal of the oldest that is published still.
+// withdrawOldest publishes the removal of the oldest context that has not been removed yet.
 func (b *ledger) withdrawOldest() {
 	b.t.Helper()
 	if n := slices.IndexFunc(b.ads, func(a ledgerAd) bool { return len(a.mhs) > 0 && !a.gone }); n >= 0 {
@@ -70,8 +69,8 @@ func (b *ledger) withdrawOldest() {
 	}
 }
 
-// place is where in the chain an ad of a range is: -1 before the genesis, the
-// newest if the range grows.
+// place returns the index in b.ads of the ad that bounds a range. If ad is empty, it returns undefined, for which callers pass -1
+// for a range that starts at the genesis, or the newest index for a range that is still growing.
 func (b *ledger) place(ad string, undefined int) (int, error) {
 	if ad == "" {
 		return undefined, nil
@@ -83,14 +82,14 @@ func (b *ledger) place(ad string, undefined int) (int, error) {
 	return n, nil
 }
 
-// part is a piece of a chain on one indexer: ads after from, to to.
+// part is the range (from, to] of a chain that one indexer stores.
 type part struct {
 	on       *indexer
 	from, to int
 	grows    bool
 }
 
-// coverage is what the indexer says at its find port.
+// coverage returns the coverage that the indexer reports on its find port.
 func (ix *indexer) coverage() (c admin.Coverage, err error) {
 	a, err := get(ix.Find+admin.CoveragePath, "")
 	if err != nil {
@@ -102,8 +101,7 @@ func (ix *indexer) coverage() (c admin.Coverage, err error) {
 	return c, json.NewDecoder(bytes.NewReader(a.body)).Decode(&c)
 }
 
-// parts are all pieces of the ledger's chain in the pool, the oldest first, and how
-// many indexers own the publisher.
+// parts returns the ranges of the ledger's chain on all indexers, oldest first, and the indexers that own the publisher.
 func (b *ledger) parts(indexers []*indexer) (parts []part, owners []*indexer, err error) {
 	for _, ix := range indexers {
 		c, err := ix.coverage()
@@ -136,8 +134,8 @@ func (b *ledger) parts(indexers []*indexer) (parts []part, owners []*indexer, er
 	return parts, owners, nil
 }
 
-// joined reports nil if the publisher has one owner, and the pieces of its chain
-// make one whole chain without overlap. Pieces without an ad do not count.
+// joined returns nil if the publisher has exactly one owner, and the ranges cover the entire chain without overlap. Empty ranges
+// are ignored.
 func (b *ledger) joined(indexers []*indexer) error {
 	parts, owners, err := b.parts(indexers)
 	if err != nil {
@@ -162,8 +160,8 @@ func (b *ledger) joined(indexers []*indexer) error {
 	return nil
 }
 
-// caughtUp reports nil if an owner has nothing undone up to the newest ad. The mark
-// of who holds or is frozen says only that nothing there waits.
+// caughtUp returns nil if an owner has processed every ad up to the newest. It ignores holders and frozen indexers, because their
+// checkpoint only means that they have no pending work.
 func (b *ledger) caughtUp(indexers []*indexer) error {
 	newest := b.ads[len(b.ads)-1].cid.String()
 	var owners []string
@@ -195,8 +193,8 @@ func describe(parts []part) (text string) {
 	return text
 }
 
-// few is what of an ad's multihashes each indexer is asked for by itself: all, or
-// the first if the chain is long.
+// few selects the multihashes of an ad that are looked up on each individual indexer: all of them, or only the first if the chain
+// is long.
 func (b *ledger) few(mhs []multihash.Multihash) []multihash.Multihash {
 	if len(b.ads) > 1000 {
 		return mhs[:min(1, len(mhs))]
@@ -204,9 +202,8 @@ func (b *ledger) few(mhs []multihash.Multihash) []multihash.Multihash {
 	return mhs
 }
 
-// keepsToPieces reports nil if no indexer has content of another one's piece, except above
-// the mark at which it was closed: it may have applied ads there, which the next owner
-// stores again.
+// keepsToPieces returns nil if no indexer has content from another indexer's range. Ads above the checkpoint at which an
+// indexer's range was closed are exempt, because the indexer may already have applied them. The next owner stores them again.
 func (b *ledger) keepsToPieces(indexers []*indexer) error {
 	parts, _, err := b.parts(indexers)
 	if err != nil {
@@ -235,7 +232,7 @@ func (b *ledger) keepsToPieces(indexers []*indexer) error {
 	return nil
 }
 
-// foundOn tells whether the indexer itself finds one of the multihashes.
+// foundOn reports whether a direct lookup on the indexer finds any of the multihashes.
 func (b *ledger) foundOn(ix *indexer, mhs []multihash.Multihash) (bool, error) {
 	for _, mh := range mhs {
 		if got, err := findJSON(ix.Find, raw(mh)); err != nil || len(got) > 0 {
@@ -245,9 +242,8 @@ func (b *ledger) foundOn(ix *indexer, mhs []multihash.Multihash) (bool, error) {
 	return false, nil
 }
 
-// mustEnd waits until the pool has come to rest and holds what the story's
-// publishers have published: all is found through the frontend, each publisher
-// has one owner, and the pieces of its chain join.
+// mustEnd waits until the pool has converged on what the ledgers have published: the frontend finds all content, each publisher
+// has one owner, and the ranges of each chain are contiguous.
 func (p *pool) mustEnd(t testing.TB, ledgers ...*ledger) {
 	t.Helper()
 	for _, b := range ledgers {
@@ -258,7 +254,7 @@ func (p *pool) mustEnd(t testing.TB, ledgers ...*ledger) {
 	}
 }
 
-// untilSomewhere waits until some indexer has the ad indexed.
+// untilSomewhere waits until at least one indexer has indexed the ad.
 func (p *pool) untilSomewhere(t testing.TB, ad cid.Cid) {
 	t.Helper()
 	eventually(t, "ad "+ad.String()+" indexed at some indexer", func() error {
@@ -274,7 +270,7 @@ func (p *pool) untilSomewhere(t testing.TB, ad cid.Cid) {
 	})
 }
 
-// owner returns the one indexer that owns the publisher and takes its ads.
+// owner waits until exactly one indexer owns the publisher and is not frozen, and returns that indexer.
 func (p *pool) owner(t testing.TB, publisher peer.ID) *indexer {
 	t.Helper()
 	var found []*indexer
@@ -288,7 +284,7 @@ func (p *pool) owner(t testing.TB, publisher peer.ID) *indexer {
 	return found[0]
 }
 
-// ownersOf are the indexers that own the publisher and are not frozen.
+// ownersOf returns the running indexers that own the publisher and are not frozen.
 func ownersOf(indexers []*indexer, publisher peer.ID) (found []*indexer, err error) {
 	for _, ix := range indexers {
 		if !ix.running() {
@@ -307,7 +303,7 @@ func ownersOf(indexers []*indexer, publisher peer.ID) (found []*indexer, err err
 	return found, nil
 }
 
-// others are the indexers of the pool but one.
+// others returns all indexers of the pool except but.
 func (p *pool) others(but *indexer) (out []*indexer) {
 	for _, ix := range p.indexers {
 		if ix != but {
@@ -317,7 +313,7 @@ func (p *pool) others(but *indexer) (out []*indexer) {
 	return out
 }
 
-// poolCommand runs signpost pool at the pool's assigner.
+// command runs a "signpost pool" subcommand against the pool's assigner.
 func (p *pool) command(t testing.TB, args ...string) result {
 	t.Helper()
 	return command(t, append([]string{"pool", args[0], "--admin", p.admin}, args[1:]...)...)

@@ -13,7 +13,7 @@ const netToken = "0123456789abcdef0123456789abcdef"
 // netPool starts the daemons of a pool in a network, each on a machine of its own.
 type netPool struct {
 	*testNetwork
-	outside       *netMachine // of clients and operators
+	outside       *netMachine // the machine of clients and operators
 	secret, token string      // paths
 }
 

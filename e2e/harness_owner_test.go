@@ -16,9 +16,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// ownerIndexer is an indexer that owns publishers and only listens.
+// ownerIndexer is a fake indexer that owns publishers and only records the announces that it receives.
 type ownerIndexer struct {
-	admin.Indexer // none: what is not below is not called
+	admin.Indexer // nil: only the methods defined below are called
 	id            peer.ID
 	owns          []admin.Assignment
 	admin, ingest *httptest.Server
@@ -65,7 +65,7 @@ func taken(fakes []*ownerIndexer) (n int) {
 	return n
 }
 
-// ownerPool writes a pool file of owners.
+// ownerPool writes a pool file that lists the fake indexers, and returns its path.
 func ownerPool(t *testing.T, dir string, owners ...*ownerIndexer) string {
 	t.Helper()
 	var lines strings.Builder

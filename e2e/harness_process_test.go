@@ -24,15 +24,14 @@ import (
 )
 
 const (
-	// patience is how long a thing that should happen soon may take on a
-	// machine that is busy with other things. There a fetch can time out, and an indexer
-	// tries that ad again after up to 75 s.
+	// patience is the timeout for events that normally happen quickly. It allows for a busy machine, on which a fetch can time
+	// out and the indexer retries the ad after up to 75 s.
 	patience = 90 * time.Second
-	// stopPatience is longer than what the daemons give their clients to finish.
+	// stopPatience is the timeout for a process to exit. It exceeds the daemons' grace period for requests in flight.
 	stopPatience = 20 * time.Second
 	pollEvery    = 50 * time.Millisecond
-	// Between two questions a test waits a tenth of the time it has waited so far, within
-	// these bounds: what takes long is not asked for at a rate that makes it take longer.
+	// The pause between two polls is a tenth of the time waited so far, within these bounds. The backoff keeps the polling from
+	// slowing down a long operation.
 	leastPause, mostPause = 20 * time.Millisecond, 300 * time.Millisecond
 )
 
@@ -81,11 +80,11 @@ func testMain(m *testing.M) int {
 	return code
 }
 
-// soak says whether the long forms of the tests are asked for.
+// soak reports whether the long variants of the tests were requested.
 func soak() bool { return os.Getenv("SIGNPOST_SOAK") == "1" }
 
-// useTestBuckets gives this process and all it starts the credentials of the S3
-// servers that tests run, and keeps those of the machine away.
+// useTestBuckets sets the credentials of the tests' S3 servers for this process and its children, and hides the machine's own AWS
+// configuration.
 func useTestBuckets() error {
 	var errs []error
 	for name, value := range map[string]string{
@@ -97,8 +96,8 @@ func useTestBuckets() error {
 	return errors.Join(errs...)
 }
 
-// build makes the binary with the flags that make dist gives it, but for the version. If SIGNPOST_BENCH_BINARY
-// names a binary, the benchmarks measure that one instead.
+// build builds the binary with the same flags as "make dist", except for the version. If SIGNPOST_BENCH_BINARY names a binary,
+// the benchmarks measure that one instead.
 func build() error {
 	if other := os.Getenv("SIGNPOST_BENCH_BINARY"); other != "" {
 		if !filepath.IsAbs(other) {
@@ -114,9 +113,8 @@ func build() error {
 	return nil
 }
 
-// touchSources reads every folder of the module. The go command then knows
-// that these tests depend on sources they do not import, and does not take an
-// old result for a new one.
+// touchSources reads every directory of the module. This tells the go command that these tests depend on sources that they do not
+// import, so that it does not reuse a cached result after those sources change.
 func touchSources() error {
 	return filepath.WalkDir("..", func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() && path != ".." && (strings.HasPrefix(d.Name(), ".") || d.Name() == "bin") {
@@ -126,7 +124,7 @@ func touchSources() error {
 	})
 }
 
-// workDir makes the directory of a test: kept if the test fails.
+// workDir creates a temporary directory for a test. The directory is kept if the test fails.
 func workDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "signpost-e2e-")
@@ -145,7 +143,7 @@ func workDir(t testing.TB) string {
 	return dir
 }
 
-// readyLine is what a daemon prints on stdout, as a user's script reads it.
+// readyLine is the JSON line that a daemon prints on stdout when it is ready, decoded as a user's script would decode it.
 type readyLine struct {
 	Ready               bool
 	ID                  string
@@ -157,42 +155,41 @@ type readyLine struct {
 	Assigner, Frontend  *readyLine
 }
 
-// process is one running signpost. Its methods are for the test's goroutine.
+// process is a running signpost process. Its methods must be called from the test's goroutine.
 type process struct {
 	t      testing.TB
 	name   string
 	args   []string
 	stderr string // path of its log
-	// prepare, if set, changes how it is started.
+	// prepare, if set, modifies the command before it is started.
 	prepare func(*exec.Cmd)
 
 	cmd    *exec.Cmd
 	lines  *lineLog
-	exited chan struct{} // closed when it has ended, with err set
+	exited chan struct{} // closed after the process has exited and err is set
 	err    error
 }
 
-// spawn starts signpost. When the test ends it is told to stop, if it still
-// runs, and must end with status 0.
+// spawn starts signpost. If the process is still running when the test ends, it is stopped and must exit with code 0.
 func spawn(t testing.TB, dir, name string, args ...string) *process {
 	t.Helper()
 	return (&process{t: t, name: name, args: args, stderr: filepath.Join(dir, name+".log")}).start()
 }
 
-// start is spawn of a process that is described.
+// start is like spawn for a process whose fields the caller has filled in.
 func (p *process) start() *process {
 	p.t.Helper()
 	p.launch()
 	p.t.Cleanup(func() {
 		if p.running() {
-			p.signal(syscall.SIGCONT) // a test that failed may have left it stopped
+			p.signal(syscall.SIGCONT) // a failed test may have left it suspended
 			p.stop()
 		}
 	})
 	return p
 }
 
-// launch starts the process anew with p.args.
+// launch starts or restarts the process with p.args.
 func (p *process) launch() {
 	p.t.Helper()
 	log, err := os.OpenFile(p.stderr, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -222,9 +219,9 @@ func (p *process) launch() {
 	}(p.cmd, p.lines, p.exited)
 }
 
-// cleanEnv is the environment without settings meant for another signpost. How
-// full the disk of this machine is, is no matter: no process freezes by itself
-// unless its flags say so. Nor does a frontend wait for clients to leave.
+// cleanEnv returns the environment without any inherited SIGNPOST_ settings. It also overrides three defaults, unless a process's
+// flags set them: indexers do not freeze when this machine's disk is nearly full, responses are not cached, and frontends do not
+// drain before they exit.
 func cleanEnv() []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "SIGNPOST_") })
 	return append(env, "SIGNPOST_FREEZE_AT=-1", "SIGNPOST_CACHE_FOR=0", "SIGNPOST_DRAIN_FOR=0")
@@ -239,7 +236,7 @@ func (p *process) running() bool {
 	}
 }
 
-// await returns the first stdout line from number n on that want accepts.
+// await returns the first stdout line, starting at index n, for which want returns true.
 func (p *process) await(n int, what string, want func(line []byte) bool) []byte {
 	p.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -266,7 +263,7 @@ func (p *process) ready() readyLine {
 	return r
 }
 
-// event waits for the first event of this name that a publish --json prints.
+// event waits for the first event with this name in the output of "publish --json".
 func (p *process) event(name string) map[string]any {
 	p.t.Helper()
 	var e map[string]any
@@ -296,24 +293,24 @@ func (p *process) signal(s syscall.Signal) {
 	}
 }
 
-// kill ends the process as a power cut would, and waits for its end.
+// kill kills the process with SIGKILL and waits for it to exit.
 func (p *process) kill() {
 	p.t.Helper()
 	p.signal(syscall.SIGKILL)
 	<-p.exited
 }
 
-// stop ends the process with SIGTERM; its status must be 0.
+// stop sends SIGTERM and checks that the process exits with code 0.
 func (p *process) stop() {
 	p.t.Helper()
-	// A server waits some seconds for connections that were opened and not
-	// used yet, of which a client with many workers has some.
+	// On shutdown, a server waits several seconds for connections that were opened but never used. A client with many workers
+	// usually has a few of those.
 	client.CloseIdleConnections()
 	p.signal(syscall.SIGTERM)
 	p.succeeds()
 }
 
-// succeeds waits until the process has ended by itself, with status 0.
+// succeeds waits for the process to exit and checks that its exit code is 0.
 func (p *process) succeeds() {
 	p.t.Helper()
 	select {
@@ -330,7 +327,7 @@ func (p *process) succeeds() {
 	}
 }
 
-// log is all the process has written to stderr.
+// log returns everything that the process has written to stderr.
 func (p *process) log() string {
 	p.t.Helper()
 	b, err := os.ReadFile(p.stderr)
@@ -346,13 +343,13 @@ func (p *process) logTail() string {
 	return log[max(0, len(log)-tail):]
 }
 
-// result is a command that has ended.
+// result is the exit code and output of a command.
 type result struct {
 	code           int
 	stdout, stderr string
 }
 
-// command runs signpost to its end.
+// command runs signpost and waits for it to exit.
 func command(t testing.TB, args ...string) result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
@@ -369,7 +366,7 @@ func command(t testing.TB, args ...string) result {
 	return result{cmd.ProcessState.ExitCode(), stdout.String(), stderr.String()}
 }
 
-// commandOK is command for what must succeed.
+// commandOK is like command, but fails the test unless the exit code is 0.
 func commandOK(t testing.TB, args ...string) result {
 	t.Helper()
 	r := command(t, args...)
@@ -379,14 +376,14 @@ func commandOK(t testing.TB, args ...string) result {
 	return r
 }
 
-// eventually asks until there is no error. Between two questions it waits a
-// moment: the processes have nobody to tell.
+// eventually polls check until it returns nil, and fails the test if that takes longer than patience. Polling is necessary
+// because the processes under test send no notifications.
 func eventually(t testing.TB, what string, check func() error) {
 	t.Helper()
 	within(t, patience, what, check)
 }
 
-// within is eventually for what may take longer.
+// within is like eventually with a custom timeout.
 func within(t testing.TB, limit time.Duration, what string, check func() error) {
 	t.Helper()
 	for began := time.Now(); ; {
@@ -430,7 +427,7 @@ func (l *lineLog) readFrom(r io.Reader) {
 	}
 }
 
-// wait returns line n once it is there.
+// wait blocks until line n is available and returns it.
 func (l *lineLog) wait(ctx context.Context, n int) ([]byte, error) {
 	for {
 		l.mu.Lock()

@@ -17,7 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// promtool is the path of Prometheus's rule engine. A test without it fails.
+// promtool returns the path of Prometheus's promtool, and fails the test if it is not installed.
 func promtool(t testing.TB) string {
 	t.Helper()
 	found, err := exec.LookPath("promtool")
@@ -27,7 +27,7 @@ func promtool(t testing.TB) string {
 	return found
 }
 
-// alertsFile is what operators give Prometheus.
+// alertsFile returns the path of the alerting rules that operators load into Prometheus.
 func alertsFile(t testing.TB) string {
 	t.Helper()
 	file, err := filepath.Abs("../doc/reference/alerts.yml")
@@ -37,16 +37,16 @@ func alertsFile(t testing.TB) string {
 	return file
 }
 
-// alertRule is a rule of the file.
+// alertRule is one rule in alertsFile.
 type alertRule struct {
 	Alert, Expr         string
 	Labels, Annotations map[string]string
 }
 
-// code is the health code it is about.
+// code returns the health code that the rule covers.
 func (r alertRule) code() string { return r.Annotations["code"] }
 
-// ofCondition says that it fires on the condition itself.
+// ofCondition reports whether the rule fires directly on the health condition metric.
 func (r alertRule) ofCondition() bool { return strings.HasPrefix(r.Expr, conditionMetric+"{") }
 
 const conditionMetric = "signpost_health_condition"
@@ -70,11 +70,11 @@ func alertRules(t testing.TB) map[string]alertRule {
 	return rules
 }
 
-// scrapes are values by series, as Prometheus would have them of several daemons.
+// scrapes maps each series of a set of daemons to its value, with the labels that Prometheus would add.
 type scrapes map[string]float64
 
-// scrape reads the metrics of daemons, by the names that are their instances. Of
-// one that does not answer only that is known.
+// scrape reads the metrics of daemons, which maps instance names to base URLs. A daemon that does not respond contributes only an
+// "up" series with the value 0.
 func scrape(t testing.TB, daemons map[string]string) scrapes {
 	t.Helper()
 	s := make(scrapes)
@@ -108,8 +108,7 @@ func scrape(t testing.TB, daemons map[string]string) scrapes {
 	return s
 }
 
-// How simulated time goes: everything is well until the fault, and five minutes
-// after it the alert has to be there.
+// The simulated timeline: the daemons are healthy until faultAfter, and the alert must fire within firesWithin after that.
 const (
 	scrapeEvery  = 15 * time.Second
 	faultAfter   = 10 * time.Minute
@@ -118,16 +117,15 @@ const (
 	samplesAfter = int(firesWithin / scrapeEvery)
 )
 
-// fault is what daemons showed before something was done to them and after, and
-// how much later that was.
+// fault holds the metrics from before and after a fault was injected, and the time that the fault took to become visible.
 type fault struct {
 	before, after scrapes
 	elapsed       time.Duration
 }
 
-// values are those of a series, in promtool's notation.
+// values returns the samples of a series in promtool's notation.
 func (f fault) values(series string) string {
-	shown := int((f.elapsed + scrapeEvery - 1) / scrapeEvery) // samples until it is seen
+	shown := int((f.elapsed + scrapeEvery - 1) / scrapeEvery) // the number of samples before the fault is visible
 	before, was := f.before[series]
 	after, is := f.after[series]
 	var parts []string
@@ -155,15 +153,14 @@ func (f fault) values(series string) string {
 	return strings.Join(parts, " ")
 }
 
-// firing is an alert with the labels it has to have.
+// firing is an expected alert with its labels and annotations.
 type firing struct {
 	Labels      map[string]string `json:"exp_labels"`
 	Annotations map[string]string `json:"exp_annotations"`
 }
 
-// fires has promtool evaluate the rules over a fault: nothing fires before it, and
-// within five minutes after it each alert named does, of these daemons and of no
-// other.
+// fires uses promtool to evaluate the rules over the fault's timeline. It checks that no alert fires before the fault, and that
+// five minutes after it each alert in want fires for exactly the listed instances.
 func (f fault) fires(t *testing.T, dir string, want map[string][]string) {
 	t.Helper()
 	if f.elapsed > firesWithin-time.Minute {
@@ -182,7 +179,7 @@ func (f fault) fires(t *testing.T, dir string, want map[string][]string) {
 	names := maps.Clone(f.before)
 	maps.Copy(names, f.after)
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		if v := names[name]; v-v == 0 { // neither infinite nor no number
+		if v := names[name]; v-v == 0 { // neither infinite nor NaN
 			series = append(series, input{name, f.values(name)})
 		}
 	}
@@ -207,7 +204,7 @@ func (f fault) fires(t *testing.T, dir string, want map[string][]string) {
 		}
 		checks = append(checks, c)
 	}
-	// JSON is YAML.
+	// JSON is a subset of YAML.
 	b, err := json.MarshalIndent(map[string]any{
 		"rule_files":          []string{alertsFile(t)},
 		"evaluation_interval": "30s",

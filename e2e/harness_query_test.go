@@ -24,7 +24,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// workers is how many questions are asked at once.
+// workers is the number of concurrent lookups.
 const workers = 16
 
 const (
@@ -32,14 +32,14 @@ const (
 	asNDJSON = "application/x-ndjson"
 )
 
-// answer is an HTTP answer, read to its end.
+// answer is an HTTP response whose body has been read completely.
 type answer struct {
 	status int
 	header http.Header // trailers included
 	body   []byte
 }
 
-// get asks for a URL.
+// get sends a GET request.
 func get(url, accept string) (answer, error) {
 	req, err := http.NewRequest(http.MethodGet, url, nil)
 	if err != nil {
@@ -68,7 +68,7 @@ func do(req *http.Request) (answer, error) {
 	return answer{resp.StatusCode, h, body}, nil
 }
 
-// mustGet is get for the test's goroutine.
+// mustGet is like get, but fails the test on error. It must be called from the test's goroutine.
 func mustGet(t testing.TB, url, accept string) answer {
 	t.Helper()
 	a, err := get(url, accept)
@@ -78,17 +78,17 @@ func mustGet(t testing.TB, url, accept string) answer {
 	return a
 }
 
-// raw is a multihash as a CID.
+// raw returns the CID with the raw codec for a multihash.
 func raw(mh multihash.Multihash) cid.Cid { return cid.NewCidV1(cid.Raw, mh) }
 
-// holding is one way to get a multihash, as comparable text.
+// holding is a lookup result (provider, context ID and metadata) encoded as a comparable string.
 type holding string
 
 func newHolding(provider peer.ID, contextID, metadata []byte) holding {
 	return holding(fmt.Sprintf("%s %x %x", provider, contextID, metadata))
 }
 
-// findJSON asks with JSON who holds key: sorted, nil after 404.
+// findJSON looks up key with a JSON response. It returns the sorted results, or nil for a 404.
 func findJSON(base string, key cid.Cid) ([]holding, error) {
 	a, err := get(base+"/cid/"+key.String(), asJSON)
 	if err != nil {
@@ -110,7 +110,7 @@ func findJSON(base string, key cid.Cid) ([]holding, error) {
 	return holdings(r.MultihashResults[0].ProviderResults)
 }
 
-// findNDJSON asks for a stream: sorted, nil after 404.
+// findNDJSON is like findJSON with a streaming NDJSON response.
 func findNDJSON(base string, key cid.Cid) ([]holding, error) {
 	a, err := get(base+"/cid/"+key.String(), asNDJSON)
 	if err != nil {
@@ -123,7 +123,7 @@ func findNDJSON(base string, key cid.Cid) ([]holding, error) {
 		return nil, err
 	}
 	var results []find.ProviderResult
-	lines := bufio.NewScanner(bytes.NewReader(a.body)) // its limit is the field's
+	lines := bufio.NewScanner(bytes.NewReader(a.body)) // the default line limit, as in deployed clients
 	for lines.Scan() {
 		var r find.ProviderResult
 		if err := json.Unmarshal(lines.Bytes(), &r); err != nil {
@@ -137,8 +137,8 @@ func findNDJSON(base string, key cid.Cid) ([]holding, error) {
 	return holdings(results)
 }
 
-// errUndecided: an indexer that may hold more did not answer in time. The client has
-// to ask again.
+// errUndecided means that a lookup was inconclusive, because an indexer that may have further results did not respond in time.
+// The client should retry.
 var errUndecided = errors.New("undecided")
 
 func expectOK(a answer, contentType string) error {
@@ -177,7 +177,7 @@ type routingRecord struct {
 	Protocols []string
 }
 
-// findRouting asks by delegated routing which peers provide key: sorted.
+// findRouting looks up key through the delegated routing API and returns the sorted provider IDs.
 func findRouting(base string, key cid.Cid) ([]peer.ID, error) {
 	a, err := get(base+"/routing/v1/providers/"+key.String(), asJSON)
 	if err != nil {
@@ -201,11 +201,11 @@ func findRouting(base string, key cid.Cid) ([]peer.ID, error) {
 	return slices.Compact(ids), nil
 }
 
-// index is what should be found: who holds each multihash (as string bytes).
-// A multihash that nobody holds any more is there with no holding.
+// index holds the expected lookup results, keyed by the bytes of the multihash. A multihash that must no longer be found has an
+// entry with no holdings.
 type index map[string][]holding
 
-// with is x with mhs held as well, or with no holding known not to be.
+// with adds h to the expected results of mhs and returns x. If h is empty, it records that mhs must not be found.
 func (x index) with(h holding, mhs []multihash.Multihash) index {
 	for _, mh := range mhs {
 		if h == "" {
@@ -217,17 +217,17 @@ func (x index) with(h holding, mhs []multihash.Multihash) index {
 	return x
 }
 
-// drop notes that mhs are not held in this way any more.
+// drop removes h from the expected results of mhs.
 func (x index) drop(h holding, mhs []multihash.Multihash) {
 	for _, mh := range mhs {
 		x[string(mh)] = slices.DeleteFunc(slices.Clone(x[string(mh)]), func(o holding) bool { return o == h })
 	}
 }
 
-// singles is how many multihashes of a larger index are asked for one by one.
+// singles is the maximum number of multihashes that check looks up individually.
 const singles = 50
 
-// some is a part of x, of so many multihashes at most.
+// some returns an arbitrary subset of x with at most n multihashes.
 func (x index) some(n int) index {
 	part := make(index)
 	for mh, want := range x {
@@ -239,8 +239,8 @@ func (x index) some(n int) index {
 	return part
 }
 
-// check asks base for every multihash and reports what is not as expected: some one by
-// one, all in batches if there are more.
+// check returns an error if the results at base differ from x. It looks up a sample of the multihashes individually. If x is
+// larger than that sample, it also looks up all of them in batches.
 func (x index) check(base string) error {
 	if len(x) > singles {
 		if err := x.checkBatches(base); err != nil {
@@ -288,15 +288,14 @@ func (x index) checkBatches(base string) error {
 	return nil
 }
 
-// sorted are holdings as an answer has them.
+// sorted returns a sorted copy of held without duplicates, for comparison with a response.
 func sorted(held []holding) []holding {
 	held = slices.Clone(held)
 	slices.Sort(held)
 	return slices.Compact(held)
 }
 
-// each calls ask for every multihash, several at once, with a sorted list of
-// holdings.
+// each calls ask concurrently for every multihash, with its sorted holdings.
 func (x index) each(ask func(key cid.Cid, want []holding) error) error {
 	g := new(errgroup.Group)
 	g.SetLimit(workers)
@@ -320,7 +319,7 @@ func (x index) mustFind(t testing.TB, base, when string) {
 	}
 }
 
-// adStatus is what an indexer says about an ad.
+// adStatus is the status that an indexer reports for an ad.
 type adStatus struct {
 	Ad      string
 	Indexed bool
@@ -345,11 +344,11 @@ func getAdStatus(ingest string, ad cid.Cid) (s adStatus, err error) {
 	return s, nil
 }
 
-// indexing is how long an ad may take. An indexer that got no answer in time, as on a
-// busy machine, asks for the ad again after a minute.
+// indexing is the timeout for indexing an ad. If a fetch times out, as it can on a busy machine, the indexer retries the ad after
+// a minute.
 const indexing = 3 * patience
 
-// untilIndexed waits until the indexer says that the ad is indexed, durably.
+// untilIndexed waits until the indexer reports that the ad is durably indexed.
 func untilIndexed(t testing.TB, ingest string, ad cid.Cid) {
 	t.Helper()
 	within(t, indexing, "ad "+ad.String()+" indexed", func() error {
@@ -361,8 +360,8 @@ func untilIndexed(t testing.TB, ingest string, ad cid.Cid) {
 	})
 }
 
-// untilDone waits until every ad of the chain has its verdict, those that count
-// as indexed durably. With bad ads among them the head may not be the last.
+// untilDone waits until every ad of the chain is durably indexed or has another final outcome. It checks each ad, because the
+// head may not be the last to finish if the chain contains invalid ads.
 func untilDone(t testing.TB, ingest string, c *chain) {
 	t.Helper()
 	for link := c.head; link.Defined(); {
@@ -385,7 +384,7 @@ func untilDone(t testing.TB, ingest string, c *chain) {
 	}
 }
 
-// untilJudged waits until an ad has a verdict, or a reason why it has none.
+// untilJudged waits until an ad has an outcome, or until the indexer gives a reason why it is still pending.
 func untilJudged(t testing.TB, ingest string, ad cid.Cid) {
 	t.Helper()
 	eventually(t, "ad "+ad.String()+" judged", func() error {
@@ -397,7 +396,7 @@ func untilJudged(t testing.TB, ingest string, ad cid.Cid) {
 	})
 }
 
-// providerInfo is GET /providers/{id}; nil if unknown.
+// providerInfo returns the response to GET /providers/{id}, or nil if the provider is unknown.
 func providerInfo(t testing.TB, base string, id peer.ID) *find.ProviderInfo {
 	t.Helper()
 	c, err := find.NewClient(base, client)
@@ -420,8 +419,7 @@ func unbase64(t testing.TB, s string) []byte {
 	return b
 }
 
-// syncEnded reports nil once a sync of the publisher has ended, well or not,
-// and none is under way.
+// syncEnded returns nil if a sync of the publisher has finished, successfully or not, and none is in progress.
 func syncEnded(ix *indexer, publisher peer.ID) error {
 	a, err := get(ix.Ingest+"/sync/status/"+publisher.String(), "")
 	if err != nil {
@@ -479,7 +477,8 @@ func metricIs(base, name string, want int) error {
 	return err
 }
 
-// miss asks for what nobody has, and reports nil if the answer is as it should be.
+// miss looks up a multihash that no indexer has. It returns nil if the response has the given status and its partial-result
+// header contains missing. If missing is empty, the header must be absent.
 func miss(base string, mh multihash.Multihash, status int, missing string) error {
 	a, err := get(base+"/multihash/"+mh.B58String(), asJSON)
 	if err == nil && (a.status != status || !strings.Contains(a.header.Get(find.HeaderPartial), missing) || missing == "" && a.header.Get(find.HeaderPartial) != "") {
@@ -488,7 +487,7 @@ func miss(base string, mh multihash.Multihash, status int, missing string) error
 	return err
 }
 
-// questions are all ways to ask about mh.
+// questions returns the path and Accept header of every kind of lookup for mh.
 func questions(mh multihash.Multihash) [][2]string {
 	key := raw(mh).String()
 	return [][2]string{
@@ -500,8 +499,8 @@ func questions(mh multihash.Multihash) [][2]string {
 	}
 }
 
-// askAll asks all questions at once, as each may wait for the one that is
-// missing, and has each answer judged.
+// askAll sends every kind of lookup for mhs and checks each response with judge. The lookups run concurrently, because each may
+// have to wait for an unavailable indexer.
 func askAll(t *testing.T, base string, mhs []multihash.Multihash, judge func(path string, a answer) error) {
 	t.Helper()
 	g := new(errgroup.Group)
@@ -524,8 +523,8 @@ func askAll(t *testing.T, base string, mhs []multihash.Multihash, judge func(pat
 	}
 }
 
-// knownIsPartial: what the other indexer knows is answered, in every way, with
-// the name of the one that is missing, and is not to be cached.
+// knownIsPartial checks lookups for content on an available indexer while another indexer is unavailable. Every kind of lookup
+// must return results, name the missing indexer, and forbid caching.
 func knownIsPartial(t *testing.T, base string, mhs []multihash.Multihash, missing string) {
 	t.Helper()
 	askAll(t, base, mhs, func(_ string, a answer) error {

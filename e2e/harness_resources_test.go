@@ -18,7 +18,7 @@ import (
 // that Go runs on.
 const ticksPerSecond = 100
 
-// diskUse is what the files below dir occupy.
+// diskUse returns the number of bytes that the files below dir occupy on disk.
 func diskUse(t *testing.T, dir string) int64 {
 	t.Helper()
 	var sum int64
@@ -41,7 +41,7 @@ func diskUse(t *testing.T, dir string) int64 {
 	return sum
 }
 
-// ignoreGone passes over files that compactions delete under our eyes.
+// ignoreGone ignores the error for a file that a concurrent compaction has deleted.
 func ignoreGone(err error) error {
 	if os.IsNotExist(err) {
 		return nil
@@ -49,13 +49,13 @@ func ignoreGone(err error) error {
 	return err
 }
 
-// cpuTime is the user and system time the process has used.
+// cpuTime returns the user and system time that the process has used.
 func cpuTime(t *testing.T, p *process) time.Duration {
 	t.Helper()
 	return cpuOf(t, p.cmd.Process.Pid)
 }
 
-// cpuOf is the same of any process, by its ID.
+// cpuOf is like cpuTime for any process ID.
 func cpuOf(t *testing.T, pid int) time.Duration {
 	t.Helper()
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -76,7 +76,7 @@ func cpuOf(t *testing.T, pid int) time.Duration {
 	return time.Duration(ticks) * time.Second / ticksPerSecond
 }
 
-// ownCPU is the user and system time this process has used.
+// ownCPU returns the user and system time that the test process has used.
 func ownCPU(t *testing.T) time.Duration {
 	t.Helper()
 	var u syscall.Rusage
@@ -86,20 +86,19 @@ func ownCPU(t *testing.T) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// diskReads is what the kernel has read from disks for the process, bytes. What
-// was in the page cache does not count.
+// diskReads returns the number of bytes that the kernel has read from disk for the process. Page cache hits are not included.
 func diskReads(t *testing.T, p *process) int64 {
 	t.Helper()
 	return procNumber(t, p, "io", "read_bytes:")
 }
 
-// peakMemory is the most memory the process has had resident, bytes.
+// peakMemory returns the peak resident memory of the process in bytes.
 func peakMemory(t *testing.T, p *process) int64 {
 	t.Helper()
 	return procNumber(t, p, "status", "VmHWM:") << 10
 }
 
-// procNumber is the number behind a name in a file of the process in /proc.
+// procNumber returns the number that follows name in one of the process's files in /proc.
 func procNumber(t *testing.T, p *process, file, name string) int64 {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.cmd.Process.Pid, file))

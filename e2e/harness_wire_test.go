@@ -20,13 +20,12 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// wire is a publisher that costs next to nothing: HTTP/1.1 with connections
-// that stay open, whose answers are ready in memory and are written with one
-// system call. What is measured through it is the daemon.
+// wire is a publisher with minimal overhead, so that measurements reflect the daemon rather than the publisher. It serves
+// HTTP/1.1 with keep-alive, and writes each pre-rendered response with a single system call.
 type wire struct {
 	ln    net.Listener
-	delay time.Duration // from the request to its answer
-	near  atomic.Bool   // there is no delay
+	delay time.Duration // added before each response
+	near  atomic.Bool   // disables the delay
 	quit  chan struct{}
 	wg    sync.WaitGroup
 
@@ -34,11 +33,11 @@ type wire struct {
 
 	content sync.RWMutex
 	blocks  map[string]*rendered // by CID
-	archive *archive             // of more blocks; may be nil, and does not change
-	own     http.Handler         // of ownPaths; nil: none, as at the reference's publishers
+	archive *archive             // additional blocks; immutable, and may be nil
+	own     http.Handler         // serves ownPaths; nil imitates the reference implementation's publishers
 
-	// served, if not nil, is told of each answer that was written to the end,
-	// on a connection accepted in this life.
+	// served, if not nil, is called after each response has been written completely. Its first argument is the value that the
+	// life field had when the connection was accepted.
 	served func(life int64, resource string)
 	life   atomic.Int64
 
@@ -46,19 +45,18 @@ type wire struct {
 	conns map[net.Conn]struct{} // nil once closed
 }
 
-// rendered is an answer as it goes over the wire.
+// rendered is a serialized HTTP response.
 type rendered struct{ header, body []byte }
 
-// notThere is the answer for whatever the publisher does not have.
+// notThere is the 404 response for any resource that the publisher does not have.
 var notThere = &rendered{header: []byte("HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n")}
 
 func render(body []byte) *rendered {
 	return &rendered{fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", len(body)), body}
 }
 
-// newWire is a publisher of c at an address of its own, which announces of c
-// name from now on: with what was put into c so far, and its head. It serves
-// from when start is called until the test ends.
+// newWire returns a publisher that serves the current blocks and head of c on a new address. Later announces of c use that
+// address. The publisher serves from the call to start until the test ends.
 func newWire(c *chain, delay time.Duration) *wire {
 	c.t.Helper()
 	w := &wire{
@@ -75,7 +73,7 @@ func newWire(c *chain, delay time.Duration) *wire {
 	return w
 }
 
-// publish takes over what was put into c since the last time, and its head.
+// publish copies the head of c, and the blocks that were added to c since the last call.
 func (w *wire) publish(c *chain) {
 	c.t.Helper()
 	w.content.Lock()
@@ -92,7 +90,7 @@ func (w *wire) publish(c *chain) {
 	w.setHead(renderHead(c.t, c, c.head))
 }
 
-// renderHead is the answer with ad as c's signed head.
+// renderHead returns the response that serves ad as the signed head of c.
 func renderHead(t testing.TB, c *chain, ad cid.Cid) *rendered {
 	t.Helper()
 	head, err := schema.SignHead(ad, announce.DefaultTopic, c.key)
@@ -106,10 +104,10 @@ func renderHead(t testing.TB, c *chain, ad cid.Cid) *rendered {
 	return render(body)
 }
 
-// setHead changes what is served as the head, also while w serves.
+// setHead replaces the head response. It is safe to call while w is serving.
 func (w *wire) setHead(r *rendered) { w.head.Store(r) }
 
-// start begins to serve.
+// start starts accepting connections.
 func (w *wire) start() *wire {
 	if w.own != nil {
 		for _, r := range w.blocks {
@@ -152,7 +150,7 @@ func (w *wire) close() {
 	w.wg.Wait()
 }
 
-// serve answers the requests of one connection, one after the other.
+// serve handles the requests of one connection sequentially.
 func (w *wire) serve(conn net.Conn) {
 	defer func() {
 		conn.Close()
@@ -210,11 +208,11 @@ func (w *wire) answer(resource string) *rendered {
 	return notThere
 }
 
-// ownPaths is what paths begin with that only Signpost's publishers serve.
+// ownPaths is the prefix of the paths that only Signpost's publishers serve.
 const ownPaths = "/signpost/v1/"
 
-// readRequest reads a request without a body and returns what it asks for
-// below the protocol's path, a whole path below ownPaths, or "" for any other path.
+// readRequest reads a request without a body and returns the requested resource: the part of the path after ipnisync.Path, the
+// full path if it starts with ownPaths, or "" for any other path.
 func readRequest(in *bufio.Reader) (resource string, err error) {
 	line, err := in.ReadSlice('\n')
 	if err != nil {
