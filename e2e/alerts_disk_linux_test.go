@@ -12,9 +12,8 @@ import (
 	"github.com/signpost-index/signpost/announce"
 )
 
-// TestAlertsWhenADiskFills: something else fills the disk of a node, a real one,
-// until the node warns, freezes, takes nothing any more, and in the end cannot
-// write.
+// TestAlertsWhenADiskFills fills an indexer's real file system with an unrelated file. In turn, the indexer warns, freezes, stops
+// accepting anything, and finally fails to write.
 func TestAlertsWhenADiskFills(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -50,11 +49,11 @@ func TestAlertsWhenADiskFills(t *testing.T) {
 		eventually(t, "a write fails", func() error { return o.saysOnce(c, ix.Ingest, "indexer", "store-failed") })
 	}, map[string]string{"indexer": "store-failed"})
 	f.fires(t, dir, map[string][]string{"SignpostStoreFailed": {"indexer"}, "SignpostStoreDamaged": nil})
-	ix.kill() // told to stop it would say, with its status, that it could not write
+	ix.kill() // a clean stop would exit with an error because of the failed write
 }
 
-// TestAlertsWhenAMirrorIsGone: the disk of a mirror is pulled out. Nobody knows how
-// full it is, and what is applied from then on is not mirrored.
+// TestAlertsWhenAMirrorIsGone removes the disk of a mirror. The indexer can no longer measure the disk's usage, and fails to
+// mirror the ads that it applies afterwards.
 func TestAlertsWhenAMirrorIsGone(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -81,8 +80,7 @@ func TestAlertsWhenAMirrorIsGone(t *testing.T) {
 	f.fires(t, dir, map[string][]string{"SignpostDiskUnmeasured": {"indexer"}, "SignpostMirrorFailing": {"indexer"}})
 }
 
-// TestAlertsWhenAJournalHasNoRoom: something else fills the disk of an assigner's
-// journal.
+// TestAlertsWhenAJournalHasNoRoom fills the disk of an assigner's journal with an unrelated file.
 func TestAlertsWhenAJournalHasNoRoom(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -102,8 +100,8 @@ func TestAlertsWhenAJournalHasNoRoom(t *testing.T) {
 	f.fires(t, dir, map[string][]string{"SignpostJournalFailed": {"assigner"}})
 }
 
-// saysOnce has a publisher announce something new, and reports nil if a daemon says
-// the code. What has no room may be refused.
+// saysOnce publishes and announces a new ad, and returns nil if the daemon then reports the health code. It ignores the result of
+// the announce, which may be rejected when the disk is full.
 func (o *observed) saysOnce(c *chain, url, daemon, code string) error {
 	c.add("more", multihashes("more", 1))
 	_ = announce.NewSender(client).Send(o.t.Context(), url, c.announced())
@@ -114,7 +112,7 @@ func (o *observed) saysOnce(c *chain, url, daemon, code string) error {
 	return err
 }
 
-// fillDisk fills a disk to the last byte.
+// fillDisk writes to a disk until it fails with ENOSPC.
 func fillDisk(t *testing.T, disk string) {
 	t.Helper()
 	f, err := os.OpenFile(filepath.Join(disk, "somebody else's"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)

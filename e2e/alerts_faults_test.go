@@ -22,9 +22,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestAlertsWhenADiskDecays: bits of the postings have changed while a node was
-// down. Lookups of what stood there fail, and once the node has met the damage
-// itself, it says that something is lost.
+// TestAlertsWhenADiskDecays corrupts the postings while an indexer is stopped. Lookups of the affected entries fail, and the
+// indexer reports data loss once it has detected the corruption.
 func TestAlertsWhenADiskDecays(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -49,7 +48,7 @@ func TestAlertsWhenADiskDecays(t *testing.T) {
 			}
 			return fmt.Errorf("none of %d does", len(mhs))
 		})
-		command(t, "store", "compact", "--admin", ix.Admin) // it reads the damage, and may say so
+		command(t, "store", "compact", "--admin", ix.Admin) // reads the corrupt data, and may fail because of it
 	}, map[string]string{"indexer": "store-damaged"})
 	eventually(t, "the store is open anew, without the damage", func() error {
 		f.after = scrape(t, o.daemons)
@@ -61,7 +60,7 @@ func TestAlertsWhenADiskDecays(t *testing.T) {
 	f.fires(t, dir, map[string][]string{"SignpostLookupsFail": {"indexer"}, "SignpostStoreDamaged": {"indexer"}, "SignpostStoreFailed": nil})
 }
 
-// decay changes a byte in the middle of each of the files of so many bytes or more.
+// decay corrupts one byte in the middle of each file that matches pattern and has at least atLeast bytes.
 func decay(t *testing.T, pattern string, atLeast int) {
 	t.Helper()
 	files, err := filepath.Glob(pattern)
@@ -75,7 +74,7 @@ func decay(t *testing.T, pattern string, atLeast int) {
 			t.Fatal(err)
 		}
 		if len(b) < atLeast {
-			continue // such as what the index says of itself, without which no node starts
+			continue // small files include the index's metadata, without which the indexer cannot start
 		}
 		b[len(b)/2] ^= 0x55
 		if err := os.WriteFile(file, b, 0o600); err != nil {
@@ -88,8 +87,7 @@ func decay(t *testing.T, pattern string, atLeast int) {
 	}
 }
 
-// TestAlertsWhenClocksDiffer: the clock of the assigner's machine, which is in the
-// Date of all it answers, is set to another hour.
+// TestAlertsWhenClocksDiffer simulates clock skew with a proxy that moves the Date header of the assigner's responses an hour ahead.
 func TestAlertsWhenClocksDiffer(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, workDir(t), 1)
@@ -116,9 +114,8 @@ func TestAlertsWhenClocksDiffer(t *testing.T) {
 	f.fires(t, p.dir, map[string][]string{"SignpostClockSkew": {"frontend"}, "SignpostAssignerSilent": nil})
 }
 
-// TestAlertsWhenAPublisherLags: a publisher does not serve the entries of an ad, and
-// that has been so for long: all the test makes up is when the node wrote down how
-// far it is, which was half an hour ago or more.
+// TestAlertsWhenAPublisherLags uses a publisher that does not serve the entries of an ad. The only simulated part is the duration
+// of the lag: the test backdates the indexer's checkpoint by more than the half hour that the alert requires.
 func TestAlertsWhenAPublisherLags(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -151,8 +148,8 @@ func TestAlertsWhenAPublisherLags(t *testing.T) {
 	f.fires(t, dir, map[string][]string{"SignpostPublisherLagging": {"indexer"}, "SignpostPublishersUnreachable": nil})
 }
 
-// markedLongAgo has an indexer that does not run find that its mark of a publisher
-// was set in the year 2000, which is when time begins in a bubble.
+// markedLongAgo backdates a stopped indexer's checkpoint for a publisher. It rewrites the checkpoint inside a synctest bubble,
+// whose clock starts in the year 2000.
 func (ix *indexer) markedLongAgo(c *chain) {
 	t := c.t.(*testing.T)
 	t.Helper()
@@ -174,8 +171,8 @@ func (ix *indexer) markedLongAgo(c *chain) {
 	})
 }
 
-// TestAlertsAboutTheKeysOfIndexers: something between a frontend and an indexer changes new keys,
-// and later gives none. The frontend notices by itself that it does not find new content.
+// TestAlertsAboutTheKeysOfIndexers puts a proxy between a frontend and an indexer. The proxy first corrupts new fingerprints, and
+// later rejects requests for them. The frontend must detect on its own that it does not find new content.
 func TestAlertsAboutTheKeysOfIndexers(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

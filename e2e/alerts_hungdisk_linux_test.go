@@ -17,8 +17,8 @@ import (
 	"github.com/signpost-index/signpost/announce"
 )
 
-// syncsEnv makes this test binary become the program of that path, whose syncs
-// somebody else lets pass.
+// syncsEnv is the environment variable that makes this test binary exec the program at the given path, with its fsync calls
+// intercepted by a syncGate.
 const syncsEnv = "SIGNPOST_E2E_SYNCS"
 
 func init() {
@@ -28,19 +28,18 @@ func init() {
 	}
 }
 
-// syncGate holds up what a process wants to have on disk, as a disk does that is
-// busy or about to die: the kernel asks the test about each fsync (seccomp), and
-// carries it out once it is let pass. It needs no privilege.
+// syncGate simulates a busy or failing disk by blocking a process's fsync calls. With seccomp, the kernel notifies the test of
+// each call and executes it only after the test allows it. This requires no privileges.
 type syncGate struct {
 	t      testing.TB
-	shut   sync.Mutex // held while nothing passes
-	open   func()     // ends that; it may be called again
-	socket [2]int     // ours, and that of the process
+	shut   sync.Mutex // held while syncs are blocked
+	open   func()     // unblocks syncs; idempotent
+	socket [2]int     // the test's end and the process's end
 	done   chan struct{}
 	wg     sync.WaitGroup
 }
 
-// startGatedIndexer is startIndexer with a gate, which is open.
+// startGatedIndexer is like startIndexer, but also returns a syncGate, which is initially open.
 func startGatedIndexer(t testing.TB, dir, name string) (*indexer, *syncGate) {
 	t.Helper()
 	g := &syncGate{t: t, open: func() {}, done: make(chan struct{})}
@@ -54,19 +53,19 @@ func startGatedIndexer(t testing.TB, dir, name string) (*indexer, *syncGate) {
 	t.Cleanup(func() { close(g.done); g.wg.Wait() })
 	ix := &indexer{dir: filepath.Join(dir, name)}
 	ix.process = (&process{t: t, name: name, args: ix.flags(anyPort, anyPort, anyPort), stderr: filepath.Join(dir, name+".log"), prepare: g.prepare}).start()
-	t.Cleanup(func() { g.open() }) // before it is told to stop
+	t.Cleanup(func() { g.open() }) // runs before the cleanup that stops the indexer
 	ix.readyLine = ix.ready()
 	return ix, g
 }
 
-// hang has syncs wait from now on.
+// hang blocks all syncs until open is called.
 func (g *syncGate) hang() {
 	g.shut.Lock()
 	g.open = sync.OnceFunc(g.shut.Unlock)
 }
 
-// prepare has a process that is about to start begin as this test binary, and
-// waits for what it sends.
+// prepare makes cmd start as this test binary (see syncsEnv). It also starts a goroutine that receives the seccomp listener from
+// the new process and serves it.
 func (g *syncGate) prepare(cmd *exec.Cmd) {
 	theirs := os.NewFile(uintptr(g.socket[1]), "socket")
 	cmd.Env = append(cmd.Env, syncsEnv+"="+cmd.Path)
@@ -77,7 +76,7 @@ func (g *syncGate) prepare(cmd *exec.Cmd) {
 		defer theirs.Close()
 		oob := make([]byte, unix.CmsgSpace(4))
 		_, n, _, _, err := unix.Recvmsg(g.socket[0], make([]byte, 1), oob, unix.MSG_CMSG_CLOEXEC)
-		for err == unix.EINTR { // by a signal of Go's scheduler
+		for err == unix.EINTR { // interrupted by the Go scheduler's preemption signal
 			_, n, _, _, err = unix.Recvmsg(g.socket[0], make([]byte, 1), oob, unix.MSG_CMSG_CLOEXEC)
 		}
 		if err == nil {
@@ -112,7 +111,7 @@ type (
 	}
 )
 
-// serve lets syncs pass one after the other, until the process or the test ends.
+// serve allows one sync at a time while the gate is open, until the process exits or the test ends.
 func (g *syncGate) serve(fd int) error {
 	for {
 		select {
@@ -131,7 +130,7 @@ func (g *syncGate) serve(fd int) error {
 		}
 		var notice seccompNotice
 		if err := control(fd, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&notice)); err == unix.ENOENT || err == unix.EINTR {
-			continue // a signal has come between, and it asks again
+			continue // a signal interrupted the call, which will be restarted
 		} else if err != 0 {
 			return err
 		}
@@ -150,14 +149,14 @@ func control(fd int, request uintptr, arg unsafe.Pointer) syscall.Errno {
 	return err
 }
 
-// becomeWatched has the kernel ask about syncs of this thread, hands over who is
-// asked, and becomes the program. It returns only if that fails.
+// becomeWatched installs a seccomp filter for this thread's syncs, sends the filter's listener to the test, and execs the
+// program. It returns only on failure.
 func becomeWatched(program string) error {
 	runtime.LockOSThread()
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 		return err
 	}
-	ask := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // the number of the call
+	ask := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // load the system call number
 	calls := []uint32{unix.SYS_FSYNC, unix.SYS_FDATASYNC}
 	for n, call := range calls {
 		ask = append(ask, unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: call, Jt: uint8(len(calls) - n)})
@@ -182,7 +181,7 @@ func becomeWatched(program string) error {
 	return syscall.Exec(program, os.Args, os.Environ())
 }
 
-// TestAlertsWhenADiskHangs: what a node writes does not get onto its disk.
+// TestAlertsWhenADiskHangs blocks an indexer's fsync calls.
 func TestAlertsWhenADiskHangs(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -199,7 +198,7 @@ func TestAlertsWhenADiskHangs(t *testing.T) {
 		disk.hang()
 		c.add("after", multihashes("after", 10))
 		a := c.announced()
-		go func() { taken <- announce.NewSender(client).Send(t.Context(), ix.Ingest, a) }() // it is to be on disk first
+		go func() { taken <- announce.NewSender(client).Send(t.Context(), ix.Ingest, a) }() // blocks until it is durable
 	}, map[string]string{"indexer": "store-slow"})
 	f.fires(t, dir, map[string][]string{"SignpostStoreSlow": {"indexer"}, "SignpostStoreFailed": nil})
 

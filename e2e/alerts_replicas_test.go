@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestAlertsWhenAReplicaStaysBehind shows each indexer another branch of a chain, whose publisher then goes away. Nothing can
-// repair that difference.
+// TestAlertsWhenAReplicaStaysBehind gives each indexer a different branch of a chain, and then shuts the publisher down. That
+// difference cannot be repaired.
 func TestAlertsWhenAReplicaStaysBehind(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, workDir(t), 2, "--replication", "2", "--listen-metrics", anyPort)

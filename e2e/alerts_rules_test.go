@@ -26,7 +26,8 @@ func TestAlertRulesAreRules(t *testing.T) {
 	}
 }
 
-// observed are daemons with the URLs of their metrics, by name.
+// observed is a set of daemons whose health and metrics a test watches. The daemons field maps their names to the base URLs of
+// their metrics.
 type observed struct {
 	t       *testing.T
 	dir     string
@@ -34,7 +35,7 @@ type observed struct {
 	healthy scrapes
 }
 
-// conditions are the health codes present at a daemon, with their severities.
+// conditions returns the health codes that a daemon reports, mapped to their severities.
 func (o *observed) conditions(name string) (map[string]string, error) {
 	a, err := get(o.daemons[name]+"/signpost/v1/health", "")
 	if err != nil {
@@ -53,7 +54,7 @@ func (o *observed) conditions(name string) (map[string]string, error) {
 	return codes, nil
 }
 
-// untilHealthy waits until nobody complains, and remembers what that looks like.
+// untilHealthy waits until no daemon reports a warning or a critical condition, and records their metrics as the healthy baseline.
 func (o *observed) untilHealthy() {
 	o.t.Helper()
 	for name := range o.daemons {
@@ -73,11 +74,11 @@ func (o *observed) untilHealthy() {
 	o.healthy = scrape(o.t, o.daemons)
 }
 
-// exitOf is the status of signpost health by severity.
+// exitOf maps a severity to the exit code of "signpost health".
 var exitOf = map[string]int{"info": 0, "warning": 1, "critical": 2}
 
-// after injects a fault, waits until the daemons named say so with these codes,
-// and returns what they all show then.
+// after injects a fault and waits until each daemon in codes reports its health code. It returns the metrics of all daemons from
+// before and after the fault.
 func (o *observed) after(inject func(), codes map[string]string) fault {
 	o.t.Helper()
 	began := time.Now()
@@ -116,8 +117,8 @@ func (o *observed) after(inject func(), codes map[string]string) fault {
 	return fault{o.healthy, scrape(o.t, o.daemons), time.Since(began)}
 }
 
-// TestAlertsWhenDaemonsDie: the indexers of a pool, and then the assigner, die one
-// after another. The frontend and the assigner say so, and the alerts fire.
+// TestAlertsWhenDaemonsDie kills the indexers of a pool one at a time, and then the assigner. The frontend and the assigner must
+// report the failures, and the alerts must fire.
 func TestAlertsWhenDaemonsDie(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, workDir(t), 3, "--listen-metrics", anyPort)
@@ -194,8 +195,7 @@ func TestAlertsWhenDaemonsDie(t *testing.T) {
 	f.fires(t, p.dir, map[string][]string{"SignpostAssignerSilent": {"frontend"}})
 }
 
-// TestAlertsWhenAPoolHasNoRoom: no node of a pool takes content any more, and a
-// drain cannot end.
+// TestAlertsWhenAPoolHasNoRoom checks the alerts when no indexer of a pool can ingest content, so that a drain cannot finish.
 func TestAlertsWhenAPoolHasNoRoom(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, workDir(t), 2, "--listen-metrics", anyPort)
@@ -221,13 +221,12 @@ func TestAlertsWhenAPoolHasNoRoom(t *testing.T) {
 		commandOK(t, "freeze", "--admin", owner.Admin)
 		stranger := newChain(t, "has no node")
 		stranger.add("all", multihashes("has no node", 1))
-		_ = announce.NewSender(client).Send(t.Context(), p.announce, stranger.announced()) // nobody takes it
+		_ = announce.NewSender(client).Send(t.Context(), p.announce, stranger.announced()) // no indexer can accept it
 	}, map[string]string{"assigner": "assigner-no-room"})
 	f.fires(t, p.dir, map[string][]string{"SignpostAssignerNoRoom": {"assigner"}, "SignpostFrozen": names(owner, other)})
 }
 
-// TestAlertsAboutPublishersAndTheDenylist: publishers go away, one has a gap in
-// its chain, and the denylist is spoilt.
+// TestAlertsAboutPublishersAndTheDenylist covers unreachable publishers, a gap in a chain, and an invalid denylist.
 func TestAlertsAboutPublishersAndTheDenylist(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -285,8 +284,8 @@ func TestAlertsAboutPublishersAndTheDenylist(t *testing.T) {
 	f.fires(t, dir, map[string][]string{"SignpostDenylistShrunk": {"indexer"}, "SignpostDenylistStale": nil})
 }
 
-// TestEveryAlertHasAFault: for each rule some test injects the real fault into real
-// daemons, and has the alert fire on what they show then.
+// TestEveryAlertHasAFault checks that for each rule, some test injects the real fault into real daemons and verifies that the
+// alert fires on their metrics.
 func TestEveryAlertHasAFault(t *testing.T) {
 	files, err := filepath.Glob("*_test.go")
 	if err != nil || len(files) == 0 {
@@ -309,12 +308,11 @@ func TestEveryAlertHasAFault(t *testing.T) {
 	}
 }
 
-// wantedAlert is an alert with who has to have it, as tests give both to fires.
+// wantedAlert matches an alert name followed by a non-empty list of instances, as tests pass them to fault.fires.
 var wantedAlert = regexp.MustCompile(`"(Signpost\w+)": *(?:\{"|\{\w+\.name|names\()`)
 
-// TestEveryAlertFiresOnASeriesThatDaemonsHave: of each health code some daemon has
-// a series, and once that is 1, its alert fires. So an alert on a code that no one
-// reports any more is found, and so is one that is about another.
+// TestEveryAlertFiresOnASeriesThatDaemonsHave checks that some daemon exports a series for each health code, and that the code's
+// alert fires when the series is 1. This catches alerts on codes that are no longer reported, and alerts on the wrong code.
 func TestEveryAlertFiresOnASeriesThatDaemonsHave(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -342,7 +340,7 @@ func TestEveryAlertFiresOnASeriesThatDaemonsHave(t *testing.T) {
 	o.untilHealthy()
 
 	f, want := fault{before: o.healthy, after: make(scrapes)}, make(map[string][]string)
-	codes := make(map[string][]string) // daemons that look at each
+	codes := make(map[string][]string) // the daemons that export each code
 	for series, v := range o.healthy {
 		if strings.HasPrefix(series, conditionMetric+"{") {
 			v = 1
@@ -377,7 +375,7 @@ func TestEveryAlertFiresOnASeriesThatDaemonsHave(t *testing.T) {
 	}
 }
 
-// label is the value of a label of a series.
+// label returns the value of a label in a series name.
 func label(series, name string) string {
 	_, rest, _ := strings.Cut(series, name+`="`)
 	v, _, _ := strings.Cut(rest, `"`)

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// eachRelease runs a story for the data of each release, in a directory of its own.
+// eachRelease runs story as a subtest for the data of each release, each in its own directory.
 func eachRelease(t *testing.T, story func(t *testing.T, s releasedSet, dir string)) {
 	t.Parallel()
 	for _, s := range releasedSets(t) {
@@ -26,10 +26,10 @@ func eachRelease(t *testing.T, story func(t *testing.T, s releasedSet, dir strin
 	}
 }
 
-// nodeChains are the publishers of the node that three kinds of data are of.
+// nodeChains are the publishers of the indexer that produced the "killed", "snapshot" and "mirror" data.
 var nodeChains = []string{"first", "second"}
 
-// goOn has the publishers of the set's node publish more, and an indexer index it.
+// goOn extends the chains with new ads, and checks that the indexer finds both the old and the new content.
 func (s releasedSet) goOn(t *testing.T, ix *indexer, chains ...*chain) {
 	t.Helper()
 	whole := s.Found["whole"].index(t)
@@ -44,8 +44,8 @@ func (s releasedSet) goOn(t *testing.T, ix *indexer, chains ...*chain) {
 	whole.mustFind(t, ix.Find, "after the chains went on")
 }
 
-// TestDataOfAKilledIndexerOfAReleaseOpensWhole: it answers all that it did, has the
-// marks that it had, and goes on with the chains where it was.
+// TestDataOfAKilledIndexerOfAReleaseOpensWhole opens the data of a killed indexer of each release. The indexer must return the
+// same results, keep its checkpoints, and resume the chains where it left off.
 func TestDataOfAKilledIndexerOfAReleaseOpensWhole(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		data := filepath.Join(dir, "killed")
@@ -68,20 +68,20 @@ func TestDataOfAKilledIndexerOfAReleaseOpensWhole(t *testing.T) {
 	})
 }
 
-// TestSnapshotOfAReleaseIsRestored, and the indexer catches up from the chains.
+// TestSnapshotOfAReleaseIsRestored restores a snapshot of each release, and checks that the indexer catches up with the chains.
 func TestSnapshotOfAReleaseIsRestored(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		place := filepath.Join(dir, "place")
 		s.unpack(t, "snapshot", place)
 		commandOK(t, "restore", place, "--data", filepath.Join(dir, "restored"))
 		ix := startIndexer(t, dir, "restored")
-		commandOK(t, "store", "mark-whole", "--admin", ix.Admin) // else it decides no miss until publishers answer
+		commandOK(t, "store", "mark-whole", "--admin", ix.Admin) // otherwise misses are inconclusive until the publishers respond
 		s.Found["snapshot"].index(t).mustFind(t, ix.Find, "before a publisher answers")
 		s.goOn(t, ix, s.chain(t, dir, "first"), s.chain(t, dir, "second"))
 	})
 }
 
-// TestMirrorOfAReleaseIsRead: publishers are asked for what is not in the mirror.
+// TestMirrorOfAReleaseIsRead checks that an indexer reads a mirror of each release, and fetches only the remainder from publishers.
 func TestMirrorOfAReleaseIsRead(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		mirror := filepath.Join(dir, "mirror")
@@ -98,8 +98,8 @@ func TestMirrorOfAReleaseIsRead(t *testing.T) {
 	})
 }
 
-// TestFrozenIndexerOfAReleaseHandsOff: its publisher goes on at a new indexer, and
-// what it has is found all the same.
+// TestFrozenIndexerOfAReleaseHandsOff checks that a new indexer takes over the publisher of a frozen indexer of each release, and
+// that the frozen indexer's content is still found.
 func TestFrozenIndexerOfAReleaseHandsOff(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		s.unpack(t, "frozen", filepath.Join(dir, "frozen"))
@@ -125,9 +125,8 @@ func TestFrozenIndexerOfAReleaseHandsOff(t *testing.T) {
 	})
 }
 
-// TestPoolOfAReleaseGoesOn: the assigner reads its files of then. The announce in
-// its journal has an indexer follow that publisher, one indexer is drained, and the
-// other one goes on to apply its ads again.
+// TestPoolOfAReleaseGoesOn restarts a pool from the files of each release. The announce in the assigner's journal must make an
+// indexer sync that publisher, one indexer must finish draining, and the other must resume reindexing.
 func TestPoolOfAReleaseGoesOn(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		p := &pool{dir: filepath.Join(dir, "pool")}
@@ -149,7 +148,7 @@ func TestPoolOfAReleaseGoesOn(t *testing.T) {
 		open()
 
 		draining, reindexing := p.byID(t, s.Draining), p.byID(t, s.Reindexing)
-		untilIndexed(t, reindexing.Ingest, chains[2].head) // nobody has announced it since
+		untilIndexed(t, reindexing.Ingest, chains[2].head) // its only announce is the one in the journal
 		eventually(t, "the drained indexer has nothing left", func() error {
 			if roles := draining.roles(); len(roles) > 0 {
 				return fmt.Errorf("%+v; the plan:\n%s", roles, p.command(t, "plan").stdout)
@@ -167,7 +166,7 @@ func TestPoolOfAReleaseGoesOn(t *testing.T) {
 	})
 }
 
-// eventsGoOn checks that events have the numbers after those in the file.
+// eventsGoOn checks that new events were appended to the release's event log with consecutive sequence numbers.
 func (s releasedSet) eventsGoOn(t *testing.T, p *pool) {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(p.dir, "events.jsonl"))
@@ -187,8 +186,8 @@ func (s releasedSet) eventsGoOn(t *testing.T, p *pool) {
 	}
 }
 
-// TestPublisherOfAReleaseGoesOn: signpost publish serves what it has, with the
-// identity it had, and adds content to the same chain.
+// TestPublisherOfAReleaseGoesOn runs "signpost publish" on the data of each release. It must keep its identity, serve the
+// existing content, and append new content to the same chain.
 func TestPublisherOfAReleaseGoesOn(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		data := filepath.Join(dir, "publisher")
@@ -206,11 +205,11 @@ func TestPublisherOfAReleaseGoesOn(t *testing.T) {
 				t.Errorf("%s of then: held by %q, %v", root, held, err)
 			}
 		}
-		ix.stop() // or the publisher waits some seconds for a connection that it has not used
+		ix.stop() // otherwise the publisher's shutdown waits several seconds for an unused connection
 	})
 }
 
-// fetched has signpost find fetch a block from a provider and verify it.
+// fetched uses "signpost find" to fetch a block from a provider and verify it.
 func fetched(t *testing.T, ix *indexer, root string) error {
 	t.Helper()
 	if r := command(t, "find", root, "--fetch", "--find", ix.Find); r.code != 0 {

@@ -23,42 +23,40 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// releasedDir has a folder for each pair of a store's format and a version of
-// Pebble's format that a release has written:
+// releasedDir contains one directory for each combination of store format and Pebble format version that a release has written:
 //
-//	chains.tar.gz    the publishers' chains, a folder each with a file a block
-//	killed.tar.gz    data of an indexer that was killed amid work
-//	snapshot.tar.gz  a snapshot of it, with its keys, from before
-//	mirror.tar.gz    the mirror it has written
-//	publisher.tar.gz data of signpost publish
-//	frozen.tar.gz    data of an indexer that is frozen
-//	pool.tar.gz      a pool that was killed: two indexers, and the assigner's files
-//	found.json       what is in there: releasedSet
+//	chains.tar.gz     the publishers' chains: one directory per chain, one file per block
+//	killed.tar.gz     the data of an indexer that was killed during a sync
+//	snapshot.tar.gz   an earlier snapshot of that indexer, including its keys
+//	mirror.tar.gz     the mirror that the indexer wrote
+//	publisher.tar.gz  the data of "signpost publish"
+//	frozen.tar.gz     the data of a frozen indexer
+//	pool.tar.gz       a pool that was killed: two indexers and the assigner's files
+//	found.json        a releasedSet that describes the contents
 //
-// TestWriteReleasedData writes such a folder.
+// TestWriteReleasedData writes such a directory.
 const releasedDir = "testdata/released"
 
-// releasedSet says what is in the data. Maps have the name of a publisher as key,
-// from which newChain makes its key; CIDs are text.
+// releasedSet describes the data of one release. IDs, Heads and Killed are keyed by the publisher's name, from which newChain
+// derives its key. CIDs are stored as strings.
 type releasedSet struct {
 	dir string
 
 	IDs   map[string]peer.ID
-	Heads map[string]string // of the chains as they are in the end
-	// Killed are the marks of the killed indexer. All that is above is pending.
+	Heads map[string]string // the final head of each chain
+	// Killed holds the checkpoints of the killed indexer. All later ads are pending.
 	Killed map[string]string
-	// Found has what each kind of data answers for before a publisher is there
-	// again, and as "whole" what all chains in common say in the end.
+	// Found holds the expected lookup results for each kind of data before any publisher is reachable. The entry "whole" holds
+	// the results once nodeChains have been synced completely.
 	Found map[string]releasedIndex
-	// PublishedRoots are the root CIDs of what signpost publish has.
+	// PublishedRoots are the root CIDs of the content of "signpost publish".
 	PublishedRoots []string
-	// Draining and Reindexing are the indexers of the pool that are emptied, and
-	// that apply all ads again.
+	// Draining and Reindexing are the IDs of the pool's indexers that were being drained and reindexed.
 	Draining, Reindexing string
-	Events               int // of the pool
+	Events               int // the number of events in the pool's event log
 }
 
-// releasedSets are all sets there are.
+// releasedSets loads all sets in releasedDir.
 func releasedSets(t testing.TB) (sets []releasedSet) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(releasedDir, "*", "found.json"))
@@ -79,7 +77,7 @@ func releasedSets(t testing.TB) (sets []releasedSet) {
 	return sets
 }
 
-// releasedIndex is an index as text: who holds multihashes, and which.
+// releasedIndex is the JSON form of an index. It maps each holding to its base58 multihashes.
 type releasedIndex map[holding][]string
 
 func newReleasedIndex(x index) releasedIndex {
@@ -114,7 +112,7 @@ func (r releasedIndex) index(t testing.TB) index {
 	return x
 }
 
-// unpack puts one kind of data into a directory that it makes.
+// unpack creates dir and extracts one kind of data into it.
 func (s releasedSet) unpack(t testing.TB, kind, dir string) {
 	t.Helper()
 	f, err := os.Open(filepath.Join(s.dir, kind+".tar.gz"))
@@ -127,7 +125,7 @@ func (s releasedSet) unpack(t testing.TB, kind, dir string) {
 	}
 }
 
-// chain is a publisher with the chain it had, from dir/chains, at a new address.
+// chain returns a publisher that serves the named chain from dir/chains at a new address.
 func (s releasedSet) chain(t testing.TB, dir, name string) *chain {
 	t.Helper()
 	chains := filepath.Join(dir, "chains")
@@ -150,9 +148,8 @@ func (s releasedSet) chain(t testing.TB, dir, name string) *chain {
 	return c
 }
 
-// comeBack has publishers of the set answer at new addresses, which it writes into
-// indexers' data directories: at those of then nothing is. They answer once open is
-// called.
+// comeBack starts the named publishers at new addresses. Because nothing listens at the recorded addresses, it writes the new
+// ones into the given data directories of indexers. The publishers block all requests until open is called.
 func (s releasedSet) comeBack(t testing.TB, dir string, names []string, data ...string) (chains []*chain, open func()) {
 	t.Helper()
 	opened, addrs := make(chan struct{}), make(map[peer.ID]string)
@@ -206,8 +203,8 @@ func saveChain(t testing.TB, dir string, c *chain) {
 	}
 }
 
-// packTree writes files and folders below dir, with their modes and times, and
-// without their owners. skip leaves some out.
+// packTree writes a gzipped tar archive of the tree below dir. It preserves modes and times, but not owners, and omits the paths
+// for which skip returns true.
 func packTree(w io.Writer, dir string, skip func(path string) bool) error {
 	zip, err := gzip.NewWriterLevel(w, gzip.BestCompression)
 	if err != nil {
@@ -250,7 +247,7 @@ func packTree(w io.Writer, dir string, skip func(path string) bool) error {
 	return errors.Join(err, out.Close(), zip.Close())
 }
 
-// unpackTree makes dir with what packTree has written.
+// unpackTree creates dir and extracts an archive from packTree into it.
 func unpackTree(r io.Reader, dir string) error {
 	zip, err := gzip.NewReader(r)
 	if err != nil {
@@ -288,8 +285,8 @@ func unpackTree(r io.Reader, dir string) error {
 	}
 }
 
-// releasedName is the folder of data that the store in dir is of: its format, and
-// that of its databases, which Pebble has in the name of a file.
+// releasedName returns the name of the directory in releasedDir for the store in dir. It consists of the store format and
+// Pebble's format version, which Pebble records in the name of a marker file.
 func releasedName(t testing.TB, dir string) string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(dir, "FORMAT"))

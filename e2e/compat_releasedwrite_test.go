@@ -21,22 +21,21 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// writeEnv names the program to write data with.
+// writeEnv is the environment variable that names the binary that writes the data.
 const writeEnv = "SIGNPOST_WRITE_RELEASE"
 
-// oldHost is where publishers are while data is written. The data names their
-// addresses, so what opens it later asks there: nothing else has this address, and
-// the ports are none that a system gives away.
+// oldHost is the address of the publishers while the data is written. The data records their addresses, so an indexer that opens
+// it later connects to them. No other test uses this host, and the ports are outside the ephemeral range.
 const oldHost = "127.0.0.8"
 
-// TestWriteReleasedData writes the data that later releases have to open
-// (releasedDir), with the program that SIGNPOST_WRITE_RELEASE names:
+// TestWriteReleasedData writes the data that later releases must be able to open (see releasedDir), using the binary that
+// SIGNPOST_WRITE_RELEASE names:
 //
 //	git worktree add /tmp/release COMMIT
 //	(cd /tmp/release && go build -o /tmp/signpost-release ./cmd/signpost)
 //	SIGNPOST_WRITE_RELEASE=/tmp/signpost-release go test -C e2e -count 1 -run TestWriteReleasedData
 //
-// doc/manual/upgrade.md says which commit each folder is of.
+// doc/manual/upgrade.md lists the commit that wrote each directory.
 func TestWriteReleasedData(t *testing.T) {
 	old := os.Getenv(writeEnv)
 	if old == "" {
@@ -55,16 +54,16 @@ func TestWriteReleasedData(t *testing.T) {
 	w.write()
 }
 
-// releaseWriter gathers a releasedSet.
+// releaseWriter builds a releasedSet.
 type releaseWriter struct {
 	t      *testing.T
 	dir    string
 	set    releasedSet
-	kinds  map[string]string // folders of each kind of data
+	kinds  map[string]string // the directory of each kind of data
 	chains map[string]*chain
 }
 
-// chain is a publisher that is at an address nothing has later.
+// chain returns a publisher that listens on oldHost.
 func (w *releaseWriter) chain(name string) *chain {
 	w.t.Helper()
 	c := newChain(w.t, name)
@@ -88,16 +87,15 @@ func (w *releaseWriter) chain(name string) *chain {
 	return c
 }
 
-// publishTo adds content to a chain, and what is said about it to what is wanted.
+// publishTo publishes n multihashes under a context ID and adds the expected results to want.
 func publishTo(want index, c *chain, context string, n int) {
 	mhs := multihashes(c.id.String()+context, n)
 	want.with(newHolding(c.id, []byte(context), bitswap), mhs)
 	c.push(c.ad(context, c.entries(mhs, 25)[0]))
 }
 
-// publishChanges publishes all that can be said of content: a removal, new metadata,
-// and another provider that has it too. An indexer at url, if one is given, has the
-// content before.
+// publishChanges publishes every kind of change to existing content: a removal, a metadata update and an extended provider. If
+// url is not empty, the indexer at url indexes the content before the changes are published.
 func publishChanges(want index, c *chain, url string) {
 	c.t.Helper()
 	for _, context := range []string{"removed", "updated", "extended"} {
@@ -131,27 +129,26 @@ func publishChanges(want index, c *chain, url string) {
 	want.with(newHolding(other.id, []byte("extended"), bitswapGateway), multihashes(c.id.String()+"extended", 10))
 }
 
-// node writes an indexer's data, its snapshot and its mirror, and a publisher's.
+// node writes an indexer's data, snapshot and mirror, and the data of a publisher.
 func (w *releaseWriter) node() {
 	t := w.t
 	mirror, place := filepath.Join(w.dir, "mirror"), filepath.Join(w.dir, "place")
 	ix := startIndexer(t, w.dir, "node", "--mirror", mirror)
 	first, second, want := w.chain("first"), w.chain("second"), make(index)
 	publishTo(want, first, "kept", 60)
-	publishChanges(want, first, ix.Ingest) // a removed ad that was never applied is not in the mirror
+	publishChanges(want, first, ix.Ingest) // an ad that is removed before it is applied would not be mirrored
 	publishTo(want, second, "kept", 10)
 	first.announce(ix.Ingest)
 	second.announce(ix.Ingest)
 	untilDone(t, ix.Ingest, first)
 	untilDone(t, ix.Ingest, second)
 	w.publisher(ix)
-	commandOK(t, "store", "compact", "--admin", ix.Admin) // so that there are tables
+	commandOK(t, "store", "compact", "--admin", ix.Admin) // ensures that the data includes sstables
 	want.mustFind(t, ix.Find, "before the snapshot")
 	takeSnapshot(t, ix, place, "--with-keys")
 	w.set.Found["snapshot"] = newReleasedIndex(want)
 
-	// What follows is in the log. An ad of the second publisher hangs at its
-	// second chunk.
+	// The following changes are only in the write-ahead log. One ad of the second publisher stalls at its second chunk.
 	publishTo(want, first, "later", 10)
 	first.announce(ix.Ingest)
 	untilDone(t, ix.Ingest, first)
@@ -208,7 +205,7 @@ func (w *releaseWriter) publisher(ix *indexer) {
 	w.kinds["publisher"] = data
 }
 
-// frozen writes the data of an indexer that was frozen with a publisher.
+// frozen writes the data of a frozen indexer with one assigned publisher.
 func (w *releaseWriter) frozen() {
 	t := w.t
 	ix := startIndexer(t, w.dir, "frozen", "--assigned-only")
@@ -228,14 +225,13 @@ func (w *releaseWriter) frozen() {
 	w.set.Found["frozen"], w.kinds["frozen"] = newReleasedIndex(want), ix.dir
 }
 
-// poolFiles are the flags of an assigner for the files it keeps.
+// poolFiles returns the flags that make an assigner keep its persistent files in dir.
 func poolFiles(dir string) []string {
 	return []string{"--intents", filepath.Join(dir, "intents.txt"), "--journal", filepath.Join(dir, "journal"), "--events", filepath.Join(dir, "events.jsonl")}
 }
 
-// pool writes the data of a pool that was killed while one indexer applied all ads
-// again, another one was to be drained, and an announce had come that no indexer
-// could take.
+// pool writes the data of a pool that is killed while one indexer is reindexing, another is draining, and the journal holds an
+// announce that no indexer could accept.
 func (w *releaseWriter) pool() {
 	t := w.t
 	dir := filepath.Join(w.dir, "pool")
@@ -280,7 +276,7 @@ func (w *releaseWriter) pool() {
 	w.set.Found["pool"], w.kinds["pool"] = newReleasedIndex(want), dir
 }
 
-// write packs all into the folder of its formats.
+// write archives all data in the directory that is named after its formats.
 func (w *releaseWriter) write() {
 	t := w.t
 	out := filepath.Join(releasedDir, releasedName(t, filepath.Join(w.kinds["killed"], "store")))

@@ -147,7 +147,8 @@ func TestRollbackToAnOlderStoreFormat(t *testing.T) {
 	}
 }
 
-// TestRollbackWaitsForAStalledPublisher: the older binary can get content only from publishers, so the last newer indexer must stay.
+// TestRollbackWaitsForAStalledPublisher checks that a newer indexer cannot be removed while one of its publishers is stalled,
+// because the older binary can get content only from publishers.
 func TestRollbackWaitsForAStalledPublisher(t *testing.T) {
 	t.Parallel()
 	r := startRollback(t, 1)

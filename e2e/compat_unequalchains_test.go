@@ -85,7 +85,7 @@ func applyDifferentAds(c *unequalChain) {
 	c.sync(c.behind, 0, 2, 3)
 }
 
-// unequalChain is a dead publisher whose replicas differ. Its ledger wants what the replicas have together.
+// unequalChain is a dead publisher whose replicas differ. Its ledger expects the union of the replicas' content.
 type unequalChain struct {
 	*ledger
 	name          string

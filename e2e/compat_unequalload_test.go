@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	auditEvery       = 40 * time.Millisecond // between two lookups
+	auditEvery       = 40 * time.Millisecond // the interval between lookups
 	auditReportEvery = 500 * time.Millisecond
 	// Each healthy publisher adds an advertisement every healthyPublishers * auditPublishEvery.
 	auditPublishEvery = time.Second
@@ -31,7 +31,7 @@ const (
 type auditedContent struct {
 	name     string
 	mhs      []multihash.Multihash
-	versions []holding // all that were published
+	versions []holding // every version that was published
 	addition cid.Cid
 	removal  cid.Cid // undefined until the removal is published
 	// Lookups that are sent before excusedUntil may return the content despite its removal, because the older pool did.
@@ -46,7 +46,7 @@ type auditedLoad struct {
 	stopPublishing func() []*ledger
 
 	mu       sync.Mutex
-	dead     []*auditedContent // of the publishers that were passed to track
+	dead     []*auditedContent // the content of the publishers that were passed to track
 	live     []*auditedContent
 	reported map[cid.Cid]time.Time // zero until the frontend reports the advertisement as indexed
 	missable []cid.Cid             // see excuseMisses
@@ -188,7 +188,7 @@ func (l *auditedLoad) excuseMisses(ads []cid.Cid) {
 	l.missable = ads
 }
 
-// pick returns content of a dead publisher, of a healthy one, or of nobody.
+// pick returns random content: of a dead publisher, of a healthy publisher, or content that was never published.
 func (l *auditedLoad) pick() *auditedContent {
 	l.mu.Lock()
 	defer l.mu.Unlock()

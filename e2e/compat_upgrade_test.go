@@ -21,8 +21,8 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// restartWord makes this test binary a command that asks the test to restart an
-// indexer, as an operator's script would: its arguments are a URL and a peer ID.
+// restartWord is the argument that makes this test binary act as an operator's restart script, by asking the test to restart an
+// indexer. It is followed by a URL and a peer ID.
 const restartWord = "e2e-restart"
 
 func askForRestart(args []string) int {
@@ -44,7 +44,7 @@ func askForRestart(args []string) int {
 	return 0
 }
 
-// restarter takes the restarts that commands ask for to the test's goroutine.
+// restarter forwards restart requests from such commands to the test's goroutine.
 type restarter struct {
 	url  string
 	asks chan restartAsk
@@ -52,7 +52,7 @@ type restarter struct {
 
 type restartAsk struct {
 	id   string
-	done chan string // empty: it was done; else what went wrong
+	done chan string // receives "" on success, or an error message
 }
 
 func newRestarter(t testing.TB) *restarter {
@@ -77,15 +77,14 @@ func newRestarter(t testing.TB) *restarter {
 	return r
 }
 
-// command is what to give to --exec.
+// command returns the value for the --exec flag.
 func (r *restarter) command() string {
 	return strings.Join([]string{os.Args[0], restartWord, r.url, "{id}"}, " ")
 }
 
-// upgradeLoad looks up what is there and what is nowhere, again and again, but not
-// so fast that indexers are late for want of processors. Answers that lack an indexer
-// which runs are counted: it was late. A miss that lacks the one that was restarted
-// last is a failure.
+// upgradeLoad continuously looks up indexed and absent content, at a rate low enough not to starve the indexers of CPU. A partial
+// response that omits a running indexer is only counted as late. A miss that omits the most recently restarted indexer is a
+// failure.
 type upgradeLoad struct {
 	hits, misses, late atomic.Int64
 	restarted          atomic.Pointer[indexer]
@@ -145,8 +144,8 @@ func (l *upgradeLoad) lacksRestarted(missing string) bool {
 	return ix != nil && strings.Contains(missing, ix.Find)
 }
 
-// startUpgradedPool starts n indexers at fixed ports, two copies of everything,
-// and two frontends: one with a pool file, one that follows the assigner.
+// startUpgradedPool starts a pool with n indexers on stable ports, two replicas of each chain, and two frontends: one that reads
+// a pool file and one that follows the assigner.
 func startUpgradedPool(t *testing.T, n int) (p *pool, frontends []string, ledgers []*ledger) {
 	t.Helper()
 	dir := workDir(t)
@@ -164,7 +163,7 @@ func startUpgradedPool(t *testing.T, n int) (p *pool, frontends []string, ledger
 	return p, []string{p.frontend, follower}, ledgers
 }
 
-// twoCopies waits until two indexers of each publisher have caught up.
+// twoCopies waits until two replicas of each publisher have caught up.
 func (p *pool) twoCopies(t *testing.T, ledgers []*ledger) {
 	t.Helper()
 	for _, b := range ledgers {
@@ -200,17 +199,16 @@ func (p *pool) upgrade(t testing.TB, name string, flags ...string) *process {
 	return spawn(t, p.dir, name, append([]string{"pool", "upgrade", "--admin", p.admin}, flags...)...)
 }
 
-// TestAPoolIsUpgradedWithoutAFailedLookup: three indexers with two copies of
-// everything, six in the long form, are restarted one after the other, while publishers
-// publish, under lookups of what is there and of what is nowhere. The assigner is killed
-// during the first restart. The command is killed during the second and goes on with the
-// third. No lookup fails, no indexer is restarted twice, and nothing has moved in the end.
+// TestAPoolIsUpgradedWithoutAFailedLookup performs a rolling restart of three indexers (six in a soak run) with two replicas,
+// while publishers publish and clients look up indexed and absent content. The assigner is killed during the first restart. The
+// upgrade command is killed during the second restart, and resumed with the third. No lookup may fail, no indexer may be
+// restarted twice, and no publisher may have moved at the end.
 func TestAPoolIsUpgradedWithoutAFailedLookup(t *testing.T) {
 	t.Parallel()
 	indexers, downFor, away, pause := 3, 12*time.Second, time.Second, 80*time.Millisecond
 	if soak() {
 		indexers, pause = 6, 25*time.Millisecond
-		downFor, away = 30*time.Second, 15*time.Second // longer than what one that is not held may be silent
+		downFor, away = 30*time.Second, 15*time.Second // longer than an indexer without a hold may be unresponsive
 	}
 	p, frontends, ledgers := startUpgradedPool(t, indexers)
 	var known []multihash.Multihash
@@ -242,7 +240,7 @@ func TestAPoolIsUpgradedWithoutAFailedLookup(t *testing.T) {
 		case a := <-r.asks:
 			ix := p.byID(t, a.id)
 			restarts[ix.ID]++
-			for _, b := range ledgers { // it skips this
+			for _, b := range ledgers { // the restarting indexer misses these ads
 				b.publish(8)
 				b.announce(p.announce)
 			}
@@ -261,7 +259,7 @@ func TestAPoolIsUpgradedWithoutAFailedLookup(t *testing.T) {
 			})
 			silent += load.misses.Load() - was
 			ix.restart()
-			load.restarted.Store(nil) // from now on it may be late, like the others
+			load.restarted.Store(nil) // from now on it may respond late, like the others
 			if len(restarts) == 1 {
 				p.restartAssigner(t)
 			}
@@ -312,9 +310,9 @@ func TestAPoolIsUpgradedWithoutAFailedLookup(t *testing.T) {
 	}
 }
 
-// TestAnUpgradeStopsAtTheFirstFailure, goes on without that indexer, for a reason,
-// and takes another one only then; one that was held and not restarted takes
-// content again.
+// TestAnUpgradeStopsAtTheFirstFailure checks that an upgrade stops when a restart fails, and that no other upgrade can start
+// meanwhile. The operator can resume it by skipping that indexer with a reason. An indexer that was held but not restarted must
+// ingest again.
 func TestAnUpgradeStopsAtTheFirstFailure(t *testing.T) {
 	t.Parallel()
 	p, _, ledgers := startUpgradedPool(t, 3)
@@ -363,7 +361,7 @@ func TestAnUpgradeStopsAtTheFirstFailure(t *testing.T) {
 			t.Errorf("tasks lack %q:\n%s", want, out)
 		}
 	}
-	for _, b := range ledgers { // the frontend may not have heard of the restarted one yet
+	for _, b := range ledgers { // the frontend may not have noticed the restarted indexer yet
 		eventually(t, "all is found", func() error { return errors.Join(b.want.check(p.frontend)) })
 	}
 }

@@ -26,7 +26,7 @@ import (
 
 const chartDir = "../cmd/signpost/deploy/helm/signpost"
 
-// chartFuncs are the functions of Helm that the chart uses.
+// chartFuncs implements the Helm template functions that the chart uses.
 var chartFuncs = template.FuncMap{
 	"quote": strconv.Quote,
 	"toYaml": func(v any) (string, error) {
@@ -51,7 +51,7 @@ var chartFuncs = template.FuncMap{
 		return value
 	},
 	"int": func(v any) int {
-		n, _ := strconv.Atoi(fmt.Sprint(v)) // 0 if it is none, as in Helm
+		n, _ := strconv.Atoi(fmt.Sprint(v)) // 0 if v is not a number, as in Helm
 		return n
 	},
 	"get": func(from map[string]any, key string) any {
@@ -76,7 +76,7 @@ var chartFuncs = template.FuncMap{
 	"fail":   func(why string) (string, error) { return "", errors.New(why) },
 }
 
-// chartFiles are the files of the chart that templates read.
+// chartFiles gives templates access to the chart's files, like Helm's .Files.
 type chartFiles struct{ t *testing.T }
 
 func (f chartFiles) Get(name string) string {
@@ -87,7 +87,7 @@ func (f chartFiles) Get(name string) string {
 	return string(text)
 }
 
-// values are those of the chart, by the names that --set takes: image.tag.
+// values holds the chart's values, keyed by the dotted names that --set accepts, such as image.tag.
 type values map[string]any
 
 func chartValues(t *testing.T) values {
@@ -105,7 +105,7 @@ func chartValues(t *testing.T) values {
 	return v
 }
 
-// add takes resources, and what is empty, as a whole: users may put anything there.
+// add flattens a tree of values into v. It does not descend into resources or empty maps, because users may put arbitrary keys there.
 func (v values) add(name string, value any) {
 	tree, ok := value.(map[string]any)
 	if !ok || len(tree) == 0 || strings.HasSuffix(name, ".resources") {
@@ -138,7 +138,7 @@ func (v values) tree() map[string]any {
 	return root
 }
 
-// renderChart renders the chart's templates, by file name, without those that are empty then.
+// renderChart renders the chart's templates and returns the non-empty results by file name.
 func renderChart(t *testing.T, v values) map[string]string {
 	t.Helper()
 	files, err := renderChartIn(t, v, chartFuncs, "missingkey=error")
@@ -148,7 +148,8 @@ func renderChart(t *testing.T, v values) map[string]string {
 	return files
 }
 
-// renderChartIn renders it in a cluster, which lookup in funcs answers for. Helm's option is missingkey=zero.
+// renderChartIn is like renderChart, but renders for a cluster that the lookup function in funcs simulates. The option is a
+// text/template option; Helm uses missingkey=zero.
 func renderChartIn(t *testing.T, v values, funcs template.FuncMap, option string) (map[string]string, error) {
 	t.Helper()
 	templates, err := template.New("").Funcs(funcs).Option(option).ParseGlob(filepath.Join(chartDir, "templates", "*.yaml"))
@@ -171,14 +172,14 @@ func renderChartIn(t *testing.T, v values, funcs template.FuncMap, option string
 	return files, nil
 }
 
-// schema lets Helm refuse a value that the chart does not have: a slip in a name would
-// otherwise make volumes of a size that nobody asked for.
+// schema returns a JSON schema that makes Helm reject unknown values. Without it, a misspelled name would be ignored, and could
+// create volumes of an unintended size.
 func (v values) schema() any {
 	object := func() map[string]any {
 		return map[string]any{"type": "object", "additionalProperties": false, "properties": make(map[string]any)}
 	}
 	root := object()
-	root["properties"].(map[string]any)["global"] = map[string]any{} // Helm's own
+	root["properties"].(map[string]any)["global"] = map[string]any{} // defined by Helm
 	for name := range v {
 		at, keys := root, strings.Split(name, ".")
 		for _, key := range keys[:len(keys)-1] {
@@ -193,8 +194,8 @@ func (v values) schema() any {
 	return root
 }
 
-// TestKustomizeFilesAreTheChart: they are its templates with the default values. Make
-// golden writes them, and the schema of the values.
+// TestKustomizeFilesAreTheChart checks that the Kustomize files equal the chart's templates rendered with the default values.
+// "make golden" regenerates them, along with the schema of the values.
 func TestKustomizeFilesAreTheChart(t *testing.T) {
 	v := chartValues(t)
 	schema, err := json.MarshalIndent(v.schema(), "", " ")
@@ -218,12 +219,12 @@ func TestKustomizeFilesAreTheChart(t *testing.T) {
 	}
 }
 
-// chosen are values as an operator might give them.
+// chosen is a realistic set of values that an operator might override.
 var chosen = values{
 	"image.repository": "registry.example.com/signpost", "image.tag": "v1.2.3", "image.pullPolicy": "Always", "imagePullSecrets": []any{map[string]any{"name": "registry"}},
 	"secret":           "ours",
 	"indexer.replicas": 5, "indexer.storage.size": "4Ti", "indexer.storage.className": "fast",
-	// With all keys of the default, into which Helm merges a map.
+	// This sets every key of the default, because Helm merges a map into the default.
 	"indexer.resources": map[string]any{"limits": map[string]any{"memory": "16Gi"}, "requests": map[string]any{"cpu": "4", "memory": "8Gi"}},
 	"indexer.extraArgs": []any{"--store-memory=4GiB", "--mirror=s3://ads"}, "indexer.extraPodSpec": map[string]any{"priorityClassName": "high"},
 	"indexer.extraEnv":      []any{map[string]any{"name": "AWS_ACCESS_KEY_ID", "valueFrom": map[string]any{"secretKeyRef": map[string]any{"name": "aws", "key": "id"}}}},
@@ -231,8 +232,7 @@ var chosen = values{
 	"frontend.ingress.host": "index.example.com", "frontend.ingress.className": "nginx", "frontend.ingress.tlsSecret": "cert",
 }
 
-// TestChartTakesValues: what an operator chooses arrives in objects that the Kubernetes
-// API knows, and no value is without effect.
+// TestChartTakesValues checks that an operator's values end up in valid Kubernetes objects, and that every value has an effect.
 func TestChartTakesValues(t *testing.T) {
 	v := chartValues(t)
 	for name := range chosen {
@@ -300,7 +300,7 @@ func TestChartTellsPodsTheirZone(t *testing.T) {
 	}
 }
 
-// TestAFrontendScalesByLoad: its replicas are then the autoscaler's.
+// TestAFrontendScalesByLoad checks that with autoscaling enabled, the autoscaler alone controls the number of frontend pods.
 func TestAFrontendScalesByLoad(t *testing.T) {
 	m := parseManifests(t, renderChart(t, chartValues(t).with(values{"frontend.autoscaling.enabled": true})))
 	if len(m.scalers) != 1 || m.scalers[0].Spec.ScaleTargetRef.Name != m.deploys[0].Name || m.deploys[0].Spec.Replicas != nil {
@@ -308,7 +308,7 @@ func TestAFrontendScalesByLoad(t *testing.T) {
 	}
 }
 
-// TestPrometheusRulesAreTheAlerts of doc/reference, and one monitor finds the metrics of all pods.
+// TestPrometheusRulesAreTheAlerts checks that the chart's rules equal doc/reference/alerts.yml, and that one PodMonitor scrapes all pods.
 func TestPrometheusRulesAreTheAlerts(t *testing.T) {
 	raw, err := os.ReadFile("../doc/reference/alerts.yml")
 	if err != nil {
@@ -343,7 +343,8 @@ func TestPrometheusRulesAreTheAlerts(t *testing.T) {
 	}
 }
 
-// TestFewerIndexersAreDrainedFirst: of five pods, to three, the last two. If that cannot be, Helm refuses.
+// TestFewerIndexersAreDrainedFirst checks that scaling from five indexers to three first drains the last two pods. If they cannot
+// be drained, Helm must reject the upgrade.
 func TestFewerIndexersAreDrainedFirst(t *testing.T) {
 	missing, funcs := "", maps.Clone(chartFuncs)
 	funcs["lookup"] = func(_, kind, _, name string) map[string]any {
@@ -386,8 +387,8 @@ func TestFewerIndexersAreDrainedFirst(t *testing.T) {
 	}
 }
 
-// TestChartTakesSettingsOfOlderReleases: helm upgrade --reuse-values leaves out the values that are new, and
-// publishers may announce to each assigner by a name of its own.
+// TestChartTakesSettingsOfOlderReleases checks two kinds of compatibility. The chart must render without the newer values, which
+// "helm upgrade --reuse-values" omits. Each assigner must keep its own service name, because publishers may announce to it.
 func TestChartTakesSettingsOfOlderReleases(t *testing.T) {
 	v := chartValues(t)
 	maps.DeleteFunc(v, func(name string, _ any) bool {
@@ -405,7 +406,7 @@ func TestChartTakesSettingsOfOlderReleases(t *testing.T) {
 	}
 }
 
-// TestOnlyNewSmallPoolsStartWithoutFilters also checks that an upgrade never changes --filter-memory unasked.
+// TestOnlyNewSmallPoolsStartWithoutFilters also checks that an upgrade never changes --filter-memory unless the operator asks for it.
 func TestOnlyNewSmallPoolsStartWithoutFilters(t *testing.T) {
 	for name, c := range map[string]struct {
 		noCluster bool
@@ -446,8 +447,7 @@ func TestOnlyNewSmallPoolsStartWithoutFilters(t *testing.T) {
 	}
 }
 
-// TestHelmRendersTheSame has Helm itself check the chart, with the program that
-// SIGNPOST_HELM names; make chart builds it.
+// TestHelmRendersTheSame checks the chart with the real Helm binary that SIGNPOST_HELM names. "make chart" builds that binary.
 func TestHelmRendersTheSame(t *testing.T) {
 	helm := os.Getenv("SIGNPOST_HELM")
 	if helm == "" {
@@ -484,7 +484,7 @@ func TestHelmRendersTheSame(t *testing.T) {
 	}
 }
 
-// objects are the documents of a text, by kind and name.
+// objects parses the YAML documents in text, and returns them keyed by kind and name.
 func objects(t *testing.T, text string) map[string]any {
 	t.Helper()
 	all := make(map[string]any)

@@ -26,16 +26,16 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// steadyLoad asks a frontend for what is there and for what is nowhere, 200 times a second, and announces a
-// new publisher each second, if it has a receiver.
+// steadyLoad sends 200 lookups per second for indexed and absent content to a frontend. If it has an announce URL, it also
+// announces a new publisher every second.
 type steadyLoad struct {
 	t                                        testing.TB
 	stop                                     func()
 	find                                     string
-	hits, misses, none, lost, taken, refused atomic.Int64 // none: 503 for what is nowhere; lost: any other answer, or none at all
+	hits, misses, none, lost, taken, refused atomic.Int64 // none: 503 for absent content; lost: any other failure
 
 	mu        sync.Mutex
-	wrong     []string  // answers, guarded by mu
+	wrong     []string  // unexpected responses, guarded by mu
 	announced []*ledger // not looked up yet, guarded by mu
 }
 
@@ -103,8 +103,8 @@ func (l *steadyLoad) note(format string, args ...any) {
 // missesPerSecond is the rate at which a steadyLoad looks up content that nobody has.
 const missesPerSecond = 100
 
-// during runs a step and logs how lookups and announces fared meanwhile. Indexed content must always be found, and announced
-// content in the end. At most max503 lookups of other content may be 503.
+// during runs a step and logs the outcomes of the lookups and announces during it. Indexed content must always be found, and
+// announced content must be found eventually. At most max503 lookups of absent content may return 503.
 func (l *steadyLoad) during(what string, max503 int64, step func()) {
 	l.t.Helper()
 	began, counts := time.Now(), []*atomic.Int64{&l.hits, &l.misses, &l.none, &l.lost, &l.taken, &l.refused}
@@ -140,7 +140,7 @@ func (l *steadyLoad) during(what string, max503 int64, step func()) {
 	}
 }
 
-// run is the output of a program that has to succeed.
+// run runs a command that must succeed, and returns its stdout.
 func run(t testing.TB, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command(name, args...)
@@ -155,9 +155,9 @@ func run(t testing.TB, name string, args ...string) string {
 
 const chart = "cmd/signpost/deploy/helm/signpost"
 
-// TestKubernetes runs the stories of the Helm chart in the cluster that make kubernetes starts, with
-// lookups all the time. If FROM names a checkout of an older release, with its bin/signpost, the pool begins
-// with that, and is only upgraded.
+// TestKubernetes runs operational scenarios with the Helm chart, under continuous lookups, in the cluster that "make kubernetes"
+// starts. If FROM names a checkout of an older release that contains bin/signpost, the pool starts with that release and only the
+// upgrade is tested.
 func TestKubernetes(t *testing.T) {
 	dir := os.Getenv("CLUSTER")
 	if dir == "" {
@@ -224,7 +224,7 @@ func TestKubernetes(t *testing.T) {
 
 	service := func(name string) string { return kubectl("get", "service", name, "-o", "jsonpath={.spec.clusterIP}") }
 	assigners, frontends := "http://"+service("signpost-assigner")+":3001", "http://"+service("signpost-frontend")
-	serveAt = "10.244.0.1:0" // as pods reach this process
+	serveAt = "10.244.0.1:0" // the address at which pods reach this process
 	var known []multihash.Multihash
 	var ledgers []*ledger
 	for n := range 4 {
@@ -291,7 +291,7 @@ func TestKubernetes(t *testing.T) {
 		}
 		kubectl("uncordon", "node1")
 	})
-	// The standby acts, and ceases to, while the indexer's old address is still a member.
+	// The standby becomes active and then passive again while the indexer's old address is still a pool member.
 	load.during("an indexer and the first assigner end", 0, func() {
 		kubectl("delete", "pod", "signpost-assigner-0", "signpost-indexer-0")
 		for _, pod := range []string{"pod/signpost-assigner-0", "pod/signpost-indexer-0"} {
@@ -312,7 +312,7 @@ func TestKubernetes(t *testing.T) {
 		}
 	})
 	load.during("an indexer and a frontend more", 0, func() { helm("upgrade", "indexer.replicas=4", "frontend.replicas=3"); copies() })
-	var single []*ledger // some of them are on the indexers that go
+	var single []*ledger // some of these are on the indexers that will be removed
 	for n := range 8 {
 		b := newLedger(t, fmt.Sprint("with one copy ", n))
 		b.publish(5)
@@ -344,7 +344,7 @@ func TestKubernetes(t *testing.T) {
 		}
 		return nil
 	})
-	// Misses are rightly 503 while the only replica of any content is lost, so all content gets two again.
+	// Misses correctly return 503 while the only replica of any content is lost, so restore two replicas for all content.
 	for _, b := range single {
 		pool("replication", b.id.String(), "0")
 	}

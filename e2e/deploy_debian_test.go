@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// TestDebian has the package run an indexer, an assigner, a frontend and a publisher below a real
-// systemd, which make debian starts. The pool has another indexer and another frontend outside,
-// and two copies of everything. No lookup fails in an upgrade.
+// TestDebian uses the Debian package to run an indexer, an assigner, a frontend and a publisher under a real systemd, which "make
+// debian" starts. The pool has two replicas, with a second indexer and a second frontend outside systemd. No lookup may fail
+// during a package upgrade.
 func TestDebian(t *testing.T) {
 	root := os.Getenv("DEBIAN")
 	if root == "" {
@@ -29,7 +29,7 @@ func TestDebian(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	t.Setenv("DPKG_DEB_COMPRESSOR_LEVEL", "1") // the best takes ten seconds a package
+	t.Setenv("DPKG_DEB_COMPRESSOR_LEVEL", "1") // the highest level takes ten seconds per package
 	for _, version := range []string{"v1.0.0", "v1.0.1"} {
 		run(t, "../cmd/signpost/deploy/debian/build.sh", signpost, runtime.GOARCH, version, root)
 	}
@@ -38,7 +38,7 @@ func TestDebian(t *testing.T) {
 		in("apt-get", "install", "-y", "-qq", "/signpost_"+version+"_"+runtime.GOARCH+".deb")
 	}
 
-	// Settings are there before the package, and only root may read them.
+	// The settings exist before the package is installed, and are readable only by root.
 	write("etc/signpost/index-secret", strings.Repeat("s", 32))
 	outside := startIndexer(t, dir, "outside", "--assigned-only", "--index-secret", filepath.Join(root, "etc/signpost/index-secret"))
 	const unit = "find=http://127.0.0.1:4000 ingest=http://127.0.0.1:4001 admin=http://127.0.0.1:4002"
@@ -53,7 +53,7 @@ func TestDebian(t *testing.T) {
 	for name, text := range settings {
 		write("etc/signpost/"+name, text)
 	}
-	typed := func(page string) { // as the manual shows it
+	typed := func(page string) { // runs the commands that a page of the manual shows
 		for _, text := range blocksFor(t, page, "make debian") {
 			in("sh", "-euc", strings.NewReplacer("./signpost_*_amd64.deb", "/signpost_1.0.0_"+runtime.GOARCH+".deb", "apt install", "apt-get install -y", "editor ", "test -s ").Replace(text))
 		}

@@ -31,7 +31,7 @@ import (
 
 const manifestDir = "../cmd/signpost/deploy/kubernetes"
 
-// manifests are all documents of deploy/kubernetes.
+// manifests holds all objects in deploy/kubernetes.
 type manifests struct {
 	namespaces []*corev1.Namespace
 	configs    []*corev1.ConfigMap
@@ -45,13 +45,13 @@ type manifests struct {
 	jobs       []*batchv1.Job
 }
 
-// workload is what makes pods.
+// workload is a StatefulSet or a Deployment.
 type workload struct {
 	name     string
 	selector *metav1.LabelSelector
 	pod      *corev1.PodTemplateSpec
 	claims   []corev1.PersistentVolumeClaim
-	service  string // that governs a StatefulSet
+	service  string // the governing service of a StatefulSet
 }
 
 func (m *manifests) workloads() (all []workload) {
@@ -66,7 +66,7 @@ func (m *manifests) workloads() (all []workload) {
 
 func (w workload) container() corev1.Container { return w.pod.Spec.Containers[0] }
 
-// port is the number of a named port.
+// port returns the number of the container port with the given name or number.
 func (w workload) port(p intstr.IntOrString) (int32, bool) {
 	for _, has := range w.container().Ports {
 		if p.Type == intstr.String && has.Name == p.StrVal || p.Type == intstr.Int && has.ContainerPort == p.IntVal {
@@ -76,7 +76,7 @@ func (w workload) port(p intstr.IntOrString) (int32, bool) {
 	return 0, false
 }
 
-// selected are the workloads whose pods a selector means; none at all is wrong.
+// selected returns the workloads whose pods match a selector, and reports an error if there are none.
 func (m *manifests) selected(t *testing.T, who string, s *metav1.LabelSelector) (found []workload) {
 	t.Helper()
 	sel, err := metav1.LabelSelectorAsSelector(s)
@@ -108,10 +108,10 @@ func readManifests(t *testing.T) *manifests {
 	return parseManifests(t, files)
 }
 
-// parseManifests reads the documents of files, whose names are for messages.
+// parseManifests decodes the YAML documents in files. The file names are used in error messages.
 func parseManifests(t *testing.T, files map[string]string) *manifests {
 	t.Helper()
-	// Strict: a field that the type does not have, or that is there twice, is an error.
+	// Decode strictly, so that unknown and duplicate fields are errors.
 	scheme := runtime.NewScheme()
 	codecs := serializer.NewCodecFactory(scheme, serializer.EnableStrict)
 	if err := errors.Join(corev1.AddToScheme(scheme), appsv1.AddToScheme(scheme), policyv1.AddToScheme(scheme), networkingv1.AddToScheme(scheme),
@@ -121,7 +121,7 @@ func parseManifests(t *testing.T, files map[string]string) *manifests {
 	m := new(manifests)
 	for file, all := range files {
 		if file == "monitoring.yaml" {
-			continue // the Prometheus operator knows its objects
+			continue // its types belong to the Prometheus operator
 		}
 		for docs := utilyaml.NewYAMLReader(bufio.NewReader(strings.NewReader(all))); ; {
 			text, err := docs.Read()
@@ -165,7 +165,7 @@ func parseManifests(t *testing.T, files map[string]string) *manifests {
 	return m
 }
 
-// manifestFiles are the resources of the kustomization, which has to name all.
+// manifestFiles returns the resources of the kustomization, and checks that it lists every file in the directory.
 func manifestFiles(t *testing.T) []string {
 	t.Helper()
 	raw, err := os.ReadFile(filepath.Join(manifestDir, "kustomization.yaml"))
@@ -194,8 +194,8 @@ func manifestFiles(t *testing.T) []string {
 	return k.Resources
 }
 
-// TestManifestsDecodeAndBelongTogether: each document is what the Kubernetes API
-// knows, and what names another thing names one that is there.
+// TestManifestsDecodeAndBelongTogether checks that each document is a valid Kubernetes object, and that all references between
+// objects resolve.
 func TestManifestsDecodeAndBelongTogether(t *testing.T) {
 	m := readManifests(t)
 	if len(m.sets) != 2 || len(m.deploys) != 1 || len(m.configs) != 1 || len(m.budgets) != 3 || len(m.networks) != 3 {
@@ -239,7 +239,7 @@ func TestManifestsDecodeAndBelongTogether(t *testing.T) {
 	}
 }
 
-// checkPod holds a pod against its own parts, and against what every pod of ours is.
+// checkPod checks that a pod is internally consistent and meets the requirements for all Signpost pods.
 func (m *manifests) checkPod(t *testing.T, w workload) {
 	t.Helper()
 	if own := m.selected(t, w.name, w.selector); len(own) != 1 || own[0].name != w.name {
@@ -290,15 +290,15 @@ func (m *manifests) checkPod(t *testing.T, w workload) {
 	}
 }
 
-// listenFlags are the flags that open the ports of a pod, by the name of the port.
+// listenFlags maps each role and port name to the flag that opens the port.
 var listenFlags = map[string]map[string]string{
 	"indexer":  {"find": "listen-find", "ingest": "listen-ingest", "admin": "listen-admin", "metrics": "listen-metrics"},
 	"assigner": {"announce": "listen", "p2p": "listen-p2p", "admin": "listen-admin", "metrics": "listen-metrics"},
 	"frontend": {"http": "listen", "metrics": "listen-metrics"},
 }
 
-// TestManifestsSayWhatOurCommandsKnow: flags, the ports they open, whom they ask, and
-// that the pool is the pods of the headless service.
+// TestManifestsSayWhatOurCommandsKnow checks the containers' arguments: the binary must accept the flags, the listen flags must
+// match the container ports, URLs must refer to existing services, and the pool must consist of the headless service's pods.
 func TestManifestsSayWhatOurCommandsKnow(t *testing.T) {
 	m := readManifests(t)
 	for _, w := range m.workloads() {
@@ -341,7 +341,7 @@ func TestManifestsSayWhatOurCommandsKnow(t *testing.T) {
 	}
 }
 
-// serves reports whether a URL is a port of a service, or of the first pod of one.
+// serves reports whether a URL refers to a port of a service, or of one of the first two pods behind a service.
 func (m *manifests) serves(u string) bool {
 	for _, w := range m.workloads() {
 		for _, pod := range []string{"-0.", "-1."} {
@@ -355,8 +355,7 @@ func (m *manifests) serves(u string) bool {
 	})
 }
 
-// TestProbesAreServed: a daemon that runs answers each probe of its pod; the liveness
-// probes of an indexer that knows nobody and an assigner that reaches nobody too.
+// TestProbesAreServed checks that each running daemon responds to the probes of its pod, even in a pool that has no publishers yet.
 func TestProbesAreServed(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -21,14 +21,14 @@ import (
 
 const (
 	shippedVersion = "v1.2.3-rc4"
-	debVersion     = "1.2.3~rc4" // the same, in Debian's order
+	debVersion     = "1.2.3~rc4" // the same version, spelled so that Debian sorts it correctly
 )
 
 var shippedMachines = map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}
 
-// TestWhatIsShippedIsStaticAndRuns: make release builds the binary static and stamped, puts it
-// into packages and images, and gives the same bytes in another directory; ours runs a pool with
-// nothing around it. The long form builds for both machines.
+// TestWhatIsShippedIsStaticAndRuns checks that "make release" builds a static binary stamped with the version, puts it into
+// packages and images, and produces identical bytes in another directory. The binary for this architecture must run a pool
+// without any other files. A soak run builds for both architectures.
 func TestWhatIsShippedIsStaticAndRuns(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -38,7 +38,7 @@ func TestWhatIsShippedIsStaticAndRuns(t *testing.T) {
 		archs = slices.Sorted(maps.Keys(shippedMachines))
 	}
 	for _, to := range []string{dist, filepath.Join(dir, "again")} {
-		// By the Go that is here: the one that ships may have to be downloaded.
+		// Use the local toolchain, because the release toolchain might have to be downloaded.
 		build := exec.Command("make", "release", "TOOLCHAIN=local", "VERSION="+shippedVersion, "RELEASE="+to, "DIST_ARCHS="+strings.Join(archs, " "))
 		build.Dir = copySources(t)
 		// The default compression level would take half of this test's CPU time.
@@ -122,13 +122,13 @@ func mustBeStatic(t *testing.T, file string, machine elf.Machine) {
 	}
 }
 
-// packed is what is at one path of a package.
+// packed is a file in a package.
 type packed struct {
 	mode int64
 	body []byte
 }
 
-// mustBePackage reads a Debian package: an ar archive of two tar archives.
+// mustBePackage checks a Debian package, which is an ar archive that contains two tar archives.
 func mustBePackage(t *testing.T, file, arch string, binary []byte) {
 	t.Helper()
 	raw, err := os.ReadFile(file)
@@ -174,7 +174,7 @@ func mustBePackage(t *testing.T, file, arch string, binary []byte) {
 	}
 }
 
-// mustBeImage reads an archive of a container image.
+// mustBeImage checks the archive of a container image.
 func mustBeImage(t *testing.T, file string, binary []byte) {
 	t.Helper()
 	raw, err := os.ReadFile(file)
@@ -217,14 +217,14 @@ func mustBeImage(t *testing.T, file string, binary []byte) {
 	}
 }
 
-// TestLaterPackagesHaveHigherVersions: apt takes a later build for an upgrade, tagged or not.
+// TestLaterPackagesHaveHigherVersions checks that apt treats every later build as an upgrade, whether or not it is tagged.
 func TestLaterPackagesHaveHigherVersions(t *testing.T) {
 	t.Parallel()
 	script, err := filepath.Abs("../cmd/signpost/deploy/debian/version.sh")
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, before := workDir(t), "0~0123abc" // as packages of untagged builds were called
+	dir, before := workDir(t), "0~0123abc" // the former version format of untagged builds
 	in := func(name string, args ...string) string {
 		t.Helper()
 		cmd := exec.Command(name, args...)
@@ -275,7 +275,7 @@ func unzipped(t *testing.T, zipped []byte) io.Reader {
 	return z
 }
 
-// readTar reads files by their paths; each has to be root's but those named.
+// readTar returns the files of an archive by path. The paths in others must not be owned by root, and all remaining paths must be.
 func readTar(t *testing.T, from io.Reader, others ...string) map[string]packed {
 	t.Helper()
 	files := make(map[string]packed)

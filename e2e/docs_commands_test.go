@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// blockPatience is how long the commands of one block may take together.
+	// blockPatience is the timeout for all commands of one block.
 	blockPatience = 30 * time.Second
 	markRun       = "<!-- run -->"
 	markDaemon    = "<!-- run: daemon -->"
@@ -28,14 +28,13 @@ const (
 // block is a fenced block of shell commands on a page.
 type block struct {
 	line   int
-	daemon bool // it goes on until the page ends
+	daemon bool // keeps running until the end of the page
 	text   string
 }
 
 var fenced = regexp.MustCompile("(?m)^(<!-- .* -->)\n```sh\n((?s:.*?))^```$")
 
-// blocks are those of a page that are marked to be run. That each is marked is tested
-// by package doc.
+// blocks returns the blocks of a page that are marked to be run. Package doc checks that every block has a marker.
 func blocks(t *testing.T, page string) (all []block) {
 	t.Helper()
 	text, err := os.ReadFile(page)
@@ -51,7 +50,7 @@ func blocks(t *testing.T, page string) (all []block) {
 	return all
 }
 
-// blocksFor are those of a page that are not run here, as their mark says that by does.
+// blocksFor returns the blocks of a page that are marked "not run" with a reason that mentions by, the command that runs them instead.
 func blocksFor(t *testing.T, page, by string) (texts []string) {
 	t.Helper()
 	text, err := os.ReadFile(page)
@@ -69,20 +68,20 @@ func blocksFor(t *testing.T, page, by string) (texts []string) {
 	return texts
 }
 
-// sandbox is where the commands of one page run, as a stranger would type them: an empty
-// home, the usual umask, and a directory that has nothing but the program. Addresses and
-// names of a page stand for those of what runs.
+// sandbox runs the commands of one page in the environment of a new user: an empty home directory, the usual umask, and a working
+// directory that contains only the binary. The names field maps the page's placeholder addresses and names to those of the
+// running processes.
 type sandbox struct {
 	t     *testing.T
 	dir   string
 	home  string
 	names map[string]string
-	env   []string // of all commands
+	env   []string // additional environment for all commands
 	log   int
-	exact bool // the commands run as they are typed, with the default addresses
+	exact bool // run the commands verbatim, with the default addresses
 }
 
-// emptySandbox has a home and nothing else.
+// emptySandbox returns a sandbox with empty home and working directories.
 func emptySandbox(t *testing.T) *sandbox {
 	t.Helper()
 	dir := workDir(t)
@@ -95,7 +94,7 @@ func emptySandbox(t *testing.T) *sandbox {
 	return s
 }
 
-// newSandbox is for a page that speaks of a pool that is there.
+// newSandbox returns a sandbox for a page that assumes an existing pool.
 func newSandbox(t *testing.T) *sandbox {
 	t.Helper()
 	s := emptySandbox(t)
@@ -106,7 +105,7 @@ func newSandbox(t *testing.T) *sandbox {
 	if err != nil {
 		t.Fatalf("the pages use curl: %v", err)
 	}
-	// An answer that is an error fails the page.
+	// Make an HTTP error status fail the page.
 	s.script("curl", `exec "`+curl+`" -sS --fail-with-body "$@"`)
 	s.names["/etc/signpost"] = filepath.Join(s.home, "etc", "signpost")
 	s.names["/var/lib/"] = filepath.Join(s.home, "var") + "/"
@@ -124,7 +123,7 @@ func (s *sandbox) script(name, text string) {
 	}
 }
 
-// means lets addresses, of any of hosts, stand for the one of base, which may be empty.
+// means maps the port on each of hosts to the address of base. It does nothing if base is empty.
 func (s *sandbox) means(base, port string, hosts ...string) {
 	if u, err := url.Parse(base); err == nil && u.Host != "" {
 		for _, host := range hosts {
@@ -133,7 +132,7 @@ func (s *sandbox) means(base, port string, hosts ...string) {
 	}
 }
 
-// learn takes the addresses of what has come up.
+// learn maps placeholders to the addresses in a daemon's ready line.
 func (s *sandbox) learn(r readyLine) {
 	if r.Frontend != nil && r.Assigner != nil {
 		s.means(r.Frontend.HTTP, "3000", "127.0.0.1", "FRONTEND")
@@ -142,11 +141,11 @@ func (s *sandbox) learn(r readyLine) {
 		r = r.Indexers[0]
 		s.means(r.Admin, "3002", "127.0.0.1")
 	}
-	if r.Ingest == "" || s.names["10.0.0.2:3000"] != "" { // no indexer, or one at an address that was chosen before
+	if r.Ingest == "" || s.names["10.0.0.2:3000"] != "" { // not an indexer, or its addresses were chosen in advance
 		return
 	}
 	hosts := []string{"10.0.0.1"}
-	if s.names["INDEXER:3000"] == "" { // else it is that of the pool
+	if s.names["INDEXER:3000"] == "" { // otherwise INDEXER already refers to the pool's indexer
 		hosts = append(hosts, "INDEXER")
 	}
 	s.means(r.Find, "3000", hosts...)
@@ -161,7 +160,7 @@ var (
 	listening = regexp.MustCompile(`(--listen[a-z-]*) \S+`)
 )
 
-// read takes what a publisher tells.
+// read maps placeholders to the CIDs, peer ID and address in a publisher's output.
 func (s *sandbox) read(out string) {
 	if m := published.FindStringSubmatch(out); m != nil {
 		s.names["bafy..."], s.names["bafk..."] = m[1], m[1]
@@ -175,7 +174,7 @@ func (s *sandbox) read(out string) {
 	}
 }
 
-// command is text as it is run here.
+// command returns a shell command that runs text with its placeholders replaced.
 func (s *sandbox) command(ctx context.Context, text string) *exec.Cmd {
 	names := slices.SortedFunc(maps.Keys(s.names), func(x, y string) int { return len(y) - len(x) })
 	var pairs []string
@@ -209,7 +208,7 @@ func (s *sandbox) command(ctx context.Context, text string) *exec.Cmd {
 	return cmd
 }
 
-// run runs a block to its end, which must be a success.
+// run runs a block to completion, and fails the test if the block fails.
 func (s *sandbox) run(page string, b block) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), blockPatience)
@@ -222,8 +221,7 @@ func (s *sandbox) run(page string, b block) {
 	s.read(string(out))
 }
 
-// start starts the daemon of a block, and waits until it is up: until it has said so,
-// or what it has published is indexed.
+// start starts the daemon of a block. It waits until the daemon prints its ready line or, for a publisher, until its content is indexed.
 func (s *sandbox) start(page string, b block) {
 	s.t.Helper()
 	s.log++
@@ -284,12 +282,11 @@ func readyIn(out []byte) (r readyLine, ok bool) {
 	return r, false
 }
 
-// poolPages are those of an operator, in the order of the manual: the first starts a pool, and the
-// others go on with it.
+// poolPages are the operator's pages, in the order of the manual. The first starts a pool, and the others continue with it.
 var poolPages = []string{"../doc/manual/install.md", "../doc/manual/pool.md", "../doc/manual/upgrade.md", "../doc/manual/recovery.md"}
 
-// TestDocPoolIsRunAsThePagesSay: an operator types what these pages show. The pool has three indexers,
-// the last of which joins later.
+// TestDocPoolIsRunAsThePagesSay runs the commands of poolPages as an operator would. The pool has three indexers, the last of
+// which joins later.
 func TestDocPoolIsRunAsThePagesSay(t *testing.T) {
 	t.Parallel()
 	s := newSandbox(t)
@@ -314,7 +311,7 @@ func TestDocPoolIsRunAsThePagesSay(t *testing.T) {
 	for _, page := range poolPages {
 		for _, b := range blocks(t, page) {
 			each := hosts[:1]
-			if strings.Contains(b.text, "/etc/signpost/indexer.env") { // it is for each indexer
+			if strings.Contains(b.text, "/etc/signpost/indexer.env") { // the block must run once for each indexer
 				each = hosts
 			}
 			for n, host := range each {
@@ -340,8 +337,8 @@ func TestDocPoolIsRunAsThePagesSay(t *testing.T) {
 	}
 }
 
-// TestDocCommandsRun: a reader who types what a page shows, from top to bottom, gets no
-// error. Pages speak of a pool that is there.
+// TestDocCommandsRun checks that the commands of each page succeed when they are run from top to bottom. The pages assume an
+// existing pool, which the test starts.
 func TestDocCommandsRun(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob("../doc/*/*.md")
@@ -364,7 +361,7 @@ func TestDocCommandsRun(t *testing.T) {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			s := newSandbox(t)
 			if !slices.ContainsFunc(all, func(b block) bool { return strings.Contains(b.text, "> /etc/signpost/index-secret") }) {
-				s.names["/etc/signpost/index-secret"] = secret // of the pool that is there
+				s.names["/etc/signpost/index-secret"] = secret // use the secret of the existing pool
 			}
 			s.learn(pool)
 			s.publish(t)
@@ -379,7 +376,7 @@ func TestDocCommandsRun(t *testing.T) {
 	}
 }
 
-// publish has something that pages can find, without a publisher of their own.
+// publish publishes content for the pages that look something up without starting a publisher.
 func (s *sandbox) publish(t *testing.T) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "a.txt")

@@ -40,7 +40,8 @@ func embed(t *testing.T, data string, b *ledger) {
 	})
 }
 
-// TestTheCommandOpensTheStoreOfAGoProgram, also one that was created without an index secret.
+// TestTheCommandOpensTheStoreOfAGoProgram checks that the binary opens the store of an embedded indexer, even one that was
+// created without an index secret.
 func TestTheCommandOpensTheStoreOfAGoProgram(t *testing.T) {
 	t.Parallel()
 	for _, unkeyed := range []bool{false, true} {

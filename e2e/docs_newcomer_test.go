@@ -10,13 +10,13 @@ import (
 	"testing"
 )
 
-// typedAsTheyAre are the pages that a newcomer types from top to bottom, or the section
-// of a page.
+// typedAsTheyAre lists the pages whose commands a newcomer runs verbatim, from top to bottom. A non-empty value is a heading that
+// limits this to one section.
 var typedAsTheyAre = map[string]string{
 	"../README.md": "", "../doc/manual/quickstart.md": "",
 }
 
-// typedLines are the lines of a page that a newcomer types: from begin on, below end.
+// typedLines returns the range [begin, end) of the lines of a page that a newcomer runs verbatim.
 func typedLines(t *testing.T, page string) (begin, end int, typed bool) {
 	t.Helper()
 	heading, typed := typedAsTheyAre[page]
@@ -39,9 +39,9 @@ func typedLines(t *testing.T, page string) (begin, end int, typed bool) {
 	return begin, begin + strings.Count(section, "\n") + 1, true
 }
 
-// TestDocNewcomerSucceeds: the person has a clone of the repository, an empty home, the
-// usual umask and one machine. Only the numbers of ports differ here, as other tests run
-// beside this one, and the program is built already.
+// TestDocNewcomerSucceeds simulates a newcomer with a clone of the repository, an empty home directory, the usual umask and one
+// machine. There are only two differences: the binary is already built, and the port numbers are changed because other tests run
+// concurrently.
 func TestDocNewcomerSucceeds(t *testing.T) {
 	t.Parallel()
 	for page := range typedAsTheyAre {
@@ -67,7 +67,8 @@ func TestDocNewcomerSucceeds(t *testing.T) {
 	}
 }
 
-// newNewcomer has what a clone has, and a program whose default ports are free.
+// newNewcomer returns a sandbox that resembles a fresh clone, with a wrapper around the binary that replaces its default ports
+// with free ones.
 func newNewcomer(t *testing.T) *sandbox {
 	t.Helper()
 	s := emptySandbox(t)
@@ -83,7 +84,7 @@ func newNewcomer(t *testing.T) *sandbox {
 		}
 		port[p], s.names["127.0.0.1:"+p] = free, "127.0.0.1:"+free
 	}
-	proc := filepath.Join(filepath.Dir(s.dir), "proc") // has what this program started, for health --local
+	proc := filepath.Join(filepath.Dir(s.dir), "proc") // lists the wrapper's processes, for health --local
 	asks := fmt.Sprintf("export SIGNPOST_FIND=http://127.0.0.1:%s SIGNPOST_ANNOUNCE=http://127.0.0.1:%s", port["3000"], port["3001"])
 	text := strings.Join([]string{
 		"#!/bin/sh", `case "$1" in`,

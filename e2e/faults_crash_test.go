@@ -11,22 +11,23 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// What one round of the crash story publishes.
+// The amount of content that one round of TestKillMidAdResumes publishes.
 const (
-	crashChunks   = 12 // of the large ad
+	crashChunks   = 12 // chunks in the large ad
 	crashPerChunk = 300
-	crashSmall    = 50 // multihashes of the small ad
-	// crashSample is how many multihashes of an ad of earlier rounds are asked
-	// for after each restart; in the end all are.
+	crashSmall    = 50 // multihashes in the small ad
+	// crashSample is the number of multihashes per ad of earlier rounds that are looked up after each restart. All of them are
+	// looked up at the end.
 	crashSample = 20
 )
 
-// TestKillMidAdResumes kills an indexer with -9 while it is fetching the
-// entries of a large ad, again and again, each time at another chunk. After
-// each restart, with the publisher still stalling: newer ads are applied, what
-// was reported as indexed before the kill still is, and what is reported as indexed now is all
-// found. Then the publisher goes on, nobody announces anything, and everything
-// is found and what was removed is not.
+// TestKillMidAdResumes repeatedly kills an indexer with SIGKILL while it fetches the entries of a large ad, each time at a
+// different chunk. After each restart, while the publisher is still stalling, it checks that:
+//   - newer ads are applied;
+//   - ads that were reported as indexed before the kill still are;
+//   - all content that is reported as indexed is found.
+//
+// Then the publisher resumes. Without another announce, all content must be found and removed content must be absent.
 func TestKillMidAdResumes(t *testing.T) {
 	t.Parallel()
 	rounds := 5
@@ -57,8 +58,7 @@ func TestKillMidAdResumes(t *testing.T) {
 	s.removeProvider()
 }
 
-// removeProvider: what the provider had is gone at once, and its space and
-// counts after a compaction.
+// removeProvider removes the provider. Its content must disappear immediately, and its space and counts must be released by a compaction.
 func (s *crashStory) removeProvider() {
 	s.t.Helper()
 	commandOK(s.t, "store", "remove-provider", s.c.id.String(), "--admin", s.ix.Admin)
@@ -79,7 +79,7 @@ func (s *crashStory) removeProvider() {
 	}
 }
 
-// crashStory is what the rounds have in common.
+// crashStory is the state that all rounds share.
 type crashStory struct {
 	t       *testing.T
 	ix      *indexer
@@ -88,7 +88,7 @@ type crashStory struct {
 	effects []effect // in the order of the chain
 }
 
-// effect is what one ad leads to: mhs are held, or with no holding not held.
+// effect is the expected result of one ad: mhs are found with the holding, or not found if the holding is empty.
 type effect struct {
 	ad    cid.Cid
 	round int
@@ -100,8 +100,8 @@ func (s *crashStory) published(ad cid.Cid, held holding, mhs []multihash.Multiha
 	s.effects = append(s.effects, effect{ad, s.round, held, mhs})
 }
 
-// effectOf is what the chosen ads lead to together, as far as the first
-// multihashes of each tell; choose says how many.
+// effectOf returns the combined expected results of a selection of ads. For each ad, choose reports whether to include it, and
+// how many of its leading multihashes.
 func (s *crashStory) effectOf(choose func(effect) (bool, int)) index {
 	out := make(index)
 	for _, e := range s.effects {
@@ -115,7 +115,7 @@ func (s *crashStory) effectOf(choose func(effect) (bool, int)) index {
 	return out
 }
 
-// crash announces, kills the indexer once it asks for stallAt, and restarts it.
+// crash announces the chain, kills the indexer when it requests stallAt, and restarts it.
 func (s *crashStory) crash(stallAt cid.Cid) {
 	s.t.Helper()
 	reached := s.c.gate.close(stallAt.String())
@@ -125,7 +125,7 @@ func (s *crashStory) crash(stallAt cid.Cid) {
 	s.ix.kill()
 	s.ix.restart()
 	if s.round > 0 {
-		untilIndexed(s.t, s.ix.Ingest, s.c.head) // a removal, though an ad before it hangs
+		untilIndexed(s.t, s.ix.Ingest, s.c.head) // the removal is applied although an earlier ad is stalled
 	}
 	after := s.indexed()
 	for ad := range before {
@@ -152,7 +152,7 @@ func (s *crashStory) crash(stallAt cid.Cid) {
 	untilIndexed(s.t, s.ix.Ingest, s.c.head)
 }
 
-// indexed is the set of ads that the indexer says are indexed.
+// indexed returns the set of ads that the indexer reports as indexed.
 func (s *crashStory) indexed() map[cid.Cid]bool {
 	s.t.Helper()
 	out := make(map[cid.Cid]bool)

@@ -10,11 +10,10 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 )
 
-// TestACrashLoopingNodeIsHandedOff: a node is killed again and again, and started
-// again each time, as a supervisor would. It always answers soon, so it is never
-// down for as long as the grace; still it gets nothing new once that is noticed,
-// and after the grace another node owns what it had, also when it runs again.
-// Status, events, health and alert say so.
+// TestACrashLoopingNodeIsHandedOff repeatedly kills an indexer and restarts it, as a supervisor would, so that it is never down
+// for the whole grace period. Once the assigner detects the crash loop, it must assign no new publishers to that indexer. After
+// the grace period, another indexer must own its publishers, even while it is running. The status, events, health report and
+// alert must all show this.
 func TestACrashLoopingNodeIsHandedOff(t *testing.T) {
 	t.Parallel()
 	const noticed = "it has restarted 5 times within 10m0s"
@@ -49,7 +48,7 @@ func TestACrashLoopingNodeIsHandedOff(t *testing.T) {
 	}, map[string]string{"assigner": "pool-node-silent"})
 	f.fires(t, p.dir, map[string][]string{"SignpostPoolNodeSilent": {"assigner"}, "SignpostAssignerNoRoom": nil})
 
-	// It runs, and has the least to do of all.
+	// The crashing indexer is running and has the lowest load, but must not get new publishers.
 	p.newcomers(t, "beside a node that crashes", 2, bad)
 	if err := p.stateIs(bad, assigner.StateLost); err != nil {
 		t.Error(err)
@@ -69,8 +68,7 @@ func TestACrashLoopingNodeIsHandedOff(t *testing.T) {
 	b.want.mustFind(t, good[0].Find, "at the new owner")
 }
 
-// crash kills an indexer for the n-th time, starts it again, and waits until the
-// assigner has seen that.
+// crash kills an indexer for the n-th time, restarts it, and waits until the assigner has recorded the restart.
 func (p *pool) crash(t *testing.T, ix *indexer, n int) {
 	t.Helper()
 	ix.kill()

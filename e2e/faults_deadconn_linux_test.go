@@ -103,7 +103,8 @@ func (p *netPool) startLoad(frontend *netDaemon, key multihash.Multihash, client
 	return l
 }
 
-// outage waits until lookups have succeeded for five seconds, at most for 35, and returns how long after a fault the last one failed.
+// outage waits until lookups have succeeded for five seconds, or until 35 seconds after the fault. It returns the time from the
+// fault to the last failed lookup.
 func (l *lookupLoad) outage(fault time.Time) time.Duration {
 	for tick := time.Tick(100 * time.Millisecond); ; <-tick {
 		l.mu.Lock()
@@ -198,7 +199,7 @@ func testDroppedFingerprints(t *testing.T) {
 
 	frontend.dropConnections(ix.netMachine)
 	dropped := time.Now()
-	time.Sleep(2 * time.Second) // the lease from before the fault
+	time.Sleep(2 * time.Second) // wait for the lease from before the fault to expire
 	recovers(t, "the frontend follows the fingerprints again", dropped, 5*time.Second, func() bool { return p.follows(frontend) })
 }
 
@@ -267,7 +268,7 @@ func testDroppedCopy(t *testing.T) {
 	assigner := p.startAssigner("assigner", p.writePool(source), "--replication", "2")
 	key := p.index(100_000, assigner, source)
 	target.dropFrom(p.outside, "")                                          // the content has to come from the source
-	target.dropFrom(source.netMachine, "limit rate over 100 kbytes/second") // the copy has to last
+	target.dropFrom(source.netMachine, "limit rate over 100 kbytes/second") // throttle the copy so that it lasts long enough
 	p.writePool(source, target)
 	copies := func() int { return strings.Count(source.proc.log(), "another indexer copies content") }
 	recovers(t, "start", time.Now(), patience, func() bool { return copies() > 0 })

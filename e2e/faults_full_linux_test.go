@@ -17,29 +17,27 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// fullStory is a pool whose indexers have small disks of their own.
+// fullStory is a pool in which each indexer has its own small disk.
 type fullStory struct {
 	t     *testing.T
 	p     *pool
 	b     *ledger
 	disks map[*indexer]string
-	batch int // ads published at once
-	mhs   int // of an ad
+	batch int // ads per batch
+	mhs   int // multihashes per ad
 	heads []cid.Cid
 }
 
-// What the nodes of a fullStory are told about their disks. Beyond the limit there is
-// room for what memory still holds and for compactions, as the reserve by default
-// sees to, which is for larger disks.
+// The disk settings of a fullStory's indexers. The space beyond the limit must hold the data that is still in memory and the
+// output of compactions. The default reserve ensures that, but is meant for larger disks.
 const (
 	fullFreezeAt = 75
 	fullReserve  = 16 << 20
 )
 
-// TestNodesWithSmallDisksFillAndHandOff: a publisher goes on and on, until its
-// node freezes because its disk, a real one, is used to the limit, with room left. It goes
-// on at another node, nothing is lost or stored twice, and removals of what the
-// frozen node holds take effect there within a minute.
+// TestNodesWithSmallDisksFillAndHandOff publishes until an indexer's real disk reaches the usage limit and the indexer freezes,
+// with space to spare. The publisher must continue on another indexer, nothing may be lost or stored twice, and removals of
+// content on the frozen indexer must take effect within a minute.
 func TestNodesWithSmallDisksFillAndHandOff(t *testing.T) {
 	t.Parallel()
 	size, room := 128<<20, 1<<20
@@ -50,7 +48,7 @@ func TestNodesWithSmallDisksFillAndHandOff(t *testing.T) {
 	s.start(size)
 	s.publish()
 	full := s.p.owner(t, s.b.id)
-	untilDone(t, full.Ingest, s.b.chain) // from now on there is a mark
+	untilDone(t, full.Ingest, s.b.chain) // from now on the indexer has a checkpoint
 	s.fillBut(full, room)
 	s.untilHandedOff(full)
 	to := s.p.owner(t, s.b.id)
@@ -90,8 +88,7 @@ func (s *fullStory) start(size int) {
 	s.p.frontend = startFrontend(s.t, dir, s.p.file)
 }
 
-// fillBut puts a file of somebody else's on the disk of an indexer, which leaves
-// so many bytes until it is used to the limit.
+// fillBut writes an unrelated file to an indexer's disk, so that only room bytes remain below the usage limit.
 func (s *fullStory) fillBut(ix *indexer, room int) {
 	s.t.Helper()
 	size, free := fileSystem(s.t, s.disks[ix])
@@ -101,8 +98,8 @@ func (s *fullStory) fillBut(ix *indexer, room int) {
 	}
 }
 
-// publish publishes and announces a batch, of which metadata take most room on
-// disk. It stays at most two batches ahead of the pool.
+// publish publishes and announces a batch of ads, whose metadata accounts for most of their size on disk. It stays at most two
+// batches ahead of the pool.
 func (s *fullStory) publish() {
 	s.t.Helper()
 	for range s.batch {
@@ -149,8 +146,7 @@ func (s *fullStory) untilHandedOff(full *indexer) {
 	}
 }
 
-// withdrawn publishes removals of what the frozen node has and of what the other
-// has; within a minute nothing of it is found any more.
+// withdrawn publishes removals of content on both the frozen indexer and its successor, and checks that they take effect within a minute.
 func (s *fullStory) withdrawn(full, to *indexer) {
 	s.t.Helper()
 	parts, _, err := s.b.parts(s.p.indexers)
@@ -181,7 +177,7 @@ func (s *fullStory) withdrawn(full, to *indexer) {
 	}
 }
 
-// mustBeSound: the node is frozen, well, and has not met the end of its disk.
+// mustBeSound checks that the indexer is frozen and healthy, and has never run out of disk space.
 func (s *fullStory) mustBeSound(full *indexer) {
 	s.t.Helper()
 	if _, free := fileSystem(s.t, s.disks[full]); free < fullReserve {
@@ -202,8 +198,8 @@ func (s *fullStory) mustBeSound(full *indexer) {
 	}
 }
 
-// TestALargerDiskIsUsedWithoutARestart: once its file system has grown, as a volume of Kubernetes does, an
-// indexer that was full can be unfrozen.
+// TestALargerDiskIsUsedWithoutARestart checks that a full indexer can be unfrozen after its file system has grown, as a
+// Kubernetes volume can.
 func TestALargerDiskIsUsedWithoutARestart(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

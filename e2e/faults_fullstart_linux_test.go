@@ -10,9 +10,9 @@ import (
 	"github.com/signpost-index/signpost/announce"
 )
 
-// TestAnIndexerStartsOnAFullDisk: something else has filled its disk to the last byte. It answers
-// lookups and says that it writes nothing, and why. When there is room it goes on by itself, with
-// what was published and withdrawn meanwhile.
+// TestAnIndexerStartsOnAFullDisk starts an indexer whose disk an unrelated file has filled completely. It must serve lookups, and
+// report that it cannot write and why. Once space is available, it must resume automatically and apply the additions and removals
+// that were published meanwhile.
 func TestAnIndexerStartsOnAFullDisk(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -47,7 +47,7 @@ func TestAnIndexerStartsOnAFullDisk(t *testing.T) {
 	publish("meanwhile")
 	c.remove("withdrawn")
 	want.with("", multihashes("withdrawn", 100))
-	_ = announce.NewSender(client).Send(t.Context(), ix.Ingest, c.announced()) // it may be refused
+	_ = announce.NewSender(client).Send(t.Context(), ix.Ingest, c.announced()) // it may be rejected
 	if err := os.Remove(filepath.Join(disk, "somebody else's")); err != nil {
 		t.Fatal(err)
 	}

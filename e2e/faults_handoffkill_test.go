@@ -15,28 +15,27 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// The steps of a handoff, as the logs of the two indexers tell them.
+// The messages that the source and the target log for the steps of a handoff.
 const (
 	closedLine = `"publisher closed"`
 	takenLine  = `"publisher taken over"`
 )
 
-// handoffKill is who is killed at which moment of a handoff.
+// handoffKill describes which process is killed at which point of a handoff.
 type handoffKill struct {
 	victim string // assigner, source or target
 	when   string
-	// stop: the target is stopped from before the handoff until after the kill, so
-	// that the source has closed and the target has not taken over.
+	// stop suspends the target from before the handoff until after the kill, so that the kill happens when the source has closed
+	// the publisher and the target has not taken over.
 	stop  bool
-	line  string // the kill follows this line of whose log it is; empty: the request
+	line  string // the log message that triggers the kill; if empty, the request triggers it
 	after time.Duration
 }
 
-// TestKillAtAnyStepOfAHandoff kills -9 the assigner, the source or the target of a
-// handoff, before the source has closed, between its close and the takeover, and
-// after that, while the publisher goes on. Each time, once all run again,
-// there is one owner, the pieces of the chain join without overlap, each
-// multihash is found, and each indexer has the content of its pieces only.
+// TestKillAtAnyStepOfAHandoff sends SIGKILL to the assigner, the source or the target of a handoff, while the publisher keeps
+// publishing. It does so before the source closes the publisher, between the close and the takeover, and after the takeover. Once
+// all processes run again, there must be one owner, the ranges of the chain must be contiguous without overlap, every multihash
+// must be found, and each indexer must have only the content of its own ranges.
 func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 	t.Parallel()
 	kills := []handoffKill{
@@ -66,12 +65,12 @@ func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 	b.announce(p.announce)
 	source := p.owner(t, b.id)
 	untilDone(t, source.Ingest, b.chain)
-	killed := make(map[*indexer]int) // since the assigner was
+	killed := make(map[*indexer]int) // kills per indexer since the assigner was last killed
 	for n, k := range kills {
 		target := p.others(source)[0]
 		victim := map[string]*indexer{"source": source, "target": target}[k.victim]
 		if killed[victim] == 3 {
-			k.victim, victim = "assigner", nil // or it would count as crashing
+			k.victim, victim = "assigner", nil // otherwise the assigner would detect a crash loop
 		}
 		if killed[victim]++; victim == nil {
 			clear(killed)
@@ -87,7 +86,7 @@ func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 			}
 			return err
 		})
-		p.untilSomewhere(t, b.head) // at the source, if it was faster than the handoff
+		p.untilSomewhere(t, b.head) // possibly at the source, if it was faster than the handoff
 		p.mustEnd(t, b)
 		t.Logf("kill %d: %s, %s: whole again after %v", n+1, k.victim, k.when, time.Since(started).Round(time.Millisecond))
 		if t.Failed() {
@@ -97,10 +96,10 @@ func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 	}
 }
 
-// killAt asks for a move, kills and starts again.
+// killAt requests a move, kills the victim at the point that k describes, and restarts it.
 func (p *pool) killAt(t *testing.T, k handoffKill, b *ledger, source, target *indexer) {
 	t.Helper()
-	for _, ix := range p.indexers { // one that was killed before may not have been read again
+	for _, ix := range p.indexers { // the assigner may not have polled a restarted indexer yet
 		eventually(t, ix.name+" is active to the assigner", func() error { return p.stateIs(ix, assigner.StateActive) })
 	}
 	for range 3 { // in flight when the source closes
@@ -151,8 +150,8 @@ func (p *pool) move(t *testing.T, b *ledger, from, to *indexer) {
 	}
 }
 
-// logs waits until the log beyond the first so many bytes has the text. It looks
-// often, as something is to happen right after.
+// logs waits until text appears in the log after the byte offset beyond. It polls every millisecond, because the caller has to
+// act immediately afterwards.
 func (p *process) logs(beyond int, text string) {
 	p.t.Helper()
 	tick := time.NewTicker(time.Millisecond)

@@ -17,13 +17,13 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 )
 
-// assignWithin is how soon a new publisher has an indexer, whatever the others do.
+// assignWithin is the time within which a new publisher must be assigned, even if other indexers are unresponsive.
 const assignWithin = 5 * time.Second
 
-// TestNodeThatNeverAnswers, stopped or replaced by something that accepts and says
-// nothing: new publishers go to others within seconds; those of the node are not
-// given away during the grace, and after it go to others, which fetch all from the
-// publisher. When the node is back, one owner remains.
+// TestNodeThatNeverAnswers makes an indexer unresponsive, by suspending it or by replacing it with a listener that accepts
+// connections but never responds. New publishers must be assigned to other indexers within seconds. The indexer's own publishers
+// must stay assigned during the grace period, and then move to other indexers, which fetch the entire chains from the publishers.
+// After the indexer returns, each publisher must end up with one owner.
 func TestNodeThatNeverAnswers(t *testing.T) {
 	// This test is not parallel, because it checks a time limit.
 	for _, tc := range []struct {
@@ -90,10 +90,9 @@ func TestNodeThatNeverAnswers(t *testing.T) {
 	}
 }
 
-// TestPublisherGivenToANodeThatHasJustHungGoesElsewhere: nobody can know yet that
-// the node hangs, which has the least to do. Once it has not answered for as long
-// as a call may take, another gets the publisher; when it is back one owner
-// remains.
+// TestPublisherGivenToANodeThatHasJustHungGoesElsewhere announces a publisher right after the least loaded indexer hangs, before
+// the assigner can have noticed. Once the call to that indexer times out, another indexer must get the publisher. After the first
+// indexer returns, only one owner may remain.
 func TestPublisherGivenToANodeThatHasJustHungGoesElsewhere(t *testing.T) {
 	// This test is not parallel, because it checks a time limit.
 	dir := workDir(t)
@@ -119,7 +118,7 @@ func TestPublisherGivenToANodeThatHasJustHungGoesElsewhere(t *testing.T) {
 	b.publish(20)
 	b.announce(p.announce)
 	eventually(t, "everything is found", func() error { return b.want.check(p.frontend) })
-	eventually(t, "one of them owns it and has its newest ad", func() error { // both may own it for a moment before
+	eventually(t, "one of them owns it and has its newest ad", func() error { // both may own it briefly first
 		owners, err := ownersOf(p.indexers, b.id)
 		if err != nil || len(owners) != 1 {
 			return fmt.Errorf("%d owners, %w", len(owners), err)
@@ -133,8 +132,7 @@ func TestPublisherGivenToANodeThatHasJustHungGoesElsewhere(t *testing.T) {
 	p.mustEnd(t, busy)
 }
 
-// newcomers are publishers never announced before: each is owned by another
-// indexer than the one that hangs, soon.
+// newcomers announces n new publishers, and checks that each is promptly assigned to an indexer other than but.
 func (p *pool) newcomers(t *testing.T, name string, n int, but *indexer) (ledgers []*ledger) {
 	t.Helper()
 	for i := range n {
@@ -157,7 +155,7 @@ func (p *pool) ownerAmong(t *testing.T, some []*indexer, publisher peer.ID) *ind
 	return (&pool{indexers: some}).owner(t, publisher)
 }
 
-// stateIs reports nil if the assigner takes the indexer to be in one of these states.
+// stateIs returns nil if the assigner reports the indexer in one of the given states.
 func (p *pool) stateIs(ix *indexer, states ...assigner.State) error {
 	a, err := get(p.announce+assigner.PoolPath, "")
 	if err != nil {
@@ -178,7 +176,7 @@ func (p *pool) stateIs(ix *indexer, states ...assigner.State) error {
 	return fmt.Errorf("%s is not in the pool", ix.name)
 }
 
-// silentListeners accept connections and never say anything.
+// silentListeners accept connections and never respond.
 type silentListeners struct {
 	lns   []net.Listener
 	mu    sync.Mutex
@@ -211,7 +209,7 @@ func listenSilently(t testing.TB, urls ...string) *silentListeners {
 	return s
 }
 
-// close may be called again.
+// close closes the listeners and their connections. It is idempotent.
 func (s *silentListeners) close() {
 	for _, ln := range s.lns {
 		_ = ln.Close()
@@ -222,9 +220,9 @@ func (s *silentListeners) close() {
 	}
 }
 
-// TestRestartedAssignerKnowsOfANodeThatIsDown by the pool map that it left at the
-// others: it does not give away what the node has, announced or not, and assigns
-// publishers that are new within seconds, without waiting for the node.
+// TestRestartedAssignerKnowsOfANodeThatIsDown checks that a restarted assigner learns about an unreachable indexer from the pool
+// map that it stored on the other indexers. It must not reassign that indexer's publishers, whether or not they announce. It must
+// assign new publishers within seconds, without waiting for that indexer.
 func TestRestartedAssignerKnowsOfANodeThatIsDown(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -255,7 +253,7 @@ func TestRestartedAssignerKnowsOfANodeThatIsDown(t *testing.T) {
 	p.mustEnd(t, append(fresh, b)...)
 }
 
-// mapNames reports nil if the pool map at ix says that of has the publisher.
+// mapNames returns nil if the pool map stored on ix lists the publisher under the indexer of.
 func (ix *indexer) mapNames(of *indexer, publisher peer.ID) error {
 	m, err := ix.api().PoolMap(ix.t.Context())
 	if err != nil {

@@ -14,26 +14,25 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// What a kill may cost, in blocks that are fetched again.
+// Limits on the blocks that may be fetched again after a kill.
 const (
-	// killLanes is how many ads of a publisher are in work at once, of each of
-	// which one chunk may be lost, and killLarge the chunk that a large ad loses
-	// besides.
+	// killLanes is the number of a publisher's ads that are processed concurrently. Each may lose one chunk. killLarge is the
+	// number of additional chunks that a large ad may lose.
 	killLanes = 32
 	killLarge = 1
-	// killWalk is how long what a walk has passed may stay unwritten, the write
-	// itself included.
+	// killWalk is the time for which the progress of a walk may remain unwritten, including the duration of the write.
 	killWalk = 150 * time.Millisecond
-	// killUnwritten is how many ads are done before their lanes hand the store's
-	// log to the system: a killed process takes them along.
+	// killUnwritten is the number of ads that may complete before their lanes flush the store's log to the operating system. A
+	// kill loses these ads.
 	killUnwritten = 25
 )
 
-// TestKillAnywhereInALongChain kills an indexer with -9 at random moments of
-// its way through a chain of 1,000 ads, in the middle of a start among them.
-// The chain is announced once. After each kill, what was reported as indexed
-// before it still is and is found; in the end every ad is reported as indexed
-// and what is found is exactly what the chain says. Little is fetched twice.
+// TestKillAnywhereInALongChain sends SIGKILL to an indexer at random times while it syncs a chain of 1,000 ads, including during
+// startup. The chain is announced only once. After each kill, every ad that was reported as indexed must still be reported, and
+// its content must be found. At the end, every ad must be reported as indexed, lookups must match the chain exactly, and few
+// blocks may have been fetched twice.
+//
+// In this file, a life is the time from one start of the indexer to the next kill.
 func TestKillAnywhereInALongChain(t *testing.T) {
 	kills, delay, mean := 5, 5*time.Millisecond, 600*time.Millisecond
 	if soak() {
@@ -53,8 +52,8 @@ func TestKillAnywhereInALongChain(t *testing.T) {
 	s.ix = startIndexer(t, workDir(t), "indexer")
 	s.k.announce(s.ix.Ingest)
 	for long := false; s.kills < kills; long = !long {
-		// Short lives and long ones in turn: of the short ones some leave nothing, and the long ones last
-		// until there is progress, however busy the machine is.
+		// Alternate between short and long lives. Some short lives make no durable progress. Long lives last until there is
+		// progress, however busy the machine is.
 		life := time.Duration(s.rng.Int64N(int64(mean)))
 		if long {
 			life += mean
@@ -62,7 +61,7 @@ func TestKillAnywhereInALongChain(t *testing.T) {
 		s.watch(life, long)
 		s.kill()
 		if s.rng.IntN(5) == 0 && s.kills < kills {
-			s.ix.launch() // at the ports it had, if it has been restarted before
+			s.ix.launch() // on its previous ports, if it has been restarted before
 			<-time.After(time.Duration(s.rng.Int64N(int64(60 * time.Millisecond))))
 			s.kill()
 		}
@@ -73,7 +72,7 @@ func TestKillAnywhereInALongChain(t *testing.T) {
 	s.mustFetchLittle()
 }
 
-// killStory is what the rounds have in common.
+// killStory is the state that all rounds share.
 type killStory struct {
 	t       *testing.T
 	ix      *indexer
@@ -83,13 +82,14 @@ type killStory struct {
 	fetched *fetchLog
 
 	kills   int
-	midway  int          // kills of a life that had something indexed and not yet all
+	midway  int          // kills that ended a life that had made progress but had not finished
 	before  int          // ads reported as indexed when the life began
 	indexed map[int]bool // ads reported as indexed, by number; true once fully checked
-	walked  int          // ads that walks passed right before the kills
+	walked  int          // ads that walks fetched just before the kills
 }
 
-// watch notes which ads are reported as indexed, until the time is over, and on request until there is one more.
+// watch records which ads are reported as indexed for the duration d. If progress is true, it continues until at least one ad has
+// been indexed in this life.
 func (s *killStory) watch(d time.Duration, progress bool) {
 	s.t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -116,7 +116,7 @@ func (s *killStory) watch(d time.Duration, progress bool) {
 	}
 }
 
-// ask returns those of the ads that are reported as indexed.
+// ask returns the subset of ads that are reported as indexed.
 func (s *killStory) ask(ads []int) (map[int]bool, error) {
 	var mu sync.Mutex
 	out := make(map[int]bool)
@@ -159,8 +159,8 @@ func (s *killStory) kill() {
 	client.CloseIdleConnections()
 }
 
-// mustKeep: what was reported as indexed before the kill is so after it, and
-// is found. Of ads that were looked at after an earlier kill a sample is.
+// mustKeep checks that every ad that was reported as indexed before the kill still is, and that its content is found. For ads
+// that were fully checked after an earlier kill, it looks up only one multihash.
 func (s *killStory) mustKeep() {
 	s.t.Helper()
 	var ads []int
@@ -191,7 +191,7 @@ func (s *killStory) mustKeep() {
 	}
 }
 
-// mustEnd: in the end every ad has its verdict, and what is found is exact.
+// mustEnd waits until every ad is indexed, and checks that lookups match the chain exactly.
 func (s *killStory) mustEnd() {
 	s.t.Helper()
 	verdicts := make(map[string]int)
@@ -208,17 +208,16 @@ func (s *killStory) mustEnd() {
 	commandOK(s.t, "store", "check", "--admin", s.ix.Admin)
 	s.t.Logf("%d multihashes as the chain says; verdicts %v; %d of %d kills amid progress, %d ads indexed before the last",
 		len(out), verdicts, s.midway, s.kills, s.before)
-	// A life shorter than the store's 500 ms between two syncs may leave nothing.
+	// A life that is shorter than the store's sync interval of 500 ms may make no durable progress.
 	if s.midway < s.kills/4 {
 		s.t.Errorf("only %d of %d kills came amid progress: this shows little", s.midway, s.kills)
 	}
 }
 
-// mustFetchLittle: a kill costs the ads in flight, one chunk of each, what a
-// walk has passed and not written down, and what was done in the last
-// milliseconds. Said apart is what it would be without these. The backlog on disk is the CIDs of
-// ads, not their blocks, so that each ad that stands in it at some kill is
-// fetched once more when its turn comes, however many kills there are.
+// mustFetchLittle checks how many blocks were fetched again. A kill loses the ads in flight and one chunk of each, the unwritten
+// progress of a walk, and the ads that completed in the last milliseconds. The log also shows the limits without that last part.
+// The backlog on disk holds the CIDs of ads rather than their blocks, so an ad that is in the backlog during any kill is fetched
+// once more when it is processed, regardless of the number of kills.
 func (s *killStory) mustFetchLittle() {
 	s.t.Helper()
 	ads, chunks, most := s.fetched.again()
@@ -237,27 +236,26 @@ func (s *killStory) mustFetchLittle() {
 	}
 }
 
-// fetchLog is what a publisher saw fetched, in each life of the indexer. Safe
-// for concurrent use.
+// fetchLog records the blocks that a publisher served in each life of the indexer. It is safe for concurrent use.
 type fetchLog struct {
-	ads map[string]bool // which blocks are ads; not changed later
+	ads map[string]bool // the set of blocks that are ads; immutable after setup
 
 	mu    sync.Mutex
 	life  int64
-	last  map[string]int64 // life in which a block was fetched last
-	walk  []time.Time      // when ads were fetched for the first time, of this life
+	last  map[string]int64 // the life in which each block was last fetched
+	walk  []time.Time      // the times of this life's first fetches of ads
 	lives map[int64]refetched
 	twice int // blocks fetched twice in one life
 }
 
-// refetched are blocks that an earlier life had fetched before.
+// refetched counts the blocks that an earlier life had already fetched.
 type refetched struct{ ads, chunks int }
 
 func newFetchLog() *fetchLog {
 	return &fetchLog{ads: make(map[string]bool), last: make(map[string]int64), lives: make(map[int64]refetched)}
 }
 
-// served is a wire's. What went to somebody who is dead by now was not fetched.
+// served implements wire.served. It ignores responses to a process that has since been killed.
 func (l *fetchLog) served(life int64, resource string) {
 	if _, err := cid.Decode(resource); err != nil {
 		return // the head
@@ -283,8 +281,7 @@ func (l *fetchLog) served(life int64, resource string) {
 	l.lives[life] = r
 }
 
-// next begins a life and returns how many ads the one before had fetched for
-// the first time since then.
+// next starts a new life. It returns the number of ads that the previous life fetched for the first time after since.
 func (l *fetchLog) next(life int64, since time.Time) (walked int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -297,7 +294,7 @@ func (l *fetchLog) next(life int64, since time.Time) (walked int) {
 	return walked
 }
 
-// again sums up what was fetched again, and says the most of one life.
+// again returns the total numbers of refetched ads and chunks, and the maximum of each in a single life.
 func (l *fetchLog) again() (ads, chunks int, most refetched) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

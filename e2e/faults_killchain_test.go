@@ -11,17 +11,17 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// What the chain of the kill story is made of.
+// The composition of a killChain.
 const (
 	killAds       = 1000
-	killLargeEach = 80 // every so many ads there is a large one
-	killChunks    = 20 // of a large ad
-	killPerChunk  = 20 // multihashes of a chunk
-	killSmallMost = 8  // multihashes of a small ad
-	killShared    = 40 // multihashes that many contexts have
+	killLargeEach = 80 // one in this many ads is large
+	killChunks    = 20 // chunks per large ad
+	killPerChunk  = 20 // multihashes per chunk
+	killSmallMost = 8  // the maximum number of a small ad's own multihashes
+	killShared    = 40 // multihashes that many contexts share
 )
 
-// killAd is one ad of the story's chain, with what it adds.
+// killAd is one ad of a killChain, with the content that it adds.
 type killAd struct {
 	ad        cid.Cid
 	contextID string
@@ -31,16 +31,15 @@ type killAd struct {
 	chunks    []cid.Cid
 }
 
-// killChain is a chain with everything in it: small ads and large ones,
-// contexts that are used again, removals, contexts that come back after their
-// removal, updates of metadata, multihashes of several contexts.
+// killChain is a random chain that exercises every kind of ad: small and large ads, reused contexts, removals, contexts that are
+// added again after their removal, metadata updates, and multihashes that belong to several contexts.
 type killChain struct {
 	*chain
 	rng    *rand.Rand
 	shared []multihash.Multihash
 	ads    []killAd
-	live   []string // contexts
-	gone   []string // contexts removed and not there again
+	live   []string // contexts that currently exist
+	gone   []string // contexts that were removed and not added again
 }
 
 func newKillChain(c *chain, seed uint64) *killChain {
@@ -66,7 +65,7 @@ func newKillChain(c *chain, seed uint64) *killChain {
 
 func (k *killChain) some(contexts []string) string { return contexts[k.rng.IntN(len(contexts))] }
 
-// small are the multihashes of a small ad: some of its own, perhaps a shared one.
+// small returns the multihashes of a small ad: a few unique ones, and sometimes a shared one.
 func (k *killChain) small(n int) []multihash.Multihash {
 	mhs := multihashes(fmt.Sprintf("kill %d", n), 1+k.rng.IntN(killSmallMost))
 	if k.rng.IntN(4) == 0 {
@@ -107,8 +106,8 @@ func (k *killChain) update() {
 	k.ads = append(k.ads, killAd{ad: k.push(ad), contextID: contextID, metadata: ad.Metadata})
 }
 
-// outcome is what is to be found when all ads are done: the multihashes of the
-// contexts that are there, with their last metadata, and no other.
+// outcome returns the expected results after all ads have been applied: the multihashes of the existing contexts, with their
+// latest metadata, and nothing else.
 func (k *killChain) outcome() index {
 	metadata := make(map[string][]byte)
 	members := make(map[string]map[string]bool)
@@ -137,17 +136,16 @@ func (k *killChain) outcome() index {
 	return out
 }
 
-// promise is what has to be found from when ad n is reported as indexed until
-// the end, however far the others are.
+// promise is what lookups must return from the time an ad is reported as indexed until the end of the test, regardless of the
+// progress of other ads.
 type promise struct {
 	mhs     []multihash.Multihash
-	held    []holding // in one of these ways: with the metadata of this ad or of a later one
-	notHeld []holding // in none of these
+	held    []holding // one of these must be returned: with the metadata of this ad or of a later one
+	notHeld []holding // none of these may be returned
 }
 
-// promise of ad n. Of content that a later ad removes nothing is promised: it
-// may be there for a while, or never. A removal that is reported holds against
-// all ads before it, done already or not.
+// promise returns the promise of ad n. Nothing is promised for content that a later ad removes, because it may be visible
+// temporarily or never. A reported removal overrides all earlier ads, whether or not they have been applied yet.
 func (k *killChain) promise(n int) promise {
 	ad := k.ads[n]
 	var p promise
@@ -170,8 +168,7 @@ func (k *killChain) promise(n int) promise {
 	return p
 }
 
-// removedBy are the multihashes that removal n takes from its context and no
-// later ad gives back.
+// removedBy returns the multihashes that removal n deletes from its context and that no later ad adds back.
 func (k *killChain) removedBy(n int) []multihash.Multihash {
 	back := make(map[string]bool)
 	for _, later := range k.ads[n+1:] {
@@ -195,12 +192,12 @@ func (k *killChain) removedBy(n int) []multihash.Multihash {
 	return out
 }
 
-// ways are all in which a context is held at some time.
+// ways returns every holding that a context can have during the test.
 func (k *killChain) ways(contextID string) []holding {
 	return []holding{newHolding(k.id, []byte(contextID), bitswap), newHolding(k.id, []byte(contextID), bitswapGateway)}
 }
 
-// check asks base whether the promise of an ad is kept.
+// check looks up mhs at base, and returns an error if a result violates the promise.
 func (p promise) check(base string, mhs []multihash.Multihash) error {
 	for _, mh := range mhs {
 		got, err := findJSON(base, raw(mh))

@@ -24,7 +24,7 @@ import (
 
 const (
 	lookUpEvery  = 25 * time.Millisecond
-	publishEvery = 300 * time.Millisecond // between two advertisements of all publishers together
+	publishEvery = 300 * time.Millisecond // the interval between advertisements, across all publishers
 
 	// The load starts with firstPublishers. Another one joins every newPublisherEvery, up to maxPublishers.
 	firstPublishers   = 6

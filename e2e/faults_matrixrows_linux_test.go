@@ -168,7 +168,7 @@ func droppedCopy() matrixRow {
 		large := p.publishLarge()
 		for _, ix := range p.indexers {
 			for _, peer := range p.indexers {
-				ix.dropFrom(peer.netMachine, "limit rate over 100 kbytes/second") // the copy has to last
+				ix.dropFrom(peer.netMachine, "limit rate over 100 kbytes/second") // throttle the copy so that it lasts long enough
 			}
 		}
 		for _, ix := range p.indexers {

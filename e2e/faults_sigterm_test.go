@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// TestSigtermEndsCleanly: each daemon ends with status 0 soon after SIGTERM,
-// having printed its ready line and nothing else on stdout. (The other tests
-// end their processes like this, too.)
+// TestSigtermEndsCleanly checks that each daemon exits with code 0 soon after SIGTERM, and prints nothing on stdout except its
+// ready line. The other tests stop their processes the same way.
 func TestSigtermEndsCleanly(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -45,8 +44,8 @@ func TestSigtermEndsCleanly(t *testing.T) {
 	})
 }
 
-// TestSigtermInTheMiddleOfASync: an indexer that waits for a publisher ends as
-// cleanly, and goes on after a restart without an announce.
+// TestSigtermInTheMiddleOfASync checks that an indexer also exits cleanly while it is waiting for a publisher, and that it
+// resumes after a restart without another announce.
 func TestSigtermInTheMiddleOfASync(t *testing.T) {
 	t.Parallel()
 	ix := startIndexer(t, workDir(t), "indexer")

@@ -12,8 +12,8 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// curioAsks is how Curio learns what became of a piece: at the base URL of finds, with
-// 5 seconds and these fields. synced and refused are final, and it never asks again.
+// curioAsks queries the status of a piece's ad as Curio does: at the lookup base URL, with a timeout of 5 seconds, and decoding
+// the same fields. Curio treats synced and refused as final, and never asks again.
 func curioAsks(base string, ad cid.Cid) (synced, refused bool, err error) {
 	client := http.Client{Timeout: 5 * time.Second}
 	resp, err := client.Get(base + "/sync/status/ad/" + ad.String())
@@ -26,7 +26,7 @@ func curioAsks(base string, ad cid.Cid) (synced, refused bool, err error) {
 	}
 	var s struct {
 		Indexed, Skipped         bool
-		IndexedTime, SkippedTime time.Time // "" spoils the whole answer
+		IndexedTime, SkippedTime time.Time // an empty string makes decoding the whole response fail
 	}
 	if err := json.NewDecoder(resp.Body).Decode(&s); err != nil {
 		return false, false, err
@@ -37,16 +37,16 @@ func curioAsks(base string, ad cid.Cid) (synced, refused bool, err error) {
 	return s.Indexed, s.Skipped, nil
 }
 
-// TestCurioLearnsWhatBecameOfAPiece: at a frontend and at the assigner all pieces are
-// synced, removed ones too, and one is refused; and while an indexer is away none is
-// refused for good.
+// TestCurioLearnsWhatBecameOfAPiece checks the statuses that Curio gets from a frontend and from the assigner. All valid pieces
+// must be reported as synced, including removed ones, and the invalid piece as refused. No piece may be reported as permanently
+// refused just because an indexer is down.
 func TestCurioLearnsWhatBecameOfAPiece(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, workDir(t), 2)
 	b := newLedger(t, "a provider with Curio")
 	b.publish(5)
 	ad := b.ad("without metadata", b.entries(multihashes("bad", 5), 5)[0])
-	ad.Metadata = nil // entries need it
+	ad.Metadata = nil // an ad with entries requires metadata
 	bad := b.push(ad)
 	b.publish(5)
 	b.withdraw(0)

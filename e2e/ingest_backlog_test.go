@@ -14,17 +14,15 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestNewHeadIsFoundBehindALongBacklog: while an indexer with the least memory
-// works on a chain it has never seen, a new ad is published, and is found within a
-// minute: behind 100,000 ads with SIGNPOST_SOAK=1, behind 3,000 in the short form.
-// SIGNPOST_ADS sets another number, served without delay: 10,000,000 take the
-// publisher 9 GiB and an hour.
+// TestNewHeadIsFoundBehindALongBacklog publishes a new ad while an indexer with minimal memory performs the first sync of a long
+// chain. The ad's content must be found within a minute. The chain has 3,000 ads, or 100,000 with SIGNPOST_SOAK=1. SIGNPOST_ADS
+// sets another length and disables the publisher's delay. For 10,000,000 ads, the publisher needs 9 GiB and an hour.
 func TestNewHeadIsFoundBehindALongBacklog(t *testing.T) {
 	ads := 3_000
 	if soak() {
 		ads = 100_000
 	}
-	delay := time.Millisecond // which makes 750 ads a second
+	delay := time.Millisecond // limits the sync to 750 ads per second
 	if n, err := strconv.Atoi(os.Getenv("SIGNPOST_ADS")); err == nil {
 		ads, delay = n, 0
 	}
@@ -61,8 +59,8 @@ func TestNewHeadIsFoundBehindALongBacklog(t *testing.T) {
 	withinMemory(t, ix)
 }
 
-// TestLargeAdsStayWithinMemory: an ad of 400 full chunks (40 in the short form)
-// and a HAMT of a million keys (100,000), with the least memory.
+// TestLargeAdsStayWithinMemory ingests an ad with 400 full chunks and a HAMT with a million keys on an indexer with minimal
+// memory. Without SIGNPOST_SOAK=1, both are a tenth of that size.
 func TestLargeAdsStayWithinMemory(t *testing.T) {
 	chunks, keys := 40, 100_000
 	if soak() {
@@ -93,8 +91,8 @@ func TestLargeAdsStayWithinMemory(t *testing.T) {
 	withinMemory(t, ix)
 }
 
-// archive holds millions of blocks in a few large pieces of memory, which cost
-// the collector nothing. A nil one is empty.
+// archive stores millions of blocks in a few large allocations, which the garbage collector does not have to scan. A nil archive
+// is empty.
 type archive struct {
 	pieces [][]byte
 	at     map[[16]byte]span
@@ -102,10 +100,10 @@ type archive struct {
 
 type span struct{ piece, from, to uint32 }
 
-// archivePiece is the size of a piece, far above that of a block.
+// archivePiece is the size of each allocation. It is much larger than any block.
 const archivePiece = 64 << 20
 
-// archiveKey stands for the CID of a block that is in base32, digest last.
+// archiveKey returns a short key for a base32 CID: its last 16 characters, which are part of the digest.
 func archiveKey(resource string) (key [16]byte) {
 	copy(key[:], resource[len(resource)-len(key):])
 	return key
@@ -132,11 +130,11 @@ func (a *archive) get(resource string) ([]byte, bool) {
 	return a.pieces[s.piece][s.from:s.to], true
 }
 
-// longMhs are the two multihashes of ad n.
+// longMhs returns the two multihashes of ad n.
 func longMhs(n int) []multihash.Multihash { return multihashes(fmt.Sprint("long ", n), 2) }
 
-// long publishes so many ads of two multihashes each. The blocks are not in c
-// itself: of a chain of millions one copy is enough.
+// long publishes the given number of ads with two multihashes each. It stores the blocks only in the returned archive and not in
+// c, to avoid a second copy of millions of blocks.
 func (c *chain) long(ads int) (genesis cid.Cid, blocks *archive) {
 	c.t.Helper()
 	blocks = &archive{at: make(map[[16]byte]span, 2*ads)}
@@ -172,7 +170,7 @@ func foundIn(ix *indexer, mh multihash.Multihash) error {
 	return err
 }
 
-// withinMemory holds the daemon's peak against what it was given.
+// withinMemory checks the daemon's peak memory against its configured budget.
 func withinMemory(t *testing.T, ix *indexer) {
 	t.Helper()
 	peak, limit := peakMemory(t, ix.process), int64(memoryStore+memoryFetch+memoryProcess)
@@ -182,8 +180,8 @@ func withinMemory(t *testing.T, ix *indexer) {
 	}
 }
 
-// hamt stores a HAMT of the usual shape, in dag-cbor, with the keys spread by
-// their own order: nobody who enumerates it can tell. It returns the root.
+// hamt stores a HAMT of the usual shape in DAG-CBOR, and returns its root. It distributes the keys by position instead of by
+// hash, which makes no difference to a reader that only enumerates them.
 func (c *chain) hamt(mhs []multihash.Multihash) cid.Cid {
 	c.t.Helper()
 	node := c.hamtNode(mhs)
@@ -194,7 +192,7 @@ func (c *chain) hamt(mhs []multihash.Multihash) cid.Cid {
 	return c.mem.Put(b, schema.DagCBOR)
 }
 
-// hamtNode encodes a node: 256 places, each a bucket of at most 3 keys or a link.
+// hamtNode encodes a node with 256 slots, each of which is a link or a bucket of at most 3 keys.
 func (c *chain) hamtNode(mhs []multihash.Multihash) []byte {
 	const places = 256
 	per := (len(mhs) + places - 1) / places

@@ -8,9 +8,8 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// TestGossipAloneLeadsToIndexedAd: a publisher that tells nobody by HTTP, and
-// only whispers to one gossip peer, is indexed: by an indexer that listens
-// itself, and by a pool whose assigner does.
+// TestGossipAloneLeadsToIndexedAd checks that a publisher is indexed if it announces only to a single gossip peer, and not over
+// HTTP. The peer is either a standalone indexer or the assigner of a pool.
 func TestGossipAloneLeadsToIndexedAd(t *testing.T) {
 	t.Parallel()
 	t.Run("indexer", func(t *testing.T) {
@@ -26,8 +25,7 @@ func TestGossipAloneLeadsToIndexedAd(t *testing.T) {
 	})
 }
 
-// whispered publishes by gossip to the peer at addrs, twice, and finds the
-// content at find.
+// whispered publishes twice, announcing by gossip to the peer at addrs, and checks that the content is found at the URL find.
 func whispered(t *testing.T, dir string, addrs []string, find string) {
 	t.Helper()
 	if len(addrs) == 0 {
@@ -46,7 +44,7 @@ func whispered(t *testing.T, dir string, addrs []string, find string) {
 	}
 }
 
-// writeTree makes a small directory to publish, another for each n.
+// writeTree creates a small directory to publish, with different content for each n.
 func writeTree(t testing.TB, dir string, n int) string {
 	t.Helper()
 	path := filepath.Join(dir, "tree-"+string(rune('a'+n)))
@@ -61,7 +59,7 @@ func writeTree(t testing.TB, dir string, n int) string {
 	return path
 }
 
-// rootIsFound: the root of what an added event tells of has one holder.
+// rootIsFound checks that a lookup of the root CID in an "added" event returns exactly one result.
 func rootIsFound(t testing.TB, base string, added map[string]any) {
 	t.Helper()
 	root, err := cid.Decode(added["roots"].([]any)[0].(string))

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// TestAPublisherThatWasDownWhenItAnnouncedIsIndexed: at once when it announces again, and
-// soon without that.
+// TestAPublisherThatWasDownWhenItAnnouncedIsIndexed checks that a publisher that was unreachable after its announce is indexed
+// immediately when it announces again, and after a short delay if it does not.
 func TestAPublisherThatWasDownWhenItAnnouncedIsIndexed(t *testing.T) {
 	t.Parallel()
 	down, soonest, soon := 5*time.Second, 10*time.Second, time.Minute
@@ -49,7 +49,7 @@ func indexedHead(ingest string, c *chain) error {
 	return err
 }
 
-// downChain is a publisher that nobody reaches until it is up.
+// downChain is a publisher that is unreachable until up is called.
 type downChain struct {
 	*chain
 	listen string

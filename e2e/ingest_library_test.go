@@ -20,14 +20,13 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// libraryLarge are folders of the library that only the long form publishes: three
-// quarters of it.
+// libraryLarge lists the directories of the standard library that only a soak run publishes. They make up three quarters of it.
 var libraryLarge = []string{"cmd", "crypto", "internal", "net", "runtime", "syscall", "vendor"}
 
 // libraryShelves is the number of publishers the library is split over.
 const libraryShelves = 3
 
-// gateway is the metadata that signpost publish advertises by itself.
+// gateway is the metadata that "signpost publish" advertises by default.
 var gateway = []byte{0xa0, 0x12, 0x00} // transport-ipfs-gateway-http
 
 // shelf is one publisher and the part of the library it publishes.
@@ -40,7 +39,7 @@ type shelf struct {
 	books  map[string]*book // by path
 }
 
-// book is one published path: one context.
+// book is one published path, which corresponds to one context ID.
 type book struct {
 	contextID []byte
 	root      cid.Cid
@@ -48,10 +47,9 @@ type book struct {
 	sample    map[string][]byte // the bytes of a few blocks, by multihash
 }
 
-// TestStandardLibraryIsFoundEverywhere publishes the sources of the Go standard library
-// from three publishers into a pool of two indexers. The frontend finds every CID, and
-// some in each way that a client may ask; the long form asks for all in each way. Then a
-// removal and an update of metadata change what they name and nothing else.
+// TestStandardLibraryIsFoundEverywhere publishes the sources of the Go standard library from three publishers to a pool of two
+// indexers. The frontend must find every CID, and a sample of them through every lookup API. A soak run looks up all of them
+// through every API. Afterwards, a removal and a metadata update must change only the contexts that they name.
 func TestStandardLibraryIsFoundEverywhere(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -86,8 +84,7 @@ func TestStandardLibraryIsFoundEverywhere(t *testing.T) {
 	updateMetadata(t, p, shelves[2], want)
 }
 
-// publishLibrary starts the publishers and waits until the pool has
-// everything. They go on serving.
+// publishLibrary starts the publishers and waits until the pool has indexed all of their content. The publishers keep running.
 func publishLibrary(t *testing.T, p *pool) []*shelf {
 	shelves := make([]*shelf, libraryShelves)
 	for i := range shelves {
@@ -118,7 +115,7 @@ func publishLibrary(t *testing.T, p *pool) []*shelf {
 	return shelves
 }
 
-// librarySource is the folder of the standard library's sources.
+// librarySource returns the directory of the standard library's sources.
 func librarySource(t testing.TB) string {
 	t.Helper()
 	out, err := exec.Command("go", "env", "GOROOT").Output()
@@ -132,7 +129,7 @@ func librarySource(t testing.TB) string {
 	return src
 }
 
-// read learns from the publisher's events and CARs what it has published.
+// read determines what the publisher has published from its events and CAR files.
 func (s *shelf) read(t *testing.T) {
 	t.Helper()
 	var err error
@@ -165,7 +162,7 @@ func (s *shelf) read(t *testing.T) {
 	}
 }
 
-// readCARs reads the CARs of a publisher with a reader that is not ours.
+// readCARs reads a publisher's CAR files with an independent implementation.
 func readCARs(t *testing.T, dir string) map[string]*book {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.car"))
@@ -216,7 +213,7 @@ func readCAR(name string, into map[string]*book) error {
 	}
 }
 
-// findEveryWay asks for one CID as JSON, as NDJSON and by delegated routing.
+// findEveryWay looks up one CID as JSON, as NDJSON and through delegated routing.
 func findEveryWay(base string, key cid.Cid, want []holding) error {
 	for how, ask := range map[string]func(string, cid.Cid) ([]holding, error){"JSON": findJSON, "NDJSON": findNDJSON} {
 		got, err := ask(base, key)
@@ -248,7 +245,7 @@ func findEveryWay(base string, key cid.Cid, want []holding) error {
 	return nil
 }
 
-// libraryIsSpread: each publisher is with one indexer, and both have some.
+// libraryIsSpread checks that each publisher is assigned to exactly one indexer, and that both indexers have publishers.
 func libraryIsSpread(t *testing.T, p *pool, shelves []*shelf) {
 	t.Helper()
 	placed := 0
@@ -276,7 +273,7 @@ func libraryIsSpread(t *testing.T, p *pool, shelves []*shelf) {
 	}
 }
 
-// libraryIsFetched: signpost find --fetch brings the bytes that were published.
+// libraryIsFetched checks that "signpost find --fetch" returns the bytes that were published.
 func libraryIsFetched(t *testing.T, p *pool, s *shelf) {
 	t.Helper()
 	b := s.books[slices.Sorted(maps.Keys(s.books))[0]]
@@ -300,8 +297,7 @@ func libraryIsFetched(t *testing.T, p *pool, s *shelf) {
 	}
 }
 
-// removeBook removes the largest context of a publisher: just what only that
-// context had is gone.
+// removeBook removes a publisher's largest context, and checks that only the content unique to that context disappears.
 func removeBook(t *testing.T, p *pool, s *shelf, want index) {
 	t.Helper()
 	path := ""
@@ -340,8 +336,7 @@ func removeBook(t *testing.T, p *pool, s *shelf, want index) {
 	}
 }
 
-// updateMetadata gives a publisher's contexts other protocols: its results
-// change, and no other.
+// updateMetadata changes the protocols of a publisher's contexts, and checks that only this publisher's results change.
 func updateMetadata(t *testing.T, p *pool, s *shelf, want index) {
 	t.Helper()
 	s.change(t, p, "--update-metadata", "bitswap,ipfs-gateway-http")
@@ -352,8 +347,7 @@ func updateMetadata(t *testing.T, p *pool, s *shelf, want index) {
 	want.mustFind(t, p.frontend, "after the update of metadata")
 }
 
-// change stops the publisher, makes a change with its directory, and waits
-// until the pool has it.
+// change stops the publisher, runs "signpost publish" with flags on its data directory, and waits until the pool has indexed the change.
 func (s *shelf) change(t *testing.T, p *pool, flags ...string) {
 	t.Helper()
 	s.stop()

@@ -13,16 +13,15 @@ import (
 
 const (
 	memoryAds   = 12
-	memoryLong  = 40       // ads in the long form
-	memoryStore = 64 << 20 // the least there is
+	memoryLong  = 40       // ads in a soak run
+	memoryStore = 64 << 20 // the minimum
 	memoryFetch = 32 << 20 // likewise
-	// memoryProcess is what doc/manual/sizing.md says a process needs besides.
+	// memoryProcess is the additional memory that a process needs according to doc/manual/sizing.md.
 	memoryProcess = 128 << 20
 )
 
-// TestMemoryStaysWithinWhatWasGiven has an indexer with the least memory take
-// in a million multihashes, in both encodings, with lookups meanwhile; 3.3 million in
-// the long form.
+// TestMemoryStaysWithinWhatWasGiven makes an indexer with minimal memory ingest a million multihashes (3.3 million in a soak run)
+// in both encodings, while it serves lookups.
 func TestMemoryStaysWithinWhatWasGiven(t *testing.T) {
 	if _, err := os.Stat("/proc/self/status"); err != nil {
 		t.Fatalf("the peak comes from /proc: %v", err)

@@ -24,8 +24,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestNewNodeReadsTheMirrorDirectory: the publisher serves its head and nothing
-// else, and what is damaged in the mirror.
+// TestNewNodeReadsTheMirrorDirectory checks that a new indexer fetches from the publisher only the head and the blocks that are
+// damaged in the mirror.
 func TestNewNodeReadsTheMirrorDirectory(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -33,7 +33,7 @@ func TestNewNodeReadsTheMirrorDirectory(t *testing.T) {
 	mirrorStory(t, dir, root, mirrorDirectory(root))
 }
 
-// TestNewNodeReadsTheMirrorBucket: the same with a server that speaks S3.
+// TestNewNodeReadsTheMirrorBucket is like TestNewNodeReadsTheMirrorDirectory with an S3 server.
 func TestNewNodeReadsTheMirrorBucket(t *testing.T) {
 	t.Parallel()
 	backend := s3mem.New()
@@ -45,8 +45,8 @@ func TestNewNodeReadsTheMirrorBucket(t *testing.T) {
 	mirrorStory(t, workDir(t), "s3://ads/some/prefix?endpoint="+srv.URL, mirrorBucket{backend})
 }
 
-// mirrorStory has a first node write the mirror at url, and others read it: as it was
-// written, and damaged, then over HTTP from the first.
+// mirrorStory makes one indexer write the mirror at url. Other indexers then read it: intact, after it has been damaged, and over
+// HTTP from the first indexer.
 func mirrorStory(t *testing.T, dir, url string, files mirrorFiles) {
 	c := newChain(t, "mirrored")
 	asked := &askedLog{}
@@ -116,7 +116,7 @@ func mirrorStory(t *testing.T, dir, url string, files mirrorFiles) {
 				delete(got, b.String())
 			}
 		}
-		whole := name == "context 4" || name == "context 5" // nothing of it is left
+		whole := name == "context 4" || name == "context 5" // no block of it remains in the mirror
 		if len(of) == 0 || whole && len(of) != len(blocks[name]) {
 			t.Errorf("%s: the publisher was asked for %d of %d blocks", name, len(of), len(blocks[name]))
 		}
@@ -128,8 +128,7 @@ func mirrorStory(t *testing.T, dir, url string, files mirrorFiles) {
 
 func carName(ad cid.Cid) string { return ad.String() + ".car.gz" }
 
-// askedLog counts what a publisher is asked for beside its head: blocks by CID,
-// all else by path.
+// askedLog counts the requests to a publisher, except those for the head. Blocks are counted by CID, and other requests by path.
 type askedLog struct {
 	mu    sync.Mutex
 	asked map[string]int
@@ -153,7 +152,7 @@ func (l *askedLog) log(h http.Handler) http.Handler {
 	})
 }
 
-// reset begins anew and returns what was counted.
+// reset returns the counts and clears them.
 func (l *askedLog) reset() map[string]int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,13 +161,13 @@ func (l *askedLog) reset() map[string]int {
 	return asked
 }
 
-// mirrorFiles is how a test gets at the files of a mirror, by their names.
+// mirrorFiles gives a test access to the files of a mirror by name.
 type mirrorFiles interface {
-	read(t testing.TB, name string) []byte           // nil: there is none
-	write(t testing.TB, name string, content []byte) // nil: removes it
+	read(t testing.TB, name string) []byte           // returns nil if the file does not exist
+	write(t testing.TB, name string, content []byte) // removes the file if content is nil
 }
 
-// mirrorDirectory is a directory, in whose subdirectories the files are.
+// mirrorDirectory implements mirrorFiles for a directory that stores the files in subdirectories.
 type mirrorDirectory string
 
 func (d mirrorDirectory) find(t testing.TB, name string) (file string) {
@@ -211,7 +210,7 @@ func (d mirrorDirectory) write(t testing.TB, name string, content []byte) {
 	}
 }
 
-// mirrorBucket is the bucket ads below some/prefix.
+// mirrorBucket implements mirrorFiles for the prefix "some/prefix" in the S3 bucket "ads".
 type mirrorBucket struct{ backend *s3mem.Backend }
 
 func (b mirrorBucket) key(name string) string { return path.Join("some/prefix", name) }
@@ -236,7 +235,7 @@ func (b mirrorBucket) write(t testing.TB, name string, content []byte) {
 	t.Helper()
 	_, err := b.backend.DeleteObject("ads", b.key(name))
 	if err == nil && content != nil {
-		meta := map[string]string{"Last-Modified": time.Now().UTC().Format(http.TimeFormat)} // as a PUT has it
+		meta := map[string]string{"Last-Modified": time.Now().UTC().Format(http.TimeFormat)} // as a PUT request would set it
 		_, err = b.backend.PutObject("ads", b.key(name), meta, bytes.NewReader(content), int64(len(content)), nil)
 	}
 	if err != nil {

@@ -19,14 +19,14 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// leaver is a publisher that can go away, and come back to its address.
+// leaver is a publisher that can go offline and return on the same address.
 type leaver struct {
 	*chain
 	listen string
-	server *httptest.Server // nil while it is away
+	server *httptest.Server // nil while it is offline
 }
 
-// newLeaver makes a publisher that is there.
+// newLeaver returns a publisher that is online.
 func newLeaver(t *testing.T, name string) *leaver {
 	t.Helper()
 	l := &leaver{chain: newChain(t, name), listen: freeAddr(t)}
@@ -56,7 +56,7 @@ func (l *leaver) leave() {
 	l.server = nil
 }
 
-// publish adds a context with 50 multihashes that are told by its name.
+// publish adds a context with 50 multihashes that are derived from its name.
 func (l *leaver) publish(want index, name string) (head cid.Cid) {
 	l.t.Helper()
 	head = l.add(name, l.content(name))
@@ -68,8 +68,8 @@ func (l *leaver) content(name string) []multihash.Multihash {
 	return multihashes(l.id.String()+name, 50)
 }
 
-// startLeavers starts an indexer that polls every second or two, with flags
-// more, and has it index a context "first" of n publishers.
+// startLeavers starts an indexer with the additional flags that polls every one to two seconds. It waits until the indexer has
+// indexed a context named "first" from each of n publishers.
 func startLeavers(t *testing.T, n int, flags ...string) (ix *indexer, all []*leaver, want index) {
 	t.Helper()
 	ix, want = startIndexer(t, workDir(t), "indexer", append([]string{"--poll-interval", "1s", "--poll-retry", "1s"}, flags...)...), make(index)
@@ -84,7 +84,7 @@ func startLeavers(t *testing.T, n int, flags ...string) (ix *indexer, all []*lea
 	return ix, all, want
 }
 
-// publisher is what the indexer says of it.
+// publisher returns the indexer's status for the publisher.
 func (ix *indexer) publisher(l *leaver) admin.Publisher {
 	ix.t.Helper()
 	p, err := ix.api().Publisher(ix.t.Context(), l.id)
@@ -104,7 +104,7 @@ func (ix *indexer) untilState(l *leaver, state string) {
 	})
 }
 
-// tableSays checks the row of a publisher in what status shows an operator.
+// tableSays checks the publisher's row in the output of "signpost status".
 func (ix *indexer) tableSays(l *leaver, state string) {
 	ix.t.Helper()
 	out := commandOK(ix.t, "status", "--admin", ix.Admin).stdout
@@ -116,7 +116,7 @@ func (ix *indexer) tableSays(l *leaver, state string) {
 	ix.t.Errorf("status has no row with %s and %q:\n%s", l.id, state, out)
 }
 
-// without is x without all that one publisher holds.
+// without returns a copy of x without the results of one publisher.
 func (x index) without(l *leaver) index {
 	out := make(index)
 	for mh, held := range x {
@@ -130,7 +130,7 @@ func (x index) without(l *leaver) index {
 	return out
 }
 
-// inactiveProviders are those that the list of providers calls so.
+// inactiveProviders returns the providers that the provider list marks as inactive.
 func inactiveProviders(t testing.TB, base string) (ids []peer.ID) {
 	t.Helper()
 	c, err := find.NewClient(base, client)
@@ -149,9 +149,9 @@ func inactiveProviders(t testing.TB, base string) (ids []peer.ID) {
 	return ids
 }
 
-// TestSilentPublisherIsPolledHiddenAndFoundAgain: nothing is announced after
-// the first ads. A new head is fetched; one that went away is hidden, and is
-// found again, with what it published meanwhile, when it is back.
+// TestSilentPublisherIsPolledHiddenAndFoundAgain sends no announces after the first ads. Polling must discover a new head. The
+// content of a publisher that goes offline must be hidden, and must be found again when the publisher returns, along with what it
+// published meanwhile.
 func TestSilentPublisherIsPolledHiddenAndFoundAgain(t *testing.T) {
 	t.Parallel()
 	ix, all, want := startLeavers(t, 3, "--deactivate-after", "1s", "--remove-after", "0")
@@ -175,11 +175,11 @@ func TestSilentPublisherIsPolledHiddenAndFoundAgain(t *testing.T) {
 	want.mustFind(t, ix.Find, "when it is back, unasked")
 }
 
-// TestGonePublisherIsRemovedAndIndexedAgainWhenItReturns: with its content, and
-// nothing of others.
+// TestGonePublisherIsRemovedAndIndexedAgainWhenItReturns checks that an offline publisher is eventually removed with its content,
+// without affecting other publishers, and that it is indexed again when it returns.
 func TestGonePublisherIsRemovedAndIndexedAgainWhenItReturns(t *testing.T) {
 	t.Parallel()
-	// Silence grows by two seconds at once, at most: being inactive is not passed over.
+	// The measured downtime grows by at most two seconds at a time, so the inactive state is not skipped.
 	ix, all, want := startLeavers(t, 3, "--deactivate-after", "1s", "--remove-after", "4s")
 	gone := all[0]
 	gone.leave()
@@ -208,8 +208,8 @@ func TestGonePublisherIsRemovedAndIndexedAgainWhenItReturns(t *testing.T) {
 	}
 }
 
-// TestSilenceDoesNotCountWhileMostPublishersAreOut: it may be this node that has
-// no network. Once half of them are reached, it counts.
+// TestSilenceDoesNotCountWhileMostPublishersAreOut checks that downtime does not accumulate while most publishers are
+// unreachable, because the indexer's own network may be at fault. It accumulates again once half of them are reachable.
 func TestSilenceDoesNotCountWhileMostPublishersAreOut(t *testing.T) {
 	t.Parallel()
 	const interval, expire = time.Second, 2 * time.Second
@@ -217,7 +217,7 @@ func TestSilenceDoesNotCountWhileMostPublishersAreOut(t *testing.T) {
 	gone, back := all[0], all[1]
 	gone.leave()
 	back.leave()
-	// Both are tried at once: silence of one that the other answers counts.
+	// Make the indexer try both at the same time. Otherwise one would accumulate downtime while the other still counts as reachable.
 	for _, l := range []*leaver{gone, back} {
 		hint := l.announced()
 		hint.Head = raw(multihashes("not there", 1)[0])

@@ -22,18 +22,18 @@ import (
 
 const (
 	popularAds     = 2000
-	popularPadding = 700 // bytes of metadata, so that a stream is longer than what kernels buffer
-	leavers        = 50  // clients at once
-	// What may be left over, besides idle connections between frontend and indexers:
-	// a connection that is being closed, a poll that is under way.
+	popularPadding = 700 // bytes of metadata, so that a stream exceeds the kernel's socket buffers
+	leavers        = 50  // concurrent clients
+	// spareGoroutines is the number of goroutines that may remain, apart from those of idle connections between the frontend and
+	// the indexers. It allows for connections that are closing and polls in progress.
 	spareGoroutines = 20
-	// A frontend may have more memory after many clients that left than after some
-	// that stayed, garbage not collected yet; an indexer has what it was given.
+	// grownAtMost is how much more memory a frontend may use after many disconnects than after a few complete requests. It allows
+	// for uncollected garbage. An indexer must stay within its configured givenMemory.
 	grownAtMost = 64 << 20
 	givenMemory = (128 + 128 + 128) << 20
 )
 
-// popular is a chain with a multihash in so many records, each with other metadata.
+// popular returns a chain in which one multihash has n records, each with different metadata.
 func popular(t testing.TB, n, padding int) (*chain, multihash.Multihash) {
 	t.Helper()
 	c := newChain(t, "popular")
@@ -47,10 +47,9 @@ func popular(t testing.TB, n, padding int) (*chain, multihash.Multihash) {
 	return c, mh[0]
 }
 
-// TestDisconnectsFreeEverything: clients that leave before an answer, within a
-// header, in the middle of a stream or after it leave nothing behind at a frontend
-// and the indexers behind it: no goroutine, no connection, no memory. A thousand
-// of them; a hundred thousand in the long form.
+// TestDisconnectsFreeEverything checks that clients that disconnect leak no goroutines, connections or memory in a frontend and
+// its indexers. The clients disconnect before the response, within a header, in the middle of a stream or after it. There are
+// 1,000 clients, or 100,000 in a soak run.
 func TestDisconnectsFreeEverything(t *testing.T) {
 	t.Parallel()
 	clients := 1000
@@ -111,17 +110,17 @@ func TestDisconnectsFreeEverything(t *testing.T) {
 	eventually(t, "all records afterwards", whole)
 }
 
-// use is what a process has.
+// use is the resource usage of a process.
 type use struct {
 	goroutines, files float64
-	memory            int64 // bytes, resident
+	memory            int64 // resident bytes
 }
 
 func (u use) String() string {
 	return fmt.Sprintf("%v goroutines, %v files, %d MiB", u.goroutines, u.files, u.memory>>20)
 }
 
-// footprint watches a process.
+// footprint tracks the resource usage of a process.
 type footprint struct {
 	name    string
 	p       *process
@@ -129,7 +128,7 @@ type footprint struct {
 	before  use
 }
 
-// memory is how much it may have.
+// memory returns the memory limit of the process.
 func (f *footprint) memory() int64 {
 	if f.name == "frontend" {
 		return f.before.memory + grownAtMost
@@ -143,9 +142,9 @@ func (f *footprint) now(t *testing.T) use {
 	return use{metric(t, page, "go_goroutines "), metric(t, page, "process_open_fds "), procNumber(t, f.p, "status", "VmRSS:") << 10}
 }
 
-// settled waits until the process has no more than before, but for idle connections
-// to its indexers or from its frontend, of which there are as many as clients at once
-// at most, with two goroutines each.
+// settled waits until the process uses no more resources than before, except for idle connections between the frontend and its
+// indexers. There may be one such connection per concurrent client, with two goroutines each. If before is nil, settled waits
+// until the usage stops changing.
 func (f *footprint) settled(t *testing.T, before *use) (now use) {
 	t.Helper()
 	client.CloseIdleConnections()
@@ -167,20 +166,20 @@ func (f *footprint) settled(t *testing.T, before *use) (now use) {
 	return now
 }
 
-// leaving makes clients that do not stay.
+// leaving generates clients that disconnect early.
 type leaving struct {
 	addr    string
 	popular multihash.Multihash
 	few     []multihash.Multihash
-	often   int           // one of so many asks for the popular one, which costs as thousands of others
-	whole   func() error  // asks for the popular one
-	refused *atomic.Bool  // somebody was not answered about it
-	begun   *atomic.Int64 // long answers that were left after their beginning
+	often   int           // one in this many looks up popular, which costs as much as thousands of other lookups
+	whole   func() error  // looks up popular
+	refused *atomic.Bool  // a lookup of popular has failed
+	begun   *atomic.Int64 // long responses that were abandoned after they had started
 }
 
-// waves has n clients ask, so many at once; if they stay, to the end of the answer.
-// Some long answers at once may make an indexer too slow for a frontend, which then
-// leaves it alone for a second: the next wave waits for that.
+// waves runs n clients in concurrent waves. If stay is true, they read their responses completely. Several concurrent long
+// responses can make an indexer so slow that the frontend avoids it for a second. In that case, the next wave waits until lookups
+// succeed again.
 func (l leaving) waves(t *testing.T, seed uint64, n int, stay bool) {
 	t.Helper()
 	for at := 0; at < n; at += leavers {
@@ -202,7 +201,7 @@ func (l leaving) waves(t *testing.T, seed uint64, n int, stay bool) {
 	}
 }
 
-// request is a random question.
+// request returns a random HTTP request.
 func (l leaving) request(random *rand.Rand) string {
 	mh := l.popular
 	if random.IntN(l.often) > 0 {
@@ -223,8 +222,7 @@ func (l leaving) request(random *rand.Rand) string {
 	return "GET " + path + " HTTP/1.1\r\nHost: x\r\nAccept: " + accept + "\r\n\r\n"
 }
 
-// ask is one client. What it is answered is no matter, unless it stays; that it can
-// connect is.
+// ask runs one client. The connection must succeed, but the response is checked only if the client stays.
 func (l leaving) ask(random *rand.Rand, stay bool) error {
 	conn, err := net.DialTimeout("tcp", l.addr, patience)
 	if err != nil {
@@ -239,14 +237,14 @@ func (l leaving) ask(random *rand.Rand, stay bool) error {
 		return err
 	}
 	if random.IntN(2) == 0 && !stay {
-		_ = tcp.SetLinger(0) // leaves with a reset
+		_ = tcp.SetLinger(0) // close with a TCP reset
 	}
 	question := l.request(random)
 	how := random.IntN(6)
-	if how == 5 { // the answer may be shorter than what is read of it
+	if how == 5 { // the response may be shorter than the number of bytes that the client reads
 		question = strings.Replace(question, "\r\n", "\r\nConnection: close\r\n", 1)
 	}
-	if how == 0 && !stay { // in the middle of the header, or of the body
+	if how == 0 && !stay { // disconnect in the middle of the request's header or body
 		_, err := io.WriteString(conn, question[:random.IntN(len(question))])
 		return err
 	}
@@ -254,19 +252,19 @@ func (l leaving) ask(random *rand.Rand, stay bool) error {
 		return err
 	}
 	switch {
-	case stay || how == 1: // after the answer
+	case stay || how == 1: // disconnect after the response
 		return readAnswer(conn)
-	case how == 2: // before it
+	case how == 2: // before the response
 		return nil
-	case how == 3: // in the middle of its header
+	case how == 3: // in the middle of the response header
 		return l.read(conn, question, 1+random.Int64N(100))
-	case how == 4: // it asks again at once, and then leaves
+	case how == 4: // immediately after sending a second request
 		if err := l.read(conn, question, 100); err != nil {
 			return err
 		}
 		_, _ = io.WriteString(conn, l.request(random))
 		return nil
-	default: // in the middle of the answer, if it is that long
+	default: // in the middle of the response, if it is long enough
 		err := l.read(conn, question, 1<<random.IntN(21))
 		if errors.Is(err, io.EOF) {
 			err = nil
@@ -275,7 +273,7 @@ func (l leaving) ask(random *rand.Rand, stay bool) error {
 	}
 }
 
-// read reads n bytes of the answer to a question.
+// read reads n bytes of the response to the request question.
 func (l leaving) read(conn net.Conn, question string, n int64) error {
 	const found = "HTTP/1.1 200"
 	begin := make([]byte, min(n, int64(len(found))))
@@ -293,8 +291,8 @@ func (l leaving) read(conn net.Conn, question string, n int64) error {
 	return err
 }
 
-// readAnswer reads an answer to its end. So many long streams at once may make an
-// indexer too slow for the frontend to wait for it, which is a 503.
+// readAnswer reads a complete response. It accepts a 503, because many concurrent long streams can make an indexer exceed the
+// frontend's timeout.
 func readAnswer(conn net.Conn) error {
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {

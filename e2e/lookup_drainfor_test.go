@@ -22,13 +22,12 @@ import (
 const (
 	drainFor       = 2 * time.Second
 	drainClients   = 8
-	drainLookups   = 500 // before, between and after what happens
+	drainLookups   = 500 // lookups before, between and after the restarts
 	balancerChecks = 100 * time.Millisecond
 )
 
-// TestAFrontendIsReplacedWithoutAFailedLookup: behind a balancer that only looks at
-// /health now and then, each of two frontends is stopped and started again under
-// lookups, and not one of them fails.
+// TestAFrontendIsReplacedWithoutAFailedLookup restarts each of two frontends under load, behind a load balancer that only polls
+// /health periodically. No lookup may fail.
 func TestAFrontendIsReplacedWithoutAFailedLookup(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -86,7 +85,7 @@ func TestAFrontendIsReplacedWithoutAFailedLookup(t *testing.T) {
 	t.Logf("%d lookups, of which %d told their client to leave; none failed", b.answered.Load(), b.last.Load())
 }
 
-// TestASecondSignalEndsTheDrain, of an indexer and of a frontend.
+// TestASecondSignalEndsTheDrain checks that a second SIGTERM ends the drain period of an indexer and of a frontend.
 func TestASecondSignalEndsTheDrain(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -99,8 +98,8 @@ func TestASecondSignalEndsTheDrain(t *testing.T) {
 	}
 }
 
-// untilShuttingDown waits until /health says so. A frontend that has just started
-// answers 503 for another reason.
+// untilShuttingDown waits until /health reports the shutdown. It checks the body, because a frontend that has just started also
+// responds with 503.
 func untilShuttingDown(t *testing.T, url string) {
 	t.Helper()
 	eventually(t, "/health says that it is shutting down", func() error {
@@ -111,14 +110,13 @@ func untilShuttingDown(t *testing.T, url string) {
 	})
 }
 
-// balancer sends each lookup to the next of its servers that is healthy, as it
-// saw when it last looked.
+// balancer distributes lookups round-robin over the servers that were healthy at its last check.
 type balancer struct {
 	urls     []string
 	client   *http.Client
 	turn     atomic.Int64
 	answered atomic.Int64
-	last     atomic.Int64 // answers after which the connection was closed
+	last     atomic.Int64 // responses after which the server closed the connection
 
 	mu   sync.Mutex
 	good []string
@@ -161,7 +159,7 @@ func (b *balancer) look() {
 	b.good = good
 }
 
-// until waits until so many servers are healthy.
+// until waits until exactly n servers are healthy.
 func (b *balancer) until(t *testing.T, n int) {
 	t.Helper()
 	eventually(t, fmt.Sprint(n, " healthy frontends"), func() error {
@@ -174,7 +172,7 @@ func (b *balancer) until(t *testing.T, n int) {
 	})
 }
 
-// more waits until so many more lookups were answered.
+// more waits until n more lookups have been answered.
 func (b *balancer) more(t *testing.T, n int64) {
 	t.Helper()
 	want := b.answered.Load() + n
@@ -186,9 +184,8 @@ func (b *balancer) more(t *testing.T, n int64) {
 	})
 }
 
-// lookUp asks one server, once by GET and once by a batch. A Go client repeats a GET
-// by itself if its connection was closed under it, and would hide that; it cannot
-// repeat a body it knows nothing of.
+// lookUp sends a GET lookup and a batch lookup to one server. Go's client retries a GET transparently if the server closes the
+// connection, which would hide the failure. It cannot retry the batch, whose body is an opaque reader.
 func (b *balancer) lookUp(mh, cid string) error {
 	b.mu.Lock()
 	good := b.good

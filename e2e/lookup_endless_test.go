@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// TestAnEndlessAnswerCostsLittle: a backend that answers without an end, in either form, costs a
-// frontend little memory, and the client gets what others have.
+// TestAnEndlessAnswerCostsLittle checks that an endless JSON or NDJSON response from a backend costs a frontend little memory.
 func TestAnEndlessAnswerCostsLittle(t *testing.T) {
 	t.Parallel()
 	metadata, provider := strings.Repeat("A", 1300), newChain(t, "without an end").id

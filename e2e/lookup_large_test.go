@@ -15,9 +15,8 @@ import (
 
 const (
 	largeAds  = 3_000
-	largeLong = 14_000 // in the long form
-	// What a frontend may have more, at its peak, for one stream of as many records,
-	// and for one answer in JSON.
+	largeLong = 14_000 // in a soak run
+	// The amounts by which a frontend's peak memory may grow for one NDJSON stream of all records, and for one JSON response.
 	largeStreamMemory = 64 << 20
 	largeJSONMemory   = 128 << 20
 )
@@ -63,7 +62,7 @@ func TestAnAnswerOfThousandsOfRecordsStaysUseful(t *testing.T) {
 	if more := peakMemory(t, fe) - before; more > largeJSONMemory {
 		t.Errorf("JSON takes %d MiB, want %d at most", more>>20, largeJSONMemory>>20)
 	}
-	// Each record has other parameters than the others, so none can be merged.
+	// Each record has different parameters, so none can be merged.
 	a := mustGet(t, base+"/routing/v1/providers/"+raw(mh).String(), asJSON)
 	var routed struct{ Providers []routingRecord }
 	if err := json.Unmarshal(a.body, &routed); err != nil || len(routed.Providers) != 100 || a.header.Get(find.HeaderLeftOut) != find.LeftUncounted {
@@ -71,8 +70,7 @@ func TestAnAnswerOfThousandsOfRecordsStaysUseful(t *testing.T) {
 	}
 }
 
-// stream reads a stream: when its first line came, when its end, and how many lines
-// there were.
+// stream reads an NDJSON response. It returns the time to the first line, the time to the end, and the number of lines.
 func stream(t *testing.T, url string) (first, all time.Duration, lines int) {
 	t.Helper()
 	req, err := http.NewRequest(http.MethodGet, url, nil)

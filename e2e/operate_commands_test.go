@@ -14,8 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestAnnounceProbeTellsAProviderWhatIsWrong: over the command line, as a
-// provider's operator does.
+// TestAnnounceProbeTellsAProviderWhatIsWrong runs "signpost announce --probe" as a provider's operator would.
 func TestAnnounceProbeTellsAProviderWhatIsWrong(t *testing.T) {
 	t.Parallel()
 	ix := startIndexer(t, workDir(t), "indexer")
@@ -25,7 +24,7 @@ func TestAnnounceProbeTellsAProviderWhatIsWrong(t *testing.T) {
 	if r := commandOK(t, append(args, c.addr.String())...); !strings.Contains(r.stdout, "ok") || !strings.Contains(r.stdout, ix.Ingest) {
 		t.Errorf("probe of a good publisher says:\n%s", r.stdout)
 	}
-	untilDone(t, ix.Ingest, c) // it was an announce as well
+	untilDone(t, ix.Ingest, c) // the probe also acts as an announce
 	other := newChain(t, "other")
 	other.add("b", multihashes("b", 20))
 	for _, bad := range []struct{ name, addr, head, want string }{
@@ -44,8 +43,8 @@ func TestAnnounceProbeTellsAProviderWhatIsWrong(t *testing.T) {
 	}
 }
 
-// TestOperatorSeesAndDecidesWhatWaits: an ad without entries and a gap, told by
-// status, given up by skip, and applied after all by requeue.
+// TestOperatorSeesAndDecidesWhatWaits creates an ad with missing entries and a gap in the chain. The status command must report
+// them, skip must abandon them, and requeue must apply them after all.
 func TestOperatorSeesAndDecidesWhatWaits(t *testing.T) {
 	t.Parallel()
 	ix := startIndexer(t, workDir(t), "indexer")
@@ -113,8 +112,8 @@ func TestOperatorSeesAndDecidesWhatWaits(t *testing.T) {
 	commandOK(t, "ad", "resync", "--admin", ix.Admin, c.id.String())
 }
 
-// TestAPublisherIsToldWhyItIsNotIndexed: an indexer that fetches from public addresses
-// only, and a publisher on the same machine, is what people try first.
+// TestAPublisherIsToldWhyItIsNotIndexed covers a common first attempt: a publisher on the same machine as an indexer that fetches
+// only from public addresses.
 func TestAPublisherIsToldWhyItIsNotIndexed(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -131,7 +130,7 @@ func TestAPublisherIsToldWhyItIsNotIndexed(t *testing.T) {
 	}
 	p.kill()
 
-	// Once that is mended, it is indexed, and the command says that it serves no more.
+	// Once the indexer allows private addresses, the content is indexed, and the command reports that it has stopped serving.
 	ix.stop()
 	ix.extra = nil
 	ix.restart()
@@ -141,7 +140,7 @@ func TestAPublisherIsToldWhyItIsNotIndexed(t *testing.T) {
 	p.succeeds()
 }
 
-// TestTheDaemonsOfThisMachineTellTheirHealth: without a URL, and whatever their ports are.
+// TestTheDaemonsOfThisMachineTellTheirHealth checks that "signpost health --local" finds local daemons on any ports, without a URL.
 func TestTheDaemonsOfThisMachineTellTheirHealth(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// configFile is the file of a process's --config.
+// configFile is the file that a process reads with --config.
 type configFile struct {
 	t    *testing.T
 	path string
@@ -40,7 +40,7 @@ func logs(t *testing.T, p *process, texts ...string) {
 	})
 }
 
-// lookups are the answers to n lookups.
+// lookups sends n lookups and counts the responses by status code.
 func lookups(t *testing.T, url string, n int) map[int]int {
 	t.Helper()
 	got := make(map[int]int)
@@ -50,8 +50,8 @@ func lookups(t *testing.T, url string, n int) map[int]int {
 	return got
 }
 
-// TestSettingsChangeWithTheFileWhileItRuns: what can be changed is, at SIGHUP; what
-// cannot is told; a broken file changes nothing; and no process ends of it.
+// TestSettingsChangeWithTheFileWhileItRuns checks that SIGHUP applies reloadable settings and logs those that require a restart.
+// An invalid file must change nothing, and must not stop the process.
 func TestSettingsChangeWithTheFileWhileItRuns(t *testing.T) {
 	dir := workDir(t)
 	file := configFile{t, filepath.Join(dir, "signpost.yaml")}
@@ -92,7 +92,7 @@ func TestSettingsChangeWithTheFileWhileItRuns(t *testing.T) {
 	}
 }
 
-// TestAFrontendAndAnAssignerReadTheirSettingsAgain from one file for both.
+// TestAFrontendAndAnAssignerReadTheirSettingsAgain checks that a frontend and an assigner reload their settings from a shared file.
 func TestAFrontendAndAnAssignerReadTheirSettingsAgain(t *testing.T) {
 	dir := workDir(t)
 	pool := filepath.Join(dir, "pool.txt")
@@ -117,8 +117,8 @@ func TestAFrontendAndAnAssignerReadTheirSettingsAgain(t *testing.T) {
 	}
 }
 
-// TestWhatIsRunByHandReadsItsFileAgain, and does not end at SIGHUP as it would
-// without one.
+// TestWhatIsRunByHandReadsItsFileAgain checks that dev and publish reload their --config file on SIGHUP. Without such a file,
+// SIGHUP would terminate them.
 func TestWhatIsRunByHandReadsItsFileAgain(t *testing.T) {
 	dir := workDir(t)
 	file := configFile{t, filepath.Join(dir, "signpost.yaml")}
@@ -141,7 +141,8 @@ func TestWhatIsRunByHandReadsItsFileAgain(t *testing.T) {
 	}
 }
 
-// TestAnIndexerWithoutAFileOutlivesSIGHUP, and says that there was nothing to read.
+// TestAnIndexerWithoutAFileOutlivesSIGHUP checks that an indexer without --config survives SIGHUP, and logs that it has nothing
+// to reload.
 func TestAnIndexerWithoutAFileOutlivesSIGHUP(t *testing.T) {
 	ix := startIndexer(t, workDir(t), "indexer")
 	ix.signal(syscall.SIGHUP)

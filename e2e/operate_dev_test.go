@@ -11,9 +11,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// TestDevDemo: the README's command publishes a real directory into a whole
-// pool in one process, finds and fetches it again and ends; and again on what
-// the first run left, and again for another directory.
+// TestDevDemo runs the demo command, which publishes a real directory to a complete pool in one process, looks it up, fetches it
+// and exits. It then runs the command twice more on the same data: once with the same directory, and once with another.
 func TestDevDemo(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -40,7 +39,7 @@ func TestDevDemo(t *testing.T) {
 	}
 }
 
-// checkDevReady: the ready line of dev has the whole pool in it.
+// checkDevReady checks that the ready line of dev describes every component of the pool.
 func checkDevReady(t *testing.T, r readyLine) {
 	t.Helper()
 	if len(r.Indexers) != 2 || r.Assigner == nil || r.Frontend == nil {
@@ -61,7 +60,7 @@ func checkDevReady(t *testing.T, r readyLine) {
 	}
 }
 
-// TestAnIndexerJoinsADevPool: lookups ask it, too.
+// TestAnIndexerJoinsADevPool checks that lookups also query an indexer that was added to a dev pool.
 func TestAnIndexerJoinsADevPool(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestAllPagesAndCommandsSayTheSameOfAPublisher: one that is bound to a frozen indexer is
-// indexed as long as nothing new comes, waits then, and is indexed again after the remedy
-// that the alarm names.
+// TestAllPagesAndCommandsSayTheSameOfAPublisher checks that all pages and commands agree on the state of a publisher that is
+// pinned to a frozen indexer. The publisher is indexed until it publishes a new ad, then waiting, and indexed again after the
+// operator applies the remedy that the alarm suggests.
 func TestAllPagesAndCommandsSayTheSameOfAPublisher(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

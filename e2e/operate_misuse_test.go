@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestMisuse: a wrong flag ends the command at once with status 2, nothing on
-// stdout, and a text that names the flag.
+// TestMisuse checks that an invalid flag makes the command exit immediately with code 2, an empty stdout, and a message that
+// names the flag.
 func TestMisuse(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -35,7 +35,7 @@ func TestMisuse(t *testing.T) {
 	cases := []struct {
 		name string
 		args []string
-		says string // must be in the text
+		says string // must appear in the message
 	}{
 		{"unknown command", []string{"serve"}, "serve"},
 		{"unknown flag", indexer("--nope"), "nope"},
@@ -100,8 +100,8 @@ func TestMisuse(t *testing.T) {
 	}
 }
 
-// TestAdminTokenIsAskedFor: with a token file nobody gets in without it, and
-// an assigner that has it does.
+// TestAdminTokenIsAskedFor checks that an indexer with a token file rejects admin requests without the token, and accepts an
+// assigner that has it.
 func TestAdminTokenIsAskedFor(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -140,8 +140,8 @@ func TestAdminTokenIsAskedFor(t *testing.T) {
 	untilDone(t, ix.Ingest, c)
 }
 
-// TestAdminRefusesOtherSites: a web page that a browser was lured to send to
-// the open loopback listener gets nothing.
+// TestAdminRefusesOtherSites checks that the unauthenticated admin listener on loopback rejects requests that a malicious web
+// page makes a browser send.
 func TestAdminRefusesOtherSites(t *testing.T) {
 	t.Parallel()
 	ix := startIndexer(t, workDir(t), "indexer")

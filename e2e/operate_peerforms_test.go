@@ -13,7 +13,7 @@ import (
 	"github.com/multiformats/go-multibase"
 )
 
-// TestOperatorsMayWritePeerIDsAsCIDs in files, arguments and flags.
+// TestOperatorsMayWritePeerIDsAsCIDs checks that peer IDs in CID form are accepted in files, arguments and flags.
 func TestOperatorsMayWritePeerIDsAsCIDs(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// stages are what has counted at each daemon once something was announced and
-// found.
+// stages lists, for each daemon, the metrics that must be positive after content has been announced and found.
 var stages = map[string][]string{
 	"assigner": {
 		"signpost_assigner_announces_received_total", "signpost_assigner_announces_forwarded_total",
@@ -26,8 +25,7 @@ var stages = map[string][]string{
 	},
 }
 
-// TestEachStageOfAnAnnounceIsCounted: from hearing it to the lookup, whatever
-// happened has a metric that says so.
+// TestEachStageOfAnAnnounceIsCounted checks that a metric records each stage from the receipt of an announce to the lookup.
 func TestEachStageOfAnAnnounceIsCounted(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -53,7 +51,7 @@ func TestEachStageOfAnAnnounceIsCounted(t *testing.T) {
 	}
 }
 
-// counted says whether some series of a metric is above 0.
+// counted returns nil if some series of the instance's metric is positive.
 func counted(s scrapes, instance, metric string) error {
 	for series, v := range s {
 		if name, _, _ := strings.Cut(series, "{"); name == metric && label(series, "instance") == instance && v > 0 {

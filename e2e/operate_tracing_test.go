@@ -19,7 +19,7 @@ type received struct {
 	service, name, trace, id, parent string
 }
 
-// receiver takes spans by OTLP over HTTP.
+// receiver collects spans over OTLP/HTTP.
 type receiver struct {
 	*httptest.Server
 	mu    sync.Mutex
@@ -64,8 +64,8 @@ func (r *receiver) take(batch *collector.ExportTraceServiceRequest) {
 	}
 }
 
-// chainOf returns the trace in which spans follow one another, each the parent of
-// the next; a name ends with what is given.
+// chainOf returns the ID of a trace that contains the spans in path, each the parent of the next. An empty name in path matches
+// any span of the service.
 func (r *receiver) chainOf(path ...received) (trace string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -90,9 +90,9 @@ func (r *receiver) chainOf(path ...received) (trace string, err error) {
 	return "", fmt.Errorf("none among %d spans: %v", len(r.spans), r.spans)
 }
 
-// TestALookupAndASyncAreTraced: a lookup is one trace from the frontend to the
-// indexer, in spite of the line between them and of what the client says of a trace;
-// a sync is one from the session to the ad.
+// TestALookupAndASyncAreTraced checks that a lookup produces a single trace from the frontend to the indexer, despite the
+// multiplexed connection between them and regardless of the client's traceparent header. A sync must produce a single trace from
+// the session to the ad.
 func TestALookupAndASyncAreTraced(t *testing.T) {
 	t.Parallel()
 	dir, to := workDir(t), startReceiver(t)
@@ -127,7 +127,7 @@ func TestALookupAndASyncAreTraced(t *testing.T) {
 	if lookup == theirs || lookup == sync {
 		t.Errorf("the lookup is in trace %s, the sync in %s, the client said %s: want three", lookup, sync, theirs)
 	}
-	// What has not been sent is sent at the end.
+	// Buffered spans are exported on shutdown.
 	before := len(to.all())
 	_ = mustGet(t, base+"/cid/"+raw(mhs[1]).String(), "")
 	fe.stop()

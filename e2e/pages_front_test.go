@@ -22,24 +22,24 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// The parts of the front page.
+// Selectors for elements of the front page.
 const (
 	searchBox    = chromedp.CSS("input[name=q]")
 	searchButton = chromedp.CSS("form button")
 	pageBody     = chromedp.CSS("body")
 )
 
-// What is asked of a page that people read on a phone.
+// Requirements for a page that is read on a phone.
 const (
 	phoneWidth, phoneHeight = 390, 844
 	leastText               = 12   // CSS pixels
-	leastTap                = 40   // CSS pixels, of what is tapped at each visit
+	leastTap                = 40   // CSS pixels, for controls that are tapped on every visit
 	leastLink               = 24   // CSS pixels, WCAG 2.2, target size
 	leastContrast           = 4.5  // WCAG 2, level AA
 	leastBoxWidth           = 300. // CSS pixels: a CID is long
 )
 
-// longAddrs are addresses that no phone shows in one line.
+// longAddrs includes addresses that do not fit on one line of a phone.
 var longAddrs = []string{
 	providerAddr,
 	"/dns4/a-provider-with-quite-a-long-name.storage.region-1.example.com/tcp/443/tls/sni/a-provider-with-quite-a-long-name.storage.region-1.example.com/http",
@@ -50,16 +50,15 @@ var longAddrs = []string{
 type pageStory struct {
 	front       string // URL
 	spare       *indexer
-	down        bool    // it is
-	held, other cid.Cid // found, and provided by nobody
+	down        bool    // spare has been stopped
+	held, other cid.Cid // held is indexed; other has no provider
 	popular     cid.Cid // has twelve providers
 	providers   []string
 	browser     *browser
 	artefacts   string
 }
 
-// startPageStory has two indexers behind a frontend. Both have what one provider
-// has, one of them what another has.
+// startPageStory starts two indexers behind a frontend. One provider's content is on both indexers, and another's is on only one.
 func startPageStory(t *testing.T) *pageStory {
 	t.Helper()
 	dir := workDir(t)
@@ -86,10 +85,9 @@ func startPageStory(t *testing.T) *pageStory {
 	return s
 }
 
-// TestFrontPageInABrowser: a person with a real browser types a CID and sees who
-// provides it, or that nobody does; with and without scripts, at a desk and on a
-// phone, by day and by night. The page asks nobody else for anything, and lets
-// nothing in that others wrote.
+// TestFrontPageInABrowser uses a real browser to search for a CID and see its providers, or that it has none. It covers desktop
+// and phone, light and dark mode, and runs with and without scripts. The page must make no third-party requests, and must not
+// allow content injection.
 func TestFrontPageInABrowser(t *testing.T) {
 	t.Parallel()
 	s := startPageStory(t)
@@ -127,7 +125,7 @@ func (s *pageStory) desk(t *testing.T) {
 	s.search(tb, s.held.String()+"x", http.StatusBadRequest)
 	sees(tb, `neither a CID nor a multihash`)
 
-	// The Enter key is enough, and a multihash is as good as a CID.
+	// The Enter key submits the form, and a multihash works as well as a CID.
 	s.searchBy(tb, enter, s.held.Hash().B58String(), http.StatusOK)
 	s.seesProviders(tb)
 	tb.stayedAt(s.front)
@@ -187,8 +185,8 @@ func (s *pageStory) dark(t *testing.T) {
 	tb.stayedAt(s.front)
 }
 
-// provider: from what was found a person comes to the provider, reads that everything is
-// indexed and how long that took, and has an indexer try the publisher.
+// provider follows a search result to the provider's page. The page must show that everything is indexed and how long that took,
+// and must let the user make an indexer probe the publisher.
 func (s *pageStory) provider(t *testing.T) {
 	tb := s.browser.open(t)
 	s.search(tb, s.held.String(), http.StatusOK)
@@ -210,8 +208,8 @@ func (s *pageStory) provider(t *testing.T) {
 	tb.stayedAt(s.front)
 }
 
-// copies clicks two copy buttons, the second in a page without TLS, which has no clipboard
-// API. Each says that it has copied.
+// copies clicks two copy buttons and checks that each confirms the copy. Before the second click, it removes the clipboard API,
+// which pages without TLS do not have.
 func copies(tb *tab) {
 	tb.t.Helper()
 	tb.do("copy", chromedp.Evaluate[chromedp.Void](`void new MutationObserver(changes => {
@@ -243,8 +241,7 @@ func (s *pageStory) hostileQuery(t *testing.T) {
 	tb.stayedAt(s.front)
 }
 
-// policyInForce puts into the page what should never come to be in it: the
-// browser, told by the page, takes none of it.
+// policyInForce injects scripts and an image into the page, and checks that its Content Security Policy makes the browser block them.
 func (s *pageStory) policyInForce(t *testing.T) {
 	tb := s.browser.open(t)
 	s.visit(tb)
@@ -267,14 +264,14 @@ func (s *pageStory) policyInForce(t *testing.T) {
 	}
 }
 
-// refusing is an address that refuses connections. Its port stays bound, so no other process gets it.
+// refusing returns an address that refuses connections. Its port stays bound, so no other process gets it.
 func refusing(t *testing.T) string {
 	t.Helper()
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = syscall.Close(fd) }) // the test needs it no more
+	t.Cleanup(func() { _ = syscall.Close(fd) }) // the test no longer needs it
 	err = syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}})
 	at, nameErr := syscall.Getsockname(fd)
 	if err := errors.Join(err, nameErr); err != nil {
@@ -283,8 +280,8 @@ func refusing(t *testing.T) string {
 	return fmt.Sprintf("127.0.0.1:%d", at.(*syscall.SockaddrInet4).Port)
 }
 
-// startTwelve publishes one block at an indexer by twelve providers. Of nine that offer HTTP, seven have it now;
-// of five that offer Bitswap, one does. All addresses are the test's own.
+// startTwelve publishes one block to an indexer from twelve providers. Of the nine that offer HTTP, seven serve the block; of the
+// five that offer Bitswap, one does. All addresses belong to the test.
 func (s *pageStory) startTwelve(t *testing.T, ix *indexer) {
 	block := []byte("everybody has this")
 	mh, err := multihash.Sum(block, multihash.SHA2_256, -1)
@@ -297,7 +294,7 @@ func (s *pageStory) startTwelve(t *testing.T, ix *indexer) {
 			http.NotFound(w, r)
 			return
 		}
-		_, _ = w.Write(block) // who has left needs none
+		_, _ = w.Write(block) // fails only if the client has disconnected
 	}))
 	t.Cleanup(gateway.Close)
 	empty := httptest.NewServer(http.NotFoundHandler())
@@ -322,7 +319,7 @@ func (s *pageStory) startTwelve(t *testing.T, ix *indexer) {
 	}
 }
 
-// swapper starts the libp2p host of a provider, which has every block by Bitswap, and returns its address.
+// swapper starts a provider's libp2p host that claims to have every block over Bitswap, and returns its address.
 func (s *pageStory) swapper(t *testing.T, name string) string {
 	const protocol = "/ipfs/bitswap/1.2.0"
 	h, err := libp2p.New(libp2p.Identity(keyOf(t, name)), libp2p.ListenAddrStrings("/ip4/127.0.0.1/tcp/0"), libp2p.DisableMetrics())
@@ -341,14 +338,14 @@ func (s *pageStory) swapper(t *testing.T, name string) string {
 			answer.AddHave(want.Cid)
 		}
 		if back, err := h.NewStream(context.Background(), asked.Conn().RemotePeer(), protocol); err == nil {
-			_ = errors.Join(answer.ToNetV1(back), back.Close()) // the page says that no answer came
+			_ = errors.Join(answer.ToNetV1(back), back.Close()) // on failure, the page reports a missing response
 		}
 	})
 	return h.Addrs()[0].String()
 }
 
-// twelve: a person sees at once how many providers there are and by what they serve, on one screen, and has
-// all of them checked.
+// twelve checks that one screen shows the number of providers and their protocols, and that the user can test all providers with
+// one click.
 func (s *pageStory) twelve(t *testing.T) {
 	tb := s.browser.open(t)
 	s.search(tb, cid.NewCidV1(cid.DagProtobuf, s.popular.Hash()).String(), http.StatusOK)
@@ -378,7 +375,7 @@ func (s *pageStory) twelve(t *testing.T) {
 	tb.stayedAt(s.front)
 }
 
-// indexerHangs: the page of a provider opens with what is known, and names the indexer that it waits for.
+// indexerHangs checks that a provider's page loads with the available information, and names the indexer that it is waiting for.
 func (s *pageStory) indexerHangs(t *testing.T) {
 	s.spare.hang()
 	defer s.spare.signal(syscall.SIGCONT)
@@ -421,7 +418,7 @@ func (s *pageStory) indexerDown(t *testing.T) {
 	tb.stayedAt(s.front)
 }
 
-// visit loads the page with nothing searched.
+// visit loads the page without a query.
 func (s *pageStory) visit(tb *tab) {
 	tb.t.Helper()
 	resp := tb.load("open the page", chromedp.Navigate(s.front+"/"))
@@ -431,7 +428,7 @@ func (s *pageStory) visit(tb *tab) {
 	tb.do("the box is there", chromedp.WaitVisible(searchBox), chromedp.WaitVisible(searchButton))
 }
 
-// manner is how a person searches: types, in place of what is in the box, and sends.
+// manner is a way to search. It returns the action that replaces the text in the search box, and the action that submits it.
 type manner func(query string) (typing, sending chromedp.Action[chromedp.Void])
 
 func click(query string) (typing, sending chromedp.Action[chromedp.Void]) {
@@ -447,7 +444,7 @@ func enter(query string) (typing, sending chromedp.Action[chromedp.Void]) {
 	return typing, chromedp.SendKeys(searchBox, "\n")
 }
 
-// link is for a person who follows a link to the answer, which takes less time than typing.
+// link is the manner of following a link to the results, which is faster than typing.
 func (s *pageStory) link(query string) (typing, sending chromedp.Action[chromedp.Void]) {
 	return chromedp.Steps(), chromedp.Navigate(s.front + "/?q=" + url.QueryEscape(query))
 }
@@ -457,8 +454,8 @@ func (s *pageStory) search(tb *tab, query string, status int64) {
 	s.searchBy(tb, s.link, query, status)
 }
 
-// searchBy searches until the status is this. A frontend waits for no indexer that is
-// slow, as those of a busy machine may be: who is told so tries again, as the page says.
+// searchBy repeats a search until the response has the given status. On a busy machine, the frontend may give up on a slow
+// indexer. The page then tells the user to try again, and so does searchBy.
 func (s *pageStory) searchBy(tb *tab, by manner, query string, status int64) {
 	tb.t.Helper()
 	eventually(tb.t, "an answer to "+query, func() error {
@@ -480,7 +477,7 @@ func (s *pageStory) searchBy(tb *tab, by manner, query string, status int64) {
 	})
 }
 
-// seesProviders: both providers, with addresses, protocols in words, links and the time.
+// seesProviders checks that the page shows both providers with their addresses, protocol names and links, and the lookup time.
 func (s *pageStory) seesProviders(tb *tab) {
 	tb.t.Helper()
 	for n := range s.providers {
@@ -494,8 +491,8 @@ func (s *pageStory) seesProviders(tb *tab) {
 	}
 }
 
-// seesSize: how much the pool has, and how fresh it is. What is not known in time is
-// not shown, for a while.
+// seesSize checks that the page shows the size and freshness of the index. It reloads the page, because figures that are not
+// available in time are omitted for a while.
 func (s *pageStory) seesSize(tb *tab) {
 	tb.t.Helper()
 	size := regexp.MustCompile(`(?s)multihashes in the index, including replicas\s+[0-9]+\s+providers\s+14\s+newest advertisement\s+(now|[0-9]+ (second|minute)s? ago)\s+from announce to indexed\s+[0-9.]+ m?s`)
@@ -509,7 +506,7 @@ func (s *pageStory) seesSize(tb *tab) {
 	})
 }
 
-// sees fails the test unless a text is on the page, for eyes.
+// sees fails the test unless the visible text of the page matches pattern.
 func sees(tb *tab, pattern string) {
 	tb.t.Helper()
 	text := read(tb, "text", chromedp.Text(pageBody))
@@ -518,19 +515,19 @@ func sees(tb *tab, pattern string) {
 	}
 }
 
-// layout is what a page looks like.
+// layout holds measurements of a rendered page.
 type layout struct {
 	Window, Page     float64 // widths, CSS pixels
-	Text             float64 // the smallest, CSS pixels
-	Contrast         float64 // the least
-	Faint            string  // what has it
+	Text             float64 // the smallest font size, CSS pixels
+	Contrast         float64 // the lowest contrast ratio
+	Faint            string  // the text with the lowest contrast
 	Light            float64 // luminance of the background
 	Box, Button      struct{ W, H float64 }
-	Link             float64 // the height of the lowest
+	Link             float64 // the height of the smallest link
 	Outside, Smaller []string
 }
 
-// measureLayout looks at each piece of text that is shown.
+// measureLayout is a script that measures all visible text and returns a layout.
 const measureLayout = `(() => {
 	const known = {}, rgb = css => known[css] ??= paint(css), paint = css => { const c = document.createElement("canvas").getContext("2d", {willReadFrequently: true}); c.fillStyle = css; c.fillRect(0, 0, 1, 1); return [...c.getImageData(0, 0, 1, 1).data]; };
 	const luminance = css => { const [r, g, b] = rgb(css).map(v => (v /= 255) <= .04045 ? v / 12.92 : ((v + .055) / 1.055) ** 2.4); return .2126 * r + .7152 * g + .0722 * b; };
@@ -554,7 +551,7 @@ const measureLayout = `(() => {
 	return out;
 })()`
 
-// checkLayout: the page is as wide as the window, and can be read and tapped.
+// checkLayout checks that the page fits the width of the window, that its text is legible, and that its controls are large enough to tap.
 func checkLayout(tb *tab, width float64) layout {
 	tb.t.Helper()
 	l := read(tb, "measure the page", chromedp.Evaluate[layout](measureLayout))
@@ -570,8 +567,8 @@ func checkLayout(tb *tab, width float64) layout {
 	return l
 }
 
-// measureText finds words that a line break splits, text that is cut off, and controls
-// without a name. What is longer than a word is an identifier, which may break anywhere.
+// measureText is a script that finds words split by a line break, truncated text, and controls without a name. Words of more than
+// 24 characters count as identifiers, which may break anywhere.
 const measureText = `(() => {
 	const out = {Split: [], Cut: [], Unnamed: []};
 	const walk = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), range = document.createRange();
@@ -591,7 +588,7 @@ const measureText = `(() => {
 	return out;
 })()`
 
-// checkPage is checkLayout, and looks at words and names too.
+// checkPage runs checkLayout and also reports the defects that measureText finds.
 func checkPage(tb *tab, width float64) layout {
 	tb.t.Helper()
 	found := read(tb, "look at the text", chromedp.Evaluate[struct{ Split, Cut, Unnamed []string }](measureText))
@@ -601,7 +598,7 @@ func checkPage(tb *tab, width float64) layout {
 	return checkLayout(tb, width)
 }
 
-// checkKeyboard: the Tab key comes to everything that can be clicked.
+// checkKeyboard checks that the Tab key reaches every clickable element.
 func checkKeyboard(tb *tab) {
 	tb.t.Helper()
 	const all = `[...document.querySelectorAll("a, button, input, summary")].filter(e => e.checkVisibility())`

@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 )
 
-// The parts of the pool page.
+// Selectors for elements of the pool page.
 const (
 	tokenBox    = chromedp.CSS("#token input")
 	tokenButton = chromedp.CSS("#token button")
@@ -32,9 +32,8 @@ type poolPageStory struct {
 	artefacts    string
 }
 
-// TestPoolPageInABrowser: people see what is wrong in their pool and what to do, without
-// loading the page again, at a desk and on a phone. With a token they act from there, by
-// keyboard too.
+// TestPoolPageInABrowser checks that the pool page shows problems and their remedies without a reload, on desktop and phone. With
+// a token, operators can act from the page, including by keyboard.
 func TestPoolPageInABrowser(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -69,7 +68,7 @@ func (s *poolPageStory) visit(tb *tab, base, query string) {
 	tb.do("mark the document", chromedp.Evaluate[chromedp.Void](`void (document.marked = true)`))
 }
 
-// tells waits until the page says something, all by itself.
+// tells waits until the text of the page matches pattern, and checks that the page was not reloaded.
 func tells(tb *tab, pattern string) {
 	tb.t.Helper()
 	want := regexp.MustCompile(pattern)
@@ -99,14 +98,14 @@ func (s *poolPageStory) state(tb *tab, ix *indexer, want string) {
 	}
 }
 
-// asks says something with signpost pool.
+// asks runs a "signpost pool" subcommand that must succeed.
 func (s *poolPageStory) asks(t *testing.T, args ...string) {
 	t.Helper()
 	commandOK(t, append(append([]string{"pool"}, args...), "--admin", s.admin, "--admin-token-file", s.file)...)
 }
 
-// problem waits until the assigner knows that an indexer is in a state. At most two
-// refreshes later the top of the page has to say it.
+// problem waits until the assigner reports an indexer in the given state. The top of the page must then match pattern within two
+// refreshes.
 func (s *poolPageStory) problem(tb *tab, ix *indexer, state assigner.State, pattern string) {
 	tb.t.Helper()
 	eventually(tb.t, "the assigner knows that "+ix.name+" is "+string(state), func() error {
@@ -153,7 +152,7 @@ func (s *poolPageStory) freezeIsTold(t *testing.T) {
 	s.state(tb, s.owner, "active")
 	s.state(tb, s.other, "active")
 	tells(tb, `2 indexers: 2 active\. 1 publisher: 1 indexed\.`)
-	tells(tb, `All is well|An indexer will be full in`) // the disk of this machine may be
+	tells(tb, `All is well|An indexer will be full in`) // this machine's disk may really be filling up
 	tells(tb, `(?s)Announce to indexed\s+[0-9.]+ (ms|s)\s+median.*Not fully findable\s+0\s+of 1`)
 	sees(tb, hostport(s.owner.Admin))
 	sees(tb, `disk [0-9.]+.%, [0-9.]+.[KMGT]iB free`)
@@ -189,11 +188,11 @@ func (s *poolPageStory) operatorActs(t *testing.T) {
 	s.forged(t)
 	tb.screenshot(s.artefacts, "pool-no-token")
 
-	// Who makes up a token is told so.
+	// The page reports an invalid token.
 	tb.do("a wrong token", chromedp.SendKeys(tokenBox, "a-token-that-nobody-gave-out"), chromedp.Click(tokenButton))
 	tells(tb, `The token was refused`)
 	tb.mu.Lock()
-	tb.statuses = slices.Clone(tb.console) // of the answer 401
+	tb.statuses = slices.Clone(tb.console) // expect the console message for the 401
 	if len(tb.console) != 1 || !strings.Contains(tb.console[0], "401") {
 		t.Errorf("console: %q", tb.console)
 	}
@@ -208,8 +207,8 @@ func (s *poolPageStory) operatorActs(t *testing.T) {
 		}
 		return nil
 	})
-	tells(tb, `not for everybody`) // now it is for this reader
-	// From here on by keyboard alone.
+	tells(tb, `not for everybody`) // details for operators are now visible
+	// From here on, use only the keyboard.
 	menu := chromedp.CSS(fmt.Sprintf("tr[data-node='%s'] summary", s.owner.ID))
 	focused := func(want string) {
 		t.Helper()
@@ -235,7 +234,7 @@ func (s *poolPageStory) operatorActs(t *testing.T) {
 	tb.do("say why, and yes", chromedp.KeyEvent("there is room now"), chromedp.KeyEvent("\r"))
 	tells(tb, `indexer `+hostport(s.owner.Admin)+` is unfrozen Undo`)
 	s.state(tb, s.owner, "active")
-	// Before a drain the page says where the publishers go.
+	// Before a drain is confirmed, the page shows where the publishers will move.
 	tb.do("ask for a drain", chromedp.Evaluate[chromedp.Void](fmt.Sprintf(`document.querySelector("tr[data-node='%s'] button[data-do*='/drain']").click()`, s.other.ID)), chromedp.WaitVisible(yesButton))
 	tells(tb, hostport(s.other.Admin)+` hands off its 1 publisher: 1 to `+hostport(s.owner.Admin)+` \(leaving [0-9.]+ [KMGT]iB until full\)`)
 	tb.screenshot(s.artefacts, "pool-drain")
@@ -244,7 +243,7 @@ func (s *poolPageStory) operatorActs(t *testing.T) {
 	tb.stayedAt(s.admin)
 }
 
-// forged: who asks past the page, without the token, is refused.
+// forged checks that requests that bypass the page and have no token are rejected.
 func (s *poolPageStory) forged(t *testing.T) {
 	t.Helper()
 	for _, path := range []string{"freeze", "drain"} {
@@ -285,7 +284,8 @@ func (s *poolPageStory) publisherIsFound(t *testing.T) {
 	tb.stayedAt(s.announce)
 }
 
-// faultsAreTold is about the indexer that is not needed any more.
+// faultsAreTold checks that the page reports a dead indexer, and one that rejects the assigner's token. It uses the drained
+// indexer, which later subtests do not need.
 func (s *poolPageStory) faultsAreTold(t *testing.T) {
 	tb := s.browser.open(t)
 	s.visit(tb, s.announce, "")
@@ -298,7 +298,8 @@ func (s *poolPageStory) faultsAreTold(t *testing.T) {
 	tb.stayedAt(s.announce)
 }
 
-// assignerDown is the last: what was shown stays, and the page says since when.
+// assignerDown checks that the page keeps its content after the assigner dies, and shows since when it is stale. It must be the
+// last subtest.
 func (s *poolPageStory) assignerDown(t *testing.T) {
 	tb := s.browser.open(t)
 	s.visit(tb, s.announce, "")

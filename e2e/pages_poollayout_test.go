@@ -19,8 +19,8 @@ import (
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
-// samplePool is a pool in which much happens at once: an indexer in each state, problems of
-// each severity, and publishers with each kind of trouble.
+// samplePool returns a pool that exercises every part of the page: an indexer in each state, problems of each severity, and
+// publishers with each kind of problem.
 func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 	t.Helper()
 	ids := make([]peer.ID, 24)
@@ -82,7 +82,7 @@ func samplePool(t testing.TB) (*page.Pool, *page.Detail) {
 	return p, d
 }
 
-// sampleChart is a day that begins in its second hour.
+// sampleChart returns a chart of one day, whose samples start after the first hour.
 func sampleChart(name string) page.Chart {
 	c := page.Chart{Over: 24 * time.Hour}
 	for i := range 96 {
@@ -101,8 +101,8 @@ func sampleChart(name string) page.Chart {
 	return c
 }
 
-// looks: whatever happens in a pool can be read at a desk and on a phone, by day and by night,
-// with a keyboard and with a screen reader.
+// looks checks that every part of the pool page is legible on desktop and phone, in light and dark mode, and is accessible by
+// keyboard and screen reader.
 func (s *poolPageStory) looks(t *testing.T) {
 	p, d := samplePool(t)
 	srv := httptest.NewServer(page.Handler(page.Config{
@@ -117,7 +117,7 @@ func (s *poolPageStory) looks(t *testing.T) {
 	tb.stayedAt(srv.URL)
 }
 
-// everyLook checks the page of a tab on a phone and at two desks, by night and by day, and keeps the pictures in dir.
+// everyLook checks the tab's page at a phone width and two desktop widths, in dark and light mode, and saves screenshots in dir.
 func everyLook(tb *tab, dir, name string, check func(tb *tab, width float64) layout) {
 	tb.t.Helper()
 	for _, width := range []float64{phoneWidth, 1024, 1440} {
@@ -163,12 +163,12 @@ const measureFinish = `(() => {
 	return faults;
 })()`
 
-// reading is what keeps people from reading a page.
+// reading lists the legibility and accessibility defects of a page.
 type reading struct {
-	Broken  []string // words that go on in the next line
-	Cut     []string // text that is not shown as a whole
-	NoTab   []string // what can be clicked and not reached with the Tab key
-	Outside []string // with everything opened
+	Broken  []string // words that are split across lines
+	Cut     []string // truncated text
+	NoTab   []string // clickable elements that the Tab key does not reach
+	Outside []string // text outside the window when all details are expanded
 }
 
 const measureReading = `(() => {
@@ -196,8 +196,8 @@ const measureReading = `(() => {
 	return out;
 })()`
 
-// checkReading: no text is cut, or broken within a word; everything is reached by keyboard, and has
-// a name for screen readers.
+// checkReading checks that no text is truncated or split within a word, and that every control is reachable by keyboard and has a
+// name for screen readers.
 func checkReading(tb *tab, name string) {
 	tb.t.Helper()
 	if r := read(tb, "read the page", chromedp.Evaluate[reading](measureReading)); len(r.Broken)+len(r.Cut)+len(r.NoTab)+len(r.Outside) > 0 {

@@ -23,8 +23,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// troubledPool is a pool of three indexers that Prometheus scrapes, and that gets lookups and content
-// all the time. One indexer has a quota.
+// troubledPool is a pool of three indexers that Prometheus scrapes, and that continuously receives lookups and content. One
+// indexer has a disk quota.
 type troubledPool struct {
 	*pool
 	filling, hung *indexer
@@ -46,7 +46,7 @@ func startTroubledPool(t *testing.T) *troubledPool {
 	return p
 }
 
-// work gives each indexer two publishers, and begins lookups.
+// work gives each indexer two publishers, and starts the lookups.
 func (p *troubledPool) work(t *testing.T) {
 	var keys []string
 	for n := range 6 {
@@ -60,11 +60,11 @@ func (p *troubledPool) work(t *testing.T) {
 		p.chains, keys = append(p.chains, c), append(keys, raw(mhs[0]).String())
 	}
 	for _, key := range keys {
-		repeat(t, 250*time.Millisecond, func(int) { _, _ = get(p.frontend+"/cid/"+key, "") }) // some are to fail
+		repeat(t, 250*time.Millisecond, func(int) { _, _ = get(p.frontend+"/cid/"+key, "") }) // some are expected to fail
 	}
 }
 
-// repeat calls do again and again until the test ends.
+// repeat calls do periodically until the test ends.
 func repeat(t *testing.T, every time.Duration, do func(n int)) {
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -82,7 +82,7 @@ func (p *troubledPool) trouble(t *testing.T) {
 	busy, gone, slow := p.chains[1], p.chains[0], p.chains[3]
 	repeat(t, time.Second, func(n int) {
 		busy.add(fmt.Sprint(n), multihashes(fmt.Sprint("more ", n), 1000))
-		_ = announce.NewSender(client).Send(t.Context(), p.announce, busy.announced()) // the next one makes up for it
+		_ = announce.NewSender(client).Send(t.Context(), p.announce, busy.announced()) // the next announce compensates for a failure
 	})
 	commandOK(t, "pool", "name", "--admin", p.admin, gone.id.String(), "Gone Storage")
 	gone.add("second", multihashes("never fetched", 50))
@@ -105,7 +105,7 @@ func (p *troubledPool) trouble(t *testing.T) {
 	slow.announce(p.announce)
 }
 
-// startPrometheus has the real Prometheus scrape daemons each second, and returns its URL.
+// startPrometheus starts a real Prometheus that scrapes the daemons every second, and returns its URL.
 func startPrometheus(t *testing.T, dir string, daemons ...string) string {
 	var targets []string
 	for _, d := range daemons {
@@ -121,7 +121,7 @@ func startPrometheus(t *testing.T, dir string, daemons ...string) string {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // it is killed
+	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context kills it
 	return "http://" + at
 }
 
@@ -169,9 +169,9 @@ func (p *troubledPool) dashboard() (string, error) {
 	return lines.String(), nil
 }
 
-// TestEachScreenAnswersTheFourQuestions: is all well, when is the pool full, who is the slowest publisher,
-// and why are lookups slow? Page, terminal and dashboard each give the same answers. On the way the page
-// is looked at in each state of the pool.
+// TestEachScreenAnswersTheFourQuestions checks that the pool page, the terminal and the dashboard give the same answers to four
+// questions: Is the pool healthy? When will it be full? Which publisher is the slowest? Why are lookups slow? It also checks the
+// layout of the page in each state of the pool.
 func TestEachScreenAnswersTheFourQuestions(t *testing.T) {
 	t.Parallel()
 	p, keep := startTroubledPool(t), artefacts(t)

@@ -23,7 +23,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// handOffWithin is how long it may take to hand off all publishers of a node.
+// handOffWithin is the time limit for handing off all publishers of an indexer.
 const handOffWithin = time.Minute
 
 // TestManyPublishersHandOffWithinAMinute freezes an indexer with 10,000 publishers. A standby must continue all their
@@ -67,7 +67,7 @@ func TestManyPublishersHandOffWithinAMinute(t *testing.T) {
 	none.mustFind(t, to.Find, "at the new owner, which holds nothing")
 }
 
-// untilHas waits until the indexer has so many roles of a kind, and no other.
+// untilHas waits until the indexer has exactly n roles, and all of them satisfy is.
 func (ix *indexer) untilHas(t *testing.T, n int, is func(admin.PublisherRole) bool) {
 	t.Helper()
 	tick := time.NewTicker(200 * time.Millisecond)
@@ -88,7 +88,7 @@ func (ix *indexer) untilHas(t *testing.T, n int, is func(admin.PublisherRole) bo
 	}
 }
 
-// crowd is many publishers with one ad each, behind one HTTP server.
+// crowd is a large set of publishers with one ad each, which share an HTTP server.
 type crowd struct {
 	announces []announce.Announce
 	want      index
@@ -119,7 +119,7 @@ func newCrowd(t *testing.T, n int) *crowd {
 	return c
 }
 
-// oneAd is a chain of one ad.
+// oneAd returns a chain with a single ad, and its head.
 func oneAd(t *testing.T, name string, mhs []multihash.Multihash) (*ipnisync.Memory, cid.Cid) {
 	t.Helper()
 	key := keyOf(t, name[strings.LastIndex(name, " ")+1:])

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// startRestarted starts two indexers with two copies of everything, an assigner, and frontends: two
-// with the index secret, which keep the keys in memory and on disk, and two without it.
+// startRestarted starts a pool with two indexers and two replicas, an assigner, and four frontends. Two frontends have the index
+// secret, and keep their fingerprints in memory and on disk respectively. The other two do not have the secret.
 func startRestarted(t *testing.T) (p *pool, frontends []string) {
 	t.Helper()
 	dir := workDir(t)
@@ -40,7 +40,7 @@ func startRestarted(t *testing.T) (p *pool, frontends []string) {
 	return p, frontends
 }
 
-// settled waits until all frontends answer as they do when nothing happens.
+// settled waits until all frontends answer a miss with a complete 404.
 func settled(t *testing.T, frontends []string) {
 	t.Helper()
 	for _, base := range frontends {
@@ -48,7 +48,8 @@ func settled(t *testing.T, frontends []string) {
 	}
 }
 
-// TestTheGoodbyeEnds, whatever happens to the pool meanwhile, and with a second signal at once.
+// TestTheGoodbyeEnds checks that an indexer's graceful shutdown finishes in bounded time even if the assigner is down, and that a
+// second signal ends it immediately.
 func TestTheGoodbyeEnds(t *testing.T) {
 	// This test is not parallel, because it checks a time limit.
 	p, frontends := startRestarted(t)
@@ -62,7 +63,7 @@ func TestTheGoodbyeEnds(t *testing.T) {
 	}
 	settled(t, frontends)
 	first.launch()
-	first.signal(syscall.SIGTERM) // while it starts
+	first.signal(syscall.SIGTERM) // during startup
 	<-first.exited
 	first.restart()
 	settled(t, frontends)

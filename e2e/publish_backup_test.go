@@ -11,9 +11,9 @@ import (
 	"time"
 )
 
-// TestAPublisherRestoresABackup: it goes on from an older advertisement, twice. Each time the
-// command ends with --wait, what was published after the backup is found too, and the publisher
-// moves to another indexer as others do.
+// TestAPublisherRestoresABackup makes a publisher restore a backup twice, so that its chain branches from an older advertisement.
+// Each time, "publish --wait" must finish, and the content that was published after the backup must still be found. The publisher
+// must also be able to move to another indexer like any other.
 func TestAPublisherRestoresABackup(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -52,8 +52,8 @@ func TestAPublisherRestoresABackup(t *testing.T) {
 	}
 	run("new", writeTree(t, dir, 3))
 
-	// The owner freezes, and the publisher restores its backup again: the other indexer goes on
-	// from an advertisement that the chain does not have any more.
+	// The owner freezes, and the publisher restores its backup again. The other indexer then continues from an advertisement that
+	// is no longer in the chain.
 	pub := spawn(t, dir, "publisher", publishArgs(data, listen, p.announce, p.frontend)...)
 	pub.event("indexed")
 	if told := pub.events("behind"); len(told) > 0 {
@@ -80,7 +80,7 @@ func TestAPublisherRestoresABackup(t *testing.T) {
 	run("after the handoff", writeTree(t, dir, 4))
 	run("and more", writeTree(t, dir, 5))
 
-	// The first owner keeps what only it has now, and the pool says so.
+	// The first owner keeps the content that exists nowhere else, and the pool explains why.
 	spawn(t, dir, "publisher at last", publishArgs(data, listen, p.announce, p.frontend)...).event("indexed")
 	if r := p.command(t, "drain", before[0].ID); r.code != 0 {
 		t.Fatalf("drain: %d %s", r.code, r.stderr)
@@ -100,9 +100,9 @@ func TestAPublisherRestoresABackup(t *testing.T) {
 	}
 }
 
-// TestARepeatedAnnounceTriesWhatIsDelayed: a publisher announced while its entries were missing,
-// and announces the same head to the assigner when they are there. By itself the indexer tries
-// them again after a minute.
+// TestARepeatedAnnounceTriesWhatIsDelayed announces an ad whose entries are missing, and announces the same head to the assigner
+// again once they are available. The repeated announce must trigger a retry, which the indexer would otherwise make only after a
+// minute.
 func TestARepeatedAnnounceTriesWhatIsDelayed(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, workDir(t), 1)

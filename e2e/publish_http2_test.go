@@ -9,9 +9,8 @@ import (
 	"testing"
 )
 
-// TestContentIsFetchedOverHTTP2: Kubo wants that of publishers on the public Internet.
-// Their certificate is one that the pool's --tls-ca vouches for, so the indexer fetches
-// the chain there too.
+// TestContentIsFetchedOverHTTP2 checks that a publisher serves content over HTTP/2, which Kubo requires on the public Internet.
+// The indexer trusts the publisher's certificate through --tls-ca, so it fetches the chain from the same address.
 func TestContentIsFetchedOverHTTP2(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

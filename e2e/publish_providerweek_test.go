@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestAProvidersWeek: daily changes by cron beside a publisher that runs, a restart, a restored backup,
-// a machine that moved, a withdrawn folder and a lost data directory. After each step clients fetch
-// exactly what should be there.
+// TestAProvidersWeek simulates a provider's routine: daily changes from cron while the publisher is running, a restart, a
+// restored backup, a move to another machine, a withdrawn folder and a lost data directory. After each step, clients must be able
+// to fetch exactly the current content.
 func TestAProvidersWeek(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -25,7 +25,7 @@ func TestAProvidersWeek(t *testing.T) {
 		running = spawn(t, dir, "publisher", publishArgs(data, at, ix.Ingest, ix.Find)...)
 		running.event("waiting")
 	}
-	roots := make(map[string]string) // by what the folder has
+	roots := make(map[string]string) // keyed by the folder's content
 	root := regexp.MustCompile(`root (baf\w+)`)
 	cron := func(content string) {
 		t.Helper()
@@ -39,7 +39,7 @@ func TestAProvidersWeek(t *testing.T) {
 		}
 		roots[content] = m[1]
 	}
-	// only what the folder has now can be fetched.
+	// only checks that the folder's current content can be fetched, and no earlier content can.
 	only := func(day, content string) {
 		t.Helper()
 		for other, cid := range roots {
@@ -76,13 +76,13 @@ func TestAProvidersWeek(t *testing.T) {
 	cron("wednesday")
 	running.stop()
 	copyTo(backup, data)
-	at = freeAddr(t) // of which an advertisement tells
+	at = freeAddr(t) // the address change causes a new advertisement
 	serve()
 	if len(running.events("behind")) == 0 {
 		t.Error("nobody says that the pool is ahead of the restored backup")
 	}
 	cron("thursday")
-	delete(roots, "wednesday") // its record is lost
+	delete(roots, "wednesday") // the restore has lost its record
 	only("after a restored backup", "thursday")
 
 	running.stop()

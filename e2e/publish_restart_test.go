@@ -10,7 +10,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// placements is which indexer has each publisher.
+// placements maps each publisher to the concatenated names of its indexers.
 func (p *pool) placements(t testing.TB) map[peer.ID]string {
 	t.Helper()
 	out := make(map[peer.ID]string)
@@ -22,9 +22,8 @@ func (p *pool) placements(t testing.TB) map[peer.ID]string {
 	return out
 }
 
-// TestPublishRestartGoesOn: a publisher started again, after a clean end or a
-// kill, has the same identity and goes on with the same chain, without an ad
-// too many.
+// TestPublishRestartGoesOn checks that after a clean stop or a kill, a restarted publisher keeps its identity and continues the
+// same chain without a redundant ad.
 func TestPublishRestartGoesOn(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 )
 
-// losePostings damages a node's index on disk while it is down, and has it repaired:
-// then it has lost postings, and says so.
+// losePostings stops an indexer, corrupts its postings on disk, and repairs the store. Afterwards, the indexer lacks some
+// postings and reports that loss.
 func losePostings(t *testing.T, ix *indexer) {
 	t.Helper()
 	commandOK(t, "store", "compact", "--admin", ix.Admin)
@@ -44,9 +44,9 @@ func losePostings(t *testing.T, ix *indexer) {
 	}
 }
 
-// TestAReindexOfAPoolBringsBackWhatARepairHasLost: both indexers have lost postings.
-// They are re-indexed one after the other, and each is marked as whole; the assigner
-// is killed while the first one is at it. Every multihash is found at both then.
+// TestAReindexOfAPoolBringsBackWhatARepairHasLost reindexes a pool in which both indexers have lost postings. They must be
+// reindexed one at a time and marked as complete, although the assigner is killed during the first reindex. Afterwards, both must
+// find every multihash.
 func TestAReindexOfAPoolBringsBackWhatARepairHasLost(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -98,7 +98,7 @@ func TestAReindexOfAPoolBringsBackWhatARepairHasLost(t *testing.T) {
 	}
 }
 
-// tasksSay checks what signpost pool tasks says.
+// tasksSay returns nil if the output of "signpost pool tasks" contains all words.
 func (p *pool) tasksSay(t *testing.T, words ...string) error {
 	t.Helper()
 	out := command(t, "pool", "tasks", "--admin", p.admin)

@@ -16,16 +16,15 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// TestDestroyedNodeIsRestored: a snapshot is taken under ingest load, the node
-// is killed and its directory removed; what is restored catches up from the
-// chain by itself, and every multihash is found.
+// TestDestroyedNodeIsRestored takes a snapshot during ingestion, kills the indexer and deletes its directory. The restored
+// indexer must catch up with the chain automatically, and find every multihash.
 func TestDestroyedNodeIsRestored(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	restoreStory(t, dir, filepath.Join(dir, "place"))
 }
 
-// TestDestroyedNodeIsRestoredFromABucket: the same with a server that speaks S3.
+// TestDestroyedNodeIsRestoredFromABucket is like TestDestroyedNodeIsRestored with an S3 server.
 func TestDestroyedNodeIsRestoredFromABucket(t *testing.T) {
 	t.Parallel()
 	backend := s3mem.New()
@@ -37,7 +36,7 @@ func TestDestroyedNodeIsRestoredFromABucket(t *testing.T) {
 	restoreStory(t, workDir(t), "s3://backup/node?endpoint="+srv.URL)
 }
 
-// snapshotTaken is what snapshot --json prints.
+// snapshotTaken is the output of "signpost snapshot --json".
 type snapshotTaken struct {
 	Snapshot           string
 	Files, CopiedFiles int
@@ -69,11 +68,11 @@ func restoreStory(t *testing.T, dir, place string) {
 	publish(0, 20)
 	c.announce(ix.Ingest)
 	untilDone(t, ix.Ingest, c)
-	commandOK(t, "store", "compact", "--admin", ix.Admin) // so that there are tables
+	commandOK(t, "store", "compact", "--admin", ix.Admin) // ensures that the snapshot includes sstables
 	first := takeSnapshot(t, ix, place)
 	publish(20, 220)
 	c.announce(ix.Ingest)
-	second := takeSnapshot(t, ix, place, "--keep", "2") // while the ads come in
+	second := takeSnapshot(t, ix, place, "--keep", "2") // while the ads are being ingested
 	if second.CopiedFiles >= second.Files || second.Snapshot <= first.Snapshot {
 		t.Errorf("first %+v, second %+v: want a part of it copied", first, second)
 	}
@@ -131,7 +130,7 @@ func restoreStory(t *testing.T, dir, place string) {
 	}
 }
 
-// undecidedOrFound looks content up that was indexed: no complete answer is without it.
+// undecidedOrFound looks up content that was indexed, and checks that each multihash is either found or reported as inconclusive.
 func undecidedOrFound(t testing.TB, base string, mhs []multihash.Multihash) {
 	t.Helper()
 	c, err := find.NewClient(base, client)

@@ -10,9 +10,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestAClientThatAsksTooMuchIsRefused and told when to come back, at a frontend and
-// at an indexer; others are answered, through the same trusted proxy too, and batches
-// count by their keys.
+// TestAClientThatAsksTooMuchIsRefused checks that a frontend and an indexer reject a client that exceeds its rate limit, and tell
+// it when to retry. Other clients must be served, even behind the same trusted proxy, and a batch must count once per key.
 func TestAClientThatAsksTooMuchIsRefused(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -30,7 +30,7 @@ func newDenyFile(t testing.TB, dir, name string) *denyFile {
 	return f
 }
 
-// set replaces the list, as an operator's editor does.
+// set replaces the file atomically, as an operator's editor would.
 func (f *denyFile) set(lines ...string) {
 	f.t.Helper()
 	next := f.path + ".new"
@@ -39,7 +39,7 @@ func (f *denyFile) set(lines ...string) {
 	}
 }
 
-// denies waits for key to be denied at base, for a reason.
+// denies waits until base denies lookups of key with the given reason.
 func denies(t testing.TB, base string, key cid.Cid, reason string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%s denied for %q", key, reason), func() error {
@@ -56,7 +56,7 @@ func denies(t testing.TB, base string, key cid.Cid, reason string) {
 	})
 }
 
-// finds waits for key to be found at base, in full.
+// finds waits until base returns a complete response with results for key.
 func finds(t testing.TB, base string, key cid.Cid) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%s found at %s", key, base), func() error {
@@ -68,9 +68,9 @@ func finds(t testing.TB, base string, key cid.Cid) {
 	})
 }
 
-// TestDenylistIsLive: of two indexers that have the same content one gets a takedown, and
-// its pool holds it within five seconds, without a restart; a file that is broken later
-// lifts nothing; and the frontend has a list of its own.
+// TestDenylistIsLive adds a takedown to one of two indexers that have the same content. The pool must enforce it within five
+// seconds, without a restart. If the file later becomes invalid, the denials must remain in effect. The frontend's own denylist
+// must work too.
 func TestDenylistIsLive(t *testing.T) {
 	// This test is not parallel, because it checks a time limit.
 	dir := workDir(t)
@@ -150,8 +150,8 @@ func TestDenylistIsLive(t *testing.T) {
 	}
 }
 
-// goneOrEnded is nil if key is denied; a stream may have begun with what another
-// indexer knows.
+// goneOrEnded returns nil if key is denied. A stream may already have started with another indexer's results, in which case the
+// denial is in its trailer.
 func goneOrEnded(base string, key cid.Cid, reason string) error {
 	for _, accept := range []string{asJSON, asNDJSON} {
 		a, err := get(base+"/cid/"+key.String(), accept)
@@ -166,7 +166,7 @@ func goneOrEnded(base string, key cid.Cid, reason string) error {
 	return nil
 }
 
-// TestDevHasADenylist, for its frontend and all its indexers.
+// TestDevHasADenylist checks that the denylist of dev applies to its frontend and all of its indexers.
 func TestDevHasADenylist(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

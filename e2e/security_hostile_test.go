@@ -16,20 +16,21 @@ import (
 )
 
 const (
-	hostileHonest  = 50 // publishers, and as many hostile ones
+	hostileHonest  = 50 // the number of honest publishers, and of hostile ones
 	hostileAdMhs   = 2000
-	hostilePause   = 200 * time.Millisecond // between two announces of a hostile one
+	hostilePause   = 200 * time.Millisecond // the interval between a hostile publisher's announces
 	hostileStores  = 128 << 20              // --store-memory and --ingest-memory of startIndexer
 	hostileAskers  = 4
 	hostileSeconds = 3
-	hostileLong    = 60 // seconds, in the long form
+	hostileLong    = 60 // seconds in a soak run
 )
 
-// TestHostilePublishersDoNotSlowHonestOnes: fifty publishers with an ad every
-// second are all indexed with fifty others beside them that hang, trickle, flood and
-// lie, and the memory stays within what was given. The long form, which wants a quiet
-// machine, also measures that they are indexed as fast as without the others, but for the
-// first ad of each: all new publishers share the limits of those that never showed a head.
+// TestHostilePublishersDoNotSlowHonestOnes runs fifty honest publishers that each publish one ad per second, alongside fifty
+// hostile ones that hang, trickle, flood or serve invalid data. All honest ads must be indexed, and the indexer must stay within
+// its memory budget.
+//
+// A soak run, which requires a quiet machine, also compares the indexing lag with that of a run without hostile publishers. It
+// excludes each publisher's first ad, because all publishers that have never served a valid head share one set of limits.
 func TestHostilePublishersDoNotSlowHonestOnes(t *testing.T) {
 	s := &hostileStory{t: t, seconds: hostileSeconds}
 	if soak() {
@@ -56,7 +57,7 @@ type hostileStory struct {
 	honest  []*steady
 }
 
-// run has the honest publish to a new indexer and returns the lags of all ads.
+// run makes the honest publishers publish to a new indexer, and returns the lags of all ads except each publisher's first.
 func (s *hostileStory) run(name string, attack func(ingest string)) []time.Duration {
 	s.t.Helper()
 	ix := startIndexer(s.t, workDir(s.t), "indexer", "--freeze-at", "-1")
@@ -70,7 +71,7 @@ func (s *hostileStory) run(name string, attack func(ingest string)) []time.Durat
 	}
 	cpu, start := cpuTime(s.t, ix.process), time.Now()
 	for n, p := range s.honest {
-		// Not in step with the questions, which would round all lags alike.
+		// Add jitter relative to the polling, which would otherwise round all lags in the same way.
 		first := start.Add(time.Duration(n)*time.Second/hostileHonest + rand.N(pollEvery))
 		publishers.Go(func() {
 			if err := p.run(ctx, ix.Ingest, first, book); err != nil {
@@ -99,7 +100,7 @@ func percentile(lags []time.Duration, p int) time.Duration {
 	return sorted[(len(sorted)-1)*p/100].Round(time.Millisecond)
 }
 
-// steady is an honest publisher whose ads are made before the clock runs.
+// steady is an honest publisher whose ads are created before the measurement starts.
 type steady struct {
 	c     *chain
 	w     *wire
@@ -117,7 +118,7 @@ func newSteady(t *testing.T, n, ads int) *steady {
 	return p
 }
 
-// run publishes and announces an ad each second, from the time first on.
+// run publishes and announces one ad per second, starting at the time first.
 func (p *steady) run(ctx context.Context, ingest string, first time.Time, book *lagBook) error {
 	sender := announce.NewSender(client)
 	for k, ad := range p.ads {
@@ -135,7 +136,7 @@ func (p *steady) run(ctx context.Context, ingest string, first time.Time, book *
 	return nil
 }
 
-// pause waits; false if ctx has ended.
+// pause sleeps for d, and returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -147,15 +148,14 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// lagBook notes when ads were announced and how long it took until they were
-// indexed.
+// lagBook records when ads were announced and how long they took to be indexed.
 type lagBook struct {
-	first map[cid.Cid]bool // ads of publishers that the indexer does not know yet
+	first map[cid.Cid]bool // each publisher's first ad, which arrives before the indexer knows the publisher
 
 	mu     sync.Mutex
 	open   map[cid.Cid]time.Time
-	firsts []time.Duration // lags of those
-	lags   []time.Duration // of later ads
+	firsts []time.Duration // lags of first ads
+	lags   []time.Duration // lags of later ads
 }
 
 func (b *lagBook) announced(ad cid.Cid) {
@@ -184,8 +184,7 @@ func (b *lagBook) waiting() (ads []cid.Cid) {
 	return ads
 }
 
-// follow asks for the ads that are not indexed yet until the time end has come
-// and all are.
+// follow polls the status of the pending ads until the time end has passed and all ads are indexed.
 func (b *lagBook) follow(t *testing.T, ingest string, end time.Time) {
 	t.Helper()
 	tick := time.NewTicker(pollEvery)

@@ -22,27 +22,26 @@ import (
 )
 
 const (
-	hostileChainAds = 3000 // of a long chain
-	// hostileChains bounds the long chains made of one publisher. Then it shows
-	// the first again.
+	hostileChainAds = 3000 // ads per long chain
+	// hostileChains is the maximum number of long chains per publisher. After the last, the publisher serves the first again.
 	hostileChains  = 10
-	hostileNothing = 4 // ads with a large empty block, each second
+	hostileNothing = 4 // ads per second whose entries are a large empty block
 )
 
-// hostile is a publisher that harms.
+// hostile is a malicious publisher.
 type hostile struct {
 	c     *chain
-	heads []*rendered // shown one a second, if any
+	heads []*rendered // if not empty, served in rotation, one per second
 	w     *wire
 }
 
-// hostileKinds are the ways to do harm.
+// hostileKinds lists the kinds of attack. Each function sets up a publisher for one kind.
 var hostileKinds = []func(t testing.TB, h *hostile, seconds int){
 	hangsAfterAccept, hangsAfterHeaders, trickles, endlessHead, endlessBlock, answers500, entriesMissing,
 	redirectsForEver, largeHeaders, gzipBomb, anothersHead, undecodableAd, longChains, largeNothing, entriesLoop,
 }
 
-// newHostiles makes publishers of all kinds in turn.
+// newHostiles returns n hostile publishers, cycling through the kinds.
 func newHostiles(t testing.TB, n, seconds int) []*hostile {
 	var out []*hostile
 	for k := range n {
@@ -53,7 +52,7 @@ func newHostiles(t testing.TB, n, seconds int) []*hostile {
 	return out
 }
 
-// run announces until ctx ends. That an announce is refused does not matter.
+// run announces repeatedly until ctx ends, and ignores rejections.
 func (h *hostile) run(ctx context.Context, ingest string, first time.Duration) {
 	sender := announce.NewSender(client)
 	start := time.Now()
@@ -68,14 +67,14 @@ func (h *hostile) run(ctx context.Context, ingest string, first time.Duration) {
 // one publishes a single ad of one chunk.
 func (h *hostile) one() { h.c.add("one", multihashes(h.c.id.String(), 10)) }
 
-// serve serves until the test ends; the channel handed to f is closed then.
+// serve serves f until the test ends, at which point the quit channel is closed.
 func (h *hostile) serve(f func(w http.ResponseWriter, r *http.Request, quit <-chan struct{})) {
 	quit := make(chan struct{})
 	h.c.addr = h.c.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { f(w, r, quit) }))
 	h.c.t.Cleanup(func() { close(quit) })
 }
 
-// blocks serves the head as it is, and blocks by f.
+// blocks serves a valid head, and passes requests for blocks to f.
 func (h *hostile) blocks(f func(w http.ResponseWriter, r *http.Request, quit <-chan struct{})) {
 	h.one()
 	good := ipnisync.NewHandler(h.c.mem)
@@ -144,7 +143,7 @@ func trickles(_ testing.TB, h *hostile, _ int) {
 	})
 }
 
-// endless writes until the client or the test has had enough.
+// endless writes until the client disconnects or the test ends.
 func endless(w http.ResponseWriter, _ *http.Request, quit <-chan struct{}) {
 	piece := bytes.Repeat([]byte(" "), 64<<10)
 	for {
@@ -169,7 +168,7 @@ func answers500(_ testing.TB, h *hostile, _ int) {
 	})
 }
 
-// entriesMissing has a hundred ads whose entries are nowhere.
+// entriesMissing publishes a hundred ads whose entries do not exist.
 func entriesMissing(_ testing.TB, h *hostile, _ int) {
 	for n := range 100 {
 		missing := schema.LinkOf(schema.DagJSON, fmt.Appendf(nil, "%s %d", h.c.id, n))
@@ -194,7 +193,7 @@ func largeHeaders(_ testing.TB, h *hostile, _ int) {
 var bomb = sync.OnceValue(func() []byte {
 	var b bytes.Buffer
 	z := gzip.NewWriter(&b)
-	_, _ = z.Write(bytes.Repeat([]byte(" "), 8<<20)) // to memory: neither fails
+	_, _ = z.Write(bytes.Repeat([]byte(" "), 8<<20)) // in-memory writes cannot fail
 	_ = z.Close()
 	return bytes.Repeat(b.Bytes(), 64)
 })
@@ -202,7 +201,7 @@ var bomb = sync.OnceValue(func() []byte {
 func gzipBomb(_ testing.TB, h *hostile, _ int) {
 	h.blocks(func(w http.ResponseWriter, _ *http.Request, _ <-chan struct{}) {
 		w.Header().Set("Content-Encoding", "gzip")
-		_, _ = w.Write(bomb()) // the client leaves early
+		_, _ = w.Write(bomb()) // the client disconnects early
 	})
 }
 
@@ -217,7 +216,7 @@ func undecodableAd(_ testing.TB, h *hostile, _ int) {
 	h.c.setHead(h.c.mem.Put([]byte(`{"this is":"no ad of `+h.c.id.String()+`"}`), schema.DagJSON))
 }
 
-// longChains shows another long chain of tiny ads each second.
+// longChains serves a different long chain of tiny ads every second.
 func longChains(t testing.TB, h *hostile, seconds int) {
 	entries := h.c.entries(multihashes(h.c.id.String(), 1), 1)[0]
 	for n := range min(seconds, hostileChains) {
@@ -231,7 +230,7 @@ func longChains(t testing.TB, h *hostile, seconds int) {
 	h.w = newWire(h.c, 0).start()
 }
 
-// link puts an ad behind the others, without showing it.
+// link appends an ad to the chain without changing the head that is served.
 func (h *hostile) link(t testing.TB, ad *schema.Advertisement) {
 	ad.PreviousID = h.c.head
 	if err := ad.Sign(h.c.key); err != nil {
@@ -240,7 +239,7 @@ func (h *hostile) link(t testing.TB, ad *schema.Advertisement) {
 	h.c.head = h.c.block(ad.Encode(h.c.codec))
 }
 
-// largeNothing has ads whose entries are as large as a block may be, and empty.
+// largeNothing publishes ads whose entry chunks are empty, but padded to the maximum block size.
 func largeNothing(t testing.TB, h *hostile, seconds int) {
 	block := []byte(`{"Entries":[]}`)
 	block = append(block, bytes.Repeat([]byte(" "), schema.MaxBlockBytes-len(block))...)
@@ -255,7 +254,7 @@ func largeNothing(t testing.TB, h *hostile, seconds int) {
 	h.w = newWire(h.c, 0).start()
 }
 
-// entriesLoop has a chunk that names itself, which only a lie makes possible.
+// entriesLoop publishes a chunk that links to itself, which is only possible by serving it under a false CID.
 func entriesLoop(t testing.TB, h *hostile, _ int) {
 	loop := schema.LinkOf(schema.DagJSON, []byte(h.c.id))
 	chunk, err := (&schema.EntryChunk{Entries: multihashes(h.c.id.String(), 10), Next: loop}).Encode(schema.DagJSON)

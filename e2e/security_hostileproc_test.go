@@ -16,13 +16,12 @@ import (
 	"time"
 )
 
-// hostileEnv makes this test binary a process of hostile publishers: so many,
-// for so many seconds, as "50/6".
+// hostileEnv is the environment variable that makes this test binary run hostile publishers. Its value is their number and the
+// duration in seconds, such as "50/6".
 const hostileEnv = "SIGNPOST_E2E_HOSTILE"
 
-// hostileCrowd is a process of hostile publishers. They are in a process of
-// their own, which gives way to all others: on a real network they would not
-// take their processor from the daemon they attack.
+// hostileCrowd is a separate process that runs the hostile publishers. It has the lowest scheduling priority, because real
+// attackers would not compete for the CPU with the daemon that they attack.
 type hostileCrowd struct {
 	t   *testing.T
 	cmd *exec.Cmd
@@ -30,7 +29,7 @@ type hostileCrowd struct {
 	out *bufio.Reader
 }
 
-// startHostiles returns when the publishers stand ready.
+// startHostiles starts the process and waits until its publishers are ready.
 func startHostiles(t *testing.T, n, seconds int) *hostileCrowd {
 	t.Helper()
 	c := &hostileCrowd{t: t, cmd: exec.Command("nice", "-n", "19", os.Args[0])}
@@ -55,7 +54,7 @@ func startHostiles(t *testing.T, n, seconds int) *hostileCrowd {
 	return c
 }
 
-// attack has them announce to an indexer until stop is called.
+// attack makes the publishers announce to an indexer until stop is called.
 func (c *hostileCrowd) attack(ingest string) {
 	c.t.Helper()
 	if _, err := fmt.Fprintln(c.in, ingest); err != nil {
@@ -63,7 +62,7 @@ func (c *hostileCrowd) attack(ingest string) {
 	}
 }
 
-// stop ends the process. It may be called again.
+// stop ends the process. It is idempotent.
 func (c *hostileCrowd) stop() {
 	if c.cmd == nil {
 		return
@@ -76,7 +75,7 @@ func (c *hostileCrowd) stop() {
 	c.cmd = nil
 }
 
-// runHostiles is the main function of such a process.
+// runHostiles is the main function of a hostileCrowd process.
 func runHostiles(spec string) int {
 	n, seconds, _ := strings.Cut(spec, "/")
 	count, err := strconv.Atoi(n)
@@ -89,7 +88,7 @@ func runHostiles(spec string) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 2
 	}
-	const own = "127.0.0.2:0" // which Linux has
+	const own = "127.0.0.2:0" // available by default on Linux
 	if ln, err := net.Listen("tcp", own); err == nil {
 		_ = ln.Close()
 		serveAt = own
@@ -100,8 +99,7 @@ func runHostiles(spec string) int {
 	return 0
 }
 
-// processTB stands for the test that publishers belong to, in a process that
-// runs none. What it does not have panics.
+// processTB is a minimal testing.TB for publishers in a process that runs no test. Methods that it does not implement panic.
 type processTB struct {
 	testing.TB
 	cleanups []func()
@@ -118,8 +116,7 @@ func (p *processTB) end() {
 	}
 }
 
-// attackFromStdin attacks the indexer whose URL is a line of stdin until that
-// is closed.
+// attackFromStdin reads an indexer's URL from stdin, and attacks that indexer until stdin is closed.
 func attackFromStdin(publishers []*hostile) {
 	fmt.Println("ready")
 	in := bufio.NewReader(os.Stdin)

@@ -24,13 +24,13 @@ import (
 	"time"
 )
 
-// authority is a certificate authority of a test.
+// authority is a certificate authority for a test.
 type authority struct {
 	t    *testing.T
 	dir  string
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
-	file string // its certificate
+	file string // the path of its certificate
 	made int64
 }
 
@@ -57,7 +57,7 @@ func newAuthority(t *testing.T, dir, name string) *authority {
 
 func (a *authority) write(file, kind string, der []byte) {
 	a.t.Helper()
-	// Replaced in one step, as whoever renews certificates should.
+	// Replace the file atomically, as a certificate renewal should.
 	if err := os.WriteFile(file+".new", pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}), 0o600); err != nil {
 		a.t.Fatal(err)
 	}
@@ -66,8 +66,7 @@ func (a *authority) write(file, kind string, der []byte) {
 	}
 }
 
-// issue makes a certificate, or a new one, for this machine and a name, and returns the
-// flags that name its files.
+// issue issues or renews a certificate for 127.0.0.1 with the given common name, and returns the flags that refer to its files.
 func (a *authority) issue(name string) []string {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -92,7 +91,8 @@ func (a *authority) issue(name string) []string {
 	return []string{"--tls-cert", cert, "--tls-key", keyFile}
 }
 
-// client trusts the authority, and shows the certificate of a name if one is given.
+// client returns an HTTP client that trusts the authority. If name is not empty, the client presents the certificate that was
+// issued for it.
 func (a *authority) client(name string) *http.Client {
 	a.t.Helper()
 	pool := x509.NewCertPool()
@@ -133,13 +133,12 @@ const (
 	lateToken     = "late-token-0123456789abcdef0123"
 )
 
-// securePool is a pool whose parts speak TLS with one another, and know one another by
-// certificates.
+// securePool is a pool whose components communicate over TLS and authenticate each other with certificates.
 type securePool struct {
 	t        *testing.T
 	dir      string
 	ca       *authority
-	callers  string // the file of who may do what
+	callers  string // the path of the file that lists callers and their permissions
 	indexers []*indexer
 	assigner readyLine
 	frontend readyLine
@@ -181,7 +180,7 @@ func (p *securePool) setCallers(lines ...string) {
 	}
 }
 
-// listeners are all of the pool, by name.
+// listeners returns the URLs of all listeners in the pool, by name.
 func (p *securePool) listeners() map[string]string {
 	all := map[string]string{
 		"assigner": p.assigner.HTTP, "assigner admin": p.assigner.Admin, "assigner metrics": p.assigner.Metrics,
@@ -193,8 +192,8 @@ func (p *securePool) listeners() map[string]string {
 	return all
 }
 
-// TestASecurePool: a pool that speaks TLS everywhere works like another, lets in whom it
-// knows for what they may do, and says who did what.
+// TestASecurePool checks that a pool with TLS on all listeners works like any other, enforces each caller's permissions, and
+// records who did what in its audit logs.
 func TestASecurePool(t *testing.T) {
 	t.Parallel()
 	p := startSecurePool(t)
@@ -210,7 +209,7 @@ func TestASecurePool(t *testing.T) {
 	t.Run("secrets", p.testSecrets)
 }
 
-// moves has the indexer drained that has some content, whose publisher has ended.
+// moves drains the indexer that has the content of root, whose publisher has exited, and checks that the other indexer receives it.
 func (p *securePool) moves(root string) {
 	p.t.Helper()
 	c, from, to := p.ca.client(""), p.indexers[0], p.indexers[1]
@@ -233,7 +232,7 @@ func (p *securePool) moves(root string) {
 	commandOK(p.t, "pool", "undrain", from.ID, "--admin", p.assigner.Admin, "--tls-ca", p.ca.file, "--admin-token-file", token)
 }
 
-// works publishes and finds, all over TLS. It returns the root of the content.
+// works publishes content and looks it up, all over TLS. It returns the root CID of the content.
 func (p *securePool) works() (root string) {
 	p.t.Helper()
 	file := filepath.Join(p.dir, "content")
@@ -303,7 +302,7 @@ func (p *securePool) testRights(t *testing.T) {
 	if status, _, err := ask(c, http.MethodGet, p.indexers[0].Admin+"/debug/pprof/cmdline", operatorToken); err != nil || status != 200 {
 		t.Errorf("profiles for an operator: %d, %v", status, err)
 	}
-	// Who is named later is let in without a restart, and who is not any more is not.
+	// Added callers are accepted and removed callers are rejected, without a restart.
 	p.setCallers("operator assigner cert=assigner", "operator bob token="+lateToken, "viewer grafana token="+viewerToken)
 	for token, want := range map[string]int{lateToken: 200, operatorToken: 401} {
 		eventually(t, "the file of callers is read again", func() error {
@@ -318,7 +317,7 @@ func (p *securePool) testRights(t *testing.T) {
 func (p *securePool) testCertificates(t *testing.T) {
 	p.ca.issue("stranger")
 	other := newAuthority(t, t.TempDir(), "other")
-	other.issue("assigner") // the right name, of another authority
+	other.issue("assigner") // the right name from the wrong certificate authority
 	admin := p.indexers[0].Admin
 	if status, _, err := ask(p.ca.client("assigner"), http.MethodGet, admin+"/status", ""); err != nil || status != 200 {
 		t.Errorf("a certificate that is known: %d, %v", status, err)
@@ -391,7 +390,7 @@ func (p *securePool) testAudit(t *testing.T) {
 	}
 }
 
-// testSecrets: no token, no key and no index secret is in anything a daemon writes.
+// testSecrets checks that nothing a daemon writes contains a token, a private key or the index secret.
 func (p *securePool) testSecrets(t *testing.T) {
 	secrets := map[string][]byte{"operator's token": []byte(operatorToken), "viewer's token": []byte(viewerToken), "late token": []byte(lateToken)}
 	for _, name := range []string{"indexer-1.key", "assigner.key", "frontend.key"} {
@@ -423,9 +422,8 @@ func (p *securePool) testSecrets(t *testing.T) {
 	}
 }
 
-// TestEveryListenerIsBounded: on every listener of a pool a request with an endless
-// header is refused, one that comes slowly is let go in time, and of an endless body some
-// megabytes are read, whatever is asked.
+// TestEveryListenerIsBounded checks the request limits of every listener in a pool. Each must reject an endless header, time out
+// a slow header, and read only a limited amount of an endless body, regardless of the route.
 func TestEveryListenerIsBounded(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -481,13 +479,13 @@ func refusesEndlessHeader(addr string) error {
 		line := "X-Filler: " + strings.Repeat("a", 1000) + "\r\n"
 		for range 200 {
 			if _, err := io.WriteString(conn, line); err != nil {
-				return // it was refused
+				return // the server has rejected it
 			}
 		}
 	}()
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
-		return nil // the connection was cut off
+		return nil // the server closed the connection
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusRequestHeaderFieldsTooLarge {
@@ -496,10 +494,10 @@ func refusesEndlessHeader(addr string) error {
 	return nil
 }
 
-// mostBody is more than any body that is read, and what is on its way besides.
+// mostBody exceeds the largest body that any listener reads, plus the data in transit.
 const mostBody = 24 << 20
 
-// refusesEndlessBody sends a body without end.
+// refusesEndlessBody sends an endless body, and returns an error unless the server stops reading it.
 func refusesEndlessBody(addr, request string) error {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -524,12 +522,12 @@ func refusesEndlessBody(addr, request string) error {
 			return fmt.Errorf("%d bytes of a body were taken", sent)
 		}
 		if _, err := conn.Write(chunk); err != nil {
-			return nil // it was cut off
+			return nil // the server closed the connection
 		}
 	}
 }
 
-// slowLimit is how long a header may take, and some more.
+// slowLimit is the servers' header timeout plus a margin.
 const slowLimit = 20 * time.Second
 
 func letsSlowOnesGo(addr string) error {
@@ -544,7 +542,7 @@ func letsSlowOnesGo(addr string) error {
 	if err := conn.SetReadDeadline(time.Now().Add(slowLimit)); err != nil {
 		return err
 	}
-	_, err = io.Copy(io.Discard, conn) // until it is let go
+	_, err = io.Copy(io.Discard, conn) // blocks until the server closes the connection
 	var timeout net.Error
 	if errors.As(err, &timeout) && timeout.Timeout() {
 		return fmt.Errorf("a header that does not end is waited for after %s", slowLimit)
@@ -552,7 +550,7 @@ func letsSlowOnesGo(addr string) error {
 	return nil
 }
 
-// TestAPublisherWithACertificateAnnouncesHTTPS: the address is guessed from --listen.
+// TestAPublisherWithACertificateAnnouncesHTTPS checks that a publisher with a certificate derives an HTTPS address from --listen.
 func TestAPublisherWithACertificateAnnouncesHTTPS(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// TestDaemonsProtectWorldReadableSecrets: they remove the permission and warn, at the start and when a file is replaced.
+// TestDaemonsProtectWorldReadableSecrets checks that daemons remove the read permission for others from secret files and log a
+// warning, both at startup and when a file is replaced.
 func TestDaemonsProtectWorldReadableSecrets(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

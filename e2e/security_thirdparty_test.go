@@ -17,16 +17,16 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// victim is an honest publisher whose content is known and must stay as it is.
+// victim is an honest publisher whose indexed content must not be affected by an attack.
 type victim struct {
 	*chain
 	ix      *indexer
 	want    index
-	addrs   []multiaddr.Multiaddr // of the provider, as the indexer lists them
+	addrs   []multiaddr.Multiaddr // the provider's addresses, as the indexer lists them
 	next    int                   // number of the next honest ad
 	removed *schema.Advertisement // its genuine removal of "removed"
-	content *schema.Advertisement // its genuine ad of "removed", now history
-	adCID   cid.Cid               // of content
+	content *schema.Advertisement // its genuine ad that added "removed", since superseded
+	adCID   cid.Cid               // the CID of the content ad
 }
 
 func newVictim(t *testing.T, ix *indexer) *victim {
@@ -56,12 +56,12 @@ func (v *victim) honest() cid.Cid {
 	return v.add(name, mhs)
 }
 
-// adOf is an ad of the victim's chain as anybody can fetch it.
+// adOf fetches an ad of the victim's chain, as any third party can.
 func (v *victim) adOf(c cid.Cid) *schema.Advertisement {
 	return fetchAd(v.t, peer.AddrInfo{ID: v.id, Addrs: []multiaddr.Multiaddr{v.addr}}, c)
 }
 
-// listed are the provider's addresses at the indexer.
+// listed returns the provider's addresses as the indexer lists them.
 func (v *victim) listed() []multiaddr.Multiaddr {
 	v.t.Helper()
 	info := providerInfo(v.t, v.ix.Find, v.id)
@@ -99,8 +99,8 @@ func texts(addrs []multiaddr.Multiaddr) []string {
 	return out
 }
 
-// untilAsked waits until somebody has asked c for its head n times more than
-// at the time of the call of asked.
+// untilAsked returns a function that waits until c has received the given number of additional head requests, counted from the
+// call to untilAsked.
 func untilAsked(c *chain, more int64) (wait func()) {
 	before := c.heads.Load()
 	return func() {
@@ -114,9 +114,8 @@ func untilAsked(c *chain, more int64) (wait func()) {
 	}
 }
 
-// TestThirdPartyChangesNothing: whatever a stranger announces, and whatever
-// his own chain says about somebody else, nothing of the other's changes. Each
-// case attacks and returns when the indexer has dealt with the attack.
+// TestThirdPartyChangesNothing checks that an attacker cannot change another publisher's data, whatever it announces or claims in
+// its own chain. Each case performs an attack, and returns once the indexer has processed it.
 func TestThirdPartyChangesNothing(t *testing.T) {
 	t.Parallel()
 	cases := []struct {
@@ -182,13 +181,13 @@ func TestThirdPartyChangesNothing(t *testing.T) {
 			attacker.rejects(v.ix, attacker.pushRaw(ad))
 		}},
 		{"genuine removal with another context ID", func(t *testing.T, v *victim, attacker *chain) {
-			// The signature does not cover the context ID: this ad verifies.
+			// The signature does not cover the context ID, so this ad passes verification.
 			ad := *v.removed
 			ad.ContextID = []byte("honest 0")
 			attacker.mirrors(v, ad)
 		}},
 		{"genuine content with an extended provider", func(t *testing.T, v *victim, attacker *chain) {
-			// Nor does it cover extended providers.
+			// The signature does not cover extended providers either.
 			attacker.mirrors(v, withExtended(*v.adOf(v.head), attacker))
 		}},
 		{"replay of content that was removed later", func(t *testing.T, v *victim, attacker *chain) {
@@ -215,7 +214,7 @@ func TestThirdPartyChangesNothing(t *testing.T) {
 			untilDone(t, v.ix.Ingest, v.chain)
 		}},
 		{"announce of the victim's next ad at the attacker's address, who stalls", func(t *testing.T, v *victim, attacker *chain) {
-			announceStalled(v, attacker, v.id) // perhaps not even asked
+			announceStalled(v, attacker, v.id) // the indexer may not contact it at all
 			v.announce(v.ix.Ingest)
 			untilDone(t, v.ix.Ingest, v.chain)
 		}},
@@ -242,8 +241,8 @@ func TestThirdPartyChangesNothing(t *testing.T) {
 	}
 }
 
-// announceStalled makes v's next ad and announces it, before v does, under a
-// name and at the address of c, which lets the indexer wait for its head.
+// announceStalled creates v's next ad and announces it before v does, with the given publisher ID and the address of c. Requests
+// for the head of c then stall.
 func announceStalled(v *victim, c *chain, publisher peer.ID) (reached <-chan struct{}) {
 	v.t.Helper()
 	v.honest()
@@ -254,14 +253,14 @@ func announceStalled(v *victim, c *chain, publisher peer.ID) (reached <-chan str
 	return reached
 }
 
-// forgedRemoval is an unsigned removal of the victim's first context.
+// forgedRemoval returns an unsigned removal of the victim's first context.
 func forgedRemoval(v *victim, attacker *chain) schema.Advertisement {
 	ad := attacker.ad("honest 0", schema.NoEntries)
 	ad.Provider, ad.IsRm, ad.Metadata = v.id.String(), true, nil
 	return ad
 }
 
-// signed is the ad signed by c, whoever it names.
+// signed links the ad to c's head and signs it with c's key, regardless of the provider that it names.
 func signed(c *chain, ad schema.Advertisement) schema.Advertisement {
 	c.t.Helper()
 	ad.PreviousID = c.head
@@ -271,8 +270,7 @@ func signed(c *chain, ad schema.Advertisement) schema.Advertisement {
 	return ad
 }
 
-// rejects announces c's chain, followed by a good ad of c's own, and waits
-// until the bad one has been rejected and the good one is indexed.
+// rejects appends a valid ad to c's chain and announces it. It waits until that ad is indexed, and checks that the ad bad was rejected.
 func (c *chain) rejects(ix *indexer, bad cid.Cid) {
 	c.t.Helper()
 	good := c.add("the attacker's own", multihashes("own", 5))
@@ -292,7 +290,7 @@ func isRejected(t testing.TB, ix *indexer, bad cid.Cid) {
 	}
 }
 
-// copyOf makes the blocks of v's whole chain c's own, as they are public.
+// copyOf copies all blocks of v's chain to c, which anyone can do because they are public.
 func (c *chain) copyOf(v *victim) {
 	c.t.Helper()
 	for at := v.head; at.Defined(); {
@@ -320,14 +318,14 @@ func (c *chain) copyBlock(v *victim, link cid.Cid) []byte {
 	return block
 }
 
-// mirrors serves v's chain as c's, with ad, whose signature is v's, on top.
+// mirrors serves a copy of v's chain as c's chain, with ad as its head. The ad carries v's signature.
 func (c *chain) mirrors(v *victim, ad schema.Advertisement) {
 	c.t.Helper()
 	c.copyOf(v)
 	c.deals(v.ix, c.pushRaw(ad))
 }
 
-// deals announces c's head, ad, and waits until the indexer has done with it.
+// deals announces c's head, which is ad, and waits until the indexer has finished the sync.
 func (c *chain) deals(ix *indexer, ad cid.Cid) {
 	c.t.Helper()
 	before := c.heads.Load()
@@ -345,9 +343,8 @@ func (c *chain) deals(ix *indexer, ad cid.Cid) {
 	c.t.Logf("the indexer about the attacker's ad: %+v", st)
 }
 
-// withExtended is the ad with c as an extended provider, and an entry of the
-// ad's own provider as the rules have it, whose signature only that provider
-// could make.
+// withExtended returns the ad with c added as an extended provider. It also adds the entry for the ad's own provider that the
+// specification requires, although only that provider could sign it validly.
 func withExtended(ad schema.Advertisement, c *chain) schema.Advertisement {
 	ad.ExtendedProvider = &schema.ExtendedProvider{Providers: []schema.Provider{
 		{ID: ad.Provider, Addresses: ad.Addresses, Signature: ad.Signature},
@@ -356,7 +353,7 @@ func withExtended(ad schema.Advertisement, c *chain) schema.Advertisement {
 	return ad
 }
 
-// impostor serves a chain whose head claims another key than signed it.
+// impostor serves a chain whose head names a different key from the one that signed it.
 type impostor struct {
 	*ipnisync.Memory
 	head *schema.SignedHead
@@ -364,8 +361,8 @@ type impostor struct {
 
 func (i impostor) Head(context.Context) (*schema.SignedHead, error) { return i.head, nil }
 
-// TestBadAdsAreRejectedAndTheChainGoesOn: bad ads in a publisher's own chain
-// cost that publisher those ads, with a reason to read, and nothing else.
+// TestBadAdsAreRejectedAndTheChainGoesOn checks that invalid ads in a publisher's own chain are rejected with a reason, and that
+// the other ads are not affected.
 func TestBadAdsAreRejectedAndTheChainGoesOn(t *testing.T) {
 	t.Parallel()
 	ix := startIndexer(t, workDir(t), "indexer")
@@ -414,7 +411,7 @@ func TestBadAdsAreRejectedAndTheChainGoesOn(t *testing.T) {
 		}
 		verdict := "rejected"
 		if name == "entries that are not there" {
-			verdict = "pending" // for 6 h
+			verdict = "pending" // it stays pending for 6 hours
 		}
 		if st.Indexed || st.Verdict != verdict || st.Reason == "" {
 			t.Errorf("%s: %+v, want it %s with a reason", name, st, verdict)
