@@ -24,7 +24,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// announcers are the ways the reference announces over HTTP.
+// announcers lists the ways in which the reference implementation announces over HTTP.
 var announcers = []struct {
 	name string
 	send func(ctx context.Context, url string, head cid.Cid, publisher peer.AddrInfo) error
@@ -68,8 +68,8 @@ func sendHTTP(ctx context.Context, text string, head cid.Cid, publisher peer.Add
 	return s.Send(ctx, msg)
 }
 
-// TestReferenceAnnounceLeadsToIndexedAd: an announce by each HTTP sender of the
-// reference, to an indexer and to an assigner, is all that it takes.
+// TestReferenceAnnounceLeadsToIndexedAd checks that one announce from each HTTP sender of the reference implementation, to an
+// indexer or an assigner, is enough to get an ad indexed.
 func TestReferenceAnnounceLeadsToIndexedAd(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -98,8 +98,7 @@ func TestReferenceAnnounceLeadsToIndexedAd(t *testing.T) {
 	}
 }
 
-// TestPublisherAddresses: whatever addresses reference publishers announce, the
-// one that serves the chain is found.
+// TestPublisherAddresses checks that the indexer finds the address that serves the chain among those that reference publishers announce.
 func TestPublisherAddresses(t *testing.T) {
 	t.Parallel()
 	_, ix := startIndexer(t, "none")
@@ -111,9 +110,9 @@ func TestPublisherAddresses(t *testing.T) {
 		waitIndexed(t, c, pub.id, head)
 		checkContents(t, c, pub.id, want)
 	}
-	// Others than the one that works, all of which occur.
+	// Unusable addresses of kinds that occur in real announces.
 	around := []multiaddr.Multiaddr{
-		parseAddr(t, "/ip4/127.0.0.1/tcp/1/http"), // nobody there
+		parseAddr(t, "/ip4/127.0.0.1/tcp/1/http"), // nothing listens here
 		parseAddr(t, "/dnsaddr/bootstrap.example.com"),
 		parseAddr(t, "/ip4/127.0.0.1/udp/1/quic-v1"),
 	}
@@ -148,7 +147,7 @@ func TestPublisherAddresses(t *testing.T) {
 	})
 }
 
-// TestRefusedAnnounces: the reference's senders get errors that say why.
+// TestRefusedAnnounces checks that the reference senders get errors that explain why an announce was rejected.
 func TestRefusedAnnounces(t *testing.T) {
 	t.Parallel()
 	_, ix := startIndexer(t, "none", "--assigned-only")
@@ -177,8 +176,7 @@ func TestRefusedAnnounces(t *testing.T) {
 	}
 }
 
-// putTwoPublishers sends a reference message whose addresses name two peers,
-// which the reference's own senders would not.
+// putTwoPublishers sends a reference message whose addresses name two peers, which the reference senders would never do.
 func putTwoPublishers(t *testing.T, url string, head cid.Cid, publisher peer.AddrInfo, other peer.ID) int {
 	t.Helper()
 	var addrs []multiaddr.Multiaddr
@@ -207,8 +205,7 @@ func putTwoPublishers(t *testing.T, url string, head cid.Cid, publisher peer.Add
 	return resp.StatusCode
 }
 
-// TestReferenceReadsOurAnnounces: what signpost announce sends, in both forms,
-// is what the reference's message type reads.
+// TestReferenceReadsOurAnnounces checks that the reference message type decodes what "signpost announce" sends, in both encodings.
 func TestReferenceReadsOurAnnounces(t *testing.T) {
 	t.Parallel()
 	_, id := newIdentity(t)

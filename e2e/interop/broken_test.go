@@ -22,7 +22,7 @@ type brokenChain struct {
 	chain
 	name        string
 	head        cid.Cid
-	broken      sync.Map // the texts of CIDs
+	broken      sync.Map // keyed by CID string
 	all, intact []multihash.Multihash
 }
 

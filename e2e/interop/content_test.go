@@ -14,8 +14,8 @@ import (
 	carv2 "github.com/ipld/go-car/v2"
 )
 
-// writeFiles makes a directory tree. Files up to a chunk of 256 KiB are one raw
-// block each, whose multihashes are returned.
+// writeFiles creates a directory tree. It returns the multihashes of the files that fit in one 256 KiB chunk, each of which
+// becomes a single raw block.
 func writeFiles(t *testing.T, dir string) (small []multihash.Multihash) {
 	t.Helper()
 	write := func(name string, b []byte) {

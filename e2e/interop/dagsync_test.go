@@ -26,14 +26,13 @@ const (
 	movedAddr    = "/dns/moved.example.com/tcp/443/https"
 )
 
-// subscriber is the reference's: what deployed indexers sync chains with.
+// subscriber wraps the reference implementation's subscriber, which deployed indexers use to sync chains.
 type subscriber struct {
 	*dagsync.Subscriber
 	store memstore.Store
 }
 
-// newSubscriber makes one that syncs in segments of two blocks, as deployed
-// indexers do with larger ones.
+// newSubscriber returns a subscriber that syncs in segments of two blocks. Deployed indexers also sync in segments, but larger ones.
 func newSubscriber(t *testing.T, h host.Host, options ...dagsync.Option) *subscriber {
 	t.Helper()
 	s := &subscriber{}
@@ -78,8 +77,8 @@ func (s *subscriber) decode(c cid.Cid) (schema.Advertisement, error) {
 	return schema.BytesToAdvertisement(c, b)
 }
 
-// chain returns the ads from head back to genesis, each of which the reference
-// accepts: decoded, within limits, signed by the publisher.
+// chain returns the ads from head back to the genesis. It checks that the reference implementation can decode each ad, and finds
+// it within the limits and signed by the publisher.
 func (s *subscriber) chain(t *testing.T, head cid.Cid, publisher peer.ID, codec uint64) []schema.Advertisement {
 	t.Helper()
 	var ads []schema.Advertisement
@@ -143,17 +142,17 @@ func (s *subscriber) chunk(c cid.Cid) (chunk schema.EntryChunk, next cid.Cid, er
 	return chunk, next, err
 }
 
-// published is a running signpost publish.
+// published is a running "signpost publish" process.
 type published struct {
 	*process
 	info   peer.AddrInfo
 	events []event
 }
 
-// toNobody makes signpost publish only serve.
+// toNobody holds the flags that make "signpost publish" serve its chain without announcing it.
 var toNobody = []string{"--announce", "none", "--find", "none"}
 
-// startPublish runs signpost publish until it has done its work and serves.
+// startPublish starts "signpost publish" and waits until it has published its content and is serving.
 func startPublish(t *testing.T, data string, args ...string) *published {
 	t.Helper()
 	args = append([]string{"publish", "--data", data, "--listen", "127.0.0.1:0", "--json"}, args...)
@@ -174,7 +173,7 @@ func startPublish(t *testing.T, data string, args ...string) *published {
 	return p
 }
 
-// sync brings the subscriber to the publisher's signed head, which it returns.
+// sync syncs the subscriber to the publisher's signed head, and returns that head.
 func (s *subscriber) sync(t *testing.T, p *published) cid.Cid {
 	t.Helper()
 	head, err := s.SyncAdChain(t.Context(), peer.AddrInfo{ID: p.info.ID, Addrs: slices.Clone(p.info.Addrs)})
@@ -184,9 +183,8 @@ func (s *subscriber) sync(t *testing.T, p *published) cid.Cid {
 	return head
 }
 
-// TestReferenceSubscriberSyncsOurChain: the reference fetches, verifies and
-// understands every block of a chain of ours, in both codecs, and follows when
-// the publisher comes back with changes at another address.
+// TestReferenceSubscriberSyncsOurChain checks that the reference implementation fetches, verifies and decodes every block of a
+// Signpost chain, in both codecs. It must also follow the chain when the publisher restarts at another address with changes.
 func TestReferenceSubscriberSyncsOurChain(t *testing.T) {
 	t.Parallel()
 	codecs := map[string]uint64{"dag-json": cid.DagJSON, "dag-cbor": cid.DagCBOR}
@@ -253,8 +251,8 @@ func TestReferenceSubscriberSyncsOurChain(t *testing.T) {
 	}
 }
 
-// TestReferenceSubscriberSyncsOurStreams: a chain of ours is synced over libp2p
-// streams by whoever knows no HTTP address of it.
+// TestReferenceSubscriberSyncsOurStreams checks that a subscriber that knows no HTTP address can sync a Signpost chain over
+// libp2p streams.
 func TestReferenceSubscriberSyncsOurStreams(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -262,7 +260,7 @@ func TestReferenceSubscriberSyncsOurStreams(t *testing.T) {
 	blocks := writeCAR(t, car, 16384+1, carv2.WriteAsCarV1(true))
 	p := &published{process: start(t, "publish", slices.Concat([]string{"publish", "--data", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--json"},
 		toNobody, []string{"--listen-p2p", "127.0.0.1:0", "--provider-addr", providerAddr, car})...)}
-	p.events = p.untilEvent(t, "added") // after that it looks for somebody to gossip with
+	p.events = p.untilEvent(t, "added") // after this event, it looks for a gossip peer
 	infos, err := addrInfos(named(p.events, "serving")[0].P2P)
 	if err != nil || len(infos) != 1 {
 		t.Fatalf("serves at %+v, %v", infos, err)
@@ -278,7 +276,7 @@ func TestReferenceSubscriberSyncsOurStreams(t *testing.T) {
 	}
 }
 
-// wantAd compares an ad that carries content with what it should say.
+// wantAd checks the fields of an ad that carries content.
 func wantAd(t *testing.T, ad schema.Advertisement, contextID, md []byte, addrs ...string) {
 	t.Helper()
 	if !bytes.Equal(ad.ContextID, contextID) || !bytes.Equal(ad.Metadata, md) || !slices.Equal(ad.Addresses, addrs) || ad.IsRm {
@@ -294,8 +292,7 @@ func wantRemoval(t *testing.T, ad schema.Advertisement, contextID []byte) {
 	}
 }
 
-// TestReferenceSubscriberHearsOurGossip: a chain announced by us over gossip
-// alone is synced by a reference subscriber.
+// TestReferenceSubscriberHearsOurGossip checks that a reference subscriber syncs a chain that Signpost announces only over gossip.
 func TestReferenceSubscriberHearsOurGossip(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -327,7 +324,7 @@ func TestReferenceSubscriberHearsOurGossip(t *testing.T) {
 	}
 }
 
-// loopback is the address another process on this machine dials.
+// loopback returns the address that another process on this machine can dial.
 func loopback(addrs []multiaddr.Multiaddr) string {
 	for _, a := range addrs {
 		if ip, err := a.ValueForProtocol(multiaddr.P_IP4); err == nil && ip == "127.0.0.1" {
@@ -345,7 +342,7 @@ func hashes(cids []cid.Cid) []multihash.Multihash {
 	return mhs
 }
 
-// contains says whether all has every one of some, and nothing twice.
+// contains reports whether all includes every element of some and has no duplicates.
 func contains(all, some []multihash.Multihash) bool {
 	have := make(map[string]bool, len(all))
 	for _, mh := range all {

@@ -22,7 +22,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// oddMultihashes are some of other kinds than sha2-256.
+// oddMultihashes returns multihashes of kinds other than the usual full-length sha2-256.
 func oddMultihashes(t *testing.T) []multihash.Multihash {
 	t.Helper()
 	var mhs []multihash.Multihash
@@ -42,7 +42,7 @@ func oddMultihashes(t *testing.T) []multihash.Multihash {
 	return mhs
 }
 
-// nodes are those of the pool that answer finds for the provider.
+// nodes returns clients for the frontend and for the indexer that has the provider.
 func (p *pool) nodes(t *testing.T, provider peer.ID) map[string]*client.Client {
 	t.Helper()
 	nodes := map[string]*client.Client{"frontend": p.frontendFind}
@@ -58,8 +58,7 @@ func (p *pool) nodes(t *testing.T, provider peer.ID) map[string]*client.Client {
 	return nodes
 }
 
-// TestReferenceFindClient asks an indexer and the frontend all that the
-// reference client can ask.
+// TestReferenceFindClient sends every request of the reference client to an indexer and to the frontend.
 func TestReferenceFindClient(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -124,8 +123,8 @@ func TestReferenceFindClient(t *testing.T) {
 	}
 }
 
-// TestReferencePrivacyClientFindsNothing: reader privacy is not served, which
-// its client takes for "not found", not for an error.
+// TestReferencePrivacyClientFindsNothing checks that the reader-privacy client, whose API Signpost does not implement, sees "not
+// found" rather than an error.
 func TestReferencePrivacyClientFindsNothing(t *testing.T) {
 	t.Parallel()
 	_, ix := startIndexer(t, "none")
@@ -139,8 +138,7 @@ func TestReferencePrivacyClientFindsNothing(t *testing.T) {
 	}
 }
 
-// TestFindAtFrontendMergesProviders: what two publishers on different indexers
-// provide is found with both.
+// TestFindAtFrontendMergesProviders checks that a lookup returns both providers of content whose publishers are on different indexers.
 func TestFindAtFrontendMergesProviders(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -167,8 +165,8 @@ func TestFindAtFrontendMergesProviders(t *testing.T) {
 	}
 }
 
-// TestIndexerDownIsNoAbsence: with one indexer gone, what the other has is
-// still found, and the clients take what nobody can know for an error.
+// TestIndexerDownIsNoAbsence stops one of two indexers. The other's content must still be found, and the clients must see
+// inconclusive lookups as errors.
 func TestIndexerDownIsNoAbsence(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -211,7 +209,7 @@ func TestIndexerDownIsNoAbsence(t *testing.T) {
 	}
 }
 
-// extended makes an extended provider.
+// extended returns an extended provider with a new identity.
 func extended(t *testing.T, addr string, md []byte) xproviders.Info {
 	t.Helper()
 	key, id := newIdentity(t)
@@ -238,8 +236,8 @@ func (p *publisher) publishExtended(contextID string, md []byte, override bool, 
 	return c
 }
 
-// TestReferenceProviderCacheAgrees: from our /providers the reference's provider
-// cache makes the results, extended providers and all, that our finds have.
+// TestReferenceProviderCacheAgrees checks that the reference provider cache, fed from Signpost's /providers, derives the same
+// results as Signpost's lookups, including extended providers.
 func TestReferenceProviderCacheAgrees(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -268,7 +266,7 @@ func TestReferenceProviderCacheAgrees(t *testing.T) {
 		"plain":          {self, chain1.ID, chain2.ID},
 		"more":           {self, inherit.ID, chain1.ID, chain2.ID},
 		"instead":        {self, instead.ID},
-		"other protocol": {self, self, chain1.ID, chain2.ID}, // itself also with the chain's bitswap
+		"other protocol": {self, self, chain1.ID, chain2.ID}, // self again, with the chain's bitswap
 	}
 	urls := map[string]string{"frontend": pool.frontend.HTTP}
 	for _, ix := range pool.indexers {
@@ -318,7 +316,7 @@ func TestReferenceProviderCacheAgrees(t *testing.T) {
 	}
 }
 
-// resultTexts renders results in an order that depends on them alone.
+// resultTexts formats results as sorted strings.
 func resultTexts(results []model.ProviderResult) []string {
 	var texts []string
 	for _, r := range results {

@@ -16,9 +16,9 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// TestFoundContentIsFetched goes the whole way of a client of others: our
-// publisher, our pool; found with the reference's find client, fetched from the
-// address found with boxo's trustless-gateway clients, which verify each block.
+// TestFoundContentIsFetched runs a third-party client end to end against Signpost's publisher and pool. It looks content up with
+// the reference find client, and fetches it from the returned address with boxo's trustless gateway clients, which verify each
+// block.
 func TestFoundContentIsFetched(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -82,7 +82,7 @@ func fetchCAR(t *testing.T, gatewayURL string, root cid.Cid) map[string]bool {
 				return err
 			}
 			for {
-				b, err := blocks.Next() // which verifies it
+				b, err := blocks.Next() // Next verifies the block
 				if errors.Is(err, io.EOF) {
 					return nil
 				}

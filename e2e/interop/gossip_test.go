@@ -19,14 +19,13 @@ import (
 
 const topicName = "/indexer/ingest/mainnet"
 
-// gossiper is a reference peer on gossip.
+// gossiper is a gossip peer that uses the reference implementation.
 type gossiper struct {
 	host  host.Host
 	topic *pubsub.Topic
 }
 
-// joinGossip makes a host with the key that takes part in the topic the way the
-// reference does.
+// joinGossip starts a host with the given key, and joins the topic as the reference implementation does.
 func joinGossip(t *testing.T, key crypto.PrivKey) *gossiper {
 	t.Helper()
 	h := newHost(t, libp2p.Identity(key))
@@ -58,9 +57,8 @@ func newHost(t *testing.T, options ...libp2p.Option) host.Host {
 	return h
 }
 
-// meet connects to the node and waits until it can be sent to. That it is in
-// the topic is not enough: until the stream to it is open, pubsub drops what is
-// published, and tells nobody when that is over.
+// meet connects to the node and waits until messages can be sent to it. The node's subscription to the topic is not enough: until
+// the stream to it is open, pubsub silently drops published messages, and it does not signal when the stream opens.
 func (g *gossiper) meet(t *testing.T, node peer.AddrInfo) {
 	t.Helper()
 	if err := g.host.Connect(t.Context(), node); err != nil {
@@ -74,9 +72,8 @@ func (g *gossiper) meet(t *testing.T, node peer.AddrInfo) {
 	})
 }
 
-// TestReferenceGossipLeadsToIndexedAd: an announce over gossip alone, by the
-// publisher itself or relayed by a reference indexer, to an indexer and to an
-// assigner.
+// TestReferenceGossipLeadsToIndexedAd checks that a gossip announce alone gets an ad indexed, by an indexer and through an
+// assigner. The announce is either sent by the publisher or relayed by a reference indexer.
 func TestReferenceGossipLeadsToIndexedAd(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, true)

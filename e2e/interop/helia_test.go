@@ -12,19 +12,18 @@ import (
 	"testing"
 )
 
-// heliaEnv names the script of the page that uses Helia, testdata/helia.js with all that it
-// imports; `make helia` builds it.
+// heliaEnv is the environment variable that names the bundle of testdata/helia.js and its imports. "make helia" builds it.
 const heliaEnv = "SIGNPOST_HELIA"
 
-// TestHeliaFetchesInABrowser: a page of another origin finds a file at our frontend and has it from
-// the publisher's HTTPS port. Its own headers, a doubled slash and Retry-After are no trouble.
+// TestHeliaFetchesInABrowser checks that a page from another origin can look up a file at the frontend and fetch it from the
+// publisher's HTTPS port. It covers Helia's own request headers, a double slash in the path, and Retry-After.
 func TestHeliaFetchesInABrowser(t *testing.T) {
 	t.Parallel()
 	script := os.Getenv(heliaEnv)
 	if script == "" {
 		t.Skip(heliaEnv + " is not set")
 	}
-	const nobody = "http://127.0.0.1:1" // listens there
+	const nobody = "http://127.0.0.1:1" // nothing listens here
 	cert, key := loopbackCertificate(t)
 	pool := startPool(t, false, "--tls-ca", cert)
 	_, down := startDaemon(t, "frontend", "--listen", "127.0.0.1:0", "--pool", poolFile(t, ready{Find: nobody, Ingest: nobody, Admin: nobody}.member()))
@@ -65,7 +64,7 @@ func TestHeliaFetchesInABrowser(t *testing.T) {
 	}
 }
 
-// open has Chromium open a page until the test ends. What is not on loopback does not exist for it.
+// open opens a page in Chromium until the test ends. The browser can only reach the loopback address.
 func open(t *testing.T, url string) {
 	t.Helper()
 	browser := ""

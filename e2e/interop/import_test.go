@@ -26,7 +26,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// keeping is a storetheindex with its index on disk.
+// keeping is a storetheindex process that stores its index on disk.
 type keeping struct {
 	t    *testing.T
 	home string
@@ -68,7 +68,7 @@ func (k *keeping) stop() {
 	})
 }
 
-// answers are those to lookups of multihashes, a line for each provider.
+// answers looks up the multihashes and returns the results of each as text, with one line per provider.
 func answers(t *testing.T, c *client.Client, mhs []multihash.Multihash) map[string]string {
 	t.Helper()
 	all := make(map[string]string)
@@ -90,7 +90,7 @@ func answersOf(resp *model.FindResponse) map[string]string {
 	return all
 }
 
-// chain is a publisher that tells indexers itself what it has published.
+// chain is a publisher whose ads the test announces to indexers explicitly.
 type chain struct {
 	*publisher
 	at peer.AddrInfo
@@ -109,13 +109,13 @@ func (c chain) tell(ix ready, ad cid.Cid) {
 	}
 }
 
-// TestAStoretheindexMoves as doc/manual/migrate.md says. The import is killed at many moments. Nothing that was
-// imported is fetched again, and what the publishers do later applies to it.
+// TestAStoretheindexMoves migrates a storetheindex as doc/manual/migrate.md describes, and kills the import at many points.
+// Imported content must not be fetched again, and the publishers' later changes must apply to it.
 func TestAStoretheindexMoves(t *testing.T) {
 	t.Parallel()
 	from := newKeeping(t)
 	one, two, three := startChain(t), startChain(t), startChain(t)
-	// publish waits for the last advertisement, as storetheindex applies no two for one provider at once.
+	// publish only waits for the last advertisement, because storetheindex applies a provider's advertisements sequentially.
 	publish := func(ix ready, c chain, ad cid.Cid, last content) {
 		t.Helper()
 		c.tell(ix, ad)
@@ -154,7 +154,7 @@ func TestAStoretheindexMoves(t *testing.T) {
 	publish(from.ready, three, three.put(early.contextID, early.mhs, early.md), early)
 
 	post(t, http.MethodPut, from.Admin+"/freeze", nil)
-	ad = three.put(late.contextID, late.mhs, late.md) // the frozen indexer passes it
+	ad = three.put(late.contextID, late.mhs, late.md) // the frozen indexer skips its content
 	three.tell(from.ready, ad)
 	waitIndexed(t, findClient(t, from.Find), three.id, ad)
 	all := slices.Concat(early.mhs, kept.mhs, removed.mhs, updated.mhs, again.mhs, gone.mhs, other.mhs, foreign.mhs, multihashes("nobody has this", 10))
@@ -218,11 +218,11 @@ func TestAStoretheindexMoves(t *testing.T) {
 	if err != nil || !strings.Contains(string(status), "processed by storetheindex") {
 		t.Errorf("status of an imported advertisement: %v, %s", err, status)
 	}
-	from.start() // the way back
+	from.start() // rolling back must still work
 	equal(from.ready)
 	compareAndMoveLookups(t, from.Find, to.Find, all)
 
-	// The indexer asks the publishers when it starts, and gets what the frozen one has left out.
+	// The indexer polls the publishers at startup, and fetches the content that the frozen storetheindex skipped.
 	eventually(t, "what the frozen storetheindex left out", func(ctx context.Context) error {
 		if found := answers(t, findClient(t, to.Find), late.mhs); len(found) < len(late.mhs) {
 			return fmt.Errorf("%d of %d are found", len(found), len(late.mhs))
@@ -300,7 +300,8 @@ func compareAndMoveLookups(t *testing.T, oldURL, newURL string, mhs []multihash.
 	tell(t, "compare", oldURL, frontend.HTTP, "--manifest", manifest, "--sample", "500")
 }
 
-// inParts imports the index in three parts, and as if relayx had it. Each context comes once.
+// inParts imports the index in three parts, and also as a whole as if it were stored in relayx. The parts together must contain
+// each context exactly once.
 func (k *keeping) inParts(data string) {
 	k.t.Helper()
 	count := func(more ...string) int {
@@ -324,7 +325,7 @@ func (k *keeping) inParts(data string) {
 	}
 }
 
-// applied is how many advertisements an indexer has applied since it started.
+// applied returns the number of advertisements that an indexer has applied since it started.
 func applied(t *testing.T, ix ready) (n int) {
 	t.Helper()
 	_, text := ask(t, http.MethodGet, ix.Admin+"/metrics", nil)

@@ -19,8 +19,8 @@ import (
 	"github.com/syndtr/goleveldb/leveldb"
 )
 
-// TestImportRate makes a storetheindex of as many million multihashes as SIGNPOST_IMPORT says, with its own
-// library and options, and imports it. doc/manual/migrate.md has the figures. SIGNPOST_IMPORT_DIR keeps both.
+// TestImportRate creates a storetheindex with SIGNPOST_IMPORT million multihashes, using storetheindex's own library and options,
+// and imports it. The results are in doc/manual/migrate.md. If SIGNPOST_IMPORT_DIR is set, both indexes are kept there.
 func TestImportRate(t *testing.T) {
 	millions, _ := strconv.Atoi(os.Getenv("SIGNPOST_IMPORT"))
 	if millions == 0 {
@@ -111,7 +111,7 @@ func fillStoretheindex(t *testing.T, home string, millions int) {
 			}
 		}
 	}
-	if err := index.Flush(); err != nil { // Close does not, without a log
+	if err := index.Flush(); err != nil { // with the WAL disabled, Close does not flush
 		t.Fatal(err)
 	}
 	if err := index.Close(); err != nil {

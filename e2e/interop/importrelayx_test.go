@@ -12,11 +12,11 @@ import (
 	"github.com/ipni/relayx"
 )
 
-// TestAnIndexInRelayxMoves: a real storetheindex keeps its index in a real relayx. Both are stopped, and
-// the import answers as they did.
+// TestAnIndexInRelayxMoves runs a real storetheindex that stores its index in a real relayx. After both are stopped, the imported
+// index must return the same results as they did.
 func TestAnIndexInRelayxMoves(t *testing.T) {
 	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0") // relayx does not tell which port it has got
+	ln, err := net.Listen("tcp", "127.0.0.1:0") // relayx does not report which port it has chosen
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,11 +20,11 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// content is what a context should answer with.
+// content describes the expected lookup results for a context.
 type content struct {
 	contextID string
 	mhs       []multihash.Multihash
-	md        metadata.Metadata // none: the content should not be found
+	md        metadata.Metadata // empty if the content must not be found
 }
 
 // checkContents looks every multihash up through c and compares the answers.
@@ -54,7 +54,7 @@ func checkContents(t *testing.T, c *client.Client, provider peer.ID, contents ..
 	}
 }
 
-// check compares the answer to one find with what it should be.
+// check compares the response to one lookup with the expected result.
 func (want content) check(provider peer.ID, md []byte, mh multihash.Multihash, resp *model.FindResponse) error {
 	if len(md) == 0 {
 		if len(resp.MultihashResults) != 0 {
@@ -83,14 +83,14 @@ func (want content) check(provider peer.ID, md []byte, mh multihash.Multihash, r
 	return nil
 }
 
-// gone is the content, not to be found any more.
+// gone returns a copy of the content that is expected not to be found.
 func (want content) gone() content {
 	want.md = metadata.Default.New()
 	return want
 }
 
-// TestPoolIndexesReferencePublisher follows a chain of the reference publisher
-// through its life: contents, metadata, removals, again the same content.
+// TestPoolIndexesReferencePublisher follows a reference publisher's chain through additions, metadata updates, removals, and the
+// re-addition of removed content.
 func TestPoolIndexesReferencePublisher(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
@@ -120,7 +120,7 @@ func TestPoolIndexesReferencePublisher(t *testing.T) {
 			checkProviderInfo(t, info, pub.id)
 			checkContents(t, c, pub.id, contents...)
 
-			// The reference updates metadata by an ad with the same entries.
+			// The reference implementation updates metadata with an ad that has the same entries.
 			contents[2].md = metadata.Default.New(metadata.Bitswap{}, metadata.IpfsGatewayHttp{})
 			head = pub.put(contents[2].contextID, contents[2].mhs, contents[2].md)
 			waitIndexed(t, c, pub.id, head)
@@ -130,7 +130,7 @@ func TestPoolIndexesReferencePublisher(t *testing.T) {
 			waitIndexed(t, c, pub.id, head)
 			checkContents(t, c, pub.id, contents[0], contents[1], contents[2].gone())
 
-			// A removed context comes back, with half of what it had.
+			// A removed context is added again, with half of its former content.
 			again := content{contents[2].contextID, contents[2].mhs[:320], overGateway}
 			lost := content{contents[2].contextID, contents[2].mhs[320:], overGateway}
 			head = pub.put(again.contextID, again.mhs, again.md)
@@ -140,7 +140,7 @@ func TestPoolIndexesReferencePublisher(t *testing.T) {
 	}
 }
 
-// checkProviderInfo looks at what clients of the reference rely on.
+// checkProviderInfo checks the fields that clients of the reference implementation rely on.
 func checkProviderInfo(t *testing.T, info *model.ProviderInfo, id peer.ID) {
 	t.Helper()
 	switch {
@@ -157,8 +157,7 @@ func checkProviderInfo(t *testing.T, info *model.ProviderInfo, id peer.ID) {
 	}
 }
 
-// TestPublishersSpreadOverIndexers: each publisher is on one indexer, and both
-// indexers have publishers.
+// TestPublishersSpreadOverIndexers checks that each publisher is on one indexer, and that both indexers have publishers.
 func TestPublishersSpreadOverIndexers(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -180,9 +179,9 @@ func TestPublishersSpreadOverIndexers(t *testing.T) {
 	}
 }
 
-// TestRemovedBeforeIndexed: what was put and removed before the pool ever heard
-// of the publisher stays out. The reference cannot serve the entries of a removed
-// context for ever: it answers 404, and the chain must go on regardless.
+// TestRemovedBeforeIndexed checks that content that was added and removed before the pool learned of the publisher is never
+// found. The reference publisher does not serve the entries of a removed context indefinitely. It responds with 404, and the sync
+// must continue regardless.
 func TestRemovedBeforeIndexed(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -206,7 +205,7 @@ func TestRemovedBeforeIndexed(t *testing.T) {
 	if _, err := pub.PublishLatest(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	// The lost entries are asked for again for hours, while the others go on.
+	// The indexer retries the lost entries for hours, and applies the other ads meanwhile.
 	eventually(t, "the ads beside the lost one applied, and it shown", func(ctx context.Context) error {
 		info, err := pool.frontendFind.GetProvider(ctx, pub.id)
 		if err != nil {
@@ -229,8 +228,7 @@ func TestRemovedBeforeIndexed(t *testing.T) {
 	checkContents(t, pool.frontendFind, pub.id, gone.gone(), forgotten.gone(), kept)
 }
 
-// TestRestartedPublisherGoesOn: the chain continues where it was, at another
-// address.
+// TestRestartedPublisherGoesOn checks that the sync continues after a publisher restarts at another address.
 func TestRestartedPublisherGoesOn(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -251,8 +249,8 @@ func TestRestartedPublisherGoesOn(t *testing.T) {
 	}
 }
 
-// TestThirdPartyCannotPublishForOthers: a reference publisher that signs ads
-// for somebody else's provider ID with its own key changes nothing.
+// TestThirdPartyCannotPublishForOthers checks that a reference publisher changes nothing by signing ads for another provider ID
+// with its own key.
 func TestThirdPartyCannotPublishForOthers(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -277,7 +275,7 @@ func TestThirdPartyCannotPublishForOthers(t *testing.T) {
 	if _, err := thief.NotifyRemove(t.Context(), victim.id, []byte(want.contextID)); err != nil {
 		t.Fatal(err)
 	}
-	// Its next ad shows that the pool is past the forged ones.
+	// Once its next ad is indexed, the pool has processed the forged ones.
 	more := content{"more", multihashes("more", 10), overBitswap}
 	waitIndexed(t, pool.frontendFind, thief.id, thief.put(more.contextID, more.mhs, more.md))
 	checkContents(t, pool.frontendFind, victim.id, want, forged.gone())
@@ -292,8 +290,8 @@ func TestThirdPartyCannotPublishForOthers(t *testing.T) {
 	checkProviderInfo(t, info, victim.id)
 }
 
-// forgetEntries makes a closed publisher forget which context an entries link
-// belongs to, so that it answers 404 for it: this happens to long-lived ones.
+// forgetEntries deletes a closed publisher's mapping from an entries link to its context, so that it responds with 404 for the
+// link. This happens to long-lived publishers in practice.
 func forgetEntries(t *testing.T, p *publisher, contextID string) {
 	t.Helper()
 	delete(p.contexts, contextID)

@@ -24,10 +24,10 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// kuboEnv names Kubo's binary, ipfs; `make kubo` builds it and runs these tests.
+// kuboEnv is the environment variable that names Kubo's ipfs binary. "make kubo" builds it and runs these tests.
 const kuboEnv = "SIGNPOST_KUBO"
 
-// kubo is a Kubo node that asks one delegated router and nobody else.
+// kubo is a Kubo node that uses a single delegated router and no other routing.
 type kubo struct {
 	t    *testing.T
 	repo string
@@ -114,7 +114,7 @@ func (k *kubo) command(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// run returns the words that a command of Kubo's prints.
+// run runs a Kubo command and returns its output split into words.
 func (k *kubo) run(args ...string) []string {
 	k.t.Helper()
 	return strings.Fields(string(k.output(args...)))
@@ -136,8 +136,8 @@ func (k *kubo) output(args ...string) []byte {
 	return out
 }
 
-// TestKuboAsksTheFrontend: Kubo with our frontend as its only router finds the
-// providers it can use, their addresses, and nothing where there is nothing.
+// TestKuboAsksTheFrontend runs Kubo with the frontend as its only router. Kubo must find the providers that it can use and their
+// addresses, and no providers for absent content.
 func TestKuboAsksTheFrontend(t *testing.T) {
 	needKubo(t)
 	r := startRouted(t)
@@ -161,8 +161,8 @@ func TestKuboAsksTheFrontend(t *testing.T) {
 	}
 }
 
-// TestKuboFetchesWhatWasPublished: Kubo finds the publisher at our frontend, and has each
-// byte from its HTTPS port. It asks over HTTP/2 only, and fetches from nobody else.
+// TestKuboFetchesWhatWasPublished checks that Kubo finds the publisher through the frontend, and fetches all content from the
+// publisher's HTTPS port. Kubo uses only HTTP/2, and has no other source.
 func TestKuboFetchesWhatWasPublished(t *testing.T) {
 	needKubo(t)
 	cert, key := loopbackCertificate(t)
@@ -185,7 +185,7 @@ func TestKuboFetchesWhatWasPublished(t *testing.T) {
 	}
 }
 
-// loopbackCertificate makes a certificate for 127.0.0.1 that vouches for itself.
+// loopbackCertificate creates a self-signed certificate for 127.0.0.1.
 func loopbackCertificate(t *testing.T) (certFile, keyFile string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// binary is the signpost under test, built once from the root module.
+// binary is the path of the signpost binary under test, which is built once from the root module.
 var binary string
 
 func TestMain(m *testing.M) { os.Exit(run(m)) }

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// TestTheManualsExampleWithBoxoFinds what signpost publish has published, as doc/manual/clients.md has it.
+// TestTheManualsExampleWithBoxoFinds runs the boxo example from doc/manual/clients.md, and checks that it finds the content of
+// "signpost publish".
 func TestTheManualsExampleWithBoxoFinds(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)

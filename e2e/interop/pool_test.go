@@ -24,8 +24,7 @@ type pool struct {
 	frontendFind *client.Client // the reference find client
 }
 
-// startPool starts a pool. gossip gives the assigner a libp2p listener; the flags are for
-// the indexers.
+// startPool starts a pool. If gossip is true, the assigner gets a libp2p listener. The flags are passed to the indexers.
 func startPool(t *testing.T, gossip bool, flags ...string) *pool {
 	t.Helper()
 	p := &pool{}
@@ -55,7 +54,7 @@ func startIndexer(t *testing.T, p2p string, more ...string) (*process, ready) {
 	return startDaemon(t, append([]string{
 		"indexer", "--data", filepath.Join(workDir(t), "data"), "--allow-private",
 		"--listen-find", "127.0.0.1:0", "--listen-ingest", "127.0.0.1:0", "--listen-admin", "127.0.0.1:0", "--listen-p2p", p2p,
-		"--freeze-at", "-1", // the disk of the machine that runs the tests is no matter
+		"--freeze-at", "-1", // ignore the disk usage of the machine that runs the tests
 	}, more...)...)
 }
 
@@ -68,8 +67,7 @@ func findClient(t *testing.T, url string) *client.Client {
 	return c
 }
 
-// waitIndexed waits until the node behind c has durably applied the ad, the
-// provider's last one.
+// waitIndexed waits until the node behind c has durably applied ad, which must be the provider's latest.
 func waitIndexed(t *testing.T, c *client.Client, provider peer.ID, ad cid.Cid) *model.ProviderInfo {
 	t.Helper()
 	var info *model.ProviderInfo
@@ -86,7 +84,7 @@ func waitIndexed(t *testing.T, c *client.Client, provider peer.ID, ad cid.Cid) *
 	return info
 }
 
-// addrInfos reads multiaddrs that end in /p2p/.
+// addrInfos parses multiaddrs that end in a /p2p/ component.
 func addrInfos(texts []string) ([]peer.AddrInfo, error) {
 	var addrs []multiaddr.Multiaddr
 	for _, text := range texts {

@@ -19,14 +19,13 @@ import (
 )
 
 const (
-	// patience is how long anything may take on a slow machine; what is ready
-	// earlier is seen earlier.
+	// patience is the timeout for every wait. It allows for a slow machine.
 	patience = time.Minute
-	// lookAgain is the pause between two questions to another process.
+	// lookAgain is the interval between polls of another process.
 	lookAgain = 20 * time.Millisecond
 )
 
-// ready is the line a daemon prints when it serves.
+// ready is the JSON line that a daemon prints when it is ready.
 type ready struct {
 	Ready  bool
 	ID     string
@@ -38,7 +37,7 @@ type ready struct {
 	P2P    []string
 }
 
-// peerInfo is the daemon's libp2p host.
+// peerInfo returns the ID and addresses of the daemon's libp2p host.
 func (r ready) peerInfo(t *testing.T) peer.AddrInfo {
 	t.Helper()
 	infos, err := addrInfos(r.P2P)
@@ -56,11 +55,11 @@ type process struct {
 	stdout *bufio.Reader
 	pipe   io.Closer
 	log    string
-	daemon bool // stdout is one line
+	daemon bool // it must print only its ready line on stdout
 	ended  bool
 }
 
-// workDir is a directory that is kept, and named, if the test fails.
+// workDir creates a temporary directory. If the test fails, the directory is kept and its path is logged.
 func workDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "interop-")
@@ -77,7 +76,7 @@ func workDir(t *testing.T) string {
 	return dir
 }
 
-// start runs signpost; the test's end stops it and checks that it ends well.
+// start starts signpost. When the test ends, it stops the process and checks that it exits cleanly.
 func start(t *testing.T, name string, args ...string) *process {
 	t.Helper()
 	dir := workDir(t)
@@ -90,7 +89,7 @@ func start(t *testing.T, name string, args ...string) *process {
 	}
 	defer stderr.Close()
 	p.cmd.Stderr = stderr
-	// Not StdoutPipe: its reading end is closed by Wait, lines unread.
+	// Avoid StdoutPipe, because Wait closes its read end even if lines are still unread.
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -111,9 +110,8 @@ func start(t *testing.T, name string, args ...string) *process {
 	return p
 }
 
-// environment hides the SIGNPOST_ variables, which would set flags, and the
-// home directory of whoever runs the tests. Frontends keep no answers, as tests
-// look at once at what has changed, and end at once.
+// environment returns the environment without the user's home directory and SIGNPOST_ variables, which would set flags. It
+// disables the frontends' cache, because tests look up changes immediately, and their drain period, so that they exit promptly.
 func environment(home string) []string {
 	var env []string
 	for _, v := range os.Environ() {
@@ -124,7 +122,7 @@ func environment(home string) []string {
 	return append(env, "HOME="+home, "SIGNPOST_CACHE_FOR=0", "SIGNPOST_DRAIN_FOR=0")
 }
 
-// startDaemon runs a daemon and returns what its ready line says.
+// startDaemon starts a daemon and returns its ready line.
 func startDaemon(t *testing.T, args ...string) (*process, ready) {
 	t.Helper()
 	p := start(t, args[0], args...)
@@ -162,8 +160,7 @@ func (p *process) line() ([]byte, error) {
 	}
 }
 
-// stop ends the process with SIGTERM, to which a clean end with status 0 is the
-// answer; a daemon has written nothing but its ready line to stdout.
+// stop sends SIGTERM and checks that the process exits with code 0. A daemon must have printed nothing on stdout after its ready line.
 func (p *process) stop(t *testing.T) {
 	t.Helper()
 	if p.ended {
@@ -198,7 +195,7 @@ func (p *process) wait(t *testing.T) []byte {
 	return rest
 }
 
-// tell runs a command that does its work and ends; it returns its stdout.
+// tell runs a command to completion and returns its stdout.
 func tell(t *testing.T, args ...string) []byte {
 	t.Helper()
 	p := start(t, args[0], args...)
@@ -270,7 +267,7 @@ func named(all []event, name string) []event {
 	return out
 }
 
-// eventually asks again and again until check has no objection.
+// eventually polls check until it returns nil, and fails the test if that takes longer than patience.
 func eventually(t *testing.T, what string, check func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

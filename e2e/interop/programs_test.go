@@ -28,8 +28,7 @@ import (
 	"github.com/ipni/index-provider/engine"
 )
 
-// built are the reference's programs, which go.mod names as tools. Each is built when a
-// test first wants it.
+// built holds the reference implementation's binaries, which go.mod lists as tools. Each is built on first use.
 var built = map[string]func() (string, error){
 	"storetheindex": building("github.com/ipni/storetheindex"),
 	"assigner":      building("github.com/ipni/storetheindex/assigner"),
@@ -48,7 +47,7 @@ func building(pkg string) func() (string, error) {
 	})
 }
 
-// theirs makes a command of the reference. Its settings are below home.
+// theirs returns a command that runs a reference binary with its configuration in home.
 func theirs(t *testing.T, tool, home string, args ...string) *exec.Cmd {
 	t.Helper()
 	file, err := built[tool]()
@@ -63,8 +62,8 @@ func theirs(t *testing.T, tool, home string, args ...string) *exec.Cmd {
 
 var listening = regexp.MustCompile(`"msg":"([a-z]*) ?(?:http )?server listening","listen_addr":"([^"]+)"`)
 
-// startTheirs runs a daemon of the reference until the test ends. It returns the URLs of
-// so many listeners, by the names that its log gives them.
+// startTheirs runs a reference daemon until the test ends. It waits until the daemon has logged the given number of listeners,
+// and returns their URLs by the names in the log.
 func startTheirs(t *testing.T, listeners int, cmd *exec.Cmd) map[string]string {
 	t.Helper()
 	name := filepath.Base(cmd.Path)
@@ -109,8 +108,8 @@ func startTheirs(t *testing.T, listeners int, cmd *exec.Cmd) map[string]string {
 	return urls
 }
 
-// startStoretheindex starts the reference's indexer, which freezes when so much of its disk is
-// used, in percent. An assigner gives it its publishers.
+// startStoretheindex starts the reference indexer, configured to get its publishers from an assigner and to freeze at a disk
+// usage of freezeAt percent.
 func startStoretheindex(t *testing.T, freezeAt float64) ready {
 	t.Helper()
 	home, anyPort := workDir(t), "/ip4/127.0.0.1/tcp/0"
@@ -128,7 +127,7 @@ func startStoretheindex(t *testing.T, freezeAt float64) ready {
 	return r
 }
 
-// getJSON reads an answer; 204 leaves v as it is.
+// getJSON decodes the response to a GET request into v. A 204 response leaves v unchanged.
 func getJSON(t *testing.T, url string, v any) {
 	t.Helper()
 	resp, err := http.Get(url)
@@ -144,7 +143,7 @@ func getJSON(t *testing.T, url string, v any) {
 	}
 }
 
-// assigned are the publishers of an indexer, and whom it continues.
+// assigned maps each publisher of an indexer to the indexer that it was handed off from, if any.
 func assigned(t *testing.T, ix ready) map[string]string {
 	t.Helper()
 	var all []struct{ Publisher, Continued string }
@@ -170,14 +169,14 @@ func (r ready) member() string {
 	return fmt.Sprintf("find=%s ingest=%s admin=%s", r.Find, r.Ingest, r.Admin)
 }
 
-// TestAStoretheindexIsDrainedInOurPool, and with SIGNPOST_SOAK=1 the other way round, as an
-// operator who goes back does: each drain ends when the other indexer has all, which then
-// follows alone. A drain takes 20 seconds, in which the assigner looks how far they are.
+// TestAStoretheindexIsDrainedInOurPool drains a storetheindex to a Signpost indexer. With SIGNPOST_SOAK=1, it then drains in the
+// other direction, as an operator who rolls back would. Each drain must end when the other indexer has all content, and only that
+// indexer may follow the chain afterwards. A drain takes 20 seconds, during which the assigner checks their progress.
 func TestAStoretheindexIsDrainedInOurPool(t *testing.T) {
 	t.Parallel()
-	old := startStoretheindex(t, -1) // the disk of the machine that runs the tests is no matter
+	old := startStoretheindex(t, -1) // ignore the disk usage of the machine that runs the tests
 	_, new := startIndexer(t, "none", "--assigned-only")
-	file := poolFile(t, old.member(), new.member()+" standby") // so the old one comes first
+	file := poolFile(t, old.member(), new.member()+" standby") // so that the old indexer gets the publisher
 	_, a := startDaemon(t, "assigner", "--listen", "127.0.0.1:0", "--listen-p2p", "none", "--listen-admin", "127.0.0.1:0",
 		"--pool", file, "--poll-interval", "200ms")
 	pub := startAnnouncing(t, a.HTTP)
@@ -216,8 +215,8 @@ func TestAStoretheindexIsDrainedInOurPool(t *testing.T) {
 	drain(new, old, content{"third", multihashes("drained third", 30), overBitswap})
 }
 
-// TestAStoretheindexTriesAgainWhatItCouldNotFetch, as the assigner asks it to: by itself it
-// would wait until the publisher announces something.
+// TestAStoretheindexTriesAgainWhatItCouldNotFetch checks that the assigner makes a storetheindex retry a failed sync. On its own,
+// storetheindex would wait for the publisher's next announce.
 func TestAStoretheindexTriesAgainWhatItCouldNotFetch(t *testing.T) {
 	t.Parallel()
 	ix := startStoretheindex(t, -1)
@@ -234,7 +233,7 @@ func TestAStoretheindexTriesAgainWhatItCouldNotFetch(t *testing.T) {
 	proxy := httputil.NewSingleHostReverseProxy(chain)
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if name := path.Base(r.URL.Path); !well.Load() && name != "head" && name != head.String() {
-			panic(http.ErrAbortHandler) // entries break off
+			panic(http.ErrAbortHandler) // abort requests for entries
 		}
 		proxy.ServeHTTP(w, r)
 	}))
@@ -268,8 +267,8 @@ func TestAStoretheindexTriesAgainWhatItCouldNotFetch(t *testing.T) {
 	checkContents(t, findClient(t, ix.Find), pub.id, want)
 }
 
-// TestTheirAssignerDrivesOurIndexers: it gives them publishers, forwards announces, and
-// has another one go on when one freezes.
+// TestTheirAssignerDrivesOurIndexers checks that the reference assigner can assign publishers to Signpost indexers, forward
+// announces to them, and hand off a publisher when an indexer freezes.
 func TestTheirAssignerDrivesOurIndexers(t *testing.T) {
 	t.Parallel()
 	var indexers []ready
@@ -313,7 +312,7 @@ func TestTheirAssignerDrivesOurIndexers(t *testing.T) {
 	checkContents(t, findClient(t, to.Find), pub.id, second, first.gone())
 }
 
-// configure changes a section of a configuration of the reference.
+// configure sets values in one section of a reference configuration file.
 func configure(t *testing.T, file, section string, values map[string]any) {
 	t.Helper()
 	text, err := os.ReadFile(file)
@@ -336,7 +335,7 @@ func configure(t *testing.T, file, section string, values map[string]any) {
 	}
 }
 
-// TestIndexstarAsksOurIndexers: it finds what each of them has, and nothing else.
+// TestIndexstarAsksOurIndexers checks that indexstar finds the content of each Signpost indexer, and nothing else.
 func TestIndexstarAsksOurIndexers(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -353,9 +352,9 @@ func TestIndexstarAsksOurIndexers(t *testing.T) {
 	}
 }
 
-// TestAMigrationLosesNothing: the pool of storetheindex daemons gets an empty indexer and an
-// assigner of ours, and its daemons are drained and removed, as doc/manual/migrate.md says. One of
-// them was frozen, and had handed its publisher on. No publisher announces itself meanwhile.
+// TestAMigrationLosesNothing migrates a pool of storetheindex daemons as doc/manual/migrate.md describes. It adds an empty
+// Signpost indexer and a Signpost assigner, and then drains and removes the old daemons. One of them is frozen and has already
+// handed off its publisher. No publisher announces during the migration.
 func TestAMigrationLosesNothing(t *testing.T) {
 	t.Parallel()
 	frozen, other := startStoretheindex(t, 99.9), startStoretheindex(t, 99.9)
@@ -368,7 +367,7 @@ func TestAMigrationLosesNothing(t *testing.T) {
 	moved, stayed := newPublisher(t), newPublisher(t)
 	assign(frozen, moved)
 	assign(other, stayed)
-	// It keeps its address: storetheindex would not come back to it for entries that it asked for at an old one.
+	// The publisher keeps its address, because storetheindex would not retry entries that it had requested from an old one.
 	moved.openAnnouncing(frozen.Ingest, engine.WithDirectAnnounce(frozen.Ingest, other.Ingest))
 	stayed.openAnnouncing(other.Ingest)
 	t.Cleanup(moved.shutdown)
@@ -422,7 +421,7 @@ func post(t *testing.T, method, url string, body any) {
 	}
 }
 
-// ask makes a request with a JSON body, unless that is nil.
+// ask sends a request, with body encoded as JSON unless it is nil.
 func ask(t *testing.T, method, url string, body any) (status int, text []byte) {
 	t.Helper()
 	var b bytes.Buffer

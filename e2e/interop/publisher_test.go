@@ -54,8 +54,7 @@ func newPublisher(t *testing.T) *publisher {
 	}
 }
 
-// open starts the engine over the publisher's datastore. A publisher that was
-// shut down can be opened again: it goes on with its chain.
+// open starts the engine on the publisher's datastore. A publisher that was shut down can be opened again, and continues its chain.
 func (p *publisher) open(more ...engine.Option) {
 	p.t.Helper()
 	var err error
@@ -91,8 +90,7 @@ func (p *publisher) shutdown() {
 	}
 }
 
-// startAnnouncing starts a reference publisher with its own HTTP server, which
-// announces each advertisement to the URLs itself.
+// startAnnouncing starts a reference publisher that runs its own HTTP server and announces each advertisement to announceTo.
 func startAnnouncing(t *testing.T, announceTo string, more ...engine.Option) *publisher {
 	t.Helper()
 	p := newPublisher(t)
@@ -109,15 +107,14 @@ func (p *publisher) openAnnouncing(announceTo string, more ...engine.Option) {
 	}, more...)...)
 }
 
-// startSilent starts a reference publisher behind a server of the test, as
-// applications with a server of their own run it. It announces nothing; the
-// returned address is where its chain is.
+// startSilent starts a reference publisher behind a test server, as an application with its own HTTP server would. The publisher
+// sends no announces. The returned address serves its chain.
 func startSilent(t *testing.T, more ...engine.Option) (*publisher, peer.AddrInfo) {
 	t.Helper()
 	return startSilentAt(t, "", more...)
 }
 
-// startSilentAt serves the chain below a path.
+// startSilentAt is like startSilent, but serves the chain below a path.
 func startSilentAt(t *testing.T, path string, more ...engine.Option) (*publisher, peer.AddrInfo) {
 	t.Helper()
 	p := newPublisher(t)
@@ -151,7 +148,7 @@ func (p *publisher) put(contextID string, mhs []multihash.Multihash, md metadata
 	return ad
 }
 
-// listing lets the engine find the multihashes of a context.
+// listing registers the multihashes of a context for the engine's lister.
 func (p *publisher) listing(c content) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -182,7 +179,7 @@ func newIdentity(t *testing.T) (crypto.PrivKey, peer.ID) {
 	return key, id
 }
 
-// multihashes makes n multihashes that no other name has.
+// multihashes returns n multihashes that are unique to name.
 func multihashes(name string, n int) []multihash.Multihash {
 	mhs := make([]multihash.Multihash, n)
 	for i := range mhs {
@@ -191,13 +188,13 @@ func multihashes(name string, n int) []multihash.Multihash {
 	return mhs
 }
 
-// sum is the sha2-256 multihash of b.
+// sum returns the sha2-256 multihash of b.
 func sum(b []byte) multihash.Multihash {
 	digest := sha256.Sum256(b)
 	return slices.Concat(multihash.Multihash{multihash.SHA2_256, sha256.Size}, digest[:])
 }
 
-// marshal is the wire form of metadata.
+// marshal returns the wire encoding of metadata.
 func marshal(t *testing.T, md metadata.Metadata) []byte {
 	t.Helper()
 	b, err := md.MarshalBinary()

@@ -15,8 +15,8 @@ import (
 	"github.com/ipni/relayx"
 )
 
-// TestStoretheindexKeepsItsIndexHere: it ingests a chain, finds what is there and not what
-// was removed, and finds the same after it was killed.
+// TestStoretheindexKeepsItsIndexHere runs storetheindex with Signpost's relay API as its value store. It must ingest a chain,
+// find the current content but not the removed content, and return the same results after it is killed and restarted.
 func TestStoretheindexKeepsItsIndexHere(t *testing.T) {
 	t.Parallel()
 	const token = "0123456789abcdef0123456789abcdef"
@@ -54,7 +54,7 @@ func TestStoretheindexKeepsItsIndexHere(t *testing.T) {
 	})
 	checkContents(t, c, pub.id, removed.gone(), many, last)
 
-	// What it could not put while the relay was frozen comes with its next sync.
+	// Content that it could not store while the relay was frozen arrives with its next sync.
 	tell(t, "freeze", "--admin", ix.Admin)
 	late := content{"late", multihashes("relay late", 20), overBitswap}
 	pub.put(late.contextID, late.mhs, late.md)
@@ -88,7 +88,7 @@ func TestStoretheindexKeepsItsIndexHere(t *testing.T) {
 	urls = startTheirs(t, 3, theirs(t, "storetheindex", home, "daemon"))
 	checkContents(t, findClient(t, urls["find"]), pub.id, removed.gone(), many, last)
 
-	// The client library by itself: it sends the password in its URL, and reads refusals.
+	// Use the client library directly. It must send the password from its URL, and report rejections.
 	client := func(url string) *relayx.Client {
 		c, err := relayx.NewClient(relayx.WithServerAddr(url))
 		if err != nil {

@@ -26,13 +26,13 @@ import (
 	"github.com/multiformats/go-varint"
 )
 
-// What Accept header a client sends; boxo's own is both.
+// Values of the Accept header. By default, boxo's client sends both.
 const (
 	acceptJSON   = "application/json"
 	acceptNDJSON = "application/x-ndjson"
 )
 
-// accepting sends requests with one Accept header and notes the last answer.
+// accepting is an http.RoundTripper that sets the Accept header, and records the status and type of the last response.
 type accepting struct {
 	accept string
 	status int
@@ -49,7 +49,7 @@ func (a *accepting) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-// routingClient is boxo's client, without filters unless they are given.
+// routingClient returns a boxo client that has no filters, unless options add them.
 func routingClient(t *testing.T, url, accept string, options ...client.Option) *client.Client {
 	t.Helper()
 	return routingClientOver(t, url, &accepting{accept: accept}, options...)
@@ -98,7 +98,7 @@ func readRecords(t *testing.T, it iter.ResultIter[types.Record]) []*types.PeerRe
 	return records
 }
 
-// recordTexts renders records in an order that depends on them alone.
+// recordTexts formats records as sorted strings.
 func recordTexts(t *testing.T, records []*types.PeerRecord) []string {
 	t.Helper()
 	var texts []string
@@ -113,7 +113,7 @@ func recordTexts(t *testing.T, records []*types.PeerRecord) []string {
 	return texts
 }
 
-// routed is a pool with one multihash that providers of all sorts provide.
+// routed is a pool in which one multihash has providers of many kinds.
 type routed struct {
 	pool      *pool
 	mh        multihash.Multihash
@@ -152,8 +152,7 @@ func startRouted(t *testing.T) *routed {
 	return r
 }
 
-// TestDelegatedRoutingClient: the client that Kubo uses understands our
-// frontend, whatever it asks for.
+// TestDelegatedRoutingClient checks that the client library that Kubo uses understands the frontend's response to each kind of request.
 func TestDelegatedRoutingClient(t *testing.T) {
 	t.Parallel()
 	r := startRouted(t)
@@ -204,8 +203,7 @@ func (r *routed) testRecords(t *testing.T) {
 	}
 }
 
-// checkExtra: each protocol has a field with its record, and together they are
-// the metadata.
+// checkExtra checks that the record has one field per protocol, and that the concatenation of these fields equals the metadata.
 func checkExtra(t *testing.T, rec *types.PeerRecord, md []byte) {
 	t.Helper()
 	if rec.Protocols == nil {
@@ -236,14 +234,14 @@ func (r *routed) testNothing(t *testing.T) {
 		if records := findRecords(t, c, sum([]byte("absent"))); len(records) != 0 {
 			t.Errorf("%s: found %v", accept, records)
 		}
-		// IPIP-513: empty is 200, of the type asked for.
+		// IPIP-513 requires status 200 and the requested content type for an empty result.
 		if transport.status != http.StatusOK || !strings.HasPrefix(transport.answer, accept) {
 			t.Errorf("%s: status %d, type %q", accept, transport.status, transport.answer)
 		}
 	}
 }
 
-// testFilters holds our filters (IPIP-484) against those boxo applies itself.
+// testFilters compares Signpost's IPIP-484 filters with those that boxo applies on the client side.
 func (r *routed) testFilters(t *testing.T) {
 	tests := []struct{ protocols, addrs string }{
 		{"transport-bitswap", ""},
@@ -292,8 +290,8 @@ func (r *routed) testFilters(t *testing.T) {
 	}
 }
 
-// testContentRouting goes the way Kubo goes, with boxo's defaults: both types
-// accepted, and records of bitswap or unknown protocols only.
+// testContentRouting looks up providers as Kubo does, with boxo's defaults: it accepts both content types, and only records with
+// bitswap or unknown protocols.
 func (r *routed) testContentRouting(t *testing.T) {
 	c, err := client.New(r.pool.frontend.HTTP + "/routing/v1")
 	if err != nil {
@@ -315,8 +313,7 @@ func (r *routed) testContentRouting(t *testing.T) {
 	}
 }
 
-// testNotServed: a peer that is not known is "none"; names are not offered (501), and
-// nothing can be provided.
+// testNotServed checks that an unknown peer is reported as not found, that IPNS requests fail with 501, and that provide requests fail.
 func (r *routed) testNotServed(t *testing.T) {
 	key, id := newIdentity(t)
 	c, err := client.New(r.pool.frontend.HTTP, client.WithIdentity(key), client.WithProviderInfo(id, nil))

@@ -15,10 +15,10 @@ import (
 	"testing"
 )
 
-// TestANewIndexerRunsBesideTheOldOne: the old one is a storetheindex that writes a mirror. The settings
-// that config import makes of its configuration start an indexer that takes none of its ports, writes
-// nothing into its mirror, and learns its publishers. compare finds no difference, also of an indexstar
-// whose list of providers is older, and leaves no error in the log of the old one.
+// TestANewIndexerRunsBesideTheOldOne converts the configuration of a storetheindex that writes a mirror with "signpost config
+// import", and starts an indexer with the result. The new indexer must use none of the old one's ports, write nothing to its
+// mirror, and discover its publishers. "signpost compare" must find no difference, even against an indexstar with an outdated
+// provider list, and must cause no errors in the old indexer's log.
 func TestANewIndexerRunsBesideTheOldOne(t *testing.T) {
 	t.Parallel()
 	home, mirror := workDir(t), filepath.Join(workDir(t), "mirror")

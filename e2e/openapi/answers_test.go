@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/internal/service/follow"
 )
 
-// shelf knows one provider, which has everything; the missing may have more.
+// shelf is a fake finder that returns the same results for every multihash. If missing is set, its responses are partial.
 type shelf struct {
 	info    find.ProviderInfo
 	missing *find.PartialError
@@ -74,8 +74,8 @@ func newShelf(t *testing.T) *shelf {
 	}}
 }
 
-// TestAnswersFitTheirSchemas: lookups and delegated routing that find something, in
-// both forms, whole and partial, of indexers and of frontends.
+// TestAnswersFitTheirSchemas validates successful lookup and delegated routing responses against their schemas. It covers JSON
+// and NDJSON, complete and partial responses, and indexers and frontends.
 func TestAnswersFitTheirSchemas(t *testing.T) {
 	doc := load(t)
 	for _, missing := range []*find.PartialError{nil, {Missing: []string{"b"}}} {

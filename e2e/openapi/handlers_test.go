@@ -35,15 +35,14 @@ import (
 const (
 	someCID   = "bafkreick5v2e7bfmkaau7vqpxq2wknsj3vmgaiz5sit22heoekeguth7qa"
 	someMH    = "12204d4ae4e0bbfdd2a2cae7a5b6f0c3a9b1d2e3f405162738495a6b7c8d9eafb0c1"
-	longWords = 60 // of what is shown of an answer
+	longWords = 60 // the number of characters of a response that an error message shows
 )
 
-// listeners are those of a pool of one indexer with roles and a secret, by what they
-// are for; values are base URLs.
+// listeners maps the name of each listener to its base URL. The listeners belong to a pool with one indexer, which has roles and
+// an index secret.
 type listeners map[string]string
 
-// servedAt says which listeners have the operations of a tag, as the tag's
-// description does.
+// servedAt maps each tag to the listeners that serve its operations, as the tag's description states.
 var servedAt = map[string][]string{
 	"find": {"frontend", "find"}, "routing": {"frontend"}, "announce": {"ingest", "assigner"}, "ingest": {"ingest"},
 	"frontends": {"find"}, "indexer": {"admin"}, "assigner": {"assigner", "operator"}, "operator": {"operator"},
@@ -121,7 +120,7 @@ func run(t *testing.T, role func(context.Context) error) {
 	})
 }
 
-// frontend is one that asks the indexer at base.
+// frontend starts a frontend that queries the indexer at base, and returns its URL.
 func frontend(t *testing.T, base string) string {
 	t.Helper()
 	hc := api.NewHTTPClient()
@@ -138,7 +137,7 @@ func frontend(t *testing.T, base string) string {
 	return srv.URL
 }
 
-// bodies are what requests have that need more than nothing; %s is a peer ID.
+// bodies holds the request bodies of the operations that require one. %s stands for a peer ID.
 var bodies = map[string]string{
 	"POST /cid":                                 `{"Cids":["` + someCID + `"]}`,
 	"POST /multihash":                           `{"Multihashes":["EiBNSuTgu/3SosrnpbbwwyqbHS4/QFFic4SVpra8jZ6vsA=="]}`,
@@ -163,7 +162,7 @@ var bodies = map[string]string{
 	"PUT /ipni/v0/relay/ingest/{provider}/{context}": `{"entries":null,"metadata":"oBIA"}`,
 }
 
-// queries are likewise: what operations are asked for besides a path.
+// queries holds the query strings of the operations that require one. %s stands for a peer ID.
 var queries = map[string]string{
 	"GET /debug/pprof/profile": "seconds=1", "GET /debug/pprof/trace": "seconds=0.1", "POST /config/log/level": "signpost=info",
 	"PUT /markadprocessed/{provider}": "cid=" + someCID, "POST /signpost/v1/ads/{ad}/skip": "publisher=%s&reason=test",
@@ -174,7 +173,7 @@ var queries = map[string]string{
 	"PUT /signpost/v1/poolmap/patch": "base=1",
 }
 
-// request is op as it is asked of the listener at base, about the peer id.
+// request returns a request for op to the listener at base, with id as the peer ID.
 func request(t *testing.T, base string, op operation, id string) *http.Request {
 	t.Helper()
 	key := op.method + " " + op.path
@@ -199,7 +198,7 @@ func request(t *testing.T, base string, op operation, id string) *http.Request {
 	return req
 }
 
-// answer is what came back.
+// answer is a response whose body has been read.
 type answer struct {
 	*http.Response
 	body string
@@ -220,7 +219,7 @@ func do(t *testing.T, req *http.Request) answer {
 	return answer{resp, string(body)}
 }
 
-// check holds an answer against what the document says of the operation.
+// check validates a response against the document's description of the operation.
 func check(t *testing.T, doc *openapi3.T, op operation, got answer) {
 	t.Helper()
 	what := fmt.Sprintf("%s %s: %d %.*q", op.method, got.Request.URL, got.StatusCode, longWords, got.body)
@@ -256,9 +255,8 @@ func check(t *testing.T, doc *openapi3.T, op operation, got answer) {
 	}
 }
 
-// TestEveryOperationIsAnswered: whatever the document has is served at every listener
-// of its tags, and answers with a status, a type and a shape that it names. Where a
-// listener says what methods a path has, the document has the same.
+// TestEveryOperationIsAnswered checks that every documented operation is served on every listener of its tags, with a documented
+// status, content type and schema. If a listener reports the allowed methods of a path, they must match the document.
 func TestEveryOperationIsAnswered(t *testing.T) {
 	doc, at := load(t), start(t)
 	id, err := peer.IDFromPrivateKey(newKey(t))
@@ -266,7 +264,7 @@ func TestEveryOperationIsAnswered(t *testing.T) {
 		t.Fatal(err)
 	}
 	all := operations(doc)
-	// What changes how the others are answered comes last.
+	// Operations that affect the responses to other operations run last.
 	slices.SortStableFunc(all, func(x, y operation) int { return late(x) - late(y) })
 	for _, op := range all {
 		for _, name := range where(op) {
@@ -281,7 +279,7 @@ func TestEveryOperationIsAnswered(t *testing.T) {
 			if op.method == http.MethodGet {
 				sameHead(t, request(t, at[name], op, id.String()), got)
 			}
-			if strings.HasPrefix(op.path, "/debug/") { // which take any method
+			if strings.HasPrefix(op.path, "/debug/") { // these accept any method
 				continue
 			}
 			methods(t, doc, op, do(t, request(t, at[name], operation{"BREW", op.path, nil}, id.String())), name)
@@ -289,7 +287,7 @@ func TestEveryOperationIsAnswered(t *testing.T) {
 	}
 }
 
-// sameHead holds the answer to HEAD against that to GET.
+// sameHead compares the response to HEAD with the response to GET.
 func sameHead(t *testing.T, req *http.Request, got answer) {
 	t.Helper()
 	req.Method = http.MethodHead
@@ -298,7 +296,7 @@ func sameHead(t *testing.T, req *http.Request, got answer) {
 		t.Errorf("HEAD %s: %d %q, GET is %d", req.URL, head.StatusCode, head.body, got.StatusCode)
 	}
 	names := func(a answer) []string {
-		a.Header.Del("Content-Length") // which a long answer to GET has not
+		a.Header.Del("Content-Length") // a long response to GET does not have it
 		return slices.Sorted(maps.Keys(a.Header))
 	}
 	if h, g := names(head), names(got); !slices.Equal(h, g) {
@@ -306,7 +304,7 @@ func sameHead(t *testing.T, req *http.Request, got answer) {
 	}
 }
 
-// findsNothing are paths where what is not known is answered like a path that is not.
+// findsNothing lists the paths on which a miss gets the same response as an unknown path.
 var findsNothing = map[string]bool{"/cid/{cid}": true, "/multihash/{multihash}": true}
 
 func late(op operation) int {
@@ -321,7 +319,7 @@ func late(op operation) int {
 	return 0
 }
 
-// where are the listeners of an operation.
+// where returns the names of the listeners that serve an operation.
 func where(op operation) []string {
 	names := make(map[string]bool)
 	for _, tag := range op.Tags {
@@ -332,11 +330,11 @@ func where(op operation) []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-// methods compares those that a refusal names with the documented ones.
+// methods compares the Allow header of a 405 response with the documented methods.
 func methods(t *testing.T, doc *openapi3.T, op operation, refused answer, name string) {
 	t.Helper()
 	allow := refused.Header.Get("Allow")
-	if refused.StatusCode != 405 || allow == "" || strings.HasPrefix(op.path, "/ingest/sync/") { // that is two paths in one
+	if refused.StatusCode != 405 || allow == "" || strings.HasPrefix(op.path, "/ingest/sync/") { // it combines two paths
 		return
 	}
 	var want []string

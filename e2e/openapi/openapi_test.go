@@ -16,14 +16,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// document is what is served.
+// document is the OpenAPI document as the daemons serve it.
 var document = func() []byte {
 	w := httptest.NewRecorder()
 	openapi.Serve(w, httptest.NewRequest("GET", openapi.Path, nil))
 	return w.Body.Bytes()
 }()
 
-// load reads the document as its readers do.
+// load parses the document as a client would.
 func load(t *testing.T) *openapi3.T {
 	t.Helper()
 	doc, err := openapi3.NewLoader().LoadFromData(document)
@@ -33,13 +33,13 @@ func load(t *testing.T) *openapi3.T {
 	return doc
 }
 
-// operation is one of the document.
+// operation is one operation in the document.
 type operation struct {
 	method, path string
 	*openapi3.Operation
 }
 
-// operations are those of doc, by path and method.
+// operations returns the operations of doc, sorted by path and method.
 func operations(doc *openapi3.T) (all []operation) {
 	for _, path := range slices.Sorted(maps.Keys(doc.Paths.Map())) {
 		byMethod := doc.Paths.Value(path).Operations()
@@ -50,8 +50,8 @@ func operations(doc *openapi3.T) (all []operation) {
 	return all
 }
 
-// TestDocumentIsSound: it is valid OpenAPI 3.1, an operation has tags that are
-// explained, and whatever is defined for use is used.
+// TestDocumentIsSound checks that the document is valid OpenAPI 3.1, that every operation has tags that are described, and that
+// every component is referenced.
 func TestDocumentIsSound(t *testing.T) {
 	doc := load(t)
 	if err := doc.Validate(t.Context()); err != nil {
@@ -80,7 +80,7 @@ func TestDocumentIsSound(t *testing.T) {
 	}
 }
 
-// TestServedToAnyPage: readable across origins; nothing else is done there.
+// TestServedToAnyPage checks that the document is readable from any origin, and that its path rejects other methods.
 func TestServedToAnyPage(t *testing.T) {
 	for method, status := range map[string]int{"GET": 200, "OPTIONS": 200, "PUT": 405} {
 		w := httptest.NewRecorder()

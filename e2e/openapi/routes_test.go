@@ -12,11 +12,11 @@ import (
 	"testing"
 )
 
-// rooms are where handlers register what they serve. The publisher's side has
-// IPNI's own specification, and a browser needs none.
+// rooms lists the directories in which handlers register routes. It omits the publisher side, which the IPNI specification
+// covers, and the web pages, which need no specification.
 var rooms = []string{"announce", "api", "assigner", "cmd/signpost", "indexer", "ingest", "store"}
 
-// elsewhere are routes that are no part of the APIs.
+// elsewhere maps the routes that are not part of the documented APIs to the reason why.
 var elsewhere = map[string]string{
 	"/encrypted/":            "404 with a reason: reader privacy is not served",
 	"/metadata/":             "the same",
@@ -32,13 +32,12 @@ var elsewhere = map[string]string{
 	"/routing/v1/providers/": "the same",
 }
 
-// registered are the functions that take a pattern first: those of a mux, and what
-// the handlers call theirs.
+// registered lists the functions whose first argument is a route pattern: the methods of a mux, and the handlers' own helpers.
 var registered = map[string]bool{"Handle": true, "HandleFunc": true, "route": true, "batch": true, "get": true, "put": true}
 
-// source is the Go code of the rooms, without tests.
+// source is the parsed non-test Go code in rooms.
 type source struct {
-	files     map[*ast.File]string // and its package
+	files     map[*ast.File]string // maps each file to its package name
 	constants map[string]ast.Expr  // by package.name
 }
 
@@ -81,7 +80,7 @@ func (s source) add(f *ast.File) {
 	}
 }
 
-// text is the value of a constant expression in a package, if it is a string.
+// text evaluates a constant string expression in a package, and reports whether it succeeded.
 func (s source) text(pkg string, e ast.Expr) (string, bool) {
 	switch e := e.(type) {
 	case *ast.BasicLit:
@@ -130,7 +129,7 @@ func (s source) routes(found func(pattern string)) {
 
 var placeholder = regexp.MustCompile(`{[^}]*}`)
 
-// TestEveryRouteIsDocumented reads the code for what is registered.
+// TestEveryRouteIsDocumented finds the registered routes in the source code, and checks that the document covers them.
 func TestEveryRouteIsDocumented(t *testing.T) {
 	var documented []string
 	for path := range load(t).Paths.Map() {

@@ -25,8 +25,8 @@ import (
 	"github.com/signpost-index/signpost/internal/service/states"
 )
 
-// typed are the Go types that cross the wire as encoding/json writes them. The
-// schemas of these, and of what they are made of, are named package.Type.
+// typed lists the Go types that the APIs encode with encoding/json. Their schemas, and those of the types that they contain, are
+// named package.Type.
 var typed = []any{
 	admin.Status{}, admin.Assignment{}, admin.Handoff{}, admin.NodeStatus{}, admin.StoreStatus{}, admin.Reindexed{}, admin.Policy{},
 	admin.Publisher{}, admin.Polling{}, admin.Progress{}, admin.Checkpoint{}, admin.Roles{}, admin.Offer{}, admin.TakeOver{},
@@ -39,7 +39,7 @@ var typed = []any{
 // schemas collects the schemas of types by name.
 type schemas map[string]any
 
-// of is the schema of t, or a reference to it.
+// of returns the schema of t, or a reference to it.
 func (s schemas) of(t reflect.Type) map[string]any {
 	switch t {
 	case reflect.TypeFor[peer.ID](), reflect.TypeFor[admin.Duration]():
@@ -83,7 +83,7 @@ func (s schemas) of(t reflect.Type) map[string]any {
 	return map[string]any{"type": "integer"}
 }
 
-// fields adds those of t to object, in which embedded ones are its own.
+// fields adds the fields of t to object, and flattens embedded structs.
 func (s schemas) fields(t reflect.Type, object map[string]any) {
 	for i := range t.NumField() {
 		f := t.Field(i)
@@ -106,7 +106,7 @@ func (s schemas) fields(t reflect.Type, object map[string]any) {
 			object["properties"] = properties
 		}
 		properties[name] = s.of(f.Type)
-		// The end of a job that runs is left out by its MarshalJSON.
+		// StoreJob's MarshalJSON omits the end time of a running job.
 		if !strings.Contains(options, "omit") && t != reflect.TypeFor[admin.StoreJob]() {
 			required, _ := object["required"].([]any)
 			object["required"] = append(required, name)
@@ -114,7 +114,7 @@ func (s schemas) fields(t reflect.Type, object map[string]any) {
 	}
 }
 
-// TestSchemasAreTheGoTypes: what an answer has in the document is what its type has.
+// TestSchemasAreTheGoTypes checks that the schemas in the document match the Go types.
 func TestSchemasAreTheGoTypes(t *testing.T) {
 	want := make(schemas)
 	for _, v := range typed {

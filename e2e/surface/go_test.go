@@ -18,11 +18,11 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
-// goSource is a module's packages, without tests.
+// goSource holds the non-test packages of a module.
 type goSource struct {
 	module string
 	pkgs   []*packages.Package
-	docs   map[token.Pos]string // comments, by where the name they are on is declared
+	docs   map[token.Pos]string // doc comments, keyed by the position of the declared name
 }
 
 var thisModule = sync.OnceValues(func() (*goSource, error) { return readGo("../..") })
@@ -54,8 +54,8 @@ func readGo(dir string) (*goSource, error) {
 	return src, nil
 }
 
-// readDoc keeps the comments on what n declares. That of a group is on all its names
-// that have none.
+// readDoc records the doc comments of the names that n declares. A group's comment applies to each of its names that has no
+// comment of its own.
 func (s *goSource) readDoc(n ast.Node) bool {
 	note := func(doc *ast.CommentGroup, names ...*ast.Ident) {
 		for _, name := range names {
@@ -80,13 +80,13 @@ func (s *goSource) readDoc(n ast.Node) bool {
 	return true
 }
 
-// TestGoAPIStays holds doc/surface/go.txt: what other modules can use of this one.
+// TestGoAPIStays checks the Go API that other modules can use against doc/surface/go.txt.
 func TestGoAPIStays(t *testing.T) {
 	surfacetest.Check(t, "go.txt", goPromises(loadGo(t), surfacetest.Read(t, "go.txt")))
 }
 
-// goPromises lists the exported names of all public packages. A type is called by a
-// name under which list has it already, wherever it is declared now.
+// goPromises lists the exported names of all public packages. A type keeps the name that it already has in list, regardless of
+// where it is declared now.
 func goPromises(src *goSource, list []string) []surfacetest.Promise {
 	s := &goSurface{goSource: src, names: make(map[string]typeName)}
 	s.nameTypes(list)
@@ -109,8 +109,8 @@ type typeName struct{ pkg, name string }
 
 type goSurface struct {
 	*goSource
-	names map[string]typeName // by keys of types
-	pkg   string              // that is being listed
+	names map[string]typeName // keyed by the result of keyOf
+	pkg   string              // the package that is being listed
 	now   []surfacetest.Promise
 }
 
@@ -128,8 +128,8 @@ func (s *goSurface) relative(p *types.Package) string {
 
 var listedType = regexp.MustCompile(`^pkg (\S+), type (\w+)`)
 
-// nameTypes chooses a public name for each of our types that has one: first one that
-// the list describes, then its own, then an alias.
+// nameTypes chooses a public name for each of the module's types that has one. It prefers a name that list describes, then the
+// type's own name, and then an alias.
 func (s *goSurface) nameTypes(list []string) {
 	described := make(map[typeName]bool)
 	for _, line := range list {
@@ -161,7 +161,7 @@ func (s *goSurface) nameTypes(list []string) {
 	}
 }
 
-// keyOf identifies a type: a generic one, if it has type parameters for arguments.
+// keyOf returns a key that identifies a type. If all type arguments are type parameters, it returns the key of the generic type.
 func keyOf(t *types.Named) string {
 	for arg := range t.TypeArgs().Types() {
 		if _, open := types.Unalias(arg).(*types.TypeParam); !open {
@@ -179,7 +179,7 @@ func originOf(t *types.Named) string {
 	return obj.Pkg().Path() + "." + obj.Name()
 }
 
-// add lists a line about what is declared at pos.
+// add records a line for the declaration at pos.
 func (s *goSurface) add(pos token.Pos, format string, args ...any) {
 	p := surfacetest.Promise{Line: "pkg " + s.pkg + ", " + fmt.Sprintf(format, args...)}
 	if _, text, found := strings.Cut("\n"+s.docs[pos], "\nDeprecated"); found {
@@ -248,8 +248,7 @@ func (s *goSurface) comparability(obj *types.TypeName, t *types.Named) {
 	}
 }
 
-// fields lists those a struct has itself, and those it has from embedded types that
-// have no public name.
+// fields lists a struct's own fields, and the fields promoted from embedded types that have no public name.
 func (s *goSurface) fields(head string, t *types.Struct) {
 	for f := range t.Fields() {
 		if f.Embedded() {
@@ -272,7 +271,7 @@ func deref(t types.Type) types.Type {
 	return t
 }
 
-// named tells whether other modules can name t.
+// named reports whether other modules can refer to t by name.
 func (s *goSurface) named(t types.Type) bool {
 	n, ok := types.Unalias(t).(*types.Named)
 	if !ok || !s.ours(n.Obj().Pkg()) {
@@ -281,7 +280,7 @@ func (s *goSurface) named(t types.Type) bool {
 	return s.names[originOf(n)] != typeName{} || s.names[keyOf(n)] != typeName{}
 }
 
-// methods lists the method set, with what embedded types give.
+// methods lists the method set of t, including promoted methods.
 func (s *goSurface) methods(name string, t *types.Named) {
 	byValue := types.NewMethodSet(t)
 	for m := range types.NewMethodSet(types.NewPointer(t)).Methods() {
@@ -297,8 +296,8 @@ func (s *goSurface) methods(name string, t *types.Named) {
 	}
 }
 
-// text is how a type is written in the package being listed. Names of parameters do
-// not count, and type parameters are $0, $1 and so on.
+// text formats a type as it is written in the package being listed. It omits parameter names, and writes type parameters as $0,
+// $1 and so on.
 func (s *goSurface) text(t types.Type) string {
 	switch t := types.Unalias(t).(type) {
 	case *types.Basic:
@@ -350,7 +349,7 @@ func (s *goSurface) nameOf(t *types.Named) string {
 	args := t.TypeArgs()
 	if !known && args.Len() > 0 {
 		if called, known = s.names[keyOf(t)]; known {
-			args = nil // they are part of what has the name
+			args = nil // the name already denotes the instantiated type
 		}
 	}
 	text := called.name
@@ -375,11 +374,11 @@ func (s *goSurface) nameOf(t *types.Named) string {
 	return text
 }
 
-// majorVersion is that of another module, from its second on.
+// majorVersion matches the major version suffix of another module's path, such as /v2.
 var majorVersion = regexp.MustCompile(`/v\d+\b`)
 
-// interfaceText names the methods: one more breaks whoever implements it, unless
-// nobody else can.
+// interfaceText lists an interface's methods on one line, because adding a method breaks its implementations. It omits them if an
+// unexported method prevents other modules from implementing the interface.
 func (s *goSurface) interfaceText(t *types.Interface) string {
 	if t.Empty() {
 		return "any"

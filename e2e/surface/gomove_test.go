@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
-// TestNamesMayMoveBehindAliases lists a module, and again after its package store has
-// become aliases and wrappers of an internal one.
+// TestNamesMayMoveBehindAliases checks that a module's listed API does not change when its package store becomes a set of aliases
+// and wrappers for an internal package.
 func TestNamesMayMoveBehindAliases(t *testing.T) {
 	list := listModule(t, "before", nil)
 	want, err := os.ReadFile("testdata/before.txt")

@@ -8,7 +8,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
-// TestHealthCodesStay holds doc/surface/health.txt: code, severity, role.
+// TestHealthCodesStay checks each health code, with its severity and roles, against doc/surface/health.txt.
 func TestHealthCodesStay(t *testing.T) {
 	var now []surfacetest.Promise
 	for _, d := range health.Definitions() {

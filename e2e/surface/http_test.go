@@ -17,9 +17,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
-// TestHTTPStays holds doc/surface/http.txt. It reads the API's document, which tests of
-// api/openapi hold against the handlers, and the patterns of all handlers: the document
-// leaves out the routes of publishers.
+// TestHTTPStays checks the HTTP API against doc/surface/http.txt. It reads the OpenAPI document, which the tests in e2e/openapi
+// check against the handlers. It also reads the patterns of all handlers, because the document omits the routes of publishers.
 func TestHTTPStays(t *testing.T) {
 	raw, err := os.ReadFile("../../api/openapi/openapi.json")
 	if err != nil {
@@ -41,7 +40,7 @@ func TestHTTPStays(t *testing.T) {
 	surfacetest.Check(t, "http.txt", s.now)
 }
 
-// patterns are what the program gives to any http.ServeMux.
+// patterns returns the constant patterns that the code registers with any http.ServeMux.
 func patterns(pkgs []*packages.Package) map[string]bool {
 	found := make(map[string]bool)
 	for _, p := range pkgs {
@@ -71,8 +70,8 @@ func (s *httpSurface) add(line, name string, deprecated bool, text string) {
 	s.now = append(s.now, surfacetest.Promise{Line: line, Name: name, Deprecated: deprecated, Text: text})
 }
 
-// operation lists who serves it, what lets a client in, what it takes and answers.
-// What a request must have is one line, which changes when something is added.
+// operation lists an operation's listeners, authentication, parameters and responses. All required inputs share one line, so that
+// adding a requirement changes the line.
 func (s *httpSurface) operation(route, path string, op *openapi3.Operation) {
 	add := func(line string) { s.add(route+line, path, op.Deprecated, op.Description) }
 	for _, tag := range op.Tags {
@@ -117,13 +116,13 @@ func (s *httpSurface) operation(route, path string, op *openapi3.Operation) {
 	}
 }
 
-// fields lists those of a body by their paths, such as Results[].Provider.ID.
+// fields lists the fields of a body by path, such as Results[].Provider.ID.
 type fields struct {
 	s        *httpSurface
 	prefix   string
 	request  bool
-	required []string           // of a request
-	within   []*openapi3.Schema // where the walk is; a schema in itself is cut
+	required []string           // the required fields of a request
+	within   []*openapi3.Schema // the schemas being walked, to stop at recursive ones
 }
 
 func (f *fields) walk(path string, ref *openapi3.SchemaRef, optional bool) {
@@ -165,7 +164,7 @@ func (f *fields) walk(path string, ref *openapi3.SchemaRef, optional bool) {
 	}
 }
 
-// kindOf is the JSON type of a value, or those it may have.
+// kindOf returns the JSON type of a value, or its possible types joined by "|".
 func kindOf(s *openapi3.Schema) string {
 	return cmp.Or(strings.Join(s.Type.Slice(), "|"), "any")
 }

@@ -18,9 +18,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/surfacetest"
 )
 
-// TestMetricsStay holds doc/surface/metrics.txt (name, type and labels) and doc/reference/metrics.md.
-// It reads the code that makes metrics, because a registry shows no vector that has no
-// series yet.
+// TestMetricsStay checks the metrics against doc/surface/metrics.txt (name, type and labels) and doc/reference/metrics.md. It
+// reads the code that creates the metrics, because a registry omits vectors that have no series yet.
 func TestMetricsStay(t *testing.T) {
 	var now []surfacetest.Promise
 	rows := make(map[string]string) // by name
@@ -75,7 +74,7 @@ type metric struct {
 	labels           []string
 }
 
-// listedMetric is the metric that a field of a struct declares for package internal/metrics.
+// listedMetric returns the metric that a struct field's tag declares for package internal/metrics.
 func listedMetric(field *ast.Field) (m metric, listed bool) {
 	tag := reflect.StructTag(strings.Trim(field.Tag.Value, "`"))
 	m.name, listed = tag.Lookup("metric")
@@ -85,15 +84,15 @@ func listedMetric(field *ast.Field) (m metric, listed bool) {
 	return m, listed
 }
 
-// arguments are those of one call, by the parameters they are for.
+// arguments maps the parameters of a function to the arguments of one call.
 type arguments map[types.Object][]ast.Expr
 
-// metricSource is a package and what its names stand for.
+// metricSource holds the definitions of the names in one package.
 type metricSource struct {
 	info   *types.Info
-	values map[types.Object]ast.Expr        // of variables, where they are declared
-	calls  map[types.Object][]*ast.CallExpr // of functions, also of those in variables
-	kinds  map[types.Object]string          // of the metrics that are made with a Desc
+	values map[types.Object]ast.Expr        // the initializer of each variable
+	calls  map[types.Object][]*ast.CallExpr // the calls of each function or function variable
+	kinds  map[types.Object]string          // the type of each metric that is created from a Desc
 }
 
 func newMetricSource(p *packages.Package) *metricSource {
@@ -135,7 +134,7 @@ var (
 	newMetric   = regexp.MustCompile(`^New(Counter|Gauge|Histogram|Summary|Untyped)(?:Vec|Func)?$`)
 )
 
-// made is the name of the function that is called, if it is one of Prometheus's.
+// made returns the name of the called function if it belongs to the Prometheus client, and "" otherwise.
 func (s *metricSource) made(call *ast.CallExpr) string {
 	if sel, ok := call.Fun.(*ast.SelectorExpr); ok {
 		if f := s.info.Uses[sel.Sel]; f != nil && f.Pkg() != nil && strings.HasPrefix(f.Pkg().Path(), "github.com/prometheus/client_golang/") {
@@ -145,8 +144,8 @@ func (s *metricSource) made(call *ast.CallExpr) string {
 	return ""
 }
 
-// callers are the arguments that the function around a call is called with: one set a
-// caller, an empty one if there is none.
+// callers returns the arguments of the function that encloses call, with one set per caller. It returns a single empty set if
+// there is no caller.
 func (s *metricSource) callers(call *ast.CallExpr, stack []ast.Node) (all []arguments) {
 	if s.made(call) == "" {
 		return nil
@@ -169,7 +168,7 @@ func (s *metricSource) callers(call *ast.CallExpr, stack []ast.Node) (all []argu
 			continue
 		}
 		if len(s.calls[f]) == 0 {
-			break // what it is called with is not known
+			break // its arguments are unknown
 		}
 		for _, from := range s.calls[f] {
 			with, at := make(arguments), 0
@@ -190,7 +189,7 @@ func (s *metricSource) callers(call *ast.CallExpr, stack []ast.Node) (all []argu
 	return []arguments{nil}
 }
 
-// uses tells whether a call has texts that are parameters.
+// uses reports whether a call refers to any of the string parameters in params.
 func (s *metricSource) uses(call *ast.CallExpr, params *ast.FieldList) (found bool) {
 	for _, field := range params.List {
 		for _, name := range field.Names {
@@ -204,7 +203,7 @@ func (s *metricSource) uses(call *ast.CallExpr, params *ast.FieldList) (found bo
 	return found
 }
 
-// metric is what a call makes, if it makes one.
+// metric returns the metric that a call creates, if any.
 func (s *metricSource) metric(call *ast.CallExpr, with arguments) (m metric, made bool) {
 	function := s.made(call)
 	if function == "NewDesc" {
@@ -240,7 +239,7 @@ func (s *metricSource) metric(call *ast.CallExpr, with arguments) (m metric, mad
 	return m, true
 }
 
-// labelled is m with labels, and without a name if they are not known.
+// labelled returns m with its labels set. It clears the name if the labels cannot be determined.
 func (s *metricSource) labelled(m metric, labels ast.Expr, with arguments) metric {
 	m.labels = s.texts(labels, with)
 	if slices.Contains(m.labels, "") || len(m.labels) == 0 && types.ExprString(labels) != "nil" {
@@ -249,7 +248,7 @@ func (s *metricSource) labelled(m metric, labels ast.Expr, with arguments) metri
 	return m
 }
 
-// text is the value of a text; "" if it is not known here.
+// text evaluates a string expression. It returns "" if the value cannot be determined.
 func (s *metricSource) text(e ast.Expr, with arguments) string {
 	if v := s.info.Types[e].Value; v != nil && v.Kind() == constant.String {
 		return constant.StringVal(v)
