@@ -11,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// witness is done with some ads.
+// witness is a fake indexer that has processed the ads in has.
 type witness struct {
 	has      []string
 	err      error
@@ -57,7 +57,8 @@ func TestHeightsCountOnOneBranchOnly(t *testing.T) {
 	}
 }
 
-// TestWhatWasSeenStays while both indexers pass more ads, and until no question names it.
+// TestWhatWasSeenStays checks that a confirmed result remains valid while both indexers process more ads, and is forgotten once
+// no question refers to it.
 func TestWhatWasSeenStays(t *testing.T) {
 	holder := func(passed string) End { return EndOf("a", []admin.Range{{To: "1"}}, passed, "") }
 	w := &witness{err: errors.New("down")}
@@ -75,7 +76,8 @@ func TestWhatWasSeenStays(t *testing.T) {
 	}
 }
 
-// TestManyEndsAreAskedForInTurns, and those that the indexer lacks keep no other one waiting.
+// TestManyEndsAreAskedForInTurns checks that questions beyond the request limit are asked in later rounds, and that ends which
+// the indexer lacks do not starve the others.
 func TestManyEndsAreAskedForInTurns(t *testing.T) {
 	w := &witness{has: []string{"last"}}
 	var questions []Question

@@ -9,7 +9,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// spans makes ranges of words "from-to".
+// spans parses ranges from space-separated words of the form "from-to".
 func spans(words string) (out []admin.Range) {
 	for w := range strings.FieldsSeq(words) {
 		from, to, _ := strings.Cut(w, "-")
@@ -42,8 +42,8 @@ func TestCopiesAreWholeChains(t *testing.T) {
 	}
 }
 
-// TestCopiesEqualTheNarrowestPlace: the number of paths is that of ranges whose
-// loss cuts the genesis off from the newest (Menger), found by trying all.
+// TestCopiesEqualTheNarrowestPlace checks Copies against Menger's theorem: the number of disjoint paths equals the minimum number
+// of ranges whose loss disconnects the genesis from the newest ad. It finds that minimum by brute force.
 func TestCopiesEqualTheNarrowestPlace(t *testing.T) {
 	seed := seedtest.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -65,8 +65,7 @@ func TestCopiesEqualTheNarrowestPlace(t *testing.T) {
 	}
 }
 
-// narrowest counts the fewest ranges without which nothing leads from the genesis
-// to the newest.
+// narrowest returns the minimum number of ranges whose removal leaves no path from the genesis to the newest ad.
 func narrowest(ranges []admin.Range) int {
 	least := len(ranges)
 	for without := range 1 << len(ranges) {
@@ -83,7 +82,7 @@ func narrowest(ranges []admin.Range) int {
 	return least
 }
 
-// copiesOf counts the whole copies that ranges of one indexer make up.
+// copiesOf returns the number of complete replicas that the ranges of one indexer form.
 func copiesOf(ranges []admin.Range, most int) int {
 	return Copies([]Part{{Ranges: ranges}}, admin.Range{}, 0, most)
 }
@@ -96,7 +95,7 @@ func TestCopiesOfAStretch(t *testing.T) {
 		{"-1 1-2 2-", "1-2", 1},
 		{"-1 1-2 2-", "-2", 1},
 		{"-1 1-2 2-", "1-", 1},
-		{"-", "1-2", 0}, // it has the stretch, but nobody can tell where it is in it
+		{"-", "1-2", 0}, // the range contains the stretch, but its bounds do not prove that
 		{"-1 1-3 2-3 1-2", "1-3", 2},
 		{"", "1-1", 9},
 	} {
@@ -106,7 +105,7 @@ func TestCopiesOfAStretch(t *testing.T) {
 	}
 }
 
-// TestPartsThatDoNotCount are those behind the height asked for, those without an ad, and those that lean.
+// TestPartsThatDoNotCount checks that Copies ignores parts that are below the requested height, are empty, or have Leans set.
 func TestPartsThatDoNotCount(t *testing.T) {
 	whole := spans("-")
 	low, high := Part{Ranges: whole, Height: 4}, Part{Ranges: whole, Height: 5}
