@@ -12,7 +12,8 @@ import (
 
 const year = 365 * day
 
-// TestAHoldWrittenWhileTheClockWasAheadEnds after its length, and the indexer ingests again.
+// TestAHoldWrittenWhileTheClockWasAheadEnds checks that a hold lasts no longer than its duration, even if its recorded end is far
+// in the future, and that the indexer then ingests again.
 func TestAHoldWrittenWhileTheClockWasAheadEnds(t *testing.T) {
 	t.Parallel()
 	key, dir := newKey(t), t.TempDir()
@@ -39,7 +40,8 @@ func TestAHoldWrittenWhileTheClockWasAheadEnds(t *testing.T) {
 	})
 }
 
-// TestAnOutdatedReplicaDoesNotEndTheWaitAfterARestore, even if the restore seems to be in the future.
+// TestAnOutdatedReplicaDoesNotEndTheWaitAfterARestore checks that a restored indexer does not trust a replica that is as old as
+// its snapshot, even if the restore's timestamp is in the future.
 func TestAnOutdatedReplicaDoesNotEndTheWaitAfterARestore(t *testing.T) {
 	t.Parallel()
 	g := newGrowing(t)
@@ -63,7 +65,8 @@ func TestAnOutdatedReplicaDoesNotEndTheWaitAfterARestore(t *testing.T) {
 	}
 }
 
-// TestAnIndexerReportsTheVersionOfItsPoolMap, so that an assigner whose clock is behind can replace the map.
+// TestAnIndexerReportsTheVersionOfItsPoolMap checks that an indexer reports its pool map's version, which an assigner whose clock
+// is behind needs in order to replace the map.
 func TestAnIndexerReportsTheVersionOfItsPoolMap(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, pooled)

@@ -34,17 +34,17 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// author publishes contexts of ten multihashes each.
+// author is a test publisher whose contexts have ten multihashes each.
 type author struct {
 	t        *testing.T
 	key      crypto.PrivKey
 	mem      *ipnisync.Memory
 	info     peer.AddrInfo
-	provider peer.ID // for which it publishes; itself unless a test changes that
+	provider peer.ID // the provider of its ads; the publisher itself unless a test changes it
 	head     cid.Cid
 	ads      []cid.Cid
-	away     atomic.Bool // it does not answer
-	lost     sync.Map    // CIDs that it answers with 404
+	away     atomic.Bool // makes it abort all requests
+	lost     sync.Map    // CIDs for which it responds with 404
 }
 
 func newAuthor(t *testing.T) *author {
@@ -76,7 +76,7 @@ func newAuthor(t *testing.T) *author {
 	return a
 }
 
-// mhsOf are the multihashes under a context.
+// mhsOf returns the multihashes of a context.
 func mhsOf(context string) (mhs []multihash.Multihash) {
 	for n := range 10 {
 		sum := sha256.Sum256(fmt.Append(nil, context, n))
@@ -86,7 +86,7 @@ func mhsOf(context string) (mhs []multihash.Multihash) {
 	return mhs
 }
 
-// publish adds an ad: of new content, or of a removal if metadata is empty.
+// publish appends an ad that adds the content of a context, or removes the context if metadata is empty.
 func (a *author) publish(context, metadata string) {
 	a.t.Helper()
 	ad := schema.Advertisement{Provider: a.provider.String(), Addresses: []string{"/ip4/192.0.2.1/tcp/4001"}, PreviousID: a.head, ContextID: []byte(context), Entries: schema.NoEntries, IsRm: metadata == ""}
@@ -111,7 +111,7 @@ func (a *author) publish(context, metadata string) {
 	}
 }
 
-// index has nodes index all that is published.
+// index announces the head to the nodes, and waits until they have durably indexed it.
 func (a *author) index(nodes ...*node) {
 	a.t.Helper()
 	for _, n := range nodes {
@@ -122,7 +122,7 @@ func (a *author) index(nodes ...*node) {
 	}
 }
 
-// inOnePool starts nodes that share the index secret and know one another.
+// inOnePool starts n nodes that share an index secret and a pool map.
 func inOnePool(t *testing.T, n int) (nodes []*node) {
 	t.Helper()
 	log := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -133,7 +133,7 @@ func inOnePool(t *testing.T, n int) (nodes []*node) {
 	return nodes
 }
 
-// meet leaves the pool map at nodes, as the assigner does.
+// meet sends the nodes a pool map that lists all of them, as the assigner would.
 func meet(t *testing.T, version uint64, nodes ...*node) {
 	t.Helper()
 	m := admin.PoolMap{Version: version}
@@ -151,7 +151,7 @@ func meet(t *testing.T, version uint64, nodes ...*node) {
 	}
 }
 
-// wantFound compares the contexts of which all multihashes are found, with their metadata.
+// wantFound looks up all multihashes of the given contexts, and compares the contexts that are found, and their metadata, with want.
 func (n *node) wantFound(want map[string]string, contexts ...string) {
 	n.t.Helper()
 	got := make(map[string]string)
@@ -173,7 +173,7 @@ func (n *node) wantFound(want map[string]string, contexts ...string) {
 	}
 }
 
-// move has a node take publishers over from another one, with all of their content.
+// move hands publishers off to another node, and starts a backfill of their existing content.
 func (from *node) move(to *node, ids ...peer.ID) {
 	from.t.Helper()
 	from.handOff(to, ids...)
@@ -200,7 +200,7 @@ func wantAll(t *testing.T, out []admin.Outcome, err error) {
 	}
 }
 
-// whole waits until a node has whole chains, and what it has is on its disk.
+// whole waits until the node has durably stored the complete chains of the publishers.
 func (n *node) whole(ids ...peer.ID) {
 	n.t.Helper()
 	n.eventually("it has the whole chains", func() bool {
@@ -211,7 +211,7 @@ func (n *node) whole(ids ...peer.ID) {
 	})
 }
 
-// TestContentMovesWithoutItsPublishers from one node to another, and from there to a third.
+// TestContentMovesWithoutItsPublishers moves content from one node to a second and then to a third, while its publishers are unreachable.
 func TestContentMovesWithoutItsPublishers(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 3)
@@ -246,8 +246,8 @@ func TestContentMovesWithoutItsPublishers(t *testing.T) {
 	}
 }
 
-// TestACopyIsPutTogether of parts that several nodes have. A removal that only the new owner has applied
-// holds once the publisher is back.
+// TestACopyIsPutTogether assembles a replica from ranges on several nodes. A removal that only the new owner has seen must take
+// effect on the copied content once the publisher returns.
 func TestACopyIsPutTogether(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 3)
@@ -285,7 +285,7 @@ func TestACopyIsPutTogether(t *testing.T) {
 	nodes[2].wantFound(map[string]string{"one": "1", "two": "1", "three": "1", "new": "1"}, "one", "two", "three", "old", "new")
 }
 
-// TestAFurtherCopyComesFromAnotherNode, which stays an owner.
+// TestAFurtherCopyComesFromAnotherNode checks that an additional replica is copied from a node that remains an owner.
 func TestAFurtherCopyComesFromAnotherNode(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
@@ -309,7 +309,8 @@ func TestAFurtherCopyComesFromAnotherNode(t *testing.T) {
 	}
 }
 
-// TestACopyThatDidNotEndKeepsNothingOut: a provider that was removed since may have come back.
+// TestACopyThatDidNotEndKeepsNothingOut checks that an unfinished copy does not prevent a later copy from loading a provider that
+// was removed in between, because the provider may have returned.
 func TestACopyThatDidNotEndKeepsNothingOut(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
@@ -339,7 +340,8 @@ func TestACopyThatDidNotEndKeepsNothingOut(t *testing.T) {
 	nodes[1].wantFound(map[string]string{"one": "1", "two": "1"}, "one", "two")
 }
 
-// TestAnEmptyNodeIsFilled: it lost its disk, and with it the pool map and all addresses. The publisher is gone.
+// TestAnEmptyNodeIsFilled checks that a node is refilled from a replica after it has lost its disk, including the pool map and
+// all addresses, while the publisher is unreachable.
 func TestAnEmptyNodeIsFilled(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
@@ -363,8 +365,8 @@ func TestAnEmptyNodeIsFilled(t *testing.T) {
 	nodes[1].wantFound(map[string]string{"one": "1", "two": "1"}, "one", "two")
 }
 
-// TestHalfACopyCountsForNothing: the connection breaks each time, and then the other node is gone for good.
-// The store must not believe that it has applied the ads, or it would never fetch them.
+// TestHalfACopyCountsForNothing breaks the connection during every attempt to copy, and then makes the source permanently
+// unavailable. The store must not record the ads as applied, or it would never fetch them.
 func TestHalfACopyCountsForNothing(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
@@ -413,13 +415,14 @@ func TestHalfACopyCountsForNothing(t *testing.T) {
 	if st, _, err := nodes[1].ix.store.RoleState(a.info.ID); err != nil || !st.Filling || backfill.IsCompleteChain(st.Ranges) {
 		t.Errorf("half a copy counts: %+v, %v", st, err)
 	}
-	a.away.Store(false) // and serves what the other node no longer does
+	a.away.Store(false) // the publisher now serves what the other node no longer does
 	srv.Close()
 	nodes[1].whole(id...)
 	nodes[1].wantFound(map[string]string{"0": "1", "19": "1"}, "0", "19")
 }
 
-// TestACopyLacksWhatCameWhileThePublisherWasClosed, so it does not count as whole.
+// TestACopyLacksWhatCameWhileThePublisherWasClosed checks that a copy does not count as complete if the publisher was closed
+// while the copy was in progress, because content may be missing from it.
 func TestACopyLacksWhatCameWhileThePublisherWasClosed(t *testing.T) {
 	nodes := inOnePool(t, 2)
 	a := newAuthor(t)
@@ -455,7 +458,7 @@ func TestACopyLacksWhatCameWhileThePublisherWasClosed(t *testing.T) {
 	}
 }
 
-// TestCopiesAreForThePool: who does not have its secret gets nothing.
+// TestCopiesAreForThePool checks that copy requests require the token that is derived from the pool's index secret.
 func TestCopiesAreForThePool(t *testing.T) {
 	n := inOnePool(t, 1)[0]
 	for token, want := range map[string]int{"": http.StatusUnauthorized, backfill.Token([]byte("another")): http.StatusUnauthorized, backfill.Token([]byte("of this pool")): http.StatusBadRequest} {
@@ -474,8 +477,8 @@ func TestCopiesAreForThePool(t *testing.T) {
 	}
 }
 
-// TestWhatAChainNoLongerHasIsCopied: the publisher went back to an older ad. Only one node has what came
-// after it, until another one has copied that.
+// TestWhatAChainNoLongerHasIsCopied uses a publisher that has reverted to an older ad. The content of the abandoned branch exists
+// on only one node, until another node copies it.
 func TestWhatAChainNoLongerHasIsCopied(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
@@ -501,7 +504,7 @@ func TestWhatAChainNoLongerHasIsCopied(t *testing.T) {
 		t.Error("the first node alone has content that is not in the chain, and does not say so")
 	}
 	a.publish("newest", "1")
-	a.index(nodes[0]) // the second one learns of it later
+	a.index(nodes[0]) // the second node learns of this ad later
 	out, err = nodes[1].roleClient().Backfill(t.Context(), id)
 	wantAll(t, out, err)
 	nodes[1].eventually("the second node has copied it", func() bool { return offChain(nodes[1]) })
@@ -515,7 +518,7 @@ func TestWhatAChainNoLongerHasIsCopied(t *testing.T) {
 	nodes[1].wantFound(map[string]string{"one": "1", "left": "1", "both": "new", "newest": "1"}, "one", "left", "both", "newest")
 }
 
-// TestWithoutASecretNothingIsCopied: anybody could make the token then.
+// TestWithoutASecretNothingIsCopied checks that a node without an index secret serves no copies, because anyone could derive the token.
 func TestWithoutASecretNothingIsCopied(t *testing.T) {
 	for status, secret := range map[int][]byte{http.StatusNotFound: nil, http.StatusBadRequest: []byte("of this pool")} {
 		n := startNode(t, func(c *Config) { pooled(c); c.IndexSecret = secret })
@@ -535,8 +538,9 @@ func TestWithoutASecretNothingIsCopied(t *testing.T) {
 	}
 }
 
-// TestWhatAPublisherNoLongerServesIsCopied, although the publisher answers, and is so small that the new owner
-// asks it first. The owner would reject the advertisement after six hours, and pass for a whole copy.
+// TestWhatAPublisherNoLongerServesIsCopied checks that entries that a publisher has lost are copied from another node, even
+// though the publisher is reachable and so small that the new owner fetches from it first. Otherwise the owner would reject the
+// advertisement after six hours, and count as a complete replica.
 func TestWhatAPublisherNoLongerServesIsCopied(t *testing.T) {
 	large, reads := backfill.LargeSource, backfill.SourceReads
 	t.Cleanup(func() { backfill.LargeSource, backfill.SourceReads = large, reads })
@@ -559,7 +563,7 @@ func TestWhatAPublisherNoLongerServesIsCopied(t *testing.T) {
 		text, _ := nodes[1].ix.store.PublisherError(small.info.ID)
 		return text != ""
 	})
-	nodes[1].ix.copier.Wake() // as after recheckInterval
+	nodes[1].ix.copier.Wake() // simulates the end of recheckInterval
 	nodes[1].whole(small.info.ID)
 	nodes[1].wantFound(map[string]string{"small old": "first", "small new": "first"}, "small old", "small new")
 	nodes[1].eventually("nothing is missed", func() bool {

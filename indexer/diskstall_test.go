@@ -46,5 +46,5 @@ func TestAHungFileSystemDoesNotBlockTheIndexer(t *testing.T) {
 	if err := n.ix.disk.Unfreeze(); !errors.Is(err, admin.ErrUnavailable) {
 		t.Errorf("unfreeze while statfs hangs: got %v, want %v", err, admin.ErrUnavailable)
 	}
-	n.stop() // must return although statfs has not
+	n.stop() // must return although statfs is still blocked
 }

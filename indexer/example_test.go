@@ -23,8 +23,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/publish"
 )
 
-// A program has an indexer of its own, without any HTTP API. It tells the indexer where a publisher
-// serves its chain, and asks it who has a block.
+// This example embeds an indexer in a program, without any HTTP API. It tells the indexer where a publisher serves its chain, and
+// then looks up the providers of a block.
 func Example() {
 	dir, err := os.MkdirTemp("", "example")
 	check(err)

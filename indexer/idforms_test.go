@@ -74,7 +74,8 @@ func peerIDForms(id peer.ID) map[string]string {
 	}
 }
 
-// TestTheMainProviderIsRecognizedInAnyForm: its own entry among the extended providers may leave out the addresses.
+// TestTheMainProviderIsRecognizedInAnyForm checks that the main provider's entry among the extended providers may omit its
+// addresses, regardless of how the ad and the entry spell its peer ID.
 func TestTheMainProviderIsRecognizedInAnyForm(t *testing.T) {
 	t.Parallel()
 	n, c := startNode(t, nil), newBuiltChain(t)
@@ -108,10 +109,11 @@ func TestTheMainProviderIsRecognizedInAnyForm(t *testing.T) {
 	}
 }
 
-// TestBinaryContextIDsSurviveAHandoff: the new owner applies a context's extended providers to content that is added to it later.
+// TestBinaryContextIDsSurviveAHandoff checks that the new owner applies a context's extended providers to content that is added
+// to that context later, even if the context ID is not valid UTF-8.
 func TestBinaryContextIDsSurviveAHandoff(t *testing.T) {
 	t.Parallel()
-	// JSON strings cannot tell the first two apart, and make the third too long for a context ID.
+	// Encoded as JSON strings, the first two would be equal, and the third would be too long for a context ID.
 	contexts := [][]byte{{0xff, 1}, {0xfe, 1}, bytes.Repeat([]byte{0x80}, schema.MaxContextIDBytes), []byte("text \ufffd")}
 	takeOver := func(t *testing.T, source, target *node, publisher peer.ID, edit func([]byte) []byte) {
 		offers, err := source.roleClient().Close(t.Context(), []peer.ID{publisher})

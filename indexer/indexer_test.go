@@ -47,7 +47,7 @@ const (
 	vectorHead = "baguqeera2ocl5mgh7zoitqrmfykahhhsgsgl7o53oluagt7ffqvaxxrazjiq"
 )
 
-// node is a running indexer and where it listens.
+// node is a running indexer with the URLs of its listeners.
 type node struct {
 	t                   *testing.T
 	ix                  *Indexer
@@ -90,7 +90,7 @@ func startNode(t *testing.T, change func(*Config)) *node {
 	return n
 }
 
-// TestASettingThatCannotWorkIsAnError, and leaves nothing behind.
+// TestASettingThatCannotWorkIsAnError checks that Open rejects an invalid configuration without creating any files.
 func TestASettingThatCannotWorkIsAnError(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for want, cfg := range map[string]Config{
@@ -152,7 +152,7 @@ func listenAny(t testing.TB) net.Listener {
 
 func base(ln net.Listener) string { return "http://" + ln.Addr().String() }
 
-// vectorChain is the recorded chain and its publisher's key.
+// vectorChain returns the recorded chain and its publisher's key.
 func vectorChain(t *testing.T) (*ipnisync.Memory, crypto.PrivKey) {
 	t.Helper()
 	raw, err := base64.StdEncoding.DecodeString(vectorKeys(t)["provider"])
@@ -188,7 +188,7 @@ func vectorPublisher(t *testing.T) peer.AddrInfo {
 	return serveChain(t, mem)
 }
 
-// serveChain serves a chain over HTTP, and says where.
+// serveChain serves a chain over HTTP and returns its address.
 func serveChain(t *testing.T, mem *ipnisync.Memory) peer.AddrInfo {
 	t.Helper()
 	return serveAs(t, mem, ipnisync.NewHandler(mem))
@@ -233,8 +233,8 @@ func (n *node) call(method, u, body string) (int, http.Header, string) {
 	return resp.StatusCode, resp.Header, string(b)
 }
 
-// waitIndexed waits until head and all before it are done, on disk too, and no sync
-// runs. Older ads may be applied after the head, and be on disk after the sync.
+// waitIndexed waits until head and all earlier ads are durably processed and no sync is running. Checking the head is not enough:
+// older ads may be applied after it, and may become durable after the sync ends.
 func (n *node) waitIndexed(head string) {
 	n.t.Helper()
 	want := `{"Ad":"` + head + `","Indexed":true`
@@ -310,7 +310,7 @@ func TestAnnounceOverHTTPMakesContentFindable(t *testing.T) {
 	if p.ExtendedProviders == nil || len(p.ExtendedProviders.Providers) != len(p.ExtendedProviders.Metadatas) {
 		t.Errorf("extended providers %+v: the lists must have equal length", p.ExtendedProviders)
 	}
-	for _, x := range p.ExtendedProviders.Providers { // whom finds name, a client may ask for
+	for _, x := range p.ExtendedProviders.Providers { // a client may ask about any provider that a lookup returns
 		if got, err := client.Provider(context.Background(), x.ID); err != nil || got.AddrInfo.ID != x.ID || got.Publisher.ID != info.ID {
 			t.Errorf("extended provider %s: %+v, %v", x.ID, got, err)
 		}
@@ -321,7 +321,8 @@ func TestAnnounceOverHTTPMakesContentFindable(t *testing.T) {
 	n.checkSyncStatus(info.ID)
 }
 
-// TestAnAnnounceOfWhatIsKnownBeginsWhatIsLeft: also what is to be applied again.
+// TestAnAnnounceOfWhatIsKnownBeginsWhatIsLeft checks that announcing a known head starts the publisher's remaining work,
+// including ads that must be reprocessed.
 func TestAnAnnounceOfWhatIsKnownBeginsWhatIsLeft(t *testing.T) {
 	n := startNode(t, nil)
 	info := vectorPublisher(t)
@@ -341,7 +342,7 @@ func TestAnAnnounceOfWhatIsKnownBeginsWhatIsLeft(t *testing.T) {
 	})
 }
 
-// checkSyncStatus compares with the recorded exchanges of the ingest port.
+// checkSyncStatus compares the sync status with the recorded exchanges of the ingest port.
 func (n *node) checkSyncStatus(publisher peer.ID) {
 	n.t.Helper()
 	status, header, body := n.call(http.MethodGet, n.ingest+"/sync/status/"+publisher.String(), "")
@@ -522,8 +523,8 @@ func TestDataDirectoryIsBoundToItsSecret(t *testing.T) {
 	startNode(t, func(c *Config) { c.DataDir, c.IndexSecret = dir, secret })
 }
 
-// TestClientsAreToldAddressesTheyCanDial: in lookups and in lists, of providers and
-// extended ones. One that is left without any is named all the same.
+// TestClientsAreToldAddressesTheyCanDial checks that lookups and provider lists contain only dialable addresses, for both main
+// and extended providers. A provider that has no such address is still listed.
 func TestClientsAreToldAddressesTheyCanDial(t *testing.T) {
 	public := []string{"/dns4/node.example.org/tcp/4001", "/dnsaddr/node.example.org", "/ip4/203.0.113.7/tcp/4001", "/ip6/2001:db8::1/udp/4001/quic-v1"}
 	private := []string{"/ip4/127.0.0.1/tcp/4001", "/ip4/192.168.1.7/tcp/4001", "/ip4/100.64.0.1/tcp/4001", "/ip6/::1/tcp/4001", "/ip6/fd00::1/tcp/4001",

@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/store/snapshot"
 )
 
-// roles returns what the assigner would read of a node.
+// roles returns the roles that the node reports to an assigner.
 func (n *node) roles() *admin.Roles {
 	n.t.Helper()
 	roles, err := n.roleClient().Roles(n.t.Context(), "")
@@ -35,7 +35,7 @@ func (a *author) own(nodes ...*node) {
 	}
 }
 
-// lookUpContext looks up one multihash of a context. undecided is true if the node cannot tell.
+// lookUpContext looks up one multihash of a context. undecided is true if the lookup is inconclusive.
 func (n *node) lookUpContext(context string) (found, undecided bool) {
 	for _, err := range n.ix.Finder().Find(n.t.Context(), mhsOf(context)[0]) {
 		found = err == nil

@@ -23,8 +23,8 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// TestWhatIsReportedAsIndexedIsNeverLacked has random events happen to a store and a frontend that
-// follows its keys. As soon as an ad is durable, the frontend knows all its keys, and for good.
+// TestWhatIsReportedAsIndexedIsNeverLacked applies random events to a store and to a frontend that follows its fingerprints. From
+// the moment an ad is durable, the frontend must never claim that the store lacks any of the ad's multihashes.
 func TestWhatIsReportedAsIndexedIsNeverLacked(t *testing.T) {
 	seeds := 6
 	if testing.Short() {
@@ -55,16 +55,16 @@ func TestWhatIsReportedAsIndexedIsNeverLacked(t *testing.T) {
 
 var keysSecret = []byte("the secret of a pool")
 
-// followed is a store and a frontend's filters.
+// followed is a store together with the filters of a frontend that follows it.
 type followed struct {
 	*testing.T
 	rng   *rand.Rand
 	data  string
 	store *store.Store
 	last  store.AdRef
-	all   []multihash.Multihash // that were reported as indexed
-	more  atomic.Uint64         // keys than there are, as the store says
-	cut   atomic.Int64          // until when the frontend is cut off, in Unix nanoseconds
+	all   []multihash.Multihash // the multihashes that were reported as indexed
+	more  atomic.Uint64         // the number by which the store overstates its entries
+	cut   atomic.Int64          // the end of the frontend's partition, in Unix nanoseconds
 
 	dir  string
 	own  [keyset.Regions]bool
@@ -88,7 +88,7 @@ func (f *followed) open() {
 	f.store = s
 }
 
-// roomy is a store that says that it has more keys, so that the frontend makes another map.
+// roomy is a store that overstates its number of entries, which makes the frontend build a new map.
 type roomy struct {
 	localKeys
 	more uint64
@@ -106,7 +106,7 @@ func (r roomy) ResumeKeys(epoch, follower string, from uint64) (filter.Opened, e
 	return o, err
 }
 
-// RoundTrip has the store answer.
+// RoundTrip serves the frontend's request from the store.
 func (f *followed) RoundTrip(r *http.Request) (*http.Response, error) {
 	if time.Now().UnixNano() < f.cut.Load() {
 		return nil, errors.New("the frontend is cut off")
@@ -133,7 +133,7 @@ func (f *followed) start() {
 	}
 }
 
-// index applies an ad, and returns when it is reported as indexed.
+// index applies an ad with random content, and waits until it is durable.
 func (f *followed) index() {
 	f.Helper()
 	mhs := make([]multihash.Multihash, 1+f.rng.IntN(500))
@@ -175,7 +175,7 @@ func (f *followed) happen() {
 		f.more.Store(min(max(f.more.Load()<<5, 1<<24), 1<<31))
 	case 4:
 		what = "the indexer restarts"
-		f.stop() // it has no request under way then
+		f.stop() // so that it has no request in flight
 		time.Sleep(3 * time.Second)
 		f.must(f.store.Close())
 		f.open()
@@ -190,7 +190,7 @@ func (f *followed) happen() {
 	f.compare()
 }
 
-// settle waits until the frontend uses the keys: a filter that is not used loses none.
+// settle waits until the frontend uses its filter, and then compares it with the store. An unused filter would pass trivially.
 func (f *followed) settle() {
 	f.Helper()
 	for r := range f.own {

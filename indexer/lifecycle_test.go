@@ -39,8 +39,8 @@ func (n *node) finds(client *find.Client) (results int) {
 	return results
 }
 
-// TestWhatWasRemovedIsIndexedAgain: a publisher is hidden, removed, and all it
-// published is found again when it returns with the head it left with.
+// TestWhatWasRemovedIsIndexedAgain lets a publisher become inactive and then removed. When it returns with an unchanged head, all
+// of its content must be found again.
 func TestWhatWasRemovedIsIndexedAgain(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, nil)
@@ -104,8 +104,8 @@ func TestWhatWasRemovedIsIndexedAgain(t *testing.T) {
 	}
 }
 
-// TestBlockedPublisherIsLeftAlone: blocking ends what is under way, hides the
-// provider, refuses announces, and lasts across a restart.
+// TestBlockedPublisherIsLeftAlone checks that blocking a publisher cancels its sync, hides its provider, rejects its announces,
+// and persists across a restart.
 func TestBlockedPublisherIsLeftAlone(t *testing.T) {
 	var dir string
 	n := startNode(t, func(c *Config) { dir = c.DataDir })

@@ -11,12 +11,12 @@ import (
 	"github.com/signpost-index/signpost/internal/service/metering"
 )
 
-// TestAnybodyCanReadTheCounts of each provider's multihashes at the admin port, and the status of syncs:
-// a browser, through a proxy that has no token. What is put or removed counts at the next request.
+// TestAnybodyCanReadTheCounts checks that the per-provider multihash counts and the sync status are readable on the admin port
+// without a token, as a browser behind a proxy would read them. The counts must reflect additions and removals.
 func TestAnybodyCanReadTheCounts(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, func(c *Config) { c.Access = admin.Access{Token: "a token of enough characters"} })
-	var longest time.Duration // of the requests
+	var longest time.Duration // the duration of the slowest request
 	counts := func() (m metering.Report) {
 		t.Helper()
 		defer func(start time.Time) { longest = max(longest, time.Since(start)) }(time.Now())
@@ -26,7 +26,7 @@ func TestAnybodyCanReadTheCounts(t *testing.T) {
 		}
 		return m
 	}
-	// Counts stay for meter.CacheFactor times as long as it took to make them, which is long on a busy machine.
+	// Counts are cached for meter.CacheFactor times the time that it took to compute them, which can be long on a busy machine.
 	await := func(what string, so func(metering.Report) bool) {
 		t.Helper()
 		for start := time.Now(); !so(counts()); <-time.After(5 * time.Millisecond) {

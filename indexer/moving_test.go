@@ -23,7 +23,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// moveToHTTP serves the author's chain at a new port, below prefix, and returns how to take it offline.
+// moveToHTTP serves the author's chain at a new port, below prefix, and returns a function that takes it offline.
 func (a *author) moveToHTTP(prefix string) (stop func()) {
 	var stopped atomic.Bool
 	chain := http.StripPrefix(prefix, ipnisync.NewHandler(a.mem))
@@ -40,7 +40,7 @@ func (a *author) moveToHTTP(prefix string) (stop func()) {
 	return func() { stopped.Store(true) }
 }
 
-// moveToLibp2p serves the author's chain from a new libp2p host, and returns how to take it offline.
+// moveToLibp2p serves the author's chain from a new libp2p host, and returns a function that takes it offline.
 func (a *author) moveToLibp2p() (stop func()) {
 	h, err := libp2p.New(libp2p.Identity(a.key), libp2p.ListenAddrStrings("/ip4/127.0.0.1/tcp/0"),
 		libp2p.DisableRelay(), libp2p.DisableMetrics())
@@ -72,7 +72,7 @@ func (n *node) waitUses(a *author) {
 	n.eventually("the indexer uses "+want, func() bool { return n.ix.store.PublisherAddrs(a.info.ID)[0] == want })
 }
 
-// wantStatus waits until "signpost status" says all of words about the author.
+// wantStatus waits until the output of "signpost status" for the author contains all words.
 func (n *node) wantStatus(a *author, words ...string) {
 	n.t.Helper()
 	var said string

@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestOperatorLooksAfterTheStore drives a node over HTTP as signpost store does.
+// TestOperatorLooksAfterTheStore drives a node's admin API as "signpost store" does.
 func TestOperatorLooksAfterTheStore(t *testing.T) {
 	n := startNode(t, nil)
 	info := vectorPublisher(t)
@@ -38,7 +38,7 @@ func TestOperatorLooksAfterTheStore(t *testing.T) {
 	n.runJob(client, admin.JobCheck)
 
 	n.runJob(client, admin.JobRepair)
-	for range 2 { // again while it is under way, which does no harm
+	for range 2 { // repeating it while it runs is harmless
 		if done, err := client.Reindex(t.Context()); err != nil || done != (admin.Reindexed{Publishers: 1}) {
 			t.Fatalf("reindex: %+v, %v", done, err)
 		}
@@ -86,7 +86,7 @@ func TestOperatorLooksAfterTheStore(t *testing.T) {
 	n.runJob(client, admin.JobCheck)
 }
 
-// eventually asks until something is so.
+// eventually polls until so returns true, and fails the test after testWait.
 func (n *node) eventually(what string, so func() bool) {
 	n.t.Helper()
 	deadline := time.Now().Add(testWait)
@@ -98,7 +98,7 @@ func (n *node) eventually(what string, so func() bool) {
 	}
 }
 
-// runJob runs a job to its end, which must be good.
+// runJob runs a store job to completion, and fails the test if the job fails or finds damage.
 func (n *node) runJob(client *admin.Client, kind admin.JobKind) {
 	n.t.Helper()
 	if err := client.StartJob(n.t.Context(), kind); err != nil {
@@ -116,8 +116,7 @@ func (n *node) runJob(client *admin.Client, kind admin.JobKind) {
 	})
 }
 
-// TestOneStoreJobAtATime: a second job is refused while one runs, and closing
-// the node ends it.
+// TestOneStoreJobAtATime checks that a second job is rejected while one is running, and that closing the node ends the running job.
 func TestOneStoreJobAtATime(t *testing.T) {
 	n := startNode(t, nil)
 	begun, release := make(chan struct{}), make(chan struct{})
@@ -144,8 +143,8 @@ func TestOneStoreJobAtATime(t *testing.T) {
 	}
 }
 
-// TestAReindexPassesOverWhatWouldNotComeBack: publishers that are closed here. Of one
-// that was released nothing can be lost, and a node that is frozen refuses.
+// TestAReindexPassesOverWhatWouldNotComeBack checks that a reindex skips closed publishers, whose content it could not restore. A
+// released publisher has no content to lose, and a frozen node rejects the request.
 func TestAReindexPassesOverWhatWouldNotComeBack(t *testing.T) {
 	n := startNode(t, func(c *Config) { c.AssignedOnly = true })
 	client, err := admin.NewClient(n.admin, nil, "")
@@ -185,7 +184,7 @@ func TestAReindexPassesOverWhatWouldNotComeBack(t *testing.T) {
 			t.Errorf("%s: %v left, %d passed over, %v; want %d, %d", when, s.Reindexing, s.ReindexPassedOver, err, want, passedOver)
 		}
 	}
-	if err := n.ix.store.AddRevisit(info.ID, store.Revisit{All: true}); err != nil { // as if it was closed meanwhile
+	if err := n.ix.store.AddRevisit(info.ID, store.Revisit{All: true}); err != nil { // as if it had been closed meanwhile
 		t.Fatal(err)
 	}
 	left("closed meanwhile", 1, 1)

@@ -21,8 +21,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// newRevised is a chain in which one context gets other metadata with each ad, and its
-// extended provider with every second; mh is in the first.
+// newRevised returns a chain in which each ad changes the metadata of one context, and every second ad also changes that of its
+// extended provider. The first ad contains mh.
 func newRevised(t *testing.T, mh multihash.Multihash) (g *growing, main, extended peer.ID) {
 	t.Helper()
 	key, xkey := newKey(t), newKey(t)
@@ -67,7 +67,7 @@ func newRevised(t *testing.T, mh multihash.Multihash) (g *growing, main, extende
 	return g, mem.ID(), extended
 }
 
-// results are those of a node, as a frontend gets them.
+// results returns the node's lookup results as a frontend receives them.
 func (n *node) results(mh multihash.Multihash) (results []find.ProviderResult) {
 	n.t.Helper()
 	client, err := find.NewClient(n.find, nil)
@@ -84,9 +84,8 @@ func (n *node) results(mh multihash.Multihash) (results []find.ProviderResult) {
 	return results
 }
 
-// TestTheNewerOfTwoNodesWins: what a node that lags says of a record is left out
-// beside what one knows that does not, whichever way it got there; but not what another
-// publisher says.
+// TestTheNewerOfTwoNodesWins merges the results of a lagging node with those of an up-to-date node. The lagging node's version of
+// a record must be dropped, regardless of how the other node got its version. Results from another publisher must be kept.
 func TestTheNewerOfTwoNodesWins(t *testing.T) {
 	var b [8]byte
 	rand.Read(b[:])
@@ -132,7 +131,7 @@ func TestTheNewerOfTwoNodesWins(t *testing.T) {
 		t.Errorf("beside another chain: %v, want all", slices.Collect(maps.Keys(got)))
 	}
 
-	// Clients that do not ask do not see it.
+	// Clients that do not request positions do not get them.
 	_, _, body := whole.call(http.MethodGet, whole.find+"/multihash/"+mh.B58String(), "")
 	var response find.Response
 	if err := json.Unmarshal([]byte(body), &response); err != nil || len(response.MultihashResults) != 1 {
@@ -145,7 +144,8 @@ func TestTheNewerOfTwoNodesWins(t *testing.T) {
 	}
 }
 
-// TestPositionsGoOnAfterAHandoff: who took a publisher over counts as who had it all.
+// TestPositionsGoOnAfterAHandoff checks that a node that takes over a publisher assigns the same positions as a node with the
+// entire chain.
 func TestPositionsGoOnAfterAHandoff(t *testing.T) {
 	g := newGrowing(t)
 	ids := []peer.ID{g.info.ID}

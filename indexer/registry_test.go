@@ -28,8 +28,7 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// TestRegisterVectors: the fixed bodies are years old, which is all that is
-// wrong with the good one.
+// TestRegisterVectors uses fixed request bodies that are years old. Its age is the only defect of the otherwise valid one.
 func TestRegisterVectors(t *testing.T) {
 	raw, err := os.ReadFile(filepath.Join("testdata", "register.json"))
 	if err != nil {
@@ -66,7 +65,7 @@ func TestRegisterVectors(t *testing.T) {
 	}
 }
 
-// registerBody is a request signed by key for the peer of record.
+// registerBody returns the body of a register request for rec, signed with key.
 func registerBody(t *testing.T, key crypto.PrivKey, rec *peer.PeerRecord) string {
 	t.Helper()
 	envelope, err := record.Seal(rec, key)
@@ -141,7 +140,7 @@ func deadServer(t *testing.T) string {
 	return srv.URL
 }
 
-// TestImportedProvidersAreSynced: from one node to another.
+// TestImportedProvidersAreSynced checks that a node syncs the providers that it imports from another node.
 func TestImportedProvidersAreSynced(t *testing.T) {
 	from := startNode(t, nil)
 	info := vectorPublisher(t)
@@ -184,8 +183,8 @@ func TestImportedProvidersAreSynced(t *testing.T) {
 	}
 }
 
-// TestMarkedAdsCountAsDone: an ad that is not known is newer than all that are,
-// and one below the mark moves nothing.
+// TestMarkedAdsCountAsDone checks that marking an unknown ad as processed treats it as newer than all known ads, and that marking
+// an ad below the checkpoint does not move the checkpoint.
 func TestMarkedAdsCountAsDone(t *testing.T) {
 	n := startNode(t, nil)
 	info := vectorPublisher(t)
@@ -217,7 +216,7 @@ func TestMarkedAdsCountAsDone(t *testing.T) {
 	}
 }
 
-// TestPublishersAreListed: over HTTP, with what was set for one.
+// TestPublishersAreListed checks the admin API's list of publishers, including per-publisher settings.
 func TestPublishersAreListed(t *testing.T) {
 	n := startNode(t, nil)
 	info := vectorPublisher(t)
@@ -260,7 +259,7 @@ func TestPublishersAreListed(t *testing.T) {
 	}
 }
 
-// TestPolicyIsKeptAndRefusesByIt: assignments and handoffs follow it too.
+// TestPolicyIsKeptAndRefusesByIt checks that the policy is persistent and enforced, including for assignments and handoffs.
 func TestPolicyIsKeptAndRefusesByIt(t *testing.T) {
 	var dir string
 	n := startNode(t, func(c *Config) { dir, c.AssignedOnly = c.DataDir, true })
@@ -311,7 +310,8 @@ func TestAnyPublisherKeepsAllowedPublishers(t *testing.T) {
 	n.wantFound(map[string]string{"for another provider": "metadata"}, "for another provider")
 }
 
-// TestAnImportedPolicyOfAnySizeIsInForce: storetheindex sets no bound.
+// TestAnImportedPolicyOfAnySizeIsInForce checks that an imported policy is enforced even if it exceeds MaxPolicyEntries, because
+// storetheindex has no such limit.
 func TestAnImportedPolicyOfAnySizeIsInForce(t *testing.T) {
 	dir := t.TempDir()
 	same := func(c *Config) { c.DataDir = dir }

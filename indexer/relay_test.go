@@ -37,7 +37,7 @@ func startRelay(t *testing.T, change func(*Config)) relayed {
 	return r
 }
 
-// want sends a request about what is below the relay's path.
+// want sends a request for a path below relay.Path, checks the status, and returns the response body.
 func (r relayed) want(status int, method, path, body string) (answer string) {
 	r.t.Helper()
 	got, _, answer := r.call(method, r.url+relay.Path+path, body)
@@ -47,8 +47,7 @@ func (r relayed) want(status int, method, path, body string) (answer string) {
 	return answer
 }
 
-// relayedTo is a new provider, the path of one of its contexts, and the body that puts mh
-// there.
+// relayedTo returns a new provider, the path of one of its contexts, and a request body that adds mh to that context.
 func relayedTo(t *testing.T, mh multihash.Multihash) (provider peer.ID, path, body string) {
 	t.Helper()
 	provider, err := peer.IDFromPrivateKey(newKey(t))
@@ -58,8 +57,8 @@ func relayedTo(t *testing.T, mh multihash.Multihash) (provider peer.ID, path, bo
 	return provider, "/ingest/" + provider.String() + "/Y3R4", `{"entries":["` + base64.StdEncoding.EncodeToString(mh) + `"],"metadata":"gBI="}`
 }
 
-// TestRelayAnswersAsRecorded: what relayx answers with success is answered alike, and what
-// it refuses is refused with an error that its client can read.
+// TestRelayAnswersAsRecorded replays exchanges that were recorded from relayx. Requests that relayx accepted must get the same
+// response, and requests that it rejected must fail with an error that its client can decode.
 func TestRelayAnswersAsRecorded(t *testing.T) {
 	raw, err := os.ReadFile("testdata/relayx.json")
 	if err != nil {
@@ -95,8 +94,8 @@ func TestRelayAnswersAsRecorded(t *testing.T) {
 	}
 }
 
-// TestLookupsFindWhatWasRelayed: at the relay and, for clients and frontends, at the find
-// port; until the whole provider is removed.
+// TestLookupsFindWhatWasRelayed checks that relayed content is found both at the relay and on the find port, until the entire
+// provider is removed.
 func TestLookupsFindWhatWasRelayed(t *testing.T) {
 	r := startRelay(t, nil)
 	mh := vectorMultihash(t, "relayed")
@@ -117,7 +116,7 @@ func TestLookupsFindWhatWasRelayed(t *testing.T) {
 	if _, _, answer := r.call("GET", r.find+"/stats", ""); answer != `{"EntriesEstimate":1,"EntriesCount":1}` {
 		t.Errorf("stats are %s", answer)
 	}
-	r.want(http.StatusAccepted, "DELETE", "/ingest/"+provider.String(), "") // the empty context
+	r.want(http.StatusAccepted, "DELETE", "/ingest/"+provider.String(), "") // removes only the empty context
 	found(http.StatusOK)
 	if known, err := r.ix.store.RemoveProvider(provider); !known || err != nil {
 		t.Errorf("remove provider: %v %v", known, err)
@@ -125,8 +124,8 @@ func TestLookupsFindWhatWasRelayed(t *testing.T) {
 	found(http.StatusNotFound)
 }
 
-// TestRelayAndChainsDoNotTouchEachOther: storetheindex removes what leads to providers that
-// it does not know, which may be publishers that this indexer follows itself.
+// TestRelayAndChainsDoNotTouchEachOther checks that the relay neither returns nor removes content from chains. storetheindex
+// removes the records of providers that it does not know, and those may be publishers that this indexer syncs itself.
 func TestRelayAndChainsDoNotTouchEachOther(t *testing.T) {
 	r := startRelay(t, nil)
 	info := vectorPublisher(t)
@@ -146,8 +145,8 @@ func TestRelayAndChainsDoNotTouchEachOther(t *testing.T) {
 	}
 }
 
-// TestFrontendsHaveTheKeysOfWhatWasRelayed: one with a lease does not ask an indexer for
-// keys that it was not told of, so it is told before the relay answers.
+// TestFrontendsHaveTheKeysOfWhatWasRelayed checks that a frontend receives the fingerprints of relayed content before the relay
+// responds. A frontend with a lease does not query an indexer for fingerprints that it has not received.
 func TestFrontendsHaveTheKeysOfWhatWasRelayed(t *testing.T) {
 	r := startRelay(t, nil)
 	keys, err := r.ix.store.OpenKeys(t.Context(), "frontend")
@@ -204,8 +203,7 @@ func TestFrozenRelayTakesRemovalsAndMetadata(t *testing.T) {
 	}
 }
 
-// TestRelayServesOnlyItsClients: it refuses clients without the password, if there is one,
-// and bodies that are too large.
+// TestRelayServesOnlyItsClients checks that the relay rejects oversized bodies and, if it has a password, clients without that password.
 func TestRelayServesOnlyItsClients(t *testing.T) {
 	open := startRelay(t, nil)
 	_, path, _ := relayedTo(t, nil)

@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/api/relay"
 )
 
-// BenchmarkRelay is one client that sends chunk after chunk, and waits for each to be on
-// disk. Its requests are encoded before.
+// BenchmarkRelay measures one client that sends chunks sequentially and waits for each to be durable. The requests are encoded in
+// advance.
 func BenchmarkRelay(b *testing.B) {
 	const chunk, bodies = 16384, 32
 	cfg := Config{DataDir: b.TempDir(), Key: newKey(b), FreezePercent: -1, Relay: listenAny(b)}
@@ -50,7 +50,7 @@ func BenchmarkRelay(b *testing.B) {
 	defer client.CloseIdleConnections()
 	n := 0
 	for b.Loop() {
-		// Each context has five chunks, as a large advertisement.
+		// Each context has five chunks, like a large advertisement.
 		req, err := http.NewRequestWithContext(ctx, http.MethodPut, fmt.Sprintf("%s/%08d", url, n/5), bytes.NewReader(encoded[n%bodies]))
 		if err != nil {
 			b.Fatal(err)

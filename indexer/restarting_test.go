@@ -21,8 +21,9 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestARestartedIndexerTakesNothingUntilItsHoldIsOver: frontends rely on that. It unfreezes by
-// itself then, and /health tells when the next indexer may be restarted.
+// TestARestartedIndexerTakesNothingUntilItsHoldIsOver checks that a restarted indexer ingests nothing until its maintenance hold
+// ends, which frontends rely on. It must then unfreeze automatically, and /health must indicate when the next indexer may be
+// restarted.
 func TestARestartedIndexerTakesNothingUntilItsHoldIsOver(t *testing.T) {
 	key, dir, draining := newKey(t), t.TempDir(), make(chan struct{})
 	member := func(cfg *Config) {
@@ -112,8 +113,8 @@ func TestHealthFailsUntilSkippedContentIsIndexed(t *testing.T) {
 	}
 }
 
-// TestAnIndexerWithManyPublishersLeavesInTime: docker kills what runs ten seconds after it was asked to
-// end. With SIGNPOST_SOAK=1 the indexer has 200,000 publishers, all of which another one has too.
+// TestAnIndexerWithManyPublishersLeavesInTime checks that a graceful shutdown finishes within the ten seconds after which Docker
+// kills a container. With SIGNPOST_SOAK=1, the indexer has 200,000 publishers, all of which have a replica on another indexer.
 func TestAnIndexerWithManyPublishersLeavesInTime(t *testing.T) {
 	many := 2000
 	if race.Enabled {
@@ -174,7 +175,7 @@ func TestAnIndexerWithManyPublishersLeavesInTime(t *testing.T) {
 	}()
 	select {
 	case <-left:
-	case <-time.After(7 * time.Second): // the program waits no longer
+	case <-time.After(7 * time.Second): // the daemon waits no longer than this
 	}
 	n.stop()
 	if took := time.Since(began); took > 10*time.Second {

@@ -19,8 +19,8 @@ import (
 	"github.com/signpost-index/signpost/store/snapshot"
 )
 
-// restoredNode is what starts an indexer on the snapshot of one that has the ads up to the n-th
-// of a chain, and the multihash "kept". That one had the whole chain when it was lost.
+// restoredNode returns a configuration that starts an indexer from a snapshot. The snapshot contains the chain up to its n-th ad,
+// and the multihash "kept". The original indexer had indexed the entire chain before it was lost.
 func restoredNode(t *testing.T, g *growing, n int) func(*Config) {
 	t.Helper()
 	key, secret := newKey(t), bytes.Repeat([]byte{7}, 32)
@@ -49,13 +49,13 @@ func restoredNode(t *testing.T, g *growing, n int) func(*Config) {
 	return func(c *Config) { same(c); c.DataDir = dir }
 }
 
-// away has the publisher refuse all requests until the returned function is called.
+// away makes the publisher abort all requests until the returned function is called.
 func (g *growing) away() (back func()) {
 	g.before.Store(new(func(string) { panic(http.ErrAbortHandler) }))
 	return func() { g.before.Store(nil) }
 }
 
-// lookUp returns how often a multihash is found; partial: the indexer does not know whether there is more.
+// lookUp returns the number of results for a multihash, and whether the indexer reports that results may be missing.
 func (n *node) lookUp(name string) (found int, partial bool) {
 	n.t.Helper()
 	client, err := find.NewClient(n.find, nil)
@@ -76,7 +76,7 @@ func (n *node) lookUp(name string) (found int, partial bool) {
 	return found, partial
 }
 
-// damaged is the detail of the condition store-damaged, if there is one.
+// damaged returns the detail of the store-damaged health condition, or "" if it is absent.
 func (n *node) damaged() string {
 	for _, c := range n.ix.board.Report().Conditions {
 		if c.Code == health.StoreDamaged {
@@ -86,8 +86,8 @@ func (n *node) damaged() string {
 	return ""
 }
 
-// TestARestoredIndexerSaysNotFoundWhenItHasCaughtUp: until then a lookup that finds nothing is
-// undecided, also after a restart, and frontends get no keys.
+// TestARestoredIndexerSaysNotFoundWhenItHasCaughtUp checks that until a restored indexer has caught up, its misses are
+// inconclusive and frontends get no fingerprints from it. This must survive a restart.
 func TestARestoredIndexerSaysNotFoundWhenItHasCaughtUp(t *testing.T) {
 	t.Parallel()
 	g := newGrowing(t)
@@ -131,9 +131,9 @@ func TestARestoredIndexerSaysNotFoundWhenItHasCaughtUp(t *testing.T) {
 	}
 }
 
-// TestWhatWasLostLeavesALookupUndecided: where damage has cost postings, a lookup that finds
-// nothing is no failure of the indexer, after which frontends would not ask it for a while. Nor
-// does it keep other keys of a batch from being answered.
+// TestWhatWasLostLeavesALookupUndecided checks that a miss in a damaged part of the postings is inconclusive. It must not be
+// reported as a failure of the indexer, which would make frontends avoid the indexer for a while. It must not prevent the other
+// keys of a batch from being answered either.
 func TestWhatWasLostLeavesALookupUndecided(t *testing.T) {
 	dir, key, secret := t.TempDir(), newKey(t), bytes.Repeat([]byte{7}, 32)
 	same := func(c *Config) { c.DataDir, c.Key, c.IndexSecret = dir, key, secret }
@@ -180,8 +180,8 @@ func TestWhatWasLostLeavesALookupUndecided(t *testing.T) {
 	}
 }
 
-// TestARestoredIndexerWaitsForNoPublisherInVain: an operator ends the wait; a publisher that has
-// been silent for long, or is another indexer's by now, is not waited for.
+// TestARestoredIndexerWaitsForNoPublisherInVain checks that a restored indexer stops waiting for a publisher when an operator
+// marks the store as complete, when the publisher becomes inactive, and when the publisher moves to another indexer.
 func TestARestoredIndexerWaitsForNoPublisherInVain(t *testing.T) {
 	t.Parallel()
 	g := newGrowing(t)

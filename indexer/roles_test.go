@@ -25,13 +25,13 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// growing is the recorded chain, served up to an ad that can be moved.
+// growing serves the recorded chain up to a head that the test can move.
 type growing struct {
 	t      *testing.T
 	mem    *ipnisync.Memory
 	info   peer.AddrInfo
-	ads    []cid.Cid                         // the oldest first
-	before atomic.Pointer[func(path string)] // called with each request, if set
+	ads    []cid.Cid                         // oldest first
+	before atomic.Pointer[func(path string)] // if set, called before each request is served
 }
 
 func newGrowing(t *testing.T) *growing {
@@ -69,7 +69,7 @@ func newGrowing(t *testing.T) *growing {
 	return g
 }
 
-// grow makes the n-th ad the head and has nodes index it.
+// grow makes the n-th ad the head, and waits until the nodes have processed it.
 func (g *growing) grow(n int, nodes ...*node) {
 	g.t.Helper()
 	if err := g.mem.SetHead(g.ads[n]); err != nil {
@@ -97,7 +97,7 @@ func (n *node) roleClient() *admin.Client {
 	return c
 }
 
-// wantRole compares the one role a node has.
+// wantRole checks that the node has exactly one role, and that it equals want.
 func (n *node) wantRole(want admin.PublisherRole) {
 	n.t.Helper()
 	roles, err := n.roleClient().Roles(n.t.Context(), "")
@@ -120,9 +120,8 @@ func wantDone(t *testing.T, out []admin.Outcome, err error) {
 	}
 }
 
-// TestHandoffThroughTheAssigner moves a publisher with two providers from one
-// node to another, with a restart of the source after it was closed and every
-// call made twice.
+// TestHandoffThroughTheAssigner moves a publisher with two providers from one node to another. It restarts the source after
+// closing the publisher there, and makes every call twice to check idempotence.
 func TestHandoffThroughTheAssigner(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -178,7 +177,7 @@ func TestHandoffThroughTheAssigner(t *testing.T) {
 		}
 	}
 
-	// Older ads are fetched on request; then the source is not needed.
+	// A backfill fetches the older ads, after which the source is no longer needed.
 	out, err := target.roleClient().Backfill(ctx, ids)
 	wantDone(t, out, err)
 	whole := []admin.Range{{To: g.ads[mid].String()}, {From: g.ads[mid].String()}}
@@ -199,7 +198,7 @@ func TestHandoffThroughTheAssigner(t *testing.T) {
 	if v, err := target.ix.store.Find(vectorMultihash(t, "hamt1000-7")); err != nil || len(v) == 0 {
 		t.Errorf("not found at the target: %v, %v", v, err)
 	}
-	// Released, it is new: all of it is fetched.
+	// After the release, the source treats the publisher as new and fetches its entire chain.
 	out, err = source.roleClient().Open(ctx, ids)
 	wantDone(t, out, err)
 	g.grow(last, source)
@@ -208,8 +207,8 @@ func TestHandoffThroughTheAssigner(t *testing.T) {
 	}
 }
 
-// TestATakeoverInTheMiddleOfASyncPassesNothingOver: an indexer that had the publisher
-// before reads new ads, to apply what they remove, while it becomes the owner.
+// TestATakeoverInTheMiddleOfASyncPassesNothingOver makes a former owner take a publisher back while it is reading new ads only to
+// apply their removals. It must not skip the content of those ads.
 func TestATakeoverInTheMiddleOfASyncPassesNothingOver(t *testing.T) {
 	ctx := t.Context()
 	g := newGrowing(t)
@@ -254,8 +253,8 @@ func TestATakeoverInTheMiddleOfASyncPassesNothingOver(t *testing.T) {
 	})
 }
 
-// TestAFrozenNodeIsClosedAtItsFreeze: and after unfreezing it owns what was not
-// handed off, and fetches what it left out.
+// TestAFrozenNodeIsClosedAtItsFreeze checks that a frozen node hands a publisher off at the checkpoint where it froze. After it
+// is unfrozen, it owns the publishers that were not handed off, and fetches the content that it skipped.
 func TestAFrozenNodeIsClosedAtItsFreeze(t *testing.T) {
 	ctx := t.Context()
 	g := newGrowing(t)
@@ -296,8 +295,8 @@ func TestAFrozenNodeIsClosedAtItsFreeze(t *testing.T) {
 		Mark: g.ads[last].String(), Height: uint64(last + 1)})
 }
 
-// TestRoleCallsSayWhatIsWrong: unknown publishers, policy, hostile offers, nodes
-// without an assigner.
+// TestRoleCallsSayWhatIsWrong checks the errors for unknown publishers, policy violations, malformed offers, and nodes that are
+// not in a pool.
 func TestRoleCallsSayWhatIsWrong(t *testing.T) {
 	ctx := t.Context()
 	n, single := startNode(t, pooled), startNode(t, nil)
@@ -332,7 +331,7 @@ func TestRoleCallsSayWhatIsWrong(t *testing.T) {
 	}
 }
 
-// TestCoverageIsServedToFrontends: at the find listener as at the admin's.
+// TestCoverageIsServedToFrontends checks that the find listener serves the same coverage as the admin listener.
 func TestCoverageIsServedToFrontends(t *testing.T) {
 	ctx := t.Context()
 	n, g := startNode(t, pooled), newGrowing(t)
@@ -397,8 +396,8 @@ func TestPatchedPoolMapSurvivesARestart(t *testing.T) {
 	}
 }
 
-// TestPoolMapOfTheNewestVersionIsKept: across a restart; a file that cannot be
-// read is as good as none.
+// TestPoolMapOfTheNewestVersionIsKept checks that a node keeps the newest pool map, even across a restart, and treats an
+// unreadable file as a missing one.
 func TestPoolMapOfTheNewestVersionIsKept(t *testing.T) {
 	ctx := context.Background()
 	var dir string
@@ -435,7 +434,8 @@ func TestPoolMapOfTheNewestVersionIsKept(t *testing.T) {
 	}
 }
 
-// TestRolesTellPublishersNeverFetched, with the cause, and none that was not tried.
+// TestRolesTellPublishersNeverFetched checks that a role reports a publisher as never fetched, with the cause, but only after a
+// fetch has been attempted.
 func TestRolesTellPublishersNeverFetched(t *testing.T) {
 	n := startNode(t, pooled)
 	mem, _ := vectorChain(t)
@@ -461,7 +461,7 @@ func TestRolesTellPublishersNeverFetched(t *testing.T) {
 	}
 }
 
-// TestAGoProgramsBatchIsBounded: Indexer.Roles passes no HTTP handler, which has a check of its own.
+// TestAGoProgramsBatchIsBounded checks the batch limit of Indexer.Roles, whose calls bypass the HTTP handler and its separate check.
 func TestAGoProgramsBatchIsBounded(t *testing.T) {
 	t.Parallel()
 	roles := startNode(t, pooled).ix.Roles()

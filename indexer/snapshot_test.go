@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// snapshotNode is a node with content, and a client of its admin API.
+// snapshotNode returns a node with content, and a client for its admin API.
 func snapshotNode(t *testing.T) (*node, *admin.Client) {
 	n := startNode(t, nil)
 	if err := n.announce(vectorPublisher(t)); err != nil {
@@ -27,8 +27,8 @@ func snapshotNode(t *testing.T) (*node, *admin.Client) {
 	return n, client
 }
 
-// TestACheckpointIsLentToOne: it is a store with all there was, nobody else gets
-// one meanwhile, and it goes when it is given back.
+// TestACheckpointIsLentToOne checks that a checkpoint is a complete store, that only one client can hold a checkpoint at a time,
+// and that it is deleted when the client releases it.
 func TestACheckpointIsLentToOne(t *testing.T) {
 	n, client := snapshotNode(t)
 	ctx := t.Context()
@@ -73,7 +73,7 @@ func TestACheckpointIsLentToOne(t *testing.T) {
 	}
 }
 
-// TestACheckpointNobodyRenewsGoes: its space comes back, and others get theirs.
+// TestACheckpointNobodyRenewsGoes checks that a checkpoint is deleted when its lease expires, so that another client can create one.
 func TestACheckpointNobodyRenewsGoes(t *testing.T) {
 	n, client := snapshotNode(t)
 	n.ix.checkpoints.Lease = 10 * time.Millisecond
@@ -94,7 +94,7 @@ func TestACheckpointNobodyRenewsGoes(t *testing.T) {
 	})
 }
 
-// TestWhatAKilledNodeLentGoesAtItsStart: and at an orderly end.
+// TestWhatAKilledNodeLentGoesAtItsStart checks that leftover checkpoints are deleted at startup and at a clean shutdown.
 func TestWhatAKilledNodeLentGoesAtItsStart(t *testing.T) {
 	dir, key := t.TempDir(), newKey(t)
 	left := filepath.Join(dir, checkpoints.Dir, "ABCDEFGHIJKLMNOPQRSTUVW234", "rows")

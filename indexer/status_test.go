@@ -284,7 +284,7 @@ func nextPolicy(rng *rand.Rand, before admin.Policy, chains []*modelChain) admin
 	return p
 }
 
-// startSite starts a site that has heard of all chains.
+// startSite starts a site that has been told about all chains.
 func startSite(t *testing.T, kind string, chains []*modelChain) (s site) {
 	switch kind {
 	case "follower":

@@ -11,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// A publisher that listens on libp2p only is found out from its address.
+// The indexer infers from a publisher's address that it listens only on libp2p.
 func TestPublisherOnStreamsIsIndexed(t *testing.T) {
 	n := startNode(t, nil)
 	chain, key := vectorChain(t)

@@ -41,14 +41,14 @@ func multihashOf(n uint64) multihash.Multihash {
 	return mh
 }
 
-// node is one end of the copy, which looks multihashes up all the time.
+// node is one end of the copy. It looks up multihashes continuously.
 type node struct {
 	store *store.Store
 	mu    sync.Mutex // guards took
 	took  []time.Duration
 }
 
-// usage is what a node has needed since it was asked last.
+// usage is a node's CPU time and lookup latencies since the previous measurement.
 type usage struct{ Processor, Median, Slowest time.Duration }
 
 func openNode(dir string, multihashes int) (*node, error) {
@@ -83,7 +83,7 @@ func (n *node) usage() (u usage) {
 	return u
 }
 
-// TestMain is also the process from which BenchmarkCopy copies.
+// TestMain also serves as the source process for BenchmarkCopy.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv("COPY_SOURCE"); dir != "" {
 		if err := serveCopies(dir); err != nil {
@@ -154,8 +154,8 @@ func serveCopies(dir string) error {
 	return err
 }
 
-// BenchmarkCopy copies COPY_N (1 million) multihashes from another process. It prints the time of a processor that
-// each end needs for one, and how long the slowest hundredth of lookups take at each end, beside a copy and without.
+// BenchmarkCopy copies COPY_N multihashes (1 million by default) from another process. For each end, it reports the CPU time per
+// multihash, and the 99th percentile of the lookup latency with and without a concurrent copy.
 func BenchmarkCopy(b *testing.B) {
 	count := benchMultihashes()
 	source := exec.Command(os.Args[0])

@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestANodeThatIsHeldStaysFrozen, whoever asks, and a new process of it as well;
-// the promise gets longer and not shorter, and then the node can be unfrozen.
+// TestANodeThatIsHeldStaysFrozen checks that a node under a maintenance hold rejects every request to unfreeze, even after a
+// restart. A hold can be extended but not shortened. After it ends, the node can be unfrozen.
 func TestANodeThatIsHeldStaysFrozen(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -46,8 +46,8 @@ func TestANodeThatIsHeldStaysFrozen(t *testing.T) {
 	})
 }
 
-// TestAPromiseThatCannotBeReadStopsTheStart: frontends rely on it. One of a clock
-// that was wrong binds for an hour at most.
+// TestAPromiseThatCannotBeReadStopsTheStart checks that an unreadable hold file prevents startup, because frontends rely on the
+// hold. A hold that was written with a wrong clock lasts at most an hour.
 func TestAPromiseThatCannotBeReadStopsTheStart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), holdFile)
 	for text, says := range map[string]string{`{"Until":`: "delete the file", `{"Until":"2999-01-01T00:00:00Z"}`: ""} {

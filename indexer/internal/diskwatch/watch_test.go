@@ -24,12 +24,12 @@ import (
 
 const gib = 1 << 30
 
-// fakeStore is a store that only freezes.
+// fakeStore is a store that only supports freezing and reporting its size.
 type fakeStore struct {
 	mu     sync.Mutex
 	frozen time.Time
 	why    string
-	fails  int // this many Freezes fail
+	fails  int // the number of upcoming freezes that fail
 	stored int64
 }
 
@@ -65,8 +65,7 @@ func (f *fakeStore) Unfreeze() error {
 
 func (f *fakeStore) DiskUsage() int64 { return f.stored }
 
-// testWatch is a watch over a disk of 100 GiB whose percentage is what used
-// says.
+// testWatch returns a Watch for a 100 GiB disk whose usage in percent is the result of used.
 func testWatch(limit float64, used func() float64, volumes ...*volume) (*Watch, *fakeStore, *strings.Builder) {
 	log := &strings.Builder{}
 	l := &fakeStore{}
@@ -95,9 +94,8 @@ func watched(t *testing.T, w *Watch, d time.Duration) {
 	}
 }
 
-// TestDiskThatFillsFastFreezesTheNodeInTime goes from 60 % to 97 % in 20 s, with
-// the growth beginning at every moment between two checks of a quiet disk; and
-// faster than that.
+// TestDiskThatFillsFastFreezesTheNodeInTime fills a disk from 60 % to 97 % in 20 s and in 200 s. It starts the growth at many
+// offsets between two checks of an idle disk.
 func TestDiskThatFillsFastFreezesTheNodeInTime(t *testing.T) {
 	for quiet := time.Minute; quiet < time.Minute+checkInterval; quiet += 70 * time.Millisecond {
 		for _, fill := range []time.Duration{20 * time.Second, 200 * time.Second} {
@@ -136,7 +134,8 @@ func TestQuietDiskIsLeftInPeace(t *testing.T) {
 	})
 }
 
-// TestADiskThatIsFullInHoursIsToldToday, once its growth was watched for ten minutes.
+// TestADiskThatIsFullInHoursIsToldToday checks the warning for a disk that will be full within hours. It must appear once the
+// growth has been observed for ten minutes.
 func TestADiskThatIsFullInHoursIsToldToday(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
@@ -152,8 +151,8 @@ func TestADiskThatIsFullInHoursIsToldToday(t *testing.T) {
 	})
 }
 
-// TestForecastIsShownBeforeTheFreeze: 1 GiB a minute leaves 35 minutes, and the
-// warning comes with the last tenth of the disk.
+// TestForecastIsShownBeforeTheFreeze fills a disk at 1 GiB per minute, which reaches the limit in 35 minutes. The forecast and
+// the warning must both appear before the freeze.
 func TestForecastIsShownBeforeTheFreeze(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
@@ -180,7 +179,7 @@ func TestForecastIsShownBeforeTheFreeze(t *testing.T) {
 	})
 }
 
-// TestEachBoundFreezes is the table of what makes a node freeze.
+// TestEachBoundFreezes covers each limit that makes a node freeze.
 func TestEachBoundFreezes(t *testing.T) {
 	disk := func(minFree uint64) *volume {
 		return &volume{dirs: []string{"/data", "/data/store"}, minFree: minFree}
@@ -251,7 +250,7 @@ func TestReportsNameTheReserveAndCurrentFigures(t *testing.T) {
 	}
 }
 
-// TestAnotherLimitHoldsWithinTenSeconds, and does not lift a freeze.
+// TestAnotherLimitHoldsWithinTenSeconds checks that a changed limit takes effect within ten seconds, and that it never lifts a freeze.
 func TestAnotherLimitHoldsWithinTenSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, l, _ := testWatch(95, func() float64 { return 60 })
@@ -276,8 +275,7 @@ func TestAnotherLimitHoldsWithinTenSeconds(t *testing.T) {
 	})
 }
 
-// TestFailingFreezeIsTriedAgain has the latch fail three times, and the disk
-// not say how full it is meanwhile.
+// TestFailingFreezeIsTriedAgain makes the store's freeze fail three times, and makes the disk measurement fail in between.
 func TestFailingFreezeIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, l, _ := testWatch(95, func() float64 { return 96 })
@@ -288,7 +286,7 @@ func TestFailingFreezeIsTriedAgain(t *testing.T) {
 		}
 		good := w.stat
 		w.stat = func(string) (*psdisk.UsageStat, error) { return nil, errors.New("gone") }
-		watched(t, w, time.Second/2) // what was seen before holds
+		watched(t, w, time.Second/2) // the previous measurement still applies
 		w.stat = good
 		watched(t, w, 5*time.Second)
 		if !l.Frozen() || testutil.ToFloat64(w.metrics.failed) != 0 {
@@ -307,8 +305,7 @@ func TestFailingFreezeIsTriedAgain(t *testing.T) {
 	})
 }
 
-// TestUnfreezeIsRefusedWhileTheDiskIsFull: the answer says how full, what the
-// limit is and what to do.
+// TestUnfreezeIsRefusedWhileTheDiskIsFull checks that the error states the usage, the limit and the remedy.
 func TestUnfreezeIsRefusedWhileTheDiskIsFull(t *testing.T) {
 	used := 96.0
 	w, l, log := testWatch(95, func() float64 { return used })

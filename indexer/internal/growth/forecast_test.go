@@ -6,15 +6,15 @@ import (
 	"time"
 )
 
-// TestForecast is the table of series, one value a second, and what is foreseen
-// of 1000 units of room.
+// TestForecast feeds series with one sample per second to a Forecast, and checks the predicted time until 1000 units of free
+// space are used up.
 func TestForecast(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
 		seconds int
 		value   func(s float64) float64
 		rate    float64
-		want    time.Duration // 0: nothing is foreseen
+		want    time.Duration // 0 if there is no prediction
 	}{
 		{"one value", 0, func(float64) float64 { return 7 }, 0, 0},
 		{"not growing", 60, func(float64) float64 { return 7 }, 0, 0},
@@ -32,7 +32,7 @@ func TestForecast(t *testing.T) {
 			for s := range tc.seconds + 1 {
 				at := begin.Add(time.Duration(s) * time.Second)
 				f.Add(at, tc.value(float64(s)))
-				f.Add(at, 1e9) // no time has passed
+				f.Add(at, 1e9) // no time has passed, so this sample is ignored
 			}
 			if rate := f.Rate(); math.Abs(rate-tc.rate) > 0.1*math.Abs(tc.rate)+1e-6 {
 				t.Errorf("rate %v, want %v", rate, tc.rate)
@@ -48,7 +48,7 @@ func TestForecast(t *testing.T) {
 	}
 }
 
-// TestForecastFollowsAChange: after a minute two thirds of a new rate are seen.
+// TestForecastFollowsAChange checks that the estimate reaches about two thirds of a new rate after one minute.
 func TestForecastFollowsAChange(t *testing.T) {
 	var f Forecast
 	begin, value := time.Unix(1e9, 0), 0.0
@@ -63,8 +63,8 @@ func TestForecastFollowsAChange(t *testing.T) {
 	}
 }
 
-// TestFullInFollowsTheLastHour: a minute in which nothing comes, or much, does not
-// change when a disk will be full, unless it would be full in minutes.
+// TestFullInFollowsTheLastHour checks that a short pause or burst barely changes the predicted time until a disk is full, unless
+// the burst would fill it within minutes.
 func TestFullInFollowsTheLastHour(t *testing.T) {
 	var f Forecast
 	at, value := time.Unix(1e9, 0), 0.0
@@ -78,7 +78,7 @@ func TestFullInFollowsTheLastHour(t *testing.T) {
 	grow(2*time.Hour, 1)
 	for _, tc := range []struct {
 		name string
-		rate float64 // of the next two minutes
+		rate float64 // the rate during the next two minutes
 	}{{"nothing comes", 0}, {"twice as much comes", 2}} {
 		grow(2*time.Minute, tc.rate)
 		if left, ok := f.Until(day); !ok || left < 21*time.Hour || left > 27*time.Hour {

@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// lagBook is publishers with the ads that wait, for a Watch.
+// lagBook maps publishers to their progress, as the input of a Watch.
 type lagBook map[peer.ID]store.Progress
 
 func (l lagBook) watch(now *time.Time) *Watch {
@@ -102,7 +102,8 @@ func TestAPublisherThatWasIdleForLongDoesNotLagAtOnce(t *testing.T) {
 	}
 }
 
-// TestAnAnnouncedAdThatCannotBeFetchedLags from when the indexer sees that, however old the mark is.
+// TestAnAnnouncedAdThatCannotBeFetchedLags checks that the lag of an announced ad that cannot be fetched counts from when the
+// indexer notices it, regardless of the age of the checkpoint.
 func TestAnAnnouncedAdThatCannotBeFetchedLags(t *testing.T) {
 	now := time.Now()
 	s := lagBook{"awaited": {MarkTime: now.Add(-24 * time.Hour)}, "idle": {}}.watch(&now)

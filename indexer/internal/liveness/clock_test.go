@@ -23,8 +23,8 @@ func (w *world) jump(d time.Duration, restart bool) {
 	}
 }
 
-// TestPollingContinuesAfterTheClockWasAhead: a publisher that has returned is visible again, and one
-// that has died is removed on schedule.
+// TestPollingContinuesAfterTheClockWasAhead sets the clock back by a year. A publisher that has returned must become visible
+// again, and one that has died must be removed on schedule.
 func TestPollingContinuesAfterTheClockWasAhead(t *testing.T) {
 	t.Parallel()
 	for _, restart := range []bool{false, true} {
@@ -54,7 +54,8 @@ func TestPollingContinuesAfterTheClockWasAhead(t *testing.T) {
 	}
 }
 
-// TestAJumpForwardIsNoSilence, whether the indexer runs during the jump or starts after it.
+// TestAJumpForwardIsNoSilence checks that a forward jump of the clock does not count as a publisher's downtime, whether the
+// indexer runs during the jump or starts after it.
 func TestAJumpForwardIsNoSilence(t *testing.T) {
 	t.Parallel()
 	for _, restart := range []bool{false, true} {

@@ -14,7 +14,7 @@ var pollStart = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 const day = 24 * time.Hour
 
-// TestNextPollDecides is the table of states and times.
+// TestNextPollDecides covers the combinations of publisher states and times.
 func TestNextPollDecides(t *testing.T) {
 	at := func(d time.Duration) time.Time { return pollStart.Add(d) }
 	c := PollConfig{}.withDefaults()
@@ -79,8 +79,8 @@ func TestOverridesAreOfOnePublisher(t *testing.T) {
 	}
 }
 
-// TestSilenceIsWhatWasTriedInVain: neither the time this node did not run or was
-// out of reach, nor that in which it did not ask, is silence of the publisher.
+// TestSilenceIsWhatWasTriedInVain checks that a publisher's downtime excludes the time during which this node was stopped, was
+// cut off from the network, or did not poll the publisher.
 func TestSilenceIsWhatWasTriedInVain(t *testing.T) {
 	c := PollConfig{}.withDefaults()
 	h := func(n int) time.Time { return pollStart.Add(time.Duration(n) * time.Hour) }

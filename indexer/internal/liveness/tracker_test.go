@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// fakeSyncs notes what is asked of it.
+// fakeSyncs records the calls that it receives.
 type fakeSyncs struct {
 	asked     []peer.ID
 	askedAt   []string // the addresses of the last poll
@@ -48,7 +48,7 @@ func (f *fakeSyncs) Forget(id peer.ID) {
 	}
 }
 
-// world is a Tracker over a store, publishers that answer or do not, and a clock.
+// world simulates the environment of a Tracker: a store, a clock, and publishers that may be dead.
 type world struct {
 	t       *testing.T
 	store   *store.Store
@@ -56,7 +56,7 @@ type world struct {
 	tracker *Tracker
 	clock   time.Time
 	dead    map[peer.ID]bool
-	down    bool // this node's own network
+	down    bool // this node's own network is down
 }
 
 var hourly = PollConfig{Interval: time.Hour, Retry: time.Hour, DeactivateAfter: 3 * time.Hour, RemoveAfter: 6 * time.Hour, grace: 100 * time.Hour, graceRetry: 10 * time.Hour}
@@ -128,8 +128,7 @@ func (w *world) publishFor(n int, provider peer.ID) peer.ID {
 	return id
 }
 
-// pass lets time pass in steps of half an hour, in each of which all that is
-// due is done and polls are answered.
+// pass advances the clock by d in steps of half an hour. At each step, it runs all due work and answers the polls.
 func (w *world) pass(d time.Duration) {
 	w.t.Helper()
 	for end := w.clock.Add(d); w.clock.Before(end); w.clock = w.clock.Add(30 * time.Minute) {
@@ -137,7 +136,7 @@ func (w *world) pass(d time.Duration) {
 	}
 }
 
-// settle does all that is due; what a look leaves to the next is done in a few.
+// settle runs all due work. It reviews repeatedly, because one review may leave work for the next.
 func (w *world) settle() {
 	for idle := 0; idle < 6; {
 		w.syncs.asked = nil
@@ -162,10 +161,10 @@ func (w *world) state(id peer.ID) store.PublisherState {
 	w.tracker.mu.Lock()
 	e := w.tracker.entries[id]
 	w.tracker.mu.Unlock()
-	if e == nil { // not met yet
+	if e == nil { // the tracker has not seen it yet
 		return w.tracker.Snapshot()[id]
 	}
-	return e.st // the test's goroutine alone changes it
+	return e.st // only the test's goroutine changes it
 }
 
 func (w *world) found(n int) bool {
@@ -177,8 +176,8 @@ func (w *world) found(n int) bool {
 	return len(v) > 0
 }
 
-// TestManyExpiringAtOnceAcrossAKill: more than one look removes. Each is removed
-// exactly once, or kept because it returned. With SIGNPOST_SOAK=1 it is a thousand.
+// TestManyExpiringAtOnceAcrossAKill lets more publishers expire than one review removes, and kills the node partway through. Each
+// publisher must be removed exactly once, or kept because it has returned. With SIGNPOST_SOAK=1, a thousand expire.
 func TestManyExpiringAtOnceAcrossAKill(t *testing.T) {
 	const returning, killAfter = 50, 137
 	silent := maxRemovals + 50
@@ -199,12 +198,12 @@ func TestManyExpiringAtOnceAcrossAKill(t *testing.T) {
 			t.Fatalf("%s before its time: %+v", id, st)
 		}
 	}
-	// The node is killed when some are removed: a checkpoint is what a kill leaves.
+	// Simulate a kill after some of the removals. A store checkpoint has the same content that a kill would leave.
 	killed := filepath.Join(t.TempDir(), "killed")
 	removed := 0
 	w.syncs.onForget = func(id peer.ID) {
 		if w.state(id).Phase != store.PhaseRemoved {
-			return // its tries end, no more
+			return // only its retries are being cancelled
 		}
 		if removed++; removed == killAfter {
 			if err := w.store.Checkpoint(killed); err != nil {
@@ -226,7 +225,7 @@ func TestManyExpiringAtOnceAcrossAKill(t *testing.T) {
 	if before != killAfter {
 		t.Fatalf("%d were removed when the node was killed, want %d", before, killAfter)
 	}
-	for _, id := range ids[silent-returning : silent] { // announced before they are asked
+	for _, id := range ids[silent-returning : silent] { // these announce before they are polled
 		again.dead[id] = false
 		again.tracker.Reached(id, nil)
 	}
@@ -246,8 +245,8 @@ func TestManyExpiringAtOnceAcrossAKill(t *testing.T) {
 	}
 }
 
-// TestSilenceOfOurOwnIsNotTheirs: while this node reaches nobody nobody
-// expires; what is dead does when the others answer again.
+// TestSilenceOfOurOwnIsNotTheirs checks that no publisher expires while this node can reach none of them. A dead publisher
+// expires once the others respond again.
 func TestSilenceOfOurOwnIsNotTheirs(t *testing.T) {
 	w := openWorld(t, filepath.Join(t.TempDir(), "a"), pollStart)
 	dead := w.publish(0)
@@ -273,8 +272,8 @@ func TestSilenceOfOurOwnIsNotTheirs(t *testing.T) {
 	}
 }
 
-// TestSilenceCountsUntilThoseReachedAreAskedAgain. In the first interval nobody is
-// asked, so that nothing counts.
+// TestSilenceCountsUntilThoseReachedAreAskedAgain checks that a dead publisher's downtime keeps accumulating between the polls of
+// the reachable publishers. The first interval does not count, because no publisher is polled during it.
 func TestSilenceCountsUntilThoseReachedAreAskedAgain(t *testing.T) {
 	cfg := hourly
 	cfg.Retry, cfg.DeactivateAfter, cfg.RemoveAfter = time.Minute, -1, -1
@@ -293,9 +292,8 @@ func TestSilenceCountsUntilThoseReachedAreAskedAgain(t *testing.T) {
 	}
 }
 
-// TestReturnAndGrace: a removed publisher is asked now and then for the grace,
-// is indexed again when it answers, also after a restart, and is forgotten but
-// for having been removed afterwards.
+// TestReturnAndGrace checks that a removed publisher is polled occasionally during the grace period, and is indexed again if it
+// responds, even across a restart. After the grace period, the tracker remembers only that it was removed.
 func TestReturnAndGrace(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a")
 	w := openWorld(t, dir, pollStart)
@@ -322,7 +320,7 @@ func TestReturnAndGrace(t *testing.T) {
 	if !w.tracker.IsGone(back) {
 		t.Error("announces of what was applied before are passed over")
 	}
-	// Started anew in the middle, it begins again.
+	// After a restart in the middle of the reindex, the tracker starts the reindex again.
 	if err := w.store.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -347,8 +345,8 @@ func TestReturnAndGrace(t *testing.T) {
 	}
 }
 
-// TestProvidersOfAReturnedPublisherStay: one publisher of a provider returns between its own
-// removal and that of the other one.
+// TestProvidersOfAReturnedPublisherStay uses a provider with two dead publishers, one of which returns between its own removal
+// and that of the other. The provider must not be removed.
 func TestProvidersOfAReturnedPublisherStay(t *testing.T) {
 	w := openWorld(t, filepath.Join(t.TempDir(), "a"), pollStart)
 	const shared = peer.ID("provider")
@@ -375,7 +373,7 @@ func TestProvidersOfAReturnedPublisherStay(t *testing.T) {
 	}
 }
 
-// TestPollingIsBounded: never more than maxPolls are under way.
+// TestPollingIsBounded checks that at most maxPolls polls are in progress at a time.
 func TestPollingIsBounded(t *testing.T) {
 	w := openWorld(t, filepath.Join(t.TempDir(), "a"), pollStart)
 	for n := range 3 * maxPolls {

@@ -10,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestExpansionFollowsTheContract of the IPNI specification, Extended Providers.
+// TestExpansionFollowsTheContract checks the expansion of results against the Extended Providers section of the IPNI specification.
 func TestExpansionFollowsTheContract(t *testing.T) {
 	main, x1, x2 := peer.ID("main"), peer.ID("x1"), peer.ID("x2")
 	v := store.Value{Provider: main, ContextID: []byte("c"), Metadata: []byte("md")}

@@ -11,8 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestPolicyDecidesWhoMayPublishForWhom is the table of defaults, exceptions
-// and lists.
+// TestPolicyDecidesWhoMayPublishForWhom covers the combinations of defaults, exceptions and per-provider lists.
 func TestPolicyDecidesWhoMayPublishForWhom(t *testing.T) {
 	const a, b, c = peer.ID("a"), peer.ID("b"), peer.ID("c")
 	lists := []admin.PublisherList{{Provider: b, Publishers: []peer.ID{a}}}
