@@ -21,8 +21,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// BenchmarkLookup asks an indexer with 50,000 multihashes for one after the other: its
-// handler alone, and over a connection that stays open, with the least of a client.
+// BenchmarkLookup measures sequential lookups on an indexer with 50,000 multihashes: through the handler alone, and over a
+// persistent connection with a minimal client.
 func BenchmarkLookup(b *testing.B) {
 	ix, paths := lookupNode(b)
 	b.Run("handler", func(b *testing.B) {
@@ -63,7 +63,7 @@ func BenchmarkLookup(b *testing.B) {
 	})
 }
 
-// skipAnswer reads an answer of 200 with a Content-Length.
+// skipAnswer reads and discards a 200 response that has a Content-Length.
 func skipAnswer(in *bufio.Reader) error {
 	length := -1
 	for first := true; ; first = false {
@@ -100,7 +100,7 @@ func (d *discard) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// lookupNode is an indexer that runs, and the paths of lookups that find something.
+// lookupNode returns a running indexer, and the paths of lookups that have results.
 func lookupNode(b *testing.B) (*Indexer, []string) {
 	listen := func() net.Listener {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")

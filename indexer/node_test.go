@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// TestFreezeAndUnfreezeLive freezes a node over its admin API, starts it again,
-// and unfreezes it; then it takes the content it would not take before.
+// TestFreezeAndUnfreezeLive freezes a node through its admin API, restarts it, and unfreezes it. It must then ingest the content
+// that it did not accept while it was frozen.
 func TestFreezeAndUnfreezeLive(t *testing.T) {
 	dir, key := t.TempDir(), newKey(t)
 	start := func() (*node, *admin.Client) {
@@ -69,7 +69,8 @@ func TestFreezeAndUnfreezeLive(t *testing.T) {
 	}
 }
 
-// TestUnfreezeAtAFullQuotaIsRefused on a whole node: 409 with usage and limit.
+// TestUnfreezeAtAFullQuotaIsRefused checks that a node whose quota is full rejects a request to unfreeze with ErrDiskFull, and
+// stays frozen.
 func TestUnfreezeAtAFullQuotaIsRefused(t *testing.T) {
 	n := startNode(t, func(c *Config) { c.FreezePercent, c.DiskQuotaBytes = 1, 1 })
 	client, err := admin.NewClient(n.admin, http.DefaultClient, "")

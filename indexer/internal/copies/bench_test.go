@@ -48,7 +48,7 @@ type node struct {
 	took  []time.Duration
 }
 
-// usage is a node's CPU time and lookup latencies since the previous measurement.
+// usage is a node's total CPU time, and its lookup latencies since the previous measurement.
 type usage struct{ Processor, Median, Slowest time.Duration }
 
 func openNode(dir string, multihashes int) (*node, error) {
