@@ -19,8 +19,8 @@ import (
 	"github.com/signpost-index/signpost/api/find/deny"
 )
 
-// keyed is a backend that has something of some keys: words "key" (found), and "key?" (a backend of
-// its own did not answer). With "fail" or "hang" it does so for all keys.
+// keyed is a fake backend whose responses are given as space-separated words: "key" means that the key is found, and "key?" that
+// one of its own backends did not respond. The words "fail" and "hang" apply to all keys.
 type keyed struct {
 	find.Finder
 	answers string
@@ -49,7 +49,7 @@ func (k keyed) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find.
 	}
 }
 
-// words shows a batch as "found | unknown | missing".
+// words formats a batch as "found | unknown | missing".
 func words(b find.Batch) string {
 	var found, unknown []string
 	for _, r := range b.Results {
@@ -61,12 +61,12 @@ func words(b find.Batch) string {
 	return strings.Join([]string{strings.Join(found, " "), strings.Join(unknown, " "), strings.Join(b.Missing, " ")}, " | ")
 }
 
-// TestABatchSaysOfEachKeyWhatALookupSays: a key that was not found is undecided if, and only if, a
-// backend that is needed did not answer for it.
+// TestABatchSaysOfEachKeyWhatALookupSays checks that a key without results is inconclusive if and only if a required backend did
+// not respond for that key.
 func TestABatchSaysOfEachKeyWhatALookupSays(t *testing.T) {
 	for _, c := range []struct {
 		name, a, b string
-		held       bool // all of b is on a as well, and the other way round
+		held       bool // a and b are replicas of each other
 		want       string
 	}{
 		{"all answer", "k l", "l m", false, "k:1 l:2 m:1 |  | "},
@@ -109,7 +109,7 @@ func TestBatchOfNoBackendsIsUndecided(t *testing.T) {
 	}
 }
 
-// batched is a backend that knows batches, and counts them.
+// batched is a backend that supports batch lookups and counts them.
 type batched struct {
 	keyed
 	asked int
@@ -120,7 +120,8 @@ func (b *batched) FindBatch(ctx context.Context, keys []multihash.Multihash) (fi
 	return find.FindBatch(ctx, b.keyed, keys)
 }
 
-// TestABatchAsksEachBackendOnce: also where a denylist applies, and where another frontend has some keys.
+// TestABatchAsksEachBackendOnce checks that a batch causes one request per backend, even if a denylist applies and another
+// frontend is responsible for some of the keys.
 func TestABatchAsksEachBackendOnce(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "list")
 	if err := os.WriteFile(file, []byte("/ipfs/bafybeihfqymzmqhbutdd7i4mkq2ltxzznqw4cdpzzpuqrjwyzrmjrxphzi\n"), 0o600); err != nil {

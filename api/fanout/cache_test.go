@@ -19,14 +19,14 @@ func findAll(t *testing.T, f *Finder) (text string) {
 	return text
 }
 
-// TestWholeAnswersAreGivenAgain: for as long as configured, if something was found
-// and nobody was missing; and not once a backend holds something else.
+// TestWholeAnswersAreGivenAgain checks that a response is cached for the configured time if it has results and is complete. A
+// change in a backend's holdings invalidates it.
 func TestWholeAnswersAreGivenAgain(t *testing.T) {
 	for name, c := range map[string]struct {
 		steps, other []string
 		cacheFor     time.Duration
 		then         func(f *Finder)
-		asked        int64 // in two finds
+		asked        int64 // queries to the backend during two lookups
 	}{
 		"again":          {steps: []string{"P/a/x"}, cacheFor: 5 * time.Second, asked: 1},
 		"switched off":   {steps: []string{"P/a/x"}, asked: 2},

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// holds makes what a frozen backend holds of words "p[from..to]@height"; without a
-// height it is a holder. Ranges of one publisher follow each other.
+// holds returns the holdings of a frozen backend, parsed from words of the form "p[from..to]@height". A publisher without a
+// height has the holder role. Multiple ranges of one publisher are concatenated, as in "p[..x][y..]".
 func holds(backend string, at time.Time, words string) Holdings {
 	h := Holdings{Backend: backend, AsOf: at, Coverage: admin.Coverage{ID: peer.ID(backend), Frozen: true}}
 	for w := range strings.FieldsSeq(words) {
@@ -31,15 +31,15 @@ func holds(backend string, at time.Time, words string) Holdings {
 	return h
 }
 
-// TestWhoseSilenceAnAnswerCanDoWithout: only theirs all of whose holdings are on
-// others that answered.
+// TestWhoseSilenceAnAnswerCanDoWithout checks that a response is complete without a backend only if backends that responded have
+// all of its holdings.
 func TestWhoseSilenceAnAnswerCanDoWithout(t *testing.T) {
 	now := time.Now()
 	for _, c := range []struct {
 		what    string
 		a, b, c string
 		change  func(a, b *admin.CoveredPublisher)
-		want    map[string]bool // silent backends, by words
+		want    map[string]bool // keyed by the space-separated names of the unresponsive backends
 	}{
 		{what: "two copies", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a": true, "b": true, "a b": false, "c": true}},
 		{what: "one copy", a: "p[..]@5", want: map[string]bool{"a": false, "b": true, "b c": true}},
@@ -71,7 +71,7 @@ func TestWhoseSilenceAnAnswerCanDoWithout(t *testing.T) {
 			}
 			cov := newCoverage(all, new(coverage), now)
 			for words, want := range c.want {
-				for range 2 { // decided, and remembered
+				for range 2 { // the second call uses the cached decision
 					if got := cov.completeWithout(strings.Fields(words), now); got != want {
 						t.Errorf("without %s: %v, want %v", words, got, want)
 					}
@@ -81,9 +81,8 @@ func TestWhoseSilenceAnAnswerCanDoWithout(t *testing.T) {
 	}
 }
 
-// TestOldHoldingsStandForNobody: after ten seconds without news of a backend it
-// has to answer itself; so has one that never said what it holds, and one that
-// is not frozen.
+// TestOldHoldingsStandForNobody checks that a backend must respond itself if its last report is more than ten seconds old, if it
+// has never reported its holdings, or if it is not frozen.
 func TestOldHoldingsStandForNobody(t *testing.T) {
 	now := time.Now()
 	cov := newCoverage([]Holdings{holds("a", now, "p[..]@5"), holds("b", now, "p[..]@5")}, new(coverage), now)
@@ -106,8 +105,9 @@ func TestOldHoldingsStandForNobody(t *testing.T) {
 	}
 }
 
-// TestWhatAHeldBackendSaidStandsUntilItMayBeUnfrozen: for longer than what others
-// said, also while nobody hears of it, and whatever somebody else says of it later.
+// TestWhatAHeldBackendSaidStandsUntilItMayBeUnfrozen checks that the report of a backend under a maintenance hold stays valid
+// until the hold ends, which is longer than other reports do. This applies even while the backend is unreachable, and regardless
+// of what others report about it later.
 func TestWhatAHeldBackendSaidStandsUntilItMayBeUnfrozen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, _ := dials("a", "b")
@@ -139,8 +139,8 @@ func TestWhatAHeldBackendSaidStandsUntilItMayBeUnfrozen(t *testing.T) {
 	})
 }
 
-// TestHoldingsOfWhoIsNotAskedStandForNobody: of one that has left the pool, or
-// was never in it, or of which nobody has heard for long.
+// TestHoldingsOfWhoIsNotAskedStandForNobody checks that a backend cannot substitute for another if it has left the pool, was
+// never in the pool, or has not reported for a long time.
 func TestHoldingsOfWhoIsNotAskedStandForNobody(t *testing.T) {
 	now := time.Now()
 	without := func(f *Finder, silent string) bool { return f.coverage.Load().completeWithout([]string{silent}, now) }
@@ -167,8 +167,8 @@ func TestHoldingsOfWhoIsNotAskedStandForNobody(t *testing.T) {
 	}
 }
 
-// TestAnswerIsWholeWithoutWhatOthersHold: one that hangs is waited for, as it may
-// hold something since it was asked what; but its silence makes nothing partial.
+// TestAnswerIsWholeWithoutWhatOthersHold checks that a hung backend whose holdings are replicated does not make a response
+// partial. Lookups still wait for it, because it may have gained content since its last report.
 func TestAnswerIsWholeWithoutWhatOthersHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a", "b", "c")
@@ -193,7 +193,8 @@ func TestAnswerIsWholeWithoutWhatOthersHold(t *testing.T) {
 	})
 }
 
-// TestNobodyDoesWithoutABackendWhoseHoldIsOver, not even for ConfirmedFor: it takes content again.
+// TestNobodyDoesWithoutABackendWhoseHoldIsOver checks that a backend's report expires as soon as its hold ends, even within
+// ConfirmedFor, because the backend then ingests again.
 func TestNobodyDoesWithoutABackendWhoseHoldIsOver(t *testing.T) {
 	now := time.Now()
 	held := holds("a", now, "p[..]@5")
@@ -204,7 +205,8 @@ func TestNobodyDoesWithoutABackendWhoseHoldIsOver(t *testing.T) {
 	}
 }
 
-// TestAnIndexerAtANewAddressIsNotMissedAtTheOldOne, as soon as it has answered there.
+// TestAnIndexerAtANewAddressIsNotMissedAtTheOldOne checks that an indexer's old address no longer counts as missing once the
+// indexer has responded at its new one.
 func TestAnIndexerAtANewAddressIsNotMissedAtTheOldOne(t *testing.T) {
 	now := time.Now()
 	backends, _ := dials("old", "b", "new")
@@ -229,7 +231,7 @@ func TestAnIndexerAtANewAddressIsNotMissedAtTheOldOne(t *testing.T) {
 	}
 }
 
-// TestANewBackendChangesNothingAboutOthers: what they said stands.
+// TestANewBackendChangesNothingAboutOthers checks that adding a backend does not invalidate the reports of the others.
 func TestANewBackendChangesNothingAboutOthers(t *testing.T) {
 	now := time.Now()
 	backends, _ := dials("a", "b", "c")
@@ -241,13 +243,13 @@ func TestANewBackendChangesNothingAboutOthers(t *testing.T) {
 	}
 }
 
-// inDNS is the Teller of a backend that DNS names.
+// inDNS is the Teller of a backend that was discovered through DNS.
 type inDNS struct{ Teller }
 
 func (inDNS) FromDNS() bool { return true }
 
-// TestANewAddressPassesForTheIndexerThatRestarts until it answers, or the hold ends. A backend that was
-// silent from the start may have anything.
+// TestANewAddressPassesForTheIndexerThatRestarts checks that a new DNS address is assumed to belong to the restarting indexer,
+// until the address responds or the hold ends. No such assumption applies to a backend that has been unresponsive from the start.
 func TestANewAddressPassesForTheIndexerThatRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends := []Backend{{"a", &actor{}, nil}, {"b", &actor{}, nil}, {"mute", &actor{}, inDNS{}}}

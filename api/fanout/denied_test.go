@@ -19,14 +19,14 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// TestWhatOneBackendDeniesIsDenied: a key for the whole pool, whatever the others know,
-// whoever is missing and whoever is first, for the reason of the first by name; results
-// only where they are denied.
+// TestWhatOneBackendDeniesIsDenied checks how denials are merged. If one backend denies a key, the whole pool denies it,
+// regardless of the other backends' results, failures and timing. The reason comes from the denying backend whose name sorts
+// first. A denial of individual results applies only to that backend's results.
 func TestWhatOneBackendDeniesIsDenied(t *testing.T) {
 	for _, c := range []struct {
 		name     string
-		backends []string // a, b, c: steps, separated by commas
-		want     string   // results | how it ends
+		backends []string // the comma-separated steps of the backends a, b and c
+		want     string   // results | final error
 	}{
 		{"key", []string{"P/a/x", "deny multihash one"}, "multihash one"},
 		{"key, at once", []string{"wait 50ms,P/a/x", "deny multihash one"}, "multihash one"},
@@ -74,7 +74,7 @@ func TestWhatOneBackendDeniesIsDenied(t *testing.T) {
 	}
 }
 
-// deniedFind is the results of a find and how it ends.
+// deniedFind performs a lookup, and formats its results and its final error.
 func deniedFind(t *testing.T, f *Finder) string {
 	var results []find.ProviderResult
 	var last error
@@ -89,7 +89,7 @@ func deniedFind(t *testing.T, f *Finder) string {
 	return ending(results, last)
 }
 
-// batchEnd is deniedFind of a batch of one key.
+// batchEnd formats a batch of one key in the same way as deniedFind.
 func batchEnd(b find.Batch) string {
 	switch {
 	case len(b.Denied) > 0 && len(b.Results)+len(b.Unknown) > 0:
@@ -124,8 +124,9 @@ func ending(results []find.ProviderResult, err error) string {
 	return strings.TrimSpace(text)
 }
 
-// TestDenyingIsAnswering: a backend that denies everything is not partial, not counted as
-// a failure, not logged, is ready, and its breaker stays closed, by find, batch and peer.
+// TestDenyingIsAnswering checks that a denial counts as a successful response, for single, batch and peer lookups. A backend that
+// denies everything causes no partial responses, failure counts or log messages. It stays ready, and its circuit breaker stays
+// closed.
 func TestDenyingIsAnswering(t *testing.T) {
 	asked := 0
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -140,7 +141,7 @@ func TestDenyingIsAnswering(t *testing.T) {
 	defer client.Close()
 	reg := prometheus.NewRegistry()
 	f := New(Config{Backends: []Backend{{"a", client, nil}}, Registerer: reg})
-	f.pace.update(time.Second) // so that it is waited for, however busy the machine
+	f.pace.update(time.Second) // so that lookups wait for it even on a busy machine
 	for range 2 * tripMinRequests {
 		if got := deniedFind(t, f); got != "multihash no" {
 			t.Fatalf("got %q", got)
@@ -168,8 +169,8 @@ func TestDenyingIsAnswering(t *testing.T) {
 	}
 }
 
-// TestADenialIsWaitedForNoLongerThanAnAnswer: a backend that would deny and is silent is
-// missing like any other.
+// TestADenialIsWaitedForNoLongerThanAnAnswer checks that a slow backend that would deny the key is reported as missing, like any
+// other slow backend.
 func TestADenialIsWaitedForNoLongerThanAnAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := New(Config{Backends: []Backend{{"a", &actor{steps: []string{"P/a/x"}}, nil}, {"b", &actor{steps: []string{"wait 1m", "deny multihash late"}}, nil}}})

@@ -33,9 +33,8 @@ var compare = cmp.Options{
 	cmpopts.EquateEmpty(),
 }
 
-// TestAnswerDependsOnNothingButWhatIsKnown spreads the same results over
-// different numbers of backends, with repetitions, in different orders and
-// with different delays.
+// TestAnswerDependsOnNothingButWhatIsKnown distributes the same results over different numbers of backends, with duplicates, in
+// different orders and with different delays. The merged response must always be the same.
 func TestAnswerDependsOnNothingButWhatIsKnown(t *testing.T) {
 	seed := seedtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -58,7 +57,7 @@ func TestAnswerDependsOnNothingButWhatIsKnown(t *testing.T) {
 	}
 }
 
-// answerOf spreads known and returns the canonical answer.
+// answerOf distributes known randomly over backends, and returns the response in canonical form.
 func answerOf(t *testing.T, random *rand.Rand, known []string) string {
 	actors := make([]*actor, 1+random.IntN(5))
 	var backends []Backend
@@ -91,8 +90,8 @@ func answerOf(t *testing.T, random *rand.Rand, known []string) string {
 	return strings.Join(lines, "\n")
 }
 
-// TestASlowConsumerLosesNothing, however long the answer is, and nobody is taken
-// for slow because of it.
+// TestASlowConsumerLosesNothing checks that a slow consumer receives all results of a long response, and that its delay is not
+// attributed to the backend.
 func TestASlowConsumerLosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &actor{}
@@ -119,8 +118,7 @@ func TestASlowConsumerLosesNothing(t *testing.T) {
 	})
 }
 
-// TestATricklingBackendIsCutOff: what comes slowly, but in time, is waited for
-// until the timeout is over.
+// TestATricklingBackendIsCutOff checks that a backend whose results arrive slowly but steadily is read until the overall timeout expires.
 func TestATricklingBackendIsCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &actor{}
@@ -172,7 +170,7 @@ func TestBackendsCanBeReplaced(t *testing.T) {
 	}
 	backends := []Backend{{"new", &actor{steps: []string{"Q/a/x"}}, nil}}
 	f.SetBackends(backends)
-	backends[0].Finder = nil // the caller's slice is the caller's
+	backends[0].Finder = nil // SetBackends must have copied the slice
 	if got := ask(); !slices.Equal(got, []string{"Q"}) {
 		t.Errorf("got %v", got)
 	}
@@ -189,7 +187,7 @@ func info(name string, at int, lastError string) find.ProviderInfo {
 	return i
 }
 
-// TestProvidersAreTheNewestOfEach asks the same backends in every order.
+// TestProvidersAreTheNewestOfEach checks that the newest record of each provider is returned, regardless of the order of the backends.
 func TestProvidersAreTheNewestOfEach(t *testing.T) {
 	backends := []Backend{
 		{"a", &actor{infos: []find.ProviderInfo{info("P", 10, ""), info("Q", 30, "z")}}, nil},
@@ -216,8 +214,7 @@ func TestProvidersAreTheNewestOfEach(t *testing.T) {
 	}
 }
 
-// TestWhatIsKnownOfProviders is the table of complete, partial and unknown for
-// the questions that are no finds.
+// TestWhatIsKnownOfProviders covers complete, partial and inconclusive responses to requests other than Find.
 func TestWhatIsKnownOfProviders(t *testing.T) {
 	knows := &actor{infos: []find.ProviderInfo{info("P", 1, "")}, stats: find.Stats{EntriesEstimate: 5, EntriesCount: 3}}
 	partly := &actor{infos: knows.infos, stats: knows.stats, steps: []string{"partial x"}}
@@ -276,7 +273,7 @@ func TestWhatIsKnownOfProviders(t *testing.T) {
 				if stats.EntriesEstimate != test.entries {
 					t.Errorf("stats: %v", stats)
 				}
-				time.Sleep(2 * time.Minute) // for who is stuck
+				time.Sleep(2 * time.Minute) // lets the stuck backend finish
 			})
 		})
 	}
@@ -302,8 +299,8 @@ signpost_fanout_backends 2
 	}
 }
 
-// TestLogSaysOnceThatABackendWentAndCame asks often and shows that the log
-// does not.
+// TestLogSaysOnceThatABackendWentAndCame checks that a backend's failure and recovery are each logged once, regardless of the
+// number of lookups.
 func TestLogSaysOnceThatABackendWentAndCame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
@@ -336,8 +333,7 @@ func TestLogSaysOnceThatABackendWentAndCame(t *testing.T) {
 	})
 }
 
-// TestFrontendOverHTTP puts it all together: a frontend over clients over
-// indexers, of which one goes down.
+// TestFrontendOverHTTP tests the full stack: a frontend that queries indexers through HTTP clients, while one indexer goes down.
 func TestFrontendOverHTTP(t *testing.T) {
 	serve := func(f find.Finder, frontend bool) *httptest.Server {
 		srv := httptest.NewServer(find.NewHandler(f, find.Config{Frontend: frontend}))

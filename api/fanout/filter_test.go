@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// lacking says by name which backends lack everything.
+// lacking implements Filters. It maps a backend's name to whether its filter rules out every key.
 type lacking map[string]bool
 
 func (l lacking) Key(multihash.Multihash) uint64 { return 1 }
@@ -31,8 +31,8 @@ type lacks struct {
 func (l lacks) Lacks(uint64) bool { return l.of[l.name] }
 func (l lacks) Found(uint64)      { l.of[l.name] = false }
 
-// TestWhoLacksAKeyIsNotAsked: and its silence decides the answer as its no does,
-// also while it is down; one whose filter does not stand any more is asked.
+// TestWhoLacksAKeyIsNotAsked checks that a backend whose filter rules out a key is not queried, and counts as having answered
+// "not found", even while it is down. A backend whose filter is no longer valid is queried.
 func TestWhoLacksAKeyIsNotAsked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		has, down := &actor{steps: []string{"P/a/x"}}, &actor{steps: []string{"fail"}}
@@ -63,8 +63,8 @@ func TestWhoLacksAKeyIsNotAsked(t *testing.T) {
 	})
 }
 
-// TestWhatAFilterDeniesIsDoubtedNowAndThen: an answer that found nothing is right although a
-// filter is wrong, and the filter is told. Few questions are asked for that.
+// TestWhatAFilterDeniesIsDoubtedNowAndThen checks the spot checks of filters. A checked lookup must return the correct results
+// even if a filter has a false negative, and must report that error to the filter. Spot checks must add only a few queries.
 func TestWhatAFilterDeniesIsDoubtedNowAndThen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		right, wrong := &counted{Finder: &actor{}}, &counted{Finder: &actor{steps: []string{"P/a/x"}}}

@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// oneFind is how one find ended, and how long it took.
+// oneFind performs one lookup, and returns its duration and the missing backends.
 func oneFind(t *testing.T, f *Finder) (took time.Duration, missing []string) {
 	t.Helper()
 	start := time.Now()
@@ -36,7 +36,7 @@ func oneFind(t *testing.T, f *Finder) (took time.Duration, missing []string) {
 	return time.Since(start), missing
 }
 
-// dial is a backend whose ways can be changed, and that counts its questions.
+// dial is a backend whose script can be changed, and that counts its lookups.
 type dial struct {
 	actor
 	asked atomic.Int64
@@ -60,8 +60,8 @@ func dials(names ...string) (backends []Backend, ds []*dial) {
 	return backends, ds
 }
 
-// TestSlowBackendHoldsUpNobody: it is waited for no longer than 200 ms, as the
-// others take one; and once it has failed so a few times, not at all.
+// TestSlowBackendHoldsUpNobody checks that lookups wait at most 200 ms for a slow backend when the others take 1 ms. After a few
+// such timeouts, they do not wait for it at all.
 func TestSlowBackendHoldsUpNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a", "b", "c")
@@ -74,7 +74,7 @@ func TestSlowBackendHoldsUpNobody(t *testing.T) {
 		ds[2].set("wait 2s")
 		for n := range 20 {
 			took, missing := oneFind(t, f)
-			synctest.Wait() // an answer does not wait until its failure is counted
+			synctest.Wait() // the lookup returns before the failure has been counted
 			if len(missing) != 1 || missing[0] != "c" {
 				t.Errorf("missing %v, want c", missing)
 			}
@@ -88,7 +88,7 @@ func TestSlowBackendHoldsUpNobody(t *testing.T) {
 	})
 }
 
-// TestPoolThatIsSlowIsWaitedFor: nobody is cut off for being like the others.
+// TestPoolThatIsSlowIsWaitedFor checks that a backend does not time out when it is only as slow as the others.
 func TestPoolThatIsSlowIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a", "b", "c")
@@ -108,7 +108,8 @@ func TestPoolThatIsSlowIsWaitedFor(t *testing.T) {
 	})
 }
 
-// TestAPoolThatBecomesSlowIsWaitedForSoon: as after a restart of all indexers, whose memory is empty then.
+// TestAPoolThatBecomesSlowIsWaitedForSoon checks that the timeout adapts quickly when all backends become slow, as they do with
+// cold caches after a restart.
 func TestAPoolThatBecomesSlowIsWaitedForSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a", "b", "c")
@@ -132,8 +133,8 @@ func TestAPoolThatBecomesSlowIsWaitedForSoon(t *testing.T) {
 	})
 }
 
-// TestFailingBackendIsTriedOnceASecond, and is asked again as soon as one try
-// succeeds.
+// TestFailingBackendIsTriedOnceASecond checks that a failing backend is probed at most once per second, and is queried normally
+// again as soon as a probe succeeds.
 func TestFailingBackendIsTriedOnceASecond(t *testing.T) {
 	for _, how := range []string{"fail", "hang", "panic"} {
 		t.Run(how, func(t *testing.T) {
@@ -168,8 +169,8 @@ func TestFailingBackendIsTriedOnceASecond(t *testing.T) {
 	}
 }
 
-// TestQuestionThatIsRefusedTripsNoBreaker: answers lack the backend, but others'
-// questions still go to it.
+// TestQuestionThatIsRefusedTripsNoBreaker checks that a backend that rejects a request is missing from that response, but still
+// receives other requests.
 func TestQuestionThatIsRefusedTripsNoBreaker(t *testing.T) {
 	refuses := true
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -193,7 +194,8 @@ func TestQuestionThatIsRefusedTripsNoBreaker(t *testing.T) {
 	}
 }
 
-// TestFanOutThatMissesOthersHasAnswered: its own gaps are no reason not to ask it.
+// TestFanOutThatMissesOthersHasAnswered checks that a backend that is itself a fan-out is still queried after it has returned
+// partial responses.
 func TestFanOutThatMissesOthersHasAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a")
@@ -207,11 +209,10 @@ func TestFanOutThatMissesOthersHasAnswered(t *testing.T) {
 	})
 }
 
-// TestASlowPoolIsWaitedFor: what nobody answers at once, as all are held up
-// together, is not given up like what one of them does not answer.
+// TestASlowPoolIsWaitedFor checks that a lookup waits longer when all backends are delayed together than when only one is.
 func TestASlowPoolIsWaitedFor(t *testing.T) {
 	for name, c := range map[string]struct {
-		steps []string // of two backends
+		steps []string // one step for each of the two backends
 		whole bool
 	}{
 		"both":     {[]string{"wait 700ms", "wait 800ms"}, true},
@@ -223,7 +224,7 @@ func TestASlowPoolIsWaitedFor(t *testing.T) {
 				backends, ds := dials("a", "b")
 				f := New(Config{Backends: backends})
 				for range 5 {
-					oneFind(t, f) // how long they take becomes known
+					oneFind(t, f) // lets the Finder learn their latency
 				}
 				for n, step := range c.steps {
 					ds[n].set(step)
@@ -238,8 +239,8 @@ func TestASlowPoolIsWaitedFor(t *testing.T) {
 	}
 }
 
-// TestLateAnswersAmongOthersOpenNoBreaker: what takes a backend long does not keep
-// it from who asks something else.
+// TestLateAnswersAmongOthersOpenNoBreaker checks that timeouts on one expensive key do not stop a backend from being queried for
+// other keys.
 func TestLateAnswersAmongOthersOpenNoBreaker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := New(Config{Backends: []Backend{{Name: "heavy", Finder: &heavyKey{}}, {Name: "other", Finder: &actor{}}}})
@@ -263,7 +264,7 @@ func TestLateAnswersAmongOthersOpenNoBreaker(t *testing.T) {
 
 var heavyMh = multihash.Multihash(peerNamed("what takes long"))
 
-// heavyKey answers at once, and after three seconds if it is asked for heavyMh.
+// heavyKey is a backend that responds immediately, except that it takes three seconds for heavyMh.
 type heavyKey struct{ actor }
 
 func (h *heavyKey) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {
@@ -274,7 +275,8 @@ func (h *heavyKey) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[f
 	return (&actor{steps: []string{step}}).Find(ctx, mh)
 }
 
-// TestABackendThatIsAskedAloneIsGivenUpToo: before its first result, and between two.
+// TestABackendThatIsAskedAloneIsGivenUpToo checks that the timeout also applies when only one backend is queried, both before its
+// first result and between results.
 func TestABackendThatIsAskedAloneIsGivenUpToo(t *testing.T) {
 	for name, lines := range map[string]int{"before": 0, "between": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -315,11 +317,11 @@ func TestABackendThatIsAskedAloneIsGivenUpToo(t *testing.T) {
 	}
 }
 
-// hung is an indexer that answers until it is told to hang.
+// hung is an indexer that responds until hangs is set.
 type hung struct {
 	actor
 	hangs atomic.Bool
-	asked chan struct{} // has room for one find that hangs
+	asked chan struct{} // buffered for one hanging lookup
 	ends  <-chan struct{}
 }
 
@@ -332,7 +334,7 @@ func (h *hung) Find(context.Context, multihash.Multihash) iter.Seq2[find.Provide
 	}
 }
 
-// A find on a line does not look at its context at first.
+// A lookup on a multiplexed connection initially waits without watching its context. It must still end on a timeout or a cancellation.
 func TestAFindOnASilentLineEndsInTime(t *testing.T) {
 	for name, timeout := range map[string]time.Duration{"the time is over": 300 * time.Millisecond, "the client leaves": time.Hour} {
 		t.Run(name, func(t *testing.T) {

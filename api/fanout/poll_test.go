@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// teller is a backend that tells what it holds, if it does.
+// teller is a backend that reports its holdings, unless it is set to fail or hang.
 type teller struct {
 	holds atomic.Pointer[string]
 	err   error
@@ -36,8 +36,8 @@ func tells(words string) *teller {
 	return l
 }
 
-// TestHoldingsAreFollowed: what backends say counts, for ten seconds, also while
-// another hangs; and of two accounts the newer.
+// TestHoldingsAreFollowed checks that a backend's report is valid for ten seconds, even while another backend hangs, and that the
+// newer of two reports about a backend is used.
 func TestHoldingsAreFollowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, foreign := tells("p[..]@5"), tells("p[..]@5"), &teller{err: admin.ErrNotSupported}
@@ -102,8 +102,8 @@ func TestHoldingsAreFollowed(t *testing.T) {
 	})
 }
 
-// TestAFormerAddressIsNotMissedWhenTheAssignerForgetsIt: the frontend has started after the indexer left
-// that address, and asks the address for longer than the assigner knows it.
+// TestAFormerAddressIsNotMissedWhenTheAssignerForgetsIt starts a frontend after an indexer has left an address. The frontend
+// keeps querying that address after the assigner has forgotten it, and must still not report it as missing.
 func TestAFormerAddressIsNotMissedWhenTheAssignerForgetsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends := []Backend{{"old", &actor{}, &teller{err: admin.ErrUnavailable}}, {"new", &actor{}, nil}, {"mute", &actor{}, nil}}

@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// replica is holds for a backend of a pool with two replicas that is not frozen.
+// replica is like holds, for a backend that is not frozen and belongs to a pool with two replicas.
 func replica(backend string, at time.Time, words string) Holdings {
 	h := holds(backend, at, words)
 	h.Coverage.Frozen, h.Coverage.Replicas = false, 2
@@ -29,7 +29,7 @@ func TestWhenReplicasReplaceABackendThatIngests(t *testing.T) {
 		name    string
 		a, b, c string
 		change  func(a, b *Holdings)
-		want    map[string]bool // by unresponsive backends
+		want    map[string]bool // keyed by the names of the unresponsive backends
 	}{
 		{name: "two replicas", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a": true, "b": true, "c": true, "a b": false}},
 		{name: "one replica", a: "p[..]@5 q[..]@1", b: "p[..]@5", want: map[string]bool{"a": false, "b": true}},

@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// anyKeys are filters that know nothing.
+// anyKeys implements Filters without a filter for any backend.
 type anyKeys struct{}
 
 func (anyKeys) Of(string) Filter { return nil }
@@ -27,7 +27,7 @@ func (anyKeys) Key(mh multihash.Multihash) uint64 {
 	return h.Sum64() * 0x9e3779b97f4a7c15
 }
 
-// counted is a Finder that counts what it is asked.
+// counted is a Finder that counts its lookups.
 type counted struct {
 	find.Finder
 	asked atomic.Int64
@@ -50,8 +50,8 @@ func keyOf(n int) multihash.Multihash {
 	return mh
 }
 
-// TestEachRegionHasOneFrontend: all frontends agree who has it, and few regions move when one
-// joins.
+// TestEachRegionHasOneFrontend checks that all frontends agree on the owner of each region, and that few regions move when a
+// frontend joins.
 func TestEachRegionHasOneFrontend(t *testing.T) {
 	names := []string{"http://a", "http://b", "http://c", "http://d", "http://e"}
 	own := func(self string, among []string) [keyRegions]bool {
@@ -93,8 +93,8 @@ func TestEachRegionHasOneFrontend(t *testing.T) {
 	}
 }
 
-// TestFrontendsPassOnWhatOthersKnow: singly and in batches, and ask the backends themselves if
-// the other frontend fails.
+// TestFrontendsPassOnWhatOthersKnow checks that a frontend forwards single and batch lookups to the frontend that owns the key's
+// region, and queries the backends itself if that frontend fails.
 func TestFrontendsPassOnWhatOthersKnow(t *testing.T) {
 	backend := &counted{Finder: New(Config{})}
 	backend.err = &find.DeniedError{Reason: "said by the backend"}
@@ -143,7 +143,7 @@ func TestFrontendsPassOnWhatOthersKnow(t *testing.T) {
 	}
 }
 
-// oneHas are filters by which one backend has every key.
+// oneHas implements Filters that assign each key to exactly one backend.
 type oneHas struct{ anyKeys }
 
 type numbered int
@@ -158,7 +158,7 @@ func (oneHas) Of(backend string) Filter {
 
 func (oneHas) Look(key uint64) ([]Filter, bool) { return []Filter{numbered(key % 16)}, true }
 
-// BenchmarkFind is what a find costs the frontend itself, by the number of indexers.
+// BenchmarkFind measures the frontend's own cost per lookup for different numbers of indexers.
 func BenchmarkFind(b *testing.B) {
 	for _, n := range []int{16, 100, 1000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

@@ -21,9 +21,15 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// actor is a backend that acts out steps: results, or "wait <duration>",
-// "fail", "partial <name>", "panic", "hang" (until its context ends) or "stuck"
-// (a minute, whatever its context does).
+// actor is a fake backend that executes a script. Each step is a result (see parseResult) or one of:
+//
+//	wait <duration>       delays the next step
+//	fail                  returns an error
+//	deny <kind> <reason>  returns a denial
+//	partial <name>        reports that one of its own backends is missing
+//	panic                 panics
+//	hang                  blocks until its context ends
+//	stuck                 blocks for a minute, ignoring its context
 type actor struct {
 	steps []string
 	infos []find.ProviderInfo
@@ -32,7 +38,7 @@ type actor struct {
 
 var errDown = errors.New("down")
 
-// step acts out what is no result.
+// step executes a step that is not a result.
 func (a *actor) step(ctx context.Context, step string) error {
 	word, argument, _ := strings.Cut(step, " ")
 	switch word {
@@ -81,7 +87,7 @@ func (a *actor) Find(ctx context.Context, _ multihash.Multihash) iter.Seq2[find.
 	}
 }
 
-// all acts out the steps for a question that is no find.
+// all executes the steps for a request other than Find.
 func (a *actor) all(ctx context.Context) error {
 	for _, step := range a.steps {
 		if err := a.step(ctx, step); err != nil {
@@ -110,7 +116,7 @@ func (a *actor) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, e
 
 func (a *actor) Stats(ctx context.Context) (find.Stats, error) { return a.stats, a.all(ctx) }
 
-// peerNamed makes a peer ID of a name.
+// peerNamed returns a peer ID that embeds name.
 func peerNamed(name string) peer.ID {
 	mh, err := multihash.Sum([]byte(name), multihash.IDENTITY, -1)
 	if err != nil {
@@ -122,8 +128,7 @@ func peerNamed(name string) peer.ID {
 // nameOf is the reverse of peerNamed.
 func nameOf(id peer.ID) string { return string(id[2:]) }
 
-// parseResult reads "<provider>/<context ID>/<metadata>[ <address>...]"; an
-// address is a port.
+// parseResult parses "<provider>/<context ID>/<metadata>[ <address>...]", where each address is a port number.
 func parseResult(step string) (find.ProviderResult, bool) {
 	fields := strings.Fields(step)
 	parts := strings.Split(fields[0], "/")
@@ -148,9 +153,8 @@ func formatResult(r find.ProviderResult) string {
 
 var mh = multihash.Multihash(peerNamed("what is asked for"))
 
-// TestStories runs testdata/find: each command is a find, in fake time, over
-// backends of which each line gives the name and the steps. Shown is when each
-// result came, and how the find ended.
+// TestStories runs the data-driven tests in testdata/find. Each command performs one lookup in fake time. Each input line gives
+// the name and the steps of a backend. The output shows when each result arrived and how the lookup ended.
 func TestStories(t *testing.T) {
 	datadriven.RunTest(t, "testdata/find", func(t *testing.T, d *datadriven.TestData) string {
 		var out strings.Builder
@@ -158,7 +162,7 @@ func TestStories(t *testing.T) {
 		d.MaybeScanArgs(t, "leave-after", &leave)
 		synctest.Test(t, func(t *testing.T) {
 			tell(&out, New(Config{Backends: parseBackends(t, d.Input)}), leave)
-			time.Sleep(2 * time.Minute) // what is still waiting then is a leak: the bubble fails
+			time.Sleep(2 * time.Minute) // any goroutine that is still blocked after this has leaked, which fails the bubble
 		})
 		return out.String()
 	})
@@ -181,8 +185,8 @@ func parseBackends(t *testing.T, input string) (backends []Backend) {
 	return backends
 }
 
-// tell runs one find and writes what comes when. Results of one moment are
-// from different goroutines; the stories have none where that shows.
+// tell performs one lookup and writes each event with its time. Simultaneous results come from different goroutines in an
+// unspecified order, so the test cases avoid depending on that order.
 func tell(out *strings.Builder, f *Finder, leave int) {
 	start := time.Now()
 	say := func(s string) { fmt.Fprintf(out, "%6s %s\n", time.Since(start), s) }
