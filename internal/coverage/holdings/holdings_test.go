@@ -105,7 +105,8 @@ func TestCopiesOfAStretch(t *testing.T) {
 	}
 }
 
-// TestPartsThatDoNotCount checks that Copies ignores parts that are below the requested height, are empty, or have Leans set.
+// TestPartsThatDoNotCount checks that Copies ignores parts that are below the requested height, have no ads, or lack content that
+// is stored on another indexer.
 func TestPartsThatDoNotCount(t *testing.T) {
 	whole := spans("-")
 	low, high := Part{Ranges: whole, Height: 4}, Part{Ranges: whole, Height: 5}
