@@ -34,7 +34,7 @@ func newID(t testing.TB) peer.ID {
 	return id
 }
 
-// get asks a page for what p has.
+// get requests the page for the pool p and the publisher d.
 func get(t testing.TB, access Access, p *Pool, d *Detail, query string) *http.Response {
 	t.Helper()
 	h := Handler(Config{Access: access, Pool: func() *Pool { return p }, Publisher: func(peer.ID) *Detail { return d },
@@ -55,10 +55,10 @@ func textOf(t testing.TB, resp *http.Response) string {
 	return string(b)
 }
 
-// hostile is a text that is everything but text, wherever it is put.
+// hostile is a string that would be interpreted as markup, script or control codes wherever it is not escaped.
 const hostile = `"><script>document.title="taken"</script><img src=x onerror="1">'` + "`\u202e\x1b[2J{{.}}"
 
-// hostilePool has it wherever somebody else may write something.
+// hostilePool returns a pool with hostile in every field that a third party can influence.
 func hostilePool(t testing.TB) (*Pool, *Detail) {
 	now, a, b := time.Now(), newID(t), newID(t)
 	act := []Action{{Label: hostile, Do: "PUT /x?indexer=" + url.QueryEscape(hostile), Ask: hostile, Field: "copies", FieldLabel: "copies"}}
@@ -82,7 +82,7 @@ func hostilePool(t testing.TB) (*Pool, *Detail) {
 	}
 }
 
-// TestNothingThatOthersWroteIsMoreThanText, in the page and in its part.
+// TestNothingThatOthersWroteIsMoreThanText checks that untrusted text is escaped, both in the full page and in the part that refreshes.
 func TestNothingThatOthersWroteIsMoreThanText(t *testing.T) {
 	p, d := hostilePool(t)
 	p.Following = []admin.Followed{
@@ -109,8 +109,8 @@ func TestNothingThatOthersWroteIsMoreThanText(t *testing.T) {
 	}
 }
 
-// TestBrowsersAreToldToRunNothingElse: each answer has a policy that lets in the
-// style and the script that are in the page, and nothing from anywhere.
+// TestBrowsersAreToldToRunNothingElse checks that each response has a Content Security Policy that allows only the page's inline
+// style and script.
 func TestBrowsersAreToldToRunNothingElse(t *testing.T) {
 	resp := get(t, Operate, new(Pool), nil, "")
 	csp := resp.Header.Get("Content-Security-Policy")
@@ -145,8 +145,7 @@ func TestBrowsersAreToldToRunNothingElse(t *testing.T) {
 	}
 }
 
-// TestWhoMayNotActIsOfferedNothing: buttons are not there where nothing can be done,
-// and cannot be pressed without a token.
+// TestWhoMayNotActIsOfferedNothing checks that a read-only page has no buttons, and that buttons are disabled until a token is entered.
 func TestWhoMayNotActIsOfferedNothing(t *testing.T) {
 	p := &Pool{Nodes: []Node{{ID: newID(t), State: "active", Actions: []Action{{Label: "Freeze", Do: "PUT /f"}}}}}
 	for access, want := range map[Access]string{ReadOnly: "", AskToken: ` disabled>Freeze`, Operate: `>Freeze`} {
@@ -163,7 +162,7 @@ func TestWhoMayNotActIsOfferedNothing(t *testing.T) {
 	}
 }
 
-// TestThoseInNeedComeFirst, 50 on a page, and none twice.
+// TestThoseInNeedComeFirst checks that indexers with problems are listed first, with 50 indexers per page and no duplicates.
 func TestThoseInNeedComeFirst(t *testing.T) {
 	p := new(Pool)
 	for n := range 2*NodesShown + 20 {
@@ -194,7 +193,7 @@ func TestThoseInNeedComeFirst(t *testing.T) {
 	}
 }
 
-// TestAPublisherIsLookedUp, and who asks for nonsense is told so.
+// TestAPublisherIsLookedUp checks the page of a publisher, and the errors for unknown and invalid IDs.
 func TestAPublisherIsLookedUp(t *testing.T) {
 	d := &Detail{ID: newID(t), Explained: true, Wished: 2, Whole: 1, Waiting: "its owner cannot be reached",
 		Places: []Place{{Node: newID(t), State: "down", Role: "owner", Lag: 7, LastError: "connection refused"}}}
@@ -217,7 +216,7 @@ func TestAPublisherIsLookedUp(t *testing.T) {
 	}
 }
 
-// TestAPartOfAPeerIDIsEnough: one publisher is shown at once, several as a list.
+// TestAPartOfAPeerIDIsEnough checks that a search for part of a peer ID shows a single match directly, and several matches as a list.
 func TestAPartOfAPeerIDIsEnough(t *testing.T) {
 	one, two := newID(t), newID(t)
 	h := Handler(Config{
@@ -243,7 +242,7 @@ func TestAPartOfAPeerIDIsEnough(t *testing.T) {
 	}
 }
 
-// TestProgressIsTold, of handoffs, drains and single steps.
+// TestProgressIsTold checks that the page shows the progress of handoffs, drains and individual steps.
 func TestProgressIsTold(t *testing.T) {
 	a, b := newID(t), newID(t)
 	body := textOf(t, get(t, Operate, &Pool{
@@ -260,7 +259,7 @@ func TestProgressIsTold(t *testing.T) {
 	}
 }
 
-// TestEventsAreInPlainWords, and repetitions are one line.
+// TestEventsAreInPlainWords checks that events are described in plain words, and that repeated events share one line.
 func TestEventsAreInPlainWords(t *testing.T) {
 	a, b := newID(t), newID(t)
 	now := time.Date(2026, 3, 4, 12, 0, 0, 0, time.UTC)
@@ -284,7 +283,8 @@ func TestEventsAreInPlainWords(t *testing.T) {
 	}
 }
 
-// TestAnEventNamesItsPublisherOnce, also if its text has it.
+// TestAnEventNamesItsPublisherOnce checks that an event's line names its publisher only once, even if the event's text contains
+// the publisher's ID.
 func TestAnEventNamesItsPublisherOnce(t *testing.T) {
 	id := newID(t)
 	p := &Pool{Called: map[peer.ID]string{id: "Example"}}
@@ -293,7 +293,8 @@ func TestAnEventNamesItsPublisherOnce(t *testing.T) {
 	}
 }
 
-// TestOnlySoManyPagesAreMadeAtOnce: the others wait, and are told to come again.
+// TestOnlySoManyPagesAreMadeAtOnce checks the limit on concurrent renders. Further requests wait, and get a 503 with Retry-After
+// if their context ends first.
 func TestOnlySoManyPagesAreMadeAtOnce(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
 	h := Handler(Config{Pool: func() *Pool { entered <- struct{}{}; <-release; return new(Pool) }})
@@ -328,8 +329,8 @@ func TestOnlySoManyPagesAreMadeAtOnce(t *testing.T) {
 	}
 }
 
-// TestFiguresSayWhatTheyAreOf: a usage is that of a disk or a quota, a small rate has no
-// prefix that could be read as another one, and an error begins with its cause.
+// TestFiguresSayWhatTheyAreOf checks that a usage is labelled as disk or quota, that a small rate has no ambiguous SI prefix, and
+// that an error message starts with its cause.
 func TestFiguresSayWhatTheyAreOf(t *testing.T) {
 	body := textOf(t, get(t, ReadOnly, &Pool{Nodes: []Node{{ID: newID(t), Name: "10.0.0.7:3", State: "active", Usage: 50, UsageOf: "quota", QuotaUsage: 50, QuotaBytes: 1 << 30, DiskUsage: 12.5, FreeBytes: 1 << 30, Rate: 0.5702,
 		Error: `read status: Get "http://a:3/status": dial tcp 10.0.0.7:3: connect: connection refused`}}}, nil, "part=live"))
@@ -341,8 +342,8 @@ func TestFiguresSayWhatTheyAreOf(t *testing.T) {
 	}
 }
 
-// TestWhatAnIndexerDoesNotTellIsNotZero: one of storetheindex tells neither its rate nor
-// its lookups, and older ones of ours do not tell these.
+// TestWhatAnIndexerDoesNotTellIsNotZero checks that figures that an indexer does not report are shown as unknown rather than
+// zero. storetheindex reports neither its ingest rate nor its lookups, and older Signpost indexers do not report their lookups.
 func TestWhatAnIndexerDoesNotTellIsNotZero(t *testing.T) {
 	for plain, want := range map[bool]string{false: ">0/s<", true: "unknown"} {
 		page := textOf(t, get(t, ReadOnly, &Pool{Nodes: []Node{{ID: newID(t), Name: "a", State: "active", Usage: -1, Plain: plain}}}, nil, ""))
@@ -352,7 +353,8 @@ func TestWhatAnIndexerDoesNotTellIsNotZero(t *testing.T) {
 	}
 }
 
-// TestGreenNeedsEvidence: what cannot be read, or fails within hours, is not fine.
+// TestGreenNeedsEvidence checks that the page does not say "All is well" if an indexer has not responded yet or will be full
+// within hours.
 func TestGreenNeedsEvidence(t *testing.T) {
 	node := []Node{{ID: newID(t), Name: "a:3002", State: "active"}}
 	for want, p := range map[string]*Pool{
@@ -428,8 +430,8 @@ func TestPageDoesNotClaimThatPublishersCanBeFound(t *testing.T) {
 	}
 }
 
-// TestUnknownPathsLeadBack: people get a page with a way to the pool, whatever path a proxy has put in
-// front, and programs what they got before.
+// TestUnknownPathsLeadBack checks that for an unknown path, browsers get a page with a link to the pool that works behind any
+// proxy prefix, and other clients get a plain 404.
 func TestUnknownPathsLeadBack(t *testing.T) {
 	h := Handler(Config{Pool: func() *Pool { return new(Pool) }})
 	for accept, want := range map[string]string{"": "404 page not found\n", "text/html,*/*": `<a href="../.././">Pool</a>`} {

@@ -7,7 +7,7 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// TestManyIndexersAreOneProblem, which names some of them.
+// TestManyIndexersAreOneProblem checks that the same condition on many indexers is shown as one problem that names some of them.
 func TestManyIndexersAreOneProblem(t *testing.T) {
 	var all []health.Condition
 	cards := make(map[health.Condition]card)

@@ -10,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/page"
 )
 
-// fill gives every field of v a value, and each list one element.
+// fill sets every field of v to a non-zero value, and gives each slice and map one element.
 func fill(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
@@ -46,7 +46,7 @@ func fill(v reflect.Value) {
 	}
 }
 
-// missing are the fields of v without a value, in all that it has.
+// missing returns the paths of the zero-valued fields of v, including nested ones.
 func missing(v reflect.Value, name string) (names []string) {
 	switch {
 	case v.IsZero():
@@ -73,8 +73,8 @@ func hidden[T any](t *testing.T) []string {
 	return names
 }
 
-// TestStrangersSeeNoFieldThatIsNotListed: a new field of the page is for operators until it is
-// listed. To show one to everybody, list it in public.go, and take it out here.
+// TestStrangersSeeNoFieldThatIsNotListed checks that a new field of the page is visible only to operators by default. To make a
+// field public, list it in public.go and remove it from this test.
 func TestStrangersSeeNoFieldThatIsNotListed(t *testing.T) {
 	for got, want := range map[string]string{
 		strings.Join(hidden[page.Pool](t), " "): ".Assigners.Cause .Assigners.FailedShare .Assigners.LookupSeconds .Assigners.Lookups " +

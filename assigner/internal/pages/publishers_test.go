@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
-// has is an indexer that owns publishers with one ad each.
+// has returns an indexer that owns the given publishers, each with one ad.
 func has(name string, publishers ...peer.ID) pool.Seen {
 	f := &pool.Facts{ID: peer.ID(name)}
 	var roles []admin.PublisherRole
@@ -23,7 +23,8 @@ func has(name string, publishers ...peer.ID) pool.Seen {
 	return pool.Seen{PoolMember: admin.PoolMember{Admin: name}, Facts: f, Up: true}
 }
 
-// TestAPublisherIsJudgedByAllItsIndexers, once, and the one in need comes first.
+// TestAPublisherIsJudgedByAllItsIndexers checks that each publisher is counted once, with a state that is derived from all of its
+// indexers, and that a publisher with a problem is listed first.
 func TestAPublisherIsJudgedByAllItsIndexers(t *testing.T) {
 	down := has("y", "b", "c")
 	down.Up = false
@@ -45,8 +46,8 @@ func TestAPublisherIsJudgedByAllItsIndexers(t *testing.T) {
 	}
 }
 
-// TestFiguresAreOfNow: those of an indexer that is down have their time, and one that is frozen
-// does not say when it will freeze.
+// TestFiguresAreOfNow checks that the figures of an indexer that is down are marked with their age, and that a frozen indexer
+// shows no forecast of when it will freeze.
 func TestFiguresAreOfNow(t *testing.T) {
 	seconds, read := 7200.0, time.Now().Add(-time.Hour)
 	for name, tc := range map[string]struct {
@@ -65,8 +66,8 @@ func TestFiguresAreOfNow(t *testing.T) {
 	}
 }
 
-// TestThePoolIsFullWhenAllRoomIsUsed: an indexer that does not grow takes the publishers of a full one. One that
-// is down or leaves has no room.
+// TestThePoolIsFullWhenAllRoomIsUsed checks the forecast for the whole pool. The space of an indexer that is not growing counts,
+// because it will take over the publishers of a full one. The space of an indexer that is down or draining does not.
 func TestThePoolIsFullWhenAllRoomIsUsed(t *testing.T) {
 	nodes := []page.Node{
 		{State: "active", RoomBytes: 3600, FullIn: time.Hour}, {State: "standby", RoomBytes: 7200},
