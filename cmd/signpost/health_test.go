@@ -15,18 +15,19 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 )
 
-// TestHealthOfNobodyIsUnknown: neither well nor critical.
+// TestHealthOfNobodyIsUnknown checks that the health of an unreachable daemon is reported as unknown, rather than healthy or critical.
 func TestHealthOfNobodyIsUnknown(t *testing.T) {
 	if code := run([]string{"signpost", "health", "http://127.0.0.1:1"}, io.Discard, io.Discard); code != exitUnknown {
 		t.Errorf("status %d, want %d", code, exitUnknown)
 	}
 }
 
-// TestHealthBeginsWithHowManyThingsAreWrong, and names each once, whoever reports it.
+// TestHealthBeginsWithHowManyThingsAreWrong checks that the report starts with the number of problems, and lists each problem
+// once even if several daemons report it.
 func TestHealthBeginsWithHowManyThingsAreWrong(t *testing.T) {
 	full := health.Condition{Code: health.NoSpace, Severity: health.Critical, Detail: "1 MiB is free", Meaning: "no content is taken", Remedy: "make room"}
 	told := full
-	told.From, told.Detail = "10.0.0.1:3002", "2 MiB are free" // a moment ago
+	told.From, told.Detail = "10.0.0.1:3002", "2 MiB are free" // the assigner's slightly older view
 	frozen := health.Condition{Code: health.Frozen, Severity: health.Warning, From: "10.0.0.2:3002", Detail: "by root"}
 	daemons := []daemon{
 		{Role: "assigner", PID: 1, URL: "http://10.0.0.9:3004", Report: health.Report{Conditions: []health.Condition{frozen, told}}},
@@ -48,7 +49,7 @@ func TestHealthBeginsWithHowManyThingsAreWrong(t *testing.T) {
 	}
 }
 
-// TestAFailureOfTLSNamesTheFlag that has the server's authority trusted.
+// TestAFailureOfTLSNamesTheFlag checks that a certificate error names --tls-ca, the flag that trusts the server's certificate authority.
 func TestAFailureOfTLSNamesTheFlag(t *testing.T) {
 	srv := httptest.NewUnstartedServer(http.NotFoundHandler())
 	srv.Config.ErrorLog = log.New(io.Discard, "", 0)
@@ -62,7 +63,8 @@ func TestAFailureOfTLSNamesTheFlag(t *testing.T) {
 	}
 }
 
-// TestHealthLooksBelowHostProc for daemons, so that a test asks only its own.
+// TestHealthLooksBelowHostProc checks that the command searches for daemons below $HOST_PROC, which lets a test query only its
+// own daemons.
 func TestHealthLooksBelowHostProc(t *testing.T) {
 	t.Setenv("HOST_PROC", filepath.Join(t.TempDir(), "proc"))
 	if err := os.Mkdir(os.Getenv("HOST_PROC"), 0o755); err != nil {

@@ -23,8 +23,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 )
 
-// servePool is the admin API of an assigner that answers as told, and notes what
-// it was asked to do.
+// servePool starts a fake admin API of an assigner. It returns the given response for each path, and records the requests.
 func servePool(t *testing.T, answers map[string]string) (url string, asked *[]string) {
 	t.Helper()
 	asked = new([]string)
@@ -36,7 +35,7 @@ func servePool(t *testing.T, answers map[string]string) (url string, asked *[]st
 		}
 		body, _ := io.ReadAll(r.Body)
 		q := r.URL.Query()
-		q.Del("by") // of whoever runs the test
+		q.Del("by") // depends on the user who runs the test
 		*asked = append(*asked, strings.TrimSpace(fmt.Sprintf("%s %s?%s %s", r.Method, strings.TrimPrefix(r.URL.Path, "/signpost/v1/"), q.Encode(), body)))
 		fmt.Fprint(w, answer)
 	}))
@@ -91,8 +90,8 @@ func TestPoolCommandsAskTheAssigner(t *testing.T) {
 	}
 }
 
-// TestPoolListShowsMembersAndWishes, and no text of an answer reaches the terminal
-// as anything but text.
+// TestPoolListShowsMembersAndWishes checks that the list shows members and operator intents, and that escape sequences in a
+// response do not reach the terminal.
 func TestPoolListShowsMembersAndWishes(t *testing.T) {
 	url, _ := servePool(t, map[string]string{
 		"/signpost/v1/pool": fmt.Sprintf(`{"Members":[
@@ -135,8 +134,8 @@ func TestPoolListShowsMembersAndWishes(t *testing.T) {
 	}
 }
 
-// TestPoolListAnswersFirstHowThePoolIs: what lookups wait for, the slowest publisher, the first full indexer,
-// and the publishers that clients cannot find.
+// TestPoolListAnswersFirstHowThePoolIs checks the summary at the top of the list: what delays lookups, the slowest publisher, the
+// indexer that will be full first, and the publishers that clients cannot find.
 func TestPoolListAnswersFirstHowThePoolIs(t *testing.T) {
 	url, _ := servePool(t, map[string]string{"/signpost/v1/intents": `{}`, "/signpost/v1/pool": fmt.Sprintf(`{"Members":[
 		{"ID":%q,"Admin":"http://a:3","State":"down","Usage":-1},{"ID":%q,"Admin":"http://b:3","State":"active","Usage":1}],
@@ -184,7 +183,8 @@ func TestPoolEventsAreLines(t *testing.T) {
 	}
 }
 
-// TestPoolHistoryHasStatesWithTheirTimes, for one indexer by its admin URL too.
+// TestPoolHistoryHasStatesWithTheirTimes checks that the history lists each state with its time, and that an indexer can be
+// selected by its admin URL.
 func TestPoolHistoryHasStatesWithTheirTimes(t *testing.T) {
 	url, asked := servePool(t, map[string]string{
 		"/signpost/v1/pool": fmt.Sprintf(`{"Members":[{"ID":%q,"Admin":"http://a:3"}]}`, idA),
@@ -227,8 +227,8 @@ func TestPoolAdviceSaysWhatADrainCosts(t *testing.T) {
 	}
 }
 
-// TestAPoolChangesWhileItRuns: a line added to the file, and one by the operator,
-// with the daemon's own flags and no signal; the wish is there after a restart.
+// TestAPoolChangesWhileItRuns adds one member through the pool file and another through an operator's command, while a real
+// assigner runs with its normal flags and receives no signal. The operator's intent must survive a restart.
 func TestAPoolChangesWhileItRuns(t *testing.T) {
 	if ranAside(t) {
 		return
@@ -310,7 +310,7 @@ func TestAPoolChangesWhileItRuns(t *testing.T) {
 	}
 }
 
-// TestAWrongPortIsNamed: the lookup port answers, and has no admin API.
+// TestAWrongPortIsNamed checks the error when --admin points to the lookup port, which responds but has no admin API.
 func TestAWrongPortIsNamed(t *testing.T) {
 	url := serveOne(t, idA)
 	for _, args := range []string{"store status", "status", "pool list"} {
