@@ -37,8 +37,8 @@ func readAlerts(t *testing.T) []alert {
 	return all
 }
 
-// TestEveryConditionThatWantsALookHasAnAlert compares alerts.yml with the health
-// codes: severity, meaning, remedy and paragraph are those of the code.
+// TestEveryConditionThatWantsALookHasAnAlert compares alerts.yml with the health codes. Each alert's severity, meaning, remedy
+// and documentation link must match those of its code.
 func TestEveryConditionThatWantsALookHasAnAlert(t *testing.T) {
 	ofCode := make(map[health.Code]alert)
 	for _, a := range readAlerts(t) {
@@ -47,7 +47,7 @@ func TestEveryConditionThatWantsALookHasAnAlert(t *testing.T) {
 			t.Errorf("%s: no summary, remedy or time", a.Alert)
 		}
 		if code == "" {
-			if a.Alert != "SignpostDown" { // which a daemon cannot say of itself
+			if a.Alert != "SignpostDown" { // a daemon cannot report that it is down
 				t.Errorf("%s names no health code", a.Alert)
 			}
 			continue
@@ -72,11 +72,11 @@ func TestEveryConditionThatWantsALookHasAnAlert(t *testing.T) {
 
 var (
 	usedMetric = regexp.MustCompile(`\bsignpost_[a-z0-9_]+`)
-	// ofHistogram is what Prometheus adds to the name of a histogram.
+	// ofHistogram matches the suffixes that Prometheus appends to the name of a histogram.
 	ofHistogram = regexp.MustCompile(`_(bucket|sum|count)$`)
 )
 
-// checkMetrics wants each metric an expression uses to be made by the code.
+// checkMetrics checks that the code exports every metric that an expression uses.
 func checkMetrics(t *testing.T, made []string, where, expr string) {
 	t.Helper()
 	for _, m := range usedMetric.FindAllString(expr, -1) {
