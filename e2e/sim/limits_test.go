@@ -21,7 +21,8 @@ const (
 	// The command exists to give up content, so the replica obeys, and then counts as complete.
 	skipWithoutComparison knownLimit = "skip-without-comparison"
 	// clonedIdentity: two indexers run with one identity, which the manual forbids. The pool can send announces to only one of
-	// them, and cannot tell their reports apart, so the other misses removals.
+	// them, and cannot tell their reports apart, so the other misses removals and new content. If the first one then stops, the
+	// pool sees an indexer that has moved to a new address with an older disk, which loses any content that has no other replica.
 	clonedIdentity knownLimit = "cloned-identity"
 	// partialPartition: an indexer misses a removal and cannot get it from a replica either. A daemon that cannot reach the indexer
 	// reports the removal, up to a minute before the frontends that can reach it stop querying it. To that daemon, the indexer looks
@@ -39,6 +40,10 @@ func (w *world) explain(v violation) knownLimit {
 	case indexedIsFound:
 		if v.machine.missedReportOf(v.record.added) {
 			return isolatedFrontend
+		}
+		replacesOriginal := func(m *machine) bool { return m.member && m.cloneOf != nil && m.cloneOf.proc == nil }
+		if slices.ContainsFunc(w.machines, replacesOriginal) && len(w.holders(v.record)) == 0 {
+			return clonedIdentity
 		}
 		p := v.record.publisher
 		if p.skipped && !p.serves(v.record.added) && slices.ContainsFunc(w.machines, w.recentlyImpaired) {

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/multiformats/go-multihash"
+
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/ingest/schema"
@@ -145,13 +147,18 @@ func TestDNSNameDefinesThePool(t *testing.T) {
 		w.do("publish p5 1")
 		w.awaitOneReplica(noticed)
 		w.must(third.hasRange(w.publisher("p5"), 0, 1))
+		onlyOnThird := w.records[len(w.records)-1].multihashes[0]
 
 		third.stop()
 		updateDNS()
-		w.throughout(3*members.LookUpEvery, func() error {
-			return errors.Join(withAssigner.answers(neverPublished, http.StatusServiceUnavailable, third),
-				onlyDNS.answers(neverPublished, http.StatusServiceUnavailable, third))
-		})
+		fails := func(mh multihash.Multihash) error {
+			return errors.Join(withAssigner.answers(mh, http.StatusServiceUnavailable, third),
+				onlyDNS.answers(mh, http.StatusServiceUnavailable, third))
+		}
+		w.must(fails(onlyOnThird))
+		// Until the first frontend notices that the indexer has stopped, its filter still proves that other keys are not found.
+		w.within(time.Second, "the frontend drops the indexer's filter", func() error { return fails(neverPublished) })
+		w.throughout(3*members.LookUpEvery, func() error { return errors.Join(fails(neverPublished), fails(onlyOnThird)) })
 
 		third.renumber()
 		third.start()
