@@ -1,0 +1,365 @@
+package fanout
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/multiformats/go-multihash"
+	"github.com/sony/gobreaker/v2"
+
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/internal/pending"
+	"github.com/signpost-index/signpost/internal/selection"
+)
+
+// queueLen is the number of results that a lookup buffers for its consumer. Backends block when the buffer is full, but
+// the size is enough for nearly every lookup.
+const queueLen = 32
+
+// event carries one result from a backend, or marks the end of its answer.
+type event struct {
+	backend int
+	result  find.ProviderResult
+	ended   bool
+	omitted selection.Omitted // set in the event that ends an answer
+	err     error             // set in the event that ends an answer
+}
+
+// gathering is the state of one lookup in flight. Only the calling goroutine modifies it. The goroutines that query
+// backends communicate through the events channel and the two atomic counters.
+type gathering struct {
+	f          *Finder
+	ctx        context.Context // passed to the backends; when it is done, g.events is no longer read
+	backends   []*link         // the backends that may have the key
+	first      int             // the backends from this index on are in reserve
+	skipped    []string        // backends that may have the key, but are not queried because they are stale
+	coverage   *coverage
+	wait       time.Duration      // timeout for each backend's first result
+	events     chan event         // from backends queried in the background; nil if there are none
+	cancel     context.CancelFunc // cancels ctx; set when the events channel is created
+	open       int                // number of backends queried in the background whose answer has not ended
+	sufficient bool               // the answer is complete without the backends that have not answered
+	arrived    atomic.Int32       // count of results and end-of-answer signals received
+	finished   atomic.Int32       // number of backends that have answered completely
+	errs       []error            // each backend's error; nil for success or a denial
+	denial     denial
+	suspects   []withheld
+
+	query   selection.Query
+	omitted []selection.Omitted     // what each backend omitted from its answer
+	got     [][]find.ProviderResult // each backend's first checkedResults results; nil with only one backend
+}
+
+// errPending is the placeholder error in gathering.errs for a backend that has not finished its answer, or is in reserve.
+var errPending = errors.New("asked")
+
+// lookup is a lookup that was started on a multiplexed connection.
+type lookup = pending.Lookup[find.ProviderResult]
+
+// queryAll queries the backends and passes every result to the callback. It returns false as soon as the
+// callback does.
+func (g *gathering) queryAll(mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
+	if len(g.backends) == 1 && g.backends[0].client != nil {
+		return g.askInline(0, mh, nil, give)
+	}
+	defer func() {
+		if g.cancel != nil {
+			g.cancel()
+		}
+	}()
+	if g.first < len(g.backends) {
+		return g.queryWithReserve(mh, give)
+	}
+	// Wait for a backend even if other backends have all the content that it last reported. There is no reserve, so it may be
+	// the only one with some results, or with a denial.
+	return g.start(0, len(g.backends), mh, give) && g.receive(give, nil, func() bool { return false })
+}
+
+// queryWithReserve is queryAll for a lookup that has a reserve. It queries the reserve only if another backend fails or is slow,
+// and then waits only until the answer is complete.
+func (g *gathering) queryWithReserve(mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
+	began := time.Now()
+	if !g.start(0, g.first, mh, give) {
+		return false
+	}
+	if g.open > 0 {
+		hedge := time.NewTimer(g.f.hedgeDelay() - time.Since(began))
+		defer hedge.Stop()
+		if !g.receive(give, hedge.C, g.hasFailure) {
+			return false
+		}
+	}
+	if g.checkSufficient() || g.ctx.Err() != nil {
+		return true
+	}
+	g.f.metrics.hedged.Inc()
+	if !g.start(g.first, len(g.backends), mh, give) || !g.receive(give, nil, g.checkSufficient) {
+		return false
+	}
+	for i, l := range g.backends[:g.first] {
+		if g.errs[i] != nil && g.ctx.Err() == nil {
+			g.coverage.avoid(l)
+		}
+	}
+	return true
+}
+
+// hasFailure reports whether a backend has ended its answer with an error.
+func (g *gathering) hasFailure() bool {
+	return slices.ContainsFunc(g.errs, func(err error) bool { return err != nil && err != errPending })
+}
+
+// checkSufficient updates and returns g.sufficient.
+func (g *gathering) checkSufficient() bool {
+	g.sufficient = g.coverage.completeWithoutReserve(g.silent(), time.Now())
+	return g.sufficient
+}
+
+// start queries the backends g.backends[from:to]. It returns false as soon as the callback does.
+//
+// Starting a goroutine and passing events costs more than a lookup on a multiplexed connection. Responses that arrive
+// promptly on such a connection are therefore read inline, and goroutines are started only for the remaining backends.
+func (g *gathering) start(from, to int, mh multihash.Multihash, give func(find.ProviderResult) bool) bool {
+	started := make([]lookup, to)
+	for i := from; i < to; i++ {
+		l := g.backends[i]
+		if l.client != nil && l.breaker.State() == gobreaker.StateClosed {
+			started[i] = l.client.Start(g.ctx, mh)
+		}
+		if started[i] == nil {
+			g.askInBackground(i, mh, nil)
+		}
+	}
+	pending.Send(started...)
+	for i, s := range started {
+		switch {
+		case s == nil:
+		case !s.Wait():
+			g.askInBackground(i, mh, s)
+		case !g.askInline(i, mh, s, give):
+			return false
+		}
+	}
+	return true
+}
+
+// receive passes the results of the backends that are queried in the background to the callback, and returns false as soon as
+// the callback does. It returns true when all of them have answered, when the timeout fires, or when done returns true.
+func (g *gathering) receive(give func(find.ProviderResult) bool, timeout <-chan time.Time, done func() bool) bool {
+	if done() {
+		return true
+	}
+	for g.open > 0 {
+		var e event
+		select {
+		case e = <-g.events:
+		case <-timeout:
+			return true
+		case <-g.ctx.Done():
+			return true
+		}
+		switch {
+		case g.errs[e.backend] != errPending: // the backend has already timed out
+		case e.ended:
+			g.recordOutcome(e.backend, e.omitted, e.err)
+			g.open--
+			if done() {
+				return true
+			}
+		case g.withhold(e.backend, e.result):
+		case !give(e.result):
+			return false
+		default:
+			g.recordResult(e.backend, e.result)
+		}
+	}
+	return true
+}
+
+// askInline queries backend i in the calling goroutine. It returns false if the callback does. inFlight is a lookup
+// that was already sent to that backend, or nil.
+func (g *gathering) askInline(i int, mh multihash.Multihash, inFlight lookup, give func(find.ProviderResult) bool) bool {
+	more := true
+	omitted, err := g.queryBackend(i, mh, inFlight, func(r find.ProviderResult) bool {
+		if g.withhold(i, r) {
+			return true
+		}
+		g.recordResult(i, r)
+		more = give(r)
+		return more
+	})
+	g.recordOutcome(i, omitted, err)
+	return more
+}
+
+// askInBackground queries backend i in a new goroutine, which reports to g.events. inFlight is a lookup that was
+// already sent to that backend, or nil.
+func (g *gathering) askInBackground(i int, mh multihash.Multihash, inFlight lookup) {
+	if g.events == nil {
+		g.ctx, g.cancel = context.WithCancel(g.ctx)
+		g.events = make(chan event, queueLen)
+	}
+	g.open++
+	go func() {
+		omitted, err := g.queryBackend(i, mh, inFlight, func(r find.ProviderResult) bool {
+			return g.sendEvent(event{backend: i, result: r})
+		})
+		g.sendEvent(event{backend: i, ended: true, omitted: omitted, err: err})
+	}()
+}
+
+// recordResult records a result of backend i so that newerVersions can check later whether it is outdated.
+func (g *gathering) recordResult(i int, r find.ProviderResult) {
+	if g.got != nil && len(g.got[i]) < checkedResults {
+		g.got[i] = append(g.got[i], r)
+	}
+}
+
+// withhold keeps a result of backend i back if it is suspect, and reports whether it has.
+func (g *gathering) withhold(i int, r find.ProviderResult) bool {
+	if len(g.suspects) == checkedResults || !g.coverage.isSuspect(g.backends[i], r.Provider.ID) {
+		return false
+	}
+	g.suspects = append(g.suspects, withheld{g.backends[i].Name, r})
+	return true
+}
+
+// resolveSuspects returns the results of coverage.resolve for the withheld results.
+func (g *gathering) resolveSuspects() (pass []find.ProviderResult, doubtful []string) {
+	if len(g.suspects) == 0 {
+		return nil, nil
+	}
+	return g.coverage.resolve(g.suspects, g.silent(), g.got...)
+}
+
+// sendEvent sends an event to the calling goroutine of the lookup. It returns false if the lookup has ended.
+func (g *gathering) sendEvent(e event) bool {
+	select {
+	case g.events <- e:
+		return true
+	case <-g.ctx.Done():
+		return false
+	}
+}
+
+// queryBackend queries backend i through its circuit breaker. If a lookup was already sent to the backend (inFlight is
+// not nil), queryBackend reads that lookup's response instead of sending a new one.
+func (g *gathering) queryBackend(
+	i int, mh multihash.Multihash, inFlight lookup, give func(find.ProviderResult) bool,
+) (omitted selection.Omitted, err error) {
+	l := g.backends[i]
+	var took time.Duration
+	err = l.callWithBreaker(func() (err error) {
+		took, omitted, err = g.streamResults(i, mh, inFlight, give)
+		return err
+	})
+	if !isBackendFailure(err) {
+		g.finished.Add(1)
+	}
+	g.f.observe(l.Name, took, err)
+	return omitted, err
+}
+
+// needsLongTimeout reports whether a slow backend gets initialTimeout instead of the shorter adaptive timeout. It
+// returns true in two cases:
+//
+//   - No backend has answered yet, so the whole pool may be slow.
+//   - The pool is replicated, and at least two backends have not finished. One of them may be down, and the other may
+//     be its only replica. A short pause of that replica must not make the answer inconclusive.
+func (g *gathering) needsLongTimeout() bool {
+	missing := len(g.backends) - int(g.finished.Load())
+	return g.arrived.Load() == 0 || missing > 1 && len(g.coverage.replicated) > 0
+}
+
+// streamResults streams the results of backend i to the callback until the callback returns false. It returns the time
+// that the backend took, what the backend omitted, and its error. These timeouts apply, excluding the time spent in the
+// callback:
+//
+//   - g.wait for the first result;
+//   - g.wait or one second, whichever is longer, for each later result;
+//   - Config.Timeout for the complete answer.
+func (g *gathering) streamResults(
+	i int, mh multihash.Multihash, started lookup, give func(find.ProviderResult) bool,
+) (took time.Duration, omitted selection.Omitted, err error) {
+	defer recoverPanic(&err)
+	l, began, first := g.backends[i], time.Now(), true
+	if started != nil {
+		began = began.Add(-started.Elapsed())
+	}
+	w := &watch{Context: g.ctx, g: g, backend: i, asked: began, due: began.Add(min(g.wait, g.f.timeout))}
+	defer w.end()
+	if l.client == nil {
+		w.ensureTimer() // start the timer now, because the backend may never check its context
+	}
+	// onArrival is called when a result or the end of the answer arrives, and pauses the timeout. It returns
+	// false if the backend had already timed out.
+	onArrival := func(err error) bool {
+		inTime := w.setDeadline(time.Time{})
+		took += time.Since(began)
+		if inTime && !isBackendFailure(err) {
+			g.arrived.Add(1)
+			if first && !w.large.Load() { // a large answer would distort the latency estimate
+				g.f.pace.update(l.addLatency(took))
+			}
+		}
+		first = false
+		return inTime
+	}
+	late, left := false, false
+	yield := func(r find.ProviderResult) bool {
+		late = !onArrival(nil)
+		if late {
+			return false
+		}
+		left = r.Provider != nil && r.Provider.ID != "" && !give(r)
+		if left {
+			return false
+		}
+		began = time.Now()
+		w.setDeadline(began.Add(min(max(g.wait, initialTimeout), g.f.timeout-took)))
+		return true
+	}
+	if started != nil {
+		omitted, err = started.Select(w, mh, g.query, yield)
+	} else {
+		omitted, err = selection.From(w, l.Finder, mh, g.query, yield)
+	}
+	switch {
+	case left:
+		return took, omitted, nil
+	case late || !onArrival(err):
+		return took, omitted, errLate
+	}
+	return took, omitted, err
+}
+
+// recordOutcome records the outcome of a backend's answer.
+func (g *gathering) recordOutcome(i int, omitted selection.Omitted, err error) {
+	g.omitted[i] = omitted
+	if denied := deniedBy(err); denied != nil {
+		g.denial.add(g.backends[i].Name, denied)
+		err = nil
+	}
+	g.errs[i] = err
+}
+
+// isComplete reports whether the answer is complete. It is complete if the backends that responded have all the content
+// of the backends that did not.
+func (g *gathering) isComplete() bool {
+	return g.sufficient || g.coverage.completeWithout(g.silent(), time.Now())
+}
+
+// silent returns the sorted names of the backends that may have the key, and did not answer.
+func (g *gathering) silent() []string {
+	silent := slices.Clone(g.skipped)
+	for i, err := range g.errs {
+		if err != nil {
+			silent = append(silent, g.backends[i].Name)
+		}
+	}
+	slices.Sort(silent)
+	return silent
+}
