@@ -104,7 +104,8 @@ func (d *daemon) peakMemory() (int64, error) {
 	return kib << 10, nil
 }
 
-// diskUse returns the total size of the files below dir, and the part of it that is in write-ahead logs.
+// diskUse returns the total size of the files below dir, and the part of it that is in logs. Those are the write-ahead logs, and
+// the recent blocks that the indexers of a pool keep for each other. The size of both is limited.
 func diskUse(dir string) (total, logs int64, err error) {
 	err = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		var info fs.FileInfo
@@ -118,7 +119,8 @@ func diskUse(dir string) (total, logs int64, err error) {
 			return err
 		}
 		total += info.Size()
-		if ext := filepath.Ext(path); ext == ".log" || ext == ".wal" {
+		isRecent := strings.Contains(strings.TrimPrefix(path, dir), "/recent/")
+		if ext := filepath.Ext(path); ext == ".log" || ext == ".wal" || isRecent {
 			logs += info.Size()
 		}
 		return nil

@@ -30,7 +30,7 @@ const (
 	restCPU             row = "rest: CPU, s"
 	peakMemory          row = "peak memory, MiB"
 	diskPerEntry        row = "disk per live multihash, bytes"
-	indexPerEntry       row = "the same without write-ahead logs"
+	indexPerEntry       row = "the same without logs and recent blocks"
 	checkedAnswers      row = "answers checked"
 	inconclusiveAnswers row = "answers marked as partial, or 503"
 	wrongAnswers        row = "wrong or failed answers"
