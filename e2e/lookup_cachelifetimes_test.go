@@ -12,21 +12,39 @@ import (
 // they change when the settings are reloaded, and that 0 forbids caching.
 func TestOperatorsSetCacheLifetimes(t *testing.T) {
 	t.Parallel()
+	for _, daemon := range []string{"frontend", "indexer"} {
+		t.Run(daemon, func(t *testing.T) {
+			t.Parallel()
+			testCacheLifetimes(t, daemon)
+		})
+	}
+}
+
+// testCacheLifetimes tests the named daemon, which is a frontend or a standalone indexer.
+func testCacheLifetimes(t *testing.T, daemon string) {
 	dir := workDir(t)
-	ix := startIndexer(t, dir, "indexer")
+	file := configFile{t, filepath.Join(dir, "signpost.yaml")}
+	file.set(daemon+":", "  hit-max-age: 10m", "  miss-max-age: 0")
+	denied := multihashes("denied", 1)[0]
+	denylist := configFile{t, filepath.Join(dir, "denylist")}
+	denylist.set("multihash " + denied.B58String())
+	flags := []string{"--config", file.path, "--denylist", denylist.path}
+
+	var ix *indexer
+	var server *process
+	var base string
+	if daemon == "indexer" {
+		ix = startIndexer(t, dir, "indexer", flags...)
+		server, base = ix.process, ix.Find
+	} else {
+		ix = startIndexer(t, dir, "indexer")
+		server = spawn(t, dir, "frontend", append([]string{"frontend", "--listen", anyPort, "--pool", writePool(t, dir, ix)}, flags...)...)
+		base = server.ready().HTTP
+	}
 	c := newChain(t, "provider")
 	known := multihashes("known", 1)
 	c.add("context", known)
 	indexedAt(t, ix, c)
-
-	file := configFile{t, filepath.Join(dir, "signpost.yaml")}
-	file.set("frontend:", "  hit-max-age: 10m", "  miss-max-age: 0")
-	denied := multihashes("denied", 1)[0]
-	denylist := configFile{t, filepath.Join(dir, "denylist")}
-	denylist.set("multihash " + denied.B58String())
-	frontend := spawn(t, dir, "frontend", "frontend", "--config", file.path, "--listen", anyPort, "--pool", writePool(t, dir, ix),
-		"--denylist", denylist.path)
-	base := frontend.ready().HTTP
 
 	check := func(hit, routingHit, miss string) {
 		t.Helper()
@@ -54,15 +72,15 @@ func TestOperatorsSetCacheLifetimes(t *testing.T) {
 	}
 	check("public, max-age=600", "public, max-age=600, stale-while-revalidate=60, stale-if-error=120", "no-store")
 
-	file.set("frontend:", "  hit-max-age: 0", "  miss-max-age: 30s")
-	frontend.signal(syscall.SIGHUP)
-	logs(t, frontend, "settings reloaded", "changed=2")
+	file.set(daemon+":", "  hit-max-age: 0", "  miss-max-age: 30s")
+	server.signal(syscall.SIGHUP)
+	logs(t, server, "settings reloaded", "changed=2")
 	check("no-store", "no-store", "public, max-age=30")
 
-	file.set("frontend:", "  hit-max-age: 2s")
-	frontend.signal(syscall.SIGHUP)
+	file.set(daemon+":", "  hit-max-age: 2s")
+	server.signal(syscall.SIGHUP)
 	eventually(t, "the second reload", func() error {
-		if strings.Count(frontend.log(), "settings reloaded") < 2 {
+		if strings.Count(server.log(), "settings reloaded") < 2 {
 			return errors.New("the log reports only one reload")
 		}
 		return nil

@@ -56,7 +56,8 @@ type Config struct {
 	// clients are served.
 	RelayToken func() string
 	// AssignedOnly makes the indexer a member of a pool. The indexer then accepts announces only from publishers that
-	// an assigner has assigned to it, or whose content it already stores.
+	// an assigner has assigned to it, or whose content it already stores. Without AssignedOnly, the indexer is a complete
+	// index, and its Find listener serves everything that a frontend does.
 	AssignedOnly bool
 	// Zone names the indexer's failure domain, such as a data centre or a rack. A pool keeps the replicas of a publisher in
 	// different zones. An indexer without a zone is a failure domain of its own.
@@ -115,6 +116,9 @@ type Config struct {
 	// Denylist lists the lookups that the indexer refuses. If it is nil, nothing is denied. The caller is responsible
 	// for reloading it from its file.
 	Denylist *deny.List
+	// CachePolicy sets how long CDNs and browsers may cache the lookup responses of an indexer without AssignedOnly. If it is
+	// nil, the default lifetimes apply. The caller may change it while the indexer runs.
+	CachePolicy *api.CachePolicy
 	// ClientLimit limits the lookups of each client. Its Registerer is ignored.
 	ClientLimit api.LimitConfig
 	// Draining signals an upcoming shutdown, and may be nil. If the caller closes it some time before canceling Run's

@@ -36,17 +36,13 @@ import (
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/adstatus"
-	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/relay"
-	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
 	"github.com/signpost-index/signpost/indexer/internal/checkpoints"
-	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/damage"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
@@ -69,12 +65,12 @@ import (
 	"github.com/signpost-index/signpost/ingest/mirror"
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
-	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/recent"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/internal/service/site"
 	"github.com/signpost-index/signpost/internal/service/states"
 	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -94,6 +90,7 @@ type Indexer struct {
 	registry    *prometheus.Registry
 	disk        *diskwatch.Watch
 	clients     *api.Limit // rate limiter for lookup clients
+	visitors    *api.Limit // rate limiter for provider checks
 	lag         *lag.Watch
 	board       *health.Board
 	assigners   assigners.Registry
@@ -164,7 +161,7 @@ func Open(cfg Config) (*Indexer, error) {
 	ix.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	limit := cfg.ClientLimit
 	limit.Registerer = ix.registry
-	ix.clients = api.NewLimit(limit)
+	ix.clients, ix.visitors = api.NewLimit(limit), api.NewLimit(site.CheckLimit(limit))
 	if cfg.Denylist != nil {
 		ix.registry.MustRegister(cfg.Denylist)
 	}
@@ -376,38 +373,6 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	}
 	return g.Wait()
 }
-
-// findHandler serves lookups, and the other endpoints that frontends and other indexers use.
-func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
-	token, status := ix.keysToken(), ix.adStatus()
-	var h http.Handler = find.NewHandler(ix.cfg.Denylist.Finder(ix.Finder(), false), find.Config{
-		LineToken: token, AllowAnonymousLines: ix.clients.Unlimited,
-		Logger: ix.log, Registerer: ix.registry, Version: ix.cfg.Version, Health: ix.ready,
-	})
-	h = tracing.Handler(h, ix.cfg.Tracers, false, tracing.Lookups)
-	h = follow.NewFeed(ix.cfg.Denylist.Finder(ix.Finder(), false).Providers).Handler(h)
-	h = api.Below(metering.MemberPath, http.HandlerFunc(ix.meter.ServeMember), ix.meter.Handler(h))
-	h = api.Below(adstatus.Path, status, api.Below(adstatus.ProbePath, status, h))
-	if ix.cfg.AssignedOnly {
-		if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token
-			h = api.Below(copies.Path, ix.copier.Handler(ctx.Done()), h)
-			h = api.Below(repair.Prefix, ix.repairer.Handler(ctx.Done()), h)
-		}
-		h = api.Below(assigners.Path, assigners.WithMembers(&ix.assigners, ix.copier.MemberURLs), h)
-		h = api.Below(admin.CoveragePath, admin.NewCoverageHandler(ix.Roles(), admin.HandlerConfig{Logger: ix.log}), h)
-	}
-	if token != "" {
-		h = api.Below(filter.Prefix,
-			filter.NewHandler(localKeys{ix.store, ix.restored}, filter.HandlerConfig{Token: token, Logger: ix.log}), h)
-	}
-	if ix.cfg.AssignedOnly {
-		h = process.Handler(h)
-	}
-	return ix.clients.Handler(h)
-}
-
-// SetClientLimit replaces Config.ClientLimit.
-func (ix *Indexer) SetClientLimit(limit api.LimitConfig) { ix.clients.Set(limit) }
 
 // SetFreezePercent replaces Config.FreezePercent. The change takes effect within ten seconds, and does not unfreeze a
 // frozen indexer. percent must not be 0.

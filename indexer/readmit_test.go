@@ -31,17 +31,17 @@ func TestRelaxedPolicyAppliesAfterARestart(t *testing.T) {
 	n.stop()
 
 	n = start(false)
-	site{n}.awaitText(p.info.ID, "find none of")
+	nodes{n}.awaitText(p.info.ID, "find none of")
 	n.stop()
 
 	n = start(true)
-	site{n}.awaitText(p.info.ID, "find all of")
+	nodes{n}.awaitText(p.info.ID, "find all of")
 	n.wantFound(map[string]string{"kept": "new"}, "kept", "removed")
 }
 
 func TestRelaxedPolicyAppliesARejectedRemoval(t *testing.T) {
 	t.Parallel()
-	s, p, customer := site{startNode(t, nil)}, newPlainAuthor(t), newPeer(t)
+	s, p, customer := nodes{startNode(t, nil)}, newPlainAuthor(t), newPeer(t)
 	s.setPolicy(relaxedPolicy)
 	p.add(modelAd{provider: customer, context: "reused", content: "old"})
 	p.index(s...)
@@ -65,7 +65,7 @@ func TestRelaxedPolicyAppliesARejectedRemoval(t *testing.T) {
 func TestRelaxedPolicyWaitsForTheEndOfAFreeze(t *testing.T) {
 	t.Parallel()
 	n, p := startNode(t, nil), newAuthor(t)
-	s := site{n}
+	s := nodes{n}
 	p.provider = newPeer(t)
 	p.publish("before", "metadata")
 	p.index(n)
@@ -85,7 +85,7 @@ func TestRelaxedPolicyWaitsForTheEndOfAFreeze(t *testing.T) {
 
 func TestRelaxedPolicySyncsAnUnblockedPublisher(t *testing.T) {
 	t.Parallel()
-	s, p := site{startNode(t, nil)}, newAuthor(t)
+	s, p := nodes{startNode(t, nil)}, newAuthor(t)
 	p.publish("removed", "metadata")
 	p.index(s...)
 	s.setPolicy(admin.Policy{Allow: true, AllowExcept: []peer.ID{p.info.ID}})
@@ -112,7 +112,7 @@ func TestRelaxedPolicyAppliesALongChain(t *testing.T) {
 	p.index(n)
 	n.stop()
 
-	s := site{start()}
+	s := nodes{start()}
 	s.awaitText(p.info.ID, "refused 10,100 advertisements")
 	s.setPolicy(relaxedPolicy)
 	s.awaitText(p.info.ID, "find all of")

@@ -21,10 +21,10 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// site is a standalone indexer, or the members of a pool.
-type site []*node
+// nodes is a standalone indexer, or the members of a pool.
+type nodes []*node
 
-func (s site) finds(content string) bool {
+func (s nodes) finds(content string) bool {
 	return slices.ContainsFunc(s, func(n *node) bool {
 		status, _, _ := n.call(http.MethodGet, n.find+"/multihash/"+mhsOf(content)[0].B58String(), "")
 		return status == http.StatusOK
@@ -32,7 +32,7 @@ func (s site) finds(content string) bool {
 }
 
 // says returns the text of signpost status and of the provider page.
-func (s site) says(query fmt.Stringer) string {
+func (s nodes) says(query fmt.Stringer) string {
 	pool := adstatus.NewPool(func() (all []adstatus.Indexer) {
 		for _, n := range s {
 			all = append(all, adstatus.Indexer{Find: n.find})
@@ -44,7 +44,7 @@ func (s site) says(query fmt.Stringer) string {
 }
 
 // await waits until check returns "", and fails the test with its last result otherwise.
-func (s site) await(check func() string) {
+func (s nodes) await(check func() string) {
 	s[0].t.Helper()
 	deadline := time.Now().Add(testWait)
 	for problem := check(); problem != ""; problem = check() {
@@ -55,7 +55,7 @@ func (s site) await(check func() string) {
 	}
 }
 
-func (s site) awaitText(query fmt.Stringer, want string) {
+func (s nodes) awaitText(query fmt.Stringer, want string) {
 	s[0].t.Helper()
 	s.await(func() string {
 		if got := s.says(query); !strings.Contains(got, want) {
@@ -65,7 +65,7 @@ func (s site) awaitText(query fmt.Stringer, want string) {
 	})
 }
 
-func (s site) setPolicy(p admin.Policy) {
+func (s nodes) setPolicy(p admin.Policy) {
 	for _, n := range s {
 		succeed(n.t, n.ix.Registry().SetPolicy(n.t.Context(), p))
 	}
@@ -179,7 +179,7 @@ func randomChain(t *testing.T, rng *rand.Rand, name int) *modelChain {
 
 // disagreement compares lookups with the model, and the status with lookups. visible reports whether the policy lets
 // clients find a provider's content.
-func (c *modelChain) disagreement(s site, visible func(provider peer.ID) bool) string {
+func (c *modelChain) disagreement(s nodes, visible func(provider peer.ID) bool) string {
 	// An indexer cannot tell that an advertisement which it could not use was withdrawn later.
 	var found, missing, unusable int
 	gap := c.away.Load()
@@ -240,7 +240,7 @@ func TestStatusAgreesWithLookups(t *testing.T) {
 			for n := range 40 {
 				chains = append(chains, randomChain(t, rng, n))
 			}
-			s := startSite(t, kind, chains)
+			s := startNodes(t, kind, chains)
 			// Each member has its own policy. Permission to publish is only ever added; blocks come and go.
 			policies := make([]admin.Policy, len(s))
 			for range 4 {
@@ -284,16 +284,16 @@ func nextPolicy(rng *rand.Rand, before admin.Policy, chains []*modelChain) admin
 	return p
 }
 
-// startSite starts a site that has been told about all chains.
-func startSite(t *testing.T, kind string, chains []*modelChain) (s site) {
+// startNodes starts a site that has been told about all chains.
+func startNodes(t *testing.T, kind string, chains []*modelChain) (s nodes) {
 	switch kind {
 	case "follower":
-		return site{startNode(t, func(c *Config) { c.Follow = []string{serveList(t, chains)} })}
+		return nodes{startNode(t, func(c *Config) { c.Follow = []string{serveList(t, chains)} })}
 	case "pool":
 		member := func(c *Config) { c.AssignedOnly = true }
-		s = site{startNode(t, member), startNode(t, member)}
+		s = nodes{startNode(t, member), startNode(t, member)}
 	default:
-		s = site{startNode(t, nil)}
+		s = nodes{startNode(t, nil)}
 	}
 	for _, n := range s {
 		for _, c := range chains {
@@ -310,7 +310,7 @@ func startSite(t *testing.T, kind string, chains []*modelChain) (s site) {
 
 func TestStatusOfAProviderCoversOnlyItsOwnContent(t *testing.T) {
 	t.Parallel()
-	s, p, accepted, refused := site{startNode(t, nil)}, newAuthor(t), newPeer(t), newPeer(t)
+	s, p, accepted, refused := nodes{startNode(t, nil)}, newAuthor(t), newPeer(t), newPeer(t)
 	s.setPolicy(admin.Policy{Allow: true, Publish: true, Publishers: []admin.PublisherList{{Provider: refused}}})
 	p.add(modelAd{provider: refused, content: "refused"})
 	p.add(modelAd{provider: accepted, content: "accepted"})
@@ -335,7 +335,7 @@ func (m mhsText) String() string { return mhsOf(string(m))[0].B58String() }
 
 func TestStatusDoesNotPromiseDeletedContent(t *testing.T) {
 	t.Parallel()
-	s, p := site{startNode(t, nil)}, newAuthor(t)
+	s, p := nodes{startNode(t, nil)}, newAuthor(t)
 	p.publish("deleted", "metadata")
 	p.index(s...)
 	succeed(t, s[0].ix.Operator().RemoveProvider(t.Context(), p.info.ID))

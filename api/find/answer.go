@@ -27,8 +27,11 @@ const LeftUncounted = "uncounted"
 // may be a newer version of a record that another indexer returned.
 const headerFiltered = "X-Signpost-Filtered"
 
-// varyHit is the Vary header of a response with results. All responses share the slice, so it must not be modified.
-var varyHit = []string{"Accept, " + HeaderPosition}
+// The Vary headers of responses with and without results. All responses share the slices, so they must not be modified.
+var (
+	varyHit  = []string{"Accept, " + HeaderPosition}
+	varyMiss = []string{"Accept"}
+)
 
 // answerFind looks up mh and writes the response, in JSON or NDJSON.
 func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihash.Multihash, ndjson bool) {
@@ -71,7 +74,7 @@ func (h *handler) answerFind(w http.ResponseWriter, r *http.Request, mh multihas
 		return
 	case partial != nil:
 		h.markPartial(w, partial)
-	case h.cfg.Frontend:
+	case h.cfg.isComplete():
 		header.Set("Cache-Control", h.cfg.CachePolicy.Hit())
 		header["Vary"] = varyHit
 	}
@@ -94,9 +97,9 @@ func (h *handler) parseQuery(w http.ResponseWriter, r *http.Request) (selection.
 	return q, err == nil
 }
 
-// jsonEncoding returns the encoding of JSON bodies, which only a frontend compresses.
+// jsonEncoding returns the encoding of JSON bodies, which an indexer of a pool does not compress.
 func (h *handler) jsonEncoding() answer.Encoding {
-	if h.cfg.Frontend {
+	if h.cfg.isComplete() {
 		return answer.CompressedJSON
 	}
 	return answer.JSON
@@ -105,7 +108,7 @@ func (h *handler) jsonEncoding() answer.Encoding {
 // writeMiss responds with 404, which means that every node that could have the key reported a miss.
 func (h *handler) writeMiss(w http.ResponseWriter) {
 	h.metrics.missed.Inc()
-	if h.cfg.Frontend {
+	if h.cfg.isComplete() {
 		w.Header().Set("Cache-Control", h.cfg.CachePolicy.Miss())
 	}
 	api.Error(w, http.StatusNotFound, "no results for query")

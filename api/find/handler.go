@@ -38,7 +38,11 @@ type Config struct {
 	// CORS preflights, rejects unsupported Accept headers with 400, reports health as JSON, sets cache headers, and
 	// merges results. Otherwise the handler behaves like an indexer.
 	Frontend bool
-	// CachePolicy sets how long HTTP caches may keep a frontend's responses. If it is nil, the default lifetimes apply.
+	// Standalone marks an indexer that is a complete index. Like a frontend, it sets cache headers and compresses large
+	// responses, and its search page links to the other pages. Its status codes and error texts stay those of an indexer.
+	Standalone bool
+	// CachePolicy sets how long HTTP caches may keep the responses of a frontend or a standalone indexer. If it is nil, the
+	// default lifetimes apply.
 	CachePolicy *api.CachePolicy
 	// Health reports whether the node can serve lookups, and the reason if it cannot. If Health is nil, the node is
 	// always ready.
@@ -61,6 +65,9 @@ type Config struct {
 	// Registerer may be nil.
 	Registerer prometheus.Registerer
 }
+
+// isComplete reports whether the handler answers for a whole index, so that clients may cache its responses.
+func (c *Config) isComplete() bool { return c.Frontend || c.Standalone }
 
 // handler serves the find API for one Finder. It holds no per-request state.
 type handler struct {
@@ -204,8 +211,8 @@ func (h *handler) findMethod(w http.ResponseWriter, r *http.Request) bool {
 
 // serveFind negotiates the response format and serves the lookup.
 func (h *handler) serveFind(w http.ResponseWriter, r *http.Request, mh multihash.Multihash) {
-	if h.cfg.Frontend {
-		w.Header().Set("Vary", "Accept")
+	if h.cfg.isComplete() {
+		w.Header()["Vary"] = varyMiss
 	}
 	json, ndjson, err := api.ParseAccept(r)
 	switch {

@@ -46,6 +46,7 @@ const exampleCID = "bafybeiczsscdsbs7ffqz55asqdf3smv6klcw3gofszvwlyarci47bgf354"
 // searchPage is the data for pageTemplate.
 type searchPage struct {
 	Frontend       bool
+	Complete       bool // the server also has the page for providers, provider checks and delegated routing
 	Version, Query string
 	URL            string // base URL of this server
 	Top            template.HTML
@@ -81,14 +82,15 @@ type pageAnswer struct {
 // servePage writes the search page, including the results if the request has a query.
 func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 	p := searchPage{
-		Frontend: h.cfg.Frontend, Version: h.cfg.Version, URL: "http://" + r.Host, Query: strings.TrimSpace(r.URL.Query().Get("q")),
+		Frontend: h.cfg.Frontend, Complete: h.cfg.isComplete(), Version: h.cfg.Version,
+		URL: "http://" + r.Host, Query: strings.TrimSpace(r.URL.Query().Get("q")),
 		Top: webui.Top("/"), Script: webui.CopyJS + template.JS(checkJS), CID: exampleCID,
 		Size: h.size.Get(struct{}{}, func(time.Time) *pageSize { return askSize(context.WithoutCancel(r.Context()), h.finder) }),
 	}
 	if r.TLS != nil {
 		p.URL = "https://" + r.Host
 	}
-	if p.Frontend {
+	if p.Complete {
 		p.Top = webui.Top("/", webui.Frontend...)
 	}
 	status := http.StatusOK

@@ -38,7 +38,6 @@ import (
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/filter"
 	"github.com/signpost-index/signpost/api/find/deny"
-	"github.com/signpost-index/signpost/api/frontend/internal/blockcheck"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/cluster/members"
@@ -46,6 +45,7 @@ import (
 	"github.com/signpost-index/signpost/internal/fastpath"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/metrics"
+	"github.com/signpost-index/signpost/internal/service/site"
 	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -232,7 +232,7 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	f.shared = f.finder.Share()
 	limit := cfg.ClientLimit
 	limit.Registerer = f.registry
-	f.clients, f.visitors = api.NewLimit(limit), api.NewLimit(providerCheckLimit(limit))
+	f.clients, f.visitors = api.NewLimit(limit), api.NewLimit(site.CheckLimit(limit))
 	f.board = f.newBoard()
 	return f, f.findMembers(ctx)
 }
@@ -246,13 +246,7 @@ func (f *Frontend) SetCacheFor(d time.Duration) { f.finder.SetCacheFor(d) }
 // SetClientLimit replaces Config.ClientLimit.
 func (f *Frontend) SetClientLimit(limit api.LimitConfig) {
 	f.clients.Set(limit)
-	f.visitors.Set(providerCheckLimit(limit))
-}
-
-// providerCheckLimit returns the per-client rate limit for the search page's provider checks. It has the same trusted
-// proxies as the given lookup limit.
-func providerCheckLimit(limit api.LimitConfig) api.LimitConfig {
-	return api.LimitConfig{Rate: blockcheck.Rate, TrustedProxies: limit.TrustedProxies}
+	f.visitors.Set(site.CheckLimit(limit))
 }
 
 // Reload makes a running frontend reread the pool file, even if it has not changed. It does not wait for the result,

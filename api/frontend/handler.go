@@ -10,12 +10,11 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/api/frontend/internal/blockcheck"
-	"github.com/signpost-index/signpost/api/routing"
 	"github.com/signpost-index/signpost/api/tracing"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/internal/service/site"
 	"github.com/signpost-index/signpost/internal/service/states"
 	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/store/keyset"
@@ -42,10 +41,10 @@ func (f *Frontend) handler() http.Handler {
 	})
 	h = follow.NewFeed(answers.Providers).Handler(h)
 	h = metering.Handler(f.countsOf(metering.NewPool(func() []string { return f.asked.Load().urls() }, f.http)), h)
-	h = api.Below("/routing/",
-		routing.NewHandler(answers, routing.Config{CachePolicy: f.cfg.CachePolicy, Logger: f.log, Registerer: f.registry}), h)
-	h = api.Below(blockcheck.Path, f.visitors.Handler(blockcheck.NewHandler(answers, f.cfg.AllowPrivate)), h)
-	h = api.Below(adstatus.PagePath, adstatus.NewPage(answers, indexers), h)
+	h = site.Handler(site.Config{
+		Finder: answers, Status: indexers, CachePolicy: f.cfg.CachePolicy, Checks: f.visitors, AllowPrivate: f.cfg.AllowPrivate,
+		Logger: f.log, Registerer: f.registry,
+	}, h)
 	h = api.Below(adstatus.ProbePath, status, h)
 	h = api.Below(adstatus.Path, status, h)
 	if f.others != nil {
@@ -54,7 +53,7 @@ func (f *Frontend) handler() http.Handler {
 		h = api.Below(ownPath, http.StripPrefix(strings.TrimSuffix(ownPath, "/"), alone), h)
 		h = api.Below(idPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, f.id.String()) }), h)
 	}
-	return withCORS(f.clients.Handler(tracing.Handler(h, f.cfg.Tracers, true, tracing.Lookups)))
+	return site.WithCORS(f.clients.Handler(tracing.Handler(h, f.cfg.Tracers, true, tracing.Lookups)))
 }
 
 // statusSources returns the indexers to ask for the status of advertisements.
@@ -80,34 +79,4 @@ func (f *Frontend) countsOf(indexers *metering.Pool) func(context.Context, http.
 		}
 		return report, err
 	}
-}
-
-// exposedHeaders lists the response headers that cross-origin pages may read. All responses share the slice.
-var exposedHeaders = []string{"Location, Retry-After"}
-
-// withCORS wraps h with CORS support, and answers preflight requests. It also collapses leading slashes in the path,
-// which occur when a client's base URL ends in a slash. The usual redirect to the clean path is not an option, because
-// it would fail for a cross-origin page.
-func withCORS(h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasPrefix(r.URL.Path, "//") {
-			r = r.WithContext(r.Context())
-			u := *r.URL
-			u.Path, u.RawPath = "/"+strings.TrimLeft(u.Path, "/"), ""
-			r.URL = &u
-		}
-		if len(r.Header["Origin"]) > 0 {
-			w.Header()["Access-Control-Expose-Headers"] = exposedHeaders
-		}
-		if r.Method != http.MethodOptions || r.Header.Get("Access-Control-Request-Method") == "" {
-			h.ServeHTTP(w, r)
-			return
-		}
-		header := w.Header()
-		header.Set("Access-Control-Allow-Origin", "*")
-		header.Set("Access-Control-Allow-Methods", "GET, HEAD, POST, OPTIONS")
-		header.Set("Access-Control-Allow-Headers", strings.Join(r.Header.Values("Access-Control-Request-Headers"), ", "))
-		header.Set("Access-Control-Max-Age", "86400")
-		w.WriteHeader(http.StatusNoContent)
-	})
 }

@@ -64,9 +64,10 @@ func indexerCommand() *cli.Command {
 		Usage: "run an indexer, which fetches publishers' chains, stores their multihashes and answers lookups",
 		Description: "For operators. Example:\n" +
 			"  signpost indexer --data ~/.signpost/indexer\n\n" +
-			"This indexer is standalone: it accepts announces from any publisher. In a pool, add\n" +
-			"--assigned-only, so that the assigner chooses its publishers. doc/manual/install.md shows how\n" +
-			"to start a pool.",
+			"This indexer is standalone: it accepts announces from any publisher, and serves everything that\n" +
+			"a frontend does, including /routing/v1. In a pool, add --assigned-only, so that the assigner\n" +
+			"chooses its publishers. The frontends then serve clients and set the cache lifetimes.\n" +
+			"doc/manual/install.md shows how to start a pool.",
 		Flags: append([]cli.Flag{
 			stringFlag(flagData, "", "`DIR` for all data; created if missing (required)"),
 			stringFlag(flagListenFind, ":3000", "`ADDR` to listen on for lookups"),
@@ -93,6 +94,8 @@ func indexerCommand() *cli.Command {
 				"may be another indexer's --listen-mirror"),
 			stringFlag(flagListenMirror, none,
 				"`ADDR` that serves --mirror over HTTP to other indexers, including storetheindex, or none"),
+			hitMaxAgeFlag(),
+			missMaxAgeFlag(),
 			denylistFlag(),
 			freezeFlag(),
 			stringFlag(flagDiskQuota, "0", "`BYTES` of disk for the store, such as 500GiB: "+
@@ -134,13 +137,14 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 		Version: version, AssignedOnly: c.Bool(flagAssignedOnly), AllowPrivate: c.Bool(flagAllowPrivate),
 		AnyPublisher: c.Bool(flagAnyPublisher), NoFilter: c.Bool(flagNoFilter),
 	}
-	errs := [7]error{dataGiven(c)}
+	errs := [8]error{dataGiven(c)}
 	cfg.Polling, errs[1] = pollConfig(c)
 	cfg.ClientLimit, cfg.Draining, errs[2] = clientConfig(c)
 	cfg.MirrorTo, cfg.MirrorFrom, errs[3] = mirrorURLs(c)
 	cfg.FreezePercent, errs[4] = freezePercent(c)
 	cfg.Follow, cfg.FollowInterval, errs[5] = followConfig(c)
 	cfg.Zone, errs[6] = zone(c)
+	cfg.CachePolicy, errs[7] = cachePolicy(c)
 	err = errors.Join(errs[:]...)
 	sizes := map[string]*int64{flagDiskQuota: &cfg.DiskQuotaBytes, flagStoreMemory: &cfg.StoreMemory, flagIngestMemory: &cfg.IngestMemory,
 		flagPublisherRate: &cfg.PublisherRate, flagPublisherByte: &cfg.PublisherAllowance.BytesAnHour}
@@ -284,6 +288,7 @@ func runIndexer(s *service) error {
 	return s.serve(ready, settings.Live{
 		flagFreezeAt:   func(c *cli.Context) { ix.SetFreezePercent(c.Float64(flagFreezeAt)) },
 		flagClientRate: changeLimit(ix.SetClientLimit), flagTrustedProxies: changeLimit(ix.SetClientLimit),
+		flagHitMaxAge: changeCachePolicy(cfg.CachePolicy), flagMissMaxAge: changeCachePolicy(cfg.CachePolicy),
 	})
 }
 

@@ -161,20 +161,31 @@ func TestKuboAsksTheFrontend(t *testing.T) {
 	}
 }
 
-// TestKuboFetchesWhatWasPublished checks that Kubo finds the publisher through the frontend, and fetches all content from the
-// publisher's HTTPS port. Kubo uses only HTTP/2, and has no other source.
+// TestKuboFetchesWhatWasPublished checks that Kubo finds the publisher through a pool's frontend or a standalone indexer, and
+// fetches all content from the publisher's HTTPS port. Kubo uses only HTTP/2, and has no other source.
 func TestKuboFetchesWhatWasPublished(t *testing.T) {
 	needKubo(t)
 	cert, key := loopbackCertificate(t)
-	pool := startPool(t, false, "--tls-ca", cert)
+	t.Run("pool", func(t *testing.T) {
+		pool := startPool(t, false, "--tls-ca", cert)
+		fetchWithKubo(t, pool.assigner.HTTP, pool.frontend.HTTP, cert, key)
+	})
+	t.Run("standalone", func(t *testing.T) {
+		_, indexer := startIndexer(t, "none", "--tls-ca", cert)
+		fetchWithKubo(t, indexer.Ingest, indexer.Find, cert, key)
+	})
+}
+
+// fetchWithKubo publishes files into an index, and reads one of them through a Kubo node that has no other router.
+func fetchWithKubo(t *testing.T, announceURL, findURL, cert, key string) {
 	files := filepath.Join(workDir(t), "files")
 	writeFiles(t, files)
 	p := startPublish(t, filepath.Join(workDir(t), "data"), "--tls-cert", cert, "--tls-key", key,
-		"--announce", pool.assigner.HTTP, "--find", pool.frontend.HTTP, files)
+		"--announce", announceURL, "--find", findURL, files)
 	if len(named(p.events, "indexed")) != 1 {
 		t.Fatalf("not indexed: %+v", p.events)
 	}
-	k := startKubo(t, pool.frontend.HTTP, "SSL_CERT_FILE="+cert)
+	k := startKubo(t, findURL, "SSL_CERT_FILE="+cert)
 	root := named(p.events, "added")[0].Roots[0]
 	want, err := os.ReadFile(filepath.Join(files, "large"))
 	if err != nil {

@@ -63,7 +63,7 @@ func hash(text string) string {
 // Link is an entry in the header of a page.
 type Link struct{ URL, Text string }
 
-// Frontend lists the pages of a frontend.
+// Frontend lists the pages of a frontend or a standalone indexer.
 var Frontend = []Link{{"/", "Find content"}, {"/provider/", "For providers"}}
 
 // Head returns the common content of a page's <head>: the title, the icon and the style sheet.

@@ -1,0 +1,74 @@
+package indexer
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/adstatus"
+	"github.com/signpost-index/signpost/api/filter"
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/api/tracing"
+	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/indexer/internal/repair"
+	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/process"
+	"github.com/signpost-index/signpost/internal/service/follow"
+	"github.com/signpost-index/signpost/internal/service/metering"
+	"github.com/signpost-index/signpost/internal/service/site"
+)
+
+// findHandler serves the find port.
+func (ix *Indexer) findHandler(ctx context.Context) http.Handler {
+	h := ix.lookupHandler()
+	if token := ix.keysToken(); token != "" {
+		h = api.Below(filter.Prefix,
+			filter.NewHandler(localKeys{ix.store, ix.restored}, filter.HandlerConfig{Token: token, Logger: ix.log}), h)
+	}
+	if ix.cfg.AssignedOnly {
+		return ix.clients.Handler(ix.memberHandler(ctx, h))
+	}
+	return site.WithCORS(ix.clients.Handler(h))
+}
+
+// lookupHandler serves the paths for clients. A standalone indexer serves everything that a frontend does.
+func (ix *Indexer) lookupHandler() http.Handler {
+	standalone := !ix.cfg.AssignedOnly
+	answers := ix.cfg.Denylist.Finder(ix.Finder(), false)
+	h := find.NewHandler(answers, find.Config{
+		Standalone: standalone, CachePolicy: ix.cfg.CachePolicy,
+		LineToken: ix.keysToken(), AllowAnonymousLines: ix.clients.Unlimited,
+		Logger: ix.log, Registerer: ix.registry, Version: ix.cfg.Version, Health: ix.ready,
+	})
+	if standalone {
+		h = site.Handler(site.Config{
+			Finder: ix.cfg.Denylist.Finder(ix.Finder(), true), Status: ix.status, CachePolicy: ix.cfg.CachePolicy,
+			Checks: ix.visitors, AllowPrivate: ix.cfg.AllowPrivate && !ix.cfg.ExplicitPrivateOnly,
+			Logger: ix.log, Registerer: ix.registry,
+		}, h)
+	}
+	h = tracing.Handler(h, ix.cfg.Tracers, false, tracing.Lookups)
+	h = follow.NewFeed(answers.Providers).Handler(h)
+	h = api.Below(metering.MemberPath, http.HandlerFunc(ix.meter.ServeMember), ix.meter.Handler(h))
+	status := ix.adStatus()
+	return api.Below(adstatus.Path, status, api.Below(adstatus.ProbePath, status, h))
+}
+
+// memberHandler serves the paths for the other members of a pool, and passes all other requests to next.
+func (ix *Indexer) memberHandler(ctx context.Context, next http.Handler) http.Handler {
+	h := next
+	if len(ix.cfg.IndexSecret) > 0 { // without a secret, any client could compute the token
+		h = api.Below(copies.Path, ix.copier.Handler(ctx.Done()), h)
+		h = api.Below(repair.Prefix, ix.repairer.Handler(ctx.Done()), h)
+	}
+	h = api.Below(assigners.Path, assigners.WithMembers(&ix.assigners, ix.copier.MemberURLs), h)
+	h = api.Below(admin.CoveragePath, admin.NewCoverageHandler(ix.Roles(), admin.HandlerConfig{Logger: ix.log}), h)
+	return process.Handler(h)
+}
+
+// SetClientLimit replaces Config.ClientLimit.
+func (ix *Indexer) SetClientLimit(limit api.LimitConfig) {
+	ix.clients.Set(limit)
+	ix.visitors.Set(site.CheckLimit(limit))
+}
