@@ -190,7 +190,7 @@ type ReplicaWatch struct {
 	firstSeen map[peer.ID]time.Time
 	counted   poolState // likewise
 
-	lastSurvival memo.Last[struct{}, survival]
+	lastSurvival memo.Last[string, survival]
 	judged       survivalWatch // guarded by the lock of lastSurvival
 }
 
@@ -199,7 +199,7 @@ func NewReplicaWatch(o *operators.Operators) *ReplicaWatch {
 	return &ReplicaWatch{
 		operators:    o,
 		last:         memo.Last[struct{}, underReplicated]{Age: time.Second, Rest: 30},
-		lastSurvival: memo.Last[struct{}, survival]{Age: time.Second, Rest: 30},
+		lastSurvival: memo.Last[string, survival]{Age: time.Second, Rest: 30},
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -36,14 +37,23 @@ type survival struct {
 	zoneRisk     string // the detail of health.ZoneAtRisk
 }
 
-// survival returns a cached answer.
+// survival returns a cached answer. A large pool keeps it for long, but not beyond the failure or the return of a member.
 func (w *ReplicaWatch) survival() survival {
-	return w.lastSurvival.Get(struct{}{}, func(now time.Time) survival {
-		o := w.operators
+	o := w.operators
+	return w.lastSurvival.Get(reliability(o.Pool.Members(time.Now())), func(now time.Time) survival {
 		return w.judged.update(stateOf(o.Pool, now), now, func(members []pool.Seen, behind []laggard) survival {
 			return judgeSurvival(members, o.Replication, o.Requests.Current(), o.Pool.Rebalances(), behind)
 		})
 	})
+}
+
+// reliability returns a string that changes when the pool can no longer rely on a member, or can do so again.
+func reliability(members []pool.Seen) string {
+	var b strings.Builder
+	for _, m := range members {
+		fmt.Fprintln(&b, m.Admin, works(m), whyIndispensable(m))
+	}
+	return b.String()
 }
 
 // BehindDetail returns the detail text for the condition health.ReplicaBehind, or "".

@@ -1,13 +1,16 @@
 package pages
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/assigner/internal/operators"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
@@ -53,6 +56,33 @@ func TestLagWatchDoesNotCountUpperBounds(t *testing.T) {
 		w.update(tc.members, now)
 		if got := w.update(tc.members, now.Add(behindAfter)); len(got) != tc.want {
 			t.Errorf("got the laggards %v among %d owners, want %d", got, len(tc.members), tc.want)
+		}
+	}
+}
+
+// TestSurvivalIsJudgedAgainWhenAMemberChanges uses a cache that lasts as long as that of a very large pool.
+func TestSurvivalIsJudgedAgainWhenAMemberChanges(t *testing.T) {
+	log := slog.New(slog.DiscardHandler)
+	requests, _ := intents.Open("") // in memory only
+	happened, _ := events.Open("", "", nil, log)
+	p := pool.New(pool.Config{
+		Replication: 2, PollInterval: time.Second, CallTimeout: time.Second, Grace: time.Hour,
+		Requests: requests, Events: happened, Metrics: pool.NewMetrics(nil), Logger: log,
+		Absent: func(time.Time) int { return 0 }, Pending: func() bool { return false }, Shared: func() bool { return false },
+	})
+	const first, second = "http://first", "http://second"
+	p.SetMembers([]pool.Connected{{PoolMember: admin.PoolMember{Admin: first}}, {PoolMember: admin.PoolMember{Admin: second}}}, time.Now())
+	report := func(member string, replicas int) {
+		p.Learn(member, &pool.Facts{ID: peer.ID(member), Node: admin.NodeStatus{Replicas: replicas}}, nil, time.Now())
+	}
+	w := NewReplicaWatch(&operators.Operators{Config: operators.Config{Pool: p, Requests: requests, Replication: 2}})
+	w.lastSurvival.Age = time.Hour
+
+	report(first, 2)
+	for _, replicas := range []int{0, 2, 0} {
+		report(second, replicas)
+		if got, want := w.survival(), replicas == 2; got.survives != want {
+			t.Errorf("after a member has reported %d replicas: got %q, want survival to be %v", replicas, got.text, want)
 		}
 	}
 }
