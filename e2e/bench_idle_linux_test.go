@@ -26,6 +26,8 @@ import (
 
 const (
 	idleIndexers = 3
+	// publisherMemory is added to the memory limit of each indexer for every publisher of the pool, in bytes.
+	publisherMemory = 16 << 10
 	// idleAfter is how long no publisher must have been polled before a pool counts as idle.
 	idleAfter = 10 * time.Second
 	// idleTimeout limits how long a pool may take to become idle.
@@ -93,7 +95,7 @@ func startIdlePool(t *testing.T, publishers int) *idlePool {
 	var lines []string
 	for i := range idleIndexers {
 		ix := startIndexer(t, dir, fmt.Sprint("indexer-", i), "--assigned-only", "--index-secret", secretFile, "--freeze-at", "-1",
-			"--store-memory", "512MiB", "--ingest-memory", "512MiB")
+			"--store-memory", "512MiB", "--ingest-memory", fmt.Sprint(512<<20+publishers*publisherMemory))
 		p.indexers = append(p.indexers, ix)
 		lines = append(lines, "find="+p.counted(t, ix.Find)+" ingest="+p.counted(t, ix.Ingest)+" admin="+p.counted(t, ix.Admin))
 	}
@@ -225,19 +227,8 @@ func (p *idlePool) advertise() {
 	p.want.with(newHolding(p.active.id, []byte(context), bitswap), mhs)
 }
 
-// untilIdle waits until the polls of all publishers that follow a start have ended, and the pool is healthy.
+// untilIdle waits until the pool is healthy, and the polls of all publishers that follow a start have ended.
 func (p *idlePool) untilIdle(t *testing.T) {
-	polls, lastPoll := int64(0), time.Now()
-	within(t, idleTimeout, "the pool is idle", func() error {
-		// The indexers poll each publisher when they start, and again when the assigner tells them to.
-		if now := p.polls.Load(); now != polls || now < int64(2*2*(p.publishers-1)) && time.Since(p.started) < time.Minute {
-			polls, lastPoll = now, time.Now()
-		}
-		if time.Since(lastPoll) < idleAfter {
-			return fmt.Errorf("%d heads were requested", polls)
-		}
-		return nil
-	})
 	within(t, idleTimeout, "the pool is replicated", func() error {
 		resp, err := client.Get(p.assigner.ready().Admin + health.Path)
 		if err != nil {
@@ -248,8 +239,19 @@ func (p *idlePool) untilIdle(t *testing.T) {
 		if err := json.NewDecoder(resp.Body).Decode(&report); err != nil {
 			return err
 		}
-		if !strings.Contains(report.Survival, "would survive") {
+		if !strings.HasPrefix(report.Survival, "the pool would survive") {
 			return errors.New(report.Survival)
+		}
+		return nil
+	})
+	polls, lastPoll := int64(0), time.Now()
+	within(t, idleTimeout, "the pool is idle", func() error {
+		// The indexers poll each publisher when they start, and again when the assigner tells them to.
+		if now := p.polls.Load(); now != polls || now < int64(2*2*(p.publishers-1)) && time.Since(p.started) < time.Minute {
+			polls, lastPoll = now, time.Now()
+		}
+		if time.Since(lastPoll) < idleAfter {
+			return fmt.Errorf("%d heads were requested", polls)
 		}
 		return nil
 	})

@@ -1,11 +1,13 @@
 package indexer
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 
@@ -174,4 +176,64 @@ func TestPollsDoNotGrowWithUnchangedPublishers(t *testing.T) {
 	if small, large := pollBytes(1), pollBytes(admin.MaxBatch-1); large > small+small/10 {
 		t.Errorf("the polls take %d bytes with %d unchanged publishers, and %d with one", large, admin.MaxBatch-1, small)
 	}
+}
+
+// onePageTransport sends one request, and fails the following ones until its field used is reset.
+type onePageTransport struct{ used bool }
+
+func (o *onePageTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if o.used {
+		return nil, context.DeadlineExceeded
+	}
+	o.used = true
+	return http.DefaultTransport.RoundTrip(r)
+}
+
+// TestLongReportsArriveAlthoughEachPollTimesOut gives each poll the time for only one request, and releases a publisher after each
+// failed poll. The joined report must be the same as the complete report that a client of an older release gets.
+func TestLongReportsArriveAlthoughEachPollTimesOut(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, pooled)
+	roles.SetCoverageAge(n.ix.admin.Keeper, 0)
+	var ids []peer.ID
+	for range 4500 {
+		ids = append(ids, newPeer(t))
+	}
+	for batch := range slices.Chunk(ids, admin.MaxBatch) {
+		out, err := n.ix.Roles().Open(t.Context(), batch)
+		wantAll(t, out, err)
+	}
+	slices.Sort(ids)
+
+	type list struct{ Publishers []struct{ Publisher peer.ID } }
+	check := func(base, path string, poll func(*admin.Client) (any, error)) {
+		transport := new(onePageTransport)
+		client, err := admin.NewClient(base, &http.Client{Transport: transport}, "")
+		succeed(t, err)
+		report, err := poll(client)
+		if err == nil {
+			t.Fatalf("%s: the report has only one page", path)
+		}
+		for polls := 1; err != nil; polls++ {
+			if polls == 5 {
+				t.Fatalf("%s: no report after %d polls: %v", path, polls, err)
+			}
+			out, releaseErr := n.ix.Roles().Release(t.Context(), ids[:1])
+			wantAll(t, out, releaseErr)
+			ids, transport.used = ids[1:], false
+			report, err = poll(client)
+		}
+		joined, err := json.Marshal(report)
+		succeed(t, err)
+		_, _, complete := n.call(http.MethodGet, base+path, "")
+		var got, want list
+		succeed(t, json.Unmarshal(joined, &got))
+		succeed(t, json.Unmarshal([]byte(complete), &want))
+		if len(want.Publishers) != len(ids) || !slices.Equal(got.Publishers, want.Publishers) {
+			t.Errorf("%s: the joined report lists %d publishers and the complete one %d, want the same %d",
+				path, len(got.Publishers), len(want.Publishers), len(ids))
+		}
+	}
+	check(n.admin, admin.RolesPath, func(c *admin.Client) (any, error) { return c.RolesSince(t.Context(), "") })
+	check(n.find, admin.CoveragePath, func(c *admin.Client) (any, error) { return c.CoverageSince(t.Context(), "") })
 }

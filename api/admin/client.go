@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -22,7 +23,12 @@ const maxAnswer = 64 << 20
 // Client is an HTTP client for the admin API of a Signpost or storetheindex indexer. It implements all interfaces of
 // this package, which document its methods, and is safe for concurrent use. Its errors match the sentinels of this
 // package. The error for an unsuccessful response also wraps an *api.StatusError.
-type Client struct{ server *fetch.Server }
+type Client struct {
+	server *fetch.Server
+	// These fields hold the pages of reports whose transfer was interrupted.
+	unfinishedRoles    atomic.Pointer[joinedPages[PublisherRole]]
+	unfinishedCoverage atomic.Pointer[joinedPages[CoveredPublisher]]
+}
 
 var _ interface {
 	DeltaReporter
@@ -44,7 +50,7 @@ func NewClient(baseURL string, hc *http.Client, token string) (*Client, error) {
 		return nil, err
 	}
 	s.Refused, s.Silent = ReadError, ErrUnavailable
-	return &Client{s}, nil
+	return &Client{server: s}, nil
 }
 
 // CloseIdleConnections closes idle connections. The client remains usable.
@@ -250,21 +256,11 @@ func (c *Client) Roles(ctx context.Context, version string) (*Roles, error) {
 }
 
 func (c *Client) RolesSince(ctx context.Context, cursor string) (Roles, error) {
-	return getSince[Roles](ctx, c, RolesPath, cursor)
+	return rolesReport.get(ctx, c, cursor, &c.unfinishedRoles)
 }
 
 func (c *Client) CoverageSince(ctx context.Context, cursor string) (Coverage, error) {
-	return getSince[Coverage](ctx, c, CoveragePath, cursor)
-}
-
-// getSince requests the changes of a report.
-func getSince[T any](ctx context.Context, c *Client, path, cursor string) (report T, err error) {
-	var query url.Values
-	if cursor != "" {
-		query = url.Values{"since": {cursor}}
-	}
-	err = c.call(ctx, http.MethodGet, path, query, nil, &report)
-	return report, notFoundAsUnsupported(err)
+	return coverageReport.get(ctx, c, cursor, &c.unfinishedCoverage)
 }
 
 func (c *Client) Close(ctx context.Context, publishers []peer.ID) ([]Offer, error) {

@@ -126,10 +126,11 @@ type Roles struct {
 	// Unassigned describes stored content that does not belong to any of the indexer's roles. It is nil if there is no
 	// such content.
 	Unassigned *Unassigned `json:",omitempty"`
-	// Cursor, Since and Removed are the same as in Coverage.
+	// Cursor, Since, Removed and More are the same as in Coverage.
 	Cursor  string    `json:",omitempty"`
 	Since   string    `json:",omitempty"`
 	Removed []peer.ID `json:",omitempty"`
+	More    bool      `json:",omitzero"`
 }
 
 // MaxUnassigned is the maximum length of each list in Unassigned.
@@ -278,6 +279,8 @@ type Coverage struct {
 	// may include publishers that the client has never seen. All other fields are complete.
 	Since   string    `json:",omitempty"`
 	Removed []peer.ID `json:",omitempty"`
+	// More is true if the response is only one page of the list. The changes since its Cursor are the next page.
+	More bool `json:",omitzero"`
 }
 
 // CoveredPublisher is the part of one publisher's chain that an indexer has.
@@ -365,7 +368,8 @@ type RoleKeeper interface {
 // DeltaReporter is a RoleKeeper that can report only what has changed. Both the indexer and Client implement it.
 //
 // The cursor is from an earlier response of the same kind. The result is a complete report if the cursor is empty, unknown or too
-// old, or if the indexer runs an older release.
+// old, or if the indexer runs an older release. The indexer may return only the first page of the result (see Coverage.More).
+// Client fetches all pages. If it fails, its next call with the same cursor continues where it stopped.
 type DeltaReporter interface {
 	RolesSince(ctx context.Context, cursor string) (Roles, error)
 	CoverageSince(ctx context.Context, cursor string) (Coverage, error)

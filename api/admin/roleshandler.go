@@ -18,7 +18,7 @@ func coverage(k RoleKeeper) func(*http.Request) (any, error) {
 	return func(r *http.Request) (any, error) {
 		var c Coverage
 		var err error
-		if deltas, ok := k.(DeltaReporter); ok {
+		if deltas, ok := k.(DeltaReporter); ok && r.URL.Query().Has("since") {
 			c, err = deltas.CoverageSince(r.Context(), r.URL.Query().Get("since"))
 		} else {
 			c, err = k.Coverage(r.Context())
@@ -28,12 +28,11 @@ func coverage(k RoleKeeper) func(*http.Request) (any, error) {
 	}
 }
 
-// rolesSince responds with the roles that have changed since the caller's cursor. Without a cursor, it responds with all roles, or
-// with 204 if the caller already has the current version.
+// rolesSince responds with the roles that have changed since the caller's cursor. Without that parameter, it responds with all roles,
+// or with 204 if the caller already has the current version.
 func rolesSince(r *http.Request, k RoleKeeper) (any, error) {
-	cursor := r.URL.Query().Get("since")
-	if deltas, ok := k.(DeltaReporter); ok && cursor != "" {
-		roles, err := deltas.RolesSince(r.Context(), cursor)
+	if deltas, ok := k.(DeltaReporter); ok && r.URL.Query().Has("since") {
+		roles, err := deltas.RolesSince(r.Context(), r.URL.Query().Get("since"))
 		roles.Publishers = emptyIfNil(roles.Publishers)
 		return roles, err
 	}

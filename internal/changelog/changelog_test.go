@@ -17,7 +17,8 @@ type entry struct {
 	value     int
 }
 
-// TestReadersMissNoChange changes random publishers, while a Subset and clients of a Table read at random times.
+// TestReadersMissNoChange changes random publishers, while a Subset and clients of a Table read at random times. The
+// clients read one page at a time, and must be up to date after a last page.
 func TestReadersMissNoChange(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	var log Log
@@ -29,7 +30,7 @@ func TestReadersMissNoChange(t *testing.T) {
 		cursor string
 		values map[peer.ID]int
 	}, 3)
-	for range 10_000 {
+	for step := range 10_000 {
 		id := peer.ID(fmt.Sprint(rng.IntN(20)))
 		switch n := rng.IntN(100); {
 		case n < 50:
@@ -42,7 +43,10 @@ func TestReadersMissNoChange(t *testing.T) {
 			log.Note(id)
 		case n < 61:
 			log.NoteAll()
-			table.log.NoteAll()
+			if step > 5_000 { // after this, complete reports have only one page
+				table.log.NoteAll()
+			}
+			clients[0].cursor = ""
 		case n < 75:
 			want := slices.DeleteFunc(all(), func(id peer.ID) bool { return !isOdd(id) })
 			if got := odd.Current(); !slices.Equal(got, want) {
@@ -50,7 +54,7 @@ func TestReadersMissNoChange(t *testing.T) {
 			}
 		default:
 			c := &clients[rng.IntN(len(clients))]
-			delta := table.Since(c.cursor)
+			delta := table.Page(c.cursor, 1+rng.IntN(20))
 			if delta.Since == "" {
 				c.values = make(map[peer.ID]int)
 			}
@@ -61,7 +65,7 @@ func TestReadersMissNoChange(t *testing.T) {
 				delete(c.values, id)
 			}
 			c.cursor = delta.Cursor
-			if !maps.Equal(c.values, values) {
+			if !delta.More && !maps.Equal(c.values, values) {
 				t.Fatalf("a client has %v, want %v", c.values, values)
 			}
 		}

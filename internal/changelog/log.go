@@ -13,6 +13,7 @@ package changelog
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"sync"
 
@@ -86,18 +87,29 @@ type Changes struct {
 
 // Since returns the changes that a reader at the given position has not seen.
 func (l *Log) Since(from Position) Changes {
+	changes, _ := l.page(from, math.MaxInt)
+	return changes
+}
+
+// page is like Since, but returns only the oldest changes, up to a limit. It also reports whether there are more.
+func (l *Log) page(from Position, limit int) (result Changes, more bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	result := Changes{Next: l.last + 1}
+	result.Next = l.last + 1
 	if from <= l.lastAll || from > result.Next {
 		result.All = true
-		return result
+		return result, false
 	}
 	first, _ := slices.BinarySearchFunc(l.changes, from, func(c change, p Position) int { return cmp.Compare(c.position, p) })
 	for _, c := range l.changes[first:] {
-		if !l.superseded(c) {
-			result.Publishers = append(result.Publishers, c.publisher)
+		if l.superseded(c) {
+			continue
 		}
+		if len(result.Publishers) == limit {
+			result.Next = c.position
+			return result, true
+		}
+		result.Publishers = append(result.Publishers, c.publisher)
 	}
-	return result
+	return result, false
 }

@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"iter"
 	"maps"
+	"math"
 	"reflect"
 	"slices"
 	"strconv"
@@ -46,23 +47,31 @@ type Delta[T any] struct {
 	Cursor, Since string
 	Entries       []T
 	Removed       []peer.ID
+	More          bool
 }
 
 // Since returns the changes since an earlier result, sorted by publisher. If it does not know the cursor, it returns all entries.
-func (t *Table[T]) Since(cursor string) Delta[T] {
-	changes := t.log.Since(t.positionOf(cursor))
-	delta := Delta[T]{Cursor: t.prefix + strconv.FormatUint(uint64(changes.Next), 10)}
+func (t *Table[T]) Since(cursor string) Delta[T] { return t.Page(cursor, math.MaxInt) }
+
+// Page is like Since, but returns only the oldest changes, up to a limit. The result's cursor leads to the next page.
+func (t *Table[T]) Page(cursor string, limit int) Delta[T] {
+	delta := Delta[T]{Since: cursor}
+	changes, more := t.log.page(t.positionOf(cursor), limit)
 	if changes.All {
-		changes.Publishers = slices.Collect(t.Publishers())
-	} else {
-		delta.Since = cursor
+		// The log lists every entry, so it can be read from its start. Once it has overflowed, the entries are sent at once.
+		delta.Since = ""
+		changes, more = t.log.page(1, limit)
+		if changes.All {
+			changes.Publishers = slices.Collect(t.Publishers())
+		}
 	}
+	delta.Cursor, delta.More = t.prefix+strconv.FormatUint(uint64(changes.Next), 10), more
 	slices.Sort(changes.Publishers)
 	delta.Entries = slices.Grow(delta.Entries, len(changes.Publishers))
 	for _, id := range changes.Publishers {
 		if entry := t.entries[id]; entry != nil {
 			delta.Entries = append(delta.Entries, *entry)
-		} else {
+		} else if delta.Since != "" {
 			delta.Removed = append(delta.Removed, id)
 		}
 	}

@@ -102,8 +102,12 @@ func (p *Pool) readRoles(ctx context.Context, ix Client, old, f *Facts) error {
 
 // requestRoles asks for the changes since the previous poll if possible. It returns nil if the previous roles are recent enough.
 func requestRoles(ctx context.Context, ix Client, old, f *Facts) (*admin.Roles, error) {
-	if deltas, ok := ix.(admin.DeltaReporter); ok && old != nil && old.cursor != "" && len(old.Roles) <= maxAccumulatedRoles {
-		roles, err := deltas.RolesSince(ctx, old.cursor)
+	if deltas, ok := ix.(admin.DeltaReporter); ok && (old == nil || old.cursor != "") {
+		cursor := ""
+		if old != nil && len(old.Roles) <= maxAccumulatedRoles {
+			cursor = old.cursor
+		}
+		roles, err := deltas.RolesSince(ctx, cursor)
 		return &roles, err
 	}
 	version := ""

@@ -26,34 +26,41 @@ type coverageReport struct {
 	frozen, replicated bool
 }
 
-// since returns the report for a client with the given cursor. r.header must not be nil.
-func (r *coverageReport) since(cursor string) admin.Coverage {
-	c, delta := *r.header, r.Since(cursor)
-	c.Publishers, c.Cursor, c.Since, c.Removed = delta.Entries, delta.Cursor, delta.Since, delta.Removed
+// page returns the report for a client with the given cursor, with a limited number of entries. r.header must not be nil.
+func (r *coverageReport) page(cursor string, limit int) admin.Coverage {
+	c, delta := *r.header, r.Page(cursor, limit)
+	c.Publishers, c.Cursor, c.Since, c.Removed, c.More = delta.Entries, delta.Cursor, delta.Since, delta.Removed, delta.More
 	return c
 }
 
 // Coverage returns which ads of each publisher's chain the indexer stores durably. The result is cached, and may be up
 // to holdings.CoverageAge old.
 func (k *Keeper) Coverage(ctx context.Context) (admin.Coverage, error) {
-	return k.CoverageSince(ctx, "")
+	return k.pollCoverage(ctx, "", unpaged)
 }
 
 // CoverageSince implements admin.DeltaReporter.
-func (k *Keeper) CoverageSince(_ context.Context, cursor string) (admin.Coverage, error) {
+func (k *Keeper) CoverageSince(ctx context.Context, cursor string) (admin.Coverage, error) {
+	return k.pollCoverage(ctx, cursor, pageSize)
+}
+
+func (k *Keeper) pollCoverage(ctx context.Context, cursor string, limit int) (admin.Coverage, error) {
 	if err := k.assignerMode(); err != nil {
 		return admin.Coverage{}, err
 	}
 	r := &k.covered
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if err := ctx.Err(); err != nil { // the client has given up during the wait for the lock
+		return admin.Coverage{}, err
+	}
 	if now := time.Now(); now.Sub(r.updated) >= r.maxAge {
 		r.updated, r.err = now, k.updateCoverage()
 	}
 	if r.err != nil {
 		return admin.Coverage{}, r.err
 	}
-	return r.since(cursor), nil
+	return r.page(cursor, limit), nil
 }
 
 // LastCoverage returns the newest successful result of Coverage, or nil. It outlasts damage that makes the roles unreadable.
@@ -64,7 +71,7 @@ func (k *Keeper) LastCoverage() *admin.Coverage {
 	if r.header == nil {
 		return nil
 	}
-	return new(r.since(""))
+	return new(r.page("", unpaged))
 }
 
 // SetCoverageAge changes how long k caches its coverage. It is for tests.

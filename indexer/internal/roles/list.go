@@ -19,37 +19,43 @@ type roleList struct {
 
 // Roles implements admin.RoleKeeper.
 func (k *Keeper) Roles(ctx context.Context, version string) (*admin.Roles, error) {
-	return k.pollRoles(ctx, version, "")
+	return k.pollRoles(ctx, version, "", unpaged)
 }
 
 // RolesSince implements admin.DeltaReporter.
 func (k *Keeper) RolesSince(ctx context.Context, cursor string) (admin.Roles, error) {
-	roles, err := k.pollRoles(ctx, "", cursor)
+	roles, err := k.pollRoles(ctx, "", cursor, pageSize)
 	if err != nil {
 		return admin.Roles{}, err
 	}
 	return *roles, nil
 }
 
-// pollRoles returns the changes since the cursor, or nil if knownVersion is current.
-func (k *Keeper) pollRoles(ctx context.Context, knownVersion, cursor string) (*admin.Roles, error) {
+// pollRoles returns a limited number of changes since the cursor, or nil if knownVersion is current.
+func (k *Keeper) pollRoles(ctx context.Context, knownVersion, cursor string, limit int) (*admin.Roles, error) {
 	if err := k.assignerMode(); err != nil {
 		return nil, err
 	}
-	k.cfg.Replica.Polled()
 	k.roles.mu.Lock()
 	defer k.roles.mu.Unlock()
+	if err := ctx.Err(); err != nil { // the client has given up during the wait for the lock
+		return nil, err
+	}
 	if err := k.updateRoles(); err != nil {
 		return nil, err
 	}
 	version := k.versionOf(k.roles.sum)
 	if version == knownVersion {
+		k.cfg.Replica.Polled()
 		return nil, nil
 	}
-	delta := k.roles.Since(cursor)
+	delta := k.roles.Page(cursor, limit)
+	if !delta.More { // an assigner uses a report only when it has all pages
+		k.cfg.Replica.Polled()
+	}
 	return &admin.Roles{
 		Version: version, Unassigned: k.cfg.Inventory.Unassigned(ctx, version),
-		Publishers: delta.Entries, Cursor: delta.Cursor, Since: delta.Since, Removed: delta.Removed,
+		Publishers: delta.Entries, Cursor: delta.Cursor, Since: delta.Since, Removed: delta.Removed, More: delta.More,
 	}, nil
 }
 

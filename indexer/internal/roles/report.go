@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -11,6 +12,12 @@ import (
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/store"
 )
+
+// pageSize is the number of entries in one page of a report. A page takes a few hundredths of a second to encode and decode.
+const pageSize = 2048
+
+// unpaged is the page size for clients that cannot join pages.
+const unpaged = math.MaxInt
 
 // report keeps one entry for each of the indexer's roles, and rebuilds only those of the publishers that have changed. An entry may
 // therefore depend only on state whose changes are noted in the store's change log. A report is not safe for concurrent use.
