@@ -47,9 +47,9 @@ func healthCommand() *cli.Command {
 		Description: "For operators and monitoring programs. Example:\n" +
 			"  signpost health\n" +
 			"  signpost health http://ASSIGNER:3004\n\n" +
-			"Without URL, the command queries all daemons on this machine. URL is the admin URL of an\n" +
-			"assigner or indexer, or the --listen-metrics URL of a frontend. An assigner also reports the\n" +
-			"conditions of its indexers and frontends.\n\n" +
+			"Without URL, the command queries all daemons on this machine, except those in containers with\n" +
+			"their own network. URL is the admin URL of an assigner or indexer, or the --listen-metrics URL\n" +
+			"of a frontend. An assigner also reports the conditions of its indexers and frontends.\n\n" +
 			"The exit code is 0 if nothing needs action, 1 for a warning, 2 if something is critical, and 3\n" +
 			"if a daemon does not respond. doc/reference/health.md explains each condition.",
 		Flags: []cli.Flag{
@@ -307,7 +307,8 @@ func checkReachable(ctx context.Context, hc *http.Client, u, path string) error 
 	return err
 }
 
-// localDaemons finds the signpost daemons on this machine. It omits signpost publish, which serves no health report.
+// localDaemons finds the signpost daemons on this machine. It omits signpost publish, which serves no health report,
+// and daemons in other network namespaces, such as those of containers.
 func localDaemons(ctx context.Context) ([]daemon, error) {
 	procs, err := process.ProcessesWithContext(ctx)
 	if err != nil {
@@ -324,7 +325,7 @@ func localDaemons(ctx context.Context) ([]daemon, error) {
 			continue
 		}
 		n := slices.IndexFunc(args, func(arg string) bool { _, known := roles().Named(arg); return known })
-		if n < 0 || args[n] == "publish" {
+		if n < 0 || args[n] == "publish" || inOtherNetwork(p.Pid) {
 			continue
 		}
 		d := daemon{Role: args[n], PID: int(p.Pid)}
@@ -338,6 +339,14 @@ func localDaemons(ctx context.Context) ([]daemon, error) {
 		daemons = append(daemons, d)
 	}
 	return daemons, nil
+}
+
+// inOtherNetwork reports whether a process is known to be in another network namespace. Its addresses would then lead to other
+// programs here, or to none.
+func inOtherNetwork(pid int32) bool {
+	own, ownErr := os.Readlink("/proc/self/ns/net")
+	other, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/net", pid))
+	return ownErr == nil && err == nil && own != other
 }
 
 // dialable returns an address at which to dial a listener. It replaces a wildcard address with loopback.
