@@ -66,7 +66,7 @@ func run(args []string, stdout, stderr io.Writer) int {
 		}
 		args = flagsFirst(app, args)
 	}
-	return exitCode(app.RunContext(ctx, args), stderr)
+	return exitCode(explainAbbreviation(app.RunContext(ctx, args), args), stderr)
 }
 
 // exitCode prints err, if any, and returns the corresponding exit code.
@@ -107,7 +107,7 @@ func errorText(err error) string {
 
 func newApp(stdout, stderr io.Writer) *cli.App {
 	cli.VersionPrinter = func(c *cli.Context) { fmt.Fprintf(c.App.Writer, "signpost %s\n", c.App.Version) }
-	return &cli.App{
+	return groupHelp(&cli.App{
 		Name:                 "signpost",
 		Usage:                "a content index for IPFS and Filecoin: it finds the providers of a CID",
 		Version:              version,
@@ -134,7 +134,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			}
 			return cli.ShowAppHelp(c)
 		},
-	}
+	})
 }
 
 // noArgs returns a usage error if there are any arguments.

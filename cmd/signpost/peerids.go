@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -44,6 +45,22 @@ func expandID(arg string, knownPeers func() ([]peer.ID, error)) (string, error) 
 		return found[0], nil
 	}
 	return "", misused("%q: %d peers have this short ID; give the full ID: %s", arg, len(found), strings.Join(found, " or "))
+}
+
+// abbreviation matches a peer ID or a CID as text.Short prints it.
+var abbreviation = regexp.MustCompile(`\b(?:12D3|16Ui|Qm\w\w|baf[yk]|bagu)(?:…|\.\.\.)[0-9A-Za-z]{6}\b`)
+
+// explainAbbreviation tells the user how to get the full form of an abbreviated argument, if that may be the cause of err.
+func explainAbbreviation(err error, args []string) error {
+	short := abbreviation.FindString(strings.Join(args, " "))
+	if err == nil || short == "" || strings.Contains(err.Error(), "the full ID") {
+		return err
+	}
+	exit, _ := errors.AsType[cli.ExitCoder](err)
+	if isUsage := exit != nil && exit.ExitCode() == exitMisused && err.Error() != ""; !isUsage && !strings.Contains(err.Error(), short) {
+		return err
+	}
+	return fmt.Errorf("%w; %s is abbreviated: give the full form, which tables show with --%s or --%s", err, short, flagWide, flagJSON)
 }
 
 // expandIDs applies expandID to each argument. It calls knownPeers at most once.

@@ -1,0 +1,62 @@
+package main
+
+import (
+	"bytes"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestHelpListsEachItemOnceInAGroup fails for a new command or flag that is missing from the groups.
+func TestHelpListsEachItemOnceInAGroup(t *testing.T) {
+	check := func(args, names []string, lastHeading string, ungrouped ...string) {
+		t.Helper()
+		var out bytes.Buffer
+		if code := run(slices.Concat([]string{"signpost"}, args, []string{"--help"}), &out, io.Discard); code != 0 {
+			t.Fatalf("%q --help: exit code %d", args, code)
+		}
+		_, last, _ := strings.Cut(out.String(), lastHeading)
+		for _, name := range names {
+			item := regexp.MustCompile(`(?m)^   ` + name + `( [A-Zv]|  )`)
+			if n := len(item.FindAllString(out.String(), -1)); n != 1 {
+				t.Errorf("%q --help lists %s %d times, want once", args, name, n)
+			}
+			if item.MatchString(last) && !slices.Contains(ungrouped, name) {
+				t.Errorf("%q --help: %s is in no group; add it to help.go", args, name)
+			}
+		}
+	}
+	var commands []string
+	for _, cmd := range newApp(io.Discard, io.Discard).Commands {
+		commands = append(commands, cmd.Name)
+		if _, configurable := roles().Named(cmd.Name); !configurable {
+			continue
+		}
+		var flags []string
+		for _, f := range cmd.VisibleFlags() {
+			flags = append(flags, "--"+f.Names()[0])
+		}
+		check([]string{cmd.Name}, flags, "OTHER OPTIONS:", "--config", "--json")
+	}
+	check(nil, commands, "OTHER COMMANDS:", "config", "completion", "version")
+}
+
+func TestAbbreviatedIDsGetAnExplanation(t *testing.T) {
+	for _, args := range [][]string{
+		{"find", "bafy…gf354a"},
+		{"ad", "retry", "bagu...mnhaaa"},
+		{"status", "--publisher=12D3…7b5NTp"},
+	} {
+		var stderr bytes.Buffer
+		err := explainAbbreviation(misused("invalid argument"), args)
+		if code := exitCode(err, &stderr); code != exitMisused || !strings.Contains(stderr.String(), "--wide") {
+			t.Errorf("%q: got exit code %d and %q, want a usage error that mentions --wide", args, code, &stderr)
+		}
+	}
+	var stderr bytes.Buffer
+	if run([]string{"signpost", "find", "bafy…gf354a"}, io.Discard, &stderr); !strings.Contains(stderr.String(), "is abbreviated") {
+		t.Errorf("find of an abbreviated CID: got %q, want an explanation", &stderr)
+	}
+}
