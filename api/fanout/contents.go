@@ -23,7 +23,7 @@ type contents struct {
 	lags   map[lagKey]lag
 	behind map[lagKey]bool
 	// replacements lists, for each replica that is behind, the other backends that have its content. See withhold.go.
-	replacements map[lagKey][]string
+	replacements map[lagKey]*replacement
 	// hidesLive is true if one backend hides the content of a publisher that another can reach.
 	hidesLive bool
 

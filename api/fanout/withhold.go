@@ -15,7 +15,7 @@ import (
 // the others have answered. A suspect result is then:
 //
 //   - dropped, if the answer is complete without its backend, or if another backend has returned the same record;
-//   - passed on, if the backends that have the same content did not answer, because a stale result is better than none;
+//   - passed on, if the backends that did answer lack some of the same content, because a stale result is better than none;
 //   - dropped otherwise, and the answer is partial. The result has probably been removed, but it may also be very new.
 //
 // Results do not name their publisher, so this works only for a provider that is its own publisher.
@@ -26,36 +26,55 @@ type withheld struct {
 	result  find.ProviderResult
 }
 
-// findReplacements returns, for each stale replica, the backends that together have its content and all removals.
-func (c *contents) findReplacements(all []Holdings) map[lagKey][]string {
+// replacement is a stale replica, and the current replicas that together have its content and all removals.
+type replacement struct {
+	stale   holdings.Replica
+	current []holding
+}
+
+// holdsWithout reports whether the current replicas have the stale one's content even without the named backends. The receiver
+// may be nil.
+func (r *replacement) holdsWithout(absent []string) bool {
+	if r == nil {
+		return false
+	}
+	var responding []holdings.Replica
+	for _, h := range r.current {
+		if !slices.Contains(absent, h.backend) {
+			responding = append(responding, h.Replica)
+		}
+	}
+	return len(responding) > 0 && holdings.Contains(responding, r.stale)
+}
+
+// findReplacements returns the replacement of each stale replica that has one.
+func (c *contents) findReplacements(all []Holdings) map[lagKey]*replacement {
 	if len(c.behind) == 0 {
 		return nil
 	}
-	replacements := make(map[lagKey][]string)
+	replacements := make(map[lagKey]*replacement)
 	for _, h := range all {
 		for _, needed := range h.content() {
 			key := lagKey{h.Backend, needed.Publisher}
 			if !c.behind[key] {
 				continue
 			}
-			var names []string
-			var others []holdings.Replica
+			r := &replacement{stale: needed}
 			for _, other := range c.supply[needed.Publisher] {
 				if !c.behind[lagKey{other.backend, needed.Publisher}] && !other.incomplete {
-					names = append(names, other.backend)
-					others = append(others, other.Replica)
+					r.current = append(r.current, other)
 				}
 			}
-			if len(others) > 0 && holdings.Contains(others, needed) {
-				replacements[key] = names
+			if r.holdsWithout(nil) {
+				replacements[key] = r
 			}
 		}
 	}
 	return replacements
 }
 
-// replacementsOf returns the backends that can replace a stale replica, or nil.
-func (c *coverage) replacementsOf(backend string, publisher peer.ID) []string {
+// replacementOf returns the replacement of a stale replica, or nil.
+func (c *coverage) replacementOf(backend string, publisher peer.ID) *replacement {
 	if len(c.stale) == 0 {
 		return nil
 	}
@@ -68,7 +87,7 @@ func (c *coverage) replacementsOf(backend string, publisher peer.ID) []string {
 
 // isSuspect reports whether a backend's result for a provider must be withheld.
 func (c *coverage) isSuspect(l *link, provider peer.ID) bool {
-	if c.replacementsOf(l.Name, provider) != nil {
+	if c.replacementOf(l.Name, provider) != nil {
 		return true
 	}
 	reported := c.processes[l.Name]
@@ -99,9 +118,8 @@ func (c *coverage) resolve(
 			absent = trial
 			continue
 		}
-		replacements := c.replacementsOf(s.backend, s.result.Provider.ID)
 		switch {
-		case replacements == nil || slices.ContainsFunc(replacements, func(name string) bool { return slices.Contains(absent, name) }):
+		case !c.replacementOf(s.backend, s.result.Provider.ID).holdsWithout(absent):
 			pass = append(pass, s.result)
 		case !returned[record{s.result.Provider.ID, string(s.result.ContextID)}] && !slices.Contains(doubtful, s.backend):
 			doubtful = append(doubtful, s.backend)
