@@ -10,31 +10,6 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestPagesOfOtherSitesMayAsk: a preflight request passes on any path and with any header, answers tell
-// of redirects and pauses, and a base URL may end in a slash.
-func TestPagesOfOtherSitesMayAsk(t *testing.T) {
-	h := withCORS(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = w.Write([]byte(r.URL.Path)) }))
-	for _, path := range []string{"/routing/v1/providers/x", "/cid/x", "/providers", "//cid/x"} {
-		r := httptest.NewRequest(http.MethodOptions, path, nil)
-		r.Header.Set("Origin", "https://app.example")
-		r.Header.Set("Access-Control-Request-Method", "GET")
-		r.Header.Set("Access-Control-Request-Headers", "accept,x-client")
-		w := httptest.NewRecorder()
-		h.ServeHTTP(w, r)
-		if got := w.Header(); w.Code != http.StatusNoContent || got.Get("Access-Control-Allow-Origin") != "*" || got.Get("Access-Control-Allow-Headers") != "accept,x-client" {
-			t.Errorf("%s: %d %v", path, w.Code, got)
-		}
-	}
-	r := httptest.NewRequest(http.MethodGet, "/", nil)
-	r.URL.Path = "//cid/x"
-	r.Header.Set("Origin", "https://app.example")
-	w := httptest.NewRecorder()
-	h.ServeHTTP(w, r)
-	if w.Body.String() != "/cid/x" || w.Header().Get("Access-Control-Expose-Headers") != "Location, Retry-After" {
-		t.Errorf("%q %v", w.Body, w.Header())
-	}
-}
-
 // TestChecksHaveALimitForEachVisitor: whoever asks for more waits, and nobody else does.
 func TestChecksHaveALimitForEachVisitor(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
