@@ -26,7 +26,7 @@ const (
 
 // pollOwned tells an indexer to fetch the head of each publisher that the indexer owns. This makes up for announces
 // that were missed while no assigner was running. Before it starts, pollOwned waits until the indexer's list of
-// publishers is known and this assigner is active.
+// publishers is known, the indexer is not frozen, and this assigner is active.
 func (t *Table) pollOwned(ctx context.Context, ix Indexer) {
 	owned, read := ix.Owned()
 	for ; !read || !t.cfg.Standby.Active(); owned, read = ix.Owned() {

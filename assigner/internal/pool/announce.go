@@ -97,15 +97,16 @@ func (n *Member) Announce(ctx context.Context, an message.Announce) (owner bool,
 	return err == nil && n.isOwner(publisher), err
 }
 
-// Owned returns the publishers that member n owns. The second result is false until n has been polled successfully.
+// Owned returns the publishers that member n owns. The second result is false until n has been polled successfully, and while
+// it is frozen.
 func (n *Member) Owned() (publishers []peer.ID, read bool) {
 	n.pool.mu.Lock()
 	defer n.pool.mu.Unlock()
-	if n.facts == nil || n.fromMap {
+	if n.facts == nil || n.fromMap || n.facts.Frozen {
 		return nil, false
 	}
 	for _, r := range n.facts.Roles {
-		if r.Role == admin.RoleOwner && !n.facts.Frozen {
+		if r.Role == admin.RoleOwner {
 			publishers = append(publishers, r.Publisher)
 		}
 	}
