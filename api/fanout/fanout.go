@@ -139,6 +139,7 @@ type Finder struct {
 	staleAtLastCheck []string // the stale backends in the last call of askBranches; used only by FollowHoldings
 
 	recovered chan struct{} // signals FollowHoldings that a circuit breaker has closed, or that a backend has restarted
+	roundDone chan struct{} // signals AwaitHoldings that a polling round has ended
 }
 
 var _ find.Finder = (*Finder)(nil)
@@ -154,6 +155,7 @@ func New(cfg Config) *Finder {
 		log:        cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
 
 		recovered: make(chan struct{}, 1),
+		roundDone: make(chan struct{}, 1),
 	}
 	f.links.Store(new(links))
 	f.answers.Store(newAnswerCache(cfg.CacheFor))

@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // The interval, the timeout and the concurrency limit for polling which content the backends store.
@@ -62,10 +63,17 @@ func (f *Finder) FollowHoldings(ctx context.Context, assignerReports func(contex
 				l.noteAnswer()
 			}
 		}
+		wait.Wake(f.roundDone)
 		if !f.awaitRound(ctx, tick, previous) {
 			return nil
 		}
 	}
+}
+
+// AwaitHoldings waits until FollowHoldings has finished its first round, or until that round is overdue. Before that, the Finder
+// cannot tell which backends have missed removals. Signpost's own components use AwaitHoldings.
+func (f *Finder) AwaitHoldings(ctx context.Context) {
+	wait.Or(ctx, holdingsWithin+pollOverdue, f.roundDone)
 }
 
 // awaitRound waits until the next polling round is due, and returns false if ctx ends first.

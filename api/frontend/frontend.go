@@ -259,6 +259,7 @@ func (f *Frontend) Run(ctx context.Context) error {
 	f.started = time.Now() // restart the grace period, because Open may have waited for an assigner
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
+		f.finder.AwaitHoldings(ctx) // connections wait in the listener's queue
 		return api.ServeDraining(ctx, f.cfg.Draining, f.cfg.Listener, fastpath.Handler{Handler: f.handler()}, f.log)
 	})
 	if f.cfg.Metrics != nil {

@@ -105,3 +105,18 @@ func TestPowerLossKeepsMissesInconclusive(t *testing.T) {
 		})
 	}
 }
+
+// A frontend that has just started knows nothing about the indexers. Its first lookups must still omit content whose removal one
+// of them has missed. An indexer that hangs prolongs the frontend's first poll.
+func TestNewFrontendDoesNotReturnRemovedContent(t *testing.T) {
+	run(t, "indexers=3 replicas=3 frontends=2 uncached", func(w *world) {
+		w.do("publish p1 3; wait 20s; crash i2; wait 5s; withdraw p1 0; wait 20s; die p1; crash f2; start i2; hang i3")
+		frontend := w.machine("f2")
+		frontend.start()
+		for _, r := range w.records {
+			if r.removal != nil && w.lookUp(frontend, r) == found {
+				w.t.Errorf("%s is found after its removal", r.name)
+			}
+		}
+	})
+}
