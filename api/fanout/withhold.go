@@ -15,7 +15,7 @@ import (
 // the others have answered. A suspect result is then:
 //
 //   - dropped, if the answer is complete without its backend, or if another backend has returned the same record;
-//   - passed on, if the backends that did answer lack some of the same content, because a stale result is better than none;
+//   - passed on, if the backends that answered do not have all of the same content, because a stale result is better than none;
 //   - dropped otherwise, and the answer is partial. The result has probably been removed, but it may also be very new.
 //
 // Results do not name their publisher, so this works only for a provider that is its own publisher.
