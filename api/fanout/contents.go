@@ -93,7 +93,7 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 		earlierLags = before.lags
 	}
 	c.lags, c.behind = findLags(all, earlierLags, now)
-	c.replacements = c.findReplacements(all)
+	c.replacements = c.findReplacements(all, now)
 	return c
 }
 

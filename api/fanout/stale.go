@@ -28,7 +28,12 @@ type lagKey struct {
 type lag struct {
 	ads uint64
 	due time.Time
+	// away is when the backend was last away. It is zero if the backend has fallen behind while it was responding.
+	away time.Time
 }
+
+// isCatchingUp reports whether the backend has been away so recently that it has not had the time to apply what it has missed.
+func (l lag) isCatchingUp(now time.Time) bool { return now.Sub(l.away) < holdings.StaleAfter }
 
 // findLags returns the replicas that have read less of a chain than others, and those of them that make their backend stale.
 // earlier is the first result of the previous polling round.
@@ -45,9 +50,9 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 			key := lagKey{h.Backend, own.Publisher}
 			current, known := earlier[key]
 			if h.wasAway {
-				current = lag{holdings.Walked(other), now}
+				current = lag{ads: holdings.Walked(other), due: now, away: now}
 			} else if !known || holdings.Walked(own) >= current.ads {
-				current = lag{holdings.Walked(other), now.Add(holdings.StaleAfter)}
+				current = lag{ads: holdings.Walked(other), due: now.Add(holdings.StaleAfter)}
 			}
 			lags[key] = current
 			if !now.Before(current.due) || h.Coverage.Unwritable {

@@ -15,7 +15,8 @@ import (
 // the others have answered. A suspect result is then:
 //
 //   - dropped, if the answer is complete without its backend, or if another backend has returned the same record;
-//   - passed on, if the backends that answered do not have all of the same content, because a stale result is better than none;
+//   - passed on, if the backends that answered do not have all of the same content, because a stale result is better than none.
+//     That does not apply to a backend that has only just returned: its content was unavailable anyway, and it soon catches up;
 //   - dropped otherwise, and the answer is partial. The result has probably been removed, but it may also be very new.
 //
 // Results do not name their publisher, so this works only for a provider that is its own publisher.
@@ -30,13 +31,17 @@ type withheld struct {
 type replacement struct {
 	stale   holdings.Replica
 	current []holding
+	// catchingUp is true if the stale replica has only just returned. It is then replaced even if the others have less content.
+	catchingUp bool
 }
 
-// holdsWithout reports whether the current replicas have the stale one's content even without the named backends. The receiver
-// may be nil.
+// holdsWithout reports whether the stale replica can be replaced even without the named backends. The receiver may be nil.
 func (r *replacement) holdsWithout(absent []string) bool {
 	if r == nil {
 		return false
+	}
+	if r.catchingUp {
+		return true
 	}
 	var responding []holdings.Replica
 	for _, h := range r.current {
@@ -48,7 +53,7 @@ func (r *replacement) holdsWithout(absent []string) bool {
 }
 
 // findReplacements returns the replacement of each stale replica that has one.
-func (c *contents) findReplacements(all []Holdings) map[lagKey]*replacement {
+func (c *contents) findReplacements(all []Holdings, now time.Time) map[lagKey]*replacement {
 	if len(c.behind) == 0 {
 		return nil
 	}
@@ -59,7 +64,7 @@ func (c *contents) findReplacements(all []Holdings) map[lagKey]*replacement {
 			if !c.behind[key] {
 				continue
 			}
-			r := &replacement{stale: needed}
+			r := &replacement{stale: needed, catchingUp: c.lags[key].isCatchingUp(now)}
 			for _, other := range c.supply[needed.Publisher] {
 				if !c.behind[lagKey{other.backend, needed.Publisher}] && !other.incomplete {
 					r.current = append(r.current, other)
