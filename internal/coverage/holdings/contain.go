@@ -27,7 +27,7 @@ const (
 //
 // The others must have needed's off-chain content, at least once. A replica then consists of one of these:
 //
-//   - Adjoining ranges that form the complete chain, on the same branch and at least to the same height.
+//   - Ranges that form the complete chain, on the same branch and at least to the same height. For AllContent, they must adjoin.
 //   - Each of needed's ranges, if it has no content beyond them. That is not enough for the scope AllContent.
 func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
 	c := comparison{others, &needed, scope}
@@ -115,6 +115,10 @@ func (c comparison) chainReplicas(limit int) int {
 		}
 	}
 	whole := Copies(parts, admin.Range{}, height, limit)
+	if whole < limit && c.scope != AllContent {
+		// The planner counts two replicas if each uses a different range of the same indexer. The others then overlap.
+		whole = overlappingCopies(parts, n.Ranges, height, limit)
+	}
 	if whole == limit || c.scope == AllContent || n.Rough || len(n.Also) > 0 || n.Top > 0 {
 		return whole
 	}

@@ -45,3 +45,27 @@ func TestCompareNamesTheCause(t *testing.T) {
 		}
 	}
 }
+
+func TestCompareJoinsOverlappingRanges(t *testing.T) {
+	replica := func(role admin.Role, ranges string) Replica {
+		return Replica{CoveredPublisher: &admin.CoveredPublisher{Role: role, Ranges: spans(ranges), Mark: "9", Height: 9}}
+	}
+	for _, tc := range []struct {
+		needed, holder, owner string
+		want                  bool
+	}{
+		{"-6 6-7 7-", "-7", "6-", true},
+		{"-5 5-6 6-7 7-", "-7", "5-", true},
+		{"-6 6-7 7-", "-6", "7-", false}, // neither has the advertisements between 6 and 7
+		{"-", "-7", "6-", false},         // nothing shows that 6 precedes 7
+	} {
+		others := []Replica{replica(admin.RoleHolder, tc.holder), replica(admin.RoleOwner, tc.owner)}
+		needed := replica(admin.RoleOwner, tc.needed)
+		if got := Compare(others, needed, ConfirmedContent, 1).Enough(); got != tc.want {
+			t.Errorf("%q and %q contain %q: got %v, want %v", tc.holder, tc.owner, tc.needed, got, tc.want)
+		}
+		if Compare(others, needed, ConfirmedContent, 2).Enough() {
+			t.Errorf("%q and %q count as two replicas of %q", tc.holder, tc.owner, tc.needed)
+		}
+	}
+}

@@ -30,7 +30,32 @@ type Part struct {
 //	genesis ──A──► M1 ──C──► growing        A and C form one replica, and B another.
 //	genesis ──────────B────► growing        Without A, only B is a complete replica.
 func Copies(parts []Part, wanted admin.Range, height uint64, limit int) int {
-	var edges []edge
+	return countPaths(edgesOf(parts, height), wanted, limit)
+}
+
+// overlappingCopies is like Copies for the whole chain, but the ranges of a replica may also overlap. An overlap can be recognized
+// only if the order of the advertisements is known. Each range shows that order for its two ends, and so do the extra ranges, whose
+// content does not count:
+//
+//	genesis ─────A─────► M2                 A and B form a replica,
+//	              M1 ───────B───► growing   if any range leads from M1 to M2.
+func overlappingCopies(parts []Part, extra []admin.Range, height uint64, limit int) int {
+	edges := edgesOf(parts, height)
+	ranges := slices.Clone(extra)
+	for _, p := range parts {
+		ranges = append(ranges, p.Ranges...)
+	}
+	for _, r := range ranges {
+		if r.From != "" && r.To != "" {
+			// Going back needs no content, so every replica may do it.
+			edges = append(edges, slices.Repeat([]edge{{point{ad: r.To}, point{ad: r.From}}}, limit)...)
+		}
+	}
+	return countPaths(edges, admin.Range{}, limit)
+}
+
+// edgesOf returns the ranges that can be part of a replica of the given height.
+func edgesOf(parts []Part, height uint64) (edges []edge) {
 	for _, p := range parts {
 		for _, r := range p.Ranges {
 			if !p.Leans && (r.To != "" || p.Height >= height && !p.Empty) {
@@ -38,6 +63,11 @@ func Copies(parts []Part, wanted admin.Range, height uint64, limit int) int {
 			}
 		}
 	}
+	return edges
+}
+
+// countPaths returns the number of paths through the wanted range that share no edge, up to the limit. It modifies the edges.
+func countPaths(edges []edge, wanted admin.Range, limit int) int {
 	n := 0
 	for n < limit && augment(edges, edgeOf(wanted), make(map[point]bool)) {
 		n++
