@@ -349,8 +349,9 @@ func (w *lagWatch) update(members []pool.Seen, now time.Time) (behind []laggard)
 			l.own, l.changed = own, now
 		}
 		w.lags[key] = l
-		// An owner that is new, or has lost its disk, has only just fallen behind, but lacks content that is not new.
-		if now.Sub(l.since) >= behindAfter || !own.reaches(leads[role.Publisher].older) {
+		// An owner that is new, or has lost its disk, has only just fallen behind, but lacks content that is not new. One that
+		// cannot reach the publisher gets no time either, because it would never catch up if the leading owner failed.
+		if now.Sub(l.since) >= behindAfter || !own.reaches(leads[role.Publisher].older) || role.Obstacles.Unreachable {
 			busy := role.Pending > 0 && role.LastError == "" || now.Sub(l.changed) < behindAfter
 			behind = append(behind, laggard{
 				publisher: role.Publisher, indexer: m.ID(), host: m.Host(),

@@ -60,6 +60,22 @@ func TestLagWatchDoesNotCountUpperBounds(t *testing.T) {
 	}
 }
 
+func TestLagWatchToleratesLagOnlyIfThePublisherIsReachable(t *testing.T) {
+	for unreachable, want := range map[bool]int{false: 0, true: 1} {
+		owner := func(id peer.ID, mark string, height uint64) pool.Seen {
+			role := admin.PublisherRole{Publisher: "p", Role: admin.RoleOwner, Mark: mark, Height: height}
+			role.Obstacles.Unreachable = unreachable
+			facts := &pool.Facts{ID: id}
+			facts.SetRoles([]admin.PublisherRole{role})
+			return pool.Seen{Facts: facts, Up: true}
+		}
+		var w lagWatch
+		if got := w.update([]pool.Seen{owner("a", "third", 3), owner("b", "second", 2)}, time.Now()); len(got) != want {
+			t.Errorf("unreachable is %v: got the laggards %v, want %d", unreachable, got, want)
+		}
+	}
+}
+
 // TestSurvivalIsJudgedAgainWhenAMemberChanges uses a cache that lasts as long as that of a very large pool.
 func TestSurvivalIsJudgedAgainWhenAMemberChanges(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
