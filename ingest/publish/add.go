@@ -1,22 +1,16 @@
 package publish
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"iter"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/ipfs/go-cid"
-	"github.com/multiformats/go-multihash"
-
-	"github.com/signpost-index/signpost/ingest/schema"
 )
 
 // Stage is a phase of adding content.
@@ -100,64 +94,6 @@ func (p *Publisher) AddWith(ctx context.Context, path string, o Options, progres
 		return Added{}, err
 	}
 	return result.Added, result.Err
-}
-
-// AddMultihashes advertises multihashes under a context ID that the caller chooses. It is for programs that serve the
-// blocks themselves. The multihashes replace any that the context ID had before. To withdraw them, pass the context ID
-// to [Publisher.Remove].
-//
-// The multihashes may be in any order, and are streamed to disk. If the iterator yields an error, AddMultihashes stops
-// and returns that error. Other errors match [ErrEmpty], [ErrNoAddress] or [ErrClosed], or come from ctx.
-func (p *Publisher) AddMultihashes(
-	ctx context.Context, contextID, metadata []byte, list iter.Seq2[multihash.Multihash, error],
-) (a Added, err error) {
-	name := "context " + ContextText(contextID)
-	err = p.withTempDir(ctx, name, func(ctx context.Context, work string) error {
-		if len(contextID) == 0 || len(contextID) > schema.MaxContextIDBytes || len(metadata) > schema.MaxMetadataBytes {
-			return fmt.Errorf("want a context ID of 1 to %d bytes and up to %d bytes of metadata",
-				schema.MaxContextIDBytes, schema.MaxMetadataBytes)
-		}
-		s := newSorter(ctx, work)
-		for mh, err := range list {
-			if err == nil {
-				err = s.add(mh, 0)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		c := &content{ContextID: slices.Clone(contextID), Metadata: slices.Clone(metadata), Sources: []*source{{}}}
-		return p.edit(func(d *draft) (err error) {
-			c.Entries, err = d.entries(ctx, func(fn func(multihash.Multihash) error) error {
-				return s.forEach(func(code uint64, digest []byte, _ uint64) error { return fn(appendMultihash(nil, code, digest)) })
-			}, func(n int) { c.Multihashes = n })
-			if err == nil && len(c.Entries) == 0 {
-				err = ErrEmpty
-			}
-			removed, known := cid.Undef, d.next.contents[string(contextID)]
-			if err == nil && known != nil {
-				if !slices.Equal(known.Entries, c.Entries) {
-					removed, err = d.remove(known)
-				} else if metadata == nil || bytes.Equal(known.Metadata, metadata) {
-					a = known.added(c.Sources[0], true)
-					return nil
-				} else { // only the metadata changes, so keep serving the blocks from the same files
-					c.Sources = known.Sources
-					c.Blocks = known.Blocks
-					c.Bytes = known.Bytes
-				}
-			}
-			if err == nil {
-				err = d.put(c)
-			}
-			if err == nil {
-				a = c.added(c.Sources[0], false)
-				a.Removed = removed
-			}
-			return err
-		})
-	})
-	return a, err
 }
 
 // withTempDir calls fn with a new temporary directory. When fn returns, its context is canceled and the directory is

@@ -139,11 +139,14 @@ func (p *Publisher) prepare(ctx context.Context, published *catalog, add *pendin
 		return err
 	}
 	if !utf8.ValidString(abs) {
-		return errors.New("the path is not in UTF-8: rename the file, or publish a symbolic link to it")
+		return errPathNotUTF8
 	}
 	probe := sourceAt(abs)
 	for _, c := range published.publishedFrom(probe) {
 		src := c.source(probe)
+		if src.List { // publishing the file itself would withdraw everything that it lists
+			return errors.New("it is published as a list of CIDs: update the list with --cids, or remove it before you publish the file")
+		}
 		if src.Path == abs && src.Index != "" && src.problem() == nil && !slices.ContainsFunc(c.Sources, (*source).vanished) {
 			add.Added = c.added(src, true)
 			return nil

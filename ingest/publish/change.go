@@ -102,6 +102,22 @@ func (d *draft) drop(c *content, src *source) (cid.Cid, error) {
 	return cid.Undef, nil
 }
 
+// dropOthers drops src from all content that is published from its path, except keep. It returns the CID of the
+// resulting removal advertisement, or cid.Undef if there is none.
+func (d *draft) dropOthers(src *source, keep *content) (removed cid.Cid, err error) {
+	if d.catalog == nil {
+		d.catalog = newCatalog(d.next)
+	}
+	for _, old := range d.catalog.publishedFrom(src) {
+		if old != keep {
+			if removed, err = d.drop(old, src); err != nil {
+				return cid.Undef, err
+			}
+		}
+	}
+	return removed, nil
+}
+
 // concurrentSyncs is the number of files that draft.commit syncs concurrently. Concurrent syncs are faster, because
 // file systems combine them into one journal commit and one flush of the disk's cache.
 const concurrentSyncs = 64
@@ -172,16 +188,9 @@ func (d *draft) advertise(ctx context.Context, b *content, work string, m *meter
 	if err != nil {
 		return a, err
 	}
-	var removed cid.Cid
-	if d.catalog == nil {
-		d.catalog = newCatalog(d.next)
-	}
-	for _, old := range d.catalog.publishedFrom(read) {
-		if old != known {
-			if removed, err = d.drop(old, read); err != nil {
-				return a, err
-			}
-		}
+	removed, err := d.dropOthers(read, known)
+	if err != nil {
+		return a, err
 	}
 	unchanged := known != nil
 	if !unchanged {

@@ -33,8 +33,8 @@
 //
 // A CAR file that the user provides is read in place, not copied. Because blocks are verified when they are served,
 // changing, moving or deleting the file results in errors, never in wrong data. [Publisher.Contents] reports such
-// problems. For [Publisher.AddMultihashes], only the advertisements and their entries are stored, and the calling
-// program serves the blocks.
+// problems. For [Publisher.AddMultihashes] and [Publisher.AddList], only the advertisements and their entries are
+// stored, and the calling program or another node serves the blocks.
 //
 // Chain blocks are never deleted, even for removed contexts, so an indexer that syncs the entire chain finds every
 // link. Files in cars/ that are no longer referenced are deleted once the change is durable, or by the next [Open].

@@ -20,6 +20,8 @@ import (
 // opened, it is immutable and safe for concurrent use. It keeps no file open between reads.
 type source struct {
 	Path string `json:"path"` // absolute, with symbolic links unresolved; empty for AddMultihashes
+	// List is set by AddList. Such a source has no CAR and no index, and serves no blocks.
+	List bool `json:"list,omitempty"`
 	car
 	CAR     string    `json:"car,omitempty"`   // file name in cars/; empty if the CAR is at Path
 	Index   string    `json:"index,omitempty"` // file name in cars/; empty if the index is in the CAR
@@ -53,7 +55,11 @@ func (s *source) open(cars string) {
 	if s.Path == "" {
 		return
 	}
-	s.carPath, s.reported, s.place = s.Path, new(atomic.Bool), sourceAt(s.Path).place
+	s.place = sourceAt(s.Path).place
+	if s.List {
+		return
+	}
+	s.carPath, s.reported = s.Path, new(atomic.Bool)
 	if s.CAR != "" {
 		s.carPath = filepath.Join(cars, s.CAR)
 	}
@@ -85,7 +91,7 @@ func (s *source) multihashes(fn func(multihash.Multihash) error) error {
 // problem returns an error if the source may be unable to serve its blocks. The possible causes are that the index
 // could not be loaded, or that the CAR file is missing or has changed since it was published.
 func (s *source) problem() error {
-	if s.broken != nil || s.Path == "" {
+	if s.broken != nil || s.Path == "" || s.List {
 		return s.broken
 	}
 	st, err := os.Stat(s.carPath)

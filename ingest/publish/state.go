@@ -114,6 +114,7 @@ func (c *content) withoutSource(src *source) *content {
 // Content describes the content that is published under one context ID.
 type Content struct {
 	// ContextID is the sha2-256 multihash of the content's sorted multihashes, or the ID passed to AddMultihashes.
+	// For AddList, it is derived from the path.
 	ContextID []byte
 	// Since is the time at which the content was published.
 	Since time.Time
