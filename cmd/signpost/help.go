@@ -34,7 +34,7 @@ var flagGroups = []helpGroup{
 		flagListen, flagListenFind, flagListenIngest, flagListenAnnounce, flagListenAdmin, flagAdvertiseURL, flagResolver,
 		flagPublisherAddr, flagProviderAddr,
 	}},
-	{"CONTENT", []string{flagMetadata, flagUpdateMetadata, flagHidden, flagCIDProfile, flagCodec}},
+	{"CONTENT", []string{flagCIDs, flagMetadata, flagUpdateMetadata, flagHidden, flagCIDProfile, flagCodec}},
 	{"POOL", []string{
 		flagZone, flagIndexSecret, flagAwayFor, flagStandbyFor, flagGrace, flagMoves, flagIdentity, flagIntents, flagEvents, flagJournal,
 	}},

@@ -39,6 +39,7 @@ const (
 	flagHidden         = "hidden"
 	flagCodec          = "codec"
 	flagCIDProfile     = "cid-profile"
+	flagCIDs           = "cids"
 
 	defaultAnnounceURL = "http://127.0.0.1:3001"
 	defaultFindURL     = "http://127.0.0.1:3000"
@@ -59,6 +60,9 @@ func publishCommand() *cli.Command {
 			"pass their changes to it and exit.\n\n" +
 			"Each --remove takes one value: repeat it, separate names with commas, or name a directory to\n" +
 			"withdraw everything that was published from it. To publish in the same run, put PATH first.\n\n" +
+			"With --cids, the command only advertises CIDs, and the node at --provider-addr serves them. The\n" +
+			"list has one CID per line, as \"ipfs pin ls\" prints them, and at most 10 million lines. It\n" +
+			"replaces the previous list from the same file. A list from standard input is named stdin.\n\n" +
 			"Back up the --data directory: it contains your identity and the chain, which the next run\n" +
 			"continues. doc/manual/providers.md has more details, including for Boost and Curio.",
 		Flags: append([]cli.Flag{
@@ -73,8 +77,9 @@ func publishCommand() *cli.Command {
 				"`ADDR` (multiaddr or URL) from which indexers fetch the chain; repeatable (default: guessed from --listen)"),
 			settings.ListFlag(flagProviderAddr,
 				"`ADDR` (multiaddr or URL) from which clients fetch the content; repeatable (default: same as --publisher-addr)"),
+			stringFlag(flagCIDs, "", "`FILE` that lists CIDs to advertise for the node at --provider-addr, or - for standard input"),
 			stringFlag(flagMetadata, "", "`NAMES` of the protocols to advertise, such as bitswap,ipfs-gateway-http, "+
-				"or metadata as base64:... (default: ipfs-gateway-http)"),
+				"or metadata as base64:... (default: ipfs-gateway-http, or for --cids what --provider-addr implies)"),
 			stringFlag(flagUpdateMetadata, "", "change the advertised protocols of all published content to `NAMES` (same format "+
 				"as --metadata)"),
 			settings.NameListFlag(flagRemove, "`PATH`, context ID (base64) or root CID of content to remove from the index; repeatable"),
@@ -186,6 +191,12 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 	if c.Bool(flagList) && (c.Args().Present() || onCommandLine(flagRemove) || onCommandLine(flagUpdateMetadata)) {
 		return cfg, misused("--%s is read-only: run it without PATH, --%s and --%s", flagList, flagRemove, flagUpdateMetadata)
 	}
+	if c.Bool(flagList) && onCommandLine(flagCIDs) {
+		return cfg, misused("--%s is read-only: run it without --%s", flagList, flagCIDs)
+	}
+	if onCommandLine(flagCIDs) && c.String(flagCIDs) == "" { // for example, an unset shell variable
+		return cfg, misused("--%s is empty; give a file, or - for standard input", flagCIDs)
+	}
 	exists := func(path string) bool { _, err = os.Stat(path); return err == nil }
 	if paths := c.Args().Slice(); len(paths) > 0 && !slices.ContainsFunc(paths, exists) {
 		return cfg, misused("PATH: %v", err)
@@ -199,6 +210,9 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 	}
 	if err == nil {
 		err = p.readAddrFlags(cfg.Key)
+	}
+	if err == nil && c.String(flagCIDs) != "" && !p.own.List {
+		err = p.readCIDsFlag(cfg.Dir)
 	}
 	return cfg, err
 }
@@ -216,6 +230,7 @@ func (p *publishing) listen(cfg publish.Config) (err error) {
 	p.own.stays = !p.own.Wait
 	if len(p.own.Addrs) == 0 {
 		p.own.Addrs = text.All(p.addrs)
+		p.own.defaultAddrs = true
 		for _, a := range p.addrs {
 			if _, err := a.ValueForProtocol(multiaddr.P_HTTP_PATH); err == nil {
 				p.say.event("trouble", map[string]any{"error": "path in the provider's address"},
@@ -351,6 +366,11 @@ func (p *publishing) work(ctx context.Context) error {
 		return err
 	}
 	for _, c := range p.pub.Contents() {
+		if isCIDList(c) && p.own.defaultAddrs {
+			p.say.event("trouble", map[string]any{"error": "no provider address for a list of CIDs"},
+				"clients cannot fetch the CIDs listed in %s, because this publisher is now advertised as their address; "+
+					"restart it with --%s, or withdraw the list with --%s", contentName(c), flagProviderAddr, flagRemove)
+		}
 		if len(c.Problems) < len(c.Paths) {
 			continue // another path serves the same content
 		}

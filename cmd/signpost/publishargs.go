@@ -56,6 +56,9 @@ func checkPublishArgs(app *cli.App, args []string) error {
 		if given[name] && (name == flagFind || name == flagMetadata || name == flagUpdateMetadata) {
 			fmt.Fprintf(app.ErrWriter, "note: only the last --%s takes effect; to give several values, put commas between them\n", name)
 		}
+		if given[name] && name == flagCIDs {
+			return misused("--%s takes one list; nothing was changed. Run the command once for each list", name)
+		}
 		given[name] = true
 		if len(rest) > 0 && !isFlag(rest[0]) {
 			if err := checkArgAfterFlag(name, isBool, value, rest[0]); err != nil {
@@ -74,6 +77,10 @@ func checkArgAfterFlag(flag string, isBool bool, value, arg string) error {
 	if flag == flagRemove {
 		return misused("%q follows --remove, which takes one value; nothing was changed. To withdraw several paths, repeat --remove, "+
 			"put commas between them, or name their directory. To publish %[1]q, put it before --remove", arg)
+	}
+	if flag == flagCIDs {
+		return misused("%q follows --cids, which takes one list; nothing was changed. Run the command once for each list. "+
+			"To publish %[1]q as a file, put it before --cids", arg)
 	}
 	if _, err := os.Lstat(arg); err == nil {
 		return nil

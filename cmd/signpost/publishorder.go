@@ -40,8 +40,11 @@ type order struct {
 	JSON     bool
 	// Settings holds the values of processSettings that the user gave explicitly.
 	Settings map[string]string `json:",omitempty"`
+	// CIDs is the list that --cids names, or nil.
+	CIDs *cidList `json:",omitempty"`
 
-	stays bool // this is the serving process's own order, and the process keeps serving afterwards
+	stays        bool // this is the serving process's own order, and the process keeps serving afterwards
+	defaultAddrs bool // Addrs are the publisher's own addresses, because --provider-addr is not set
 }
 
 // maxOrder is the maximum size of an encoded request from another run of signpost publish. It is enough for several
@@ -64,7 +67,7 @@ func socketIn(dir string) (addr *net.UnixAddr, done func(), err error) {
 }
 
 // forwardOrder forwards this run's work to the process that serves dir, and returns the exit code of that work. It also
-// passes this process's stdout and stderr, so that the other process can write to them.
+// passes this process's stdout and stderr, so that the other process can write to them, and the spool file of o.CIDs.
 //
 // connected is false if no process accepted the connection. finished is false if the other process closed the
 // connection before it completed the work.
@@ -87,6 +90,9 @@ func (p *publishing) forwardOrder(dir string, o order) (code int, connected, fin
 			f = os.Stderr
 		}
 		files = append(files, int(f.Fd()))
+	}
+	if o.CIDs != nil {
+		files = append(files, int(o.CIDs.spool.Fd()))
 	}
 	_, _, err = conn.WriteMsgUnix([]byte("\n"), unix.UnixRights(files...), nil)
 	if err == nil {
@@ -122,22 +128,31 @@ func (p *publishing) serveOrder(ctx context.Context, conn *net.UnixConn) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	rights := make([]byte, unix.CmsgSpace(2*4))
+	rights := make([]byte, unix.CmsgSpace(3*4))
 	_, n, _, _, _ := conn.ReadMsgUnix(make([]byte, 1), rights)
-	var files []int
+	var files []*os.File
 	if messages, err := unix.ParseSocketControlMessage(rights[:n]); err == nil && len(messages) == 1 {
-		files, _ = unix.ParseUnixRights(&messages[0])
+		fds, _ := unix.ParseUnixRights(&messages[0])
+		for _, fd := range fds {
+			f := os.NewFile(uintptr(fd), "forwarded file")
+			defer f.Close()
+			files = append(files, f)
+		}
 	}
-	if len(files) != 2 { // the client is not signpost publish
+	if len(files) < 2 { // the client is not signpost publish
 		return
 	}
-	stdout, stderr := os.NewFile(uintptr(files[0]), "stdout"), os.NewFile(uintptr(files[1]), "stderr")
-	defer stdout.Close()
-	defer stderr.Close()
+	stdout, stderr := files[0], files[1]
 	var o order
 	in := json.NewDecoder(io.LimitReader(conn, maxOrder))
 	in.DisallowUnknownFields()
 	err := in.Decode(&o)
+	if o.CIDs != nil {
+		if len(files) < 3 {
+			return
+		}
+		o.CIDs.spool = files[2]
+	}
 	say := newTeller(screen.Open(stdout), screen.Open(stderr), o.JSON)
 	if err != nil {
 		err = fmt.Errorf("the running publisher is a different version, restart it: %w", err)
@@ -211,9 +226,13 @@ func (p *publishing) execute(ctx context.Context, o order, say *reporter) error 
 	return errors.Join(failed, err)
 }
 
-// change applies the requested changes in this order, each as one batch: addresses, removals, metadata, additions. The
-// first error lists the paths and files that were skipped. The second error aborts the whole request.
+// change applies the requested changes in this order, each as one batch: addresses, removals, metadata, the list of
+// CIDs, paths. The first error lists the paths and files that were skipped. The second error aborts the whole request.
 func (p *publishing) change(ctx context.Context, o order, say *reporter) (failed, err error) {
+	if o.CIDs != nil && p.providerAddrs(o) == nil {
+		return nil, misused("--%s requires --%s, the address of the node that serves the CIDs, such as /ip4/203.0.113.7/tcp/4001; "+
+			"nothing was changed", flagCIDs, flagProviderAddr)
+	}
 	if len(o.Addrs) > 0 {
 		var addrs []multiaddr.Multiaddr
 		for _, a := range o.Addrs {
@@ -236,6 +255,11 @@ func (p *publishing) change(ctx context.Context, o order, say *reporter) (failed
 			return nil, fmt.Errorf("--%s: %w", flagUpdateMetadata, err)
 		}
 		say.event("metadata", map[string]any{"ads": len(ads)}, "metadata updated (%s)", text.Count(len(ads), "ad"))
+	}
+	if o.CIDs != nil {
+		if err := p.addCIDs(ctx, o, say); err != nil {
+			return nil, err
+		}
 	}
 	return p.add(ctx, o, say)
 }
@@ -362,7 +386,7 @@ func (p *publishing) list(ctx context.Context, say *reporter, watches []*indexWa
 	}
 	var rows [][]any
 	for n, c := range contents {
-		name, context, where := strings.Join(c.Paths, "\n"), publish.ContextText(c.ContextID), strings.Join(indexed[n], "\n")
+		name, context, where := contentName(c), publish.ContextText(c.ContextID), strings.Join(indexed[n], "\n")
 		if say.json != nil {
 			say.event("content", map[string]any{
 				"name": name, "roots": text.All(c.Roots), "context": context, "multihashes": c.Multihashes, "bytes": c.Bytes,

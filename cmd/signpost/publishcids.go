@@ -1,0 +1,272 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/multiformats/go-multiaddr"
+	"github.com/multiformats/go-multihash"
+
+	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/ingest/metadata"
+	"github.com/signpost-index/signpost/ingest/publish"
+	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/userinput"
+)
+
+const (
+	// maxCIDListLines and maxCIDLineBytes limit a list of CIDs, so that an endless input does not fill the disk.
+	maxCIDListLines = 10_000_000
+	maxCIDLineBytes = 4096
+
+	// stdinList is the name and the context ID of the list that was read from standard input or a pipe.
+	stdinList = "stdin"
+)
+
+// cidList is a validated list of CIDs from --cids. The command reads the whole list into a spool file before it changes
+// anything. An invalid list therefore has no effect, and a list from a pipe can be forwarded to the serving process again
+// if the first attempt fails.
+type cidList struct {
+	Name string // the file as the user typed it, or stdinList
+	Path string // the absolute path of the file; empty for stdinList
+
+	spool *os.File // an unlinked file of concatenated multihashes
+}
+
+// readCIDsFlag reads the list that --cids names into a spool file in dir, and adds it to the process's own order.
+func (p *publishing) readCIDsFlag(dir string) error {
+	spool, err := os.CreateTemp(dir, "cids-")
+	if err != nil {
+		return fmt.Errorf("--%s: %w", flagCIDs, err)
+	}
+	p.closers = append(p.closers, spool.Close)
+	if err := os.Remove(spool.Name()); err != nil {
+		return fmt.Errorf("--%s: %w", flagCIDs, err)
+	}
+	file := p.c.String(flagCIDs)
+	p.own.CIDs = &cidList{Name: stdinList, spool: spool}
+	if !isStream(file) {
+		p.own.CIDs.Name = file
+		if p.own.CIDs.Path, err = filepath.Abs(file); err != nil {
+			return err
+		}
+	}
+	// Opening or reading a pipe cannot be canceled, so it runs in a goroutine that an interrupt leaves behind.
+	done := make(chan error, 1)
+	go func() { done <- spoolCIDs(spool, file, p.c.App.Reader) }()
+	select {
+	case err = <-done:
+	case <-p.c.Context.Done():
+		err = errors.New("interrupted")
+	}
+	if err != nil {
+		return fmt.Errorf("--%s %s: %w; nothing was changed", flagCIDs, file, err)
+	}
+	return nil
+}
+
+// isStream reports whether file is standard input or a pipe. Its path, if it has one, does not identify a list.
+func isStream(file string) bool {
+	if file == "-" || file == "/dev/stdin" || strings.HasPrefix(file, "/dev/fd/") {
+		return true
+	}
+	info, err := os.Stat(file)
+	return err == nil && !info.Mode().IsRegular()
+}
+
+// spoolCIDs writes the multihashes of the CIDs in file to spool. The file "-" stands for stdin.
+func spoolCIDs(spool io.Writer, file string, stdin io.Reader) error {
+	if file == "-" {
+		return copyCIDs(spool, stdin, maxCIDListLines)
+	}
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return copyCIDs(spool, f, maxCIDListLines)
+}
+
+// copyCIDs parses the list in r and writes its multihashes to w. It fails if there are none, because an empty list
+// usually means that the command that should have printed it has failed.
+func copyCIDs(w io.Writer, r io.Reader, maxLines int) error {
+	out := bufio.NewWriter(w)
+	lines := bufio.NewScanner(r)
+	lines.Buffer(nil, maxCIDLineBytes+len("\r\n"))
+	lines.Split(scanAnyLines)
+	line, count := 0, 0
+	for lines.Scan() {
+		line++
+		if line > maxLines {
+			return fmt.Errorf("the list has more than %d lines: split it into several files", maxLines)
+		}
+		hashes, err := parseCIDLine(lines.Bytes())
+		if err != nil {
+			return fmt.Errorf("line %d: %w", line, err)
+		}
+		for _, mh := range hashes {
+			if _, err := out.Write(mh); err != nil {
+				return err
+			}
+		}
+		count += len(hashes)
+	}
+	switch err := lines.Err(); {
+	case errors.Is(err, bufio.ErrTooLong):
+		return fmt.Errorf("line %d is longer than %d bytes: give one CID per line", line+1, maxCIDLineBytes)
+	case err != nil:
+		return err
+	case count == 0:
+		return fmt.Errorf("the list has no CIDs to advertise (--%s withdraws a list)", flagRemove)
+	}
+	return out.Flush()
+}
+
+// scanAnyLines is a bufio.SplitFunc for lines that end in LF, CRLF or CR.
+func scanAnyLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
+	n := bytes.IndexAny(data, "\r\n")
+	if n >= 0 && data[n] == '\r' && n+1 < len(data) && data[n+1] != '\n' {
+		return n + 1, data[:n], nil
+	}
+	return bufio.ScanLines(data, atEOF)
+}
+
+// pinTypes are the words that "ipfs pin ls" prints after a CID. The pin's name or its root may follow.
+var pinTypes = []string{"recursive", "direct", "indirect"}
+
+// parseCIDLine returns the multihashes to advertise for one line of a list. It omits identity multihashes, because they
+// contain their block.
+func parseCIDLine(line []byte) (hashes []multihash.Multihash, err error) {
+	if line, err = userinput.Clean(line); err != nil {
+		return nil, err
+	}
+	words := userinput.Words(string(line))
+	switch {
+	case len(words) >= 2 && slices.Contains(pinTypes, words[1]):
+		words = words[:1]
+	case len(words) == 3 && words[1] == "->": // ipfs refs --edges
+		words = []string{words[0], words[2]}
+	}
+	for _, word := range words {
+		mh, err := parseListedCID(word)
+		if err != nil {
+			return nil, err
+		}
+		decoded, err := multihash.Decode(mh)
+		switch {
+		case err != nil:
+			return nil, err
+		case decoded.Code == multihash.IDENTITY:
+			continue
+		case decoded.Length > schema.DefaultLimits.MaxDigest:
+			return nil, fmt.Errorf("the digest has %d bytes, but the limit is %d", decoded.Length, schema.DefaultLimits.MaxDigest)
+		}
+		hashes = append(hashes, mh)
+	}
+	return hashes, nil
+}
+
+// parseListedCID is find.ParseKey with a fast path for plain CIDs, which a list may have millions of.
+func parseListedCID(word string) (multihash.Multihash, error) {
+	if c, err := cid.Decode(word); err == nil && c.Type() != cid.Libp2pKey {
+		return c.Hash(), nil
+	}
+	return find.ParseKey(word)
+}
+
+// multihashes iterates over the spool file. It does not use the file offset, which other processes share.
+func (l *cidList) multihashes(yield func(multihash.Multihash, error) bool) {
+	r := multihash.NewReader(bufio.NewReader(io.NewSectionReader(l.spool, 0, math.MaxInt64)))
+	for {
+		mh, err := r.ReadMultihash()
+		if err == io.EOF || !yield(mh, err) || err != nil {
+			return
+		}
+	}
+}
+
+// addCIDs advertises o.CIDs, which replaces the previous list of the same name.
+func (p *publishing) addCIDs(ctx context.Context, o order, say *reporter) error {
+	start, list := time.Now(), o.CIDs
+	md, err := p.listMetadata(o)
+	if err != nil {
+		return err
+	}
+	var added publish.Added
+	if list.Path == "" {
+		added, err = p.pub.AddMultihashes(ctx, []byte(stdinList), md, list.multihashes)
+	} else {
+		added, err = p.pub.AddList(ctx, list.Path, md, list.multihashes)
+	}
+	if err != nil {
+		return err
+	}
+	if added.Removed.Defined() {
+		note := fmt.Sprintf("this list replaces what was published from %s before", list.Name)
+		say.event("note", map[string]any{"path": list.Name, "note": note}, "%s", note)
+	}
+	say.added(list.Name, added, time.Since(start))
+	return nil
+}
+
+// listMetadata returns the metadata for o.CIDs. Without --metadata, a published list keeps its metadata, and a new list
+// gets the protocols that the provider's addresses imply.
+func (p *publishing) listMetadata(o order) ([]byte, error) {
+	if o.Metadata != nil {
+		return o.Metadata, nil
+	}
+	for _, c := range p.pub.Contents() {
+		if isCIDList(c) && contentName(c) == cmp.Or(o.CIDs.Path, stdinList) {
+			return c.Metadata, nil
+		}
+	}
+	addrs := p.providerAddrs(o)
+	var codes []metadata.Code
+	if slices.ContainsFunc(addrs, func(a string) bool { return !isHTTPAddr(a) }) {
+		codes = append(codes, metadata.Bitswap)
+	}
+	if slices.ContainsFunc(addrs, isHTTPAddr) {
+		codes = append(codes, metadata.IPFSGatewayHTTP)
+	}
+	return metadata.Encode(codes...)
+}
+
+func isHTTPAddr(addr string) bool {
+	return slices.ContainsFunc(multiaddr.StringCast(addr).Protocols(), func(p multiaddr.Protocol) bool {
+		return p.Code == multiaddr.P_HTTP || p.Code == multiaddr.P_HTTPS
+	})
+}
+
+// providerAddrs returns the values of --provider-addr that apply to o, or nil if neither o nor the serving process has any.
+func (p *publishing) providerAddrs(o order) []string {
+	if len(o.Addrs) == 0 {
+		o = p.own
+	}
+	if o.defaultAddrs {
+		return nil
+	}
+	return o.Addrs
+}
+
+// isCIDList reports whether c is only advertised here, and another node serves it.
+func isCIDList(c publish.Content) bool { return c.Blocks == 0 }
+
+// contentName returns the names that --remove accepts for c, one per line.
+func contentName(c publish.Content) string {
+	if string(c.ContextID) == stdinList {
+		return stdinList
+	}
+	return strings.Join(c.Paths, "\n")
+}
