@@ -253,6 +253,7 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 	a.pages = pages.New(pages.Config{
 		ID: a.id, Operators: a.operators, Charts: a.charts, Frontends: &a.frontends, Board: a.board,
 		Replicas: replicas, Announces: a.announces, Assigners: a.assigners, Following: a.follower.Status,
+		Follows: follow.PublicURLs(cfg.Follow),
 	})
 	if cfg.Registerer != nil {
 		cfg.Registerer.MustRegister(a.pages, certexpiry.Collector{})

@@ -17,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
 	"github.com/signpost-index/signpost/internal/service/site"
+	"github.com/signpost-index/signpost/internal/service/site/overview"
 )
 
 // findHandler serves the find port.
@@ -45,7 +46,7 @@ func (ix *Indexer) lookupHandler() http.Handler {
 		h = site.Handler(site.Config{
 			Finder: ix.cfg.Denylist.Finder(ix.Finder(), true), Status: ix.status, CachePolicy: ix.cfg.CachePolicy,
 			Checks: ix.visitors, AllowPrivate: ix.cfg.AllowPrivate && !ix.cfg.ExplicitPrivateOnly,
-			Logger: ix.log, Registerer: ix.registry,
+			Overview: ix.overview(), Logger: ix.log, Registerer: ix.registry,
 		}, h)
 	}
 	h = tracing.Handler(h, ix.cfg.Tracers, false, tracing.Lookups)
@@ -53,6 +54,18 @@ func (ix *Indexer) lookupHandler() http.Handler {
 	h = api.Below(metering.MemberPath, http.HandlerFunc(ix.meter.ServeMember), ix.meter.Handler(h))
 	status := ix.adStatus()
 	return api.Below(adstatus.Path, status, api.Below(adstatus.ProbePath, status, h))
+}
+
+// overview describes a standalone indexer for its home page.
+func (ix *Indexer) overview() overview.Config {
+	follows := follow.PublicURLs(ix.cfg.Follow)
+	cfg := overview.Config{
+		Providers: ix.finder.Providers, Counts: ix.meter.Report, Denylist: ix.cfg.Denylist, Follows: func() []string { return follows },
+	}
+	if ix.cfg.Ingest != nil {
+		cfg.AnnounceAddr = ix.cfg.Ingest.Addr()
+	}
+	return cfg
 }
 
 // memberHandler serves the paths for the other members of a pool, and passes all other requests to next.

@@ -23,6 +23,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/internal/httpath"
+	"github.com/signpost-index/signpost/internal/protocols"
 	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/userinput"
@@ -51,9 +52,11 @@ type searchPage struct {
 	URL            string // base URL of this server
 	Top            template.HTML
 	Script         template.JS
-	Answer         *pageAnswer // nil if there is no query
-	Size           *pageSize   // nil if unknown
-	CID, Multihash string      // used in the examples; taken from the query if it is a CID
+	Answer         *pageAnswer   // nil if there is no query
+	Size           *pageSize     // nil if unknown
+	Overview       template.HTML // describes a complete index; empty if there is a query
+	Browsing       bool          // the visitor has sorted or paged the overview, so the search box must not take the focus
+	CID, Multihash string        // used in the examples; taken from the query if it is a CID
 }
 
 // pageAnswer is the outcome of a search.
@@ -99,6 +102,9 @@ func (h *handler) servePage(w http.ResponseWriter, r *http.Request) {
 		if p.Answer.CID.Defined() {
 			p.CID = p.Answer.CID.String()
 		}
+	} else {
+		p.Overview = webui.Section(r)
+		p.Browsing = r.URL.Query().Has("sort")
 	}
 	p.Multihash = cid.MustParse(p.CID).Hash().B58String()
 	var page bytes.Buffer
@@ -251,14 +257,6 @@ func (row pageRow) Records() string {
 	return humanize.Comma(int64(row.records))
 }
 
-// protocolWords maps protocol codes to display names.
-var protocolWords = map[metadata.Code]string{
-	metadata.Bitswap:             "Bitswap",
-	metadata.GraphsyncFilecoinV1: "Graphsync",
-	metadata.IPFSGatewayHTTP:     "HTTP",
-	metadata.FilecoinPieceHTTP:   "Filecoin pieces",
-}
-
 // pageRows returns one row for each provider of the CID c, in the order of the results. The map holds the time of each
 // provider's newest advertisement, if known.
 func pageRows(c cid.Cid, results []ProviderResult, advertised map[peer.ID]time.Time) (rows []pageRow) {
@@ -295,10 +293,7 @@ func newPageRow(info *peer.AddrInfo, advertised time.Time) pageRow {
 func (row *pageRow) addProtocols(c cid.Cid, r ProviderResult) {
 	records, _ := metadata.Parse(r.Metadata)
 	for _, record := range records {
-		word, known := protocolWords[record.Code]
-		if !known {
-			word = fmt.Sprintf("protocol %#x", uint64(record.Code))
-		}
+		word := protocols.Name(record.Code)
 		if slices.Contains(row.Protocols, word) {
 			continue
 		}

@@ -61,6 +61,7 @@ type poolAnswer struct {
 	Members    []poolMember
 	Passive    bool
 	Incomplete bool
+	Follows    []string
 	Assigners  []assigners.Assigner // the first element is the assigner that sent this response
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/service/metering"
 	"github.com/signpost-index/signpost/internal/service/site"
+	"github.com/signpost-index/signpost/internal/service/site/overview"
 	"github.com/signpost-index/signpost/internal/service/states"
 	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/store/keyset"
@@ -40,10 +41,12 @@ func (f *Frontend) handler() http.Handler {
 		Frontend: true, CachePolicy: f.cfg.CachePolicy, Health: f.ready, Logger: f.log, Registerer: f.registry, Version: f.cfg.Version,
 	})
 	h = follow.NewFeed(answers.Providers).Handler(h)
-	h = metering.Handler(f.countsOf(metering.NewPool(func() []string { return f.asked.Load().urls() }, f.http)), h)
+	counts := f.countsOf(metering.NewPool(func() []string { return f.asked.Load().urls() }, f.http))
+	h = metering.Handler(counts, h)
 	h = site.Handler(site.Config{
 		Finder: answers, Status: indexers, CachePolicy: f.cfg.CachePolicy, Checks: f.visitors, AllowPrivate: f.cfg.AllowPrivate,
-		Logger: f.log, Registerer: f.registry,
+		Overview: overview.Config{Providers: answers.Providers, Counts: counts, Denylist: f.cfg.Denylist, Follows: f.follows},
+		Logger:   f.log, Registerer: f.registry,
 	}, h)
 	h = api.Below(adstatus.ProbePath, status, h)
 	h = api.Below(adstatus.Path, status, h)
@@ -54,6 +57,24 @@ func (f *Frontend) handler() http.Handler {
 		h = api.Below(idPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, f.id.String()) }), h)
 	}
 	return site.WithCORS(f.clients.Handler(tracing.Handler(h, f.cfg.Tracers, true, tracing.Lookups)))
+}
+
+// follows returns the URLs of the indexes that the pool follows, as the active assigner reports them. If no assigner is
+// active, it uses the last response of any assigner.
+func (f *Frontend) follows() []string {
+	if f.assigners == nil {
+		return nil
+	}
+	var last []string
+	for _, s := range statesOf(f.assigners.links()) {
+		if s.active() {
+			return s.pool.Follows
+		}
+		if len(last) == 0 {
+			last = s.pool.Follows
+		}
+	}
+	return last
 }
 
 // statusSources returns the indexers to ask for the status of advertisements.

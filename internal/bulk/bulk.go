@@ -11,6 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/internal/protocols"
 	"github.com/signpost-index/signpost/store/postings"
 )
 
@@ -202,5 +203,9 @@ type LedgerRow struct {
 	Time      time.Time
 }
 
-// Count holds the number of distinct multihashes of a provider, and the number of (multihash, context) pairs.
-type Count struct{ Multihashes, Slots uint64 }
+// Count holds the number of distinct multihashes of a provider, and the number of (multihash, context) pairs. It also
+// holds the protocols that the provider's records offer.
+type Count struct {
+	Multihashes, Slots uint64
+	Protocols          protocols.Set
+}

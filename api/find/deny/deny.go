@@ -42,6 +42,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/internal/filestamp"
 )
 
@@ -250,6 +252,12 @@ func (l *List) Digest() string {
 		return ""
 	}
 	return l.now.Load().sum
+}
+
+// DeniesProvider reports whether the list denies all content of a provider. It neither counts nor logs a denial. It
+// returns false if l is nil.
+func (l *List) DeniesProvider(id peer.ID) bool {
+	return l != nil && l.now.Load().matchProvider(id) != nil
 }
 
 // MemoryBytes returns the approximate memory used by the list. A reload temporarily needs twice as much.

@@ -33,6 +33,8 @@ type PoolPage struct {
 	Frontends []frontends.Frontend `json:",omitempty"`
 	// Following describes the external indexes that the pool keeps up with. Only operators see this field.
 	Following []admin.Followed `json:",omitempty"`
+	// Follows lists the base URLs of those indexes, without credentials. Frontends show them on their home page.
+	Follows []string `json:",omitempty"`
 	// Passive is true while the assigner is a standby and the primary is healthy.
 	Passive bool `json:",omitzero"`
 	// Incomplete is true if members may be missing from the list. This happens until the assigner has read the current
@@ -126,6 +128,7 @@ func (ps *Pages) Brief(now time.Time) PoolPage {
 	d := ps.Pool.Outcome()
 	p := PoolPage{ID: ps.ID, Publishers: d.Publishers, Unplaced: d.Unplaced, Passive: !ps.Active(), Incomplete: !ps.Pool.Complete()}
 	p.Assigners = ps.Assigners()
+	p.Follows = ps.Follows
 	for _, s := range ps.Pool.Members(now) {
 		p.Members = append(p.Members, MemberOf(s))
 	}

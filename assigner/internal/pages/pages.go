@@ -35,6 +35,7 @@ type Config struct {
 	Replicas  *ReplicaWatch
 	Announces *announces.Table
 	Following func() []admin.Followed // may be nil
+	Follows   []string                // see PoolPage.Follows
 }
 
 // Pages builds and caches the data for the pool page. It is safe for concurrent use.

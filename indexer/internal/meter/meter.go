@@ -79,13 +79,16 @@ func (m *Meter) refresh() {
 
 // Handler serves the counts in storetheindex's format, and passes other requests to next.
 func (m *Meter) Handler(next http.Handler) http.Handler {
-	return metering.Handler(func(context.Context, http.Header) (*metering.Report, error) {
-		counts, err := m.current()
-		if counts == nil {
-			return nil, err
-		}
-		return &counts.Report, nil
-	}, next)
+	return metering.Handler(m.Report, next)
+}
+
+// Report returns the counts, or nil if the first count has not finished. It can be passed to metering.Handler.
+func (m *Meter) Report(context.Context, http.Header) (*metering.Report, error) {
+	counts, err := m.current()
+	if counts == nil {
+		return nil, err
+	}
+	return &counts.Report, nil
 }
 
 // ServeMember serves the counts to frontends.
@@ -119,10 +122,15 @@ func count(ctx context.Context, st *store.Store) (*metering.Member, error) {
 	m.Totals.Active = metering.Total{Entries: multihashes, ValueBytes: uint64(stats.PostingsBytes)}
 	for id, n := range counts {
 		m.Totals.Active.Slots += n.Slots
-		m.Providers = append(m.Providers, metering.Provider{ProviderID: id.String(), Multihashes: n.Multihashes, Slots: n.Slots})
-		if m.Chains[id.String()], err = chainOf(st, id); err != nil {
+		m.Providers = append(m.Providers, metering.Provider{
+			ProviderID: id.String(), Multihashes: n.Multihashes, Slots: n.Slots, Protocols: n.Protocols,
+		})
+		chain, err := chainOf(st, id)
+		if err != nil {
 			return nil, err
 		}
+		chain.Protocols = n.Protocols
+		m.Chains[id.String()] = chain
 	}
 	m.SortProviders()
 	return m, nil

@@ -121,6 +121,18 @@ func parseURLs(urls []string) (bases []*url.URL, err error) {
 	return bases, nil
 }
 
+// PublicURLs returns the base URLs of the given indexes without credentials, queries and fragments, so that anyone may
+// see them. It returns nil if Validate rejects urls.
+func PublicURLs(urls []string) []string {
+	bases, _ := parseURLs(urls)
+	var public []string
+	for _, base := range bases {
+		u := url.URL{Scheme: base.Scheme, Host: base.Host, Path: base.Path}
+		public = append(public, u.String())
+	}
+	return public
+}
+
 // Follower keeps the local indexer or pool up to date with any number of other indexes, and tracks each index
 // independently. It is safe for concurrent use.
 type Follower struct {

@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/protocols"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -39,6 +40,8 @@ type Total struct{ Entries, KeyBytes, ValueBytes, Slots uint64 }
 type Provider struct {
 	ProviderID                          string
 	Multihashes, Slots, DeletedContexts uint64
+	// Protocols is not part of storetheindex's format. Indexers send it to frontends in Chain.Protocols.
+	Protocols protocols.Set `json:"-"`
 }
 
 // Member is the report of one indexer, with the information that is needed to recognize replicas.
@@ -51,6 +54,7 @@ type Member struct {
 type Chain struct {
 	Publisher string
 	Ranges    []admin.Range
+	Protocols protocols.Set `json:",omitzero"` // the protocols that this content offers
 }
 
 // SortProviders puts the providers in the order of the response.
@@ -114,6 +118,7 @@ type indexerCounts struct {
 func Merge(members []*Member) *Report {
 	type source struct{ provider, publisher string }
 	shares := make(map[source][]indexerCounts)
+	offered := make(map[string]protocols.Set) // by provider
 	merged := &Report{}
 	var stored Total // sums over all replicas
 	var storedMultihashes uint64
@@ -127,6 +132,7 @@ func Merge(members []*Member) *Report {
 			chain := m.Chains[p.ProviderID]
 			key := source{p.ProviderID, chain.Publisher}
 			shares[key] = append(shares[key], indexerCounts{p, holdings.Part{Ranges: chain.Ranges}})
+			offered[p.ProviderID] |= chain.Protocols
 			stored.Slots += p.Slots
 			storedMultihashes += p.Multihashes
 		}
@@ -138,6 +144,7 @@ func Merge(members []*Member) *Report {
 		one := oneReplica(all)
 		p := providers[key.provider]
 		p.ProviderID = key.provider
+		p.Protocols = offered[key.provider]
 		p.Multihashes += one.Multihashes
 		p.Slots += one.Slots
 		providers[key.provider] = p

@@ -1,6 +1,6 @@
 // Package site serves the parts of an index's public port that only a complete index can answer: delegated routing, the page for
-// providers, and the provider checks of the search page. Frontends and standalone indexers share it. An indexer of a pool does not
-// serve it, because that indexer has only some of the content.
+// providers, and the overview and the provider checks of the search page. Frontends and standalone indexers share it. An indexer of
+// a pool does not serve it, because that indexer has only some of the content.
 package site
 
 import (
@@ -14,6 +14,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/api/routing"
 	"github.com/signpost-index/signpost/internal/service/site/blockcheck"
+	"github.com/signpost-index/signpost/internal/service/site/overview"
 )
 
 // Config describes the index that a site serves.
@@ -21,6 +22,8 @@ type Config struct {
 	// Finder must apply the denylist to providers as well as to content.
 	Finder find.Finder
 	Status adstatus.Prober
+	// Overview describes the index on the home page.
+	Overview overview.Config
 	// CachePolicy may be nil, which selects the default lifetimes.
 	CachePolicy *api.CachePolicy
 	// Checks limits each client's provider checks. See CheckLimit.
@@ -34,7 +37,8 @@ type Config struct {
 // Handler serves the paths of the site, and passes all other requests to next.
 func Handler(cfg Config, next http.Handler) http.Handler {
 	routes := routing.NewHandler(cfg.Finder, routing.Config{CachePolicy: cfg.CachePolicy, Logger: cfg.Logger, Registerer: cfg.Registerer})
-	h := api.Below(blockcheck.Path, cfg.Checks.Handler(blockcheck.NewHandler(cfg.Finder, cfg.AllowPrivate)), next)
+	h := overview.Handler(cfg.Overview, next)
+	h = api.Below(blockcheck.Path, cfg.Checks.Handler(blockcheck.NewHandler(cfg.Finder, cfg.AllowPrivate)), h)
 	h = api.Below(adstatus.PagePath, adstatus.NewPage(cfg.Finder, cfg.Status), h)
 	return api.Below("/routing/", routes, h)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/protocols"
 	"github.com/signpost-index/signpost/store/internal/engine"
 	"github.com/signpost-index/signpost/store/internal/records"
 	"github.com/signpost-index/signpost/store/internal/rows"
@@ -47,6 +48,8 @@ type providerCounts struct {
 	// These count the provider's part of the sample.
 	unique, shared, sharedHashes uint64
 	lastShared                   postings.Hash
+
+	protocols protocols.Set
 }
 
 // estimate returns the provider's counts. They are exact if the sample is the whole index. Otherwise the advertised
@@ -79,12 +82,13 @@ func (c Store) meter(ctx context.Context, limits sampleLimits) (counts map[peer.
 	}
 	providers := make(map[peer.ID]*providerCounts)
 	var liveUnique, liveShared uint64
-	err = c.eachGeneration(ctx, func(provider peer.ID, gen rows.Generation) {
+	err = c.eachGeneration(ctx, func(provider peer.ID, offered protocols.Set, gen rows.Generation) {
 		p := providers[provider]
 		if p == nil {
 			p = &providerCounts{}
 			providers[provider] = p
 		}
+		p.protocols |= offered
 		p.advertised += gen.Postings
 		p.largestGeneration = max(p.largestGeneration, gen.Postings)
 		unique := uint64(s.uniqueByID[gen.ID])
@@ -116,14 +120,16 @@ func (c Store) meter(ctx context.Context, limits sampleLimits) (counts map[peer.
 	}
 	counts = make(map[peer.ID]bulk.Count, len(providers))
 	for id, p := range providers {
-		counts[id] = p.estimate(s)
+		count := p.estimate(s)
+		count.Protocols = p.protocols
+		counts[id] = count
 	}
 	unique := s.unique * liveUnique / max(s.counted, 1)
 	return counts, uint64(float64(unique+liveShared) / s.part), nil
 }
 
 // eachGeneration calls fn for the generations of all records that lookups can return.
-func (c Store) eachGeneration(ctx context.Context, fn func(provider peer.ID, gen rows.Generation)) error {
+func (c Store) eachGeneration(ctx context.Context, fn func(provider peer.ID, offered protocols.Set, gen rows.Generation)) error {
 	removed := *c.s.Peers.Removed.Load()
 	names := make(map[uint32]peer.ID)
 	return c.s.ReadSnapshot("count multihashes", nil, func(r engine.Reader) error {
@@ -146,8 +152,9 @@ func (c Store) eachGeneration(ctx context.Context, fn func(provider peer.ID, gen
 				}
 				names[rec.Provider] = provider
 			}
+			offered := protocols.Of(rec.Metadata)
 			return records.Generations(r, id, rec, func(gen rows.Generation) error {
-				fn(provider, gen)
+				fn(provider, offered, gen)
 				return nil
 			})
 		})
