@@ -78,8 +78,7 @@ func (a *Assigner) handler() http.Handler {
 	mux.HandleFunc("/providers/{id}", status.ServeProvider)
 	mux.HandleFunc(openapi.Path, openapi.Serve)
 	mux.HandleFunc(admin.CoveragePath, a.serveCoverage)
-	mux.Handle("/{$}", a.pages.Handler(page.ReadOnly))
-	mux.Handle("/", a.pages.Handler(page.ReadOnly))
+	mux.Handle("/", a.pages.AnonymousHandler())
 	mux.HandleFunc(AssignmentsPath, func(w http.ResponseWriter, r *http.Request) {
 		if api.Method(w, r, http.MethodGet) {
 			w.Header().Set("Cache-Control", "no-store")

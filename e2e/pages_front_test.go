@@ -375,7 +375,7 @@ func (s *pageStory) twelve(t *testing.T) {
 	tb.stayedAt(s.front)
 }
 
-// indexerHangs checks that a provider's page loads with the available information, and names the indexer that it is waiting for.
+// indexerHangs checks that a provider's page loads with the available information, and says that it is waiting for an indexer.
 func (s *pageStory) indexerHangs(t *testing.T) {
 	s.spare.hang()
 	defer s.spare.signal(syscall.SIGCONT)
@@ -383,7 +383,7 @@ func (s *pageStory) indexerHangs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	waits := "Waiting for " + strings.TrimPrefix(s.spare.Find, "http://")
+	waits := "Waiting for an indexer"
 	if !strings.Contains(string(first.body), waits) || !strings.Contains(string(first.body), "Last advertisement") {
 		t.Errorf("no %q, or nothing of what is known, in %s", waits, first.body)
 	}
@@ -394,7 +394,7 @@ func (s *pageStory) indexerHangs(t *testing.T) {
 		ctx, cancel := context.WithTimeout(tb.ctx, patience)
 		defer cancel()
 		text, err := chromedp.Run(ctx, chromedp.Text(pageBody)) // fails while the page is replaced
-		if err == nil && !strings.Contains(text, "did not respond: ") {
+		if err == nil && !strings.Contains(text, "may know more did not respond.") {
 			err = errors.New(text)
 		}
 		return err

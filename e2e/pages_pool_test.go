@@ -68,6 +68,24 @@ func (s *poolPageStory) visit(tb *tab, base, query string) {
 	tb.do("mark the document", chromedp.Evaluate[chromedp.Void](`void (document.marked = true)`))
 }
 
+// alias returns the name of an indexer on the public page.
+func (s *poolPageStory) alias(ix *indexer) string {
+	return fmt.Sprint("indexer ", slices.Index(s.indexers, ix)+1)
+}
+
+// hidesOperations checks that the source of the public page contains neither admin addresses nor instructions for operators.
+func (s *poolPageStory) hidesOperations(tb *tab) {
+	tb.t.Helper()
+	private := regexp.MustCompile(hostport(s.owner.Admin) + "|" + hostport(s.other.Admin) + "|" + hostport(s.admin) +
+		`|signpost (pool|store|unfreeze)|What to do|token-file`)
+	for _, query := range []string{"", "?history=" + s.other.ID, "?publisher=" + s.publisher, "?about=" + s.other.ID} {
+		page := strings.ReplaceAll(string(mustGet(tb.t, s.announce+"/"+query, "text/html").body), "<wbr>", "")
+		if at := private.FindStringIndex(page); at != nil {
+			tb.t.Errorf("the public page %q shows %s", query, page[max(at[0]-200, 0):at[1]])
+		}
+	}
+}
+
 // tells waits until the text of the page matches pattern, and checks that the page was not reloaded.
 func tells(tb *tab, pattern string) {
 	tb.t.Helper()
@@ -154,7 +172,7 @@ func (s *poolPageStory) freezeIsTold(t *testing.T) {
 	tells(tb, `2 indexers: 2 active\. 1 publisher: 1 indexed\.`)
 	tells(tb, `All is well|An indexer will be full in`) // this machine's disk may really be filling up
 	tells(tb, `(?s)Announce to indexed\s+[0-9.]+ (ms|s)\s+median.*Not fully findable\s+0\s+of 1`)
-	sees(tb, hostport(s.owner.Admin))
+	sees(tb, s.alias(s.owner))
 	sees(tb, `disk [0-9.]+.%, [0-9.]+.[KMGT]iB free`)
 	tb.screenshot(s.artefacts, "pool-well")
 	if n := read(tb, "buttons", chromedp.Evaluate[int](`document.querySelectorAll("button[data-do]").length`)); n != 0 {
@@ -162,14 +180,15 @@ func (s *poolPageStory) freezeIsTold(t *testing.T) {
 	}
 
 	s.asks(t, "freeze", s.owner.ID, "--reason", "not for everybody")
-	s.problem(tb, s.owner, assigner.StateFrozen, `(?s)Warning.*`+hostport(s.owner.Admin)+` is frozen.*What to do.*unfreeze`)
+	s.problem(tb, s.owner, assigner.StateFrozen, `(?s)Warning.*`+s.alias(s.owner)+` is frozen`)
 	s.state(tb, s.owner, "frozen")
 	tells(tb, `(?s)Events.*is frozen`)
-	tells(tb, `(?s)Events.*moved from `+hostport(s.owner.Admin)+` to `+hostport(s.other.Admin)+`: its owner is frozen`)
+	tells(tb, `(?s)Events.*moved from `+s.alias(s.owner)+` to `+s.alias(s.other)+`: its owner is frozen`)
 	text := read(tb, "text", chromedp.Text(pageBody))
 	if strings.Contains(text, "not for everybody") {
 		t.Errorf("what an operator said is told to anybody:\n%s", text)
 	}
+	s.hidesOperations(tb)
 	everyLook(tb, s.artefacts, "pool-frozen", checkPoolPage)
 	tb.stayedAt(s.announce)
 }
@@ -290,12 +309,18 @@ func (s *poolPageStory) faultsAreTold(t *testing.T) {
 	tb := s.browser.open(t)
 	s.visit(tb, s.announce, "")
 	s.other.kill()
-	s.problem(tb, s.other, assigner.StateDown, `(?is)`+hostport(s.other.Admin)+` is down.*connection refused.*What to do.*restart it`)
+	s.problem(tb, s.other, assigner.StateDown, `(?is)`+s.alias(s.other)+` is down.*connection refused`)
+	s.hidesOperations(tb)
 	tb.screenshot(s.artefacts, "pool-down")
 	s.other.extra = append(s.other.extra, "--admin-token-file", s.file)
 	s.other.restart()
-	s.problem(tb, s.other, assigner.StateRefusing, `(?is)`+hostport(s.other.Admin)+` refuses the assigner.*rejects the assigner's token.*What to do.*token-file`)
+	s.problem(tb, s.other, assigner.StateRefusing, `(?is)`+s.alias(s.other)+` refuses the assigner.*rejects the assigner's token`)
+	s.hidesOperations(tb)
 	tb.stayedAt(s.announce)
+
+	tb = s.browser.open(t)
+	s.visit(tb, s.admin, "")
+	tells(tb, `(?is)`+hostport(s.other.Admin)+` refuses the assigner.*What to do.*token-file`)
 }
 
 // assignerDown checks that the page keeps its content after the assigner dies, and shows since when it is stale. It must be the
@@ -305,6 +330,6 @@ func (s *poolPageStory) assignerDown(t *testing.T) {
 	s.visit(tb, s.announce, "")
 	s.assigner.kill()
 	tells(tb, `The assigner has not responded since`)
-	sees(tb, hostport(s.owner.Admin))
+	sees(tb, s.alias(s.owner))
 	tb.screenshot(s.artefacts, "pool-stale")
 }

@@ -122,13 +122,15 @@ func knownAd(ctx context.Context, source Source, c cid.Cid) bool {
 	return err == nil && states[0].State != Unknown
 }
 
+const partialNotice = "An indexer that may know more did not respond"
+
 // notePartial records a *find.PartialError in r, and returns the number of indexers that did not respond. ok is false
 // for any other non-nil error.
 func (r *Report) notePartial(err error) (missing int, ok bool) {
 	var partial *find.PartialError
 	if errors.As(err, &partial) {
 		r.missing = strings.NewReplacer("http://", "", "https://", "").Replace(strings.Join(partial.Missing, ", "))
-		r.Partial = "An indexer that may know more did not respond: " + api.PlainText(r.missing, maxText) + "."
+		r.Partial = partialNotice + ": " + api.PlainText(r.missing, maxText) + "."
 		return max(len(partial.Missing), 1), true
 	}
 	return 0, err == nil

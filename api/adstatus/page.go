@@ -2,7 +2,6 @@ package adstatus
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	_ "embed"
 	"errors"
@@ -82,7 +81,7 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	report, status := Report{Title: "Is my advertisement indexed?"}, http.StatusOK
 	var tried *attempt
-	waits := "" // the indexers that have not answered yet
+	waits := false // an indexer has not answered yet
 	if query != "" {
 		if id, err := peer.Decode(query); err == nil && r.Method == http.MethodPost {
 			tried = p.probe(r.Context(), id)
@@ -94,8 +93,11 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), patience)
 		defer cancel()
 		report, status = Explain(ctx, p.finder, p.source, query)
+		if report.missing != "" {
+			report.Partial = partialNotice + "." // the page is public, and an indexer may serve its admin API at the same address
+		}
 		if first && (report.missing != "" || status == http.StatusServiceUnavailable) {
-			waits = cmp.Or(report.missing, "an indexer")
+			waits = true
 			w.Header().Set("Refresh", "0; url=?"+waitQuery)
 		}
 	}
@@ -103,7 +105,7 @@ func (p *page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = pageTemplate.Execute(&out, struct {
 		Report
 		Query  string
-		Waits  string
+		Waits  bool
 		Mood   mood
 		Tried  *attempt
 		Chart  template.HTML

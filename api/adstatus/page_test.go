@@ -183,8 +183,8 @@ func TestThePageOpensWhileAnIndexerHangs(t *testing.T) {
 				t.Errorf("%q took %v", query, took)
 			}
 			first := query == ""
-			if !strings.Contains(w.Body.String(), "Last sync") || strings.Contains(w.Body.String(), "Waiting for hung:3000, which") != first || (w.Header().Get("Refresh") != "") != first ||
-				strings.Contains(w.Body.String(), "did not respond: hung:3000.") == first {
+			if !strings.Contains(w.Body.String(), "Last sync") || strings.Contains(w.Body.String(), "Waiting for an indexer") != first || (w.Header().Get("Refresh") != "") != first ||
+				strings.Contains(w.Body.String(), "did not respond.") == first || strings.Contains(w.Body.String(), "hung:3000") {
 				t.Errorf("%q: %v %s", query, w.Header(), w.Body)
 			}
 		}

@@ -139,7 +139,7 @@ func (r *Report) publisher(ctx context.Context, finder find.Finder, source Sourc
 	}
 	r.Known = info != nil
 	if _, ok := r.notePartial(err); !ok && !errors.Is(err, find.ErrNotFound) {
-		r.Partial = "An indexer that may know more did not respond."
+		r.Partial = partialNotice + "."
 	}
 	var s syncStatus
 	synced := raw != nil && json.Unmarshal(raw, &s) == nil

@@ -1,5 +1,5 @@
 // Package pages builds the data that the API and the pool page show. Operators see all of the data. Other clients see
-// only the fields that are listed in public.go.
+// only the fields that are listed in public.go. The page of the public listener also hides addresses (anonymous.go).
 package pages
 
 import (
@@ -46,6 +46,7 @@ type Pages struct {
 	Config
 	// dataCache caches the page data. Its key is the time of the plan preview, so a new preview invalidates it.
 	dataCache  memo.Last[time.Time, views]
+	anonymous  memo.Last[*page.Pool, *anonymousView] // its key is the public view in dataCache
 	next       memo.Last[struct{}, preview]
 	networks   networkWatch
 	publishers publisherWatch
@@ -66,6 +67,7 @@ func New(cfg Config) *Pages {
 	return &Pages{
 		Config:    cfg,
 		dataCache: memo.Last[time.Time, views]{Age: time.Second, Rest: 9},
+		anonymous: memo.Last[*page.Pool, *anonymousView]{Age: time.Hour},
 		next:      memo.Last[struct{}, preview]{Age: 10 * time.Second, Rest: 100},
 	}
 }
@@ -78,8 +80,8 @@ func (ps *Pages) following() []admin.Followed {
 	return ps.Following()
 }
 
-// Handler returns the handler for the pool page. The page shows operator commands and the plan preview only if access
-// is page.Operate.
+// Handler returns the handler for the pool page of the admin listener. The page shows operators' requests and the plan
+// preview only if access is page.Operate.
 func (ps *Pages) Handler(access page.Access) http.Handler {
 	operate := access == page.Operate
 	return page.Handler(page.Config{
