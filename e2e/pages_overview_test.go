@@ -1,0 +1,61 @@
+package e2e
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+)
+
+// TestHomePageListsTheIndex browses the providers of a standalone indexer, and of a pool with two replicas that follows it.
+func TestHomePageListsTheIndex(t *testing.T) {
+	t.Parallel()
+	const providers = 27 // two pages
+	dir := workDir(t)
+	ix := startIndexer(t, dir, "standalone")
+	for n := 1; n <= providers; n++ {
+		c := newChain(t, fmt.Sprint("listed ", n))
+		ad := c.ad("context", c.entries(multihashes(fmt.Sprint("listed ", n), 50*n), 2000)[0])
+		if n%2 == 1 {
+			ad.Metadata = bitswapGateway
+		}
+		c.push(ad)
+		indexedAt(t, ix, c)
+	}
+	followed := strings.Replace(ix.Find, "://", "://a-user:a-password@", 1)
+	p := startPool(t, dir, 2, "--replication", "2", "--follow", followed, "--allow-private")
+	front := spawn(t, dir, "frontend with assigner", "frontend", "--assigner", p.announce, "--listen", anyPort).ready().HTTP
+	b := startBrowser(t, dir)
+
+	for _, site := range []struct{ name, url, facts string }{
+		{"standalone", ix.Find, `Announce to\s+` + regexp.QuoteMeta(ix.Ingest)},
+		{"pool", front, `Follows\s+` + regexp.QuoteMeta(ix.Find) + `\s+Providers`},
+	} {
+		want := regexp.MustCompile(`(?s)1,350\s+Bitswap, HTTP\s+(now|\d+ \w+ ago).*1,300\s+Bitswap\s.*1 to 25 of 27`)
+		tb := b.open(t)
+		within(t, 3*patience, "the home page lists all providers", func() error {
+			tb.load("open the page", chromedp.Navigate(site.url))
+			if text := read(tb, "text", chromedp.Text(pageBody)); !want.MatchString(text) {
+				return fmt.Errorf("got:\n%s", text)
+			}
+			return nil
+		})
+		sees(tb, site.facts)
+		page := string(mustGet(t, site.url, "text/html").body)
+		for _, private := range []string{"a-user", "a-password", ix.Admin, p.announce, p.admin} {
+			if port := private[strings.LastIndex(private, ":")+1:]; strings.Contains(page, ">"+port+"<") || strings.Contains(page, private) {
+				t.Errorf("%s: the page shows %s", site.name, private)
+			}
+		}
+		everyLook(tb, artefacts(t), "home-"+site.name, checkPage)
+		tb.load("go to the next page", chromedp.Click(chromedp.CSS("a[rel~=next]")))
+		sees(tb, `(?s)\s100\s+Bitswap.*\s50\s+Bitswap, HTTP.*26 to 27 of 27\s+Previous`)
+		tb.load("reverse the order", chromedp.Click(chromedp.CSS("th.size a")))
+		sees(tb, `(?s)\s50\s+Bitswap, HTTP.*\s100\s+Bitswap.*1 to 25 of 27`)
+		tb.load("open a provider", chromedp.Click(chromedp.CSS("tbody tr:nth-of-type(1) a")))
+		sees(tb, `Last advertisement`)
+		tb.stayedAt(site.url)
+	}
+}
