@@ -78,7 +78,9 @@ func (a *Assigner) handler() http.Handler {
 	mux.HandleFunc("/providers/{id}", status.ServeProvider)
 	mux.HandleFunc(openapi.Path, openapi.Serve)
 	mux.HandleFunc(admin.CoveragePath, a.serveCoverage)
-	mux.Handle("/", a.pages.AnonymousHandler())
+	poolPage := a.pages.AnonymousHandler()
+	mux.Handle("/{$}", poolPage)
+	mux.Handle("/", poolPage)
 	mux.HandleFunc(AssignmentsPath, func(w http.ResponseWriter, r *http.Request) {
 		if api.Method(w, r, http.MethodGet) {
 			w.Header().Set("Cache-Control", "no-store")

@@ -67,7 +67,9 @@ func newAnonymousView(p *page.Pool) *anonymousView {
 		v.adminURLs[alias] = node.Admin
 	}
 	v.pool = redact(v, p)
-	v.pool.Assigners = p.Assigners // these are the addresses for announces
+	for n := range v.pool.Assigners {
+		v.pool.Assigners[n].Name = fmt.Sprint("assigner ", n+1)
+	}
 	for n := range v.pool.Problems {
 		v.pool.Problems[n].Remedy = ""
 	}
@@ -139,7 +141,7 @@ func (v *anonymousView) redactText(s string, ofPublisher bool) string {
 	if strings.Contains(s, "signpost ") || strings.Contains(s, "--") {
 		s = strings.TrimPrefix(instruction.ReplaceAllString(s, ""), "; ")
 	}
-	return hostOrURL.ReplaceAllStringFunc(s, func(match string) string {
+	s = hostOrURL.ReplaceAllStringFunc(s, func(match string) string {
 		if !strings.ContainsAny(match, ":/") {
 			return cmp.Or(v.aliases[match], match)
 		}
@@ -153,4 +155,5 @@ func (v *anonymousView) redactText(s string, ofPublisher bool) string {
 		}
 		return "[address]"
 	})
+	return strings.Replace(s, "indexer at indexer ", "indexer ", 1) // events about members start with "indexer at URL"
 }
