@@ -2,10 +2,12 @@ package e2e
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,6 +18,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
@@ -120,6 +123,17 @@ func TestASecondSite(t *testing.T) {
 	second := p.startSite("second", "--follow", followed, "--allow-private")
 	await(second, orphaned, http.StatusOK)
 	await(second, afterSnapshot, http.StatusOK)
+	await(second, multihashes("never published", 1)[0], http.StatusServiceUnavailable)
+	for _, d := range []*netDaemon{second.indexer, second.assigner} {
+		eventually(t, d.name+" reports the restore as a warning", func() error {
+			r, err := health.Ask(t.Context(), d.client, d.url(netAdminPort), netToken)
+			restored := slices.ContainsFunc(r.Conditions, func(c health.Condition) bool { return c.Code == health.StoreRestored })
+			if err == nil && (!restored || r.Severity != health.Warning) {
+				err = fmt.Errorf("got the conditions %v", r.Conditions)
+			}
+			return err
+		})
+	}
 	operate(second.indexer, "store", "mark-whole")
 	await(second, multihashes("never published", 1)[0], http.StatusNotFound)
 	if list := operate(second.assigner, "pool", "list"); first.indexer.namedIn(list) {

@@ -1,7 +1,6 @@
 package indexer
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -26,7 +25,8 @@ func (ix *Indexer) newBoard() *health.Board {
 	checks := append(ix.disk.Checks(), []health.Check{
 		{Code: health.NoSpace, Look: func(time.Time) string { return errorString(ix.store.Condition().NoSpace) }},
 		{Code: health.StoreFailed, Look: func(time.Time) string { return errorString(ix.store.Condition().Failed) }},
-		{Code: health.StoreDamaged, Look: ix.storeDamaged},
+		{Code: health.StoreDamaged, Look: func(time.Time) string { return ix.damage.Detail() }},
+		{Code: health.StoreRestored, Look: func(time.Time) string { return ix.restored.Detail() }},
 		{Code: health.StoreSlow, Look: ix.storeSlow},
 	}...)
 	checks = append(checks, ix.lag.Checks()...)
@@ -62,10 +62,6 @@ func errorString(err error) string {
 		return ""
 	}
 	return err.Error()
-}
-
-func (ix *Indexer) storeDamaged(time.Time) string {
-	return cmp.Or(ix.damage.Detail(), ix.restored.Detail())
 }
 
 func (ix *Indexer) storeSlow(time.Time) string {

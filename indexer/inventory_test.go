@@ -180,7 +180,7 @@ func TestARestoredIndexerCatchesUpFromAReplica(t *testing.T) {
 	meet(t, 2, restored, nodes[1])
 	restored.eventually("it has caught up", func() bool {
 		found, _ := restored.lookUpContext("new")
-		return found && restored.damaged() == ""
+		return found && restored.catchingUp() == ""
 	})
 	restored.whole(idle.info.ID, active.info.ID)
 	restored.wantFound(map[string]string{"idle": "metadata", "kept": "metadata", "new": "metadata"}, "idle", "kept", "withdrawn", "new")

@@ -76,14 +76,18 @@ func (n *node) lookUp(name string) (found int, partial bool) {
 	return found, partial
 }
 
-// damaged returns the detail of the store-damaged health condition, or "" if it is absent.
-func (n *node) damaged() string {
+// catchingUp returns the detail of the store-restored health condition, or "" if it is absent. It fails the test if the
+// indexer reports a critical condition, because a restore is not damage.
+func (n *node) catchingUp() (detail string) {
 	for _, c := range n.ix.board.Report().Conditions {
-		if c.Code == health.StoreDamaged {
-			return c.Detail
+		if c.Severity == health.Critical {
+			n.t.Errorf("a restored indexer reports the critical condition %s: %s", c.Code, c.Detail)
+		}
+		if c.Code == health.StoreRestored {
+			detail = c.Detail
 		}
 	}
-	return ""
+	return detail
 }
 
 // TestARestoredIndexerSaysNotFoundWhenItHasCaughtUp checks that until a restored indexer has caught up, its misses are
@@ -108,7 +112,7 @@ func TestARestoredIndexerSaysNotFoundWhenItHasCaughtUp(t *testing.T) {
 		if _, err := (localKeys{n.ix.store, n.ix.restored}).OpenKeys(t.Context(), "frontend"); !errors.Is(err, filter.ErrGone) {
 			t.Errorf("keys of an indexer that has not caught up: %v", err)
 		}
-		n.eventually("health names the publisher", func() bool { return strings.Contains(n.damaged(), g.info.ID.String()) })
+		n.eventually("health names the publisher", func() bool { return strings.Contains(n.catchingUp(), g.info.ID.String()) })
 	}
 	back()
 	n.eventually("it has caught up", func() bool {
@@ -122,7 +126,7 @@ func TestARestoredIndexerSaysNotFoundWhenItHasCaughtUp(t *testing.T) {
 		_, partial := n.lookUp("never published")
 		return !partial
 	})
-	n.eventually("health has forgotten it", func() bool { return n.damaged() == "" })
+	n.eventually("health has forgotten it", func() bool { return n.catchingUp() == "" })
 	n.stop()
 	back = g.away()
 	defer back()

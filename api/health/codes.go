@@ -30,6 +30,7 @@ const (
 	NoSpace               Code = "no-space"
 	StoreFailed           Code = "store-failed"
 	StoreDamaged          Code = "store-damaged"
+	StoreRestored         Code = "store-restored"
 	StoreSlow             Code = "store-slow"
 	PublisherGap          Code = "publisher-gap"
 	PublisherLagging      Code = "publisher-lagging"
@@ -105,6 +106,8 @@ var definitions = []Definition{
 		"check the disk; the indexer retries automatically, with a backoff of 1 to 30 seconds"},
 	{StoreDamaged, Critical, "indexer", "index entries may be missing, so lookups that find nothing fail",
 		"do what the condition's detail says, or replace the failing disk and run signpost store reindex and mark-whole"},
+	{StoreRestored, Warning, "indexer", "the indexer is catching up after a restore, so lookups that find nothing return 503",
+		"wait; if a publisher that the detail names is permanently gone, run signpost store mark-whole"},
 	{StoreSlow, Warning, "indexer", "commits take more than 5 seconds to reach the disk",
 		"find out what else is using the disk, or move the store to a faster one"},
 	{PublisherGap, Warning, "indexer", "a publisher's chain has a gap: an advertisement cannot be fetched",

@@ -71,6 +71,15 @@ groups:
           doc: doc/reference/health.md#store-damaged
           summary: "index entries may be missing, so lookups that find nothing fail"
           remedy: "do what the condition's detail says, or replace the failing disk and run signpost store reindex and mark-whole"
+      - alert: SignpostStoreRestored
+        expr: signpost_health_condition{code="store-restored"} == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          code: store-restored
+          doc: doc/reference/health.md#store-restored
+          summary: "the indexer is catching up after a restore, so lookups that find nothing return 503"
+          remedy: "wait; if a publisher that the detail names is permanently gone, run signpost store mark-whole"
       - alert: SignpostStoreSlow
         expr: signpost_health_condition{code="store-slow"} == 1
         for: 2m

@@ -157,7 +157,7 @@ func (w *world) isIrreparable(damaged *machine) bool {
 	})
 }
 
-// damageOf returns why an indexer has failed, or the detail of its condition store-damaged, or "".
+// damageOf returns why an indexer has failed, or the detail of its condition store-damaged or store-restored, or "".
 func (w *world) damageOf(m *machine) (damage string) {
 	w.locked(func() {
 		if m.exit != nil {
@@ -166,7 +166,7 @@ func (w *world) damageOf(m *machine) (damage string) {
 	})
 	report, _ := health.Ask(w.ctx, w.client, m.url(adminPort), "") // lookups reveal an indexer that does not respond
 	for _, c := range report.Conditions {
-		if c.Code == health.StoreDamaged {
+		if c.Code == health.StoreDamaged || c.Code == health.StoreRestored { // the more severe condition is listed first
 			return c.Detail
 		}
 	}
