@@ -53,6 +53,10 @@ func (h Holdings) domain() holdings.Domain {
 	return holdings.DomainOf(peer.ID(h.Backend), h.Coverage.Zone)
 }
 
+// lostName returns the name that the backend gets if the pool lists it as lost instead of under its address. An unresponsive backend
+// keeps its last report under that name, until the assigner's report arrives. Otherwise its removal would fail lookups in between.
+func (h Holdings) lostName() string { return lost.Of(h.Coverage.ID).Name() }
+
 func (h Holdings) end(p *admin.CoveredPublisher) branch.End {
 	return branch.EndOf(h.Coverage.ID, p.Ranges, p.Mark, p.Passed)
 }
@@ -153,6 +157,10 @@ func (f *Finder) updateCoverage(set *links) {
 	newest := make(map[peer.ID]time.Time)
 	for _, h := range f.lastReports {
 		i := slices.IndexFunc(links, func(l *link) bool { return l.Name == h.Backend })
+		if i < 0 && h.silent && !slices.ContainsFunc(f.lastReports, func(other Holdings) bool { return other.Backend == h.lostName() }) {
+			h.Backend = h.lostName()
+			i = slices.IndexFunc(links, func(l *link) bool { return l.Name == h.Backend })
+		}
 		if i < 0 {
 			continue
 		}

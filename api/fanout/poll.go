@@ -133,6 +133,9 @@ func chooseReports(own map[string]Holdings, relayed []Holdings, previous map[str
 		}
 	}
 	for name, h := range previous {
+		if _, asked := own[name]; !asked && h.silent && previous[h.lostName()].AsOf.IsZero() {
+			name, h.Backend = h.lostName(), h.lostName()
+		}
 		if _, asked := own[name]; !asked || h.Coverage.ID == "" {
 			continue
 		}

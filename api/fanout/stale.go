@@ -39,16 +39,19 @@ func (l lag) isCatchingUp(now time.Time) bool { return now.Sub(l.away) < holding
 // earlier is the first result of the previous polling round.
 func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[lagKey]lag, behind map[lagKey]bool) {
 	lags, behind = make(map[lagKey]lag), make(map[lagKey]bool)
-	furthest := furthestWalks(all)
+	furthest, furthestResponding := furthestWalks(all), furthestWalks(slices.DeleteFunc(slices.Clone(all), Holdings.isSilent))
 	for _, h := range all {
 		for i := range h.Coverage.Publishers {
 			own := &h.Coverage.Publishers[i]
-			other := furthest[own.Publisher]
+			key := lagKey{h.Backend, own.Publisher}
+			current, known := earlier[key]
+			other := furthestResponding[own.Publisher]
+			if h.wasAway || current.isCatchingUp(now) {
+				other = furthest[own.Publisher] // the backend that applied a removal in the meantime may have failed since
+			}
 			if other == nil || !holdings.MayMissRemovals(own, other) {
 				continue
 			}
-			key := lagKey{h.Backend, own.Publisher}
-			current, known := earlier[key]
 			if h.wasAway {
 				current = lag{ads: holdings.Walked(other), due: now, away: now}
 			} else if !known || holdings.Walked(own) >= current.ads {
@@ -81,13 +84,12 @@ func (c *coverage) findStale() (stale []string) {
 	return sortedUnion(stale)
 }
 
-// furthestWalks returns, for each publisher, the report of the responding backend that has read the most of its chain.
+func (h Holdings) isSilent() bool { return h.silent }
+
+// furthestWalks returns, for each publisher, the report of the backend that has read the most of its chain.
 func furthestWalks(all []Holdings) map[peer.ID]*admin.CoveredPublisher {
 	furthest := make(map[peer.ID]*admin.CoveredPublisher)
 	for _, h := range all {
-		if h.silent {
-			continue
-		}
 		for i := range h.Coverage.Publishers {
 			p := &h.Coverage.Publishers[i]
 			if best := furthest[p.Publisher]; best == nil || holdings.Walked(p) > holdings.Walked(best) {
