@@ -156,7 +156,14 @@ func Coverage(readings []Reading, numUnreported int) Judgement {
 		}
 	}
 	whole := func(parts []holdings.Part, most int) int {
-		return holdings.Copies(parts, admin.Range{}, newest.height, most)
+		if n := holdings.Copies(parts, admin.Range{}, newest.height, most); n == most {
+			return n
+		}
+		var known []admin.Range
+		for _, p := range all {
+			known = append(known, p.Ranges...)
+		}
+		return holdings.OverlappingCopies(parts, known, newest.height, most)
 	}
 	j := Judgement{Whole: whole(answering, len(answering)), Subjects: new(Subjects)}
 	taking := func(r *Reading) bool { return r.Role == admin.RoleOwner && !r.Frozen }

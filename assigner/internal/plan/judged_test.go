@@ -9,15 +9,16 @@ import (
 	"github.com/signpost-index/signpost/internal/judge"
 )
 
-// judged is how p stands in a view without one indexer.
-func judged(v View, p, without peer.ID) judge.Judgement {
+// judged returns the state of publisher p in a view from which one indexer is removed, or in which it is restarting.
+func judged(v View, p, without peer.ID, restarts bool) judge.Judgement {
 	var readings []judge.Reading
 	for _, ix := range v.Indexers {
 		h := ix.held(p)
-		if h == nil || ix.ID == without || ix.Lost {
+		if h == nil || ix.ID == without && !restarts || ix.Lost {
 			continue
 		}
-		readings = append(readings, judge.Reading{Indexer: ix.ID, Silent: !ix.Reachable, Frozen: ix.Frozen, PublisherRole: admin.PublisherRole{
+		silent := !ix.Reachable || ix.ID == without
+		readings = append(readings, judge.Reading{Indexer: ix.ID, Silent: silent, Frozen: ix.Frozen, PublisherRole: admin.PublisherRole{
 			Publisher: p, Role: h.Role, Ranges: h.Ranges, Height: h.Height, Top: h.Top, Unsure: h.Unsure, Mark: h.Mark,
 		}})
 	}
@@ -30,10 +31,10 @@ func TestNoGateHidesContent(t *testing.T) {
 	r, checked := seeded(t), 0
 	for range soak(20_000, 1_000_000) {
 		v := randomView(r)
-		hides := func(what string, p, without peer.ID) {
-			if before := judged(v, p, ""); before.State.Found() {
+		hides := func(what string, p, without peer.ID, restarts bool) {
+			if before := judged(v, p, "", false); before.State.Found() {
 				checked++
-				if after := judged(v, p, without); !after.State.Found() {
+				if after := judged(v, p, without, restarts); !after.State.Found() {
 					t.Fatalf("%s hides content of %s: %+v, before %+v, in %+v", what, p, after, before, v)
 				}
 			}
@@ -47,17 +48,17 @@ func TestNoGateHidesContent(t *testing.T) {
 		}
 		for _, s := range Plan(v) {
 			if s.Kind == Release && s.Why != ReasonStale {
-				hides("a release by "+s.Indexer.String(), s.Publisher, s.Indexer)
+				hides("a release by "+s.Indexer.String(), s.Publisher, s.Indexer, false)
 			}
 		}
 		for _, ix := range v.Indexers {
 			needing, lacking := setOf(Needing(v, ix.ID)), setOf(newTally(v).lackingCopies(ix.ID, 1, 0))
 			for _, h := range ix.Held {
 				if !needing[h.Publisher] {
-					hides("the removal of "+ix.ID.String(), h.Publisher, ix.ID)
+					hides("the removal of "+ix.ID.String(), h.Publisher, ix.ID, false)
 				}
 				if !lacking[h.Publisher] {
-					hides("the restart of "+ix.ID.String(), h.Publisher, ix.ID)
+					hides("the restart of "+ix.ID.String(), h.Publisher, ix.ID, true)
 				}
 			}
 		}

@@ -117,7 +117,7 @@ func (c comparison) chainReplicas(limit int) int {
 	whole := Copies(parts, admin.Range{}, height, limit)
 	if whole < limit && c.scope != AllContent {
 		// The planner counts two replicas if each uses a different range of the same indexer. The others then overlap.
-		whole = overlappingCopies(parts, n.Ranges, height, limit)
+		whole = OverlappingCopies(parts, n.Ranges, height, limit)
 	}
 	if whole == limit || c.scope == AllContent || n.Rough || len(n.Also) > 0 || n.Top > 0 {
 		return whole
@@ -144,7 +144,24 @@ func (c comparison) height(r *Replica) uint64 {
 	if c.hasAllItCan(r) {
 		return r.Height + r.Above + r.RetriedAds
 	}
+	if c.scope != AllContent && c.hasPassedHolder(r) {
+		return max(r.Height, c.needed.Height)
+	}
 	return r.Height
+}
+
+// hasPassedHolder reports whether needed is a holder, and r has reached the end of its content and has read all of its removals. A
+// holder's checkpoint needs no entries, so it can stay ahead of all owners. The height of its content is at most that of the owner
+// that has continued it.
+func (c comparison) hasPassedHolder(r *Replica) bool {
+	n := c.needed
+	if n.Role != admin.RoleHolder || n.Top > 0 || n.End.Ad == "" || !r.ExactHeight || Walked(r.CoveredPublisher) < n.Height {
+		return false
+	}
+	return slices.ContainsFunc(c.others, func(successor Replica) bool {
+		continues := slices.Contains(successor.Ranges, admin.Range{From: n.End.Ad})
+		return continues && successor.ExactHeight && successor.Mark != "" && successor.Height <= r.Height
+	})
 }
 
 // hasAllItCan reports whether r lacks only advertisements that needed has looked up. needed has none of them, or reports them as

@@ -1,6 +1,7 @@
 package holdings
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -66,6 +67,28 @@ func TestCompareJoinsOverlappingRanges(t *testing.T) {
 		}
 		if Compare(others, needed, ConfirmedContent, 2).Enough() {
 			t.Errorf("%q and %q count as two replicas of %q", tc.holder, tc.owner, tc.needed)
+		}
+	}
+}
+
+func TestCompareReplacesAHolderThatIsAheadOfTheOwners(t *testing.T) {
+	replica := func(role admin.Role, ranges string, height, pending uint64) Replica {
+		p := &admin.CoveredPublisher{
+			Role: role, Ranges: spans(ranges), Mark: fmt.Sprint(height), Height: height, ExactHeight: true, Ahead: pending,
+		}
+		return Replica{CoveredPublisher: p, End: branch.EndOf("", p.Ranges, p.Mark, "")}
+	}
+	holder, successor := replica(admin.RoleHolder, "-4", 9, 0), replica(admin.RoleOwner, "4-", 5, 4)
+	for name, tc := range map[string]struct {
+		other Replica
+		want  bool
+	}{
+		"it has the content and the removals": {replica(admin.RoleOwner, "-", 5, 4), true},
+		"it has not read all removals":        {replica(admin.RoleOwner, "-", 5, 3), false},
+		"it has not reached the end":          {replica(admin.RoleOwner, "-", 3, 6), false},
+	} {
+		if got := Compare([]Replica{successor, tc.other}, holder, ConfirmedContent, 1).Enough(); got != tc.want {
+			t.Errorf("%s: got %v, want %v", name, got, tc.want)
 		}
 	}
 }

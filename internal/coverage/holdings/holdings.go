@@ -33,13 +33,13 @@ func Copies(parts []Part, wanted admin.Range, height uint64, limit int) int {
 	return countPaths(edgesOf(parts, height), wanted, limit)
 }
 
-// overlappingCopies is like Copies for the whole chain, but the ranges of a replica may also overlap. An overlap can be recognized
+// OverlappingCopies is like Copies for the whole chain, but the ranges of a replica may also overlap. An overlap can be recognized
 // only if the order of the advertisements is known. Each range shows that order for its two ends, and so do the extra ranges, whose
 // content does not count:
 //
 //	genesis ─────A─────► M2                 A and B form a replica,
 //	              M1 ───────B───► growing   if any range leads from M1 to M2.
-func overlappingCopies(parts []Part, extra []admin.Range, height uint64, limit int) int {
+func OverlappingCopies(parts []Part, extra []admin.Range, height uint64, limit int) int {
 	edges := edgesOf(parts, height)
 	ranges := slices.Clone(extra)
 	for _, p := range parts {
