@@ -85,6 +85,9 @@ type PublisherRole struct {
 	// Retried is a digest of the pending ads, if the indexer has read the whole chain and has failed to fetch each of them. A
 	// holder lists it in Compared in the same way as GivenUp.
 	Retried string `json:",omitempty"`
+	// Stranded is true if the publisher is unavailable, and the indexer cannot merge the newer content of another member because
+	// that member stores only a newer part of the chain.
+	Stranded bool `json:",omitzero"`
 	// Pending is the number of known ads that are not processed yet. Gaps is the number of missing sections in the
 	// chain.
 	Pending int

@@ -140,3 +140,6 @@ type MergedProvider struct {
 	ContextID           []byte
 	Row                 []byte // as stored; empty if the provider has no set for the whole chain
 }
+
+// OtherRange is the obstacle to a merge whose source does not store the start of the target's part of the chain.
+const OtherRange = "the other replica has only the newer part of the chain"

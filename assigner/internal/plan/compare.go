@@ -22,7 +22,7 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 		Above:   r.Above, Loose: r.Mark == "" && r.Multihashes > 0, Pending: r.Pending,
 		OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 		Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
-		GivenUp: r.GivenUp, Retried: r.Retried, Compared: r.Compared, Stalled: r.Obstacles.Unreachable,
+		GivenUp: r.GivenUp, Retried: r.Retried, Compared: r.Compared, Stalled: r.Obstacles.Unreachable, stranded: r.Stranded,
 	}
 }
 

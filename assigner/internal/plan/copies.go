@@ -88,6 +88,33 @@ func (t *tally) backfill(s *shortage, steps []Step) []Step {
 	return steps
 }
 
+// backfillForMerge appends a Backfill step if an owner needs one to become the source of a merge; see mergeSource.
+func (t *tally) backfillForMerge(s *shortage, steps []Step) []Step {
+	c := t.mergeSource(s.publisher)
+	if c == nil || s.stale {
+		return steps
+	}
+	c.Filling = true
+	return append(steps, Step{Kind: Backfill, Publisher: s.publisher, Indexer: c.on.ID, Why: ReasonHole})
+}
+
+// mergeSource returns an owner that is ahead of a stranded one (admin.PublisherRole.Stranded), or nil. The stranded owner can merge
+// its replica once that has the whole chain.
+func (t *tally) mergeSource(p peer.ID) *placement {
+	cs := t.placements[p]
+	i := slices.IndexFunc(cs, func(c placement) bool { return c.stranded && t.owns(c) })
+	if i < 0 || isFilling(cs) || isHidden(cs) || t.lacksReplicas(p, 1) {
+		return nil
+	}
+	for n, c := range cs {
+		isAhead := c.Height+c.Above > cs[i].Height+cs[i].Above
+		if isAhead && t.owns(c) && c.on.Reachable && !c.on.refused[p] && len(c.Ranges) > 0 && !c.hasCompleteReplica() {
+			return &cs[n]
+		}
+	}
+	return nil
+}
+
 // release appends Release steps, which delete a publisher's content from an indexer. It does so if the publisher never
 // served an ad, or if the indexer is draining.
 //

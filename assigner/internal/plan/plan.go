@@ -22,7 +22,7 @@
 //  1. Stop surplus owners (closeSurplus).
 //  2. Replace stopped owners by handoff (handOff).
 //  3. Assign the owners that are still missing (assign).
-//  4. Backfill incomplete replicas (backfill, backfillOffChain), and delete content that is not needed (release).
+//  4. Backfill incomplete replicas (backfill, backfillOffChain, backfillForMerge), and delete content that is not needed (release).
 //  5. Move publishers to spread their replicas over the zones (spreadMoves), and to even out the load (balance).
 //
 // # Invariants
@@ -189,7 +189,9 @@ type Held struct {
 	// Stale is true if the indexer has owned the publisher for a long time without learning of any ad.
 	Stale bool
 
-	passed string // as in admin.PublisherRole
+	// These are the same as in admin.PublisherRole.
+	passed   string
+	stranded bool
 }
 
 // Kind is the type of a Step.
@@ -331,6 +333,7 @@ func Decide(v View) Decision {
 	}
 	for i := range short {
 		fills = t.backfillOffChain(&short[i], t.backfill(&short[i], fills))
+		fills = t.backfillForMerge(&short[i], fills)
 		spreading = t.spreadForDrain(&short[i], spreading)
 		releases = t.release(&short[i], releases, d.Stuck)
 	}

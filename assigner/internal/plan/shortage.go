@@ -48,7 +48,8 @@ func (t *tally) shortages() []shortage {
 		}
 		s := t.shortageOf(p)
 		wrongOwners := s.missing > 0 || s.surplus > 0 || s.owned == 0
-		if wrongOwners || s.stale || t.lacksReplicas(p, s.desired) || t.lacksOffChainReplicas(p) || t.isOnDrainingIndexer(p) {
+		lacksContent := t.lacksReplicas(p, s.desired) || t.lacksOffChainReplicas(p) || t.mergeSource(p) != nil
+		if wrongOwners || s.stale || lacksContent || t.isOnDrainingIndexer(p) {
 			short = append(short, s)
 		}
 	}

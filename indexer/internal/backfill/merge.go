@@ -1,16 +1,19 @@
 package backfill
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/wait"
 )
@@ -28,16 +31,20 @@ type stall struct {
 	since   time.Time
 	// merged has each member's summary from before the last merge. The merge is not repeated until either replica changes.
 	merged map[peer.ID]bulk.ChainSummary
+	// stranded is true if a merge has failed because of bulk.OtherRange.
+	stranded bool
 }
 
-// merger holds the state of the merges. Only Copier.Run uses it.
+// merger holds the state of the merges. Only Copier.Run uses it, apart from the field stranded.
 type merger struct {
+	stranded atomic.Pointer[map[peer.ID]bool] // the publishers whose stall is stranded
 	stalls   map[peer.ID]*stall
 	failures wait.Streak
 }
 
 // mergeStalled merges what other members have of the stalled chains, and returns when it should be called again.
 func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
+	defer c.publishStranded()
 	stalled, next := c.findStalled()
 	if len(stalled) == 0 || len(c.cfg.IndexSecret) == 0 {
 		return next
@@ -61,6 +68,26 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 		}
 	}
 	return next
+}
+
+// Stranded returns the value of admin.PublisherRole.Stranded.
+func (c *Copier) Stranded(publisher peer.ID) bool {
+	stranded := c.merger.stranded.Load()
+	return stranded != nil && (*stranded)[publisher]
+}
+
+// publishStranded updates the results of Stranded, and notes the differences in the change log.
+func (c *Copier) publishStranded() {
+	current := make(map[peer.ID]bool)
+	for publisher, s := range c.merger.stalls {
+		if s.stranded {
+			current[publisher] = true
+		}
+	}
+	before := cmp.Or(c.merger.stranded.Swap(&current), new(map[peer.ID]bool))
+	if !maps.Equal(*before, current) {
+		changelog.Of(c.cfg.Store).Note(slices.AppendSeq(slices.Collect(maps.Keys(*before)), maps.Keys(current))...)
+	}
 }
 
 // findStalled updates the stalls. It returns the publishers that are due for a merge, and the time until it should be called again.
@@ -138,6 +165,7 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 		if r.Kept > 0 {
 			log.Warn("keeping content that may have been removed, because the other replica never had it", "records", r.Kept)
 		}
+		s.stranded = s.stranded || r.Obstacle == bulk.OtherRange
 		if r.Obstacle != "" {
 			log.Warn("cannot merge everything that another replica has; both keep their content", "why", r.Obstacle)
 		}

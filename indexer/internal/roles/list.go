@@ -80,6 +80,7 @@ func (k *Keeper) updateRoles() error {
 // roleOf sets all fields of a role except Compared.
 func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
 	role := k.cfg.Reader.Role(st)
+	role.Stranded = k.cfg.Copier.Stranded(st.Publisher)
 	role.MultihashesPerSecond, role.RateWeight = k.cfg.Rates.Rate(st.Publisher)
 	role.IndexSeconds = max(k.cfg.Lag.Of(st.Publisher).Seconds(), k.cfg.Ingester.IndexSeconds(st.Publisher))
 	if k.cfg.Repairer != nil {

@@ -22,7 +22,7 @@ const (
 	tooLarge       = "the replicas differ by too many advertisements"
 	sharedAds      = "the chain shares advertisements with that of another publisher"
 	reprocessing   = "a replica is reprocessing older advertisements"
-	otherRange     = "the other replica has only the newer part of the chain"
+	otherRange     = bulk.OtherRange
 	skippedContent = "the other replica has skipped the content of its newest advertisements"
 	otherOffChain  = "the other replica does not have this one's off-chain content yet"
 	unknownOrder   = "each replica has advertisements that the other has not read, as after a fork"
