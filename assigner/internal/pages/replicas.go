@@ -24,8 +24,9 @@ const underReplicatedAfter = 5 * time.Second
 // shortfall compares a publisher's replicas with the number that it should have.
 type shortfall struct {
 	wanted int
-	owners int // number of indexers that ingest the publisher's new content
-	stored int // number of complete replicas of its older content, capped at the desired number
+	owners int  // number of indexers that ingest the publisher's new content
+	stored int  // number of complete replicas of its older content, capped at the desired number
+	denied bool // the pool's policy denies the publisher, so the planner adds no replica
 }
 
 // shortfalls returns the publishers that have fewer replicas than they should. The replication parameter is the pool's
@@ -41,8 +42,8 @@ func shortfalls(members []pool.Seen, replication int, requests intents.Requests)
 		}
 	}
 	counts := countReplicas(members, replication, requests)
-	maps.DeleteFunc(counts, func(id peer.ID, s shortfall) bool {
-		return min(s.owners, s.stored)+unread >= s.wanted || !requests.Policy.Allows(id)
+	maps.DeleteFunc(counts, func(_ peer.ID, s shortfall) bool {
+		return min(s.owners, s.stored)+unread >= s.wanted
 	})
 	return counts
 }
@@ -87,7 +88,12 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 	counts := make(map[peer.ID]shortfall, len(all))
 	for id, r := range all {
 		wanted := wantedFor(id)
-		s := shortfall{wanted: wanted, owners: r.owners, stored: wanted}
+		s := shortfall{wanted: wanted, owners: r.owners, stored: wanted, denied: !requests.Policy.Allows(id)}
+		if s.denied && (!r.hasContent || r.hidden) { // lookups do not depend on it
+			s.owners = wanted
+			counts[id] = s
+			continue
+		}
 		if r.hasContent && !r.plain {
 			s.stored = storedReplicas(r.parts, wanted)
 		}
@@ -243,6 +249,10 @@ func (w *ReplicaWatch) Detail(time.Time) string {
 	if u.stored < u.owners {
 		content, replicas = "older", u.stored
 	}
-	return fmt.Sprintf("%s; for example, %s content of %s has %d of %s",
+	detail := fmt.Sprintf("%s; for example, %s content of %s has %d of %s",
 		u.headline(), content, u.example, replicas, text.Count(u.wanted, "replica"))
+	if u.denied {
+		detail += ", and gets no further one while the pool denies that publisher"
+	}
+	return detail
 }
