@@ -102,6 +102,9 @@ type Place struct {
 type Answer struct {
 	Postings uint64 // total number of postings in the source's store
 	Parts    []Part // the requested parts that are available
+	// Empty lists the requested publishers of which the source has nothing to copy, although its replica is up to date. Only the
+	// fields Publisher, Top and CurrentFor are set.
+	Empty []Part
 }
 
 // frame is one message in the response stream.

@@ -224,14 +224,20 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 	a.Postings = counts.Postings
 	offers := sync.OnceValue(h.Offers)
 	for _, p := range wanted {
-		if !p.Top.Defined() {
-			if p.Offer = offers()(p.Publisher); p.Offer == nil {
-				continue
+		noteEmpty := func() {
+			if p.CurrentFor > 0 {
+				a.Empty = append(a.Empty, Part{Publisher: p.Publisher, Top: p.Top, CurrentFor: p.CurrentFor})
 			}
-			p.Top, _ = cid.Decode(p.Offer.Mark)
+		}
+		if !p.Top.Defined() {
 			if h.CurrentFor != nil {
 				p.CurrentFor = h.CurrentFor(p.Publisher)
 			}
+			if p.Offer = offers()(p.Publisher); p.Offer == nil {
+				noteEmpty()
+				continue
+			}
+			p.Top, _ = cid.Decode(p.Offer.Mark)
 		}
 		if err := bulk.Of(h.Store).NameOffChain(p.Publisher); err != nil {
 			h.Log.Warn("cannot name off-chain content; offering it without a name", "publisher", p.Publisher, "err", err)
@@ -241,6 +247,7 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 			return a, err
 		}
 		if !ok || mustCatchUpFirst(p) {
+			noteEmpty()
 			continue
 		}
 		role, _, err := h.Store.RoleState(p.Publisher)

@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -64,7 +65,7 @@ func (r *Tracker) CatchUp(ctx context.Context, copier *backfill.Copier) {
 	restoredFor := time.Since(r.since)
 	sources, _ := copier.AskMembers(ctx, backfill.AskWithin, wanted)
 	for _, source := range sources {
-		for _, part := range source.Parts {
+		for _, part := range slices.Concat(source.Parts, source.Empty) {
 			own, ok, err := r.cfg.Store.RoleState(part.Publisher)
 			if err != nil || !ok || part.CurrentFor <= restoredFor || !coversSnapshot(part, own) {
 				continue
@@ -85,5 +86,5 @@ func coversSnapshot(part copies.Part, own store.RoleState) bool {
 		return true
 	}
 	includesMark := !part.Behind || !own.Ad.Defined()
-	return includesMark && !part.From.Defined()
+	return part.Offer != nil && includesMark && !part.From.Defined()
 }
