@@ -45,6 +45,8 @@
 //	probe M                check property 4 by crashing M, and start it again
 //	get M PATH             log the response of its admin API, for debugging
 //
+// A host can take the place of M. The host m1 consists of i1, a1 and f1, as with signpost serve.
+//
 // With "zones=N" in the first line, the machines of each kind are dealt out to the zones z1 to zN. A zone can take the place of M.
 //
 //	isolate Z              drop all connections between a zone and the other machines

@@ -9,8 +9,8 @@ import (
 )
 
 // event is a kind of random event. In its text, {a,b} is a choice, and these letters stand for random names: I and J
-// for indexers, N for a new indexer, A for an assigner, M and O for any machines, P for a publisher, and Z for a zone.
-// Other events can happen at each "...".
+// for indexers, N for a new indexer, A for an assigner, M and O for any machines, P for a publisher, Z for a zone, and
+// H for a host with all three daemons. Other events can happen at each "...".
 type event struct {
 	weight int
 	text   string
@@ -21,7 +21,7 @@ var ordinaryEvents = []event{
 	{12, "publish P {1,1,2,5}"},
 	{6, "withdraw P {0,1,2,5}"},
 	{2, "update P {0,1,3}"},
-	{4, "probe {I,I,I,M}"},
+	{4, "probe {I,I,I,M,H}"},
 	{2, "settle; probe I"},
 }
 
@@ -68,6 +68,7 @@ var faults = []event{
 	{2, "at A move P I J ... at A clean"},
 	{1, "at A replication P {1,2,3} ... at A replication P 0; at A clean"},
 	{1, "{block,at A deny} P"},
+	{2, "publish P 1; wait {100ms,400ms,3s}; crash H; wait {1s,20s,6m} ... start H"},
 }
 
 // zoneEvents occur in every history of a pool with zones.
@@ -175,6 +176,9 @@ func (g *generator) expand(text string) string {
 		"P": pick("p", g.publishers),
 		"M": anyMachine(),
 		"O": anyMachine(),
+	}
+	if strings.Contains(text, "H") {
+		names["H"] = pick("m", g.shape.assigners)
 	}
 	if strings.Contains(text, "Z") {
 		names["Z"] = pick("z", g.shape.zones)

@@ -32,6 +32,9 @@ const (
 	// advertisement in the meantime. Each side takes the other for crashed. Lookups could be right only by failing, or the pool by
 	// reporting nothing, whenever a zone is really lost.
 	isolatedFrontend knownLimit = "isolated-frontend"
+	// lostRemoval: an indexer gets an older disk, and no other indexer keeps the publisher. The only record of the removal is then
+	// gone, and the content returns until the indexer has read the chain again.
+	lostRemoval knownLimit = "lost-removal"
 )
 
 // explain returns the known limit whose precondition holds for a violation, or "". It needs world.mu.
@@ -58,6 +61,13 @@ func (w *world) explain(v violation) knownLimit {
 		}
 		if removal := v.record.removal; removal.partitioned && time.Since(removal.reported) < holdings.RelayedAfter {
 			return partialPartition
+		}
+		hasLostIt := func(m *machine) bool {
+			return m.reverted.After(v.record.removal.reported) && !m.witnessed[v.record.publisher.id] &&
+				(time.Since(m.reverted) < time.Minute || w.recentlyImpaired(m) || !v.record.publisher.serves(v.record.removal))
+		}
+		if slices.ContainsFunc(w.holders(v.record), hasLostIt) {
+			return lostRemoval
 		}
 	case recovers:
 		undecided := func(p *publisher) bool {
@@ -121,9 +131,10 @@ func (f *machine) isIsolated() bool {
 	})
 }
 
-// missedReportOf reports whether the pool reported an advertisement after the frontend was isolated, and the frontend has had no time
-// to poll the indexers since. It needs world.mu.
+// missedReportOf reports whether the pool reported an advertisement after the frontend's last poll before it was isolated, and the
+// frontend has had no time to poll the indexers since. It needs world.mu.
 func (f *machine) missedReportOf(a *ad) bool {
 	start, end := f.isolation.start, f.isolation.end
-	return !start.IsZero() && a.reported.After(start) && (end.IsZero() || time.Since(end) < holdings.PollEvery+holdings.PollWithin)
+	lastPoll := start.Add(-holdings.PollEvery - holdings.CoverageAge)
+	return !start.IsZero() && a.reported.After(lastPoll) && (end.IsZero() || time.Since(end) < holdings.PollEvery+holdings.PollWithin)
 }

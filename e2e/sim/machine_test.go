@@ -68,6 +68,9 @@ type machine struct {
 	image    simdisk.Image // the disk while the daemon is down
 	snapshot simdisk.Image
 	restored time.Time // when the disk was last restored
+	reverted time.Time // when it was last restored or rolled back
+	// witnessed has the publishers that another indexer was ingesting at that time.
+	witnessed map[peer.ID]bool
 
 	member   bool // an indexer that belongs to the pool
 	draining bool

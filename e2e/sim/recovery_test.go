@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -129,6 +130,22 @@ func (w *world) giveUpDestroyedContent() {
 	}
 }
 
+// endHopelessRestores runs signpost store mark-whole at a restored indexer that can learn from nobody what it has lost. That is the
+// case if a publisher no longer serves its whole chain, and no other indexer was ingesting it at the time of the restore.
+func (w *world) endHopelessRestores(since time.Time) {
+	for _, m := range w.running(indexerKind) {
+		hopeless := false
+		w.locked(func() {
+			hopeless = !m.restored.IsZero() && slices.ContainsFunc(w.publishers, func(p *publisher) bool {
+				return !m.witnessed[p.id] && (p.host == nil || len(p.only) > 0)
+			})
+		})
+		if hopeless && time.Since(since) > 2*time.Minute && strings.HasPrefix(w.damageOf(m), "restored from a snapshot") {
+			w.logResult("mark-whole", m.admin().MarkWhole(w.ctx, false))
+		}
+	}
+}
+
 // attendToDamage checks each damaged store, as the weekly scrub would, and restarts a daemon that has failed, as its supervisor
 // would. An operator replaces the disk only if the pool cannot repair it.
 func (w *world) attendToDamage(since time.Time) {
@@ -187,6 +204,7 @@ func (w *world) settle() {
 		w.attendToDamage(start)
 		w.undoRestrictions()
 		w.giveUpDestroyedContent()
+		w.endHopelessRestores(start)
 		defects := w.defects()
 		limit := limitPatience
 		w.locked(func() {

@@ -13,6 +13,8 @@ import (
 
 	"github.com/ipfs/go-cid"
 
+	"github.com/libp2p/go-libp2p/core/peer"
+
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
@@ -62,7 +64,9 @@ func (w *world) dispatch(verb, subject string, args []string) bool {
 	case subject[0] == 'p':
 		return w.publisherStep(verb, w.publisher(subject), args)
 	case subject[0] == 'z':
-		return w.zoneStep(verb, subject, args)
+		return w.groupStep(verb, w.inZone(subject), args)
+	case subject[0] == 'm':
+		return w.groupStep(verb, w.onHost(subject), args)
 	case w.existing(subject) == nil:
 	case verb == "at":
 		return w.operatorStep(w.machine(subject).operator(), args[0], args[1:])
@@ -323,8 +327,31 @@ func (m *machine) revert(declared bool) {
 		m.restored = time.Now()
 	}
 	m.replaceDisk(image)
+	witnessed := m.w.ingestedPublishers()
+	m.w.locked(func() { m.reverted, m.witnessed = time.Now(), witnessed })
 	m.start()
 	m.w.announceAll()
+}
+
+// ingestedPublishers returns the publishers that a running member owns, unless it is frozen or has been restored.
+func (w *world) ingestedPublishers() map[peer.ID]bool {
+	ingested := make(map[peer.ID]bool)
+	for _, m := range w.running(indexerKind) {
+		if !m.member || m.hung {
+			continue
+		}
+		client, err := admin.NewClient(m.url(findPort), w.client, "")
+		w.must(err)
+		report, err := client.Coverage(w.ctx)
+		status, statusErr := m.admin().Status(w.ctx) // the report omits a freeze that is about to end
+		if err != nil || statusErr != nil || status.Frozen || report.Incomplete {
+			continue
+		}
+		for _, p := range report.Publishers {
+			ingested[p.Publisher] = ingested[p.Publisher] || p.Role == admin.RoleOwner
+		}
+	}
+	return ingested
 }
 
 // runJob runs a job on the indexer's store, and gives it time to finish.

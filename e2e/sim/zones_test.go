@@ -24,16 +24,22 @@ func (w *world) inZone(zone string) []*machine {
 	})
 }
 
-// zoneStep performs a step for all machines of a zone, and reports whether it is known.
-func (w *world) zoneStep(verb, zone string, args []string) bool {
-	machines := w.inZone(zone)
+// onHost returns the daemons that share a host, as they do with signpost serve. The host m1 has i1, a1 and f1.
+func (w *world) onHost(host string) []*machine {
+	return slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool {
+		return m.name[1:] != host[1:] || m.kind() == indexerKind && !m.member
+	})
+}
+
+// groupStep performs a step for all daemons of a zone or a host, and reports whether it is known.
+func (w *world) groupStep(verb string, machines []*machine, args []string) bool {
 	switch verb {
 	case "probe":
 		w.probe(machines...)
 	case "isolate":
 		for _, inside := range machines {
 			for _, outside := range w.machines {
-				if outside.zone() != zone {
+				if outside.zone() != inside.zone() {
 					w.net.Cut(simnet.Link{From: inside.addr, To: outside.addr})
 					w.net.Cut(simnet.Link{From: outside.addr, To: inside.addr})
 				}
