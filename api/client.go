@@ -41,9 +41,12 @@ var ErrTooLarge = errors.New("answer too large")
 func NewHTTPClient() *http.Client { return clientWith(newTransport(nil)) }
 
 func init() {
-	httpclients.Member = func(network simulated.Network) *http.Client {
+	httpclients.Member = func(ln net.Listener) *http.Client {
 		t := newTransport(nil)
-		if network != nil {
+		if pool, ok := ln.(httpclients.PoolDialer); ok {
+			t.DialTLSContext = pool.DialPool
+		}
+		if network := simulated.NetworkOf(ln); network != nil {
 			t.DialContext = network.SimulatedDialer(dialTimeout)
 		}
 		t.DialContext = fastpath.RawDial(deadconn.Probe(t.DialContext))

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/fastpath"
+	"github.com/signpost-index/signpost/internal/mount"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -48,6 +49,10 @@ func Serve(ctx context.Context, ln net.Listener, h http.Handler, log *slog.Logge
 // [Draining] returns true for their contexts. If the channel is nil, the server never drains.
 func ServeDraining(ctx context.Context, draining <-chan struct{}, ln net.Listener, h http.Handler, log *slog.Logger) error {
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
+	if shared, ok := ln.(mount.Listener); ok {
+		serveMounted(ctx, draining, shared, h, log)
+		return nil
+	}
 	// Requests outlive ctx by the grace period, so they need a separate context.
 	base := context.WithValue(context.WithoutCancel(ctx), drainKey{}, draining)
 	requests, cancelRequests := context.WithCancel(context.WithValue(base, stopKey{}, ctx.Done()))

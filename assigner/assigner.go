@@ -35,7 +35,6 @@ import (
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/service/follow"
-	"github.com/signpost-index/signpost/internal/simulated"
 )
 
 // Defaults of Config.
@@ -89,6 +88,8 @@ type Config struct {
 	// a list shows a new head for a publisher, the pool syncs that publisher. If Follow is set, the assigner also
 	// fetches signed heads directly from publishers.
 	Follow []string
+	// FollowOnly, if not empty, restricts Follow to these publishers, and to the publishers of these providers.
+	FollowOnly []peer.ID
 	// FollowInterval is the interval between reads of the provider list of each index in Follow. Zero means one minute.
 	FollowInterval time.Duration
 	// AllowPrivate allows connections to private and loopback addresses, for the publishers of the indexes in Follow.
@@ -164,7 +165,7 @@ type dependencies struct {
 
 // Open creates an assigner. It makes no calls to indexers until Run is called.
 func Open(cfg Config) (*Assigner, error) {
-	hc, outside := httpclients.Member(simulated.NetworkOf(cfg.Listener)), httpclients.Outside()
+	hc, outside := httpclients.Member(cfg.Listener), httpclients.Outside()
 	untimed := *hc
 	// Each announce already has a context deadline. A client timeout would add two goroutines per call.
 	untimed.Timeout = 0
@@ -288,6 +289,9 @@ func (a *Assigner) URL() string { return "http://" + a.cfg.Listener.Addr().Strin
 func (a *Assigner) SetPool(members []admin.PoolMember) error {
 	if err := roster.Validate(members); err != nil {
 		return err
+	}
+	if a.cfg.Operating.Directory != nil {
+		a.forgetFrontendsOutside(members)
 	}
 	return a.operators.Roster.SetLines(linesOf(members))
 }

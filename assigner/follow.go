@@ -21,7 +21,8 @@ import (
 // client for connecting to publishers.
 func (a *Assigner) openFollower() (err error) {
 	cfg := follow.Config{
-		URLs: a.cfg.Follow, Interval: a.cfg.FollowInterval, Site: followingSite{a}, Logger: a.cfg.Logger, Registerer: a.cfg.Registerer,
+		URLs: a.cfg.Follow, Interval: a.cfg.FollowInterval, Only: a.cfg.FollowOnly, Site: followingSite{a},
+		Logger: a.cfg.Logger, Registerer: a.cfg.Registerer,
 	}
 	if len(cfg.URLs) > 0 {
 		streams, err := ipnisync.OpenStreams(a.cfg.AllowPrivate)

@@ -31,6 +31,8 @@ type Operating struct {
 	Access admin.Access
 	// PoolFile lists members in addition to Config.Members. Open reads it, and Run applies later changes.
 	PoolFile string
+	// Directory is the source of Config.Members and of the calls to SetPool. It is nil if the pool has none.
+	Directory Directory
 	// Resolver is the DNS server (host:port) for the names in the pool. If it is empty, the system's resolver is used.
 	Resolver string
 	// IntentsFile is the file that stores the operator settings. Tasks and the charts of the pool page are stored in
@@ -41,6 +43,14 @@ type Operating struct {
 	// SecondApproval makes drains, removals, policy changes and upgrades wait until another operator confirms them. It
 	// requires two named operators in Access.Callers.
 	SecondApproval bool
+}
+
+// Directory is a list of a pool's machines that the pool can change, unlike a pool file.
+type Directory interface {
+	// Remove deletes the machine whose indexer an operator has removed, and then calls SetPool.
+	Remove(adminURL string) error
+	// RunsAssigner reports whether a machine is meant to run an assigner. The others are not reported as down.
+	RunsAssigner(id peer.ID) bool
 }
 
 // openFiles opens the persistent state, except for the announce journal.
@@ -85,10 +95,14 @@ func (a *Assigner) openOperating() error {
 	if err != nil {
 		return err
 	}
+	var unlist func(adminURL string) error
+	if cfg.Directory != nil {
+		unlist = cfg.Directory.Remove
+	}
 	a.operators, err = operators.Open(operators.Config{
 		Followed: func(id peer.ID) judge.Admission { return a.follower.Admission(id) },
 		Pool:     a.pool, Requests: a.intents, Events: a.events, Active: a.active, Shared: a.hasOtherAssigner,
-		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken,
+		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, Unlist: unlist,
 		SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication,
 		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.cfg.Logger,
 	})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
@@ -128,7 +129,7 @@ func (a *Assigner) assigners() []assigners.Assigner {
 	for _, other := range known {
 		if other.Identity() == all[0].Identity() {
 			all[0].URL = other.URL // use the URL from the indexers, which have filled in an unspecified host
-		} else {
+		} else if directory := a.cfg.Operating.Directory; directory == nil || directory.RunsAssigner(other.ID) {
 			all = append(all, other)
 		}
 	}
@@ -167,4 +168,14 @@ func (a *Assigner) peerTrouble(time.Time) string {
 		}
 	}
 	return strings.Join(details, "; ")
+}
+
+// forgetFrontendsOutside forgets the frontends on the machines that are about to leave the pool, so that they are not reported as down.
+func (a *Assigner) forgetFrontendsOutside(members []admin.PoolMember) {
+	for _, line := range a.operators.Roster.Lines() {
+		stays := slices.ContainsFunc(members, func(m admin.PoolMember) bool { return m.Admin == line.Admin })
+		if u, err := api.ParseBaseURL(line.Admin); err == nil && !stays {
+			a.frontends.Forget(u.Hostname())
+		}
+	}
 }

@@ -59,6 +59,10 @@ func TestDebian(t *testing.T) {
 		}
 	}
 	typed("../doc/manual/install.md")
+	eventually(t, "signpost serve answers", func() error { return miss("http://127.0.0.1:3000", multihashes("absent", 1)[0], 404, "") })
+	in("signpost", "pool", "list", "--data", "/var/lib/signpost")
+	in("systemctl", "disable", "--now", "signpost-serve") // the separate daemons need its ports
+	typed("../doc/manual/daemons.md")
 	units := []string{"signpost-indexer", "signpost-assigner", "signpost-frontend", "signpost-publisher"}
 	in(append([]string{"systemctl", "enable", "--now"}, units...)...)
 	eventually(t, "the assigner and the frontend answer", func() error {

@@ -283,7 +283,7 @@ func readyIn(out []byte) (r readyLine, ok bool) {
 }
 
 // poolPages are the operator's pages, in the order of the manual. The first starts a pool, and the others continue with it.
-var poolPages = []string{"../doc/manual/install.md", "../doc/manual/pool.md", "../doc/manual/upgrade.md", "../doc/manual/recovery.md"}
+var poolPages = []string{"../doc/manual/daemons.md", "../doc/manual/pool.md", "../doc/manual/upgrade.md", "../doc/manual/recovery.md"}
 
 // TestDocPoolIsRunAsThePagesSay runs the commands of poolPages as an operator would. The pool has three indexers, the last of
 // which joins later.

@@ -76,7 +76,7 @@ func runMatrixRow(t *testing.T, row matrixRow) string {
 		flags = []string{"--grace", row.grace.String()}
 	}
 	r := &matrixRun{t: t, row: row, pool: startRedundantPool(t, flags...), logged: make(map[health.Code]bool)}
-	r.load = startCheckedLoad(r.pool)
+	r.load = startCheckedLoad(r.pool, r.pool.outside, r.pool.publishers.netMachine)
 	r.warmUp()
 	if row.prepare != nil {
 		row.prepare(r.pool)

@@ -61,12 +61,21 @@ type lookupResult struct {
 	wrong   string // what is false about the answer
 }
 
-// checkedLoad publishes to a redundantPool and checks its answers. Lookups go through the load balancer at a constant rate, however
+// loadTarget is a pool in a network, as its publishers and clients see it. Its methods must be safe for concurrent use.
+type loadTarget interface {
+	announceURLs() []string
+	frontends() []*netDaemon
+	// entry returns the daemon to which a client sends its next lookup.
+	entry() *netDaemon
+}
+
+// checkedLoad publishes to a pool and checks its answers. Lookups go to the pool's entry at a constant rate, however
 // long answers take. Half of them are for content that a frontend has reported as indexed, and half for content that nobody has.
 type checkedLoad struct {
-	pool    *redundantPool
-	running sync.WaitGroup
-	stop    func() // ends the load, and waits for the answers to the lookups that were sent
+	pool                loadTarget
+	clients, publishers *netMachine
+	running             sync.WaitGroup
+	stop                func() // ends the load, and waits for the answers to the lookups that were sent
 
 	mu       sync.Mutex
 	ads      map[cid.Cid]*checkedAd
@@ -74,20 +83,21 @@ type checkedLoad struct {
 	results  []lookupResult // of lookups through the load balancer, and wrong answers from frontends
 }
 
-func startCheckedLoad(p *redundantPool) *checkedLoad {
-	l := &checkedLoad{pool: p, ads: make(map[cid.Cid]*checkedAd)}
+func startCheckedLoad(pool loadTarget, clients, publisherHost *netMachine) *checkedLoad {
+	t := clients.net.t
+	l := &checkedLoad{pool: pool, clients: clients, publishers: publisherHost, ads: make(map[cid.Cid]*checkedAd)}
 	var publishers []*ledger
 	for n := range maxPublishers {
-		b := newLedger(p.t, fmt.Sprint("publisher ", n))
-		b.addr = addrOf(p.t, p.publishers.serve(delayRepeats(ipnisync.NewHandler(b.mem))))
+		b := newLedger(t, fmt.Sprint("publisher ", n))
+		b.addr = addrOf(t, publisherHost.serve(delayRepeats(ipnisync.NewHandler(b.mem))))
 		publishers = append(publishers, b)
 	}
-	ctx, cancel := context.WithCancel(p.t.Context())
+	ctx, cancel := context.WithCancel(t.Context())
 	l.stop = func() {
 		cancel()
 		l.running.Wait()
 	}
-	p.t.Cleanup(l.stop)
+	t.Cleanup(l.stop)
 	l.running.Go(func() { l.publish(ctx, publishers) })
 	l.running.Go(func() { l.sendLookups(ctx) })
 	return l
@@ -104,9 +114,9 @@ func delayRepeats(h http.Handler) http.Handler {
 	})
 }
 
-// publish lets the publishers add advertisements in turn. They announce each to both assigners, as the manual recommends.
+// publish lets the publishers add advertisements in turn. They send each announce to all of the pool's announce URLs.
 func (l *checkedLoad) publish(ctx context.Context, publishers []*ledger) {
-	sender := announce.NewSender(l.pool.publishers.client)
+	sender := announce.NewSender(l.publishers.client)
 	began := time.Now()
 	tick := time.Tick(publishEvery)
 	for turn := 0; ctx.Err() == nil; turn++ {
@@ -116,11 +126,11 @@ func (l *checkedLoad) publish(ctx context.Context, publishers []*ledger) {
 		b := publishers[turn]
 		ad := l.extend(b)
 		message := b.announced()
-		for _, a := range l.pool.assigners() {
+		for _, url := range l.pool.announceURLs() {
 			l.running.Go(func() {
 				ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 				defer cancel()
-				_ = sender.Send(ctx, a.url(netIngestPort), message) // the test checks that every advertisement is indexed in the end
+				_ = sender.Send(ctx, url, message) // the test checks that every advertisement is indexed in the end
 			})
 		}
 		l.running.Go(func() { l.watch(ctx, ad) })
@@ -166,7 +176,8 @@ func (l *checkedLoad) checkRemoved(since time.Time) error {
 
 // watch polls one frontend for a few seconds, by one of the two routes that report progress, until it reports the advertisement.
 func (l *checkedLoad) watch(ctx context.Context, ad *checkedAd) {
-	frontend := l.pool.frontends()[rand.IntN(2)]
+	frontends := l.pool.frontends()
+	frontend := frontends[rand.IntN(len(frontends))]
 	poll := []func(context.Context, *netDaemon, *checkedAd) bool{l.pollStatus, l.pollProvider}[rand.IntN(2)]
 	for ctx.Err() == nil && time.Since(ad.published) < 6*time.Second {
 		time.Sleep(max(time.Since(ad.published)/8, 100*time.Millisecond))
@@ -204,7 +215,7 @@ func (l *checkedLoad) pollProvider(ctx context.Context, at *netDaemon, ad *check
 	return !last.published.Before(ad.published)
 }
 
-// checkReported looks up the content of an advertisement at both frontends immediately after its first report. These lookups bypass
+// checkReported looks up the content of an advertisement at all frontends immediately after its first report. These lookups bypass
 // the load balancer and may reach a failed frontend, so only wrong answers count.
 func (l *checkedLoad) checkReported(ad *checkedAd) {
 	l.mu.Lock()
@@ -229,7 +240,7 @@ func (l *checkedLoad) checkReported(ad *checkedAd) {
 func (l *checkedLoad) sendLookups(ctx context.Context) {
 	for tick := time.Tick(lookUpEvery); ctx.Err() == nil; <-tick {
 		ad := l.pick()
-		l.running.Go(func() { l.record(l.lookUp(l.pool.balancer, ad)) })
+		l.running.Go(func() { l.record(l.lookUp(l.pool.entry(), ad)) })
 	}
 }
 
@@ -296,7 +307,7 @@ func (l *checkedLoad) get(ctx context.Context, at *netDaemon, path string) (answ
 		return answer{}, err
 	}
 	req.Header.Set("Accept", asJSON)
-	resp, err := l.pool.outside.client.Do(req)
+	resp, err := l.clients.client.Do(req)
 	if err != nil {
 		return answer{}, err
 	}
@@ -351,7 +362,7 @@ func (l *checkedLoad) checkIndexed(before time.Time) error {
 	}
 	l.mu.Unlock()
 	for _, ad := range pending {
-		if !l.pollStatus(l.pool.t.Context(), l.pool.balancer, ad) {
+		if !l.pollStatus(context.Background(), l.pool.entry(), ad) {
 			return fmt.Errorf("%s of %s, published at %s, is not reported as indexed", ad.name, ad.provider, clockTime(ad.published))
 		}
 	}

@@ -109,6 +109,13 @@ func (p *redundantPool) assigners() []*netDaemon { return []*netDaemon{p.primary
 
 func (p *redundantPool) frontends() []*netDaemon { return []*netDaemon{p.filtering, p.plain} }
 
+func (p *redundantPool) entry() *netDaemon { return p.balancer }
+
+// announceURLs returns the URLs of both assigners, as the manual recommends.
+func (p *redundantPool) announceURLs() []string {
+	return []string{p.primary.url(netIngestPort), p.standby.url(netIngestPort)}
+}
+
 // daemons returns all components that have a process.
 func (p *redundantPool) daemons() []*netDaemon {
 	return slices.Concat(p.indexers, p.assigners(), p.frontends(), []*netDaemon{p.balancer})

@@ -24,7 +24,7 @@ var publisherFaults = map[string]http.HandlerFunc{
 // The fault starts when both owners have the first advertisement, and affects all indexers alike. Package sim covers replicas that
 // differ.
 func (l *checkedLoad) addFaultyPublisher(name string, fault http.HandlerFunc) {
-	p := l.pool
+	p := l.pool.(*redundantPool)
 	b := newLedger(p.t, name)
 	honest := ipnisync.NewHandler(b.mem)
 	var faulty atomic.Bool

@@ -149,7 +149,7 @@ type readyLine struct {
 	ID                  string
 	Find, Ingest, Admin string
 	HTTP, Page, Metrics string
-	Mirror              string
+	Mirror, Pool        string
 	P2P                 []string
 	Indexers            []readyLine
 	Assigner, Frontend  *readyLine

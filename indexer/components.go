@@ -28,7 +28,6 @@ import (
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/service/follow"
-	"github.com/signpost-index/signpost/internal/simulated"
 )
 
 // This file passes each component the settings and the other components that it needs. Indexer.open calls these
@@ -81,7 +80,7 @@ func (ix *Indexer) newHandover() *handover.Handover {
 
 func (ix *Indexer) newCopier() *backfill.Copier {
 	return backfill.New(backfill.Config{
-		Network:     simulated.NetworkOf(ix.cfg.Find),
+		Listener:    ix.cfg.Find,
 		Self:        ix.id,
 		DataDir:     ix.cfg.DataDir,
 		IndexSecret: ix.cfg.IndexSecret,
@@ -176,7 +175,7 @@ func (ix *Indexer) newFollower() (*follow.Follower, error) {
 		Intake: ix.intake,
 	})
 	return follow.New(follow.Config{
-		URLs: ix.cfg.Follow, Interval: ix.cfg.FollowInterval, Site: site, Head: follow.HeadsFrom(ix.client),
+		URLs: ix.cfg.Follow, Interval: ix.cfg.FollowInterval, Only: ix.cfg.FollowOnly, Site: site, Head: follow.HeadsFrom(ix.client),
 		Logger: ix.log, Registerer: ix.registry,
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
+	"github.com/libp2p/go-libp2p/core/peer"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/signpost-index/signpost/announce/gossip"
@@ -74,6 +75,8 @@ type Config struct {
 	// head, the indexer syncs that publisher. Follow cannot be combined with AssignedOnly: in a pool, the assigner
 	// tracks the other indexes instead.
 	Follow []string
+	// FollowOnly, if not empty, restricts Follow to these publishers, and to the publishers of these providers.
+	FollowOnly []peer.ID
 	// FollowInterval is the time between two reads of a followed index's provider list. Zero means one minute.
 	FollowInterval time.Duration
 	// Polling configures the polling and removal of publishers that have stopped announcing.

@@ -10,7 +10,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/damage"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/secretfile"
-	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -75,7 +74,7 @@ func (ix *Indexer) openOrReplace(cfg store.Config) (*store.Store, error) {
 	if !damage.IsCorruption(err) {
 		return st, err
 	}
-	client := httpclients.Member(simulated.NetworkOf(ix.cfg.Find))
+	client := httpclients.Member(ix.cfg.Find)
 	defer client.CloseIdleConnections()
 	obstacle := damage.CheckMappedContent(ctx, client, ix.id, ix.poolMap.Read())
 	if obstacle == nil {

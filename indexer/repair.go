@@ -11,7 +11,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/repair"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/recent"
-	"github.com/signpost-index/signpost/internal/simulated"
 )
 
 // This file sets up the repair of replicas from each other.
@@ -49,7 +48,7 @@ func (ix *Indexer) newRepairer() *repair.Repairer {
 	if ix.recent == nil {
 		return nil
 	}
-	client := httpclients.Member(simulated.NetworkOf(ix.cfg.Find))
+	client := httpclients.Member(ix.cfg.Find)
 	client.Timeout = 0
 	return repair.New(repair.Config{
 		Self:     ix.id,

@@ -41,11 +41,12 @@ type assignerSet struct {
 	indexers      func() []adstatus.Indexer // returns the indexers that the frontend queries
 	needsHoldings func() bool               // reports whether the frontend has a use for the assigners' coverage reports
 	polled        chan struct{}             // signalled after each poll; capacity 1
+	urls          func() []string           // returns the URLs of the configured assigners
 
-	configured []*assignerLink
-	saved      []assigners.Assigner // the content of the file; used only by the discover method
+	saved []assigners.Assigner // the content of the file; used only by the discover method
 
 	mu         sync.Mutex
+	configured []*assignerLink // the goroutine that discovers assigners writes it, and may therefore read it without mu
 	discovered []*assignerLink
 	relayed    memberList // the members that indexers have named; see relayMembers
 }
@@ -92,6 +93,9 @@ func (s *assignerSet) run(ctx context.Context) error {
 	var loops sync.WaitGroup
 	loops.Go(func() { s.relayMembers(ctx) })
 	for wait.For(ctx, 0) {
+		if err := s.configure(); err != nil {
+			s.log.Error("keeping the previous assigners", "err", err)
+		}
 		for _, a := range s.links() {
 			if a.stop == nil {
 				s.start(ctx, a, &loops)
@@ -201,19 +205,38 @@ func (f *Frontend) newAssignerSet() (*assignerSet, error) {
 		indexers:      func() []adstatus.Indexer { return f.asked.Load().indexers },
 		needsHoldings: func() bool { return f.finder.NeedsAssignerReports() },
 		polled:        f.polled,
+		urls:          f.cfg.assignerURLs,
 	}
-	for _, u := range f.cfg.assignerURLs() {
-		server, err := fetch.At(u, f.http, "")
-		if err != nil {
-			return nil, err
-		}
-		a := &assignerLink{server: server}
-		if !slices.ContainsFunc(s.configured, func(b *assignerLink) bool { return b.url() == a.url() }) {
-			s.configured = append(s.configured, a)
-		}
-	}
-	if len(s.configured) == 0 {
+	if len(s.urls()) == 0 && f.cfg.CurrentAssigners == nil {
 		return nil, nil
 	}
-	return s, nil
+	return s, s.configure()
+}
+
+// configure updates the configured assigners. It must not be called concurrently with discover.
+func (s *assignerSet) configure() error {
+	var links []*assignerLink
+	for _, u := range s.urls() {
+		server, err := fetch.At(u, s.http, "")
+		if err != nil {
+			return err
+		}
+		a := &assignerLink{server: server}
+		hasSameURL := func(b *assignerLink) bool { return b.url() == a.url() }
+		if i := slices.IndexFunc(s.configured, hasSameURL); i >= 0 {
+			a = s.configured[i]
+		}
+		if !slices.ContainsFunc(links, hasSameURL) {
+			links = append(links, a)
+		}
+	}
+	for _, a := range s.configured {
+		if !slices.Contains(links, a) && a.stop != nil {
+			a.stop()
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.configured = links
+	return nil
 }

@@ -46,13 +46,12 @@ import (
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/service/site"
-	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// Config configures a frontend. It requires Listener, and at least one of Members, PoolFile, Assigner and Assigners.
-// The frontend queries the indexers from all of these sources.
+// Config configures a frontend. It requires Listener, and at least one of Members, PoolFile, Assigner, Assigners and
+// CurrentAssigners. The frontend queries the indexers from all of these sources.
 type Config struct {
 	Listener net.Listener // for lookups
 	Metrics  net.Listener // for metrics and health conditions; may be nil
@@ -62,6 +61,12 @@ type Config struct {
 	Assigner string             // base URL
 	// Assigners are the base URLs of further assigners. The frontend also discovers those that are not listed.
 	Assigners []string
+	// CurrentAssigners, if not nil, is called every second. It returns the base URLs that replace Assigner and Assigners.
+	CurrentAssigners func() []string
+	// Announces, if not nil, serves /announce and /ingest/announce on Listener.
+	Announces http.Handler
+	// Local may be nil. While it is the only member of the pool, lookups read it directly.
+	Local *LocalIndexer
 	// Resolver is the host:port of the DNS server for names in PoolFile and Frontends. If it is empty, the system
 	// resolver is used.
 	Resolver string
@@ -102,7 +107,7 @@ type Config struct {
 // to settings by the names of the flags of signpost frontend.
 func (c Config) Validate() error {
 	switch {
-	case len(c.Members) == 0 && c.PoolFile == "" && len(c.assignerURLs()) == 0:
+	case len(c.Members) == 0 && c.PoolFile == "" && len(c.assignerURLs()) == 0 && c.CurrentAssigners == nil:
 		return errors.New("--pool or --assigner is required: the frontend must know its indexers")
 	case len(c.Frontends) > 0 && (len(c.IndexSecret) == 0 || c.FilterMemory < 0):
 		return errors.New(
@@ -124,8 +129,11 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// assignerURLs returns the non-empty URLs in Assigner and Assigners.
+// assignerURLs returns the non-empty URLs of the configured assigners.
 func (c Config) assignerURLs() []string {
+	if c.CurrentAssigners != nil {
+		return c.CurrentAssigners()
+	}
 	return slices.DeleteFunc(append([]string{c.Assigner}, c.Assigners...), func(u string) bool { return u == "" })
 }
 
@@ -170,7 +178,7 @@ func Open(ctx context.Context, cfg Config) (*Frontend, error) {
 	if cfg.Listener == nil {
 		return nil, errors.New("frontend: no listener")
 	}
-	return open(ctx, cfg, httpclients.Member(simulated.NetworkOf(cfg.Listener)))
+	return open(ctx, cfg, httpclients.Member(cfg.Listener))
 }
 
 func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {

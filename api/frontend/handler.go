@@ -17,7 +17,6 @@ import (
 	"github.com/signpost-index/signpost/internal/service/site"
 	"github.com/signpost-index/signpost/internal/service/site/overview"
 	"github.com/signpost-index/signpost/internal/service/states"
-	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
@@ -30,8 +29,8 @@ const (
 
 // handler returns the handler for lookups and advertisement status.
 func (f *Frontend) handler() http.Handler {
-	answers := f.cfg.Denylist.Finder(f.shared, true)
-	untraced := httpclients.Member(simulated.NetworkOf(f.cfg.Listener))
+	answers := f.cfg.Denylist.Finder(f.answers(), true)
+	untraced := httpclients.Member(f.cfg.Listener)
 	indexers := states.Pool{
 		Pool:      adstatus.NewPool(f.statusSources, untraced).Awaiting(f.finder.Awaits),
 		Admission: f.admission,
@@ -45,8 +44,10 @@ func (f *Frontend) handler() http.Handler {
 	h = metering.Handler(counts, h)
 	h = site.Handler(site.Config{
 		Finder: answers, Status: indexers, CachePolicy: f.cfg.CachePolicy, Checks: f.visitors, AllowPrivate: f.cfg.AllowPrivate,
-		Overview: overview.Config{Providers: answers.Providers, Counts: counts, Denylist: f.cfg.Denylist, Follows: f.follows},
-		Logger:   f.log, Registerer: f.registry,
+		Overview: overview.Config{
+			Providers: answers.Providers, Counts: counts, Denylist: f.cfg.Denylist, Follows: f.follows, AnnouncesHere: f.cfg.Announces != nil,
+		},
+		Logger: f.log, Registerer: f.registry,
 	}, h)
 	h = api.Below(adstatus.ProbePath, status, h)
 	h = api.Below(adstatus.Path, status, h)
@@ -56,7 +57,11 @@ func (f *Frontend) handler() http.Handler {
 		h = api.Below(ownPath, http.StripPrefix(strings.TrimSuffix(ownPath, "/"), alone), h)
 		h = api.Below(idPath, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, f.id.String()) }), h)
 	}
-	return site.WithCORS(f.clients.Handler(tracing.Handler(h, f.cfg.Tracers, true, tracing.Lookups)))
+	h = site.WithCORS(f.clients.Handler(tracing.Handler(h, f.cfg.Tracers, true, tracing.Lookups)))
+	if announces := f.cfg.Announces; announces != nil {
+		h = api.Below("/announce", announces, api.Below("/ingest/announce", announces, h))
+	}
+	return h
 }
 
 // follows returns the URLs of the indexes that the pool follows, as the active assigner reports them. If no assigner is

@@ -122,6 +122,9 @@ func explainAdminError(c *cli.Context, role string, err error) error {
 	elsewhere := errors.As(err, &status) && status.Status == http.StatusNotFound &&
 		slices.Contains([]string{"404 page not found", "Not Found"}, status.Body)
 	if elsewhere || errors.Is(err, admin.ErrUnavailable) && status == nil {
+		if _, isMember := c.App.Metadata[metaMember]; isMember {
+			return fmt.Errorf("ask %s: %w; is signpost serve running on that machine?", text.Host(c.String(flagAdmin)), err)
+		}
 		return fmt.Errorf("ask %s: %w; is an %s running, "+
 			"and does its --%s match --%s?", c.String(flagAdmin), err, role, flagListenAdmin, flagAdmin)
 	}
@@ -177,7 +180,7 @@ func showAction[C, A any](query func(C, context.Context) (A, error), format func
 const slowNoticeDelay = 3 * time.Second
 
 // askingClient returns an HTTP client for commands that call the daemons of a pool.
-func askingClient(c *cli.Context) *http.Client { return withSlowNotice(c, api.NewHTTPClient()) }
+func askingClient(c *cli.Context) *http.Client { return withSlowNotice(c, poolClient(c)) }
 
 // outsideClient is like askingClient, but for commands that may call servers outside the pool.
 func outsideClient(c *cli.Context) *http.Client { return withSlowNotice(c, httpclients.Outside()) }

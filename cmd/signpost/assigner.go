@@ -18,6 +18,8 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/node"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/text"
 )
@@ -43,7 +45,7 @@ func assignerCommand() *cli.Command {
 			"  echo 'find=http://INDEXER:3000 ingest=http://INDEXER:3001 admin=http://INDEXER:3002 " +
 			"token-file=/etc/signpost/admin-token' > pool.txt\n" +
 			"  signpost assigner --pool pool.txt --intents intents.txt --journal journal\n\n" +
-			"token-file contains the token for the indexer's admin API. doc/manual/install.md shows how to\n" +
+			"token-file contains the token for the indexer's admin API. doc/manual/daemons.md shows how to\n" +
 			"create it, and how to start the whole pool. The assigner reloads the pool file when it changes.\n\n" +
 			"Open the address of --listen-admin in a browser to view and manage the pool. The address of\n" +
 			"--listen shows the same page, read-only.",
@@ -51,19 +53,14 @@ func assignerCommand() *cli.Command {
 			stringFlag(flagListen, ":3001", "`ADDR` to listen on for announces"),
 			stringFlag(flagAdvertiseURL, "",
 				"base `URL` at which frontends reach --listen; needed behind NAT or with TLS (default: the address that indexers see)"),
-			stringFlag(flagPool, "", "pool `FILE` with one line per indexer (required)"),
+			stringFlag(flagPool, "", "pool `FILE` with one line per indexer (this or --join is required)"),
+			stringFlag(flagData, "", "with --join: `DIR` for the assigner's files; created if missing"),
 			resolverFlag(),
 			stringFlag(flagIntents, "", "`FILE` that stores the changes requested with signpost pool, created if missing; "+
 				"without this file, the changes are stored only on the indexers"),
 			stringFlag(flagEvents, "", "`FILE` to which each event is appended as a JSON line; rotated to FILE.old at 16 MiB"),
 			stringFlag(flagListenAdmin, "127.0.0.1:3004", "`ADDR` to listen on for signpost pool and the pool page, or none"),
-			&cli.IntFlag{Name: flagReplication, Value: 1, EnvVars: settings.Env(flagReplication), Usage: "number of replicas: " +
-				"each publisher is assigned to `N` indexers"},
 			durationFlag(flagPollInterval, defaultPoll, "`DURATION` between polls of each indexer's state"),
-			durationFlag(flagGrace, assigner.DefaultGrace,
-				"`DURATION` for which an unresponsive indexer keeps its publishers before they are reassigned (doc/manual/pool.md)"),
-			&cli.IntFlag{Name: flagMoves, Value: assigner.DefaultMoves, EnvVars: settings.Env(flagMoves), Usage: "move at most `N` " +
-				"publishers per hour to balance load; 0 to disable rebalancing"},
 			boolFlag(flagSecondApproval,
 				"require a second operator to confirm drains, removals, upgrades and policy changes (doc/manual/security.md)"),
 			stringFlag(flagIdentity, "",
@@ -80,16 +77,41 @@ func assignerCommand() *cli.Command {
 				"which acts only while the primary is unresponsive"),
 			boolFlag(flagAllowPrivate, "with --follow: accept publishers at private and loopback addresses; "+
 				"set this flag on the indexers too"),
-		}, slices.Concat(followFlags(), adminServerFlags(), gossipFlags(":3003"))...),
+		}, slices.Concat(placementFlags(1), followFlags(), poolPortFlags(), adminServerFlags(), gossipFlags(":3003"))...),
 		Action: asService(runAssigner),
 	}
+}
+
+// placementFlags returns the flags that determine where a pool keeps its content.
+func placementFlags(replicas int) []cli.Flag {
+	return []cli.Flag{
+		&cli.IntFlag{Name: flagReplication, Value: replicas, EnvVars: settings.Env(flagReplication), Usage: "number of replicas: " +
+			"each publisher is assigned to `N` indexers"},
+		durationFlag(flagGrace, assigner.DefaultGrace,
+			"`DURATION` for which an unresponsive indexer keeps its publishers before they are reassigned (doc/manual/pool.md)"),
+		&cli.IntFlag{Name: flagMoves, Value: assigner.DefaultMoves, EnvVars: settings.Env(flagMoves), Usage: "move at most `N` " +
+			"publishers per hour to balance load; 0 to disable rebalancing"},
+	}
+}
+
+// placementValues parses and validates the flags of placementFlags. The results have the form of assigner.Config.
+func placementValues(c *cli.Context) (replicas int, grace time.Duration, moves int, err error) {
+	replicas, grace, moves = c.Int(flagReplication), c.Duration(flagGrace), c.Int(flagMoves)
+	switch {
+	case replicas < 1:
+		err = misused("--%s %d: give 1 or more", flagReplication, replicas)
+	case moves < 0:
+		err = misused("--%s %d: give a number, or 0 for none", flagMoves, moves)
+	case grace <= 0:
+		err = misused("--%s %v: give a duration above 0, such as 5m", flagGrace, grace)
+	}
+	return replicas, grace, cmp.Or(moves, -1), err
 }
 
 // assignerValues parses and validates the assigner's flags without side effects. An invalid pool file is a usage error.
 func assignerValues(c *cli.Context) (cfg assigner.Config, err error) {
 	cfg = assigner.Config{
-		Replication: c.Int(flagReplication), PollInterval: c.Duration(flagPollInterval), Grace: c.Duration(flagGrace),
-		Moves: c.Int(flagMoves), ReadToken: admin.ReadTokenFile,
+		PollInterval: c.Duration(flagPollInterval), ReadToken: admin.ReadTokenFile,
 		Operating: assigner.Operating{
 			PoolFile: c.String(flagPool), Resolver: c.String(flagResolver),
 			IntentsFile: c.String(flagIntents), EventsFile: c.String(flagEvents), SecondApproval: c.Bool(flagSecondApproval),
@@ -99,26 +121,26 @@ func assignerValues(c *cli.Context) (cfg assigner.Config, err error) {
 	if _, err := api.ParseBaseURL(cfg.AdvertiseURL); err != nil && cfg.AdvertiseURL != "" {
 		return cfg, misused("--%s: %v", flagAdvertiseURL, err)
 	}
-	switch {
-	case cfg.Replication < 1:
-		return cfg, misused("--%s %d: give 1 or more", flagReplication, cfg.Replication)
-	case cfg.PollInterval <= 0:
+	if cfg.Replication, cfg.Grace, cfg.Moves, err = placementValues(c); err != nil {
+		return cfg, err
+	}
+	if cfg.PollInterval <= 0 {
 		return cfg, misused("--%s %v: give a duration above 0, such as 2s", flagPollInterval, cfg.PollInterval)
-	case cfg.Moves < 0:
-		return cfg, misused("--%s %d: give a number, or 0 for none", flagMoves, cfg.Moves)
-	case cfg.Grace <= 0:
-		return cfg, misused("--%s %v: give a duration above 0, such as 5m", flagGrace, cfg.Grace)
-	case cfg.Moves == 0:
-		cfg.Moves = -1 // assigner.Config uses -1 for no moves
+	}
+	isMember, membersErr := joins(c, replacedInAssigner)
+	if membersErr == nil && isMember {
+		membersErr = dataGiven(c)
+	} else if membersErr == nil {
+		membersErr = checkPool(c)
 	}
 	gossip, gossipErr := gossipConfig(c, nil, discardLogger)
 	cfg.Announces, err = announceConfig(c, gossip != nil || gossipErr != nil)
 	draining, drainErr := drainConfig(c)
 	cfg.Draining = draining
-	var followErr error
-	cfg.Follow, cfg.FollowInterval, followErr = followConfig(c)
+	followed, followErr := followConfig(c)
+	cfg.Follow, cfg.FollowOnly, cfg.FollowInterval = followed.urls, followed.only, followed.interval
 	cfg.AllowPrivate = c.Bool(flagAllowPrivate)
-	return cfg, errors.Join(followErr, drainErr, checkPool(c), checkResolver(cfg.Operating.Resolver), gossipErr, err)
+	return cfg, errors.Join(followErr, drainErr, membersErr, checkResolver(cfg.Operating.Resolver), gossipErr, err)
 }
 
 func runAssigner(s *service) error {
@@ -126,6 +148,9 @@ func runAssigner(s *service) error {
 	cfg, err := assignerValues(c)
 	if err != nil {
 		return err
+	}
+	if isMember, _ := joins(c, nil); isMember { // assignerValues has returned any error
+		return runJoinedAssigner(s, cfg)
 	}
 	if cfg.Operating.Access, err = s.access(); err != nil {
 		return err
@@ -154,6 +179,27 @@ func runAssigner(s *service) error {
 	s.serveAt(metrics, a.Health().Beside(promhttp.HandlerFor(reg, promhttp.HandlerOpts{})))
 	ready.Metrics = baseURL(metrics)
 	return s.serve(ready, settings.Live{})
+}
+
+// runJoinedAssigner runs a machine that takes the role of an assigner from those of signpost serve. If two others like it have the
+// roles, it only forwards announces until one of them is lost.
+func runJoinedAssigner(s *service, cfg assigner.Config) error {
+	public := s.listen(flagListen)
+	member, err := s.join(membership.Config{Assigner: true}, node.Settings{
+		Follow: cfg.Follow, FollowOnly: cfg.FollowOnly, FollowInterval: cfg.FollowInterval,
+		Replication: cfg.Replication, Grace: cfg.Grace, Moves: cfg.Moves, AllowPrivate: cfg.AllowPrivate,
+	})
+	if err != nil {
+		return err
+	}
+	gossip, err := gossipConfig(s.c, member.Key(), s.log)
+	if err != nil {
+		return err
+	}
+	cfg.Logger = s.log
+	keepAssignerFiles(&cfg, s.c.String(flagData))
+	daemons := node.Config{Member: member, Assigner: &cfg, Gossip: gossip, Announces: public}
+	return s.runNode(daemons, readyLine{HTTP: baseURL(public)}, func(*node.Node) settings.Live { return settings.Live{} })
 }
 
 // openAssigner opens an assigner and its gossip node. The service runs and closes both.

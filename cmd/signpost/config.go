@@ -271,6 +271,7 @@ func roles() settings.Roles {
 		{Name: "indexer", Make: indexerCommand, Check: validator(indexerValues)},
 		{Name: "assigner", Make: assignerCommand, Check: validator(assignerValues)},
 		{Name: "frontend", Make: frontendCommand, Check: validator(frontendValues)},
+		{Name: "serve", Make: serveCommand, Check: validator(serveValues)},
 		{Name: "dev", Make: devCommand, Check: validator(devValues), Terminal: true},
 		{Name: "publish", Make: publishCommand, Check: validator(publishValues), Terminal: true},
 	}

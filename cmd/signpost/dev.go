@@ -23,6 +23,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/node"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/indexer"
@@ -88,9 +89,7 @@ type devPool struct {
 	ready    readyLine
 	frontend *frontend.Frontend
 	freezers []func(float64) // each indexer's SetFreezePercent
-
-	follow         []string
-	followInterval time.Duration
+	follow   following
 }
 
 // devValues parses and validates the flags without side effects. Its error lists every invalid flag.
@@ -106,10 +105,10 @@ func devValues(c *cli.Context) (p devPool, err error) {
 		IngestMemory: devIngestMemory, Version: version}
 	p.indexers.FreezePercent, errs[3] = freezePercent(c)
 	p.caching, errs[4] = cachePolicy(c)
-	p.follow, p.followInterval, errs[5] = followConfig(c)
+	p.follow, errs[5] = followConfig(c)
 	// Local publishers must keep working, but those of a followed index are untrusted. The assigner refuses the private
 	// addresses that such an index lists, and the indexers refuse to reach private addresses indirectly.
-	p.indexers.ExplicitPrivateOnly = len(p.follow) > 0 && !c.Bool(flagAllowPrivate)
+	p.indexers.ExplicitPrivateOnly = len(p.follow.urls) > 0 && !c.Bool(flagAllowPrivate)
 	p.cacheFor, err = cacheFor(c)
 	return p, errors.Join(append(errs[:], err)...)
 }
@@ -133,26 +132,14 @@ func runDev(s *service) error {
 	if err := p.openPool(); err != nil {
 		return err
 	}
-	// Start the assigner and the indexers before the frontend, because the frontend gets its list of indexers from the
-	// assigner. Stop them after the frontend, which would otherwise warn that they are unreachable.
-	poolCtx, stopPool := context.WithCancel(context.WithoutCancel(c.Context))
-	defer stopPool()
 	poolTasks := p.tasks
 	p.tasks = nil
-	return together(append(poolTasks, func(ctx context.Context) error {
-		defer stopPool()
-		return p.runFrontend(ctx)
-	})...)(poolCtx)
+	return node.RunBehind(c.Context, p.runFrontend, poolTasks...)
 }
 
-// runFrontend runs the frontend and the demo. It returns when ctx is done or the command is interrupted. With --exit,
-// it also returns when the demo has finished.
+// runFrontend runs the frontend and the demo until ctx is done. With --exit, it also returns when the demo has finished.
 func (p *devPool) runFrontend(ctx context.Context) error {
 	c := p.c
-	ctx, p.end = context.WithCancel(ctx)
-	defer p.end()
-	defer context.AfterFunc(c.Context, p.end)()
-
 	if err := p.openFrontend(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
@@ -215,7 +202,7 @@ func (p *devPool) openAssigner() error {
 	_, r, err := p.service.openAssigner(assigner.Config{
 		Key: key, Listener: p.listenPreferred(flagListenAnnounce, preferredAnnounce), Members: p.members,
 		Replication: 1, PollInterval: defaultPoll, Logger: p.log,
-		Follow: p.follow, FollowInterval: p.followInterval, AllowPrivate: p.c.Bool(flagAllowPrivate),
+		Follow: p.follow.urls, FollowOnly: p.follow.only, FollowInterval: p.follow.interval, AllowPrivate: p.c.Bool(flagAllowPrivate),
 		Announces: assigner.AnnounceConfig{Journal: filepath.Join(p.dir, "assigner", "journal")},
 		Operating: assigner.Operating{Admin: p.listenAt(preferredAdmin), IntentsFile: filepath.Join(p.dir, "assigner", "intents")},
 	})
@@ -232,12 +219,7 @@ func (p *devPool) openFrontend(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	wait, cancel := context.WithTimeout(ctx, poolWait)
-	defer cancel()
-	_ = pollUntil(wait, 20*time.Millisecond, func() (bool, error) { // on timeout, the frontend reports the problem
-		pool, err := client.Pool(wait)
-		return err == nil && !pool.Incomplete, nil
-	})
+	node.AwaitMembers(ctx, client, poolWait) // on timeout, the frontend reports the problem
 	p.frontend, err = frontend.Open(ctx, frontend.Config{
 		Listener: ln, Members: p.members, Assigner: p.ready.Assigner.HTTP, IndexSecret: p.indexers.IndexSecret, CacheFor: p.cacheFor,
 		CachePolicy: p.caching, AllowPrivate: !p.indexers.ExplicitPrivateOnly,

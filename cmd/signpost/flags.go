@@ -121,7 +121,9 @@ func newLogger(c *cli.Context) (*slog.Logger, *slog.LevelVar, error) {
 }
 
 // isRequiredListener reports whether a listener flag is mandatory, and so cannot be "none".
-func isRequiredListener(flag string) bool { return flag == flagListen || flag == flagListenAnnounce }
+func isRequiredListener(flag string) bool {
+	return flag == flagListen || flag == flagListenAnnounce || flag == flagListenPool
+}
 
 // checkListen returns an error unless the flag's value has the form host:port.
 func checkListen(c *cli.Context, flag string) error {
@@ -235,15 +237,24 @@ func byteSize(c *cli.Context, flag string) (int64, error) {
 	return int64(n), nil
 }
 
-// dataDir creates the directory that --data names, accessible only to its owner, and returns its path.
-func dataDir(c *cli.Context) (string, error) {
+// checkDataDir returns an error if --data is missing, or names a directory that Signpost must not use.
+func checkDataDir(c *cli.Context) error {
 	if err := dataGiven(c); err != nil {
-		return "", err
+		return err
 	}
 	dir := c.String(flagData)
 	if _, err := os.Stat(filepath.Join(dir, "datastore")); err == nil {
-		return "", misused("--%s %s: this directory belongs to storetheindex; give Signpost its own directory", flagData, dir)
+		return misused("--%s %s: this directory belongs to storetheindex; give Signpost its own directory", flagData, dir)
 	}
+	return nil
+}
+
+// dataDir creates the directory that --data names, accessible only to its owner, and returns its path.
+func dataDir(c *cli.Context) (string, error) {
+	if err := checkDataDir(c); err != nil {
+		return "", err
+	}
+	dir := c.String(flagData)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return "", fmt.Errorf("--%s: %w", flagData, err)
 	}

@@ -2,8 +2,11 @@ package main
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -11,10 +14,12 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 const (
 	flagFollow         = "follow"
+	flagFollowOnly     = "follow-only"
 	flagFollowInterval = "follow-interval"
 )
 
@@ -22,23 +27,45 @@ func followFlags() []cli.Flag {
 	return []cli.Flag{
 		settings.ListFlag(flagFollow, "base `URL` of another IPNI index; ingest the publishers that it lists "+
 			"(doc/manual/follow.md); repeatable"),
+		settings.NameListFlag(flagFollowOnly, "with --follow: ingest only the publisher or provider with this `PEERID`; repeatable"),
 		durationFlag(flagFollowInterval, follow.DefaultInterval,
 			"`TIME` between polls of the provider list of an index in --follow; if that index runs Signpost, "+
 				"changes arrive immediately instead"),
 	}
 }
 
+// following holds the values of followFlags.
+type following struct {
+	urls     []string
+	only     []peer.ID
+	interval time.Duration
+}
+
 // followConfig parses and validates the flags of followFlags.
-func followConfig(c *cli.Context) (urls []string, interval time.Duration, err error) {
-	urls = settings.ListOf(c, flagFollow)
-	interval = c.Duration(flagFollowInterval)
-	if interval < time.Second {
-		return nil, 0, misused("--%s %v: give a time of a second or more, such as 1m", flagFollowInterval, interval)
+func followConfig(c *cli.Context) (following, error) {
+	f := following{urls: settings.ListOf(c, flagFollow), interval: c.Duration(flagFollowInterval)}
+	if f.interval < time.Second {
+		return following{}, misused("--%s %v: give a time of a second or more, such as 1m", flagFollowInterval, f.interval)
 	}
-	if err := follow.Validate(urls, interval); err != nil {
-		return nil, 0, misused("--%s: %v", flagFollow, err)
+	if slices.Equal(f.urls, []string{none}) {
+		f.urls = nil
 	}
-	return urls, interval, nil
+	if err := follow.Validate(f.urls, f.interval); err != nil {
+		return following{}, misused("--%s: %v", flagFollow, err)
+	}
+	for _, list := range settings.ListOf(c, flagFollowOnly) {
+		for _, word := range strings.Fields(strings.ReplaceAll(list, ",", " ")) {
+			id, err := userinput.PeerID(word)
+			if err != nil {
+				return following{}, misused("--%s %q: %v", flagFollowOnly, word, err)
+			}
+			f.only = append(f.only, id)
+		}
+	}
+	if len(f.only) > 0 && len(f.urls) == 0 {
+		return following{}, misused("--%s requires --%s URL", flagFollowOnly, flagFollow)
+	}
+	return f, nil
 }
 
 // followingText describes the sync progress for each index that --follow names.

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -9,6 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/frontend"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/node"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 )
 
@@ -35,7 +38,7 @@ func frontendCommand() *cli.Command {
 		Flags: append([]cli.Flag{
 			stringFlag(flagListen, ":3000", "`ADDR` to listen on for lookups"),
 			stringFlag(flagPool, "",
-				"pool `FILE` with a find=URL line for each indexer, reloaded when it changes (this or --assigner is required)"),
+				"pool `FILE` with a find=URL line for each indexer, reloaded when it changes (this, --assigner or --join is required)"),
 			settings.ListFlag(flagAssigner,
 				"`URL` of an assigner, whose indexers are added to those of --pool; "+
 					"the pool's other assigner is discovered automatically; repeatable"),
@@ -57,7 +60,7 @@ func frontendCommand() *cli.Command {
 			metricsFlag(),
 			traceFlag(),
 			logLevelFlag(),
-		}, append(tlsFlags(forDaemon), clientFlags(defaultDrain)...)...),
+		}, slices.Concat(joinFlags(), tlsFlags(forDaemon), clientFlags(defaultDrain))...),
 		Action: asService(runFrontend),
 	}
 }
@@ -82,7 +85,9 @@ func frontendValues(c *cli.Context) (frontend.Config, error) {
 		FilterDir: c.String(flagFilterDir), Frontends: settings.ListOf(c, flagFrontends),
 		AllowPrivate: c.Bool(flagAllowPrivate), Version: version,
 	}
-	errs := [7]error{checkResolver(cfg.Resolver)}
+	errs := [8]error{checkResolver(cfg.Resolver)}
+	var isMember bool
+	isMember, errs[7] = joins(c, replacedInFrontend)
 	cfg.CacheFor, errs[1] = cacheFor(c)
 	cfg.CachePolicy, errs[5] = cachePolicy(c)
 	cfg.ClientLimit, cfg.Draining, errs[2] = clientConfig(c)
@@ -96,7 +101,7 @@ func frontendValues(c *cli.Context) (frontend.Config, error) {
 			errs[4] = misused("--%s: %v", flagPool, err)
 		}
 	}
-	if err := errors.Join(errs[:]...); err != nil {
+	if err := errors.Join(errs[:]...); err != nil || isMember {
 		return cfg, err
 	}
 	if c.String(flagIndexSecret) != "" {
@@ -128,7 +133,12 @@ func runFrontend(s *service) error {
 		return err
 	}
 	cfg.Tracers, cfg.Logger = traces.Tracers(), s.log
-	cfg.Listener, cfg.Metrics = s.listen(flagListen), s.listen(flagMetrics)
+	cfg.Listener = s.listen(flagListen)
+	s.tasks = append(s.tasks, boundGarbage)
+	if isMember, _ := joins(c, nil); isMember { // frontendValues has returned any error
+		return runJoinedFrontend(s, cfg)
+	}
+	cfg.Metrics = s.listen(flagMetrics)
 	if s.err != nil {
 		return s.err
 	}
@@ -136,13 +146,29 @@ func runFrontend(s *service) error {
 	if err != nil {
 		return err
 	}
-	s.tasks = append(s.tasks, fe.Run, boundGarbage)
+	s.tasks = append(s.tasks, fe.Run)
 	s.reloads = append(s.reloads, fe.Reload)
-	return s.serve(readyLine{ID: fe.ID().String(), HTTP: baseURL(cfg.Listener), Metrics: baseURL(cfg.Metrics)}, settings.Live{
+	return s.serve(readyLine{ID: fe.ID().String(), HTTP: baseURL(cfg.Listener), Metrics: baseURL(cfg.Metrics)}, frontendLive(fe, cfg))
+}
+
+// runJoinedFrontend runs a frontend that gets its assigners and the index secret from the pool that it joins.
+func runJoinedFrontend(s *service, cfg frontend.Config) error {
+	member, err := s.join(membership.Config{}, node.Settings{})
+	if err != nil {
+		return err
+	}
+	return s.runNode(node.Config{Member: member, Frontend: &cfg}, readyLine{HTTP: baseURL(cfg.Listener)}, func(n *node.Node) settings.Live {
+		return frontendLive(n.Frontend, cfg)
+	})
+}
+
+// frontendLive returns the settings of a frontend that can change while it runs.
+func frontendLive(fe *frontend.Frontend, cfg frontend.Config) settings.Live {
+	return settings.Live{
 		flagCacheFor: changeCache(fe.SetCacheFor), flagClientRate: changeLimit(fe.SetClientLimit),
 		flagTrustedProxies: changeLimit(fe.SetClientLimit),
 		flagHitMaxAge:      changeCachePolicy(cfg.CachePolicy), flagMissMaxAge: changeCachePolicy(cfg.CachePolicy),
-	})
+	}
 }
 
 func changeCache(set func(time.Duration)) func(*cli.Context) {

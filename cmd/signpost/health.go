@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,7 +23,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/text"
 )
@@ -46,7 +49,9 @@ func healthCommand() *cli.Command {
 		ArgsUsage: "[URL]",
 		Description: "For operators and monitoring programs. Example:\n" +
 			"  signpost health\n" +
+			"  signpost health --data /var/lib/signpost\n" +
 			"  signpost health http://ASSIGNER:3004\n\n" +
+			"With --data, the command reports on the pool of the signpost serve that uses that directory.\n" +
 			"Without URL, the command queries all daemons on this machine, except those in containers with\n" +
 			"their own network. URL is the admin URL of an assigner or indexer, or the --listen-metrics URL\n" +
 			"of a frontend. An assigner also reports the conditions of its indexers and frontends.\n\n" +
@@ -80,7 +85,7 @@ func runHealth(c *cli.Context) error {
 	if at == "" && !c.Bool(flagLocal) {
 		at = c.String(flagAdmin)
 	}
-	hc := api.NewHTTPClient()
+	hc := poolClient(c)
 	defer hc.CloseIdleConnections()
 	if at == "" {
 		daemons, err := askLocal(c.Context, hc, token)
@@ -232,6 +237,7 @@ type daemon struct {
 	Error string `json:",omitempty"`
 
 	listeners []string // host:port
+	dataDir   string   // empty if it is not known
 }
 
 // askLocal concurrently fetches the health of all daemons on this machine.
@@ -260,6 +266,14 @@ func (d *daemon) fetchHealth(ctx context.Context, hc *http.Client, token string)
 	}
 	ctx, cancel := context.WithTimeout(ctx, localTimeout)
 	defer cancel()
+	if member, err := membership.NewClient(d.dataDir); err == nil {
+		d.fetchPoolHealth(ctx, member)
+		return
+	}
+	if d.Role == "serve" {
+		d.Error = "its data directory is not known or not readable: run signpost health --" + flagData + " DIR as the daemon's user"
+		return
+	}
 	type answer struct {
 		url string
 		health.Report
@@ -298,6 +312,39 @@ func (d *daemon) fetchHealth(ctx context.Context, hc *http.Client, token string)
 	}
 }
 
+// fetchPoolHealth fetches the report of the pool that the daemon has joined with a token.
+func (d *daemon) fetchPoolHealth(ctx context.Context, member *membership.Client) {
+	defer member.HTTP.CloseIdleConnections()
+	report, err := health.Ask(ctx, member.HTTP, member.Local.URL(membership.Pool), "")
+	d.URL, d.Report, d.Error = member.Local.URL(membership.Admin), report, ""
+	if err != nil {
+		d.Error = err.Error()
+	}
+}
+
+// dataDirOf returns the data directory that a daemon's arguments or environment name, or "".
+func dataDirOf(ctx context.Context, p *process.Process, args []string) (dir string) {
+	environment, _ := p.EnvironWithContext(ctx) // empty for another user's process
+	for _, variable := range environment {
+		if value, ok := strings.CutPrefix(variable, settings.Env(flagData)[0]+"="); ok {
+			dir = value
+		}
+	}
+	for i, arg := range args {
+		switch name, value, joined := strings.Cut(arg, "="); {
+		case name != "--"+flagData && name != "-"+flagData:
+		case joined:
+			dir = value
+		case i+1 < len(args):
+			dir = args[i+1]
+		}
+	}
+	if cwd, err := p.CwdWithContext(ctx); err == nil && dir != "" && !filepath.IsAbs(dir) {
+		return filepath.Join(cwd, dir)
+	}
+	return dir
+}
+
 // checkReachable requests the given path from the daemon at the base URL u, and returns an error if the request fails.
 func checkReachable(ctx context.Context, hc *http.Client, u, path string) error {
 	s, err := fetch.At(u, hc, "")
@@ -328,7 +375,7 @@ func localDaemons(ctx context.Context) ([]daemon, error) {
 		if n < 0 || args[n] == "publish" || inOtherNetwork(p.Pid) {
 			continue
 		}
-		d := daemon{Role: args[n], PID: int(p.Pid)}
+		d := daemon{Role: args[n], PID: int(p.Pid), dataDir: dataDirOf(ctx, p, args)}
 		sockets, _ := p.ConnectionsWithContext(ctx) // empty for another user's process
 		for _, s := range sockets {
 			if s.Status == "LISTEN" {

@@ -18,7 +18,7 @@ type helpGroup struct {
 }
 
 var commandGroups = []helpGroup{
-	{"RUN AN INDEX", []string{"dev", "indexer", "assigner", "frontend"}},
+	{"RUN AN INDEX", []string{"serve", "dev", "indexer", "assigner", "frontend"}},
 	{"PUBLISH AND FIND CONTENT", []string{"publish", "find", "announce"}},
 	{"INSPECT AN INDEX", []string{"status", "health", "compare"}},
 	{"OPERATE AN INDEX", []string{"pool", "policy", "ad", "store", "freeze", "unfreeze"}},
@@ -27,12 +27,13 @@ var commandGroups = []helpGroup{
 
 var flagGroups = []helpGroup{
 	{"MAIN OPTIONS", []string{
-		flagData, flagFollow, flagDiskQuota, flagAssignedOnly, flagAllowPrivate, flagPool, flagAssigner, flagReplication,
+		flagData, flagFollow, flagFollowOnly, flagJoin, flagTokenFile, flagDiskQuota, flagAssignedOnly, flagAllowPrivate,
+		flagPool, flagAssigner, flagReplication,
 		flagIndexers, flagDemo, flagExit, flagAnnounce, flagFind, flagWait, flagWaitLimit, flagRemove, flagList,
 	}},
 	{"ADDRESSES", []string{
-		flagListen, flagListenFind, flagListenIngest, flagListenAnnounce, flagListenAdmin, flagAdvertiseURL, flagResolver,
-		flagPublisherAddr, flagProviderAddr,
+		flagListen, flagListenPool, flagAdvertise, flagListenFind, flagListenIngest, flagListenAnnounce, flagListenAdmin,
+		flagAdvertiseURL, flagResolver, flagPublisherAddr, flagProviderAddr,
 	}},
 	{"CONTENT", []string{flagCIDs, flagMetadata, flagUpdateMetadata, flagHidden, flagCIDProfile, flagCodec}},
 	{"POOL", []string{

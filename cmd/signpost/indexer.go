@@ -17,11 +17,11 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/api/relay"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/node"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 const (
@@ -65,9 +65,9 @@ func indexerCommand() *cli.Command {
 		Description: "For operators. Example:\n" +
 			"  signpost indexer --data ~/.signpost/indexer\n\n" +
 			"This indexer is standalone: it accepts announces from any publisher, and serves everything that\n" +
-			"a frontend does, including /routing/v1. In a pool, add --assigned-only, so that the assigner\n" +
-			"chooses its publishers. The frontends then serve clients and set the cache lifetimes.\n" +
-			"doc/manual/install.md shows how to start a pool.",
+			"a frontend does, including /routing/v1. In a pool, add --join and --token-file, or use\n" +
+			"--assigned-only with a pool file. The assigner then chooses its publishers, and the frontends\n" +
+			"serve clients. doc/manual/daemons.md shows both.",
 		Flags: append([]cli.Flag{
 			stringFlag(flagData, "", "`DIR` for all data; created if missing (required)"),
 			stringFlag(flagListenFind, ":3000", "`ADDR` to listen on for lookups"),
@@ -126,7 +126,7 @@ func indexerCommand() *cli.Command {
 				"`ADDR` on which to serve as the remote value store of a storetheindex daemon (doc/reference/storetheindex.md), or none"),
 			stringFlag(flagRelayToken, "", "`FILE` with the password that the client of --listen-relay must put in its URL; "+
 				"required unless --listen-relay is a loopback address"),
-		}, slices.Concat(followFlags(), adminServerFlags(), clientFlags(0), gossipFlags(":3003"))...),
+		}, slices.Concat(followFlags(), poolPortFlags(), adminServerFlags(), clientFlags(0), gossipFlags(":3003"))...),
 		Action: restartIfAsked(asService(runIndexer)),
 	}
 }
@@ -137,12 +137,17 @@ func indexerValues(c *cli.Context) (cfg indexer.Config, err error) {
 		Version: version, AssignedOnly: c.Bool(flagAssignedOnly), AllowPrivate: c.Bool(flagAllowPrivate),
 		AnyPublisher: c.Bool(flagAnyPublisher), NoFilter: c.Bool(flagNoFilter),
 	}
-	errs := [8]error{dataGiven(c)}
+	errs := [9]error{dataGiven(c)}
+	var isMember bool
+	isMember, errs[8] = joins(c, replacedInIndexer)
+	cfg.AssignedOnly = cfg.AssignedOnly || isMember && c.Command.Name != "serve"
 	cfg.Polling, errs[1] = pollConfig(c)
 	cfg.ClientLimit, cfg.Draining, errs[2] = clientConfig(c)
 	cfg.MirrorTo, cfg.MirrorFrom, errs[3] = mirrorURLs(c)
 	cfg.FreezePercent, errs[4] = freezePercent(c)
-	cfg.Follow, cfg.FollowInterval, errs[5] = followConfig(c)
+	var followed following
+	followed, errs[5] = followConfig(c)
+	cfg.Follow, cfg.FollowOnly, cfg.FollowInterval = followed.urls, followed.only, followed.interval
 	cfg.Zone, errs[6] = zone(c)
 	cfg.CachePolicy, errs[7] = cachePolicy(c)
 	err = errors.Join(errs[:]...)
@@ -246,7 +251,9 @@ func runIndexer(s *service) error {
 	if err != nil {
 		return err
 	}
-	cfg.Logger, cfg.LogLevel = s.log, s.level
+	if isMember, _ := joins(c, nil); isMember { // indexerValues has returned any error
+		return runJoinedIndexer(s, cfg)
+	}
 	if cfg.RelayToken, err = relayToken(c, s.log); err != nil {
 		return err
 	}
@@ -256,7 +263,50 @@ func runIndexer(s *service) error {
 	if err := s.indexerFiles(&cfg); err != nil {
 		return err
 	}
-	setMemory := func() { limitMemory(goMemory(cfg)) }
+	if err := s.prepareIndexer(&cfg, cfg.AssignedOnly); err != nil {
+		return err
+	}
+	cfg.Find, cfg.Ingest, cfg.Admin = s.listen(flagListenFind), s.listen(flagListenIngest), s.listen(flagListenAdmin)
+	cfg.Metrics, cfg.Relay = s.listen(flagMetrics), s.listen(flagListenRelay)
+	ix, ready, err := s.openIndexer(cfg)
+	if err != nil {
+		return err
+	}
+	return s.serve(ready, indexerLive(ix, cfg))
+}
+
+// runJoinedIndexer runs an indexer that serves only its pool port.
+func runJoinedIndexer(s *service, cfg indexer.Config) error {
+	member, err := s.join(membership.Config{Indexer: true}, node.Settings{AllowPrivate: cfg.AllowPrivate, AnyPublisher: cfg.AnyPublisher})
+	if err != nil {
+		return err
+	}
+	if cfg.Gossip, err = gossipConfig(s.c, member.Key(), s.log); err != nil {
+		return err
+	}
+	if err := s.prepareIndexer(&cfg, true); err != nil {
+		return err
+	}
+	return s.runNode(node.Config{Member: member, Indexer: &cfg}, readyLine{}, func(n *node.Node) settings.Live {
+		return indexerLive(n.Indexer, cfg)
+	})
+}
+
+// indexerLive returns the settings of an indexer that can change while it runs.
+func indexerLive(ix *indexer.Indexer, cfg indexer.Config) settings.Live {
+	return settings.Live{
+		flagFreezeAt:   func(c *cli.Context) { ix.SetFreezePercent(c.Float64(flagFreezeAt)) },
+		flagClientRate: changeLimit(ix.SetClientLimit), flagTrustedProxies: changeLimit(ix.SetClientLimit),
+		flagHitMaxAge: changeCachePolicy(cfg.CachePolicy), flagMissMaxAge: changeCachePolicy(cfg.CachePolicy),
+	}
+}
+
+// prepareIndexer completes the configuration of an indexer that is the main user of its process: it connects the indexer to the
+// log and the signals, and sets the limits of the Go runtime.
+func (s *service) prepareIndexer(cfg *indexer.Config, inPool bool) (err error) {
+	c := s.c
+	cfg.DataDir, cfg.Logger, cfg.LogLevel = c.String(flagData), s.log, s.level
+	setMemory := func() { limitMemory(goMemory(*cfg)) }
 	if cfg.Denylist, err = s.denylist(setMemory); err != nil {
 		return err
 	}
@@ -266,10 +316,9 @@ func runIndexer(s *service) error {
 	}
 	cfg.Tracers, cfg.Roots = traces.Tracers(), s.tls.Roots
 	cfg.Reload = func() error { return syscall.Kill(os.Getpid(), syscall.SIGHUP) }
-	cfg.Find, cfg.Ingest, cfg.Admin = s.listen(flagListenFind), s.listen(flagListenIngest), s.listen(flagListenAdmin)
-	cfg.Metrics, cfg.Mirror, cfg.Relay = s.listen(flagMetrics), s.listen(flagListenMirror), s.listen(flagListenRelay)
+	cfg.Mirror = s.listen(flagListenMirror)
 	switch {
-	case !cfg.AssignedOnly:
+	case !inPool:
 		cfg.AwayFor = 0
 	case cfg.AwayFor > 0:
 		cfg.Draining, s.shutdownDelay = c.Context.Done(), leaveTimeout
@@ -281,15 +330,7 @@ func runIndexer(s *service) error {
 	}
 	cfg.Processors = doubleMaxProcs()
 	setMemory()
-	ix, ready, err := s.openIndexer(cfg)
-	if err != nil {
-		return err
-	}
-	return s.serve(ready, settings.Live{
-		flagFreezeAt:   func(c *cli.Context) { ix.SetFreezePercent(c.Float64(flagFreezeAt)) },
-		flagClientRate: changeLimit(ix.SetClientLimit), flagTrustedProxies: changeLimit(ix.SetClientLimit),
-		flagHitMaxAge: changeCachePolicy(cfg.CachePolicy), flagMissMaxAge: changeCachePolicy(cfg.CachePolicy),
-	})
+	return nil
 }
 
 // indexerFiles creates the data directory, loads or creates the keys, and configures gossip.
@@ -323,15 +364,10 @@ func (s *service) openIndexer(cfg indexer.Config) (ix *indexer.Indexer, r readyL
 	}
 	s.tasks, s.closers = append(s.tasks, ix.Run), append(s.closers, ix.Close)
 	r = readyLine{
-		Ready: true, ID: ix.ID().String(), P2P: text.All(ix.P2PAddrs()),
+		Ready: true, ID: ix.ID().String(),
 		Find: baseURL(cfg.Find), Ingest: baseURL(cfg.Ingest), Admin: baseURL(cfg.Admin), Metrics: baseURL(cfg.Metrics),
 	}
-	if cfg.Relay != nil {
-		r.Relay = baseURL(cfg.Relay) + relay.Path // the value for storetheindex's RelayX.ServerAddr, without a password
-	}
-	if cfg.Mirror != nil {
-		r.Mirror = baseURL(cfg.Mirror) + indexer.MirrorPath
-	}
+	r.describeIndexer(ix, cfg)
 	return ix, r, nil
 }
 

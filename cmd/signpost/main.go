@@ -1,8 +1,8 @@
 // Command signpost runs and queries a content index for the decentralised web.
 //
-// The daemons are the subcommands "indexer", "assigner" and "frontend". The subcommand "dev" runs a whole pool in one
-// process. The subcommands "publish", "announce", "find" and "status" are command-line tools built on the same
-// packages.
+// The daemons are the subcommands "indexer", "assigner" and "frontend". The subcommand "serve" runs all three on one machine of a
+// pool, and "dev" runs a whole pool in one process. The subcommands "publish", "announce", "find" and "status" are command-line
+// tools built on the same packages.
 //
 // This package implements the interface of the process: flags and their environment variables, signals, exit codes, the
 // line that a daemon prints when it is ready, and the identity key file. Files are named after the subcommands that
@@ -121,7 +121,7 @@ func newApp(stdout, stderr io.Writer) *cli.App {
 			"This runs a complete pool, publishes the current directory into it and finds it again. The\n" +
 			"manual begins with doc/manual/quickstart.md.",
 		Commands: withSharedBehavior(
-			configurableCommand("dev"), configurableCommand("indexer"), configurableCommand("assigner"),
+			configurableCommand("serve"), configurableCommand("dev"), configurableCommand("indexer"), configurableCommand("assigner"),
 			configurableCommand("frontend"), configurableCommand("publish"),
 			findCommand(), announceCommand(), statusCommand(), compareCommand(), adCommand(), storeCommand(),
 			policyCommand(), poolCommand(),
@@ -169,6 +169,10 @@ func withSharedBehavior(commands ...*cli.Command) []*cli.Command {
 		if asks {
 			cmd.Flags = append(cmd.Flags, tlsFlags("client certificate")...)
 		}
+		asksMember := has(flagAdmin) && !has(flagData)
+		if asksMember {
+			cmd.Flags = append(cmd.Flags, memberFlag())
+		}
 		action := cmd.Action
 		if action == nil {
 			action = cli.ShowSubcommandHelp
@@ -191,6 +195,11 @@ func withSharedBehavior(commands ...*cli.Command) []*cli.Command {
 			}
 			if asks {
 				if _, err := openTLS(c, nil); err != nil {
+					return err
+				}
+			}
+			if asksMember {
+				if err := useMember(c); err != nil {
 					return err
 				}
 			}

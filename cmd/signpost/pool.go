@@ -72,6 +72,8 @@ func poolCommand() *cli.Command {
 			changeCommand("undrain",
 				"cancel a drain; publishers that have already moved do not move back",
 				"INDEXER", "undrain 12D3KooW...", withFirstArg((*assigner.Client).Undrain)),
+			pageCommand(),
+			rotateTokenCommand(),
 			upgradeCommand(),
 			reindexCommand(),
 			tasksCommand(),

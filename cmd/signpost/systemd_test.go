@@ -40,7 +40,7 @@ func readService(t *testing.T, file string) map[string]string {
 // TestUnitsStartOurDaemons checks that each unit parses, is sandboxed, starts its role with valid flags, and writes only to permitted
 // paths. Its settings file may contain only variables of that role.
 func TestUnitsStartOurDaemons(t *testing.T) {
-	for _, role := range []string{"indexer", "assigner", "frontend", "publisher"} {
+	for _, role := range []string{"serve", "indexer", "assigner", "frontend", "publisher"} {
 		command := strings.Replace(role, "publisher", "publish", 1)
 		service := readService(t, filepath.Join(unitDir, "signpost-"+role+".service"))
 		wanted := map[string]string{

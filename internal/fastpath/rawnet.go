@@ -3,10 +3,17 @@ package fastpath
 import (
 	"context"
 	"net"
+
+	"github.com/signpost-index/signpost/internal/mount"
 )
 
-// RawListener returns a listener that applies [RawConn] to the connections of ln.
-func RawListener(ln net.Listener) net.Listener { return rawListener{ln} }
+// RawListener returns a listener that applies [RawConn] to the connections of ln, if it has any.
+func RawListener(ln net.Listener) net.Listener {
+	if _, shared := ln.(mount.Listener); shared {
+		return ln
+	}
+	return rawListener{ln}
+}
 
 type rawListener struct{ net.Listener }
 

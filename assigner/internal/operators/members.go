@@ -134,7 +134,12 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 	removal := intents.Removal{Admin: m.Admin, Indexer: m.ID(), Wish: r.origin()}
 	o.Pool.Asked(m.ID(), m.Admin, removal.Wish)
 	elsewhere := o.Roster.Elsewhere(m.Admin)
-	return done, o.changeMembers(r, func(in *intents.Requests) error { return in.Remove(removal, elsewhere) })
+	unlist := elsewhere && o.Unlist != nil
+	err := o.changeMembers(r, func(in *intents.Requests) error { return in.Remove(removal, elsewhere && !unlist) })
+	if err != nil || !unlist {
+		return done, err
+	}
+	return done, o.Unlist(m.Admin)
 }
 
 // missedNote explains what happens to publishers that have content only on removed indexers.

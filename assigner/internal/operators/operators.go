@@ -78,6 +78,8 @@ type Config struct {
 	// token file, and may be nil.
 	PoolFile  string
 	ReadToken func(file string) (string, error)
+	// Unlist removes a configured member from the source of the configuration. If it is nil, the removal is recorded as an intent.
+	Unlist func(adminURL string) error
 	// SecondApproval makes risky commands wait until another operator confirms them.
 	SecondApproval bool
 	Replication    int // default number of replicas per publisher

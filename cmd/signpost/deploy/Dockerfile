@@ -21,3 +21,4 @@ VOLUME /var/lib/signpost
 # The ports for lookups, announces, the indexer's admin API, libp2p and the assigner's admin API.
 EXPOSE 3000 3001 3002 3003 3004
 ENTRYPOINT ["/signpost"]
+CMD ["serve","--data","/var/lib/signpost"]

@@ -32,8 +32,8 @@ diff=$(sha256sum "$work/layer" | cut -d ' ' -f 1)
 gzip -n "$work/layer"
 layer=$(put "$work/layer.gz")
 ports=$(for port in $(words EXPOSE); do printf ',"%s/tcp":{}' "$port"; done)
-printf '{"architecture":"%s","os":"linux","config":{"User":"%s","ExposedPorts":{%s},"Entrypoint":%s,"Volumes":{"%s":{}}},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' \
-	"$arch" "$user" "${ports#,}" "$(words ENTRYPOINT)" "$(words VOLUME)" "$diff" >"$work/config"
+printf '{"architecture":"%s","os":"linux","config":{"User":"%s","ExposedPorts":{%s},"Entrypoint":%s,"Cmd":%s,"Volumes":{"%s":{}}},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' \
+	"$arch" "$user" "${ports#,}" "$(words ENTRYPOINT)" "$(words CMD)" "$(words VOLUME)" "$diff" >"$work/config"
 config=$(put "$work/config")
 type=application/vnd.oci.image
 printf '{"schemaVersion":2,"mediaType":"%s.manifest.v1+json","config":{"mediaType":"%s.config.v1+json",%s},"layers":[{"mediaType":"%s.layer.v1.tar+gzip",%s}]}' \

@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -37,7 +38,6 @@ import (
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/httpclients"
-	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
 )
@@ -72,7 +72,7 @@ var errNoSecret = errors.New("copying content that the publisher no longer serve
 
 // Config holds the settings and components that a Copier uses.
 type Config struct {
-	Network     simulated.Network // nil on a real machine
+	Listener    net.Listener // the argument of httpclients.Member
 	Self        peer.ID
 	DataDir     string
 	IndexSecret []byte // the pool's secret, or empty
@@ -121,7 +121,7 @@ type Copier struct {
 // New returns a Copier that knows the members in the stored pool map.
 func New(cfg Config) *Copier {
 	token := Token(cfg.IndexSecret)
-	hc := httpclients.Member(cfg.Network)
+	hc := httpclients.Member(cfg.Listener)
 	hc.Timeout = 0
 	c := &Copier{cfg: cfg, wake: make(chan struct{}, 1), path: filepath.Join(cfg.DataDir, copyFile)}
 	c.client = &copies.Client{
@@ -295,8 +295,21 @@ func (c *Copier) AskMembers(ctx context.Context, within time.Duration, wanted []
 		answers[n].Parts = slices.DeleteFunc(answers[n].Parts, func(p copies.Part) bool { return p.OnlyLeft && c.hasOffChainOf(p) })
 		all = append(all, Source{id, answers[n]})
 	}
-	slices.SortFunc(all, func(a, b Source) int { return cmp.Or(cmp.Compare(len(b.Parts), len(a.Parts)), cmp.Compare(a.ID, b.ID)) })
+	slices.SortFunc(all, func(a, b Source) int {
+		return cmp.Or(cmp.Compare(len(b.Parts), len(a.Parts)), cmp.Compare(a.partsBehind(), b.partsBehind()), cmp.Compare(a.ID, b.ID))
+	})
 	return all, anyFailed
+}
+
+// partsBehind counts the parts for which the source has read less of the chain than this indexer. After a copy of such a part, this
+// indexer needs the publisher for the removals in between.
+func (s Source) partsBehind() (n int) {
+	for _, p := range s.Parts {
+		if p.Behind {
+			n++
+		}
+	}
+	return n
 }
 
 // hasOffChainOf reports whether this indexer is known to have all off-chain content that another member offers.

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -108,6 +109,13 @@ func (rs *Reports) Add(r *http.Request, now time.Time) {
 		rs.known = make(map[string]entry)
 	}
 	rs.known[address] = e
+}
+
+// Forget drops the reports from an IP address. A frontend that still runs there is listed again with its next report.
+func (rs *Reports) Forget(host string) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	maps.DeleteFunc(rs.known, func(address string, _ entry) bool { return strings.HasPrefix(address, net.JoinHostPort(host, "")) })
 }
 
 // makeRoom reports whether a new frontend fits in the table. If the table is full, it tries to evict a frontend that is

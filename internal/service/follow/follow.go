@@ -43,6 +43,16 @@ type Site interface {
 	Announce(ctx context.Context, a message.Announce) error
 }
 
+// selectiveSite is a Site that allows only the listed publishers and providers.
+type selectiveSite struct {
+	Site
+	only []peer.ID
+}
+
+func (s selectiveSite) Allows(publisher, provider peer.ID) bool {
+	return (slices.Contains(s.only, publisher) || slices.Contains(s.only, provider)) && s.Site.Allows(publisher, provider)
+}
+
 // Progress is the progress of the local indexer or pool with one publisher's chain. The zero value describes an unknown
 // publisher.
 type Progress struct {
@@ -90,6 +100,7 @@ func HeadsFrom(client *ipnisync.Client) HeadFunc {
 type Config struct {
 	URLs       []string      // base URLs of the find APIs to follow
 	Interval   time.Duration // 0 means DefaultInterval
+	Only       []peer.ID     // if not empty, only these publishers, and those of these providers, are followed
 	Site       Site
 	Head       HeadFunc
 	Logger     *slog.Logger          // may be nil
@@ -148,6 +159,9 @@ func New(cfg Config) (*Follower, error) {
 		return nil, fmt.Errorf("follow: %w", err)
 	}
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	if len(cfg.Only) > 0 {
+		cfg.Site = selectiveSite{cfg.Site, cfg.Only}
+	}
 	f := &Follower{site: cfg.Site}
 	m := newFollowMetrics(cfg.Registerer)
 	for _, base := range bases {

@@ -12,7 +12,7 @@ root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
 put() { install -D -m "$1" "$2" "$root/$3"; }
 put 755 "$binary" usr/bin/signpost
-for role in indexer assigner frontend publisher; do
+for role in serve indexer assigner frontend publisher; do
 	put 644 "$here/../systemd/signpost-$role.service" "usr/lib/systemd/system/signpost-$role.service"
 	put 644 "$here/../systemd/$role.env" "usr/share/signpost/$role.env"
 done

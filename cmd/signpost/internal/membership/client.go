@@ -1,0 +1,66 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+
+	"github.com/signpost-index/signpost/internal/httpclients"
+)
+
+// ErrNoMember means that a data directory does not belong to a machine that has created or joined a pool.
+var ErrNoMember = errors.New("it is not the data directory of signpost serve, or of a daemon that has joined a pool")
+
+// Client calls the pool with the credentials in a member's data directory. It changes no file.
+type Client struct {
+	HTTP *http.Client
+	// Local has the address at which this machine reaches its own pool port.
+	Local Machine
+	// PublicURL is where this machine serves lookups. It may be empty.
+	PublicURL string
+}
+
+// NewClient returns a Client for a data directory.
+func NewClient(dir string) (*Client, error) {
+	saved, d, err := readState(dir)
+	if err != nil {
+		return nil, err
+	}
+	if d == nil {
+		return nil, ErrNoMember
+	}
+	key, _, err := readIdentity(dir)
+	if err != nil {
+		return nil, err
+	}
+	c, err := newCredentials(key, func() *Directory { return d })
+	if err != nil {
+		return nil, err
+	}
+	// A command can run for long, so each connection uses the members and the token that the daemon has saved by then.
+	dial := dialFunc(func(ctx context.Context, network, addr string) (net.Conn, error) {
+		_, current, err := readState(dir)
+		if current == nil || err != nil {
+			current = d
+		}
+		return (&credentials{key: c.key, directory: func() *Directory { return current }}).dial(ctx, network, addr)
+	})
+	return &Client{HTTP: httpclients.Joined(dial), Local: Machine{Address: saved.Pool}, PublicURL: saved.Public}, nil
+}
+
+// RotateToken replaces the pool's join token.
+func (c *Client) RotateToken(ctx context.Context) (result Rotation, err error) {
+	if err := post(ctx, c.HTTP, c.Local.Address, rotatePath, nil, &result); err != nil {
+		return result, fmt.Errorf("replace the join token at %s: %w", c.Local.Address, err)
+	}
+	return result, nil
+}
+
+// dialFunc is an httpclients.PoolDialer.
+type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
+
+func (f dialFunc) DialPool(ctx context.Context, network, addr string) (net.Conn, error) {
+	return f(ctx, network, addr)
+}

@@ -1,0 +1,201 @@
+package membership
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+)
+
+// The keys of the directory. Other keys are kept and ignored, so that later releases can add some.
+const (
+	tokenKey      = "token"     // the stamp is the token's generation
+	assignersKey  = "assigners" // Assigners in JSON
+	machinePrefix = "machine "  // followed by an ID; Machine in JSON, written only by that machine
+	removedPrefix = "removed "  // followed by an ID; the value is the time of the removal
+	settingPrefix = "setting "  // followed by a name, a space and the ID of the machine that has the setting
+)
+
+// maxEntries limits the size of the directory.
+const maxEntries = 8192
+
+// Machine is a member of the pool that has a pool port.
+type Machine struct {
+	ID       peer.ID `json:"-"`
+	Address  string  // host:port of its pool port
+	Indexer  bool    `json:",omitzero"` // it runs an indexer
+	Assigner bool    `json:",omitzero"` // it can run an assigner
+}
+
+// URL returns the base URL of one of the machine's services.
+func (m Machine) URL(s Service) string { return "https://" + m.Address + string(s) }
+
+// PoolMember returns the URLs of the machine's indexer.
+func (m Machine) PoolMember() admin.PoolMember {
+	return admin.PoolMember{Find: m.URL(Find), Ingest: m.URL(Ingest), Admin: m.URL(Admin)}
+}
+
+// Directory is one version of what the machines of a pool know about each other. It is immutable.
+type Directory struct {
+	// Machines is sorted by ID. It omits those that were removed, and those whose address a newer machine has taken.
+	Machines  []Machine
+	Assigners Assigners
+	// Settings has the JSON value of each setting that some machine has. If machines disagree, the last change wins. The settings
+	// of a removed machine still apply.
+	Settings map[string]json.RawMessage
+
+	entries  poolstate.Set
+	digest   string
+	token    token
+	removed  map[peer.ID]bool
+	replaced chan struct{}
+}
+
+// parseDirectory validates and interprets the entries of a directory.
+func parseDirectory(entries poolstate.Set) (*Directory, error) {
+	if len(entries) > maxEntries {
+		return nil, fmt.Errorf("the directory has more than %d entries", maxEntries)
+	}
+	if err := entries.Validate(); err != nil {
+		return nil, err
+	}
+	d := &Directory{
+		Settings: make(map[string]json.RawMessage),
+		entries:  entries, digest: entries.Digest(), removed: make(map[peer.ID]bool), replaced: make(chan struct{}),
+	}
+	oldestFirst := slices.SortedFunc(maps.Keys(entries), func(a, b string) int {
+		return cmp.Or(cmp.Compare(entries[a].Stamp, entries[b].Stamp), cmp.Compare(a, b))
+	})
+	for _, key := range oldestFirst {
+		if err := d.parseEntry(key, entries[key].Value); err != nil {
+			return nil, fmt.Errorf("entry %.100q of the directory: %w", key, err)
+		}
+	}
+	if d.token.Generation == 0 {
+		return nil, errors.New("the directory has no token")
+	}
+	d.Machines = slices.DeleteFunc(d.Machines, func(m Machine) bool { return d.removed[m.ID] })
+	slices.SortFunc(d.Machines, func(a, b Machine) int { return cmp.Compare(a.ID, b.ID) })
+	for _, id := range []*peer.ID{&d.Assigners.Primary, &d.Assigners.Standby} {
+		if m, _ := d.Machine(*id); !m.Assigner {
+			*id = ""
+		}
+	}
+	return d, nil
+}
+
+// parseEntry adds one entry to d. It overrides the entries that were added before.
+func (d *Directory) parseEntry(key, value string) (err error) {
+	kind, subject, _ := strings.Cut(key, " ")
+	switch {
+	case value == "": // deleted
+	case key == tokenKey:
+		d.token, err = parseToken(value)
+	case key == assignersKey:
+		err = json.Unmarshal([]byte(value), &d.Assigners)
+	case kind+" " == removedPrefix:
+		var id peer.ID
+		id, err = peer.Decode(subject)
+		d.removed[id] = true
+	case kind+" " == settingPrefix:
+		name, _, _ := strings.Cut(subject, " ")
+		d.Settings[name] = json.RawMessage(value)
+	case kind+" " == machinePrefix:
+		var m Machine
+		if m.ID, err = peer.Decode(subject); err != nil {
+			return err
+		}
+		if err := json.Unmarshal([]byte(value), &m); err != nil {
+			return err
+		}
+		d.Machines = append(slices.DeleteFunc(d.Machines, func(older Machine) bool { return older.Address == m.Address }), m)
+		_, err = ParseAddress(m.Address)
+	}
+	return err
+}
+
+// Replaced returns a channel that is closed when there is a newer version of the directory.
+func (d *Directory) Replaced() <-chan struct{} { return d.replaced }
+
+// Machine returns the machine with the given ID.
+func (d *Directory) Machine(id peer.ID) (Machine, bool) {
+	i, found := slices.BinarySearchFunc(d.Machines, id, func(m Machine, id peer.ID) int { return cmp.Compare(m.ID, id) })
+	if !found {
+		return Machine{}, false
+	}
+	return d.Machines[i], true
+}
+
+// Indexers returns what a pool file would list.
+func (d *Directory) Indexers() (members []admin.PoolMember) {
+	for _, m := range d.Machines {
+		if m.Indexer {
+			members = append(members, m.PoolMember())
+		}
+	}
+	return members
+}
+
+// AssignerMachines returns the machines that run an assigner, the primary first.
+func (d *Directory) AssignerMachines() (machines []Machine) {
+	for _, id := range []peer.ID{d.Assigners.Primary, d.Assigners.Standby} {
+		if m, ok := d.Machine(id); ok {
+			machines = append(machines, m)
+		}
+	}
+	return machines
+}
+
+// others returns all machines except one.
+func (d *Directory) others(self peer.ID) []Machine {
+	return slices.DeleteFunc(slices.Clone(d.Machines), func(m Machine) bool { return m.ID == self })
+}
+
+// entry returns an entry that wins over all entries of d, whatever the clocks say.
+func (d *Directory) entry(value string) poolstate.Entry {
+	stamp := uint64(max(time.Now().UnixMilli(), 1))
+	for _, e := range d.entries {
+		stamp = max(stamp, e.Stamp+1)
+	}
+	return poolstate.Entry{Stamp: stamp, Value: value}
+}
+
+// jsonEntry is like entry, for a value that can be encoded as JSON.
+func (d *Directory) jsonEntry(value any) poolstate.Entry {
+	encoded, _ := json.Marshal(value) // callers pass only Machine and Assigners
+	return d.entry(string(encoded))
+}
+
+// registration returns the changes that make the directory list a machine with exactly the given settings.
+func (d *Directory) registration(self Machine, settings map[string]json.RawMessage) poolstate.Set {
+	changes := make(poolstate.Set)
+	if listed, _ := d.Machine(self.ID); listed != self {
+		changes[machinePrefix+self.ID.String()] = d.jsonEntry(self)
+	}
+	suffix := " " + self.ID.String()
+	for key := range d.entries.Values(settingPrefix) {
+		if name, own := strings.CutSuffix(strings.TrimPrefix(key, settingPrefix), suffix); own && settings[name] == nil {
+			changes[key] = d.entry("")
+		}
+	}
+	for name, value := range settings {
+		if key := settingPrefix + name + suffix; d.entries[key].Value != string(value) {
+			changes[key] = d.entry(string(value))
+		}
+	}
+	return changes
+}
+
+// tokenEntries returns the change that installs a token, unless the directory has a newer one.
+func tokenEntries(t token) poolstate.Set {
+	return poolstate.Set{tokenKey: {Stamp: uint64(t.Generation), Value: t.text()}}
+}

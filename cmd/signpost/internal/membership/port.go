@@ -1,0 +1,95 @@
+package membership
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"sync"
+
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/internal/fastpath"
+	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/mount"
+)
+
+// Service is the path of an API on the pool port; see the package comment.
+type Service string
+
+// The services of a machine.
+const (
+	Admin    Service = ""
+	Find     Service = "/signpost/find"
+	Ingest   Service = "/signpost/ingest"
+	Assigner Service = "/signpost/assigner"
+	Operator Service = "/signpost/operator"
+	Pool     Service = "/signpost/pool"
+)
+
+// Listener returns the listener for one of this machine's services, except Pool. A daemon that gets it connects to other machines
+// as this member.
+func (m *Member) Listener(s Service) net.Listener {
+	return struct {
+		mount.Listener
+		httpclients.PoolDialer
+	}{m.points[s], m}
+}
+
+// AdminToken returns the token that the pool port adds to the requests for Admin and Operator. It never leaves the process.
+func (m *Member) AdminToken() string { return m.adminToken }
+
+// serve serves the pool port until Close.
+func (m *Member) serve(ctx context.Context) {
+	const noIndexer, noAssigner = "no indexer is running on this machine", "no assigner is running on this machine"
+	addr := m.cfg.Listener.Addr()
+	m.points = map[Service]*mount.Point{
+		Admin: mount.NewPoint(addr, noIndexer), Find: mount.NewPoint(addr, noIndexer), Ingest: mount.NewPoint(addr, noIndexer),
+		Assigner: mount.NewPoint(addr, noAssigner), Operator: mount.NewPoint(addr, noAssigner),
+	}
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST "+membersPath, m.serveMembers)
+	mux.HandleFunc("POST "+rotatePath, m.serveRotation)
+	h := api.Below(membersPath, mux, api.Below(rotatePath, mux, m.withAdminToken(m.points[Admin])))
+	for service, handler := range map[Service]http.Handler{
+		Find: m.points[Find], Ingest: m.points[Ingest], Assigner: m.points[Assigner],
+		Operator: m.withAdminToken(m.points[Operator]), Pool: m.withAdminToken(forwarder{m, Operator}),
+	} {
+		h = api.Below(string(service)+"/", http.StripPrefix(string(service), handler), h)
+	}
+
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	ln := tls.NewListener(fastpath.RawListener(m.cfg.Listener), m.credentials.serverConfig())
+	stopped := make(chan error, 1)
+	go func() { stopped <- api.Serve(ctx, ln, m.membersOnly(h), m.cfg.Log) }()
+	m.stopServing = sync.OnceValue(func() error {
+		cancel()
+		return <-stopped
+	})
+}
+
+// membersOnly refuses the requests of clients that the pool does not accept.
+func (m *Member) membersOnly(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		err := m.credentials.accept(r.TLS)
+		if err == nil {
+			h.ServeHTTP(w, r)
+			return
+		}
+		status := http.StatusForbidden
+		if errors.Is(err, errWasRemoved) {
+			status = http.StatusGone
+		}
+		w.Header().Set(mount.VacantHeader, "true") // a machine that forwards the request must not pass the refusal on
+		w.Header().Set("Connection", "close")      // the client's next connection may have a new certificate
+		api.Error(w, status, "the pool refuses the caller: "+err.Error())
+	})
+}
+
+func (m *Member) withAdminToken(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r = r.Clone(r.Context())
+		r.Header.Set("Authorization", "Bearer "+m.adminToken)
+		h.ServeHTTP(w, r)
+	})
+}

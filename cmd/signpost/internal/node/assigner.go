@@ -1,0 +1,172 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"reflect"
+	"sync"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/signpost-index/signpost/announce/gossip"
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
+)
+
+// assignerRole runs an assigner while the directory gives this machine that role.
+type assignerRole struct {
+	member   *membership.Member
+	template assigner.Config
+	gossip   *gossip.Config // may be nil
+	metrics  net.Listener   // may be nil
+	log      *slog.Logger
+}
+
+// duty is the part of an assigner's configuration that cannot change while it runs. It is zero for a machine without the role.
+type duty struct {
+	url        string
+	standbyFor string
+	settings   Settings
+}
+
+func (r *assignerRole) dutyIn(d *membership.Directory) (duty, error) {
+	self, _ := d.Machine(r.member.Self().ID)
+	primary, hasPrimary := d.Machine(d.Assigners.Primary)
+	if self.ID == "" || self.ID != d.Assigners.Primary && self.ID != d.Assigners.Standby {
+		return duty{}, nil
+	}
+	settings, err := settingsOf(d)
+	result := duty{url: self.URL(membership.Assigner), settings: settings}
+	if hasPrimary && primary.ID != self.ID { // the standby of a removed primary is about to succeed it
+		result.standbyFor = primary.URL(membership.Assigner)
+	}
+	return result, err
+}
+
+// run performs one duty after another until ctx ends.
+func (r *assignerRole) run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		d := r.member.Directory()
+		current, err := r.dutyIn(d)
+		switch {
+		case err != nil:
+			return err
+		case current.url != "":
+			err = r.perform(ctx, current)
+		default:
+			select {
+			case <-ctx.Done():
+			case <-d.Replaced():
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// perform runs an assigner until ctx ends or the duty changes.
+func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
+	if err := os.MkdirAll(filepath.Dir(r.template.Operating.IntentsFile), 0o700); err != nil {
+		return err
+	}
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	cfg := r.config(current)
+	cfg.Registerer = registry
+	if r.gossip != nil {
+		gossipConfig := *r.gossip
+		gossipConfig.Registerer = registry
+		if cfg.Gossip, err = gossip.Open(gossipConfig); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, cfg.Gossip.Close()) }()
+	}
+	list := &memberList{member: r.member, applied: cfg.Members}
+	cfg.Operating.Directory = list
+	if list.assigner, err = assigner.Open(cfg); err != nil {
+		return err
+	}
+
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return list.assigner.Run(ctx) })
+	if r.metrics != nil {
+		metrics := list.assigner.Health().Beside(promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+		g.Go(func() error { return api.Serve(ctx, r.metrics, metrics, r.log) })
+	}
+	g.Go(func() error {
+		defer stop()
+		for ctx.Err() == nil {
+			d := r.member.Directory()
+			if next, err := r.dutyIn(d); err != nil || !reflect.DeepEqual(next, current) {
+				r.log.Info("stopping this machine's assigner, because its role or the pool's settings have changed")
+				return err
+			}
+			if err := list.update(); err != nil {
+				return err
+			}
+			select {
+			case <-ctx.Done():
+			case <-d.Replaced():
+			}
+		}
+		return nil
+	})
+	return g.Wait()
+}
+
+func (r *assignerRole) config(d duty) assigner.Config {
+	cfg, s := r.template, d.settings
+	cfg.Key, cfg.Members, cfg.AdvertiseURL = r.member.Key(), r.member.Directory().Indexers(), d.url
+	cfg.Listener, cfg.Operating.Admin = r.member.Listener(membership.Assigner), r.member.Listener(membership.Operator)
+	cfg.Announces.StandbyFor = d.standbyFor
+	cfg.Replication, cfg.Grace, cfg.Moves = s.Replication, s.Grace, s.Moves
+	cfg.Follow, cfg.FollowOnly, cfg.FollowInterval, cfg.AllowPrivate = s.Follow, s.FollowOnly, s.FollowInterval, s.AllowPrivate
+	return cfg
+}
+
+// memberList gives an assigner the indexers of the directory. It implements assigner.Directory, and is safe for concurrent use.
+type memberList struct {
+	member   *membership.Member
+	assigner *assigner.Assigner
+
+	mu      sync.Mutex
+	applied []admin.PoolMember
+}
+
+func (l *memberList) Remove(adminURL string) error {
+	// The other machines must learn of the removal even if it stops this one.
+	if err := l.member.Remove(context.Background(), adminURL); err != nil {
+		return err
+	}
+	return l.update()
+}
+
+func (l *memberList) RunsAssigner(id peer.ID) bool {
+	assigners := l.member.Directory().Assigners
+	return id == assigners.Primary || id == assigners.Standby
+}
+
+func (l *memberList) update() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	members := l.member.Directory().Indexers()
+	if reflect.DeepEqual(members, l.applied) {
+		return nil
+	}
+	l.applied = members
+	return l.assigner.SetPool(members)
+}

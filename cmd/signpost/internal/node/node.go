@@ -1,0 +1,177 @@
+// Package node runs the indexer, the frontend and the assigner of a machine that is a member of a pool. It only composes them: package
+// membership connects them to the other machines, and says when this one must run an assigner.
+package node
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/signpost-index/signpost/announce/gossip"
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/frontend"
+	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
+	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/httpclients"
+	"github.com/signpost-index/signpost/internal/mount"
+)
+
+// assignerWait is how long a frontend waits for an assigner before it starts without one.
+const assignerWait = 3 * time.Second
+
+// Config has the configuration of each daemon that the machine runs; the others are nil. The node fills in what follows from the
+// membership: the listeners on the pool port, the keys, the members and the Settings.
+type Config struct {
+	Member   *membership.Member
+	Indexer  *indexer.Config
+	Assigner *assigner.Config
+	Frontend *frontend.Config
+
+	Gossip    *gossip.Config // for the assigner; may be nil
+	Announces net.Listener   // the public port of a machine without a frontend; may be nil
+	// Metrics may be nil. It serves the first daemon of the machine, and the others below /frontend and /assigner.
+	Metrics net.Listener
+	Audit   *admin.Audit
+	Log     *slog.Logger
+}
+
+// Node is the daemons of one machine.
+type Node struct {
+	cfg     Config
+	metrics http.Handler
+	tasks   []Task // everything except the frontend
+
+	// Indexer and Frontend are nil if the machine has none. Frontend is set just before Run calls its argument.
+	Indexer  *indexer.Indexer
+	Frontend *frontend.Frontend
+}
+
+// Open opens the machine's indexer. The caller must close the Node.
+func Open(cfg Config) (*Node, error) {
+	n := &Node{cfg: cfg, tasks: []Task{cfg.Member.Run}}
+	settings, err := settingsOf(cfg.Member.Directory())
+	if err != nil {
+		return nil, err
+	}
+	access := admin.Access{Token: cfg.Member.AdminToken(), Audit: cfg.Audit}
+	if ix := cfg.Indexer; ix != nil {
+		ix.Key, ix.IndexSecret = cfg.Member.Key(), cfg.Member.IndexSecret()
+		ix.Find, ix.Ingest = cfg.Member.Listener(membership.Find), cfg.Member.Listener(membership.Ingest)
+		ix.Admin, ix.Access, ix.Metrics = cfg.Member.Listener(membership.Admin), access, n.metricsListener("/indexer")
+		ix.AssignedOnly, ix.AllowPrivate, ix.AnyPublisher = true, settings.AllowPrivate, settings.AnyPublisher
+		if n.Indexer, err = indexer.Open(*ix); err != nil {
+			return nil, err
+		}
+		n.tasks = append(n.tasks, n.Indexer.Run)
+	}
+	if f := cfg.Frontend; f != nil {
+		n.configureFrontend(f)
+		f.AllowPrivate = f.AllowPrivate || n.Indexer != nil && settings.AllowPrivate
+	}
+	if cfg.Assigner != nil {
+		cfg.Assigner.Operating.Access = access
+		role := &assignerRole{
+			member: cfg.Member, template: *cfg.Assigner, gossip: cfg.Gossip, metrics: n.metricsListener("/assigner"), log: cfg.Log,
+		}
+		n.tasks = append(n.tasks, role.run)
+	}
+	if cfg.Announces != nil {
+		n.tasks = append(n.tasks, func(ctx context.Context) error {
+			return api.ServeDraining(ctx, cfg.Assigner.Draining, cfg.Announces, cfg.Member.Announces(), cfg.Log)
+		})
+	}
+	if cfg.Metrics != nil {
+		n.tasks = append(n.tasks, func(ctx context.Context) error { return api.Serve(ctx, cfg.Metrics, n.metrics, cfg.Log) })
+	}
+	return n, nil
+}
+
+// metricsListener returns the listener for the metrics of one daemon, or nil.
+func (n *Node) metricsListener(prefix string) net.Listener {
+	if n.cfg.Metrics == nil {
+		return nil
+	}
+	point := mount.NewPoint(n.cfg.Metrics.Addr(), "no "+strings.TrimPrefix(prefix, "/")+" is running on this machine")
+	if n.metrics == nil {
+		n.metrics = point
+	} else {
+		n.metrics = api.Below(prefix+"/", http.StripPrefix(prefix, point), n.metrics)
+	}
+	return point
+}
+
+func (n *Node) configureFrontend(f *frontend.Config) {
+	member := n.cfg.Member
+	f.Listener, f.Metrics = httpclients.Connected(f.Listener, member), n.metricsListener("/frontend")
+	f.IndexSecret, f.Announces = member.IndexSecret(), member.Announces()
+	f.CurrentAssigners = func() (urls []string) {
+		for _, machine := range member.Directory().AssignerMachines() {
+			urls = append(urls, machine.URL(membership.Assigner))
+		}
+		return urls
+	}
+	if n.Indexer != nil {
+		f.Local = &frontend.LocalIndexer{Finder: n.Indexer.Finder(), URL: member.FindURL}
+	}
+}
+
+// Run starts the daemons, and then calls serve with a task that runs the frontend, or only waits if there is none. The other daemons
+// stop when serve has returned. They ignore ctx, which only interrupts the start.
+func (n *Node) Run(ctx context.Context, serve func(front Task) error) error {
+	return RunBehind(context.WithoutCancel(ctx), func(running context.Context) error {
+		front := func(ctx context.Context) error {
+			<-ctx.Done()
+			return nil
+		}
+		if n.cfg.Frontend != nil {
+			if err := n.openFrontend(ctx); err != nil {
+				return err
+			}
+			front = n.Frontend.Run
+		}
+		err := serve(func(ctx context.Context) error {
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			defer context.AfterFunc(running, cancel)()
+			if err := front(ctx); err != nil || running.Err() == nil {
+				return err
+			}
+			return errStopped
+		})
+		if errors.Is(err, errStopped) {
+			return nil // RunBehind returns the cause
+		}
+		return err
+	}, n.tasks...)
+}
+
+// errStopped ends the caller's other tasks after a daemon has failed.
+var errStopped = errors.New("a daemon has stopped")
+
+func (n *Node) openFrontend(ctx context.Context) (err error) {
+	if n.cfg.Assigner != nil {
+		hc := httpclients.Joined(n.cfg.Member)
+		defer hc.CloseIdleConnections()
+		client, err := assigner.NewClient(n.cfg.Member.Self().URL(membership.Pool), hc, "")
+		if err != nil {
+			return err
+		}
+		AwaitMembers(ctx, client, assignerWait)
+	}
+	n.Frontend, err = frontend.Open(ctx, *n.cfg.Frontend)
+	return err
+}
+
+// Close closes the indexer.
+func (n *Node) Close() error {
+	if n.Indexer == nil {
+		return nil
+	}
+	return n.Indexer.Close()
+}

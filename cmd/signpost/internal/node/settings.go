@@ -1,0 +1,51 @@
+package node
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
+)
+
+// DefaultReplication is the number of replicas of a pool with enough indexers.
+const DefaultReplication = 2
+
+// Settings are the settings that apply to the whole pool, whichever machine they are given to. The JSON names are those of the flags.
+type Settings struct {
+	Follow         []string      `json:"follow"`
+	FollowOnly     []peer.ID     `json:"follow-only"`
+	FollowInterval time.Duration `json:"follow-interval"`
+	Replication    int           `json:"replication"`
+	Grace          time.Duration `json:"grace"`
+	Moves          int           `json:"rebalance-moves"` // as in assigner.Config
+	AllowPrivate   bool          `json:"allow-private"`
+	AnyPublisher   bool          `json:"any-publisher"`
+}
+
+// Given returns the value of membership.Config.Settings: the settings whose flags are set.
+func (s Settings) Given(isSet func(flag string) bool) (given map[string]json.RawMessage) {
+	encoded, _ := json.Marshal(s) // all fields can be encoded
+	_ = json.Unmarshal(encoded, &given)
+	maps.DeleteFunc(given, func(flag string, _ json.RawMessage) bool { return !isSet(flag) })
+	return given
+}
+
+// settingsOf returns the settings of a pool. It limits the number of replicas to that of the indexers, so that a single machine is
+// healthy.
+func settingsOf(d *membership.Directory) (Settings, error) {
+	s := Settings{Replication: DefaultReplication, Grace: assigner.DefaultGrace}
+	encoded, err := json.Marshal(d.Settings)
+	if err == nil {
+		err = json.Unmarshal(encoded, &s)
+	}
+	if err != nil {
+		return s, fmt.Errorf("read the settings of the pool: %w", err)
+	}
+	s.Replication = max(min(s.Replication, len(d.Indexers())), 1)
+	return s, nil
+}

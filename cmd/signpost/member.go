@@ -1,0 +1,199 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httputil"
+	"net/url"
+	"path/filepath"
+	"strings"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+// This file lets commands call a pool with the credentials in the data directory of one of its members.
+
+// metaMember is the key of the *memberTransport in an app's Metadata.
+const metaMember = "member"
+
+func memberFlag() cli.Flag {
+	return stringFlag(flagData, "", "data `DIR` of signpost serve on this machine, which has the address and the credentials to use")
+}
+
+// memberTransport sends the requests for one pool port with a member's credentials, and all others as usual.
+type memberTransport struct {
+	address string
+	member  http.RoundTripper
+	other   http.RoundTripper
+}
+
+func (t memberTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Host == t.address {
+		return t.member.RoundTrip(r)
+	}
+	return t.other.RoundTrip(r)
+}
+
+// poolClient returns an HTTP client for the daemons of a pool.
+func poolClient(c *cli.Context) *http.Client {
+	hc := api.NewHTTPClient()
+	if t, ok := c.App.Metadata[metaMember].(memberTransport); ok {
+		t.other = hc.Transport
+		hc.Transport = t
+	}
+	return hc
+}
+
+// useMember applies --data to a command with the flag --admin. That flag then names the pool port of a member, by default of this
+// machine. Commands about the whole pool reach an assigner through that port, and the others the member's indexer.
+func useMember(c *cli.Context) error {
+	dir, at := c.String(flagData), ""
+	if c.IsSet(flagAdmin) {
+		at = c.String(flagAdmin)
+	}
+	if dir == "" || strings.HasPrefix(at, "http://") {
+		return nil
+	}
+	client, err := membership.NewClient(dir)
+	if errors.Is(err, membership.ErrNoMember) && isFromEnvironment(c, flagData) {
+		return nil // the variable is meant for a separate daemon
+	} else if err != nil {
+		return misused("--%s %s: %v", flagData, dir, err)
+	}
+	machine := client.Local
+	if at != "" {
+		if machine.Address, err = membership.ParseAddress(at); err != nil {
+			return misused("--%s %q: with --%s, it names the pool port of a member; %v", flagAdmin, at, flagData, err)
+		}
+	}
+	c.App.Metadata[metaMember] = memberTransport{address: machine.Address, member: client.HTTP.Transport}
+	service := membership.Admin
+	switch name := c.Command.HelpName; {
+	case strings.HasPrefix(name, "signpost pool "), name == "signpost health", name == "signpost status" && c.IsSet(flagState):
+		service = membership.Pool
+	case name == "signpost status" && at == "" && !c.Bool(flagWatch) && client.PublicURL != "":
+		// Each indexer has only some of the publishers, so the frontend knows more.
+		if c.IsSet(flagFind) {
+			return nil
+		}
+		return c.Set(flagFind, client.PublicURL)
+	}
+	return c.Set(flagAdmin, machine.URL(service))
+}
+
+// isFromEnvironment reports whether a flag is absent from the command line.
+func isFromEnvironment(c *cli.Context, flag string) bool {
+	for _, arg := range argsAfter(c) {
+		if name, _, _ := strings.Cut(strings.TrimLeft(arg, "-"), "="); name == flag && strings.HasPrefix(arg, "-") {
+			return false
+		}
+	}
+	return true
+}
+
+// memberClient returns the client for the data directory in --data, which is required.
+func memberClient(c *cli.Context) (*membership.Client, error) {
+	dir := c.String(flagData)
+	if dir == "" {
+		return nil, misused("--%s is required: give the data directory of signpost serve on this machine", flagData)
+	}
+	client, err := membership.NewClient(dir)
+	if err != nil {
+		return nil, misused("--%s %s: %v", flagData, dir, err)
+	}
+	return client, nil
+}
+
+func rotateTokenCommand() *cli.Command {
+	return &cli.Command{
+		Name: "rotate-token", Usage: "replace the join token of a pool of signpost serve",
+		Description: forPool + "rotate-token --data /var/lib/signpost\n\n" +
+			"The old token stops working. Members with an indexer receive the new one automatically, and write\n" +
+			"it to their file join-token. Separate frontends and assigners need a copy of that file.",
+		Flags: []cli.Flag{memberFlag()},
+		Action: func(c *cli.Context) error {
+			client, err := memberClient(c)
+			if err != nil {
+				return err
+			}
+			result, err := client.RotateToken(c.Context)
+			if err != nil {
+				return err
+			}
+			return show(c, result, func(screen.Layout) string { return rotationText(c.String(flagData), result) })
+		},
+	}
+}
+
+func rotationText(dir string, r membership.Rotation) string {
+	var t screen.Text
+	t.Line("the new token is in %s", filepath.Join(dir, membership.TokenFile))
+	t.Line("%s it from the pool: %s", text.Count(len(r.Accepted), "machine")+" can get", strings.Join(r.Accepted, ", "))
+	if len(r.Unreached) > 0 {
+		t.Line("these accept the old token until they reach another member: %s", strings.Join(r.Unreached, ", "))
+	}
+	if len(r.Separate) > 0 {
+		t.Line("copy the file to the --%s of these assigners: %s", flagTokenFile, strings.Join(r.Separate, ", "))
+	}
+	t.Line("copy the file to the --%s of any separate frontends", flagTokenFile)
+	return t.String()
+}
+
+func pageCommand() *cli.Command {
+	return &cli.Command{
+		Name: "page", Usage: "serve the pool page of a pool of signpost serve to a browser on this machine",
+		Description: forPool + "page --data /var/lib/signpost\n\n" +
+			"Open the printed URL in a browser. From another machine, first open a tunnel, as with\n" +
+			"ssh -L 3004:127.0.0.1:3004 MACHINE. Until you stop the command, every user of this machine can\n" +
+			"operate the pool through it.",
+		Flags: []cli.Flag{
+			memberFlag(),
+			// This flag has no environment variable, because SIGNPOST_LISTEN is meant for the daemon.
+			&cli.StringFlag{Name: flagListen, Value: "127.0.0.1:" + preferredAdmin, Usage: "loopback `ADDR` to listen on"},
+		},
+		Action: runPage,
+	}
+}
+
+func runPage(c *cli.Context) error {
+	client, err := memberClient(c)
+	if err = cmp.Or(err, checkListen(c, flagListen)); err != nil {
+		return err
+	}
+	if admin.CheckListen(c.String(flagListen), false, false) != nil {
+		return misused("--%s %s: the page needs no password, so give a loopback address, and use a tunnel",
+			flagListen, c.String(flagListen))
+	}
+	ln, err := net.Listen("tcp", c.String(flagListen))
+	if err != nil {
+		return fmt.Errorf("--%s: %w; choose another port, or port 0 for any free one", flagListen, err)
+	}
+	defer ln.Close()
+	proxy := &httputil.ReverseProxy{
+		Transport: client.HTTP.Transport,
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.SetURL(&url.URL{Scheme: "https", Host: client.Local.Address, Path: string(membership.Pool)})
+		},
+		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
+			if !errors.Is(err, context.Canceled) {
+				api.Error(w, http.StatusBadGateway, "signpost serve does not respond on this machine: "+err.Error())
+			}
+		},
+	}
+	page := struct{ Page string }{baseURL(ln) + "/"}
+	err = show(c, page, func(screen.Layout) string { return "the pool page is at " + page.Page + " until you press Ctrl-C\n" })
+	if err != nil {
+		return err
+	}
+	return api.Serve(c.Context, ln, api.GuardLocal(proxy), nil)
+}

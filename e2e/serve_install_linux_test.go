@@ -1,0 +1,303 @@
+package e2e
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/signpost-index/signpost/announce"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
+)
+
+const (
+	installPage = "../doc/manual/install.md"
+	netPoolPort = 3002
+	// invisibleAfter is how long clients may notice the loss of a machine.
+	invisibleAfter = 5 * time.Second
+)
+
+// servedPool runs the commands of installPage on the machines of a network. It is a loadTarget.
+type servedPool struct {
+	*testNetwork
+	followed *netDaemon // stands in for the public index
+	// These are the blocks of the page.
+	start, inspect, join, remove string
+
+	mu      sync.Mutex
+	running []*netDaemon
+}
+
+func (p *servedPool) frontends() []*netDaemon {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.running)
+}
+
+// entry returns a random running machine, as a load balancer would.
+func (p *servedPool) entry() *netDaemon {
+	running := p.frontends()
+	return running[rand.N(len(running))]
+}
+
+func (p *servedPool) announceURLs() []string { return []string{p.entry().url(netFindPort)} }
+
+// home returns the working directory of a machine. It contains the machine's /var/lib/signpost.
+func (p *servedPool) home(m *netMachine) string { return filepath.Join(p.dir, m.name) }
+
+// shell returns the arguments of sh that run a block of the page on a machine. The machine other stands for the page's
+// placeholders.
+func (p *servedPool) shell(m *netMachine, block string, other *netMachine) []string {
+	block = strings.NewReplacer(
+		"/var/lib/signpost", "data", "https://cid.contact", p.followed.url(netFindPort), "MEMBER", other.addr, "GONE", other.addr,
+	).Replace(block)
+	return []string{"-euc", fmt.Sprintf("PATH=%s:$PATH; mkdir -p %[2]s; cd %[2]s; %s", filepath.Dir(signpost), p.home(m), block)}
+}
+
+// run runs a block to completion, and returns its output.
+func (p *servedPool) run(on *netDaemon, block string, other *netMachine) (string, error) {
+	cmd := exec.Command("ip", append([]string{"netns", "exec", on.namespace, "sh"}, p.shell(on.netMachine, block, other)...)...)
+	cmd.Env = cleanEnv()
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%s on %s: %w\n%s", block, on.name, err, out)
+	}
+	return string(out), nil
+}
+
+// serve starts the daemon of a block, and sends it lookups once it is ready.
+func (p *servedPool) serve(m *netMachine, block string, other *netMachine) *netDaemon {
+	p.t.Helper()
+	proc := m.spawn("sh", p.shell(m, "exec "+block, other)...)
+	d := &netDaemon{m, proc, proc.ready()}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.running = append(p.running, d)
+	return d
+}
+
+// token returns the content of a member's token file.
+func (p *servedPool) token(member *netDaemon) []byte {
+	p.t.Helper()
+	token, err := os.ReadFile(filepath.Join(p.home(member.netMachine), "data", "join-token"))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	return token
+}
+
+// add copies a member's token to a new machine, which joins through that member.
+func (p *servedPool) add(name string, member *netDaemon) *netDaemon {
+	p.t.Helper()
+	m := p.addMachine(name)
+	if err := errors.Join(os.Mkdir(p.home(m), 0o700), os.WriteFile(filepath.Join(p.home(m), "join-token"), p.token(member), 0o600)); err != nil {
+		p.t.Fatal(err)
+	}
+	return p.serve(m, p.join, member.netMachine)
+}
+
+// destroy cuts a machine off, so that its peers get no response at all, and deletes its disk. It returns the time of the failure.
+func (p *servedPool) destroy(d *netDaemon) time.Time {
+	p.t.Helper()
+	p.mu.Lock()
+	p.running = slices.DeleteFunc(p.running, func(other *netDaemon) bool { return other == d })
+	p.mu.Unlock()
+	at := time.Now()
+	d.run("ip", "link", "set", "eth0", "down")
+	d.proc.kill()
+	if err := os.RemoveAll(p.home(d.netMachine)); err != nil {
+		p.t.Fatal(err)
+	}
+	return at
+}
+
+// awaitRedundancy waits until the pool is healthy, says that it would survive a failure, and has two assigners.
+func (p *servedPool) awaitRedundancy(at *netDaemon) {
+	p.t.Helper()
+	within(p.t, 2*patience, "the pool is redundant", func() error {
+		out, err := p.run(at, p.inspect, at.netMachine)
+		if err == nil && (!strings.HasPrefix(out, "ok; the pool would survive") || !strings.Contains(out, "standby assigner")) {
+			return errors.New(out)
+		}
+		return err
+	})
+}
+
+// TestServeInstall runs the install page as it is written, under a load that checks every answer. The pool starts on one machine,
+// and outlives both that machine and the second one.
+func TestServeInstall(t *testing.T) {
+	t.Parallel()
+	needNamespaces(t)
+	p := &servedPool{testNetwork: newNetwork(t)}
+	blocks := blocksFor(t, installPage, "TestServeInstall")
+	if len(blocks) != 4 {
+		t.Fatalf("%s has %d blocks for this test, want 4", installPage, len(blocks))
+	}
+	p.start, p.inspect, p.join, p.remove = blocks[0], blocks[1], blocks[2], blocks[3]
+	outside := p.addMachine("outside")
+	p.followed = outside.startDaemon([]string{"indexer", "--data", filepath.Join(p.dir, "followed"), "--allow-private", "--listen-p2p", "none"})
+	elsewhere := newLedger(t, "announces only to the followed index")
+	elsewhere.addr = addrOf(t, outside.serve(ipnisync.NewHandler(elsewhere.mem)))
+	announceElsewhere := func() {
+		if err := announce.NewSender(outside.client).Send(t.Context(), p.followed.url(netIngestPort), elsewhere.announced()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	elsewhere.publish(10)
+	announceElsewhere()
+	traffic := startCapture(p.testNetwork)
+
+	// Only the first machine has these settings. The test's addresses are private, and it cannot wait five minutes for a repair.
+	machine := p.addMachine("first")
+	first := p.serve(machine, "env SIGNPOST_ALLOW_PRIVATE=true SIGNPOST_GRACE=10s "+p.start, machine)
+	if want := "--join " + first.hostPort(netPoolPort) + " --token-file join-token"; !strings.Contains(first.proc.log(), want) {
+		t.Errorf("the first machine has not printed %q:\n%s", want, first.proc.log())
+	}
+	began := time.Now()
+	load := startCheckedLoad(p, outside, outside)
+	eventually(t, "the first machine has content", func() error {
+		if load.countIndexedSince(began) < firstPublishers {
+			return errors.New("too few advertisements are indexed")
+		}
+		_, err := p.run(first, p.inspect, machine)
+		return err
+	})
+
+	second := p.add("second", first)
+	third := p.add("third", second)
+	p.awaitRedundancy(third)
+	tokens := [][]byte{p.token(third)}
+
+	var failures []time.Time
+	replace := func(lost *netDaemon) {
+		failures = append(failures, p.destroy(lost))
+		eventually(t, "the operator removes "+lost.name, func() error {
+			_, err := p.run(third, p.remove, lost.netMachine)
+			return err
+		})
+		tokens = append(tokens, p.token(third))
+	}
+	replace(first)
+	fourth := p.add("fourth", third)
+	p.awaitRedundancy(fourth)
+	replace(second)
+	p.awaitRedundancy(fourth)
+
+	// The pool still follows the index that only the first machine was told about.
+	elsewhere.publish(10)
+	announceElsewhere()
+	end := time.Now()
+	eventually(t, "all advertisements are indexed", func() error { return load.checkIndexed(end) })
+	eventually(t, "the followed content is found", func() error {
+		if r := load.lookUp(fourth, &checkedAd{ledgerAd: elsewhere.ads[1], provider: elsewhere.id}); r.failure != "" || r.wrong != "" {
+			return errors.New(r.failure + r.wrong)
+		}
+		return nil
+	})
+	load.stop()
+
+	results := load.resultsSince(began)
+	failed := 0
+	for _, r := range results {
+		excused := slices.ContainsFunc(failures, func(at time.Time) bool {
+			return r.sent.After(at.Add(-time.Second)) && r.sent.Before(at.Add(invisibleAfter))
+		})
+		if r.failure != "" {
+			failed++
+		}
+		if r.wrong != "" || r.failure != "" && !excused {
+			t.Errorf("lookup at %s: %s%s", clockTime(r.sent), r.wrong, r.failure)
+		}
+	}
+	t.Logf("%d lookups, of which %d failed; machines were destroyed at %s and %s",
+		len(results), failed, clockTime(failures[0]), clockTime(failures[1]))
+
+	traffic.checkEncrypted(t)
+	for _, d := range []*netDaemon{first, second, third, fourth} {
+		if slices.ContainsFunc(tokens, func(token []byte) bool { return strings.Contains(d.proc.log(), string(bytes.TrimSpace(token))) }) {
+			t.Errorf("the log of %s contains a join token", d.name)
+		}
+	}
+}
+
+// capture counts the TCP payloads that cross the bridge of a network, by server port.
+type capture struct {
+	stop func()
+	// bytes and readable are valid after stop. readable has an example of plaintext.
+	bytes    map[uint16]int
+	readable map[uint16]string
+}
+
+// plaintextMarks are strings that unencrypted traffic between members would contain.
+var plaintextMarks = []string{"HTTP/1.1", "signpost", "12D3KooW"}
+
+func startCapture(n *testNetwork) *capture {
+	leave, err := (&netMachine{namespace: n.bridge}).enter()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	const allProtocols = unix.ETH_P_ALL << 8 // in network byte order
+	fd, err := unix.Socket(unix.AF_PACKET, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, allProtocols)
+	leave()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	socket := os.NewFile(uintptr(fd), "capture")
+	c := &capture{bytes: make(map[uint16]int), readable: make(map[uint16]string)}
+	var reading sync.WaitGroup
+	reading.Go(func() {
+		buffer := make([]byte, 1<<16)
+		for {
+			size, err := socket.Read(buffer)
+			if err != nil {
+				return
+			}
+			c.add(buffer[:size])
+		}
+	})
+	c.stop = func() {
+		_ = socket.Close() // the second call fails
+		reading.Wait()
+	}
+	n.t.Cleanup(c.stop)
+	return c
+}
+
+// add records a packet if it is a TCP segment over IPv4.
+func (c *capture) add(packet []byte) {
+	const minHeaders = 40
+	if len(packet) < minHeaders || packet[0]>>4 != 4 || packet[9] != unix.IPPROTO_TCP {
+		return
+	}
+	segment := packet[4*(packet[0]&15):]
+	port := min(binary.BigEndian.Uint16(segment), binary.BigEndian.Uint16(segment[2:])) // the client's port is higher
+	payload := segment[4*(segment[12]>>4):]
+	c.bytes[port] += len(payload)
+	if slices.ContainsFunc(plaintextMarks, func(mark string) bool { return bytes.Contains(payload, []byte(mark)) }) {
+		c.readable[port] = string(payload[:min(len(payload), 200)])
+	}
+}
+
+// checkEncrypted checks that the pool port has carried traffic, but no plaintext. The public port shows that the capture would
+// have found it.
+func (c *capture) checkEncrypted(t *testing.T) {
+	t.Helper()
+	c.stop()
+	if c.bytes[netPoolPort] < 1<<20 || c.readable[netFindPort] == "" {
+		t.Fatalf("the capture is incomplete: it has these bytes by port: %v", c.bytes)
+	}
+	if text := c.readable[netPoolPort]; text != "" {
+		t.Errorf("the pool port has carried plaintext: %q", text)
+	}
+}
