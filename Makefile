@@ -106,7 +106,7 @@ UNTIMED = -skip '$(TIMED)$$' $(PACKAGES)
 SERIAL  = -p 1 -parallel 1 -run '$(TIMED)$$' $(TIMED_PACKAGES)
 
 # The process tests of make test. They need no other programs and no privileges. The target e2e runs all others.
-PROCESS_FILES = $(wildcard $(patsubst %,e2e/%_test.go,operate_* publish_* compat_released faults_crash faults_sigterm security_secrets))
+PROCESS_FILES = $(wildcard $(patsubst %,e2e/%_test.go,operate_* publish_* serve compat_released faults_crash faults_sigterm security_secrets))
 PROCESS_TESTS = ^($(shell grep -ho '^func Test\w*' $(PROCESS_FILES) | cut -c 6- | paste -s -d '|' -))$$
 
 # These targets use the same build flags, so checks, tests and the processes that tests start share

@@ -74,7 +74,7 @@ func TestServeOpensTheDataOfAStandaloneIndexer(t *testing.T) {
 	untilIndexed(t, ix.Ingest, b.head)
 	ix.stop()
 
-	s := startServed(t, dir, "data", "--allow-private")
+	s := startServed(t, dir, "data", "--allow-private", "--listen-metrics", anyPort)
 	if s.ID != ix.ID {
 		t.Errorf("the identity is %s, want %s", s.ID, ix.ID)
 	}
@@ -90,6 +90,15 @@ func TestServeOpensTheDataOfAStandaloneIndexer(t *testing.T) {
 	s.awaitOutput(t, "status", b.id.String())
 	s.awaitOutput(t, "status --state all", b.id.String())
 	commandOK(t, "store", "compact", "--data", s.dir)
+	commandOK(t, "snapshot", filepath.Join(dir, "snapshots"), "--data", s.dir)
+	for _, path := range []string{"/metrics", "/frontend/metrics", "/assigner/metrics"} {
+		if a := mustGet(t, s.Metrics+path, ""); !strings.Contains(string(a.body), "signpost_health_condition") {
+			t.Errorf("%s has status %d, and no health conditions", path, a.status)
+		}
+	}
+	if out := command(t, "health").stdout; !strings.Contains(out, s.Pool) { // it also finds the daemons of other tests
+		t.Errorf("signpost health without arguments does not list %s:\n%s", s.Pool, out)
+	}
 
 	page := spawn(t, dir, "page", "pool", "page", "--data", s.dir, "--listen", anyPort, "--json")
 	var printed struct{ Page string }

@@ -45,7 +45,8 @@ func (f *Frontend) handler() http.Handler {
 	h = site.Handler(site.Config{
 		Finder: answers, Status: indexers, CachePolicy: f.cfg.CachePolicy, Checks: f.visitors, AllowPrivate: f.cfg.AllowPrivate,
 		Overview: overview.Config{
-			Providers: answers.Providers, Counts: counts, Denylist: f.cfg.Denylist, Follows: f.follows, AnnouncesHere: f.cfg.Announces != nil,
+			Providers: answers.Providers, Counts: counts, Denylist: f.cfg.Denylist, Follows: f.follows,
+			AnnouncesHere: f.cfg.Announces != nil,
 		},
 		Logger: f.log, Registerer: f.registry,
 	}, h)

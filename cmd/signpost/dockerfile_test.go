@@ -60,10 +60,13 @@ func TestTheImageIsOurBinaryAndNeedsNoShell(t *testing.T) {
 	if got := last["FROM"]; !slices.Equal(got, []string{"scratch"}) {
 		t.Errorf("the last stage is from %q", got)
 	}
-	for _, none := range []string{"RUN", "CMD", "SHELL", "HEALTHCHECK"} {
+	for _, none := range []string{"RUN", "SHELL", "HEALTHCHECK"} {
 		if last[none] != nil {
 			t.Errorf("%s in an image without a shell: %q", none, last[none])
 		}
+	}
+	if got, want := last["CMD"], `["serve","--data","`+strings.Join(last["VOLUME"], " ")+`"]`; !slices.Equal(got, []string{want}) {
+		t.Errorf("the default arguments are %q, want %s", got, want)
 	}
 	if got := last["ENTRYPOINT"]; !slices.Equal(got, []string{`["/signpost"]`}) || !slices.Contains(copied, "/signpost") {
 		t.Errorf("starts %q of %q", got, copied)

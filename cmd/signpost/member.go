@@ -81,8 +81,8 @@ func useMember(c *cli.Context) error {
 	switch name := c.Command.HelpName; {
 	case strings.HasPrefix(name, "signpost pool "), name == "signpost health", name == "signpost status" && c.IsSet(flagState):
 		service = membership.Pool
-	case name == "signpost status" && at == "" && !c.Bool(flagWatch) && client.PublicURL != "":
-		// Each indexer has only some of the publishers, so the frontend knows more.
+	case name == "signpost status" && at == "" && !c.Bool(flagWatch) && strings.HasPrefix(client.PublicURL, "http://"):
+		// Each indexer has only some of the publishers, so the frontend knows more. Its certificate would not be valid for loopback.
 		if c.IsSet(flagFind) {
 			return nil
 		}
