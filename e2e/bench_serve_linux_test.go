@@ -2,9 +2,10 @@ package e2e
 
 import (
 	"os"
-	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/signpost-index/signpost/ingest/schema"
 )
 
 // TestBenchServe compares the CPU time per lookup of signpost serve on one machine with that of a standalone indexer that has the
@@ -13,16 +14,21 @@ func TestBenchServe(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")
 	}
-	alone, _ := startPoolNodes(t, workDir(t), 1, costMultihashes)
 	dir := workDir(t)
-	converted, _ := startPoolNodes(t, dir, 1, costMultihashes)
-	converted[0].stop()
-	alone[0].stop()
-	alone[0].restart() // so that both stores have just been opened
-	s := startServed(t, dir, filepath.Base(converted[0].dir), "--allow-private", "--index-secret", filepath.Join(dir, "secret"))
+	ix, s := startIndexer(t, dir, "indexer"), startServed(t, dir, "serve", "--allow-private")
+	c := newChain(t, "publisher")
+	c.codec = schema.DagCBOR
+	content := stock{c.id, multihashes("content", costMultihashes)}
+	c.push(c.ad("content", c.entries(content.mhs, benchChunkSize)[0]))
+	c.announce(ix.Ingest)
+	c.announce(s.HTTP)
+	untilIndexed(t, ix.Ingest, c.head)
+	untilIndexed(t, s.HTTP, c.head)
+	commandOK(t, "store", "compact", "--admin", ix.Admin)
+	commandOK(t, "store", "compact", "--data", s.dir)
 	rows := []*costRow{
-		{name: "signpost indexer", stocks: []stock{alone[0].stock}, frontend: func() *process { return alone[0].process }},
-		{name: "signpost serve", stocks: []stock{converted[0].stock}, frontend: func() *process { return s.process }},
+		{name: "signpost indexer", stocks: []stock{content}, frontend: func() *process { return ix.process }},
+		{name: "signpost serve", stocks: []stock{content}, frontend: func() *process { return s.process }},
 	}
 	for _, r := range rows {
 		r.route, r.missPercent = cidRoute, productionMissPercent
