@@ -28,7 +28,8 @@ const (
 // The publishers also remove content, and three of them are faulty.
 //
 // The long form runs all rows, and also requires that no lookup fails from outageLimit after the failure until the end of the
-// recovery. It prints the table of doc/manual/failures.md. The short form shares the CPUs with other tests, so it has no such limit.
+// recovery. It prints the table of doc/engineers/failure-matrix.md. The short form shares the CPUs with other tests, so it has no
+// such limit.
 func TestFailureMatrix(t *testing.T) {
 	rows := matrixRows()
 	if !soak() {
