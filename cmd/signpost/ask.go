@@ -126,7 +126,8 @@ func explainAdminError(c *cli.Context, role string, err error) error {
 			return fmt.Errorf("ask %s: %w; is signpost serve running on that machine?", text.Host(c.String(flagAdmin)), err)
 		}
 		return fmt.Errorf("ask %s: %w; is an %s running, "+
-			"and does its --%s match --%s?", c.String(flagAdmin), err, role, flagListenAdmin, flagAdmin)
+			"and does its --%s match --%s? For signpost serve, give --%s DIR instead",
+			c.String(flagAdmin), err, role, flagListenAdmin, flagAdmin, flagData)
 	}
 	return err
 }
