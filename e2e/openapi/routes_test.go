@@ -18,18 +18,20 @@ var rooms = []string{"announce", "api", "assigner", "cmd/signpost", "indexer", "
 
 // elsewhere maps the routes that are not part of the documented APIs to the reason why.
 var elsewhere = map[string]string{
-	"/encrypted/":            "404 with a reason: reader privacy is not served",
-	"/metadata/":             "the same",
-	"/index.html":            "another name of /",
-	"/metrics/":              "the reference's name of /metrics",
-	"/ipni/v1/ad/":           "a publisher's",
-	"/signpost/v1/blocks/":   "for publishers and indexers; small blocks of a chain together",
-	"/signpost/v1/chain/":    "for publishers and indexers; a hint",
-	"/.well-known/libp2p/":   "a publisher's",
-	"/.well-known/libp2p":    "a publisher's",
-	"/ipfs/":                 "a publisher's",
-	"/routing/v1/providers":  "400: no CID",
-	"/routing/v1/providers/": "the same",
+	"/encrypted/":              "404 with a reason: reader privacy is not served",
+	"/metadata/":               "the same",
+	"/index.html":              "another name of /",
+	"/metrics/":                "the reference's name of /metrics",
+	"/signpost/members":        "between the machines of a pool with a join token; see package membership",
+	"/signpost/members/rotate": "the same",
+	"/ipni/v1/ad/":             "a publisher's",
+	"/signpost/v1/blocks/":     "for publishers and indexers; small blocks of a chain together",
+	"/signpost/v1/chain/":      "for publishers and indexers; a hint",
+	"/.well-known/libp2p/":     "a publisher's",
+	"/.well-known/libp2p":      "a publisher's",
+	"/ipfs/":                   "a publisher's",
+	"/routing/v1/providers":    "400: no CID",
+	"/routing/v1/providers/":   "the same",
 }
 
 // registered lists the functions whose first argument is a route pattern: the methods of a mux, and the handlers' own helpers.
