@@ -219,7 +219,7 @@ func (p *devPool) openFrontend(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	node.AwaitMembers(ctx, client, poolWait) // on timeout, the frontend reports the problem
+	node.AwaitMembers(ctx, client, p.members[0].Find, poolWait) // on timeout, the frontend reports the problem
 	p.frontend, err = frontend.Open(ctx, frontend.Config{
 		Listener: ln, Members: p.members, Assigner: p.ready.Assigner.HTTP, IndexSecret: p.indexers.IndexSecret, CacheFor: p.cacheFor,
 		CachePolicy: p.caching, AllowPrivate: !p.indexers.ExplicitPrivateOnly,

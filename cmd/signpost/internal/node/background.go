@@ -36,14 +36,20 @@ func RunBehind(ctx context.Context, frontend Task, behind ...Task) error {
 	return errors.Join(err, rest.Wait())
 }
 
-// AwaitMembers waits until an assigner knows all indexers, for at most the given time. A frontend that opened earlier could not
-// answer "not found" until its next poll.
-func AwaitMembers(ctx context.Context, client *assigner.Client, limit time.Duration) {
+// AwaitMembers waits until an assigner knows all indexers, including the one with the given find URL, for at most the given time. A
+// frontend that opened earlier could not answer "not found" until its next poll.
+func AwaitMembers(ctx context.Context, client *assigner.Client, findURL string, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for range wait.Ticks(ctx, 20*time.Millisecond) {
-		if pool, err := client.Pool(ctx); err == nil && !pool.Incomplete {
-			return
+		pool, err := client.Pool(ctx)
+		if err != nil || pool.Incomplete {
+			continue
+		}
+		for _, member := range pool.Members {
+			if member.Find == findURL {
+				return
+			}
 		}
 	}
 }

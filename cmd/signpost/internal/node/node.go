@@ -22,8 +22,12 @@ import (
 	"github.com/signpost-index/signpost/internal/mount"
 )
 
-// assignerWait is how long a frontend waits for an assigner before it starts without one.
-const assignerWait = 3 * time.Second
+// A frontend waits for an assigner that lists the machine's indexer, but starts without one after assignerWait. A new machine waits for
+// joinWait, because its arrival can restart the assigners, and its frontend knows no indexers yet.
+const (
+	assignerWait = 3 * time.Second
+	joinWait     = 20 * time.Second
+)
 
 // Config has the configuration of each daemon that the machine runs; the others are nil. The node fills in what follows from the
 // membership: the listeners on the pool port, the keys, the members and the Settings.
@@ -45,7 +49,8 @@ type Config struct {
 type Node struct {
 	cfg     Config
 	metrics http.Handler
-	tasks   []Task // everything except the frontend
+	tasks   []Task        // everything except the frontend
+	wait    time.Duration // for an assigner
 
 	// Indexer and Frontend are nil if the machine has none. Frontend is set just before Run calls its argument.
 	Indexer  *indexer.Indexer
@@ -54,7 +59,10 @@ type Node struct {
 
 // Open opens the machine's indexer. The caller must close the Node.
 func Open(cfg Config) (*Node, error) {
-	n := &Node{cfg: cfg, tasks: []Task{cfg.Member.Run}}
+	n := &Node{cfg: cfg, tasks: []Task{cfg.Member.Run}, wait: assignerWait}
+	if _, listed := cfg.Member.Directory().Machine(cfg.Member.Self().ID); !listed {
+		n.wait = joinWait
+	}
 	settings, err := settingsOf(cfg.Member.Directory())
 	if err != nil {
 		return nil, err
@@ -162,7 +170,7 @@ func (n *Node) openFrontend(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		AwaitMembers(ctx, client, assignerWait)
+		AwaitMembers(ctx, client, n.cfg.Member.FindURL(), n.wait)
 	}
 	n.Frontend, err = frontend.Open(ctx, *n.cfg.Frontend)
 	return err
