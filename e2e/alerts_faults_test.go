@@ -19,6 +19,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 
+	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -58,6 +59,32 @@ func TestAlertsWhenADiskDecays(t *testing.T) {
 		return nil
 	})
 	f.fires(t, dir, map[string][]string{"SignpostLookupsFail": {"indexer"}, "SignpostStoreDamaged": {"indexer"}, "SignpostStoreFailed": nil})
+}
+
+// TestAlertsWhenARestoreWaits restores an indexer whose only publisher is gone, so that it cannot catch up.
+func TestAlertsWhenARestoreWaits(t *testing.T) {
+	t.Parallel()
+	dir := workDir(t)
+	ix := startIndexer(t, dir, "indexer")
+	o := &observed{t: t, dir: dir, daemons: map[string]string{"indexer": ix.Admin}}
+	c := newChain(t, "is gone")
+	server := httptest.NewServer(ipnisync.NewHandler(c.mem))
+	defer server.Close()
+	c.addr = addrOf(t, server.URL)
+	c.add("all", multihashes("is gone", 10))
+	c.announce(ix.Ingest)
+	untilDone(t, ix.Ingest, c)
+	o.untilHealthy()
+
+	f := o.after(func() {
+		ix.stop()
+		server.Close()
+		if err := os.WriteFile(filepath.Join(ix.dir, "restored"), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		ix.restart()
+	}, map[string]string{"indexer": "store-restored"})
+	f.fires(t, dir, map[string][]string{"SignpostStoreRestored": {"indexer"}, "SignpostStoreDamaged": nil})
 }
 
 // decay corrupts one byte in the middle of each file that matches pattern and has at least atLeast bytes.

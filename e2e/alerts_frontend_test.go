@@ -54,8 +54,9 @@ func TestAlertsWhenAFrontendFails(t *testing.T) {
 	wantRow(t, list, "frontend", stoppedAt, "stopped")
 	for page, want := range map[string]bool{p.admin: true, p.announce: false} {
 		body := string(mustGet(t, page+"/", "text/html").body)
-		if strings.Contains(body, killedAt) != want || !strings.Contains(body, hostport(p.standbyReady.HTTP)) {
-			t.Errorf("the page at %s must list the standby, and list frontends only for operators:\n%s", page, body)
+		if strings.Contains(body, killedAt) != want || strings.Contains(body, hostport(p.standbyReady.HTTP)) != want ||
+			!strings.Contains(strings.ToLower(body), "standby") {
+			t.Errorf("the page at %s must list the standby, and show its address and the frontends only to operators:\n%s", page, body)
 		}
 	}
 

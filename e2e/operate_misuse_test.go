@@ -37,7 +37,7 @@ func TestMisuse(t *testing.T) {
 		args []string
 		says string // must appear in the message
 	}{
-		{"unknown command", []string{"serve"}, "serve"},
+		{"unknown command", []string{"launch"}, "launch"},
 		{"unknown flag", indexer("--nope"), "nope"},
 		{"stray argument", indexer("data"), "data"},
 		{"data missing", []string{"indexer"}, "--data"},

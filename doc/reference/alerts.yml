@@ -73,7 +73,7 @@ groups:
           remedy: "do what the condition's detail says, or replace the failing disk and run signpost store reindex and mark-whole"
       - alert: SignpostStoreRestored
         expr: signpost_health_condition{code="store-restored"} == 1
-        for: 30m
+        for: 2m
         labels: {severity: warning}
         annotations:
           code: store-restored
