@@ -28,6 +28,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 // Exit codes of signpost health, which follow the convention of monitoring plugins.
@@ -338,6 +339,9 @@ func dataDirOf(ctx context.Context, p *process.Process, args []string) (dir stri
 		case i+1 < len(args):
 			dir = args[i+1]
 		}
+	}
+	if expanded, err := userinput.ExpandHome(dir); err == nil { // the daemon has expanded it too
+		dir = expanded
 	}
 	if cwd, err := p.CwdWithContext(ctx); err == nil && dir != "" && !filepath.IsAbs(dir) {
 		return filepath.Join(cwd, dir)
