@@ -136,8 +136,10 @@ func (p *servedPool) awaitRedundancy(at *netDaemon) {
 
 // TestServeInstall runs the install page as it is written, under a load that checks every answer. The pool starts on one machine,
 // and outlives both that machine and the second one.
+//
+// The test does not run in parallel with others. They would pause its machines, and a pause is one more failure than a pool that
+// has just lost a machine can hide.
 func TestServeInstall(t *testing.T) {
-	t.Parallel()
 	needNamespaces(t)
 	p := &servedPool{testNetwork: newNetwork(t)}
 	blocks := blocksFor(t, installPage, "TestServeInstall")

@@ -74,8 +74,8 @@ type Config struct {
 	// means DefaultTimeout.
 	//
 	// Find also applies a shorter, adaptive timeout to the first result: 32 times the median latency of all backends,
-	// and at least 200 ms. The minimum is one second instead in two cases: for results after the first, and while no
-	// backend has responded.
+	// and at least 200 ms. The minimum is one second instead for results after the first, while no backend has
+	// responded, and for a backend of a replicated pool that the others cannot replace.
 	Timeout time.Duration
 	// CacheFor is how long a complete answer with results is cached. Zero disables the cache. The cache is cleared when
 	// a backend reports a change in the chain ranges that it stores (see SetHoldings).

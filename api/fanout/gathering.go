@@ -263,15 +263,23 @@ func (g *gathering) queryBackend(
 	return omitted, err
 }
 
-// needsLongTimeout reports whether a slow backend gets initialTimeout instead of the shorter adaptive timeout. It
-// returns true in two cases:
+// needsLongTimeout reports whether backend i, which is slow, gets initialTimeout instead of the shorter adaptive timeout. It
+// returns true in these cases:
 //
 //   - No backend has answered yet, so the whole pool may be slow.
 //   - The pool is replicated, and at least two backends have not finished. One of them may be down, and the other may
 //     be its only replica. A short pause of that replica must not make the answer inconclusive.
-func (g *gathering) needsLongTimeout() bool {
-	missing := len(g.backends) - int(g.finished.Load())
-	return g.arrived.Load() == 0 || missing > 1 && len(g.coverage.replicated) > 0
+//   - The pool is replicated, but the others cannot replace this backend. That happens during a repair, and before the
+//     first report of a new backend.
+func (g *gathering) needsLongTimeout(i int) bool {
+	if g.arrived.Load() == 0 {
+		return true
+	}
+	if len(g.coverage.replicated) == 0 {
+		return false
+	}
+	unfinished := len(g.backends) - int(g.finished.Load())
+	return unfinished > 1 || !g.coverage.completeWithout(sortedUnion(g.skipped, []string{g.backends[i].Name}), time.Now())
 }
 
 // streamResults streams the results of backend i to the callback until the callback returns false. It returns the time

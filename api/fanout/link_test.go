@@ -399,3 +399,34 @@ func TestAPauseDuringAFailureCostsNoLookup(t *testing.T) {
 		synctest.Wait()
 	})
 }
+
+// In a replicated pool, a short pause of a backend that the others cannot replace must not turn a miss into a 503.
+func TestTimeoutIsLongerForAnIrreplaceableBackend(t *testing.T) {
+	for name, reportOfC := range map[string]string{"it has the only replica": "q[..]@1", "it has not reported yet": ""} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				backends, ds := dials("a", "b", "c")
+				f := New(Config{Backends: backends})
+				for range 20 {
+					oneFind(t, f)
+				}
+				now := time.Now()
+				reports := []Holdings{replica("a", now, "p[..]@5"), replica("b", now, "p[..]@5")}
+				if reportOfC != "" {
+					reports = append(reports, replica("c", now, reportOfC))
+				}
+				f.SetHoldings(reports)
+
+				ds[2].set("wait 500ms")
+				if took, missing := oneFind(t, f); took != 500*time.Millisecond || len(missing) > 0 {
+					t.Errorf("with a slow backend: took %v and missed %v; want 500ms and none", took, missing)
+				}
+				ds[2].set("hang")
+				if took, missing := oneFind(t, f); took != initialTimeout || len(missing) != 1 {
+					t.Errorf("with a hung backend: took %v and missed %v; want %v and c", took, missing, initialTimeout)
+				}
+				synctest.Wait()
+			})
+		})
+	}
+}

@@ -73,9 +73,10 @@ func (w *watch) ExpectLarge() {
 // onTimer is the timer's callback. It cancels the request if the deadline has passed, and otherwise resets the timer.
 // While gathering.needsLongTimeout returns true, the timeout is extended to at least a second.
 func (w *watch) onTimer() {
+	extend := w.g.needsLongTimeout(w.backend)
 	w.mu.Lock()
 	left := time.Until(w.due)
-	if w.g.needsLongTimeout() {
+	if extend {
 		left = max(left, min(initialTimeout, w.g.f.timeout)-time.Since(w.asked))
 	}
 	late := !w.due.IsZero() && left <= 0
