@@ -92,6 +92,7 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 		PoolMap:     ix.poolMap,
 		CurrentFor:  func(id peer.ID) time.Duration { return ix.restored.CurrentFor(id, ix.copier.PublisherUnavailable(id)) },
 		Incomplete:  ix.damage.Incomplete,
+		Untried:     ix.ingester.FirstAttemptPending,
 		Repaired:    ix.repaired,
 		Log:         ix.log,
 		Registerer:  ix.registry,

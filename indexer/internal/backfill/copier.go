@@ -84,6 +84,7 @@ type Config struct {
 	PoolMap     poolmap.File
 	CurrentFor  func(peer.ID) time.Duration // see copies.Handler
 	Incomplete  func() bool                 // see copies.Handler
+	Untried     func(peer.ID) bool          // see ingest.Ingester.FirstAttemptPending
 	Repaired    prometheus.Counter          // counts the ads that merges supply
 	Log         *slog.Logger
 	Registerer  prometheus.Registerer
@@ -256,6 +257,12 @@ func (c *Copier) PublisherUnavailable(publisher peer.ID) bool {
 	return failure != "" || liveness.Unanswered(c.cfg.Liveness.State(publisher)) || len(c.cfg.Store.PublisherAddrs(publisher)) == 0
 }
 
+// foundUnavailable returns the assigned publishers that are unavailable, except for new ones that are still waiting for their first
+// sync. Most of those will respond, and copying their content instead would cost a scan of another indexer's store.
+func (c *Copier) foundUnavailable() []peer.ID {
+	return slices.DeleteFunc(slices.Clone(c.unavailable.Current()), c.cfg.Untried)
+}
+
 // IsCompleteChain reports whether the stored ranges of ads cover the chain from its first ad, without gaps.
 func IsCompleteChain(ranges []store.Range) bool {
 	for n, r := range slices.Backward(ranges) {
@@ -324,7 +331,7 @@ func (c *Copier) hasOffChainOf(p copies.Part) bool {
 func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 	cp := &copies.Copy{Number: rand.Uint64(), Since: time.Now()}
 	var failing []peer.ID // owned publishers that are unavailable; this indexer may have none of their ads
-	for _, id := range c.unavailable.Current() {
+	for _, id := range c.foundUnavailable() {
 		if a, _ := c.cfg.Store.Assignment(id); a.Role == store.RoleOwner {
 			failing = append(failing, id)
 		}

@@ -94,7 +94,7 @@ func (c *Copier) publishStranded() {
 func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
 	before, members := c.merger.stalls, c.members.Load()
 	c.merger.stalls, next = make(map[peer.ID]*stall), recheckInterval
-	for _, id := range c.unavailable.Current() {
+	for _, id := range c.foundUnavailable() {
 		if !members.mayHave(id) || !c.cfg.Policy.Allowed(id) {
 			continue
 		}
