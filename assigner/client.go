@@ -11,7 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/operators"
-	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
 
 // maxResponseBytes limits the size of an assigner's response. Each assignment takes about 200 bytes.

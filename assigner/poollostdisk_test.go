@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
-	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
 // TestAnIndexerWithAnEmptyDiskReplacesNobody checks that the previous indexer at an address counts as lost until other indexers have

@@ -147,6 +147,22 @@ func pathMatch(pattern, name string) bool {
 	return err == nil && ok
 }
 
+// TestInternalLayers checks that the path of a package in the top-level internal directory shows whether it builds on api.
+func TestInternalLayers(t *testing.T) {
+	isUpper := func(importPath string) bool {
+		return slices.ContainsFunc([]string{"api", "internal/cluster", "internal/coverage", "internal/service"}, func(dir string) bool {
+			return strings.HasPrefix(importPath+"/", module+"/"+dir+"/")
+		})
+	}
+	for _, p := range listPackages(t, "../internal") {
+		for _, imp := range p.Imports {
+			if !isUpper(p.ImportPath) && isUpper(imp) {
+				t.Errorf("%s imports %s, so it belongs in internal/cluster, internal/coverage or internal/service", p.ImportPath, imp)
+			}
+		}
+	}
+}
+
 // TestTopLevelIsFixed checks that nothing is added to the root of the repository by accident.
 func TestTopLevelIsFixed(t *testing.T) {
 	out, err := exec.Command("git", "-C", "..", "ls-files").Output()

@@ -9,7 +9,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
 
 // ProbePath, followed by a publisher's peer ID, is the endpoint that makes an indexer test fetching from that

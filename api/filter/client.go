@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/store/keyset"
 )
 

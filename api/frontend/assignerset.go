@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
-	"github.com/signpost-index/signpost/internal/fetch"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/durable"
-	"github.com/signpost-index/signpost/internal/fetch"
 )
 
 // This file discovers assigners that the configuration does not name. The frontend learns of them only from servers

@@ -8,7 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
-	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/store/objects"
 )
 

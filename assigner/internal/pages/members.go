@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/page"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
-	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
 // PoolPage is the response to GET /signpost/v1/pool. Frontends use it to learn which indexers to query.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/assigner/page"
-	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
 // public lists the fields of the pool page that anyone may see. All other fields are visible only to operators.

@@ -11,7 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/test"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
 
 func TestOnlyAdminsCanRegisterAnAssigner(t *testing.T) {

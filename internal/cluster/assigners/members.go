@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/signpost-index/signpost/api"
-	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
 
 // Members returns the find URLs of the other members of an indexer's pool. It omits invalid URLs.

@@ -6,7 +6,7 @@ import (
 	"net/url"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
 
 // Poll is an assigner's request for the copy of the pool state that an indexer stores.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
 
 func TestOnlyTheOldestTombstonesAreDropped(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
 // statusAfter returns the status of a follower of one responsive publisher whose progress has stopped at p.

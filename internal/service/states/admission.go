@@ -8,7 +8,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/adstatus"
-	"github.com/signpost-index/signpost/internal/judge"
+	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
 // AdmissionPath, followed by a peer ID, is where an assigner serves a judge.Admission to frontends.
