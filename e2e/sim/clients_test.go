@@ -67,8 +67,8 @@ func (w *world) allRecords() []*record {
 	return slices.Clip(w.records)
 }
 
-// sample returns the records of each publisher's newest advertisements, and others in rotation. Looking up all records in
-// every round would dominate the cost of a history.
+// sample returns the records of each publisher's newest advertisements, and a rotating selection of the others. Looking up all records
+// in every round would dominate the cost of a history.
 func (w *world) sample(round int) (records []*record) {
 	const newest, others = 2, 8
 	w.mu.Lock()
@@ -98,7 +98,7 @@ func (w *world) unreported() (ads []*ad) {
 	return ads
 }
 
-// noteReport records that the pool has just called an advertisement indexed. It needs world.mu.
+// noteReport records that the pool has just reported an advertisement as indexed. The caller must hold world.mu.
 func (a *ad) noteReport(by *machine, route string) {
 	if a.reported.IsZero() {
 		a.reported = time.Now()
@@ -107,8 +107,8 @@ func (a *ad) noteReport(by *machine, route string) {
 	}
 }
 
-// collectStatuses asks for the status of the unreported advertisements. Partial answers count, because clients believe
-// them.
+// collectStatuses requests the status of the advertisements that have not been reported as indexed yet. A partial answer is also a
+// report, because real clients rely on it.
 func (w *world) collectStatuses(m *machine, port int) {
 	for ads := range slices.Chunk(w.unreported(), 128) {
 		cids := make([]cid.Cid, len(ads))
@@ -126,8 +126,8 @@ func (w *world) collectStatuses(m *machine, port int) {
 	}
 }
 
-// collectProviders reads each provider's LastAdvertisement, which reports all older advertisements too. That does not
-// hold for those that the publisher cannot serve, or that a frozen indexer has skipped.
+// collectProviders reads each provider's LastAdvertisement, which implies that all older advertisements are indexed too. The
+// exceptions are those that the publisher cannot serve, or that a frozen indexer has skipped.
 func (w *world) collectProviders(f *machine) {
 	if len(w.unreported()) == 0 {
 		return

@@ -19,9 +19,9 @@
 //	go test -C e2e ./sim -run TestRandomHistories -focus 'fork|drain'
 //	go test -C e2e ./sim -run TestScripts -script testdata/NAME.txt -logs
 //
-// A failure prints its seed and a minimized script. The flag -save keeps its log. Save the script in testdata to make it a regression test. A seed fixes
-// the steps, the identities and the latencies, but not the order of goroutines or the daemons' own random numbers, so a
-// failure may need several runs to recur.
+// A failure prints its seed and a minimized script, and the flag -save writes its log to a directory. Add the script to testdata to
+// make it a regression test. A seed determines the steps, the identities and the latencies, but not the scheduling of goroutines or
+// the daemons' own random numbers, so it may take several runs to reproduce a failure.
 //
 // # Scripts
 //
@@ -45,9 +45,10 @@
 //	probe M                check property 4 by crashing M, and start it again
 //	get M PATH             log the response of its admin API, for debugging
 //
-// A host can take the place of M. The host m1 consists of i1, a1 and f1, as with signpost serve.
+// M may also be a host. The host m1 consists of i1, a1 and f1, as with signpost serve.
 //
-// With "zones=N" in the first line, the machines of each kind are dealt out to the zones z1 to zN. A zone can take the place of M.
+// With "zones=N" in the first line, the machines of each kind are assigned round-robin to the zones z1 to zN. M may then also be a
+// zone Z.
 //
 //	isolate Z              drop all connections between a zone and the other machines
 //
@@ -84,7 +85,7 @@
 //	at A clean             delete surplus replicas
 //	unlist I, list I       delete or restore its line in the pool file
 //	block P                block it at every indexer
-//	skip P                 skip, at every indexer, what the publisher does not serve to it
+//	skip P                 tell each indexer to skip the advertisements that the publisher does not serve to it
 //	check I                check a store, as the scrub would
 //	repair I               check, repair and re-index a store, and mark it as complete
 //

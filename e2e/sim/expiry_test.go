@@ -9,15 +9,15 @@ import (
 	"github.com/signpost-index/signpost/indexer"
 )
 
-// hiddenAfter is the time after which every indexer has hidden a dead publisher. An indexer counts from the first poll that
-// is due, and notices the end of the week at its next retry.
+// hiddenAfter is the time after which every indexer has hidden a dead publisher. An indexer measures the week from the first poll that
+// is due, and notices that it has passed at the next retry.
 const hiddenAfter = indexer.DefaultPollInterval + indexer.DefaultDeactivateAfter + indexer.DefaultPollRetry + time.Hour
 
-// expire lets a publisher be dead for over a week. It checks that the publisher's content is hidden, and that it returns
-// with the publisher.
+// expire keeps a publisher offline for over a week. It checks that the publisher's content is hidden, and that it is found again when
+// the publisher returns.
 //
-// An indexer hides nothing while most of its publishers are dead, because it then suspects its own network. New publishers
-// therefore restore the majority first.
+// An indexer hides nothing while most of its publishers are dead, because it then suspects its own network. expire therefore first
+// adds publishers until the live ones are the majority.
 func (w *world) expire(p *publisher) {
 	w.settle()
 	p.stop()
@@ -59,7 +59,7 @@ func (w *world) mostlyDead(m *machine) bool {
 	return 2*dead > len(roles)
 }
 
-// checkAnswers reports a failure to recover unless every frontend gives the wanted answer about the records.
+// checkAnswers reports a violation of the recovery property unless every frontend returns the wanted outcome for the records.
 func (w *world) checkAnswers(records []*record, want outcome, when string) {
 	for _, f := range w.running(frontendKind) {
 		s := w.lookUpBatch(f, records)

@@ -25,8 +25,8 @@ var ordinaryEvents = []event{
 	{2, "settle; probe I"},
 }
 
-// faults are the other events. Each history uses a random part of them, which makes rare combinations more likely than
-// if every history used all.
+// faults are the other events. Each history uses a random subset of them, which makes rare combinations more likely than if every
+// history used all of them.
 var faults = []event{
 	{2, "die P"},
 	{3, "publish P {5,20}; wait {100ms,300ms,700ms,1500ms}; die P"},
@@ -100,8 +100,7 @@ type generator struct {
 // generate returns the history of a seed. It has at least the given number of steps, not counting pauses. If focus is
 // not nil, the faults that it matches are frequent in every history.
 //
-// Two of five seeds have zones.
-// Every twentieth seed crosses the six hours after which indexers reject an advertisement, and every five hundredth the
+// Two in five seeds have zones. One in 20 spans the six hours after which indexers reject an advertisement, and one in 500 spans the
 // week after which they hide a dead publisher.
 func generate(seed uint64, length int, focus *regexp.Regexp) script {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
@@ -134,7 +133,7 @@ func generate(seed uint64, length int, focus *regexp.Regexp) script {
 	for n := range g.publishers - 1 {
 		s.steps = append(s.steps, fmt.Sprintf("publish p%d %d", n+1, 1+g.IntN(5)))
 	}
-	var endings []string // of the events that have begun
+	var endings []string // the remaining steps of the events in progress
 	for count := 0; count < length || len(endings) > 0; {
 		var text string
 		if len(endings) > 0 && (count >= length || g.IntN(4) < len(endings)) {
@@ -159,7 +158,7 @@ func generate(seed uint64, length int, focus *regexp.Regexp) script {
 	return s
 }
 
-// expand makes the choices in the text of an event.
+// expand replaces the choices and placeholders in an event's text with random values.
 func (g *generator) expand(text string) string {
 	text = choicePattern.ReplaceAllStringFunc(text, func(choice string) string {
 		options := strings.Split(choice[1:len(choice)-1], ",")

@@ -80,7 +80,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// TestLimits checks that each known limit still occurs, so that no excuse outlives its cause.
+// TestLimits checks that each known limit still occurs, so that an exemption is removed once its cause is fixed.
 func TestLimits(t *testing.T) {
 	playFiles(t, "testdata/limits/*.txt", func(t *testing.T, name string, violations []violation) {
 		if !slices.ContainsFunc(violations, func(v violation) bool { return v.known == knownLimit(name) }) {

@@ -9,35 +9,37 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// knownLimit names a situation in which a property cannot hold. A history continues after it, so that it hides no bug. Each has a
-// script in testdata/limits, which fails if the property does hold: then remove the limit from this file.
+// knownLimit names a situation in which a property cannot hold. A history continues after such a violation, so that it cannot mask a
+// bug. Each limit has a script in testdata/limits that fails if the property does hold. In that case, remove the limit from this file.
 type knownLimit string
 
 const (
-	// undecidedFork: each replica has seen another branch of a chain, and the publisher no longer says which one is current.
-	// Advertisements have no time, so either choice could bring back removed content. Both keep theirs, and health reports it.
+	// undecidedFork occurs when the replicas have seen different branches of a chain, and the publisher no longer shows which one is
+	// current. Advertisements have no timestamps, so choosing either branch could bring back removed content. Each replica keeps its
+	// branch, and health reports the conflict.
 	undecidedFork knownLimit = "undecided-fork"
-	// skipWithoutComparison: an operator skips an advertisement at one replica, while the only indexer that has it is unreachable.
-	// The command exists to give up content, so the replica obeys, and then counts as complete.
+	// skipWithoutComparison occurs when an operator skips an advertisement at one replica while the only indexer that has it is
+	// unreachable. The purpose of the command is to give up content, so the replica obeys, and is then considered complete.
 	skipWithoutComparison knownLimit = "skip-without-comparison"
-	// clonedIdentity: two indexers run with one identity, which the manual forbids. The pool can send announces to only one of
-	// them, and cannot tell their reports apart, so the other misses removals and new content. If the first one then stops, the
-	// pool sees an indexer that has moved to a new address with an older disk, which loses any content that has no other replica.
+	// clonedIdentity occurs when two indexers run with the same identity, which the manual forbids. The pool can send announces to
+	// only one of them, and cannot tell their reports apart, so the other misses removals and new content. If the first one then
+	// stops, the pool sees an indexer that has moved to a new address with an older disk, and any content without another replica is
+	// lost.
 	clonedIdentity knownLimit = "cloned-identity"
-	// partialPartition: an indexer misses a removal and cannot get it from a replica either. A daemon that cannot reach the indexer
-	// reports the removal, up to a minute before the frontends that can reach it stop querying it. To that daemon, the indexer looks
-	// crashed. Waiting for it would delay every report during every crash.
+	// partialPartition occurs when an indexer misses a removal and cannot get it from a replica either. A daemon that cannot reach the
+	// indexer assumes that it has crashed, and reports the removal as indexed. Frontends that can reach the indexer continue to query
+	// it for up to a minute. Waiting for that minute would delay every report during every crash.
 	partialPartition knownLimit = "partial-partition"
-	// isolatedFrontend: a frontend can reach neither a running indexer nor any assigner that does, and the other side reports an
-	// advertisement in the meantime. Each side takes the other for crashed. Lookups could be right only by failing, or the pool by
-	// reporting nothing, whenever a zone is really lost.
+	// isolatedFrontend occurs when a frontend can reach neither a running indexer nor any assigner that can reach it, and the other
+	// side of the partition reports an advertisement. Each side assumes that the other has crashed. To avoid this, either lookups
+	// would have to fail or the pool would have to stop reporting whenever a zone is really lost.
 	isolatedFrontend knownLimit = "isolated-frontend"
-	// lostRemoval: an indexer gets an older disk, and no other indexer keeps the publisher. The only record of the removal is then
-	// gone, and the content returns until the indexer has read the chain again.
+	// lostRemoval occurs when an indexer is reverted to an older disk, and no other indexer has the publisher. The only record of the
+	// removal is then lost, and the content reappears until the indexer has synced the chain again.
 	lostRemoval knownLimit = "lost-removal"
 )
 
-// explain returns the known limit whose precondition holds for a violation, or "". It needs world.mu.
+// explain returns the known limit whose precondition holds for a violation, or "". The caller must hold world.mu.
 func (w *world) explain(v violation) knownLimit {
 	switch v.property {
 	case indexedIsFound:
@@ -80,7 +82,7 @@ func (w *world) explain(v violation) knownLimit {
 	return ""
 }
 
-// isImpaired reports whether a fault keeps an indexer from applying changes. It needs world.mu.
+// isImpaired reports whether a fault keeps an indexer from applying changes. The caller must hold world.mu.
 func (w *world) isImpaired(m *machine) bool {
 	if m.proc == nil || m.hung || m.damaged || m.cloneOf != nil || m.unlisted && w.shape.poolFile {
 		return true
@@ -100,15 +102,15 @@ func (w *world) recentlyImpaired(m *machine) bool {
 	return m.member && (w.isImpaired(m) || time.Since(m.impaired) < time.Minute)
 }
 
-// isCutFromAnIndexer reports whether the network keeps a machine from reaching a running indexer. It needs world.mu.
+// isCutFromAnIndexer reports whether the network keeps a machine from reaching a running indexer. The caller must hold world.mu.
 func (w *world) isCutFromAnIndexer(from *machine) bool {
 	return slices.ContainsFunc(w.running(indexerKind), func(m *machine) bool { return w.net.IsCut(simnet.Link{From: from.addr, To: m.addr}) })
 }
 
-// isolation is the last period in which a frontend was isolated. Its end is zero while it lasts.
+// isolation is the most recent period in which a frontend was isolated. Its end is zero while the frontend is still isolated.
 type isolation struct{ start, end time.Time }
 
-// noteIsolation updates the isolation of a frontend after a step. It needs world.mu.
+// noteIsolation updates the isolation of a frontend after a step. The caller must hold world.mu.
 func (f *machine) noteIsolation() {
 	lasts := !f.isolation.start.IsZero() && f.isolation.end.IsZero()
 	switch isolated := f.isIsolated(); {
@@ -132,7 +134,7 @@ func (f *machine) isIsolated() bool {
 }
 
 // missedReportOf reports whether the pool reported an advertisement after the frontend's last poll before it was isolated, and the
-// frontend has had no time to poll the indexers since. It needs world.mu.
+// frontend has had no time to poll the indexers since. The caller must hold world.mu.
 func (f *machine) missedReportOf(a *ad) bool {
 	start, end := f.isolation.start, f.isolation.end
 	lastPoll := start.Add(-holdings.PollEvery - holdings.CoverageAge)

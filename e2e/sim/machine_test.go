@@ -42,13 +42,13 @@ const (
 	findPort      = 4
 	ingestPort    = 6 // also an assigner's public port
 	adminPort     = 8
-	metricsPort   = 10 // of a frontend
+	metricsPort   = 10 // frontends only
 	publisherPort = 12
 )
 
 var indexSecret = bytes.Repeat([]byte{7}, 32)
 
-// machine runs one daemon with the settings that the signpost command has by default.
+// machine runs one daemon with the default settings of the signpost command.
 //
 // The assigner a1 is the primary, and a2 its standby. The frontend f1 keeps filters in memory and caches answers, f2 has
 // neither the index secret nor a cache, and f3 keeps its filters on disk.
@@ -59,7 +59,7 @@ type machine struct {
 	key  crypto.PrivKey
 	id   peer.ID
 
-	// These may change the configuration at each start.
+	// These hooks can change the configuration at each start.
 	configureIndexer  func(*indexer.Config)
 	configureAssigner func(*assigner.Config)
 	configureFrontend func(*frontend.Config)
@@ -69,7 +69,7 @@ type machine struct {
 	snapshot simdisk.Image
 	restored time.Time // when the disk was last restored
 	reverted time.Time // when it was last restored or rolled back
-	// witnessed has the publishers that another indexer was ingesting at that time.
+	// witnessed is the set of publishers that another indexer was ingesting at that time.
 	witnessed map[peer.ID]bool
 
 	member   bool // an indexer that belongs to the pool
@@ -81,7 +81,7 @@ type machine struct {
 	unlisted bool      // its line was deleted from the pool file
 	impaired time.Time // when it was last seen unable to apply changes
 
-	isolation isolation // of a frontend
+	isolation isolation // frontends only
 }
 
 // process is one run of a daemon.
@@ -203,7 +203,7 @@ func (m *machine) start() {
 		w.must(os.Chtimes(filepath.Join(dir, restoredMarker), m.restored, m.restored))
 	}
 
-	if m.kind() == indexerKind && w.shape.uncached { // a file in the place of the directory disables the cache
+	if m.kind() == indexerKind && w.shape.uncached { // a file at the directory's path disables the cache
 		w.must(os.WriteFile(filepath.Join(dir, "recent"), nil, 0o600))
 	}
 
@@ -236,8 +236,8 @@ func (m *machine) start() {
 	})
 }
 
-// noteExit records that the daemon has failed. Only one with a damaged disk may, and settle checks that it recovers. It needs
-// world.mu.
+// noteExit records that the daemon has failed. That is allowed only if its disk is damaged, and settle then checks that it recovers.
+// The caller must hold world.mu.
 func (m *machine) noteExit(err error) {
 	m.w.log.printf("", "%s: %v", m, err)
 	m.exit = err
@@ -270,7 +270,7 @@ func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Co
 		AllowPrivate: true,
 		IndexSecret:  indexSecret,
 		StoreMemory:  16 << 20,
-		Processors:   64, // so that no flush waits for its turn, which would stop the clock while a writer holds a mutex
+		Processors:   64, // a queued flush would stop the virtual clock while a writer holds a mutex
 		Draining:     p.draining,
 		AwayFor:      awayFor,
 		Left:         p.cancel,

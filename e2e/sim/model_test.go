@@ -16,8 +16,8 @@ import (
 	"github.com/signpost-index/signpost/indexer"
 )
 
-// This file is the specification: what publishers have advertised, what the pool has reported, and which answers are
-// therefore wrong. All functions need world.mu.
+// This file is the specification. It tracks what publishers have advertised and what the pool has reported, and derives which answers
+// are wrong. Callers of all its functions must hold world.mu.
 
 // property is one of the five promises that the package comment lists.
 type property int
@@ -47,12 +47,12 @@ type record struct {
 	name        string // also the context ID
 	multihashes []multihash.Multihash
 	entries     cid.Cid
-	metadata    []byte // the newest
+	metadata    []byte // from the most recent advertisement
 
 	added, update, removal *ad // update is the newest one; both it and removal may be nil
 
 	findable bool // a lookup has found it, and no crash can have lost it since
-	// excused is set if no pool could be sure to have the record, because a disk with its only copy was destroyed.
+	// excused is set if the pool is allowed to have lost the record, because a disk with its only replica was destroyed.
 	excused bool
 	// unspecified is set if the publisher has abandoned its own update or removal of the record, or if the only indexer
 	// that knew of it was destroyed. Every answer is then acceptable.
@@ -110,7 +110,7 @@ func (v violation) sameKind(other violation) bool {
 	return v.property == other.property && v.known == other.known
 }
 
-// reportedBefore reports whether the pool called the advertisement indexed before t. The receiver may be nil.
+// reportedBefore reports whether the pool reported the advertisement as indexed before t. The receiver may be nil.
 func (a *ad) reportedBefore(t time.Time) bool {
 	return a != nil && !a.reported.IsZero() && !a.reported.After(t)
 }
@@ -140,8 +140,8 @@ func (w *world) judge(f *machine, r *record, sent time.Time, got outcome) {
 	}
 }
 
-// forgetVolatile is called when an indexer may lose unsynced data. Lookups can find content before it is on disk, so
-// content counts as findable only if it is found again.
+// forgetVolatile is called when an indexer may lose unsynced data. Lookups can find content before it is on disk, so a record is no
+// longer considered findable until a lookup finds it again.
 func (w *world) forgetVolatile() {
 	w.volatile = time.Now()
 	for _, r := range w.records {
@@ -149,8 +149,8 @@ func (w *world) forgetVolatile() {
 	}
 }
 
-// excuseOnlyCopies is called when an indexer's data is destroyed. It excuses the records that no other sound indexer is
-// known to have. An indexer that has only just started does not count, because frontends still treat it as down.
+// excuseOnlyCopies is called when an indexer's data is destroyed. It excuses the records that no other undamaged indexer is known to
+// have. It ignores an indexer that has only just started, because frontends still treat it as down.
 func (w *world) excuseOnlyCopies(destroyed *machine) {
 	sound := func(m *machine) bool {
 		return m != destroyed && m.cloneOf == nil && !m.damaged && m.proc.disk.State() != simdisk.Stalled &&

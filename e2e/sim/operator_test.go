@@ -141,8 +141,8 @@ func (w *world) updatePoolFile() {
 	}
 }
 
-// joinWithContent adds an indexer that has run standalone, and may be frozen. It has the chain of a publisher that the pool
-// may know too, and that of a new publisher, of which the pool can learn only from this indexer.
+// joinWithContent adds an indexer that has run standalone, and may be frozen. The indexer has two chains: that of a publisher that the
+// pool may also know, and that of a new publisher that the pool can discover only through this indexer.
 func (w *world) joinWithContent(c *assigner.Client, name string, shared *publisher, frozen bool) {
 	m := w.machine(name)
 	if m.member {
@@ -170,8 +170,8 @@ func (w *world) joinWithContent(c *assigner.Client, name string, shared *publish
 	}
 }
 
-// upgrade runs a rolling upgrade of all indexers, and restarts each one when the assigner says so. If the pool stays
-// unable to spare an indexer, the operator ends the task.
+// upgrade runs a rolling upgrade of all indexers, and restarts each one when the assigner allows it. If the pool remains unable to
+// tolerate the restart of an indexer, the operator ends the task.
 func (w *world) upgrade(c *assigner.Client) {
 	settings := assigner.UpgradeSettings{
 		MaxDown:    "1",

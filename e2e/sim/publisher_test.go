@@ -47,7 +47,7 @@ type publisher struct {
 
 	chain []*ad // oldest first
 	delay time.Duration
-	// only maps a block to the address of the only indexer that can fetch it. Nobody can if the address is zero.
+	// only maps a block to the address of the only indexer that can fetch it. The zero address means that no indexer can.
 	only      map[cid.Cid]netip.Addr
 	died      time.Time
 	returning bool // it has just come back after it was dead for a week
@@ -191,7 +191,7 @@ func (p *publisher) withdraw(r *record) {
 	p.w.locked(func() { r.removal = removal })
 }
 
-// update advertises other metadata for a context.
+// update advertises new metadata for a context.
 func (p *publisher) update(r *record) {
 	metadata := gateway
 	if slices.Equal(r.metadata, gateway) {

@@ -110,8 +110,8 @@ func (w *world) undoRestrictions() {
 	}
 }
 
-// giveUpDestroyedContent removes the indexers that are gone, if a disk was destroyed with the only copy of a record that
-// its publisher does not serve. No pool can recover that record, and it is right to answer 503 until an operator decides.
+// giveUpDestroyedContent removes the lost indexers from the pool if a destroyed disk had the only replica of a record that its
+// publisher no longer serves. That record cannot be recovered, so the pool correctly responds with 503 until an operator gives it up.
 func (w *world) giveUpDestroyedContent() {
 	destroyed := false
 	w.locked(func() {
@@ -130,8 +130,8 @@ func (w *world) giveUpDestroyedContent() {
 	}
 }
 
-// endHopelessRestores runs signpost store mark-whole at a restored indexer that can learn from nobody what it has lost. That is the
-// case if a publisher no longer serves its whole chain, and no other indexer was ingesting it at the time of the restore.
+// endHopelessRestores runs signpost store mark-whole at each restored indexer that has no way to find out what it has lost. That is
+// the case if a publisher no longer serves its complete chain, and no other indexer was ingesting it at the time of the restore.
 func (w *world) endHopelessRestores(since time.Time) {
 	for _, m := range w.running(indexerKind) {
 		hopeless := false
@@ -166,7 +166,7 @@ func (w *world) attendToDamage(since time.Time) {
 	}
 }
 
-// isIrreparable reports whether a damaged indexer may have content that no sound indexer has. It needs world.mu.
+// isIrreparable reports whether a damaged indexer may have content that no undamaged indexer has. The caller must hold world.mu.
 func (w *world) isIrreparable(damaged *machine) bool {
 	sound := func(m *machine) bool { return m != damaged && !m.damaged && m.cloneOf == nil }
 	return w.shape.replicas < 2 || slices.ContainsFunc(w.records, func(r *record) bool {
@@ -174,7 +174,8 @@ func (w *world) isIrreparable(damaged *machine) bool {
 	})
 }
 
-// damageOf returns why an indexer has failed, or the detail of its condition store-damaged or store-restored, or "".
+// damageOf returns the error with which an indexer has exited, or the detail of its store-damaged or store-restored condition. It
+// returns "" if there is neither.
 func (w *world) damageOf(m *machine) (damage string) {
 	w.locked(func() {
 		if m.exit != nil {
@@ -280,7 +281,7 @@ func (w *world) underReplicated() string {
 	return ""
 }
 
-// recordDefect compares a frontend's answer with that of a pool that has recovered. It needs world.mu.
+// recordDefect compares a frontend's answer with that of a pool that has recovered. The caller must hold world.mu.
 func (w *world) recordDefect(r *record, s survey) (property, string) {
 	p, got := r.publisher, s.outcomes[r]
 	switch {

@@ -106,7 +106,7 @@ func TestAssignmentsSurviveTheLossOfTheAssigner(t *testing.T) {
 		w.do("crash a1; start a1; wait 1s")
 		publish(6)
 
-		// The replacement has an empty disk, and another key and address.
+		// The replacement has an empty disk, a new key and a new address.
 		w.do("crash a1")
 		w.machine("a2").configureAssigner = func(c *assigner.Config) { c.Announces.StandbyFor = "" }
 		w.do("start a2; wait 1s")

@@ -11,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/indexer"
 )
 
-// deadPublisher leaves a publisher's content, with a removal, only on the indexers.
+// deadPublisher is a script after which a publisher's content, including one removal, exists only on the indexers.
 const deadPublisher = "publish p1 30; withdraw p1 3; wait 10s; die p1"
 
 // damagePostings flips bits of an indexer's postings. It flips several, because some bits of a table are never read.

@@ -95,7 +95,7 @@ func TestPublisherThatOnlyOneReplicaReachesShows(t *testing.T) {
 func TestPoolThatReachesNoPublisherShows(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
 		w.do("publish p1 1; publish p2 1; publish p3 1; wait 10s; cut i1 publishers; cut i2 publishers")
-		// p3 is quiet, so the indexers still count it as reachable.
+		// p3 publishes nothing, so the indexers still consider it reachable.
 		w.do("publish p1 1; publish p2 1; wait 5m")
 		w.must(w.machine("a1").reports(health.PublishersUnreachable, health.Warning))
 	})

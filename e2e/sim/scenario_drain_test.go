@@ -78,9 +78,9 @@ func (w *world) owner(p *publisher) *machine {
 	return nil
 }
 
-// One indexer joins through the pool file, and one by a command. They get the new publishers, and one that an operator
-// moves. An old indexer is then drained while its publishers continue. Lookups are complete throughout, and it can be
-// removed only afterwards. Without the index secret, indexers cannot copy, and fetch from the publishers instead.
+// One indexer joins through the pool file, and another through a command. They receive the new publishers, and one that an operator
+// moves. An old indexer is then drained while its publishers keep advertising. Lookups are complete throughout, and the indexer can be
+// removed only after the drain. Without the index secret, indexers cannot copy from each other, and fetch from the publishers instead.
 func TestDrainReplacesAnIndexerOfARunningPool(t *testing.T) {
 	for name, secret := range map[string][]byte{"copying": indexSecret, "fetching": nil} {
 		t.Run(name, func(t *testing.T) {
@@ -138,8 +138,8 @@ func TestDrainReplacesAnIndexerOfARunningPool(t *testing.T) {
 	}
 }
 
-// The target, the source and the target again crash in the middle of a copy, whose publisher is dead. The copy still
-// completes, and no lookup returns "not found".
+// While the content of a dead publisher is being copied, the target crashes, then the source, and then the target again. The copy
+// still completes, and no lookup returns "not found".
 func TestCopySurvivesCrashes(t *testing.T) {
 	const contexts, perContext, bytesPerSecond = 4, 500, 8 << 10 // the copy takes about 6 seconds
 	run(t, "indexers=2 replicas=1 frontends=3 unobserved", func(w *world) {
@@ -169,7 +169,7 @@ func TestCopySurvivesCrashes(t *testing.T) {
 			})
 		}
 		awaitCopied(0.01)
-		target.finishJob(admin.JobCompact) // a copy has a resume point only after a flush, which so little data does not cause
+		target.finishJob(admin.JobCompact) // a copy can resume only after a flush, and this data is too small to cause one
 		for n, victim := range []*machine{target, source, target} {
 			awaitCopied(0.3 + 0.15*float64(n))
 			stored := target.countStored(records[0])

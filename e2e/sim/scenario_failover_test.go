@@ -29,7 +29,7 @@ func (m *machine) awaitPassive(want bool) {
 	})
 }
 
-// awaitMember waits until an assigner has read an indexer.
+// awaitMember waits until an assigner has polled an indexer.
 func (m *machine) awaitMember(name string) {
 	m.w.t.Helper()
 	m.w.within(takeoverWithin, m.name+" reads "+name, func() error {

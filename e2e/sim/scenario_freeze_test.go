@@ -211,7 +211,7 @@ func TestFreezeHandsOffManyPublishers(t *testing.T) {
 			wrong := len(slices.DeleteFunc(roles, matches))
 			return expect(total == n && wrong == 0, "%s has %d publishers, %d of them in another state; want %d", ix, total, wrong, n)
 		}
-		var announces errgroup.Group // all at once, because the assigner reads all roles again after each batch
+		var announces errgroup.Group // concurrent, because the assigner rereads all roles after each batch
 		for i := range n {
 			p := w.publisher(fmt.Sprint("p", i+1))
 			p.add(1)

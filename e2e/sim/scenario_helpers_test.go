@@ -108,7 +108,8 @@ func (m *machine) shows(port int, path, text string) error {
 	return expect(strings.Contains(got, text), "%s at %s: got %.1000s, want %q in it", path, m, got, text)
 }
 
-// answers checks the status of a lookup, and that it names the missing indexer. If that is nil, it must be complete.
+// answers checks the status code of a lookup, and that the response names the missing indexer. If missing is nil, the response must be
+// complete.
 func (m *machine) answers(mh multihash.Multihash, status int, missing *machine) error {
 	resp, err := m.w.get(m.url(findPort) + "/multihash/" + mh.B58String())
 	partial := resp.header.Get(find.HeaderPartial)
@@ -236,7 +237,7 @@ func (m *machine) assignment(p *publisher) (admin.Assignment, bool) {
 	return admin.Assignment{}, false
 }
 
-// roles returns the publishers of which an indexer has a range.
+// roles returns the roles of the publishers for which an indexer stores a range of the chain.
 func (m *machine) roles() []admin.PublisherRole {
 	roles, err := m.admin().Roles(m.w.ctx, "")
 	m.w.must(err)
@@ -365,7 +366,7 @@ func (m *machine) finishJob(kind admin.JobKind) {
 // standalone configures an indexer to accept all announces.
 func standalone(c *indexer.Config) { c.AssignedOnly = false }
 
-// publishAt announces a new context directly to an indexer, and returns as soon as that reports it as indexed.
+// publishAt announces a new context directly to an indexer, and returns as soon as the indexer reports it as indexed.
 func (p *publisher) publishAt(ix *machine, multihashes int) *record {
 	p.w.t.Helper()
 	r := p.add(multihashes)

@@ -71,7 +71,7 @@ func (m *machine) importRecords(checkpoint cid.Cid, records ...*record) {
 	w.must(loader.End())
 }
 
-// addOffChain returns a record that no advertisement in the chain has. It must precede the first advertisement.
+// addOffChain returns a record that is in no advertisement of the chain. It must be called before the first advertisement is added.
 func (p *publisher) addOffChain(multihashes int) *record {
 	r := p.add(multihashes)
 	p.blocks.Delete(r.added.cid)
@@ -80,8 +80,8 @@ func (p *publisher) addOffChain(multihashes int) *record {
 	return r
 }
 
-// A pool of storetheindex is imported after its publishers have died. One publisher was handed off, so each import has
-// another part of its chain. The position of the other is unknown. Both imported indexers are then retired.
+// A storetheindex pool is imported after its publishers have died. One publisher had been handed off, so each import has a different
+// part of its chain. The other publisher's position in its chain is unknown. Both imported indexers are then retired.
 func TestImportedContentSurvivesDrains(t *testing.T) {
 	run(t, "indexers=3 replicas=1 stopped", func(w *world) {
 		first, second := w.machine("i1"), w.machine("i2")
@@ -116,7 +116,7 @@ func TestImportedContentSurvivesDrains(t *testing.T) {
 	})
 }
 
-// A second replica includes what only the import has, so the imported indexer can restart without a failed lookup.
+// A second replica includes the content that exists only in the import, so the imported indexer can restart without a failed lookup.
 func TestImportedContentIsReplicated(t *testing.T) {
 	run(t, "indexers=2 replicas=2 stopped", func(w *world) {
 		imported, other, p := w.machine("i1"), w.machine("i2"), w.publisher("p1")

@@ -56,7 +56,7 @@ func TestPowerLossKeepsMissesConclusive(t *testing.T) {
 				w.machine("a1").pin("p1", "i1", "i2")
 				w.do("publish p1 2; publish p2 2; publish p3 2; wait 5s; " + tc.steps)
 				w.awaitContent(5 * time.Second)
-				for range 2 { // the second time, the map is from an assigner that has never reached i1
+				for range 2 { // in the second round, the pool map comes from an assigner that has never reached i1
 					w.losePower()
 					w.powerUp(tc.order, func() error { return w.noFrontendDenies(w.records[0]) })
 					w.awaitContent(15 * time.Second)
@@ -106,8 +106,8 @@ func TestPowerLossKeepsMissesInconclusive(t *testing.T) {
 	}
 }
 
-// A frontend that has just started knows nothing about the indexers. Its first lookups must still omit content whose removal one
-// of them has missed. An indexer that hangs prolongs the frontend's first poll.
+// A frontend that has just started knows nothing about the indexers. Its first lookups must still omit removed content, even if one
+// indexer has missed the removal. A hung indexer prolongs the frontend's first poll.
 func TestNewFrontendDoesNotReturnRemovedContent(t *testing.T) {
 	run(t, "indexers=3 replicas=3 frontends=2 uncached", func(w *world) {
 		w.do("publish p1 3; wait 20s; crash i2; wait 5s; withdraw p1 0; wait 20s; die p1; crash f2; start i2; hang i3")

@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// awaitSpare waits until a frontend can do without any one of n indexers.
+// awaitSpare waits until a frontend can tolerate the loss of any one of n indexers.
 func (m *machine) awaitSpare(n int) {
 	m.w.t.Helper()
 	m.w.within(15*time.Second, "the frontend knows the replicas", func() error {
@@ -55,8 +55,8 @@ func TestReplicaFailureIsInvisibleDuringIngest(t *testing.T) {
 	}
 }
 
-// One replica has an advertisement that the other can never fetch. The pool reports it only once the frontends know
-// that, so a crash immediately after the first report results in 503.
+// One replica has an advertisement that the other can never fetch. The pool reports it as indexed only after the frontends know about
+// the difference, so a crash immediately after the first report results in 503.
 func TestReplicaThatIsAheadIsMissed(t *testing.T) {
 	for name, reports := range map[string]func(m *machine, port int, p *publisher) bool{
 		"status": func(m *machine, _ int, p *publisher) bool { return m.reportsIndexed(p.head()) == nil },
@@ -81,7 +81,7 @@ func TestReplicaThatIsAheadIsMissed(t *testing.T) {
 				}
 				w.do("crash i1")
 				for _, f := range w.running(frontendKind) {
-					w.must(f.answers(w.records[1].multihashes[1], http.StatusServiceUnavailable, ahead)) // one that is not cached
+					w.must(f.answers(w.records[1].multihashes[1], http.StatusServiceUnavailable, ahead)) // a multihash that is not cached
 				}
 				w.do("start i1")
 				w.awaitContent(5 * time.Second)

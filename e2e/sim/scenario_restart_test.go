@@ -10,9 +10,9 @@ import (
 	"github.com/signpost-index/signpost/indexer"
 )
 
-// Two replicas are restarted in turn, with only SIGTERM and a new start. The second one returns at another address. One
-// publisher continues throughout, so the indexers are rarely at the same advertisement. Every lookup must be complete,
-// at frontends with filters in memory or on disk, without filters, and without an assigner.
+// Two replicas are restarted in turn, each with a plain SIGTERM and start. The second one returns at a new address. One publisher
+// keeps advertising throughout, so the indexers are rarely at the same advertisement. Every lookup must be complete, at frontends with
+// filters in memory or on disk, without filters, and without an assigner.
 func TestRestartOfEachReplicaFailsNoLookup(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=4 stopped unobserved", func(w *world) {
 		file := w.writePoolFile("i1", "i2")

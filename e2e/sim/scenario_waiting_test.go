@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 )
 
-// waitText returns a pattern for the statement that something waits for one publisher, because of one indexer.
+// waitText returns a pattern for the message that an operation is waiting for one publisher, whose content an indexer is missing.
 func waitText(p *publisher, lacking *machine, cause string) *regexp.Regexp {
 	host := regexp.QuoteMeta(strings.TrimPrefix(lacking.url(adminPort), "http://"))
 	return regexp.MustCompile(fmt.Sprintf("1 publisher, such as %s: %s %s", p.id, host, cause))
@@ -68,7 +68,7 @@ func TestWaitingDrainSaysWhy(t *testing.T) {
 	})
 }
 
-// A copy that takes longer than a minute is progress.
+// A copy that takes longer than a minute is still making progress, so the drain is not reported as stuck.
 func TestSlowDrainIsNotStuck(t *testing.T) {
 	run(t, "indexers=2 replicas=1 frontends=0 unobserved", func(w *world) {
 		a, p := w.machine("a1"), w.publisher("p1")

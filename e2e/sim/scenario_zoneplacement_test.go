@@ -34,7 +34,8 @@ func (w *world) restartInTwoZones() {
 	w.restartInZone("west", "i3", "i4")
 }
 
-// haveOneReplica checks that some indexers together own each publisher once, and store the start of its chain once.
+// haveOneReplica checks that, among the named indexers, each publisher has exactly one owner and the start of its chain is stored
+// once.
 func (w *world) haveOneReplica(names ...string) error {
 	owners, starts := make(map[peer.ID]int), make(map[peer.ID]int)
 	for _, name := range names {

@@ -16,7 +16,7 @@ type shape struct {
 	zones int
 	// seed determines identities, latencies, start times and flipped bits.
 	seed uint64
-	// stopped leaves it to the test to start the daemons, and unobserved runs no clients in the background.
+	// If stopped is set, the test starts the daemons itself. If unobserved is set, no clients run in the background.
 	stopped, unobserved bool
 	// poolFile makes the assigners read the first indexers from a file.
 	poolFile bool
@@ -118,8 +118,8 @@ func (w *world) newBug() (violation, bool) {
 	return violation{}, false
 }
 
-// minimize removes steps as long as the script still causes a violation of the same kind, until the time is up. It tries
-// long runs of steps first.
+// minimize removes steps as long as the script still causes a violation of the same kind, until the time limit. It tries to remove
+// long sequences of steps first.
 func (s script) minimize(t *testing.T, want violation, limit time.Duration) script {
 	deadline := time.Now().Add(limit)
 	s.steps = s.steps[:want.step]

@@ -22,8 +22,8 @@ import (
 	"github.com/signpost-index/signpost/indexer"
 )
 
-// do performs steps, which the package comment describes. A step that makes no sense where it stands does nothing, so
-// that any steps can be removed from a script.
+// do performs steps, which the package comment describes. A step that does not apply in the current state does nothing, so a script
+// remains valid when any of its steps are removed.
 func (w *world) do(text string) {
 	w.t.Helper()
 	for _, step := range splitSteps(text) {
@@ -284,8 +284,8 @@ func (m *machine) wipe() {
 	w.announceAll()
 }
 
-// announceAll makes all publishers announce again after a disk was destroyed. The pool may have lost their last announces,
-// and would then learn of them only with the daily poll, if at all.
+// announceAll makes all publishers announce again after a disk was destroyed. The pool may have lost their last announces, and would
+// otherwise discover the new heads only with the daily poll, if at all.
 func (w *world) announceAll() {
 	for _, p := range w.publishers {
 		p.announce()
@@ -316,7 +316,7 @@ func (m *machine) setDisk(state simdisk.State) {
 	}
 }
 
-// revert starts the indexer with its snapshot. It knows that it was restored only if declared is true.
+// revert starts the indexer from its snapshot. The indexer is told that it was restored only if declared is true.
 func (m *machine) revert(declared bool) {
 	if m.snapshot == nil {
 		return

@@ -8,7 +8,8 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 )
 
-// zone returns the machine's zone, or "" if the pool has none. The machines of each kind are dealt out to the zones z1, z2 and so on.
+// zone returns the machine's zone, or "" if the pool has none. The machines of each kind are assigned round-robin to the zones z1, z2
+// and so on.
 func (m *machine) zone() string {
 	if m.w.shape.zones == 0 {
 		return ""
@@ -66,7 +67,7 @@ func zonesOf(machines []*machine) int {
 	return len(zones)
 }
 
-// wantedZones returns the number of zones that should have a publisher's content. It needs world.mu.
+// wantedZones returns the number of zones that should have a publisher's content. The caller must hold world.mu.
 func (w *world) wantedZones(p *publisher) int {
 	return min(w.wantedReplicas(p), zonesOf(w.usableIndexers()))
 }
