@@ -27,7 +27,7 @@ import (
 	"github.com/signpost-index/signpost/announce"
 )
 
-// What the announces figures are taken of.
+// Parameters of TestBenchAnnounces.
 const (
 	floodIndexers   = 10
 	floodPublishers = 10_000
@@ -36,10 +36,9 @@ const (
 	floodTime       = 15 * time.Second
 )
 
-// TestBenchAnnounces measures how many announces a second an assigner with a
-// journal answers, each of them on disk by then, and how long an answer takes:
-// as fast as the senders can, and at a rate given. Indexers and senders are in
-// this process, which shares the machine. Only with SIGNPOST_BENCH=1.
+// TestBenchAnnounces measures an assigner's announce throughput and latency, both at a fixed rate and as fast as the senders can go.
+// It runs with and without a journal. The fake indexers and the senders run in the test process, and compete with the assigner for
+// CPU. It runs only with SIGNPOST_BENCH=1.
 func TestBenchAnnounces(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")
@@ -55,7 +54,7 @@ func TestBenchAnnounces(t *testing.T) {
 	t.Logf("\n%s", table.String())
 }
 
-// floodAssigner runs one case, a row of the table.
+// floodAssigner runs one case and returns its row of the table. A rate of 0 is unlimited.
 func floodAssigner(t *testing.T, journal bool, rate int) string {
 	dir := workDir(t)
 	ids := floodIDs(t)
@@ -72,7 +71,7 @@ func floodAssigner(t *testing.T, journal bool, rate int) string {
 	}
 	p := spawn(t, dir, "assigner", args...)
 	addr := strings.TrimPrefix(p.ready().HTTP, "http://")
-	sendFlood(t, addr, ids, 0, time.Second) // the pool is read, connections stand
+	sendFlood(t, addr, ids, 0, time.Second) // warm up: the assigner polls the pool and opens its connections
 
 	cpu := cpuTime(t, p)
 	before := taken(fakes)
@@ -93,7 +92,7 @@ func floodAssigner(t *testing.T, journal bool, rate int) string {
 		float64(len(took))/elapsed.Seconds(), at(0.5), at(0.99), at(1), perUnit(used, len(took)), peakMemory(t, p)>>20, taken(fakes)-before)
 }
 
-// floodPeer is a made-up peer: nobody signs anything here.
+// floodPeer derives a peer ID from a name. It needs no key, because nothing in this benchmark is signed.
 func floodPeer(t testing.TB, name string) peer.ID {
 	sum := sha256.Sum256([]byte(name))
 	mh, err := multihash.Encode(append([]byte{8, 1, 0x12, 32}, sum[:]...), multihash.IDENTITY)
@@ -111,7 +110,7 @@ func floodIDs(t testing.TB) []peer.ID {
 	return ids
 }
 
-// floodHead is a new CID for each n, in order.
+// floodHead returns a CID that encodes n, so that floodNumber can tell which of two heads is newer.
 func floodHead(n uint64) cid.Cid {
 	digest := sha256.Sum256(binary.BigEndian.AppendUint64(nil, n))
 	binary.BigEndian.PutUint64(digest[:], n)
@@ -124,9 +123,9 @@ func floodHead(n uint64) cid.Cid {
 
 func floodNumber(c cid.Cid) uint64 { return binary.BigEndian.Uint64(c.Hash()[2:]) }
 
-// sendFlood announces new heads of all publishers in turn for a while, from many
-// connections, and returns how long each answer took, when paced from when it
-// was due, and the last head of each publisher.
+// sendFlood announces new heads for all publishers in rotation, over many connections, for the given duration. It returns the latency
+// of each request and the number of each publisher's last head. If the rate is limited, latency is measured from the time at which the
+// request was scheduled.
 func sendFlood(t *testing.T, addr string, ids []peer.ID, rate int, during time.Duration) ([]time.Duration, map[peer.ID]uint64) {
 	t.Helper()
 	start := time.Now()
@@ -151,8 +150,7 @@ func sendFlood(t *testing.T, addr string, ids []peer.ID, rate int, during time.D
 	return all, last
 }
 
-// floodFrom is one sender. Each has publishers of its own, so that the heads of
-// one publisher come in order.
+// floodFrom runs sender number w. No two senders share a publisher, so each publisher's heads are announced in order.
 func floodFrom(addr string, ids []peer.ID, w, rate int, start time.Time, during time.Duration) (took []time.Duration, heads map[peer.ID]uint64, err error) {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {

@@ -13,10 +13,10 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// apartEnv makes this test binary a load generator.
+// apartEnv is the environment variable that makes this test binary run as a load generator.
 const apartEnv = "SIGNPOST_E2E_LOAD"
 
-// apartLoad is a load of one stock, as a process of its own gets it.
+// apartLoad describes a load on one provider's content, in the form that is sent to a load generator process.
 type apartLoad struct {
 	Addr     string
 	Conns    int
@@ -26,8 +26,8 @@ type apartLoad struct {
 	Mhs      []multihash.Multihash
 }
 
-// start runs the load in a process of its own, so that its requests do not wait for this process's
-// publishers. stop ends the load and returns its figures.
+// start runs the load in a separate process, so that the publishers in this process do not delay its requests. The returned function
+// ends the load and returns its measurements.
 func (l apartLoad) start(t *testing.T) (stop func() loadFigures) {
 	t.Helper()
 	cmd, in, out := startSelf(t, apartEnv)
@@ -54,7 +54,7 @@ func (l apartLoad) start(t *testing.T) (stop func() loadFigures) {
 	}
 }
 
-// runApart is the main function of a load generator: it asks until stdin ends.
+// runApart is the main function of a load generator process. It sends lookups until stdin is closed.
 func runApart() int {
 	var a apartLoad
 	if err := json.NewDecoder(os.Stdin).Decode(&a); err != nil {

@@ -10,10 +10,11 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestBenchBeside measures lookups at one indexer, half of them hits: while it does nothing else, and while it ingests
-// 25 million multihashes as fast as it can. A server that does nothing is asked at the same times: its p99 is what
-// the machine adds, which the publisher and the clients share. Only with SIGNPOST_BENCH=1. SIGNPOST_BENCH_OTHER names
-// another signpost to compare with.
+// TestBenchBeside measures lookups at one indexer, first while it is idle and then while it ingests 25 million multihashes at full
+// speed. Half of the lookups are hits. A static server is queried at the same time: its p99 shows the latency that comes from sharing
+// the machine with the publisher and the clients.
+//
+// It runs only with SIGNPOST_BENCH=1. SIGNPOST_BENCH_OTHER names a second signpost binary to compare with.
 func TestBenchBeside(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")
@@ -39,7 +40,7 @@ func TestBenchBeside(t *testing.T) {
 	t.Logf("\n%s", &table)
 }
 
-// askBeside asks an indexer while it is idle, and while it ingests a chain of so many multihashes.
+// askBeside measures lookups at an indexer while it is idle, and while it ingests the chain c, which has mhs multihashes.
 func askBeside(t *testing.T, ix *indexer, l apartLoad, c *benchChain, mhs int, add func(what string, figure float64)) {
 	static, _ := startStatic(t, staticAnswers{Hit: staticAnswer{Status: http.StatusNotFound}})
 	control := apartLoad{Addr: static, Conns: 4, Every: 16 * time.Millisecond, Provider: l.Provider}

@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	// fillAd is how many multihashes an ad has that fills a store.
+	// fillAd is the number of multihashes in each advertisement that fillStore writes.
 	fillAd = 1_000_000
 	// fillChunk is the number of multihashes in each call to Put.
 	fillChunk = 16 << 10
-	// fillSample: one of so many that were put is looked up.
+	// fillSample is the sampling interval for lookups: one in fillSample stored multihashes is looked up.
 	fillSample = 997
 )
 
-// fillStore puts n multihashes of a provider into the store of an indexer that does not run,
-// which takes a fraction of the time that it takes over HTTP. It returns one in oneIn of them.
+// fillStore writes n multihashes of a provider directly to the store of a stopped indexer, which is much faster than ingesting them
+// over HTTP. It returns a sample of one in oneIn multihashes.
 func fillStore(t *testing.T, data, secretFile string, provider peer.ID, node, n, oneIn int) []multihash.Multihash {
 	t.Helper()
 	sample, _ := fillChain(t, data, secretFile, "fills stores", provider, node, n, oneIn)
@@ -37,7 +37,7 @@ func fillChain(
 ) (sample []multihash.Multihash, head cid.Cid) {
 	t.Helper()
 	secret, err := os.ReadFile(secretFile)
-	if err != nil { // the first indexer is not there yet
+	if err != nil { // the first indexer has not started yet
 		secret = make([]byte, 32)
 		if err := os.WriteFile(secretFile, secret, 0o600); err != nil {
 			t.Fatal(err)
@@ -88,7 +88,7 @@ func appendNumbered(dst multihash.Multihash, node, k int) multihash.Multihash {
 	return dst
 }
 
-// splitMix is the n-th output of SplitMix64 (Steele, Lea and Flood 2014).
+// splitMix returns the n-th output of SplitMix64 (Steele, Lea and Flood 2014).
 func splitMix(n uint64) uint64 {
 	z := (n + 1) * 0x9e3779b97f4a7c15
 	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9

@@ -28,7 +28,7 @@ const (
 	idleIndexers = 3
 	// publisherMemory is added to the memory limit of each indexer for every publisher of the pool, in bytes.
 	publisherMemory = 16 << 10
-	// idleAfter is how long no publisher must have been polled before a pool counts as idle.
+	// idleAfter is how long a pool must go without polling any publisher to be considered idle.
 	idleAfter = 10 * time.Second
 	// idleTimeout limits how long a pool may take to become idle.
 	idleTimeout = 20 * time.Minute

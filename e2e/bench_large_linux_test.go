@@ -17,9 +17,9 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestBenchLarge asks an indexer with SIGNPOST_BENCH_LARGE multihashes over HTTP, in turns with one of 3.3 million. If
-// SIGNPOST_BENCH_CGROUP names the directory of a control group with a memory limit, the indexer then runs there,
-// and is asked alone and beside ingest.
+// TestBenchLarge measures HTTP lookups at an indexer with SIGNPOST_BENCH_LARGE multihashes, alternating with an indexer that has 3.3
+// million. If SIGNPOST_BENCH_CGROUP names the directory of a cgroup with a memory limit, the large indexer is then run in that cgroup,
+// and measured with and without concurrent ingest.
 func TestBenchLarge(t *testing.T) {
 	mhs, err := strconv.Atoi(os.Getenv("SIGNPOST_BENCH_LARGE"))
 	if err != nil {
@@ -34,7 +34,7 @@ func TestBenchLarge(t *testing.T) {
 		name := fmt.Sprint(n)
 		held := stock{c.id, fillStore(t, filepath.Join(dir, name), secret, c.id, 0, n, max(1, n/1_000_000))}
 		ix = startIndexer(t, dir, name, "--index-secret", secret, "--store-memory", "256MiB", "--freeze-at", "-1")
-		c.announce(ix.Ingest) // lookups show known providers only
+		c.announce(ix.Ingest) // lookups return only providers that the indexer knows
 		untilDurable(t, ix, c.chain, c.oldest)
 		if out, err := exec.Command(signpost, "store", "compact", "--admin", ix.Admin).CombinedOutput(); err != nil { // takes minutes
 			t.Fatalf("%v\n%s", err, out)
@@ -73,8 +73,8 @@ func TestBenchLarge(t *testing.T) {
 	}
 }
 
-// holdInCache reads files into the page cache, and locks them there: some machines drop pages that rest, although
-// memory is free. That takes root, or a high `ulimit -l`.
+// holdInCache reads files into the page cache and locks them there, because some machines evict idle pages even if memory is free.
+// Locking requires root or a high `ulimit -l`.
 func holdInCache(t *testing.T, dirs ...string) (release func()) {
 	var held [][]byte
 	for _, dir := range dirs {

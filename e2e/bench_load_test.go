@@ -24,33 +24,32 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// maxAnswer bounds the body of an answer that a load generator reads.
+// maxAnswer is the maximum size of a response body that a load generator reads.
 const maxAnswer = 64 << 10
 
-// stock is what one provider has.
+// stock is the content of one provider.
 type stock struct {
 	provider peer.ID
 	mhs      []multihash.Multihash
 }
 
-// load is what a load generator asks one server for: by as many keep-alive
-// connections as it has, the next question as soon as the last one is answered.
+// load describes the lookups that a load generator sends to one server. Each keep-alive connection has at most one request in flight.
 type load struct {
 	addr   string // host:port
 	conns  int
-	hits   float64 // share of questions about what is held, 0 to 1
-	stocks []stock // what is held, asked for in turn
-	miss   string  // path of questions about what nobody has; "" is that of hits
-	seed   string  // another one asks for other keys
-	// every is the time from one question of a connection to its next, unless the answer takes longer.
+	hits   float64 // fraction of lookups that are for stored multihashes, 0 to 1
+	stocks []stock // the stored content; hits rotate through the providers
+	miss   string  // URL path for misses, or "" to use the same path as for hits
+	seed   string  // determines which keys are looked up
+	// every is the interval between the requests of one connection. A slow response delays the next request.
 	every time.Duration
-	stop  *atomic.Bool // ends the load early; nil: nothing does
+	stop  *atomic.Bool // if not nil, setting it ends the load early
 }
 
-// loadFigures are those of a load.
+// loadFigures holds the measurements of a load.
 type loadFigures struct {
-	took      []time.Duration // of each answer, sorted
-	undecided int             // answered 503, or in part: allowed, but to be told
+	took      []time.Duration // latency of each request, sorted
+	undecided int             // number of 503 or partial responses, which are allowed but reported
 	elapsed   time.Duration
 }
 
@@ -58,7 +57,7 @@ func (f loadFigures) at(share float64) time.Duration {
 	return f.took[int(share*float64(len(f.took)-1))]
 }
 
-// run asks for a while. An answer that is wrong is an error.
+// run sends lookups for the given duration. It returns an error if any response is wrong.
 func (l load) run(during time.Duration) (loadFigures, error) {
 	var mu sync.Mutex
 	var all loadFigures
@@ -83,7 +82,7 @@ func (l load) run(during time.Duration) (loadFigures, error) {
 	return all, failed
 }
 
-// ask is connection number n.
+// ask sends the lookups of connection number n.
 func (l load) ask(n int, start time.Time, during time.Duration) (f loadFigures, err error) {
 	c, err := dialLoad(l.addr)
 	if err != nil {
@@ -98,7 +97,7 @@ func (l load) ask(n int, start time.Time, during time.Duration) (f loadFigures, 
 	f.took = make([]time.Duration, 0, 1<<16)
 	nobodys := multihash.Multihash(make([]byte, 2+sha256.Size))
 	nobodys[0], nobodys[1] = multihash.SHA2_256, sha256.Size
-	hits, due := n, l.hits*float64(n)/float64(l.conns) // connections do not ask in step
+	hits, due := n, l.hits*float64(n)/float64(l.conns) // stagger the hits of different connections
 	next := start.Add(l.every * time.Duration(n) / time.Duration(l.conns))
 	for ; time.Since(start) < during && (l.stop == nil || !l.stop.Load()); next = next.Add(l.every) {
 		if wait := time.Until(next); wait > 0 {
@@ -129,13 +128,12 @@ func (l load) ask(n int, start time.Time, during time.Duration) (f loadFigures, 
 	return f, nil
 }
 
-// loadConn is a keep-alive connection of a load generator. It costs much less
-// than a client of net/http, with which the machine would be busy.
+// loadConn is a keep-alive connection of a load generator. It avoids the net/http client, which would use much of the machine's CPU.
 type loadConn struct {
 	conn net.Conn
 	in   *bufio.Reader
 	out  []byte
-	head int // length of what is the same in all requests, before the path
+	head int // length of the constant request prefix in out, before the path
 	tail []byte
 	body []byte
 }
@@ -151,9 +149,8 @@ func dialLoad(addr string) (*loadConn, error) {
 	}, nil
 }
 
-// find asks for a multihash, as a CID, and checks the answer: with want, it is
-// 200 and has these bytes, without, it is 404. One that says itself that it is
-// not whole is not decided.
+// find looks up a multihash as a CID, and checks the response. If want is nil, the status must be 404. Otherwise it must be 200, and
+// the body must contain want. A 503 or a partial 200 is not an error, but decided is false.
 func (c *loadConn) find(path string, mh multihash.Multihash, want []byte) (decided bool, err error) {
 	if path == "" {
 		path = "/cid/"
@@ -179,7 +176,7 @@ func (c *loadConn) find(path string, mh multihash.Multihash, want []byte) (decid
 	}
 }
 
-// appendCID appends the CIDv1 of raw bytes with this multihash, in base 32.
+// appendCID appends the base32 CIDv1 with the raw codec and the given multihash.
 func appendCID(dst []byte, mh multihash.Multihash) []byte {
 	var b [64]byte
 	whole := append(append(b[:0], 1, cid.Raw), mh...)
@@ -193,7 +190,7 @@ var (
 	partialName = []byte(find.HeaderPartial)
 )
 
-// read reads an answer. The body stands until the next one.
+// read reads one response. The body is valid until the next call.
 func (c *loadConn) read() (status int, partial bool, body []byte, err error) {
 	line, err := c.in.ReadSlice('\n')
 	if err != nil {

@@ -17,53 +17,49 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// What the figures of a pool are taken of.
+// Parameters of TestBenchPool.
 const (
 	poolConns = 8
-	// poolMhs is how many multihashes each indexer holds, in ads of poolAd.
+	// poolMhs is the number of multihashes in each indexer, and poolAd the number in each advertisement.
 	poolMhs = 50_000
 	poolAd  = 10_000
-	// poolRow is how long a row is measured, after poolWarm that is not.
+	// poolRow is how long each row is measured, after a warm-up of poolWarm.
 	poolRow  = 3 * time.Second
 	poolWarm = 300 * time.Millisecond
-	// poolFirst is how long each target is asked before the first row.
+	// poolFirst is the duration of each target's warm-up before the first row.
 	poolFirst = 2 * time.Second
-	// poolUndecided is the share of answers that may be 503 or partial, on a
-	// machine that is busy. None may be wrong.
+	// poolUndecided is the fraction of responses that may be 503 or partial, to allow for a busy machine. None may be wrong.
 	poolUndecided = 0.01
-	// poolAds is how many ads a second an indexer gets that ingests meanwhile.
+	// poolAds is the number of advertisements per second that each ingesting indexer receives.
 	poolAds = 5
 )
 
-// poolHits are the shares of lookups of what is held.
+// poolHits lists the hit ratios that are measured.
 var poolHits = []float64{1, 0.5, 0}
 
-// poolVariant is a way to run the frontend.
+// poolVariant is a configuration of the frontend.
 type poolVariant struct {
 	name string
-	// args are for a frontend that can keep its files in dir, of a pool with so many
-	// multihashes.
+	// args returns the flags of a frontend that may keep files in dir, for a pool with mhs multihashes.
 	args func(dir string, mhs int) []string
 }
 
-// poolVariants are measured beside each other, over the same indexers. What a
-// pool costs is held against one node with the first.
+// poolVariants are measured in the same run, with the same indexers. The baseline for the cost of a pool is the first variant with one
+// indexer.
 var poolVariants = []poolVariant{
 	{"asks all indexers", func(string, int) []string { return []string{"--index-secret", ""} }},
 	{"filters in memory", func(string, int) []string { return []string{"--filter-memory", "4GiB"} }},
-	{"filters on disk", func(dir string, mhs int) []string { // 1.2 bytes a multihash are all of them
+	{"filters on disk", func(dir string, mhs int) []string { // the complete filters need 1.2 bytes per multihash
 		return []string{"--filter-dir", filepath.Join(dir, "filters"), "--filter-memory", strconv.Itoa(max(mhs*12/100, 1<<20))}
 	}},
 }
 
-// TestBenchPool measures lookups through a frontend, as the pool behind it
-// grows: how many a second, how long one takes, and what it costs at all
-// indexers together and at the frontend. In the same run one of the indexers is
-// asked directly, and a server that has nothing to look up. Of an answer it
-// checks what it says; every lookup is of other keys. Only with
-// SIGNPOST_BENCH=1; SIGNPOST_BENCH_POOL are the sizes of pools,
-// SIGNPOST_BENCH_POOL_MHS what each indexer holds, SIGNPOST_BENCH_POOL_ROW how
-// long a row takes.
+// TestBenchPool measures lookups through a frontend for pools of several sizes: throughput, latency, and the CPU time of the frontend
+// and of all indexers together. For comparison, the same run queries one indexer directly, and a static server. Keys are chosen at
+// random, and every response is checked.
+//
+// It runs only with SIGNPOST_BENCH=1. SIGNPOST_BENCH_POOL lists the pool sizes, SIGNPOST_BENCH_POOL_MHS is the number of multihashes
+// in each indexer, and SIGNPOST_BENCH_POOL_ROW is the duration of each row.
 func TestBenchPool(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")
@@ -104,9 +100,9 @@ type benchPool struct {
 	t         *testing.T
 	row       time.Duration
 	nodes     []*poolNode
-	frontends []*process // of the variants
-	next      int        // counts ads of ingest, and loads
-	reads     int64      // bytes from disks before the first row
+	frontends []*process // one for each of poolVariants
+	next      int        // counter that makes advertisement names and load seeds unique
+	reads     int64      // bytes that the indexers had read from disk before the first row
 }
 
 // poolNode is an indexer and its one publisher.
@@ -117,12 +113,12 @@ type poolNode struct {
 	stock stock
 }
 
-// poolTarget is who is asked.
+// poolTarget is a server to which lookups are sent.
 type poolTarget struct {
 	name     string
 	addr     string // host:port
 	stocks   []stock
-	servers  []int // process IDs of those that look up
+	servers  []int // IDs of the processes that perform the lookups
 	frontend *process
 	miss     string
 }
@@ -180,7 +176,7 @@ func startBenchPool(t *testing.T, n, mhs int, row time.Duration) *benchPool {
 			return fe
 		}
 		fe := start()
-		if slices.Contains(args, "--filter-dir") { // it has the keys after a restart
+		if slices.Contains(args, "--filter-dir") { // the restarted frontend loads its filters from disk
 			fe.kill()
 			fe = start()
 		}
@@ -189,7 +185,7 @@ func startBenchPool(t *testing.T, n, mhs int, row time.Duration) *benchPool {
 	return b
 }
 
-// untilIdle waits until a daemon has ended the work that it does in the background.
+// untilIdle waits until a daemon has finished its background work.
 func untilIdle(t *testing.T, p *process) {
 	t.Helper()
 	const window = 2 * time.Second
@@ -252,7 +248,7 @@ func (b *benchPool) direct() poolTarget {
 	return poolTarget{name: rowDirect, addr: hostport(nd.Find), stocks: []stock{nd.stock}, servers: []int{nd.cmd.Process.Pid}}
 }
 
-// static gives what the first indexer answers.
+// static starts a static server that replays the first indexer's responses for a hit and a miss.
 func (b *benchPool) static() poolTarget {
 	nd := b.nodes[0]
 	ask := func(seed string, status int, key []byte) staticAnswer {
@@ -269,7 +265,7 @@ func (b *benchPool) static() poolTarget {
 	return poolTarget{name: rowStatic, addr: addr, stocks: []stock{nd.stock}, servers: []int{pid}, miss: staticMiss}
 }
 
-// ask asks a target for a while, with some of the nodes getting ads meanwhile.
+// ask sends lookups to a target for the given duration, while the busy nodes ingest advertisements.
 func (b *benchPool) ask(target poolTarget, hits float64, during time.Duration, busy []*poolNode) (f loadFigures) {
 	b.t.Helper()
 	b.next++
@@ -284,8 +280,8 @@ func (b *benchPool) ask(target poolTarget, hits float64, during time.Duration, b
 	return f
 }
 
-// measure gives one row. perMh is the CPU of the nodes for a multihash they
-// ingest, which is taken off theirs.
+// measure measures one row. perMh is the CPU time for ingesting one multihash, which is used to subtract the cost of ingest from the
+// indexers' CPU time.
 func (b *benchPool) measure(target poolTarget, hits float64, busy []*poolNode, perMh time.Duration) poolFigures {
 	b.t.Helper()
 	b.ask(target, hits, poolWarm, busy)
@@ -307,7 +303,7 @@ func (b *benchPool) measure(target poolTarget, hits float64, busy []*poolNode, p
 	return f
 }
 
-// used is the CPU time used so far, and that of this process.
+// used returns the CPU time that the target's servers, its frontend and this process have used so far.
 func (b *benchPool) used(target poolTarget) (servers, frontend, own time.Duration) {
 	for _, pid := range target.servers {
 		servers += cpuOf(b.t, pid)
@@ -318,8 +314,8 @@ func (b *benchPool) used(target poolTarget) (servers, frontend, own time.Duratio
 	return servers, frontend, ownCPU(b.t)
 }
 
-// counts are what all indexers count: find requests of any form, multihashes
-// looked up in their stores, and multihashes put.
+// counts returns three counters, summed over all indexers: find requests of any kind, multihashes looked up in the store, and
+// multihashes written to it.
 func (b *benchPool) counts() (asked, stored, puts float64) {
 	b.t.Helper()
 	for _, nd := range b.nodes {
@@ -333,7 +329,7 @@ func (b *benchPool) counts() (asked, stored, puts float64) {
 	return asked, stored, puts
 }
 
-// metric is the sum of the series whose line begins with this name.
+// metric returns the sum of the series whose lines start with name.
 func metric(t *testing.T, page []byte, name string) (sum float64) {
 	t.Helper()
 	for lines := bufio.NewScanner(bytes.NewReader(page)); lines.Scan(); {
@@ -350,8 +346,7 @@ func metric(t *testing.T, page []byte, name string) (sum float64) {
 	return sum
 }
 
-// ingestCPU is the CPU time of all nodes for a multihash that some of them
-// ingest, without lookups.
+// ingestCPU measures the CPU time of all nodes per multihash that the busy nodes ingest, without any lookups.
 func (b *benchPool) ingestCPU(busy []*poolNode) time.Duration {
 	b.t.Helper()
 	wait := func(during time.Duration) {
@@ -375,8 +370,8 @@ func (b *benchPool) ingestCPU(busy []*poolNode) time.Duration {
 	return time.Duration(float64(after-before) / (puts2 - puts))
 }
 
-// publishWhile has the publishers of some nodes publish new multihashes, one ad
-// after the other, until work is done, which is on a goroutine of its own.
+// publishWhile runs work in a new goroutine. Until it returns, the publishers of the busy nodes take turns to advertise new
+// multihashes.
 func (b *benchPool) publishWhile(busy []*poolNode, work func() error) {
 	b.t.Helper()
 	done := make(chan error, 1)
@@ -407,7 +402,8 @@ func (b *benchPool) publishWhile(busy []*poolNode, work func() error) {
 	}
 }
 
-// newIsFound: what came last is found through every frontend at once.
+// newIsFound publishes another advertisement at each busy node, and checks that every frontend finds its content as soon as it is
+// indexed.
 func (b *benchPool) newIsFound(busy []*poolNode) {
 	b.t.Helper()
 	for _, nd := range busy {

@@ -6,30 +6,30 @@ import (
 	"time"
 )
 
-// The targets that are no pool.
+// Names of the targets that are not pools.
 const (
 	rowStatic = "static handler"
 	rowDirect = "one indexer, directly"
 )
 
-// poolFigures are one row.
+// poolFigures holds the measurements of one row.
 type poolFigures struct {
 	loadFigures
 	name          string
 	nodes         int
 	hits          float64
-	busy          int           // indexers that ingest meanwhile
-	servers       time.Duration // CPU of all indexers, about that of ingest taken off
+	busy          int           // number of indexers that ingest during the measurement
+	servers       time.Duration // CPU time of all indexers, minus the estimated cost of ingest
 	frontend      time.Duration
-	own           time.Duration // of this process, which asks and publishes
-	asked, stored float64       // find requests, multihashes looked up, at all indexers
-	puts          float64       // multihashes ingested meanwhile
-	memory        int64         // peak of the frontend, bytes
+	own           time.Duration // CPU time of this process, which sends lookups and publishes
+	asked, stored float64       // find requests and multihashes looked up, summed over all indexers
+	puts          float64       // multihashes ingested during the measurement
+	memory        int64         // peak memory of the frontend, in bytes
 }
 
 func (f poolFigures) rate() float64 { return float64(len(f.took)) / f.elapsed.Seconds() }
 
-// cost is the CPU of indexers and frontend for a lookup, microseconds.
+// cost returns the CPU time of the indexers and the frontend per lookup, in microseconds.
 func (f poolFigures) cost() float64 { return perUnit(f.servers+f.frontend, len(f.took)) }
 
 func (f poolFigures) serverCost() float64 { return perUnit(f.servers, len(f.took)) }
@@ -42,7 +42,7 @@ const poolHead = "| indexers | asked | hits | ingest mhs/s | finds/s | p50 ms | 
 	" indexers asked a lookup | store lookups a lookup | undecided | frontend peak MiB | us CPU/find of the load |\n" +
 	"|---|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n"
 
-// String is the row in Markdown.
+// String formats the row as Markdown.
 func (f poolFigures) String() string {
 	n := float64(len(f.took))
 	about, frontend, asked, stored, memory := "", "–", "–", "–", "–"
@@ -60,7 +60,7 @@ func (f poolFigures) String() string {
 		about, f.serverCost(), frontend, about, f.cost(), asked, stored, f.undecided, memory, perUnit(f.own, len(f.took)))
 }
 
-// poolTable is the figures in Markdown.
+// poolTable formats the rows as a Markdown table.
 func poolTable(rows []poolFigures) string {
 	var b strings.Builder
 	b.WriteString(poolHead)
@@ -71,8 +71,8 @@ func poolTable(rows []poolFigures) string {
 	return b.String()
 }
 
-// poolRatios holds pools against one node behind a frontend, and against the one
-// asked directly beside them, without ingest; and that against the static handler.
+// poolRatios returns a Markdown table that compares each pool with one indexer behind a frontend, and with an idle indexer that is
+// queried directly. It also compares that indexer with the static server.
 func poolRatios(rows []poolFigures) string {
 	find := func(nodes int, name string, of poolFigures) *poolFigures {
 		for i, f := range rows {

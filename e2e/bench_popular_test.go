@@ -289,8 +289,8 @@ func (b *popularBench) measureIngest() {
 	}
 }
 
-// request sends requests on several connections for popularSlice, with at least the given interval on each. The
-// reference may fail under load, and the duration of a failed request then counts like any other.
+// request sends requests on several connections for popularSlice, with at least the given interval on each. The reference
+// implementation may fail under load. The latency of a failed request is recorded like any other.
 func (b *popularBench) request(conns int, interval time.Duration, accept string, url func() string) loadFigures {
 	var mu sync.Mutex
 	var f loadFigures

@@ -109,7 +109,7 @@ func startRepairBench(t *testing.T, mhs int) *repairBench {
 	return b
 }
 
-// compactStore compacts the store of an indexer that does not run.
+// compactStore compacts the store of a stopped indexer.
 func compactStore(t *testing.T, data, secretFile string) {
 	secret, err := os.ReadFile(secretFile)
 	if err != nil {
@@ -155,7 +155,7 @@ func (b *repairBench) measureScrub() {
 	b.addRatios("scrub", before, during, b.measureWindow("after the scrub"))
 }
 
-// measureMerge measures the repair of a difference that is in no recent blocks, and lookups during that merge.
+// measureMerge measures the repair of a difference that the recent blocks do not cover, and lookups during that merge.
 func (b *repairBench) measureMerge() {
 	before := b.measureWindow("before the merge")
 	missed := b.missAds("old")
@@ -188,7 +188,7 @@ func (b *repairBench) measureMerge() {
 	b.addRatios("merge", before, during, b.measureWindow("after the merge"))
 }
 
-// missAds kills the target, and returns a publisher that has added repairAds advertisements since then, and has died.
+// missAds kills the target. It returns a publisher that has since added repairAds advertisements and then gone offline.
 func (b *repairBench) missAds(name string) *ledger {
 	missed := newLedger(b.t, name)
 	missed.publish(repairAdSize)
@@ -204,7 +204,7 @@ func (b *repairBench) missAds(name string) *ledger {
 	return missed
 }
 
-// awaitRepair returns when the target finds a multihash of each advertisement, and runs no copy. It calls poll every 50 ms.
+// awaitRepair waits until the target finds a multihash of each advertisement and has no copy in progress. It calls poll every 50 ms.
 func (b *repairBench) awaitRepair(missed *ledger, poll func()) {
 	began := time.Now()
 	for waiting := missed.ads; ; <-time.After(pollEvery) {

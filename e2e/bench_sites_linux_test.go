@@ -15,9 +15,9 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestBenchSecondSite measures the bulk start of a second site, and then the delay of changes. The round trip between the
-// sites takes siteLatency. Both the upload and the download cross that distance, although a bucket at one of the sites
-// would spare one of them. It runs only with SIGNPOST_BENCH=1.
+// TestBenchSecondSite measures the bulk start of a second site, and then how long changes take to reach it. The round-trip time
+// between the sites is siteLatency. Both the upload and the download have that latency, although a bucket at one of the sites would
+// avoid it for one of them. It runs only with SIGNPOST_BENCH=1.
 func TestBenchSecondSite(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")

@@ -9,9 +9,8 @@ import (
 	"time"
 )
 
-// TestBenchSnapshot measures a snapshot to a directory, one after nothing
-// changed, and restoring it, beside cp -r and sync of the same store in the same
-// run. Only with SIGNPOST_BENCH=1. How fast the disk is shows cp.
+// TestBenchSnapshot measures a snapshot to a directory, a second snapshot of the unchanged store, and a restore. As a baseline for the
+// speed of the disk, it also measures cp -r and sync of the same store. It runs only with SIGNPOST_BENCH=1.
 func TestBenchSnapshot(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")

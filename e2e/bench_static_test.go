@@ -13,14 +13,13 @@ import (
 	"testing"
 )
 
-// staticEnv makes this test binary a server of two fixed answers.
+// staticEnv is the environment variable that makes this test binary run as a static server, which has two fixed responses.
 const staticEnv = "SIGNPOST_E2E_STATIC"
 
-// staticMiss is the path below which a static server gives its answer for what
-// is not there; elsewhere it gives the other one.
+// staticMiss is the path prefix for which a static server returns its miss response. All other paths get the hit response.
 const staticMiss = "/none/"
 
-// staticAnswers are what a static server gives.
+// staticAnswers holds the two responses of a static server.
 type staticAnswers struct{ Hit, Miss staticAnswer }
 
 type staticAnswer struct {
@@ -29,8 +28,7 @@ type staticAnswer struct {
 	Body   []byte
 }
 
-// asStatic is an answer as a static server can give it again. What net/http
-// writes by itself it is left to write.
+// asStatic converts a response so that a static server can replay it. It omits the headers that net/http adds automatically.
 func asStatic(a answer) staticAnswer {
 	h := a.header.Clone()
 	h.Del("Date")
@@ -38,9 +36,8 @@ func asStatic(a answer) staticAnswer {
 	return staticAnswer{a.status, h, a.body}
 }
 
-// startStatic starts a process that does nothing but HTTP, with the least of a
-// handler: what any server on net/http can reach. It returns its address and its
-// process ID, and ends it with the test.
+// startStatic starts a process with a minimal HTTP handler, which shows the best performance that a net/http server can reach. It
+// returns the server's address and process ID. The process is stopped when the test ends.
 func startStatic(t *testing.T, answers staticAnswers) (addr string, pid int) {
 	t.Helper()
 	cmd, in, out := startSelf(t, staticEnv)
@@ -60,7 +57,7 @@ func startStatic(t *testing.T, answers staticAnswers) (addr string, pid int) {
 	return strings.TrimSpace(line), cmd.Process.Pid
 }
 
-// startSelf starts this test binary in the role that a variable names.
+// startSelf starts this test binary in the role that the given environment variable selects.
 func startSelf(t *testing.T, variable string) (*exec.Cmd, io.WriteCloser, io.Reader) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])
@@ -80,7 +77,7 @@ func startSelf(t *testing.T, variable string) (*exec.Cmd, io.WriteCloser, io.Rea
 	return cmd, in, out
 }
 
-// serveStatic is the main function of a static server: it ends when stdin does.
+// serveStatic is the main function of a static server. It returns when stdin is closed.
 func serveStatic() int {
 	var answers staticAnswers
 	in := json.NewDecoder(os.Stdin)
@@ -103,12 +100,12 @@ func serveStatic() int {
 			h[name] = values
 		}
 		w.WriteHeader(a.Status)
-		_, _ = w.Write(a.Body) // a client that has left is no matter
+		_, _ = w.Write(a.Body) // fails only if the client has disconnected
 	})}
 	served := make(chan struct{})
 	go func() {
 		defer close(served)
-		_ = srv.Serve(ln) // ends with Close
+		_ = srv.Serve(ln) // returns when the server is closed
 	}()
 	fmt.Println(ln.Addr())
 	_, _ = io.Copy(io.Discard, os.Stdin)

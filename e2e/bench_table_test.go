@@ -7,15 +7,14 @@ import (
 	"time"
 )
 
-// What the figures are held against, on a machine with two cores that the
-// publishers share.
+// Performance targets for a machine with two cores, which the indexer shares with the publishers.
 const (
-	targetJSON    = 1_000_000 // mhs/s of a-json
-	targetCBOR    = 2_000_000 // mhs/s of a-cbor
-	targetCPU     = 1.3       // us of daemon CPU a multihash, a-json
-	targetAds     = 10_000    // small ads/s of d-0ms
-	targetFarAds  = 2_000     // small ads/s of a publisher that is far away
-	targetShareRT = 0.8       // of what a-json gives
+	targetJSON    = 1_000_000 // multihashes per second in the case a-json
+	targetCBOR    = 2_000_000 // multihashes per second in the case a-cbor
+	targetCPU     = 1.3       // microseconds of daemon CPU time per multihash in the case a-json
+	targetAds     = 10_000    // small ads per second in the case d-0ms
+	targetFarAds  = 2_000     // small ads per second from a publisher with high latency
+	targetShareRT = 0.8       // fraction of the rate of a-json that b-50ms should reach
 )
 
 func (f benchFigures) mhsRate() float64      { return float64(f.mhs()) / f.elapsed.Seconds() }
@@ -24,8 +23,8 @@ func (f benchFigures) cpuPerMh() float64     { return perUnit(f.cpu, f.mhs()) }
 func (f benchFigures) cpuPerAd() float64     { return perUnit(f.cpu, f.allAds()) }
 func perUnit(d time.Duration, n int) float64 { return d.Seconds() * 1e6 / float64(n) }
 
-// target says what the case is held against and what share of it is reached;
-// of CPU, what share of the allowed is used.
+// target returns the case's performance target, and the percentage of it that was reached. For CPU time, that is the percentage of the
+// budget that was used.
 func (f benchFigures) target(all []benchFigures) (target, reached string) {
 	base := slices.IndexFunc(all, func(o benchFigures) bool { return o.name == "a-json" })
 	against := func(rate float64, what string) (string, string) {
@@ -52,7 +51,7 @@ func (f benchFigures) target(all []benchFigures) (target, reached string) {
 
 func percent(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) }
 
-// benchTable is the figures in Markdown.
+// benchTable formats the rows as a Markdown table.
 func benchTable(rows []benchFigures) string {
 	var b strings.Builder
 	for _, f := range rows {

@@ -15,7 +15,7 @@ const (
 	sideRounds = 5
 	// sideAds is the number of chunks in a small index: 3.3 million multihashes.
 	sideAds = 200
-	// sideConns ask each target for sideSlice, sideSlices times.
+	// Each target is measured sideSlices times, for sideSlice each, with sideConns connections.
 	sideConns  = 32
 	sideSlice  = 400 * time.Millisecond
 	sideSlices = 15
@@ -29,7 +29,8 @@ const (
 	sideStatic    = "bare net/http handler"
 )
 
-// inTurns calls run so many times for each signpost, which is the binary under test meanwhile.
+// inTurns calls run for each signpost binary in turn, for the given number of rounds. During each call, the variable signpost names
+// that binary.
 func inTurns(t *testing.T, rounds int, run func(t *testing.T, program string)) {
 	for range rounds {
 		eachSignpost(func(program string) { t.Run(program, func(t *testing.T) { run(t, program) }) })
@@ -45,14 +46,14 @@ func eachSignpost(run func(program string)) {
 	}
 }
 
-// sideTarget is a server that is asked.
+// sideTarget is a server to which lookups are sent.
 type sideTarget struct {
 	program string
 	load    load
 	pid     int
 }
 
-// sideAsk asks the targets in turns.
+// sideAsk measures lookups at the targets in alternating time slices, and adds the results to the table.
 func sideAsk(t *testing.T, targets []sideTarget, table *sideTable) {
 	for slice := range sideSlices + 1 {
 		for hits, kind := range []string{"misses", "hits"} {
@@ -64,7 +65,7 @@ func sideAsk(t *testing.T, targets []sideTarget, table *sideTable) {
 				if err != nil || f.undecided > 0 {
 					t.Fatalf("%s: %d answers were 503 or partial; %v", target.program, f.undecided, err)
 				}
-				if slice == 0 { // caches fill
+				if slice == 0 { // the first slice only warms up the caches
 					continue
 				}
 				row, rate := kind+" at one indexer", float64(len(f.took))/f.elapsed.Seconds()
@@ -75,7 +76,7 @@ func sideAsk(t *testing.T, targets []sideTarget, table *sideTable) {
 	}
 }
 
-// startSideStatic starts a server that gives the answers of an indexer.
+// startSideStatic starts a static server that replays an indexer's responses.
 func startSideStatic(t *testing.T, l load) sideTarget {
 	ask := func(key []byte) staticAnswer {
 		return asStatic(mustGet(t, "http://"+l.addr+"/cid/"+raw(key).String(), asJSON))
@@ -88,7 +89,7 @@ func startSideStatic(t *testing.T, l load) sideTarget {
 	return sideTarget{sideStatic, load{addr: addr, stocks: l.stocks, miss: staticMiss}, pid}
 }
 
-// sideTable collects figures by what was measured and of which program.
+// sideTable collects samples by measurement and binary.
 type sideTable struct {
 	rows, programs []string
 	figures        map[[2]string][]float64
@@ -107,7 +108,7 @@ func (s *sideTable) add(row, program string, figure float64) {
 	s.figures[[2]string{row, program}] = append(s.figures[[2]string{row, program}], figure)
 }
 
-// String is the table in Markdown: medians, and the quartiles in brackets.
+// String formats the table as Markdown. Each cell has the median, and the quartiles in brackets.
 func (s *sideTable) String() string {
 	short := func(v float64) string {
 		if v >= 100 {

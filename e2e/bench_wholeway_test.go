@@ -17,27 +17,27 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// What most of the whole-way figures are taken of.
+// The size of the chain in most cases of TestBenchWholeWay.
 const (
 	benchAds       = 100
 	benchChunks    = 5
 	benchChunkSize = 16_384
 )
 
-// benchPoll is how often a bench asks whether all is durable, at least; in a
-// long run it asks benchLooks times in the time since it began.
+// benchPoll is the minimum interval between checks whether a chain is durable. In a long run, the interval grows to the elapsed time
+// divided by benchLooks.
 const (
 	benchPoll  = 5 * time.Millisecond
 	benchLooks = 200
 )
 
-// benchCase is one run of the whole way.
+// benchCase is one case of TestBenchWholeWay.
 type benchCase struct {
 	name       string
 	publishers int
-	ads        int // of each publisher
-	chunks     int // of an ad
-	size       int // multihashes of a chunk
+	ads        int // per publisher
+	chunks     int // per advertisement
+	size       int // multihashes per chunk
 	delay      time.Duration
 	codec      schema.Codec
 }
@@ -53,28 +53,27 @@ var benchCases = []benchCase{
 	{"d-50ms", 1, 20_000, 1, 10, 50 * time.Millisecond, schema.DagJSON},
 }
 
-// benchMillion takes minutes and 4 GB of memory, so it runs only by its name.
+// benchMillion takes minutes and 4 GB of memory, so it runs only if it is selected by name.
 var benchMillion = benchCase{"million", 1, 1_000_000, 1, 10, 50 * time.Millisecond, schema.DagJSON}
 
 func (bc benchCase) mhs() int    { return bc.allAds() * bc.chunks * bc.size }
 func (bc benchCase) allAds() int { return bc.publishers * bc.ads }
 
-// benchFigures are those of one run of the whole way.
+// benchFigures holds the measurements of one benchCase.
 type benchFigures struct {
 	benchCase
 	elapsed   time.Duration
-	cpu       time.Duration // of the daemon
-	publisher time.Duration // CPU of this process, which publishes and asks
-	peak      int64         // bytes of the daemon's memory
-	wire      int64         // bytes of blocks
-	disk      int64         // bytes right after
-	roundTrip time.Duration // of one small block, asked for alone, delay included
+	cpu       time.Duration // CPU time of the daemon
+	publisher time.Duration // CPU time of this process, which publishes and polls
+	peak      int64         // peak memory of the daemon, in bytes
+	wire      int64         // total size of the blocks, in bytes
+	disk      int64         // disk usage immediately after ingest, in bytes
+	roundTrip time.Duration // time to fetch one small block, including the simulated delay
 }
 
-// TestBenchWholeWay measures one indexer from the announce to the last ad
-// durable, of multihashes that it has not seen before. The publishers are in
-// this process, which shares the machine. Only with SIGNPOST_BENCH=1;
-// SIGNPOST_BENCH_CASES names some of the cases, separated by commas.
+// TestBenchWholeWay measures how long one indexer takes to ingest new multihashes, from the announce until the last advertisement is
+// durable. The publishers run in the test process, and compete with the indexer for CPU. It runs only with SIGNPOST_BENCH=1.
+// SIGNPOST_BENCH_CASES selects cases with a comma-separated list of names.
 func TestBenchWholeWay(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")
@@ -93,7 +92,7 @@ func TestBenchWholeWay(t *testing.T) {
 	t.Logf("\n%s", benchTable(rows))
 }
 
-// benchChosen are the cases that SIGNPOST_BENCH_CASES names, all without it.
+// benchChosen returns the cases that SIGNPOST_BENCH_CASES selects, or the default cases if it is not set.
 func benchChosen(t *testing.T) []benchCase {
 	t.Helper()
 	text := os.Getenv("SIGNPOST_BENCH_CASES")
@@ -103,7 +102,7 @@ func benchChosen(t *testing.T) []benchCase {
 	return benchNamed(t, text)
 }
 
-// benchNamed are the cases of some names, separated by commas.
+// benchNamed returns the cases in a comma-separated list of names.
 func benchNamed(t *testing.T, text string) (chosen []benchCase) {
 	t.Helper()
 	all := append(slices.Clone(benchCases), benchMillion)
@@ -117,7 +116,7 @@ func benchNamed(t *testing.T, text string) (chosen []benchCase) {
 	return chosen
 }
 
-// run makes the chains, which is not measured, and then has them fetched.
+// run builds the chains, and then measures their ingest.
 func (bc benchCase) run(t *testing.T) benchFigures {
 	chains := bc.chains(t)
 	f := bc.ingest(t, chains)
@@ -132,7 +131,7 @@ func (bc benchCase) chains(t *testing.T) (chains []*benchChain) {
 	return chains
 }
 
-// ingest has a new indexer fetch the chains.
+// ingest starts a new indexer, and measures how it ingests the chains.
 func (bc benchCase) ingest(t *testing.T, chains []*benchChain) benchFigures {
 	f := benchFigures{benchCase: bc}
 	for _, c := range chains {
@@ -160,13 +159,13 @@ func (bc benchCase) ingest(t *testing.T, chains []*benchChain) benchFigures {
 	return f
 }
 
-// benchChain is a chain on a wire.
+// benchChain is a chain together with the server that publishes it.
 type benchChain struct {
 	*chain
 	wire   *wire
 	oldest cid.Cid
-	some   []multihash.Multihash // of all over the chain, to be found in the end
-	bytes  int64                 // of all blocks
+	some   []multihash.Multihash // a sample from the entire chain, which is looked up after ingest
+	bytes  int64                 // total size of the blocks
 }
 
 func (bc benchCase) chain(t *testing.T, publisher int) *benchChain {
@@ -190,7 +189,7 @@ func (bc benchCase) chain(t *testing.T, publisher int) *benchChain {
 	return c
 }
 
-// genesis is the oldest ad of the chain.
+// genesis returns the oldest advertisement of the chain.
 func (c *chain) genesis() cid.Cid {
 	c.t.Helper()
 	for link := c.head; ; {
@@ -209,9 +208,8 @@ func (c *chain) genesis() cid.Cid {
 	}
 }
 
-// untilDurable waits for all ads up to the head, however long it takes, as long
-// as it goes on. It asks for the ends of the chain first, which costs the
-// daemon little.
+// untilDurable waits until all advertisements up to the head are durable. It fails only if ingest stops making progress. It first
+// polls the status of the two ends of the chain, which is cheap for the daemon.
 func untilDurable(t *testing.T, ix *indexer, c *chain, oldest cid.Cid) {
 	t.Helper()
 	start := time.Now()
@@ -252,8 +250,7 @@ func isIndexed(t *testing.T, ix *indexer, ad cid.Cid) bool {
 	return st.Indexed
 }
 
-// roundTrip is the median time from asking for an ad to having it, over one
-// connection that stays open and with nothing else to do.
+// roundTrip returns the median time to fetch an advertisement over an otherwise idle keep-alive connection.
 func roundTrip(t *testing.T, c *benchChain) time.Duration {
 	t.Helper()
 	const times = 101

@@ -9,7 +9,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// The lookups of production.
+// The rate of lookups per second and the percentage of misses in production.
 const (
 	productionRate        = 1300
 	productionMissPercent = 70

@@ -100,7 +100,7 @@ func (l *steadyLoad) note(format string, args ...any) {
 	l.wrong = append(l.wrong, time.Now().UTC().Format(time.TimeOnly)+" "+fmt.Sprintf(format, args...))
 }
 
-// missesPerSecond is the rate at which a steadyLoad looks up content that nobody has.
+// missesPerSecond is the rate at which a steadyLoad looks up content that was never published.
 const missesPerSecond = 100
 
 // during runs a step and logs the outcomes of the lookups and announces during it. Indexed content must always be found, and

@@ -58,7 +58,7 @@ type lookupResult struct {
 	sent    time.Time
 	removed bool   // the content must no longer be found
 	failure string // why the client got no complete answer in time
-	wrong   string // what is false about the answer
+	wrong   string // describes how the answer is wrong
 }
 
 // loadTarget is a pool in a network, as its publishers and clients see it. Its methods must be safe for concurrent use.

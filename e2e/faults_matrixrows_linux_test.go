@@ -14,7 +14,7 @@ import (
 // matrixRow is one failure of a redundantPool.
 type matrixRow struct {
 	name    string
-	network bool // it drops packets
+	network bool // whether the failure drops packets
 	// grace, if not zero, is the assigners' --grace. The failure lasts long enough for the pool to replace the indexer.
 	grace time.Duration
 	// prepare, if set, runs under load before the failure.
