@@ -14,8 +14,8 @@ import (
 
 const allDone = "done: done done done"
 
-// TestAnUpgradeGoesOnAfterAnyKill of the assigner, and of who gives commands: each
-// indexer is restarted once, one at a time.
+// TestAnUpgradeGoesOnAfterAnyKill kills the assigner, and the client that runs the restart commands, at each tick in turn. Every
+// indexer must be restarted exactly once, and never two at the same time.
 func TestAnUpgradeGoesOnAfterAnyKill(t *testing.T) {
 	for kill := range 70 {
 		dir := t.TempDir()
@@ -40,8 +40,8 @@ func TestAnUpgradeGoesOnAfterAnyKill(t *testing.T) {
 	}
 }
 
-// TestTheFirstFailureStopsAnUpgrade, whatever it is: no other indexer is restarted; then it is
-// tried again, or skipped.
+// TestTheFirstFailureStopsAnUpgrade checks that every kind of failure stops the upgrade before another indexer is restarted. The
+// failed step can then be retried, or skipped with a reason.
 func TestTheFirstFailureStopsAnUpgrade(t *testing.T) {
 	const failed = "failed: done failed pending"
 	for _, c := range []struct {
@@ -49,7 +49,7 @@ func TestTheFirstFailureStopsAnUpgrade(t *testing.T) {
 		breaks   func(r *restartable)
 		mends    func(r *restartable)
 		says     string
-		restarts string // after the retry
+		restarts string // expected number of restarts of each indexer, after the retry
 	}{
 		{"the command fails", func(r *restartable) { r.fails = true }, func(r *restartable) { r.fails = false }, "no such version", "[1 1 1]"},
 		{"it does not restart", func(r *restartable) { r.stays = true }, func(r *restartable) { r.stays = false }, "not restarted within", "[1 1 1]"},
@@ -67,7 +67,7 @@ func TestTheFirstFailureStopsAnUpgrade(t *testing.T) {
 				u.until("running: done pending pending")
 				bad := u.nodes[1]
 				c.breaks(bad)
-				u.unheld = true // it may be down for longer than it is held
+				u.unheld = true // the indexer may stay down after its hold has ended
 				for range 200 {
 					u.tick(true)
 				}
@@ -100,8 +100,8 @@ func TestTheFirstFailureStopsAnUpgrade(t *testing.T) {
 	}
 }
 
-// TestAnUpgradeWaitsForTheGate: as long as another indexer is down by itself, or
-// has less than this one, nobody is restarted; and nobody while it is paused.
+// TestAnUpgradeWaitsForTheGate checks that no indexer is restarted while another one is down, while its replica is behind, or while
+// the upgrade is paused.
 func TestAnUpgradeWaitsForTheGate(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -109,7 +109,7 @@ func TestAnUpgradeWaitsForTheGate(t *testing.T) {
 		defer func() { u.Close() }()
 		u.begin()
 		other := u.nodes[2]
-		other.frozen, other.heldUntil, other.mode = true, time.Now().Add(time.Hour), isDown // it is no matter why
+		other.frozen, other.heldUntil, other.mode = true, time.Now().Add(time.Hour), isDown // the reason for the outage is irrelevant
 		for range 100 {
 			u.tick(true)
 		}
@@ -118,7 +118,7 @@ func TestAnUpgradeWaitsForTheGate(t *testing.T) {
 		}
 		other.set(func() { other.mode, other.frozen = up, false })
 		other.heldUntil = time.Time{}
-		p, first := realID(t, 12), u.nodes[0] // of 0 and 2
+		p, first := realID(t, 12), u.nodes[0] // indexers 0 and 2 have this publisher
 		first.set(func() { first.roles[p].Height, first.roles[p].Mark, first.version = 100, "ad 100", first.version+1 })
 		for range 30 {
 			u.tick(true)
@@ -140,8 +140,8 @@ func TestAnUpgradeWaitsForTheGate(t *testing.T) {
 	})
 }
 
-// TestFrontendsAreToldOfAHeldIndexerThatIsDown what it has, as of the last look, and
-// for how long from then nothing comes to it.
+// TestFrontendsAreToldOfAHeldIndexerThatIsDown checks the coverage report for an indexer that goes down during a maintenance hold. It
+// must have the indexer's publishers as of the last successful poll, and the duration of the hold from that time.
 func TestFrontendsAreToldOfAHeldIndexerThatIsDown(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -165,8 +165,9 @@ func TestFrontendsAreToldOfAHeldIndexerThatIsDown(t *testing.T) {
 	})
 }
 
-// TestAHeldIndexerKeepsItsPublishers after the grace, as frontends still do without it by what it
-// said: another owner may have less, if the publisher has begun its chain anew.
+// TestAHeldIndexerKeepsItsPublishers checks that an indexer that is down keeps its publishers until its hold ends, even after the
+// grace period. Frontends still rely on its last report, and a new owner could have less content if the publisher has restarted its
+// chain.
 func TestAHeldIndexerKeepsItsPublishers(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -181,7 +182,7 @@ func TestAHeldIndexerKeepsItsPublishers(t *testing.T) {
 		until := bad.heldUntil
 		bad.set(func() { bad.mode = isDown })
 		for time.Now().Before(until.Add(-time.Second)) {
-			u.tick(false) // an error if publishers would move
+			u.tick(false) // fails the test if any publisher would move
 		}
 		u.unheld = true
 		for range 3 {
@@ -193,7 +194,7 @@ func TestAHeldIndexerKeepsItsPublishers(t *testing.T) {
 	})
 }
 
-// TestUnderAnOrchestratorSomebodyElseRestarts: an indexer stays ready until it happens.
+// TestUnderAnOrchestratorSomebodyElseRestarts checks that an indexer's step stays ready until an external orchestrator restarts it.
 func TestUnderAnOrchestratorSomebodyElseRestarts(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -212,7 +213,7 @@ func TestUnderAnOrchestratorSomebodyElseRestarts(t *testing.T) {
 	})
 }
 
-// TestAnUpgradeWhoseCommandIsGoneStops: the client that restarts indexers was killed.
+// TestAnUpgradeWhoseCommandIsGoneStops checks that an upgrade fails if the client that restarts the indexers has been killed.
 func TestAnUpgradeWhoseCommandIsGoneStops(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {

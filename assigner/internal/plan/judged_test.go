@@ -25,8 +25,8 @@ func judged(v View, p, without peer.ID, restarts bool) judge.Judgement {
 	return judge.Publisher(readings, v.Unread)
 }
 
-// TestNoGateHidesContent: whatever an operator may remove, an upgrade may restart and a plan
-// releases, clients find what they found before.
+// TestNoGateHidesContent checks the safety conditions on random views. Content that clients could find must still be found after any
+// removal, restart or release that the planner allows.
 func TestNoGateHidesContent(t *testing.T) {
 	r, checked := seeded(t), 0
 	for range soak(20_000, 1_000_000) {
@@ -43,7 +43,7 @@ func TestNoGateHidesContent(t *testing.T) {
 		for i := range v.Indexers {
 			plain = plain || v.Indexers[i].Plain
 		}
-		if plain { // they do not say what they have
+		if plain { // Plain indexers do not report their content
 			continue
 		}
 		for _, s := range Plan(v) {

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestAnIndexerGoesDownOnlyIfOthersHaveWhatItHas: whole, up to its last ad, on
-// indexers that answer and stay.
+// TestAnIndexerGoesDownOnlyIfOthersHaveWhatItHas checks that an indexer may go down only if each of its chains, up to its last ad, is
+// also on reachable indexers that are not draining.
 func TestAnIndexerGoesDownOnlyIfOthersHaveWhatItHas(t *testing.T) {
 	height := func(n uint64) func(*Indexer) {
 		return func(ix *Indexer) { ix.Held[0].Height = n }
@@ -22,7 +22,7 @@ func TestAnIndexerGoesDownOnlyIfOthersHaveWhatItHas(t *testing.T) {
 		x      Indexer
 		others []Indexer
 		copies int
-		want   string // short of
+		want   string // the publishers that would have too few replicas
 	}{
 		{"two copies", ours("x", "p"), []Indexer{ours("y", "p")}, 1, "[]"},
 		{"one copy", ours("x", "p"), []Indexer{ours("y", "")}, 1, "[p]"},
@@ -45,7 +45,7 @@ func TestAnIndexerGoesDownOnlyIfOthersHaveWhatItHas(t *testing.T) {
 	}
 }
 
-// rawIDs are the words that ids made IDs of.
+// rawIDs is the inverse of ids: it converts peer IDs back to words.
 func rawIDs(ids []peer.ID) (words []string) {
 	for _, id := range ids {
 		words = append(words, string(id))
@@ -53,7 +53,8 @@ func rawIDs(ids []peer.ID) (words []string) {
 	return words
 }
 
-// TestAnIndexerThatIsHeldKeepsItsPublishers: as one that is down; it gets none.
+// TestAnIndexerThatIsHeldKeepsItsPublishers checks that a restarting indexer keeps its publishers and gets no new ones, like an
+// indexer that is down.
 func TestAnIndexerThatIsHeldKeepsItsPublishers(t *testing.T) {
 	resting := but(ours("x", "p q"), func(ix *Indexer) { ix.Reachable, ix.Resting = false, true })
 	v := View{Indexers: []Indexer{resting, ours("y", "p q"), ours("z", "")}, Wanted: ids("new"), Replication: 2, Moves: -1}
@@ -66,7 +67,7 @@ func TestAnIndexerThatIsHeldKeepsItsPublishers(t *testing.T) {
 	}
 }
 
-// TestAPausedDrainMovesNothing, and nothing comes to the indexer.
+// TestAPausedDrainMovesNothing checks that an indexer whose drain is paused keeps its publishers and gets no new ones.
 func TestAPausedDrainMovesNothing(t *testing.T) {
 	paused := but(ours("x", "p"), func(ix *Indexer) { ix.NoNew = true })
 	v := View{Indexers: []Indexer{paused, ours("y", "")}, Wanted: ids("new"), Replication: 1}
@@ -75,8 +76,7 @@ func TestAPausedDrainMovesNothing(t *testing.T) {
 	}
 }
 
-// TestWhatAPublisherNoLongerServesIsCopied: an indexer with content that is on no chain any more keeps it
-// until another one has copied it.
+// TestWhatAPublisherNoLongerServesIsCopied checks that a draining indexer keeps off-chain content until another indexer has copied it.
 func TestWhatAPublisherNoLongerServesIsCopied(t *testing.T) {
 	has := func(id peer.ID, offChain bool) Indexer {
 		return Indexer{ID: id, Reachable: true, Held: []Held{{Publisher: "p", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "9", Height: 9, Current: true, OffChain: offChain}}}
