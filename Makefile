@@ -216,7 +216,7 @@ cd bin/older && CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o ../signp
 rm -rf bin/older
 endef
 
-rollback: ## test rolling a pool back to the commit OLDER, as doc/manual/upgrade.md describes
+rollback: ## test rolling a pool back to the commit OLDER, as doc/reference/versions.md describes
 	$(call build-older,$(OLDER))
 	SIGNPOST_OLDER_BINARY=$(CURDIR)/bin/signpost-older $(GO) test -C e2e -count 1 -parallel 4 -run '^TestRollback'
 

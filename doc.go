@@ -39,5 +39,5 @@
 // and not for other programs. Where a package above refers to one of their types, for example in a Config field, use
 // that type freely.
 //
-// [examples]: https://github.com/signpost-index/signpost/blob/main/doc/manual/go.md
+// [examples]: https://github.com/signpost-index/signpost/blob/main/doc/reference/go.md
 package signpost

@@ -12,7 +12,7 @@ import (
 // that does not repair replicas.
 const olderEnv = "SIGNPOST_OLDER_BINARY"
 
-// rollback follows "Go back to an older store format" in doc/manual/upgrade.md.
+// rollback follows "Go back to an older store format" in doc/reference/versions.md.
 type rollback struct {
 	*pool
 	t       *testing.T

@@ -62,7 +62,7 @@ func TestDebian(t *testing.T) {
 	eventually(t, "signpost serve answers", func() error { return miss("http://127.0.0.1:3000", multihashes("absent", 1)[0], 404, "") })
 	in("signpost", "pool", "list", "--data", "/var/lib/signpost")
 	in("systemctl", "disable", "--now", "signpost-serve") // the separate daemons need its ports
-	typed("../doc/manual/daemons.md")
+	typed("../doc/reference/poolfile.md")
 	units := []string{"signpost-indexer", "signpost-assigner", "signpost-frontend", "signpost-publisher"}
 	in(append([]string{"systemctl", "enable", "--now"}, units...)...)
 	eventually(t, "the assigner and the frontend answer", func() error {
@@ -76,7 +76,7 @@ func TestDebian(t *testing.T) {
 	if !strings.Contains(published, `"indexed"`) {
 		t.Errorf("signpost publish: %s", published)
 	}
-	typed("../doc/manual/providers.md")
+	typed("../doc/reference/publish.md")
 	find := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--assigner", "http://127.0.0.1:3001").ready().HTTP
 	b := newLedger(t, "of Debian")
 	b.publish(50)

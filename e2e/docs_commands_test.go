@@ -79,6 +79,8 @@ type sandbox struct {
 	env   []string // additional environment for all commands
 	log   int
 	exact bool // run the commands verbatim, with the default addresses
+
+	indexerFlags string // replaces "--data DIR" in commands for an indexer
 }
 
 // emptySandbox returns a sandbox with empty home and working directories.
@@ -109,6 +111,7 @@ func newSandbox(t *testing.T) *sandbox {
 	s.script("curl", `exec "`+curl+`" -sS --fail-with-body "$@"`)
 	s.names["/etc/signpost"] = filepath.Join(s.home, "etc", "signpost")
 	s.names["/var/lib/"] = filepath.Join(s.home, "var") + "/"
+	s.indexerFlags = "--admin http://INDEXER:3002"
 	return s
 }
 
@@ -174,8 +177,18 @@ func (s *sandbox) read(out string) {
 	}
 }
 
+var poolCommand = regexp.MustCompile(`(signpost pool .*) --data DIR`)
+
+// forSeparateDaemons converts the manual's commands for signpost serve, as "Commands for separate daemons" in
+// doc/reference/pools.md describes. The pools of these tests have no join token.
+func (s *sandbox) forSeparateDaemons(text string) string {
+	text = poolCommand.ReplaceAllString(text, "$1 --admin http://ASSIGNER:3004")
+	return strings.ReplaceAll(text, "--data DIR", s.indexerFlags)
+}
+
 // command returns a shell command that runs text with its placeholders replaced.
 func (s *sandbox) command(ctx context.Context, text string) *exec.Cmd {
+	text = s.forSeparateDaemons(text)
 	names := slices.SortedFunc(maps.Keys(s.names), func(x, y string) int { return len(y) - len(x) })
 	var pairs []string
 	for _, name := range names {
@@ -282,8 +295,11 @@ func readyIn(out []byte) (r readyLine, ok bool) {
 	return r, false
 }
 
-// poolPages are the operator's pages, in the order of the manual. The first starts a pool, and the others continue with it.
-var poolPages = []string{"../doc/manual/daemons.md", "../doc/manual/pool.md", "../doc/manual/upgrade.md", "../doc/manual/recovery.md"}
+// poolPages are the operator's pages. The first starts a pool, and the others continue with it.
+var poolPages = []string{
+	"../doc/reference/poolfile.md", "../doc/reference/pools.md", "../doc/manual/pool.md", "../doc/manual/upgrade.md",
+	"../doc/manual/recovery.md",
+}
 
 // TestDocPoolIsRunAsThePagesSay runs the commands of poolPages as an operator would. The pool has three indexers, the last of
 // which joins later.
@@ -292,6 +308,7 @@ func TestDocPoolIsRunAsThePagesSay(t *testing.T) {
 	s := newSandbox(t)
 	s.names["/var/backups/"] = filepath.Join(s.home, "backups") + "/"
 	s.names["sudo -u signpost "], s.names[" -o signpost"] = "", "" // there is no such user
+	s.indexerFlags = "--admin http://10.0.0.1:3002 --admin-token-file /etc/signpost/admin-token"
 	s.script("sleep", "exec /bin/sleep 0.2")
 	for _, at := range []string{"ASSIGNER:3001", "ASSIGNER:3004", "FRONTEND:3000"} {
 		s.names[at] = freeAddr(t)

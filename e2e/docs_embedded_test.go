@@ -13,7 +13,7 @@ import (
 	library "github.com/signpost-index/signpost/indexer"
 )
 
-// embed runs an indexer in this process as doc/manual/go.md shows, until it has indexed b and finds its first multihash.
+// embed runs an indexer in this process as doc/reference/go.md shows, until it has indexed b and finds its first multihash.
 func embed(t *testing.T, data string, b *ledger) {
 	t.Helper()
 	ix, err := library.Open(library.Config{DataDir: data, Key: keyOf(t, data), AllowPrivate: true, FreezePercent: -1, StoreMemory: 64 << 20})

@@ -17,7 +17,7 @@ import (
 func TestThereIsDataOfTheFormatsThatAreWritten(t *testing.T) {
 	fs := vfs.NewMem()
 	storetest.Must(t, openTest(t, fs).Close())
-	page, err := os.ReadFile("../doc/manual/upgrade.md")
+	page, err := os.ReadFile("../doc/reference/versions.md")
 	storetest.Must(t, err)
 	for _, dir := range []string{"data/rows", "data/postings/buckets"} {
 		db, err := pebble.Peek(dir, fs)
@@ -29,7 +29,7 @@ func TestThereIsDataOfTheFormatsThatAreWritten(t *testing.T) {
 			t.Errorf("%s has a format that no released data has: %v; write it with TestWriteReleasedData of e2e", dir, err)
 		}
 		if row := fmt.Sprintf("\n| %d | %d |", FormatNumber, db.FormatMajorVersion); !strings.Contains(string(page), row) {
-			t.Errorf("doc/manual/upgrade.md has no row %q in its table of formats", row[1:])
+			t.Errorf("doc/reference/versions.md has no row %q in its table of formats", row[1:])
 		}
 	}
 }

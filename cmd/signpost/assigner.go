@@ -45,7 +45,7 @@ func assignerCommand() *cli.Command {
 			"  echo 'find=http://INDEXER:3000 ingest=http://INDEXER:3001 admin=http://INDEXER:3002 " +
 			"token-file=/etc/signpost/admin-token' > pool.txt\n" +
 			"  signpost assigner --pool pool.txt --intents intents.txt --journal journal\n\n" +
-			"token-file contains the token for the indexer's admin API. doc/manual/daemons.md shows how to\n" +
+			"token-file contains the token for the indexer's admin API. doc/reference/poolfile.md shows how to\n" +
 			"create it, and how to start the whole pool. The assigner reloads the pool file when it changes.\n\n" +
 			"Open the address of --listen-admin in a browser to view and manage the pool. The address of\n" +
 			"--listen shows the same page, read-only.",
@@ -62,7 +62,7 @@ func assignerCommand() *cli.Command {
 			stringFlag(flagListenAdmin, "127.0.0.1:3004", "`ADDR` to listen on for signpost pool and the pool page, or none"),
 			durationFlag(flagPollInterval, defaultPoll, "`DURATION` between polls of each indexer's state"),
 			boolFlag(flagSecondApproval,
-				"require a second operator to confirm drains, removals, upgrades and policy changes (doc/manual/security.md)"),
+				"require a second operator to confirm drains, removals, upgrades and policy changes (doc/reference/admin.md)"),
 			stringFlag(flagIdentity, "",
 				"`FILE` with the libp2p identity key, created if missing; without it, each start uses a new identity"),
 			drainFlag(defaultDrain, "announces are still accepted"),

@@ -70,7 +70,7 @@ func TestADaemonThatSaysNothingDoesNotAnswer(t *testing.T) {
 }
 
 // TestAFrontendNeedsNoMetricsForItsHealth checks that health works for a frontend without a metrics listener, as in the first pool of
-// doc/manual/daemons.md.
+// doc/reference/poolfile.md.
 func TestAFrontendNeedsNoMetricsForItsHealth(t *testing.T) {
 	for status, healthy := range map[int]bool{http.StatusOK: true, http.StatusServiceUnavailable: false} {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -67,7 +67,7 @@ func indexerCommand() *cli.Command {
 			"This indexer is standalone: it accepts announces from any publisher, and serves everything that\n" +
 			"a frontend does, including /routing/v1. In a pool, add --join and --token-file, or use\n" +
 			"--assigned-only with a pool file. The assigner then chooses its publishers, and the frontends\n" +
-			"serve clients. doc/manual/daemons.md shows both.",
+			"serve clients. doc/reference/poolfile.md shows both.",
 		Flags: append([]cli.Flag{
 			stringFlag(flagData, "", "`DIR` for all data; created if missing (required)"),
 			stringFlag(flagListenFind, ":3000", "`ADDR` to listen on for lookups"),

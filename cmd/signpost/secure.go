@@ -41,7 +41,7 @@ const forDaemon = "certificate chain for TLS on all HTTP listeners; also the cli
 func adminServerFlags() []cli.Flag {
 	return append(tlsFlags(forDaemon),
 		stringFlag(flagAdminToken, "",
-			"`FILE` with the token for callers of the admin API, or with a line for each caller (doc/manual/security.md)"),
+			"`FILE` with the token for callers of the admin API, or with a line for each caller (doc/reference/admin.md)"),
 		stringFlag(flagClientCA, "",
 			"PEM `FILE` with certificate authorities whose client certificates the admin API accepts instead of a token"),
 		stringFlag(flagAuditLog, "",

@@ -14,17 +14,17 @@ import (
 	"testing"
 )
 
-// TestKuboFetchesFromAnotherKubo runs the recipe for Kubo in doc/manual/providers.md. The second Kubo can learn of the first only
+// TestKuboFetchesFromAnotherKubo runs the recipe for Kubo in doc/reference/publish.md. The second Kubo can learn of the first only
 // from the frontend. The pool has the default policy, and allows private addresses because everything runs on loopback.
 func TestKuboFetchesFromAnotherKubo(t *testing.T) {
 	needKubo(t)
-	page, err := os.ReadFile("../../doc/manual/providers.md")
+	page, err := os.ReadFile("../../doc/reference/publish.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	blocks := regexp.MustCompile("(?s)make kubo runs these commands -->\n```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) != 3 {
-		t.Fatalf("doc/manual/providers.md has %d blocks for make kubo, want 3", len(blocks))
+		t.Fatalf("doc/reference/publish.md has %d blocks for make kubo, want 3", len(blocks))
 	}
 	copyKey, serve, advertise := blocks[0][1], blocks[1][1], blocks[2][1]
 

@@ -122,7 +122,7 @@ func (s *system) startPool(ctx context.Context, binary string, indexers, replica
 }
 
 // startFrontend starts a Signpost frontend that has the index secret. With four indexers or fewer, the frontend's
-// lookup filters are disabled, as doc/manual/sizing.md advises.
+// lookup filters are disabled, as doc/reference/filters.md advises.
 func (s *system) startFrontend(ctx context.Context, binary string, flags []string) error {
 	args := []string{"frontend", "--listen", anyPort, "--index-secret", s.data(secretFile)}
 	if len(s.admins) <= 4 {

@@ -14,7 +14,7 @@ import (
 
 // PebbleVersion is the Pebble format version of the databases that this package and package store write. Do not raise
 // the version merely because the Pebble library was upgraded. A binary with an older Pebble cannot open a directory
-// with the newer version, so operators could no longer downgrade (see doc/manual/upgrade.md).
+// with the newer version, so operators could no longer downgrade (see doc/reference/versions.md).
 const PebbleVersion = pebble.FormatValueSeparation
 
 // Bounds for the target size of a table written by a flush.

@@ -24,7 +24,7 @@ import (
 // range.
 //
 // FormatNumber must also be incremented when the format of store/wal or store/postings changes, because
-// doc/manual/upgrade.md uses that number to tell operators which version can open a directory.
+// doc/reference/versions.md uses that number to tell operators which version can open a directory.
 const (
 	FormatNumber = 9
 	OldestFormat = 8

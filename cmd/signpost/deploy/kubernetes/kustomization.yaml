@@ -1,4 +1,4 @@
-# Create the Secret first, then run "kubectl apply -k ." in this directory. See doc/manual/kubernetes.md.
+# Create the Secret first, then run "kubectl apply -k ." in this directory. See doc/reference/helm.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: signpost

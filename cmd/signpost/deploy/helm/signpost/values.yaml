@@ -9,7 +9,7 @@ imagePullSecrets: [] # such as {name: registry}
 # The Secret with the files index-secret and admin-token. Create it before installing: see doc/manual/kubernetes.md.
 secret: signpost
 
-# Keep the replicas of the content in different zones, and let frontends prefer their own: see doc/manual/kubernetes.md.
+# Keep the replicas of the content in different zones, and let frontends prefer their own: see doc/reference/helm.md.
 zones:
   enabled: false
   label: topology.kubernetes.io/zone # the pod label that names the zone; Kubernetes 1.35 and later copy this one from the node
@@ -52,7 +52,7 @@ frontend:
     minReplicas: 2
     maxReplicas: 10
     targetCPUUtilizationPercentage: 70
-  # Memory for filters, such as 1GiB, or 0 to query all indexers in every lookup: doc/manual/sizing.md.
+  # Memory for filters, such as 1GiB, or 0 to query all indexers in every lookup: doc/reference/filters.md.
   # If it is empty, helm install chooses 0 for up to four indexers and 1GiB for more, and helm upgrade keeps the
   # current value. Tools that render the chart without access to the cluster get 1GiB.
   filterMemory: ""
