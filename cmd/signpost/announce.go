@@ -2,11 +2,8 @@ package main
 
 import (
 	"cmp"
-	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -14,11 +11,11 @@ import (
 
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/httpclients"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 const (
@@ -77,14 +74,14 @@ func runAnnounce(c *cli.Context) error {
 	if c.Bool(flagJSON) {
 		send = sender.SendJSON
 	}
-	say := newTeller(c.App.Writer, c.App.ErrWriter, c.Bool(flagJSON))
+	say := publisher.NewReporter(c.App.Writer, c.App.ErrWriter, c.Bool(flagJSON))
 	var errs []error
 	for _, u := range urls {
 		if err := send(c.Context, u, message.Announce{Head: head, Publisher: info}); err != nil {
-			errs = append(errs, explainAnnounceError(u, err))
+			errs = append(errs, publisher.ExplainAnnounceError(u, err))
 			continue
 		}
-		say.announced(head, u)
+		say.Announced(head, u)
 	}
 	return errors.Join(errs...)
 }
@@ -137,20 +134,6 @@ func publisherClient() (client *ipnisync.Client, done func(), err error) {
 	}, nil
 }
 
-// explainAnnounceError adds a suggested remedy to the error from sending an announce to the given URL.
-func explainAnnounceError(to string, err error) error {
-	var status *message.StatusError
-	switch {
-	case !errors.As(err, &status):
-		return fmt.Errorf("not announced: %s; is an assigner or indexer running there?", text.Cause(err.Error()))
-	case status.Code == http.StatusNotFound || status.Code == http.StatusMethodNotAllowed:
-		return fmt.Errorf(
-			"not announced: %s does not accept announces; give the URL of an assigner (port 3001), or of an indexer's --%s",
-			to, flagListenIngest)
-	}
-	return err
-}
-
 var errProbe = errors.New("indexers cannot fetch this publisher's chain")
 
 // announceAndProbe sends an announce to each URL and prints the receiver's probe result. If a receiver does not support
@@ -158,7 +141,7 @@ var errProbe = errors.New("indexers cannot fetch this publisher's chain")
 func announceAndProbe(c *cli.Context, client *ipnisync.Client, a message.Announce, urls []string) (bad error) {
 	sender := message.NewSender(httpclients.Outside())
 	for _, from := range urls {
-		v, err := sendProbe(c.Context, sender, from, a)
+		v, err := publisher.SendProbe(c.Context, sender, from, a)
 		if err != nil {
 			return err
 		}
@@ -168,20 +151,6 @@ func announceAndProbe(c *cli.Context, client *ipnisync.Client, a message.Announc
 		bad = cmp.Or(printVerdict(c, from, v), bad)
 	}
 	return bad
-}
-
-// sendProbe sends an announce and returns the receiver's probe result, or nil if the receiver does not support probes.
-func sendProbe(ctx context.Context, sender *message.Sender, to string, a message.Announce) (v *ipnisync.Verdict, err error) {
-	body, err := sender.SendProbe(ctx, to, a)
-	if err != nil {
-		return nil, explainAnnounceError(to, err)
-	}
-	if len(body) > 0 {
-		if err := json.Unmarshal(body, &v); err != nil {
-			return nil, fmt.Errorf("probe by %s: %w", to, err)
-		}
-	}
-	return v, nil
 }
 
 // probeResult is the outcome of a probe, and the machine that ran it: a receiver of the announce, or this machine.
@@ -207,30 +176,4 @@ func printVerdict(c *cli.Context, from string, v *ipnisync.Verdict) error {
 		return errProbe
 	}
 	return err
-}
-
-// diagnose announces head again with a probe request, and returns the first problem that a receiver reports.
-func (p *publishing) diagnose(ctx context.Context, to []string, head cid.Cid) error {
-	a := message.Announce{Head: head, Publisher: peer.AddrInfo{ID: p.pub.ID(), Addrs: p.addrs}}
-	sender := message.NewSender(p.hc)
-	for _, u := range to {
-		if u == toGossip {
-			continue
-		}
-		v, err := sendProbe(ctx, sender, u, a)
-		if err != nil {
-			return err
-		}
-		if v != nil && !v.OK {
-			return unreachableError(api.PlainText(v.Summary, 0))
-		}
-	}
-	return nil
-}
-
-// unreachableError is an error that explains why the pool cannot fetch from this publisher.
-type unreachableError string
-
-func (u unreachableError) Error() string {
-	return string(u) + " (--" + flagPublisherAddr + " sets the address)"
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/node"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
@@ -25,16 +26,16 @@ import (
 )
 
 const (
-	flagReplication  = "replication"
+	flagReplication  = cliflag.Replication
 	flagGrace        = "grace"
 	flagMoves        = "rebalance-moves"
 	flagIdentity     = "identity"
-	flagIntents      = "intents"
+	flagIntents      = cliflag.Intents
 	flagEvents       = "events"
 	flagResolver     = "resolver"
 	flagAdvertiseURL = "advertise-url"
 
-	defaultPoll = 2 * time.Second
+	defaultPoll = cliflag.DefaultAssignerPoll
 )
 
 func assignerCommand() *cli.Command {
@@ -253,8 +254,8 @@ func checkPool(c *cli.Context) error {
 
 const (
 	flagJournal         = "journal"
-	flagForwardGossip   = "forward-gossip"
-	flagForwardAnnounce = "forward-announce"
+	flagForwardGossip   = cliflag.ForwardGossip
+	flagForwardAnnounce = cliflag.ForwardAnnounce
 	flagStandbyFor      = "standby-for"
 )
 

@@ -2,35 +2,27 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 
-	"github.com/dustin/go-humanize"
-	"github.com/ipfs/go-cid"
 	"github.com/multiformats/go-multihash"
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api/find"
-	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/compare"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/ingest/schema"
 	"github.com/signpost-index/signpost/internal/httpclients"
-	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 const (
-	flagManifest = "manifest"
+	flagManifest = cliflag.Manifest
 
-	maxManifest = 64 << 20
 	// defaultPublisherSample is the number of multihashes to sample from a publisher if --sample is not set.
 	defaultPublisherSample = 1000
-	// sampledAds is the maximum number of advertisements to sample.
-	sampledAds = 100
 )
 
 func compareCommand() *cli.Command {
@@ -82,11 +74,11 @@ func runCompare(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	result, err := compareIndexes(c, indexes, keys)
+	result, err := compare.Indexes(c.Context, indexes, keys, c.App.ErrWriter)
 	if err != nil {
 		return cli.Exit(err, exitUnknown)
 	}
-	err = show(c, result, func(s screen.Layout) string { return comparisonText(s, result) })
+	err = show(c, result, result.Text)
 	switch {
 	case err != nil:
 		return err
@@ -131,50 +123,7 @@ func sample(c *cli.Context, indexes []*find.Client) ([]multihash.Multihash, erro
 	return keys, nil
 }
 
-// sampleEvenly returns an evenly spaced sample of at most n of the given multihashes.
-func sampleEvenly(keys []multihash.Multihash, n int) []multihash.Multihash {
-	if len(keys) <= n {
-		return keys
-	}
-	out := make([]multihash.Multihash, n)
-	for i := range out {
-		out[i] = keys[i*len(keys)/n]
-	}
-	return out
-}
-
-// sampleFile returns the multihashes that the --manifest file lists, one per line. If --sample is set, it returns an
-// evenly spaced sample of them.
-func sampleFile(c *cli.Context, file string) ([]multihash.Multihash, error) {
-	var text []byte
-	var err error
-	if file == "-" {
-		text, err = userinput.ReadAll(os.Stdin, maxManifest)
-	} else {
-		text, err = userinput.ReadFile(file, maxManifest)
-	}
-	if err != nil {
-		return nil, misused("--%s: %v", flagManifest, err)
-	}
-	var keys []multihash.Multihash
-	for n, line := range strings.Split(string(text), "\n") {
-		words := userinput.Words(line)
-		if len(words) == 0 {
-			continue
-		}
-		key, err := find.ParseKey(words[0])
-		if err != nil {
-			return nil, misused("--%s: line %d: %v", flagManifest, n+1, err)
-		}
-		keys = append(keys, key)
-	}
-	if c.IsSet(flagSample) {
-		keys = sampleEvenly(keys, c.Int(flagSample))
-	}
-	return keys, nil
-}
-
-// samplePublisher samples the first entry chunk of each of the publisher's newest advertisements.
+// samplePublisher samples the chain of the publisher that --publisher and --addr name.
 func samplePublisher(c *cli.Context) ([]multihash.Multihash, error) {
 	info, err := publisherFlags(c)
 	if err != nil {
@@ -189,89 +138,38 @@ func samplePublisher(c *cli.Context) ([]multihash.Multihash, error) {
 	if err != nil {
 		return nil, err
 	}
-	head, err := pub.Head(c.Context)
-	if err != nil {
-		return nil, cli.Exit(err, exitUnknown)
-	}
-	keys, err := sampleChain(c.Context, pub, head.Head, c.Int(flagSample))
+	keys, err := compare.SamplePublisher(c.Context, pub, c.Int(flagSample))
 	if err != nil {
 		return nil, cli.Exit(err, exitUnknown)
 	}
 	return keys, nil
 }
 
-// sampleChain samples multihashes from an advertisement and its predecessors, up to the given limit. If an error
-// occurs, it returns the multihashes collected so far together with the error.
-func sampleChain(ctx context.Context, pub *ipnisync.Publisher, at cid.Cid, limit int) (keys []multihash.Multihash, err error) {
-	for n := 0; at.Defined() && n < sampledAds && len(keys) < limit; n++ {
-		ad, chunk, err := firstChunk(ctx, pub, at)
-		if err != nil {
-			return keys, err
-		}
-		keys = append(keys, sampleEvenly(chunk, max(limit/10, 1))...)
-		at = ad.PreviousID
-	}
-	return keys[:min(len(keys), limit)], nil
-}
-
-// firstChunk fetches an advertisement and the multihashes of its first entry chunk. It returns no multihashes if the
-// advertisement has no entries, or if they are a HAMT.
-func firstChunk(ctx context.Context, pub *ipnisync.Publisher, at cid.Cid) (*schema.Advertisement, []multihash.Multihash, error) {
-	block, err := pub.Block(ctx, at, ipnisync.HintAdvertisement)
+// sampleIndex samples the chains of random publishers that index lists.
+func sampleIndex(c *cli.Context, index *find.Client) ([]multihash.Multihash, error) {
+	streams, err := ipnisync.OpenStreams(c.Bool(flagAllowPrivate))
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	ad, err := schema.DecodeAdvertisement(at, block)
-	if err != nil || ad.IsRm || ad.Entries == schema.NoEntries {
-		return ad, nil, err
-	}
-	if block, err = pub.Block(ctx, ad.Entries, ipnisync.HintEntryChunk); err != nil {
-		return nil, nil, err
-	}
-	chunk, err := schema.DecodeEntryChunk(ad.Entries, block)
+	defer streams.Close()
+	client := ipnisync.NewClient(ipnisync.ClientConfig{AllowPrivate: c.Bool(flagAllowPrivate), Streams: streams, Roots: httpclients.Roots})
+	defer client.Close()
+	keys, err := compare.SampleIndex(c.Context, index, client, c.Int(flagSample), c.App.ErrWriter)
 	if err != nil {
-		return ad, nil, nil
+		return nil, cli.Exit(err, exitUnknown)
 	}
-	return ad, chunk.Entries, nil
+	return keys, nil
 }
 
-func comparisonText(s screen.Layout, r comparison) string {
-	var out strings.Builder
-	fmt.Fprintf(&out, "%s of %s multihashes were found in at least one index\n", comma(r.Found), comma(r.Asked))
-	if r.Equal {
-		fmt.Fprintf(&out, "the %d indexes return the same results and list the same providers\n", len(r.URLs))
-		return out.String()
+// sampleFile returns the multihashes that the --manifest file lists. If --sample is set, it returns an evenly spaced
+// sample of them.
+func sampleFile(c *cli.Context, file string) ([]multihash.Multihash, error) {
+	keys, err := compare.ReadManifest(file, os.Stdin)
+	if err != nil {
+		return nil, misused("--%s: %v", flagManifest, err)
 	}
-	head := []string{"provider"}
-	for n, u := range r.URLs {
-		fmt.Fprintf(&out, "index %d: %s found %s", n+1, u, comma(r.FoundBy[n]))
-		if r.Undecided[n] > 0 {
-			fmt.Fprintf(&out, "; %s lookups were inconclusive", comma(r.Undecided[n]))
-		}
-		out.WriteString("\n")
-		head = append(head, fmt.Sprintf("index %d lacks", n+1))
+	if c.IsSet(flagSample) {
+		keys = compare.SampleEvenly(keys, c.Int(flagSample))
 	}
-	if len(r.Providers) == 0 {
-		return out.String()
-	}
-	head = append(head, "other contexts", "other metadata", "other addresses")
-	var rows [][]any
-	for _, p := range r.Providers {
-		row := []any{p.ID}
-		for n := range r.URLs {
-			cell := comma(p.Lacks[n])
-			if p.Unlisted[n] {
-				cell += ", not listed"
-			}
-			row = append(row, cell)
-		}
-		rows = append(rows, append(row, comma(p.Contexts), comma(p.Metadata), comma(p.Addresses)))
-	}
-	fmt.Fprintf(&out, "multihashes with different results: %s\n%s", comma(r.Different), s.Table(head, rows))
-	for _, example := range r.Examples {
-		fmt.Fprintf(&out, "for example %s: %s\n", example.Multihash, example.Difference)
-	}
-	return out.String()
+	return keys, nil
 }
-
-func comma(n int) string { return humanize.Comma(int64(n)) }

@@ -17,6 +17,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/compare"
 )
 
 // shelf is an index with one provider, which has the given multihashes.
@@ -102,7 +103,7 @@ func TestCompareNamesWhatAnIndexLacks(t *testing.T) {
 			if code != tc.code {
 				t.Fatalf("exit status %d, want %d: %s", code, tc.code, errs.String())
 			}
-			var r comparison
+			var r compare.Result
 			if code > 1 {
 				return
 			}

@@ -14,6 +14,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/signpost-index/signpost/cmd/signpost/internal/configconv"
 )
 
 // productionIndexer has the features of deployed configurations: an admin port on all interfaces, absolute
@@ -232,8 +234,8 @@ func TestTheReferenceListsEverySetting(t *testing.T) {
 		slices.Sort(names)
 		return names
 	}
-	reported := knownSettings()[len(convertedSettings):]
-	for heading, want := range map[string][]string{"Converted settings": convertedSettings, "Reported settings": reported} {
+	converted, reported := configconv.SettingNames()
+	for heading, want := range map[string][]string{"Converted settings": converted, "Reported settings": reported} {
 		if diff := cmp.Diff(slices.Sorted(slices.Values(want)), column(heading, 1)); diff != "" {
 			t.Errorf("%s (-code +page):\n%s", heading, diff)
 		}

@@ -24,6 +24,7 @@ import (
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/node"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/indexer"
@@ -296,7 +297,7 @@ func (p *devPool) openDemo(path string) error {
 	dir := filepath.Join(p.dir, "publisher")
 	ln := p.listenAt(preferredDemo) // a stable port, because indexers remember it from the last demo
 	key, keyErr := loadIdentity(filepath.Join(dir, "identity.key"))
-	addr, err := parseAddr(baseURL(ln))
+	addr, err := publisher.ParseAddr(baseURL(ln))
 	err = cmp.Or(p.err, keyErr, err)
 	if err != nil {
 		return err
@@ -337,7 +338,7 @@ func (p *devPool) demoSteps(ctx context.Context, pub *publish.Publisher, addr mu
 		return fmt.Errorf("--%s: %w", flagDemo, err)
 	}
 	root := added.Roots[0]
-	s.lap("publish", "%s: %s, %s, root %s", path, text.Count(added.Multihashes, "multihash"), bytesText(added.Bytes), root)
+	s.lap("publish", "%s: %s, %s, root %s", path, text.Count(added.Multihashes, "multihash"), screen.Bytes(added.Bytes), root)
 	if ad, err := pub.SetAddrs(ctx, []multiaddr.Multiaddr{addr}); err != nil {
 		return err
 	} else if ad.Defined() {
@@ -355,19 +356,20 @@ func (p *devPool) demoSteps(ctx context.Context, pub *publish.Publisher, addr mu
 	}
 	s.lap("announce", "head %s to the assigner", head.Head)
 
-	watches, err := newIndexWatches(p.ready.Frontend.HTTP, api.NewHTTPClient(), newTeller(p.c.App.Writer, p.c.App.ErrWriter, false))
+	say := publisher.NewReporter(p.c.App.Writer, p.c.App.ErrWriter, false)
+	watches, err := publisher.NewIndexWatches(p.ready.Frontend.HTTP, api.NewHTTPClient(), say)
 	if err != nil {
 		return err
 	}
 	watch := watches[0]
 	wait, cancel := context.WithTimeout(ctx, demoWait)
 	defer cancel()
-	if err := watch.awaitHead(wait, pub.ID(), head.Head, func(context.Context) error { return nil }); err != nil {
-		return fmt.Errorf("not indexed within %v: %s", demoWait, watch.text)
+	if err := watch.AwaitHead(wait, pub.ID(), head.Head, func(context.Context) error { return nil }); err != nil {
+		return fmt.Errorf("not indexed within %v: %s", demoWait, watch.Status)
 	}
 	s.lap("index", "assigned, fetched, verified, stored on disk")
 
-	b, err := lookup(ctx, watch.client, root.Hash())
+	b, err := lookup(ctx, watch.Client, root.Hash())
 	if err == nil {
 		err = notFound(b, []multihash.Multihash{root.Hash()}, map[string]string{string(root.Hash()): root.String()})
 	}
@@ -381,7 +383,7 @@ func (p *devPool) demoSteps(ctx context.Context, pub *publish.Publisher, addr mu
 	if err != nil {
 		return err
 	}
-	s.lap("fetch", "%s from %s, verified against the CID", bytesText(int64(len(block))), from)
+	s.lap("fetch", "%s from %s, verified against the CID", screen.Bytes(int64(len(block))), from)
 	next := fmt.Sprintf("Without --%s, the pool keeps running so that you can query it.", flagExit)
 	if !p.c.Bool(flagExit) {
 		next = fmt.Sprintf("Try it:\n  curl %s/cid/%s", p.ready.Frontend.HTTP, root)

@@ -296,7 +296,8 @@ func fetchFound(c *cli.Context, stdout io.Writer, key cid.Cid, results []find.Pr
 			return fmt.Errorf("--%s: %w", flagOutput, err)
 		}
 	}
-	fmt.Fprintf(c.App.ErrWriter, "fetched %s from %s in %v, bytes verified against the CID\n", bytesText(int64(len(block))), from, elapsed)
+	fmt.Fprintf(c.App.ErrWriter, "fetched %s from %s in %v, bytes verified against the CID\n",
+		screen.Bytes(int64(len(block))), from, elapsed)
 	return nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 	"github.com/signpost-index/signpost/ingest/metadata"
 )
 
@@ -50,7 +51,7 @@ func TestABlockOnStdoutIsAlone(t *testing.T) {
 	mux.Handle("/", find.NewHandler(serving{oneProvider{id}, md, &at}, find.Config{}))
 	srv := httptest.NewServer(mux)
 	defer srv.Close()
-	if at, err = parseAddr(srv.URL); err != nil {
+	if at, err = publisher.ParseAddr(srv.URL); err != nil {
 		t.Fatal(err)
 	}
 	for _, extra := range [][]string{nil, {"--json"}} {

@@ -25,6 +25,7 @@ import (
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/find/deny"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/userinput"
@@ -33,32 +34,32 @@ import (
 // Flags shared by several commands. Each flag has an environment variable, whose name is SIGNPOST_ followed by the
 // flag's name in upper case, with hyphens replaced by underscores.
 const (
-	flagData           = "data"
-	flagLogLevel       = "log-level"
-	flagGossipPeer     = "gossip-peer"
-	flagTopic          = "topic"
-	flagListenP2P      = "listen-p2p"
+	flagData           = cliflag.Data
+	flagLogLevel       = cliflag.LogLevel
+	flagGossipPeer     = cliflag.GossipPeer
+	flagTopic          = cliflag.Topic
+	flagListenP2P      = cliflag.ListenP2P
 	flagMetrics        = "listen-metrics"
-	flagIndexSecret    = "index-secret"
-	flagPool           = "pool"
+	flagIndexSecret    = cliflag.IndexSecret
+	flagPool           = cliflag.Pool
 	flagWide           = "wide"
 	flagJSON           = "json"
-	flagListen         = "listen"
+	flagListen         = cliflag.Listen
 	flagListenAnnounce = "listen-announce"
-	flagFind           = "find"
+	flagFind           = cliflag.Find
 	flagAdmin          = "admin"
 	flagLimit          = "limit"
 	flagSince          = "since"
 	flagList           = "list"
 	flagSecondApproval = "second-approval"
-	flagAdminToken     = "admin-token-file"
-	flagListenAdmin    = "listen-admin"
-	flagInsecureAdmin  = "insecure-admin"
+	flagAdminToken     = cliflag.AdminToken
+	flagListenAdmin    = cliflag.ListenAdmin
+	flagInsecureAdmin  = cliflag.InsecureAdmin
 	flagTo             = "to"
 	flagSample         = "sample"
 
 	flagTraceEndpoint = "trace-endpoint"
-	none              = "none"
+	none              = cliflag.None
 )
 
 // Keys in an app's Metadata.

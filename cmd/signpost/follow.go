@@ -76,15 +76,16 @@ func followingText(s screen.Layout, all []admin.Followed) string {
 			t.Line("following %s: not read yet", f.URL)
 			continue
 		}
-		counts := fmt.Sprintf("%s caught up, %s behind, %s unreachable", comma(f.CaughtUp), comma(f.Behind), comma(f.Unreachable))
+		counts := fmt.Sprintf("%s caught up, %s behind, %s unreachable",
+			screen.Comma(f.CaughtUp), screen.Comma(f.Behind), screen.Comma(f.Unreachable))
 		if f.Excluded > 0 {
-			counts += fmt.Sprintf(", %s excluded by the policy", comma(f.Excluded))
+			counts += fmt.Sprintf(", %s excluded by the policy", screen.Comma(f.Excluded))
 		}
 		if f.Incomplete > 0 {
-			counts += fmt.Sprintf(", %s incomplete", comma(f.Incomplete))
+			counts += fmt.Sprintf(", %s incomplete", screen.Comma(f.Incomplete))
 		}
 		if f.NoPublisher > 0 {
-			counts += fmt.Sprintf(", %s without a publisher", comma(f.NoPublisher))
+			counts += fmt.Sprintf(", %s without a publisher", screen.Comma(f.NoPublisher))
 		}
 		if f.Behind > 0 {
 			counts += "; lag " + text.Seconds(f.LagSeconds)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 )
 
 // TestHelpListsEachItemOnceInAGroup fails for a new command or flag that is missing from the groups.
@@ -51,7 +53,7 @@ func TestAbbreviatedIDsGetAnExplanation(t *testing.T) {
 	} {
 		var stderr bytes.Buffer
 		err := explainAbbreviation(misused("invalid argument"), args)
-		if code := exitCode(err, &stderr); code != exitMisused || !strings.Contains(stderr.String(), "--wide") {
+		if code := failure.Report(err, &stderr); code != exitMisused || !strings.Contains(stderr.String(), "--wide") {
 			t.Errorf("%q: got exit code %d and %q, want a usage error that mentions --wide", args, code, &stderr)
 		}
 	}

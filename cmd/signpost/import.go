@@ -2,27 +2,22 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
-	"strings"
-	"time"
 
-	"github.com/dustin/go-humanize"
 	"github.com/urfave/cli/v2"
 
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/importer"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
-	"github.com/signpost-index/signpost/internal/durable"
-	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/snapshot"
 )
 
 const (
-	flagPart   = "part"
+	flagPart   = cliflag.Part
 	flagRelayx = "relayx"
 )
 
@@ -51,18 +46,6 @@ func importCommand() *cli.Command {
 	}
 }
 
-// imported is the result that import prints.
-type imported struct {
-	Providers, Publishers int
-	Records               uint64   // (provider, context ID) pairs
-	Multihashes           uint64   // counted once per record
-	Sampled, Equal        int      // multihashes looked up in both indexes; how many had equal results
-	Seconds               float64  // duration of the last run
-	AnyPublisher          bool     // the indexer needs --any-publisher
-	Flags                 []string // further arguments that make the indexer behave like storetheindex
-	Notes                 []string // what was not carried over, or cannot be determined from the data
-}
-
 func runImport(c *cli.Context) error {
 	cfg, part, err := importValues(c)
 	if err != nil {
@@ -79,41 +62,26 @@ func runImport(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	im := &indexImport{from: from, part: part, began: time.Now(), data: data}
-	whole, err := im.begin()
+	im, complete, err := importer.Begin(importer.Options{From: from, Data: data, Part: part})
 	if err != nil {
 		return err
 	}
-	if whole {
-		return printImported(c, data, im.Done)
+	if complete != nil {
+		return printImported(c, data, complete)
 	}
 	if cfg.Secret, err = loadSecret(cmp.Or(c.String(flagIndexSecret), filepath.Join(data, snapshot.SecretFile))); err != nil {
 		return err
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- im.run(cfg) }()
-	defer screen.Progress(c.App.ErrWriter, "")
-	for seconds := 1; ; seconds++ {
-		select {
-		case err := <-ended:
-			screen.Progress(c.App.ErrWriter, "")
-			if err != nil {
-				return err
-			}
-			return printImported(c, data, im.Done)
-		case <-c.Context.Done(): // exit without cleanup; the import can resume, as after a crash
-			return errors.New("the import was interrupted: run the same command again to resume it")
-		case <-time.After(time.Second):
-			if text := im.progress(); !screen.Progress(c.App.ErrWriter, text) && seconds%60 == 0 {
-				fmt.Fprintln(c.App.ErrWriter, text)
-			}
-		}
+	result, err := im.Run(c.Context, cfg, c.App.ErrWriter)
+	if err != nil {
+		return err
 	}
+	return printImported(c, data, result)
 }
 
 // importValues parses and validates the flags without side effects.
-func importValues(c *cli.Context) (cfg store.Config, part importPart, err error) {
-	if _, err := fmt.Sscanf(c.String(flagPart)+"\n", "%d/%d\n", &part.n, &part.total); err != nil || part.n < 1 || part.n > part.total {
+func importValues(c *cli.Context) (cfg store.Config, part importer.Part, err error) {
+	if _, err := fmt.Sscanf(c.String(flagPart)+"\n", "%d/%d\n", &part.N, &part.Total); err != nil || part.N < 1 || part.N > part.Total {
 		return cfg, part, misused("--%s %q: give the part's number and the number of parts, such as 2/3", flagPart, c.String(flagPart))
 	}
 	if cfg.MemoryBytes, err = byteSize(c, flagStoreMemory); err == nil && cfg.MemoryBytes < minStoreMemory {
@@ -125,74 +93,8 @@ func importValues(c *cli.Context) (cfg store.Config, part importPart, err error)
 	return cfg, part, err
 }
 
-// begunImport is the persistent state of an import. Stamp is a fingerprint of storetheindex's files, and Part is the
-// value of --part. An import resumes only if both are unchanged. Done is set once all data has been loaded into the new
-// store.
-type begunImport struct {
-	Stamp, Part string
-	Done        *imported
-	Skipped     []skippedMultihashes // by key range
-}
-
-// The following methods return the paths that an import uses below --data. The store is built in the directory
-// "importing" and renamed to "store" at the end, so that an indexer never starts with an incomplete index.
-func (im *indexImport) file() string  { return filepath.Join(im.data, "import.json") }
-func (im *indexImport) work() string  { return filepath.Join(im.data, "importing") }
-func (im *indexImport) place() string { return filepath.Join(im.data, "store") }
-
-// begin loads the state of an earlier run, or records the start of a new import. It returns true if the import is
-// already complete.
-func (im *indexImport) begin() (whole bool, err error) {
-	stamp, err := im.from.Stamp()
-	if err != nil {
-		return false, err
-	}
-	if err := durable.CheckOwnJSON(im.file(), "Stamp"); err != nil {
-		return false, err
-	}
-	if err := durable.ReadJSON(im.file(), &im.begunImport); err != nil {
-		return false, err
-	}
-	same := im.Stamp == stamp && im.Part == im.part.String()
-	begun := exists(im.work())
-	placed := exists(im.place())
-	switch {
-	case begun && placed:
-		return false, im.startedEarly()
-	case placed && same && im.Done != nil:
-		return true, nil
-	case placed:
-		return false, fmt.Errorf("%s already contains an index; give --%s a new directory", im.data, flagData)
-	case begun && !same:
-		return false, fmt.Errorf(
-			"%s contains a different, unfinished import: either storetheindex has run since that import started, or --%s was %s. "+
-				"To start over, remove %[1]s",
-			im.work(), flagPart, im.Part)
-	case begun:
-		return false, nil
-	}
-	im.begunImport = begunImport{Stamp: stamp, Part: im.part.String()}
-	return false, durable.ReplaceJSON(im.file(), im.begunImport)
-}
-
-func (im *indexImport) startedEarly() error {
-	return fmt.Errorf("an indexer was started with %s before the import was complete: stop it, remove %s, and run this command again",
-		im.data, im.place())
-}
-
-func exists(path string) bool {
-	_, err := os.Stat(path)
-	return err == nil
-}
-
-func printImported(c *cli.Context, data string, r *imported) error {
-	err := show(c, r, func(screen.Layout) string {
-		return fmt.Sprintf("imported %s multihashes in %s of %s, in %s\n", humanize.Comma(int64(r.Multihashes)),
-			text.Count(int(r.Records), "context"),
-			text.Count(r.Providers, "provider"), time.Duration(r.Seconds*float64(time.Second)).Round(time.Second/10)) +
-			fmt.Sprintf("looked up %s in both indexes: %s equal answers\n- %s\n", text.Count(r.Sampled, "multihash"),
-				humanize.Comma(int64(r.Equal)), strings.Join(r.Notes, "\n- "))
-	})
+func printImported(c *cli.Context, data string, r *importer.Result) error {
+	err := show(c, r, func(screen.Layout) string { return r.Text() })
 	if err != nil {
 		return err
 	}

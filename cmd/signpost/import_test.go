@@ -1,127 +1,22 @@
 package main
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/vfs"
-	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
-	"github.com/syndtr/goleveldb/leveldb"
 
-	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
-	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex/storetheindextest"
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestAnImportSurvivesAnIndexerThatStartsEarly covers an indexer that creates its store before the import has finished. The import must
-// fail without losing its work, and succeed once that store is removed.
-func TestAnImportSurvivesAnIndexerThatStartsEarly(t *testing.T) {
-	im := &indexImport{data: t.TempDir(), begunImport: begunImport{Done: &imported{}}}
-	early := filepath.Join(im.place(), "log")
-	if err := os.MkdirAll(early, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	cfg := store.Config{Secret: bytes.Repeat([]byte{1}, secretBytes), MemoryBytes: minStoreMemory, ReserveBytes: -1}
-	if err := im.run(cfg); err == nil || !strings.Contains(err.Error(), "stop it, remove "+im.place()) || !exists(im.work()) {
-		t.Fatalf("import beside an indexer: %v", err)
-	}
-	if err := os.RemoveAll(im.place()); err != nil {
-		t.Fatal(err)
-	}
-	if err := im.run(cfg); err != nil || exists(im.work()) || !exists(im.place()) {
-		t.Fatalf("import after the indexer: %v", err)
-	}
-}
-
-// fullAfter is a disk that becomes full after the given number of files.
-type fullAfter struct {
-	vfs.FS
-	files int
-}
-
-func (fs *fullAfter) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	if fs.files--; fs.files < 0 {
-		return nil, errors.New("no space left on device")
-	}
-	return fs.FS.Create(name, c)
-}
-
-// writeOldIndex creates a storetheindex data directory with one provider, whose multihashes are all in one context.
-func writeOldIndex(t *testing.T, multihashes int) string {
-	t.Helper()
-	dir, provider := t.TempDir(), peer.ID("\x00\x08provider")
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	must(os.WriteFile(filepath.Join(dir, "config"), []byte("{}"), 0o600))
-	rows, err := leveldb.OpenFile(filepath.Join(dir, "datastore"), nil)
-	must(err)
-	must(rows.Put([]byte("/registry/pinfo/"+provider.String()), []byte("{}"), nil))
-	must(rows.Close())
-	index, err := pebble.Open(filepath.Join(dir, "valuestore"), &pebble.Options{Merger: &pebble.Merger{Name: "indexer.v1.binary.valueKeysMerger", Merge: pebble.DefaultMerger.Merge}})
-	must(err)
-	var id, record []byte
-	for _, part := range []string{string(provider), "context"} {
-		hash, err := multihash.Sum([]byte(part), multihash.BLAKE3, 10)
-		must(err)
-		id = append(id, hash[len(hash)-10:]...)
-	}
-	for _, field := range []string{string(provider), "context", "metadata"} {
-		record = append(append(record, byte(len(field))), field...)
-	}
-	must(index.Set(append([]byte{2}, id...), record, pebble.NoSync))
-	for n := range multihashes {
-		mh, err := multihash.Sum(binary.BigEndian.AppendUint32(nil, uint32(n)), multihash.SHA2_256, -1)
-		must(err)
-		must(index.Set(append([]byte{1}, mh...), append([]byte{2}, id...), pebble.NoSync))
-	}
-	must(index.Close())
-	return dir
-}
-
-// TestAnImportGoesOnAfterAFullDisk checks that an import reports a full disk, and resumes afterwards.
-func TestAnImportGoesOnAfterAFullDisk(t *testing.T) {
-	from, err := storetheindex.Open(writeOldIndex(t, 5000), "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer from.Close()
-	data, failed := t.TempDir(), 0
-	for files := 4; ; files += 4 {
-		im := &indexImport{from: from, part: importPart{1, 1}, data: data}
-		if whole, err := im.begin(); err != nil || whole {
-			t.Fatal(whole, err)
-		}
-		disk := &fullAfter{vfs.Default, files}
-		err := im.run(store.Config{FS: disk, Secret: bytes.Repeat([]byte{1}, secretBytes), MemoryBytes: minStoreMemory, ReserveBytes: -1})
-		if err == nil {
-			if im.Done.Multihashes != 5000 || im.Done.Sampled == 0 || im.Done.Equal != im.Done.Sampled {
-				t.Errorf("imported %+v", im.Done)
-			}
-			break
-		}
-		if failed++; !strings.Contains(err.Error(), "no space left on device") || !strings.Contains(err.Error(), "run the same command again") {
-			t.Fatalf("with room for %d files: %v", files, err)
-		}
-	}
-	if failed == 0 {
-		t.Error("the disk was never full")
-	}
-}
-
 func TestAnImportReportsWhatItSkips(t *testing.T) {
 	withoutSettings(t)
-	old := writeOldIndex(t, 1)
+	old := storetheindextest.WriteIndex(t, 1)
 	merger := &pebble.Merger{Name: "indexer.v1.binary.valueKeysMerger", Merge: pebble.DefaultMerger.Merge}
 	index, err := pebble.Open(filepath.Join(old, "valuestore"), &pebble.Options{Merger: merger})
 	if err != nil {
@@ -129,7 +24,7 @@ func TestAnImportReportsWhatItSkips(t *testing.T) {
 	}
 	damagedKey := append([]byte{2}, make([]byte, 20)...)
 	largeKey, large := []byte{2}, []byte{}
-	for n, field := range []string{string(oldProvider), "large", strings.Repeat("m", store.MaxMetadataBytes+1)} {
+	for n, field := range []string{string(storetheindextest.Provider), "large", strings.Repeat("m", store.MaxMetadataBytes+1)} {
 		large = append(binary.AppendUvarint(large, uint64(len(field))), field...)
 		hash, err := multihash.Sum([]byte(field), multihash.BLAKE3, 10)
 		if err != nil {
@@ -147,74 +42,6 @@ func TestAnImportReportsWhatItSkips(t *testing.T) {
 	for _, want := range []string{"skipped 1 context that could not be decoded", "skipped 1 context with an oversized"} {
 		if code != 0 || !strings.Contains(out, want) {
 			t.Errorf("got exit code %d and this output, want %q:\n%s%s", code, want, out, errs)
-		}
-	}
-}
-
-// The report of skipped data is complete and has no duplicates, however often the import was resumed.
-func TestImportCountsSkippedMultihashesAndProviders(t *testing.T) {
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	old := writeOldIndex(t, 5000)
-	merger := &pebble.Merger{Name: "indexer.v1.binary.valueKeysMerger", Merge: pebble.DefaultMerger.Merge}
-	index, err := pebble.Open(filepath.Join(old, "valuestore"), &pebble.Options{Merger: merger})
-	must(err)
-	records, err := index.NewIter(&pebble.IterOptions{LowerBound: []byte{2}})
-	must(err)
-	records.First()
-	inRecord := bytes.Clone(records.Key()) // a record's key is also the value that adds a multihash to it
-	must(records.Close())
-	for size, value := range map[int][]byte{store.MaxMultihashBytes: inRecord, store.MaxMultihashBytes + 1: inRecord, 8: {9}} {
-		mh, err := multihash.Encode(make([]byte, size), multihash.IDENTITY)
-		must(err)
-		must(index.Set(append([]byte{1}, mh...), value, pebble.NoSync))
-	}
-	must(index.Close())
-
-	rows, err := leveldb.OpenFile(filepath.Join(old, "datastore"), nil)
-	must(err)
-	damaged, oversized := peer.ID("\x00\x07damaged").String(), peer.ID("\x00\x09oversized").String()
-	for id, row := range map[string]string{
-		"not-a-peer": "{}",
-		damaged:      "{",
-		oversized:    `{"AddrInfo": {"Addrs": ["/dns/` + strings.Repeat("a", 1<<20) + `"]}}`,
-	} {
-		must(rows.Put([]byte("/registry/pinfo/"+id), []byte(row), nil))
-	}
-	must(rows.Close())
-
-	data := t.TempDir()
-	var result *imported
-	for run := range 2 {
-		from, err := storetheindex.Open(old, "")
-		must(err)
-		im := &indexImport{from: from, part: importPart{1, 1}, data: data}
-		_, err = im.begin()
-		must(err)
-		cfg := store.Config{Dir: im.work(), Secret: bytes.Repeat([]byte{1}, secretBytes), MemoryBytes: minStoreMemory, ReserveBytes: -1}
-		if run == 0 { // stop after the multihashes are loaded
-			im.to, err = store.Open(cfg)
-			must(err)
-			im.loader, err = bulk.Of(im.to).Loader("storetheindex")
-			must(err)
-			must(errors.Join(im.register(&imported{}), im.records(&imported{}), im.multihashes(&imported{}), im.to.Close()))
-		} else {
-			must(im.run(cfg))
-		}
-		must(from.Close())
-		result = im.Done
-	}
-	notes := strings.Join(result.Notes, "\n")
-	for _, want := range []string{
-		"skipped 2 multihashes longer than 300 bytes", "1 multihash could not be decoded",
-		"skipped 1 provider with an invalid record", "not-a-peer", "2 providers with a damaged or oversized record", damaged, oversized,
-	} {
-		if !strings.Contains(notes, want) {
-			t.Errorf("the notes lack %q:\n%s", want, notes)
 		}
 	}
 }

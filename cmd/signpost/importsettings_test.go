@@ -17,26 +17,24 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex/storetheindextest"
 )
 
-// oldProvider is the provider in the directory that writeOldIndex creates.
-const oldProvider = peer.ID("\x00\x08provider")
-
-// withPeers replaces $P with oldProvider, and $A and $B with two other peer IDs.
-var withPeers = strings.NewReplacer("$P", oldProvider.String(), "$A", idA, "$B", idB).Replace
+// withPeers replaces $P with storetheindextest.Provider, and $A and $B with two other peer IDs.
+var withPeers = strings.NewReplacer("$P", storetheindextest.Provider.String(), "$A", idA, "$B", idB).Replace
 
 // importWith imports a small storetheindex directory with the given configuration and provider row.
 // It returns the output of the command and the arguments of the start command that it advises.
 func importWith(t *testing.T, config, providerRow string) (output string, start []string) {
 	t.Helper()
 	withoutSettings(t)
-	old := writeOldIndex(t, 1)
+	old := storetheindextest.WriteIndex(t, 1)
 	rows, err := leveldb.OpenFile(filepath.Join(old, "datastore"), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	err = errors.Join(
-		rows.Put([]byte("/registry/pinfo/"+oldProvider.String()), []byte(withPeers(providerRow)), nil),
+		rows.Put([]byte("/registry/pinfo/"+storetheindextest.Provider.String()), []byte(withPeers(providerRow)), nil),
 		rows.Close(),
 		os.WriteFile(filepath.Join(old, "config"), []byte(withPeers(config)), 0o600),
 	)
@@ -165,8 +163,8 @@ func TestImportReadsTheCopy(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withoutSettings(t)
-			original := writeOldIndex(t, inOriginal)
-			stores := writeOldIndex(t, inCopy)
+			original := storetheindextest.WriteIndex(t, inOriginal)
+			stores := storetheindextest.WriteIndex(t, inCopy)
 			dir := t.TempDir()
 			t.Setenv("HOME", original)
 			expand := strings.NewReplacer("$O", original, "$N", filepath.Base(original)).Replace

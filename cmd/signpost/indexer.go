@@ -17,6 +17,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/node"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
@@ -25,23 +26,23 @@ import (
 )
 
 const (
-	flagListenFind    = "listen-find"
-	flagListenIngest  = "listen-ingest"
-	flagAssignedOnly  = "assigned-only"
-	flagAllowPrivate  = "allow-private"
-	flagFreezeAt      = "freeze-at"
+	flagListenFind    = cliflag.ListenFind
+	flagListenIngest  = cliflag.ListenIngest
+	flagAssignedOnly  = cliflag.AssignedOnly
+	flagAllowPrivate  = cliflag.AllowPrivate
+	flagFreezeAt      = cliflag.FreezeAt
 	flagDiskQuota     = "disk-quota"
 	flagDiskReserve   = "disk-reserve"
 	flagNoFilter      = "no-filter"
 	flagStoreMemory   = "store-memory"
 	flagIngestMemory  = "ingest-memory"
-	flagAnyPublisher  = "any-publisher"
+	flagAnyPublisher  = cliflag.AnyPublisher
 	flagPublisherRate = "publisher-rate"
 	flagPublisherAds  = "publisher-ads"
 	flagPublisherByte = "publisher-bytes"
-	flagFetchTimeout  = "fetch-timeout"
-	flagMirror        = "mirror"
-	flagMirrorFrom    = "mirror-from"
+	flagFetchTimeout  = cliflag.FetchTimeout
+	flagMirror        = cliflag.Mirror
+	flagMirrorFrom    = cliflag.MirrorFrom
 	flagListenMirror  = "listen-mirror"
 	flagAwayFor       = "away-for"
 	flagScrubInterval = "scrub-interval"
@@ -372,10 +373,10 @@ func (s *service) openIndexer(cfg indexer.Config) (ix *indexer.Indexer, r readyL
 }
 
 const (
-	flagPollInterval    = "poll-interval"
-	flagPollRetry       = "poll-retry"
-	flagDeactivateAfter = "deactivate-after"
-	flagRemoveAfter     = "remove-after"
+	flagPollInterval    = cliflag.PollInterval
+	flagPollRetry       = cliflag.PollRetry
+	flagDeactivateAfter = cliflag.DeactivateAfter
+	flagRemoveAfter     = cliflag.RemoveAfter
 )
 
 // pollConfig parses the polling flags. A flag value of 0 means never, which PollConfig represents as -1.

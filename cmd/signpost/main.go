@@ -6,7 +6,7 @@
 //
 // This package implements the interface of the process: flags and their environment variables, signals, exit codes, the
 // line that a daemon prints when it is ready, and the identity key file. Files are named after the subcommands that
-// they implement.
+// they implement. The larger commands only parse their flags here, and call a package below internal.
 //
 // The exit code is 0 for success, 1 for failure and 2 for a usage error. The commands check, compare and health define
 // their own exit codes in their help texts.
@@ -14,15 +14,12 @@ package main
 
 import (
 	"context"
-	"crypto/x509"
 	"embed"
-	"errors"
 	"fmt"
 	"io"
 	"math"
 	"os"
 	"os/signal"
-	"os/user"
 	"regexp"
 	"runtime/debug"
 	"slices"
@@ -31,15 +28,13 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"github.com/signpost-index/signpost/announce/message"
-	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 const (
-	exitFailed  = 1
+	exitFailed  = failure.DefaultCode
 	exitMisused = 2
 )
 
@@ -62,47 +57,11 @@ func run(args []string, stdout, stderr io.Writer) int {
 		args = slices.DeleteFunc(slices.Clone(args), func(a string) bool { return a == "--" })
 	} else {
 		if err := checkPublishArgs(app, args); err != nil {
-			return exitCode(err, stderr)
+			return failure.Report(err, stderr)
 		}
 		args = flagsFirst(app, args)
 	}
-	return exitCode(explainAbbreviation(app.RunContext(ctx, args), args), stderr)
-}
-
-// exitCode prints err, if any, and returns the corresponding exit code.
-func exitCode(err error, stderr io.Writer) int {
-	if err == nil {
-		return 0
-	}
-	if said := errorText(err); said != "" {
-		fmt.Fprintf(stderr, "signpost: %s\n", said)
-	}
-	if exit, ok := errors.AsType[cli.ExitCoder](err); ok {
-		return exit.ExitCode()
-	}
-	return exitFailed
-}
-
-// errorText formats err for users. If the error contains a self-contained message from a server, errorText omits the
-// request and the HTTP status. It adds hints for common TLS and permission errors.
-func errorText(err error) string {
-	said := err.Error()
-	if status, ok := errors.AsType[*api.StatusError](err); ok && strings.Contains(status.Body, ": ") {
-		said = strings.Replace(said, status.Error(), status.Body, 1)
-	}
-	if refused, ok := errors.AsType[*message.StatusError](err); ok && strings.Contains(refused.Body, ": ") {
-		said = strings.Replace(said, refused.Error(), refused.Body, 1)
-	}
-	said = text.Once(said)
-	if strings.Contains(said, x509.UnknownAuthorityError{}.Error()) {
-		said += "; if you trust that certificate authority, give its certificate with --" + flagTLSRoots
-	}
-	if strings.Contains(said, syscall.EACCES.Error()) { // a service often runs as a different user
-		if u, err := user.Current(); err == nil {
-			said += "; signpost runs as user " + u.Username
-		}
-	}
-	return said
+	return failure.Report(explainAbbreviation(app.RunContext(ctx, args), args), stderr)
 }
 
 func newApp(stdout, stderr io.Writer) *cli.App {

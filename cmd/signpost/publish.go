@@ -3,43 +3,39 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
-	"time"
 
-	"github.com/multiformats/go-multiaddr"
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/ingest/schema"
-	"github.com/signpost-index/signpost/internal/text"
 )
 
 const (
 	flagAnnounce       = "announce"
-	flagPublisherAddr  = "publisher-addr"
-	flagProviderAddr   = "provider-addr"
+	flagPublisherAddr  = cliflag.PublisherAddr
+	flagProviderAddr   = cliflag.ProviderAddr
 	flagMetadata       = "metadata"
-	flagUpdateMetadata = "update-metadata"
-	flagRemove         = "remove"
-	flagWait           = "wait"
-	flagWaitLimit      = "wait-limit"
+	flagUpdateMetadata = cliflag.UpdateMetadata
+	flagRemove         = cliflag.Remove
+	flagWait           = cliflag.Wait
+	flagWaitLimit      = cliflag.WaitLimit
 	flagHidden         = "hidden"
 	flagCodec          = "codec"
 	flagCIDProfile     = "cid-profile"
-	flagCIDs           = "cids"
+	flagCIDs           = cliflag.CIDs
 
 	defaultAnnounceURL = "http://127.0.0.1:3001"
 	defaultFindURL     = "http://127.0.0.1:3000"
@@ -107,29 +103,22 @@ func homeDir(name string) string {
 	return filepath.Join(home, ".signpost", name)
 }
 
-// publishing is the state of a signpost publish process. The process that holds the lock on the data directory serves
-// the chain and the content. It executes its own command line, and also the requests that later runs of the command
-// forward to it.
+// publishing connects a publisher.Server to the flags, listeners and tasks of a signpost publish process.
 type publishing struct {
 	*service
-	pub     *publish.Publisher
-	own     order
-	addrs   []multiaddr.Multiaddr // where the chain is served
-	hc      *http.Client
-	say     *reporter
-	g       *gossip.Node
-	streams net.Listener // libp2p listener on g's host; nil if the host does not listen
-	answers sync.Map     // maps each announce receiver to the last head that it accepted, or to its latest error text
+	server publisher.Server
 }
 
 func runPublish(s *service) error {
 	c := s.c
-	p := &publishing{service: s, hc: outsideClient(c), say: newTeller(c.App.Writer, c.App.ErrWriter, c.Bool(flagJSON))}
+	p := &publishing{service: s}
+	p.server.HTTP = outsideClient(c)
+	p.server.Reporter = publisher.NewReporter(c.App.Writer, c.App.ErrWriter, c.Bool(flagJSON))
 	cfg, err := p.configure()
 	if err != nil {
 		return err
 	}
-	handed := p.own // the request to forward; for unset flags, the serving process uses its own values
+	handed := p.server.Own // the request to forward; for unset flags, the serving process uses its own values
 	if !c.IsSet(flagAnnounce) {
 		handed.Announce = nil
 	}
@@ -138,48 +127,27 @@ func runPublish(s *service) error {
 	}
 	handed.Settings = p.processSettings()
 	maps.DeleteFunc(handed.Settings, func(flag, _ string) bool { return p.settings.Source(flag) == "default" || handed.List })
-	begin, told := time.Now(), false
-	err = pollUntil(c.Context, watchInterval, func() (bool, error) {
-		if p.pub, err = publish.Open(cfg); !errors.Is(err, publish.ErrLocked) {
-			return true, err
-		}
-		code, reached, ended := p.forwardOrder(cfg.Dir, handed)
-		switch {
-		case ended:
-			return true, cli.Exit("", code)
-		case reached: // the other process declined or abandoned the request; wait until it exits
-			begin = time.Now()
-			if !told {
-				told = true
-				p.say.trouble(fmt.Errorf("another run of this command is using %s; waiting for it to finish", cfg.Dir))
-			}
-		}
-		if time.Since(begin) > startTimeout {
-			return true, fmt.Errorf(
-				"%w; the process that uses the directory does not accept changes: restart it, or give another --%s", err, flagData)
-		}
-		return false, nil
-	})
-	if err != nil || p.pub == nil {
+	pub, code, err := publisher.OpenOrForward(c.Context, cfg, handed, p.server.Reporter)
+	if err != nil {
 		return err
 	}
-	s.closers = append(s.closers, p.pub.Close)
-	if p.own.List {
-		return p.execute(c.Context, p.own, p.say)
+	if pub == nil {
+		return cli.Exit("", code)
+	}
+	p.server.Publisher = pub
+	s.closers = append(s.closers, pub.Close)
+	if p.server.Own.List {
+		return p.server.List(c.Context)
 	}
 	if err := p.listen(cfg); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancel(c.Context)
 	defer cancel()
-	s.tasks, s.end = append(s.tasks, p.keepAnnouncing, s.logCertificateExpiry), cancel
-	s.addFiniteTask(p.own.Wait, p.work)
+	s.tasks, s.end = append(s.tasks, p.server.KeepAnnouncing, s.logCertificateExpiry), cancel
+	s.addFiniteTask(p.server.Own.Wait, p.server.Work)
 	return s.run(ctx, settings.Live{})
 }
-
-// startTimeout is how long to wait for another signpost publish process, which has locked the data directory, to start
-// accepting requests.
-const startTimeout = 20 * time.Second
 
 // configure reads and checks the flags and arguments.
 func (p *publishing) configure() (cfg publish.Config, err error) {
@@ -201,7 +169,7 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 	if paths := c.Args().Slice(); len(paths) > 0 && !slices.ContainsFunc(paths, exists) {
 		return cfg, misused("PATH: %v", err)
 	}
-	if p.own, err = publishValues(c); err != nil {
+	if p.server.Own, err = publishValues(c); err != nil {
 		return cfg, err
 	}
 	cfg = publish.Config{Topic: c.String(flagTopic), Codec: codecs[c.String(flagCodec)], Logger: p.log}
@@ -211,10 +179,21 @@ func (p *publishing) configure() (cfg publish.Config, err error) {
 	if err == nil {
 		err = p.readAddrFlags(cfg.Key)
 	}
-	if err == nil && c.String(flagCIDs) != "" && !p.own.List {
+	if err == nil && c.String(flagCIDs) != "" && !p.server.Own.List {
 		err = p.readCIDsFlag(cfg.Dir)
 	}
 	return cfg, err
+}
+
+// readCIDsFlag reads the list that --cids names, and adds it to the process's own order.
+func (p *publishing) readCIDsFlag(dir string) error {
+	list, err := publisher.ReadCIDList(p.c.Context, dir, p.c.String(flagCIDs), p.c.App.Reader)
+	if err != nil {
+		return err
+	}
+	p.server.Own.CIDs = list
+	p.closers = append(p.closers, list.Close)
+	return nil
 }
 
 // listen opens the HTTP listener, the gossip node, and the Unix socket at which other runs of the command submit
@@ -224,65 +203,51 @@ func (p *publishing) listen(cfg publish.Config) (err error) {
 	if p.err != nil {
 		return p.err
 	}
-	if p.addrs, err = p.publisherAddrs(ln); err != nil {
+	if p.server.Addrs, err = p.publisherAddrs(ln); err != nil {
 		return err
 	}
-	p.own.stays = !p.own.Wait
-	if len(p.own.Addrs) == 0 {
-		p.own.Addrs = text.All(p.addrs)
-		p.own.defaultAddrs = true
-		for _, a := range p.addrs {
-			if _, err := a.ValueForProtocol(multiaddr.P_HTTP_PATH); err == nil {
-				p.say.event("trouble", map[string]any{"error": "path in the provider's address"},
-					"clients drop the path of %s, and will not find the content there: make your server also forward /ipfs/, "+
-						"and give its address without a path as --%s", a, flagProviderAddr)
-			}
-		}
-	}
-	p.serveAt(ln, p.pub.Handler())
-	addr, done, err := socketIn(cfg.Dir)
-	if err != nil {
-		return err
-	}
-	if info, err := os.Lstat(addr.Name); err == nil && info.Mode().Type() == os.ModeSocket {
-		_ = os.Remove(addr.Name) // a killed process has left the socket behind
-	}
-	orders, err := net.ListenUnix("unix", addr)
-	if err == nil {
-		err = os.Chmod(addr.Name, 0o600) // only this user and root may connect, regardless of the umask
-	}
-	if err != nil {
+	p.serveAt(ln, p.server.Publisher.Handler())
+	if orders, done, err := publisher.ListenOrders(cfg.Dir); err != nil {
 		p.log.Warn("other runs of this command cannot pass changes to this one", "err", err)
-		done()
 	} else {
 		p.closers = append(p.closers, func() error { done(); return nil })
-		p.tasks = append(p.tasks, func(ctx context.Context) error { return p.serveOrders(ctx, orders) })
+		p.tasks = append(p.tasks, func(ctx context.Context) error { return p.server.ServeOrders(ctx, orders) })
 	}
-	if p.g, err = p.gossip(cfg.Key, nil); err != nil || p.g == nil {
+	if p.server.Gossip, err = p.gossip(cfg.Key, nil); err != nil {
 		return err
 	}
-	return p.useGossip()
+	p.server.Settings = p.processSettings()
+	p.server.Prepare()
+	if p.server.Gossip == nil {
+		return nil
+	}
+	return p.useGossip(p.server.Gossip)
 }
 
 // useGossip adds a task that runs the gossip node, so that the node stays in the gossip mesh. Announces from other
 // peers are ignored. If the libp2p host has a listener, useGossip also serves the chain over libp2p.
-func (p *publishing) useGossip() (err error) {
-	p.own.Announce = append(p.own.Announce, toGossip)
+func (p *publishing) useGossip(g *gossip.Node) error {
 	p.tasks = append(p.tasks, func(ctx context.Context) error {
-		return p.g.Run(ctx, func(context.Context, message.Announce) error { return nil })
+		return g.Run(ctx, func(context.Context, message.Announce) error { return nil })
 	})
-	if len(p.g.Addrs()) > 0 {
-		p.streams, err = ipnisync.ListenStreams(p.g.Host())
-		p.tasks = append(p.tasks, func(ctx context.Context) error { return ipnisync.ServeStreams(ctx, p.streams, p.pub.Handler()) })
+	if len(g.Addrs()) == 0 {
+		return nil
 	}
-	return err
+	streams, err := ipnisync.ListenStreams(g.Host())
+	if err != nil {
+		return err
+	}
+	p.tasks = append(p.tasks, func(ctx context.Context) error {
+		return ipnisync.ServeStreams(ctx, streams, p.server.Publisher.Handler())
+	})
+	return nil
 }
 
 var codecs = map[string]schema.Codec{"dag-json": schema.DagJSON, "dag-cbor": schema.DagCBOR}
 
 // publishValues parses and validates the flags without side effects. Its error lists every invalid flag.
-func publishValues(c *cli.Context) (o order, err error) {
-	o = order{
+func publishValues(c *cli.Context) (o publisher.Order, err error) {
+	o = publisher.Order{
 		Add: c.Args().Slice(), Remove: settings.ListOf(c, flagRemove),
 		Options: publish.Options{Hidden: c.Bool(flagHidden), Profile: c.String(flagCIDProfile)},
 		Find:    c.String(flagFind), List: c.Bool(flagList), Wait: c.Bool(flagWait), Limit: c.Duration(flagWaitLimit),
@@ -300,7 +265,7 @@ func publishValues(c *cli.Context) (o order, err error) {
 	o.Update, errs[5] = metadataFlag(c, flagUpdateMetadata)
 	_, errs[6] = addrFlag(c, flagProviderAddr)
 	_, errs[7] = addrFlag(c, flagPublisherAddr)
-	watches, err := newIndexWatches(o.Find, nil, nil)
+	watches, err := publisher.NewIndexWatches(o.Find, nil, nil)
 	if err == nil && o.Wait && watches == nil {
 		err = misused("--%s requires --%s URL: a frontend or indexer at which to check that everything is indexed", flagWait, flagFind)
 	}
@@ -352,40 +317,4 @@ func localIPFacing(urls []string) net.IP {
 		return conn.LocalAddr().(*net.UDPAddr).IP
 	}
 	return net.IPv4(127, 0, 0, 1)
-}
-
-// work makes the changes that were given on this process's command line, as opposed to changes that other processes
-// forward to it. It then tells the user whether the process continues to serve.
-func (p *publishing) work(ctx context.Context) error {
-	serving := map[string]any{"id": p.pub.ID().String(), "addrs": text.All(p.addrs)}
-	if p.streams != nil {
-		serving["p2p"] = text.All(p.g.Addrs())
-	}
-	p.say.event("serving", serving, "publisher %s serves at %s", p.pub.ID(), text.All(p.addrs)[0])
-	if err := p.execute(ctx, p.own, p.say); err != nil {
-		return err
-	}
-	for _, c := range p.pub.Contents() {
-		if isCIDList(c) && p.own.defaultAddrs {
-			p.say.event("trouble", map[string]any{"error": "no provider address for a list of CIDs"},
-				"clients cannot fetch the CIDs listed in %s, because this publisher is now advertised as their address; "+
-					"restart it with --%s, or withdraw the list with --%s", contentName(c), flagProviderAddr, flagRemove)
-		}
-		if len(c.Problems) < len(c.Paths) {
-			continue // another path serves the same content
-		}
-		for n, problem := range c.Problems {
-			p.say.event("trouble", map[string]any{"error": problem},
-				"clients cannot fetch the content published from %s: %s; publish it again from its current location, "+
-					"or withdraw it with --%s",
-				c.Paths[n], problem, flagRemove)
-		}
-	}
-	if p.own.Wait {
-		p.say.event("ended", nil,
-			"this command has stopped serving: run it without --%s to let clients fetch the content from here", flagWait)
-		return nil
-	}
-	p.say.event("waiting", nil, "serving until interrupted (Ctrl-C)")
-	return nil
 }

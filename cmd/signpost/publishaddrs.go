@@ -2,24 +2,21 @@ package main
 
 import (
 	"net"
-	"net/url"
-	"strings"
 
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 	"github.com/urfave/cli/v2"
 
+	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
-	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/internal/text"
-	"github.com/signpost-index/signpost/internal/userinput"
 )
 
 func addrFlag(c *cli.Context, flag string) ([]multiaddr.Multiaddr, error) {
 	var out []multiaddr.Multiaddr
 	for _, text := range settings.ListOf(c, flag) {
-		a, err := parseAddr(text)
+		a, err := publisher.ParseAddr(text)
 		if err != nil {
 			return nil, misused("--%s %q: %v; give a multiaddr such as /dns/example.com/tcp/443/https, or a URL", flag, text, err)
 		}
@@ -52,29 +49,13 @@ func ownAddrFlag(c *cli.Context, flag string, own peer.ID) ([]multiaddr.Multiadd
 	return addrs, err
 }
 
-// parseAddr parses a multiaddr or a URL. A URL is converted to a multiaddr that always includes the port. Clients built
-// with boxo before v0.38, such as Kubo and gateways, skip addresses without a port.
-func parseAddr(text string) (multiaddr.Multiaddr, error) {
-	if strings.HasPrefix(text, "/") {
-		return multiaddr.NewMultiaddr(text)
-	}
-	u, err := url.Parse(userinput.URL(text))
-	if err != nil {
-		return nil, err
-	}
-	if port := map[string]string{"http": "80", "https": "443"}[u.Scheme]; port != "" && u.Host != "" && u.Port() == "" {
-		u.Host = net.JoinHostPort(u.Hostname(), port)
-	}
-	return ipnisync.FromURL(u)
-}
-
 // publisherAddrs returns the addresses from which indexers fetch the chain. They come from --publisher-addr. The
 // default is the listener's address on the network interface that is used to send announces.
 func (p *publishing) publisherAddrs(ln net.Listener) ([]multiaddr.Multiaddr, error) {
-	if len(p.addrs) > 0 {
-		return p.addrs, nil
+	if len(p.server.Addrs) > 0 {
+		return p.server.Addrs, nil
 	}
-	guess, err := parseAddr(urlAt(ln, localIPFacing(p.own.Announce)))
+	guess, err := publisher.ParseAddr(urlAt(ln, localIPFacing(p.server.Own.Announce)))
 	return []multiaddr.Multiaddr{guess}, err
 }
 
@@ -84,10 +65,10 @@ func (p *publishing) readAddrFlags(key crypto.PrivKey) error {
 	if err != nil {
 		return err
 	}
-	if p.addrs, err = ownAddrFlag(p.c, flagPublisherAddr, id); err != nil {
+	if p.server.Addrs, err = ownAddrFlag(p.c, flagPublisherAddr, id); err != nil {
 		return err
 	}
 	provider, err := ownAddrFlag(p.c, flagProviderAddr, id)
-	p.own.Addrs = text.All(provider)
+	p.server.Own.Addrs = text.All(provider)
 	return err
 }

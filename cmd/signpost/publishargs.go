@@ -10,6 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 	"github.com/signpost-index/signpost/ingest/metadata"
 )
 
@@ -107,7 +108,7 @@ func isListItem(flag, arg string) bool {
 	case flagAnnounce, flagFind, flagPublisherAddr, flagProviderAddr, flagGossipPeer:
 		// Accept only an address with a leading slash or a colon. A bare host name could just as well be a mistyped
 		// file name.
-		_, err := parseAddr(arg)
+		_, err := publisher.ParseAddr(arg)
 		return err == nil && (strings.HasPrefix(arg, "/") || strings.Contains(arg, ":"))
 	}
 	return false

@@ -10,10 +10,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/iotest"
-
-	"github.com/ipfs/go-cid"
-	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/ingest/publish"
@@ -27,53 +23,6 @@ const (
 
 // withCIDs replaces $A and $B in text with two CIDs.
 var withCIDs = strings.NewReplacer("$A", listedV0, "$B", listedV1).Replace
-
-func TestCIDListFormats(t *testing.T) {
-	want := slices.Concat(cid.MustParse(listedV0).Hash(), cid.MustParse(listedV1).Hash())
-	for name, list := range map[string]string{
-		"plain":               "$A\n$B\n",
-		"no final newline":    "$A\n$B",
-		"Windows":             "\ufeff$A\r\n$B\r\n",
-		"CR":                  "$A\r$B\r",
-		"blanks and comments": "# pins\n\n \t$A\u00a0 # first\n\n$B\n",
-		"paths":               "/ipfs/$A\nipfs://$B/\n",
-		"quoted":              "\"$A\",\n'$B'\n",
-		"one line":            "$A $B\n",
-		"pin ls":              "$A recursive my photos\n$B indirect through $A\n",
-		"refs --edges":        "$A -> $B\n",
-		"identity":            "$A\nbafkqaaa\n$B direct\n",
-		"longest line":        "$A" + strings.Repeat(" ", maxCIDLineBytes-len(listedV0)) + "\r\n$B\n",
-	} {
-		var got bytes.Buffer
-		err := copyCIDs(&got, iotest.OneByteReader(strings.NewReader(withCIDs(list))), 5)
-		if err != nil || !bytes.Equal(got.Bytes(), want) {
-			t.Errorf("%s: got %x and error %v, want %x", name, got.Bytes(), err, want)
-		}
-	}
-}
-
-func TestInvalidCIDLists(t *testing.T) {
-	long, _ := multihash.Encode(make([]byte, 129), multihash.SHAKE_256)
-	for _, c := range []struct{ list, want string }{
-		{"", "no CIDs"},
-		{"# nothing\nbafkqaaa\n", "no CIDs"},
-		{"$A\r\n\r\nError: no daemon\r\n", `line 3: "Error:" is`},
-		{"$A\n" + listedV1[:40], "line 2: "},
-		{"$A photo.jpg\n", `line 1: "photo.jpg" is`},
-		{"$A,$B\n", "line 1: "},
-		{"/ipfs/$A/photo.jpg\n", "a path below a CID"},
-		{"12D3KooWGBQWXP5ozntxe3GfzV2Su5zhVJjWScznAcGCCYsVxwNK\n", "a peer ID"},
-		{cid.NewCidV1(cid.Raw, long).String(), "line 1: the digest has 129 bytes"},
-		{"\xff\xfeQ\x00m\x00", "line 1: it is UTF-16"},
-		{"$A\n" + strings.Repeat("x", 2*maxCIDLineBytes), "line 2 is longer than 4096 bytes"},
-		{strings.Repeat("$A\n", 6), "more than 5 lines"},
-	} {
-		err := copyCIDs(io.Discard, strings.NewReader(withCIDs(c.list)), 5)
-		if err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%.80q: got error %v, want %q", c.list, err, c.want)
-		}
-	}
-}
 
 // TestCIDListsAreForwarded publishes, replaces and removes lists through a running publisher.
 func TestCIDListsAreForwarded(t *testing.T) {

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 )
 
 // served runs a publisher until the test ends, and returns once it serves.
@@ -142,7 +144,7 @@ func TestAnOrderOfManyPathsIsAnnouncedOnce(t *testing.T) {
 	if code, said := publishes(t, args...); code != 0 {
 		t.Fatal(said)
 	}
-	if most := 2 + int32(time.Since(start)/announceRetryInterval); announces.Load() > most {
+	if most := 2 + int32(time.Since(start)/publisher.AnnounceRetryInterval); announces.Load() > most {
 		t.Errorf("%d announces, want at most %d", announces.Load(), most)
 	}
 }

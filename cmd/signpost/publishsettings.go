@@ -1,8 +1,6 @@
 package main
 
 import (
-	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,7 +13,7 @@ import (
 func (p *publishing) processSettings() map[string]string {
 	list := func(values []string) string { return strings.Join(slices.Sorted(slices.Values(values)), ",") }
 	values := map[string]string{
-		flagPublisherAddr: list(text.All(p.addrs)),
+		flagPublisherAddr: list(text.All(p.server.Addrs)),
 		flagGossipPeer:    list(settings.ListOf(p.c, flagGossipPeer)),
 	}
 	for _, flag := range []string{flagListen, flagListenP2P, flagTopic, flagCodec} {
@@ -25,23 +23,8 @@ func (p *publishing) processSettings() map[string]string {
 		if path := p.c.String(flag); path == "" || filepath.IsAbs(path) {
 			values[flag] = path
 		} else {
-			values[flag] = filepath.Join(p.own.Dir, path)
+			values[flag] = filepath.Join(p.server.Own.Dir, path)
 		}
 	}
 	return values
-}
-
-// checkSettings returns an error if another run of the command asks for settings that this process does not have.
-func (p *publishing) checkSettings(wanted map[string]string) error {
-	own := p.processSettings()
-	for _, flag := range slices.Sorted(maps.Keys(wanted)) {
-		if flag == flagListen && strings.HasSuffix(wanted[flag], ":0") {
-			continue // any port will do
-		}
-		if wanted[flag] != own[flag] {
-			return misused("--%s %s: the running publisher (process %d) uses %q, so nothing was changed; "+
-				"restart it with the new value, or omit the flag", flag, wanted[flag], os.Getpid(), own[flag])
-		}
-	}
-	return nil
 }

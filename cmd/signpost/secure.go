@@ -13,6 +13,7 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/internal/certexpiry"
 	"github.com/signpost-index/signpost/internal/secretfile"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -21,7 +22,7 @@ import (
 const (
 	flagTLSCert  = "tls-cert"
 	flagTLSKey   = "tls-key"
-	flagTLSRoots = "tls-ca"
+	flagTLSRoots = cliflag.TLSRoots
 	flagClientCA = "client-ca"
 	flagAuditLog = "audit-log"
 )

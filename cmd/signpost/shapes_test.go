@@ -11,6 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/assigner"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/compare"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/importer"
 )
 
 // shapes returns the section of doc/reference/commands.md about --json. Every command except completion must have that flag.
@@ -32,12 +34,12 @@ func shapes(t *testing.T) string {
 		{"status PEERID, status CID", "`{Lines, Facts, Lists, …}`: what the page `/provider/PEERID` says"},
 		{"status", jsonFields(statusReport{}) + ", each as the API has it; with `--publisher` `GET /signpost/v1/publishers/PEERID`"},
 		{"find", "`{MultihashResults}`, as `GET /cid/CID`; for several CIDs also `Unknown`, those whose lookup was inconclusive; `Denied` has " + jsonFields(denied{})},
-		{"compare", jsonFields(comparison{})},
+		{"compare", jsonFields(compare.Result{})},
 		{"announce", "a line for each receiver: `{event, head, to}`; with `--probe` " + jsonFields(probeResult{})},
 		{"publish", "a line for each step, with its name in `event`"},
 		{"check", jsonFields(checkResult{})},
 		{"snapshot, restore", jsonFields(snapshotResult{}) + "; with `--list` a list of them"},
-		{"import", jsonFields(imported{})},
+		{"import", jsonFields(importer.Result{})},
 		{"config check", "a list of " + jsonFields(checkedRole{})},
 		{"config show", "a list of " + jsonFields(shownSetting{})},
 		{"config import", jsonFields(importedConfig{})},

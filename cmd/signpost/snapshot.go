@@ -164,7 +164,7 @@ func printSnapshot(c *cli.Context, taken snapshot.Taken) error {
 	}
 	fmt.Fprintf(c.App.ErrWriter, "the snapshot has %d files (%s); copied %s in %d files, which took %s; "+
 		"%d older snapshots were removed\n",
-		r.Files, bytesText(r.Bytes), bytesText(r.CopiedBytes), r.CopiedFiles, taken.Elapsed.Round(time.Millisecond), r.Removed)
+		r.Files, screen.Bytes(r.Bytes), screen.Bytes(r.CopiedBytes), r.CopiedFiles, taken.Elapsed.Round(time.Millisecond), r.Removed)
 	if m.Private() {
 		fmt.Fprintln(c.App.ErrWriter, "the snapshot contains the indexer's private key and the index secret, unencrypted: "+
 			"anyone who can read it can impersonate the indexer")
@@ -244,7 +244,7 @@ func printRestored(c *cli.Context, cfg snapshot.RestoreConfig, done snapshot.Res
 	}
 	fmt.Fprintf(c.App.ErrWriter,
 		"restored the data of %s as of %s: %d files of %s in %s\n", m.Node, m.Time.Format(time.RFC3339), len(m.Files),
-		bytesText(m.Bytes()), done.Elapsed.Round(time.Millisecond))
+		screen.Bytes(m.Bytes()), done.Elapsed.Round(time.Millisecond))
 	switch {
 	case identity == "" && !m.Has(snapshot.IdentityFile):
 		fmt.Fprintf(c.App.ErrWriter,
@@ -267,7 +267,9 @@ func listSnapshots(c *cli.Context) error {
 		if m.Private() {
 			keys = "included"
 		}
-		rows = append(rows, []any{m.ID, ago(m.Time, time.Now()), bytesText(m.Bytes()), len(m.Files), len(m.Marks), m.Format, keys, m.Node})
+		rows = append(rows, []any{
+			m.ID, ago(m.Time, time.Now()), screen.Bytes(m.Bytes()), len(m.Files), len(m.Marks), m.Format, keys, m.Node,
+		})
 	}
 	head := []string{"snapshot", "age", "size", screen.WideOnly + "files", "publishers", screen.WideOnly + "format", "keys", "indexer"}
 	return errors.Join(err, show(c, out, func(s screen.Layout) string { return s.Table(head, rows) }))

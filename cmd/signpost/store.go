@@ -71,13 +71,13 @@ func storeText(layout screen.Layout, s admin.StoreStatus) string {
 		{"multihashes", humanize.Comma(int64(s.Multihashes)), fmt.Sprintf("distinct, estimated to %.1f %%", 100*s.MultihashesError)},
 		{"records", humanize.Comma(int64(s.Records)), "pairs of provider and context ID"},
 		{"garbage", humanize.Comma(int64(s.Garbage)), garbageNote(s)},
-		{"on disk", bytesText(s.Bytes.Total), perPosting(s)},
-		{"  postings", bytesText(s.Bytes.Postings), ""},
-		{"  rows", bytesText(s.Bytes.Rows), ""},
-		{"    records", bytesText(s.Bytes.Records), "estimated"},
-		{"    ledger", bytesText(s.Bytes.Ledger), "estimated"},
-		{"  log", bytesText(s.Bytes.Log), ""},
-		{"obsolete", bytesText(s.Bytes.Obsolete), "included above; will be deleted shortly"},
+		{"on disk", screen.Bytes(s.Bytes.Total), perPosting(s)},
+		{"  postings", screen.Bytes(s.Bytes.Postings), ""},
+		{"  rows", screen.Bytes(s.Bytes.Rows), ""},
+		{"    records", screen.Bytes(s.Bytes.Records), "estimated"},
+		{"    ledger", screen.Bytes(s.Bytes.Ledger), "estimated"},
+		{"  log", screen.Bytes(s.Bytes.Log), ""},
+		{"obsolete", screen.Bytes(s.Bytes.Obsolete), "included above; will be deleted shortly"},
 	}
 	out := layout.Table(nil, rows)
 	if s.LostShare > 0 {
@@ -151,7 +151,7 @@ func storeJob(kind admin.JobKind) cli.ActionFunc {
 			return errDamaged
 		}
 		if kind == admin.JobCompact {
-			fmt.Fprintf(c.App.ErrWriter, "%s on disk, %s\n", bytesText(status.Bytes.Total), perPosting(status))
+			fmt.Fprintf(c.App.ErrWriter, "%s on disk, %s\n", screen.Bytes(status.Bytes.Total), perPosting(status))
 		}
 		return nil
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 )
 
@@ -60,7 +61,7 @@ func TestAServersSentenceStandsAlone(t *testing.T) {
 		"not found: no indexer \"x\" in the pool": "ask: not found: no indexer \"x\" in the pool",
 		"404 page not found":                      "ask: http://a/b: 404 Not Found: 404 page not found",
 	} {
-		if got := errorText(fmt.Errorf("ask: %w", &api.StatusError{URL: "http://a/b", Status: 404, Body: body})); got != want {
+		if got := failure.Text(fmt.Errorf("ask: %w", &api.StatusError{URL: "http://a/b", Status: 404, Body: body})); got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -1,4 +1,4 @@
-package main
+package importer
 
 import (
 	"bytes"
@@ -21,6 +21,8 @@ import (
 	"github.com/shirou/gopsutil/v4/disk"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/durable"
@@ -40,25 +42,25 @@ const (
 	importedAt = store.Position(1) << 32
 )
 
-// importPart is the value of --part, such as 2/3 for the second of three shards. The publishers are divided into shards
+// Part is the value of --part, such as 2/3 for the second of three shards. The publishers are divided into shards
 // by a hash of their ID, and only the selected shard is imported.
-type importPart struct{ n, total int }
+type Part struct{ N, Total int }
 
-func (p importPart) String() string { return fmt.Sprintf("%d/%d", p.n, p.total) }
+func (p Part) String() string { return fmt.Sprintf("%d/%d", p.N, p.Total) }
 
 // has reports whether a publisher belongs to the shard that --part selects.
-func (p importPart) has(publisher peer.ID) bool {
+func (p Part) has(publisher peer.ID) bool {
 	h := fnv.New64a()
 	h.Write([]byte(publisher))
-	return h.Sum64()%uint64(p.total) == uint64(p.n-1)
+	return h.Sum64()%uint64(p.Total) == uint64(p.N-1)
 }
 
-// indexImport loads the data of a storetheindex into a new store. Every step is idempotent, so the import can resume
+// Import loads the data of a storetheindex into a new store. Every step is idempotent, so the import can resume
 // after a crash at any point.
-type indexImport struct {
+type Import struct {
 	begunImport
 	from  *storetheindex.Dir
-	part  importPart
+	part  Part
 	data  string
 	began time.Time
 
@@ -78,7 +80,7 @@ type indexImport struct {
 }
 
 // run creates the new store or resumes filling it, and then renames it to its final path.
-func (im *indexImport) run(cfg store.Config) (err error) {
+func (im *Import) run(cfg store.Config) (err error) {
 	cfg.Dir = im.work()
 	if im.to, err = store.Open(cfg); errors.Is(err, store.ErrInUse) {
 		return fmt.Errorf("another import into %s is running", im.data)
@@ -98,13 +100,13 @@ func (im *indexImport) run(cfg store.Config) (err error) {
 	return cmp.Or(err, durable.SyncDir(im.data))
 }
 
-func (im *indexImport) fill() (err error) {
+func (im *Import) fill() (err error) {
 	if im.loader, err = bulk.Of(im.to).Loader("storetheindex"); err != nil {
 		return err
 	}
 	if im.Done == nil {
-		r := &imported{}
-		steps := []func(*imported) error{im.checkSpace, im.register, im.advertisements, im.records, im.multihashes, im.compare}
+		r := &Result{}
+		steps := []func(*Result) error{im.checkSpace, im.register, im.advertisements, im.records, im.multihashes, im.compare}
 		for _, step := range steps {
 			if err := step(r); err != nil {
 				return err
@@ -125,22 +127,22 @@ func (im *indexImport) fill() (err error) {
 }
 
 // checkSpace returns an error if the disk is too small for the import.
-func (im *indexImport) checkSpace(*imported) error {
+func (im *Import) checkSpace(*Result) error {
 	usage, err := disk.Usage(im.data)
 	if err != nil {
 		return err
 	}
-	need := int64(im.from.Left(storetheindex.Places()))/minShrinkRatio/int64(im.part.total) - im.to.DiskUsage() + im.to.MinFree()
+	need := int64(im.from.Left(storetheindex.Places()))/minShrinkRatio/int64(im.part.Total) - im.to.DiskUsage() + im.to.MinFree()
 	if int64(usage.Free) < need {
 		return fmt.Errorf("the disk of %s has %s free, and the import needs about %s: use a larger disk, or import a part with --%s",
-			im.data, bytesText(int64(usage.Free)), bytesText(need), flagPart)
+			im.data, screen.Bytes(int64(usage.Free)), screen.Bytes(need), cliflag.Part)
 	}
 	return nil
 }
 
 // register imports the providers, the last processed advertisement of each publisher, and the settings that are kept in
 // the store.
-func (im *indexImport) register(r *imported) error {
+func (im *Import) register(r *Result) error {
 	known, err := im.from.Registry()
 	if err != nil {
 		return err
@@ -210,14 +212,14 @@ func (im *indexImport) register(r *imported) error {
 	return im.carrySettings(r, known)
 }
 
-func (r *imported) note(holds bool, text string) {
+func (r *Result) note(holds bool, text string) {
 	if holds {
 		r.Notes = append(r.Notes, text)
 	}
 }
 
 // records creates the records in the new store, and fills im.ids. It notes how many records it had to skip.
-func (im *indexImport) records(result *imported) error {
+func (im *Import) records(result *Result) error {
 	im.ids, im.seed = make(map[uint64]uint64), maphash.MakeSeed()
 	var batch []bulk.LoadRecord
 	var keys []uint64
@@ -260,7 +262,7 @@ func (im *indexImport) records(result *imported) error {
 }
 
 // multihashes loads the old index, reading several key ranges concurrently.
-func (im *indexImport) multihashes(r *imported) error {
+func (im *Import) multihashes(r *Result) error {
 	places := storetheindex.Places()
 	at := slices.Clone(places[:len(places)-1])
 	if cursor := im.loader.Cursor(); cursor != nil {
@@ -285,7 +287,7 @@ func (im *indexImport) multihashes(r *imported) error {
 }
 
 // read loads one key range of the old index.
-func (im *indexImport) read(ctx context.Context, part int, from, end storetheindex.Key) error {
+func (im *Import) read(ctx context.Context, part int, from, end storetheindex.Key) error {
 	batch := make([]postings.Posting, 0, importBatch)
 	skipped := im.Skipped[part]
 	put := func(next storetheindex.Key) error {
@@ -337,7 +339,7 @@ func (im *indexImport) read(ctx context.Context, part int, from, end storetheind
 }
 
 // compare looks up a sample in both indexes. It ignores multihashes that neither index finds.
-func (im *indexImport) compare(r *imported) error {
+func (im *Import) compare(r *Result) error {
 	sample, err := im.from.Sample(importSample)
 	if err != nil {
 		return err
@@ -374,7 +376,7 @@ func (im *indexImport) compare(r *imported) error {
 }
 
 // progress returns a progress message. Its percentage is the share of the old index's bytes that have been read.
-func (im *indexImport) progress() string {
+func (im *Import) progress() string {
 	im.mu.Lock()
 	at, put, elapsed, before := slices.Clone(im.at), im.put, time.Since(im.reading), im.before
 	im.mu.Unlock()

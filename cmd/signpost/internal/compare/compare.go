@@ -1,17 +1,19 @@
-package main
+// Package compare implements signpost compare. It samples multihashes, looks them up in several indexes, and reports
+// how the results differ.
+package compare
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
-	"github.com/urfave/cli/v2"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/api/find"
@@ -30,9 +32,9 @@ const (
 	answerTooLarge = "too-many-results"
 )
 
-// comparison is the result that signpost compare prints with --json. URLs lists the compared indexes. Other slices with
+// Result is the result that signpost compare prints with --json. URLs lists the compared indexes. Other slices with
 // one element per index, such as FoundBy, are in the same order.
-type comparison struct {
+type Result struct {
 	URLs      []string
 	Asked     int   // multihashes that were looked up
 	Found     int   // multihashes that at least one index found
@@ -40,13 +42,13 @@ type comparison struct {
 	Different int   // multihashes whose results differ
 	// Equal is true if something was found, no lookup was inconclusive, and there is no difference.
 	Equal     bool
-	Undecided []int              // inconclusive lookups at each index
-	Providers []comparedProvider // providers for which the indexes differ
-	Examples  []differingKey
+	Undecided []int      // inconclusive lookups at each index
+	Providers []Provider // providers for which the indexes differ
+	Examples  []Example
 }
 
-// comparedProvider describes how the indexes differ for one provider.
-type comparedProvider struct {
+// Provider describes how the indexes differ for one provider.
+type Provider struct {
 	ID peer.ID
 	// Lacks has one count per index: the number of multihashes for which this provider is missing from that index's
 	// results, although another index returns the provider.
@@ -61,12 +63,12 @@ type comparedProvider struct {
 }
 
 // total returns the provider's number of differences. The output is sorted by this number.
-func (p comparedProvider) total() int {
+func (p Provider) total() int {
 	return slices.Max(p.Lacks) + p.Contexts + p.Metadata + p.Addresses
 }
 
-// differingKey is a multihash whose results differ.
-type differingKey struct {
+// Example is a multihash whose results differ.
+type Example struct {
 	Multihash  string // in base58
 	Provider   peer.ID
 	Difference difference
@@ -86,36 +88,37 @@ const (
 // comparer accumulates a comparison.
 type comparer struct {
 	indexes   []*find.Client
-	result    comparison
-	providers map[peer.ID]*comparedProvider
+	result    Result
+	providers map[peer.ID]*Provider
 }
 
-// compareIndexes compares the provider lists of the indexes and their results for keys, which must be distinct.
-func compareIndexes(c *cli.Context, indexes []*find.Client, keys []multihash.Multihash) (comparison, error) {
-	cr := comparer{indexes: indexes, providers: make(map[peer.ID]*comparedProvider)}
-	cr.result = comparison{
+// Indexes compares the provider lists of the indexes and their results for keys, which must be distinct.
+// It shows its progress if progress is a terminal.
+func Indexes(ctx context.Context, indexes []*find.Client, keys []multihash.Multihash, progress io.Writer) (Result, error) {
+	cr := comparer{indexes: indexes, providers: make(map[peer.ID]*Provider)}
+	cr.result = Result{
 		URLs:      text.All(indexes),
 		Asked:     len(keys),
 		FoundBy:   make([]int, len(indexes)),
 		Undecided: make([]int, len(indexes)),
 	}
-	if err := cr.compareProviderLists(c.Context); err != nil {
-		return comparison{}, err
+	if err := cr.compareProviderLists(ctx); err != nil {
+		return Result{}, err
 	}
-	defer screen.Progress(c.App.ErrWriter, "")
+	defer screen.Progress(progress, "")
 	done := 0
 	for batch := range slices.Chunk(keys, compareBatchSize) {
-		if err := cr.compareBatch(c.Context, batch); err != nil {
-			return comparison{}, err
+		if err := cr.compareBatch(ctx, batch); err != nil {
+			return Result{}, err
 		}
 		done += len(batch)
-		screen.Progress(c.App.ErrWriter, fmt.Sprintf("%d of %d multihashes", done, len(keys)))
+		screen.Progress(progress, fmt.Sprintf("%d of %d multihashes", done, len(keys)))
 	}
 	r := cr.result
 	for _, p := range cr.providers {
 		r.Providers = append(r.Providers, *p)
 	}
-	slices.SortFunc(r.Providers, func(a, b comparedProvider) int {
+	slices.SortFunc(r.Providers, func(a, b Provider) int {
 		return cmp.Or(cmp.Compare(b.total(), a.total()), cmp.Compare(a.ID, b.ID))
 	})
 	r.Equal = r.Found > 0 && len(r.Providers) == 0 && slices.Max(r.Undecided) == 0
@@ -123,9 +126,9 @@ func compareIndexes(c *cli.Context, indexes []*find.Client, keys []multihash.Mul
 }
 
 // provider returns the record of differences for a provider, and creates the record if necessary.
-func (cr *comparer) provider(id peer.ID) *comparedProvider {
+func (cr *comparer) provider(id peer.ID) *Provider {
 	if cr.providers[id] == nil {
-		cr.providers[id] = &comparedProvider{ID: id, Lacks: make([]int, len(cr.indexes)), Unlisted: make([]bool, len(cr.indexes))}
+		cr.providers[id] = &Provider{ID: id, Lacks: make([]int, len(cr.indexes)), Unlisted: make([]bool, len(cr.indexes))}
 	}
 	return cr.providers[id]
 }
@@ -236,11 +239,11 @@ func (cr *comparer) compareKey(mh multihash.Multihash, byIndex [][]find.Provider
 			byProvider[id][n] = append(byProvider[id][n], r)
 		}
 	}
-	var example differingKey
+	var example Example
 	for _, id := range slices.Sorted(maps.Keys(byProvider)) {
 		diff := cr.compareProvider(id, byProvider[id])
 		if diff != noDifference && example.Difference == noDifference {
-			example = differingKey{Multihash: mh.B58String(), Provider: id, Difference: diff}
+			example = Example{Multihash: mh.B58String(), Provider: id, Difference: diff}
 		}
 	}
 	if example.Difference == noDifference {

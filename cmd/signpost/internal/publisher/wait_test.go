@@ -1,4 +1,4 @@
-package main
+package publisher
 
 import (
 	"context"
@@ -35,7 +35,7 @@ func TestAFrozenIndexDoesNotHaveWhatItLeavesOut(t *testing.T) {
 	})
 	srv := httptest.NewServer(mux)
 	defer srv.Close()
-	watches, err := newIndexWatches(srv.URL, srv.Client(), nil)
+	watches, err := NewIndexWatches(srv.URL, srv.Client(), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,11 +112,11 @@ func TestWaitUsesLongPolls(t *testing.T) {
 				}
 			})
 			hc := &http.Client{Transport: handlerTransport{server}}
-			watches, err := newIndexWatches("http://index", hc, newTeller(io.Discard, io.Discard, false))
+			watches, err := NewIndexWatches("http://index", hc, NewReporter(io.Discard, io.Discard, false))
 			if err != nil {
 				t.Fatal(err)
 			}
-			err = watches[0].awaitHead(t.Context(), id, head, func(context.Context) error { return nil })
+			err = watches[0].AwaitHead(t.Context(), id, head, func(context.Context) error { return nil })
 			if late := time.Since(index.from); err != nil || late < 0 || late > watchInterval {
 				t.Errorf("%s: got %v, %v after the head was indexed; want success within %v", kind, err, late, watchInterval)
 			}
@@ -171,13 +171,13 @@ func TestWaitBehindAProxy(t *testing.T) {
 					}
 				})
 				hc := &http.Client{Transport: handlerTransport{proxy}}
-				watches, err := newIndexWatches("http://index", hc, newTeller(io.Discard, io.Discard, false))
+				watches, err := NewIndexWatches("http://index", hc, NewReporter(io.Discard, io.Discard, false))
 				if err != nil {
 					t.Fatal(err)
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), 2*indexedAfter)
 				defer cancel()
-				err = watches[0].awaitHead(ctx, id, head, func(context.Context) error { return nil })
+				err = watches[0].AwaitHead(ctx, id, head, func(context.Context) error { return nil })
 				if late := time.Since(index.from); err != nil || late < 0 || late > longPollFor || requests > 1500 {
 					t.Errorf("got %v, %v late, after %d requests; want success within %v and 1500 requests", err, late, requests, longPollFor)
 				}

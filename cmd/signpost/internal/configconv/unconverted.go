@@ -1,17 +1,19 @@
-package main
+package configconv
 
 import (
 	"maps"
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 )
 
 // This file reports the settings of storetheindex and its assigner that config import does not convert. The lists
 // convertedSettings and reportedSettings name each setting by its path in the JSON file. The name of a section stands
 // for everything in it. TestTheReferenceListsEverySetting checks doc/reference/storetheindex.md against both lists.
 
-// convertedSettings lists the storetheindex settings that configconvert.go converts. That file also reports any value
+// convertedSettings lists the storetheindex settings that convert.go converts. That file also reports any value
 // that it cannot convert.
 var convertedSettings = []string{
 	"Addresses.Admin", "Addresses.Finder", "Addresses.Ingest", "Addresses.P2PAddr",
@@ -98,8 +100,8 @@ var reportedSettings = []struct {
 	{[]string{"Assignment.FilterIPs"}, "the assigner forwards all addresses; Signpost's indexers filter them unless allow-private is set"},
 	{
 		[]string{"Assignment.PollInterval"},
-		"Signpost's assigner polls its indexers every " + defaultPoll.String() + ", because drains depend on these polls; " +
-			"set poll-interval to change the interval",
+		"Signpost's assigner polls its indexers every " + cliflag.DefaultAssignerPoll.String() +
+			", because drains depend on these polls; set poll-interval to change the interval",
 	},
 }
 
@@ -145,18 +147,17 @@ func adviceFor(path string) string {
 	return unknownAdvice
 }
 
-// knownSettings returns the names in convertedSettings and reportedSettings.
-func knownSettings() []string {
-	names := slices.Clone(convertedSettings)
+// SettingNames returns the paths of the storetheindex settings that are converted, and of those that are only reported.
+func SettingNames() (converted, reported []string) {
 	for _, group := range reportedSettings {
-		names = append(names, group.names...)
+		reported = append(reported, group.names...)
 	}
-	return names
+	return slices.Clone(convertedSettings), reported
 }
 
 // isKnownSection reports whether name is a top-level section in the configuration of storetheindex or of its assigner.
 func isKnownSection(name string) bool {
-	return slices.ContainsFunc(knownSettings(), func(path string) bool {
+	return slices.ContainsFunc(slices.Concat(SettingNames()), func(path string) bool {
 		section, _, _ := strings.Cut(path, ".")
 		return strings.EqualFold(section, name)
 	})

@@ -1,4 +1,11 @@
-package main
+// Package configconv implements signpost config import.
+//
+// It converts the settings of storetheindex and its assigner that have a counterpart in Signpost. It works with
+// effective values, so defaults are converted too.
+//
+// Settings that would make Signpost less secure are reported to the operator instead of being converted. These are the
+// settings that allow private addresses, publishing for other providers, or remote access to the admin port.
+package configconv
 
 import (
 	"encoding/json"
@@ -13,62 +20,62 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// This file converts the settings of storetheindex and its assigner that have a counterpart in Signpost. It works with
-// effective values, so defaults are converted too.
-//
-// Settings that would make Signpost less secure are reported to the operator instead of being converted. These are the
-// settings that allow private addresses, publishing for other providers, or remote access to the admin port.
-
 const importedPoolFile = "pool.txt"
 
-// conversion collects the result of converting one configuration file: Signpost's settings, the contents of the pool
+// PoolLinePrefix is the prefix with which config import prints each line of the pool file. It turns the line into a
+// YAML comment.
+const PoolLinePrefix = "# " + importedPoolFile + ": "
+
+// Conversion collects the result of converting one configuration file: Signpost's settings, the contents of the pool
 // file, and messages for the operator.
-type conversion struct {
+type Conversion struct {
 	from     *storetheindex.Config
-	role     string
-	settings map[string]any // by flag name; lists are []string
-	pool     []string       // lines of the pool file
-	notes    []string       // settings that could not be converted
-	todos    []string       // what the operator must do before using the settings
+	Role     string         // indexer or assigner
+	Settings map[string]any // by flag name; lists are []string
+	Pool     []string       // lines of the pool file
+	Notes    []string       // settings that could not be converted
+	ToDo     []string       // what the operator must do before using the settings
 }
 
-func (conv *conversion) note(subject, format string, args ...any) {
-	conv.notes = append(conv.notes, subject+": "+fmt.Sprintf(format, args...))
+func (conv *Conversion) note(subject, format string, args ...any) {
+	conv.Notes = append(conv.Notes, subject+": "+fmt.Sprintf(format, args...))
 }
 
-func (conv *conversion) todo(subject, format string, args ...any) {
-	conv.todos = append(conv.todos, subject+": "+fmt.Sprintf(format, args...))
+// AddToDo adds a task for the operator.
+func (conv *Conversion) AddToDo(subject, format string, args ...any) {
+	conv.ToDo = append(conv.ToDo, subject+": "+fmt.Sprintf(format, args...))
 }
 
-func (conv *conversion) convertIndexer() {
-	conv.role = "indexer"
+func (conv *Conversion) convertIndexer() {
+	conv.Role = "indexer"
 	cfg := conv.from
-	conv.settings[flagData] = "signpost-data"
-	conv.settings[flagTopic] = cfg.Ingest.PubSubTopic
-	conv.listen(flagListenFind, "Addresses.Finder", cfg.Addresses.Finder)
-	conv.listen(flagListenIngest, "Addresses.Ingest", cfg.Addresses.Ingest)
-	conv.listen(flagListenAdmin, "Addresses.Admin", cfg.Addresses.Admin)
+	conv.Settings[cliflag.Data] = "signpost-data"
+	conv.Settings[cliflag.Topic] = cfg.Ingest.PubSubTopic
+	conv.listen(cliflag.ListenFind, "Addresses.Finder", cfg.Addresses.Finder)
+	conv.listen(cliflag.ListenIngest, "Addresses.Ingest", cfg.Addresses.Ingest)
+	conv.listen(cliflag.ListenAdmin, "Addresses.Admin", cfg.Addresses.Admin)
 	conv.restrictAdmin()
 	conv.gossip("Addresses.P2PAddr", cfg.Addresses.P2PAddr)
-	if cfg.Addresses.P2PAddr == none {
+	if cfg.Addresses.P2PAddr == cliflag.None {
 		conv.note("Addresses.P2PAddr", "with libp2p disabled, storetheindex did not ingest at all; Signpost still ingests, "+
 			"and only turns gossip off")
 	}
 	conv.logLevel()
 
-	for _, s := range pollSettings(cfg.Discovery) {
-		conv.settings[s.flag] = s.value.String()
+	for _, s := range PollSettings(cfg.Discovery) {
+		conv.Settings[s.Flag] = s.Value.String()
 	}
 	if cfg.Discovery.UseAssigner {
-		conv.settings[flagAssignedOnly] = true
+		conv.Settings[cliflag.AssignedOnly] = true
 	}
 	if !cfg.Discovery.FilterIPs {
 		conv.note("Discovery.FilterIPs",
-			"this setting is false, but Signpost ignores private and loopback addresses unless you set %s", flagAllowPrivate)
+			"this setting is false, but Signpost ignores private and loopback addresses unless you set %s", cliflag.AllowPrivate)
 	}
 	conv.indexerPolicy()
 
@@ -76,51 +83,51 @@ func (conv *conversion) convertIndexer() {
 	if freezeAt < 0 || freezeAt > 100 { // storetheindex never freezes with such a value
 		freezeAt = -1
 	}
-	conv.settings[flagFreezeAt] = freezeAt
+	conv.Settings[cliflag.FreezeAt] = freezeAt
 	conv.fetchTimeout()
 	conv.mirror()
 }
 
 // listen converts a listen address such as /ip4/0.0.0.0/tcp/3000 to :3000.
-func (conv *conversion) listen(flag, setting, addr string) {
-	if addr == none {
-		conv.settings[flag] = none
+func (conv *Conversion) listen(flag, setting, addr string) {
+	if addr == cliflag.None {
+		conv.Settings[flag] = cliflag.None
 		return
 	}
 	parts, err := multiaddr.NewMultiaddr(addr)
 	if err != nil || len(parts) < 2 || parts[1].Code() != multiaddr.P_TCP && parts[1].Code() != multiaddr.P_UDP {
-		conv.todo(setting, "%q is not a multiaddr with a host and a port; set %s, or its default applies", addr, flag)
+		conv.AddToDo(setting, "%q is not a multiaddr with a host and a port; set %s, or its default applies", addr, flag)
 		return
 	}
 	host := parts[0].Value()
 	if host == "0.0.0.0" {
 		host = ""
 	}
-	conv.settings[flag] = net.JoinHostPort(host, parts[1].Value())
-	if parts[1].Code() == multiaddr.P_UDP || flag == flagListenP2P && len(parts) > 2 {
+	conv.Settings[flag] = net.JoinHostPort(host, parts[1].Value())
+	if parts[1].Code() == multiaddr.P_UDP || flag == cliflag.ListenP2P && len(parts) > 2 {
 		conv.note(setting, "Signpost listens with plain TCP instead of %s", addr)
 	}
 }
 
 // restrictAdmin moves the admin listener to loopback if other machines could reach it. The converted settings have no
 // admin token, so the listener would otherwise be unprotected.
-func (conv *conversion) restrictAdmin() {
-	addr, _ := conv.settings[flagListenAdmin].(string)
+func (conv *Conversion) restrictAdmin() {
+	addr, _ := conv.Settings[cliflag.ListenAdmin].(string)
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil || admin.CheckListen(addr, false, false) == nil {
 		return
 	}
-	conv.settings[flagListenAdmin] = net.JoinHostPort("127.0.0.1", port)
-	conv.todo("Addresses.Admin", "the admin API now listens on loopback only. If an assigner or other machines must reach it, "+
+	conv.Settings[cliflag.ListenAdmin] = net.JoinHostPort("127.0.0.1", port)
+	conv.AddToDo("Addresses.Admin", "the admin API now listens on loopback only. If an assigner or other machines must reach it, "+
 		"set %s to %q and add %s. Use \"%s: true\" instead of a token if a caller cannot send one, as with storetheindex's assigner",
-		flagListenAdmin, addr, flagAdminToken, flagInsecureAdmin)
+		cliflag.ListenAdmin, addr, cliflag.AdminToken, cliflag.InsecureAdmin)
 }
 
 // gossip converts the libp2p listen address and the gossip peers. If libp2p has no listener, the peers are omitted too,
 // because storetheindex does not dial them in that case.
-func (conv *conversion) gossip(setting, addr string) {
-	conv.listen(flagListenP2P, setting, addr)
-	if addr == none {
+func (conv *Conversion) gossip(setting, addr string) {
+	conv.listen(cliflag.ListenP2P, setting, addr)
+	if addr == cliflag.None {
 		return
 	}
 	var peers []string
@@ -129,12 +136,12 @@ func (conv *conversion) gossip(setting, addr string) {
 		if !bootstrap.Peers.Given {
 			conv.note("Bootstrap.Peers",
 				"this setting is absent, so storetheindex used its built-in peers; "+
-					"Signpost has no built-in peers, so set %s", flagGossipPeer)
+					"Signpost has no built-in peers, so set %s", cliflag.GossipPeer)
 		}
 	}
 	peers = withoutRepeats(slices.Concat(peers, conv.from.Peering.Peers))
 	if len(peers) > 0 {
-		conv.settings[flagGossipPeer] = peers
+		conv.Settings[cliflag.GossipPeer] = peers
 	}
 }
 
@@ -149,7 +156,7 @@ func withoutRepeats(list []string) (unique []string) {
 	return unique
 }
 
-func (conv *conversion) logLevel() {
+func (conv *Conversion) logLevel() {
 	level := strings.ToLower(conv.from.Logging.Level)
 	switch level {
 	case "warning":
@@ -158,43 +165,43 @@ func (conv *conversion) logLevel() {
 		conv.note("Logging.Level", "Signpost has no log level above error")
 		level = "error"
 	}
-	conv.settings[flagLogLevel] = level
+	conv.Settings[cliflag.LogLevel] = level
 }
 
 // indexerPolicy tells the operator how to carry over the indexer's policy. The policy cannot be converted to a setting,
 // because Signpost keeps it in the store.
-func (conv *conversion) indexerPolicy() {
+func (conv *Conversion) indexerPolicy() {
 	policy := conv.from.Discovery.Policy
-	rules := storedRules(policy)
+	rules := StoredRules(policy)
 	if policy.Publish && !rules.Publish {
 		conv.note("Discovery.Policy.Publish",
-			"storetheindex let any publisher publish for other providers; set %s if you need that", flagAnyPublisher)
+			"storetheindex let any publisher publish for other providers; set %s if you need that", cliflag.AnyPublisher)
 	}
-	if isDefaultPolicy(rules) {
+	if IsDefaultPolicy(rules) {
 		return
 	}
 	encoded, _ := json.Marshal(rules) // Peer IDs always marshal.
-	conv.todo("Discovery.Policy", "signpost import carries the policy over. On an indexer that starts empty, "+
+	conv.AddToDo("Discovery.Policy", "signpost import carries the policy over. On an indexer that starts empty, "+
 		"send PUT /signpost/v1/policy to the admin port before any announces arrive, with the body %s", encoded)
 }
 
 // fetchTimeout converts storetheindex's HTTP sync timeout, unless it has the default value of 10 s. Signpost's setting
 // is the upper limit of a timeout that grows with each retry. With a limit of 10 s, slow publishers would never be
 // indexed.
-func (conv *conversion) fetchTimeout() {
+func (conv *Conversion) fetchTimeout() {
 	timeout := conv.from.Ingest.HTTPSyncTimeout
 	if timeout == storetheindex.DefaultSyncTimeout || timeout < 0 {
 		conv.note("Ingest.HttpSyncTimeout", "instead of a fixed timeout of %s, Signpost waits longer with each retry, "+
-			"up to the %s setting", timeout, flagFetchTimeout)
+			"up to the %s setting", timeout, cliflag.FetchTimeout)
 		return
 	}
-	conv.settings[flagFetchTimeout] = max(time.Duration(timeout), time.Second).String()
+	conv.Settings[cliflag.FetchTimeout] = max(time.Duration(timeout), time.Second).String()
 }
 
 // mirror converts Ingest.AdvertisementMirror to --mirror-from, so that Signpost reads a mirror that storetheindex reads
 // or writes. It never sets --mirror, because two daemons that write to one location would overwrite each other's head
 // files.
-func (conv *conversion) mirror() {
+func (conv *Conversion) mirror() {
 	const setting = "Ingest.AdvertisementMirror"
 	m := conv.from.Ingest.AdvertisementMirror
 	stores := slices.Clone(m.External) // in order of preference
@@ -206,13 +213,13 @@ func (conv *conversion) mirror() {
 	if m.Read {
 		stores = append(stores, m.Retrieval)
 	}
-	if m.LocalMode != "" && m.LocalMode != none {
+	if m.LocalMode != "" && m.LocalMode != cliflag.None {
 		stores = append(stores, m.Local)
 	}
 	if m.Write {
 		stores = append(stores, m.Storage)
 	}
-	stores = slices.DeleteFunc(stores, func(s storetheindex.FileStore) bool { return s.Type == "" || s.Type == none })
+	stores = slices.DeleteFunc(stores, func(s storetheindex.FileStore) bool { return s.Type == "" || s.Type == cliflag.None })
 	var urls []string
 	for _, s := range stores {
 		u := mirrorURL(s)
@@ -221,7 +228,7 @@ func (conv *conversion) mirror() {
 			continue
 		}
 		if len(urls) == 0 && s.Type == "s3" && s.S3.AccessKey != "" {
-			conv.todo(setting, "give the keys of the bucket as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+			conv.AddToDo(setting, "give the keys of the bucket as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 		}
 		urls = append(urls, u)
 	}
@@ -229,13 +236,13 @@ func (conv *conversion) mirror() {
 	if len(urls) == 0 {
 		return
 	}
-	conv.settings[flagMirrorFrom] = urls[0]
+	conv.Settings[cliflag.MirrorFrom] = urls[0]
 	if len(urls) > 1 {
 		conv.note(setting, "Signpost reads only one mirror: %s, not %s", urls[0], strings.Join(urls[1:], " or "))
 	}
 	if m.Write || strings.HasSuffix(m.MainMode, "write") || strings.HasSuffix(m.LocalMode, "write") {
 		conv.note(setting,
-			"Signpost does not write to the mirror of storetheindex; to write one, set %s to another directory or bucket", flagMirror)
+			"Signpost does not write to the mirror of storetheindex; to write one, set %s to another directory or bucket", cliflag.Mirror)
 	}
 }
 
@@ -260,14 +267,14 @@ func mirrorURL(s storetheindex.FileStore) string {
 	return ""
 }
 
-func (conv *conversion) convertAssigner() {
-	conv.role = "assigner"
+func (conv *Conversion) convertAssigner() {
+	conv.Role = "assigner"
 	cfg := conv.from
-	conv.settings[flagTopic] = cfg.Assignment.PubSubTopic
-	conv.settings[flagIntents] = "intents.txt" // without this file, each restart would lose the policy
-	conv.listen(flagListen, "Daemon.HTTPAddr", cfg.Daemon.HTTPAddr)
-	if cfg.Daemon.HTTPAddr == none {
-		conv.settings[flagListen] = "127.0.0.1:3001"
+	conv.Settings[cliflag.Topic] = cfg.Assignment.PubSubTopic
+	conv.Settings[cliflag.Intents] = "intents.txt" // without this file, each restart would lose the policy
+	conv.listen(cliflag.Listen, "Daemon.HTTPAddr", cfg.Daemon.HTTPAddr)
+	if cfg.Daemon.HTTPAddr == cliflag.None {
+		conv.Settings[cliflag.Listen] = "127.0.0.1:3001"
 		conv.note("Daemon.HTTPAddr", "Signpost's assigner always has an HTTP listener, so it listens on loopback")
 	}
 	conv.gossip("Daemon.P2PAddr", cfg.Daemon.P2PAddr)
@@ -279,8 +286,8 @@ func (conv *conversion) convertAssigner() {
 }
 
 // poolLines converts the assigner's indexers to lines of a pool file.
-func (conv *conversion) poolLines() {
-	conv.settings[flagPool] = importedPoolFile
+func (conv *Conversion) poolLines() {
+	conv.Settings[cliflag.Pool] = importedPoolFile
 	for n, ix := range conv.from.Assignment.IndexerPool {
 		line := fmt.Sprintf("find=%s ingest=%s admin=%s", ix.FindURL, ix.IngestURL, ix.AdminURL)
 		if len(ix.PresetPeers) > 0 {
@@ -288,19 +295,19 @@ func (conv *conversion) poolLines() {
 		}
 		parsed, err := admin.ParsePoolLine(line)
 		if err != nil {
-			conv.todo(fmt.Sprintf("Assignment.IndexerPool[%d]", n), "add this indexer to %s yourself: %v", importedPoolFile, err)
+			conv.AddToDo(fmt.Sprintf("Assignment.IndexerPool[%d]", n), "add this indexer to %s yourself: %v", importedPoolFile, err)
 			continue
 		}
-		conv.pool = append(conv.pool, parsed.String())
+		conv.Pool = append(conv.Pool, parsed.String())
 	}
-	conv.todo("Assignment.IndexerPool", "save the output as signpost.yaml, then create the pool file from it: "+
-		"sed -n 's/^%s//p' signpost.yaml > %s", poolLinePrefix, importedPoolFile)
-	if _, err := admin.ParsePoolLines(strings.NewReader(strings.Join(conv.pool, "\n"))); err != nil {
-		conv.todo(importedPoolFile, "%v", err)
+	conv.AddToDo("Assignment.IndexerPool", "save the output as signpost.yaml, then create the pool file from it: "+
+		"sed -n 's/^%s//p' signpost.yaml > %s", PoolLinePrefix, importedPoolFile)
+	if _, err := admin.ParsePoolLines(strings.NewReader(strings.Join(conv.Pool, "\n"))); err != nil {
+		conv.AddToDo(importedPoolFile, "%v", err)
 	}
 }
 
-func (conv *conversion) replication() {
+func (conv *Conversion) replication() {
 	a := conv.from.Assignment
 	replication := a.Replication
 	if size := len(a.IndexerPool); size > 0 && replication > size {
@@ -308,18 +315,18 @@ func (conv *conversion) replication() {
 			"so the converted value is %d instead of %d", size, replication)
 		replication = size
 	}
-	conv.settings[flagReplication] = replication
+	conv.Settings[cliflag.Replication] = replication
 	hasPresets := false
 	for _, ix := range a.IndexerPool {
 		hasPresets = hasPresets || len(ix.PresetPeers) > 0
 	}
 	if hasPresets && a.PresetReplication != replication {
 		conv.note("Assignment.PresetReplication", "%s applies to preset publishers too; "+
-			"run signpost pool replication PEERID %d for each of them", flagReplication, a.PresetReplication)
+			"run signpost pool replication PEERID %d for each of them", cliflag.Replication, a.PresetReplication)
 	}
 }
 
-func (conv *conversion) forwarding() {
+func (conv *Conversion) forwarding() {
 	a := conv.from.Assignment
 	var urls []string
 	for _, u := range withoutRepeats(a.ForwardAnnounceURLs) {
@@ -330,10 +337,10 @@ func (conv *conversion) forwarding() {
 		urls = append(urls, u)
 	}
 	if len(urls) > 0 {
-		conv.settings[flagForwardAnnounce] = urls
+		conv.Settings[cliflag.ForwardAnnounce] = urls
 	}
-	if a.ResendPubsub && conv.from.Daemon.P2PAddr != none { // ResendPubsub has no effect without libp2p
-		conv.settings[flagForwardGossip] = true
+	if a.ResendPubsub && conv.from.Daemon.P2PAddr != cliflag.None { // ResendPubsub has no effect without libp2p
+		conv.Settings[cliflag.ForwardGossip] = true
 	}
 	if !a.ResendHTTP {
 		conv.note("Assignment.ResendHttp", "this setting is false, but Signpost's assigner always forwards announces to its "+
@@ -343,7 +350,7 @@ func (conv *conversion) forwarding() {
 
 // assignerPolicy tells the operator which signpost pool commands recreate the assigner's policy. The policy cannot be
 // converted to a setting, because Signpost keeps it in the file of operator requests (--intents).
-func (conv *conversion) assignerPolicy() {
+func (conv *Conversion) assignerPolicy() {
 	policy := conv.from.Assignment.Policy
 	var commands []string
 	exception := "signpost pool deny "
@@ -355,6 +362,6 @@ func (conv *conversion) assignerPolicy() {
 		commands = append(commands, exception+id.String())
 	}
 	if len(commands) > 0 {
-		conv.todo("Assignment.Policy", "start the assigner, and before any announces arrive run: %s", strings.Join(commands, "; "))
+		conv.AddToDo("Assignment.Policy", "start the assigner, and before any announces arrive run: %s", strings.Join(commands, "; "))
 	}
 }

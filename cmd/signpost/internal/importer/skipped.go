@@ -1,4 +1,4 @@
-package main
+package importer
 
 import (
 	"bytes"
@@ -25,7 +25,7 @@ func (s *skippedMultihashes) count(counter *int, key storetheindex.Key) {
 }
 
 // noteMultihashes adds notes about the skipped multihashes of all key ranges.
-func (r *imported) noteMultihashes(ranges []skippedMultihashes) {
+func (r *Result) noteMultihashes(ranges []skippedMultihashes) {
 	var oversized, undecoded int
 	for _, s := range ranges {
 		oversized += s.Oversized
@@ -37,7 +37,7 @@ func (r *imported) noteMultihashes(ranges []skippedMultihashes) {
 
 // noteProviders adds a note about the given providers, if there are any. The format receives their number, and the
 // first few IDs.
-func (r *imported) noteProviders(ids []string, format string) {
+func (r *Result) noteProviders(ids []string, format string) {
 	const maxNamed = 10
 	r.note(len(ids) > 0, fmt.Sprintf(format, text.Count(len(ids), "provider"), text.Some(ids, maxNamed, ", ")))
 }

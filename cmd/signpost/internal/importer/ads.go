@@ -1,4 +1,4 @@
-package main
+package importer
 
 import (
 	"github.com/ipfs/go-cid"
@@ -10,8 +10,8 @@ import (
 const importAdsBatch = 1024
 
 // advertisements records which advertisements storetheindex has processed, so that the new indexer can report their
-// status. It must run after indexImport.register has set each publisher's checkpoint.
-func (im *indexImport) advertisements(*imported) error {
+// status. It must run after Import.register has set each publisher's checkpoint.
+func (im *Import) advertisements(*Result) error {
 	inventory := bulk.InventoryOf(im.to)
 	var batch []cid.Cid
 	err := im.from.ProcessedAds(func(ad cid.Cid) error {

@@ -1,4 +1,4 @@
-package main
+package importer
 
 import (
 	"encoding/json"
@@ -10,38 +10,23 @@ import (
 	"github.com/multiformats/go-multiaddr"
 	manet "github.com/multiformats/go-multiaddr/net"
 
-	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/configconv"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/storetheindex"
-	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/store"
 )
 
-// pollSetting is a polling flag of the indexer with the value that storetheindex used.
-type pollSetting struct {
-	flag             string
-	value, byDefault time.Duration
-}
-
-func pollSettings(d storetheindex.Discovery) []pollSetting {
-	return []pollSetting{
-		{flagPollInterval, time.Duration(d.PollInterval), indexer.DefaultPollInterval},
-		{flagPollRetry, time.Duration(d.PollRetryAfter), indexer.DefaultPollRetry},
-		{flagDeactivateAfter, time.Duration(d.DeactivateAfter), indexer.DefaultDeactivateAfter},
-		{flagRemoveAfter, time.Duration(d.PollStopAfter), indexer.DefaultRemoveAfter},
-	}
-}
-
 // carrySettings carries over the settings of storetheindex that decide which content is accepted, shown and kept. Each
 // setting is written to the store, added as a flag to the printed start command, or reported in a note.
-func (im *indexImport) carrySettings(r *imported, known storetheindex.Registry) error {
+func (im *Import) carrySettings(r *Result, known storetheindex.Registry) error {
 	cfg := im.from.Config
 	if cfg.Discovery.UseAssigner {
-		r.Flags = append(r.Flags, "--"+flagAssignedOnly)
+		r.Flags = append(r.Flags, "--"+cliflag.AssignedOnly)
 	}
-	for _, s := range pollSettings(cfg.Discovery) {
-		if s.value != s.byDefault {
-			r.Flags = append(r.Flags, "--"+s.flag, s.value.String())
+	for _, s := range configconv.PollSettings(cfg.Discovery) {
+		if s.Value != s.Default {
+			r.Flags = append(r.Flags, "--"+s.Flag, s.Value.String())
 		}
 	}
 	if err := im.carryPolicy(r); err != nil {
@@ -58,7 +43,7 @@ func (im *indexImport) carrySettings(r *imported, known storetheindex.Registry) 
 		}
 	}
 	r.note(private > 0 && !cfg.Discovery.FilterIPs, text.Count(private, "provider")+" with private or loopback addresses: "+
-		"unlike storetheindex, the indexer returns and contacts such addresses only with --"+flagAllowPrivate)
+		"unlike storetheindex, the indexer returns and contacts such addresses only with --"+cliflag.AllowPrivate)
 	r.note(cfg.Indexer.VSNoNewMH, "Indexer.VSNoNewMH is set: multihashes that storetheindex wrote only to its dhstore are missing")
 	lostWrites := "if storetheindex was ever killed, or a relayx before v1.2.0 was stopped, it lost its last writes"
 	if cfg.Indexer.PebbleDisableWAL || cfg.Indexer.DisableWAL {
@@ -75,33 +60,17 @@ func isPrivateAddr(addr string) bool {
 	return err == nil && !manet.IsPublicAddr(parsed)
 }
 
-// storedRules converts the policy of storetheindex to the policy that the Signpost indexer stores.
-//
-// By default, storetheindex lets anyone publish for any provider, and therefore also remove that provider's content.
-// storedRules turns this permission off, and the operator can turn it on again with --any-publisher. If the permission
-// has exceptions, storedRules keeps it, because the flag cannot express exceptions.
-func storedRules(policy storetheindex.Policy) admin.Policy {
-	rules := policy.Rules()
-	rules.Publish = rules.Publish && len(rules.PublishExcept) > 0
-	return rules
-}
-
-// isDefaultPolicy reports whether rules are those of a new indexer.
-func isDefaultPolicy(rules admin.Policy) bool {
-	return rules.Allow && !rules.Publish && len(rules.AllowExcept)+len(rules.PublishExcept)+len(rules.Publishers) == 0
-}
-
 // carryPolicy writes the policy of storetheindex to the new store. The caller must first set r.AnyPublisher if any
 // publisher has published for another provider.
-func (im *indexImport) carryPolicy(r *imported) error {
+func (im *Import) carryPolicy(r *Result) error {
 	policy := im.from.Config.Discovery.Policy
-	rules := storedRules(policy)
+	rules := configconv.StoredRules(policy)
 	r.AnyPublisher = r.AnyPublisher && policy.Publish
 	if policy.Publish && !rules.Publish {
 		r.note(r.AnyPublisher,
-			"some publishers publish for other providers, which needs --"+flagAnyPublisher+", or signpost policy publish")
+			"some publishers publish for other providers, which needs --"+cliflag.AnyPublisher+", or signpost policy publish")
 		r.note(!r.AnyPublisher, "storetheindex let any publisher publish for other providers, but no publisher did so; "+
-			"the indexer allows this only with --"+flagAnyPublisher)
+			"the indexer allows this only with --"+cliflag.AnyPublisher)
 	}
 	blocked := 0
 	for provider := range im.publisher {
@@ -110,7 +79,7 @@ func (im *indexImport) carryPolicy(r *imported) error {
 		}
 	}
 	r.note(blocked > 0, "the policy blocks "+text.Count(blocked, "provider")+", whose content is imported but not returned by lookups")
-	r.note(!isDefaultPolicy(rules), "the policy applies to this indexer only: signpost policy show prints it, "+
+	r.note(!configconv.IsDefaultPolicy(rules), "the policy applies to this indexer only: signpost policy show prints it, "+
 		"and doc/manual/policy.md says how to copy it to other indexers")
 	encoded, err := json.Marshal(rules)
 	if err != nil {
@@ -122,7 +91,7 @@ func (im *indexImport) carryPolicy(r *imported) error {
 // carryPollOverrides carries over the polling times that storetheindex has for individual providers. Signpost polls
 // publishers, so the times are applied to each provider's publisher. If several providers share a publisher, the
 // shortest times are used.
-func (im *indexImport) carryPollOverrides(r *imported, known storetheindex.Registry) error {
+func (im *Import) carryPollOverrides(r *Result, known storetheindex.Registry) error {
 	discovery := im.from.Config.Discovery
 	overrides := make(map[peer.ID]storetheindex.PollOverride)
 	for _, o := range discovery.PollOverrides {
@@ -151,8 +120,8 @@ func (im *indexImport) carryPollOverrides(r *imported, known storetheindex.Regis
 	const named = 10
 	r.note(len(skipped) > 0, "Discovery.PollOverrides is not carried over for providers that are not in this import "+
 		"or whose publisher has no address: "+text.Some(skipped, named, ", "))
-	r.note(len(otherDeadlines) > 0, "StopAfter and DeactivateAfter in Discovery.PollOverrides are not carried over; --"+flagRemoveAfter+
-		" and --"+flagDeactivateAfter+" also apply to "+text.Some(otherDeadlines, named, ", "))
+	r.note(len(otherDeadlines) > 0, "StopAfter and DeactivateAfter in Discovery.PollOverrides are not carried over; --"+cliflag.RemoveAfter+
+		" and --"+cliflag.DeactivateAfter+" also apply to "+text.Some(otherDeadlines, named, ", "))
 	return nil
 }
 

@@ -1,4 +1,4 @@
-package main
+package publisher
 
 import (
 	"context"
@@ -15,6 +15,8 @@ import (
 
 	"github.com/signpost-index/signpost/api/adstatus"
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
@@ -39,36 +41,37 @@ const (
 	unresponsiveLimit = 20 * time.Second
 )
 
-// indexWatch asks a frontend or indexer how far a provider's chain is indexed.
-type indexWatch struct {
-	client *find.Client
-	http   *http.Client
-	ads    *adstatus.Pool
-	say    *reporter
-	text   string // the latest status message
-	heard  bool   // the index has answered at least once
+// IndexWatch asks a frontend or indexer how far a provider's chain is indexed.
+type IndexWatch struct {
+	Client *find.Client
+	Status string // the latest status message
+
+	http  *http.Client
+	ads   *adstatus.Pool
+	say   *Reporter
+	heard bool // the index has answered at least once
 }
 
-// newIndexWatches returns a watch for each URL in a comma-separated list, or nil for "none".
-func newIndexWatches(urls string, hc *http.Client, say *reporter) (all []*indexWatch, err error) {
-	if urls == none || urls == "" {
+// NewIndexWatches returns a watch for each URL in a comma-separated list, or nil for "none".
+func NewIndexWatches(urls string, hc *http.Client, say *Reporter) (all []*IndexWatch, err error) {
+	if urls == cliflag.None || urls == "" {
 		return nil, nil
 	}
 	for url := range strings.SplitSeq(urls, ",") {
 		client, err := find.NewClient(strings.TrimSpace(url), hc)
 		if err != nil {
-			return nil, misused("--%s: %v", flagFind, err)
+			return nil, settings.Misused("--%s: %v", cliflag.Find, err)
 		}
-		all = append(all, &indexWatch{
-			client: client, http: hc, ads: adstatus.NewClient(client.String(), hc), say: say,
-			text: "the pool does not know this provider yet",
+		all = append(all, &IndexWatch{
+			Client: client, http: hc, ads: adstatus.NewClient(client.String(), hc), say: say,
+			Status: "the pool does not know this provider yet",
 		})
 	}
 	return all, nil
 }
 
 // waitIndexed waits until each index has indexed the chain up to the given head, and reports the result for each index.
-func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexWatch, head cid.Cid) error {
+func (s *Server) waitIndexed(ctx context.Context, o Order, watches []*IndexWatch, head cid.Cid) error {
 	if o.Limit > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, o.Limit)
@@ -76,22 +79,22 @@ func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexW
 	}
 	var errs []error
 	for _, w := range watches {
-		start, id := time.Now(), p.pub.ProviderID()
-		err := w.awaitHead(ctx, id, head, func(ctx context.Context) error { return p.diagnose(ctx, o.Announce, head) })
+		start, id := time.Now(), s.Publisher.ProviderID()
+		err := w.AwaitHead(ctx, id, head, func(ctx context.Context) error { return s.diagnose(ctx, o.Announce, head) })
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
-			errs = append(errs, fmt.Errorf("not indexed at %s within --%s %v: %s", w.client, flagWaitLimit, o.Limit, w.text))
+			errs = append(errs, fmt.Errorf("not indexed at %s within --%s %v: %s", w.Client, cliflag.WaitLimit, o.Limit, w.Status))
 			continue
 		case err != nil:
 			errs = append(errs, err)
 			continue
 		}
 		took := time.Since(start)
-		w.say.event("indexed", map[string]any{"head": head.String(), "at": w.client.String(), "seconds": took.Seconds()},
+		w.say.event("indexed", map[string]any{"head": head.String(), "at": w.Client.String(), "seconds": took.Seconds()},
 			"indexed head %s in %v", head, took.Round(time.Millisecond))
 		// The head is indexed, but the indexer may have fetched it from an address in an earlier announce. Check that
 		// the current address works too.
-		if cause := p.diagnose(ctx, o.Announce, head); errors.As(cause, new(unreachableError)) {
+		if cause := s.diagnose(ctx, o.Announce, head); errors.As(cause, new(unreachableError)) {
 			w.say.event("trouble", map[string]any{"error": cause.Error()},
 				"indexed, but the publisher is not reachable for new indexers and clients: %v", cause)
 		}
@@ -100,10 +103,10 @@ func (p *publishing) waitIndexed(ctx context.Context, o order, watches []*indexW
 }
 
 // provider returns the index's record of the provider, or nil if it has none.
-func (w *indexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, error) {
-	info, err := w.client.Provider(ctx, id)
+func (w *IndexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, error) {
+	info, err := w.Client.Provider(ctx, id)
 	if info == nil && !errors.Is(err, find.ErrNotFound) {
-		return nil, fmt.Errorf("--%s %s did not report the status: %s", flagFind, w.client, text.Cause(err.Error()))
+		return nil, fmt.Errorf("--%s %s did not report the status: %s", cliflag.Find, w.Client, text.Cause(err.Error()))
 	}
 	return info, nil
 }
@@ -111,7 +114,7 @@ func (w *indexWatch) provider(ctx context.Context, id peer.ID) (*find.ProviderIn
 // warnIfIndexIsAhead warns if the index has an advertisement that the publisher does not have, for example because the
 // publisher was restored from a backup. It must be called before any change is published. Afterwards, the index would
 // report the publisher's new head as its last advertisement.
-func (w *indexWatch) warnIfIndexIsAhead(ctx context.Context, pub *publish.Publisher) {
+func (w *IndexWatch) warnIfIndexIsAhead(ctx context.Context, pub *publish.Publisher) {
 	ctx, cancel := context.WithTimeout(ctx, firstProbeDelay)
 	defer cancel()
 	info, _ := w.provider(ctx, pub.ProviderID())
@@ -125,13 +128,13 @@ func (w *indexWatch) warnIfIndexIsAhead(ctx context.Context, pub *publish.Publis
 	}
 }
 
-// awaitHead blocks until the head and all advertisements before it are indexed. If that takes longer than
+// AwaitHead blocks until the head and all advertisements before it are indexed. If that takes longer than
 // firstProbeDelay, it periodically calls diagnose to find a problem with the publisher. It returns an error if the
 // index stops responding or ctx is done.
 //
 // Between checks, it waits in a long poll. It checks at intervals instead if a long poll has failed or returned
 // early, and while the index does not respond.
-func (w *indexWatch) awaitHead(ctx context.Context, provider peer.ID, head cid.Cid, diagnose func(context.Context) error) error {
+func (w *IndexWatch) AwaitHead(ctx context.Context, provider peer.ID, head cid.Cid, diagnose func(context.Context) error) error {
 	defer w.say.progress("")
 	shown, ask, heard := "", time.Now().Add(firstProbeDelay), time.Now()
 	longPolls := true
@@ -153,11 +156,11 @@ func (w *indexWatch) awaitHead(ctx context.Context, provider peer.ID, head cid.C
 		}
 		if !done && time.Now().After(ask) {
 			if cause := diagnose(ctx); cause != nil {
-				err, w.text = cause, cause.Error()
+				err, w.Status = cause, cause.Error()
 			}
 			ask = time.Now().Add(probeInterval)
 		}
-		w.say.progress("not indexed yet: " + w.text)
+		w.say.progress("not indexed yet: " + w.Status)
 		if !done && err != nil && ctx.Err() == nil && err.Error() != shown {
 			shown = err.Error()
 			w.say.event("trouble", map[string]any{"error": shown}, "not indexed yet: %s", shown)
@@ -178,7 +181,7 @@ func (w *indexWatch) awaitHead(ctx context.Context, provider peer.ID, head cid.C
 // longPoll waits up to longPollFor until the index reports the head as findable or refused. It returns true if the
 // caller should use another long poll: this one lasted its full duration, and the response is not partial. An index
 // that does not support long polls responds immediately, or with an error.
-func (w *indexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
+func (w *IndexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
 	d := longPollFor
 	if deadline, ok := ctx.Deadline(); ok {
 		d = min(d, time.Until(deadline)/2) // leave time for one more status check, so that a timeout can be explained
@@ -186,7 +189,7 @@ func (w *indexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
 	if d < watchInterval {
 		return false
 	}
-	server, err := fetch.At(w.client.String(), w.http, "")
+	server, err := fetch.At(w.Client.String(), w.http, "")
 	if err != nil {
 		return false
 	}
@@ -200,8 +203,8 @@ func (w *indexWatch) longPoll(ctx context.Context, head cid.Cid) (again bool) {
 
 // isCompleteUncached reports whether the index confirms that the head and all older advertisements are indexed. It uses
 // POST, because a cache that ends a long poll early may also be answering the GET requests of checkHead.
-func (w *indexWatch) isCompleteUncached(ctx context.Context, head cid.Cid) bool {
-	server, err := fetch.At(w.client.String(), w.http, "")
+func (w *IndexWatch) isCompleteUncached(ctx context.Context, head cid.Cid) bool {
+	server, err := fetch.At(w.Client.String(), w.http, "")
 	if err != nil {
 		return false
 	}
@@ -213,16 +216,16 @@ func (w *indexWatch) isCompleteUncached(ctx context.Context, head cid.Cid) bool 
 	return err == nil && slices.ContainsFunc(answer.Statuses, func(a adstatus.Ad) bool { return a.Ad == head.String() && a.Complete })
 }
 
-// checkHead queries the index once, and records the progress in w.text. It reports whether the head is indexed, and
+// checkHead queries the index once, and records the progress in w.Status. It reports whether the head is indexed, and
 // whether the index responded.
-func (w *indexWatch) checkHead(ctx context.Context, provider peer.ID, head cid.Cid) (done, answers bool, err error) {
+func (w *IndexWatch) checkHead(ctx context.Context, provider peer.ID, head cid.Cid) (done, answers bool, err error) {
 	info, ads, err := w.fetchStatus(ctx, provider, head, []cid.Cid{head})
 	if errors.Is(err, errNoAdStatus) {
 		err = nil // fall back to the provider's record, which shows when the index has caught up
 	}
 	if info == nil && err != nil {
 		if !w.heard || ctx.Err() == nil { // ignore the error if --wait-limit cut off the request
-			w.text = err.Error()
+			w.Status = err.Error()
 		}
 		return false, false, err
 	}
@@ -234,15 +237,15 @@ func (w *indexWatch) checkHead(ctx context.Context, provider peer.ID, head cid.C
 	case ads[0].Complete: // the head is indexed, even if the index knows a newer one
 		return true, true, nil
 	case ads[0].Frozen:
-		w.text = "the publisher's indexer ingests no new content because its disk is nearly full: another indexer must take over"
-		return false, true, errors.New(w.text)
+		w.Status = "the publisher's indexer ingests no new content because its disk is nearly full: another indexer must take over"
+		return false, true, errors.New(w.Status)
 	}
-	w.text = "the index has not caught up with the newest advertisement"
+	w.Status = "the index has not caught up with the newest advertisement"
 	if info.Lag > 0 {
-		w.text = text.Count(info.Lag, "ad") + " left"
+		w.Status = text.Count(info.Lag, "ad") + " left"
 	}
 	if info.LastError != "" {
-		w.text += fmt.Sprintf(", last error: %q", info.LastError)
+		w.Status += fmt.Sprintf(", last error: %q", info.LastError)
 		if time.Since(info.LastErrorTime) < time.Minute {
 			err = errors.New(info.LastError)
 		}
@@ -257,7 +260,7 @@ var errNoAdStatus = errors.New("has not caught up with the newest advertisement,
 // fetchStatus returns the index's record of the provider, or nil if there is none, and the status of each
 // advertisement. If the record shows that everything up to the head is indexed, the advertisements are not queried
 // individually.
-func (w *indexWatch) fetchStatus(
+func (w *IndexWatch) fetchStatus(
 	ctx context.Context, provider peer.ID, head cid.Cid, ads []cid.Cid,
 ) (info *find.ProviderInfo, known []adstatus.Ad, err error) {
 	info, err = w.provider(ctx, provider)
@@ -271,8 +274,8 @@ func (w *indexWatch) fetchStatus(
 	}
 	for some := range slices.Chunk(ads, maxAdsPerRequest) {
 		told, err := w.ads.Ads(ctx, some)
-		if partial, ok := errors.AsType[*find.PartialError](err); ok && slices.Contains(partial.Missing, w.client.String()) {
-			err = fmt.Errorf("%s %w", w.client, errNoAdStatus) // the index is reachable, but has no ad status API
+		if partial, ok := errors.AsType[*find.PartialError](err); ok && slices.Contains(partial.Missing, w.Client.String()) {
+			err = fmt.Errorf("%s %w", w.Client, errNoAdStatus) // the index is reachable, but has no ad status API
 		}
 		if err != nil {
 			return info, known, err

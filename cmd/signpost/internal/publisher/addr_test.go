@@ -1,4 +1,4 @@
-package main
+package publisher
 
 import "testing"
 
@@ -11,11 +11,11 @@ func TestAnAddressFromAURLNamesItsPort(t *testing.T) {
 		"https://pub.example.com:8443": "/dns/pub.example.com/tcp/8443/https",
 		"/dns/pub.example.com/https":   "/dns/pub.example.com/https",
 	} {
-		if got, err := parseAddr(text); err != nil || got.String() != want {
+		if got, err := ParseAddr(text); err != nil || got.String() != want {
 			t.Errorf("%s: %v, %v, want %s", text, got, err, want)
 		}
 	}
-	if got, err := parseAddr("https://"); err == nil {
+	if got, err := ParseAddr("https://"); err == nil {
 		t.Errorf("no host: %v", got)
 	}
 }

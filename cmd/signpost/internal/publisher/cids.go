@@ -1,4 +1,4 @@
-package main
+package publisher
 
 import (
 	"bufio"
@@ -20,6 +20,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
 	"github.com/signpost-index/signpost/ingest/metadata"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/ingest/schema"
@@ -35,47 +36,53 @@ const (
 	stdinList = "stdin"
 )
 
-// cidList is a validated list of CIDs from --cids. The command reads the whole list into a spool file before it changes
+// CIDList is a validated list of CIDs from --cids. The command reads the whole list into a spool file before it changes
 // anything. An invalid list therefore has no effect, and a list from a pipe can be forwarded to the serving process again
 // if the first attempt fails.
-type cidList struct {
+type CIDList struct {
 	Name string // the file as the user typed it, or stdinList
 	Path string // the absolute path of the file; empty for stdinList
 
 	spool *os.File // an unlinked file of concatenated multihashes
 }
 
-// readCIDsFlag reads the list that --cids names into a spool file in dir, and adds it to the process's own order.
-func (p *publishing) readCIDsFlag(dir string) error {
+// ReadCIDList reads the list in file into a spool file in dir. The file "-" stands for stdin. The caller must close the list.
+func ReadCIDList(ctx context.Context, dir, file string, stdin io.Reader) (_ *CIDList, err error) {
 	spool, err := os.CreateTemp(dir, "cids-")
 	if err != nil {
-		return fmt.Errorf("--%s: %w", flagCIDs, err)
+		return nil, fmt.Errorf("--%s: %w", cliflag.CIDs, err)
 	}
-	p.closers = append(p.closers, spool.Close)
+	defer func() {
+		if err != nil {
+			_ = spool.Close()
+		}
+	}()
 	if err := os.Remove(spool.Name()); err != nil {
-		return fmt.Errorf("--%s: %w", flagCIDs, err)
+		return nil, fmt.Errorf("--%s: %w", cliflag.CIDs, err)
 	}
-	file := p.c.String(flagCIDs)
-	p.own.CIDs = &cidList{Name: stdinList, spool: spool}
+	list := &CIDList{Name: stdinList, spool: spool}
 	if !isStream(file) {
-		p.own.CIDs.Name = file
-		if p.own.CIDs.Path, err = filepath.Abs(file); err != nil {
-			return err
+		list.Name = file
+		if list.Path, err = filepath.Abs(file); err != nil {
+			return nil, err
 		}
 	}
 	// Opening or reading a pipe cannot be canceled, so it runs in a goroutine that an interrupt leaves behind.
 	done := make(chan error, 1)
-	go func() { done <- spoolCIDs(spool, file, p.c.App.Reader) }()
+	go func() { done <- spoolCIDs(spool, file, stdin) }()
 	select {
 	case err = <-done:
-	case <-p.c.Context.Done():
+	case <-ctx.Done():
 		err = errors.New("interrupted")
 	}
 	if err != nil {
-		return fmt.Errorf("--%s %s: %w; nothing was changed", flagCIDs, file, err)
+		return nil, fmt.Errorf("--%s %s: %w; nothing was changed", cliflag.CIDs, file, err)
 	}
-	return nil
+	return list, nil
 }
+
+// Close releases the spool file.
+func (l *CIDList) Close() error { return l.spool.Close() }
 
 // isStream reports whether file is standard input or a pipe. Its path, if it has one, does not identify a list.
 func isStream(file string) bool {
@@ -129,7 +136,7 @@ func copyCIDs(w io.Writer, r io.Reader, maxLines int) error {
 	case err != nil:
 		return err
 	case count == 0:
-		return fmt.Errorf("the list has no CIDs to advertise (--%s withdraws a list)", flagRemove)
+		return fmt.Errorf("the list has no CIDs to advertise (--%s withdraws a list)", cliflag.Remove)
 	}
 	return out.Flush()
 }
@@ -187,7 +194,7 @@ func parseListedCID(word string) (multihash.Multihash, error) {
 }
 
 // multihashes iterates over the spool file. It does not use the file offset, which other processes share.
-func (l *cidList) multihashes(yield func(multihash.Multihash, error) bool) {
+func (l *CIDList) multihashes(yield func(multihash.Multihash, error) bool) {
 	r := multihash.NewReader(bufio.NewReader(io.NewSectionReader(l.spool, 0, math.MaxInt64)))
 	for {
 		mh, err := r.ReadMultihash()
@@ -198,17 +205,17 @@ func (l *cidList) multihashes(yield func(multihash.Multihash, error) bool) {
 }
 
 // addCIDs advertises o.CIDs, which replaces the previous list of the same name.
-func (p *publishing) addCIDs(ctx context.Context, o order, say *reporter) error {
+func (s *Server) addCIDs(ctx context.Context, o Order, say *Reporter) error {
 	start, list := time.Now(), o.CIDs
-	md, err := p.listMetadata(o)
+	md, err := s.listMetadata(o)
 	if err != nil {
 		return err
 	}
 	var added publish.Added
 	if list.Path == "" {
-		added, err = p.pub.AddMultihashes(ctx, []byte(stdinList), md, list.multihashes)
+		added, err = s.Publisher.AddMultihashes(ctx, []byte(stdinList), md, list.multihashes)
 	} else {
-		added, err = p.pub.AddList(ctx, list.Path, md, list.multihashes)
+		added, err = s.Publisher.AddList(ctx, list.Path, md, list.multihashes)
 	}
 	if err != nil {
 		return err
@@ -223,16 +230,16 @@ func (p *publishing) addCIDs(ctx context.Context, o order, say *reporter) error 
 
 // listMetadata returns the metadata for o.CIDs. Without --metadata, a published list keeps its metadata, and a new list
 // gets the protocols that the provider's addresses imply.
-func (p *publishing) listMetadata(o order) ([]byte, error) {
+func (s *Server) listMetadata(o Order) ([]byte, error) {
 	if o.Metadata != nil {
 		return o.Metadata, nil
 	}
-	for _, c := range p.pub.Contents() {
+	for _, c := range s.Publisher.Contents() {
 		if isCIDList(c) && contentName(c) == cmp.Or(o.CIDs.Path, stdinList) {
 			return c.Metadata, nil
 		}
 	}
-	addrs := p.providerAddrs(o)
+	addrs := s.providerAddrs(o)
 	var codes []metadata.Code
 	if slices.ContainsFunc(addrs, func(a string) bool { return !isHTTPAddr(a) }) {
 		codes = append(codes, metadata.Bitswap)
@@ -250,9 +257,9 @@ func isHTTPAddr(addr string) bool {
 }
 
 // providerAddrs returns the values of --provider-addr that apply to o, or nil if neither o nor the serving process has any.
-func (p *publishing) providerAddrs(o order) []string {
+func (s *Server) providerAddrs(o Order) []string {
 	if len(o.Addrs) == 0 {
-		o = p.own
+		o = s.Own
 	}
 	if o.defaultAddrs {
 		return nil

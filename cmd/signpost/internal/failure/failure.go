@@ -1,0 +1,58 @@
+// Package failure converts the error of a command to a message for the user and an exit code.
+package failure
+
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"os/user"
+	"strings"
+	"syscall"
+
+	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/announce/message"
+	"github.com/signpost-index/signpost/api"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
+	"github.com/signpost-index/signpost/internal/text"
+)
+
+// DefaultCode is the exit code for an error that does not specify one.
+const DefaultCode = 1
+
+// Report prints err, if any, and returns the corresponding exit code.
+func Report(err error, stderr io.Writer) int {
+	if err == nil {
+		return 0
+	}
+	if said := Text(err); said != "" {
+		fmt.Fprintf(stderr, "signpost: %s\n", said)
+	}
+	if exit, ok := errors.AsType[cli.ExitCoder](err); ok {
+		return exit.ExitCode()
+	}
+	return DefaultCode
+}
+
+// Text formats err for users. If the error contains a self-contained message from a server, Text omits the
+// request and the HTTP status. It adds hints for common TLS and permission errors.
+func Text(err error) string {
+	said := err.Error()
+	if status, ok := errors.AsType[*api.StatusError](err); ok && strings.Contains(status.Body, ": ") {
+		said = strings.Replace(said, status.Error(), status.Body, 1)
+	}
+	if refused, ok := errors.AsType[*message.StatusError](err); ok && strings.Contains(refused.Body, ": ") {
+		said = strings.Replace(said, refused.Error(), refused.Body, 1)
+	}
+	said = text.Once(said)
+	if strings.Contains(said, x509.UnknownAuthorityError{}.Error()) {
+		said += "; if you trust that certificate authority, give its certificate with --" + cliflag.TLSRoots
+	}
+	if strings.Contains(said, syscall.EACCES.Error()) { // a service often runs as a different user
+		if u, err := user.Current(); err == nil {
+			said += "; signpost runs as user " + u.Username
+		}
+	}
+	return said
+}

@@ -1,0 +1,273 @@
+package publisher
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/multiformats/go-multiaddr"
+
+	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
+	"github.com/signpost-index/signpost/ingest/ipnisync"
+	"github.com/signpost-index/signpost/ingest/publish"
+	"github.com/signpost-index/signpost/internal/text"
+	"github.com/signpost-index/signpost/internal/userinput"
+)
+
+// Order is the work that one invocation of signpost publish requests. If another process is already serving the data
+// directory, the order is forwarded to that process. That process uses its own settings for nil or empty fields.
+type Order struct {
+	Dir         string // base of relative paths
+	Add, Remove []string
+	publish.Options
+	Update   []byte   // new metadata for all published content
+	Addrs    []string // where clients fetch the content
+	Announce []string // the URLs to announce to
+	Find     string
+	List     bool
+	Wait     bool
+	Limit    time.Duration
+	JSON     bool
+	// Settings holds the values of Server.Settings that the user gave explicitly.
+	Settings map[string]string `json:",omitempty"`
+	// CIDs is the list that --cids names, or nil.
+	CIDs *CIDList `json:",omitempty"`
+
+	stays        bool // this is the serving process's own order, and the process keeps serving afterwards
+	defaultAddrs bool // Addrs are the publisher's own addresses, because --provider-addr is not set
+}
+
+// execute executes the work that one run of signpost publish has requested. A path that fails does not prevent the
+// other paths from being published.
+func (s *Server) execute(ctx context.Context, o Order, say *Reporter) error {
+	watches, err := NewIndexWatches(o.Find, s.HTTP, say)
+	if err != nil {
+		return err
+	}
+	if o.List {
+		return s.list(ctx, say, watches)
+	}
+	if o.Wait || o.stays {
+		for _, w := range watches {
+			w.warnIfIndexIsAhead(ctx, s.Publisher)
+		}
+	}
+	failed, err := s.change(ctx, o, say)
+	if err != nil {
+		return err
+	}
+	head, err := s.Publisher.Head(ctx)
+	switch {
+	case errors.Is(err, ipnisync.ErrNoHead) && o.Wait:
+		return settings.Misused("nothing is published yet: give a PATH")
+	case errors.Is(err, ipnisync.ErrNoHead):
+		say.event("empty", nil, "nothing is published yet; give a PATH, here or in another run of this command")
+		return nil
+	case err != nil:
+		return err
+	}
+	if err := s.announceFor(ctx, o, say); err != nil {
+		return err
+	}
+	if o.Wait || o.stays {
+		err = s.waitIndexed(ctx, o, watches, head.Head)
+	}
+	if o.stays { // keep running despite errors, so that clients can fetch the content that was published
+		if err != nil && ctx.Err() == nil {
+			say.trouble(err)
+		}
+		return nil
+	}
+	if o.Wait {
+		errs, _ := s.announce(ctx, o.Announce, say, false)
+		err = errors.Join(append(errs, err)...)
+	}
+	return errors.Join(failed, err)
+}
+
+// change applies the requested changes in this order, each as one batch: addresses, removals, metadata, the list of
+// CIDs, paths. The first error lists the paths and files that were skipped. The second error aborts the whole request.
+func (s *Server) change(ctx context.Context, o Order, say *Reporter) (failed, err error) {
+	if o.CIDs != nil && s.providerAddrs(o) == nil {
+		return nil, settings.Misused("--%s requires --%s, the address of the node that serves the CIDs, "+
+			"such as /ip4/203.0.113.7/tcp/4001; nothing was changed", cliflag.CIDs, cliflag.ProviderAddr)
+	}
+	if len(o.Addrs) > 0 {
+		var addrs []multiaddr.Multiaddr
+		for _, a := range o.Addrs {
+			addrs = append(addrs, multiaddr.StringCast(a))
+		}
+		if ad, err := s.Publisher.SetAddrs(ctx, addrs); err != nil {
+			return nil, err
+		} else if ad.Defined() {
+			say.event("addresses", map[string]any{"ad": ad.String()}, "addresses changed (ad %s)", ad)
+		}
+	}
+	if len(o.Remove) > 0 {
+		if err := s.remove(ctx, o, say); err != nil {
+			return nil, fmt.Errorf("--%s: %w", cliflag.Remove, err)
+		}
+	}
+	if o.Update != nil {
+		ads, err := s.Publisher.UpdateMetadata(ctx, o.Update)
+		if err != nil {
+			return nil, fmt.Errorf("--%s: %w", cliflag.UpdateMetadata, err)
+		}
+		say.event("metadata", map[string]any{"ads": len(ads)}, "metadata updated (%s)", text.Count(len(ads), "ad"))
+	}
+	if o.CIDs != nil {
+		if err := s.addCIDs(ctx, o, say); err != nil {
+			return nil, err
+		}
+	}
+	return s.add(ctx, o, say)
+}
+
+// remove withdraws the content that o.Remove names. It tells the user if some content stays published because other
+// paths have it too.
+func (s *Server) remove(ctx context.Context, o Order, say *Reporter) error {
+	names, err := userinput.Published(s.Publisher, o.Dir, o.Remove)
+	if err != nil {
+		return fmt.Errorf("%w; nothing is removed", err)
+	}
+	removals, err := s.Publisher.RemoveAll(ctx, names)
+	if err != nil {
+		return err
+	}
+	relative := func(path string) string { return strings.TrimPrefix(path, o.Dir+string(filepath.Separator)) }
+	for _, r := range removals {
+		what := relative(r.Name)
+		if r.Ad.Defined() {
+			say.event("removed", map[string]any{"what": what, "ad": r.Ad.String()}, "removed %s (ad %s)", what, r.Ad)
+			continue
+		}
+		var others []string
+		for _, path := range r.KeptBy {
+			others = append(others, relative(path))
+		}
+		const maxNamed = 3
+		say.event("removed", map[string]any{"what": what, "ad": "", "kept": r.KeptBy},
+			"%s is no longer listed, but the same content stays published from %s", what, text.Some(others, maxNamed, ", "))
+	}
+	return nil
+}
+
+// add publishes the paths in o.Add. The first error lists the paths and files that were skipped. The second error
+// aborts the whole request.
+func (s *Server) add(ctx context.Context, o Order, say *Reporter) (failed, err error) {
+	paths := make([]string, len(o.Add))
+	given := make(map[string]string) // maps each absolute path to the path as the user typed it
+	for n, path := range o.Add {
+		paths[n] = path
+		if !filepath.IsAbs(path) {
+			paths[n] = filepath.Join(o.Dir, path)
+		}
+		given[paths[n]] = path
+	}
+	progress := func(at publish.Progress) {
+		if at.Note != "" {
+			say.event("note", map[string]any{"path": given[at.Path], "note": at.Note}, "%s", at.Note)
+		}
+		if at.Stage != publish.StageDone {
+			say.progress(fmt.Sprintf("%s of %s: %s", screen.Bytes(at.Bytes), screen.Bytes(at.TotalBytes), given[at.Path]))
+		}
+	}
+	var bad []string
+	var onlyErr error // the error of the only path, if there is just one
+	err = s.Publisher.AddAll(ctx, paths, o.Options, progress, func(r publish.AddResult) {
+		say.progress("")
+		path := given[r.Path]
+		switch {
+		case r.Err != nil && len(paths) == 1:
+			onlyErr = r.Err
+		case r.Err != nil:
+			bad = append(bad, path)
+			say.event("failed", map[string]any{"path": path, "error": r.Err.Error()}, "%v", r.Err)
+		default:
+			say.added(path, r.Added, r.Elapsed)
+		}
+		if n := r.Added.Unreadable; n > 0 {
+			failed = errors.Join(failed, fmt.Errorf("%s of %s could not be read, and the rest is published", text.Count(n, "file"), path))
+		}
+	})
+	say.progress("")
+	err = cmp.Or(err, onlyErr)
+	if err != nil {
+		return nil, err
+	}
+	if len(bad) > 0 {
+		failed = errors.Join(failed, fmt.Errorf("not published: %s", strings.Join(bad, ", ")))
+	}
+	if len(bad) > 0 && len(bad) == len(paths) {
+		return nil, failed
+	}
+	return failed, nil
+}
+
+func (t *Reporter) added(path string, added publish.Added, elapsed time.Duration) {
+	roots := text.All(added.Roots)
+	fields := map[string]any{
+		"path": path, "context": added.ContextID, "roots": roots, "multihashes": added.Multihashes,
+		"bytes": added.Bytes, "unchanged": added.Unchanged, "ad": added.Ad.String(), "seconds": elapsed.Seconds(),
+	}
+	verb, root := "published", ""
+	if added.Unchanged {
+		verb = "unchanged"
+	}
+	if len(roots) > 0 {
+		root = "root " + strings.Join(roots, " ") + ", "
+	}
+	t.event("added", fields, "%s %s: %s%s, %v",
+		verb, path, root, text.Count(added.Multihashes, "multihash"), elapsed.Round(time.Millisecond))
+}
+
+// list prints all published content, and the indexes that have it.
+func (s *Server) list(ctx context.Context, say *Reporter, watches []*IndexWatch) error {
+	contents, head := s.Publisher.Contents(), cid.Undef
+	if signed, err := s.Publisher.Head(ctx); err == nil {
+		head = signed.Head
+	}
+	indexed := make([][]string, len(contents))
+	ads := make([]cid.Cid, len(contents))
+	for n, c := range contents {
+		ads[n], indexed[n] = c.Ads[len(c.Ads)-1], []string{}
+	}
+	for _, w := range watches {
+		_, known, err := w.fetchStatus(ctx, s.Publisher.ProviderID(), head, ads)
+		if err != nil {
+			say.trouble(err)
+		}
+		for n, ad := range known {
+			if ad.Indexed {
+				indexed[n] = append(indexed[n], w.Client.String())
+			}
+		}
+	}
+	var rows [][]any
+	for n, c := range contents {
+		name, context, where := contentName(c), publish.ContextText(c.ContextID), strings.Join(indexed[n], "\n")
+		if say.json != nil {
+			say.event("content", map[string]any{
+				"name": name, "roots": text.All(c.Roots), "context": context, "multihashes": c.Multihashes, "bytes": c.Bytes,
+				"since": c.Since, "indexed": indexed[n], "problems": c.Problems,
+			}, "")
+			continue
+		}
+		rows = append(rows, []any{name, strings.Join(text.All(c.Roots), "\n"), context, c.Multihashes, screen.Bytes(c.Bytes),
+			c.Since.Local().Format("2006-01-02 15:04"), where, strings.Join(c.Problems, "\n")})
+	}
+	if len(rows) > 0 {
+		fmt.Fprint(say.out, screen.For(say.out, false).Table([]string{"name", screen.Below + "root",
+			screen.Below + "context ID", "multihashes", "size", "since", screen.Below + "indexed at", screen.Below + "problems"}, rows))
+	} else if len(contents) == 0 {
+		say.event("empty", nil, "nothing is published yet")
+	}
+	return nil
+}

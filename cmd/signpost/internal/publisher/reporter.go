@@ -1,0 +1,49 @@
+package publisher
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+
+	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+)
+
+// Reporter reports events, as text on stderr or, with --json, as JSON on stdout.
+type Reporter struct {
+	out, err io.Writer
+	json     *json.Encoder
+}
+
+// NewReporter returns a Reporter that writes text to stderr or, if asJSON is true, JSON to stdout.
+func NewReporter(stdout, stderr io.Writer, asJSON bool) *Reporter {
+	t := &Reporter{out: stdout, err: stderr}
+	if asJSON {
+		t.json = json.NewEncoder(stdout)
+	}
+	return t
+}
+
+func (t *Reporter) trouble(err error) {
+	t.event("trouble", map[string]any{"error": err.Error()}, "%s", failure.Text(err))
+}
+
+// progress shows a status line that the next call replaces. An empty text clears it.
+func (t *Reporter) progress(text string) {
+	if t.json == nil {
+		screen.Progress(t.err, text)
+	}
+}
+
+func (t *Reporter) event(name string, fields map[string]any, format string, args ...any) {
+	if t.json == nil {
+		fmt.Fprintf(t.err, format+"\n", args...)
+		return
+	}
+	if fields == nil {
+		fields = make(map[string]any)
+	}
+	fields["event"] = name
+	// If stdout fails, there is no place to report the error.
+	_ = t.json.Encode(fields)
+}
