@@ -76,6 +76,7 @@ func deals(p *peer.AddrInfo, n int) (records []find.ProviderResult) {
 
 // frugalStore is a Finder that returns no more than a query selects. It counts lookups and the records it returns.
 type frugalStore struct {
+	selection.Native
 	fixture
 	lookups, returned atomic.Int64
 	before            func() // if not nil, called at the start of each lookup
@@ -84,8 +85,6 @@ type frugalStore struct {
 func storeOf(records ...find.ProviderResult) *frugalStore {
 	return &frugalStore{fixture: fixture{results: records}}
 }
-
-func (s *frugalStore) Selects(f any) bool { return f == any(s) }
 
 func (s *frugalStore) Select(_ context.Context, _ multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool) (selection.Omitted, error) {
 	s.lookups.Add(1)

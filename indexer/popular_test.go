@@ -80,7 +80,7 @@ func (c *storedChain) write(kind store.EffectKind, context string, md []byte, ex
 func selectResults(t testing.TB, ix *Indexer, mh multihash.Multihash, q selection.Query) ([]find.ProviderResult, selection.Omitted) {
 	t.Helper()
 	var results []find.ProviderResult
-	omitted, err := selection.From(t.Context(), ix.Finder(), mh, q, func(r find.ProviderResult) bool {
+	omitted, err := find.SourceOf(ix.Finder()).Select(t.Context(), mh, q, func(r find.ProviderResult) bool {
 		results = append(results, r)
 		return true
 	})
@@ -300,11 +300,12 @@ func BenchmarkPopular(b *testing.B) {
 	for _, state := range []string{"ingested", "compacted"} {
 		for _, key := range []string{"100000-records", "1000-scattered-records", "2000-providers"} {
 			mh := digest(key)
+			source := find.SourceOf(ix.Finder())
 			run := func(name string, q selection.Query, prepare func()) {
 				b.Run(state+"/"+key+"/"+name, func(b *testing.B) {
 					for b.Loop() {
 						prepare()
-						_, err := selection.From(b.Context(), ix.Finder(), mh, q, func(find.ProviderResult) bool { return true })
+						_, err := source.Select(b.Context(), mh, q, func(find.ProviderResult) bool { return true })
 						if err != nil {
 							b.Fatal(err)
 						}

@@ -9,6 +9,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/selection"
 )
 
 // timeoutPerKey is the extra time per key that is added to the timeout of a batch. Large batches need it because a
@@ -20,6 +21,11 @@ var _ find.Batcher = (*Finder)(nil)
 // FindBatch sends one request to each backend, with all keys that the backend may have. The outcome for each key is the
 // same as with Find, except that results from several backends are not deduplicated.
 func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (find.Batch, error) {
+	return f.SelectBatch(ctx, keys, selection.Query{})
+}
+
+// SelectBatch is like FindBatch, but passes a query to the backends. Signpost's own components use it.
+func (f *Finder) SelectBatch(ctx context.Context, keys []multihash.Multihash, q selection.Query) (find.Batch, error) {
 	known := f.links.Load()
 	held := known.coverage.Load()
 	if len(known.all) == 0 {
@@ -27,33 +33,33 @@ func (f *Finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (fin
 	}
 	routes := held.currentRoutes(known.all, f.zone)
 	if len(keys) > 0 && len(routes.reserves) > 0 {
-		b, err := f.findBatch(ctx, known, held, keys, routes.reserveFor(keys[len(keys)-1]), true)
+		b, err := f.selectBatch(ctx, known, held, keys, q, routes.reserveFor(keys[len(keys)-1]), true)
 		if err != nil || len(b.Unknown) == 0 {
 			return b, err
 		}
 		f.metrics.hedged.Inc()
 	}
-	return f.findBatch(ctx, known, held, keys, routes.stale, false)
+	return f.selectBatch(ctx, known, held, keys, q, routes.stale, false)
 }
 
-// findBatch is FindBatch without the omitted backends, which are either a reserve or stale.
-func (f *Finder) findBatch(
-	ctx context.Context, known *links, held *coverage, keys []multihash.Multihash, omit []string, isReserve bool,
+// selectBatch is SelectBatch without the omitted backends, which are either a reserve or stale.
+func (f *Finder) selectBatch(
+	ctx context.Context, known *links, held *coverage, keys []multihash.Multihash, q selection.Query, omit []string, isReserve bool,
 ) (find.Batch, error) {
-	place, parts := make(map[string]int, len(keys)), make(map[*link][]multihash.Multihash)
-	silent := make([][]string, len(keys))
+	index, parts := make(map[string]int, len(keys)), make(map[*link][]multihash.Multihash)
+	unresponsive := make([][]string, len(keys))
 	for n, mh := range keys {
-		place[string(mh)] = n
+		index[string(mh)] = n
 		var candidates []*link
-		candidates, silent[n] = without(f.candidates(known, mh), omit)
+		candidates, unresponsive[n] = without(f.candidates(known, mh), omit)
 		if isReserve {
-			silent[n] = slices.Clone(omit) // the verdict on the whole reserve is already known
+			unresponsive[n] = slices.Clone(omit) // the verdict on the whole reserve is already known
 		}
 		for _, l := range candidates {
 			parts[l] = append(parts[l], mh)
 		}
 	}
-	asked, answers, missing := f.askParts(ctx, parts, min(f.adaptiveTimeout()+time.Duration(len(keys))*timeoutPerKey, f.timeout))
+	asked, answers, missing := f.askParts(ctx, parts, q, min(f.adaptiveTimeout()+time.Duration(len(keys))*timeoutPerKey, f.timeout))
 	if ctx.Err() != nil {
 		return find.Batch{}, context.Cause(ctx)
 	}
@@ -67,7 +73,7 @@ func (f *Finder) findBatch(
 		}
 		truncated = append(truncated, b.Truncated...)
 		for _, r := range b.Results {
-			n := place[string(r.Multihash)]
+			n := index[string(r.Multihash)]
 			for _, result := range r.ProviderResults {
 				if result.Provider != nil && held.isSuspect(asked[i], result.Provider.ID) {
 					suspects[n] = append(suspects[n], withheld{asked[i].Name, result})
@@ -77,33 +83,33 @@ func (f *Finder) findBatch(
 			}
 		}
 		for _, mh := range b.Unknown {
-			n := place[string(mh)]
-			silent[n] = append(silent[n], asked[i].Name)
+			n := index[string(mh)]
+			unresponsive[n] = append(unresponsive[n], asked[i].Name)
 		}
 		for _, d := range b.Denied {
-			denials[place[string(d.Multihash)]].add(asked[i].Name, d.Err)
+			denials[index[string(d.Multihash)]].add(asked[i].Name, d.Err)
 		}
 	}
-	open, denied, now := make([]bool, len(keys)), make([]*find.DeniedError, len(keys)), time.Now()
+	partial, denied, now := make([]bool, len(keys)), make([]*find.DeniedError, len(keys)), time.Now()
 	for n, mh := range keys {
-		slices.Sort(silent[n])
+		slices.Sort(unresponsive[n])
 		var passed []find.ProviderResult
 		var doubtful []string
 		if suspects[n] != nil {
-			passed, doubtful = held.resolve(suspects[n], silent[n], found[n])
+			passed, doubtful = held.resolve(suspects[n], unresponsive[n], found[n])
 		}
 		found[n] = append(found[n], passed...)
 		missing = append(missing, doubtful...)
-		open[n], denied[n] = len(doubtful) > 0 || !held.completeWithout(silent[n], now), denials[n].err
-		if !open[n] && denied[n] == nil && len(found[n]) == 0 {
+		partial[n], denied[n] = len(doubtful) > 0 || !held.completeWithout(unresponsive[n], now), denials[n].err
+		if !partial[n] && denied[n] == nil && len(found[n]) == 0 {
 			found[n] = f.spotCheck(ctx, mh)
 		}
 	}
-	if !slices.Contains(open, true) {
+	if !slices.Contains(partial, true) {
 		missing = nil
 	}
 	slices.Sort(missing)
-	all := find.NewBatch(keys, found, open, denied, slices.Compact(missing))
+	all := find.NewBatch(keys, found, partial, denied, slices.Compact(missing))
 	all.Truncated = truncated
 	return all, nil
 }
@@ -111,11 +117,11 @@ func (f *Finder) findBatch(
 // askParts queries the backends concurrently, each for its own keys. answers[i] is the response of the backend
 // asked[i], or nil if that backend failed.
 func (f *Finder) askParts(
-	ctx context.Context, parts map[*link][]multihash.Multihash, within time.Duration,
+	ctx context.Context, parts map[*link][]multihash.Multihash, q selection.Query, within time.Duration,
 ) (asked []*link, answers []*find.Batch, missing []string) {
 	asked = slices.Collect(maps.Keys(parts))
 	answers, missing = scatter(ctx, f, asked, within, func(ctx context.Context, l *link) (*find.Batch, error) {
-		b, err := find.FindBatch(ctx, l.Finder, parts[l])
+		b, err := l.source.SelectBatch(ctx, parts[l], q)
 		if err == nil && len(b.Missing) > 0 {
 			err = &find.PartialError{Missing: b.Missing}
 		}

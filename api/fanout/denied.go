@@ -30,3 +30,6 @@ func (d *denial) add(name string, err *find.DeniedError) {
 
 // deniesKey reports whether the key itself is denied, which suppresses the results of all backends.
 func (d *denial) deniesKey() bool { return d.err != nil && d.err.Whole() }
+
+// deniesRecords reports whether a backend denied only its own records, because of their providers or context IDs.
+func (d *denial) deniesRecords() bool { return d.err != nil && !d.err.Whole() }

@@ -31,9 +31,9 @@ func (f *Finder) Select(
 		yieldAll(known, yield)
 		return selection.Nothing, nil
 	}
-	whole, omitted, err := f.find(ctx, mh, q, yield)
-	if len(whole) > 0 && len(whole) <= maxCachedResults && omitted == selection.Nothing && err == nil {
-		answers.add(mh, whole)
+	toCache, omitted, err := f.find(ctx, mh, q, yield)
+	if len(toCache) > 0 && len(toCache) <= maxCachedResults && omitted == selection.Nothing && err == nil {
+		answers.add(mh, toCache)
 	}
 	return omitted, err
 }
@@ -63,7 +63,7 @@ func yieldAll(results []find.ProviderResult, yield func(find.ProviderResult) boo
 // large to cache.
 func (f *Finder) find(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
-) (whole []find.ProviderResult, omitted selection.Omitted, err error) {
+) (toCache []find.ProviderResult, omitted selection.Omitted, err error) {
 	known := f.links.Load()
 	if len(known.all) == 0 {
 		return nil, selection.Nothing, &find.PartialError{Missing: []string{noBackends}}
@@ -91,7 +91,7 @@ func (f *Finder) find(
 	var seen map[fingerprint]struct{} // nil with a single backend, because one backend returns no duplicates
 	if len(asked) > 1 {
 		seen = make(map[fingerprint]struct{})
-		g.got = make([][]find.ProviderResult, len(asked))
+		g.received = make([][]find.ProviderResult, len(asked))
 	}
 	give := func(r find.ProviderResult) bool {
 		if g.denial.deniesKey() {
@@ -104,8 +104,8 @@ func (f *Finder) find(
 			}
 			seen[key] = struct{}{}
 		}
-		if len(whole) <= maxCachedResults {
-			whole = append(whole, r)
+		if len(toCache) <= maxCachedResults {
+			toCache = append(toCache, r)
 		}
 		return yield(r)
 	}
@@ -119,17 +119,25 @@ func (f *Finder) find(
 	for _, o := range g.omitted {
 		omitted = max(omitted, o)
 	}
-	switch decided := len(doubtful) == 0 && g.isComplete(); {
-	case g.denial.deniesKey(), decided && g.denial.err != nil && len(whole) == 0 && omitted != selection.Truncated:
+	evidence := selection.Evidence{
+		HasResults:    len(toCache) > 0,
+		Partial:       len(doubtful) > 0 || !g.isComplete(),
+		Truncated:     omitted == selection.Truncated,
+		KeyDenied:     g.denial.deniesKey(),
+		RecordsDenied: g.denial.deniesRecords(),
+	}
+	outcome := evidence.Outcome()
+	switch {
+	case outcome == selection.Denied:
 		err = g.denial.err
-	case !decided:
+	case evidence.Partial:
 		err = partialError(ctx, append(doubtful, missingOf(asked, g.errs)...))
-	case len(whole) == 0 && omitted == selection.Nothing:
+	case outcome == selection.NotFound && omitted == selection.Nothing:
 		if !yieldAll(f.spotCheck(ctx, mh), give) {
 			return nil, selection.Nothing, nil
 		}
 	}
-	return whole, omitted, err
+	return toCache, omitted, err
 }
 
 // candidates returns the backends whose filters do not exclude mh.

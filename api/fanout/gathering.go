@@ -48,9 +48,9 @@ type gathering struct {
 	denial     denial
 	suspects   []withheld
 
-	query   selection.Query
-	omitted []selection.Omitted     // what each backend omitted from its answer
-	got     [][]find.ProviderResult // each backend's first checkedResults results; nil with only one backend
+	query    selection.Query
+	omitted  []selection.Omitted     // what each backend omitted from its answer
+	received [][]find.ProviderResult // each backend's first checkedResults results; nil with only one backend
 }
 
 // errPending is the placeholder error in gathering.errs for a backend that has not finished its answer, or is in reserve.
@@ -114,7 +114,7 @@ func (g *gathering) hasFailure() bool {
 
 // checkSufficient updates and returns g.sufficient.
 func (g *gathering) checkSufficient() bool {
-	g.sufficient = g.coverage.completeWithoutReserve(g.silent(), time.Now())
+	g.sufficient = g.coverage.completeWithoutReserve(g.unresponsive(), time.Now())
 	return g.sufficient
 }
 
@@ -213,8 +213,8 @@ func (g *gathering) askInBackground(i int, mh multihash.Multihash, inFlight look
 
 // recordResult records a result of backend i so that newerVersions can check later whether it is outdated.
 func (g *gathering) recordResult(i int, r find.ProviderResult) {
-	if g.got != nil && len(g.got[i]) < checkedResults {
-		g.got[i] = append(g.got[i], r)
+	if g.received != nil && len(g.received[i]) < checkedResults {
+		g.received[i] = append(g.received[i], r)
 	}
 }
 
@@ -232,7 +232,7 @@ func (g *gathering) resolveSuspects() (pass []find.ProviderResult, doubtful []st
 	if len(g.suspects) == 0 {
 		return nil, nil
 	}
-	return g.coverage.resolve(g.suspects, g.silent(), g.got...)
+	return g.coverage.resolve(g.suspects, g.unresponsive(), g.received...)
 }
 
 // sendEvent sends an event to the calling goroutine of the lookup. It returns false if the lookup has ended.
@@ -333,7 +333,7 @@ func (g *gathering) streamResults(
 	if started != nil {
 		omitted, err = started.Select(w, mh, g.query, yield)
 	} else {
-		omitted, err = selection.From(w, l.Finder, mh, g.query, yield)
+		omitted, err = l.source.Select(w, mh, g.query, yield)
 	}
 	switch {
 	case left:
@@ -357,17 +357,17 @@ func (g *gathering) recordOutcome(i int, omitted selection.Omitted, err error) {
 // isComplete reports whether the answer is complete. It is complete if the backends that responded have all the content
 // of the backends that did not.
 func (g *gathering) isComplete() bool {
-	return g.sufficient || g.coverage.completeWithout(g.silent(), time.Now())
+	return g.sufficient || g.coverage.completeWithout(g.unresponsive(), time.Now())
 }
 
-// silent returns the sorted names of the backends that may have the key, and did not answer.
-func (g *gathering) silent() []string {
-	silent := slices.Clone(g.skipped)
+// unresponsive returns the sorted names of the backends that may have the key, and did not answer.
+func (g *gathering) unresponsive() []string {
+	unresponsive := slices.Clone(g.skipped)
 	for i, err := range g.errs {
 		if err != nil {
-			silent = append(silent, g.backends[i].Name)
+			unresponsive = append(unresponsive, g.backends[i].Name)
 		}
 	}
-	slices.Sort(silent)
-	return silent
+	slices.Sort(unresponsive)
+	return unresponsive
 }

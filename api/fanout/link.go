@@ -12,13 +12,15 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/cluster/process"
+	"github.com/signpost-index/signpost/internal/selection"
 )
 
 // link is a backend with its filter and health state. SetBackends preserves that state if the new list has a backend
 // with the same name.
 type link struct {
 	Backend
-	filter Filter // nil if the backend has none
+	source selection.Source[find.ProviderResult, find.Batch] // Backend.Finder, adapted for lookups
+	filter Filter                                            // nil if the backend has none
 	// client is Backend.Finder as a *find.Client, or nil if the Finder has another type. A *find.Client is known to
 	// return as soon as its context is done.
 	client *find.Client
@@ -122,7 +124,7 @@ func newLink(b Backend, trips func(name string, from, to gobreaker.State, failur
 		IsExcluded:    func(err error) bool { return errors.Is(err, context.Canceled) },
 	})
 	client, _ := b.Finder.(*find.Client)
-	return &link{Backend: b, client: client, state: s}
+	return &link{Backend: b, source: find.SourceOf(b.Finder), client: client, state: s}
 }
 
 // isBackendFailure reports whether err indicates a failure of the backend. A denied or rejected query is not a failure,

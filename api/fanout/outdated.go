@@ -34,7 +34,7 @@ func recordIDOf(r *find.ProviderResult) recordID {
 // newerVersions queries each backend that omitted anything. It asks about the context IDs that only other backends
 // returned, up to selection.MaxListed of them. If that request fails, the lookup keeps the results that it has.
 func (g *gathering) newerVersions(ctx context.Context, mh multihash.Multihash) (newer []find.ProviderResult) {
-	if g.got == nil || len(g.query.Contexts) > 0 || g.query.AllOrNothing {
+	if g.received == nil || len(g.query.Contexts) > 0 || g.query.AllOrNothing {
 		return nil
 	}
 	var asked []*link
@@ -56,7 +56,7 @@ func (g *gathering) newerVersions(ctx context.Context, mh multihash.Multihash) (
 	}
 	within := min(max(g.wait, initialTimeout), g.f.timeout)
 	answers, _ := scatter(ctx, g.f, asked, within, func(ctx context.Context, l *link) ([]find.ProviderResult, error) {
-		return askVersions(ctx, l.Finder, mh, suspects[l])
+		return askVersions(ctx, l.source, mh, suspects[l])
 	})
 	return slices.Concat(answers...)
 }
@@ -66,13 +66,13 @@ func (g *gathering) newerVersions(ctx context.Context, mh multihash.Multihash) (
 func (g *gathering) possiblyOutdated(i int) []*find.ProviderResult {
 	seen := make(map[recordID]bool)
 	providers := make(map[peer.ID]bool)
-	for n := range g.got[i] {
-		seen[recordIDOf(&g.got[i][n])] = true
-		providers[g.got[i][n].Provider.ID] = true
+	for n := range g.received[i] {
+		seen[recordIDOf(&g.received[i][n])] = true
+		providers[g.received[i][n].Provider.ID] = true
 	}
 	var likely, others []*find.ProviderResult
 	for n := range checkedResults {
-		for _, results := range g.got {
+		for _, results := range g.received {
 			if n >= len(results) {
 				continue
 			}
@@ -93,9 +93,9 @@ func (g *gathering) possiblyOutdated(i int) []*find.ProviderResult {
 	return all[:min(len(all), selection.MaxListed)]
 }
 
-// askVersions queries the Finder f, and returns the records that are newer versions of the given results.
+// askVersions queries s, and returns the records that are newer versions of the given results.
 func askVersions(
-	ctx context.Context, f find.Finder, mh multihash.Multihash, suspects []*find.ProviderResult,
+	ctx context.Context, s selection.Selector[find.ProviderResult], mh multihash.Multihash, suspects []*find.ProviderResult,
 ) ([]find.ProviderResult, error) {
 	q := selection.Query{Limit: checkedResults, Provider: suspects[0].Provider.ID, Seed: 1}
 	heights := make(map[recordID]uint64)
@@ -107,7 +107,7 @@ func askVersions(
 		}
 	}
 	var newer []find.ProviderResult
-	_, err := selection.From(ctx, f, mh, q, func(r find.ProviderResult) bool {
+	_, err := s.Select(ctx, mh, q, func(r find.ProviderResult) bool {
 		if r.Provider != nil {
 			if height, ok := heights[recordIDOf(&r)]; ok && r.Position.Height > height {
 				newer = append(newer, r)

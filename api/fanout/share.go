@@ -97,7 +97,7 @@ func (s *Shared) Select(
 		defer recoverPanic(&err)
 		ctx, cancel := context.WithTimeoutCause(ctx, forwardTimeout, errLate)
 		defer cancel()
-		omitted, err = selection.From(ctx, owner.Finder, mh, q, func(r find.ProviderResult) bool {
+		omitted, err = owner.source.Select(ctx, mh, q, func(r find.ProviderResult) bool {
 			results = append(results, r)
 			return true
 		})
@@ -118,7 +118,12 @@ func (s *Shared) Selects(other any) bool { return other == any(s) }
 
 // FindBatch forwards each key to the frontend that owns the key's region. It then queries the backends for the keys
 // that this frontend owns, and for the keys of any frontend that failed.
-func (s *Shared) FindBatch(ctx context.Context, keys []multihash.Multihash) (all find.Batch, err error) {
+func (s *Shared) FindBatch(ctx context.Context, keys []multihash.Multihash) (find.Batch, error) {
+	return s.SelectBatch(ctx, keys, selection.Query{})
+}
+
+// SelectBatch is like FindBatch, but passes a query on. Signpost's own components use it.
+func (s *Shared) SelectBatch(ctx context.Context, keys []multihash.Multihash, q selection.Query) (all find.Batch, err error) {
 	parts := make(map[*link][]multihash.Multihash)
 	for _, mh := range keys {
 		owner := s.ownerOf(mh)
@@ -126,14 +131,14 @@ func (s *Shared) FindBatch(ctx context.Context, keys []multihash.Multihash) (all
 	}
 	own := parts[nil]
 	delete(parts, nil)
-	asked, answers, _ := s.askParts(ctx, parts, forwardTimeout)
+	asked, answers, _ := s.askParts(ctx, parts, q, forwardTimeout)
 	for i, b := range answers {
 		if b == nil {
 			own = append(own, parts[asked[i]]...)
 		}
 	}
 	if len(own) > 0 {
-		all, err = s.Finder.FindBatch(ctx, own)
+		all, err = s.Finder.SelectBatch(ctx, own, q)
 	}
 	for _, b := range answers {
 		if b != nil {

@@ -17,7 +17,7 @@ type watch struct {
 	g               *gathering
 	backend         int
 	asked           time.Time
-	large           atomic.Bool // ExpectLarge was called
+	large           atomic.Bool // ExtendForLargeAnswer was called
 
 	mu         sync.Mutex
 	due        time.Time // the deadline; zero while the consumer handles a result
@@ -64,8 +64,8 @@ func (w *watch) setDeadline(due time.Time) bool {
 // largeAnswerTimeout is how long a backend may take to start a large answer.
 const largeAnswerTimeout = 2 * time.Second
 
-// ExpectLarge implements selection.Patient.
-func (w *watch) ExpectLarge() {
+// ExtendForLargeAnswer implements selection.TimeoutExtender.
+func (w *watch) ExtendForLargeAnswer() {
 	w.large.Store(true)
 	w.setDeadline(w.asked.Add(min(max(w.g.wait, largeAnswerTimeout), w.g.f.timeout)))
 }

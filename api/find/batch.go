@@ -52,18 +52,7 @@ type Batcher interface {
 // FindBatch looks up several keys in f, in one call if f is a [Batcher] and individually otherwise. keys may contain
 // duplicates.
 func FindBatch(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch, error) {
-	keys = unique(keys)
-	b, ok := f.(Batcher)
-	if !ok {
-		return findIndividually(ctx, f, keys)
-	}
-	if !selection.IsSource(f) {
-		// Remove the query, and with it the limit on results, from the context. f may be a wrapper that drops
-		// Batch.Truncated, so the caller would not notice that a limit had been applied.
-		ctx = selection.WithBatchQuery(ctx, selection.Query{})
-	}
-	answer, err := b.FindBatch(ctx, keys)
-	return answer.orderedBy(keys), err
+	return SourceOf(f).SelectBatch(ctx, keys, selection.Query{})
 }
 
 func unique(keys []multihash.Multihash) []multihash.Multihash {
@@ -78,13 +67,14 @@ func unique(keys []multihash.Multihash) []multihash.Multihash {
 	return once
 }
 
-// findIndividually implements FindBatch with one lookup per key. Keys whose results do not fit in the shared size
+// selectIndividually implements SelectBatch with one lookup per key. Keys whose results do not fit in the shared size
 // budget are reported as unknown, so that the client can look them up separately.
-func findIndividually(ctx context.Context, f Finder, keys []multihash.Multihash) (Batch, error) {
+func selectIndividually(
+	ctx context.Context, s selection.Selector[ProviderResult], keys []multihash.Multihash, q selection.Query,
+) (Batch, error) {
 	found, open, denied := make([][]ProviderResult, len(keys)), make([]bool, len(keys)), make([]*DeniedError, len(keys))
 	missing := make([][]string, len(keys))
 	truncated := make([]bool, len(keys))
-	q := selection.BatchQuery(ctx)
 	var budget Budget
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(batchConcurrency)
@@ -92,7 +82,7 @@ func findIndividually(ctx context.Context, f Finder, keys []multihash.Multihash)
 		g.Go(func() error {
 			var results []ProviderResult
 			full := false
-			omitted, err := selection.From(ctx, f, mh, q, func(r ProviderResult) bool {
+			omitted, err := s.Select(ctx, mh, q, func(r ProviderResult) bool {
 				results = append(results, r)
 				full = !budget.Take(&r)
 				return !full
@@ -126,23 +116,23 @@ func findIndividually(ctx context.Context, f Finder, keys []multihash.Multihash)
 // orderedBy returns a copy of the batch with at most one entry per key, in the same order as the given keys. The keys
 // must be distinct.
 func (b Batch) orderedBy(keys []multihash.Multihash) Batch {
-	place := make(map[string]int, len(keys))
+	index := make(map[string]int, len(keys))
 	for n, mh := range keys {
-		place[string(mh)] = n
+		index[string(mh)] = n
 	}
 	found, open, denied := make([][]ProviderResult, len(keys)), make([]bool, len(keys)), make([]*DeniedError, len(keys))
 	for _, r := range b.Results {
-		if n, asked := place[string(r.Multihash)]; asked {
+		if n, asked := index[string(r.Multihash)]; asked {
 			found[n] = append(found[n], r.ProviderResults...)
 		}
 	}
 	for _, mh := range b.Unknown {
-		if n, asked := place[string(mh)]; asked {
+		if n, asked := index[string(mh)]; asked {
 			open[n] = true
 		}
 	}
 	for _, d := range b.Denied {
-		if n, asked := place[string(d.Multihash)]; asked {
+		if n, asked := index[string(d.Multihash)]; asked {
 			denied[n] = d.Err
 		}
 	}
@@ -173,12 +163,19 @@ func keySet(keys []multihash.Multihash) map[string]bool {
 func NewBatch(keys []multihash.Multihash, found [][]ProviderResult, open []bool, denied []*DeniedError, missing []string) Batch {
 	b := Batch{}
 	for n, mh := range keys {
-		switch d := denied[n]; {
-		case d != nil && (d.Whole() || len(found[n]) == 0 && !open[n]):
+		d := denied[n]
+		evidence := selection.Evidence{
+			HasResults:    len(found[n]) > 0,
+			Partial:       open[n],
+			KeyDenied:     d != nil && d.Whole(),
+			RecordsDenied: d != nil && !d.Whole(),
+		}
+		switch evidence.Outcome() {
+		case selection.Denied:
 			b.Denied = append(b.Denied, Denied{mh, d})
-		case len(found[n]) > 0:
+		case selection.Found:
 			b.Results = append(b.Results, MultihashResult{Multihash: mh, ProviderResults: found[n]})
-		case open[n]:
+		case selection.Inconclusive:
 			b.Unknown = append(b.Unknown, mh)
 		}
 	}

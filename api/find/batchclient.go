@@ -18,10 +18,15 @@ import (
 // FindBatch looks up several keys in one request. If the server does not support batches, it looks them up
 // individually.
 func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Batch, error) {
+	return c.SelectBatch(ctx, keys, selection.Query{})
+}
+
+// SelectBatch is like FindBatch, but sends a query that applies to each key. Signpost's own components use it.
+func (c *Client) SelectBatch(ctx context.Context, keys []multihash.Multihash, q selection.Query) (Batch, error) {
 	if c.noBatches.Load() {
-		return findIndividually(ctx, c, keys)
+		return selectIndividually(ctx, c, keys, q)
 	}
-	resp, err := c.post(ctx, keys)
+	resp, err := c.post(ctx, keys, q)
 	var partial *PartialError
 	switch {
 	case err == nil:
@@ -31,7 +36,7 @@ func (c *Client) FindBatch(ctx context.Context, keys []multihash.Multihash) (Bat
 		return Batch{Unknown: keys, Missing: partial.Missing}, nil
 	case errors.Is(err, errNoBatches):
 		c.noBatches.Store(true)
-		return findIndividually(ctx, c, keys)
+		return selectIndividually(ctx, c, keys, q)
 	default:
 		return Batch{}, err
 	}
@@ -79,7 +84,7 @@ const maxReason = 1 << 10
 var errNoBatches = errors.New("the server does not support batch lookups")
 
 // post sends a batch request. If it returns a response, the status is 200 and the caller must close the body.
-func (c *Client) post(ctx context.Context, keys []multihash.Multihash) (*http.Response, error) {
+func (c *Client) post(ctx context.Context, keys []multihash.Multihash, q selection.Query) (*http.Response, error) {
 	body, err := json.Marshal(struct{ Multihashes []multihash.Multihash }{keys})
 	if err != nil {
 		return nil, err
@@ -88,7 +93,7 @@ func (c *Client) post(ctx context.Context, keys []multihash.Multihash) (*http.Re
 	if err != nil {
 		return nil, err
 	}
-	addQuery(req, new(selection.BatchQuery(ctx)))
+	addQuery(req, &q)
 	resp, err := c.send(req)
 	if err != nil {
 		return nil, err

@@ -32,7 +32,7 @@ func (h *handler) selectBatch(ctx context.Context, keys []multihash.Multihash, q
 		q.Seed = answer.NewSeed()
 	}
 	first := selection.Query{Limit: batchFirstLimit, Provider: q.Provider, Seed: q.Seed}
-	b, err := FindBatch(selection.WithBatchQuery(ctx, first), h.finder, keys)
+	b, err := h.source.SelectBatch(ctx, keys, first)
 	if err != nil {
 		return Batch{}, err
 	}
@@ -98,25 +98,28 @@ func (h *handler) selectBatch(ctx context.Context, keys []multihash.Multihash, q
 
 	// The query may have filtered out all results of a key. If other results were unavailable or truncated, some of
 	// those might have matched, so report the key as unknown instead of as a miss.
-	partial := len(b.Missing) > 0
-	previous := b.Results
-	b.Results = nil
-	b.Truncated = nil
-	for _, r := range previous {
-		if partial && len(found[string(r.Multihash)]) == 0 {
-			b.Unknown = append(b.Unknown, r.Multihash)
+	partial := make(map[string]bool)
+	if len(b.Missing) > 0 {
+		for _, r := range b.Results {
+			partial[string(r.Multihash)] = true
 		}
 	}
+	b.Results = nil
+	b.Truncated = nil
 	for _, mh := range keys {
-		switch results := found[string(mh)]; {
-		case len(results) > 0:
+		results := found[string(mh)]
+		evidence := selection.Evidence{HasResults: len(results) > 0, Partial: partial[string(mh)], Truncated: truncated[string(mh)]}
+		switch evidence.Outcome() {
+		case selection.Found:
 			b.Results = append(b.Results, MultihashResult{mh, results})
-			if truncated[string(mh)] {
+			if evidence.Truncated {
 				b.Truncated = append(b.Truncated, mh)
 			}
-		case truncated[string(mh)]:
+		case selection.Inconclusive:
 			b.Unknown = append(b.Unknown, mh)
-			b.Missing = append(slices.Clip(b.Missing), tooManyResults)
+			if evidence.Truncated {
+				b.Missing = append(slices.Clip(b.Missing), tooManyResults)
+			}
 		}
 	}
 	return b.orderedBy(keys), nil

@@ -17,6 +17,7 @@ import (
 	"github.com/signpost-index/signpost/api/internal/answer"
 	"github.com/signpost-index/signpost/api/openapi"
 	"github.com/signpost-index/signpost/internal/memo"
+	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -74,6 +75,7 @@ type handler struct {
 	mux     http.Handler
 	size    memo.Last[struct{}, *pageSize]
 	finder  Finder
+	source  selection.Source[ProviderResult, Batch] // finder, adapted for lookups
 	answers answer.Server[ProviderResult, *ProviderResult]
 	cfg     Config
 	log     *slog.Logger
@@ -90,6 +92,7 @@ type handler struct {
 func NewHandler(f Finder, cfg Config) http.Handler {
 	h := &handler{
 		finder:         f,
+		source:         SourceOf(f),
 		cfg:            cfg,
 		size:           memo.Last[struct{}, *pageSize]{Age: statsLifetime},
 		log:            cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)),
@@ -97,7 +100,7 @@ func NewHandler(f Finder, cfg Config) http.Handler {
 		lines:          make(chan struct{}, maxLines),
 		anonymousLines: make(chan struct{}, maxAnonymousLines),
 	}
-	h.answers.Finder = f
+	h.answers.Source = h.source
 	h.answers.Inconclusive = &PartialError{Missing: []string{tooManyResults}}
 	h.answers.Note = h.recordOutcome
 	if cfg.Frontend {

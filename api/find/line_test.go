@@ -312,7 +312,8 @@ func TestALineThatIsNotReadIsEnded(t *testing.T) {
 	}
 	peer, conn := net.Pipe() // nothing is buffered
 	defer peer.Close()
-	l := &servedLine{h: &handler{finder: &static{results: many}, log: slog.New(slog.DiscardHandler), metrics: newHandlerMetrics(nil)}, conn: conn, work: make(chan []byte), outbox: outbox{to: conn, maxBacklog: maxLineBacklog}}
+	h := &handler{source: SourceOf(&static{results: many}), log: slog.New(slog.DiscardHandler), metrics: newHandlerMetrics(nil)}
+	l := &servedLine{h: h, conn: conn, work: make(chan []byte), outbox: outbox{to: conn, maxBacklog: maxLineBacklog}}
 	answer := l.h.appendAnswer(t.Context(), nil, 1, mhA)
 	first := make(chan struct{})
 	go func() { l.send(answer); close(first) }()

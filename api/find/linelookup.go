@@ -143,8 +143,8 @@ func (p *lineLookup) finish(ctx context.Context) ([]ProviderResult, error) {
 		}
 	}
 	if p.frame != nil && p.frame[0] != kindResults {
-		if patient, ok := ctx.(selection.Patient); ok {
-			patient.ExpectLarge()
+		if timeout, ok := ctx.(selection.TimeoutExtender); ok {
+			timeout.ExtendForLargeAnswer()
 		}
 	}
 	return p.results, p.err

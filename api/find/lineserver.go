@@ -259,7 +259,7 @@ func (h *handler) appendAnswer(ctx context.Context, before []byte, id uint32, ke
 	answer, results := appendAnswerHeader(before, id, kindResults), 0
 	fits := true
 	query := selection.Query{Limit: maxLineResults, AllOrNothing: true}
-	omitted, err := selection.From(ctx, h.finder, mh, query, func(r ProviderResult) bool {
+	omitted, err := h.source.Select(ctx, mh, query, func(r ProviderResult) bool {
 		results++
 		answer = r.appendBinary(answer)
 		fits = results <= maxLineAnswer/64 && len(answer)-len(before) <= maxLineAnswer

@@ -20,8 +20,10 @@ type LocalIndexer struct {
 
 // localFinder reads the local indexer directly while that is the whole pool, and otherwise queries the pool.
 type localFinder struct {
+	selection.Native
 	*fanout.Shared
-	f *Frontend
+	local selection.Selector[find.ProviderResult]
+	f     *Frontend
 }
 
 // answers returns the Finder for the lookups of clients.
@@ -29,7 +31,7 @@ func (f *Frontend) answers() find.Finder {
 	if f.cfg.Local == nil {
 		return f.shared
 	}
-	return &localFinder{f.shared, f}
+	return &localFinder{Shared: f.shared, local: find.SourceOf(f.cfg.Local.Finder), f: f}
 }
 
 func (l *localFinder) isWholePool() bool {
@@ -42,15 +44,12 @@ func (l *localFinder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq
 	return selection.All(ctx, l, mh)
 }
 
-// Select implements selection.Source.
+// Select implements selection.Selector.
 func (l *localFinder) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (selection.Omitted, error) {
 	if l.isWholePool() {
-		return selection.From(ctx, l.f.cfg.Local.Finder, mh, q, yield)
+		return l.local.Select(ctx, mh, q, yield)
 	}
 	return l.Shared.Select(ctx, mh, q, yield)
 }
-
-// Selects implements selection.Source.
-func (l *localFinder) Selects(other any) bool { return other == any(l) }

@@ -84,7 +84,7 @@ type handler struct {
 func NewHandler(f find.Finder, cfg Config) http.Handler {
 	h := &handler{finder: f, cache: cfg.CachePolicy, log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))}
 	h.queries = memo.New(cachedQueries, parseQuery)
-	h.lookups.Finder = f
+	h.lookups.Source = find.SourceOf(f)
 	h.lookups.Merge = find.Merge
 	h.lookups.Inconclusive = find.ErrUnavailable
 	h.lookups.Note = h.recordOutcome

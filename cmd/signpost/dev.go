@@ -29,6 +29,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/ingest/publish"
+	"github.com/signpost-index/signpost/internal/selection"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -369,7 +370,7 @@ func (p *devPool) demoSteps(ctx context.Context, pub *publish.Publisher, addr mu
 	}
 	s.lap("index", "assigned, fetched, verified, stored on disk")
 
-	b, err := lookup(ctx, watch.Client, root.Hash())
+	b, err := lookup(ctx, watch.Client, selection.Query{}, root.Hash())
 	if err == nil {
 		err = notFound(b, []multihash.Multihash{root.Hash()}, map[string]string{string(root.Hash()): root.String()})
 	}

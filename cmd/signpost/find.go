@@ -100,7 +100,7 @@ func runFind(c *cli.Context) error {
 		return misused("--%s: %v", flagFind, err)
 	}
 	start := time.Now()
-	b, err := lookup(selection.WithBatchQuery(c.Context, q), client, keys...)
+	b, err := lookup(c.Context, client, q, keys...)
 	if err != nil {
 		return explainLookupError(c, err)
 	}
@@ -169,39 +169,40 @@ func parseAd(text string) (cid.Cid, error) {
 	return ad, err
 }
 
-// lookup looks up the given multihashes, and merges and orders the results for each. It applies the
-// selection.BatchQuery in ctx itself, in case the server ignores the query. For a single multihash it uses GET instead
-// of a batch request, because a frontend may have cached the GET response.
-func lookup(ctx context.Context, client *find.Client, keys ...multihash.Multihash) (find.Batch, error) {
+// lookup looks up the given multihashes, and merges and orders the results for each. It also applies q itself, in case
+// the server ignores the query. For a single multihash it uses GET instead of a batch request, because a frontend may
+// have cached the GET response.
+func lookup(ctx context.Context, client *find.Client, q selection.Query, keys ...multihash.Multihash) (find.Batch, error) {
 	var f find.Finder = client
 	if len(keys) == 1 {
-		f = withoutBatches{client, client}
+		f = withoutBatches{Finder: client, Selector: client}
 	}
-	b, err := find.FindBatch(ctx, f, keys)
+	b, err := find.SourceOf(f).SelectBatch(ctx, keys, q)
 	found := b.Results
 	b.Results = nil
 	for _, r := range found {
-		results, omitted := selection.Choose(find.Merge(r.ProviderResults), selection.BatchQuery(ctx))
+		results, omitted := selection.Choose(find.Merge(r.ProviderResults), q)
 		same := func(mh multihash.Multihash) bool { return string(mh) == string(r.Multihash) }
 		if omitted == selection.Truncated && !slices.ContainsFunc(b.Truncated, same) {
 			b.Truncated = append(b.Truncated, r.Multihash)
 		}
-		if len(results) > 0 {
+		evidence := selection.Evidence{HasResults: len(results) > 0, Partial: len(b.Missing) > 0}
+		switch evidence.Outcome() {
+		case selection.Found:
 			b.Results = append(b.Results, find.MultihashResult{Multihash: r.Multihash, ProviderResults: results})
-		} else if len(b.Missing) > 0 {
+		case selection.Inconclusive:
 			b.Unknown = append(b.Unknown, r.Multihash)
 		}
 	}
 	return b, err
 }
 
-// withoutBatches hides the FindBatch method of a client.
+// withoutBatches hides the batch methods of a client.
 type withoutBatches struct {
+	selection.Native
 	find.Finder
-	selection.Source[find.ProviderResult]
+	selection.Selector[find.ProviderResult]
 }
-
-func (withoutBatches) Selects(any) bool { return true }
 
 // denied is the JSON form of a denied key, as in a frontend's response.
 type denied struct {

@@ -18,6 +18,7 @@ import (
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/api/find"
+	"github.com/signpost-index/signpost/internal/selection"
 )
 
 // oneProvider is a Finder that returns the same provider for every multihash.
@@ -115,7 +116,7 @@ func TestFrontendLearnsThePoolFromFileAndAssigner(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			b, err := lookup(context.Background(), client, mh)
+			b, err := lookup(context.Background(), client, selection.Query{}, mh)
 			if err != nil || len(b.Missing) > 0 || len(b.Results) != 1 || len(b.Results[0].ProviderResults) != tc.want {
 				t.Errorf("%+v, %v; want %d results", b, err, tc.want)
 			}

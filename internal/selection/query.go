@@ -10,16 +10,16 @@
 //
 // The order is the same on every node. A frontend can therefore send its [Query] to each indexer, receive only a prefix
 // from each, and choose again from their union.
+//
+// The package also defines [Source], the interface through which components pass a Query to each other, and
+// [Evidence.Outcome], which decides what the lookup of a key reports.
 package selection
 
 import (
 	"bytes"
-	"context"
-	"iter"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
-	"github.com/multiformats/go-multihash"
 )
 
 // MaxLimit is the default and the maximum number of records in an answer.
@@ -95,51 +95,3 @@ const (
 	// Truncated means that records were omitted because of a limit.
 	Truncated
 )
-
-// Finder is the lookup method of find.Finder, which this package cannot import. R is find.ProviderResult.
-type Finder[R any] interface {
-	Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[R, error]
-}
-
-// Source is implemented by Finders that can use a Query to do less work.
-type Source[R any] interface {
-	// Select calls yield for the records of mh, in any order. It must yield at least the records that Choose would
-	// pick. It may yield more, including duplicates and records that do not match q, because the caller applies Choose
-	// afterwards. Select stops if yield returns false. It returns the same errors as Find.
-	Select(ctx context.Context, mh multihash.Multihash, q Query, yield func(R) bool) (Omitted, error)
-	// Selects reports whether f is the receiver itself. This detects wrappers: a type that embeds a Source and
-	// overrides Find still inherits Select, and calling that Select would bypass the wrapper's Find.
-	Selects(f any) bool
-}
-
-// From looks up mh in f as described at Source.Select. If f is not a Source, it yields all results of Find.
-func From[R any](ctx context.Context, f Finder[R], mh multihash.Multihash, q Query, yield func(R) bool) (Omitted, error) {
-	if s, ok := f.(Source[R]); ok && s.Selects(f) {
-		return s.Select(ctx, mh, q, yield)
-	}
-	return fromFind(ctx, f, mh, yield)
-}
-
-func fromFind[R any](ctx context.Context, f Finder[R], mh multihash.Multihash, yield func(R) bool) (Omitted, error) {
-	for r, err := range f.Find(ctx, mh) {
-		if err != nil || !yield(r) {
-			return Nothing, err
-		}
-	}
-	return Nothing, nil
-}
-
-// All implements Find for a Source. It selects with the zero Query, and does not report truncation.
-func All[R any](ctx context.Context, s Source[R], mh multihash.Multihash) iter.Seq2[R, error] {
-	return func(yield func(R, error) bool) {
-		more := true
-		_, err := s.Select(ctx, mh, Query{}, func(r R) bool {
-			more = more && yield(r, nil)
-			return more
-		})
-		if err != nil && more {
-			var none R
-			yield(none, err)
-		}
-	}
-}

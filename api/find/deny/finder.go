@@ -14,9 +14,11 @@ import (
 
 // finder applies a denylist to a Finder.
 type finder struct {
+	selection.Native
 	find.Finder
-	list  *List
-	peers bool
+	source        selection.Source[find.ProviderResult, find.Batch] // Finder, adapted for lookups
+	list          *List
+	denyProviders bool
 }
 
 // Finder returns a Finder that wraps f and removes what the list denies. Its Providers and Stats methods are not
@@ -28,7 +30,7 @@ func (l *List) Finder(f find.Finder, denyProviders bool) find.Finder {
 	if l == nil {
 		return f
 	}
-	return &finder{f, l, denyProviders}
+	return &finder{Finder: f, source: find.SourceOf(f), list: l, denyProviders: denyProviders}
 }
 
 // Find implements find.Finder. It does not query the underlying Finder for a denied key.
@@ -39,23 +41,20 @@ func (f *finder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[fin
 	return selection.All(ctx, f, mh)
 }
 
-// Selects implements selection.Source.
-func (f *finder) Selects(other any) bool { return other == any(f) }
-
 // CacheState implements selection.Cacheable. A change of the list invalidates all cached answers.
 func (f *finder) CacheState() selection.CacheState {
-	state := selection.CacheStateOf(f.Finder)
+	state := f.source.CacheState()
 	state.Denylist = f.list.now.Load()
 	return state
 }
 
-// Select implements selection.Source.
+// Select implements selection.Selector.
 func (f *finder) Select(
 	ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(find.ProviderResult) bool,
 ) (selection.Omitted, error) {
 	s := f.list.now.Load()
 	if s.len() == 0 {
-		return selection.From(ctx, f.Finder, mh, q, yield)
+		return f.source.Select(ctx, mh, q, yield)
 	}
 	if m := s.matchKey(mh); m != nil {
 		f.list.recordDenial(m)
@@ -63,18 +62,28 @@ func (f *finder) Select(
 	}
 	l := &lookup{finder: f, set: s, mh: mh, yield: yield}
 	omitted, err := l.run(ctx, q)
-	switch {
-	case err != nil || l.first == nil || l.yielded || q.AllOrNothing && omitted == selection.Truncated:
+	truncated := omitted == selection.Truncated
+	if err != nil || l.first == nil || q.AllOrNothing && truncated {
 		return omitted, err
-	case omitted == selection.Truncated:
-		return omitted, &find.PartialError{Missing: []string{tooManyResults}}
 	}
-	f.list.recordDenial(l.first)
-	return omitted, l.first.err()
+	evidence := selection.Evidence{HasResults: l.yielded, Truncated: truncated, RecordsDenied: true}
+	switch evidence.Outcome() {
+	case selection.Inconclusive:
+		return omitted, &find.PartialError{Missing: []string{tooManyResults}}
+	case selection.Denied:
+		f.list.recordDenial(l.first)
+		return omitted, l.first.err()
+	}
+	return omitted, nil
 }
 
-// FindBatch looks up the keys that are not denied, and filters their results.
-func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b find.Batch, err error) {
+// FindBatch implements find.Batcher.
+func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (find.Batch, error) {
+	return f.SelectBatch(ctx, keys, selection.Query{})
+}
+
+// SelectBatch looks up the keys that are not denied, and filters their results.
+func (f *finder) SelectBatch(ctx context.Context, keys []multihash.Multihash, q selection.Query) (b find.Batch, err error) {
 	s := f.list.now.Load()
 	var ask []multihash.Multihash
 	var denied []find.Denied
@@ -90,26 +99,33 @@ func (f *finder) FindBatch(ctx context.Context, keys []multihash.Multihash) (b f
 		}
 	}
 	if len(ask) > 0 {
-		b, err = find.FindBatch(ctx, f.Finder, ask)
+		b, err = f.source.SelectBatch(ctx, ask, q)
 	}
 	for n := range b.Results {
 		r, first := &b.Results[n], (*match)(nil)
 		r.ProviderResults = slices.DeleteFunc(r.ProviderResults,
 			func(r find.ProviderResult) bool { return f.list.deniesResult(s, &r, &first) })
+		if first == nil {
+			continue
+		}
 		same := func(mh multihash.Multihash) bool { return string(mh) == string(r.Multihash) }
 		truncated := slices.ContainsFunc(b.Truncated, same)
-		switch {
-		case first == nil:
-		case truncated && selection.BatchQuery(ctx).Limit != 0:
+		if truncated && q.Limit != 0 {
 			// Denied records may have used up the limit and crowded out allowed ones. It is safe to drop the results,
 			// because the caller looks up each truncated key again.
 			r.ProviderResults = nil
-		case len(r.ProviderResults) > 0:
-		case truncated:
+			continue
+		}
+		evidence := selection.Evidence{
+			HasResults:    len(r.ProviderResults) > 0,
+			Partial:       len(b.Missing) > 0,
+			Truncated:     truncated,
+			RecordsDenied: true,
+		}
+		switch evidence.Outcome() {
+		case selection.Inconclusive:
 			b.Unknown = append(b.Unknown, r.Multihash)
-		case len(b.Missing) > 0:
-			b.Unknown = append(b.Unknown, r.Multihash) // an unavailable backend may have an allowed result
-		default:
+		case selection.Denied:
 			deny(r.Multihash, first)
 		}
 	}
@@ -131,9 +147,9 @@ func (l *List) deniesResult(s *set, r *find.ProviderResult, first **match) bool 
 	return true
 }
 
-// Provider implements find.Finder. If f.peers is set, it returns a *find.DeniedError for a denied provider.
+// Provider implements find.Finder. If f.denyProviders is set, it returns a *find.DeniedError for a denied provider.
 func (f *finder) Provider(ctx context.Context, id peer.ID) (*find.ProviderInfo, error) {
-	if f.peers {
+	if f.denyProviders {
 		if m := f.list.now.Load().matchProvider(id); m != nil {
 			f.list.recordDenial(m)
 			return nil, m.err()

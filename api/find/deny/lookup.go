@@ -115,7 +115,7 @@ func (l *lookup) ask(ctx context.Context, q selection.Query) selection.Omitted {
 	l.deniedContexts = nil
 
 	unwanted := selection.Nothing
-	omitted, err := selection.From(ctx, l.finder.Finder, l.mh, q, func(r find.ProviderResult) bool {
+	omitted, err := l.finder.source.Select(ctx, l.mh, q, func(r find.ProviderResult) bool {
 		switch {
 		case !q.WantsProvider(r.Provider.ID):
 			unwanted = selection.Unwanted

@@ -131,7 +131,7 @@ type collector[R any, P selection.Record[R]] struct {
 // run performs the lookup. The caller must call close when it has finished processing the results.
 func (c *collector[R, P]) run(mh multihash.Multihash) Found[R] {
 	for ask := c.query; ; {
-		omitted, err := selection.From(c.ctx, c.server.Finder, mh, ask, c.add)
+		omitted, err := c.server.Source.Select(c.ctx, mh, ask, c.add)
 		c.large = c.large || omitted != selection.Nothing
 
 		c.mu.Lock()
@@ -158,7 +158,8 @@ func (c *collector[R, P]) run(mh multihash.Multihash) Found[R] {
 			continue
 		}
 		omitted = max(omitted, cut, c.omitted)
-		if len(chosen) == 0 && omitted == selection.Truncated && err == nil {
+		evidence := selection.Evidence{HasResults: len(chosen) > 0, Truncated: omitted == selection.Truncated}
+		if err == nil && evidence.Outcome() == selection.Inconclusive {
 			err = c.server.Inconclusive
 		}
 		return Found[R]{Results: chosen, Omitted: omitted, Err: err}

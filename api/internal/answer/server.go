@@ -22,7 +22,11 @@ const rotationPool = 64
 // Server looks up multihashes in a Finder and builds the responses. R is find.ProviderResult. It is safe for concurrent
 // use.
 type Server[R any, P selection.Record[R]] struct {
-	Finder selection.Finder[R]
+	// Source is the Finder, as adapted by find.SourceOf.
+	Source interface {
+		selection.Selector[R]
+		selection.Cacheable
+	}
 	// Merge combines the results of several indexers. It is nil on an indexer.
 	Merge func([]R) []R
 	// Inconclusive is the error to return if the Finder truncated its answer and the query rejected all the records
@@ -80,7 +84,7 @@ func (s *Server[R, P]) Lookup(w http.ResponseWriter, r *http.Request, req Reques
 	ctx := r.Context()
 	c := &collector[R, P]{server: s, ctx: ctx, query: req.Query, throttle: throttleFor(&req.Query)}
 	defer c.close()
-	state := selection.CacheStateOf(s.Finder)
+	state := s.Source.CacheState()
 
 	if req.Query.Seed != 0 {
 		// Only frontends send a Seed, and a frontend caches the answer itself. Do not cache the answer here too,

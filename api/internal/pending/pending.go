@@ -27,7 +27,7 @@ type Lookup[R any] interface {
 	Flush()
 	// Wait waits for the answer, for at most about 20 ms. It reports whether Select will return without blocking.
 	Wait() bool
-	// Select is like selection.Source.Select. It may be called once, with the multihash of the lookup.
+	// Select is like selection.Selector.Select. It may be called once, with the multihash of the lookup.
 	Select(ctx context.Context, mh multihash.Multihash, q selection.Query, yield func(R) bool) (selection.Omitted, error)
 	// Elapsed returns the time that the server took to answer, or has taken so far. It is valid after Wait.
 	Elapsed() time.Duration

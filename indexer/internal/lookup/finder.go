@@ -40,6 +40,7 @@ type Config struct {
 
 // Finder serves lookups from this indexer's store. It never writes.
 type Finder struct {
+	selection.Native
 	*shared
 	// forRelay restricts lookups to the records stored for a storetheindex daemon (relayed records). The indexer's
 	// policy does not apply to these records, because storetheindex has its own policy.
@@ -72,10 +73,7 @@ func (f Finder) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find
 	return selection.All(ctx, f, mh)
 }
 
-// Selects implements selection.Source.
-func (f Finder) Selects(other any) bool { return other == any(f) }
-
-// Select implements selection.Source. For each visible record that contains mh, it yields the record's provider and
+// Select implements selection.Selector. For each visible record that contains mh, it yields the record's provider and
 // then its extended providers. It applies the query q only if the multihash is popular, that is, if it has very many
 // records.
 //

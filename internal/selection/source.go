@@ -1,0 +1,94 @@
+package selection
+
+import (
+	"context"
+	"iter"
+	"time"
+
+	"github.com/multiformats/go-multihash"
+)
+
+// Source is the interface through which Signpost's components look up multihashes. A component that is given a
+// find.Finder converts it once, with find.SourceOf. R is find.ProviderResult and B is find.Batch, which this package
+// cannot import.
+//
+// A Finder need not implement all of Source. If it is native (see [IsNative]), find.SourceOf uses the methods that it
+// has, and supplies the others.
+type Source[R, B any] interface {
+	Selector[R]
+	BatchSelector[B]
+	Cacheable
+}
+
+// Selector looks up one multihash, and can use a Query to do less work.
+type Selector[R any] interface {
+	// Select calls yield for the records of mh, in any order. It must yield at least the records that Choose would
+	// pick. It may yield more, including duplicates and records that do not match q, because the caller applies Choose
+	// afterwards. Select stops if yield returns false. It returns the same errors as find.Finder.Find.
+	Select(ctx context.Context, mh multihash.Multihash, q Query, yield func(R) bool) (Omitted, error)
+}
+
+// BatchSelector looks up several multihashes in one operation.
+type BatchSelector[B any] interface {
+	// SelectBatch is like find.Batcher.FindBatch, but applies q to each key as Select does.
+	SelectBatch(ctx context.Context, keys []multihash.Multihash, q Query) (B, error)
+}
+
+// Cacheable reports whether answers may be reused.
+type Cacheable interface {
+	CacheState() CacheState
+}
+
+// CacheState says for how long the answers of a Source may be reused. The zero value forbids reuse.
+type CacheState struct {
+	// For is the maximum age of a reused answer.
+	For time.Duration
+	// Pool and Denylist are comparable values that identify the current state of the pool and the denylist. When either
+	// value changes, all earlier answers are invalid.
+	Pool, Denylist any
+}
+
+// IsNative reports whether f is one of Signpost's own Finders, as opposed to another implementation or a wrapper. A
+// wrapper that embeds a native Finder and overrides Find still inherits Select, and calling that Select would bypass
+// the wrapper's Find.
+//
+// Other modules can embed only the exported types find.Client, fanout.Finder and fanout.Shared. Their Selects method
+// distinguishes the value itself from a wrapper. All other native Finders embed [Native].
+func IsNative(f any) bool {
+	switch v := f.(type) {
+	case interface{ native() }:
+		return true
+	case interface{ Selects(any) bool }:
+		return v.Selects(f)
+	}
+	return false
+}
+
+// Native marks the Finder that embeds it as native. Only types that other modules cannot name may embed it, because a
+// wrapper would inherit the mark.
+type Native struct{}
+
+func (Native) native() {}
+
+// All implements find.Finder.Find for a Selector. It selects with the zero Query, and does not report truncation.
+func All[R any](ctx context.Context, s Selector[R], mh multihash.Multihash) iter.Seq2[R, error] {
+	return func(yield func(R, error) bool) {
+		more := true
+		_, err := s.Select(ctx, mh, Query{}, func(r R) bool {
+			more = more && yield(r, nil)
+			return more
+		})
+		if err != nil && more {
+			var none R
+			yield(none, err)
+		}
+	}
+}
+
+// TimeoutExtender is implemented by a context whose timeout can be extended. The normal timeout is short, because most
+// answers are small.
+type TimeoutExtender interface {
+	// ExtendForLargeAnswer extends the timeout. It is called when the server has responded that it is preparing a large
+	// answer.
+	ExtendForLargeAnswer()
+}
