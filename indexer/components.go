@@ -19,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/lag"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
 	"github.com/signpost-index/signpost/indexer/internal/operator"
+	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/registry"
 	"github.com/signpost-index/signpost/indexer/internal/relaystore"
@@ -32,6 +33,15 @@ import (
 
 // This file passes each component the settings and the other components that it needs. Indexer.open calls these
 // functions in dependency order.
+
+func (ix *Indexer) openPoolMap() *poolmap.Keeper {
+	return poolmap.Open(poolmap.Config{
+		Self:    ix.id,
+		DataDir: ix.cfg.DataDir,
+		Changed: func() { ix.copier.Wake() },
+		Log:     ix.log,
+	})
+}
 
 func (ix *Indexer) newCatalog() catalog.View {
 	return catalog.New(catalog.Config{
@@ -116,7 +126,7 @@ func (ix *Indexer) newReplicaReporter() *replica.Reporter {
 		Zone:     ix.cfg.Zone,
 		Store:    ix.store,
 		Restored: ix.restored,
-		Replicas: ix.copier.Replicas,
+		Replicas: ix.poolMap.Replicas,
 	})
 }
 
@@ -188,7 +198,7 @@ func (ix *Indexer) newStatus() *chainstatus.Source {
 		Policy:   ix.policy,
 		Liveness: ix.liveness,
 		Ingester: ix.ingester,
-		Copier:   ix.copier,
+		PoolMap:  ix.poolMap,
 		Replica:  ix.replica,
 		Intake:   ix.intake,
 		Reader:   ix.reader,
@@ -222,6 +232,7 @@ func (ix *Indexer) newOperator() *operator.Operator {
 		Ingester:       ix.ingester,
 		Disk:           ix.disk,
 		Inventory:      ix.inventory,
+		PoolMap:        ix.poolMap,
 		Copier:         ix.copier,
 		Recent:         ix.recent,
 		Damage:         ix.damage,

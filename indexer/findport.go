@@ -75,7 +75,7 @@ func (ix *Indexer) memberHandler(ctx context.Context, next http.Handler) http.Ha
 		h = api.Below(copies.Path, ix.copier.Handler(ctx.Done()), h)
 		h = api.Below(repair.Prefix, ix.repairer.Handler(ctx.Done()), h)
 	}
-	h = api.Below(assigners.Path, assigners.WithMembers(&ix.assigners, ix.copier.MemberURLs), h)
+	h = api.Below(assigners.Path, assigners.WithMembers(&ix.assigners, ix.poolMap.MemberURLs), h)
 	h = api.Below(admin.CoveragePath, admin.NewCoverageHandler(ix.Roles(), admin.HandlerConfig{Logger: ix.log}), h)
 	return process.Handler(h)
 }

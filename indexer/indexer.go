@@ -111,7 +111,7 @@ type Indexer struct {
 	restored    *restore.Tracker
 	catalog     catalog.View
 	handover    *handover.Handover
-	poolMap     poolmap.File
+	poolMap     *poolmap.Keeper
 	replica     *replica.Reporter
 	finder      lookup.Finder
 	intake      *intake.Receiver
@@ -173,7 +173,7 @@ func Open(cfg Config) (*Indexer, error) {
 
 func (ix *Indexer) open() error {
 	start := time.Now()
-	ix.poolMap = poolmap.File{DataDir: ix.cfg.DataDir, Log: ix.log}
+	ix.poolMap = ix.openPoolMap()
 	ix.damage = damage.Open(ix.cfg.DataDir, ix.log)
 	st, err := ix.openStore()
 	if err != nil {
@@ -329,9 +329,11 @@ func (ix *Indexer) Run(ctx context.Context) error {
 	g.Go(func() error { return ix.disk.Run(ctx) })
 	if ix.cfg.AssignedOnly {
 		g.Go(func() error { return ix.inventory.Run(ctx) })
-		g.Go(func() error { return runPeriodically(ctx, backfill.AlignEvery, func() { ix.copier.AlignHeights(ctx) }) })
 		g.Go(func() error {
-			return runPeriodically(ctx, restore.CatchUpEvery, func() { ix.restored.CatchUp(ctx, ix.copier) })
+			return runPeriodically(ctx, backfill.AlignInterval, func() { ix.copier.AlignHeights(ctx) })
+		})
+		g.Go(func() error {
+			return runPeriodically(ctx, restore.CatchUpInterval, func() { ix.restored.CatchUp(ctx, ix.copier) })
 		})
 	}
 	if ix.recent != nil {

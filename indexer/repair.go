@@ -57,7 +57,7 @@ func (ix *Indexer) newRepairer() *repair.Repairer {
 		Policy:   ix.policy,
 		Liveness: ix.liveness,
 		Ingester: ix.ingester,
-		Members:  ix.copier.Members,
+		Members:  ix.poolMap.Members,
 		HTTP:     client,
 		Token:    backfill.Token(ix.cfg.IndexSecret),
 		Log:      ix.log,
@@ -70,7 +70,7 @@ func (ix *Indexer) newRestorer() *damage.Restorer {
 	return &damage.Restorer{
 		Record:       ix.damage,
 		Client:       ix.copier.Client(),
-		Members:      ix.copier.Members,
+		Members:      ix.poolMap.Members,
 		PoolMap:      ix.poolMap.Read,
 		Coverage:     ix.admin.Keeper.Coverage,
 		LastCoverage: ix.admin.Keeper.LastCoverage,

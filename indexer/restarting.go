@@ -37,7 +37,7 @@ func (ix *Indexer) prepareRestart(ctx context.Context) {
 		return
 	case <-ix.cfg.Draining:
 	}
-	if ix.copier.Alone() {
+	if ix.poolMap.Alone() {
 		ix.cfg.Left()
 		return
 	}

@@ -13,14 +13,15 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/indexer/internal/apiform"
+	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/store"
 )
 
-// AlignEvery is the interval at which an indexer compares its estimated heights with other members.
-const AlignEvery = 10 * time.Second
+// AlignInterval is the interval at which an indexer compares its estimated heights with other members.
+const AlignInterval = 10 * time.Second
 
 // aligner holds the state of AlignHeights.
 type aligner struct {
@@ -63,13 +64,13 @@ func (r *ownersReport) apply(c admin.Coverage) {
 //
 // It must not be called concurrently.
 func (c *Copier) AlignHeights(ctx context.Context) {
-	members := c.members.Load()
-	estimated := c.estimatedMarks(members)
+	view := c.cfg.PoolMap.View()
+	estimated := c.estimatedMarks(view)
 	if len(estimated) == 0 {
 		c.aligner.others = nil
 		return
 	}
-	c.pollOwners(ctx, slices.Collect(maps.Values(members.find)))
+	c.pollOwners(ctx, slices.Collect(maps.Values(view.Members())))
 	for publisher, own := range estimated {
 		var owners []admin.CoveredPublisher
 		for _, report := range c.aligner.others {
@@ -92,7 +93,7 @@ func (c *Copier) AlignHeights(ctx context.Context) {
 
 // pollOwners updates c.aligner.others. A member that does not answer contributes nothing, and is asked again in the next round.
 func (c *Copier) pollOwners(ctx context.Context, urls []string) {
-	ctx, cancel := context.WithTimeout(ctx, AskWithin)
+	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
 	defer cancel()
 	slices.Sort(urls)
 	urls = slices.Compact(urls) // a faulty pool map may repeat a URL
@@ -140,11 +141,11 @@ func (m estimatedMark) alignedHeight(owners []admin.CoveredPublisher) uint64 {
 
 // estimatedMarks returns the checkpoints whose height is only an estimate, because it was not counted from the first
 // advertisement. It considers only publishers that this indexer owns and that another pool member may store too.
-func (c *Copier) estimatedMarks(members *poolMembers) map[peer.ID]estimatedMark {
+func (c *Copier) estimatedMarks(view *poolmap.View) map[peer.ID]estimatedMark {
 	st := c.cfg.Store
 	marks := make(map[peer.ID]estimatedMark)
 	for _, id := range c.aligner.estimated.Current() {
-		if a, _ := st.Assignment(id); a.Role != store.RoleOwner || !members.mayHave(id) {
+		if a, _ := st.Assignment(id); a.Role != store.RoleOwner || !view.MayHave(id) {
 			continue
 		}
 		if ad, height, ok := bulk.InventoryOf(st).EstimatedHeight(id); ok {

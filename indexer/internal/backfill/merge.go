@@ -49,9 +49,9 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 	if len(stalled) == 0 || len(c.cfg.IndexSecret) == 0 {
 		return next
 	}
-	find := c.members.Load().find
+	find := c.cfg.PoolMap.Members()
 	ids := slices.Sorted(maps.Keys(find))
-	asking, cancel := context.WithTimeout(ctx, AskWithin)
+	asking, cancel := context.WithTimeout(ctx, AskTimeout)
 	// A member that does not answer is asked again in the next round.
 	answers, _ := fetch.All(ids, len(ids), func(id peer.ID) ([]bulk.ChainSummary, error) {
 		return c.client.Summaries(asking, find[id], stalled)
@@ -92,10 +92,10 @@ func (c *Copier) publishStranded() {
 
 // findStalled updates the stalls. It returns the publishers that are due for a merge, and the time until it should be called again.
 func (c *Copier) findStalled() (due []peer.ID, next time.Duration) {
-	before, members := c.merger.stalls, c.members.Load()
+	before, view := c.merger.stalls, c.cfg.PoolMap.View()
 	c.merger.stalls, next = make(map[peer.ID]*stall), recheckInterval
 	for _, id := range c.foundUnavailable() {
-		if !members.mayHave(id) || !c.cfg.Policy.Allowed(id) {
+		if !view.MayHave(id) || !c.cfg.Policy.Allowed(id) {
 			continue
 		}
 		summary, keeps, err := bulk.MergerOf(c.cfg.Store).Summary(id)
@@ -136,8 +136,8 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 		return false, nil
 	}
 	progress := copies.NewProgress(member, c.cfg.Self, len(own))
-	c.now.Store(progress)
-	defer c.now.Store(nil)
+	c.progress.Store(progress)
+	defer c.progress.Store(nil)
 	var stopped []peer.ID
 	results, err := c.client.Merge(ctx, url, own, progress, func(publisher peer.ID) {
 		c.cfg.Liveness.Forget(publisher)

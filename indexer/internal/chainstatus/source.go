@@ -13,10 +13,10 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/adstatus"
-	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/ingest"
@@ -38,7 +38,7 @@ type Config struct {
 	Policy   *policy.Keeper
 	Liveness *liveness.Tracker
 	Ingester *ingest.Ingester
-	Copier   *backfill.Copier
+	PoolMap  *poolmap.Keeper
 	Replica  *replica.Reporter
 	Intake   *intake.Receiver
 	Reader   *reading.Reader
@@ -91,7 +91,7 @@ func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 
 // completeUpTo returns the highest chain position at which a publisher's advertisements may be reported as complete.
 func (s *Source) completeUpTo(publisher peer.ID) store.Position {
-	if a, _ := s.cfg.Store.Assignment(publisher); s.cfg.Copier.Replicas() > 1 && replica.JustTakenOver(a) {
+	if a, _ := s.cfg.Store.Assignment(publisher); s.cfg.PoolMap.Replicas() > 1 && replica.JustTakenOver(a) {
 		return 0
 	}
 	mark := s.cfg.Store.DurableProgressSummary(publisher).Mark.Pos

@@ -25,7 +25,7 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	}
 	o.cfg.Disk.Describe(&s)
 	s.Lookups = (*admin.Lookups)(o.cfg.Lookups.Look(time.Now()))
-	s.PoolMapVersion = o.cfg.Copier.MapVersion()
+	s.PoolMapVersion = o.cfg.PoolMap.Version()
 	s.Replicas = o.cfg.Replica.ReliableReplicas()
 	s.Copies = o.cfg.Copier.Progress()
 	s.Following = o.cfg.Follower.Status()

@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
+	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/indexer/internal/storejobs"
@@ -45,6 +46,7 @@ type Config struct {
 	Ingester       *ingest.Ingester
 	Disk           *diskwatch.Watch
 	Inventory      *inventory.Inventory
+	PoolMap        *poolmap.Keeper
 	Copier         *backfill.Copier
 	Recent         *recent.Cache // nil unless the indexer repairs replicas together with other members
 	Damage         *damage.Record
@@ -171,7 +173,7 @@ func (o *Operator) MarkWhole(_ context.Context, force bool) error {
 			return err
 		}
 	}
-	replicated := o.cfg.Recent != nil && o.cfg.Copier.Replicas() > 1
+	replicated := o.cfg.Recent != nil && o.cfg.PoolMap.Replicas() > 1
 	if err := o.cfg.Damage.Accept(force && (replicated || o.cfg.Damage.Incomplete())); err != nil {
 		return err
 	}

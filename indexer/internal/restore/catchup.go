@@ -25,8 +25,8 @@ import (
 //
 // The member then answers the lookups, until the restored indexer has merged its replica (package backfill).
 
-// CatchUpEvery is the interval at which a restored indexer asks other members about unreachable publishers.
-const CatchUpEvery = 2 * time.Second
+// CatchUpInterval is the interval at which a restored indexer asks other members about unreachable publishers.
+const CatchUpInterval = 2 * time.Second
 
 // CurrentFor returns how long this indexer has owned a publisher, provided that the indexer's replica is up to date. It
 // returns 0 if the indexer does not ingest the chain, has ads left to apply, or is still catching up after a restore.
@@ -63,7 +63,7 @@ func (r *Tracker) CatchUp(ctx context.Context, copier *backfill.Copier) {
 		return
 	}
 	restoredFor := time.Since(r.since)
-	sources, _ := copier.AskMembers(ctx, backfill.AskWithin, wanted)
+	sources, _ := copier.AskMembers(ctx, backfill.AskTimeout, wanted)
 	for _, source := range sources {
 		for _, part := range slices.Concat(source.Parts, source.Empty) {
 			own, ok, err := r.cfg.Store.RoleState(part.Publisher)

@@ -89,7 +89,7 @@ func (k *Keeper) updateCoverage() error {
 	// report a freeze for maintenance that will end sooner than that.
 	c.Frozen = frozen.Frozen && (held > holdings.ReliedOn || frozen.By != admin.FrozenByMaintenance) && k.cfg.Store.Frozen()
 
-	r, replicated := &k.covered, k.cfg.Copier.Replicas() > 1
+	r, replicated := &k.covered, k.cfg.PoolMap.Replicas() > 1
 	if r.frozen != c.Frozen || r.replicated != replicated {
 		r.frozen, r.replicated = c.Frozen, replicated
 		r.invalidate()

@@ -50,7 +50,7 @@ type Config struct {
 	Disk         *diskwatch.Watch
 	Inventory    *inventory.Inventory
 	Handover     *handover.Handover
-	PoolMap      poolmap.File
+	PoolMap      *poolmap.Keeper
 	Copier       *backfill.Copier
 	Replica      *replica.Reporter
 	Reader       *reading.Reader
@@ -64,7 +64,6 @@ type Config struct {
 type Keeper struct {
 	cfg     Config
 	notice  releaseNotice
-	mapping sync.Mutex // guards the pool map file
 	roles   roleList
 	covered coverageReport
 	// unassigned is the set of publishers that were unassigned since startup. Preferred does not list them.
@@ -106,7 +105,7 @@ func (k *Keeper) open(ctx context.Context, publishers []peer.ID) map[peer.ID]err
 			allowed = append(allowed, id)
 		}
 	}
-	adopted := k.cfg.Copier.Adopt(ctx, backfill.OpenWithin, allowed)
+	adopted := k.cfg.Copier.Adopt(ctx, backfill.OpenTimeout, allowed)
 	allowed = slices.DeleteFunc(allowed, func(id peer.ID) bool {
 		if adopted[id] {
 			errs[id] = nil
@@ -152,7 +151,7 @@ func (k *Keeper) Release(ctx context.Context, publishers []peer.ID) ([]admin.Out
 	switch {
 	case len(publishers) == 0:
 		k.notice.give()
-	case k.cfg.Copier.Replicas() > 1:
+	case k.cfg.PoolMap.Replicas() > 1:
 		err = k.notice.during(ctx, release)
 	default:
 		err = release()

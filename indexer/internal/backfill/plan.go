@@ -1,0 +1,85 @@
+package backfill
+
+import (
+	"context"
+	"log/slog"
+	"math/rand/v2"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store"
+)
+
+// These values decide whether content is copied from another indexer or fetched from its publishers. A copy scans the
+// source indexer's whole index, so fetching is faster for a small part of a large index. An index is large if it has
+// more than LargeSource postings. Fetching one multihash takes about as long as scanning SourceReads postings. Tests
+// change both values.
+var LargeSource, SourceReads uint64 = 50_000_000, 64
+
+// planCopy plans a copy from the pool member that can fulfill the most backfill requests. Requests that no member can
+// fulfill are left to the ingester, which fetches from the publisher. The result has no Parts if there is nothing to
+// copy.
+func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
+	cp := &copies.Copy{Number: rand.Uint64(), Since: time.Now()}
+	var failing []peer.ID // owned publishers that are unavailable; this indexer may have none of their ads
+	for _, id := range c.foundUnavailable() {
+		if a, _ := c.cfg.Store.Assignment(id); a.Role == store.RoleOwner {
+			failing = append(failing, id)
+		}
+	}
+	c.Adopt(ctx, AskTimeout, failing)
+	wanted := c.PendingBackfills()
+	if len(wanted) == 0 {
+		return cp
+	}
+	all, anyFailed := c.AskMembers(ctx, AskTimeout, wanted)
+	had := make(map[peer.ID]bool)
+	for n, from := range all {
+		slow := slowerThanFetching(from.Answer)
+		for _, p := range from.Parts {
+			if slow && p.Left == 0 && !c.PublisherUnavailable(p.Publisher) {
+				continue // fetching from the publisher is faster than copying
+			}
+			if had[p.Publisher] = true; n == 0 {
+				cp.From, cp.Find, cp.Parts = from.ID, c.cfg.PoolMap.Members()[from.ID], append(cp.Parts, p)
+			}
+		}
+	}
+	failed := false
+	for _, w := range wanted {
+		var err error
+		switch {
+		case ctx.Err() != nil || w.OnlyLeft && anyFailed: // a member that did not respond may have the content, so wait
+		case had[w.Publisher]:
+			err = bulk.Of(c.cfg.Store).FillByCopy(w.Publisher, w.Top, true)
+		case w.OnlyLeft:
+			err = bulk.Of(c.cfg.Store).Filled(w.Publisher, w.Top, bulk.ChainPart{}, cid.Undef, 0)
+		default:
+			err = bulk.Of(c.cfg.Store).FillByCopy(w.Publisher, w.Top, false)
+			c.cfg.Liveness.Sync(peer.AddrInfo{ID: w.Publisher})
+		}
+		if err != nil {
+			failed = true
+			c.cfg.Log.Log(ctx, c.planFailures.Fail(slog.LevelError),
+				"cannot plan the backfill of older content; will retry", "publisher", w.Publisher, "err", err)
+		}
+	}
+	if !failed {
+		c.planFailures.End()
+	}
+	return cp
+}
+
+// slowerThanFetching reports whether copying the content that a pool member offers would take longer than fetching it
+// from its publishers.
+func slowerThanFetching(a copies.Answer) bool {
+	multihashes := uint64(0)
+	for _, p := range a.Parts {
+		multihashes += p.Multihashes
+	}
+	return a.Postings > LargeSource && multihashes < a.Postings/SourceReads
+}

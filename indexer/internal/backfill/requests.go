@@ -1,0 +1,89 @@
+package backfill
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/indexer/internal/liveness"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/wait"
+	"github.com/signpost-index/signpost/store"
+)
+
+var errNoSecret = errors.New("copying content that the publisher no longer serves requires the pool's --index-secret")
+
+// RequestBackfill requests the content of a publisher's older ads, which this indexer does not store yet. If the
+// indexer already has the whole chain, it instead requests any content that the publisher no longer serves.
+func (c *Copier) RequestBackfill(publisher peer.ID) error {
+	defer wait.Wake(c.wake)
+	before, _ := c.cfg.Store.Assignment(publisher)
+	if err := c.cfg.Store.Backfill(publisher); err != nil {
+		return err
+	}
+	w, _, err := c.cfg.Store.Revisit(publisher)
+	switch {
+	case err != nil:
+		return err
+	case w.Fill:
+		return bulk.Of(c.cfg.Store).FillByCopy(publisher, w.Top.Ad, true)
+	case !IsCompleteChain(before.Ranges):
+		return nil // a sync that was already running has fetched the ads
+	case len(c.cfg.IndexSecret) == 0:
+		return errNoSecret
+	}
+	return bulk.Of(c.cfg.Store).FillLeft(publisher)
+}
+
+// PendingBackfills lists the pending backfill requests that should be fulfilled by copying from another indexer. A
+// request is listed if it is marked for copying, or if its publisher is unavailable.
+func (c *Copier) PendingBackfills() (all []copies.Part) {
+	st := c.cfg.Store
+	ids, err := st.Revisits()
+	if err != nil || st.Frozen() {
+		return nil
+	}
+	for _, id := range ids {
+		w, _, err := st.Revisit(id)
+		a, ok := st.Assignment(id)
+		if err == nil && ok && a.Role == store.RoleOwner && w.Fill && (w.Copied || c.PublisherUnavailable(id)) {
+			mark := st.ProgressSummary(id).Mark
+			all = append(all, copies.Part{Publisher: id, Top: w.Top.Ad, Since: mark, Opened: a.Time, OnlyLeft: IsCompleteChain(a.Ranges)})
+		}
+	}
+	return all
+}
+
+// requestEnded reports whether the backfill request for the chain part p no longer exists. If the indexer has given up
+// the publisher and become its owner again, an identical request is still a new one. The running copy would miss the
+// changes that were made in between.
+func (c *Copier) requestEnded(p copies.Part) bool {
+	w, _, err := c.cfg.Store.Revisit(p.Publisher)
+	a, _ := c.cfg.Store.Assignment(p.Publisher)
+	return err == nil && !(w.Fill && w.Copied && w.Top.Ad.Equals(p.Top) && (p.Opened.IsZero() || p.Opened.Equal(a.Time)))
+}
+
+// PublisherUnavailable reports whether a publisher cannot be relied on to serve its content, because it did not
+// respond, failed to serve a block, or has no known address.
+func (c *Copier) PublisherUnavailable(publisher peer.ID) bool {
+	failure, _ := c.cfg.Store.PublisherError(publisher)
+	return failure != "" || liveness.Unanswered(c.cfg.Liveness.State(publisher)) || len(c.cfg.Store.PublisherAddrs(publisher)) == 0
+}
+
+// foundUnavailable returns the assigned publishers that are unavailable, except for new ones that are still waiting for their first
+// sync. Most of those will respond, and copying their content instead would cost a scan of another indexer's store.
+func (c *Copier) foundUnavailable() []peer.ID {
+	return slices.DeleteFunc(slices.Clone(c.unavailable.Current()), c.cfg.Untried)
+}
+
+// IsCompleteChain reports whether the stored ranges of ads cover the chain from its first ad, without gaps.
+func IsCompleteChain(ranges []store.Range) bool {
+	for n, r := range slices.Backward(ranges) {
+		if !r.From.Defined() || n == 0 || !ranges[n-1].To.Equals(r.From) {
+			return !r.From.Defined()
+		}
+	}
+	return false
+}

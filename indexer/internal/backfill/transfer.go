@@ -1,0 +1,101 @@
+package backfill
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/indexer/internal/copies"
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+const (
+	// A copy from another indexer counts as stalled after maxCopyAttempts attempts without progress. A stalled copy is
+	// abandoned immediately if another indexer has the content too. Otherwise it is abandoned once the stall has lasted
+	// as long as the copy had run before it, or after maxCopyStall at the latest.
+	maxCopyAttempts = 4
+	maxCopyStall    = time.Hour
+)
+
+// runCopy runs a copy with retries, until it is complete or another source must be chosen.
+func (c *Copier) runCopy(ctx context.Context, cp *copies.Copy) {
+	log := c.cfg.Log.With("from", cp.From)
+	p := copies.NewProgress(cp.From, c.cfg.Self, len(cp.Parts))
+	c.progress.Store(p)
+	defer c.progress.Store(nil)
+	log.Info("copying content from another indexer", "publishers", len(cp.Parts))
+	had, moved := uint64(0), time.Now()
+	var failures wait.Streak
+	for tries := 1; ; tries++ {
+		for c.cfg.Store.Frozen() && wait.For(ctx, recheckInterval) {
+			moved = time.Now()
+		}
+		cp.Parts = slices.DeleteFunc(cp.Parts, c.requestEnded)
+		if len(cp.Parts) == 0 {
+			break
+		}
+		err := c.client.Run(ctx, cp, p)
+		if err == nil {
+			err = c.Finish(ctx, cp)
+		}
+		if ctx.Err() != nil {
+			return // the copy resumes after the next start
+		}
+		if err == nil || errors.Is(err, copies.ErrNothing) {
+			break
+		}
+		log.Log(ctx, failures.Fail(slog.LevelWarn), "copy interrupted; will retry", "err", err)
+		if now := p.Now().Multihashes; now > had {
+			had, moved, tries = now, time.Now(), 1
+		}
+		if tries >= maxCopyAttempts && (time.Since(moved) > min(maxCopyStall, moved.Sub(cp.Since)) || c.hasOtherSource(ctx, cp)) {
+			log.Warn("copy abandoned; looking for another source")
+			break
+		}
+		wait.For(ctx, min(time.Duration(tries)*time.Second, recheckInterval))
+	}
+	if err := errors.Join(c.client.End(), os.Remove(c.path)); err != nil && !errors.Is(err, os.ErrNotExist) {
+		log.Error("cannot record the end of a copy", "err", err)
+	}
+	wait.Wake(c.wake) // check for further backfill requests, or for another source
+}
+
+// hasOtherSource reports whether another pool member could replace the source indexer of cp, because it stores all the
+// content being copied.
+func (c *Copier) hasOtherSource(ctx context.Context, cp *copies.Copy) bool {
+	all, _ := c.AskMembers(ctx, AskTimeout, cp.Parts)
+	return slices.ContainsFunc(all, func(s Source) bool { return s.ID != cp.From && len(s.Parts) == len(cp.Parts) })
+}
+
+// Finish marks the backfill requests of a completed copy as fulfilled.
+func (c *Copier) Finish(ctx context.Context, cp *copies.Copy) error {
+	taken := make(map[peer.ID]uint64)
+	for _, p := range cp.Parts {
+		if c.requestEnded(p) {
+			continue
+		}
+		if err := bulk.Of(c.cfg.Store).Filled(p.Publisher, p.Top, p.ChainPart, p.Since.Ad, uint64(p.Since.Pos)); err != nil {
+			return err
+		}
+		if p.OnlyLeft && !c.hasOffChainOf(p) {
+			taken[p.Publisher] = p.Left
+		}
+		if p.Behind { // the source indexer may have missed removals, so sync with the publisher
+			c.cfg.Liveness.Sync(peer.AddrInfo{ID: p.Publisher})
+		}
+	}
+	c.cfg.Log.Info("finished copying content", "from", cp.From, "publishers", len(cp.Parts))
+	if len(taken) > 0 {
+		// If this acknowledgement fails, the assigner requests the copy again.
+		if _, err := c.client.Ask(ctx, cp.Find, nil, taken); err != nil {
+			c.cfg.Log.Warn("cannot notify the source indexer that its content was copied", "from", cp.From, "err", err)
+		}
+	}
+	return nil
+}

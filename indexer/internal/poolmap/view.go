@@ -1,0 +1,56 @@
+package poolmap
+
+import (
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// View describes the members of the pool according to one version of the pool map. It is immutable.
+type View struct {
+	version    uint64             // version of the pool map
+	replicas   int                // the pool's default number of replicas
+	find       map[peer.ID]string // base URL of each other member's find API
+	urls       []string           // the same URLs, and those of storetheindex members
+	publishers map[peer.ID]bool   // publishers that are assigned to at least one other member
+	summary    bool               // the map does not list publishers, so any member may have any of them
+	alone      bool               // this indexer is the only member
+}
+
+// newView returns the view that the indexer self has of poolMap.
+func newView(self peer.ID, poolMap admin.PoolMap) *View {
+	mapped := slices.Clip(poolMap.Members)
+	for _, s := range poolMap.Summary {
+		mapped = append(mapped, admin.MappedMember{ID: s.ID, Find: s.Find, Plain: s.Plain})
+	}
+	v := &View{
+		version:    poolMap.Version,
+		replicas:   poolMap.Replicas,
+		find:       make(map[peer.ID]string),
+		publishers: make(map[peer.ID]bool),
+		summary:    poolMap.Summary != nil,
+		alone:      len(mapped) == 1,
+	}
+	for _, member := range mapped {
+		if member.ID == self || member.Find == "" {
+			continue
+		}
+		v.urls = append(v.urls, member.Find)
+		if member.Plain {
+			continue
+		}
+		v.find[member.ID] = member.Find
+		for _, p := range member.Publishers {
+			v.publishers[p.Publisher] = true
+		}
+	}
+	return v
+}
+
+// Members returns the find URLs of the other members that run Signpost. The caller must not modify the result.
+func (v *View) Members() map[peer.ID]string { return v.find }
+
+// MayHave reports whether another member may have content of the publisher.
+func (v *View) MayHave(publisher peer.ID) bool { return v.summary || v.publishers[publisher] }
