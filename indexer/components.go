@@ -11,8 +11,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
-	"github.com/signpost-index/signpost/indexer/internal/checkpoints"
-	"github.com/signpost-index/signpost/indexer/internal/following"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
@@ -22,7 +20,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/registry"
-	"github.com/signpost-index/signpost/indexer/internal/relaystore"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/indexer/internal/roles"
@@ -142,16 +139,12 @@ func (ix *Indexer) newFinder() lookup.Finder {
 	})
 }
 
-func (ix *Indexer) newRelayStore() *relaystore.Store {
-	return relaystore.New(relaystore.Config{
-		Denylist: ix.cfg.Denylist,
-		Store:    ix.store,
-		Finder:   ix.finder.ForRelay(),
-	})
+func (ix *Indexer) newRelayStore() *relayStore {
+	return &relayStore{denylist: ix.cfg.Denylist, store: ix.store, finder: ix.finder.ForRelay()}
 }
 
-func (ix *Indexer) openCheckpoints() *checkpoints.Manager {
-	return checkpoints.Open(checkpoints.Config{
+func (ix *Indexer) openCheckpoints() *operator.CheckpointManager {
+	return operator.OpenCheckpoints(operator.CheckpointConfig{
 		Self:        ix.id,
 		DataDir:     ix.cfg.DataDir,
 		StoreSecret: ix.storeSecret,
@@ -178,13 +171,7 @@ func (ix *Indexer) newReader() *reading.Reader {
 
 // newFollower returns the component that tracks the other indexes listed in Config.Follow. The list may be empty.
 func (ix *Indexer) newFollower() (*follow.Follower, error) {
-	site := following.New(following.Config{
-		Reader: ix.reader,
-		Store:  ix.store,
-		Policy: ix.policy,
-		Lag:    ix.lag,
-		Intake: ix.intake,
-	})
+	site := &followSite{store: ix.store, policy: ix.policy, reader: ix.reader, lag: ix.lag, intake: ix.intake}
 	return follow.New(follow.Config{
 		URLs: ix.cfg.Follow, Interval: ix.cfg.FollowInterval, Only: ix.cfg.FollowOnly, Site: site, Head: follow.HeadsFrom(ix.client),
 		Logger: ix.log, Registerer: ix.registry,

@@ -42,7 +42,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
-	"github.com/signpost-index/signpost/indexer/internal/checkpoints"
 	"github.com/signpost-index/signpost/indexer/internal/damage"
 	"github.com/signpost-index/signpost/indexer/internal/diskwatch"
 	"github.com/signpost-index/signpost/indexer/internal/growth"
@@ -53,13 +52,13 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/indexer/internal/lookup"
 	"github.com/signpost-index/signpost/indexer/internal/meter"
+	"github.com/signpost-index/signpost/indexer/internal/operator"
 	"github.com/signpost-index/signpost/indexer/internal/policy"
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/indexer/internal/reading"
 	"github.com/signpost-index/signpost/indexer/internal/repair"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
-	"github.com/signpost-index/signpost/indexer/internal/storejobs"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 	"github.com/signpost-index/signpost/ingest/mirror"
@@ -104,9 +103,9 @@ type Indexer struct {
 	repaired    prometheus.Counter
 	damage      *damage.Record
 	inventory   *inventory.Inventory
-	jobs        *storejobs.Runner
+	jobs        *operator.JobRunner
 	meter       *meter.Meter
-	checkpoints *checkpoints.Manager
+	checkpoints *operator.CheckpointManager
 	liveness    *liveness.Tracker
 	restored    *restore.Tracker
 	catalog     catalog.View
@@ -181,7 +180,7 @@ func (ix *Indexer) open() error {
 	}
 	ix.store = st
 	ix.damage.SetStore(st)
-	ix.jobs = storejobs.New(st, ix.damage, ix.log)
+	ix.jobs = operator.NewJobRunner(st, ix.damage, ix.log)
 	ix.meter = meter.New(ix.jobs.Context(), st)
 	ix.checkpoints = ix.openCheckpoints()
 	ix.closers = append(ix.closers, st.Close, ix.checkpoints.Close, ix.jobs.Close)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/checkpoints"
+	"github.com/signpost-index/signpost/indexer/internal/operator"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -97,7 +97,7 @@ func TestACheckpointNobodyRenewsGoes(t *testing.T) {
 // TestWhatAKilledNodeLentGoesAtItsStart checks that leftover checkpoints are deleted at startup and at a clean shutdown.
 func TestWhatAKilledNodeLentGoesAtItsStart(t *testing.T) {
 	dir, key := t.TempDir(), newKey(t)
-	left := filepath.Join(dir, checkpoints.Dir, "ABCDEFGHIJKLMNOPQRSTUVW234", "rows")
+	left := filepath.Join(dir, operator.CheckpointDir, "ABCDEFGHIJKLMNOPQRSTUVW234", "rows")
 	if err := os.MkdirAll(left, 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +114,7 @@ func TestWhatAKilledNodeLentGoesAtItsStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.stop()
-	if _, err := os.Stat(filepath.Join(dir, checkpoints.Dir)); !errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(filepath.Join(dir, operator.CheckpointDir)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("after the end: %v", err)
 	}
 }

@@ -1,5 +1,5 @@
 // Package operator implements the parts of the admin API with which operators inspect and maintain an indexer: its
-// overall state, its store, and the progress of each chain.
+// overall state, its store, the jobs and checkpoints of that store, and the progress of each chain.
 package operator
 
 import (
@@ -23,7 +23,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/poolmap"
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
-	"github.com/signpost-index/signpost/indexer/internal/storejobs"
 	"github.com/signpost-index/signpost/ingest"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/recent"
@@ -52,7 +51,7 @@ type Config struct {
 	Damage         *damage.Record
 	Restored       *restore.Tracker
 	Replica        *replica.Reporter
-	Jobs           *storejobs.Runner
+	Jobs           *JobRunner
 	Board          *health.Board
 	Follower       *follow.Follower
 	Lookups        *metrics.Lookups

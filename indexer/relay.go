@@ -1,5 +1,4 @@
-// Package relaystore keeps the index of a storetheindex daemon in an indexer's store.
-package relaystore
+package indexer
 
 import (
 	"context"
@@ -15,23 +14,17 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Config holds the settings and components that a Store uses.
-type Config struct {
-	Denylist *deny.List // may be nil
-	Store    *store.Store
-	Finder   find.Finder // finds only relayed records
+// relayStore implements relay.Store. It keeps the records of a storetheindex daemon in the indexer's store. The indexer's
+// policy does not apply to these records, because storetheindex has its own policy.
+type relayStore struct {
+	denylist *deny.List // may be nil
+	store    *store.Store
+	finder   find.Finder // finds only relayed records
 }
 
-// Store implements relay.Store. It keeps the records of a storetheindex daemon in the indexer's store. The indexer's
-// policy does not apply to these records, because storetheindex has its own policy.
-type Store struct{ cfg Config }
-
-// New returns a new Store.
-func New(cfg Config) *Store { return &Store{cfg} }
-
 // Find returns the values for mh, except for those that the denylist blocks.
-func (r *Store) Find(ctx context.Context, mh multihash.Multihash) (values []relay.Value, err error) {
-	for p, err := range r.cfg.Denylist.Finder(r.cfg.Finder, false).Find(ctx, mh) {
+func (r *relayStore) Find(ctx context.Context, mh multihash.Multihash) (values []relay.Value, err error) {
+	for p, err := range r.denylist.Finder(r.finder, false).Find(ctx, mh) {
 		if _, denied := errors.AsType[*find.DeniedError](err); denied {
 			return nil, nil
 		}
@@ -44,8 +37,8 @@ func (r *Store) Find(ctx context.Context, mh multihash.Multihash) (values []rela
 }
 
 // Put adds the multihashes to a record, and returns when the change is durable.
-func (r *Store) Put(ctx context.Context, v relay.Value, mhs []multihash.Multihash) error {
-	seq, err := r.cfg.Store.Relay(v.Provider, v.ContextID, v.Metadata, mhs)
+func (r *relayStore) Put(ctx context.Context, v relay.Value, mhs []multihash.Multihash) error {
+	seq, err := r.store.Relay(v.Provider, v.ContextID, v.Metadata, mhs)
 	switch {
 	case errors.Is(err, store.ErrFrozen):
 		return fmt.Errorf("%w: the indexer is frozen; free disk space, then run signpost unfreeze", relay.ErrNoContent)
@@ -56,16 +49,16 @@ func (r *Store) Put(ctx context.Context, v relay.Value, mhs []multihash.Multihas
 }
 
 // Remove removes a record, and returns when the change is durable.
-func (r *Store) Remove(ctx context.Context, provider peer.ID, contextID []byte) error {
-	seq, err := r.cfg.Store.RemoveRelayed(provider, contextID)
+func (r *relayStore) Remove(ctx context.Context, provider peer.ID, contextID []byte) error {
+	seq, err := r.store.RemoveRelayed(provider, contextID)
 	return r.durable(ctx, seq, err)
 }
 
 // durable waits until the commit seq is durable. If err is not nil, it returns err immediately.
-func (r *Store) durable(ctx context.Context, seq store.Seq, err error) error {
+func (r *relayStore) durable(ctx context.Context, seq store.Seq, err error) error {
 	if err != nil {
 		return err
 	}
-	r.cfg.Store.SyncSoon()
-	return r.cfg.Store.WaitDurable(ctx, seq)
+	r.store.SyncSoon()
+	return r.store.WaitDurable(ctx, seq)
 }

@@ -1,5 +1,4 @@
-// Package storejobs compacts, checks and repairs a store in the background.
-package storejobs
+package operator
 
 import (
 	"cmp"
@@ -15,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Runner runs background jobs on the whole store, one at a time.
-type Runner struct {
+// JobRunner runs background jobs on the whole store, one at a time.
+type JobRunner struct {
 	store  *store.Store
 	damage *damage.Record
 	log    *slog.Logger
@@ -28,32 +27,32 @@ type Runner struct {
 	job *admin.StoreJob // the running or last job; replaced, never modified
 }
 
-// New returns a Runner for st. The caller must close it.
-func New(st *store.Store, record *damage.Record, log *slog.Logger) *Runner {
-	j := &Runner{store: st, damage: record, log: log}
+// NewJobRunner returns a JobRunner for st. The caller must close it.
+func NewJobRunner(st *store.Store, record *damage.Record, log *slog.Logger) *JobRunner {
+	j := &JobRunner{store: st, damage: record, log: log}
 	j.ctx, j.cancel = context.WithCancel(context.Background())
 	return j
 }
 
 // Close cancels any running job and waits for it.
-func (j *Runner) Close() error {
+func (j *JobRunner) Close() error {
 	j.cancel()
 	j.wg.Wait()
 	return nil
 }
 
-// Context returns a context that ends when the Runner is closed.
-func (j *Runner) Context() context.Context { return j.ctx }
+// Context returns a context that ends when the JobRunner is closed.
+func (j *JobRunner) Context() context.Context { return j.ctx }
 
 // Last returns the running job, or else the most recent one. It returns nil if no job was started.
-func (j *Runner) Last() *admin.StoreJob {
+func (j *JobRunner) Last() *admin.StoreJob {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.job
 }
 
 // Start starts a job of the given kind. It returns admin.ErrBusy if a job is already running.
-func (j *Runner) Start(kind admin.JobKind) error {
+func (j *JobRunner) Start(kind admin.JobKind) error {
 	work := map[admin.JobKind]func(*admin.StoreJob) error{
 		admin.JobCompact: func(*admin.StoreJob) error { return j.store.Compact(j.ctx) },
 		admin.JobCheck:   j.check,
@@ -66,7 +65,7 @@ func (j *Runner) Start(kind admin.JobKind) error {
 }
 
 // StartFunc is like Start, but runs work as the job.
-func (j *Runner) StartFunc(kind admin.JobKind, work func(*admin.StoreJob) error) error {
+func (j *JobRunner) StartFunc(kind admin.JobKind, work func(*admin.StoreJob) error) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.job.Running() {
@@ -81,7 +80,7 @@ func (j *Runner) StartFunc(kind admin.JobKind, work func(*admin.StoreJob) error)
 	return nil
 }
 
-func (j *Runner) run(job admin.StoreJob, work func(*admin.StoreJob) error) {
+func (j *JobRunner) run(job admin.StoreJob, work func(*admin.StoreJob) error) {
 	j.log.Info("store job started", "job", job.Kind)
 	err := work(&job)
 	job.Ended = time.Now()
@@ -96,7 +95,7 @@ func (j *Runner) run(job admin.StoreJob, work func(*admin.StoreJob) error) {
 	j.job = &job
 }
 
-func (j *Runner) check(job *admin.StoreJob) error {
+func (j *JobRunner) check(job *admin.StoreJob) error {
 	var rows, other string
 	err := j.store.Check(j.ctx, func(d store.Damage) error {
 		if d.Part == "rows" {
@@ -116,7 +115,7 @@ func (j *Runner) check(job *admin.StoreJob) error {
 	return j.damage.Checked(rows, other)
 }
 
-func (j *Runner) repair(job *admin.StoreJob) error {
+func (j *JobRunner) repair(job *admin.StoreJob) error {
 	taken, err := j.store.Repair(j.ctx)
 	if err == nil {
 		j.damage.Dropped()

@@ -1,5 +1,4 @@
-// Package following connects a standalone indexer to package follow, so that the indexer keeps up with other indexes.
-package following
+package indexer
 
 import (
 	"context"
@@ -17,34 +16,28 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Config holds the settings and components that a Site uses.
-type Config struct {
-	Store  *store.Store
-	Policy *policy.Keeper
-	Reader *reading.Reader
-	Lag    *lag.Watch
-	Intake *intake.Receiver
+// followSite implements follow.Site for a standalone indexer, so that the indexer keeps up with other indexes.
+type followSite struct {
+	store  *store.Store
+	policy *policy.Keeper
+	reader *reading.Reader
+	lag    *lag.Watch
+	intake *intake.Receiver
 }
 
-// Site implements follow.Site for a standalone indexer.
-type Site struct{ cfg Config }
-
-// New returns a new Site.
-func New(cfg Config) *Site { return &Site{cfg} }
-
 // Active implements follow.Site.
-func (*Site) Active() bool { return true }
+func (*followSite) Active() bool { return true }
 
 // Allows implements follow.Site.
-func (s *Site) Allows(publisher, provider peer.ID) bool {
-	return s.cfg.Policy.MayPublish(publisher, provider)
+func (s *followSite) Allows(publisher, provider peer.ID) bool {
+	return s.policy.MayPublish(publisher, provider)
 }
 
 // Progress implements follow.Site.
-func (s *Site) Progress() func(peer.ID) follow.Progress { return s.progress }
+func (s *followSite) Progress() func(peer.ID) follow.Progress { return s.progress }
 
-func (s *Site) progress(publisher peer.ID) follow.Progress {
-	st := s.cfg.Store
+func (s *followSite) progress(publisher peer.ID) follow.Progress {
+	st := s.store
 	addrs := st.PublisherAddrs(publisher)
 	mark, height, _ := bulk.InventoryOf(st).EstimatedHeight(publisher)
 	if len(addrs) == 0 && !mark.Defined() {
@@ -56,13 +49,13 @@ func (s *Site) progress(publisher peer.ID) follow.Progress {
 		Done:    height + uint64(progress.AppliedCount),
 		Pending: progress.Pending,
 		Walking: len(progress.Scans) > 0,
-		Lag:     s.cfg.Lag.Of(publisher),
+		Lag:     s.lag.Of(publisher),
 		Passed: func(ad cid.Cid) bool {
 			state, known, err := st.AdState(ad)
 			return err == nil && known && state.Publisher == publisher && state.Pos <= progress.Mark.Pos
 		},
 	}
-	p.Readings, _ = s.cfg.Reader.Of(publisher, "") // health reports a store that cannot be read
+	p.Readings, _ = s.reader.Of(publisher, "") // health reports a store that cannot be read
 	p.Error, _ = st.PublisherError(publisher)
 	if len(addrs) > 0 {
 		p.Addr = addrs[0]
@@ -73,16 +66,16 @@ func (s *Site) progress(publisher peer.ID) follow.Progress {
 // Announce implements follow.Site. If the publisher has no stored address, Announce stores the announced address. That
 // is safe because the follower has just fetched a signed head from there. Ingest then treats the publisher as verified,
 // and does not apply the rate limits that unverified publishers share.
-func (s *Site) Announce(ctx context.Context, a message.Announce) error {
+func (s *followSite) Announce(ctx context.Context, a message.Announce) error {
 	id := a.Publisher.ID
-	if err := s.cfg.Policy.Admit(id); err != nil {
+	if err := s.policy.Admit(id); err != nil {
 		return err
 	}
-	if len(s.cfg.Store.PublisherAddrs(id)) == 0 {
-		if err := s.cfg.Store.SetPublisherAddrs(id, []string{a.Publisher.Addrs[0].String()}); err != nil {
+	if len(s.store.PublisherAddrs(id)) == 0 {
+		if err := s.store.SetPublisherAddrs(id, []string{a.Publisher.Addrs[0].String()}); err != nil {
 			return err
 		}
 	}
-	_, err := s.cfg.Intake.TakeAnnounce(ctx, a)
+	_, err := s.intake.TakeAnnounce(ctx, a)
 	return err
 }

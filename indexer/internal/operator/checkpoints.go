@@ -1,5 +1,4 @@
-// Package checkpoints leases on-disk checkpoints of an indexer's store to clients that take snapshots.
-package checkpoints
+package operator
 
 import (
 	"context"
@@ -21,16 +20,16 @@ import (
 )
 
 const (
-	// Dir is the directory for checkpoints of the store. It is inside the data directory, so that a
+	// CheckpointDir is the directory for checkpoints of the store. It is inside the data directory, so that a
 	// checkpoint can use hard links to the store's files.
-	Dir = "checkpoint"
+	CheckpointDir = "checkpoint"
 	// checkpointLease is how long a checkpoint survives without renewal. It is short because a checkpoint keeps
 	// obsolete tables on disk.
 	checkpointLease = 5 * time.Minute
 )
 
-// Config holds the settings and components that a Manager uses.
-type Config struct {
+// CheckpointConfig holds the settings and components that a CheckpointManager uses.
+type CheckpointConfig struct {
 	Self        peer.ID
 	DataDir     string
 	StoreSecret []byte // the store's hash key
@@ -38,9 +37,9 @@ type Config struct {
 	Log         *slog.Logger
 }
 
-// Manager creates on-disk checkpoints of the store for snapshots, and leases them to clients, one at a time.
-type Manager struct {
-	cfg   Config
+// CheckpointManager creates on-disk checkpoints of the store for snapshots, and leases them to clients, one at a time.
+type CheckpointManager struct {
+	cfg   CheckpointConfig
 	dir   string
 	Lease time.Duration // must not be changed after the first call of a method
 
@@ -49,9 +48,9 @@ type Manager struct {
 	timer *time.Timer // fires when the lease expires
 }
 
-// Open returns the checkpoint manager, after trying to remove any checkpoint left by an earlier process.
-func Open(cfg Config) *Manager {
-	c := &Manager{cfg: cfg, dir: filepath.Join(cfg.DataDir, Dir), Lease: checkpointLease}
+// OpenCheckpoints returns the checkpoint manager, after trying to remove any checkpoint left by an earlier process.
+func OpenCheckpoints(cfg CheckpointConfig) *CheckpointManager {
+	c := &CheckpointManager{cfg: cfg, dir: filepath.Join(cfg.DataDir, CheckpointDir), Lease: checkpointLease}
 	if err := c.removeAll(); err != nil {
 		c.cfg.Log.Warn("an old checkpoint could not be removed", "dir", c.dir, "err", err)
 	}
@@ -59,7 +58,7 @@ func Open(cfg Config) *Manager {
 }
 
 // BeginSnapshot implements admin.Snapshotter.
-func (c *Manager) BeginSnapshot(context.Context) (admin.Checkpoint, error) {
+func (c *CheckpointManager) BeginSnapshot(context.Context) (admin.Checkpoint, error) {
 	free := c.mu.TryLock()
 	if free {
 		defer c.mu.Unlock()
@@ -86,7 +85,7 @@ func (c *Manager) BeginSnapshot(context.Context) (admin.Checkpoint, error) {
 	return point, nil
 }
 
-func (c *Manager) make(id string) (admin.Checkpoint, error) {
+func (c *CheckpointManager) make(id string) (admin.Checkpoint, error) {
 	st := c.cfg.Store
 	stats, err := st.Stats()
 	if err != nil {
@@ -116,7 +115,7 @@ func (c *Manager) make(id string) (admin.Checkpoint, error) {
 var errNoCheckpoint = fmt.Errorf("checkpoint %w", admin.ErrNotFound)
 
 // RenewSnapshot implements admin.Snapshotter.
-func (c *Manager) RenewSnapshot(_ context.Context, id string) error {
+func (c *CheckpointManager) RenewSnapshot(_ context.Context, id string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.lent != id || id == "" || !c.timer.Stop() {
@@ -127,7 +126,7 @@ func (c *Manager) RenewSnapshot(_ context.Context, id string) error {
 }
 
 // EndSnapshot implements admin.Snapshotter.
-func (c *Manager) EndSnapshot(_ context.Context, id string) error {
+func (c *CheckpointManager) EndSnapshot(_ context.Context, id string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.lent != id || id == "" {
@@ -137,7 +136,7 @@ func (c *Manager) EndSnapshot(_ context.Context, id string) error {
 }
 
 // end deletes the current checkpoint, if any. The caller holds mu.
-func (c *Manager) end() error {
+func (c *CheckpointManager) end() error {
 	if c.timer != nil {
 		c.timer.Stop()
 	}
@@ -146,7 +145,7 @@ func (c *Manager) end() error {
 }
 
 // Close deletes the current checkpoint, if any.
-func (c *Manager) Close() error {
+func (c *CheckpointManager) Close() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.end()
@@ -156,7 +155,7 @@ func (c *Manager) Close() error {
 var isID = regexp.MustCompile(`^[A-Z2-7]{26,}$`).MatchString
 
 // removeAll deletes all checkpoints, and their directory unless it has other files or is a link.
-func (c *Manager) removeAll() error {
+func (c *CheckpointManager) removeAll() error {
 	entries, err := os.ReadDir(c.dir)
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 		return nil
