@@ -140,6 +140,6 @@ func afterFailure(st store.PublisherState, c PollConfig, onlineSince, now time.T
 	return st
 }
 
-// silenceCounts reports whether failed attempts should count against publishers. If fewer than half of the publishers
+// isMajority reports whether failed attempts should count against publishers. If fewer than half of the publishers
 // were reached, or none was tried, the fault may be in this indexer's own network.
-func silenceCounts(tried, reached int) bool { return tried > 0 && 2*reached >= tried }
+func isMajority(tried, reached int) bool { return tried > 0 && 2*reached >= tried }

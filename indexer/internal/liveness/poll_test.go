@@ -127,7 +127,7 @@ func TestSilenceCountsOnlyWhileHalfAreReached(t *testing.T) {
 		for n, o := range test.outcomes {
 			b.entries[peer.ID(fmt.Sprint(n))] = &publisherEntry{st: o}
 		}
-		if got := silenceCounts(b.countRecent(pollStart.Add(6 * time.Hour))); got != test.want {
+		if got := isMajority(b.countRecent(pollStart.Add(6 * time.Hour))); got != test.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}

@@ -72,7 +72,7 @@ func (t *Tracker) reviewSome(ctx context.Context, ids []peer.ID, now time.Time) 
 	}
 	ids = slices.Sorted(maps.Keys(t.schedule.soon))
 	for _, id := range ids {
-		if now.Sub(t.entries[id].asked) < pollTimeout {
+		if now.Sub(t.entries[id].pollStart) < pollTimeout {
 			l.asking++
 		}
 	}
@@ -106,7 +106,7 @@ func (t *Tracker) reviewSome(ctx context.Context, ids []peer.ID, now time.Time) 
 // dueBefore reports whether decide may have anything to do for a publisher before the given time. The caller holds mu.
 func (t *Tracker) dueBefore(e *publisherEntry, until time.Time) bool {
 	action, _ := nextPoll(e.st, t.cfg.withOverrides(e.st), until)
-	return action != pollWait || !e.asked.IsZero() || e.failures >= maxSyncFailures
+	return action != pollWait || !e.pollStart.IsZero() || e.failures >= maxSyncFailures
 }
 
 // decide applies any phase change that is due for one publisher, and returns the action that is due. For pollAsk, the
@@ -116,7 +116,7 @@ func (t *Tracker) decide(l *pass, id peer.ID) (action pollAction, addrs []string
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.entries[id]
-	if e.notBefore.After(l.now) || l.now.Sub(e.asked) < 2*pollTimeout {
+	if e.notBefore.After(l.now) || l.now.Sub(e.pollStart) < 2*pollTimeout {
 		return pollWait, nil, false
 	}
 	stopSync = e.failures >= maxSyncFailures && t.cfg.Interval > 0 && l.now.Sub(e.st.Contact) >= t.cfg.Interval &&
@@ -142,7 +142,7 @@ func (t *Tracker) decide(l *pass, id peer.ID) (action pollAction, addrs []string
 			return pollWait, nil, stopSync
 		}
 		l.asking++
-		e.asked = l.now
+		e.pollStart = l.now
 	case pollDeactivate:
 		e.st.Phase, t.changed[id] = store.PhaseInactive, true
 		t.publish(id, e)
@@ -178,7 +178,7 @@ func (t *Tracker) startPoll(id peer.ID, addrs []string, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	e := t.entries[id]
-	e.asked, e.notBefore = time.Time{}, now.Add(t.cfg.withOverrides(e.st).Retry)
+	e.pollStart, e.notBefore = time.Time{}, now.Add(t.cfg.withOverrides(e.st).Retry)
 }
 
 // reindex starts a resync of a removed publisher that has returned. If the indexer restarts before the resync finishes,

@@ -14,9 +14,7 @@ package liveness
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
-	"maps"
 	"sync"
 	"time"
 
@@ -106,7 +104,7 @@ type publisherEntry struct {
 	st        store.PublisherState
 	counted   store.Phase // the phase under which Tracker.phases counts it
 	failures  int         // consecutive failed attempts
-	asked     time.Time   // start of the poll in progress; zero if there is none
+	pollStart time.Time   // start of the poll in progress; zero if there is none
 	notBefore time.Time   // no action is started before this time
 	reindexed bool        // a reindex has been requested
 
@@ -137,42 +135,6 @@ func open(cfg Config, now func() time.Time) (*Tracker, error) {
 // Reached as its callback.
 func (t *Tracker) SetSyncer(syncer Syncer) { t.syncs = syncer }
 
-// load replaces the entries with the publisher states and pending announces on disk.
-func (t *Tracker) load() error {
-	states, err := t.store.PublisherStates()
-	if err != nil {
-		return err
-	}
-	announces, err := t.store.Announced()
-	if err != nil {
-		return err
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	now := t.now()
-	for id := range t.entries {
-		if _, stored := states[id]; !stored {
-			t.inactive.Delete(id)
-			t.failing.Delete(id)
-		}
-	}
-	t.entries, t.phases = make(map[peer.ID]*publisherEntry, len(states)), make(map[store.Phase]int)
-	for id, st := range states {
-		e := t.entry(id, now)
-		e.st = rebaseTimes(st, now)
-		t.publish(id, e)
-	}
-	for _, a := range announces {
-		if e := t.entries[a.Publisher]; e != nil {
-			e.announcedAddrs = a.Addrs
-			e.announcedAt = wait.Past(a.Time, now)
-		}
-	}
-	t.metrics.show(t.phases)
-	t.changes.NoteAll()
-	return nil
-}
-
 // entry returns a publisher's entry. For an unknown publisher, it creates an entry whose last contact is the given
 // time. The caller holds mu.
 func (t *Tracker) entry(id peer.ID, now time.Time) *publisherEntry {
@@ -197,7 +159,7 @@ func (t *Tracker) Reached(id peer.ID, err error) {
 	if err == nil {
 		t.recordContact(id, t.entry(id, now), now)
 	} else if e := t.entries[id]; e != nil {
-		e.asked = time.Time{}
+		e.pollStart = time.Time{}
 		e.failures++
 		e.st = afterFailure(e.st, t.cfg.withOverrides(e.st), t.majorityReachableSince, now)
 		t.changed[id] = true
@@ -209,7 +171,7 @@ func (t *Tracker) Reached(id peer.ID, err error) {
 
 // recordContact records a successful contact, and revives an inactive or removed publisher. The caller holds mu.
 func (t *Tracker) recordContact(id peer.ID, e *publisherEntry, now time.Time) {
-	e.asked, e.failures = time.Time{}, 0
+	e.pollStart, e.failures = time.Time{}, 0
 	e.announcedAddrs = nil
 	e.announcedAt = time.Time{}
 	e.st.Contact, e.st.Silent = now, 0
@@ -223,64 +185,6 @@ func (t *Tracker) recordContact(id peer.ID, e *publisherEntry, now time.Time) {
 		t.log.Info("removed publisher has returned; re-indexing its chain", "publisher", id)
 	}
 	t.publish(id, e)
-}
-
-// countRecent counts the publishers that the indexer recently tried to reach, and how many of them responded to the
-// last attempt. A new publisher is counted as reached. The caller holds mu.
-func (t *Tracker) countRecent(now time.Time) (tried, reached int) {
-	since := now.Add(-t.cfg.contactWindow())
-	for _, e := range t.entries {
-		if e.reachedSince(since) {
-			reached++
-			tried++
-		} else if e.failedSince(since) {
-			tried++
-		}
-	}
-	return tried, reached
-}
-
-// majorityReachable equals silenceCounts(t.countRecent(now)), but stops counting once the result is certain. The caller holds mu.
-func (t *Tracker) majorityReachable(now time.Time) bool {
-	since := now.Add(-t.cfg.contactWindow())
-	failed, reached := 0, 0
-	for id := range t.failing.Range {
-		if t.entries[id.(peer.ID)].failedSince(since) {
-			failed++
-		}
-	}
-	for _, e := range t.entries {
-		if e.reachedSince(since) {
-			reached++
-		}
-		if silenceCounts(failed+reached, reached) {
-			return true
-		}
-	}
-	return false
-}
-
-func (e *publisherEntry) reachedSince(t time.Time) bool {
-	return e.st.Phase != store.PhaseRemoved && !Unanswered(e.st) && !e.st.Contact.Before(t)
-}
-
-func (e *publisherEntry) failedSince(t time.Time) bool {
-	return e.st.Phase != store.PhaseRemoved && Unanswered(e.st) && !e.st.Tried.Before(t)
-}
-
-// updateMajority updates t.majorityReachableSince. Failed attempts add to a publisher's unresponsive time only while
-// that field is set. The caller holds mu.
-func (t *Tracker) updateMajority(now time.Time) {
-	ok := t.majorityReachable(now)
-	switch {
-	case !ok && !t.majorityReachableSince.IsZero():
-		t.log.Warn(
-			"fewer than half of the contacted publishers were reachable; deactivation and removal of publishers are suspended until " +
-				"more are reachable")
-		t.majorityReachableSince = time.Time{}
-	case ok && t.majorityReachableSince.IsZero():
-		t.majorityReachableSince = now
-	}
 }
 
 // publish updates the sets that lookups read, the counts of the phases and the change log. It must be called after a publisher's phase,
@@ -302,36 +206,6 @@ func setMember(set *sync.Map, id peer.ID, member bool) {
 	}
 }
 
-// IsFailing reports whether the last attempt to reach a publisher failed.
-func (t *Tracker) IsFailing(publisher peer.ID) bool {
-	_, failing := t.failing.Load(publisher)
-	return failing
-}
-
-// IsInactive reports whether a publisher is inactive, which hides its content from lookups.
-func (t *Tracker) IsInactive(publisher peer.ID) bool {
-	_, inactive := t.inactive.Load(publisher)
-	return inactive
-}
-
-// State returns a publisher's state. For an unknown publisher it returns the zero value: active, with no failures.
-func (t *Tracker) State(publisher peer.ID) (st store.PublisherState) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if e := t.entries[publisher]; e != nil {
-		st = e.st
-	}
-	return st
-}
-
-// IsReachable reports whether a publisher is active and responded to the last attempt to reach it. If not, the indexer
-// processes the publisher's announces even if they contain nothing new, because an announce may mean that the publisher
-// is back.
-func (t *Tracker) IsReachable(publisher peer.ID) bool {
-	st := t.State(publisher)
-	return st.Phase == store.PhaseActive && !Unanswered(st)
-}
-
 // Announced remembers the addresses in a known publisher's announce, until the publisher is reached. Polls also try
 // these addresses, because a new address may start to work only some time after it is announced.
 func (t *Tracker) Announced(info peer.AddrInfo) {
@@ -347,12 +221,6 @@ func (t *Tracker) Announced(info peer.AddrInfo) {
 		e.announcedAddrs = addrs
 		e.announcedAt = t.now()
 	}
-}
-
-// IsGone reports whether a publisher is removed, or has returned and is not indexed again yet.
-func (t *Tracker) IsGone(publisher peer.ID) bool {
-	phase := t.State(publisher).Phase
-	return phase == store.PhaseRemoved || phase == store.PhaseReturning
 }
 
 // Assigned resets the unresponsive time of a newly assigned publisher, because the indexer was not polling it before.
@@ -372,22 +240,12 @@ func (t *Tracker) SetSilence(id peer.ID, silent time.Duration) {
 	wait.Wake(t.wake)
 }
 
-// NextPoll returns when a publisher in the given state is polled next. It returns the zero time if the publisher is
-// never polled again, or if another action, such as hiding or removing the publisher, is due instead.
-func (t *Tracker) NextPoll(st store.PublisherState, now time.Time) time.Time {
-	action, when := nextPoll(st, t.cfg.withOverrides(st), now)
-	if action != pollWait && action != pollAsk {
-		return time.Time{}
-	}
-	return when
-}
-
 // Forget cancels a publisher's sync, poll and reindex. The reindex restarts once the policy and the assignments allow
 // the publisher again.
 func (t *Tracker) Forget(id peer.ID) {
 	t.mu.Lock()
 	if e := t.entries[id]; e != nil {
-		e.reindexed, e.asked = false, time.Time{}
+		e.reindexed, e.pollStart = false, time.Time{}
 		t.changes.Note(id)
 	}
 	t.mu.Unlock()
@@ -433,34 +291,6 @@ func (t *Tracker) SetPolling(id peer.ID, interval, retry time.Duration) (known b
 	return true, err
 }
 
-// Snapshot returns the states of all known publishers.
-func (t *Tracker) Snapshot() map[peer.ID]store.PublisherState {
-	t.addNewPublishers(t.now())
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	all := make(map[peer.ID]store.PublisherState, len(t.entries))
-	for id, e := range t.entries {
-		all[id] = e.st
-	}
-	return all
-}
-
-// KnownState returns one publisher's state, like Snapshot()[id]. If the publisher already has an entry, KnownState
-// avoids the cost of visiting all publishers.
-func (t *Tracker) KnownState(id peer.ID) (st store.PublisherState, ok bool) {
-	t.mu.Lock()
-	e := t.entries[id]
-	if e != nil {
-		st = e.st
-	}
-	t.mu.Unlock()
-	if e != nil {
-		return st, true
-	}
-	st, ok = t.Snapshot()[id]
-	return st, ok
-}
-
 // addNewPublishers creates entries for the publishers that are new in the store.
 func (t *Tracker) addNewPublishers(now time.Time) {
 	publishers := t.store.Publishers()
@@ -502,47 +332,4 @@ func (t *Tracker) Run(ctx context.Context) error {
 // publishers that are due. Each contact with one of them triggers a pass, so a constant pause would make the total cost quadratic.
 func (t *Tracker) minPause() time.Duration {
 	return min(max(time.Duration(len(t.schedule.soon))*pausePerPublisher, minPassInterval), maxPassInterval)
-}
-
-// save writes the changed entries to the store. Only the run loop calls it.
-func (t *Tracker) save() {
-	t.mu.Lock()
-	changed := t.changed
-	t.changed = make(map[peer.ID]bool)
-	t.mu.Unlock()
-	for id := range changed {
-		_, err := t.store.UpdatePublisherState(id, func(st *store.PublisherState) {
-			t.mu.Lock()
-			defer t.mu.Unlock()
-			if e := t.entries[id]; e != nil {
-				*st = e.st
-			}
-		})
-		level := t.saveFailures.Level(err, slog.LevelError)
-		if err == nil {
-			delete(changed, id)
-			continue
-		}
-		if !errors.Is(err, store.ErrClosed) {
-			t.log.Log(context.Background(), level, "cannot save publisher states; will retry", "err", err)
-		}
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		maps.Copy(t.changed, changed)
-		return
-	}
-}
-
-// CheckReachable is the health check that fails if fewer than half of the recently contacted publishers responded.
-func (t *Tracker) CheckReachable(now time.Time) string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.majorityReachable(now) {
-		return ""
-	}
-	tried, reached := t.countRecent(now)
-	if tried == 0 {
-		return ""
-	}
-	return fmt.Sprintf("%d of %d responded to the last attempt", reached, tried)
 }
