@@ -142,5 +142,5 @@ func (n *Member) Poll(ctx context.Context, publisher peer.ID, addr multiaddr.Mul
 
 // isOwner reports whether n ingests the publisher's new ads. The caller holds mu.
 func (n *Member) isOwner(publisher peer.ID) bool {
-	return n.facts != nil && !n.facts.Frozen && (n.facts.owns(publisher) || n.becameOwner(publisher))
+	return n.facts != nil && !n.facts.Frozen && (n.facts.owns(publisher) || n.steps.becameOwner(publisher))
 }

@@ -26,8 +26,8 @@ func (p *Pool) staleAfter() time.Duration { return p.cfg.PollInterval + contactS
 // were. The caller holds mu.
 func (p *Pool) lastContact() (last time.Time) {
 	for _, n := range p.members {
-		if n.replica.readAt.After(last) {
-			last = n.replica.readAt
+		if n.intents.readAt.After(last) {
+			last = n.intents.readAt
 		}
 	}
 	return last
@@ -102,7 +102,7 @@ func (p *Pool) suspended(now time.Time) bool {
 func (p *Pool) refresh(since time.Time) {
 	p.refreshed = since
 	for _, n := range p.members {
-		wait.Wake(n.pollNow)
+		wait.Wake(n.poll.wake)
 	}
 }
 
@@ -115,6 +115,6 @@ func (p *Pool) mayPlan(now time.Time) bool {
 	if p.suspended(now) {
 		return false
 	}
-	outdated := func(n *Member) bool { return !n.lostDisk && n.polled.Before(p.refreshed) }
+	outdated := func(n *Member) bool { return !n.lostDisk && n.poll.lastStart.Before(p.refreshed) }
 	return now.Sub(p.refreshed) > p.cfg.CallTimeout+firstPollWait || !slices.ContainsFunc(p.members, outdated)
 }

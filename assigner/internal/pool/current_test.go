@@ -22,7 +22,7 @@ func TestAwaitCurrentPollsMembersInBackoff(t *testing.T) {
 		respond := func() { p.Learn("http://a", &Facts{ID: "indexer"}, nil, time.Now()) }
 		respond()
 		select {
-		case <-member.pollNow: // discard any poll request from the start
+		case <-member.poll.wake: // discard any poll request from the start
 		default:
 		}
 
@@ -30,7 +30,7 @@ func TestAwaitCurrentPollsMembersInBackoff(t *testing.T) {
 		time.Sleep(6 * time.Second) // the suspension
 		backoff := p.finishPoll(member, poll, nil, context.DeadlineExceeded, time.Now())
 		go func() {
-			wait.Or(t.Context(), backoff, member.pollNow)
+			wait.Or(t.Context(), backoff, member.poll.wake)
 			respond()
 		}()
 

@@ -26,8 +26,8 @@ func doubtPool(t *testing.T, kind plan.Kind, now time.Time) (p *Pool, hung *Memb
 	if kind == plan.Handoff {
 		s.From = "source"
 	}
-	hung.underway[s.Publisher] = &Underway{Step: s}
-	hung.queued = 1
+	hung.steps.underway[s.Publisher] = &Underway{Step: s}
+	hung.steps.queued = 1
 	p.finishCall(hung, call{Kind: kind, Steps: []plan.Step{s}}, nil, context.DeadlineExceeded, now)
 	return p, hung
 }
@@ -39,23 +39,23 @@ func TestNobodyWaitsForAStepAtAnIndexerThatHangs(t *testing.T) {
 		t.Run(kind.String(), func(t *testing.T) {
 			now := time.Now()
 			p, hung := doubtPool(t, kind, now)
-			hung.err = context.DeadlineExceeded
+			hung.poll.err = context.DeadlineExceeded
 			v := p.viewNow(now)
 			if slices.Contains(v.Busy, "publisher") || slices.Contains(v.Indexers[0].Expected, "publisher") {
 				t.Errorf("the pool waits for an indexer that hangs: busy %v, expected %v", v.Busy, v.Indexers[0].Expected)
 			}
-			hung.err, hung.stepsAfter = nil, time.Time{}
+			hung.poll.err, hung.steps.backoffUntil = nil, time.Time{}
 			if v := p.viewNow(now); !slices.Contains(v.Busy, "publisher") {
 				t.Error("the publisher is given away although the indexer answers and may have it")
 			}
-			before := hung.pollCount
+			before := hung.poll.count
 			p.finishPoll(hung, before, &Facts{ID: "hung"}, nil, now)
-			if hung.underway["publisher"] == nil {
+			if hung.steps.underway["publisher"] == nil {
 				t.Error("a look that began before the call ended has decided that it came to nothing")
 			}
 			seq, _, _, _ := p.startPoll(hung, time.Now())
 			p.finishPoll(hung, seq, &Facts{ID: "hung"}, nil, now)
-			if hung.underway["publisher"] != nil {
+			if hung.steps.underway["publisher"] != nil {
 				t.Error("the indexer says that it does not have the publisher, and is waited for")
 			}
 		})
@@ -66,10 +66,10 @@ func TestNobodyWaitsForAStepAtAnIndexerThatHangs(t *testing.T) {
 // times out.
 func TestIndexerThatIsSlowToBeReadGetsNothingNew(t *testing.T) {
 	p, hung := doubtPool(t, plan.Assign, time.Now())
-	hung.underway, hung.stepsAfter = make(map[peer.ID]*Underway), time.Time{}
+	hung.steps.underway, hung.steps.backoffUntil = make(map[peer.ID]*Underway), time.Time{}
 	seq, _, _, _ := p.startPoll(hung, time.Now())
 	for after, reachable := range map[time.Duration]bool{0: true, slowPoll / 2: true, slowPoll: false, time.Minute: false} {
-		if got := p.viewNow(hung.pollStart.Add(after)).Indexers[0].Reachable; got != reachable {
+		if got := p.viewNow(hung.poll.start.Add(after)).Indexers[0].Reachable; got != reachable {
 			t.Errorf("with a look under way for %v the indexer counts as reachable: %v, want %v", after, got, reachable)
 		}
 	}
@@ -83,7 +83,7 @@ func TestIndexerThatIsSlowToBeReadGetsNothingNew(t *testing.T) {
 // a moment later.
 func TestASpareWaitsForAnIndexerThatIsSlow(t *testing.T) {
 	p, busy := doubtPool(t, plan.Assign, time.Now())
-	busy.underway, busy.stepsAfter = make(map[peer.ID]*Underway), time.Time{}
+	busy.steps.underway, busy.steps.backoffUntil = make(map[peer.ID]*Underway), time.Time{}
 	p.members = p.members[:2]
 	spare := p.members[1]
 	spare.Standby = true
@@ -92,11 +92,11 @@ func TestASpareWaitsForAnIndexerThatIsSlow(t *testing.T) {
 		return len(steps) == 1 && steps[0].Indexer == spare.facts.ID
 	}
 	seq, _, _, _ := p.startPoll(busy, time.Now())
-	if takes(busy.pollStart.Add(slowPoll)) {
+	if takes(busy.poll.start.Add(slowPoll)) {
 		t.Error("the spare gets a publisher while the other indexer is slow")
 	}
 	busy.facts.Frozen = true
-	if !takes(busy.pollStart.Add(slowPoll)) {
+	if !takes(busy.poll.start.Add(slowPoll)) {
 		t.Error("the spare waits for a frozen indexer")
 	}
 	busy.facts.Frozen = false

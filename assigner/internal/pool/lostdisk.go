@@ -81,8 +81,8 @@ func (p *Pool) addLostMember(f *Facts, now time.Time) {
 	}
 	n := newMember(now)
 	n.lostDisk = true
-	n.facts, n.err, n.failing, n.lastSuccess = f, errLostDisk, now.Add(-p.cfg.Grace), now
-	n.started, n.reportedState = true, StateLost // so that Run starts no goroutines for the placeholder
+	n.facts, n.poll.err, n.poll.failingSince, n.poll.lastSuccess = f, errLostDisk, now.Add(-p.cfg.Grace), now
+	n.started, n.history.state = true, StateLost // so that Run starts no goroutines for the placeholder
 	p.members = append(p.members, n)
 	p.note(events.Event{Kind: EventMember, Indexer: f.ID, State: StateLost,
 		Text: fmt.Sprintf("gone, with content of %s that other indexers have yet to fetch", text.Count(len(f.Roles), "publisher"))})
@@ -96,7 +96,7 @@ func (p *Pool) addLostMember(f *Facts, now time.Time) {
 func (p *Pool) trackRestoreLoss(n *Member, old, f *Facts, now time.Time) {
 	var roles []admin.PublisherRole
 	for _, r := range old.Roles {
-		released := n.underway[r.Publisher] != nil && n.underway[r.Publisher].Kind == plan.Release
+		released := n.steps.underway[r.Publisher] != nil && n.steps.underway[r.Publisher].Kind == plan.Release
 		if f.Role(r.Publisher) == nil && r.Mark != "" && !released {
 			roles = append(roles, *r)
 		}

@@ -22,6 +22,19 @@ const maxMapVersion = 1 << 62
 // tens of megabytes.
 const mapReadCalls = 4
 
+// mapProgress tracks the replication of the pool map to and from one member.
+type mapProgress struct {
+	oldUnread   bool   // a pool map from before this assigner started may still have to be read from the member
+	rewritten   bool   // the version of the pool map that the member stores has changed between two polls
+	readVersion uint64 // version of the pool map that was last read from the member
+
+	sentRoster string  // identifies the member list in the last pool map that was sent to the member
+	failure    failure // of the last write
+	// startedAtLastWrite is the start time that the indexer's process had when the pool map was last written. If the
+	// current start time differs, the indexer has restarted since then.
+	startedAtLastWrite time.Time
+}
+
 // readMap reads the pool map that member n stores, in two cases:
 //
 //   - The map may date from before this assigner started (oldMapUnread is true).
@@ -33,8 +46,8 @@ func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, previous, curr
 	p.mu.Lock()
 	// A new member may store a map from another pool, so a high version number alone is no reason to read its map. But
 	// if the version changes between two polls, the map is current: a running assigner has just written it.
-	n.mapRewritten = previous != nil && previous.ID == current.ID && (n.mapRewritten || version != previous.Node.PoolMapVersion)
-	rewritten := n.mapRewritten && version > p.version && version != n.mapRead && !p.readingMap
+	n.poolMap.rewritten = previous != nil && previous.ID == current.ID && (n.poolMap.rewritten || version != previous.Node.PoolMapVersion)
+	rewritten := n.poolMap.rewritten && version > p.version && version != n.poolMap.readVersion && !p.readingMap
 	if rewritten {
 		p.readingMap = true
 	}
@@ -61,7 +74,7 @@ func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, previous, curr
 		p.readingMap = false
 	}
 	if read {
-		n.mapRead = version
+		n.poolMap.readVersion = version
 	}
 }
 
@@ -69,7 +82,7 @@ func (p *Pool) readMap(ctx context.Context, n *Member, ix Client, previous, curr
 func (p *Pool) ignoreMap(n *Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n.oldMapUnread, n.mapRewritten = false, false
+	n.poolMap.oldUnread, n.poolMap.rewritten = false, false
 }
 
 // adoptMap starts to use the pool map that was read from member n, if it is the newest map so far. It ignores maps that
@@ -78,8 +91,8 @@ func (p *Pool) ignoreMap(n *Member) {
 func (p *Pool) adoptMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	oldMapUnread, known := n.oldMapUnread, uint64(0)
-	n.oldMapUnread = false
+	oldMapUnread, known := n.poolMap.oldUnread, uint64(0)
+	n.poolMap.oldUnread = false
 	if p.newestMap != nil {
 		known = p.newestMap.Version
 	}
@@ -99,7 +112,7 @@ func (p *Pool) adoptMap(n *Member, m *admin.PoolMap, rewritten bool, now time.Ti
 	}
 	p.newestMap, p.version = m, max(p.version, m.Version)
 	p.unmergedMap, p.tokenFile = m, n.TokenFile
-	p.ownMap = len(n.replica.entries.Values(poolstate.PoolPrefix)) > 0
+	p.ownMap = len(n.intents.entries.Values(poolstate.PoolPrefix)) > 0
 	for _, n := range p.members {
 		p.applyMap(n)
 	}
@@ -133,7 +146,7 @@ func (p *Pool) Restarted() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.members {
-		n.oldMapUnread = n.movedID == "" // if the indexer has moved, its map is read at the new address
+		n.poolMap.oldUnread = n.movedID == "" // if the indexer has moved, its map is read at the new address
 	}
 	p.refresh(time.Now())
 }
@@ -146,7 +159,7 @@ func (p *Pool) Restarted() {
 // The assumption is safe only if n cannot have any content of its own. That is certain if n is not in the newest pool
 // map, or if n joined after this assigner started. The caller holds mu.
 func (p *Pool) assumedRestartingUntil(n *Member, now time.Time) (until time.Time) {
-	if n.facts != nil || n.oldMapUnread && p.newestMap == nil {
+	if n.facts != nil || n.poolMap.oldUnread && p.newestMap == nil {
 		return until
 	}
 	held := func(t time.Time) {
@@ -173,7 +186,7 @@ func (p *Pool) assumedRestartingUntil(n *Member, now time.Time) (until time.Time
 // holds mu.
 func (p *Pool) hasAllSettings(include func(*Member) bool) bool {
 	return !p.cfg.Requests.Lost() || p.unmergedMap == nil && !slices.ContainsFunc(p.members, func(n *Member) bool {
-		return n.oldMapUnread && n.facts == nil && !n.isDuplicate() && stateAfter(n.err) == StateDown && include(n)
+		return n.poolMap.oldUnread && n.facts == nil && !n.isDuplicate() && stateAfter(n.poll.err) == StateDown && include(n)
 	})
 }
 
@@ -199,7 +212,7 @@ func (p *Pool) noteMapped(members []Seen) {
 	defer p.mu.Unlock()
 	for _, m := range members {
 		if n := p.byID(m.ID()); n != nil && m.Up {
-			n.startedAtLastMap = m.Facts.Node.Started
+			n.poolMap.startedAtLastWrite = m.Facts.Node.Started
 		}
 	}
 }
@@ -215,7 +228,7 @@ func (p *Pool) noteMapped(members []Seen) {
 func (p *Pool) hasUnmappedOffChain() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	unmapped := func(n *Member) bool { return n.up() && !n.startedAtLastMap.Equal(n.facts.Node.Started) }
+	unmapped := func(n *Member) bool { return n.up() && !n.poolMap.startedAtLastWrite.Equal(n.facts.Node.Started) }
 	hasOffChain := func(n *Member) bool {
 		return n.up() && slices.ContainsFunc(n.facts.Roles, func(r *admin.PublisherRole) bool { return r.OffChain })
 	}

@@ -172,8 +172,8 @@ func (p *Pool) mapState() (outdated, failed bool) {
 	roster := p.memberListKey()
 	for _, n := range p.members {
 		if n.up() && !n.facts.Plain {
-			outdated = outdated || n.sentRoster != roster
-			failed = failed || n.mapFailure.err != nil
+			outdated = outdated || n.poolMap.sentRoster != roster
+			failed = failed || n.poolMap.failure.err != nil
 		}
 	}
 	return outdated, failed
@@ -221,7 +221,7 @@ func (p *Pool) distributeMap(ctx context.Context, needed func() bool) (sent int,
 func (p *Pool) mapsRead(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	unread := func(n *Member) bool { return n.oldMapUnread && n.acceptsSteps(now) && !n.facts.Plain }
+	unread := func(n *Member) bool { return n.poolMap.oldUnread && n.acceptsSteps(now) && !n.facts.Plain }
 	return p.mapMerged && p.unmergedMap == nil && !slices.ContainsFunc(p.members, unread)
 }
 
@@ -244,7 +244,7 @@ func (p *Pool) writeMap(ctx context.Context, t mapRecipient, m *encodedMap) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t.member.mapFailure.note(err)
+	t.member.poolMap.failure.note(err)
 }
 
 // newMap returns a new pool map, its description, and the members to send it to. In a large pool, only the first few members get the
@@ -276,10 +276,10 @@ func (p *Pool) newMap(now time.Time) (m admin.PoolMap, written writtenMap, targe
 		if !n.up() || n.facts.Plain {
 			continue
 		}
-		n.sentRoster = roster
-		t := mapRecipient{n, n.indexer, errors.Is(n.replica.err, errNoIntentStore)}
+		n.poolMap.sentRoster = roster
+		t := mapRecipient{n, n.indexer, errors.Is(n.intents.err, errNoIntentStore)}
 		switch {
-		case n.mapFailure.err != nil:
+		case n.poolMap.failure.err != nil:
 			failing = append(failing, t)
 		case domains[n.facts.Domain()]:
 			sameDomain = append(sameDomain, t)
@@ -338,10 +338,10 @@ func (p *Pool) WriteFailures(time.Time) string {
 	for _, n := range p.members {
 		failures := []failure{n.intentsFailure}
 		if active {
-			failures = append(failures, n.mapFailure)
+			failures = append(failures, n.poolMap.failure)
 		}
 		for _, f := range failures {
-			if f.err != nil && n.up() && n.polled.Sub(f.since) > contactSlack {
+			if f.err != nil && n.up() && n.poll.lastStart.Sub(f.since) > contactSlack {
 				details = append(details, fmt.Sprintf("%s: %v", n.Admin, f.err))
 			}
 		}

@@ -14,7 +14,7 @@
 // # Design
 //
 // The indexers are the source of truth for their roles. Each [Member] has a goroutine that polls the indexer and stores
-// the reported state, called its [Facts]. An indexer without the roles API, such as storetheindex, is called "plain".
+// the reported state, called its [Facts] (poll.go). An indexer without the roles API, such as storetheindex, is called "plain".
 //
 // [Pool.Run] computes a plan whenever the facts or the operator settings (intents) change, and once per poll interval unless that
 // plan would be empty (settled.go). [Pool.Dispatch] batches the steps into calls, which each member's workers execute. A step stays
@@ -39,7 +39,6 @@ package pool
 import (
 	"context"
 	"crypto/rand"
-	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -192,7 +191,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 		if isNew {
 			n = newMember(now)
 			n.pool, n.url = p, m.Admin
-			n.oldMapUnread = !p.mapMerged || p.unmergedMap != nil
+			n.poolMap.oldUnread = !p.mapMerged || p.unmergedMap != nil
 			n.initial = !p.mapMerged
 		}
 		delete(old, m.Admin)
@@ -200,7 +199,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 		if isNew {
 			p.noteJoined(n, now)
 		}
-		wait.Wake(n.pollNow) // poll now, because a reload may have supplied a missing token
+		wait.Wake(n.poll.wake) // poll now, because a reload may have supplied a missing token
 		p.members = append(p.members, n)
 	}
 	maps.DeleteFunc(old, func(_ string, n *Member) bool {
@@ -225,238 +224,7 @@ func (p *Pool) SetMembers(members []Connected, now time.Time) {
 	wait.Wake(p.replan)
 }
 
-// notifyAssigned calls Config.Got, unless member n has left the pool.
-func (p *Pool) notifyAssigned(n *Member, publisher peer.ID) {
-	if n.membership.Err() == nil {
-		p.cfg.Got(n, publisher)
-	}
-}
-
-// takeUnstarted returns the members whose goroutines have not been started, and marks them as started.
-func (p *Pool) takeUnstarted() []*Member {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	var ns []*Member
-	for _, n := range p.members {
-		if !n.started {
-			n.started = true
-			ns = append(ns, n)
-		}
-	}
-	return ns
-}
-
-// noteOutcome records a plan for the pool page and the metrics. The caller holds mu.
-func (p *Pool) noteOutcome(d plan.Decision, now time.Time) {
-	for id := range d.Stuck {
-		if p.last.Stuck[id] == 0 {
-			p.note(events.Event{
-				Kind:    EventStuck,
-				Indexer: id,
-				Text:    "the drain cannot finish: it waits for " + DescribeWait(d.Waits[id], p.snapshots(now)),
-			})
-		}
-	}
-	p.last = d
-	p.noteLeaving(d, now)
-	states := make(map[State]int, len(p.members))
-	for _, n := range p.members {
-		states[p.state(n, now)]++
-	}
-	p.cfg.Metrics.setPool(states, d.Publishers, d.Unplaced)
-}
-
 func (p *Pool) note(e events.Event) { p.cfg.Events.Add(e) }
-
-// state returns n's state as the pool page shows it. The caller holds mu.
-func (p *Pool) state(n *Member, now time.Time) State {
-	s := n.state(now, p.cfg.Grace)
-	switch {
-	case s != StateActive && s != StateFrozen && s != StateStandby, !p.requests().Drained(n.facts.ID):
-		return s
-	case len(n.facts.Roles) == 0 && n.facts.Unassigned == nil:
-		return StateDrained
-	}
-	return StateDraining
-}
-
-// startPoll records the start of a poll of member n. It returns:
-//
-//   - the poll's sequence number,
-//   - the member's client,
-//   - the result of the previous poll, or nil, and
-//   - whether the member may store a pool map that has not been read yet.
-func (p *Pool) startPoll(n *Member, now time.Time) (seq uint64, ix Client, old *Facts, mapped bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	n.pollCount++
-	n.pollStart = now
-	if n.fromMap {
-		return n.pollCount, n.indexer, nil, n.oldMapUnread
-	}
-	return n.pollCount, n.indexer, n.facts, n.oldMapUnread
-}
-
-// finishPoll records the result of a poll and returns the time until the next poll. It ignores the result if the member
-// left the pool during the poll. The pool may have replaced that member with a placeholder for its content, and
-// recording the result would remove the placeholder.
-func (p *Pool) finishPoll(n *Member, seq uint64, f *Facts, err error, now time.Time) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if n.membership.Err() != nil {
-		return p.cfg.PollInterval
-	}
-	defer p.recordEvents(n, now)
-	if err == nil {
-		err = p.claimID(n, f, now)
-	}
-	wasUp := n.up()
-	if err == nil && n.outage != "" {
-		n.outage = ""
-		downtime := now.Sub(n.failing).Round(time.Second)
-		n.pendingEvents = append(n.pendingEvents, fmt.Sprintf("%s is responding again after %v", n.Admin, downtime))
-	}
-	if err == nil && n.facts != nil && !n.fromMap && !f.Node.Started.Equal(n.facts.Node.Started) && !n.facts.Node.Started.IsZero() {
-		p.noteRestart(n, now)
-	}
-	if err == nil && n.pollStart.Sub(p.lastRead) > p.staleAfter() && !p.lastRead.IsZero() {
-		p.refresh(n.pollStart) // no poll succeeded for a long time: the assigner was suspended or cut off
-	}
-	if err == nil {
-		p.lastRead = now
-	}
-	n.err, n.polled, n.pollStart = err, n.pollStart, time.Time{}
-	if err != nil {
-		n.failures++
-		if n.failing.IsZero() {
-			n.failing = now
-		}
-		if n.failures == 1 {
-			wait.Wake(p.replan)
-		}
-		p.noteOutage(n, now)
-		p.cfg.Metrics.pollFailures.Inc()
-		return wait.Backoff(n.failures, p.cfg.PollInterval, max(p.cfg.PollInterval, maxPollBackoff))
-	}
-	if !wasUp {
-		n.stepsAfter = time.Time{}
-	}
-	n.failures, n.failing, n.lastSuccess, n.lastGoodPoll, n.movedID = 0, time.Time{}, now, seq, ""
-	if p.updateFacts(n, seq, f, now) || !wasUp {
-		p.changeCount++
-		wait.Wake(p.replan)
-	}
-	return p.cfg.PollInterval
-}
-
-// allPolled reports whether every member has been polled at least once, successfully or not.
-func (p *Pool) allPolled() bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return !slices.ContainsFunc(p.members, func(n *Member) bool { return !n.wasPolled() })
-}
-
-// updateFacts stores f, the result of a poll of member n, and resolves the member's steps in progress. It reports
-// whether the next plan may differ from the previous plan. The caller holds mu.
-func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool {
-	old := n.facts
-	if old != nil && old.ID != f.ID {
-		p.cfg.Logger.Warn("indexer has a new identity", "indexer", f.ID, "was", old.ID, "url", n.Admin)
-		n.forget()
-		p.addLostMember(old, now)
-		old = nil
-	}
-	known := new(roleSet)
-	if old != nil && !n.fromMap {
-		known = &old.roleSet
-	}
-	for _, id := range f.changedSince(known) {
-		if f.Role(id) != nil && (n.fromMap || !n.has(id)) {
-			// Send n the publisher's stored announce. Do this even if the pool map already showed that n has the
-			// publisher, because an announce that arrived before the map was read has not been sent to n.
-			p.notifyAssigned(n, id)
-		}
-	}
-	restarted := old != nil && !n.fromMap && !f.Node.Started.Equal(old.Node.Started)
-	if n.fromMap {
-		f.dateEmptyRoles(nil, now)
-	} else {
-		f.dateEmptyRoles(old, now)
-	}
-	n.facts, n.fromMap = f, false
-	if restarted {
-		p.trackRestoreLoss(n, old, f, now)
-	}
-	n.writeOutage.observe(f.Node.Unwritable, now)
-	n.growth.add(now, f.Node.StoredBytes)
-	resolved := p.resolveSteps(n, seq)
-	return resolved || old == nil || !old.Same(f)
-}
-
-// minReportedOutage is how long an indexer must be unresponsive before an event reports it. A restart takes less time.
-const minReportedOutage = time.Minute
-
-// noteOutage is called after a failed poll of member n. It queues an event for a new outage. A misconfiguration is
-// reported immediately, and any other outage only after minReportedOutage.
-func (p *Pool) noteOutage(n *Member, now time.Time) {
-	s := stateAfter(n.err)
-	if s != n.outage && (s != StateDown || n.isDuplicate() || now.Sub(n.failing) >= minReportedOutage) {
-		n.outage, n.pendingEvents = s, append(n.pendingEvents, p.snapshot(n, now).Trouble())
-	}
-}
-
-// noteRestart records that n has restarted since its previous poll.
-func (p *Pool) noteRestart(n *Member, now time.Time) {
-	n.pendingEvents = append(n.pendingEvents, "restarted")
-	if n.crashes.Restarted(now) {
-		n.pendingEvents = append(n.pendingEvents,
-			n.crashes.Text()+": the assigner does not change its assignments until it has stayed up for that long, "+
-				"and its publishers move to other indexers at "+Clock(n.lostAt(now, p.cfg.Grace)))
-	}
-}
-
-// resolveSteps stops tracking each step on member n whose outcome the latest poll has shown. seq is that poll's
-// sequence number. It reports whether it stopped tracking any step.
-//
-// A step is considered to have had no effect only if the poll started after the step's call returned. An earlier poll
-// may have read the state from before the step.
-//
-// A successful handoff is tracked until the previous owner has been polled again too. Until then, the pool's data would
-// still show that indexer as an owner.
-func (p *Pool) resolveSteps(n *Member, seq uint64) bool {
-	resolved := false
-	for publisher, u := range n.underway {
-		owned := n.facts.owns(publisher)
-		if owned && u.State != StepRunning && p.sourceUnread(u) {
-			continue
-		}
-		switch {
-		case u.State == StepUnsure && plan.Gives(u.Kind) && owned:
-		case u.State == StepUnsure && seq > u.lastPoll && !n.facts.Plain:
-			// The call got no response, and a later poll has finished, so stop tracking the step. The indexer may still
-			// execute it later, which is harmless.
-		case u.State == StepDone && seq > u.lastPoll:
-			if u.Kind == plan.Handoff && n.facts.Role(publisher) == nil {
-				p.noteSpentHandoff(u.Step)
-			}
-		default:
-			continue
-		}
-		delete(n.underway, publisher)
-		resolved = true
-	}
-	return resolved
-}
-
-// sourceUnread reports whether the step u is a handoff that must wait for a new poll of the previous owner. That is the
-// case if the previous owner is up, but has not been polled since the handoff call returned.
-func (p *Pool) sourceUnread(u *Underway) bool {
-	if u.Kind != plan.Handoff {
-		return false
-	}
-	n := p.byID(u.From)
-	return n != nil && n.up() && !n.facts.Plain && n.lastGoodPoll <= u.source
-}
 
 func (p *Pool) byID(id peer.ID) *Member {
 	for _, n := range p.members {
@@ -467,69 +235,9 @@ func (p *Pool) byID(id peer.ID) *Member {
 	return nil
 }
 
-// noteSpentHandoff records that a handoff had no effect. This happens if the previous owner has no content for the
-// publisher, and so lists no provider for it. A storetheindex indexer then accepts the handoff, but does nothing. The
-// next plan uses an ordinary assignment instead, and the chain is ingested from the start.
-func (p *Pool) noteSpentHandoff(s plan.Step) {
-	p.cfg.Metrics.spentHandoffs.Inc()
-	p.cfg.Logger.Warn("handoff had no effect, because the previous owner has no content; assigning the publisher from scratch",
-		"publisher", s.Publisher, "indexer", s.Indexer, "frozen", s.From)
-	if from := p.byID(s.From); from != nil {
-		from.spent[s.Publisher] = struct{}{}
-	}
-}
-
-// claimID ensures that no two members have the same peer ID, after a poll of member n returned f. If another member has
-// the ID and is up, claimID returns errDuplicate. If the other member is down, the indexer has moved to a new URL, and
-// n takes over the ID.
-func (p *Pool) claimID(n *Member, f *Facts, now time.Time) error {
-	for _, other := range p.members {
-		if other == n || other.facts == nil || other.facts.ID != f.ID {
-			continue
-		}
-		if other.up() {
-			return fmt.Errorf("indexer %s is already in the pool, at %s: %w", f.ID, other.Admin, errDuplicate)
-		}
-		if !other.fromMap {
-			p.trackRestoreLoss(other, other.facts, f, now)
-		}
-		if other.lostDisk { // the indexer was not lost after all; it has a new address
-			p.members = slices.DeleteFunc(slices.Clone(p.members), func(o *Member) bool { return o == other })
-			continue
-		}
-		other.forget()
-		other.movedID = f.ID
-	}
-	return nil
-}
-
 // Outcome returns the most recent plan.
 func (p *Pool) Outcome() plan.Decision {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.last
-}
-
-// Steps returns the steps in progress.
-func (p *Pool) Steps() (steps []Underway) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range p.members {
-		for _, u := range n.underway {
-			steps = append(steps, *u)
-		}
-	}
-	return steps
-}
-
-// Refusals returns the recent rejections of steps for the publisher, if their backoff has not ended yet.
-func (p *Pool) Refusals(publisher peer.ID, now time.Time) (found []Refusal) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range p.members {
-		if r := n.refused[publisher]; r != nil && n.facts != nil && now.Before(r.until) {
-			found = append(found, Refusal{Indexer: n.facts.ID, Until: r.until, Why: r.why})
-		}
-	}
-	return found
 }

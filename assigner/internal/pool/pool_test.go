@@ -35,7 +35,7 @@ func TestNobodyWaitsForAnIndexerThatHasMoved(t *testing.T) {
 	p := newPool()
 	p.members = []*Member{old, at}
 	id := peer.ID("moved")
-	old.facts, old.err = &Facts{ID: id}, errors.New("connection refused")
+	old.facts, old.poll.err = &Facts{ID: id}, errors.New("connection refused")
 	if err := p.claimID(at, &Facts{ID: id}, time.Now()); err != nil {
 		t.Fatal(err)
 	}

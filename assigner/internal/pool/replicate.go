@@ -24,8 +24,8 @@ var (
 		"remove it from one of the two pools")
 )
 
-// replica is what the pool knows about a member's copy of the operator settings.
-type replica struct {
+// intentsReplica is what the pool knows about a member's copy of the operator settings.
+type intentsReplica struct {
 	entries poolstate.Set // entries that the member is known to store; it may have more
 	digest  string        // digest of the entries
 	readAt  time.Time     // start of the last successful read; zero if there was none
@@ -38,7 +38,7 @@ func (p *Pool) exchange(ctx context.Context, n *Member) error {
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.CallTimeout)
 	defer cancel()
 	p.mu.Lock()
-	r := n.replica
+	r := n.intents
 	keeper, ok := n.indexer.(poolstate.Keeper)
 	p.mu.Unlock()
 	if ok {
@@ -51,8 +51,8 @@ func (p *Pool) exchange(ctx context.Context, n *Member) error {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !r.readAt.Before(n.replica.readAt) {
-		n.replica = r
+	if !r.readAt.Before(n.intents.readAt) {
+		n.intents = r
 	}
 	if errors.Is(r.err, errNoIntentStore) {
 		n.intentsFailure.note(nil)
@@ -69,16 +69,16 @@ func (p *Pool) exchange(ctx context.Context, n *Member) error {
 func (p *Pool) noteNoIntentStore(n *Member) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n.replica = replica{readAt: time.Now(), err: errNoIntentStore}
+	n.intents = intentsReplica{readAt: time.Now(), err: errNoIntentStore}
 }
 
 // exchangeWith makes the network calls for Pool.exchange, and records their results in r.
-func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Keeper, r *replica) error {
+func (p *Pool) exchangeWith(ctx context.Context, n *Member, keeper poolstate.Keeper, r *intentsReplica) error {
 	began := time.Now()
 	own, digest := p.cfg.Requests.Entries()
 	stored, err := keeper.PollState(ctx, poolstate.Poll{Assigner: p.name, Have: []string{digest, r.digest}})
 	if isUnsupported(err) {
-		*r = replica{readAt: began}
+		*r = intentsReplica{readAt: began}
 		return errNoIntentStore
 	}
 	if err != nil {
@@ -158,7 +158,7 @@ func (p *Pool) Replicate(ctx context.Context) (stored int) {
 	// long as no member has stored the settings.
 	awaited := make(map[*Member]bool)
 	for _, n := range members {
-		if n.up() && !n.slow(time.Now()) {
+		if n.up() && !n.poll.slow(time.Now()) {
 			awaited[n] = true
 		}
 	}
@@ -200,7 +200,7 @@ func (p *Pool) Replicate(ctx context.Context) (stored int) {
 func (p *Pool) CanReplicate() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.ContainsFunc(p.members, func(n *Member) bool { return !n.lostDisk && !errors.Is(n.replica.err, errNoIntentStore) })
+	return slices.ContainsFunc(p.members, func(n *Member) bool { return !n.lostDisk && !errors.Is(n.intents.err, errNoIntentStore) })
 }
 
 // NeedsMap reports whether the pool has a Signpost indexer that is too old to store operator settings. Such an indexer
@@ -209,7 +209,7 @@ func (p *Pool) NeedsMap() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.ContainsFunc(p.members, func(n *Member) bool {
-		return n.up() && !n.facts.Plain && errors.Is(n.replica.err, errNoIntentStore)
+		return n.up() && !n.facts.Plain && errors.Is(n.intents.err, errNoIntentStore)
 	})
 }
 
@@ -219,10 +219,10 @@ func (p *Pool) NeedsMap() bool {
 func (p *Pool) identify(now time.Time) {
 	p.mu.Lock()
 	unread := func(n *Member) bool {
-		if p.cfg.Requests.Lost() && n.oldMapUnread && !n.isDuplicate() && (n.facts == nil || !n.facts.Plain) {
+		if p.cfg.Requests.Lost() && n.poolMap.oldUnread && !n.isDuplicate() && (n.facts == nil || !n.facts.Plain) {
 			return true
 		}
-		return n.replica.readAt.IsZero() && (n.up() || !n.wasPolled())
+		return n.intents.readAt.IsZero() && (n.up() || !n.poll.finishedOnce())
 	}
 	ready := p.unmergedMap == nil && !p.lastContact().IsZero() && p.cfg.Absent(now) == 0 && !slices.ContainsFunc(p.members, unread)
 	p.mu.Unlock()

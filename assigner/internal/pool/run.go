@@ -2,12 +2,11 @@ package pool
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
+	"github.com/signpost-index/signpost/assigner/internal/events"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
-	"github.com/signpost-index/signpost/internal/coverage/branch"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -113,42 +112,13 @@ func (p *Pool) start(ctx context.Context, wg *sync.WaitGroup, n *Member) {
 	wg.Go(func() { p.cfg.SendAnnounces(ctx, n) })
 }
 
-// pollLoop polls n once per poll interval and after steps, with backoff while the polls fail.
-func (p *Pool) pollLoop(ctx context.Context, n *Member) {
-	for ctx.Err() == nil {
-		wait.Or(ctx, p.poll(ctx, n), n.pollNow)
-	}
-}
-
-// poll polls n once, and returns the time until the next poll.
-func (p *Pool) poll(ctx context.Context, n *Member) time.Duration {
-	started := time.Now()
-	seq, ix, old, mapped := p.startPoll(n, started)
-	f, err := p.read(ctx, ix, old)
-	if ctx.Err() != nil {
-		return 0
-	}
-	if err == nil {
-		p.readShared(ctx, n, ix, old, f, mapped)
-	}
-	if err == nil && !f.Plain && f.Node.Replicas > 1 {
-		p.announceReleases(ctx, ix, f.ID)
-	}
-	if w, ok := ix.(branch.Witness); ok && err == nil && !f.Plain {
-		p.readBranches(ctx, w, old, f)
-	}
-	now := time.Now()
-	p.cfg.Metrics.pollSeconds.Observe(now.Sub(started).Seconds())
-	return p.finishPoll(n, seq, f, err, now)
-}
-
 // executeCalls executes calls from n's queue until ctx is canceled.
 func (p *Pool) executeCalls(ctx context.Context, n *Member) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case t := <-n.calls:
+		case t := <-n.steps.calls:
 			if !wait.For(ctx, p.untilDiscovered(n, t.Steps, time.Now())) {
 				return
 			}
@@ -173,19 +143,36 @@ func (p *Pool) executeCalls(ctx context.Context, n *Member) {
 	}
 }
 
-// readShared reads the data that assigners store at member n: the operator settings and the pool map. It takes the same
-// arguments as readMap.
-func (p *Pool) readShared(ctx context.Context, n *Member, ix Client, old, f *Facts, oldMapUnread bool) {
-	if f.Plain {
-		p.noteNoIntentStore(n)
-		return
+// takeUnstarted returns the members whose goroutines have not been started, and marks them as started.
+func (p *Pool) takeUnstarted() []*Member {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	var ns []*Member
+	for _, n := range p.members {
+		if !n.started {
+			n.started = true
+			ns = append(ns, n)
+		}
 	}
-	if errors.Is(p.exchange(ctx, n), errForeignIntents) {
-		p.ignoreMap(n)
-		return
+	return ns
+}
+
+// noteOutcome records a plan for the pool page and the metrics. The caller holds mu.
+func (p *Pool) noteOutcome(d plan.Decision, now time.Time) {
+	for id := range d.Stuck {
+		if p.last.Stuck[id] == 0 {
+			p.note(events.Event{
+				Kind:    EventStuck,
+				Indexer: id,
+				Text:    "the drain cannot finish: it waits for " + DescribeWait(d.Waits[id], p.snapshots(now)),
+			})
+		}
 	}
-	if old == nil {
-		p.cancelGiveUp(n, f.ID)
+	p.last = d
+	p.noteLeaving(d, now)
+	states := make(map[State]int, len(p.members))
+	for _, n := range p.members {
+		states[p.state(n, now)]++
 	}
-	p.readMap(ctx, n, ix, old, f, oldMapUnread)
+	p.cfg.Metrics.setPool(states, d.Publishers, d.Unplaced)
 }

@@ -117,8 +117,8 @@ func (p *Pool) snapshots(now time.Time) []Seen {
 func (p *Pool) snapshot(n *Member, now time.Time) Seen {
 	s := Seen{
 		PoolMember: n.PoolMember, At: now, Client: n.indexer, Facts: n.facts, State: p.state(n, now), Up: n.up(), Hinted: n.fromMap,
-		Joins: n.joining(now, p.cfg.Grace), LostDisk: n.lostDisk, Failing: n.failing, ReadAt: n.lastSuccess,
-		Steps: len(n.underway), Leaving: n.leaving, Expected: p.assumedRestartingUntil(n, now), Moved: n.movedID,
+		Joins: n.joining(now, p.cfg.Grace), LostDisk: n.lostDisk, Failing: n.poll.failingSince, ReadAt: n.poll.lastSuccess,
+		Steps: len(n.steps.underway), Leaving: n.leaving, Expected: p.assumedRestartingUntil(n, now), Moved: n.movedID,
 	}
 	s.New = p.discoveryLeft(n, now) > 0
 	s.Awaited = n.awaited(now, p.cfg.Grace) && s.Expected.IsZero()
@@ -129,8 +129,8 @@ func (p *Pool) snapshot(n *Member, now time.Time) Seen {
 	}
 	s.Missing = !n.isDuplicate() && (!s.Up || s.Resting || n.crashes.Looping(now) || n.unwritable())
 	switch {
-	case n.err != nil:
-		s.Error = n.err.Error()
+	case n.poll.err != nil:
+		s.Error = n.poll.err.Error()
 	case n.unwritable() && s.State != StateCrashing:
 		s.Error = unwritableText
 	case s.State == StateCrashing || s.State == StateLost:

@@ -49,6 +49,14 @@ const (
 // attributionWindow is how long after an operator's request a state change is attributed to that request.
 const attributionWindow = time.Minute
 
+// history tracks what the event log has been told about one member.
+type history struct {
+	pending     []string     // event texts that Pool.recordEvents has not recorded yet
+	state       State        // the state in the most recent event
+	outage      State        // the state last reported in an event during this outage; empty if none was reported
+	lastRequest intents.Wish // the latest operator request to change the member's state
+}
+
 // event returns a new event about member n, with the given text.
 func (n *Member) event(text string) events.Event {
 	return events.Event{Kind: EventMember, Indexer: Seen{Facts: n.facts}.ID(), Text: text}
@@ -59,11 +67,11 @@ func (n *Member) event(text string) events.Event {
 // in the log.
 func (p *Pool) noteJoined(n *Member, now time.Time) {
 	e := n.event("indexer at " + n.Admin + " joins the pool")
-	n.reportedState = p.cfg.Events.LastState(n.Admin)
+	n.history.state = p.cfg.Events.LastState(n.Admin)
 	if p.addRequest.admin == n.Admin {
-		n.lastRequest = p.addRequest.Wish
+		n.history.lastRequest = p.addRequest.Wish
 	}
-	if n.reportedState == "" || n.reportedState == StateRemoved {
+	if n.history.state == "" || n.history.state == StateRemoved {
 		e = p.enterState(n, StateJoining, e, now)
 	}
 	p.note(e)
@@ -84,21 +92,21 @@ func (p *Pool) RecordStates(now time.Time) {
 	}
 }
 
-// recordEvents records an event for each message in n.pendingEvents. If the member's state has changed, it sets the
+// recordEvents records an event for each message in n.history.pending. If the member's state has changed, it sets the
 // State field of the last event to the new state. The caller holds mu.
 func (p *Pool) recordEvents(n *Member, now time.Time) {
 	s := p.historyState(n, now)
-	if s != n.reportedState && len(n.pendingEvents) == 0 {
-		n.pendingEvents = append(n.pendingEvents, p.stateText(n, s, now))
+	if s != n.history.state && len(n.history.pending) == 0 {
+		n.history.pending = append(n.history.pending, p.stateText(n, s, now))
 	}
-	for i, text := range n.pendingEvents {
+	for i, text := range n.history.pending {
 		e := n.event(text)
-		if s != n.reportedState && i == len(n.pendingEvents)-1 {
+		if s != n.history.state && i == len(n.history.pending)-1 {
 			e = p.enterState(n, s, e, now)
 		}
 		p.note(e)
 	}
-	n.pendingEvents = nil
+	n.history.pending = nil
 }
 
 // historyState returns the state of member n for the event history. During an outage that is still too short to be
@@ -106,8 +114,8 @@ func (p *Pool) recordEvents(n *Member, now time.Time) {
 func (p *Pool) historyState(n *Member, now time.Time) State {
 	s := p.state(n, now)
 	switch {
-	case !n.up() && n.outage == "":
-		return n.reportedState
+	case !n.up() && n.history.outage == "":
+		return n.history.state
 	case s == StateUnknown:
 		return StateDown
 	}
@@ -134,7 +142,7 @@ func (p *Pool) stateText(n *Member, s State, now time.Time) string {
 // operator who requested that state.
 func (p *Pool) enterState(n *Member, s State, e events.Event, now time.Time) events.Event {
 	why := p.requestFor(n, s, now)
-	n.reportedState, n.lastRequest = s, intents.Wish{}
+	n.history.state, n.history.lastRequest = s, intents.Wish{}
 	e.State, e.Admin, e.By, e.Reason = s, n.Admin, why.By, why.Reason
 	return e
 }
@@ -148,10 +156,10 @@ func (p *Pool) requestFor(n *Member, s State, now time.Time) intents.Wish {
 	case StateDown, StateLost, StateCrashing, StateUnwritable, StateRefusing, StateStandalone:
 		return intents.Wish{}
 	}
-	if now.Sub(n.lastRequest.Since) > attributionWindow {
+	if now.Sub(n.history.lastRequest.Since) > attributionWindow {
 		return intents.Wish{}
 	}
-	return n.lastRequest
+	return n.history.lastRequest
 }
 
 // addRequest is the most recent request to add a member, with that member's admin URL.
@@ -168,7 +176,41 @@ func (p *Pool) Asked(id peer.ID, adminURL string, why intents.Wish) {
 	p.addRequest = addRequest{adminURL, why}
 	for _, n := range p.members {
 		if n.Admin == adminURL || n.facts != nil && n.facts.ID == id {
-			n.lastRequest = why
+			n.history.lastRequest = why
 		}
+	}
+}
+
+// state returns n's state as the pool page shows it. The caller holds mu.
+func (p *Pool) state(n *Member, now time.Time) State {
+	s := n.state(now, p.cfg.Grace)
+	switch {
+	case s != StateActive && s != StateFrozen && s != StateStandby, !p.requests().Drained(n.facts.ID):
+		return s
+	case len(n.facts.Roles) == 0 && n.facts.Unassigned == nil:
+		return StateDrained
+	}
+	return StateDraining
+}
+
+// minReportedOutage is how long an indexer must be unresponsive before an event reports it. A restart takes less time.
+const minReportedOutage = time.Minute
+
+// noteOutage is called after a failed poll of member n. It queues an event for a new outage. A misconfiguration is
+// reported immediately, and any other outage only after minReportedOutage.
+func (p *Pool) noteOutage(n *Member, now time.Time) {
+	s := stateAfter(n.poll.err)
+	if s != n.history.outage && (s != StateDown || n.isDuplicate() || now.Sub(n.poll.failingSince) >= minReportedOutage) {
+		n.history.outage, n.history.pending = s, append(n.history.pending, p.snapshot(n, now).Trouble())
+	}
+}
+
+// noteRestart records that n has restarted since its previous poll.
+func (p *Pool) noteRestart(n *Member, now time.Time) {
+	n.history.pending = append(n.history.pending, "restarted")
+	if n.crashes.Restarted(now) {
+		n.history.pending = append(n.history.pending,
+			n.crashes.Text()+": the assigner does not change its assignments until it has stayed up for that long, "+
+				"and its publishers move to other indexers at "+Clock(n.lostAt(now, p.cfg.Grace)))
 	}
 }

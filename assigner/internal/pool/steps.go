@@ -36,7 +36,7 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 	dispatched := make(map[peer.ID]plan.Kind)
 	for _, s := range p.dropUnsafeReleases(d.Steps, now) {
 		n, from := byID[s.Indexer], byID[s.From]
-		if n == nil || s.Kind == plan.Handoff && from == nil || len(n.underway) >= maxUnderway {
+		if n == nil || s.Kind == plan.Handoff && from == nil || len(n.steps.underway) >= maxUnderway {
 			continue
 		}
 		if k := dispatched[s.Publisher]; k != 0 && !(plan.Gives(k) && plan.Gives(s.Kind)) {
@@ -46,23 +46,23 @@ func (p *Pool) Dispatch(d plan.Decision, now time.Time) {
 		g := group{s.Kind, s.Indexer, s.From}
 		t := open[g]
 		if t == nil || single || len(t.Steps) == admin.MaxBatch {
-			if n.queued >= maxCalls {
+			if n.steps.queued >= maxCalls {
 				continue
 			}
-			n.queued++
+			n.steps.queued++
 			t = newCall(s, from)
 			open[g] = t
 			calls = append(calls, t)
 		}
 		t.Steps = append(t.Steps, s)
 		dispatched[s.Publisher] = s.Kind
-		n.underway[s.Publisher] = &Underway{Step: s}
+		n.steps.underway[s.Publisher] = &Underway{Step: s}
 		if plan.IsMove(s.Why) {
 			p.moves.AllowN(now, 1)
 		}
 	}
 	for _, t := range calls {
-		byID[t.Steps[0].Indexer].calls <- *t // never blocks: the channel holds at most n.queued calls
+		byID[t.Steps[0].Indexer].steps.calls <- *t // never blocks: the channel holds at most n.steps.queued calls
 	}
 	p.noteOutcome(d, now)
 }
@@ -85,20 +85,20 @@ func newCall(s plan.Step, previousOwner *Member) *call {
 func (p *Pool) startCall(n *Member, t call, active bool, now time.Time) (ix Client, steps []plan.Step) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	good := active && n.up() && !now.Before(n.stepsAfter)
+	good := active && n.up() && !now.Before(n.steps.backoffUntil)
 	for _, s := range t.Steps {
-		u := n.underway[s.Publisher]
+		u := n.steps.underway[s.Publisher]
 		switch {
 		case u == nil || u.Step != s:
 			// Skip the step, because Member.forget has reset the member since the step was queued.
 		case good && n.facts.ID == s.Indexer:
 			steps = append(steps, s)
 		default:
-			delete(n.underway, s.Publisher)
+			delete(n.steps.underway, s.Publisher)
 		}
 	}
 	if len(steps) == 0 {
-		n.queued--
+		n.steps.queued--
 		wait.Wake(p.replan)
 	}
 	return n.indexer, steps
@@ -108,7 +108,7 @@ func (p *Pool) startCall(n *Member, t call, active bool, now time.Time) (ix Clie
 func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	n.queued--
+	n.steps.queued--
 	wait.Wake(p.replan)
 	failed := err != nil
 	var fromSource *sourceError
@@ -117,7 +117,7 @@ func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Ti
 	case result == notSent, result == noAnswer && t.Kind != plan.Handoff:
 		p.suspendSteps(n, err, now)
 	case result != noAnswer:
-		n.stepFailures, n.stepsAfter = 0, time.Time{}
+		n.steps.failures, n.steps.backoffUntil = 0, time.Time{}
 	}
 	for i, s := range t.Steps {
 		serr := err
@@ -127,7 +127,7 @@ func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Ti
 		failed = failed || serr != nil
 		p.finishStep(n, s, serr, now)
 	}
-	if n.queued == 0 || failed {
+	if n.steps.queued == 0 || failed {
 		n.pollSoon()
 		if from := p.byID(t.Handoff.FrozenID); from != nil {
 			from.pollSoon()
@@ -139,18 +139,18 @@ func (p *Pool) finishCall(n *Member, t call, out []error, err error, now time.Ti
 func (p *Pool) finishStep(n *Member, s plan.Step, err error, now time.Time) {
 	result := resultOf(err)
 	p.cfg.Metrics.step(s.Kind, result)
-	u := n.underway[s.Publisher]
+	u := n.steps.underway[s.Publisher]
 	if u == nil || u.Step != s {
 		return // the member was reset during the call, or is now a different indexer
 	}
-	u.lastPoll = n.pollCount
+	u.lastPoll = n.poll.count
 	if from := p.byID(s.From); from != nil {
-		u.source = from.pollCount
+		u.source = from.poll.count
 	}
 	switch result {
 	case accepted, already:
 		u.State = StepDone
-		delete(n.refused, s.Publisher)
+		delete(n.steps.refused, s.Publisher)
 		p.notifyAssigned(n, s.Publisher)
 		p.noteStep(s, nil)
 	case noAnswer:
@@ -162,9 +162,9 @@ func (p *Pool) finishStep(n *Member, s plan.Step, err error, now time.Time) {
 		}
 		p.noteStep(s, err)
 	case notSent:
-		delete(n.underway, s.Publisher)
+		delete(n.steps.underway, s.Publisher)
 	case refused:
-		delete(n.underway, s.Publisher)
+		delete(n.steps.underway, s.Publisher)
 		p.refuse(n, s, err, now)
 		p.noteStep(s, err)
 	}
@@ -190,10 +190,10 @@ func (p *Pool) refuse(n *Member, s plan.Step, err error, now time.Time) {
 	if from := p.byID(s.From); from != nil && errors.As(err, &fromSource) {
 		n = from
 	}
-	r := n.refused[s.Publisher]
+	r := n.steps.refused[s.Publisher]
 	if r == nil {
 		r = new(refusal)
-		n.refused[s.Publisher] = r
+		n.steps.refused[s.Publisher] = r
 	}
 	r.times++
 	r.why = err.Error()
@@ -203,13 +203,13 @@ func (p *Pool) refuse(n *Member, s plan.Step, err error, now time.Time) {
 // suspendSteps suspends all steps for an unresponsive indexer for a backoff period. Concurrent failures increase the
 // backoff only once.
 func (p *Pool) suspendSteps(n *Member, err error, now time.Time) {
-	if now.Before(n.stepsAfter) {
+	if now.Before(n.steps.backoffUntil) {
 		return
 	}
-	n.stepFailures++
-	n.stepsAfter = now.Add(wait.Backoff(n.stepFailures, p.cfg.PollInterval, maxStepBackoff))
+	n.steps.failures++
+	n.steps.backoffUntil = now.Add(wait.Backoff(n.steps.failures, p.cfg.PollInterval, maxStepBackoff))
 	level := slog.LevelDebug
-	if n.stepFailures == 1 {
+	if n.steps.failures == 1 {
 		level = slog.LevelWarn
 	}
 	p.cfg.Logger.Log(context.Background(), level, "indexer is not responding", "url", n.Admin, "err", err)

@@ -38,20 +38,20 @@ func TestSourceThatBreaksOffIsNoDoubtAboutTheTarget(t *testing.T) {
 			source.facts, target.facts = &Facts{ID: "source"}, &Facts{ID: "target"}
 			p.members = []*Member{source, target}
 			s := plan.Step{Kind: plan.Handoff, Publisher: "publisher", Indexer: "target", From: "source"}
-			target.underway[s.Publisher] = &Underway{Step: s}
+			target.steps.underway[s.Publisher] = &Underway{Step: s}
 			task := call{Kind: plan.Handoff, Steps: []plan.Step{s}, From: brokenSource{err: fmt.Errorf("call: %w", broken)}, Handoff: admin.Handoff{FrozenID: "source"}}
 			out, err := task.Do(t.Context(), nil)
 			if !errors.Is(err, broken) {
 				t.Fatalf("call: %v, want %v", err, broken)
 			}
 			p.finishCall(target, task, out, err, now)
-			if u := target.underway[s.Publisher]; u != nil {
+			if u := target.steps.underway[s.Publisher]; u != nil {
 				t.Errorf("the step is still waited for: %+v", u)
 			}
-			if now.Before(target.stepsAfter) || target.refused[s.Publisher] != nil {
-				t.Errorf("the target is held responsible: no steps for %v, refusal %+v", target.stepsAfter.Sub(now), target.refused[s.Publisher])
+			if now.Before(target.steps.backoffUntil) || target.steps.refused[s.Publisher] != nil {
+				t.Errorf("the target is held responsible: no steps for %v, refusal %+v", target.steps.backoffUntil.Sub(now), target.steps.refused[s.Publisher])
 			}
-			if r := source.refused[s.Publisher]; r == nil || !now.Before(r.until) {
+			if r := source.steps.refused[s.Publisher]; r == nil || !now.Before(r.until) {
 				t.Errorf("the source is asked again at once: %+v", r)
 			}
 		})

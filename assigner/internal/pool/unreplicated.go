@@ -50,7 +50,7 @@ func (p *Pool) MappedReplicas(id peer.ID, now time.Time) int {
 	domains := make(map[holdings.Domain]bool)
 	for _, other := range p.members {
 		failedTogether := other.fromMap && other.facts.Domain() == n.facts.Domain()
-		if !failedTogether && (!other.up() || other.oldMapUnread || other.replica.err != nil) {
+		if !failedTogether && (!other.up() || other.poolMap.oldUnread || other.intents.err != nil) {
 			return 0 // it may have the only copy of the mark, or a newer map
 		}
 		domains[other.facts.Domain()] = true

@@ -17,7 +17,7 @@ func (p *Pool) plannerInput(now time.Time) plan.View {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range p.members {
-		n.expire(now)
+		n.steps.expire(now)
 	}
 	if p.firstPlanned.IsZero() {
 		p.firstPlanned = now
@@ -60,7 +60,7 @@ func (p *Pool) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *Fact
 			}
 			continue
 		}
-		for publisher, u := range n.underway {
+		for publisher, u := range n.steps.underway {
 			if !n.shouldStopWaiting(u, now) {
 				v.Busy = append(v.Busy, publisher)
 			}
@@ -76,7 +76,7 @@ func (p *Pool) viewOf(now time.Time, wanted []peer.ID, narrow func(*Facts) *Fact
 		ix.Exempt = requests.Exempts(ix.ID)
 		v.Indexers = append(v.Indexers, ix)
 		never := ix.Standby || ix.Frozen || ix.Resting || ix.Lost || ix.Crashing || ix.Unwritable || ix.Draining || ix.NoNew
-		regularMayRecover = regularMayRecover || !never && n.up() && n.slow(now)
+		regularMayRecover = regularMayRecover || !never && n.up() && n.poll.slow(now)
 	}
 	for i := range v.Indexers {
 		v.Indexers[i].NoNew = v.Indexers[i].NoNew || regularMayRecover && v.Indexers[i].Standby

@@ -1,0 +1,167 @@
+package pool
+
+import (
+	"maps"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/assigner/internal/plan"
+)
+
+const (
+	// maxCalls limits the queued and running calls to one indexer. maxUnderway limits its steps in progress.
+	maxCalls    = 64
+	maxUnderway = 4096
+	// stepWorkers is the number of concurrent calls to one indexer.
+	stepWorkers = 8
+
+	maxStepBackoff = time.Minute
+	maxRefusal     = 5 * time.Minute
+	// unconfirmedTimeouts is how long the pool assumes that a step succeeded if the call got no response. It is a
+	// multiple of the call timeout, and is long enough for the indexer to restart and report its roles.
+	unconfirmedTimeouts = 3
+)
+
+// stepProgress tracks the steps that were dispatched to one member.
+type stepProgress struct {
+	underway map[peer.ID]*Underway // by publisher
+	calls    chan call             // queued calls
+	queued   int                   // calls queued or running; at most maxCalls
+
+	failures     int       // consecutive calls without a response
+	backoffUntil time.Time // end of the backoff after failed calls; no steps are sent before then
+
+	refused map[peer.ID]*refusal // by publisher
+	spent   map[peer.ID]struct{} // publishers whose handoff from this member had no effect; see noteSpentHandoff
+}
+
+// Underway is a step that was dispatched to an indexer, and whose effect no poll has shown yet.
+type Underway struct {
+	plan.Step
+	State    StepState
+	lastPoll uint64    // sequence number of the last poll that started before the call returned
+	source   uint64    // like lastPoll, but for the previous owner in a handoff
+	until    time.Time // when the pool stops waiting for the outcome of a call that got no response
+}
+
+// StepState is the progress of a dispatched step.
+type StepState int
+
+const (
+	StepRunning StepState = iota // queued or being executed
+	StepDone                     // the indexer accepted it
+	StepUnsure                   // the call ended without a response
+)
+
+// refusal records that an indexer rejected steps for one publisher, and the resulting backoff.
+type refusal struct {
+	times int
+	until time.Time
+	why   string
+}
+
+// becameOwner reports whether a successful step has made the member the publisher's owner, even if no poll has shown that
+// yet.
+func (s *stepProgress) becameOwner(publisher peer.ID) bool {
+	u := s.underway[publisher]
+	return u != nil && u.State == StepDone && plan.Gives(u.Kind)
+}
+
+// expire stops waiting for steps whose call got no response, once their deadline has passed. It also forgets old
+// rejections of steps.
+func (s *stepProgress) expire(now time.Time) {
+	maps.DeleteFunc(s.underway, func(_ peer.ID, u *Underway) bool { return u.State == StepUnsure && !now.Before(u.until) })
+	// Remember a rejection for a while after its backoff has ended, so that the next rejection for the same publisher
+	// gets a longer backoff.
+	maps.DeleteFunc(s.refused, func(_ peer.ID, r *refusal) bool { return now.Sub(r.until) > maxRefusal })
+}
+
+// shouldStopWaiting reports whether the planner should stop waiting for the step u, and may choose another indexer.
+// That is the case if all of these are true:
+//
+//   - u is an assignment or a handoff, and its call got no response.
+//   - Member n is still unresponsive.
+//   - Member n has the roles API, so a later Close step can stop it if u did succeed.
+func (n *Member) shouldStopWaiting(u *Underway, now time.Time) bool {
+	return u.State == StepUnsure && plan.Gives(u.Kind) && !n.facts.Plain && !n.acceptsSteps(now)
+}
+
+// resolveSteps stops tracking each step on member n whose outcome the latest poll has shown. seq is that poll's
+// sequence number. It reports whether it stopped tracking any step.
+//
+// A step is considered to have had no effect only if the poll started after the step's call returned. An earlier poll
+// may have read the state from before the step.
+//
+// A successful handoff is tracked until the previous owner has been polled again too. Until then, the pool's data would
+// still show that indexer as an owner.
+func (p *Pool) resolveSteps(n *Member, seq uint64) bool {
+	resolved := false
+	for publisher, u := range n.steps.underway {
+		owned := n.facts.owns(publisher)
+		if owned && u.State != StepRunning && p.sourceUnread(u) {
+			continue
+		}
+		switch {
+		case u.State == StepUnsure && plan.Gives(u.Kind) && owned:
+		case u.State == StepUnsure && seq > u.lastPoll && !n.facts.Plain:
+			// The call got no response, and a later poll has finished, so stop tracking the step. The indexer may still
+			// execute it later, which is harmless.
+		case u.State == StepDone && seq > u.lastPoll:
+			if u.Kind == plan.Handoff && n.facts.Role(publisher) == nil {
+				p.noteSpentHandoff(u.Step)
+			}
+		default:
+			continue
+		}
+		delete(n.steps.underway, publisher)
+		resolved = true
+	}
+	return resolved
+}
+
+// sourceUnread reports whether the step u is a handoff that must wait for a new poll of the previous owner. That is the
+// case if the previous owner is up, but has not been polled since the handoff call returned.
+func (p *Pool) sourceUnread(u *Underway) bool {
+	if u.Kind != plan.Handoff {
+		return false
+	}
+	n := p.byID(u.From)
+	return n != nil && n.up() && !n.facts.Plain && n.poll.lastSuccessSeq <= u.source
+}
+
+// noteSpentHandoff records that a handoff had no effect. This happens if the previous owner has no content for the
+// publisher, and so lists no provider for it. A storetheindex indexer then accepts the handoff, but does nothing. The
+// next plan uses an ordinary assignment instead, and the chain is ingested from the start.
+func (p *Pool) noteSpentHandoff(s plan.Step) {
+	p.cfg.Metrics.spentHandoffs.Inc()
+	p.cfg.Logger.Warn("handoff had no effect, because the previous owner has no content; assigning the publisher from scratch",
+		"publisher", s.Publisher, "indexer", s.Indexer, "frozen", s.From)
+	if from := p.byID(s.From); from != nil {
+		from.steps.spent[s.Publisher] = struct{}{}
+	}
+}
+
+// Steps returns the steps in progress.
+func (p *Pool) Steps() (steps []Underway) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, n := range p.members {
+		for _, u := range n.steps.underway {
+			steps = append(steps, *u)
+		}
+	}
+	return steps
+}
+
+// Refusals returns the recent rejections of steps for the publisher, if their backoff has not ended yet.
+func (p *Pool) Refusals(publisher peer.ID, now time.Time) (found []Refusal) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, n := range p.members {
+		if r := n.steps.refused[publisher]; r != nil && n.facts != nil && now.Before(r.until) {
+			found = append(found, Refusal{Indexer: n.facts.ID, Until: r.until, Why: r.why})
+		}
+	}
+	return found
+}
