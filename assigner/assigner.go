@@ -222,7 +222,7 @@ func open(cfg Config, l dependencies) (*Assigner, error) {
 			return l.send(ctx, announces.URL(ingest), an)
 		},
 		Announced:     func() []peer.ID { return a.announces.Publishers() },
-		Got:           func(m *pool.Member, publisher peer.ID) { a.announces.Send(m, publisher) },
+		OnAssigned:    func(m *pool.Member, publisher peer.ID) { a.announces.Send(m, publisher) },
 		SendAnnounces: func(ctx context.Context, m *pool.Member) { a.announces.RunIndexer(ctx, m) },
 		Metrics:       pool.NewMetrics(cfg.Registerer), Logger: cfg.Logger,
 	})

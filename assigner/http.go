@@ -207,7 +207,7 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 			m.Known, m.Frozen, m.AsOf, m.HeldSeconds = true, true, now, s.Expected.Sub(now).Seconds()
 		}
 		if f := s.Facts; f != nil {
-			if s.Hinted && now.Before(f.HeldUntil) {
+			if s.FromMap && now.Before(f.HeldUntil) {
 				// The indexer has promised to ingest nothing until HeldUntil. The state that was read from the pool map
 				// therefore cannot have changed.
 				m.AsOf = now

@@ -64,7 +64,7 @@ func (ix *Indexer) unreplicatedPublishers(ctx context.Context, m admin.PoolMap) 
 	for _, m := range m.Members {
 		for _, p := range m.Publishers {
 			if m.ID != ix.id {
-				others[p.Publisher] = append(others[p.Publisher], holdings.Part{Ranges: p.Ranges, Leans: len(p.LeansOn) > 0})
+				others[p.Publisher] = append(others[p.Publisher], holdings.Part{Ranges: p.Ranges, LacksContent: len(p.LeansOn) > 0})
 			}
 		}
 	}

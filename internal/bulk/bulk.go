@@ -20,8 +20,8 @@ var Of func(store any) Store
 
 // Store provides the bulk operations of a store. It is safe for concurrent use. Positions are store.Position values.
 //
-// Several methods deal with off-chain content, which their names call "left". This is content that can no longer be
-// fetched from the publisher's chain, such as that of an abandoned branch.
+// Several methods deal with off-chain content. This is content that can no longer be fetched from the publisher's chain,
+// such as that of an abandoned branch. The fields of [ChainPart] call it "left", because their names are part of the wire format.
 type Store interface {
 	// Loader starts a bulk load, or resumes the unfinished load with the same name. At most one Loader per name may be
 	// in use at a time.
@@ -75,14 +75,14 @@ type Store interface {
 	// off-chain part, whose name is derived from their ledger keys and is returned as in RoleState.OffChainParts. A copy of
 	// that part includes all of the publisher's records. The name is durable when NameUnserved returns.
 	NameUnserved(publisher peer.ID, keys [][]byte) (name string, err error)
-	// LeftElsewhere records that another store has copied the content that the publisher no longer serves, up to the
+	// OffChainCopied records that another store has copied the content that the publisher no longer serves, up to the
 	// given position. This store then stops reporting that content as off-chain.
-	LeftElsewhere(publisher peer.ID, to uint64) error
+	OffChainCopied(publisher peer.ID, to uint64) error
 
-	// FillLeft requests a backfill of the content that the publisher no longer serves. That content can come only from
-	// other stores. FillLeft is for a publisher whose complete chain is already in this store. FillByCopy selects how
+	// FillOffChain requests a backfill of the content that the publisher no longer serves. That content can come only from
+	// other stores. FillOffChain is for a publisher whose complete chain is already in this store. FillByCopy selects how
 	// the request is fulfilled. The backfilled content is treated as older than all other content.
-	FillLeft(publisher peer.ID) error
+	FillOffChain(publisher peer.ID) error
 	// FillByCopy selects how the publisher's backfill request that ends at lastAd is fulfilled. If byCopy is true, the
 	// caller must load the content with a Loader, and then call [Store.Filled]. Otherwise the ingester fetches the
 	// content by walking the chain. FillByCopy does nothing if the request no longer exists.

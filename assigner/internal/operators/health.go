@@ -32,7 +32,7 @@ func (o *Operators) unusableMembers(now time.Time) string {
 	var names []string
 	broken := []pool.State{pool.StateCrashing, pool.StateUnwritable, pool.StateLost, pool.StateStandalone, pool.StateRefusing}
 	for _, s := range o.Pool.Members(now) {
-		if slices.Contains(broken, s.State) || !s.Joins && (s.State == pool.StateDown || s.State == pool.StateUnknown) {
+		if slices.Contains(broken, s.State) || !s.Joining && (s.State == pool.StateDown || s.State == pool.StateUnknown) {
 			names = append(names, s.Trouble())
 		}
 	}

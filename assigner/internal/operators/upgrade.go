@@ -77,7 +77,7 @@ func (o *Operators) upgrade(ctx context.Context, t Task, s TaskStep, now time.Ti
 			return to(StepFailed, "the indexer did not come back from a restart within %v", set.BackWithin)
 		}
 		return to(StepAway, "the indexer is restarting")
-	case m.Facts == nil || m.Hinted:
+	case m.Facts == nil || m.FromMap:
 		return to(s.State, "the indexer has not been polled yet")
 	case !m.Up && s.State == StepReady:
 		return to(StepAway, "the indexer is down")

@@ -40,7 +40,7 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 		if m.Facts != nil {
 			p.Names[m.ID()] = m.Host()
 		}
-		if m.Joins && stateProblems[m.State].One != "" {
+		if m.Joining && stateProblems[m.State].One != "" {
 			p.Unread++
 		}
 		if unresponsive(m) {

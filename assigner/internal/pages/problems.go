@@ -94,7 +94,7 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
 		if k.Publishers() > 0 {
 			texts.Moves = k.LostAt
 		}
-		if k.Bound {
+		if k.HasPinned {
 			texts.Text, texts.Moves = texts.Text+"; "+pool.PinnedNote+"; any others move at "+pool.Clock(k.LostAt), time.Time{}
 		}
 		switch {
@@ -102,7 +102,7 @@ func conditionOf(k pool.Seen, urgent bool) (c health.Condition, texts card) {
 			texts.Text, texts.Remedy, _ = strings.Cut(k.Error, ": ")
 		case k.State == pool.StateStandalone: // the headline already explains this state
 			texts.Text = ""
-		case k.Joins && !urgent:
+		case k.Joining && !urgent:
 			c.Severity, texts.problemText = health.Info, joining
 		}
 	} else if k.Facts != nil && k.Facts.Frozen && k.State != pool.StateResting {

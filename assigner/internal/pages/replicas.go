@@ -77,7 +77,7 @@ func countReplicas(members []pool.Seen, replication int, requests intents.Reques
 				r.owners++
 			}
 			r.plain = r.plain || m.Facts.Plain
-			r.parts = append(r.parts, holdings.Part{Ranges: role.Ranges, Leans: len(role.LeansOn) > 0})
+			r.parts = append(r.parts, holdings.Part{Ranges: role.Ranges, LacksContent: len(role.LeansOn) > 0})
 			r.hidden = r.hidden || pool.HidesContent(role)
 			if role.OffChain {
 				r.offChain = append(r.offChain, role.OffChainParts)

@@ -223,7 +223,7 @@ func backfillProgress(publisher peer.ID, keepers []pool.Seen) string {
 
 // repairStart returns a clause that says when the pool starts to replace a missing member, or "" if that is not scheduled.
 func repairStart(m pool.Seen) string {
-	if m.Bound || !m.At.Before(m.LostAt) {
+	if m.HasPinned || !m.At.Before(m.LostAt) {
 		return ""
 	}
 	return "; the repair starts at " + pool.Clock(m.LostAt) + " unless it returns"

@@ -59,7 +59,7 @@ type memberCondition struct {
 	state  State
 	lostAt time.Time
 
-	up, hinted, awaited, resting, lostDisk, missing, bound bool
+	up, fromMap, awaited, resting, lostDisk, missing, hasPinned bool
 }
 
 // indexerCondition is the part of a memberCondition that the indexer reports.
@@ -75,7 +75,8 @@ type indexerCondition struct {
 func (s Seen) condition() memberCondition {
 	c := memberCondition{
 		admin: s.Admin, state: s.State, lostAt: s.LostAt,
-		up: s.Up, hinted: s.Hinted, awaited: s.Awaited, resting: s.Resting, lostDisk: s.LostDisk, missing: s.Missing, bound: s.Bound,
+		up: s.Up, fromMap: s.FromMap, awaited: s.Awaited, resting: s.Resting, lostDisk: s.LostDisk,
+		missing: s.Missing, hasPinned: s.HasPinned,
 	}
 	if s.Facts != nil {
 		c.indexerCondition = s.Facts.condition()

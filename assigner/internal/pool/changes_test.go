@@ -82,7 +82,7 @@ func newDeltaPool(publishers int) (p *Pool, indexers []*deltaIndexer) {
 	p = newPool()
 	p.cfg.Replication, p.cfg.CallTimeout, p.cfg.Grace, p.mapMerged = 2, time.Minute, time.Hour, true
 	p.cfg.Active = func() (bool, <-chan struct{}) { return true, nil }
-	p.cfg.Got = func(*Member, peer.ID) {}
+	p.cfg.OnAssigned = func(*Member, peer.ID) {}
 	var members []Connected
 	for i := range 3 {
 		ix := &deltaIndexer{node: admin.NodeStatus{ID: peer.ID(fmt.Sprint("indexer ", i)), Replicas: 2}}

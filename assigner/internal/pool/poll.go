@@ -219,10 +219,10 @@ func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool 
 	return resolved || old == nil || !old.Same(f)
 }
 
-// notifyAssigned calls Config.Got, unless member n has left the pool.
+// notifyAssigned calls Config.OnAssigned, unless member n has left the pool.
 func (p *Pool) notifyAssigned(n *Member, publisher peer.ID) {
 	if n.membership.Err() == nil {
-		p.cfg.Got(n, publisher)
+		p.cfg.OnAssigned(n, publisher)
 	}
 }
 

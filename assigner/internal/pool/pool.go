@@ -87,13 +87,13 @@ type Config struct {
 	//   - Announce sends an announce to the indexer at the given ingest URL.
 	//   - SendAnnounces delivers a member's announces until ctx is canceled.
 	//   - Announced returns the publishers that have a stored announce.
-	//   - Got is called when a member becomes an owner of a publisher, or is found to keep older content of it.
+	//   - OnAssigned is called when a member becomes an owner of a publisher, or is found to keep older content of it.
 	//
 	// Announce and SendAnnounces are called without the pool's lock.
 	Announce      func(ctx context.Context, ingest string, an message.Announce) error
 	SendAnnounces func(ctx context.Context, m *Member)
 	Announced     func() []peer.ID
-	Got           func(m *Member, publisher peer.ID)
+	OnAssigned    func(m *Member, publisher peer.ID)
 
 	Metrics *Metrics
 	Logger  *slog.Logger

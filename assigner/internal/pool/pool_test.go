@@ -21,8 +21,9 @@ func newPool() *Pool {
 	happened, _ := events.Open("", "", nil, log)
 	return New(Config{
 		Replication: 1, PollInterval: time.Second, CallTimeout: time.Second, Grace: time.Hour,
-		Requests: requests, Events: happened, Absent: func(time.Time) int { return 0 }, Announced: func() []peer.ID { return nil }, Got: func(*Member, peer.ID) {},
-		Pending: func() bool { return false }, Shared: func() bool { return false },
+		Requests: requests, Events: happened, Absent: func(time.Time) int { return 0 }, Announced: func() []peer.ID { return nil },
+		OnAssigned: func(*Member, peer.ID) {},
+		Pending:    func() bool { return false }, Shared: func() bool { return false },
 		Metrics: NewMetrics(nil), Logger: log,
 	})
 }

@@ -14,13 +14,13 @@ import (
 // Seen is an immutable snapshot of a member.
 type Seen struct {
 	admin.PoolMember
-	At     time.Time
-	Client Client
-	Facts  *Facts // the member's last known state; nil if nothing is known
-	State  State
-	Up     bool // the last poll succeeded
-	Hinted bool // Facts came from a pool map, not from a poll
-	Joins  bool // it has never been polled successfully, and may still be starting
+	At      time.Time
+	Client  Client
+	Facts   *Facts // the member's last known state; nil if nothing is known
+	State   State
+	Up      bool // the last poll succeeded
+	FromMap bool // Facts came from a pool map, not from a poll
+	Joining bool // it has never been polled successfully, and may still be starting
 	// Awaited is true while the pool is waiting to learn the member's state. It is always false while Expected is set.
 	Awaited bool
 	New     bool // frontends may not know the member yet
@@ -34,10 +34,10 @@ type Seen struct {
 	Failing time.Time // when its polls started to fail; zero if the last one succeeded
 	ReadAt  time.Time // end of the last successful poll
 	LostAt  time.Time // when its publishers were or will be reassigned; zero if it is healthy
-	// Bound is true if the member is unhealthy and has pinned publishers. Those publishers are not reassigned.
-	Bound   bool
-	Steps   int // number of steps in progress
-	Leaving Leaving
+	// HasPinned is true if the member is unhealthy and has pinned publishers. Those publishers are not reassigned.
+	HasPinned bool
+	Steps     int // number of steps in progress
+	Leaving   Leaving
 	// Expected is set if the member has never been polled successfully, and the pool assumes that it is a known indexer
 	// restarting at a new address. Expected is the time at which that assumption ends.
 	Expected time.Time
@@ -68,7 +68,7 @@ func (s Seen) Publishers() int {
 	return len(s.Facts.Roles)
 }
 
-// PinnedNote is the note that is shown for an unhealthy member with pinned publishers (see Seen.Bound).
+// PinnedNote is the note that is shown for an unhealthy member with pinned publishers (see Seen.HasPinned).
 const PinnedNote = "publishers that are pinned to it stay assigned until you unpin them with signpost pool assign"
 
 // Trouble describes the member's problem: the cause, the remedy if one is known, and when the member's publishers will
@@ -91,7 +91,7 @@ func (s Seen) Trouble() string {
 	default:
 		msg += "; its publishers are moving to other indexers"
 	}
-	if s.Bound {
+	if s.HasPinned {
 		msg += "; " + PinnedNote
 	}
 	return msg
@@ -116,8 +116,8 @@ func (p *Pool) snapshots(now time.Time) []Seen {
 // snapshot returns a snapshot of n. The caller holds mu.
 func (p *Pool) snapshot(n *Member, now time.Time) Seen {
 	s := Seen{
-		PoolMember: n.PoolMember, At: now, Client: n.indexer, Facts: n.facts, State: p.state(n, now), Up: n.up(), Hinted: n.fromMap,
-		Joins: n.joining(now, p.cfg.Grace), LostDisk: n.lostDisk, Failing: n.poll.failingSince, ReadAt: n.poll.lastSuccess,
+		PoolMember: n.PoolMember, At: now, Client: n.indexer, Facts: n.facts, State: p.state(n, now), Up: n.up(), FromMap: n.fromMap,
+		Joining: n.joining(now, p.cfg.Grace), LostDisk: n.lostDisk, Failing: n.poll.failingSince, ReadAt: n.poll.lastSuccess,
 		Steps: len(n.steps.underway), Leaving: n.leaving, Expected: p.assumedRestartingUntil(n, now), Moved: n.movedID,
 	}
 	s.New = p.discoveryLeft(n, now) > 0
@@ -125,7 +125,7 @@ func (p *Pool) snapshot(n *Member, now time.Time) Seen {
 	if s.Facts != nil {
 		s.Resting, s.LostAt = s.Facts.Resting(now, p.cfg.Grace), n.lostAt(now, p.cfg.Grace)
 		pinsHere := func(pin intents.Pin) bool { return slices.Contains(pin.Indexers, s.Facts.ID) }
-		s.Bound = !s.LostAt.IsZero() && (len(n.Preset) > 0 || slices.ContainsFunc(p.requests().Pins, pinsHere))
+		s.HasPinned = !s.LostAt.IsZero() && (len(n.Preset) > 0 || slices.ContainsFunc(p.requests().Pins, pinsHere))
 	}
 	s.Missing = !n.isDuplicate() && (!s.Up || s.Resting || n.crashes.Looping(now) || n.unwritable())
 	switch {

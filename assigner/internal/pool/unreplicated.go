@@ -130,7 +130,7 @@ func watchReplication(previous map[peer.ID]*replicationWatch, compared, members 
 	stored := rolesByPublisher(narrowed)
 	watches := make(map[peer.ID]*replicationWatch, len(members))
 	for i, m := range members {
-		if m.Facts == nil || m.Hinted || m.LostDisk {
+		if m.Facts == nil || m.FromMap || m.LostDisk {
 			continue
 		}
 		w := previous[m.ID()]

@@ -34,7 +34,7 @@ func (c *Copier) RequestBackfill(publisher peer.ID) error {
 	case len(c.cfg.IndexSecret) == 0:
 		return errNoSecret
 	}
-	return bulk.Of(c.cfg.Store).FillLeft(publisher)
+	return bulk.Of(c.cfg.Store).FillOffChain(publisher)
 }
 
 // PendingBackfills lists the pending backfill requests that should be fulfilled by copying from another indexer. A

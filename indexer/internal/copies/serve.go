@@ -145,7 +145,7 @@ func (h *Handler) answer(ctx context.Context, q Request, abort context.CancelFun
 		return h.sendMerge(ctx, q, abort, send)
 	}
 	for id, to := range q.Taken {
-		if err := bulk.Of(h.Store).LeftElsewhere(id, to); err != nil {
+		if err := bulk.Of(h.Store).OffChainCopied(id, to); err != nil {
 			return err
 		}
 	}

@@ -62,7 +62,7 @@ func (c comparison) causeAt(r *Replica) Cause {
 		return Behind
 	case p.Empty && !r.Plain && (c.scope == AllContent || n.hasCheckpoint()):
 		return Behind
-	case Copies([]Part{{Ranges: p.Ranges, Leans: p.Leans}}, admin.Range{}, 0, 1) == 0:
+	case Copies([]Part{{Ranges: p.Ranges, LacksContent: p.LacksContent}}, admin.Range{}, 0, 1) == 0:
 		return Incomplete
 	}
 	return None

@@ -14,15 +14,15 @@ type Part struct {
 	Ranges []admin.Range
 	Height uint64 // number of ads in the chain up to the indexer's checkpoint
 	Empty  bool   // the indexer is assigned the publisher, but has no ad yet
-	// Leans is true if some content is missing from the ranges and is stored on another indexer; see
+	// LacksContent is true if some content is missing from the ranges and is stored on another indexer; see
 	// admin.PublisherRole.LeansOn.
-	Leans bool
+	LacksContent bool
 }
 
 // Copies counts how many replicas of the wanted chain range can be assembled from the ranges that the indexers store.
 // The zero Range means the whole chain. Counting stops at the limit.
 //
-// An indexer whose ranges have missing content (Part.Leans) is ignored. A range without an end is ignored if its
+// An indexer whose ranges have missing content (Part.LacksContent) is ignored. A range without an end is ignored if its
 // indexer has no ads, or has not reached the given height.
 //
 // A replica is a sequence of adjoining ranges, and each range belongs to at most one replica:
@@ -58,7 +58,7 @@ func OverlappingCopies(parts []Part, extra []admin.Range, height uint64, limit i
 func edgesOf(parts []Part, height uint64) (edges []edge) {
 	for _, p := range parts {
 		for _, r := range p.Ranges {
-			if !p.Leans && (r.To != "" || p.Height >= height && !p.Empty) {
+			if !p.LacksContent && (r.To != "" || p.Height >= height && !p.Empty) {
 				edges = append(edges, edgeOf(r))
 			}
 		}

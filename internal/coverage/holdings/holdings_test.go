@@ -117,7 +117,7 @@ func TestPartsThatDoNotCount(t *testing.T) {
 		{[]Part{low}, 0},
 		{[]Part{low, high}, 1},
 		{[]Part{{Ranges: whole, Height: 5, Empty: true}, high}, 1},
-		{[]Part{{Ranges: whole, Height: 5, Leans: true}, high}, 1},
+		{[]Part{{Ranges: whole, Height: 5, LacksContent: true}, high}, 1},
 	} {
 		if got := Copies(tc.parts, admin.Range{}, 5, 9); got != tc.want {
 			t.Errorf("%+v: %d copies up to 5, want %d", tc.parts, got, tc.want)

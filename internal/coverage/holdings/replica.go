@@ -64,7 +64,7 @@ func (r *Replica) part(height uint64) Part {
 	// Content without a checkpoint counts only once the indexer has got all that it can.
 	settled := r.Loose && (!r.Pending || r.Stalled)
 	empty := r.Plain || r.Loose && !settled || !r.Loose && !r.hasCheckpoint()
-	return Part{Ranges: r.Ranges, Height: r.Height + r.Tolerance, Empty: empty && r.Tolerance == 0, Leans: len(r.Lacks) > 0}
+	return Part{Ranges: r.Ranges, Height: r.Height + r.Tolerance, Empty: empty && r.Tolerance == 0, LacksContent: len(r.Lacks) > 0}
 }
 
 // Count returns the number of complete replicas of a chain that reach the given height, up to the limit. It looks only at ranges

@@ -334,7 +334,12 @@ func (r *Reading) progressUnknown() bool { return r.Plain && r.Unsure && r.Mark 
 // is still the newest in the chain, the indexer is missing nothing after it. storedPart then clears the end of the
 // range (Range.To), which means that the range reaches the head of the chain.
 func (n newestAd) storedPart(r *Reading) holdings.Part {
-	p := holdings.Part{Ranges: r.Ranges, Height: r.Height, Empty: r.Mark == "" && max(r.Height, r.Top) == 0, Leans: len(r.LeansOn) > 0}
+	p := holdings.Part{
+		Ranges:       r.Ranges,
+		Height:       r.Height,
+		Empty:        r.Mark == "" && max(r.Height, r.Top) == 0,
+		LacksContent: len(r.LeansOn) > 0,
+	}
 	if r.Mark != "" && r.Mark == n.ad {
 		p.Height = n.height
 	}

@@ -27,8 +27,8 @@ import (
 // target's mark when the request was made, the target reapplies the removals and updates between the two marks (see
 // Revisit.Follow).
 
-// FillLeft implements bulk.Store.
-func (c Store) FillLeft(publisher peer.ID) error {
+// FillOffChain implements bulk.Store.
+func (c Store) FillOffChain(publisher peer.ID) error {
 	return c.s.AdministerPeer("fill", publisher, func(t *state.Tx) error {
 		w := t.Progress(publisher)
 		if t.Publisher(publisher).Assignment.Role != rows.RoleOwner || !w.Mark.Ad.Defined() || t.Revisit(publisher).Fill {
@@ -53,8 +53,8 @@ func (c Store) NameOffChain(publisher peer.ID) error {
 	})
 }
 
-// LeftElsewhere implements bulk.Store.
-func (c Store) LeftElsewhere(publisher peer.ID, to uint64) error {
+// OffChainCopied implements bulk.Store.
+func (c Store) OffChainCopied(publisher peer.ID, to uint64) error {
 	return c.s.AdministerPeer("record another replica of", publisher, func(t *state.Tx) error {
 		if t.Publisher(publisher).Runs.LeftTo() == 0 {
 			return engine.ErrStop

@@ -132,14 +132,14 @@ func TestWhatWasCopiedOffTheChainIsCopiedOn(t *testing.T) {
 	}
 	own, other := offChainParts(t, s), [16]byte{7}
 	for range 2 { // repeating the copy changes nothing
-		storetest.Must(t, l.FillLeft("pub"))
+		storetest.Must(t, l.FillOffChain("pub"))
 		storetest.Must(t, l.Filled("pub", ads[2].Ad, bulk.ChainPart{Left: 9, LeftNames: [][16]byte{other}}, cid.Undef, 0))
 		p, ok, err := l.PartTo("pub", ads[2].Ad, ads[2].Ad, true)
 		if err != nil || !ok || !p.Has(2, 2) || !slices.Contains(p.LeftNames, other) || len(own) != 1 || len(p.LeftNames) != 2 {
 			t.Errorf("the next store gets what was copied: %v; names %x, own %q (%v)", p.Has(2, 2), p.LeftNames, own, err)
 		}
 	}
-	storetest.Must(t, l.LeftElsewhere("pub", uint64(rows.MaxPosition)))
+	storetest.Must(t, l.OffChainCopied("pub", uint64(rows.MaxPosition)))
 	if got := offChainParts(t, s); len(got) != 0 {
 		t.Errorf("copied, and it still says that it has %q", got)
 	}

@@ -277,7 +277,7 @@ func (m *merge) planCatchUp(p *plan) error {
 	p.providers = make(map[peer.ID]bool)
 	epoch := p.before.Progress.Epoch
 	if slices.ContainsFunc(p.before.Runs.LeftNames(), func(name rows.ChainID) bool { return !p.sourceHas(name) }) {
-		p.keepBelow = epoch + 2 // where bulk.Store.FillLeft loads off-chain content
+		p.keepBelow = epoch + 2 // where bulk.Store.FillOffChain loads off-chain content
 	} else if !p.source.Lossless {
 		p.keepBelow = epoch
 	}
