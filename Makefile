@@ -32,6 +32,8 @@ BENCH_LONG_CASES ?= store/200M/4GiB/1 store/200M/1GiB/1 store/1e9/4GiB/2 store/1
 TOOLCHAIN ?= $(shell sed -n 's/^toolchain //p' go.mod)
 # Releases contain a static binary, built without cgo, for each of these architectures.
 DIST_ARCHS ?= amd64 arm64
+# Releases contain a macOS archive for each of these architectures. No test runs these binaries.
+MACOS_ARCHS ?= amd64 arm64
 DIST       ?= bin/dist
 DEBS       ?= bin
 IMAGE      ?= signpost:$(VERSION)
@@ -41,7 +43,7 @@ export SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 
 
 MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := help
-.PHONY: dist deb image release units chart help build test test-all modules std quick unit race checks simulator histories processes lint tidy fuzz bench side-by-side rollback upgrade bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
+.PHONY: dist macos deb image release units chart help build test test-all modules std quick unit race checks simulator histories processes lint tidy fuzz bench side-by-side rollback upgrade bench-long soak sim tools e2e kubernetes debian interop kubo helia vuln golden ci demo
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -49,12 +51,22 @@ help: ## list the targets
 build: ## build bin/signpost
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/signpost ./cmd/signpost
 
+RELEASE_BUILD = GOTOOLCHAIN=$(TOOLCHAIN) CGO_ENABLED=0 $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)'
+
 dist: ## build static binaries for Linux, and their checksums, in bin/dist
 	mkdir -p '$(DIST)'
 	for arch in $(DIST_ARCHS); do \
-	  GOTOOLCHAIN=$(TOOLCHAIN) CGO_ENABLED=0 GOOS=linux GOARCH=$$arch $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS)' -o '$(DIST)'/signpost-linux-$$arch ./cmd/signpost || exit 1; \
+	  GOOS=linux GOARCH=$$arch $(RELEASE_BUILD) -o '$(DIST)'/signpost-linux-$$arch ./cmd/signpost || exit 1; \
 	done
 	cd '$(DIST)' && sha256sum $(DIST_ARCHS:%=signpost-linux-%) >SHA256SUMS
+
+macos: ## cross-compile for macOS: bin/dist/signpost-darwin-ARCH.tar.gz
+	mkdir -p '$(DIST)'
+	for arch in $(MACOS_ARCHS); do \
+	  binary='$(DIST)'/signpost-darwin-$$arch; \
+	  GOOS=darwin GOARCH=$$arch $(RELEASE_BUILD) -o "$$binary" ./cmd/signpost && \
+	  cmd/signpost/deploy/archive.sh "$$binary" "$$binary.tar.gz" && rm "$$binary" || exit 1; \
+	done
 
 deb: dist ## build Debian packages from those binaries: bin/signpost_VERSION_ARCH.deb
 	@command -v dpkg-deb >/dev/null || { echo 'this needs dpkg-deb; on Debian it is there, elsewhere install the package dpkg'; exit 1; }
@@ -69,7 +81,7 @@ release: ## build all release artifacts reproducibly, in bin/release: make relea
 	@test -z "$$(git status --porcelain)" || { echo 'commit your changes first'; exit 1; }
 	@case '$(VERSION)' in v[0-9]*.*.*) ;; *) echo 'name the release: make release VERSION=v1.2.3'; exit 1;; esac
 	rm -rf '$(RELEASE)'
-	$(MAKE) deb DIST='$(RELEASE)' DEBS='$(RELEASE)'
+	$(MAKE) deb macos DIST='$(RELEASE)' DEBS='$(RELEASE)'
 	for arch in $(DIST_ARCHS); do \
 	  cmd/signpost/deploy/image.sh '$(RELEASE)'/signpost-linux-$$arch $$arch signpost:$(VERSION) '$(RELEASE)'/signpost-image-$(VERSION)-$$arch.tar || exit 1; \
 	done

@@ -26,9 +26,20 @@ const (
 
 var shippedMachines = map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}
 
+// goWithoutDarwin is a shell script that wraps the go command. Instead of compiling for macOS, it writes the target platform and
+// the linker flags to the output file.
+const goWithoutDarwin = `test "$GOOS" = darwin || exec go "$@"
+while test $# -gt 1; do
+	case $1 in -o) out=$2 ;; -ldflags) flags=$2 ;; esac
+	shift
+done
+echo "$GOOS/$GOARCH $flags" >"$out"
+`
+
 // TestWhatIsShippedIsStaticAndRuns checks that "make release" builds a static binary stamped with the version, puts it into
 // packages and images, and produces identical bytes in another directory. The binary for this architecture must run a pool
-// without any other files. A soak run builds for both architectures.
+// without any other files. A soak run builds for both architectures. The macOS archives contain placeholders, because each
+// additional platform would take minutes to compile.
 func TestWhatIsShippedIsStaticAndRuns(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -37,9 +48,14 @@ func TestWhatIsShippedIsStaticAndRuns(t *testing.T) {
 	if soak() {
 		archs = slices.Sorted(maps.Keys(shippedMachines))
 	}
+	goCommand := filepath.Join(dir, "go.sh")
+	if err := os.WriteFile(goCommand, []byte(goWithoutDarwin), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	for _, to := range []string{dist, filepath.Join(dir, "again")} {
 		// Use the local toolchain, because the release toolchain might have to be downloaded.
-		build := exec.Command("make", "release", "TOOLCHAIN=local", "VERSION="+shippedVersion, "RELEASE="+to, "DIST_ARCHS="+strings.Join(archs, " "))
+		build := exec.Command("make", "release", "TOOLCHAIN=local", "VERSION="+shippedVersion, "RELEASE="+to,
+			"DIST_ARCHS="+strings.Join(archs, " "), "GO=sh "+goCommand)
 		build.Dir = copySources(t)
 		// The default compression level would take half of this test's CPU time.
 		build.Env = append(os.Environ(), "SOURCE_DATE_EPOCH=1", "DPKG_DEB_COMPRESSOR_LEVEL=1")
@@ -66,6 +82,11 @@ func TestWhatIsShippedIsStaticAndRuns(t *testing.T) {
 		mustBePackage(t, filepath.Join(dist, deb), arch, binary)
 		mustBeImage(t, filepath.Join(dist, image), binary)
 		files = append(files, name, deb, image)
+	}
+	for arch := range shippedMachines {
+		name := "signpost-darwin-" + arch + ".tar.gz"
+		mustBeMacOSArchive(t, filepath.Join(dist, name), arch)
+		files = append(files, name)
 	}
 	check := exec.Command("sha256sum", "--check", "SHA256SUMS")
 	check.Dir = dist
@@ -126,6 +147,24 @@ func mustBeStatic(t *testing.T, file string, machine elf.Machine) {
 type packed struct {
 	mode int64
 	body []byte
+}
+
+// mustBeMacOSArchive checks an archive that contains the output of goWithoutDarwin.
+func mustBeMacOSArchive(t *testing.T, file, arch string) {
+	t.Helper()
+	raw, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	members := readTar(t, unzipped(t, raw))
+	binary := members["signpost"]
+	built := string(binary.body)
+	if binary.mode != 0o755 || !strings.HasPrefix(built, "darwin/"+arch+" ") || !strings.Contains(built, shippedVersion) {
+		t.Errorf("%s: got a binary %q with mode %o, want darwin/%s of %s with mode 755", file, built, binary.mode, arch, shippedVersion)
+	}
+	if len(members["LICENSE"].body) == 0 {
+		t.Errorf("%s lacks the license", file)
+	}
 }
 
 // mustBePackage checks a Debian package, which is an ar archive that contains two tar archives.
