@@ -172,7 +172,7 @@ func TestServeRefusesToJoin(t *testing.T) {
 		{"another pool's data", "other", member.joinFlags(), "has the data of another pool"},
 		{"another pool's data and no token", "other", []string{"--join", member.Pool}, "has the data of another pool"},
 		{"another index's data", "standalone", member.joinFlags(), "the secret of another index"},
-		{"a clone", "clone", nil, "is a copy of the data directory of the member at " + member.Pool},
+		{"a clone", "clone", nil, "of the running member at " + member.Pool + ", or a copy of it"},
 	} {
 		data := filepath.Join(dir, tc.data)
 		before := filesIn(t, data)
@@ -183,6 +183,12 @@ func TestServeRefusesToJoin(t *testing.T) {
 		if !maps.Equal(before, filesIn(t, data)) || filesIn(t, member.dir)["members.json"] != members {
 			t.Errorf("%s: the attempt has changed the data directory or the pool", tc.name)
 		}
+	}
+
+	url := member.HTTP
+	r := command(t, "pool", "add", "--data", member.dir, "find="+url, "ingest="+url, "admin="+url)
+	if r.code == 0 || !strings.Contains(r.stderr, "join with a token") {
+		t.Errorf("pool add: got exit code %d and %q, want a failure that mentions the token", r.code, r.stderr)
 	}
 }
 

@@ -61,6 +61,9 @@ func (o *Operators) updateRoster() error {
 // The assigner sends the contents of l's token file to the new member, so an arbitrary path could leak any file. The
 // token file must therefore be named in the pool file, or be in the pool file's directory.
 func (o *Operators) checkAddable(l admin.PoolLine) error {
+	if o.Unlist != nil {
+		return fmt.Errorf("%w: the machines of this pool join with a token; start the new one with --join and --token-file", admin.ErrBadRequest)
+	}
 	if l.Name() == "" {
 		if err := roster.Validate([]admin.PoolMember{l.PoolMember}); err != nil {
 			return fmt.Errorf("%w: %w", admin.ErrBadRequest, err)

@@ -79,6 +79,7 @@ type Config struct {
 	PoolFile  string
 	ReadToken func(file string) (string, error)
 	// Unlist removes a configured member from the source of the configuration. If it is nil, the removal is recorded as an intent.
+	// Otherwise the members join through that source, and operators cannot add any.
 	Unlist func(adminURL string) error
 	// SecondApproval makes risky commands wait until another operator confirms them.
 	SecondApproval bool

@@ -220,7 +220,7 @@ func (m *Member) checkOriginal(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
 	defer cancel()
 	if there, err := m.exchange(ctx, listed.Address, request{}); err == nil && there.ID == m.id && there.Process != m.process {
-		return fmt.Errorf("%s is a copy of the data directory of the member at %s, which is running; "+
+		return fmt.Errorf("%s is the data directory of the running member at %s, or a copy of it; "+
 			"a new machine must join with an empty data directory", m.cfg.Dir, listed.Address)
 	}
 	return nil
