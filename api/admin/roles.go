@@ -298,6 +298,9 @@ type CoveredPublisher struct {
 	// ExactHeight is true if Height was counted from the first ad. After an import, or a fork within content that was
 	// copied from another indexer, it is an estimate.
 	ExactHeight bool `json:",omitzero"`
+	// EndHeight is the exact height of the newest ad whose content a holder stores, or 0 if that is unknown. A holder's Height is
+	// greater if it has processed later ads without their content.
+	EndHeight uint64 `json:",omitzero"`
 	// Top is the chain height that another indexer must reach to have all content of a frozen owner. It is set only if
 	// it is greater than Height.
 	//
@@ -317,6 +320,9 @@ type CoveredPublisher struct {
 	// OffChain and OffChainParts are the same as in PublisherRole.
 	OffChain      bool     `json:",omitzero"`
 	OffChainParts []string `json:",omitempty"`
+	// Retried and Compared are the same as in PublisherRole. Only owners set Retried, and only holders set Compared.
+	Retried  string   `json:",omitempty"`
+	Compared []string `json:",omitempty"`
 	// Unreachable is true if the indexer's last attempt to reach the publisher failed. Hidden is true if those attempts have failed
 	// for so long that its lookups omit the content.
 	Unreachable bool `json:",omitzero"`

@@ -36,13 +36,13 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 		CoveredPublisher: &admin.CoveredPublisher{
 			Publisher: h.Publisher, Role: h.Role, Ranges: h.Ranges, Mark: h.Mark, Height: h.Height, Top: h.Top,
 			Above: h.Above, Unsure: h.Unsure, Passed: h.passed, OffChain: h.OffChain, OffChainParts: h.OffChainParts,
+			Retried: h.Retried, Compared: h.Compared,
 		},
 		Frozen: ix.Frozen, Rough: true, End: branch.End{Indexer: ix.ID}, Zone: ix.Zone,
 		Unavailable: !ix.Reachable, Damaged: ix.Damaged, Leaving: ix.Lost || ix.Draining,
 		Plain: ix.Plain, TookOver: h.Continued != "",
 		Current: h.Current, Pending: h.Pending > 0, Stalled: h.Stalled, Loose: h.Loose,
-		GivenUp: h.GivenUp, Compared: h.Compared, Compares: ix.Compares,
-		Retried: h.Retried, RetriedAds: uint64(max(h.Pending, 0)),
+		GivenUp: h.GivenUp, Compares: ix.Compares, RetriedAds: uint64(max(h.Pending, 0)),
 	}
 	if !ix.Plain {
 		r.End = branch.EndOf(ix.ID, h.Ranges, h.Mark, h.passed)

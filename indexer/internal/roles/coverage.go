@@ -94,7 +94,11 @@ func (k *Keeper) updateCoverage() error {
 		r.frozen, r.replicated = c.Frozen, replicated
 		r.invalidate()
 	}
-	states, ended, err := r.update(r.changes(), func(st store.RoleState) *admin.CoveredPublisher { return k.coverageOf(st, c.Frozen) })
+	changes := r.changes()
+	compared := k.cfg.Repairer.Compared()
+	states, ended, err := r.update(changes, func(st store.RoleState) *admin.CoveredPublisher {
+		return k.coverageOf(st, c.Frozen, compared[st.Publisher])
+	})
 	if err != nil {
 		return err
 	}
@@ -118,7 +122,7 @@ func (k *Keeper) updateCoverage() error {
 }
 
 // coverageOf returns the entry for one role, or nil if the report omits it.
-func (k *Keeper) coverageOf(st store.RoleState, frozen bool) *admin.CoveredPublisher {
+func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) *admin.CoveredPublisher {
 	if k.cfg.Liveness.IsGone(st.Publisher) {
 		return nil // its content was removed and is not reindexed yet
 	}
@@ -136,12 +140,29 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool) *admin.CoveredPubli
 		p.Passed = passed
 	}
 	p.Also = text.All(st.Also())
+	if st.Role == store.RoleHolder {
+		p.EndHeight, p.Compared = k.endHeight(st), compared
+	} else if k.cfg.Repairer != nil {
+		p.Retried = k.cfg.Repairer.Retried(st)
+	}
 	// A frozen indexer reports no gaps. A gap is content that is not stored yet, whereas a frozen indexer skips the
 	// content of all further ads.
 	if !frozen && st.Role == store.RoleOwner && (st.Pending > 0 || st.Walks > 0) {
 		k.gaps(p)
 	}
 	return p
+}
+
+// endHeight returns the value of admin.CoveredPublisher.EndHeight for a holder.
+func (k *Keeper) endHeight(st store.RoleState) uint64 {
+	if len(st.Ranges) == 0 || !st.Ranges[len(st.Ranges)-1].To.Defined() || len(st.Also()) > 0 {
+		return 0
+	}
+	end, known, err := k.cfg.Store.AdState(st.Ranges[len(st.Ranges)-1].To)
+	if err != nil || !known || end.Publisher != st.Publisher {
+		return 0
+	}
+	return k.cfg.Store.PlaceOf(st.Publisher, end.Pos).Height
 }
 
 // gaps adds to p.Gaps the ads after the checkpoint that are known but whose content is not stored yet.

@@ -151,23 +151,17 @@ func (c comparison) height(r *Replica) uint64 {
 }
 
 // hasPassedHolder reports whether needed is a holder, and r has reached the end of its content and has read all of its removals. A
-// holder's checkpoint needs no entries, so it can stay ahead of all owners. The height of its content is at most that of the owner
-// that has continued it.
+// holder's checkpoint needs no entries, so it can stay ahead of all owners.
 func (c comparison) hasPassedHolder(r *Replica) bool {
 	n := c.needed
-	if n.Role != admin.RoleHolder || n.Top > 0 || n.End.Ad == "" || !r.ExactHeight || Walked(r.CoveredPublisher) < n.Height {
-		return false
-	}
-	return slices.ContainsFunc(c.others, func(successor Replica) bool {
-		continues := slices.Contains(successor.Ranges, admin.Range{From: n.End.Ad})
-		return continues && successor.ExactHeight && successor.Mark != "" && successor.Height <= r.Height
-	})
+	return n.EndHeight > 0 && n.Top == 0 && r.ExactHeight && r.Height >= n.EndHeight && Walked(r.CoveredPublisher) >= n.Height
 }
 
 // hasAllItCan reports whether r lacks only advertisements that needed has looked up. needed has none of them, or reports them as
 // off-chain content. A holder's checkpoint passes those advertisements, so it would otherwise stay ahead of r.
 func (c comparison) hasAllItCan(r *Replica) bool {
-	return c.scope == AllContent && r.Retried != "" && r.ingests() && slices.Contains(c.needed.Compared, r.Retried)
+	final := c.scope == AllContent || c.needed.Role == admin.RoleHolder
+	return final && r.Retried != "" && r.ingests() && slices.Contains(c.needed.Compared, r.Retried)
 }
 
 // successors counts the other indexers that ingest the chain, and have applied as many advertisements as needed has.

@@ -78,7 +78,8 @@ func TestCompareReplacesAHolderThatIsAheadOfTheOwners(t *testing.T) {
 		}
 		return Replica{CoveredPublisher: p, End: branch.EndOf("", p.Ranges, p.Mark, "")}
 	}
-	holder, successor := replica(admin.RoleHolder, "-4", 9, 0), replica(admin.RoleOwner, "4-", 5, 4)
+	holder := replica(admin.RoleHolder, "-4", 9, 0)
+	holder.EndHeight = 4
 	for name, tc := range map[string]struct {
 		other Replica
 		want  bool
@@ -87,8 +88,22 @@ func TestCompareReplacesAHolderThatIsAheadOfTheOwners(t *testing.T) {
 		"it has not read all removals":        {replica(admin.RoleOwner, "-", 5, 3), false},
 		"it has not reached the end":          {replica(admin.RoleOwner, "-", 3, 6), false},
 	} {
-		if got := Compare([]Replica{successor, tc.other}, holder, ConfirmedContent, 1).Enough(); got != tc.want {
+		if got := Compare([]Replica{tc.other}, holder, ConfirmedContent, 1).Enough(); got != tc.want {
 			t.Errorf("%s: got %v, want %v", name, got, tc.want)
+		}
+	}
+}
+
+// A holder that was closed during ingest has content of unknown height. An owner that is stuck behind an advertisement replaces it
+// only after the holder has looked for that advertisement.
+func TestCompareReplacesAHolderThatHasComparedTheRetriedAds(t *testing.T) {
+	for compared, want := range map[string]bool{"digest": true, "another digest": false} {
+		replicas := ReplicasOf(admin.Coverage{Publishers: []admin.CoveredPublisher{
+			{Role: admin.RoleOwner, Ranges: spans("-"), Mark: "7", Height: 7, Above: 1, Ahead: 2, Retried: "digest"},
+			{Role: admin.RoleHolder, Ranges: spans("-3"), Mark: "3", Height: 9, Also: []string{"5"}, Compared: []string{compared}},
+		}}, nil)
+		if got := Compare(replicas[:1], replicas[1], ConfirmedContent, 1).Enough(); got != want {
+			t.Errorf("after comparing %s: got %v, want %v", compared, got, want)
 		}
 	}
 }

@@ -14,6 +14,8 @@ type Replica struct {
 	Rough bool
 	End   branch.End   // End.Indexer identifies the indexer
 	Known branch.Known // the ends of other indexers that are on this indexer's branch
+	// RetriedAds is the number of advertisements in the digest Retried, if that is set.
+	RetriedAds uint64
 
 	// The remaining fields are not part of a coverage report. Only the assigner sets them.
 
@@ -30,13 +32,9 @@ type Replica struct {
 	Current, Pending, Stalled bool
 	// Loose is true if the indexer has content but no checkpoint.
 	Loose bool
-	// GivenUp and Compared are the same as in admin.PublisherRole, and Compares is the same as in admin.NodeStatus.
+	// GivenUp is the same as in admin.PublisherRole, and Compares is the same as in admin.NodeStatus.
 	GivenUp  string
-	Compared []string
 	Compares bool
-	// Retried is the same as in admin.PublisherRole. If it is set, RetriedAds is the number of those advertisements.
-	Retried    string
-	RetriedAds uint64
 }
 
 // ReplicasOf returns one Replica for each publisher in a coverage report.
@@ -46,6 +44,7 @@ func ReplicasOf(c admin.Coverage, known branch.Known) []Replica {
 		p := &c.Publishers[i]
 		replicas[i] = Replica{
 			CoveredPublisher: p, Frozen: c.Frozen, Zone: c.Zone, End: branch.EndOf(c.ID, p.Ranges, p.Mark, p.Passed), Known: known,
+			RetriedAds: p.Ahead - min(p.Above, p.Ahead),
 		}
 	}
 	return replicas
