@@ -62,7 +62,7 @@ func (o *Operators) updateRoster() error {
 // token file must therefore be named in the pool file, or be in the pool file's directory.
 func (o *Operators) checkAddable(l admin.PoolLine) error {
 	if o.Unlist != nil {
-		return fmt.Errorf("%w: the machines of this pool join with a token; start the new one with --join and --token-file", admin.ErrBadRequest)
+		return fmt.Errorf("%w: the machines of this pool join with a token; use --join and --token-file", admin.ErrBadRequest)
 	}
 	if l.Name() == "" {
 		if err := roster.Validate([]admin.PoolMember{l.PoolMember}); err != nil {
