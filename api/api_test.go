@@ -30,7 +30,7 @@ func TestErrorIsOneLineOfPlainText(t *testing.T) {
 	}
 }
 
-func TestJSONSendsNothingOfWhatCannotBeMarshalled(t *testing.T) {
+func TestJSONSendsNothingOnMarshalError(t *testing.T) {
 	w := httptest.NewRecorder()
 	api.JSON(w, http.StatusOK, []any{"a", math.Inf(1)})
 	if w.Code != http.StatusInternalServerError || w.Body.String() != "\n" {
@@ -38,7 +38,7 @@ func TestJSONSendsNothingOfWhatCannotBeMarshalled(t *testing.T) {
 	}
 }
 
-func TestMethodAnswersWhatIsNotAllowed(t *testing.T) {
+func TestMethodRejectsDisallowedMethods(t *testing.T) {
 	tests := []struct {
 		method  string
 		allowed []string
@@ -170,7 +170,7 @@ func TestStatusErrorIsOneShortLine(t *testing.T) {
 	}
 }
 
-func TestPlainTextIsOneLineThatPrints(t *testing.T) {
+func TestPlainTextIsOnePrintableLine(t *testing.T) {
 	for _, tc := range []struct {
 		text  string
 		limit int

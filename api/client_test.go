@@ -34,8 +34,8 @@ func trust(t *testing.T, srv *httptest.Server) {
 	t.Cleanup(func() { UseTLS(nil) })
 }
 
-// TestAllClientsHaveTheSameTrust: also those that a daemon made before it read its TLS files.
-func TestAllClientsHaveTheSameTrust(t *testing.T) {
+// TestClientsShareTLSTrust: also those that a daemon made before it read its TLS files.
+func TestClientsShareTLSTrust(t *testing.T) {
 	srv := httptest.NewTLSServer(http.NotFoundHandler())
 	defer srv.Close()
 	srv.Config.ErrorLog = log.New(io.Discard, "", 0)
@@ -52,8 +52,8 @@ func TestAllClientsHaveTheSameTrust(t *testing.T) {
 	resp.Body.Close()
 }
 
-// TestMembersOfAPoolAreAskedDirectly: a company's proxy does not know them.
-func TestMembersOfAPoolAreAskedDirectly(t *testing.T) {
+// TestClientContactsPoolMembersDirectly: a company's proxy does not know them.
+func TestClientContactsPoolMembersDirectly(t *testing.T) {
 	if NewHTTPClient().Transport.(plainHost).Proxy != nil {
 		t.Error("members are asked through the proxy of the environment")
 	}
@@ -62,7 +62,7 @@ func TestMembersOfAPoolAreAskedDirectly(t *testing.T) {
 	}
 }
 
-func TestNoServerIsAskedForALostMember(t *testing.T) {
+func TestClientSendsNoRequestForLostMember(t *testing.T) {
 	hc := NewHTTPClient()
 	hc.Transport.(plainHost).DialContext = func(_ context.Context, _, addr string) (net.Conn, error) {
 		t.Errorf("dialled %s", addr)
@@ -74,8 +74,8 @@ func TestNoServerIsAskedForALostMember(t *testing.T) {
 	}
 }
 
-// TestAnAbsoluteHostNameWorks: DNS gets the dot at its end, the server does not.
-func TestAnAbsoluteHostNameWorks(t *testing.T) {
+// TestClientAcceptsAbsoluteHostName: DNS gets the dot at its end, the server does not.
+func TestClientAcceptsAbsoluteHostName(t *testing.T) {
 	hello := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Host) })
 	for _, start := range []func(http.Handler) *httptest.Server{httptest.NewServer, httptest.NewTLSServer} {
 		srv := start(hello)

@@ -62,9 +62,9 @@ func poolUnder(t *testing.T, front string, lists []string, knows []*fixture) *ht
 	return srv
 }
 
-// TestTakedownHoldsForThePool checks that a client gets 410 with the reason on every route, whether the denylist is at the frontend or
+// TestTakedownAppliesToThePool checks that a client gets 410 with the reason on every route, whether the denylist is at the frontend or
 // at a single indexer. Content that is not listed must still be served.
-func TestTakedownHoldsForThePool(t *testing.T) {
+func TestTakedownAppliesToThePool(t *testing.T) {
 	found := routed(t)
 	found.infos = []find.ProviderInfo{{AddrInfo: *found.results[0].Provider}}
 	mh := sha(t, "taken down")

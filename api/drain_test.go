@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestAServerThatDrainsAnswersAndSaysSo checks that a draining server still serves both new and existing connections. Handlers can see
+// TestDrainingServerStillServes checks that a draining server still serves both new and existing connections. Handlers can see
 // that it is draining, and each response closes its connection.
-func TestAServerThatDrainsAnswersAndSaysSo(t *testing.T) {
+func TestDrainingServerStillServes(t *testing.T) {
 	forEachServerKind(t, testAServerThatDrainsAnswersAndSaysSo)
 }
 
@@ -62,7 +62,7 @@ func testAServerThatDrainsAnswersAndSaysSo(t *testing.T, kind serverKind) {
 	}
 }
 
-func TestARequestOfNoServerIsNotDraining(t *testing.T) {
+func TestDrainingIsFalseWithoutServer(t *testing.T) {
 	if Draining(t.Context()) {
 		t.Error("it is")
 	}

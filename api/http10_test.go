@@ -40,9 +40,9 @@ func (f ending) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find
 	}
 }
 
-// TestHTTP10IsToldWhatIsMissing checks that HTTP/1.0 clients get the outcome of a stream in the status and headers. HTTP/1.0 has no
+// TestHTTP10GetsOutcomeInHeaders checks that HTTP/1.0 clients get the outcome of a stream in the status and headers. HTTP/1.0 has no
 // trailers, and cannot distinguish a truncated response from a complete one.
-func TestHTTP10IsToldWhatIsMissing(t *testing.T) {
+func TestHTTP10GetsOutcomeInHeaders(t *testing.T) {
 	key := cid.NewCidV1(cid.Raw, sha(t, "truth")).String()
 	for _, end := range []struct {
 		name            string

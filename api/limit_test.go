@@ -44,7 +44,7 @@ func letIn(h http.Handler, n int, from string, forwarded ...string) (in int) {
 	return in
 }
 
-func TestAClientGetsItsRateAndNoOtherPaysForIt(t *testing.T) {
+func TestLimitIsPerClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limit := NewLimit(LimitConfig{Rate: 20})
 		h := limitedBy(limit)
@@ -68,7 +68,7 @@ func TestAClientGetsItsRateAndNoOtherPaysForIt(t *testing.T) {
 	})
 }
 
-func TestHealthPreflightsAndThePoolsOwnPathsAreNeverLimited(t *testing.T) {
+func TestLimitExemptsHealthPreflightsAndPoolPaths(t *testing.T) {
 	h := limited(LimitConfig{Rate: 0.001})
 	letIn(h, 100, "192.0.2.1:1")
 	for _, target := range []string{"GET /health", "OPTIONS /cid/x", "GET /signpost/v1/line"} {
@@ -82,9 +82,9 @@ func TestHealthPreflightsAndThePoolsOwnPathsAreNeverLimited(t *testing.T) {
 	}
 }
 
-// TestABatchCostsItsKeys checks that a batch is charged per key. A batch that exceeds the burst must still succeed for a client that
+// TestLimitChargesBatchPerKey checks that a batch is charged per key. A batch that exceeds the burst must still succeed for a client that
 // honours Retry-After: after one wait if it was rejected when its keys were counted, or after two if it was rejected earlier.
-func TestABatchCostsItsKeys(t *testing.T) {
+func TestLimitChargesBatchPerKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := limited(LimitConfig{Rate: 10})
 		batch := func(n int) *http.Response {
@@ -112,7 +112,7 @@ func TestABatchCostsItsKeys(t *testing.T) {
 	})
 }
 
-func TestWhoTheClientIs(t *testing.T) {
+func TestLimitIdentifiesClient(t *testing.T) {
 	l := NewLimit(LimitConfig{Rate: 1, TrustedProxies: []netip.Prefix{
 		netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("fd00::/8"),
 	}}).current.Load()
@@ -148,7 +148,7 @@ func TestWhoTheClientIs(t *testing.T) {
 	}
 }
 
-func TestTheTableOfClientsIsBounded(t *testing.T) {
+func TestLimitClientTableIsBounded(t *testing.T) {
 	l := NewLimit(LimitConfig{Rate: 1}).current.Load()
 	for n := range maxClients + 1000 {
 		l.buckets.Of(netip.AddrFrom4([4]byte{1, byte(n >> 16), byte(n >> 8), byte(n)}))
@@ -158,8 +158,8 @@ func TestTheTableOfClientsIsBounded(t *testing.T) {
 	}
 }
 
-// TestALimitChangesUnderItsHandler checks that Set affects an existing handler, and resets the usage of all clients.
-func TestALimitChangesUnderItsHandler(t *testing.T) {
+// TestLimitChangeAffectsExistingHandler checks that Set affects an existing handler, and resets the usage of all clients.
+func TestLimitChangeAffectsExistingHandler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := NewLimit(LimitConfig{})
 		h := limitedBy(l)
@@ -172,7 +172,7 @@ func TestALimitChangesUnderItsHandler(t *testing.T) {
 	})
 }
 
-func TestWithoutARateThereIsNoLimit(t *testing.T) {
+func TestLimitIsOffWithoutRate(t *testing.T) {
 	if got := letIn(limited(LimitConfig{}), 10_000, "192.0.2.1:1"); got != 10_000 {
 		t.Errorf("%d of 10000", got)
 	}

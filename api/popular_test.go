@@ -465,7 +465,7 @@ func (filteringClient) Find(context.Context, multihash.Multihash) iter.Seq2[find
 	return func(func(find.ProviderResult, error) bool) {}
 }
 
-func TestAnOverriddenFindIsNotBypassed(t *testing.T) {
+func TestOverriddenFindIsNotBypassed(t *testing.T) {
 	t.Parallel()
 	f := filteringClient{indexerOf(t, storeOf(deals(providerNumber(0), 1)...))}
 	if got := lookUp(t, frontendOf(f), cidRoute, api.MediaJSON).status; got != http.StatusNotFound {
@@ -473,7 +473,7 @@ func TestAnOverriddenFindIsNotBypassed(t *testing.T) {
 	}
 }
 
-func TestTheSearchPageCountsEachProvidersRecords(t *testing.T) {
+func TestSearchPageCountsRecordsPerProvider(t *testing.T) {
 	t.Parallel()
 	for records, want := range map[int]string{1200: "1,200", 20000: "16,383 or more"} {
 		h := frontendOf(storeOf(append(deals(providerNumber(0), records), recordAt(providerNumber(1), 1, overHTTP))...))

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// TestFilesAreReadAgainWhenTheyChange checks that a changed file is reloaded promptly, and that an invalid one leaves the previous
+// TestReloadReadsChangedFiles checks that a changed file is reloaded promptly, and that an invalid one leaves the previous
 // value in effect.
-func TestFilesAreReadAgainWhenTheyChange(t *testing.T) {
+func TestReloadReadsChangedFiles(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	write := func(text string) {
 		t.Helper()

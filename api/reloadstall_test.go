@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// TestAHungReloadDoesNotBlockReaders checks that Get does not wait for a reload, because every TLS handshake and admin request calls
+// TestReloadHangDoesNotBlockReaders checks that Get does not wait for a reload, because every TLS handshake and admin request calls
 // it.
-func TestAHungReloadDoesNotBlockReaders(t *testing.T) {
+func TestReloadHangDoesNotBlockReaders(t *testing.T) {
 	t.Parallel()
 	hung, release := make(chan struct{}), make(chan struct{})
 	loads := 0

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestTLSFilesThatMakeNoSenseAreRefused checks that invalid TLS settings cause a helpful error, and that empty settings disable TLS.
+// TestTLSRejectsInvalidFiles checks that invalid TLS settings cause a helpful error, and that empty settings disable TLS.
 // Package e2e tests TLS itself, with real processes.
-func TestTLSFilesThatMakeNoSenseAreRefused(t *testing.T) {
+func TestTLSRejectsInvalidFiles(t *testing.T) {
 	for name, tc := range map[string]struct {
 		cfg  TLSConfig
 		says string

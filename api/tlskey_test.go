@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestATLSKeyIsMadePrivate(t *testing.T) {
+func TestTLSKeyIsMadePrivate(t *testing.T) {
 	srv := httptest.NewTLSServer(http.NotFoundHandler())
 	srv.Close()
 	pair := srv.TLS.Certificates[0]

@@ -11,9 +11,9 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
-// TestAnOwnerIsToldTheAddressThatAnotherMemberLists checks that a new owner gets the publisher's address from another member, with or
+// TestAddressFromOtherMemberReachesOwner checks that a new owner gets the publisher's address from another member, with or
 // without the roles API. A health condition must name a publisher whose address no member knows.
-func TestAnOwnerIsToldTheAddressThatAnotherMemberLists(t *testing.T) {
+func TestAddressFromOtherMemberReachesOwner(t *testing.T) {
 	for _, pool := range []string{"A\nB ours", "A\nB"} {
 		poolOf(t, pool, func(s *story) {
 			known, unknown := realID(t, 1), realID(t, 2)
@@ -39,8 +39,8 @@ func TestAnOwnerIsToldTheAddressThatAnotherMemberLists(t *testing.T) {
 	}
 }
 
-// TestAHungOwnerKeepsAddressesFromNoOther checks that an unresponsive owner does not delay sending addresses to other owners.
-func TestAHungOwnerKeepsAddressesFromNoOther(t *testing.T) {
+// TestAddressDeliveryIsNotDelayedByHungOwner checks that an unresponsive owner does not delay sending addresses to other owners.
+func TestAddressDeliveryIsNotDelayedByHungOwner(t *testing.T) {
 	poolOf(t, "A\nB ours\nC ours", func(s *story) {
 		ids := manyIDs(100)
 		last := ids[len(ids)-1]

@@ -38,7 +38,7 @@ func manyIDs(n int) []peer.ID {
 	return ids
 }
 
-func TestOwnersPollAllTheyOwnWithinAMinuteOfAStart(t *testing.T) {
+func TestPollCoversAllPublishersWithinAMinuteOfStart(t *testing.T) {
 	ids := manyIDs(1000)
 	inBubble(t, "A\nB\nC", func(t *testing.T, s *story) {
 		s.assign("A", ids[:600]...)
@@ -68,7 +68,7 @@ func TestOwnersPollAllTheyOwnWithinAMinuteOfAStart(t *testing.T) {
 	})
 }
 
-func TestIndexerThatComesLaterIsAskedWhenFirstRead(t *testing.T) {
+func TestPollIsRequestedFromLateIndexer(t *testing.T) {
 	p := realID(t, 1)
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.assign("A", p)
@@ -87,7 +87,7 @@ func TestIndexerThatComesLaterIsAskedWhenFirstRead(t *testing.T) {
 	})
 }
 
-func TestPollRunningAlreadyCountsAsDone(t *testing.T) {
+func TestPollInProgressCountsAsDone(t *testing.T) {
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.assign("A", realID(t, 1))
 		s.fakes["A"].syncErr = admin.ErrSyncRunning
@@ -99,7 +99,7 @@ func TestPollRunningAlreadyCountsAsDone(t *testing.T) {
 	})
 }
 
-func TestFailedPollsAreRepeatedUntilTheySucceed(t *testing.T) {
+func TestPollIsRetriedUntilItSucceeds(t *testing.T) {
 	ids := manyIDs(20)
 	inBubble(t, "A\nB", func(t *testing.T, s *story) {
 		s.assign("A", ids[:10]...)
@@ -122,9 +122,9 @@ func TestFailedPollsAreRepeatedUntilTheySucceed(t *testing.T) {
 	})
 }
 
-// TestRefusedPollsDoNotHoldUpAnnounces uses an indexer that rejects every poll request, as it does if it has no address for the
+// TestPollRefusalDoesNotDelayAnnounces uses an indexer that rejects every poll request, as it does if it has no address for the
 // publisher.
-func TestRefusedPollsDoNotHoldUpAnnounces(t *testing.T) {
+func TestPollRefusalDoesNotDelayAnnounces(t *testing.T) {
 	ids := publisherIDs(t, 1, 200)
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.assign("A", ids...)
@@ -140,7 +140,7 @@ func TestRefusedPollsDoNotHoldUpAnnounces(t *testing.T) {
 	})
 }
 
-func TestPublisherAnnouncedSinceTheStartIsNotPolled(t *testing.T) {
+func TestPollSkipsPublisherAnnouncedSinceStart(t *testing.T) {
 	ids := publisherIDs(t, 1, 10)
 	slices.Sort(ids)
 	inBubble(t, "A", func(t *testing.T, s *story) {
@@ -159,9 +159,9 @@ func TestPublisherAnnouncedSinceTheStartIsNotPolled(t *testing.T) {
 	})
 }
 
-// TestWhatAPlainIndexerCouldNotFetchIsTriedAgain checks that the assigner makes an indexer without roles retry a failed sync at the
+// TestPollRetriesFailedSyncOfPlainIndexer checks that the assigner makes an indexer without roles retry a failed sync at the
 // announced address, until the error clears.
-func TestWhatAPlainIndexerCouldNotFetchIsTriedAgain(t *testing.T) {
+func TestPollRetriesFailedSyncOfPlainIndexer(t *testing.T) {
 	p, well := realID(t, 1), realID(t, 2)
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.mustStart()

@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/announce"
 )
 
-func TestEveryAnnounceGoesToTheURLsGiven(t *testing.T) {
+func TestForwardSendsEveryAnnounceToConfiguredURLs(t *testing.T) {
 	p, q := realID(t, 1), realID(t, 2)
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.assign("A", p)

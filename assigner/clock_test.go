@@ -39,9 +39,9 @@ func TestTimesAreSentByTheCurrentClock(t *testing.T) {
 	}
 }
 
-// TestAHoldInAPoolMapFromTheFutureIsIgnored checks that a hold in a pool map with a future timestamp is not trusted. It may have ended,
+// TestPoolMapFromFutureHasHoldIgnored checks that a hold in a pool map with a future timestamp is not trusted. It may have ended,
 // and frontends would then report the indexer's new content as absent.
-func TestAHoldInAPoolMapFromTheFutureIsIgnored(t *testing.T) {
+func TestPoolMapFromFutureHasHoldIgnored(t *testing.T) {
 	now := time.Now()
 	written := now.Add(30 * time.Minute).Round(0)
 	held := heldFacts(realID(t, 1), written.Add(time.Minute))

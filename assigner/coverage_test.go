@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// TestCoverageIsThePoolsUnion checks that the coverage has the last report of each member, even of one that is down, and marks members
+// TestCoverageIsUnionOfMembers checks that the coverage has the last report of each member, even of one that is down, and marks members
 // that have never reported.
-func TestCoverageIsThePoolsUnion(t *testing.T) {
+func TestCoverageIsUnionOfMembers(t *testing.T) {
 	a := idleAssigner(t, "A", "B", "C")
 	x, y, p := realID(t, 1), realID(t, 2), realID(t, 11)
 	now := time.Now()
@@ -46,9 +46,9 @@ func TestCoverageIsThePoolsUnion(t *testing.T) {
 	}
 }
 
-// TestAnAssignerThatStartsKnowsWhoRestarts checks that a new assigner learns from the pool map which indexer is restarting. The indexer
+// TestCoverageKnowsRestartingIndexerAtStart checks that a new assigner learns from the pool map which indexer is restarting. The indexer
 // may be at its old address, or at a new one where it does not respond yet.
-func TestAnAssignerThatStartsKnowsWhoRestarts(t *testing.T) {
+func TestCoverageKnowsRestartingIndexerAtStart(t *testing.T) {
 	x, y, now := realID(t, 1), realID(t, 2), time.Now()
 	facts := func(id peer.ID) *pool.Facts {
 		f := &pool.Facts{ID: id}
@@ -72,10 +72,10 @@ func TestAnAssignerThatStartsKnowsWhoRestarts(t *testing.T) {
 	}
 }
 
-// TestAFormerAddressIsNoUnknownMember covers Kubernetes, where an indexer restarts at a new address and the old one stays a member for
-// some seconds. Frontends must learn which indexer was at the old address. A standby assigner that becomes active or passive must not
-// wait for a pool map from there.
-func TestAFormerAddressIsNoUnknownMember(t *testing.T) {
+// TestCoverageDoesNotTreatFormerAddressAsUnknown covers Kubernetes, where an indexer restarts at a new address and the old one stays
+// a member for some seconds. Frontends must learn which indexer was at the old address. A standby assigner that becomes active or
+// passive must not wait for a pool map from there.
+func TestCoverageDoesNotTreatFormerAddressAsUnknown(t *testing.T) {
 	x, now := realID(t, 1), time.Now()
 	for _, read := range []bool{true, false} { // if false, only a pool map identifies the old address
 		a := idleWith(t, AnnounceConfig{StandbyFor: "http://primary.example"}, "old", "new", "B")
@@ -101,9 +101,9 @@ func TestAFormerAddressIsNoUnknownMember(t *testing.T) {
 	}
 }
 
-// TestAnAddressFromAStaleDNSCacheIsNotWaitedFor starts an assigner while an indexer restarts. The pool map has the new address, but DNS
+// TestCoverageDoesNotWaitForStaleDNSAddress starts an assigner while an indexer restarts. The pool map has the new address, but DNS
 // still returns the old one. The assigner must not wait for the old address while the hold lasts.
-func TestAnAddressFromAStaleDNSCacheIsNotWaitedFor(t *testing.T) {
+func TestCoverageDoesNotWaitForStaleDNSAddress(t *testing.T) {
 	now := time.Now()
 	for _, left := range []time.Duration{time.Minute, -time.Second} {
 		held := &pool.Facts{ID: realID(t, 1), Frozen: true, HeldUntil: now.Add(left), Node: admin.NodeStatus{FrozenBy: admin.FrozenByMaintenance}}

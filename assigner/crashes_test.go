@@ -12,9 +12,9 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// TestAnIndexerThatCrashesAgainAndAgainIsLostInTheEnd covers an indexer in a crash loop that still responds most of the time. It gets
+// TestCrashLoopingIndexerIsEventuallyLost covers an indexer in a crash loop that still responds most of the time. It gets
 // no new publishers, and loses its own after the grace period. It counts as healthy again after it has run for long enough.
-func TestAnIndexerThatCrashesAgainAndAgainIsLostInTheEnd(t *testing.T) {
+func TestCrashLoopingIndexerIsEventuallyLost(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		u := newUpgradeTest(t, dir)

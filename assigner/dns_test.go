@@ -81,7 +81,7 @@ func poolLines(t *testing.T, text string) []admin.PoolLine {
 	return lines
 }
 
-func TestTheDNSServerGivenIsAsked(t *testing.T) {
+func TestDNSUsesConfiguredServer(t *testing.T) {
 	addr := serveDNS(t, map[string][]dnsmessage.ResourceBody{
 		"p.test.": {&dnsmessage.AResource{A: [4]byte{10, 0, 0, 2}}, &dnsmessage.AResource{A: [4]byte{10, 0, 0, 1}}, &dnsmessage.AAAAResource{AAAA: [16]byte{0xfd, 15: 1}}},
 		"s.test.": {srvRecord("p.test.", 7), srvRecord("gone.test.", 8)},
@@ -110,8 +110,8 @@ func TestTheDNSServerGivenIsAsked(t *testing.T) {
 	}
 }
 
-// TestAPoolOfNamesIsReadAtStart checks that indexers that are discovered through DNS get publishers like any others.
-func TestAPoolOfNamesIsReadAtStart(t *testing.T) {
+// TestDNSPoolIsResolvedAtStart checks that indexers that are discovered through DNS get publishers like any others.
+func TestDNSPoolIsResolvedAtStart(t *testing.T) {
 	c := newCluster(t, 2, "")
 	port := func(i int) int {
 		_, text, err := net.SplitHostPort(strings.TrimPrefix(c.members[i].Admin, "http://"))
@@ -142,9 +142,9 @@ func TestAPoolOfNamesIsReadAtStart(t *testing.T) {
 	})
 }
 
-// TestOneIndexerAtTwoAddressesIsOne checks that an indexer that is listed twice gets each publisher once, and that the assigner does
+// TestDNSIndexerAtTwoAddressesCountsOnce checks that an indexer that is listed twice gets each publisher once, and that the assigner does
 // not wait for its second address.
-func TestOneIndexerAtTwoAddressesIsOne(t *testing.T) {
+func TestDNSIndexerAtTwoAddressesCountsOnce(t *testing.T) {
 	c := newCluster(t, 1, "")
 	other := c.members[0]
 	other.Find = "http://elsewhere.example"

@@ -71,7 +71,7 @@ func (e exchange) expected() exchange {
 	return e
 }
 
-func TestAnswersAreThoseOfTheReference(t *testing.T) {
+func TestResponsesMatchReference(t *testing.T) {
 	b, err := os.ReadFile("testdata/transcripts.json")
 	if err != nil {
 		t.Fatal(err)

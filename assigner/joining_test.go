@@ -40,9 +40,9 @@ func (s *story) silence() string {
 	return ""
 }
 
-// TestIndexersThatStartWithTheAssignerAreNoFault checks that an indexer that has never responded raises no condition at first. This
+// TestJoiningWithAssignerIsNotAFault checks that an indexer that has never responded raises no condition at first. This
 // holds whether it refuses connections or hangs, and even if a pool map lists it.
-func TestIndexersThatStartWithTheAssignerAreNoFault(t *testing.T) {
+func TestJoiningWithAssignerIsNotAFault(t *testing.T) {
 	for _, known := range []bool{false, true} {
 		for _, m := range []mode{isDown, hung} {
 			t.Run(map[bool]string{false: "new ", true: "known "}[known]+string(m), func(t *testing.T) {
@@ -70,9 +70,9 @@ func TestIndexersThatStartWithTheAssignerAreNoFault(t *testing.T) {
 	}
 }
 
-// TestIndexerThatNeverComesUpIsTold checks that an indexer that never responds is reported within two minutes, even if it was added to
-// a running pool.
-func TestIndexerThatNeverComesUpIsTold(t *testing.T) {
+// TestJoiningIndexerThatNeverRespondsIsReported checks that an indexer that never responds is reported within two minutes, even if
+// it was added to a running pool.
+func TestJoiningIndexerThatNeverRespondsIsReported(t *testing.T) {
 	for name, known := range map[string]bool{"is unknown": false, "is down": true} {
 		playJoining(t, known, isDown, func(s *story) {
 			time.Sleep(2 * time.Minute)
@@ -94,9 +94,9 @@ func TestIndexerThatNeverComesUpIsTold(t *testing.T) {
 	}
 }
 
-// TestStateIsUnknownUntilTheFirstLookHasEnded checks that an indexer is not reported as down before its first poll has finished, even
+// TestJoiningStateIsUnknownUntilFirstPoll checks that an indexer is not reported as down before its first poll has finished, even
 // if a pool map lists it.
-func TestStateIsUnknownUntilTheFirstLookHasEnded(t *testing.T) {
+func TestJoiningStateIsUnknownUntilFirstPoll(t *testing.T) {
 	playJoining(t, true, hung, func(s *story) {
 		state := func() State {
 			members, _, _ := s.assigner.members(time.Now())

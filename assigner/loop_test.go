@@ -327,8 +327,9 @@ func hungListener(t *testing.T) string {
 	return "http://" + ln.Addr().String()
 }
 
-// TestHungIndexerDelaysNobody uses a member that accepts connections but never responds. The call timeout is far longer than the test.
-func TestHungIndexerDelaysNobody(t *testing.T) {
+// TestHungIndexerDoesNotDelayOthers uses a member that accepts connections but never responds. The call timeout is far longer than
+// the test.
+func TestHungIndexerDoesNotDelayOthers(t *testing.T) {
 	c := newCluster(t, 2, "")
 	u := hungListener(t)
 	members := append(c.members, admin.PoolMember{Find: u, Ingest: u, Admin: u})
@@ -338,9 +339,9 @@ func TestHungIndexerDelaysNobody(t *testing.T) {
 	await(t, c.fakes, "announce", func() bool { return allOnce(publishers, holders(c.fakes, "1")) })
 }
 
-// TestForwardsToAHungIndexerDelayNobody hangs the announce endpoint of one of
+// TestHungIndexerDoesNotDelayForwards hangs the announce endpoint of one of
 // two indexers that both have every publisher.
-func TestForwardsToAHungIndexerDelayNobody(t *testing.T) {
+func TestHungIndexerDoesNotDelayForwards(t *testing.T) {
 	c := newCluster(t, 2, "")
 	c.members[0].Ingest = hungListener(t)
 	a, _ := run(t, Config{Members: c.members, CallTimeout: 10 * time.Minute, Replication: 2})
@@ -351,7 +352,7 @@ func TestForwardsToAHungIndexerDelayNobody(t *testing.T) {
 	}
 }
 
-func TestGossipIsHeard(t *testing.T) {
+func TestGossipIsReceived(t *testing.T) {
 	here, err := announce.OpenGossip(announce.GossipConfig{Key: realKey(t, 1), Listen: []string{"/ip4/127.0.0.1/tcp/0"}})
 	if err != nil {
 		t.Fatal(err)
@@ -429,7 +430,7 @@ func TestPoolIsReloadedUnderLoad(t *testing.T) {
 	})
 }
 
-func TestTwoMembersThatAreOneIndexerAreToldApart(t *testing.T) {
+func TestDuplicateMembersAreDetected(t *testing.T) {
 	c := newCluster(t, 1, "")
 	other := httptest.NewServer(admin.NewHandler(c.fakes[0], admin.HandlerConfig{}))
 	defer other.Close()

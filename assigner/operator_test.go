@@ -99,8 +99,8 @@ func (ot *operatorTest) hosts() string {
 	return strings.Join(hosts, " ")
 }
 
-// TestTheOperatorsWishesAreKept checks that each intent is accepted over HTTP, stored in the file, and recorded as an event.
-func TestTheOperatorsWishesAreKept(t *testing.T) {
+// TestOperatorIntentsAreStored checks that each intent is accepted over HTTP, stored in the file, and recorded as an event.
+func TestOperatorIntentsAreStored(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	ot := newOperatorTest(t, Operating{IntentsFile: file})
 	ctx, c := t.Context(), ot.client
@@ -156,7 +156,7 @@ func TestTheOperatorsWishesAreKept(t *testing.T) {
 	}
 }
 
-func TestWithoutAFileTheAnswerSaysThatAWishIsNotKept(t *testing.T) {
+func TestOperatorIsWarnedWithoutIntentsFile(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	done, err := ot.client.SetRebalance(t.Context(), false, Wish{})
 	if err != nil || done.Note != operators.NotKept || !ot.intents.Current().NoRebalance {
@@ -167,7 +167,7 @@ func TestWithoutAFileTheAnswerSaysThatAWishIsNotKept(t *testing.T) {
 	}
 }
 
-func TestFreezingGoesToTheIndexerNamed(t *testing.T) {
+func TestOperatorFreezesNamedIndexer(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	if done, err := ot.client.Freeze(t.Context(), ot.x.id.String(), Wish{}); err != nil || !ot.x.frozen || ot.y.frozen || done.Note != "" {
 		t.Errorf("%+v, %v", done, err)
@@ -229,8 +229,8 @@ func TestRemovalOfAnIndexerThatRunsDoesNotCallItDown(t *testing.T) {
 	}
 }
 
-// TestANameIsAddedAndRemoved checks that an operator can add and remove a DNS name.
-func TestANameIsAddedAndRemoved(t *testing.T) {
+// TestOperatorAddsAndRemovesDNSName checks that an operator can add and remove a DNS name.
+func TestOperatorAddsAndRemovesDNSName(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	l := poolLine(t, "dns=p.example find-port=1 ingest-port=2 admin-port=3")
 	if _, err := ot.client.Add(t.Context(), l, Wish{}); err != nil {
@@ -244,7 +244,7 @@ func TestANameIsAddedAndRemoved(t *testing.T) {
 	}
 }
 
-func TestBadRequestsAreRefused(t *testing.T) {
+func TestOperatorBadRequestsAreRejected(t *testing.T) {
 	dir := t.TempDir()
 	secret := filepath.Join(t.TempDir(), "secret")
 	writeFile(t, secret, strings.Repeat("s", 40))
@@ -307,9 +307,9 @@ func TestBadRequestsAreRefused(t *testing.T) {
 	}
 }
 
-// TestTheOperatorsAPIIsGuarded checks that the API requires the token if one is set, and otherwise rejects requests for a foreign host
+// TestOperatorAPIIsGuarded checks that the API requires the token if one is set, and otherwise rejects requests for a foreign host
 // name. The public listener must not serve it.
-func TestTheOperatorsAPIIsGuarded(t *testing.T) {
+func TestOperatorAPIIsGuarded(t *testing.T) {
 	ot := newOperatorTest(t, Operating{Access: admin.Access{Token: "a token of some length"}})
 	if _, err := ot.client.Intents(t.Context()); err != nil {
 		t.Errorf("with the token: %v", err)
@@ -338,9 +338,9 @@ func TestTheOperatorsAPIIsGuarded(t *testing.T) {
 	}
 }
 
-// TestAMoveKeepsAnOwnerThatRestarts checks that a move keeps a restarting owner in the pin. Otherwise the publisher would permanently
+// TestMoveKeepsRestartingOwner checks that a move keeps a restarting owner in the pin. Otherwise the publisher would permanently
 // lose a replica.
-func TestAMoveKeepsAnOwnerThatRestarts(t *testing.T) {
+func TestMoveKeepsRestartingOwner(t *testing.T) {
 	ot, now := newOperatorTest(t, Operating{}), time.Now()
 	z := &pool.Facts{ID: realID(t, 3), Frozen: true, HeldUntil: now.Add(time.Minute), Node: admin.NodeStatus{FrozenBy: admin.FrozenByMaintenance}}
 	z.SetRoles([]admin.PublisherRole{{Publisher: ot.p, Role: admin.RoleOwner}})

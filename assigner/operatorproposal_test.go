@@ -41,9 +41,9 @@ func newTwoOperators(t *testing.T, intents string) *twoOperators {
 	return &twoOperators{ot, as("alice-0123456789"), as("bob-0123456789ab"), ot.client}
 }
 
-// TestASecondOperatorHasToConfirm checks that drains, removals, policy changes and upgrades need a second operator. Operators are
+// TestProposalNeedsSecondOperator checks that drains, removals, policy changes and upgrades need a second operator. Operators are
 // identified by their tokens, not by the names that they claim.
-func TestASecondOperatorHasToConfirm(t *testing.T) {
+func TestProposalNeedsSecondOperator(t *testing.T) {
 	o := newTwoOperators(t, filepath.Join(t.TempDir(), "intents"))
 	ctx, x, y := t.Context(), o.x.id.String(), o.y.id.String()
 	why := Wish{By: "bob", Reason: "disk is dying"} // alice claims to be bob
@@ -93,8 +93,8 @@ func TestASecondOperatorHasToConfirm(t *testing.T) {
 	}
 }
 
-// TestAProposalWaitsOnDisk checks that a proposal survives a restart, can be withdrawn, and expires after a day.
-func TestAProposalWaitsOnDisk(t *testing.T) {
+// TestProposalSurvivesRestart checks that a proposal survives a restart, can be withdrawn, and expires after a day.
+func TestProposalSurvivesRestart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	o := newTwoOperators(t, file)
 	ctx := t.Context()
@@ -129,8 +129,8 @@ func TestAProposalWaitsOnDisk(t *testing.T) {
 	}
 }
 
-// TestAnOverrideNeedsAReason also checks that an override is recorded as a separate event, which the public page does not show.
-func TestAnOverrideNeedsAReason(t *testing.T) {
+// TestProposalOverrideNeedsReason also checks that an override is recorded as a separate event, which the public page does not show.
+func TestProposalOverrideNeedsReason(t *testing.T) {
 	o := newTwoOperators(t, "")
 	ctx := t.Context()
 	asked, err := o.alice.Drain(ctx, o.x.id.String(), Wish{})
@@ -153,9 +153,9 @@ func TestAnOverrideNeedsAReason(t *testing.T) {
 	}
 }
 
-// TestAProposalThatCannotBeCarriedOutWaitsOn checks that a proposal is kept if its confirmation fails, because the cause may be
+// TestProposalIsKeptIfConfirmationFails checks that a proposal is kept if its confirmation fails, because the cause may be
 // temporary.
-func TestAProposalThatCannotBeCarriedOutWaitsOn(t *testing.T) {
+func TestProposalIsKeptIfConfirmationFails(t *testing.T) {
 	o := newTwoOperators(t, "")
 	asked, err := o.alice.Remove(t.Context(), o.y.id.String(), false, Wish{})
 	if err != nil {
@@ -171,8 +171,8 @@ func TestAProposalThatCannotBeCarriedOutWaitsOn(t *testing.T) {
 	}
 }
 
-// TestThePoolPageShowsWhatWaitsForASecondOperator checks that the page shows proposals with working buttons, and only to operators.
-func TestThePoolPageShowsWhatWaitsForASecondOperator(t *testing.T) {
+// TestProposalsAppearOnPoolPage checks that the page shows proposals with working buttons, and only to operators.
+func TestProposalsAppearOnPoolPage(t *testing.T) {
 	o := newTwoOperators(t, "")
 	asked, err := o.alice.Drain(t.Context(), o.x.id.String(), Wish{Reason: "disk is dying"})
 	if err != nil {

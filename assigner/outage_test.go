@@ -56,9 +56,9 @@ func (s *story) mustSay(texts []string, want ...string) {
 	}
 }
 
-// TestIndexerThatCannotBeUsedIsNamedWithItsRemedy checks that health, events and states immediately show why an indexer is unusable.
+// TestOutageNamesIndexerAndRemedy checks that health, events and states immediately show why an indexer is unusable.
 // This holds whether or not it has responded before, and after the grace period.
-func TestIndexerThatCannotBeUsedIsNamedWithItsRemedy(t *testing.T) {
+func TestOutageNamesIndexerAndRemedy(t *testing.T) {
 	for _, tc := range []struct {
 		mode    mode
 		members string
@@ -174,8 +174,8 @@ func TestFlappingIndexerMakesNoEvents(t *testing.T) {
 	})
 }
 
-// TestErrorsOfCallsBeginWithTheCause checks that the error of a call starts with its cause, and does not repeat it.
-func TestErrorsOfCallsBeginWithTheCause(t *testing.T) {
+// TestCallErrorsStartWithCause checks that the error of a call starts with its cause, and does not repeat it.
+func TestCallErrorsStartWithCause(t *testing.T) {
 	ours := newOurs(newFake(realID(t, 1)))
 	ours.set(func() { ours.mode = alone })
 	indexer := admin.NewHandler(ours, admin.HandlerConfig{Token: "right", Node: ours, Roles: ours})
@@ -219,9 +219,9 @@ func TestErrorsOfCallsBeginWithTheCause(t *testing.T) {
 	}
 }
 
-// TestPublisherNeverFetchedIsToldWithTheCause checks that the explanation, the member list and the assignments all report a publisher
+// TestUnfetchedPublisherIsReportedWithCause checks that the explanation, the member list and the assignments all report a publisher
 // that was never fetched.
-func TestPublisherNeverFetchedIsToldWithTheCause(t *testing.T) {
+func TestUnfetchedPublisherIsReportedWithCause(t *testing.T) {
 	poolOf(t, "A ours", func(s *story) {
 		s.ours["A"].set(func() {
 			s.ours["A"].change("unfetched", []peer.ID{"p"})

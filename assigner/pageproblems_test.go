@@ -36,9 +36,9 @@ func problemLines(a *Assigner, operator bool) string {
 	return strings.Join(lines, "\n")
 }
 
-// TestThePageSaysWhatIsWrongAndWhatToDo checks the problems and remedies for the assigner, indexers and frontends. Details from admin
+// TestPageShowsProblemsAndRemedies checks the problems and remedies for the assigner, indexers and frontends. Details from admin
 // ports are shown only to operators.
-func TestThePageSaysWhatIsWrongAndWhatToDo(t *testing.T) {
+func TestPageShowsProblemsAndRemedies(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	if got := problemLines(ot.Assigner, true); got != "info: admin.z has not responded yet | admin.z:  -> wait a minute; it may still be starting" {
 		t.Errorf("a pool that starts has problems:\n%s", got)
@@ -114,9 +114,9 @@ func TestThePageSaysWhatIsWrongAndWhatToDo(t *testing.T) {
 	}
 }
 
-// TestASearchShowsFirstWhoNeedsALook checks that a search for a down indexer shows its unavailable publishers, regardless of how many
-// others it has.
-func TestASearchShowsFirstWhoNeedsALook(t *testing.T) {
+// TestPageSearchListsUnavailablePublishersFirst checks that a search for a down indexer shows its unavailable publishers, regardless
+// of how many others it has.
+func TestPageSearchListsUnavailablePublishersFirst(t *testing.T) {
 	a, now := idleAssigner(t, "up", "down"), time.Now()
 	learn := func(name string, publishers ...peer.ID) {
 		f := &pool.Facts{ID: peer.ID(name)}
@@ -140,9 +140,9 @@ func TestASearchShowsFirstWhoNeedsALook(t *testing.T) {
 	}
 }
 
-// TestTheAlarmNamesWhomNoIndexerTakes checks that the condition names an unplaced publisher and the cause. If it is pinned to a frozen
+// TestHealthNamesUnplacedPublisher checks that the condition names an unplaced publisher and the cause. If it is pinned to a frozen
 // indexer, adding an indexer would not help.
-func TestTheAlarmNamesWhomNoIndexerTakes(t *testing.T) {
+func TestHealthNamesUnplacedPublisher(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	members := slices.Clone(ot.cfg.Members)
 	freeze := func(name string, id peer.ID, assigned ...admin.Assignment) {

@@ -47,9 +47,9 @@ func ask(t testing.TB, h http.Handler, method, target, host, token string) (int,
 	return w.Code, string(b)
 }
 
-// TestWhoHasNoTokenSeesThePoolAndCannotAct checks that the page is visible without a token, but omits operators' names and reasons. The
+// TestPageIsReadOnlyWithoutToken checks that the page is visible without a token, but omits operators' names and reasons. The
 // request behind each button must be rejected.
-func TestWhoHasNoTokenSeesThePoolAndCannotAct(t *testing.T) {
+func TestPageIsReadOnlyWithoutToken(t *testing.T) {
 	ot := newOperatorTest(t, Operating{Access: admin.Access{Token: pageToken}})
 	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), Wish{By: "a private name", Reason: "a private reason"}); err != nil {
 		t.Fatal(err)
@@ -108,8 +108,8 @@ func buttons(body, end string) int {
 	return len(regexp.MustCompile(`<button[^>]*data-do="[^>]*`+end).FindAllString(body, -1))
 }
 
-// TestThePageOnLoopbackIsForThisMachine checks that without a token, requests with a foreign Host or Origin are rejected.
-func TestThePageOnLoopbackIsForThisMachine(t *testing.T) {
+// TestPageOnLoopbackRejectsForeignHosts checks that without a token, requests with a foreign Host or Origin are rejected.
+func TestPageOnLoopbackRejectsForeignHosts(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	h := ot.operatorHandler()
 	if code, body := ask(t, h, http.MethodGet, "/", "127.0.0.1:3004", ""); code != http.StatusOK || !strings.Contains(body, `data-access="operate"`) {
@@ -194,8 +194,8 @@ func largePool(t testing.TB, steps int, publishers func(n int) int) *Assigner {
 	return a
 }
 
-// TestThePageOfALargePoolIsBounded checks that the size of the page does not grow with the number of publishers, steps and events.
-func TestThePageOfALargePoolIsBounded(t *testing.T) {
+// TestPageOfLargePoolIsBounded checks that the size of the page does not grow with the number of publishers, steps and events.
+func TestPageOfLargePoolIsBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}
@@ -231,9 +231,9 @@ func TestThePageOfALargePoolIsBounded(t *testing.T) {
 
 func leavingOf(full, _ *page.Pool) []page.Leaving { return full.Leaving }
 
-// TestAPicturesProgressBeginsWhereTheFreezeDid checks that the page measures the progress of handoffs from the state at the time of the
+// TestPageMeasuresHandoffProgressFromFreeze checks that the page measures the progress of handoffs from the state at the time of the
 // freeze.
-func TestAPicturesProgressBeginsWhereTheFreezeDid(t *testing.T) {
+func TestPageMeasuresHandoffProgressFromFreeze(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	show := func(frozen bool, owned, held int) []string {
 		t.Helper()
@@ -275,8 +275,8 @@ func TestAPicturesProgressBeginsWhereTheFreezeDid(t *testing.T) {
 	}
 }
 
-// TestAViewerSeesThePoolAndCannotAct checks that with a viewer's token, all buttons are disabled and their requests are rejected.
-func TestAViewerSeesThePoolAndCannotAct(t *testing.T) {
+// TestPageIsReadOnlyForViewer checks that with a viewer's token, all buttons are disabled and their requests are rejected.
+func TestPageIsReadOnlyForViewer(t *testing.T) {
 	const viewer = "viewer-0123456789abcdef"
 	file := filepath.Join(t.TempDir(), "callers")
 	if err := os.WriteFile(file, []byte("viewer eve token="+viewer+"\n"), 0o600); err != nil {

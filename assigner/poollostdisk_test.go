@@ -17,9 +17,9 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
-// TestAnIndexerWithAnEmptyDiskReplacesNobody checks that the previous indexer at an address counts as lost until other indexers have
+// TestLostIndexerIsNotReplacedByEmptyDisk checks that the previous indexer at an address counts as lost until other indexers have
 // its content, or an operator gives it up.
-func TestAnIndexerWithAnEmptyDiskReplacesNobody(t *testing.T) {
+func TestLostIndexerIsNotReplacedByEmptyDisk(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	sees := func(name string, id peer.ID, roles ...admin.PublisherRole) {
 		f := &pool.Facts{ID: id}
@@ -71,9 +71,9 @@ func TestAnIndexerWithAnEmptyDiskReplacesNobody(t *testing.T) {
 	}
 }
 
-// TestWhatNoChainHasIsMissed checks that the off-chain content of a removed indexer counts as missing until another indexer has the
+// TestLostOffChainContentIsMissing checks that the off-chain content of a removed indexer counts as missing until another indexer has the
 // same content, not just any. Pool maps carry this information too.
-func TestWhatNoChainHasIsMissed(t *testing.T) {
+func TestLostOffChainContentIsMissing(t *testing.T) {
 	rt := newRemovedTest(t)
 	sees := func(name string, id peer.ID, parts ...string) {
 		f := &pool.Facts{ID: id}
@@ -100,9 +100,9 @@ func TestWhatNoChainHasIsMissed(t *testing.T) {
 	}
 }
 
-// TestTheLastMomentsOfAnOwnerCount removes an owner that had no content at its last poll, but may have ingested some since. It counts
-// as replaced only once another indexer owns the publisher.
-func TestTheLastMomentsOfAnOwnerCount(t *testing.T) {
+// TestLostOwnerMayHaveIngestedSinceLastPoll removes an owner that had no content at its last poll, but may have ingested some since.
+// It counts as replaced only once another indexer owns the publisher.
+func TestLostOwnerMayHaveIngestedSinceLastPoll(t *testing.T) {
 	rt := newRemovedTest(t)
 	sees := func(name string, id peer.ID, role admin.PublisherRole) {
 		f := &pool.Facts{ID: id}
@@ -126,9 +126,9 @@ func TestTheLastMomentsOfAnOwnerCount(t *testing.T) {
 	}
 }
 
-// TestWhatARestoredIndexerForgotIsMissed restores an indexer from a snapshot. A publisher that it got after the snapshot counts as
+// TestLostContentOfRestoredIndexerIsMissing restores an indexer from a snapshot. A publisher that it got after the snapshot counts as
 // missing, but one that it was told to release does not. The indexer may return at another address, as in Kubernetes.
-func TestWhatARestoredIndexerForgotIsMissed(t *testing.T) {
+func TestLostContentOfRestoredIndexerIsMissing(t *testing.T) {
 	for _, back := range []string{"x", "z"} {
 		t.Run("at "+back, func(t *testing.T) { whatARestoredIndexerForgotIsMissed(t, back) })
 	}
@@ -185,9 +185,9 @@ func (rt *removedTest) without(name string) []admin.PoolMember {
 	return slices.DeleteFunc(slices.Clone(rt.cfg.Members), func(m admin.PoolMember) bool { return m.Admin == url("admin", name) })
 }
 
-// TestWhatARemovedIndexerHadIsMissed removes an indexer that is down. Its content counts as missing until other indexers have it, or an
+// TestRemovedIndexerContentIsMissing removes an indexer that is down. Its content counts as missing until other indexers have it, or an
 // operator gives it up.
-func TestWhatARemovedIndexerHadIsMissed(t *testing.T) {
+func TestRemovedIndexerContentIsMissing(t *testing.T) {
 	rt := newRemovedTest(t)
 	for _, want := range []judge.State{judge.Silent, judge.Waiting} { // the second removal gives the content up
 		if _, err := rt.client.Remove(t.Context(), rt.x.id.String(), false, Wish{}); err != nil {
@@ -214,9 +214,9 @@ func TestWhatARemovedIndexerHadIsMissed(t *testing.T) {
 	}
 }
 
-// TestWhatLeftThePoolFileIsMissed checks that the content of an indexer that leaves the pool file counts as missing, even if the
+// TestRemovedPoolFileEntryContentIsMissing checks that the content of an indexer that leaves the pool file counts as missing, even if the
 // indexer was up or no assigner was running.
-func TestWhatLeftThePoolFileIsMissed(t *testing.T) {
+func TestRemovedPoolFileEntryContentIsMissing(t *testing.T) {
 	rt := newRemovedTest(t)
 	rt.sees("x", rt.x.id, 2)
 	before := rt.pool.Map(time.Now())
@@ -242,9 +242,9 @@ func TestWhatLeftThePoolFileIsMissed(t *testing.T) {
 	}
 }
 
-// TestARemovedIndexerThatOthersReplaceIsGoneAtOnce checks that an indexer whose content is replicated is forgotten immediately, so that
+// TestRemovedIndexerIsForgottenIfReplicated checks that an indexer whose content is replicated is forgotten immediately, so that
 // lookups are not affected.
-func TestARemovedIndexerThatOthersReplaceIsGoneAtOnce(t *testing.T) {
+func TestRemovedIndexerIsForgottenIfReplicated(t *testing.T) {
 	rt := newRemovedTest(t)
 	rt.sees("y", rt.y.id, 2)
 	done, err := rt.client.Remove(t.Context(), rt.x.id.String(), false, Wish{})
@@ -253,9 +253,9 @@ func TestARemovedIndexerThatOthersReplaceIsGoneAtOnce(t *testing.T) {
 	}
 }
 
-// TestARemovedIndexerThatComesBackIsOneMember checks that a removed indexer is listed once after it returns, at its old address or at a
+// TestRemovedIndexerThatReturnsIsListedOnce checks that a removed indexer is listed once after it returns, at its old address or at a
 // new one.
-func TestARemovedIndexerThatComesBackIsOneMember(t *testing.T) {
+func TestRemovedIndexerThatReturnsIsListedOnce(t *testing.T) {
 	for _, name := range []string{"x", "elsewhere"} {
 		rt := newRemovedTest(t)
 		if _, err := rt.client.Remove(t.Context(), rt.x.id.String(), false, Wish{}); err != nil {

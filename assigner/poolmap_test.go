@@ -15,9 +15,9 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 )
 
-// TestAMapShowsNoTokenToAStranger checks that a member from an indexer's pool map may use only that indexer's own token, so that a map
+// TestPoolMapCannotLeakTokens checks that a member from an indexer's pool map may use only that indexer's own token, so that a map
 // cannot leak other tokens. Invalid lines are skipped. A later map is ignored, because it may come from another pool.
-func TestAMapShowsNoTokenToAStranger(t *testing.T) {
+func TestPoolMapCannotLeakTokens(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "pool.txt")
 	own, other := filepath.Join(dir, "own"), filepath.Join(dir, "other")
@@ -50,9 +50,9 @@ func (s *story) poolPage() PoolPage {
 	return s.assigner.pages.Summary(time.Now(), false)
 }
 
-// TestARequestThatSucceededOutlivesTheAssignersDisk checks that with indexers of an earlier release, an intent is in their pool maps
+// TestPoolMapStoresIntentBeforeResponse checks that with indexers of an earlier release, an intent is in their pool maps
 // before the operator gets the response.
-func TestARequestThatSucceededOutlivesTheAssignersDisk(t *testing.T) {
+func TestPoolMapStoresIntentBeforeResponse(t *testing.T) {
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)
 		s.pool("A ours\nB ours")
@@ -74,9 +74,9 @@ func TestARequestThatSucceededOutlivesTheAssignersDisk(t *testing.T) {
 	})
 }
 
-// TestAnAssignerThatLostItsRequestsSaysThatMembersMayBeMissing checks that an assigner without its intents reports an incomplete pool
+// TestPoolMapIsAwaitedAfterIntentsAreLost checks that an assigner without its intents reports an incomplete pool
 // until it has read the only pool map that lists the added members.
-func TestAnAssignerThatLostItsRequestsSaysThatMembersMayBeMissing(t *testing.T) {
+func TestPoolMapIsAwaitedAfterIntentsAreLost(t *testing.T) {
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)
 		s.pool("A ours")
@@ -112,9 +112,9 @@ func TestAnAssignerThatLostItsRequestsSaysThatMembersMayBeMissing(t *testing.T) 
 	})
 }
 
-// TestRequestsThatWereNeverMadeAreNotLost checks that once an assigner has read all pool maps, its successor reports a complete pool
+// TestPoolMapLetsSuccessorReportCompletePool checks that once an assigner has read all pool maps, its successor reports a complete pool
 // even if a member is down.
-func TestRequestsThatWereNeverMadeAreNotLost(t *testing.T) {
+func TestPoolMapLetsSuccessorReportCompletePool(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours, s.intents = make(map[string]*oursIndexer), file
@@ -137,9 +137,9 @@ func TestRequestsThatWereNeverMadeAreNotLost(t *testing.T) {
 	})
 }
 
-// TestAnAnnounceFromBeforeThePoolMapReachesItsOwner gives a new assigner an announce before it has polled any indexer, as its journal
+// TestPoolMapOwnerReceivesEarlierAnnounce gives a new assigner an announce before it has polled any indexer, as its journal
 // can. The owner that the pool map names must still receive that announce.
-func TestAnAnnounceFromBeforeThePoolMapReachesItsOwner(t *testing.T) {
+func TestPoolMapOwnerReceivesEarlierAnnounce(t *testing.T) {
 	publisher := realID(t, 11)
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)

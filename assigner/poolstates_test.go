@@ -121,8 +121,8 @@ func TestHistoryOutlivesTheAssigner(t *testing.T) {
 	}
 }
 
-// TestThePoolPageShowsTheHistoryOfAnIndexer also checks that only operators see who requested a state.
-func TestThePoolPageShowsTheHistoryOfAnIndexer(t *testing.T) {
+// TestHistoryAppearsOnPoolPage also checks that only operators see who requested a state.
+func TestHistoryAppearsOnPoolPage(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), Wish{By: "alice", Reason: "disk is dying"}); err != nil {
 		t.Fatal(err)

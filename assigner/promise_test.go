@@ -91,7 +91,7 @@ func putAnnounce(a *Assigner, an announce.Announce, asJSON bool) *httptest.Respo
 	return w
 }
 
-func TestAnnouncesAreTakenInBothForms(t *testing.T) {
+func TestAnnounceIsAcceptedInBothForms(t *testing.T) {
 	p := realID(t, 1)
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.assign("A", p)
@@ -108,7 +108,7 @@ func TestAnnouncesAreTakenInBothForms(t *testing.T) {
 	})
 }
 
-func TestWithoutAJournalTheAnswerWaitsForAnOwner(t *testing.T) {
+func TestAnnounceWithoutJournalWaitsForOwner(t *testing.T) {
 	p := realID(t, 1)
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.assign("A", p)
@@ -145,7 +145,7 @@ func TestWithoutAJournalTheAnswerWaitsForAnOwner(t *testing.T) {
 	})
 }
 
-func TestPublisherThatNobodyHasIsAssignedBeforeTheAnswer(t *testing.T) {
+func TestAnnounceAssignsNewPublisherBeforeResponse(t *testing.T) {
 	p := realID(t, 1)
 	inBubble(t, "A\nB", func(t *testing.T, s *story) {
 		s.mustStart()
@@ -158,9 +158,9 @@ func TestPublisherThatNobodyHasIsAssignedBeforeTheAnswer(t *testing.T) {
 	})
 }
 
-// TestARepeatedAnnounceReachesTheOwnerAgain checks that a repeated announce is forwarded again, because the publisher may have fixed
+// TestAnnounceIsForwardedAgainIfRepeated checks that a repeated announce is forwarded again, because the publisher may have fixed
 // what prevented the owner from fetching the head.
-func TestARepeatedAnnounceReachesTheOwnerAgain(t *testing.T) {
+func TestAnnounceIsForwardedAgainIfRepeated(t *testing.T) {
 	p := realID(t, 1)
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.mustStart()
@@ -175,7 +175,7 @@ func TestARepeatedAnnounceReachesTheOwnerAgain(t *testing.T) {
 	})
 }
 
-func TestHoldersGetAnnouncesAndTheirYesIsNoPromise(t *testing.T) {
+func TestAnnounceAcceptedOnlyByHolderIsNotDelivered(t *testing.T) {
 	p := realID(t, 1)
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.assign("A", p)
@@ -204,7 +204,7 @@ func TestHoldersGetAnnouncesAndTheirYesIsNoPromise(t *testing.T) {
 	})
 }
 
-func TestNewestAnnounceReplacesThePending(t *testing.T) {
+func TestAnnounceReplacesPendingOne(t *testing.T) {
 	p := realID(t, 1)
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.assign("A", p)
@@ -246,7 +246,7 @@ func killed(t *testing.T, dir string) string {
 	return to
 }
 
-func TestAnsweredAnnounceSurvivesARestart(t *testing.T) {
+func TestAnnounceSurvivesRestartOnceAcknowledged(t *testing.T) {
 	p, q := realID(t, 1), realID(t, 2)
 	inBubble(t, "A\nB", func(t *testing.T, s *story) {
 		s.assign("A", p)
@@ -280,7 +280,7 @@ func TestAnsweredAnnounceSurvivesARestart(t *testing.T) {
 	})
 }
 
-func TestJournalThatFailsIsAsNone(t *testing.T) {
+func TestAnnounceTreatsFailingJournalAsAbsent(t *testing.T) {
 	p := realID(t, 1)
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.assign("A", p)
@@ -304,7 +304,7 @@ func TestJournalThatFailsIsAsNone(t *testing.T) {
 	})
 }
 
-func TestFullJournalIs503(t *testing.T) {
+func TestAnnounceGets503IfJournalIsFull(t *testing.T) {
 	a := idleWith(t, AnnounceConfig{Journal: t.TempDir()}, "A")
 	a.announces.Close()
 	a.cfg.Announces.Journal, a.links.journal.Bytes = t.TempDir(), 4<<10
@@ -332,7 +332,7 @@ func TestFullJournalIs503(t *testing.T) {
 	}
 }
 
-func TestRefusedPublisherIs403(t *testing.T) {
+func TestAnnounceGets403IfPublisherIsDenied(t *testing.T) {
 	bad := realID(t, 1)
 	dir := t.TempDir()
 	a := idleWith(t, AnnounceConfig{Journal: dir}, "A")
@@ -360,7 +360,7 @@ func TestRefusedPublisherIs403(t *testing.T) {
 	}
 }
 
-func TestOversizedAnnounceIsTaken(t *testing.T) {
+func TestAnnounceIsAcceptedIfOversized(t *testing.T) {
 	an := announceOf(realID(t, 1), "h")
 	for i := range 5000 {
 		an.Publisher.Addrs = append(an.Publisher.Addrs, multiaddr.StringCast(fmt.Sprintf("/dns4/host-%d.example/tcp/3104/http", i)))

@@ -19,7 +19,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/announces"
 )
 
-func TestPassiveAssignerDoesNothingUntilThePrimaryIsGone(t *testing.T) {
+func TestStandbyIsPassiveUntilPrimaryIsGone(t *testing.T) {
 	for name, journal := range map[string]bool{"with a journal": true, "without": false} {
 		t.Run(name, func(t *testing.T) {
 			p, q, r := realID(t, 1), realID(t, 2), realID(t, 3)
@@ -132,7 +132,7 @@ func (s *story) pageAndHealth() string {
 	return strings.TrimSpace(get("/health")) + " passive=" + passive
 }
 
-func TestCallUnderWayIsFinishedWhenAnAssignerBecomesPassive(t *testing.T) {
+func TestStandbyFinishesCallWhenItBecomesPassive(t *testing.T) {
 	p := realID(t, 1)
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		var gone atomic.Bool
@@ -185,9 +185,9 @@ func TestHealthOfThePrimaryIsItsStatus(t *testing.T) {
 	}
 }
 
-// TestAStandbyKnowsTheMembersThatWereAddedAtThePrimary checks that a standby learns added members from the pool map, although its own
+// TestStandbyKnowsMembersAddedAtPrimary checks that a standby learns added members from the pool map, although its own
 // intents have none.
-func TestAStandbyKnowsTheMembersThatWereAddedAtThePrimary(t *testing.T) {
+func TestStandbyKnowsMembersAddedAtPrimary(t *testing.T) {
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)
 		s.pool("A ours")
@@ -214,9 +214,9 @@ func TestAStandbyKnowsTheMembersThatWereAddedAtThePrimary(t *testing.T) {
 	})
 }
 
-// TestWhatAStandbyTookReachesThePrimary checks that a standby forwards an undelivered announce when the primary returns. The primary
-// returns before the standby becomes active, with or without a restart of the standby.
-func TestWhatAStandbyTookReachesThePrimary(t *testing.T) {
+// TestStandbyForwardsAnnounceToReturningPrimary checks that a standby forwards an undelivered announce when the primary returns. The
+// primary returns before the standby becomes active, with or without a restart of the standby.
+func TestStandbyForwardsAnnounceToReturningPrimary(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
 		inBubble(t, "A", func(t *testing.T, s *story) {
 			var gone atomic.Bool

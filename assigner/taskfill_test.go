@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// TestTasksSayHowMuchTimeIsLeft checks the estimated time for chains that a new owner fetches again after an indexer was lost.
-func TestTasksSayHowMuchTimeIsLeft(t *testing.T) {
+// TestTasksEstimateRemainingTime checks the estimated time for chains that a new owner fetches again after an indexer was lost.
+func TestTasksEstimateRemainingTime(t *testing.T) {
 	a, now := idleAssigner(t, "lost", "heir"), time.Now()
 	see := func(name string, after time.Duration, roles ...admin.PublisherRole) {
 		f := &pool.Facts{ID: peer.ID(name), Node: admin.NodeStatus{MultihashesPerSecond: 10}}

@@ -109,9 +109,9 @@ func TestTasksOverHTTP(t *testing.T) {
 	}
 }
 
-// TestAReindexOverHTTP checks that a reindex is controlled by the same requests as an upgrade, and can start only if no other task is
+// TestReindexOverHTTP checks that a reindex is controlled by the same requests as an upgrade, and can start only if no other task is
 // in progress.
-func TestAReindexOverHTTP(t *testing.T) {
+func TestReindexOverHTTP(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	ot := newOperatorTest(t, Operating{IntentsFile: file})
 	ctx, c := t.Context(), ot.client
@@ -175,9 +175,9 @@ func TestAReindexOverHTTP(t *testing.T) {
 	}
 }
 
-// TestThePageShowsTheTaskUnderWay checks that the page shows the active task and its actions. The public page must omit the reason and
+// TestTaskInProgressAppearsOnPage checks that the page shows the active task and its actions. The public page must omit the reason and
 // the messages of commands and indexers.
-func TestThePageShowsTheTaskUnderWay(t *testing.T) {
+func TestTaskInProgressAppearsOnPage(t *testing.T) {
 	ot := newOperatorTest(t, Operating{Access: admin.Access{Token: pageToken}})
 	set := ReindexSettings{BackWithin: time.Minute}
 	if _, err := ot.client.Reindex(t.Context(), set, []string{ot.x.id.String(), ot.y.id.String()}, Wish{Reason: "a private reason"}); err != nil {

@@ -121,9 +121,9 @@ func (u *upgradeTest) text(n int) string {
 	return all[len(all)-1].Steps[n].Text
 }
 
-// TestAReindexTakesOneIndexerAfterTheOtherAfterAnyKill kills the assigner at each tick in turn. Every indexer must be reindexed exactly
+// TestReindexIsSequentialAcrossKills kills the assigner at each tick in turn. Every indexer must be reindexed exactly
 // once, and never two at the same time.
-func TestAReindexTakesOneIndexerAfterTheOtherAfterAnyKill(t *testing.T) {
+func TestReindexIsSequentialAcrossKills(t *testing.T) {
 	for kill := range 30 {
 		dir := t.TempDir()
 		synctest.Test(t, func(t *testing.T) {
@@ -149,9 +149,9 @@ func TestAReindexTakesOneIndexerAfterTheOtherAfterAnyKill(t *testing.T) {
 	}
 }
 
-// TestAnAnswerThatIsLostHasAnIndexerAskedAgain covers an assigner that is killed after it has sent the reindex request, but before it
+// TestReindexRepeatsUnrecordedRequest covers an assigner that is killed after it has sent the reindex request, but before it
 // has stored that fact.
-func TestAnAnswerThatIsLostHasAnIndexerAskedAgain(t *testing.T) {
+func TestReindexRepeatsUnrecordedRequest(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		u := newReindexTest(t, dir)
@@ -168,9 +168,9 @@ func TestAnAnswerThatIsLostHasAnIndexerAskedAgain(t *testing.T) {
 	})
 }
 
-// TestTheFirstFailureStopsAReindex checks that every kind of failure stops the task, after which the step can be retried or skipped
+// TestReindexStopsAtFirstFailure checks that every kind of failure stops the task, after which the step can be retried or skipped
 // with a reason.
-func TestTheFirstFailureStopsAReindex(t *testing.T) {
+func TestReindexStopsAtFirstFailure(t *testing.T) {
 	for _, c := range []struct {
 		what          string
 		breaks, mends func(r *restartable)
@@ -224,9 +224,9 @@ func TestTheFirstFailureStopsAReindex(t *testing.T) {
 	}
 }
 
-// TestNoIndexerWasSilentBeforeTheAssignerBegan checks that a restarted assigner does not time out an old step before it has polled the
+// TestReindexDoesNotTimeOutBeforeFirstPoll checks that a restarted assigner does not time out an old step before it has polled the
 // indexer.
-func TestNoIndexerWasSilentBeforeTheAssignerBegan(t *testing.T) {
+func TestReindexDoesNotTimeOutBeforeFirstPoll(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		u := newReindexTest(t, dir)
@@ -240,8 +240,8 @@ func TestNoIndexerWasSilentBeforeTheAssignerBegan(t *testing.T) {
 	})
 }
 
-// TestAPausedReindexAsksNobodyElse checks that a pause lets the current indexer finish, but starts no other.
-func TestAPausedReindexAsksNobodyElse(t *testing.T) {
+// TestReindexPauseStartsNoOtherIndexer checks that a pause lets the current indexer finish, but starts no other.
+func TestReindexPauseStartsNoOtherIndexer(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		u := newReindexTest(t, dir)
@@ -262,9 +262,9 @@ func TestAPausedReindexAsksNobodyElse(t *testing.T) {
 	})
 }
 
-// TestAnIndexerThatIsFrozenIsAskedWhenItTakesContent checks that a frozen indexer is not reindexed until it is unfrozen, because it
+// TestReindexWaitsForFrozenIndexer checks that a frozen indexer is not reindexed until it is unfrozen, because it
 // would restore nothing. A freeze during the reindex restarts the step.
-func TestAnIndexerThatIsFrozenIsAskedWhenItTakesContent(t *testing.T) {
+func TestReindexWaitsForFrozenIndexer(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		u := newReindexTest(t, dir)
@@ -290,9 +290,9 @@ func TestAnIndexerThatIsFrozenIsAskedWhenItTakesContent(t *testing.T) {
 	})
 }
 
-// TestAReindexOfTheDamagedMarksThemWhole checks that with MarkWhole, each indexer is marked as complete when its reindex finishes,
+// TestReindexMarksDamagedIndexersComplete checks that with MarkWhole, each indexer is marked as complete when its reindex finishes,
 // unless it has skipped publishers.
-func TestAReindexOfTheDamagedMarksThemWhole(t *testing.T) {
+func TestReindexMarksDamagedIndexersComplete(t *testing.T) {
 	t.Run("passed over at once", func(t *testing.T) { marksWhole(t, func(r *restartable) { r.passes = 3 }) })
 	t.Run("closed meanwhile", func(t *testing.T) { marksWhole(t, func(r *restartable) { r.closed = 3 }) })
 }

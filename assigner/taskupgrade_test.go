@@ -14,9 +14,9 @@ import (
 
 const allDone = "done: done done done"
 
-// TestAnUpgradeGoesOnAfterAnyKill kills the assigner, and the client that runs the restart commands, at each tick in turn. Every
+// TestUpgradeResumesAfterAnyKill kills the assigner, and the client that runs the restart commands, at each tick in turn. Every
 // indexer must be restarted exactly once, and never two at the same time.
-func TestAnUpgradeGoesOnAfterAnyKill(t *testing.T) {
+func TestUpgradeResumesAfterAnyKill(t *testing.T) {
 	for kill := range 70 {
 		dir := t.TempDir()
 		synctest.Test(t, func(t *testing.T) {
@@ -40,9 +40,9 @@ func TestAnUpgradeGoesOnAfterAnyKill(t *testing.T) {
 	}
 }
 
-// TestTheFirstFailureStopsAnUpgrade checks that every kind of failure stops the upgrade before another indexer is restarted. The
+// TestUpgradeStopsAtAnyKindOfFailure checks that every kind of failure stops the upgrade before another indexer is restarted. The
 // failed step can then be retried, or skipped with a reason.
-func TestTheFirstFailureStopsAnUpgrade(t *testing.T) {
+func TestUpgradeStopsAtAnyKindOfFailure(t *testing.T) {
 	const failed = "failed: done failed pending"
 	for _, c := range []struct {
 		what     string
@@ -100,9 +100,9 @@ func TestTheFirstFailureStopsAnUpgrade(t *testing.T) {
 	}
 }
 
-// TestAnUpgradeWaitsForTheGate checks that no indexer is restarted while another one is down, while its replica is behind, or while
+// TestUpgradeWaitsUntilRestartIsSafe checks that no indexer is restarted while another one is down, while its replica is behind, or while
 // the upgrade is paused.
-func TestAnUpgradeWaitsForTheGate(t *testing.T) {
+func TestUpgradeWaitsUntilRestartIsSafe(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		u := newUpgradeTest(t, dir)
@@ -140,9 +140,9 @@ func TestAnUpgradeWaitsForTheGate(t *testing.T) {
 	})
 }
 
-// TestFrontendsAreToldOfAHeldIndexerThatIsDown checks the coverage report for an indexer that goes down during a maintenance hold. It
+// TestUpgradeReportsHeldIndexerToFrontends checks the coverage report for an indexer that goes down during a maintenance hold. It
 // must have the indexer's publishers as of the last successful poll, and the duration of the hold from that time.
-func TestFrontendsAreToldOfAHeldIndexerThatIsDown(t *testing.T) {
+func TestUpgradeReportsHeldIndexerToFrontends(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		u := newUpgradeTest(t, dir)
@@ -165,10 +165,10 @@ func TestFrontendsAreToldOfAHeldIndexerThatIsDown(t *testing.T) {
 	})
 }
 
-// TestAHeldIndexerKeepsItsPublishers checks that an indexer that is down keeps its publishers until its hold ends, even after the
+// TestUpgradeKeepsPublishersOfHeldIndexer checks that an indexer that is down keeps its publishers until its hold ends, even after the
 // grace period. Frontends still rely on its last report, and a new owner could have less content if the publisher has restarted its
 // chain.
-func TestAHeldIndexerKeepsItsPublishers(t *testing.T) {
+func TestUpgradeKeepsPublishersOfHeldIndexer(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		u := newUpgradeTest(t, dir)
@@ -194,8 +194,8 @@ func TestAHeldIndexerKeepsItsPublishers(t *testing.T) {
 	})
 }
 
-// TestUnderAnOrchestratorSomebodyElseRestarts checks that an indexer's step stays ready until an external orchestrator restarts it.
-func TestUnderAnOrchestratorSomebodyElseRestarts(t *testing.T) {
+// TestUpgradeLeavesRestartsToOrchestrator checks that an indexer's step stays ready until an external orchestrator restarts it.
+func TestUpgradeLeavesRestartsToOrchestrator(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		u := newUpgradeTest(t, dir)
@@ -213,8 +213,8 @@ func TestUnderAnOrchestratorSomebodyElseRestarts(t *testing.T) {
 	})
 }
 
-// TestAnUpgradeWhoseCommandIsGoneStops checks that an upgrade fails if the client that restarts the indexers has been killed.
-func TestAnUpgradeWhoseCommandIsGoneStops(t *testing.T) {
+// TestUpgradeStopsWhenCommandIsGone checks that an upgrade fails if the client that restarts the indexers has been killed.
+func TestUpgradeStopsWhenCommandIsGone(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		u := newUpgradeTest(t, dir)

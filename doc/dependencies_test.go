@@ -42,8 +42,8 @@ func (m goMod) direct() map[string]bool {
 	return paths
 }
 
-// TestEachDependencyIsExplained compares the tables of decisions/dependencies.md with the go.mod files, in both directions.
-func TestEachDependencyIsExplained(t *testing.T) {
+// TestDependenciesAreExplained compares the tables of decisions/dependencies.md with the go.mod files, in both directions.
+func TestDependenciesAreExplained(t *testing.T) {
 	const heading = "## In the e2e module only"
 	rootText, e2eText, ok := strings.Cut(read(t, "engineers/decisions/dependencies.md"), heading)
 	if !ok {

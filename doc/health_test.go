@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// TestEveryHealthCodeHasItsParagraph compares the codes with the sections below "Codes" in reference/health.md, in both directions.
-func TestEveryHealthCodeHasItsParagraph(t *testing.T) {
+// TestHealthCodesAreDocumented compares the codes with the sections below "Codes" in reference/health.md, in both directions.
+func TestHealthCodesAreDocumented(t *testing.T) {
 	page, err := os.ReadFile("reference/health.md")
 	if err != nil {
 		t.Fatal(err)

@@ -37,9 +37,9 @@ func readAlerts(t *testing.T) []alert {
 	return all
 }
 
-// TestEveryConditionThatWantsALookHasAnAlert compares alerts.yml with the health codes. Each alert's severity, meaning, remedy
+// TestAlertsMatchHealthCodes compares alerts.yml with the health codes. Each alert's severity, meaning, remedy
 // and documentation link must match those of its code.
-func TestEveryConditionThatWantsALookHasAnAlert(t *testing.T) {
+func TestAlertsMatchHealthCodes(t *testing.T) {
 	ofCode := make(map[health.Code]alert)
 	for _, a := range readAlerts(t) {
 		code, doc := health.Code(a.Annotations["code"]), a.Annotations["doc"]

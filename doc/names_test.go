@@ -83,9 +83,9 @@ var (
 	codeName = regexp.MustCompile(`^[A-Za-z]\w*(\.[A-Za-z]\w*)?$`)
 )
 
-// TestArchitectureNamesWhatIsThere checks each reference to a source file in architecture.md. The names that precede it in the same
+// TestArchitectureNamesExist checks each reference to a source file in architecture.md. The names that precede it in the same
 // sentence or table cell must be declared in that file.
-func TestArchitectureNamesWhatIsThere(t *testing.T) {
+func TestArchitectureNamesExist(t *testing.T) {
 	files, count := declared(t), 0
 	prose, _ := split(read(t, "engineers/architecture.md"))
 	for _, part := range regexp.MustCompile(`[|\n;]|\. `).Split(prose, -1) {

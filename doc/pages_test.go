@@ -93,8 +93,8 @@ func anchors(text string) []string {
 	return all
 }
 
-// TestLinksLeadSomewhere checks that each relative link names an existing file or directory, and that its fragment names a heading.
-func TestLinksLeadSomewhere(t *testing.T) {
+// TestLinksResolve checks that each relative link names an existing file or directory, and that its fragment names a heading.
+func TestLinksResolve(t *testing.T) {
 	count := 0
 	for _, page := range pages(t) {
 		prose, _ := split(read(t, page))
@@ -127,9 +127,9 @@ var (
 	shown = regexp.MustCompile("(?m)^ *(bin/)?signpost [a-z]|^ *curl |^ *go run |^ *make ")
 )
 
-// TestEachBlockOfCommandsIsMarked checks that each block of commands is marked either to be run by an e2e test, or with the reason why
+// TestCommandBlocksAreMarked checks that each block of commands is marked either to be run by an e2e test, or with the reason why
 // not.
-func TestEachBlockOfCommandsIsMarked(t *testing.T) {
+func TestCommandBlocksAreMarked(t *testing.T) {
 	run := 0
 	for _, page := range pages(t) {
 		if page == "reference/commands.md" {
@@ -172,8 +172,8 @@ var (
 	flagInText = regexp.MustCompile(`(?:^|[\s\[(])(--[a-z][a-z0-9-]*)`)
 )
 
-// TestCommandsThatAreShownExist checks that every command and flag that the docs show exists.
-func TestCommandsThatAreShownExist(t *testing.T) {
+// TestCommandsInDocsExist checks that every command and flag that the docs show exists.
+func TestCommandsInDocsExist(t *testing.T) {
 	commands, count := usage(t), 0
 	for _, page := range pages(t) {
 		if page == "reference/commands.md" {
@@ -228,9 +228,9 @@ var examples = []string{
 	"../indexer/example_test.go", "../ingest/publish/example_test.go", "../ingest/ipnisync/ipnihttp/example_test.go",
 }
 
-// TestGoThatIsShownCompiles checks that each Go block in the docs appears in an example, and therefore compiles. Indentation is
+// TestGoInDocsCompiles checks that each Go block in the docs appears in an example, and therefore compiles. Indentation is
 // ignored.
-func TestGoThatIsShownCompiles(t *testing.T) {
+func TestGoInDocsCompiles(t *testing.T) {
 	flat := func(text string) string {
 		var lines []string
 		for line := range strings.Lines(text) {
@@ -252,8 +252,8 @@ func TestGoThatIsShownCompiles(t *testing.T) {
 	}
 }
 
-// TestEachVerdictOfAProbeIsExplained checks that wire.md documents every problem code of a probe.
-func TestEachVerdictOfAProbeIsExplained(t *testing.T) {
+// TestProbeProblemsAreDocumented checks that wire.md documents every problem code of a probe.
+func TestProbeProblemsAreDocumented(t *testing.T) {
 	page := read(t, "reference/wire.md")
 	found := regexp.MustCompile(`Problem = "([a-z-]+)"`).FindAllStringSubmatch(read(t, "../ingest/ipnisync/ipnihttp/problem.go"), -1)
 	if len(found) < 20 {

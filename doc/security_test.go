@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestEachThreatHasItsTest checks that every row of the table of threats names an existing test or make target.
-func TestEachThreatHasItsTest(t *testing.T) {
+// TestThreatsHaveTests checks that every row of the table of threats names an existing test or make target.
+func TestThreatsHaveTests(t *testing.T) {
 	doc, err := os.ReadFile("engineers/threats.md")
 	if err != nil {
 		t.Fatal(err)

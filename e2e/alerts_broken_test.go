@@ -9,7 +9,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-func TestBrokenPublisherRaisesNoAlertInAPool(t *testing.T) {
+func TestAlertsIgnoreBrokenPublisherInPool(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, workDir(t), 2, "--replication", "2", "--listen-metrics", anyPort)
 	metrics := p.assigner.ready().Metrics

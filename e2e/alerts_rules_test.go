@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-func TestAlertRulesAreRules(t *testing.T) {
+func TestAlertRulesAreValid(t *testing.T) {
 	if out, err := exec.Command(promtool(t), "check", "rules", "--lint=all", "--lint-fatal", alertsFile(t)).CombinedOutput(); err != nil {
 		t.Errorf("promtool check rules: %v\n%s", err, out)
 	}
@@ -284,9 +284,9 @@ func TestAlertsAboutPublishersAndTheDenylist(t *testing.T) {
 	f.fires(t, dir, map[string][]string{"SignpostDenylistShrunk": {"indexer"}, "SignpostDenylistStale": nil})
 }
 
-// TestEveryAlertHasAFault checks that for each rule, some test injects the real fault into real daemons and verifies that the
+// TestAlertsAreEachTestedWithAFault checks that for each rule, some test injects the real fault into real daemons and verifies that the
 // alert fires on their metrics.
-func TestEveryAlertHasAFault(t *testing.T) {
+func TestAlertsAreEachTestedWithAFault(t *testing.T) {
 	files, err := filepath.Glob("*_test.go")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no tests: %v", err)
@@ -311,9 +311,9 @@ func TestEveryAlertHasAFault(t *testing.T) {
 // wantedAlert matches an alert name followed by a non-empty list of instances, as tests pass them to fault.fires.
 var wantedAlert = regexp.MustCompile(`"(Signpost\w+)": *(?:\{"|\{\w+\.name|names\()`)
 
-// TestEveryAlertFiresOnASeriesThatDaemonsHave checks that some daemon exports a series for each health code, and that the code's
+// TestAlertsFireOnExportedSeries checks that some daemon exports a series for each health code, and that the code's
 // alert fires when the series is 1. This catches alerts on codes that are no longer reported, and alerts on the wrong code.
-func TestEveryAlertFiresOnASeriesThatDaemonsHave(t *testing.T) {
+func TestAlertsFireOnExportedSeries(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	list := filepath.Join(dir, "deny.txt")

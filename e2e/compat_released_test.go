@@ -44,9 +44,9 @@ func (s releasedSet) goOn(t *testing.T, ix *indexer, chains ...*chain) {
 	whole.mustFind(t, ix.Find, "after the chains went on")
 }
 
-// TestDataOfAKilledIndexerOfAReleaseOpensWhole opens the data of a killed indexer of each release. The indexer must return the
+// TestReleasedDataOfKilledIndexerOpens opens the data of a killed indexer of each release. The indexer must return the
 // same results, keep its checkpoints, and resume the chains where it left off.
-func TestDataOfAKilledIndexerOfAReleaseOpensWhole(t *testing.T) {
+func TestReleasedDataOfKilledIndexerOpens(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		data := filepath.Join(dir, "killed")
 		s.unpack(t, "killed", data)
@@ -68,8 +68,8 @@ func TestDataOfAKilledIndexerOfAReleaseOpensWhole(t *testing.T) {
 	})
 }
 
-// TestSnapshotOfAReleaseIsRestored restores a snapshot of each release, and checks that the indexer catches up with the chains.
-func TestSnapshotOfAReleaseIsRestored(t *testing.T) {
+// TestReleasedSnapshotIsRestored restores a snapshot of each release, and checks that the indexer catches up with the chains.
+func TestReleasedSnapshotIsRestored(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		place := filepath.Join(dir, "place")
 		s.unpack(t, "snapshot", place)
@@ -81,8 +81,8 @@ func TestSnapshotOfAReleaseIsRestored(t *testing.T) {
 	})
 }
 
-// TestMirrorOfAReleaseIsRead checks that an indexer reads a mirror of each release, and fetches only the remainder from publishers.
-func TestMirrorOfAReleaseIsRead(t *testing.T) {
+// TestReleasedMirrorIsRead checks that an indexer reads a mirror of each release, and fetches only the remainder from publishers.
+func TestReleasedMirrorIsRead(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		mirror := filepath.Join(dir, "mirror")
 		s.unpack(t, "mirror", mirror)
@@ -98,9 +98,9 @@ func TestMirrorOfAReleaseIsRead(t *testing.T) {
 	})
 }
 
-// TestFrozenIndexerOfAReleaseHandsOff checks that a new indexer takes over the publisher of a frozen indexer of each release, and
+// TestReleasedFrozenIndexerHandsOff checks that a new indexer takes over the publisher of a frozen indexer of each release, and
 // that the frozen indexer's content is still found.
-func TestFrozenIndexerOfAReleaseHandsOff(t *testing.T) {
+func TestReleasedFrozenIndexerHandsOff(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		s.unpack(t, "frozen", filepath.Join(dir, "frozen"))
 		want := s.Found["frozen"].index(t)
@@ -125,9 +125,9 @@ func TestFrozenIndexerOfAReleaseHandsOff(t *testing.T) {
 	})
 }
 
-// TestPoolOfAReleaseGoesOn restarts a pool from the files of each release. The announce in the assigner's journal must make an
+// TestReleasedPoolResumes restarts a pool from the files of each release. The announce in the assigner's journal must make an
 // indexer sync that publisher, one indexer must finish draining, and the other must resume reindexing.
-func TestPoolOfAReleaseGoesOn(t *testing.T) {
+func TestReleasedPoolResumes(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		p := &pool{dir: filepath.Join(dir, "pool")}
 		s.unpack(t, "pool", p.dir)
@@ -186,9 +186,9 @@ func (s releasedSet) eventsGoOn(t *testing.T, p *pool) {
 	}
 }
 
-// TestPublisherOfAReleaseGoesOn runs "signpost publish" on the data of each release. It must keep its identity, serve the
+// TestReleasedPublisherResumes runs "signpost publish" on the data of each release. It must keep its identity, serve the
 // existing content, and append new content to the same chain.
-func TestPublisherOfAReleaseGoesOn(t *testing.T) {
+func TestReleasedPublisherResumes(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		data := filepath.Join(dir, "publisher")
 		s.unpack(t, "publisher", data)

@@ -199,11 +199,11 @@ func (p *pool) upgrade(t testing.TB, name string, flags ...string) *process {
 	return spawn(t, p.dir, name, append([]string{"pool", "upgrade", "--admin", p.admin}, flags...)...)
 }
 
-// TestAPoolIsUpgradedWithoutAFailedLookup performs a rolling restart of three indexers (six in a soak run) with two replicas,
+// TestUpgradeFailsNoLookup performs a rolling restart of three indexers (six in a soak run) with two replicas,
 // while publishers publish and clients look up indexed and absent content. The assigner is killed during the first restart. The
 // upgrade command is killed during the second restart, and resumed with the third. No lookup may fail, no indexer may be
 // restarted twice, and no publisher may have moved at the end.
-func TestAPoolIsUpgradedWithoutAFailedLookup(t *testing.T) {
+func TestUpgradeFailsNoLookup(t *testing.T) {
 	t.Parallel()
 	indexers, downFor, away, pause := 3, 12*time.Second, time.Second, 80*time.Millisecond
 	if soak() {
@@ -310,10 +310,10 @@ func TestAPoolIsUpgradedWithoutAFailedLookup(t *testing.T) {
 	}
 }
 
-// TestAnUpgradeStopsAtTheFirstFailure checks that an upgrade stops when a restart fails, and that no other upgrade can start
+// TestUpgradeStopsAtFirstFailure checks that an upgrade stops when a restart fails, and that no other upgrade can start
 // meanwhile. The operator can resume it by skipping that indexer with a reason. An indexer that was held but not restarted must
 // ingest again.
-func TestAnUpgradeStopsAtTheFirstFailure(t *testing.T) {
+func TestUpgradeStopsAtFirstFailure(t *testing.T) {
 	t.Parallel()
 	p, _, ledgers := startUpgradedPool(t, 3)
 	r := newRestarter(t)

@@ -300,8 +300,8 @@ func TestChartTellsPodsTheirZone(t *testing.T) {
 	}
 }
 
-// TestAFrontendScalesByLoad checks that with autoscaling enabled, the autoscaler alone controls the number of frontend pods.
-func TestAFrontendScalesByLoad(t *testing.T) {
+// TestChartAutoscalesFrontend checks that with autoscaling enabled, the autoscaler alone controls the number of frontend pods.
+func TestChartAutoscalesFrontend(t *testing.T) {
 	m := parseManifests(t, renderChart(t, chartValues(t).with(values{"frontend.autoscaling.enabled": true})))
 	if len(m.scalers) != 1 || m.scalers[0].Spec.ScaleTargetRef.Name != m.deploys[0].Name || m.deploys[0].Spec.Replicas != nil {
 		t.Errorf("%+v scales %+v", m.scalers, m.deploys[0])
@@ -343,9 +343,9 @@ func TestPrometheusRulesAreTheAlerts(t *testing.T) {
 	}
 }
 
-// TestFewerIndexersAreDrainedFirst checks that scaling from five indexers to three first drains the last two pods. If they cannot
+// TestChartDrainsBeforeScaleDown checks that scaling from five indexers to three first drains the last two pods. If they cannot
 // be drained, Helm must reject the upgrade.
-func TestFewerIndexersAreDrainedFirst(t *testing.T) {
+func TestChartDrainsBeforeScaleDown(t *testing.T) {
 	missing, funcs := "", maps.Clone(chartFuncs)
 	funcs["lookup"] = func(_, kind, _, name string) map[string]any {
 		switch {
@@ -387,9 +387,9 @@ func TestFewerIndexersAreDrainedFirst(t *testing.T) {
 	}
 }
 
-// TestChartTakesSettingsOfOlderReleases checks two kinds of compatibility. The chart must render without the newer values, which
+// TestChartAcceptsSettingsOfOlderReleases checks two kinds of compatibility. The chart must render without the newer values, which
 // "helm upgrade --reuse-values" omits. Each assigner must keep its own service name, because publishers may announce to it.
-func TestChartTakesSettingsOfOlderReleases(t *testing.T) {
+func TestChartAcceptsSettingsOfOlderReleases(t *testing.T) {
 	v := chartValues(t)
 	maps.DeleteFunc(v, func(name string, _ any) bool {
 		return strings.HasPrefix(name, "frontend.autoscaling.") || strings.HasPrefix(name, "monitoring.") ||
@@ -406,8 +406,8 @@ func TestChartTakesSettingsOfOlderReleases(t *testing.T) {
 	}
 }
 
-// TestOnlyNewSmallPoolsStartWithoutFilters also checks that an upgrade never changes --filter-memory unless the operator asks for it.
-func TestOnlyNewSmallPoolsStartWithoutFilters(t *testing.T) {
+// TestChartOmitsFiltersOnlyForNewSmallPools also checks that an upgrade never changes --filter-memory unless the operator asks for it.
+func TestChartOmitsFiltersOnlyForNewSmallPools(t *testing.T) {
 	for name, c := range map[string]struct {
 		noCluster bool
 		running   []any // arguments of the running frontends

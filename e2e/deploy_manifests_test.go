@@ -297,9 +297,9 @@ var listenFlags = map[string]map[string]string{
 	"frontend": {"http": "listen", "metrics": "listen-metrics"},
 }
 
-// TestManifestsSayWhatOurCommandsKnow checks the containers' arguments: the binary must accept the flags, the listen flags must
+// TestManifestsMatchCommands checks the containers' arguments: the binary must accept the flags, the listen flags must
 // match the container ports, URLs must refer to existing services, and the pool must consist of the headless service's pods.
-func TestManifestsSayWhatOurCommandsKnow(t *testing.T) {
+func TestManifestsMatchCommands(t *testing.T) {
 	m := readManifests(t)
 	for _, w := range m.workloads() {
 		role := w.container().Args[0]

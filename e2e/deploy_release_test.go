@@ -36,11 +36,11 @@ done
 echo "$GOOS/$GOARCH $flags" >"$out"
 `
 
-// TestWhatIsShippedIsStaticAndRuns checks that "make release" builds a static binary stamped with the version, puts it into
+// TestReleaseIsStaticAndRuns checks that "make release" builds a static binary stamped with the version, puts it into
 // packages and images, and produces identical bytes in another directory. The binary for this architecture must run a pool
 // without any other files. A soak run builds for both architectures. The macOS archives contain placeholders, because each
 // additional platform would take minutes to compile.
-func TestWhatIsShippedIsStaticAndRuns(t *testing.T) {
+func TestReleaseIsStaticAndRuns(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	dist := filepath.Join(dir, "release")
@@ -256,8 +256,8 @@ func mustBeImage(t *testing.T, file string, binary []byte) {
 	}
 }
 
-// TestLaterPackagesHaveHigherVersions checks that apt treats every later build as an upgrade, whether or not it is tagged.
-func TestLaterPackagesHaveHigherVersions(t *testing.T) {
+// TestReleasePackageVersionsIncrease checks that apt treats every later build as an upgrade, whether or not it is tagged.
+func TestReleasePackageVersionsIncrease(t *testing.T) {
 	t.Parallel()
 	script, err := filepath.Abs("../cmd/signpost/deploy/debian/version.sh")
 	if err != nil {

@@ -40,9 +40,9 @@ func embed(t *testing.T, data string, b *ledger) {
 	})
 }
 
-// TestTheCommandOpensTheStoreOfAGoProgram checks that the binary opens the store of an embedded indexer, even one that was
+// TestEmbeddedStoreOpensInBinary checks that the binary opens the store of an embedded indexer, even one that was
 // created without an index secret.
-func TestTheCommandOpensTheStoreOfAGoProgram(t *testing.T) {
+func TestEmbeddedStoreOpensInBinary(t *testing.T) {
 	t.Parallel()
 	for _, unkeyed := range []bool{false, true} {
 		t.Run(fmt.Sprint("unkeyed=", unkeyed), func(t *testing.T) {

@@ -138,8 +138,8 @@ func newFaultyIndexer(t *testing.T, ix *indexer) *faultyIndexer {
 
 func lookupPath(mh multihash.Multihash) string { return "/multihash/" + mh.B58String() }
 
-// TestBehindACachingNginx checks what a real cache keeps. The subtests share one pool and run in order.
-func TestBehindACachingNginx(t *testing.T) {
+// TestNginxCachingProxy checks what a real cache keeps. The subtests share one pool and run in order.
+func TestNginxCachingProxy(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	ix := startIndexer(t, dir, "indexer")

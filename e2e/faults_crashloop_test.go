@@ -10,11 +10,11 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 )
 
-// TestACrashLoopingNodeIsHandedOff repeatedly kills an indexer and restarts it, as a supervisor would, so that it is never down
+// TestCrashLoopingNodeIsHandedOff repeatedly kills an indexer and restarts it, as a supervisor would, so that it is never down
 // for the whole grace period. Once the assigner detects the crash loop, it must assign no new publishers to that indexer. After
 // the grace period, another indexer must own its publishers, even while it is running. The status, events, health report and
 // alert must all show this.
-func TestACrashLoopingNodeIsHandedOff(t *testing.T) {
+func TestCrashLoopingNodeIsHandedOff(t *testing.T) {
 	t.Parallel()
 	const noticed = "it has restarted 5 times within 10m0s"
 	p := startPool(t, workDir(t), 2, "--grace", "8s", "--listen-metrics", anyPort)

@@ -35,10 +35,10 @@ const (
 	fullReserve  = 16 << 20
 )
 
-// TestNodesWithSmallDisksFillAndHandOff publishes until an indexer's real disk reaches the usage limit and the indexer freezes,
+// TestFullDiskCausesHandoff publishes until an indexer's real disk reaches the usage limit and the indexer freezes,
 // with space to spare. The publisher must continue on another indexer, nothing may be lost or stored twice, and removals of
 // content on the frozen indexer must take effect within a minute.
-func TestNodesWithSmallDisksFillAndHandOff(t *testing.T) {
+func TestFullDiskCausesHandoff(t *testing.T) {
 	t.Parallel()
 	size, room := 128<<20, 1<<20
 	s := &fullStory{t: t, b: newLedger(t, "fills disks"), disks: make(map[*indexer]string), batch: 250, mhs: 1}
@@ -198,9 +198,9 @@ func (s *fullStory) mustBeSound(full *indexer) {
 	}
 }
 
-// TestALargerDiskIsUsedWithoutARestart checks that a full indexer can be unfrozen after its file system has grown, as a
+// TestFullDiskCanGrowWithoutRestart checks that a full indexer can be unfrozen after its file system has grown, as a
 // Kubernetes volume can.
-func TestALargerDiskIsUsedWithoutARestart(t *testing.T) {
+func TestFullDiskCanGrowWithoutRestart(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	disk := smallDisk(t, filepath.Join(dir, "grows"), 64<<20)

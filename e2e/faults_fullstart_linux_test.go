@@ -10,10 +10,10 @@ import (
 	"github.com/signpost-index/signpost/announce"
 )
 
-// TestAnIndexerStartsOnAFullDisk starts an indexer whose disk an unrelated file has filled completely. It must serve lookups, and
+// TestFullDiskAllowsIndexerToStart starts an indexer whose disk an unrelated file has filled completely. It must serve lookups, and
 // report that it cannot write and why. Once space is available, it must resume automatically and apply the additions and removals
 // that were published meanwhile.
-func TestAnIndexerStartsOnAFullDisk(t *testing.T) {
+func TestFullDiskAllowsIndexerToStart(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	disk := smallDisk(t, filepath.Join(dir, "small"), 64<<20)

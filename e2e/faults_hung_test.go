@@ -20,11 +20,11 @@ import (
 // assignWithin is the time within which a new publisher must be assigned, even if other indexers are unresponsive.
 const assignWithin = 5 * time.Second
 
-// TestNodeThatNeverAnswers makes an indexer unresponsive, by suspending it or by replacing it with a listener that accepts
+// TestHungNodeNeverResponds makes an indexer unresponsive, by suspending it or by replacing it with a listener that accepts
 // connections but never responds. New publishers must be assigned to other indexers within seconds. The indexer's own publishers
 // must stay assigned during the grace period, and then move to other indexers, which fetch the entire chains from the publishers.
 // After the indexer returns, each publisher must end up with one owner.
-func TestNodeThatNeverAnswers(t *testing.T) {
+func TestHungNodeNeverResponds(t *testing.T) {
 	// This test is not parallel, because it checks a time limit.
 	for _, tc := range []struct {
 		name string
@@ -90,10 +90,10 @@ func TestNodeThatNeverAnswers(t *testing.T) {
 	}
 }
 
-// TestPublisherGivenToANodeThatHasJustHungGoesElsewhere announces a publisher right after the least loaded indexer hangs, before
+// TestHungNodeLosesNewlyAssignedPublisher announces a publisher right after the least loaded indexer hangs, before
 // the assigner can have noticed. Once the call to that indexer times out, another indexer must get the publisher. After the first
 // indexer returns, only one owner may remain.
-func TestPublisherGivenToANodeThatHasJustHungGoesElsewhere(t *testing.T) {
+func TestHungNodeLosesNewlyAssignedPublisher(t *testing.T) {
 	// This test is not parallel, because it checks a time limit.
 	dir := workDir(t)
 	p := startPool(t, dir, 2, "--journal", filepath.Join(dir, "journal"))

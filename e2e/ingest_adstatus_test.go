@@ -37,10 +37,10 @@ func curioAsks(base string, ad cid.Cid) (synced, refused bool, err error) {
 	return s.Indexed, s.Skipped, nil
 }
 
-// TestCurioLearnsWhatBecameOfAPiece checks the statuses that Curio gets from a frontend and from the assigner. All valid pieces
+// TestAdStatusForCurio checks the statuses that Curio gets from a frontend and from the assigner. All valid pieces
 // must be reported as synced, including removed ones, and the invalid piece as refused. No piece may be reported as permanently
 // refused just because an indexer is down.
-func TestCurioLearnsWhatBecameOfAPiece(t *testing.T) {
+func TestAdStatusForCurio(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, workDir(t), 2)
 	b := newLedger(t, "a provider with Curio")

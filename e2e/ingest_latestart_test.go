@@ -11,9 +11,9 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// TestAPublisherThatWasDownWhenItAnnouncedIsIndexed checks that a publisher that was unreachable after its announce is indexed
+// TestPublisherDownAtAnnounceIsIndexed checks that a publisher that was unreachable after its announce is indexed
 // immediately when it announces again, and after a short delay if it does not.
-func TestAPublisherThatWasDownWhenItAnnouncedIsIndexed(t *testing.T) {
+func TestPublisherDownAtAnnounceIsIndexed(t *testing.T) {
 	t.Parallel()
 	down, soonest, soon := 5*time.Second, 10*time.Second, time.Minute
 	if soak() {

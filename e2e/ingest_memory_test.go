@@ -20,9 +20,9 @@ const (
 	memoryProcess = 128 << 20
 )
 
-// TestMemoryStaysWithinWhatWasGiven makes an indexer with minimal memory ingest a million multihashes (3.3 million in a soak run)
+// TestMemoryStaysWithinLimit makes an indexer with minimal memory ingest a million multihashes (3.3 million in a soak run)
 // in both encodings, while it serves lookups.
-func TestMemoryStaysWithinWhatWasGiven(t *testing.T) {
+func TestMemoryStaysWithinLimit(t *testing.T) {
 	if _, err := os.Stat("/proc/self/status"); err != nil {
 		t.Fatalf("the peak comes from /proc: %v", err)
 	}

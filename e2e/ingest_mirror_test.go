@@ -24,17 +24,17 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestNewNodeReadsTheMirrorDirectory checks that a new indexer fetches from the publisher only the head and the blocks that are
+// TestMirrorDirectoryFillsNewNode checks that a new indexer fetches from the publisher only the head and the blocks that are
 // damaged in the mirror.
-func TestNewNodeReadsTheMirrorDirectory(t *testing.T) {
+func TestMirrorDirectoryFillsNewNode(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	root := filepath.Join(dir, "mirror")
 	mirrorStory(t, dir, root, mirrorDirectory(root))
 }
 
-// TestNewNodeReadsTheMirrorBucket is like TestNewNodeReadsTheMirrorDirectory with an S3 server.
-func TestNewNodeReadsTheMirrorBucket(t *testing.T) {
+// TestMirrorBucketFillsNewNode is like TestMirrorDirectoryFillsNewNode with an S3 server.
+func TestMirrorBucketFillsNewNode(t *testing.T) {
 	t.Parallel()
 	backend := s3mem.New()
 	if err := backend.CreateBucket("ads"); err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-func TestAPoolFollowsAPublisherThatMovesAndMovesBack(t *testing.T) {
+func TestPoolFollowsPublisherThatMovesAndReturns(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, workDir(t), 1)
 	ix := p.indexers[0]

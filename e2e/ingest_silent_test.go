@@ -149,10 +149,10 @@ func inactiveProviders(t testing.TB, base string) (ids []peer.ID) {
 	return ids
 }
 
-// TestSilentPublisherIsPolledHiddenAndFoundAgain sends no announces after the first ads. Polling must discover a new head. The
+// TestUnresponsivePublisherIsPolledHiddenAndFoundAgain sends no announces after the first ads. Polling must discover a new head. The
 // content of a publisher that goes offline must be hidden, and must be found again when the publisher returns, along with what it
 // published meanwhile.
-func TestSilentPublisherIsPolledHiddenAndFoundAgain(t *testing.T) {
+func TestUnresponsivePublisherIsPolledHiddenAndFoundAgain(t *testing.T) {
 	t.Parallel()
 	ix, all, want := startLeavers(t, 3, "--deactivate-after", "1s", "--remove-after", "0")
 	untilIndexed(t, ix.Ingest, all[0].publish(want, "not announced"))
@@ -208,9 +208,9 @@ func TestGonePublisherIsRemovedAndIndexedAgainWhenItReturns(t *testing.T) {
 	}
 }
 
-// TestSilenceDoesNotCountWhileMostPublishersAreOut checks that downtime does not accumulate while most publishers are
+// TestDowntimeIsIgnoredWhileMostPublishersAreDown checks that downtime does not accumulate while most publishers are
 // unreachable, because the indexer's own network may be at fault. It accumulates again once half of them are reachable.
-func TestSilenceDoesNotCountWhileMostPublishersAreOut(t *testing.T) {
+func TestDowntimeIsIgnoredWhileMostPublishersAreDown(t *testing.T) {
 	t.Parallel()
 	const interval, expire = time.Second, 2 * time.Second
 	ix, all, want := startLeavers(t, 3, "--deactivate-after", expire.String(), "--remove-after", expire.String())

@@ -26,9 +26,9 @@ const (
 	balancerChecks = 100 * time.Millisecond
 )
 
-// TestAFrontendIsReplacedWithoutAFailedLookup restarts each of two frontends under load, behind a load balancer that only polls
+// TestDrainReplacesFrontendWithoutFailedLookup restarts each of two frontends under load, behind a load balancer that only polls
 // /health periodically. No lookup may fail.
-func TestAFrontendIsReplacedWithoutAFailedLookup(t *testing.T) {
+func TestDrainReplacesFrontendWithoutFailedLookup(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	ix := startIndexer(t, dir, "indexer")
@@ -85,8 +85,8 @@ func TestAFrontendIsReplacedWithoutAFailedLookup(t *testing.T) {
 	t.Logf("%d lookups, of which %d told their client to leave; none failed", b.answered.Load(), b.last.Load())
 }
 
-// TestASecondSignalEndsTheDrain checks that a second SIGTERM ends the drain period of an indexer and of a frontend.
-func TestASecondSignalEndsTheDrain(t *testing.T) {
+// TestDrainEndsOnSecondSignal checks that a second SIGTERM ends the drain period of an indexer and of a frontend.
+func TestDrainEndsOnSecondSignal(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	ix := startIndexer(t, dir, "indexer", "--drain-for", "1h")

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestAnEndlessAnswerCostsLittle checks that an endless JSON or NDJSON response from a backend costs a frontend little memory.
-func TestAnEndlessAnswerCostsLittle(t *testing.T) {
+// TestLookupOfEndlessResponseUsesLittleMemory checks that an endless JSON or NDJSON response from a backend costs a frontend little memory.
+func TestLookupOfEndlessResponseUsesLittleMemory(t *testing.T) {
 	t.Parallel()
 	metadata, provider := strings.Repeat("A", 1300), newChain(t, "without an end").id
 	for name, c := range map[string]struct{ media, first, between string }{

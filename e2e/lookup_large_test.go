@@ -21,9 +21,9 @@ const (
 	largeJSONMemory   = 128 << 20
 )
 
-// TestAnAnswerOfThousandsOfRecordsStaysUseful checks that a frontend returns all records as NDJSON and JSON, and a hundred
+// TestLookupOfThousandsOfRecords checks that a frontend returns all records as NDJSON and JSON, and a hundred
 // through Delegated Routing, and that it needs little memory for them.
-func TestAnAnswerOfThousandsOfRecordsStaysUseful(t *testing.T) {
+func TestLookupOfThousandsOfRecords(t *testing.T) {
 	t.Parallel()
 	ads := largeAds
 	if soak() {

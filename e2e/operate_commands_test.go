@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestAnnounceProbeTellsAProviderWhatIsWrong runs "signpost announce --probe" as a provider's operator would.
-func TestAnnounceProbeTellsAProviderWhatIsWrong(t *testing.T) {
+// TestAnnounceProbeReportsProblems runs "signpost announce --probe" as a provider's operator would.
+func TestAnnounceProbeReportsProblems(t *testing.T) {
 	t.Parallel()
 	ix := startIndexer(t, workDir(t), "indexer")
 	c := newChain(t, "probed")
@@ -43,9 +43,9 @@ func TestAnnounceProbeTellsAProviderWhatIsWrong(t *testing.T) {
 	}
 }
 
-// TestOperatorSeesAndDecidesWhatWaits creates an ad with missing entries and a gap in the chain. The status command must report
+// TestOperatorSeesAndResolvesPendingAds creates an ad with missing entries and a gap in the chain. The status command must report
 // them, skip must abandon them, and requeue must apply them after all.
-func TestOperatorSeesAndDecidesWhatWaits(t *testing.T) {
+func TestOperatorSeesAndResolvesPendingAds(t *testing.T) {
 	t.Parallel()
 	ix := startIndexer(t, workDir(t), "indexer")
 	c := newChain(t, "in trouble")
@@ -112,9 +112,9 @@ func TestOperatorSeesAndDecidesWhatWaits(t *testing.T) {
 	commandOK(t, "ad", "resync", "--admin", ix.Admin, c.id.String())
 }
 
-// TestAPublisherIsToldWhyItIsNotIndexed covers a common first attempt: a publisher on the same machine as an indexer that fetches
+// TestPublishExplainsWhyContentIsNotIndexed covers a common first attempt: a publisher on the same machine as an indexer that fetches
 // only from public addresses.
-func TestAPublisherIsToldWhyItIsNotIndexed(t *testing.T) {
+func TestPublishExplainsWhyContentIsNotIndexed(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	ix := startIndexer(t, dir, "indexer", "--allow-private=false")
@@ -140,8 +140,8 @@ func TestAPublisherIsToldWhyItIsNotIndexed(t *testing.T) {
 	p.succeeds()
 }
 
-// TestTheDaemonsOfThisMachineTellTheirHealth checks that "signpost health --local" finds local daemons on any ports, without a URL.
-func TestTheDaemonsOfThisMachineTellTheirHealth(t *testing.T) {
+// TestHealthLocalFindsDaemons checks that "signpost health --local" finds local daemons on any ports, without a URL.
+func TestHealthLocalFindsDaemons(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	ix := startIndexer(t, dir, "indexer")

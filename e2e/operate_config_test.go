@@ -50,9 +50,9 @@ func lookups(t *testing.T, url string, n int) map[int]int {
 	return got
 }
 
-// TestSettingsChangeWithTheFileWhileItRuns checks that SIGHUP applies reloadable settings and logs those that require a restart.
+// TestReloadAppliesChangedSettings checks that SIGHUP applies reloadable settings and logs those that require a restart.
 // An invalid file must change nothing, and must not stop the process.
-func TestSettingsChangeWithTheFileWhileItRuns(t *testing.T) {
+func TestReloadAppliesChangedSettings(t *testing.T) {
 	dir := workDir(t)
 	file := configFile{t, filepath.Join(dir, "signpost.yaml")}
 	common := []string{
@@ -92,8 +92,8 @@ func TestSettingsChangeWithTheFileWhileItRuns(t *testing.T) {
 	}
 }
 
-// TestAFrontendAndAnAssignerReadTheirSettingsAgain checks that a frontend and an assigner reload their settings from a shared file.
-func TestAFrontendAndAnAssignerReadTheirSettingsAgain(t *testing.T) {
+// TestReloadAtFrontendAndAssigner checks that a frontend and an assigner reload their settings from a shared file.
+func TestReloadAtFrontendAndAssigner(t *testing.T) {
 	dir := workDir(t)
 	pool := filepath.Join(dir, "pool.txt")
 	configFile{t, pool}.set("find=http://127.0.0.1:1 ingest=http://127.0.0.1:2 admin=http://127.0.0.1:3")
@@ -117,9 +117,9 @@ func TestAFrontendAndAnAssignerReadTheirSettingsAgain(t *testing.T) {
 	}
 }
 
-// TestWhatIsRunByHandReadsItsFileAgain checks that dev and publish reload their --config file on SIGHUP. Without such a file,
+// TestReloadAtDevAndPublish checks that dev and publish reload their --config file on SIGHUP. Without such a file,
 // SIGHUP would terminate them.
-func TestWhatIsRunByHandReadsItsFileAgain(t *testing.T) {
+func TestReloadAtDevAndPublish(t *testing.T) {
 	dir := workDir(t)
 	file := configFile{t, filepath.Join(dir, "signpost.yaml")}
 	text := func(level string) []string {
@@ -141,9 +141,9 @@ func TestWhatIsRunByHandReadsItsFileAgain(t *testing.T) {
 	}
 }
 
-// TestAnIndexerWithoutAFileOutlivesSIGHUP checks that an indexer without --config survives SIGHUP, and logs that it has nothing
+// TestReloadWithoutFileKeepsIndexerRunning checks that an indexer without --config survives SIGHUP, and logs that it has nothing
 // to reload.
-func TestAnIndexerWithoutAFileOutlivesSIGHUP(t *testing.T) {
+func TestReloadWithoutFileKeepsIndexerRunning(t *testing.T) {
 	ix := startIndexer(t, workDir(t), "indexer")
 	ix.signal(syscall.SIGHUP)
 	logs(t, ix.process, "no settings to reload")

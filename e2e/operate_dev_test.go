@@ -60,8 +60,8 @@ func checkDevReady(t *testing.T, r readyLine) {
 	}
 }
 
-// TestAnIndexerJoinsADevPool checks that lookups also query an indexer that was added to a dev pool.
-func TestAnIndexerJoinsADevPool(t *testing.T) {
+// TestDevPoolAcceptsAddedIndexer checks that lookups also query an indexer that was added to a dev pool.
+func TestDevPoolAcceptsAddedIndexer(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	data := filepath.Join(dir, "data")

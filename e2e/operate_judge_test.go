@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-// TestAllPagesAndCommandsSayTheSameOfAPublisher checks that all pages and commands agree on the state of a publisher that is
+// TestPublisherStateAgreesEverywhere checks that all pages and commands agree on the state of a publisher that is
 // pinned to a frozen indexer. The publisher is indexed until it publishes a new ad, then waiting, and indexed again after the
 // operator applies the remedy that the alarm suggests.
-func TestAllPagesAndCommandsSayTheSameOfAPublisher(t *testing.T) {
+func TestPublisherStateAgreesEverywhere(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	p := startPool(t, dir, 2, "--journal", filepath.Join(dir, "journal"))

@@ -100,9 +100,9 @@ func TestMisuse(t *testing.T) {
 	}
 }
 
-// TestAdminTokenIsAskedFor checks that an indexer with a token file rejects admin requests without the token, and accepts an
+// TestAdminRequiresToken checks that an indexer with a token file rejects admin requests without the token, and accepts an
 // assigner that has it.
-func TestAdminTokenIsAskedFor(t *testing.T) {
+func TestAdminRequiresToken(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	token := filepath.Join(dir, "token")

@@ -25,8 +25,8 @@ var stages = map[string][]string{
 	},
 }
 
-// TestEachStageOfAnAnnounceIsCounted checks that a metric records each stage from the receipt of an announce to the lookup.
-func TestEachStageOfAnAnnounceIsCounted(t *testing.T) {
+// TestAnnounceStagesAreCounted checks that a metric records each stage from the receipt of an announce to the lookup.
+func TestAnnounceStagesAreCounted(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	secret := filepath.Join(dir, "secret")

@@ -90,10 +90,10 @@ func (r *receiver) chainOf(path ...received) (trace string, err error) {
 	return "", fmt.Errorf("none among %d spans: %v", len(r.spans), r.spans)
 }
 
-// TestALookupAndASyncAreTraced checks that a lookup produces a single trace from the frontend to the indexer, despite the
+// TestTracingCoversLookupAndSync checks that a lookup produces a single trace from the frontend to the indexer, despite the
 // multiplexed connection between them and regardless of the client's traceparent header. A sync must produce a single trace from
 // the session to the ad.
-func TestALookupAndASyncAreTraced(t *testing.T) {
+func TestTracingCoversLookupAndSync(t *testing.T) {
 	t.Parallel()
 	dir, to := workDir(t), startReceiver(t)
 	secret := filepath.Join(dir, "secret")

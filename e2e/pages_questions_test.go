@@ -169,10 +169,10 @@ func (p *troubledPool) dashboard() (string, error) {
 	return lines.String(), nil
 }
 
-// TestEachScreenAnswersTheFourQuestions checks that the pool page, the terminal and the dashboard give the same answers to four
+// TestScreensAnswerTheFourQuestions checks that the pool page, the terminal and the dashboard give the same answers to four
 // questions: Is the pool healthy? When will it be full? Which publisher is the slowest? Why are lookups slow? It also checks the
 // layout of the page in each state of the pool.
-func TestEachScreenAnswersTheFourQuestions(t *testing.T) {
+func TestScreensAnswerTheFourQuestions(t *testing.T) {
 	t.Parallel()
 	p, keep := startTroubledPool(t), artefacts(t)
 	tb := startBrowser(t, p.dir).open(t)

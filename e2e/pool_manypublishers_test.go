@@ -26,9 +26,9 @@ import (
 // handOffWithin is the time limit for handing off all publishers of an indexer.
 const handOffWithin = time.Minute
 
-// TestManyPublishersHandOffWithinAMinute freezes an indexer with 10,000 publishers. A standby must continue all their
+// TestHandoffOfManyPublishersWithinAMinute freezes an indexer with 10,000 publishers. A standby must continue all their
 // chains, and store nothing again. The limit depends on CPU time and disk syncs, which take no time in package sim.
-func TestManyPublishersHandOffWithinAMinute(t *testing.T) {
+func TestHandoffOfManyPublishersWithinAMinute(t *testing.T) {
 	if !soak() {
 		t.Skip("set SIGNPOST_SOAK=1 to run it; package sim has a smaller form")
 	}

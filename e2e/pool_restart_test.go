@@ -48,9 +48,9 @@ func settled(t *testing.T, frontends []string) {
 	}
 }
 
-// TestTheGoodbyeEnds checks that an indexer's graceful shutdown finishes in bounded time even if the assigner is down, and that a
-// second signal ends it immediately.
-func TestTheGoodbyeEnds(t *testing.T) {
+// TestGracefulShutdownIsBounded checks that an indexer's graceful shutdown finishes in bounded time even if the assigner is down,
+// and that a second signal ends it immediately.
+func TestGracefulShutdownIsBounded(t *testing.T) {
 	// This test is not parallel, because it checks a time limit.
 	p, frontends := startRestarted(t)
 	settled(t, frontends)

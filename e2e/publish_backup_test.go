@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// TestAPublisherRestoresABackup makes a publisher restore a backup twice, so that its chain branches from an older advertisement.
+// TestPublishRestoresBackup makes a publisher restore a backup twice, so that its chain branches from an older advertisement.
 // Each time, "publish --wait" must finish, and the content that was published after the backup must still be found. The publisher
 // must also be able to move to another indexer like any other.
-func TestAPublisherRestoresABackup(t *testing.T) {
+func TestPublishRestoresBackup(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	p := startPool(t, dir, 2, "--intents", filepath.Join(dir, "intents.txt"))
@@ -100,10 +100,10 @@ func TestAPublisherRestoresABackup(t *testing.T) {
 	}
 }
 
-// TestARepeatedAnnounceTriesWhatIsDelayed announces an ad whose entries are missing, and announces the same head to the assigner
+// TestPublishRepeatedAnnounceRetriesDelayedAd announces an ad whose entries are missing, and announces the same head to the assigner
 // again once they are available. The repeated announce must trigger a retry, which the indexer would otherwise make only after a
 // minute.
-func TestARepeatedAnnounceTriesWhatIsDelayed(t *testing.T) {
+func TestPublishRepeatedAnnounceRetriesDelayedAd(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, workDir(t), 1)
 	c := newChain(t, "entries come later")

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// TestAProvidersWeek simulates a provider's routine: daily changes from cron while the publisher is running, a restart, a
+// TestPublishProviderWeek simulates a provider's routine: daily changes from cron while the publisher is running, a restart, a
 // restored backup, a move to another machine, a withdrawn folder and a lost data directory. After each step, clients must be able
 // to fetch exactly the current content.
-func TestAProvidersWeek(t *testing.T) {
+func TestPublishProviderWeek(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	ix := startIndexer(t, dir, "indexer")

@@ -22,9 +22,9 @@ func (p *pool) placements(t testing.TB) map[peer.ID]string {
 	return out
 }
 
-// TestPublishRestartGoesOn checks that after a clean stop or a kill, a restarted publisher keeps its identity and continues the
+// TestPublishRestartContinuesChain checks that after a clean stop or a kill, a restarted publisher keeps its identity and continues the
 // same chain without a redundant ad.
-func TestPublishRestartGoesOn(t *testing.T) {
+func TestPublishRestartContinuesChain(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	ix := startIndexer(t, dir, "indexer")

@@ -44,10 +44,10 @@ func losePostings(t *testing.T, ix *indexer) {
 	}
 }
 
-// TestAReindexOfAPoolBringsBackWhatARepairHasLost reindexes a pool in which both indexers have lost postings. They must be
+// TestReindexRestoresContentLostInRepair reindexes a pool in which both indexers have lost postings. They must be
 // reindexed one at a time and marked as complete, although the assigner is killed during the first reindex. Afterwards, both must
 // find every multihash.
-func TestAReindexOfAPoolBringsBackWhatARepairHasLost(t *testing.T) {
+func TestReindexRestoresContentLostInRepair(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	p := startPool(t, dir, 2, "--replication", "2", "--intents", filepath.Join(dir, "intents.txt"), "--listen-admin", freeAddr(t))

@@ -10,9 +10,9 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// TestARestoreNeedsNoPublisherIfThereIsAReplica restores one of two replicas after the publisher has
+// TestRestoreFromReplicaNeedsNoPublisher restores one of two replicas after the publisher has
 // gone. Without an operator, misses are 404 again, and the restored indexer is up to date.
-func TestARestoreNeedsNoPublisherIfThereIsAReplica(t *testing.T) {
+func TestRestoreFromReplicaNeedsNoPublisher(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	secret := filepath.Join(dir, "secret")

@@ -57,9 +57,9 @@ func (p *netPool) startSite(name string, assignerFlags ...string) netSite {
 	return s
 }
 
-// TestASecondSite follows "Start a second site" in doc/manual/follow.md. With SIGNPOST_SOAK=1, the partition lasts ten
+// TestSecondSite follows "Start a second site" in doc/manual/follow.md. With SIGNPOST_SOAK=1, the partition lasts ten
 // minutes.
-func TestASecondSite(t *testing.T) {
+func TestSecondSite(t *testing.T) {
 	t.Parallel()
 	needNamespaces(t)
 	p := newNetPool(t)

@@ -10,9 +10,9 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestAClientThatAsksTooMuchIsRefused checks that a frontend and an indexer reject a client that exceeds its rate limit, and tell
+// TestRateLimitRejectsExcessiveClient checks that a frontend and an indexer reject a client that exceeds its rate limit, and tell
 // it when to retry. Other clients must be served, even behind the same trusted proxy, and a batch must count once per key.
-func TestAClientThatAsksTooMuchIsRefused(t *testing.T) {
+func TestRateLimitRejectsExcessiveClient(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	limit := []string{"--client-rate", "0.01", "--trusted-proxies", "::1,127.0.0.0/8", "--listen-metrics", anyPort}

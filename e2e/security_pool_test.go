@@ -192,9 +192,9 @@ func (p *securePool) listeners() map[string]string {
 	return all
 }
 
-// TestASecurePool checks that a pool with TLS on all listeners works like any other, enforces each caller's permissions, and
+// TestSecurePool checks that a pool with TLS on all listeners works like any other, enforces each caller's permissions, and
 // records who did what in its audit logs.
-func TestASecurePool(t *testing.T) {
+func TestSecurePool(t *testing.T) {
 	t.Parallel()
 	p := startSecurePool(t)
 	for name, url := range p.listeners() {
@@ -422,9 +422,9 @@ func (p *securePool) testSecrets(t *testing.T) {
 	}
 }
 
-// TestEveryListenerIsBounded checks the request limits of every listener in a pool. Each must reject an endless header, time out
+// TestListenersAreBounded checks the request limits of every listener in a pool. Each must reject an endless header, time out
 // a slow header, and read only a limited amount of an endless body, regardless of the route.
-func TestEveryListenerIsBounded(t *testing.T) {
+func TestListenersAreBounded(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	ix := startIndexer(t, dir, "indexer", "--assigned-only", "--listen-metrics", anyPort)
@@ -550,8 +550,8 @@ func letsSlowOnesGo(addr string) error {
 	return nil
 }
 
-// TestAPublisherWithACertificateAnnouncesHTTPS checks that a publisher with a certificate derives an HTTPS address from --listen.
-func TestAPublisherWithACertificateAnnouncesHTTPS(t *testing.T) {
+// TestPublishWithCertificateAnnouncesHTTPS checks that a publisher with a certificate derives an HTTPS address from --listen.
+func TestPublishWithCertificateAnnouncesHTTPS(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	args := append([]string{"publish", "--data", filepath.Join(dir, "pub"), "--listen", anyPort, "--announce", "none", "--json"},

@@ -361,9 +361,9 @@ type impostor struct {
 
 func (i impostor) Head(context.Context) (*schema.SignedHead, error) { return i.head, nil }
 
-// TestBadAdsAreRejectedAndTheChainGoesOn checks that invalid ads in a publisher's own chain are rejected with a reason, and that
+// TestBadAdsAreRejectedAndChainContinues checks that invalid ads in a publisher's own chain are rejected with a reason, and that
 // the other ads are not affected.
-func TestBadAdsAreRejectedAndTheChainGoesOn(t *testing.T) {
+func TestBadAdsAreRejectedAndChainContinues(t *testing.T) {
 	t.Parallel()
 	ix := startIndexer(t, workDir(t), "indexer")
 	c := newChain(t, "careless")

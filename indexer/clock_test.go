@@ -12,9 +12,9 @@ import (
 
 const year = 365 * day
 
-// TestAHoldWrittenWhileTheClockWasAheadEnds checks that a hold lasts no longer than its duration, even if its recorded end is far
+// TestHoldEndsAfterClockWasAhead checks that a hold lasts no longer than its duration, even if its recorded end is far
 // in the future, and that the indexer then ingests again.
-func TestAHoldWrittenWhileTheClockWasAheadEnds(t *testing.T) {
+func TestHoldEndsAfterClockWasAhead(t *testing.T) {
 	t.Parallel()
 	key, dir := newKey(t), t.TempDir()
 	member := func(cfg *Config) { cfg.Key, cfg.DataDir, cfg.AssignedOnly = key, dir, true }
@@ -40,9 +40,9 @@ func TestAHoldWrittenWhileTheClockWasAheadEnds(t *testing.T) {
 	})
 }
 
-// TestAnOutdatedReplicaDoesNotEndTheWaitAfterARestore checks that a restored indexer does not trust a replica that is as old as
+// TestRestoreWaitIsNotEndedByOutdatedReplica checks that a restored indexer does not trust a replica that is as old as
 // its snapshot, even if the restore's timestamp is in the future.
-func TestAnOutdatedReplicaDoesNotEndTheWaitAfterARestore(t *testing.T) {
+func TestRestoreWaitIsNotEndedByOutdatedReplica(t *testing.T) {
 	t.Parallel()
 	g := newGrowing(t)
 	first, second := restoredNode(t, g, 3), restoredNode(t, g, 3)
@@ -65,9 +65,9 @@ func TestAnOutdatedReplicaDoesNotEndTheWaitAfterARestore(t *testing.T) {
 	}
 }
 
-// TestAnIndexerReportsTheVersionOfItsPoolMap checks that an indexer reports its pool map's version, which an assigner whose clock
+// TestPoolMapVersionIsReported checks that an indexer reports its pool map's version, which an assigner whose clock
 // is behind needs in order to replace the map.
-func TestAnIndexerReportsTheVersionOfItsPoolMap(t *testing.T) {
+func TestPoolMapVersionIsReported(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, pooled)
 	ahead := uint64(time.Now().Add(year).UnixMilli())

@@ -211,8 +211,8 @@ func (n *node) whole(ids ...peer.ID) {
 	})
 }
 
-// TestContentMovesWithoutItsPublishers moves content from one node to a second and then to a third, while its publishers are unreachable.
-func TestContentMovesWithoutItsPublishers(t *testing.T) {
+// TestCopyNeedsNoPublishers moves content from one node to a second and then to a third, while its publishers are unreachable.
+func TestCopyNeedsNoPublishers(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 3)
 	var authors []*author
@@ -246,9 +246,9 @@ func TestContentMovesWithoutItsPublishers(t *testing.T) {
 	}
 }
 
-// TestACopyIsPutTogether assembles a replica from ranges on several nodes. A removal that only the new owner has seen must take
-// effect on the copied content once the publisher returns.
-func TestACopyIsPutTogether(t *testing.T) {
+// TestCopyAssemblesRangesFromSeveralNodes assembles a replica from ranges on several nodes. A removal that only the new owner has
+// seen must take effect on the copied content once the publisher returns.
+func TestCopyAssemblesRangesFromSeveralNodes(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 3)
 	a := newAuthor(t)
@@ -285,8 +285,8 @@ func TestACopyIsPutTogether(t *testing.T) {
 	nodes[2].wantFound(map[string]string{"one": "1", "two": "1", "three": "1", "new": "1"}, "one", "two", "three", "old", "new")
 }
 
-// TestAFurtherCopyComesFromAnotherNode checks that an additional replica is copied from a node that remains an owner.
-func TestAFurtherCopyComesFromAnotherNode(t *testing.T) {
+// TestCopyAddsReplicaFromOwner checks that an additional replica is copied from a node that remains an owner.
+func TestCopyAddsReplicaFromOwner(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
 	a := newAuthor(t)
@@ -309,9 +309,9 @@ func TestAFurtherCopyComesFromAnotherNode(t *testing.T) {
 	}
 }
 
-// TestACopyThatDidNotEndKeepsNothingOut checks that an unfinished copy does not prevent a later copy from loading a provider that
+// TestCopyUnfinishedDoesNotBlockLaterCopy checks that an unfinished copy does not prevent a later copy from loading a provider that
 // was removed in between, because the provider may have returned.
-func TestACopyThatDidNotEndKeepsNothingOut(t *testing.T) {
+func TestCopyUnfinishedDoesNotBlockLaterCopy(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
 	a := newAuthor(t)
@@ -340,9 +340,9 @@ func TestACopyThatDidNotEndKeepsNothingOut(t *testing.T) {
 	nodes[1].wantFound(map[string]string{"one": "1", "two": "1"}, "one", "two")
 }
 
-// TestAnEmptyNodeIsFilled checks that a node is refilled from a replica after it has lost its disk, including the pool map and
+// TestCopyRefillsEmptyNode checks that a node is refilled from a replica after it has lost its disk, including the pool map and
 // all addresses, while the publisher is unreachable.
-func TestAnEmptyNodeIsFilled(t *testing.T) {
+func TestCopyRefillsEmptyNode(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
 	a := newAuthor(t)
@@ -365,9 +365,9 @@ func TestAnEmptyNodeIsFilled(t *testing.T) {
 	nodes[1].wantFound(map[string]string{"one": "1", "two": "1"}, "one", "two")
 }
 
-// TestHalfACopyCountsForNothing breaks the connection during every attempt to copy, and then makes the source permanently
+// TestCopyDoesNotCountUntilComplete breaks the connection during every attempt to copy, and then makes the source permanently
 // unavailable. The store must not record the ads as applied, or it would never fetch them.
-func TestHalfACopyCountsForNothing(t *testing.T) {
+func TestCopyDoesNotCountUntilComplete(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
 	a := newAuthor(t)
@@ -421,9 +421,9 @@ func TestHalfACopyCountsForNothing(t *testing.T) {
 	nodes[1].wantFound(map[string]string{"0": "1", "19": "1"}, "0", "19")
 }
 
-// TestACopyLacksWhatCameWhileThePublisherWasClosed checks that a copy does not count as complete if the publisher was closed
+// TestCopyIsIncompleteIfPublisherWasClosed checks that a copy does not count as complete if the publisher was closed
 // while the copy was in progress, because content may be missing from it.
-func TestACopyLacksWhatCameWhileThePublisherWasClosed(t *testing.T) {
+func TestCopyIsIncompleteIfPublisherWasClosed(t *testing.T) {
 	nodes := inOnePool(t, 2)
 	a := newAuthor(t)
 	id := []peer.ID{a.info.ID}
@@ -458,8 +458,8 @@ func TestACopyLacksWhatCameWhileThePublisherWasClosed(t *testing.T) {
 	}
 }
 
-// TestCopiesAreForThePool checks that copy requests require the token that is derived from the pool's index secret.
-func TestCopiesAreForThePool(t *testing.T) {
+// TestCopyIsRestrictedToPool checks that copy requests require the token that is derived from the pool's index secret.
+func TestCopyIsRestrictedToPool(t *testing.T) {
 	n := inOnePool(t, 1)[0]
 	for token, want := range map[string]int{"": http.StatusUnauthorized, backfill.Token([]byte("another")): http.StatusUnauthorized, backfill.Token([]byte("of this pool")): http.StatusBadRequest} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, n.find+copies.Path, http.NoBody)
@@ -477,9 +477,9 @@ func TestCopiesAreForThePool(t *testing.T) {
 	}
 }
 
-// TestWhatAChainNoLongerHasIsCopied uses a publisher that has reverted to an older ad. The content of the abandoned branch exists
+// TestCopyIncludesAbandonedBranch uses a publisher that has reverted to an older ad. The content of the abandoned branch exists
 // on only one node, until another node copies it.
-func TestWhatAChainNoLongerHasIsCopied(t *testing.T) {
+func TestCopyIncludesAbandonedBranch(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
 	a := newAuthor(t)
@@ -518,8 +518,8 @@ func TestWhatAChainNoLongerHasIsCopied(t *testing.T) {
 	nodes[1].wantFound(map[string]string{"one": "1", "left": "1", "both": "new", "newest": "1"}, "one", "left", "both", "newest")
 }
 
-// TestWithoutASecretNothingIsCopied checks that a node without an index secret serves no copies, because anyone could derive the token.
-func TestWithoutASecretNothingIsCopied(t *testing.T) {
+// TestCopyRequiresSecret checks that a node without an index secret serves no copies, because anyone could derive the token.
+func TestCopyRequiresSecret(t *testing.T) {
 	for status, secret := range map[int][]byte{http.StatusNotFound: nil, http.StatusBadRequest: []byte("of this pool")} {
 		n := startNode(t, func(c *Config) { pooled(c); c.IndexSecret = secret })
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, n.find+copies.Path, nil)
@@ -538,10 +538,10 @@ func TestWithoutASecretNothingIsCopied(t *testing.T) {
 	}
 }
 
-// TestWhatAPublisherNoLongerServesIsCopied checks that entries that a publisher has lost are copied from another node, even
+// TestCopyIncludesWhatPublisherNoLongerServes checks that entries that a publisher has lost are copied from another node, even
 // though the publisher is reachable and so small that the new owner fetches from it first. Otherwise the owner would reject the
 // advertisement after six hours, and count as a complete replica.
-func TestWhatAPublisherNoLongerServesIsCopied(t *testing.T) {
+func TestCopyIncludesWhatPublisherNoLongerServes(t *testing.T) {
 	large, reads := backfill.LargeSource, backfill.SourceReads
 	t.Cleanup(func() { backfill.LargeSource, backfill.SourceReads = large, reads })
 	backfill.LargeSource, backfill.SourceReads = 0, 1
@@ -572,9 +572,9 @@ func TestWhatAPublisherNoLongerServesIsCopied(t *testing.T) {
 	})
 }
 
-// TestACopyReplacesTheVerdictOfASkippedAd moves a publisher back to its holder, which had skipped an
+// TestCopyReplacesStatusOfSkippedAd moves a publisher back to its holder, which had skipped an
 // advertisement. The copy brings that content, so the advertisement must be reported as indexed.
-func TestACopyReplacesTheVerdictOfASkippedAd(t *testing.T) {
+func TestCopyReplacesStatusOfSkippedAd(t *testing.T) {
 	t.Parallel()
 	nodes, a := inOnePool(t, 2), newAuthor(t)
 	a.own(nodes[0])
@@ -594,10 +594,10 @@ func TestACopyReplacesTheVerdictOfASkippedAd(t *testing.T) {
 	}
 }
 
-// TestABackfillOfAnotherBranchDoesNotClaimTheOldOne copies the middle of a chain. The indexer with its
+// TestBackfillOfOtherBranchDoesNotClaimOldOne copies the middle of a chain. The indexer with its
 // start is down and the publisher restarts its chain, so the rest of the backfill fetches another branch.
 // A range that ends where the first indexer's does would let frontends answer 404 without that indexer.
-func TestABackfillOfAnotherBranchDoesNotClaimTheOldOne(t *testing.T) {
+func TestBackfillOfOtherBranchDoesNotClaimOldOne(t *testing.T) {
 	t.Parallel()
 	nodes, a := inOnePool(t, 3), newAuthor(t)
 	ids := []peer.ID{a.info.ID}
@@ -625,10 +625,10 @@ func TestABackfillOfAnotherBranchDoesNotClaimTheOldOne(t *testing.T) {
 	}
 }
 
-// TestABackfillContinuesBelowAnOlderRange returns a publisher to an indexer that owned it before. The first copy closes
+// TestBackfillContinuesBelowOlderRange returns a publisher to an indexer that owned it before. The first copy closes
 // the gap between the indexer's two ranges. The rest of the backfill must add all older content, without undoing the
 // removals and updates in the older range.
-func TestABackfillContinuesBelowAnOlderRange(t *testing.T) {
+func TestBackfillContinuesBelowOlderRange(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ followed, walk bool }{
 		"copy":               {followed: true},

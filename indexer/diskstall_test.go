@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// TestAHungFileSystemDoesNotBlockTheIndexer makes statfs hang, as it does when an NFS server is gone.
-func TestAHungFileSystemDoesNotBlockTheIndexer(t *testing.T) {
+// TestHungFileSystemDoesNotBlockIndexer makes statfs hang, as it does when an NFS server is gone.
+func TestHungFileSystemDoesNotBlockIndexer(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, nil)
 	hung, release := make(chan struct{}), make(chan struct{})

@@ -11,9 +11,9 @@ import (
 	"github.com/signpost-index/signpost/indexer"
 )
 
-// TestTheFindListenerUsesTheFastPath guards the opt-in, without which lookups would still work but cost much more CPU time.
+// TestFindListenerUsesFastPath guards the opt-in, without which lookups would still work but cost much more CPU time.
 // It relies on the order of the response headers: the fast path sends Date first, and net/http does not.
-func TestTheFindListenerUsesTheFastPath(t *testing.T) {
+func TestFindListenerUsesFastPath(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

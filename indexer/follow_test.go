@@ -28,7 +28,7 @@ func (n *node) followed() admin.Followed {
 }
 
 // The interval is an hour, so every change must arrive through the long poll.
-func TestTwoIndexersFollowEachOther(t *testing.T) {
+func TestFollowingIsMutual(t *testing.T) {
 	t.Parallel()
 	findA, findB := listenAny(t), listenAny(t)
 	a := startNode(t, func(c *Config) {

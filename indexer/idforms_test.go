@@ -74,9 +74,9 @@ func peerIDForms(id peer.ID) map[string]string {
 	}
 }
 
-// TestTheMainProviderIsRecognizedInAnyForm checks that the main provider's entry among the extended providers may omit its
+// TestMainProviderIsRecognizedInAnyForm checks that the main provider's entry among the extended providers may omit its
 // addresses, regardless of how the ad and the entry spell its peer ID.
-func TestTheMainProviderIsRecognizedInAnyForm(t *testing.T) {
+func TestMainProviderIsRecognizedInAnyForm(t *testing.T) {
 	t.Parallel()
 	n, c := startNode(t, nil), newBuiltChain(t)
 	id := c.info.ID

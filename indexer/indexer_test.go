@@ -90,8 +90,8 @@ func startNode(t *testing.T, change func(*Config)) *node {
 	return n
 }
 
-// TestASettingThatCannotWorkIsAnError checks that Open rejects an invalid configuration without creating any files.
-func TestASettingThatCannotWorkIsAnError(t *testing.T) {
+// TestOpenRejectsInvalidConfig checks that Open rejects an invalid configuration without creating any files.
+func TestOpenRejectsInvalidConfig(t *testing.T) {
 	t.Chdir(t.TempDir())
 	for want, cfg := range map[string]Config{
 		"no data directory":  {Key: newKey(t)},
@@ -321,9 +321,9 @@ func TestAnnounceOverHTTPMakesContentFindable(t *testing.T) {
 	n.checkSyncStatus(info.ID)
 }
 
-// TestAnAnnounceOfWhatIsKnownBeginsWhatIsLeft checks that announcing a known head starts the publisher's remaining work,
+// TestAnnounceOfKnownHeadStartsRemainingWork checks that announcing a known head starts the publisher's remaining work,
 // including ads that must be reprocessed.
-func TestAnAnnounceOfWhatIsKnownBeginsWhatIsLeft(t *testing.T) {
+func TestAnnounceOfKnownHeadStartsRemainingWork(t *testing.T) {
 	n := startNode(t, nil)
 	info := vectorPublisher(t)
 	if err := n.announce(info); err != nil {
@@ -447,7 +447,7 @@ func TestExistingPublishersAreAssignedAfterRestart(t *testing.T) {
 	}
 }
 
-func TestHandoffGoesOnWhereTheFrozenNodeStopped(t *testing.T) {
+func TestHandoffContinuesWhereFrozenNodeStopped(t *testing.T) {
 	info := vectorPublisher(t)
 	ctx := context.Background()
 	frozen := startNode(t, func(c *Config) { c.AssignedOnly = true })
@@ -500,7 +500,7 @@ func TestHandoffGoesOnWhereTheFrozenNodeStopped(t *testing.T) {
 	}
 }
 
-func TestFreezesAtTheLimit(t *testing.T) {
+func TestFreezeAtTheLimit(t *testing.T) {
 	n := startNode(t, func(c *Config) { c.FreezePercent, c.DiskQuotaBytes = 1, 1 })
 	// The usage is published shortly after the freeze, so wait for both.
 	n.eventually("it is frozen at a quota of one byte", func() bool {
@@ -523,9 +523,9 @@ func TestDataDirectoryIsBoundToItsSecret(t *testing.T) {
 	startNode(t, func(c *Config) { c.DataDir, c.IndexSecret = dir, secret })
 }
 
-// TestClientsAreToldAddressesTheyCanDial checks that lookups and provider lists contain only dialable addresses, for both main
+// TestLookupsReturnOnlyDialableAddresses checks that lookups and provider lists contain only dialable addresses, for both main
 // and extended providers. A provider that has no such address is still listed.
-func TestClientsAreToldAddressesTheyCanDial(t *testing.T) {
+func TestLookupsReturnOnlyDialableAddresses(t *testing.T) {
 	public := []string{"/dns4/node.example.org/tcp/4001", "/dnsaddr/node.example.org", "/ip4/203.0.113.7/tcp/4001", "/ip6/2001:db8::1/udp/4001/quic-v1"}
 	private := []string{"/ip4/127.0.0.1/tcp/4001", "/ip4/192.168.1.7/tcp/4001", "/ip4/100.64.0.1/tcp/4001", "/ip6/::1/tcp/4001", "/ip6/fd00::1/tcp/4001",
 		"/ip6/::ffff:10.0.0.1/tcp/4001", "/ip6zone/eth0/ip6/fe80::1/tcp/4001", "/dns4/localhost/tcp/4001"}

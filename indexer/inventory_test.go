@@ -152,9 +152,9 @@ func (n *node) takeSnapshot() (restore func() *node) {
 	}
 }
 
-// TestARestoredIndexerCatchesUpFromAReplica restores an indexer whose publishers are gone. One of them
+// TestRestoredIndexerCatchesUpFromReplica restores an indexer whose publishers are gone. One of them
 // had published and withdrawn content after the snapshot.
-func TestARestoredIndexerCatchesUpFromAReplica(t *testing.T) {
+func TestRestoredIndexerCatchesUpFromReplica(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
 	idle, active := newAuthor(t), newAuthor(t)
@@ -186,8 +186,8 @@ func TestARestoredIndexerCatchesUpFromAReplica(t *testing.T) {
 	restored.wantFound(map[string]string{"idle": "metadata", "kept": "metadata", "new": "metadata"}, "idle", "kept", "withdrawn", "new")
 }
 
-// TestARestoredIndexerDistrustsOutdatedReplicas offers it replicas that may lack what it has forgotten.
-func TestARestoredIndexerDistrustsOutdatedReplicas(t *testing.T) {
+// TestRestoredIndexerDistrustsOutdatedReplicas offers it replicas that may lack what it has forgotten.
+func TestRestoredIndexerDistrustsOutdatedReplicas(t *testing.T) {
 	t.Parallel()
 	nodes, a := inOnePool(t, 5), newAuthor(t)
 	lost, alsoLost, behind, frozen, late := nodes[0], nodes[1], nodes[2], nodes[3], nodes[4]

@@ -23,9 +23,9 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// TestWhatIsReportedAsIndexedIsNeverLacked applies random events to a store and to a frontend that follows its fingerprints. From
+// TestFilterNeverRulesOutIndexedContent applies random events to a store and to a frontend that follows its fingerprints. From
 // the moment an ad is durable, the frontend must never claim that the store lacks any of the ad's multihashes.
-func TestWhatIsReportedAsIndexedIsNeverLacked(t *testing.T) {
+func TestFilterNeverRulesOutIndexedContent(t *testing.T) {
 	seeds := 6
 	if testing.Short() {
 		seeds = 2

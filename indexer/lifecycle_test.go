@@ -39,9 +39,9 @@ func (n *node) finds(client *find.Client) (results int) {
 	return results
 }
 
-// TestWhatWasRemovedIsIndexedAgain lets a publisher become inactive and then removed. When it returns with an unchanged head, all
+// TestRemovedPublisherIsIndexedAgain lets a publisher become inactive and then removed. When it returns with an unchanged head, all
 // of its content must be found again.
-func TestWhatWasRemovedIsIndexedAgain(t *testing.T) {
+func TestRemovedPublisherIsIndexedAgain(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, nil)
 	info := vectorPublisher(t)

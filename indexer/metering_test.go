@@ -11,9 +11,9 @@ import (
 	"github.com/signpost-index/signpost/internal/service/metering"
 )
 
-// TestAnybodyCanReadTheCounts checks that the per-provider multihash counts and the sync status are readable on the admin port
+// TestMeteringNeedsNoToken checks that the per-provider multihash counts and the sync status are readable on the admin port
 // without a token, as a browser behind a proxy would read them. The counts must reflect additions and removals.
-func TestAnybodyCanReadTheCounts(t *testing.T) {
+func TestMeteringNeedsNoToken(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, func(c *Config) { c.Access = admin.Access{Token: "a token of enough characters"} })
 	var longest time.Duration // the duration of the slowest request

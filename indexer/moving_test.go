@@ -101,7 +101,7 @@ func (n *node) probe(a *author) (verdict ipnisync.Verdict) {
 	return verdict
 }
 
-func TestEveryChangeOfAddressOrTransportTakesEffect(t *testing.T) {
+func TestMoveOfAddressOrTransportTakesEffect(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	n := startNode(t, func(c *Config) { c.DataDir = dir })

@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestOperatorLooksAfterTheStore drives a node's admin API as "signpost store" does.
-func TestOperatorLooksAfterTheStore(t *testing.T) {
+// TestStoreJobsRunForOperator drives a node's admin API as "signpost store" does.
+func TestStoreJobsRunForOperator(t *testing.T) {
 	n := startNode(t, nil)
 	info := vectorPublisher(t)
 	if err := n.announce(info); err != nil {
@@ -116,8 +116,8 @@ func (n *node) runJob(client *admin.Client, kind admin.JobKind) {
 	})
 }
 
-// TestOneStoreJobAtATime checks that a second job is rejected while one is running, and that closing the node ends the running job.
-func TestOneStoreJobAtATime(t *testing.T) {
+// TestStoreJobsAreExclusive checks that a second job is rejected while one is running, and that closing the node ends the running job.
+func TestStoreJobsAreExclusive(t *testing.T) {
 	n := startNode(t, nil)
 	begun, release := make(chan struct{}), make(chan struct{})
 	jobs := n.ix.jobs
@@ -143,9 +143,9 @@ func TestOneStoreJobAtATime(t *testing.T) {
 	}
 }
 
-// TestAReindexPassesOverWhatWouldNotComeBack checks that a reindex skips closed publishers, whose content it could not restore. A
+// TestReindexSkipsClosedPublishers checks that a reindex skips closed publishers, whose content it could not restore. A
 // released publisher has no content to lose, and a frozen node rejects the request.
-func TestAReindexPassesOverWhatWouldNotComeBack(t *testing.T) {
+func TestReindexSkipsClosedPublishers(t *testing.T) {
 	n := startNode(t, func(c *Config) { c.AssignedOnly = true })
 	client, err := admin.NewClient(n.admin, nil, "")
 	if err != nil {

@@ -247,7 +247,7 @@ func TestPopularSelectionMatchesModel(t *testing.T) {
 }
 
 // The records of one provider do not displace other providers, an old record's extended providers, or relayed records.
-func TestNoProviderIsLostBeyondTheLimit(t *testing.T) {
+func TestPopularKeepsEveryProviderBeyondLimit(t *testing.T) {
 	t.Parallel()
 	ix, mh := openIdle(t), digest("popular")
 	large, small := newStoredChain(t, ix, "large"), newStoredChain(t, ix, "small")
@@ -327,7 +327,7 @@ func BenchmarkPopular(b *testing.B) {
 }
 
 // An extended provider keeps its rank if a newer record with the same metadata comes from an unreachable publisher.
-func TestADuplicateFromAnUnreachablePublisherKeepsTheRank(t *testing.T) {
+func TestPopularRankSurvivesUnreachableDuplicate(t *testing.T) {
 	t.Parallel()
 	result := func(provider peer.ID, md []byte, height uint64, unreachable bool) find.ProviderResult {
 		return find.ProviderResult{

@@ -84,9 +84,9 @@ func (n *node) results(mh multihash.Multihash) (results []find.ProviderResult) {
 	return results
 }
 
-// TestTheNewerOfTwoNodesWins merges the results of a lagging node with those of an up-to-date node. The lagging node's version of
+// TestPositionsPreferNewerNode merges the results of a lagging node with those of an up-to-date node. The lagging node's version of
 // a record must be dropped, regardless of how the other node got its version. Results from another publisher must be kept.
-func TestTheNewerOfTwoNodesWins(t *testing.T) {
+func TestPositionsPreferNewerNode(t *testing.T) {
 	var b [8]byte
 	rand.Read(b[:])
 	mh := mustSum(b[:])
@@ -144,9 +144,9 @@ func TestTheNewerOfTwoNodesWins(t *testing.T) {
 	}
 }
 
-// TestPositionsGoOnAfterAHandoff checks that a node that takes over a publisher assigns the same positions as a node with the
+// TestPositionsContinueAfterHandoff checks that a node that takes over a publisher assigns the same positions as a node with the
 // entire chain.
-func TestPositionsGoOnAfterAHandoff(t *testing.T) {
+func TestPositionsContinueAfterHandoff(t *testing.T) {
 	g := newGrowing(t)
 	ids := []peer.ID{g.info.ID}
 	mid, last := len(g.ads)/2, len(g.ads)-1

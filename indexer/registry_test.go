@@ -259,8 +259,8 @@ func TestPublishersAreListed(t *testing.T) {
 	}
 }
 
-// TestPolicyIsKeptAndRefusesByIt checks that the policy is persistent and enforced, including for assignments and handoffs.
-func TestPolicyIsKeptAndRefusesByIt(t *testing.T) {
+// TestPolicyIsPersistedAndEnforced checks that the policy is persistent and enforced, including for assignments and handoffs.
+func TestPolicyIsPersistedAndEnforced(t *testing.T) {
 	var dir string
 	n := startNode(t, func(c *Config) { dir, c.AssignedOnly = c.DataDir, true })
 	client, err := admin.NewClient(n.admin, nil, "")
@@ -310,9 +310,9 @@ func TestAnyPublisherKeepsAllowedPublishers(t *testing.T) {
 	n.wantFound(map[string]string{"for another provider": "metadata"}, "for another provider")
 }
 
-// TestAnImportedPolicyOfAnySizeIsInForce checks that an imported policy is enforced even if it exceeds MaxPolicyEntries, because
+// TestPolicyImportOfAnySizeIsEnforced checks that an imported policy is enforced even if it exceeds MaxPolicyEntries, because
 // storetheindex has no such limit.
-func TestAnImportedPolicyOfAnySizeIsInForce(t *testing.T) {
+func TestPolicyImportOfAnySizeIsEnforced(t *testing.T) {
 	dir := t.TempDir()
 	same := func(c *Config) { c.DataDir = dir }
 	n := startNode(t, same)

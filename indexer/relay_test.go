@@ -94,9 +94,9 @@ func TestRelayAnswersAsRecorded(t *testing.T) {
 	}
 }
 
-// TestLookupsFindWhatWasRelayed checks that relayed content is found both at the relay and on the find port, until the entire
+// TestRelayedContentIsFound checks that relayed content is found both at the relay and on the find port, until the entire
 // provider is removed.
-func TestLookupsFindWhatWasRelayed(t *testing.T) {
+func TestRelayedContentIsFound(t *testing.T) {
 	r := startRelay(t, nil)
 	mh := vectorMultihash(t, "relayed")
 	provider, path, body := relayedTo(t, mh)
@@ -145,9 +145,9 @@ func TestRelayAndChainsDoNotTouchEachOther(t *testing.T) {
 	}
 }
 
-// TestFrontendsHaveTheKeysOfWhatWasRelayed checks that a frontend receives the fingerprints of relayed content before the relay
+// TestRelayedKeysReachFrontends checks that a frontend receives the fingerprints of relayed content before the relay
 // responds. A frontend with a lease does not query an indexer for fingerprints that it has not received.
-func TestFrontendsHaveTheKeysOfWhatWasRelayed(t *testing.T) {
+func TestRelayedKeysReachFrontends(t *testing.T) {
 	r := startRelay(t, nil)
 	keys, err := r.ix.store.OpenKeys(t.Context(), "frontend")
 	if err != nil {
@@ -182,7 +182,7 @@ func TestFrontendsHaveTheKeysOfWhatWasRelayed(t *testing.T) {
 	}
 }
 
-func TestFrozenRelayTakesRemovalsAndMetadata(t *testing.T) {
+func TestRelayAppliesRemovalsAndMetadataWhileFrozen(t *testing.T) {
 	r := startRelay(t, nil)
 	mh := vectorMultihash(t, "relayed")
 	_, path, body := relayedTo(t, mh)

@@ -8,9 +8,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestANewOwnerIsNoReplicaOfOlderContent hands a publisher off without its content. If the new owner counted as a
+// TestReplicaCountExcludesNewOwnerForOlderContent hands a publisher off without its content. If the new owner counted as a
 // second replica, the pool would report content that only the previous owner has.
-func TestANewOwnerIsNoReplicaOfOlderContent(t *testing.T) {
+func TestReplicaCountExcludesNewOwnerForOlderContent(t *testing.T) {
 	t.Parallel()
 	nodes, a := inOnePool(t, 2), newAuthor(t)
 	from, to := nodes[0], nodes[1]

@@ -21,10 +21,10 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestARestartedIndexerTakesNothingUntilItsHoldIsOver checks that a restarted indexer ingests nothing until its maintenance hold
+// TestRestartedIndexerIngestsNothingDuringHold checks that a restarted indexer ingests nothing until its maintenance hold
 // ends, which frontends rely on. It must then unfreeze automatically, and /health must indicate when the next indexer may be
 // restarted.
-func TestARestartedIndexerTakesNothingUntilItsHoldIsOver(t *testing.T) {
+func TestRestartedIndexerIngestsNothingDuringHold(t *testing.T) {
 	key, dir, draining := newKey(t), t.TempDir(), make(chan struct{})
 	member := func(cfg *Config) {
 		cfg.Key, cfg.DataDir, cfg.AssignedOnly = key, dir, true
@@ -113,9 +113,9 @@ func TestHealthFailsUntilSkippedContentIsIndexed(t *testing.T) {
 	}
 }
 
-// TestAnIndexerWithManyPublishersLeavesInTime checks that a graceful shutdown finishes within the ten seconds after which Docker
+// TestShutdownWithManyPublishersEndsInTime checks that a graceful shutdown finishes within the ten seconds after which Docker
 // kills a container. With SIGNPOST_SOAK=1, the indexer has 200,000 publishers, all of which have a replica on another indexer.
-func TestAnIndexerWithManyPublishersLeavesInTime(t *testing.T) {
+func TestShutdownWithManyPublishersEndsInTime(t *testing.T) {
 	many := 2000
 	if race.Enabled {
 		many = 200 // the detector makes a coverage report 30 times slower, but the time limits stay the same

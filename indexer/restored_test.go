@@ -90,9 +90,9 @@ func (n *node) catchingUp() (detail string) {
 	return detail
 }
 
-// TestARestoredIndexerSaysNotFoundWhenItHasCaughtUp checks that until a restored indexer has caught up, its misses are
+// TestRestoredIndexerReportsMissesAfterCatchingUp checks that until a restored indexer has caught up, its misses are
 // inconclusive and frontends get no fingerprints from it. This must survive a restart.
-func TestARestoredIndexerSaysNotFoundWhenItHasCaughtUp(t *testing.T) {
+func TestRestoredIndexerReportsMissesAfterCatchingUp(t *testing.T) {
 	t.Parallel()
 	g := newGrowing(t)
 	restored := restoredNode(t, g, 3)
@@ -135,10 +135,10 @@ func TestARestoredIndexerSaysNotFoundWhenItHasCaughtUp(t *testing.T) {
 	}
 }
 
-// TestWhatWasLostLeavesALookupUndecided checks that a miss in a damaged part of the postings is inconclusive. It must not be
+// TestDamagedPostingsMakeMissInconclusive checks that a miss in a damaged part of the postings is inconclusive. It must not be
 // reported as a failure of the indexer, which would make frontends avoid the indexer for a while. It must not prevent the other
 // keys of a batch from being answered either.
-func TestWhatWasLostLeavesALookupUndecided(t *testing.T) {
+func TestDamagedPostingsMakeMissInconclusive(t *testing.T) {
 	dir, key, secret := t.TempDir(), newKey(t), bytes.Repeat([]byte{7}, 32)
 	same := func(c *Config) { c.DataDir, c.Key, c.IndexSecret = dir, key, secret }
 	g := newGrowing(t)
@@ -184,9 +184,9 @@ func TestWhatWasLostLeavesALookupUndecided(t *testing.T) {
 	}
 }
 
-// TestARestoredIndexerWaitsForNoPublisherInVain checks that a restored indexer stops waiting for a publisher when an operator
+// TestRestoredIndexerStopsWaitingForPublisher checks that a restored indexer stops waiting for a publisher when an operator
 // marks the store as complete, when the publisher becomes inactive, and when the publisher moves to another indexer.
-func TestARestoredIndexerWaitsForNoPublisherInVain(t *testing.T) {
+func TestRestoredIndexerStopsWaitingForPublisher(t *testing.T) {
 	t.Parallel()
 	g := newGrowing(t)
 	for name, settle := range map[string]func(n *node) error{

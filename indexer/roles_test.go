@@ -207,9 +207,9 @@ func TestHandoffThroughTheAssigner(t *testing.T) {
 	}
 }
 
-// TestATakeoverInTheMiddleOfASyncPassesNothingOver makes a former owner take a publisher back while it is reading new ads only to
+// TestTakeoverDuringSyncSkipsNothing makes a former owner take a publisher back while it is reading new ads only to
 // apply their removals. It must not skip the content of those ads.
-func TestATakeoverInTheMiddleOfASyncPassesNothingOver(t *testing.T) {
+func TestTakeoverDuringSyncSkipsNothing(t *testing.T) {
 	ctx := t.Context()
 	g := newGrowing(t)
 	mark, last := len(g.ads)-2, len(g.ads)-1
@@ -253,9 +253,9 @@ func TestATakeoverInTheMiddleOfASyncPassesNothingOver(t *testing.T) {
 	})
 }
 
-// TestAFrozenNodeIsClosedAtItsFreeze checks that a frozen node hands a publisher off at the checkpoint where it froze. After it
+// TestHandoffUsesFreezeCheckpoint checks that a frozen node hands a publisher off at the checkpoint where it froze. After it
 // is unfrozen, it owns the publishers that were not handed off, and fetches the content that it skipped.
-func TestAFrozenNodeIsClosedAtItsFreeze(t *testing.T) {
+func TestHandoffUsesFreezeCheckpoint(t *testing.T) {
 	ctx := t.Context()
 	g := newGrowing(t)
 	mid, last := len(g.ads)/2, len(g.ads)-1
@@ -295,9 +295,9 @@ func TestAFrozenNodeIsClosedAtItsFreeze(t *testing.T) {
 		Mark: g.ads[last].String(), Height: uint64(last + 1)})
 }
 
-// TestRoleCallsSayWhatIsWrong checks the errors for unknown publishers, policy violations, malformed offers, and nodes that are
+// TestRoleCallsReportErrors checks the errors for unknown publishers, policy violations, malformed offers, and nodes that are
 // not in a pool.
-func TestRoleCallsSayWhatIsWrong(t *testing.T) {
+func TestRoleCallsReportErrors(t *testing.T) {
 	ctx := t.Context()
 	n, single := startNode(t, pooled), startNode(t, nil)
 	c := n.roleClient()
@@ -434,9 +434,9 @@ func TestPoolMapOfTheNewestVersionIsKept(t *testing.T) {
 	}
 }
 
-// TestRolesTellPublishersNeverFetched checks that a role reports a publisher as never fetched, with the cause, but only after a
+// TestRolesReportUnfetchedPublishers checks that a role reports a publisher as never fetched, with the cause, but only after a
 // fetch has been attempted.
-func TestRolesTellPublishersNeverFetched(t *testing.T) {
+func TestRolesReportUnfetchedPublishers(t *testing.T) {
 	n := startNode(t, pooled)
 	mem, _ := vectorChain(t)
 	info := serveAs(t, mem, http.NotFoundHandler())
@@ -461,8 +461,8 @@ func TestRolesTellPublishersNeverFetched(t *testing.T) {
 	}
 }
 
-// TestAGoProgramsBatchIsBounded checks the batch limit of Indexer.Roles, whose calls bypass the HTTP handler and its separate check.
-func TestAGoProgramsBatchIsBounded(t *testing.T) {
+// TestRolesBatchIsBoundedInGoAPI checks the batch limit of Indexer.Roles, whose calls bypass the HTTP handler and its separate check.
+func TestRolesBatchIsBoundedInGoAPI(t *testing.T) {
 	t.Parallel()
 	roles := startNode(t, pooled).ix.Roles()
 	if _, err := roles.Backfill(t.Context(), make([]peer.ID, admin.MaxBatch+1)); !errors.Is(err, admin.ErrBadRequest) {

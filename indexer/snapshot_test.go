@@ -27,9 +27,9 @@ func snapshotNode(t *testing.T) (*node, *admin.Client) {
 	return n, client
 }
 
-// TestACheckpointIsLentToOne checks that a checkpoint is a complete store, that only one client can hold a checkpoint at a time,
+// TestCheckpointHasOneClient checks that a checkpoint is a complete store, that only one client can hold a checkpoint at a time,
 // and that it is deleted when the client releases it.
-func TestACheckpointIsLentToOne(t *testing.T) {
+func TestCheckpointHasOneClient(t *testing.T) {
 	n, client := snapshotNode(t)
 	ctx := t.Context()
 	point, err := client.BeginSnapshot(ctx)
@@ -73,8 +73,9 @@ func TestACheckpointIsLentToOne(t *testing.T) {
 	}
 }
 
-// TestACheckpointNobodyRenewsGoes checks that a checkpoint is deleted when its lease expires, so that another client can create one.
-func TestACheckpointNobodyRenewsGoes(t *testing.T) {
+// TestCheckpointIsDeletedWhenLeaseExpires checks that a checkpoint is deleted when its lease expires, so that another client can
+// create one.
+func TestCheckpointIsDeletedWhenLeaseExpires(t *testing.T) {
 	n, client := snapshotNode(t)
 	n.ix.checkpoints.Lease = 10 * time.Millisecond
 	point, err := client.BeginSnapshot(t.Context())
@@ -94,8 +95,8 @@ func TestACheckpointNobodyRenewsGoes(t *testing.T) {
 	})
 }
 
-// TestWhatAKilledNodeLentGoesAtItsStart checks that leftover checkpoints are deleted at startup and at a clean shutdown.
-func TestWhatAKilledNodeLentGoesAtItsStart(t *testing.T) {
+// TestCheckpointLeftoversAreDeleted checks that leftover checkpoints are deleted at startup and at a clean shutdown.
+func TestCheckpointLeftoversAreDeleted(t *testing.T) {
 	dir, key := t.TempDir(), newKey(t)
 	left := filepath.Join(dir, operator.CheckpointDir, "ABCDEFGHIJKLMNOPQRSTUVW234", "rows")
 	if err := os.MkdirAll(left, 0o755); err != nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestAllowanceIsAnAverage checks that a publisher may use one minute's quota in a burst, but cannot exceed the average rate over an
+// TestQuotaIsAnAverage checks that a publisher may use one minute's quota in a burst, but cannot exceed the average rate over an
 // hour.
-func TestAllowanceIsAnAverage(t *testing.T) {
+func TestQuotaIsAnAverage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAllowances(Allowance{AdsAnHour: 3600})
 		start, ads := time.Now(), 0
@@ -36,7 +36,7 @@ func TestAllowanceIsAnAverage(t *testing.T) {
 	})
 }
 
-func TestAllowanceOfBytesLetsAWholeBlockIn(t *testing.T) {
+func TestQuotaOfBytesAdmitsCompleteBlock(t *testing.T) {
 	a := newAllowances(Allowance{BytesAnHour: 1000})
 	if err := a.charge("p", 0, 8<<20); err != nil {
 		t.Errorf("one block: %v", err)
@@ -46,9 +46,9 @@ func TestAllowanceOfBytesLetsAWholeBlockIn(t *testing.T) {
 	}
 }
 
-// TestPublisherOverItsAllowanceIsPausedWithAReason checks that a publisher over its quota is paused, with the reason as its last error.
+// TestQuotaPausesPublisherWithReason checks that a publisher over its quota is paused, with the reason as its last error.
 // The ads within the quota are indexed, and announces do not end the pause.
-func TestPublisherOverItsAllowanceIsPausedWithAReason(t *testing.T) {
+func TestQuotaPausesPublisherWithReason(t *testing.T) {
 	c, ads := longChain(t, 40)
 	n := openNode(t, vfs.NewMem(), c)
 	n.i.allowances = newAllowances(Allowance{AdsAnHour: 600}) // a burst of 10

@@ -11,9 +11,9 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestAPublisherGoesOnFromABackup covers a publisher that restores a backup and continues from there. The checkpoint must follow the
+// TestBranchFromBackupIsFollowed covers a publisher that restores a backup and continues from there. The checkpoint must follow the
 // new branch. Content that is only on the old branch is still found until it is removed.
-func TestAPublisherGoesOnFromABackup(t *testing.T) {
+func TestBranchFromBackupIsFollowed(t *testing.T) {
 	c := newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c)
 	first, old, late := testMultihashes(t, "first", 15), testMultihashes(t, "old", 15), testMultihashes(t, "new", 15)
@@ -44,9 +44,9 @@ func TestAPublisherGoesOnFromABackup(t *testing.T) {
 	n.wantFound(first, "first")
 }
 
-// TestARemovalOnTheOldBranchStaysInEffect checks that content removed on an abandoned branch stays removed until the operator requests
+// TestBranchKeepsRemovalsOfOldBranch checks that content removed on an abandoned branch stays removed until the operator requests
 // a resync.
-func TestARemovalOnTheOldBranchStaysInEffect(t *testing.T) {
+func TestBranchKeepsRemovalsOfOldBranch(t *testing.T) {
 	c := newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c)
 	first := testMultihashes(t, "first", 15)
@@ -64,9 +64,9 @@ func TestARemovalOnTheOldBranchStaysInEffect(t *testing.T) {
 	n.wantFound(first, "first")
 }
 
-// TestTwoBranchesCostNoMoreThanTheirAds alternates between two branches, as happens if two machines use the same key or the publisher
+// TestBranchesCostNoMoreThanTheirAds alternates between two branches, as happens if two machines use the same key or the publisher
 // is malicious. Each ad must be fetched only once.
-func TestTwoBranchesCostNoMoreThanTheirAds(t *testing.T) {
+func TestBranchesCostNoMoreThanTheirAds(t *testing.T) {
 	c := newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c)
 	c.put("first", testMultihashes(t, "first", 5))
@@ -86,8 +86,8 @@ func TestTwoBranchesCostNoMoreThanTheirAds(t *testing.T) {
 	}
 }
 
-// TestAResyncGoesOnWithTheNewBranch checks that a resync that is stuck at a lost ad continues when the publisher starts a new branch.
-func TestAResyncGoesOnWithTheNewBranch(t *testing.T) {
+// TestBranchUnblocksResync checks that a resync that is stuck at a lost ad continues when the publisher starts a new branch.
+func TestBranchUnblocksResync(t *testing.T) {
 	c := newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c)
 	n.know(c)
@@ -116,9 +116,9 @@ func TestAResyncGoesOnWithTheNewBranch(t *testing.T) {
 	n.wantFound(first, "first")
 }
 
-// TestABranchThatIsNotServedHoldsNothingUp covers a publisher that has lost ads and entries that were not applied yet. They must not
+// TestBranchIsNotBlockedByLostAds covers a publisher that has lost ads and entries that were not applied yet. They must not
 // block the new branch, and must be applied if they become available again.
-func TestABranchThatIsNotServedHoldsNothingUp(t *testing.T) {
+func TestBranchIsNotBlockedByLostAds(t *testing.T) {
 	c := newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c)
 	backup := c.put("first", testMultihashes(t, "first", 5))

@@ -66,7 +66,7 @@ func stopWithFailingAd(t *testing.T, d time.Duration) (n *testNode, c *testChain
 	return n, c, ad
 }
 
-func TestAnAdIsRetriedAfterTheClockWasAhead(t *testing.T) {
+func TestClockAheadDoesNotBlockAdRetry(t *testing.T) {
 	t.Parallel()
 	n, c, ad := stopWithFailingAd(t, year)
 	c.withhold(cid.Undef)
@@ -75,7 +75,7 @@ func TestAnAdIsRetriedAfterTheClockWasAhead(t *testing.T) {
 	n.until("the ad is applied", func() bool { return n.verdict(ad).Verdict == store.Applied })
 }
 
-func TestAnAdIsGivenUpAfterTheClockWasAhead(t *testing.T) {
+func TestClockAheadDoesNotBlockAdRejection(t *testing.T) {
 	t.Parallel()
 	n, c, ad := stopWithFailingAd(t, year)
 	n = openNodeOn(t, n.cfg, nil, c)
@@ -84,7 +84,7 @@ func TestAnAdIsGivenUpAfterTheClockWasAhead(t *testing.T) {
 	n.until("the ad is rejected", func() bool { return n.verdict(ad).Verdict == store.Rejected })
 }
 
-func TestAJumpForwardDoesNotGiveUpAnAd(t *testing.T) {
+func TestClockJumpDoesNotRejectAd(t *testing.T) {
 	t.Parallel()
 	n, c, ad := stopWithFailingAd(t, -year)
 	n = openNodeOn(t, n.cfg, nil, c)
@@ -99,7 +99,7 @@ func TestAJumpForwardDoesNotGiveUpAnAd(t *testing.T) {
 	}
 }
 
-func TestAGapIsRetriedAfterTheClockWasAhead(t *testing.T) {
+func TestClockAheadDoesNotBlockGapRetry(t *testing.T) {
 	t.Parallel()
 	c := newTestChain(t)
 	mhs := testMultihashes(t, "old", 3)
@@ -129,9 +129,9 @@ func TestAGapIsRetriedAfterTheClockWasAhead(t *testing.T) {
 	n.until("the gap is closed", func() bool { return len(n.found(mhs[0])) == 1 })
 }
 
-// TestAnAnnounceFromTheFutureIsGivenUp checks that a stored announce with a future timestamp still expires. Otherwise the indexer would
+// TestClockAheadDoesNotBlockAnnounceExpiry checks that a stored announce with a future timestamp still expires. Otherwise the indexer would
 // request the head every RetryMin until that date.
-func TestAnAnnounceFromTheFutureIsGivenUp(t *testing.T) {
+func TestClockAheadDoesNotBlockAnnounceExpiry(t *testing.T) {
 	t.Parallel()
 	c := newTestChain(t)
 	c.put("a", testMultihashes(t, "a", 3))

@@ -150,9 +150,9 @@ func containsMH(list []multihash.Multihash, mh multihash.Multihash) bool {
 	return false
 }
 
-// TestLargeAdGoesOnWhereItWas simulates a power loss in the middle of an ad's entries. Only the chunks after the last durable cursor
+// TestPowerLossResumesLargeAd simulates a power loss in the middle of an ad's entries. Only the chunks after the last durable cursor
 // may be fetched again.
-func TestLargeAdGoesOnWhereItWas(t *testing.T) {
+func TestPowerLossResumesLargeAd(t *testing.T) {
 	c := newTestChain(t)
 	mhs := testMultihashes(t, "large", 300) // 30 chunks, with a cursor after every second one
 	ad := c.put("ctx", mhs)
@@ -204,7 +204,7 @@ func (c *testChain) timesAskedAll() (n int) {
 	return n
 }
 
-func TestEntriesCursorComesBackAsWritten(t *testing.T) {
+func TestEntriesCursorRoundTrip(t *testing.T) {
 	c := newTestChain(t)
 	root, next := c.entries(testMultihashes(t, "a", 1), 1), c.entries(testMultihashes(t, "b", 1), 1)
 	for _, want := range []entriesCursor{{1, next}, {65_536, next}, {7, cid.Undef}} {

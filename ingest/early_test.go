@@ -39,8 +39,8 @@ func TestSmallAdsTakeFewRequests(t *testing.T) {
 	}
 }
 
-// TestAFrozenStoreNeedsNoEntries checks that a frozen store fetches no entries, even for ads that a lane loads as a batch.
-func TestAFrozenStoreNeedsNoEntries(t *testing.T) {
+// TestFrozenStoreFetchesNoEntries checks that a frozen store fetches no entries, even for ads that a lane loads as a batch.
+func TestFrozenStoreFetchesNoEntries(t *testing.T) {
 	c, ads := longChain(t, 2)
 	n := openNode(t, vfs.NewMem(), c)
 	n.overHTTP(ipnihttp.NewHandler(c))

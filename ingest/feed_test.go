@@ -163,9 +163,9 @@ func TestFeedClosesOnceNothingIsLeft(t *testing.T) {
 	}
 }
 
-// TestAnAnnounceDuringATryCausesAnother checks that an announce during a failing attempt causes an immediate retry, because the
+// TestAnnounceDuringAttemptCausesRetry checks that an announce during a failing attempt causes an immediate retry, because the
 // publisher may just have fixed the problem.
-func TestAnAnnounceDuringATryCausesAnother(t *testing.T) {
+func TestAnnounceDuringAttemptCausesRetry(t *testing.T) {
 	ad := store.PendingAd{AdRef: store.AdRef{Pos: 1}}
 	read := func(again bool, after store.Position, _ int) ([]store.PendingAd, error) {
 		if again || after > 0 {

@@ -15,9 +15,9 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestFreezeTakesHoldWithinTheAdInFlight freezes a node while it is applying one of 500 queued ads. The entries of the other ads must
+// TestFreezeTakesEffectWithinAdInFlight freezes a node while it is applying one of 500 queued ads. The entries of the other ads must
 // not be fetched, all unfinished ads must be skipped, and the freeze point must be the last ad before them.
-func TestFreezeTakesHoldWithinTheAdInFlight(t *testing.T) {
+func TestFreezeTakesEffectWithinAdInFlight(t *testing.T) {
 	c := newTestChain(t)
 	before := testMultihashes(t, "before", 20)
 	c.put("before", before)
@@ -78,9 +78,9 @@ func TestFreezeTakesHoldWithinTheAdInFlight(t *testing.T) {
 	}
 }
 
-// TestFrozenNodeTakesUpNothingNew checks that a frozen node ignores metadata and address updates for contexts and providers that it
+// TestFrozenNodeStartsNoNewWork checks that a frozen node ignores metadata and address updates for contexts and providers that it
 // does not already have.
-func TestFrozenNodeTakesUpNothingNew(t *testing.T) {
+func TestFrozenNodeStartsNoNewWork(t *testing.T) {
 	c, other := newTestChain(t), newTestChain(t)
 	mhs := testMultihashes(t, "a", 10)
 	c.put("a", mhs)

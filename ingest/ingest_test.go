@@ -133,7 +133,7 @@ func TestChainsOfBeforeMay2022AreRead(t *testing.T) {
 	n.wantFound(recent, "recent")
 }
 
-func TestPutRemovePutGivesOnlyTheLast(t *testing.T) {
+func TestPutRemovePutKeepsOnlyLast(t *testing.T) {
 	c := newTestChain(t)
 	old, fresh, kept := testMultihashes(t, "old", 25), testMultihashes(t, "new", 25), testMultihashes(t, "kept", 5)
 	c.put("ctx", old)
@@ -182,8 +182,8 @@ func TestAnnounceOfForeignCIDChangesNothing(t *testing.T) {
 	}
 }
 
-// TestUnsignedAndTamperedAdsAreRejectedAndTheChainGoesOn checks that no invalid ad of the test vectors blocks a newer, valid ad.
-func TestUnsignedAndTamperedAdsAreRejectedAndTheChainGoesOn(t *testing.T) {
+// TestUnsignedAndTamperedAdsDoNotBlockChain checks that no invalid ad of the test vectors blocks a newer, valid ad.
+func TestUnsignedAndTamperedAdsDoNotBlockChain(t *testing.T) {
 	var file struct {
 		Vectors []struct {
 			Name, Kind, File, Expect string
@@ -310,9 +310,9 @@ func TestGenuineAdInAnotherChainChangesNothing(t *testing.T) {
 	}
 }
 
-// TestMissingEntriesAreRetriedThenRejectedWhileTheChainGoesOn checks that an ad with missing entries does not block newer or older ads,
+// TestMissingEntriesAreRetriedThenRejected checks that an ad with missing entries does not block newer or older ads,
 // and that none of its partial content is found.
-func TestMissingEntriesAreRetriedThenRejectedWhileTheChainGoesOn(t *testing.T) {
+func TestMissingEntriesAreRetriedThenRejected(t *testing.T) {
 	c := newTestChain(t)
 	old, gone, kept := testMultihashes(t, "old", 30), testMultihashes(t, "gone", 30), testMultihashes(t, "kept", 30)
 	c.put("old", old)
@@ -377,9 +377,9 @@ func TestTransientErrorDelaysTheAdAlone(t *testing.T) {
 	n.wantFound(b, "b")
 }
 
-// TestInterruptedScanGoesOnWhereItWas checks that a walk resumes after an error without fetching ads again, and that the ads still take
+// TestWalkResumesAfterError checks that a walk resumes after an error without fetching ads again, and that the ads still take
 // effect in chain order.
-func TestInterruptedScanGoesOnWhereItWas(t *testing.T) {
+func TestWalkResumesAfterError(t *testing.T) {
 	c := newTestChain(t)
 	old, fresh := testMultihashes(t, "old", 10), testMultihashes(t, "new", 10)
 	c.put("ctx", old)
@@ -428,7 +428,7 @@ func TestNewerHeadsAreFollowed(t *testing.T) {
 	}
 }
 
-func TestFrozenNodeTakesRemovalsAndMetadataOnly(t *testing.T) {
+func TestFrozenNodeAppliesOnlyRemovalsAndMetadata(t *testing.T) {
 	c := newTestChain(t)
 	a, b, fresh := testMultihashes(t, "a", 10), testMultihashes(t, "b", 10), testMultihashes(t, "new", 10)
 	c.put("a", a)
@@ -459,7 +459,7 @@ func TestFrozenNodeTakesRemovalsAndMetadataOnly(t *testing.T) {
 	}
 }
 
-func TestRestartResumesUnasked(t *testing.T) {
+func TestRestartResumesWithoutAnnounce(t *testing.T) {
 	c := newTestChain(t)
 	mhs := testMultihashes(t, "a", 40)
 	entries := c.entries(mhs, 10)
@@ -493,7 +493,7 @@ func TestRestartResumesUnasked(t *testing.T) {
 	}
 }
 
-func TestResyncAppliesAgainWithoutMovingTheMark(t *testing.T) {
+func TestResyncReappliesWithoutMovingCheckpoint(t *testing.T) {
 	c := newTestChain(t)
 	a, b := testMultihashes(t, "a", 10), testMultihashes(t, "b", 10)
 	c.put("a", a)
@@ -592,7 +592,7 @@ func testCID(t *testing.T, name string) cid.Cid {
 	return cid.NewCidV1(cid.DagJSON, testMultihashes(t, name, 1)[0])
 }
 
-func TestNotAllowedPublisherIsRefused(t *testing.T) {
+func TestDisallowedPublisherIsRejected(t *testing.T) {
 	c := newTestChain(t)
 	c.put("a", testMultihashes(t, "a", 1))
 	n := openNode(t, vfs.NewMem(), c)

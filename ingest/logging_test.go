@@ -33,8 +33,8 @@ func (l *recordedLog) count(text string) int {
 	return bytes.Count(l.out, []byte(text))
 }
 
-// TestAFailingPublisherCausesOneWarningPerOutage makes a publisher fail for many retries, recover, and fail again.
-func TestAFailingPublisherCausesOneWarningPerOutage(t *testing.T) {
+// TestFailingPublisherWarnsOncePerOutage makes a publisher fail for many retries, recover, and fail again.
+func TestFailingPublisherWarnsOncePerOutage(t *testing.T) {
 	for name, tc := range map[string]struct {
 		dead    bool  // connections fail
 		entries error // the result of fetching entries

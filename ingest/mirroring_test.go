@@ -48,9 +48,9 @@ func mirrorOfChain(t *testing.T, c *testChain, ads ...cid.Cid) (dir string) {
 	return dir
 }
 
-// TestNewNodeReadsTheMirrorInsteadOfThePublisher checks that a new node needs little more than the head from the publisher. The
+// TestMirrorIsReadInsteadOfPublisher checks that a new node needs little more than the head from the publisher. The
 // mirrored chain includes HAMTs, removals and updates.
-func TestNewNodeReadsTheMirrorInsteadOfThePublisher(t *testing.T) {
+func TestMirrorIsReadInsteadOfPublisher(t *testing.T) {
 	c := vectorChain(t, vectorHead)
 	var ads []cid.Cid
 	for link := c.head; link.Defined(); {
@@ -78,8 +78,8 @@ func TestNewNodeReadsTheMirrorInsteadOfThePublisher(t *testing.T) {
 	}
 }
 
-// TestBrokenMirrorCostsNothingButItself checks that the node falls back to the publisher for truncated or missing mirror files.
-func TestBrokenMirrorCostsNothingButItself(t *testing.T) {
+// TestMirrorFailureDoesNotAffectIngest checks that the node falls back to the publisher for truncated or missing mirror files.
+func TestMirrorFailureDoesNotAffectIngest(t *testing.T) {
 	c := newTestChain(t)
 	var ads []cid.Cid
 	for k := range 6 {

@@ -11,9 +11,9 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestLanesTakeTurnsOnlyBesideLookups checks that lanes are throttled only while lookups arrive. The ads are too small to cause a
+// TestLanesArePacedOnlyDuringLookups checks that lanes are throttled only while lookups arrive. The ads are too small to cause a
 // flush, so all waiting is that of the lanes.
-func TestLanesTakeTurnsOnlyBesideLookups(t *testing.T) {
+func TestLanesArePacedOnlyDuringLookups(t *testing.T) {
 	c, reg := newTestChain(t), prometheus.NewRegistry()
 	n := openNodeOn(t, store.Config{Dir: "data", FS: vfs.NewMem(), MemoryBytes: 64 << 20, Registerer: reg}, nil, c)
 	waited := func() float64 {

@@ -35,9 +35,9 @@ func (n *testNode) untilApplied(c *testChain, head cid.Cid) {
 	n.until("the head is applied", func() bool { return n.store.Progress(c.id()).Mark.Ad == head })
 }
 
-// TestRemovedLaterCostsNoEntries checks that entries are not fetched if a newer ad removes their context. Another provider's content
+// TestEntriesOfRemovedAdAreNotFetched checks that entries are not fetched if a newer ad removes their context. Another provider's content
 // with the same context ID must still be fetched.
-func TestRemovedLaterCostsNoEntries(t *testing.T) {
+func TestEntriesOfRemovedAdAreNotFetched(t *testing.T) {
 	c, other := newTestChain(t), newTestChain(t)
 	gone, goneEntries := c.content("ctx", 20)
 	keptEntries := c.entries(testMultihashes(t, "kept", 20), 10)
@@ -56,8 +56,8 @@ func TestRemovedLaterCostsNoEntries(t *testing.T) {
 	n.wantGone(testMultihashes(t, "ctx", 20))
 }
 
-// TestEntriesOfSeveralAdsAreFetchedAtOnce blocks each request for a first chunk until four are in flight.
-func TestEntriesOfSeveralAdsAreFetchedAtOnce(t *testing.T) {
+// TestEntriesOfSeveralAdsAreFetchedConcurrently blocks each request for a first chunk until four are in flight.
+func TestEntriesOfSeveralAdsAreFetchedConcurrently(t *testing.T) {
 	c := newTestChain(t)
 	firsts := make(map[cid.Cid]bool)
 	for k := range 8 {
@@ -117,9 +117,9 @@ func TestNewHeadDoesNotWaitForABacklog(t *testing.T) {
 	n.wantFound(testMultihashes(t, "old95", 10), "old95")
 }
 
-// TestInterruptedWalkGoesOnAfterARestart checks that a walk resumes after a restart without an announce, and does not repeat the part
+// TestWalkResumesAfterRestart checks that a walk resumes after a restart without an announce, and does not repeat the part
 // that it had finished.
-func TestInterruptedWalkGoesOnAfterARestart(t *testing.T) {
+func TestWalkResumesAfterRestart(t *testing.T) {
 	c := newTestChain(t)
 	c.content("first", 10)
 	var ads []cid.Cid
@@ -196,7 +196,7 @@ func TestGapIsShownAndClosesWhenTheAdComesBack(t *testing.T) {
 	}
 }
 
-func TestSkippedGapLetsTheMarkGoOn(t *testing.T) {
+func TestGapSkipAdvancesCheckpoint(t *testing.T) {
 	c := newTestChain(t)
 	missing, _ := c.content("missing", 10)
 	c.content("new", 10)
@@ -312,9 +312,9 @@ type otherHead struct {
 
 func (m *otherHead) Block(ctx context.Context, c cid.Cid) ([]byte, error) { return m.of.Block(ctx, c) }
 
-// TestAnnounceThatWasAnsweredSurvivesACrash checks that once Announce has returned nil, the head is synced even if the power fails
+// TestAnnounceSurvivesCrashOnceAcknowledged checks that once Announce has returned nil, the head is synced even if the power fails
 // immediately afterwards.
-func TestAnnounceThatWasAnsweredSurvivesACrash(t *testing.T) {
+func TestAnnounceSurvivesCrashOnceAcknowledged(t *testing.T) {
 	c := newTestChain(t)
 	c.content("a", 10)
 	fs := vfs.NewCrashableMem()
@@ -405,8 +405,8 @@ func TestChainOverItsBudgetBacksOffWithAReason(t *testing.T) {
 	}
 }
 
-// TestChainOfAWholeBatchIsWalkedToItsEnd covers a chain whose length is exactly scanBatch.
-func TestChainOfAWholeBatchIsWalkedToItsEnd(t *testing.T) {
+// TestWalkReachesEndOfExactlyOneBatch covers a chain whose length is exactly scanBatch.
+func TestWalkReachesEndOfExactlyOneBatch(t *testing.T) {
 	c := newTestChain(t)
 	c.content("first", 10)
 	for range scanBatch - 1 {
@@ -417,9 +417,9 @@ func TestChainOfAWholeBatchIsWalkedToItsEnd(t *testing.T) {
 	n.wantFound(testMultihashes(t, "first", 10), "first")
 }
 
-// TestNewAdsAreRecordedWhileOthersHaveTheProcessor checks that a walk needs no CPU slot. Otherwise each of its ads would wait behind
+// TestNewAdsAreRecordedWhileCPUIsBusy checks that a walk needs no CPU slot. Otherwise each of its ads would wait behind
 // the lanes of all publishers.
-func TestNewAdsAreRecordedWhileOthersHaveTheProcessor(t *testing.T) {
+func TestNewAdsAreRecordedWhileCPUIsBusy(t *testing.T) {
 	c, _ := longChain(t, 30)
 	n := openNode(t, vfs.NewMem(), c)
 	var taken []*slot

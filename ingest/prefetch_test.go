@@ -39,9 +39,9 @@ func (n *testNode) overHTTP(h http.Handler) {
 	}
 }
 
-// TestAListedChainIsFetchedManyAtOnce checks that ads are fetched concurrently if a list of the chain is available. A wrong or missing
-// list affects only the speed.
-func TestAListedChainIsFetchedManyAtOnce(t *testing.T) {
+// TestPrefetchFetchesListedChainConcurrently checks that ads are fetched concurrently if a list of the chain is available. A wrong
+// or missing list affects only the speed.
+func TestPrefetchFetchesListedChainConcurrently(t *testing.T) {
 	none := func(w http.ResponseWriter, r *http.Request) bool { http.NotFound(w, r); return true }
 	for name, tc := range map[string]struct {
 		list   func(w http.ResponseWriter, r *http.Request) bool // reports whether it has responded

@@ -65,8 +65,8 @@ func (n *testNode) run() {
 	})
 }
 
-// TestWhatAFailureLostIsAppliedAgain checks that ads lost in a disk failure are applied again without a new announce.
-func TestWhatAFailureLostIsAppliedAgain(t *testing.T) {
+// TestRecoveryReappliesLostAds checks that ads lost in a disk failure are applied again without a new announce.
+func TestRecoveryReappliesLostAds(t *testing.T) {
 	c := newTestChain(t)
 	a, b := testMultihashes(t, "a", 20), testMultihashes(t, "b", 20)
 	c.put("a", a)
@@ -89,8 +89,8 @@ func TestWhatAFailureLostIsAppliedAgain(t *testing.T) {
 	n.wantFound(b, "b")
 }
 
-// TestSyncUnderWayAtAFailureLeavesNoGap pauses a sync just before it begins an ad, while a disk failure loses the previous ad.
-func TestSyncUnderWayAtAFailureLeavesNoGap(t *testing.T) {
+// TestRecoveryLeavesNoGapInRunningSync pauses a sync just before it begins an ad, while a disk failure loses the previous ad.
+func TestRecoveryLeavesNoGapInRunningSync(t *testing.T) {
 	c := newTestChain(t)
 	a, b := testMultihashes(t, "a", 20), testMultihashes(t, "b", 20)
 	c.put("a", a)
@@ -136,9 +136,9 @@ func TestKillLosesNoAdThatIsDone(t *testing.T) {
 	openNodeOn(t, cfg, nil, c).wantFound(a, "a")
 }
 
-// TestEachSessionIsDurableShortly checks that the ads of a session soon become durable, even if it ends right after the disk sync for
+// TestSessionBecomesDurableSoon checks that the ads of a session soon become durable, even if it ends right after the disk sync for
 // another session.
-func TestEachSessionIsDurableShortly(t *testing.T) {
+func TestSessionBecomesDurableSoon(t *testing.T) {
 	c := newTestChain(t)
 	cfg, _ := failing()
 	n := openNodeOn(t, cfg, nil, c)

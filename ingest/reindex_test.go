@@ -124,9 +124,9 @@ func (r *reindexed) mustComeBack() {
 	}
 }
 
-// TestAReindexIsNotOverWhileContentIsNotTaken freezes the indexer or closes the publisher during a reindex. The skipped ads must be
+// TestReindexIsIncompleteWhileContentIsSkipped freezes the indexer or closes the publisher during a reindex. The skipped ads must be
 // applied once the indexer accepts content again.
-func TestAReindexIsNotOverWhileContentIsNotTaken(t *testing.T) {
+func TestReindexIsIncompleteWhileContentIsSkipped(t *testing.T) {
 	for name, kill := range map[string]bool{"": false, " and killed": true} {
 		t.Run("frozen"+name, func(t *testing.T) {
 			r := losePostings(t)
@@ -166,9 +166,9 @@ func (r *reindexed) pause(letGo func(), kill bool) {
 	}
 }
 
-// TestWhatCannotBeAppliedAgainStaysFound checks that a resync loses no content if a freeze skips its ads, or if the publisher no longer
+// TestResyncKeepsContentItCannotReapply checks that a resync loses no content if a freeze skips its ads, or if the publisher no longer
 // serves its old entries.
-func TestWhatCannotBeAppliedAgainStaysFound(t *testing.T) {
+func TestResyncKeepsContentItCannotReapply(t *testing.T) {
 	c := newTestChain(t)
 	r := &reindexed{c: c}
 	for k := range 10 {
@@ -214,9 +214,9 @@ func (r *reindexed) trim(block cid.Cid) {
 	})
 }
 
-// TestAReindexOfATrimmedChainIsNotComplete checks that a reindex with missing ads or entries stays incomplete until the operator
+// TestReindexOfTrimmedChainIsIncomplete checks that a reindex with missing ads or entries stays incomplete until the operator
 // declares the index complete.
-func TestAReindexOfATrimmedChainIsNotComplete(t *testing.T) {
+func TestReindexOfTrimmedChainIsIncomplete(t *testing.T) {
 	for name, block := range map[string]func(*reindexed) cid.Cid{
 		"an ad":   func(r *reindexed) cid.Cid { return r.ads[10] },
 		"entries": func(r *reindexed) cid.Cid { return r.entries[10] },
@@ -245,9 +245,9 @@ func TestAReindexOfATrimmedChainIsNotComplete(t *testing.T) {
 	}
 }
 
-// TestAReindexThatDoesNotReachAnOlderRangeIsNotComplete covers an indexer with two separate ranges, because another indexer owned the
+// TestReindexIsIncompleteWithoutOlderRange covers an indexer with two separate ranges, because another indexer owned the
 // publisher in between.
-func TestAReindexThatDoesNotReachAnOlderRangeIsNotComplete(t *testing.T) {
+func TestReindexIsIncompleteWithoutOlderRange(t *testing.T) {
 	c := newTestChain(t)
 	r := &reindexed{c: c, fs: vfs.NewMem()}
 	put := func(n int) {
@@ -280,9 +280,9 @@ func TestAReindexThatDoesNotReachAnOlderRangeIsNotComplete(t *testing.T) {
 	}
 }
 
-// TestAnAdThatLostItsFirstHalfIsPutWhole checks that an ad that was in progress when postings were lost is written again from its first
+// TestReindexRewritesPartlyLostAd checks that an ad that was in progress when postings were lost is written again from its first
 // chunk.
-func TestAnAdThatLostItsFirstHalfIsPutWhole(t *testing.T) {
+func TestReindexRewritesPartlyLostAd(t *testing.T) {
 	r := losePostings(t)
 	mhs := testMultihashes(t, "long", 8000)
 	last := r.c.entries(mhs[:100], 100)

@@ -26,9 +26,9 @@ func longChain(t *testing.T, n int) (c *testChain, ads []cid.Cid) {
 	return c, ads
 }
 
-// TestResyncGoesOnAfterARestart checks that a resync that is stuck at a missing ad resumes automatically after a restart, and that it
+// TestResyncResumesAfterRestart checks that a resync that is stuck at a missing ad resumes automatically after a restart, and that it
 // reports the complete chain to Config.Walked.
-func TestResyncGoesOnAfterARestart(t *testing.T) {
+func TestResyncResumesAfterRestart(t *testing.T) {
 	c, ads := longChain(t, 40)
 	fs := vfs.NewMem()
 	n := openNode(t, fs, c)
@@ -115,8 +115,8 @@ func TestNewHeadDoesNotWaitForAResync(t *testing.T) {
 	}
 }
 
-// TestWhatIsRemovedDuringAResyncStaysGone removes a context before the walk of a resync has reached the ad that added it.
-func TestWhatIsRemovedDuringAResyncStaysGone(t *testing.T) {
+// TestResyncDoesNotRestoreRemovedContent removes a context before the walk of a resync has reached the ad that added it.
+func TestResyncDoesNotRestoreRemovedContent(t *testing.T) {
 	c, ads := longChain(t, 60)
 	n := openNode(t, vfs.NewMem(), c)
 	n.know(c)
@@ -147,8 +147,8 @@ func TestWhatIsRemovedDuringAResyncStaysGone(t *testing.T) {
 	n.wantFound(testMultihashes(t, "11", 10), "11")
 }
 
-// TestDepthHoldsWhenANewHeadCutsTheWalk checks that a walk keeps its depth limit when a new head interrupts it.
-func TestDepthHoldsWhenANewHeadCutsTheWalk(t *testing.T) {
+// TestDepthLimitHoldsWhenNewHeadInterruptsWalk checks that a walk keeps its depth limit when a new head interrupts it.
+func TestDepthLimitHoldsWhenNewHeadInterruptsWalk(t *testing.T) {
 	const depth = 50
 	c, ads := longChain(t, 100)
 	n := openNode(t, vfs.NewMem(), c)
@@ -180,9 +180,9 @@ func TestDepthHoldsWhenANewHeadCutsTheWalk(t *testing.T) {
 	n.wantGone(testMultihashes(t, "49", 10))
 }
 
-// TestContentOfARetiredPublisherComesFromWhoLeansOnIt covers a second publisher whose ads relied on the content of an identical chain.
+// TestRetiredPublisherContentIsFetchedFromDependent covers a second publisher whose ads relied on the content of an identical chain.
 // When the first publisher is retired, the content must be fetched from the second.
-func TestContentOfARetiredPublisherComesFromWhoLeansOnIt(t *testing.T) {
+func TestRetiredPublisherContentIsFetchedFromDependent(t *testing.T) {
 	first := newTestChain(t)
 	first.content("a", 20)
 	mirror := newTestChain(t)

@@ -43,9 +43,9 @@ func (n *testNode) wantRanges(c *testChain, want ...store.Range) {
 	}
 }
 
-// TestHolderTakesNothingNewOfThatPublisherOnly checks that a holder applies removals but no new content, and that other publishers are
+// TestHolderSkipsNewContentOfThatPublisherOnly checks that a holder applies removals but no new content, and that other publishers are
 // not affected. When it becomes the owner again, it fetches what it skipped.
-func TestHolderTakesNothingNewOfThatPublisherOnly(t *testing.T) {
+func TestHolderSkipsNewContentOfThatPublisherOnly(t *testing.T) {
 	c, other := newTestChain(t), newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c, other)
 	n.know(c)
@@ -78,8 +78,8 @@ func TestHolderTakesNothingNewOfThatPublisherOnly(t *testing.T) {
 	}
 }
 
-// TestTakeoverFetchesEverythingAboveTheMark checks that a new owner fetches every ad after the takeover checkpoint, and no other.
-func TestTakeoverFetchesEverythingAboveTheMark(t *testing.T) {
+// TestTakeoverFetchesEverythingAfterCheckpoint checks that a new owner fetches every ad after the takeover checkpoint, and no other.
+func TestTakeoverFetchesEverythingAfterCheckpoint(t *testing.T) {
 	c, ads := longChain(t, 6)
 	n := openNode(t, vfs.NewMem(), c)
 	n.know(c)
@@ -124,9 +124,9 @@ func TestTakeoverFetchesEverythingAboveTheMark(t *testing.T) {
 	n.wantRanges(c, store.Range{To: ads[2]}, store.Range{From: ads[2]})
 }
 
-// TestAnAnnounceFromBeforeATakeoverIsGivenUpSoon announces an ad that is older than the takeover checkpoint. The new owner never walks
+// TestTakeoverDropsOlderAnnounceSoon announces an ad that is older than the takeover checkpoint. The new owner never walks
 // that far, so it must not wait long for the ad to appear.
-func TestAnAnnounceFromBeforeATakeoverIsGivenUpSoon(t *testing.T) {
+func TestTakeoverDropsOlderAnnounceSoon(t *testing.T) {
 	c, ads := longChain(t, 6)
 	n := openNode(t, vfs.NewMem(), c)
 	n.i.headLagTimeout, n.i.handoffLagTimeout = time.Hour, 20*time.Millisecond
@@ -142,9 +142,9 @@ func TestAnAnnounceFromBeforeATakeoverIsGivenUpSoon(t *testing.T) {
 	}
 }
 
-// TestBackfillMakesAChainWhole checks that a backfill does not restore removed content, and that it resumes after a restart. The ranges
+// TestBackfillCompletesChain checks that a backfill does not restore removed content, and that it resumes after a restart. The ranges
 // stay unchanged while it cannot finish.
-func TestBackfillMakesAChainWhole(t *testing.T) {
+func TestBackfillCompletesChain(t *testing.T) {
 	c, ads := longChain(t, 30)
 	c.put("3", testMultihashes(t, "3 too", 10))
 	mark := c.put("mark", testMultihashes(t, "mark", 10))
@@ -193,8 +193,9 @@ func TestBackfillMakesAChainWhole(t *testing.T) {
 	}
 }
 
-// TestReleasedPublisherIsFetchedAnew checks that a released publisher is fetched from the start of its chain when it is assigned again.
-func TestReleasedPublisherIsFetchedAnew(t *testing.T) {
+// TestReleasedPublisherIsFetchedFromScratch checks that a released publisher is fetched from the start of its chain when it is
+// assigned again.
+func TestReleasedPublisherIsFetchedFromScratch(t *testing.T) {
 	c, _ := longChain(t, 5)
 	n := openNode(t, vfs.NewMem(), c)
 	n.know(c)
@@ -215,10 +216,10 @@ func TestReleasedPublisherIsFetchedAnew(t *testing.T) {
 	n.wantRanges(c, store.Range{})
 }
 
-// TestWhoTakesOverFollowsWhatItHeld covers a holder that takes the publisher over again at a later ad. It must apply the removals and
-// updates of the ads in between, but not their content, which the other indexer has. At the takeover, those ads may be unknown, pending
-// or partly done.
-func TestWhoTakesOverFollowsWhatItHeld(t *testing.T) {
+// TestTakeoverByHolderAppliesMissedChanges covers a holder that takes the publisher over again at a later ad. It must apply the
+// removals and updates of the ads in between, but not their content, which the other indexer has. At the takeover, those ads may be
+// unknown, pending or partly done.
+func TestTakeoverByHolderAppliesMissedChanges(t *testing.T) {
 	for _, name := range []string{"not met", "waiting", "one is done", "waiting, and filled at once"} {
 		t.Run(name, func(t *testing.T) {
 			fill := strings.HasSuffix(name, "filled at once")

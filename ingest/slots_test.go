@@ -51,9 +51,9 @@ func TestSlotIsGivenBackWhenOthersWait(t *testing.T) {
 	})
 }
 
-// TestASmallPublisherDoesNotWaitForAllBusyOnes runs 100 publishers that constantly compete for CPU slots. A publisher that rarely needs
+// TestSlotsDoNotStarveSmallPublisher runs 100 publishers that constantly compete for CPU slots. A publisher that rarely needs
 // a slot must wait for only a few of them.
-func TestASmallPublisherDoesNotWaitForAllBusyOnes(t *testing.T) {
+func TestSlotsDoNotStarveSmallPublisher(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlots(2, time.Millisecond)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -89,9 +89,9 @@ func TestASmallPublisherDoesNotWaitForAllBusyOnes(t *testing.T) {
 	})
 }
 
-// TestNewPublishersDoNotOvertakeEachOther checks that new publishers get a CPU slot in order of arrival, so that later ones cannot
+// TestSlotsKeepOrderOfNewPublishers checks that new publishers get a CPU slot in order of arrival, so that later ones cannot
 // starve an earlier one.
-func TestNewPublishersDoNotOvertakeEachOther(t *testing.T) {
+func TestSlotsKeepOrderOfNewPublishers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlots(1, time.Millisecond)
 		s.virtualTime = time.Second // as if other publishers had been running for a while

@@ -85,7 +85,7 @@ func TestContentIsFoundSoonAfterALaggingHeadCatchesUp(t *testing.T) {
 	}
 }
 
-func TestAnnounceThatNeverComesTrueHasABoundedCost(t *testing.T) {
+func TestAnnounceOfUnservedHeadHasBoundedCost(t *testing.T) {
 	inNetwork(t, func(t *testing.T, n *testNetwork) {
 		_, server := n.newPublisher()
 		n.announce(testCID(t, "made up"), server)

@@ -28,9 +28,9 @@ func TestIndexTimesAreBounded(t *testing.T) {
 	}
 }
 
-// TestAStatusIsReadWithoutACopy checks that reading a status does not allocate, because an assigner reads the status of every publisher
+// TestStatusReadDoesNotAllocate checks that reading a status does not allocate, because an assigner reads the status of every publisher
 // each second. A snapshot must still not change afterwards.
-func TestAStatusIsReadWithoutACopy(t *testing.T) {
+func TestStatusReadDoesNotAllocate(t *testing.T) {
 	e := statusEntry{noteChange: func() {}}
 	for range 2 * historyLength {
 		e.begin(1)
@@ -49,9 +49,9 @@ func TestAStatusIsReadWithoutACopy(t *testing.T) {
 	}
 }
 
-// TestOnlyANewAdOfAPublisherThatIsOutOfReachIsAwaited checks that an announce does not count as awaited if it repeats a known ad, or if
+// TestStatusAwaitsOnlyNewAdOfUnreachablePublisher checks that an announce does not count as awaited if it repeats a known ad, or if
 // the signed head contradicts it.
-func TestOnlyANewAdOfAPublisherThatIsOutOfReachIsAwaited(t *testing.T) {
+func TestStatusAwaitsOnlyNewAdOfUnreachablePublisher(t *testing.T) {
 	c := newTestChain(t)
 	old := c.put("old", testMultihashes(t, "old", 3))
 	n := openNode(t, vfs.NewMem(), c)

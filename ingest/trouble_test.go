@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-func TestTroubleIsSortedByWhoseItIs(t *testing.T) {
+func TestTroubleIsClassifiedByOrigin(t *testing.T) {
 	status := func(code int) error { return fmt.Errorf("fetch: %w", &ipnihttp.StatusError{Code: code}) }
 	for _, c := range []struct {
 		name string
@@ -78,8 +78,8 @@ func TestTroubleBacksOffAndCountsSinceThePublisherAnswers(t *testing.T) {
 	}
 }
 
-// TestErrorNamesWhatIsMissingOnce checks that a publisher's last error, which operators read, mentions the missing block only once.
-func TestErrorNamesWhatIsMissingOnce(t *testing.T) {
+// TestErrorNamesMissingBlockOnce checks that a publisher's last error, which operators read, mentions the missing block only once.
+func TestErrorNamesMissingBlockOnce(t *testing.T) {
 	for _, what := range []string{"ad", "entries"} {
 		t.Run(what, func(t *testing.T) {
 			c := newTestChain(t)

@@ -47,9 +47,9 @@ func TestUnverifiedPublishersLeaveNoTrace(t *testing.T) {
 	}
 }
 
-// TestAPublisherThatWasDownIsIndexedUnasked checks that a publisher that was down when it announced is indexed later without another
+// TestUnverifiedPublisherIsRetriedWithoutAnnounce checks that a publisher that was down when it announced is indexed later without another
 // announce.
-func TestAPublisherThatWasDownIsIndexedUnasked(t *testing.T) {
+func TestUnverifiedPublisherIsRetriedWithoutAnnounce(t *testing.T) {
 	c := newTestChain(t)
 	mhs := testMultihashes(t, "a", 3)
 	c.put("a", mhs)
@@ -144,9 +144,9 @@ func TestWaitingRetriesAreCheapAndYieldToNewPublishers(t *testing.T) {
 	})
 }
 
-// TestALaterAnnounceCannotEvadeTheLimitOfItsAddress changes the address of a publisher that is waiting for a rate limit. The limit of
+// TestUnverifiedPublisherCannotEvadeAddressLimit changes the address of a publisher that is waiting for a rate limit. The limit of
 // the new address must then apply.
-func TestALaterAnnounceCannotEvadeTheLimitOfItsAddress(t *testing.T) {
+func TestUnverifiedPublisherCannotEvadeAddressLimit(t *testing.T) {
 	c := newTestChain(t)
 	i := openNode(t, vfs.NewMem(), c).i
 	i.limits = newTryLimits(rate.Inf, rate.Every(time.Minute/hostTriesAMinute))
@@ -168,8 +168,8 @@ func TestALaterAnnounceCannotEvadeTheLimitOfItsAddress(t *testing.T) {
 	}
 }
 
-// TestAFullTableDropsTheUnverifiedPublisherThatFailedMost also checks that a publisher that has served a valid head is never evicted.
-func TestAFullTableDropsTheUnverifiedPublisherThatFailedMost(t *testing.T) {
+// TestUnverifiedPublisherWithMostFailuresIsEvicted also checks that a publisher that has served a valid head is never evicted.
+func TestUnverifiedPublisherWithMostFailuresIsEvicted(t *testing.T) {
 	known, first, second, third := newTestChain(t), newTestChain(t), newTestChain(t), newTestChain(t)
 	known.put("a", testMultihashes(t, "a", 1))
 	n := openNode(t, vfs.NewMem(), known)
@@ -206,8 +206,8 @@ func TestAFullTableDropsTheUnverifiedPublisherThatFailedMost(t *testing.T) {
 	}
 }
 
-// TestAHeadThatLagsIsFoundLater simulates a cache in front of the publisher that serves an outdated head for a while.
-func TestAHeadThatLagsIsFoundLater(t *testing.T) {
+// TestLaggingHeadIsFoundLater simulates a cache in front of the publisher that serves an outdated head for a while.
+func TestLaggingHeadIsFoundLater(t *testing.T) {
 	c := newTestChain(t)
 	old := c.put("old", testMultihashes(t, "old", 3))
 	n := openNode(t, vfs.NewMem(), c)
@@ -245,9 +245,9 @@ func (l lagging) Head(ctx context.Context) (*schema.SignedHead, error) {
 	return &shown, nil
 }
 
-// TestDelayedAdsAreTriedWhenTheirPublisherAnnounces checks that each announce immediately retries the failed ads, even if the head is
+// TestAnnounceRetriesDelayedAds checks that each announce immediately retries the failed ads, even if the head is
 // unchanged.
-func TestDelayedAdsAreTriedWhenTheirPublisherAnnounces(t *testing.T) {
+func TestAnnounceRetriesDelayedAds(t *testing.T) {
 	c := newTestChain(t)
 	first, second := testMultihashes(t, "first", 3), testMultihashes(t, "second", 3)
 	lost := c.put("first", first)
@@ -278,9 +278,9 @@ func TestDelayedAdsAreTriedWhenTheirPublisherAnnounces(t *testing.T) {
 	n.sync(c)
 }
 
-// TestAnnouncesWithoutEndCauseFewTries checks that announces trigger at most maxEarlyRetries retries. After that, the normal backoff
+// TestAnnounceFloodCausesFewRetries checks that announces trigger at most maxEarlyRetries retries. After that, the normal backoff
 // applies.
-func TestAnnouncesWithoutEndCauseFewTries(t *testing.T) {
+func TestAnnounceFloodCausesFewRetries(t *testing.T) {
 	c := newTestChain(t)
 	mhs := testMultihashes(t, "lost", 3)
 	entries := c.entries(mhs, 10)
@@ -302,9 +302,9 @@ func TestAnnouncesWithoutEndCauseFewTries(t *testing.T) {
 	}
 }
 
-// TestAHeadThatLagsIsFoundWithTheNextAnnounce checks that an announce polls an outdated head immediately, regardless of the current
+// TestLaggingHeadIsPolledAtNextAnnounce checks that an announce polls an outdated head immediately, regardless of the current
 // backoff.
-func TestAHeadThatLagsIsFoundWithTheNextAnnounce(t *testing.T) {
+func TestLaggingHeadIsPolledAtNextAnnounce(t *testing.T) {
 	c := newTestChain(t)
 	old := c.put("old", testMultihashes(t, "old", 3))
 	n := openNode(t, vfs.NewMem(), c)
@@ -327,8 +327,8 @@ func TestAHeadThatLagsIsFoundWithTheNextAnnounce(t *testing.T) {
 	}
 }
 
-// TestAHeadThatLagsDoesNotWaitForTheBacklog checks that an outdated head is polled again while a session is still busy with older ads.
-func TestAHeadThatLagsDoesNotWaitForTheBacklog(t *testing.T) {
+// TestLaggingHeadDoesNotWaitForBacklog checks that an outdated head is polled again while a session is still busy with older ads.
+func TestLaggingHeadDoesNotWaitForBacklog(t *testing.T) {
 	c := newTestChain(t)
 	slow := testMultihashes(t, "slow", 3)
 	entries := c.entries(slow, 10)

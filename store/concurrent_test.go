@@ -15,9 +15,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestEverythingAtOnce runs several publishers, which write their own contexts and a shared one, concurrently with lookups, metric
+// TestConcurrentOperations runs several publishers, which write their own contexts and a shared one, concurrently with lookups, metric
 // scrapes, status calls and syncs.
-func TestEverythingAtOnce(t *testing.T) {
+func TestConcurrentOperations(t *testing.T) {
 	cfg := testConfig(vfs.NewMem())
 	cfg.SyncEvery, cfg.SyncBytes = time.Millisecond, 1<<10
 	reg := prometheus.NewRegistry()

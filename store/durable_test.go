@@ -87,7 +87,7 @@ func TestCloseSyncs(t *testing.T) {
 	}
 }
 
-func TestClosedStoreRefuses(t *testing.T) {
+func TestClosedStoreRejectsCalls(t *testing.T) {
 	s := openTest(t, vfs.NewMem())
 	w, err := s.Begin(storetest.NewChain("pub", "prov").Next("a", "m"))
 	storetest.Must(t, err)

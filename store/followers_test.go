@@ -14,9 +14,9 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// TestScannedAndFollowedKeysAreAllThereAre checks that the scan and the stream of new keys together deliver every key. This covers keys
+// TestFollowerScanAndStreamCoverAllKeys checks that the scan and the stream of new keys together deliver every key. This covers keys
 // written before, during and after the scan, flushed or not, and while buckets split.
-func TestScannedAndFollowedKeysAreAllThereAre(t *testing.T) {
+func TestFollowerScanAndStreamCoverAllKeys(t *testing.T) {
 	synctest.Test(t, scanAndFollow) // a poll that finds no new keys takes a second
 }
 
@@ -95,9 +95,9 @@ func scanAndFollow(t *testing.T) {
 	}
 }
 
-// TestASyncWithoutKeysWaitsForNoFollower checks that a frontend that resumes from an earlier position does not delay syncs that add no
+// TestFollowerDoesNotDelaySyncWithoutKeys checks that a frontend that resumes from an earlier position does not delay syncs that add no
 // keys, such as those for announces and roles.
-func TestASyncWithoutKeysWaitsForNoFollower(t *testing.T) {
+func TestFollowerDoesNotDelaySyncWithoutKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openTest(t, vfs.NewMem())
 		keys, err := s.OpenKeys(t.Context(), "a")

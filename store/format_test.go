@@ -12,9 +12,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestThereIsDataOfTheFormatsThatAreWritten guards against unnoticed format changes, whether from an edit or from a Pebble update. The
+// TestFormatHasTestData guards against unnoticed format changes, whether from an edit or from a Pebble update. The
 // current format must have test data in e2e, which later releases must be able to open, and a row in the upgrade guide.
-func TestThereIsDataOfTheFormatsThatAreWritten(t *testing.T) {
+func TestFormatHasTestData(t *testing.T) {
 	fs := vfs.NewMem()
 	storetest.Must(t, openTest(t, fs).Close())
 	page, err := os.ReadFile("../doc/reference/versions.md")

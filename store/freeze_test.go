@@ -11,15 +11,15 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestNothingSkippedIsBelowTheMarkOfTheFreeze races ads against Freeze. Every ad that is skipped because of the freeze must be newer
+// TestFreezeSkipsOnlyAdsAfterCheckpoint races ads against Freeze. Every ad that is skipped because of the freeze must be newer
 // than FrozenAt, because the indexer that takes over continues from there.
-func TestNothingSkippedIsBelowTheMarkOfTheFreeze(t *testing.T) {
+func TestFreezeSkipsOnlyAdsAfterCheckpoint(t *testing.T) {
 	raceSkipped(t, func(s *Store, _ []peer.ID) error { return s.Freeze(storetest.Time) },
 		func(s *Store, _ []peer.ID) error { return s.Unfreeze() })
 }
 
-// TestNothingSkippedIsBelowTheMarkOfAClosing is like the previous test, but closes the publishers instead of freezing the store.
-func TestNothingSkippedIsBelowTheMarkOfAClosing(t *testing.T) {
+// TestClosingSkipsOnlyAdsAfterCheckpoint is like the previous test, but closes the publishers instead of freezing the store.
+func TestClosingSkipsOnlyAdsAfterCheckpoint(t *testing.T) {
 	raceSkipped(t, func(s *Store, ids []peer.ID) error {
 		_, err := s.CloseRoles(ids, storetest.Time)
 		return err

@@ -43,8 +43,8 @@ func copyStore(t *testing.T, from, to *Store, publishers map[peer.ID]bool) {
 	storetest.Must(t, l.End())
 }
 
-// TestOneStoreLoadsWhatAnotherHas checks that a load copies only the requested publishers, and that repeating it adds no duplicates.
-func TestOneStoreLoadsWhatAnotherHas(t *testing.T) {
+// TestLoadCopiesRequestedPublishers checks that a load copies only the requested publishers, and that repeating it adds no duplicates.
+func TestLoadCopiesRequestedPublishers(t *testing.T) {
 	from, to := openTest(t, vfs.NewMem()), openTest(t, vfs.NewMem())
 	for _, name := range []string{"a", "b"} {
 		c := storetest.NewChain(peer.ID("publisher-"+name), "provider")
@@ -71,8 +71,8 @@ func TestOneStoreLoadsWhatAnotherHas(t *testing.T) {
 	}
 }
 
-// TestLogStaysShortInALoad checks that the log stays near its size limit while many records are loaded.
-func TestLogStaysShortInALoad(t *testing.T) {
+// TestLoadKeepsLogShort checks that the log stays near its size limit while many records are loaded.
+func TestLoadKeepsLogShort(t *testing.T) {
 	cfg := testConfig(vfs.NewMem())
 	cfg.tuning.LogBytes = 64 << 10
 	s, err := Open(cfg)
@@ -94,9 +94,9 @@ func TestLogStaysShortInALoad(t *testing.T) {
 	}
 }
 
-// TestCursorIsThatOfPostingsOnDisk checks that a load's cursor is stored only after the preceding postings are on disk, even if the
+// TestLoadCursorMatchesPostingsOnDisk checks that a load's cursor is stored only after the preceding postings are on disk, even if the
 // call that sets it has no postings.
-func TestCursorIsThatOfPostingsOnDisk(t *testing.T) {
+func TestLoadCursorMatchesPostingsOnDisk(t *testing.T) {
 	s := openTest(t, vfs.NewMem())
 	l, err := bulk.Of(s).Loader("test")
 	storetest.Must(t, err)
@@ -111,9 +111,9 @@ func TestCursorIsThatOfPostingsOnDisk(t *testing.T) {
 	}
 }
 
-// TestLoadGoesOnAfterPowerLoss interrupts a load with power losses at random points. In the end, nothing may be missing or counted
+// TestLoadResumesAfterPowerLoss interrupts a load with power losses at random points. In the end, nothing may be missing or counted
 // twice. A record that its publisher removes during the load must stay removed.
-func TestLoadGoesOnAfterPowerLoss(t *testing.T) {
+func TestLoadResumesAfterPowerLoss(t *testing.T) {
 	const records, each = 40, 1000
 	rng, fs := storetest.Rand(t), vfs.NewCrashableMem()
 	s, err := Open(testConfig(fs))
@@ -180,9 +180,9 @@ func TestLoadGoesOnAfterPowerLoss(t *testing.T) {
 	storetest.Must(t, s.Close())
 }
 
-// TestARemovedProviderStaysRemovedInALoad checks that an interrupted and resumed load does not restore a provider that was removed in
+// TestLoadKeepsRemovedProviderRemoved checks that an interrupted and resumed load does not restore a provider that was removed in
 // between. A new load does restore it.
-func TestARemovedProviderStaysRemovedInALoad(t *testing.T) {
+func TestLoadKeepsRemovedProviderRemoved(t *testing.T) {
 	fs := vfs.NewMem()
 	s := openTest(t, fs)
 	bring := func(mhs ...uint64) bulk.Loader {

@@ -32,9 +32,9 @@ func (j job) put() []multihash.Multihash {
 	return storetest.MHs(j.mhs, 10)
 }
 
-// TestManyWritersOfOnePublisher writes the ads of one chain from several goroutines in arbitrary order, with one writer per record at a
-// time. The result must be the same as applying them from oldest to newest.
-func TestManyWritersOfOnePublisher(t *testing.T) {
+// TestCheckpointWithManyWritersOfOnePublisher writes the ads of one chain from several goroutines in arbitrary order, with one
+// writer per record at a time. The result must be the same as applying them from oldest to newest.
+func TestCheckpointWithManyWritersOfOnePublisher(t *testing.T) {
 	const contexts, workers, n = 12, 4, 400
 	cfg := testConfig(vfs.NewMem())
 	cfg.tuning.MoveRows = 5

@@ -244,9 +244,9 @@ func TestStoreOpensOnAReadOnlyDisk(t *testing.T) {
 	storetest.Must(t, checkInvariants(s), s.Close())
 }
 
-// TestFullDiskIsMetBeforeItHappens writes until ErrNoSpace. The reserve must then be enough for the work in progress, a flush and a
+// TestFullDiskIsAnticipated writes until ErrNoSpace. The reserve must then be enough for the work in progress, a flush and a
 // full compaction, without any space being freed.
-func TestFullDiskIsMetBeforeItHappens(t *testing.T) {
+func TestFullDiskIsAnticipated(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}
@@ -294,9 +294,9 @@ func (r *runner) afterPowerLoss(t *testing.T, mem *vfs.MemFS, rng *rand.Rand, se
 	}
 }
 
-// TestStoreGoesOnAfterFailure follows one disk failure from start to end. It checks what each method returns during the failure, and
+// TestStoreRecoversAfterFailure follows one disk failure from start to end. It checks what each method returns during the failure, and
 // which data survives the recovery.
-func TestStoreGoesOnAfterFailure(t *testing.T) {
+func TestStoreRecoversAfterFailure(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	disk, broken := storetest.Breakable(mem)
 	var log lockedBuilder

@@ -23,9 +23,9 @@ type relayedRecord struct {
 	mhs      map[int]bool
 }
 
-// TestRelayedRecordsAreAsAPlainMapHasThem compares the store with a map under random and repeated relay calls. They are mixed with ads
+// TestRelayMatchesMap compares the store with a map under random and repeated relay calls. They are mixed with ads
 // for the same providers and contexts, freezes and power losses.
-func TestRelayedRecordsAreAsAPlainMapHasThem(t *testing.T) {
+func TestRelayMatchesMap(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
 	fs := vfs.NewCrashableMem()

@@ -409,7 +409,7 @@ func modelSteps(t *testing.T) int {
 	return 2000
 }
 
-func TestModelAnyOrderOfWorkEndsAsOldestToNewest(t *testing.T) {
+func TestModelResultIsIndependentOfOrder(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
 	steps := modelSteps(t)

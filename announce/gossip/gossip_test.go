@@ -139,7 +139,7 @@ func TestRepublishedAnnounceNamesItsPublisher(t *testing.T) {
 	}
 }
 
-func TestOwnRepublicationsAreNotHeard(t *testing.T) {
+func TestGossipIgnoresOwnRepublications(t *testing.T) {
 	receiver, relay, _ := pair(t)
 	atRelay := runTest(t, relay)
 	waitForPeer(t, receiver) // the relay has subscribed
@@ -157,7 +157,7 @@ func TestOwnRepublicationsAreNotHeard(t *testing.T) {
 	}
 }
 
-func TestBusyReceiverLosesAnnouncesAndIsCounted(t *testing.T) {
+func TestGossipCountsAnnouncesDroppedByBusyReceiver(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	g := openTest(t, Config{Registerer: registry})
 	busy, release := make(chan struct{}), make(chan struct{})
@@ -316,7 +316,7 @@ func metric(t *testing.T, r *prometheus.Registry, name, outcome string) float64 
 	return 0
 }
 
-func TestGossipMetricsComeAndGo(t *testing.T) {
+func TestGossipMetricsAreRegisteredAndUnregistered(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	cfg := Config{Key: newKey(t), Registerer: registry}
 	g, err := Open(cfg)
@@ -341,7 +341,7 @@ func TestGossipMetricsComeAndGo(t *testing.T) {
 	}
 }
 
-func TestGossipConfigIsJudged(t *testing.T) {
+func TestGossipConfigIsValidated(t *testing.T) {
 	key := newKey(t)
 	id := mustPeer(t, providerID)
 	for name, cfg := range map[string]Config{
@@ -358,14 +358,14 @@ func TestGossipConfigIsJudged(t *testing.T) {
 	}
 }
 
-func TestSilentWithoutListenAddress(t *testing.T) {
+func TestGossipDoesNotListenWithoutAddress(t *testing.T) {
 	g := openTest(t, Config{})
 	if addrs := g.Addrs(); len(addrs) > 0 {
 		t.Errorf("listens on %v", addrs)
 	}
 }
 
-func TestMessageIDIsOfTheDataAlone(t *testing.T) {
+func TestMessageIDDependsOnlyOnData(t *testing.T) {
 	data := []byte("announce")
 	sum := blake2b.Sum256(data)
 	for _, m := range []*pb.Message{{Data: data}, {Data: data, From: []byte("x"), Seqno: []byte{1}}} {

@@ -18,9 +18,9 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/droptest"
 )
 
-// TestLostPeerIsDialledAgain watches connections instead of libp2p's events, because libp2p emits no event if the peer reconnects
+// TestRedialLostPeer watches connections instead of libp2p's events, because libp2p emits no event if the peer reconnects
 // before the loss is noticed.
-func TestLostPeerIsDialledAgain(t *testing.T) {
+func TestRedialLostPeer(t *testing.T) {
 	receiver, sender, _ := pair(t)
 	swarm := receiver.host.Network()
 	lost := swarm.ConnsToPeer(sender.ID())
@@ -94,7 +94,7 @@ func (l lines) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestUnreachablePeerIsDialledUntilItIsThere(t *testing.T) {
+func TestRedialUntilPeerIsReachable(t *testing.T) {
 	receiver := openTest(t, Config{Listen: []string{loopback}})
 	received := runTest(t, receiver)
 	target := receiver.host.Addrs()[0]
@@ -133,7 +133,7 @@ func TestUnreachablePeerIsDialledUntilItIsThere(t *testing.T) {
 	}
 }
 
-func TestAnnouncesArriveAgainAfterADroppedConnection(t *testing.T) {
+func TestRedialRestoresAnnouncesAfterDroppedConnection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits 13 seconds for a ping to time out")
 	}

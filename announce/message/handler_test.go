@@ -94,8 +94,8 @@ func TestHandlerHandsOverTheAnnounce(t *testing.T) {
 	}
 }
 
-// TestJSONIsKnownByItsMediaType checks that parameters of the content type are ignored, because many HTTP libraries add a charset.
-func TestJSONIsKnownByItsMediaType(t *testing.T) {
+// TestHandlerDetectsJSONByMediaType checks that parameters of the content type are ignored, because many HTTP libraries add a charset.
+func TestHandlerDetectsJSONByMediaType(t *testing.T) {
 	m, err := DecodeCBOR(unhex(t, vectors(t)[1].CBORHex))
 	if err != nil {
 		t.Fatal(err)
@@ -365,7 +365,7 @@ func TestMessageIsAJSONValue(t *testing.T) {
 	}
 }
 
-func TestUnavailableSaysWhyToTheSender(t *testing.T) {
+func TestSenderGetsReasonForUnavailable(t *testing.T) {
 	for name, c := range map[string]struct {
 		err         error
 		text, after string

@@ -154,7 +154,7 @@ const (
 	start4 = "84d82a58260001a9021220d384beb0c7fe5c89c22c2e14039cf2348cbfbbbb72e8034fe52c2a0bde20ca51"
 )
 
-func TestDecodeCBORTellsRightFromWrong(t *testing.T) {
+func TestDecodeCBORValidatesInput(t *testing.T) {
 	for _, tc := range []struct {
 		name, hex string
 		ok        bool
@@ -200,7 +200,7 @@ func TestDecodeCBORTellsRightFromWrong(t *testing.T) {
 	}
 }
 
-func TestDecodeJSONTellsRightFromWrong(t *testing.T) {
+func TestDecodeJSONValidatesInput(t *testing.T) {
 	link := `"Cid":{"/":"` + someAd + `"}`
 	for _, tc := range []struct {
 		name, text string

@@ -12,8 +12,8 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// TestALongProbeResultArrivesComplete sends a result of the size that a publisher with many addresses gets.
-func TestALongProbeResultArrivesComplete(t *testing.T) {
+// TestProbeDeliversLongResult sends a result of the size that a publisher with many addresses gets.
+func TestProbeDeliversLongResult(t *testing.T) {
 	want := strings.Repeat("the address does not respond; ", 500)
 	accept := func(context.Context, Announce) error { return nil }
 	srv := httptest.NewServer(NewProbingHandler(accept, func(context.Context, Announce) (any, error) { return want, nil }))

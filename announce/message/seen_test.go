@@ -31,7 +31,7 @@ func TestSeenForgetsTheLeastRecentlyAnnounced(t *testing.T) {
 	}
 }
 
-func TestForgottenAnnounceIsNewAgain(t *testing.T) {
+func TestSeenTreatsForgottenAnnounceAsNew(t *testing.T) {
 	s := NewSeen(0)
 	a := testKey(1)
 	s.Forget(a)

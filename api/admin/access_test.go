@@ -28,9 +28,9 @@ func callersFile(t *testing.T, text string) string {
 	return file
 }
 
-// TestRolesDecideWhatACallerMayDo checks which methods each role may use, for tokens and for certificates. Unauthenticated callers get
+// TestAccessDependsOnRole checks which methods each role may use, for tokens and for certificates. Unauthenticated callers get
 // no access.
-func TestRolesDecideWhatACallerMayDo(t *testing.T) {
+func TestAccessDependsOnRole(t *testing.T) {
 	callers, err := OpenCallers(callersFile(t, "# who\noperator alice token="+actToken+"\n\nviewer grafana token="+lookToken+" # dashboards\n"+
 		"operator assigner cert=assigner.example\nviewer probe cert=spiffe://pool/probe\n"), nil)
 	if err != nil {
@@ -98,9 +98,9 @@ func TestRolesDecideWhatACallerMayDo(t *testing.T) {
 	}
 }
 
-// TestRefusalsDoNotFillTheAuditLog checks that logging of rejected requests is rate-limited, because unauthenticated clients can send
+// TestAccessRefusalsDoNotFillAuditLog checks that logging of rejected requests is rate-limited, because unauthenticated clients can send
 // any number of them.
-func TestRefusalsDoNotFillTheAuditLog(t *testing.T) {
+func TestAccessRefusalsDoNotFillAuditLog(t *testing.T) {
 	var log strings.Builder
 	audit, err := OpenAudit("", slog.New(slog.NewTextHandler(&log, nil)))
 	if err != nil {
@@ -115,8 +115,8 @@ func TestRefusalsDoNotFillTheAuditLog(t *testing.T) {
 	}
 }
 
-// TestAWrongFileOfCallersIsRefused checks that the error for an invalid file identifies the problem without revealing a token.
-func TestAWrongFileOfCallersIsRefused(t *testing.T) {
+// TestAccessRejectsInvalidCallersFile checks that the error for an invalid file identifies the problem without revealing a token.
+func TestAccessRejectsInvalidCallersFile(t *testing.T) {
 	for text, says := range map[string]string{
 		"":                                  "at least 16",
 		"short":                             "at least 16",

@@ -140,7 +140,7 @@ func TestErrorsAreTheSameLocallyAndRemotely(t *testing.T) {
 	}
 }
 
-func TestAnIndexerThatIsNotThereIsUnavailable(t *testing.T) {
+func TestUnreachableIndexerIsUnavailable(t *testing.T) {
 	srv := httptest.NewServer(nil)
 	client, err := NewClient(srv.URL, srv.Client(), "")
 	if err != nil {
@@ -242,8 +242,8 @@ func TestBadRequestsNeverReachTheIndexer(t *testing.T) {
 	}
 }
 
-// TestWhoIsLetIn checks access for combinations of token, Host and Origin.
-func TestWhoIsLetIn(t *testing.T) {
+// TestAccessByTokenHostAndOrigin checks access for combinations of token, Host and Origin.
+func TestAccessByTokenHostAndOrigin(t *testing.T) {
 	const token = "0123456789abcdef"
 	withToken, open, insecure := HandlerConfig{Token: token}, HandlerConfig{}, HandlerConfig{Insecure: true}
 	tests := []struct {
@@ -332,7 +332,7 @@ func TestOperationsEndpoints(t *testing.T) {
 	}
 }
 
-func TestCheckListenRefusesStrangers(t *testing.T) {
+func TestCheckListenRejectsUnauthenticatedAccess(t *testing.T) {
 	for _, addr := range []string{"127.0.0.1:3002", "127.0.0.2:0", "[::1]:3002", "localhost:3002", "LocalHost:0"} {
 		if err := CheckListen(addr, false, false); err != nil {
 			t.Errorf("%s: %v", addr, err)

@@ -151,8 +151,8 @@ func TestReadPoolLinesFindsTokensBesideIt(t *testing.T) {
 	}
 }
 
-// TestFilesAreReadHoweverTheyWereSaved covers files that were saved by Windows editors or pasted from a web page.
-func TestFilesAreReadHoweverTheyWereSaved(t *testing.T) {
+// TestPoolFilesAreReadInAnyTextFormat covers files that were saved by Windows editors or pasted from a web page.
+func TestPoolFilesAreReadInAnyTextFormat(t *testing.T) {
 	const (
 		pool    = "# the pool\nfind=http://a:1 ingest=a:2 admin=http://a:3 standby token-file=my#1.token # first\n"
 		callers = "# who\noperator alice token=" + actToken + "#1\nviewer bob cert=bob.example # looks\n"

@@ -166,8 +166,8 @@ func TestRolesAreTheSameLocallyAndRemotely(t *testing.T) {
 	}
 }
 
-// TestAForeignIndexerDoesNotKeepRoles checks that a 404 for an unknown path becomes ErrNotSupported, not ErrNotFound.
-func TestAForeignIndexerDoesNotKeepRoles(t *testing.T) {
+// TestRolesAreUnsupportedByForeignIndexer checks that a 404 for an unknown path becomes ErrNotSupported, not ErrNotFound.
+func TestRolesAreUnsupportedByForeignIndexer(t *testing.T) {
 	foreign := httptest.NewServer(http.NotFoundHandler())
 	defer foreign.Close()
 	client, err := NewClient(foreign.URL, nil, "")

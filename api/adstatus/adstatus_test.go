@@ -70,7 +70,7 @@ func poolOf(t *testing.T, shelves ...Source) *Pool {
 	return NewPool(func() []Indexer { return all }, nil)
 }
 
-func TestIndexedAnywhereIsIndexed(t *testing.T) {
+func TestStatusIsIndexedIfAnyIndexerHasAd(t *testing.T) {
 	indexed := Ad{State: Indexed, Indexed: true, IndexedTime: early, Verdict: "applied"}
 	refused := Ad{State: Skipped, Skipped: true, SkippedTime: late, SkipReason: "malformed", Time: late}
 	frozen := Ad{State: Indexed, Frozen: true, Time: late}
@@ -104,8 +104,8 @@ func TestIndexedAnywhereIsIndexed(t *testing.T) {
 	}
 }
 
-// TestIndexersOfTheReferenceAreAskedAtTheirIngestPort covers storetheindex, which serves the status API only on its ingest port.
-func TestIndexersOfTheReferenceAreAskedAtTheirIngestPort(t *testing.T) {
+// TestStatusQueriesReferenceIndexersAtIngestPort covers storetheindex, which serves the status API only on its ingest port.
+func TestStatusQueriesReferenceIndexersAtIngestPort(t *testing.T) {
 	findPort := httptest.NewServer(http.NotFoundHandler())
 	ingestPort := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/sync/status/ad/"+anAd {
@@ -125,9 +125,9 @@ func TestIndexersOfTheReferenceAreAskedAtTheirIngestPort(t *testing.T) {
 	}
 }
 
-// TestAFrontendIsNotTheIndexerThatIsSilent checks that a frontend's client is told which indexer is unavailable, instead of blaming the
-// frontend.
-func TestAFrontendIsNotTheIndexerThatIsSilent(t *testing.T) {
+// TestStatusNamesUnresponsiveIndexerNotFrontend checks that a frontend's client is told which indexer is unavailable, instead of
+// blaming the frontend.
+func TestStatusNamesUnresponsiveIndexerNotFrontend(t *testing.T) {
 	frontend := httptest.NewServer(NewHandler(poolOf(t, shelf{}, nil), nil))
 	t.Cleanup(frontend.Close)
 	source := NewClient(frontend.URL, nil)

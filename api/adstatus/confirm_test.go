@@ -12,7 +12,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-func TestAReplicatedPoolReportsOnlyWhatSurvivesACrash(t *testing.T) {
+func TestPoolReportsOnlyWhatSurvivesACrash(t *testing.T) {
 	one, err := peer.Decode(somebody)
 	if err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestAReplicatedPoolReportsOnlyWhatSurvivesACrash(t *testing.T) {
 	}
 }
 
-func TestAHungIndexerDelaysOnlyTheFirstStatus(t *testing.T) {
+func TestPoolHungIndexerDelaysOnlyFirstStatus(t *testing.T) {
 	var hung atomic.Bool
 	hung.Store(true)
 	handler := NewHandler(shelf{anAd: {State: Indexed, Indexed: true}}, nil)

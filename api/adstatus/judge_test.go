@@ -10,9 +10,9 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// TestAProviderReadsWhatItsIndexersSayTogether checks the combined status of a publisher. It is not indexed if only a frozen indexer
+// TestPublisherStatusCombinesIndexers checks the combined status of a publisher. It is not indexed if only a frozen indexer
 // has processed its newest ads, but it is once another indexer has taken over.
-func TestAProviderReadsWhatItsIndexersSayTogether(t *testing.T) {
+func TestPublisherStatusCombinesIndexers(t *testing.T) {
 	const frozen = `{"Readings":[{"Indexer":"%[1]s","Publisher":"%[1]s","Frozen":true,"Role":"%[2]s","Ranges":[{"To":"old"}],"Mark":"old","Height":3,"LeftOut":2,"Passed":"new","PassedHeight":5}]}`
 	const owner = `{"Readings":[{"Indexer":"%[1]s","Publisher":"%[1]s","Role":"owner","Ranges":[{"From":"old"}],"Mark":"new","Height":5}]}`
 	serve := func(status, record string) Indexer {

@@ -66,8 +66,8 @@ func (p probing) Publisher(ctx context.Context, id peer.ID) (json.RawMessage, er
 
 func (p probing) Probe(context.Context, peer.ID) (Probed, error) { return p.found, p.err }
 
-// TestAProviderReadsWhatBecameOfIt checks the text of the provider page for queries by peer ID, advertisement and content.
-func TestAProviderReadsWhatBecameOfIt(t *testing.T) {
+// TestPageShowsStatusForEachQueryKind checks the text of the provider page for queries by peer ID, advertisement and content.
+func TestPageShowsStatusForEachQueryKind(t *testing.T) {
 	id, err := peer.Decode(somebody)
 	if err != nil {
 		t.Fatal(err)
@@ -144,9 +144,9 @@ func (p patient) Probe(ctx context.Context, _ peer.ID) (Probed, error) {
 	return Probed{Problem: "timeout"}, nil
 }
 
-// TestThePageWaitsForAPublisherThatDoesNotAnswer checks that the page allows for the slowest kind of probe, which is one that times
+// TestPageWaitsForProbeTimeout checks that the page allows for the slowest kind of probe, which is one that times
 // out.
-func TestThePageWaitsForAPublisherThatDoesNotAnswer(t *testing.T) {
+func TestPageWaitsForProbeTimeout(t *testing.T) {
 	w := httptest.NewRecorder()
 	NewPage(one{}, patient{}).ServeHTTP(w, httptest.NewRequest(http.MethodPost, PagePath+somebody, nil))
 	if !strings.Contains(w.Body.String(), "open its port in the firewall") {
@@ -157,9 +157,9 @@ func TestThePageWaitsForAPublisherThatDoesNotAnswer(t *testing.T) {
 	}
 }
 
-// TestThePageOpensWhileAnIndexerHangs checks that the page shows the available results within a second, and names the missing indexer.
+// TestPageOpensWhileIndexerHangs checks that the page shows the available results within a second, and names the missing indexer.
 // A follow-up request from the browser then waits for that indexer.
-func TestThePageOpensWhileAnIndexerHangs(t *testing.T) {
+func TestPageOpensWhileIndexerHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pool := NewPool(func() []Indexer { return []Indexer{{Find: "http://hung:3000"}, {Find: "http://well:3000"}} }, &http.Client{
 			Transport: roundTripper(func(r *http.Request) (*http.Response, error) {
@@ -209,8 +209,8 @@ func TestRefusalsAreRecognised(t *testing.T) {
 	}
 }
 
-// TestEachProblemHasARemedy checks that the page has a remedy for every problem that a probe can report.
-func TestEachProblemHasARemedy(t *testing.T) {
+// TestPageHasRemedyForEachProblem checks that the page has a remedy for every problem that a probe can report.
+func TestPageHasRemedyForEachProblem(t *testing.T) {
 	code, err := os.ReadFile("../../ingest/ipnisync/ipnihttp/problem.go")
 	if err != nil {
 		t.Fatal(err)
@@ -226,8 +226,8 @@ func TestEachProblemHasARemedy(t *testing.T) {
 	}
 }
 
-// TestNoVisitComesInThePast checks that an overdue poll is shown as "in a moment".
-func TestNoVisitComesInThePast(t *testing.T) {
+// TestPageShowsOverduePollAsImminent checks that an overdue poll is shown as "in a moment".
+func TestPageShowsOverduePollAsImminent(t *testing.T) {
 	if got := formatDueTime(time.Now().Add(-3 * time.Second)); got != "in a moment" {
 		t.Errorf("the next visit is %s", got)
 	}
@@ -266,9 +266,9 @@ func (m meeting) Publisher(context.Context, peer.ID) (json.RawMessage, error) {
 	return nil, nil
 }
 
-// TestBothSourcesAreAskedAtOnce checks that the Finder and the Source are queried concurrently, because each may wait for an
+// TestPageQueriesBothSourcesConcurrently checks that the Finder and the Source are queried concurrently, because each may wait for an
 // unresponsive indexer.
-func TestBothSourcesAreAskedAtOnce(t *testing.T) {
+func TestPageQueriesBothSourcesConcurrently(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	m := meeting{asked: make(chan struct{}), told: make(chan struct{})}
@@ -277,8 +277,8 @@ func TestBothSourcesAreAskedAtOnce(t *testing.T) {
 	}
 }
 
-// TestAProviderIsUnknownOnlyToThoseThatAnswer checks that a failed lookup is not reported as an unknown provider.
-func TestAProviderIsUnknownOnlyToThoseThatAnswer(t *testing.T) {
+// TestPageDoesNotReportFailedLookupAsUnknownProvider checks that a failed lookup is not reported as an unknown provider.
+func TestPageDoesNotReportFailedLookupAsUnknownProvider(t *testing.T) {
 	if r, status := Explain(t.Context(), failing{}, shelf{}, somebody); status != http.StatusServiceUnavailable || r.Partial == "" {
 		t.Errorf("%d %+v", status, r)
 	}

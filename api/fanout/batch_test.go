@@ -61,9 +61,9 @@ func words(b find.Batch) string {
 	return strings.Join([]string{strings.Join(found, " "), strings.Join(unknown, " "), strings.Join(b.Missing, " ")}, " | ")
 }
 
-// TestABatchSaysOfEachKeyWhatALookupSays checks that a key without results is inconclusive if and only if a required backend did
+// TestBatchMatchesSingleLookups checks that a key without results is inconclusive if and only if a required backend did
 // not respond for that key.
-func TestABatchSaysOfEachKeyWhatALookupSays(t *testing.T) {
+func TestBatchMatchesSingleLookups(t *testing.T) {
 	for _, c := range []struct {
 		name, a, b string
 		held       bool // a and b are replicas of each other
@@ -97,7 +97,7 @@ func TestABatchSaysOfEachKeyWhatALookupSays(t *testing.T) {
 	}
 }
 
-func TestBatchOfNoBackendsIsUndecided(t *testing.T) {
+func TestBatchWithoutBackendsIsInconclusive(t *testing.T) {
 	b, err := find.FindBatch(t.Context(), New(Config{}), []multihash.Multihash{mh})
 	if err != nil || len(b.Unknown) != 1 || len(b.Missing) != 1 {
 		t.Errorf("%+v, %v", b, err)
@@ -120,9 +120,9 @@ func (b *batched) FindBatch(ctx context.Context, keys []multihash.Multihash) (fi
 	return find.FindBatch(ctx, b.keyed, keys)
 }
 
-// TestABatchAsksEachBackendOnce checks that a batch causes one request per backend, even if a denylist applies and another
+// TestBatchQueriesEachBackendOnce checks that a batch causes one request per backend, even if a denylist applies and another
 // frontend is responsible for some of the keys.
-func TestABatchAsksEachBackendOnce(t *testing.T) {
+func TestBatchQueriesEachBackendOnce(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "list")
 	if err := os.WriteFile(file, []byte("/ipfs/bafybeihfqymzmqhbutdd7i4mkq2ltxzznqw4cdpzzpuqrjwyzrmjrxphzi\n"), 0o600); err != nil {
 		t.Fatal(err)

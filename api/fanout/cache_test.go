@@ -19,9 +19,9 @@ func findAll(t *testing.T, f *Finder) (text string) {
 	return text
 }
 
-// TestWholeAnswersAreGivenAgain checks that a response is cached for the configured time if it has results and is complete. A
+// TestCacheServesCompleteResponses checks that a response is cached for the configured time if it has results and is complete. A
 // change in a backend's holdings invalidates it.
-func TestWholeAnswersAreGivenAgain(t *testing.T) {
+func TestCacheServesCompleteResponses(t *testing.T) {
 	for name, c := range map[string]struct {
 		steps, other []string
 		cacheFor     time.Duration

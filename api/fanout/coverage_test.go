@@ -31,9 +31,9 @@ func holds(backend string, at time.Time, words string) Holdings {
 	return h
 }
 
-// TestWhoseSilenceAnAnswerCanDoWithout checks that a response is complete without a backend only if backends that responded have
+// TestCoverageDecidesWhichBackendsAreRequired checks that a response is complete without a backend only if backends that responded have
 // all of its holdings.
-func TestWhoseSilenceAnAnswerCanDoWithout(t *testing.T) {
+func TestCoverageDecidesWhichBackendsAreRequired(t *testing.T) {
 	now := time.Now()
 	for _, c := range []struct {
 		what    string
@@ -81,9 +81,9 @@ func TestWhoseSilenceAnAnswerCanDoWithout(t *testing.T) {
 	}
 }
 
-// TestOldHoldingsStandForNobody checks that a backend must respond itself if its last report is more than ten seconds old, if it
+// TestCoverageIgnoresStaleReports checks that a backend must respond itself if its last report is more than ten seconds old, if it
 // has never reported its holdings, or if it is not frozen.
-func TestOldHoldingsStandForNobody(t *testing.T) {
+func TestCoverageIgnoresStaleReports(t *testing.T) {
 	now := time.Now()
 	cov := newCoverage([]Holdings{holds("a", now, "p[..]@5"), holds("b", now, "p[..]@5")}, new(coverage), now)
 	for _, c := range []struct {
@@ -105,10 +105,10 @@ func TestOldHoldingsStandForNobody(t *testing.T) {
 	}
 }
 
-// TestWhatAHeldBackendSaidStandsUntilItMayBeUnfrozen checks that the report of a backend under a maintenance hold stays valid
+// TestCoverageOfHeldBackendLastsUntilHoldEnds checks that the report of a backend under a maintenance hold stays valid
 // until the hold ends, which is longer than other reports do. This applies even while the backend is unreachable, and regardless
 // of what others report about it later.
-func TestWhatAHeldBackendSaidStandsUntilItMayBeUnfrozen(t *testing.T) {
+func TestCoverageOfHeldBackendLastsUntilHoldEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, _ := dials("a", "b")
 		f := New(Config{Backends: backends})
@@ -139,9 +139,9 @@ func TestWhatAHeldBackendSaidStandsUntilItMayBeUnfrozen(t *testing.T) {
 	})
 }
 
-// TestHoldingsOfWhoIsNotAskedStandForNobody checks that a backend cannot substitute for another if it has left the pool, was
+// TestCoverageIgnoresUnqueriedBackends checks that a backend cannot substitute for another if it has left the pool, was
 // never in the pool, or has not reported for a long time.
-func TestHoldingsOfWhoIsNotAskedStandForNobody(t *testing.T) {
+func TestCoverageIgnoresUnqueriedBackends(t *testing.T) {
 	now := time.Now()
 	without := func(f *Finder, silent string) bool { return f.coverage.Load().completeWithout([]string{silent}, now) }
 	backends, _ := dials("a", "b")
@@ -167,9 +167,9 @@ func TestHoldingsOfWhoIsNotAskedStandForNobody(t *testing.T) {
 	}
 }
 
-// TestAnswerIsWholeWithoutWhatOthersHold checks that a hung backend whose holdings are replicated does not make a response
+// TestCoverageByReplicasKeepsResponseComplete checks that a hung backend whose holdings are replicated does not make a response
 // partial. Lookups still wait for it, because it may have gained content since its last report.
-func TestAnswerIsWholeWithoutWhatOthersHold(t *testing.T) {
+func TestCoverageByReplicasKeepsResponseComplete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a", "b", "c")
 		f := New(Config{Backends: backends})
@@ -193,9 +193,9 @@ func TestAnswerIsWholeWithoutWhatOthersHold(t *testing.T) {
 	})
 }
 
-// TestNobodyDoesWithoutABackendWhoseHoldIsOver checks that a backend's report expires as soon as its hold ends, even within
+// TestCoverageExpiresWhenHoldEnds checks that a backend's report expires as soon as its hold ends, even within
 // ConfirmedFor, because the backend then ingests again.
-func TestNobodyDoesWithoutABackendWhoseHoldIsOver(t *testing.T) {
+func TestCoverageExpiresWhenHoldEnds(t *testing.T) {
 	now := time.Now()
 	held := holds("a", now, "p[..]@5")
 	held.HeldFor = time.Second
@@ -205,9 +205,9 @@ func TestNobodyDoesWithoutABackendWhoseHoldIsOver(t *testing.T) {
 	}
 }
 
-// TestAnIndexerAtANewAddressIsNotMissedAtTheOldOne checks that an indexer's old address no longer counts as missing once the
+// TestCoverageFollowsIndexerToNewAddress checks that an indexer's old address no longer counts as missing once the
 // indexer has responded at its new one.
-func TestAnIndexerAtANewAddressIsNotMissedAtTheOldOne(t *testing.T) {
+func TestCoverageFollowsIndexerToNewAddress(t *testing.T) {
 	now := time.Now()
 	backends, _ := dials("old", "b", "new")
 	f := New(Config{Backends: backends[:2]})
@@ -231,8 +231,8 @@ func TestAnIndexerAtANewAddressIsNotMissedAtTheOldOne(t *testing.T) {
 	}
 }
 
-// TestANewBackendChangesNothingAboutOthers checks that adding a backend does not invalidate the reports of the others.
-func TestANewBackendChangesNothingAboutOthers(t *testing.T) {
+// TestCoverageSurvivesAddingBackend checks that adding a backend does not invalidate the reports of the others.
+func TestCoverageSurvivesAddingBackend(t *testing.T) {
 	now := time.Now()
 	backends, _ := dials("a", "b", "c")
 	f := New(Config{Backends: backends[:2]})
@@ -248,9 +248,9 @@ type inDNS struct{ Teller }
 
 func (inDNS) FromDNS() bool { return true }
 
-// TestANewAddressPassesForTheIndexerThatRestarts checks that a new DNS address is assumed to belong to the restarting indexer,
+// TestCoverageAttributesNewAddressToRestartingIndexer checks that a new DNS address is assumed to belong to the restarting indexer,
 // until the address responds or the hold ends. No such assumption applies to a backend that has been unresponsive from the start.
-func TestANewAddressPassesForTheIndexerThatRestarts(t *testing.T) {
+func TestCoverageAttributesNewAddressToRestartingIndexer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends := []Backend{{"a", &actor{}, nil}, {"b", &actor{}, nil}, {"mute", &actor{}, inDNS{}}}
 		f := New(Config{Backends: backends})

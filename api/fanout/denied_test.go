@@ -19,10 +19,10 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// TestWhatOneBackendDeniesIsDenied checks how denials are merged. If one backend denies a key, the whole pool denies it,
+// TestDenialByOneBackendAppliesToPool checks how denials are merged. If one backend denies a key, the whole pool denies it,
 // regardless of the other backends' results, failures and timing. The reason comes from the denying backend whose name sorts
 // first. A denial of individual results applies only to that backend's results.
-func TestWhatOneBackendDeniesIsDenied(t *testing.T) {
+func TestDenialByOneBackendAppliesToPool(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		backends []string // the comma-separated steps of the backends a, b and c
@@ -124,10 +124,10 @@ func ending(results []find.ProviderResult, err error) string {
 	return strings.TrimSpace(text)
 }
 
-// TestDenyingIsAnswering checks that a denial counts as a successful response, for single, batch and peer lookups. A backend that
+// TestDenialCountsAsResponse checks that a denial counts as a successful response, for single, batch and peer lookups. A backend that
 // denies everything causes no partial responses, failure counts or log messages. It stays ready, and its circuit breaker stays
 // closed.
-func TestDenyingIsAnswering(t *testing.T) {
+func TestDenialCountsAsResponse(t *testing.T) {
 	asked := 0
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		asked++
@@ -169,9 +169,9 @@ func TestDenyingIsAnswering(t *testing.T) {
 	}
 }
 
-// TestADenialIsWaitedForNoLongerThanAnAnswer checks that a slow backend that would deny the key is reported as missing, like any
+// TestDenialHasNormalTimeout checks that a slow backend that would deny the key is reported as missing, like any
 // other slow backend.
-func TestADenialIsWaitedForNoLongerThanAnAnswer(t *testing.T) {
+func TestDenialHasNormalTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := New(Config{Backends: []Backend{{"a", &actor{steps: []string{"P/a/x"}}, nil}, {"b", &actor{steps: []string{"wait 1m", "deny multihash late"}}, nil}}})
 		start := time.Now()

@@ -33,9 +33,9 @@ var compare = cmp.Options{
 	cmpopts.EquateEmpty(),
 }
 
-// TestAnswerDependsOnNothingButWhatIsKnown distributes the same results over different numbers of backends, with duplicates, in
+// TestFindIsIndependentOfResultDistribution distributes the same results over different numbers of backends, with duplicates, in
 // different orders and with different delays. The merged response must always be the same.
-func TestAnswerDependsOnNothingButWhatIsKnown(t *testing.T) {
+func TestFindIsIndependentOfResultDistribution(t *testing.T) {
 	seed := seedtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
@@ -90,9 +90,9 @@ func answerOf(t *testing.T, random *rand.Rand, known []string) string {
 	return strings.Join(lines, "\n")
 }
 
-// TestASlowConsumerLosesNothing checks that a slow consumer receives all results of a long response, and that its delay is not
+// TestFindDeliversAllToSlowConsumer checks that a slow consumer receives all results of a long response, and that its delay is not
 // attributed to the backend.
-func TestASlowConsumerLosesNothing(t *testing.T) {
+func TestFindDeliversAllToSlowConsumer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &actor{}
 		for i := range 10 * queueLen {
@@ -118,8 +118,8 @@ func TestASlowConsumerLosesNothing(t *testing.T) {
 	})
 }
 
-// TestATricklingBackendIsCutOff checks that a backend whose results arrive slowly but steadily is read until the overall timeout expires.
-func TestATricklingBackendIsCutOff(t *testing.T) {
+// TestFindCutsOffTricklingBackend checks that a backend whose results arrive slowly but steadily is read until the overall timeout expires.
+func TestFindCutsOffTricklingBackend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &actor{}
 		for i := range 1000 {
@@ -138,7 +138,7 @@ func TestATricklingBackendIsCutOff(t *testing.T) {
 	})
 }
 
-func TestACancelledFindSaysSo(t *testing.T) {
+func TestFindReportsCancellation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second/2, cancel)
@@ -187,8 +187,8 @@ func info(name string, at int, lastError string) find.ProviderInfo {
 	return i
 }
 
-// TestProvidersAreTheNewestOfEach checks that the newest record of each provider is returned, regardless of the order of the backends.
-func TestProvidersAreTheNewestOfEach(t *testing.T) {
+// TestProvidersUseNewestRecord checks that the newest record of each provider is returned, regardless of the order of the backends.
+func TestProvidersUseNewestRecord(t *testing.T) {
 	backends := []Backend{
 		{"a", &actor{infos: []find.ProviderInfo{info("P", 10, ""), info("Q", 30, "z")}}, nil},
 		{"b", &actor{infos: []find.ProviderInfo{info("Q", 30, "a"), info("P", 20, ""), info("R", 0, "")}}, nil},
@@ -214,8 +214,8 @@ func TestProvidersAreTheNewestOfEach(t *testing.T) {
 	}
 }
 
-// TestWhatIsKnownOfProviders covers complete, partial and inconclusive responses to requests other than Find.
-func TestWhatIsKnownOfProviders(t *testing.T) {
+// TestProviderRequestsReportCompleteness covers complete, partial and inconclusive responses to requests other than Find.
+func TestProviderRequestsReportCompleteness(t *testing.T) {
 	knows := &actor{infos: []find.ProviderInfo{info("P", 1, "")}, stats: find.Stats{EntriesEstimate: 5, EntriesCount: 3}}
 	partly := &actor{infos: knows.infos, stats: knows.stats, steps: []string{"partial x"}}
 	step := func(s string) *actor { return &actor{infos: knows.infos, stats: knows.stats, steps: []string{s}} }
@@ -299,9 +299,9 @@ signpost_fanout_backends 2
 	}
 }
 
-// TestLogSaysOnceThatABackendWentAndCame checks that a backend's failure and recovery are each logged once, regardless of the
+// TestLogReportsBackendOutageOnce checks that a backend's failure and recovery are each logged once, regardless of the
 // number of lookups.
-func TestLogSaysOnceThatABackendWentAndCame(t *testing.T) {
+func TestLogReportsBackendOutageOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
 		f := New(Config{Logger: slog.New(slog.NewTextHandler(&out, nil))})

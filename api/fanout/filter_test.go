@@ -31,9 +31,9 @@ type lacks struct {
 func (l lacks) Lacks(uint64) bool { return l.of[l.name] }
 func (l lacks) Found(uint64)      { l.of[l.name] = false }
 
-// TestWhoLacksAKeyIsNotAsked checks that a backend whose filter rules out a key is not queried, and counts as having answered
+// TestFilterSkipsBackendWithoutKey checks that a backend whose filter rules out a key is not queried, and counts as having answered
 // "not found", even while it is down. A backend whose filter is no longer valid is queried.
-func TestWhoLacksAKeyIsNotAsked(t *testing.T) {
+func TestFilterSkipsBackendWithoutKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		has, down := &actor{steps: []string{"P/a/x"}}, &actor{steps: []string{"fail"}}
 		filters := lacking{"down": true}
@@ -63,9 +63,9 @@ func TestWhoLacksAKeyIsNotAsked(t *testing.T) {
 	})
 }
 
-// TestWhatAFilterDeniesIsDoubtedNowAndThen checks the spot checks of filters. A checked lookup must return the correct results
+// TestFilterSpotCheckCatchesFalseNegatives checks the spot checks of filters. A checked lookup must return the correct results
 // even if a filter has a false negative, and must report that error to the filter. Spot checks must add only a few queries.
-func TestWhatAFilterDeniesIsDoubtedNowAndThen(t *testing.T) {
+func TestFilterSpotCheckCatchesFalseNegatives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		right, wrong := &counted{Finder: &actor{}}, &counted{Finder: &actor{steps: []string{"P/a/x"}}}
 		filters := lacking{"right": true, "wrong": true}
@@ -115,7 +115,7 @@ func TestWhatAFilterDeniesIsDoubtedNowAndThen(t *testing.T) {
 	})
 }
 
-func TestASpotCheckReturnsEachResultOnce(t *testing.T) {
+func TestFilterSpotCheckReturnsEachResultOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends := []Backend{
 			{Name: "first", Finder: &actor{steps: []string{"P/a/x"}}},

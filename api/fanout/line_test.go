@@ -61,9 +61,9 @@ func overLine(t *testing.T, name string, s *scripted, multiplexed bool) Backend 
 	return Backend{Name: name, Finder: client}
 }
 
-// TestOneOfSeveralMultiplexedBackendsMisbehaves checks that the first backend, whatever it does, neither hides nor holds
+// TestMultiplexedBackendFailureIsIsolated checks that the first backend, whatever it does, neither hides nor holds
 // back the results of the others.
-func TestOneOfSeveralMultiplexedBackendsMisbehaves(t *testing.T) {
+func TestMultiplexedBackendFailureIsIsolated(t *testing.T) {
 	var many []string
 	for n := range 2000 {
 		many = append(many, fmt.Sprint("first ", n))

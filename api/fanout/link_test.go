@@ -60,9 +60,9 @@ func dials(names ...string) (backends []Backend, ds []*dial) {
 	return backends, ds
 }
 
-// TestSlowBackendHoldsUpNobody checks that lookups wait at most 200 ms for a slow backend when the others take 1 ms. After a few
+// TestTimeoutLimitsWaitForSlowBackend checks that lookups wait at most 200 ms for a slow backend when the others take 1 ms. After a few
 // such timeouts, they do not wait for it at all.
-func TestSlowBackendHoldsUpNobody(t *testing.T) {
+func TestTimeoutLimitsWaitForSlowBackend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a", "b", "c")
 		f := New(Config{Backends: backends})
@@ -88,8 +88,8 @@ func TestSlowBackendHoldsUpNobody(t *testing.T) {
 	})
 }
 
-// TestPoolThatIsSlowIsWaitedFor checks that a backend does not time out when it is only as slow as the others.
-func TestPoolThatIsSlowIsWaitedFor(t *testing.T) {
+// TestTimeoutAllowsForSlowPool checks that a backend does not time out when it is only as slow as the others.
+func TestTimeoutAllowsForSlowPool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a", "b", "c")
 		f := New(Config{Backends: backends})
@@ -108,9 +108,9 @@ func TestPoolThatIsSlowIsWaitedFor(t *testing.T) {
 	})
 }
 
-// TestAPoolThatBecomesSlowIsWaitedForSoon checks that the timeout adapts quickly when all backends become slow, as they do with
+// TestTimeoutAdaptsWhenPoolBecomesSlow checks that the timeout adapts quickly when all backends become slow, as they do with
 // cold caches after a restart.
-func TestAPoolThatBecomesSlowIsWaitedForSoon(t *testing.T) {
+func TestTimeoutAdaptsWhenPoolBecomesSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a", "b", "c")
 		f := New(Config{Backends: backends})
@@ -133,9 +133,9 @@ func TestAPoolThatBecomesSlowIsWaitedForSoon(t *testing.T) {
 	})
 }
 
-// TestFailingBackendIsTriedOnceASecond checks that a failing backend is probed at most once per second, and is queried normally
+// TestBreakerRetriesOnceASecond checks that a failing backend is probed at most once per second, and is queried normally
 // again as soon as a probe succeeds.
-func TestFailingBackendIsTriedOnceASecond(t *testing.T) {
+func TestBreakerRetriesOnceASecond(t *testing.T) {
 	for _, how := range []string{"fail", "hang", "panic"} {
 		t.Run(how, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -169,9 +169,9 @@ func TestFailingBackendIsTriedOnceASecond(t *testing.T) {
 	}
 }
 
-// TestQuestionThatIsRefusedTripsNoBreaker checks that a backend that rejects a request is missing from that response, but still
+// TestBreakerIgnoresRejectedRequests checks that a backend that rejects a request is missing from that response, but still
 // receives other requests.
-func TestQuestionThatIsRefusedTripsNoBreaker(t *testing.T) {
+func TestBreakerIgnoresRejectedRequests(t *testing.T) {
 	refuses := true
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		noKey := strings.HasSuffix(r.URL.Path, "/0")
@@ -194,9 +194,9 @@ func TestQuestionThatIsRefusedTripsNoBreaker(t *testing.T) {
 	}
 }
 
-// TestFanOutThatMissesOthersHasAnswered checks that a backend that is itself a fan-out is still queried after it has returned
+// TestBreakerIgnoresPartialFanOut checks that a backend that is itself a fan-out is still queried after it has returned
 // partial responses.
-func TestFanOutThatMissesOthersHasAnswered(t *testing.T) {
+func TestBreakerIgnoresPartialFanOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a")
 		ds[0].set("partial x")
@@ -209,8 +209,9 @@ func TestFanOutThatMissesOthersHasAnswered(t *testing.T) {
 	})
 }
 
-// TestASlowPoolIsWaitedFor checks that a lookup waits longer when all backends are delayed together than when only one is.
-func TestASlowPoolIsWaitedFor(t *testing.T) {
+// TestTimeoutIsLongerWhenAllBackendsAreDelayed checks that a lookup waits longer when all backends are delayed together than when
+// only one is.
+func TestTimeoutIsLongerWhenAllBackendsAreDelayed(t *testing.T) {
 	for name, c := range map[string]struct {
 		steps []string // one step for each of the two backends
 		whole bool
@@ -239,9 +240,9 @@ func TestASlowPoolIsWaitedFor(t *testing.T) {
 	}
 }
 
-// TestLateAnswersAmongOthersOpenNoBreaker checks that timeouts on one expensive key do not stop a backend from being queried for
+// TestBreakerIgnoresOccasionalLateResponses checks that timeouts on one expensive key do not stop a backend from being queried for
 // other keys.
-func TestLateAnswersAmongOthersOpenNoBreaker(t *testing.T) {
+func TestBreakerIgnoresOccasionalLateResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := New(Config{Backends: []Backend{{Name: "heavy", Finder: &heavyKey{}}, {Name: "other", Finder: &actor{}}}})
 		for range 20 {
@@ -275,9 +276,9 @@ func (h *heavyKey) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[f
 	return (&actor{steps: []string{step}}).Find(ctx, mh)
 }
 
-// TestABackendThatIsAskedAloneIsGivenUpToo checks that the timeout also applies when only one backend is queried, both before its
+// TestTimeoutAppliesToSingleBackend checks that the timeout also applies when only one backend is queried, both before its
 // first result and between results.
-func TestABackendThatIsAskedAloneIsGivenUpToo(t *testing.T) {
+func TestTimeoutAppliesToSingleBackend(t *testing.T) {
 	for name, lines := range map[string]int{"before": 0, "between": 1} {
 		t.Run(name, func(t *testing.T) {
 			ended := make(chan struct{})
@@ -335,7 +336,7 @@ func (h *hung) Find(context.Context, multihash.Multihash) iter.Seq2[find.Provide
 }
 
 // A lookup on a multiplexed connection initially waits without watching its context. It must still end on a timeout or a cancellation.
-func TestAFindOnASilentLineEndsInTime(t *testing.T) {
+func TestTimeoutEndsMultiplexedLookupInTime(t *testing.T) {
 	for name, timeout := range map[string]time.Duration{"the time is over": 300 * time.Millisecond, "the client leaves": time.Hour} {
 		t.Run(name, func(t *testing.T) {
 			indexer := &hung{asked: make(chan struct{}, 1), ends: t.Context().Done()}
@@ -374,7 +375,7 @@ func TestAFindOnASilentLineEndsInTime(t *testing.T) {
 }
 
 // While one replica is down, a short pause of another backend must not turn a miss into a 503.
-func TestAPauseDuringAFailureCostsNoLookup(t *testing.T) {
+func TestTimeoutToleratesPauseWhileReplicaIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a", "b", "c")
 		f := New(Config{Backends: backends})

@@ -36,9 +36,9 @@ func tells(words string) *teller {
 	return l
 }
 
-// TestHoldingsAreFollowed checks that a backend's report is valid for ten seconds, even while another backend hangs, and that the
+// TestPollTracksHoldings checks that a backend's report is valid for ten seconds, even while another backend hangs, and that the
 // newer of two reports about a backend is used.
-func TestHoldingsAreFollowed(t *testing.T) {
+func TestPollTracksHoldings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, foreign := tells("p[..]@5"), tells("p[..]@5"), &teller{err: admin.ErrNotSupported}
 		f := New(Config{Backends: []Backend{{"a", &actor{}, a}, {"b", &actor{}, b}, {"foreign", &actor{}, foreign}, {"mute", &actor{}, nil}}})
@@ -102,9 +102,9 @@ func TestHoldingsAreFollowed(t *testing.T) {
 	})
 }
 
-// TestAFormerAddressIsNotMissedWhenTheAssignerForgetsIt starts a frontend after an indexer has left an address. The frontend
+// TestPollDoesNotRequireForgottenAddress starts a frontend after an indexer has left an address. The frontend
 // keeps querying that address after the assigner has forgotten it, and must still not report it as missing.
-func TestAFormerAddressIsNotMissedWhenTheAssignerForgetsIt(t *testing.T) {
+func TestPollDoesNotRequireForgottenAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends := []Backend{{"old", &actor{}, &teller{err: admin.ErrUnavailable}}, {"new", &actor{}, nil}, {"mute", &actor{}, nil}}
 		f := New(Config{Backends: backends})

@@ -23,7 +23,7 @@ func replica(backend string, at time.Time, words string) Holdings {
 	return h
 }
 
-func TestWhenReplicasReplaceABackendThatIngests(t *testing.T) {
+func TestReplicasReplaceIngestingBackend(t *testing.T) {
 	first := func(h *Holdings) *admin.CoveredPublisher { return &h.Coverage.Publishers[0] }
 	for _, c := range []struct {
 		name    string
@@ -116,7 +116,7 @@ func wantDispensable(t *testing.T, f *Finder, want bool, when string) {
 	}
 }
 
-func TestAReplicaHasOneRoundToCatchUp(t *testing.T) {
+func TestReplicaHasOneRoundToCatchUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, a, b, _ := followTwo(t)
 		for round := range uint64(5) {
@@ -136,7 +136,7 @@ func TestAReplicaHasOneRoundToCatchUp(t *testing.T) {
 	})
 }
 
-func TestTheAssignerRelaysTheProgressOfAnUnreachableReplica(t *testing.T) {
+func TestReplicaProgressIsRelayedByAssigner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, a, b, relayed := followTwo(t)
 		relay := func(height uint64) {
@@ -162,7 +162,7 @@ func TestTheAssignerRelaysTheProgressOfAnUnreachableReplica(t *testing.T) {
 	})
 }
 
-func TestUnevenlyRelayedReportsGiveReplicasTimeToCatchUp(t *testing.T) {
+func TestReplicasGetTimeToCatchUpWithUnevenReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, a, b, relayed := followTwo(t)
 		a.down.Store(true)
@@ -182,7 +182,7 @@ func TestUnevenlyRelayedReportsGiveReplicasTimeToCatchUp(t *testing.T) {
 	})
 }
 
-func TestABackendThatAnswersLookupsButNotPollsIsNeeded(t *testing.T) {
+func TestReplicaThatFailsOnlyPollsIsRequired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, a, _, _ := followTwo(t)
 		a.down.Store(true)
@@ -194,7 +194,7 @@ func TestABackendThatAnswersLookupsButNotPollsIsNeeded(t *testing.T) {
 	})
 }
 
-func TestANewAddressStandsForACrashedReplica(t *testing.T) {
+func TestReplicaAtNewAddressReplacesCrashedOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, a, b, _ := followTwo(t)
 		f.SetBackends([]Backend{{"a", &actor{}, a}, {"b", &actor{}, b}, {"new", &actor{}, inDNS{&teller{err: admin.ErrUnavailable}}}})
@@ -209,7 +209,7 @@ func TestANewAddressStandsForACrashedReplica(t *testing.T) {
 	})
 }
 
-func TestALostIndexerIsNoSecondFailure(t *testing.T) {
+func TestReplicaLossIsNotCountedAsSecondFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, a, b, _ := followTwo(t)
 		members := Members{
@@ -230,7 +230,7 @@ func TestALostIndexerIsNoSecondFailure(t *testing.T) {
 	})
 }
 
-func TestALookupWhileBackendsChangeIsComplete(t *testing.T) {
+func TestLookupIsCompleteWhileBackendsChange(t *testing.T) {
 	backends, ds := dials("a", "b", "c")
 	ds[0].set("wait 0s")
 	ds[1].set("wait 0s")
@@ -290,7 +290,7 @@ func (witness) Done(_ context.Context, ads []string) ([]bool, error) {
 	return done, nil
 }
 
-func TestAReplicaThatFailsAgainRightAfterItsReturnIsDispensable(t *testing.T) {
+func TestReplicaThatFailsAgainIsDispensable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, a, b, _ := followTwo(t)
 		setLookups := func(step string) {

@@ -50,9 +50,9 @@ func keyOf(n int) multihash.Multihash {
 	return mh
 }
 
-// TestEachRegionHasOneFrontend checks that all frontends agree on the owner of each region, and that few regions move when a
+// TestShareAssignsEachRegionToOneFrontend checks that all frontends agree on the owner of each region, and that few regions move when a
 // frontend joins.
-func TestEachRegionHasOneFrontend(t *testing.T) {
+func TestShareAssignsEachRegionToOneFrontend(t *testing.T) {
 	names := []string{"http://a", "http://b", "http://c", "http://d", "http://e"}
 	own := func(self string, among []string) [keyRegions]bool {
 		var others []Backend
@@ -93,9 +93,9 @@ func TestEachRegionHasOneFrontend(t *testing.T) {
 	}
 }
 
-// TestFrontendsPassOnWhatOthersKnow checks that a frontend forwards single and batch lookups to the frontend that owns the key's
+// TestShareForwardsLookupsToRegionOwner checks that a frontend forwards single and batch lookups to the frontend that owns the key's
 // region, and queries the backends itself if that frontend fails.
-func TestFrontendsPassOnWhatOthersKnow(t *testing.T) {
+func TestShareForwardsLookupsToRegionOwner(t *testing.T) {
 	backend := &counted{Finder: New(Config{})}
 	backend.err = &find.DeniedError{Reason: "said by the backend"}
 	other := &counted{err: &find.DeniedError{Reason: "said by the other"}}

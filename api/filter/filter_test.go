@@ -173,9 +173,9 @@ func lacksMost(f *Filter, keys []uint64) bool {
 	return n > len(keys)*97/100
 }
 
-// TestKeysThatWereConfirmedAreNeverLacked checks that the filter has no false negatives for existing or newly confirmed keys, and few
+// TestFilterNeverRulesOutConfirmedKeys checks that the filter has no false negatives for existing or newly confirmed keys, and few
 // false positives.
-func TestKeysThatWereConfirmedAreNeverLacked(t *testing.T) {
+func TestFilterNeverRulesOutConfirmedKeys(t *testing.T) {
 	t.Run("in memory", func(t *testing.T) {
 		t.Parallel() // the subtests mostly wait
 		confirmedKeysAreNeverLacked(t, "")
@@ -230,9 +230,9 @@ func confirmedKeysAreNeverLacked(t *testing.T, dir string) {
 	})
 }
 
-// TestAFrontendGoesOnAfterARestart checks that after a clean stop or a crash, a frontend resumes without scanning regions again, and
+// TestFilterResumesAfterRestart checks that after a clean stop or a crash, a frontend resumes without scanning regions again, and
 // receives the keys that it missed. If the node no longer has those keys buffered, the frontend reads everything again.
-func TestAFrontendGoesOnAfterARestart(t *testing.T) {
+func TestFilterResumesAfterRestart(t *testing.T) {
 	n := newNode(randoms(20_000)...)
 	srv := httptest.NewServer(serving(n))
 	dir, others := t.TempDir(), randoms(5000)
@@ -278,9 +278,9 @@ func TestAFrontendGoesOnAfterARestart(t *testing.T) {
 	}
 }
 
-// TestAFrontendKnowsTheRegionsThatItKeeps checks that a frontend never rules out a key outside its regions. When it gets more regions,
+// TestFilterCoversOnlyOwnRegions checks that a frontend never rules out a key outside its regions. When it gets more regions,
 // it reads only the new ones.
-func TestAFrontendKnowsTheRegionsThatItKeeps(t *testing.T) {
+func TestFilterCoversOnlyOwnRegions(t *testing.T) {
 	for name, dir := range map[string]string{"in memory": "", "on disk": t.TempDir()} {
 		t.Run(name, func(t *testing.T) {
 			n := newNode(randoms(20_000)...)
@@ -320,9 +320,9 @@ func TestAFrontendKnowsTheRegionsThatItKeeps(t *testing.T) {
 	}
 }
 
-// TestAMapThatIsReplacedWhileASessionBeginsLosesNoKey replaces the key map while a session resumes from its saved position. The node
+// TestFilterLosesNoKeyWhenMapIsReplaced replaces the key map while a session resumes from its saved position. The node
 // has not flushed the keys before that position, and the new map does not have them.
-func TestAMapThatIsReplacedWhileASessionBeginsLosesNoKey(t *testing.T) {
+func TestFilterLosesNoKeyWhenMapIsReplaced(t *testing.T) {
 	n, dir, others := newNode(randoms(1000)...), t.TempDir(), randoms(1000)
 	var pool atomic.Pointer[Pool]
 	inner := serving(n)
@@ -354,9 +354,9 @@ func TestAMapThatIsReplacedWhileASessionBeginsLosesNoKey(t *testing.T) {
 	}
 }
 
-// TestAFilterThatWasWrongIsReadAnew checks that a false negative causes the filter to be rebuilt. A new key that is merely in transit
+// TestFilterIsRebuiltAfterFalseNegative checks that a false negative causes the filter to be rebuilt. A new key that is merely in transit
 // must not count as one.
-func TestAFilterThatWasWrongIsReadAnew(t *testing.T) {
+func TestFilterIsRebuiltAfterFalseNegative(t *testing.T) {
 	for name, dir := range map[string]string{"in memory": "", "on disk": t.TempDir()} {
 		t.Run(name, func(t *testing.T) {
 			n, others := newNode(randoms(1000)...), randoms(1000)
@@ -412,8 +412,8 @@ func (n pagingNode) ScanKeysFrom(from uint64, fn func(uint64) bool) error {
 	return n.ScanKeys(int(from>>56), func(key uint64) { more = more && (key < from || fn(key)) })
 }
 
-// TestRegionsComeInPages checks that no key is lost at a page boundary.
-func TestRegionsComeInPages(t *testing.T) {
+// TestRegionsArePaginated checks that no key is lost at a page boundary.
+func TestRegionsArePaginated(t *testing.T) {
 	for name, dir := range map[string]string{"in memory": "", "on disk": t.TempDir()} {
 		t.Run(name, func(t *testing.T) {
 			keys := randoms(20_000)
@@ -432,8 +432,8 @@ func TestRegionsComeInPages(t *testing.T) {
 	}
 }
 
-// TestANewNodeIsAskedAtOnce checks that lookups query a new node before the frontend has read any of its keys.
-func TestANewNodeIsAskedAtOnce(t *testing.T) {
+// TestFilterDoesNotRuleOutNewNode checks that lookups query a new node before the frontend has read any of its keys.
+func TestFilterDoesNotRuleOutNewNode(t *testing.T) {
 	srv := httptest.NewServer(serving(newNode(randoms(1000)...)))
 	f, _ := followIn(t, t.TempDir(), srv, 0)
 	others := randoms(1000)
@@ -454,8 +454,8 @@ func TestANewNodeIsAskedAtOnce(t *testing.T) {
 	}
 }
 
-// TestNobodyIsJudgedWithoutALease checks that the filter of an unresponsive node is no longer used once its lease has expired.
-func TestNobodyIsJudgedWithoutALease(t *testing.T) {
+// TestFilterIsUnusedAfterLeaseExpires checks that the filter of an unresponsive node is no longer used once its lease has expired.
+func TestFilterIsUnusedAfterLeaseExpires(t *testing.T) {
 	n := newNode(randoms(100)...)
 	n.lease = 500 * time.Millisecond
 	inner := serving(n)
@@ -486,9 +486,9 @@ func TestNobodyIsJudgedWithoutALease(t *testing.T) {
 	})
 }
 
-// TestNodesThatCannotBeFollowedAreAskedAlways checks that no filter is used for a node that has another secret, is damaged, exceeds the
+// TestFilterIsUnusedForUnfollowableNodes checks that no filter is used for a node that has another secret, is damaged, exceeds the
 // memory budget, lacks the keys API, or sends invalid data.
-func TestNodesThatCannotBeFollowedAreAskedAlways(t *testing.T) {
+func TestFilterIsUnusedForUnfollowableNodes(t *testing.T) {
 	damaged := newNode(randoms(100)...)
 	damaged.damaged = true
 	for name, c := range map[string]struct {
@@ -522,8 +522,8 @@ func TestNodesThatCannotBeFollowedAreAskedAlways(t *testing.T) {
 	}
 }
 
-// TestKeysAreForThoseWithTheSecret checks the authentication and validation of requests for keys.
-func TestKeysAreForThoseWithTheSecret(t *testing.T) {
+// TestKeysRequireSecret checks the authentication and validation of requests for keys.
+func TestKeysRequireSecret(t *testing.T) {
 	h := serving(newNode(1, 2, 3))
 	for _, c := range []struct {
 		method, path, token string
@@ -551,9 +551,9 @@ func TestKeysAreForThoseWithTheSecret(t *testing.T) {
 	}
 }
 
-// TestSpareMemoryMakesSetsSharper checks that spare memory lowers the false-positive rate, and that a set still fits if there is no
+// TestFilterUsesSpareMemoryForPrecision checks that spare memory lowers the false-positive rate, and that a set still fits if there is no
 // spare memory.
-func TestSpareMemoryMakesSetsSharper(t *testing.T) {
+func TestFilterUsesSpareMemoryForPrecision(t *testing.T) {
 	const entries = 4 << 20
 	for memory, want := range map[int64]uint64{1 << 30: preciseRatio, 32 << 20: Ratio, entries*13/10 + 1<<20: Ratio} {
 		p := &Pool{cfg: Config{MemoryBytes: memory}}

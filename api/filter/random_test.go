@@ -16,9 +16,9 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// TestNoOrderOfEventsLosesAKey applies random events to a frontend and its indexers, and compares the frontend's filters with a list of
-// all keys.
-func TestNoOrderOfEventsLosesAKey(t *testing.T) {
+// TestFilterLosesNoKeyUnderRandomEvents applies random events to a frontend and its indexers, and compares the frontend's filters
+// with a list of all keys.
+func TestFilterLosesNoKeyUnderRandomEvents(t *testing.T) {
 	seeds := 10
 	if testing.Short() {
 		seeds = 3

@@ -77,8 +77,8 @@ func multihashes(keys ...multihash.Multihash) string {
 	return string(b)
 }
 
-// TestBatchSaysOfEachKeyWhetherItIsDecided checks batches that mix found, missing and inconclusive keys.
-func TestBatchSaysOfEachKeyWhetherItIsDecided(t *testing.T) {
+// TestBatchReportsOutcomePerKey checks batches that mix found, missing and inconclusive keys.
+func TestBatchReportsOutcomePerKey(t *testing.T) {
 	found, part, none, open := testKey(1), testKey(2), testKey(3), testKey(4)
 	f := byKey{
 		string(found): {results: extendedResults[:1]},
@@ -169,8 +169,8 @@ func TestBatchesAreBounded(t *testing.T) {
 	}
 }
 
-// TestOneBadCIDOfABatch checks that an invalid CID is reported separately, without failing the batch.
-func TestOneBadCIDOfABatch(t *testing.T) {
+// TestBatchReportsInvalidCIDSeparately checks that an invalid CID is reported separately, without failing the batch.
+func TestBatchReportsInvalidCIDSeparately(t *testing.T) {
 	srv := batchServer(t, &static{}, true)
 	resp, text := postBatch(t, srv.URL+"/cid", `{"Cids":["`+exampleCID+`","oops"]}`)
 	if resp.StatusCode != 200 || !strings.Contains(text, `"Invalid":["oops"]`) {
@@ -178,8 +178,8 @@ func TestOneBadCIDOfABatch(t *testing.T) {
 	}
 }
 
-// TestClientAsksInOneRequest checks that the client sends a batch as one request, and decodes the response into a Batch.
-func TestClientAsksInOneRequest(t *testing.T) {
+// TestBatchUsesOneRequest checks that the client sends a batch as one request, and decodes the response into a Batch.
+func TestBatchUsesOneRequest(t *testing.T) {
 	found, none, open := testKey(1), testKey(3), testKey(4)
 	f := byKey{string(found): {results: extendedResults}, string(open): {err: missingB}}
 	inner := NewHandler(f, Config{Frontend: true})
@@ -215,9 +215,9 @@ func TestClientAsksInOneRequest(t *testing.T) {
 	}
 }
 
-// TestServerWithoutBatchesIsAskedOneByOne checks that the client falls back to single lookups instead of treating a 404 as a miss, and
+// TestBatchFallsBackToSingleLookups checks that the client falls back to single lookups instead of treating a 404 as a miss, and
 // sends no further batches to that server.
-func TestServerWithoutBatchesIsAskedOneByOne(t *testing.T) {
+func TestBatchFallsBackToSingleLookups(t *testing.T) {
 	found, none := testKey(1), testKey(2)
 	inner := NewHandler(byKey{string(found): {results: extendedResults[:1]}}, Config{})
 	for name, refuse := range map[string]func(w http.ResponseWriter, r *http.Request){
@@ -251,8 +251,8 @@ func TestServerWithoutBatchesIsAskedOneByOne(t *testing.T) {
 	}
 }
 
-// TestBatchThatFailedLeavesAllOpen checks that a server error or a truncated response fails the batch.
-func TestBatchThatFailedLeavesAllOpen(t *testing.T) {
+// TestBatchFailureLeavesAllKeysInconclusive checks that a server error or a truncated response fails the batch.
+func TestBatchFailureLeavesAllKeysInconclusive(t *testing.T) {
 	c := answers(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "", http.StatusBadGateway) })
 	if b, err := FindBatch(t.Context(), c, []multihash.Multihash{testKey(1)}); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("%+v, %v", b, err)
@@ -266,8 +266,8 @@ func TestBatchThatFailedLeavesAllOpen(t *testing.T) {
 	}
 }
 
-// TestWebPagesMayAskInBatches checks the CORS headers of the preflight and of the batch response.
-func TestWebPagesMayAskInBatches(t *testing.T) {
+// TestBatchAllowsCrossOriginRequests checks the CORS headers of the preflight and of the batch response.
+func TestBatchAllowsCrossOriginRequests(t *testing.T) {
 	for _, frontend := range []bool{true, false} {
 		h := NewHandler(&static{}, Config{Frontend: frontend})
 		for _, path := range []string{"/multihash", "/cid"} {

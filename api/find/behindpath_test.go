@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestThePageWorksBehindAPath serves the page below a path prefix, as a reverse proxy would. No link may lead outside the prefix.
-func TestThePageWorksBehindAPath(t *testing.T) {
+// TestFrontPageWorksBehindPathPrefix serves the page below a path prefix, as a reverse proxy would. No link may lead outside the prefix.
+func TestFrontPageWorksBehindPathPrefix(t *testing.T) {
 	h := NewHandler(&static{results: extendedResults}, Config{Frontend: true})
 	srv := httptest.NewServer(http.StripPrefix("/index", h))
 	defer srv.Close()

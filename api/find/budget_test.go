@@ -29,8 +29,8 @@ func (e *endless) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[Prov
 	}
 }
 
-// TestAnAnswerInOnePieceIsBoundedAndSaysSo checks that a non-streamed response is truncated at the size limit, and marked as truncated.
-func TestAnAnswerInOnePieceIsBoundedAndSaysSo(t *testing.T) {
+// TestSizeLimitTruncatesAndMarksResponse checks that a non-streamed response is truncated at the size limit, and marked as truncated.
+func TestSizeLimitTruncatesAndMarksResponse(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}
@@ -56,9 +56,9 @@ func TestAnAnswerInOnePieceIsBoundedAndSaysSo(t *testing.T) {
 	}
 }
 
-// TestAKeyOfWhichTooMuchIsKnownStaysOpenInABatch checks that a key with too many results is reported as inconclusive, without affecting
+// TestSizeLimitMakesBatchKeyInconclusive checks that a key with too many results is reported as inconclusive, without affecting
 // other keys.
-func TestAKeyOfWhichTooMuchIsKnownStaysOpenInABatch(t *testing.T) {
+func TestSizeLimitMakesBatchKeyInconclusive(t *testing.T) {
 	srv := batchServer(t, &endless{of: testKey(1)}, false)
 	keys := []string{base64.StdEncoding.EncodeToString(testKey(2)), base64.StdEncoding.EncodeToString(testKey(1))}
 	resp, body := postBatch(t, srv.URL+"/multihash", `{"Multihashes":["`+strings.Join(keys, `","`)+`"]}`)
@@ -67,9 +67,9 @@ func TestAKeyOfWhichTooMuchIsKnownStaysOpenInABatch(t *testing.T) {
 	}
 }
 
-// TestTheRecordsThatAStoreFollowsFitInOneAnswer checks that the most records that a store returns fit in one response, even with
+// TestSizeLimitFitsLargestStoreResult checks that the most records that a store returns fit in one response, even with
 // metadata of the maximum length.
-func TestTheRecordsThatAStoreFollowsFitInOneAnswer(t *testing.T) {
+func TestSizeLimitFitsLargestStoreResult(t *testing.T) {
 	s := &static{}
 	for n := range 16_384 {
 		s.results = append(s.results, result(fmt.Sprintf("%064d", n), make([]byte, 1024), provider))

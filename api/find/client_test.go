@@ -102,9 +102,9 @@ func TestClientReadsWhatServersSend(t *testing.T) {
 	}
 }
 
-// TestTheNotFoundOfAnotherServerSaysNothing checks that a 404 from a server without the find API is an error, not a miss. The client
+// TestClientTreatsForeign404AsError checks that a 404 from a server without the find API is an error, not a miss. The client
 // identifies a server only once.
-func TestTheNotFoundOfAnotherServerSaysNothing(t *testing.T) {
+func TestClientTreatsForeign404AsError(t *testing.T) {
 	for name, answer := range map[string]http.HandlerFunc{
 		"an API without lookups": http.NotFound,
 		"a page for every path":  typed("text/html", "<html>"),
@@ -182,7 +182,7 @@ func TestClientTellsRefusalsApart(t *testing.T) {
 	}
 }
 
-func TestClientErrorsOfAServerThatIsNotThereAreUnavailable(t *testing.T) {
+func TestClientReportsUnreachableServerAsUnavailable(t *testing.T) {
 	client := answers(t, nil)
 	srv := httptest.NewServer(nil)
 	client.base.Host = srv.Listener.Addr().String()
@@ -280,7 +280,7 @@ func TestClientEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestNewClientRefusesWhatIsNoServer(t *testing.T) {
+func TestNewClientRejectsInvalidURL(t *testing.T) {
 	for _, s := range []string{"", "ftp://127.0.0.1:3000", "http://h?q"} {
 		if _, err := NewClient(s, nil); err == nil {
 			t.Errorf("%q: no error", s)

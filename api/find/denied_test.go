@@ -62,8 +62,8 @@ func TestDeniedIsGoneWithTheReason(t *testing.T) {
 	}
 }
 
-// TestAStreamThatIsDeniedLateSaysSo checks that the client reports a denial that arrives in a trailer.
-func TestAStreamThatIsDeniedLateSaysSo(t *testing.T) {
+// TestDenialInTrailerIsReported checks that the client reports a denial that arrives in a trailer.
+func TestDenialInTrailerIsReported(t *testing.T) {
 	streaming := make(chan struct{})
 	f := &static{results: extendedResults, err: &DeniedError{Kind: DenyDoubleHash, Reason: "für\r\nalle"}}
 	f.between = func(sent int) {
@@ -114,9 +114,9 @@ func TestDenialsCrossTheWire(t *testing.T) {
 	}
 }
 
-// TestStrangersDenialIsOfTheKey checks that a 410 without Signpost's headers denies the complete key. Its body is sanitized and
+// TestDenialWithoutHeadersAppliesToWholeKey checks that a 410 without Signpost's headers denies the complete key. Its body is sanitized and
 // truncated.
-func TestStrangersDenialIsOfTheKey(t *testing.T) {
+func TestDenialWithoutHeadersAppliesToWholeKey(t *testing.T) {
 	client := answers(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusGone)
 		_, _ = w.Write([]byte("<h1>\x1b[31mgone" + strings.Repeat("x", 1<<20)))
@@ -197,9 +197,9 @@ func TestBatchesListDeniedKeys(t *testing.T) {
 	}
 }
 
-// TestHostileBatchesDenyOnlyWhatWasAsked checks that the client ignores denials of keys that it did not request, and sanitizes and
+// TestBatchIgnoresDenialsOfUnrequestedKeys checks that the client ignores denials of keys that it did not request, and sanitizes and
 // truncates reasons.
-func TestHostileBatchesDenyOnlyWhatWasAsked(t *testing.T) {
+func TestBatchIgnoresDenialsOfUnrequestedKeys(t *testing.T) {
 	asked, other := testKey(1), testKey(2)
 	client := answers(t, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set(headerBatch, "1")
@@ -216,8 +216,8 @@ func TestHostileBatchesDenyOnlyWhatWasAsked(t *testing.T) {
 	}
 }
 
-// TestFrontPageTellsTheReason checks that the page shows the reason for a denial, with HTML escaped.
-func TestFrontPageTellsTheReason(t *testing.T) {
+// TestFrontPageShowsDenialReason checks that the page shows the reason for a denial, with HTML escaped.
+func TestFrontPageShowsDenialReason(t *testing.T) {
 	for denied, want := range map[*DeniedError]string{
 		{Kind: DenyMultihash, Reason: `<script>alert(1)</script> & 7`}: "Reason: &lt;script&gt;alert(1)&lt;/script&gt; &amp; 7.",
 		{Kind: DenyProvider}: "Reason: none given.",

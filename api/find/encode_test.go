@@ -34,9 +34,9 @@ type (
 	}
 )
 
-// TestEncoderWritesWhatEncodingJSONDoes compares the encoder with encoding/json on random results, including strings that need
+// TestEncoderMatchesEncodingJSON compares the encoder with encoding/json on random results, including strings that need
 // escaping.
-func TestEncoderWritesWhatEncodingJSONDoes(t *testing.T) {
+func TestEncoderMatchesEncodingJSON(t *testing.T) {
 	seed := seedtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	bytesOf := func(n int) []byte {

@@ -83,8 +83,8 @@ var (
 	errBroken = errors.New("the disk is on fire")
 )
 
-// TestAnswersSayWhetherTheyAreWhole checks the status, headers and body for found, missing and inconclusive lookups.
-func TestAnswersSayWhetherTheyAreWhole(t *testing.T) {
+// TestHandlerReportsCompleteness checks the status, headers and body for found, missing and inconclusive lookups.
+func TestHandlerReportsCompleteness(t *testing.T) {
 	found, info := extendedResults[:1], []ProviderInfo{{AddrInfo: provider}}
 	const (
 		find      = "/cid/bafkreick5v2e7bfmkaau7vqpxq2wknsj3vmgaiz5sit22heoekeguth7qa"
@@ -223,9 +223,9 @@ func TestStreamSendsEachResultAsItComes(t *testing.T) {
 	}
 }
 
-// TestStreamLeavesOutWhatFitsNoLine checks that a result that is too large for an NDJSON line is omitted and counted, and that the
+// TestStreamOmitsOversizedResults checks that a result that is too large for an NDJSON line is omitted and counted, and that the
 // others are sent.
-func TestStreamLeavesOutWhatFitsNoLine(t *testing.T) {
+func TestStreamOmitsOversizedResults(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	huge := result("huge", make([]byte, 60<<10), provider)
 	f := &static{results: []ProviderResult{huge, extendedResults[1]}}
@@ -271,7 +271,7 @@ func TestFrontendMergesResults(t *testing.T) {
 	}
 }
 
-func TestRequestsThatMakeNoSense(t *testing.T) {
+func TestHandlerRejectsInvalidRequests(t *testing.T) {
 	tests := []struct {
 		name         string
 		path, accept string
@@ -309,7 +309,7 @@ func TestRequestsThatMakeNoSense(t *testing.T) {
 	}
 }
 
-func TestHealthSaysWhyNot(t *testing.T) {
+func TestHealthReportsFailureReason(t *testing.T) {
 	tests := []struct {
 		name   string
 		cfg    Config
@@ -411,7 +411,7 @@ func TestFrontPageLinksToGateways(t *testing.T) {
 	}
 }
 
-func TestFrontPageSaysWhatThisIs(t *testing.T) {
+func TestFrontPageDescribesService(t *testing.T) {
 	for _, frontend := range []bool{false, true} {
 		srv := httptest.NewServer(NewHandler(&static{}, Config{Frontend: frontend, Version: "<v1>"}))
 		for _, path := range []string{"/", "/index.html"} {
@@ -432,8 +432,8 @@ func TestFrontPageSaysWhatThisIs(t *testing.T) {
 	}
 }
 
-// TestABatchIsChargedByItsKeys checks that each key of a batch counts toward the client's rate limit.
-func TestABatchIsChargedByItsKeys(t *testing.T) {
+// TestBatchIsChargedPerKey checks that each key of a batch counts toward the client's rate limit.
+func TestBatchIsChargedPerKey(t *testing.T) {
 	h := api.LimitClients(NewHandler(&static{}, Config{Frontend: true}), api.LimitConfig{Rate: 0.001})
 	for _, want := range []int{http.StatusNotFound, http.StatusTooManyRequests} {
 		r := httptest.NewRequest(http.MethodPost, "/cid", strings.NewReader(`{"Cids":["`+exampleCID+`","`+exampleCID+`","`+exampleCID+`","`+exampleCID+`","`+exampleCID+`","`+exampleCID+`"]}`))

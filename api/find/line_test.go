@@ -85,9 +85,9 @@ func counts(t *testing.T, reg *prometheus.Registry) (byHTTP, onLine int) {
 	return byHTTP, onLine
 }
 
-// TestALineAnswersAsHTTPDoes compares a multiplexed connection with HTTP for all kinds of results, misses, errors, denials and
+// TestMultiplexedLookupsMatchHTTP compares a multiplexed connection with HTTP for all kinds of results, misses, errors, denials and
 // oversized answers.
-func TestALineAnswersAsHTTPDoes(t *testing.T) {
+func TestMultiplexedLookupsMatchHTTP(t *testing.T) {
 	var many []ProviderResult
 	for n := range 2000 {
 		many = append(many, result(fmt.Sprint("context ", n), bitswap, provider))
@@ -149,8 +149,8 @@ func collectFind(seq iter.Seq2[ProviderResult, error]) (results []ProviderResult
 	return results, nil
 }
 
-// TestALineGivesEachFindItsOwnAnswer runs thousands of concurrent lookups on one connection, and cancels some of them.
-func TestALineGivesEachFindItsOwnAnswer(t *testing.T) {
+// TestMultiplexedLookupsGetOwnResponses runs thousands of concurrent lookups on one connection, and cancels some of them.
+func TestMultiplexedLookupsGetOwnResponses(t *testing.T) {
 	c := lineTo(t, &echo{}, nil)
 	var wg sync.WaitGroup
 	for g := range 16 {
@@ -181,9 +181,9 @@ func (*echo) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[ProviderR
 	}
 }
 
-// TestALineThatBreaksCostsNobodyAnAnswer checks that pending lookups fall back to HTTP when the multiplexed connection fails, and that
+// TestMultiplexedLookupsFallBackToHTTP checks that pending lookups fall back to HTTP when the multiplexed connection fails, and that
 // it is replaced later.
-func TestALineThatBreaksCostsNobodyAnAnswer(t *testing.T) {
+func TestMultiplexedLookupsFallBackToHTTP(t *testing.T) {
 	var lines atomic.Int32
 	inner := NewHandler(&static{results: extendedResults[:1]}, Config{LineToken: "secret"})
 	broken := func(conn io.ReadWriteCloser, how int32) {
@@ -233,9 +233,9 @@ func TestALineThatBreaksCostsNobodyAnAnswer(t *testing.T) {
 	}
 }
 
-// TestLinesAreForThoseWithTheToken checks that the client uses HTTP if its token is wrong or the server does not offer multiplexed
+// TestMultiplexedConnectionRequiresToken checks that the client uses HTTP if its token is wrong or the server does not offer multiplexed
 // connections.
-func TestLinesAreForThoseWithTheToken(t *testing.T) {
+func TestMultiplexedConnectionRequiresToken(t *testing.T) {
 	for token, server := range map[string]http.Handler{
 		"wrong":  NewHandler(&static{results: extendedResults}, Config{LineToken: "secret"}),
 		"secret": NewHandler(&static{results: extendedResults}, Config{}),
@@ -263,8 +263,8 @@ func TestLinesAreForThoseWithTheToken(t *testing.T) {
 	}
 }
 
-// TestLinesEndWithTheServer checks that a shutdown answers the pending lookups and leaves no handler running.
-func TestLinesEndWithTheServer(t *testing.T) {
+// TestMultiplexedConnectionEndsWithServer checks that a shutdown answers the pending lookups and leaves no handler running.
+func TestMultiplexedConnectionEndsWithServer(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -303,9 +303,9 @@ func TestLinesEndWithTheServer(t *testing.T) {
 	<-l.done
 }
 
-// TestALineThatIsNotReadIsEnded checks that the server closes a connection whose client does not read, before the backlog uses much
-// memory.
-func TestALineThatIsNotReadIsEnded(t *testing.T) {
+// TestMultiplexedConnectionClosesIfUnread checks that the server closes a connection whose client does not read, before the backlog
+// uses much memory.
+func TestMultiplexedConnectionClosesIfUnread(t *testing.T) {
 	var many []ProviderResult
 	for n := range 300 {
 		many = append(many, result(fmt.Sprint("context ", n), bitswap, provider))
@@ -356,8 +356,8 @@ func (h hijacked) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return h.conn, bufio.NewReadWriter(bufio.NewReader(h.conn), nil), nil
 }
 
-// TestALineLastsAsLongAsItIsUsed checks that the write deadline applies to each write, not to the connection's lifetime.
-func TestALineLastsAsLongAsItIsUsed(t *testing.T) {
+// TestMultiplexedWriteDeadlineIsPerWrite checks that the write deadline applies to each write, not to the connection's lifetime.
+func TestMultiplexedWriteDeadlineIsPerWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn := inPipe(t, &static{})
 		defer conn.Close()
@@ -431,7 +431,7 @@ func (d *onDisk) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[Pro
 	return d.echo.Find(ctx, mh)
 }
 
-func TestFindsThatReadFromDiskDoNotWaitForOneAnother(t *testing.T) {
+func TestMultiplexedDiskLookupsRunConcurrently(t *testing.T) {
 	key := func(n byte) multihash.Multihash {
 		mh, _ := multihash.Sum([]byte{n}, multihash.SHA2_256, -1)
 		return mh
@@ -463,7 +463,7 @@ func TestFindsThatReadFromDiskDoNotWaitForOneAnother(t *testing.T) {
 }
 
 // TCP may split the stream of requests at any byte.
-func TestFindsAreReadWholeAndWithoutWaitingForMore(t *testing.T) {
+func TestMultiplexedRequestsMaySplitAtAnyByte(t *testing.T) {
 	var line []byte
 	var ends []int
 	for n, size := range []int{34, 0, maxLineKey, 34, maxLineKey, maxLineKey, maxLineKey, 1} {

@@ -25,7 +25,7 @@ func upgrade(t *testing.T, srv *httptest.Server, header http.Header) int {
 	return resp.StatusCode
 }
 
-func TestWhoMayOpenAMultiplexedConnection(t *testing.T) {
+func TestMultiplexedConnectionAccess(t *testing.T) {
 	allow := func() bool { return true }
 	forbid := func() bool { return false }
 	open := Config{LineToken: "secret", AllowAnonymousLines: allow}
@@ -56,7 +56,7 @@ func TestWhoMayOpenAMultiplexedConnection(t *testing.T) {
 	}
 }
 
-func TestAnonymousConnectionsAreBoundedSeparately(t *testing.T) {
+func TestMultiplexedAnonymousConnectionsHaveOwnLimit(t *testing.T) {
 	srv := httptest.NewServer(NewHandler(&static{}, Config{LineToken: "secret", AllowAnonymousLines: func() bool { return true }}))
 	t.Cleanup(srv.Close)
 	for n := range maxAnonymousLines {

@@ -72,7 +72,7 @@ func waitUntil(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-func TestDroppedLineIsReplaced(t *testing.T) {
+func TestMultiplexedConnectionIsReplacedWhenDropped(t *testing.T) {
 	t.Parallel()
 	for name, traffic := range map[string]struct {
 		clients int
@@ -132,7 +132,7 @@ func (s *stalledOnce) Find(ctx context.Context, mh multihash.Multihash) iter.Seq
 }
 
 // A slow lookup can block the server's read loop, so that the connection looks dead.
-func TestSlowLookupSurvivesReplacementOfItsLine(t *testing.T) {
+func TestMultiplexedSlowLookupSurvivesReconnect(t *testing.T) {
 	t.Parallel()
 	s := &stalledOnce{release: make(chan struct{})}
 	release := sync.OnceFunc(func() { close(s.release) })
@@ -166,7 +166,7 @@ func inBubble(t *testing.T, onSilence func(*line)) *line {
 	return l
 }
 
-func TestHealthyLineStaysOpenUntilItIsUnused(t *testing.T) {
+func TestMultiplexedConnectionStaysOpenUntilUnused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := inBubble(t, func(*line) { t.Error("a healthy connection was reported as silent") })
 		for range 3 {
@@ -182,7 +182,7 @@ func TestHealthyLineStaysOpenUntilItIsUnused(t *testing.T) {
 	})
 }
 
-func TestServerClosesLineWhenHeartbeatsStop(t *testing.T) {
+func TestMultiplexedConnectionClosesWithoutHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn := inPipe(t, &static{})
 		defer conn.Close()
@@ -200,7 +200,7 @@ func TestServerClosesLineWhenHeartbeatsStop(t *testing.T) {
 	})
 }
 
-func TestHeartbeatsAreNotCountedAsLookups(t *testing.T) {
+func TestMultiplexedHeartbeatsAreNotCountedAsLookups(t *testing.T) {
 	p := newProxiedLine(t, &echo{})
 	if _, err := untilLine(t, p.Client).find(t.Context(), nil); err != errByHTTP {
 		t.Fatalf("heartbeat: got %v, want %v", err, errByHTTP)

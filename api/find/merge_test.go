@@ -64,9 +64,9 @@ func TestMergeIgnoresOrderRepetitionAndGrouping(t *testing.T) {
 	}
 }
 
-// TestOnlyWhatIsNewerInOneChainWins checks that a result replaces only older versions from the same chain. Results of other publishers,
-// contexts or roles are kept, as are results without a position.
-func TestOnlyWhatIsNewerInOneChainWins(t *testing.T) {
+// TestMergeReplacesOnlyOlderResultsOfSameChain checks that a result replaces only older versions from the same chain. Results of
+// other publishers, contexts or roles are kept, as are results without a position.
+func TestMergeReplacesOnlyOlderResultsOfSameChain(t *testing.T) {
 	at := func(metadata string, chain byte, height uint64, extended bool) ProviderResult {
 		r := result("a", []byte(metadata), provider)
 		r.Position = Position{[16]byte{chain}, height, extended}

@@ -53,8 +53,8 @@ func TestPositionsComeOverTheWire(t *testing.T) {
 	}
 }
 
-// TestAStreamLeavesOutWhatIsOutOfDate checks that an NDJSON answer has only the newest version of a record.
-func TestAStreamLeavesOutWhatIsOutOfDate(t *testing.T) {
+// TestStreamOmitsOutdatedRecords checks that an NDJSON answer has only the newest version of a record.
+func TestStreamOmitsOutdatedRecords(t *testing.T) {
 	var results []ProviderResult
 	for _, h := range []uint64{3, 2, 5, 4, 5} {
 		r := result("a", fmt.Appendf(nil, "at %d", h), provider)
@@ -74,8 +74,8 @@ func TestAStreamLeavesOutWhatIsOutOfDate(t *testing.T) {
 	}
 }
 
-// TestOddPositionsAreNone checks that an invalid position in JSON is ignored, and that one in the binary encoding is an error.
-func TestOddPositionsAreNone(t *testing.T) {
+// TestPositionsAreIgnoredIfMalformed checks that an invalid position in JSON is ignored, and that one in the binary encoding is an error.
+func TestPositionsAreIgnoredIfMalformed(t *testing.T) {
 	for _, text := range []string{`null`, `[]`, `7`, `{"Chain":"AAAA","Height":5}`, `{"Height":5}`, `{"Chain":"AQAAAAAAAAAAAAAAAAAAAA==","Height":0}`,
 		`{"Chain":"AAAAAAAAAAAAAAAAAAAAAA==","Height":5}`, `{"Chain":"AQAAAAAAAAAAAAAAAAAAAA==","Height":-1}`, `{"Chain":7,"Height":5}`,
 		`{"Chain":"AQAAAAAAAAAAAAAAAAAAAA==","Height":4611686018427387904}`, `{"Chain":"AQAAAAAAAAAAAAAAAAAAAA==","Height":18446744073709551615}`} {

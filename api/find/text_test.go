@@ -55,7 +55,7 @@ var pastedCIDs = []struct{ text, below string }{
 	{"https://api.cid.contact/cid/" + someV1, ""},
 }
 
-func TestCIDsAreReadAsPeopleHaveThem(t *testing.T) {
+func TestCIDInputAcceptsCommonForms(t *testing.T) {
 	want := cid.MustParse(someV1).Hash().HexString()
 	for _, p := range pastedCIDs {
 		c, below, err := ParseCID(p.text)
@@ -87,7 +87,7 @@ var notCIDs = map[string]string{
 	strings.Repeat("Q", 10_000):              "neither",
 }
 
-func TestWhatIsNoCIDIsCalledByItsName(t *testing.T) {
+func TestCIDInputErrorNamesWhatWasGiven(t *testing.T) {
 	for text, want := range notCIDs {
 		if c, _, err := ParseCID(text); err == nil || !strings.Contains(err.Error(), " is "+want) || len(err.Error()) > 300 {
 			t.Errorf("%.100q: got %v, %v, want an error with %q", text, c, err, want)

@@ -14,9 +14,9 @@ import (
 	"github.com/signpost-index/signpost/api/frontend"
 )
 
-// TestTheListenerUsesTheFastPath guards the opt-in, without which lookups would still work but cost much more CPU time.
+// TestListenerUsesFastPath guards the opt-in, without which lookups would still work but cost much more CPU time.
 // It relies on the order of the response headers: the fast path sends Date first, and net/http does not.
-func TestTheListenerUsesTheFastPath(t *testing.T) {
+func TestListenerUsesFastPath(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

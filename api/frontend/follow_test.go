@@ -23,9 +23,9 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/members"
 )
 
-// TestAMemberThatJoinsIsAskedBeforeOthersLetGo: an indexer may remove what a new one has after
+// TestMembershipQueriesNewMemberBeforeRelease: an indexer may remove what a new one has after
 // six seconds. The frontend reports its port to the assigner with each poll.
-func TestAMemberThatJoinsIsAskedBeforeOthersLetGo(t *testing.T) {
+func TestMembershipQueriesNewMemberBeforeRelease(t *testing.T) {
 	members := make(chan string, 1)
 	members <- `{"Members":[{"Find":"http://127.0.0.1:1"}]}`
 	reports := make(chan string, 100)
@@ -92,9 +92,9 @@ func (p *emptyPool) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// TestWhatAnUnknownMemberMayHaveIsNotCalledAbsent: an assigner that has lost its disk may not know all members. The
+// TestMembershipIncompleteMakesMissesInconclusive: an assigner that has lost its disk may not know all members. The
 // frontend keeps asking those that it knew. Once its last complete list is no longer recent, it calls nothing absent.
-func TestWhatAnUnknownMemberMayHaveIsNotCalledAbsent(t *testing.T) {
+func TestMembershipIncompleteMakesMissesInconclusive(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -148,9 +148,9 @@ func (p *pods) LookupNetIP(context.Context, string, string) ([]netip.Addr, error
 	return p.addrs, nil
 }
 
-// TestAPodAtTheOldAddressOfAnotherReplacesNone: the pod at 10.0.0.2 has restarted at 10.0.0.1, where another one was
+// TestMembershipHandlesReusedPodAddress: the pod at 10.0.0.2 has restarted at 10.0.0.1, where another one was
 // that is gone. What only that one has is not absent, also without an assigner.
-func TestAPodAtTheOldAddressOfAnotherReplacesNone(t *testing.T) {
+func TestMembershipHandlesReusedPodAddress(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -180,7 +180,7 @@ func TestAPodAtTheOldAddressOfAnotherReplacesNone(t *testing.T) {
 
 // After scaling down, the frontend must stop querying a removed pod before that pod's hold of 30 seconds ends, but only
 // if the assigner confirms that it is no longer a member.
-func TestAnAddressThatLeftDNSAndThePoolIsDroppedQuickly(t *testing.T) {
+func TestMembershipDropsRemovedAddressPromptly(t *testing.T) {
 	for _, c := range []struct {
 		name, assigner string
 		wantQueried    bool
@@ -227,7 +227,7 @@ func (noLookups) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-func TestAllWrongURLsOfAPoolFileAreNamed(t *testing.T) {
+func TestPoolFileErrorNamesAllInvalidURLs(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

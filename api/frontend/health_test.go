@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-func TestClocksMayBeHalfAMinuteApart(t *testing.T) {
+func TestHealthToleratesHalfAMinuteOfClockSkew(t *testing.T) {
 	now := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC)
 	for ahead, skewed := range map[time.Duration]bool{0: false, maxSkew: false, -maxSkew: false, maxSkew + time.Second: true, -time.Hour: true} {
 		var a assignerLink
@@ -27,7 +27,7 @@ func TestClocksMayBeHalfAMinuteApart(t *testing.T) {
 	}
 }
 
-func TestAnAssignerThatIsSilentSaysNothingOfClocks(t *testing.T) {
+func TestHealthIgnoresClockOfUnresponsiveAssigner(t *testing.T) {
 	var a assignerLink
 	a.recordPoll(poolAnswer{}, time.Time{}, time.Now(), errors.New("connection refused"))
 	if a.describeSkew() != "" || !strings.Contains(a.describeError(), "refused") {
@@ -65,9 +65,9 @@ func (k keysOfNone) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// TestFiltersThatFailAreAnAlarmWithItsCause checks the health conditions for keys that stay unreadable for a minute, and for a false
+// TestHealthReportsFilterFailureWithCause checks the health conditions for keys that stay unreadable for a minute, and for a false
 // negative.
-func TestFiltersThatFailAreAnAlarmWithItsCause(t *testing.T) {
+func TestHealthReportsFilterFailureWithCause(t *testing.T) {
 	secret := []byte("the secret of the pool")
 	for name, tc := range map[string]struct {
 		token       string

@@ -103,7 +103,7 @@ func askedAtStart(t *testing.T, cfg Config, network hosts) (finds []string) {
 	return finds
 }
 
-func TestADiscoveredAddressOfAnotherAssignerIsNotFollowed(t *testing.T) {
+func TestMembershipIgnoresDiscoveredAddressOfOtherAssigner(t *testing.T) {
 	for entry, want := range map[string][]string{
 		standbyEntry: {"http://a", "http://b"},
 		strings.Replace(primaryEntry, "primary", "standby", 2): {"http://a"},

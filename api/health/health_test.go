@@ -28,7 +28,7 @@ func board(t *testing.T, codes ...Code) (b *Board, now *time.Time, found map[Cod
 	return b, &at, found
 }
 
-func TestEveryCodeSaysWhatItIsAndWhatToDo(t *testing.T) {
+func TestCodesHaveMeaningAndRemedy(t *testing.T) {
 	seen := make(map[Code]bool)
 	for _, d := range Definitions() {
 		switch {
@@ -45,7 +45,7 @@ func TestEveryCodeSaysWhatItIsAndWhatToDo(t *testing.T) {
 	}
 }
 
-func TestTheWorstConditionComesFirst(t *testing.T) {
+func TestConditionsAreSortedBySeverity(t *testing.T) {
 	b, _, found := board(t, GossipAlone, Frozen, StoreFailed, DiskFilling)
 	found[GossipAlone], found[Frozen], found[StoreFailed], found[DiskFilling] = "a", "b", "c", "d"
 	r := b.Report()
@@ -58,7 +58,7 @@ func TestTheWorstConditionComesFirst(t *testing.T) {
 	}
 }
 
-func TestAConditionKeepsWhenItBegan(t *testing.T) {
+func TestConditionKeepsStartTime(t *testing.T) {
 	b, now, found := board(t, Frozen)
 	if r := b.Report(); r.Severity != "" || len(r.Conditions) != 0 {
 		t.Fatalf("nothing is wrong: %+v", r)
@@ -76,7 +76,7 @@ func TestAConditionKeepsWhenItBegan(t *testing.T) {
 	}
 }
 
-func TestTheMetricHasASeriesForEachCodeThatIsChecked(t *testing.T) {
+func TestMetricHasSeriesPerCheckedCode(t *testing.T) {
 	b, _, found := board(t, Frozen, NoQuorum)
 	found[NoQuorum] = "2 of 2"
 	want := `
@@ -90,7 +90,7 @@ signpost_health_condition{code="no-quorum",severity="critical"} 1
 	}
 }
 
-func TestAReportIsReadAsItWasServed(t *testing.T) {
+func TestReportRoundTrip(t *testing.T) {
 	b, _, found := board(t, Frozen)
 	found[Frozen] = "since noon: an operator asked for it"
 	srv := httptest.NewServer(b.Beside(http.NotFoundHandler()))
@@ -104,7 +104,7 @@ func TestAReportIsReadAsItWasServed(t *testing.T) {
 	}
 }
 
-func TestGrowthForgetsWhatIsLongAgo(t *testing.T) {
+func TestGrowthForgetsOldSamples(t *testing.T) {
 	c := prometheus.NewCounter(prometheus.CounterOpts{Name: "c", Help: "c"})
 	c.Add(100)
 	g := Growth{Within: 10 * time.Minute, Counters: []prometheus.Collector{c}}

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestOneCauseIsOneProblem checks that a cause counts as one problem, even if several daemons report it or it causes other conditions.
-func TestOneCauseIsOneProblem(t *testing.T) {
+// TestProblemsAreGroupedByCause checks that a cause counts as one problem, even if several daemons report it or it causes other conditions.
+func TestProblemsAreGroupedByCause(t *testing.T) {
 	of := func(code Code) Condition { return code.Since(time.Now()) }
 	starting, refusing := of(PoolNodeSilent), of(PoolNodeSilent)
 	starting.Severity, starting.Remedy, refusing.Remedy = Info, "wait", "give it a token"

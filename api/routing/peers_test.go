@@ -35,9 +35,9 @@ func knows(id peer.ID, addrs ...string) *registry {
 	return &registry{infos: map[peer.ID]*find.ProviderInfo{id: info}}
 }
 
-// TestPeersAreTheProvidersKnown checks that a peer lookup returns one record, an empty list, or 503 if it is inconclusive. It covers
+// TestPeersReturnsKnownProviders checks that a peer lookup returns one record, an empty list, or 503 if it is inconclusive. It covers
 // both formats, and the same filters as provider lookups.
-func TestPeersAreTheProvidersKnown(t *testing.T) {
+func TestPeersReturnsKnownProviders(t *testing.T) {
 	id := peerOf("P")
 	const ndjson = "application/x-ndjson"
 	line := `{"Addrs":["` + tcp4 + `","` + quic + `"],"ID":"` + id.String() + `","Schema":"peer"}`

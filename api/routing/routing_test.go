@@ -127,7 +127,7 @@ const (
 	https = "/dns4/gw.example.com/tcp/443/https"
 )
 
-func TestMergeMakesOneRecordOfWhatDoesNotContradict(t *testing.T) {
+func TestMergeCombinesCompatibleRecords(t *testing.T) {
 	tests := []struct {
 		name    string
 		results []find.ProviderResult
@@ -242,8 +242,8 @@ func TestFilters(t *testing.T) {
 	}
 }
 
-// TestFiltersKeepWhatALookupLeadsTo checks that a /dnsaddr address passes transport filters, because it may resolve to any transport.
-func TestFiltersKeepWhatALookupLeadsTo(t *testing.T) {
+// TestFiltersKeepDNSAddr checks that a /dnsaddr address passes transport filters, because it may resolve to any transport.
+func TestFiltersKeepDNSAddr(t *testing.T) {
 	const dnsaddr = "/dnsaddr/bitswap.example.org"
 	for query, want := range map[string]int{
 		"": 2, "tcp": 2, "quic-v1": 1, "wss,webtransport,webrtc-direct": 1, "dnsaddr": 1, "unknown,tcp": 2,
@@ -309,8 +309,8 @@ func ask(t *testing.T, f find.Finder, method, path, accept string) (*http.Respon
 	return resp, string(body)
 }
 
-// TestAnswersSayWhetherTheyAreWhole checks the status, headers and body for found, empty and inconclusive lookups.
-func TestAnswersSayWhetherTheyAreWhole(t *testing.T) {
+// TestHandlerReportsCompleteness checks the status, headers and body for found, empty and inconclusive lookups.
+func TestHandlerReportsCompleteness(t *testing.T) {
 	found := []find.ProviderResult{result("P", "a", bitswap, tcp4)}
 	const ndjson, noMatch = "application/x-ndjson", "?filter-addrs=https"
 	tests := []struct {
@@ -369,7 +369,7 @@ func TestAnswersSayWhetherTheyAreWhole(t *testing.T) {
 	}
 }
 
-func TestRequestsThatAreNotForUs(t *testing.T) {
+func TestHandlerRejectsUnsupportedRequests(t *testing.T) {
 	tests := []struct {
 		method, path, accept string
 		status               int
@@ -457,8 +457,8 @@ func TestStreamHasEachRecordOnce(t *testing.T) {
 	}
 }
 
-// TestBoxoClientUnderstandsUs queries the handler with the client that Kubo and someguy use, as JSON and as NDJSON.
-func TestBoxoClientUnderstandsUs(t *testing.T) {
+// TestBoxoClientReadsResponses queries the handler with the client that Kubo and someguy use, as JSON and as NDJSON.
+func TestBoxoClientReadsResponses(t *testing.T) {
 	f := &static{results: []find.ProviderResult{
 		result("P", "a", both, tcp4, https),
 		result("Q", "a", bitswap, quic),
@@ -505,9 +505,9 @@ func TestBoxoClientUnderstandsUs(t *testing.T) {
 	}
 }
 
-// TestALongAnswerIsCompressed checks that a long response is compressed if the client accepts gzip. Short and streamed responses are
+// TestHandlerCompressesLongResponses checks that a long response is compressed if the client accepts gzip. Short and streamed responses are
 // not.
-func TestALongAnswerIsCompressed(t *testing.T) {
+func TestHandlerCompressesLongResponses(t *testing.T) {
 	many := &static{}
 	for n := range maxRecords {
 		many.results = append(many.results, result(fmt.Sprint("provider ", n), "ctx", bitswap, tcp4))

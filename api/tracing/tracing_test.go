@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestWithoutAnEndpointNothingIsWrapped(t *testing.T) {
+func TestTracingIsOffWithoutEndpoint(t *testing.T) {
 	for _, name := range endpoints {
 		t.Setenv(name, "")
 	}
@@ -29,8 +29,8 @@ func TestWithoutAnEndpointNothingIsWrapped(t *testing.T) {
 	}
 }
 
-// TestTheEnvironmentGoesFirst checks that the standard OpenTelemetry environment variables take precedence over the configuration.
-func TestTheEnvironmentGoesFirst(t *testing.T) {
+// TestTracingPrefersEnvironment checks that the standard OpenTelemetry environment variables take precedence over the configuration.
+func TestTracingPrefersEnvironment(t *testing.T) {
 	sent := make(chan string, 1)
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -57,7 +57,7 @@ func TestTheEnvironmentGoesFirst(t *testing.T) {
 	}
 }
 
-func TestAnEndpointIsAURL(t *testing.T) {
+func TestTracingEndpointMustBeURL(t *testing.T) {
 	for _, bad := range []string{"ftp://collector", "http://", "::"} {
 		if p, err := Open(context.Background(), Config{Endpoint: bad}); err == nil {
 			t.Errorf("%q is taken", bad)
@@ -66,7 +66,7 @@ func TestAnEndpointIsAURL(t *testing.T) {
 	}
 }
 
-func TestWhatNeverEndsIsNotTraced(t *testing.T) {
+func TestTracingSkipsEndlessRequests(t *testing.T) {
 	for path, want := range map[string]bool{
 		"/cid/bafy": true, "/multihash/Qm": true, "/routing/v1/providers/bafy": true, "/encrypted/cid/bafy": true,
 		"/signpost/v1/line": false, "/signpost/v1/keys/tail": false, "/health": false,

@@ -82,8 +82,8 @@ func hostilePool(t testing.TB) (*Pool, *Detail) {
 	}
 }
 
-// TestNothingThatOthersWroteIsMoreThanText checks that untrusted text is escaped, both in the full page and in the part that refreshes.
-func TestNothingThatOthersWroteIsMoreThanText(t *testing.T) {
+// TestPageEscapesUntrustedText checks that untrusted text is escaped, both in the full page and in the part that refreshes.
+func TestPageEscapesUntrustedText(t *testing.T) {
 	p, d := hostilePool(t)
 	p.Following = []admin.Followed{
 		{URL: hostile, Error: hostile, UnreachableError: hostile, Behind: 1, InitialSync: &admin.InitialSync{Done: 0.5, SecondsLeft: 60}},
@@ -109,9 +109,9 @@ func TestNothingThatOthersWroteIsMoreThanText(t *testing.T) {
 	}
 }
 
-// TestBrowsersAreToldToRunNothingElse checks that each response has a Content Security Policy that allows only the page's inline
+// TestPageSetsContentSecurityPolicy checks that each response has a Content Security Policy that allows only the page's inline
 // style and script.
-func TestBrowsersAreToldToRunNothingElse(t *testing.T) {
+func TestPageSetsContentSecurityPolicy(t *testing.T) {
 	resp := get(t, Operate, new(Pool), nil, "")
 	csp := resp.Header.Get("Content-Security-Policy")
 	for _, want := range []string{"default-src 'none'", "frame-ancestors 'none'", "base-uri 'none'", "form-action 'self'", "connect-src 'self'"} {
@@ -145,8 +145,8 @@ func TestBrowsersAreToldToRunNothingElse(t *testing.T) {
 	}
 }
 
-// TestWhoMayNotActIsOfferedNothing checks that a read-only page has no buttons, and that buttons are disabled until a token is entered.
-func TestWhoMayNotActIsOfferedNothing(t *testing.T) {
+// TestPageOffersNoActionsIfReadOnly checks that a read-only page has no buttons, and that buttons are disabled until a token is entered.
+func TestPageOffersNoActionsIfReadOnly(t *testing.T) {
 	p := &Pool{Nodes: []Node{{ID: newID(t), State: "active", Actions: []Action{{Label: "Freeze", Do: "PUT /f"}}}}}
 	for access, want := range map[Access]string{ReadOnly: "", AskToken: ` disabled>Freeze`, Operate: `>Freeze`} {
 		body := textOf(t, get(t, access, p, nil, "part=live"))
@@ -162,8 +162,8 @@ func TestWhoMayNotActIsOfferedNothing(t *testing.T) {
 	}
 }
 
-// TestThoseInNeedComeFirst checks that indexers with problems are listed first, with 50 indexers per page and no duplicates.
-func TestThoseInNeedComeFirst(t *testing.T) {
+// TestPageListsProblemIndexersFirst checks that indexers with problems are listed first, with 50 indexers per page and no duplicates.
+func TestPageListsProblemIndexersFirst(t *testing.T) {
 	p := new(Pool)
 	for n := range 2*NodesShown + 20 {
 		p.Nodes = append(p.Nodes, Node{Admin: fmt.Sprintf("node-%d", n), State: "active", Usage: -1})
@@ -193,8 +193,8 @@ func TestThoseInNeedComeFirst(t *testing.T) {
 	}
 }
 
-// TestAPublisherIsLookedUp checks the page of a publisher, and the errors for unknown and invalid IDs.
-func TestAPublisherIsLookedUp(t *testing.T) {
+// TestPublisherPage checks the page of a publisher, and the errors for unknown and invalid IDs.
+func TestPublisherPage(t *testing.T) {
 	d := &Detail{ID: newID(t), Explained: true, Wished: 2, Whole: 1, Waiting: "its owner cannot be reached",
 		Places: []Place{{Node: newID(t), State: "down", Role: "owner", Lag: 7, LastError: "connection refused"}}}
 	for _, tc := range []struct {
@@ -216,8 +216,8 @@ func TestAPublisherIsLookedUp(t *testing.T) {
 	}
 }
 
-// TestAPartOfAPeerIDIsEnough checks that a search for part of a peer ID shows a single match directly, and several matches as a list.
-func TestAPartOfAPeerIDIsEnough(t *testing.T) {
+// TestSearchByPartialPeerID checks that a search for part of a peer ID shows a single match directly, and several matches as a list.
+func TestSearchByPartialPeerID(t *testing.T) {
 	one, two := newID(t), newID(t)
 	h := Handler(Config{
 		Pool:      func() *Pool { return new(Pool) },
@@ -242,8 +242,8 @@ func TestAPartOfAPeerIDIsEnough(t *testing.T) {
 	}
 }
 
-// TestProgressIsTold checks that the page shows the progress of handoffs, drains and individual steps.
-func TestProgressIsTold(t *testing.T) {
+// TestPageShowsProgress checks that the page shows the progress of handoffs, drains and individual steps.
+func TestPageShowsProgress(t *testing.T) {
 	a, b := newID(t), newID(t)
 	body := textOf(t, get(t, Operate, &Pool{
 		At: time.Now(), Names: map[peer.ID]string{a: "a:3002", b: "b:3002"},
@@ -283,9 +283,9 @@ func TestEventsAreInPlainWords(t *testing.T) {
 	}
 }
 
-// TestAnEventNamesItsPublisherOnce checks that an event's line names its publisher only once, even if the event's text contains
+// TestEventNamesPublisherOnce checks that an event's line names its publisher only once, even if the event's text contains
 // the publisher's ID.
-func TestAnEventNamesItsPublisherOnce(t *testing.T) {
+func TestEventNamesPublisherOnce(t *testing.T) {
 	id := newID(t)
 	p := &Pool{Called: map[peer.ID]string{id: "Example"}}
 	if l := p.Tell([]Event{{Kind: "operator", Publisher: id, Text: "publisher " + id.String() + " is refused"}}, 1)[0]; l.Publisher != "" || l.Text != "Operator: publisher Example is refused" {
@@ -293,9 +293,9 @@ func TestAnEventNamesItsPublisherOnce(t *testing.T) {
 	}
 }
 
-// TestOnlySoManyPagesAreMadeAtOnce checks the limit on concurrent renders. Further requests wait, and get a 503 with Retry-After
+// TestPageLimitsConcurrentRenders checks the limit on concurrent renders. Further requests wait, and get a 503 with Retry-After
 // if their context ends first.
-func TestOnlySoManyPagesAreMadeAtOnce(t *testing.T) {
+func TestPageLimitsConcurrentRenders(t *testing.T) {
 	entered, release := make(chan struct{}), make(chan struct{})
 	h := Handler(Config{Pool: func() *Pool { entered <- struct{}{}; <-release; return new(Pool) }})
 	done := make(chan int)
@@ -329,9 +329,9 @@ func TestOnlySoManyPagesAreMadeAtOnce(t *testing.T) {
 	}
 }
 
-// TestFiguresSayWhatTheyAreOf checks that a usage is labelled as disk or quota, that a small rate has no ambiguous SI prefix, and
+// TestFiguresAreLabelled checks that a usage is labelled as disk or quota, that a small rate has no ambiguous SI prefix, and
 // that an error message starts with its cause.
-func TestFiguresSayWhatTheyAreOf(t *testing.T) {
+func TestFiguresAreLabelled(t *testing.T) {
 	body := textOf(t, get(t, ReadOnly, &Pool{Nodes: []Node{{ID: newID(t), Name: "10.0.0.7:3", State: "active", Usage: 50, UsageOf: "quota", QuotaUsage: 50, QuotaBytes: 1 << 30, DiskUsage: 12.5, FreeBytes: 1 << 30, Rate: 0.5702,
 		Error: `read status: Get "http://a:3/status": dial tcp 10.0.0.7:3: connect: connection refused`}}}, nil, "part=live"))
 	for _, want := range []string{">disk 12.5\u00a0%, 1.0\u00a0GiB free<", ">quota 50\u00a0% of 1.0\u00a0GiB<",
@@ -342,9 +342,9 @@ func TestFiguresSayWhatTheyAreOf(t *testing.T) {
 	}
 }
 
-// TestWhatAnIndexerDoesNotTellIsNotZero checks that figures that an indexer does not report are shown as unknown rather than
+// TestFiguresAreUnknownIfNotReported checks that figures that an indexer does not report are shown as unknown rather than
 // zero. storetheindex reports neither its ingest rate nor its lookups, and older Signpost indexers do not report their lookups.
-func TestWhatAnIndexerDoesNotTellIsNotZero(t *testing.T) {
+func TestFiguresAreUnknownIfNotReported(t *testing.T) {
 	for plain, want := range map[bool]string{false: ">0/s<", true: "unknown"} {
 		page := textOf(t, get(t, ReadOnly, &Pool{Nodes: []Node{{ID: newID(t), Name: "a", State: "active", Usage: -1, Plain: plain}}}, nil, ""))
 		if _, row, _ := strings.Cut(page, `data-is="Ingest"`); !strings.Contains(row[:min(len(row), 100)], want) {

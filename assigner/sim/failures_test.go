@@ -105,7 +105,7 @@ func TestFailuresLeaveNoPublisherBehind(t *testing.T) {
 	t.Logf("failures\n%s", table)
 }
 
-func TestASlowNetworkLeavesNoPublisherBehind(t *testing.T) {
+func TestSlowNetworkLeavesNoPublisherBehind(t *testing.T) {
 	days, publishers := 0.1, 60
 	if soak() {
 		days, publishers = 1, 300

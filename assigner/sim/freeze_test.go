@@ -7,8 +7,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// TestAFreezeWaveIsHandedOffWithinAMinute freezes three of ten nodes simultaneously. The others have different amounts of free space.
-func TestAFreezeWaveIsHandedOffWithinAMinute(t *testing.T) {
+// TestFreezeWaveIsHandedOffWithinAMinute freezes three of ten nodes simultaneously. The others have different amounts of free space.
+func TestFreezeWaveIsHandedOffWithinAMinute(t *testing.T) {
 	publishers := 2_000
 	if soak() {
 		publishers = 10_000

@@ -14,8 +14,8 @@ func (w *World) planTimes(from int) (median, longest time.Duration) {
 	return took[len(took)/2], took[len(took)-1]
 }
 
-// TestALargePoolIsPlannedWithinAPoll lets two assigners fill an empty pool, and then freezes and loses some of its nodes.
-func TestALargePoolIsPlannedWithinAPoll(t *testing.T) {
+// TestLargePoolIsPlannedWithinAPoll lets two assigners fill an empty pool, and then freezes and loses some of its nodes.
+func TestLargePoolIsPlannedWithinAPoll(t *testing.T) {
 	nodes, publishers := 100, 1_000
 	if soak() {
 		nodes, publishers = 1_000, 100_000

@@ -16,7 +16,7 @@ func (s slowAnswer) RoundTrip(*http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
 }
 
-func TestACommandSaysWhomItWaitsFor(t *testing.T) {
+func TestCommandNamesServerItWaitsFor(t *testing.T) {
 	for after, says := range map[time.Duration]int{time.Second: 0, 20 * time.Second: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			var said bytes.Buffer

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestWhatWasNotCheckedIsNotSound checks that the command does not report success if the store is unreadable or its secret is missing.
-func TestWhatWasNotCheckedIsNotSound(t *testing.T) {
+// TestCheckFailsIfStoreWasNotChecked checks that the command does not report success if the store is unreadable or its secret is missing.
+func TestCheckFailsIfStoreWasNotChecked(t *testing.T) {
 	dir := t.TempDir()
 	secret := filepath.Join(dir, "secret")
 	for _, name := range []string{secret, filepath.Join(dir, "store")} {

@@ -214,9 +214,9 @@ func TestConfigImportRejectsOtherFiles(t *testing.T) {
 	}
 }
 
-// TestTheReferenceListsEverySetting checks that the reference page puts each setting in the right table, and
+// TestConfigImportDocsListEverySetting checks that the reference page puts each setting in the right table, and
 // that the conversion really produces each flag that the page promises.
-func TestTheReferenceListsEverySetting(t *testing.T) {
+func TestConfigImportDocsListEverySetting(t *testing.T) {
 	page, err := os.ReadFile("../../doc/reference/storetheindex.md")
 	if err != nil {
 		t.Fatal(err)
@@ -249,9 +249,9 @@ func TestTheReferenceListsEverySetting(t *testing.T) {
 	}
 }
 
-// TestTheNewIndexerTakesNoPortOfTheOldOne checks that config import replaces the ports that the old indexer is using, and that an
+// TestConfigImportAvoidsPortsOfOldIndexer checks that config import replaces the ports that the old indexer is using, and that an
 // indexer refuses to start on such a port.
-func TestTheNewIndexerTakesNoPortOfTheOldOne(t *testing.T) {
+func TestConfigImportAvoidsPortsOfOldIndexer(t *testing.T) {
 	withoutSettings(t)
 	t.Chdir(t.TempDir())
 	old, err := net.Listen("tcp", "127.0.0.1:0")

@@ -12,9 +12,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestWhatADemoPublishedIsForgotten checks that dev removes the demo's publisher when it restarts without --demo. Otherwise the
+// TestDevForgetsDemoPublisher checks that dev removes the demo's publisher when it restarts without --demo. Otherwise the
 // indexers would keep polling it and logging warnings.
-func TestWhatADemoPublishedIsForgotten(t *testing.T) {
+func TestDevForgetsDemoPublisher(t *testing.T) {
 	t.Setenv("SIGNPOST_FREEZE_AT", "-1")
 	dir := t.TempDir()
 	content := filepath.Join(dir, "hello.txt")

@@ -24,9 +24,9 @@ func instructions(t *testing.T, file string) (all [][]string) {
 	return all
 }
 
-// TestTheImageIsOurBinaryAndNeedsNoShell checks that the files and make targets that the Dockerfile uses exist. Its last stage must run
+// TestDockerfileNeedsNoShell checks that the files and make targets that the Dockerfile uses exist. Its last stage must run
 // no command, and must use a non-root user.
-func TestTheImageIsOurBinaryAndNeedsNoShell(t *testing.T) {
+func TestDockerfileNeedsNoShell(t *testing.T) {
 	const top = "../.."
 	makefile, err := os.ReadFile(filepath.Join(top, "Makefile"))
 	if err != nil {

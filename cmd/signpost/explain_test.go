@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestStatusOfContentThatIsNotDecided checks that an inconclusive lookup is not reported as "not found".
-func TestStatusOfContentThatIsNotDecided(t *testing.T) {
+// TestStatusOfInconclusiveContent checks that an inconclusive lookup is not reported as "not found".
+func TestStatusOfInconclusiveContent(t *testing.T) {
 	for status, want := range map[int]string{http.StatusServiceUnavailable: "inconclusive", http.StatusNotFound: "not found", http.StatusGone: "taken down"} {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch {

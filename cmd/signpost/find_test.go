@@ -31,7 +31,7 @@ func (s serving) Find(context.Context, multihash.Multihash) iter.Seq2[find.Provi
 	}
 }
 
-func TestABlockOnStdoutIsAlone(t *testing.T) {
+func TestFindWritesOnlyBlockToStdout(t *testing.T) {
 	block := []byte("the bytes of a block")
 	mh, err := multihash.Sum(block, multihash.SHA2_256, -1)
 	if err != nil {

@@ -124,7 +124,7 @@ func TestFrontendLearnsThePoolFromFileAndAssigner(t *testing.T) {
 	}
 }
 
-func TestIdentityIsMadeOnceAndKept(t *testing.T) {
+func TestIdentityIsCreatedOnceAndKept(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "sub", "identity.key")
 	first, err := loadIdentity(file)
 	if err != nil {
@@ -143,9 +143,9 @@ func TestIdentityIsMadeOnceAndKept(t *testing.T) {
 	}
 }
 
-// TestAGroupMayReadASecretAndNobodyElse checks that loading a secret removes access for other users, but keeps read access for the
+// TestSecretKeepsOnlyGroupAccess checks that loading a secret removes access for other users, but keeps read access for the
 // group. Kubernetes needs that, because root owns its secrets.
-func TestAGroupMayReadASecretAndNobodyElse(t *testing.T) {
+func TestSecretKeepsOnlyGroupAccess(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "index-secret")
 	secret, err := loadSecret(file)
 	if err != nil {

@@ -10,9 +10,9 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// TestAFrontendNeedsOnlyFindURLs checks that a frontend queries every indexer of a pool file without
+// TestFrontendNeedsOnlyFindURLs checks that a frontend queries every indexer of a pool file without
 // ingest and admin addresses, and that an assigner still rejects such a file.
-func TestAFrontendNeedsOnlyFindURLs(t *testing.T) {
+func TestFrontendNeedsOnlyFindURLs(t *testing.T) {
 	withoutSettings(t)
 	first := serveOne(t, idA)
 	second := serveOne(t, idB)

@@ -58,8 +58,8 @@ func getJSON(t *testing.T, url string, v any) {
 	}
 }
 
-// TestADaemonOutlivesTheReaderOfItsLog checks that a daemon keeps running when the reader of its log, such as journald or tee, exits.
-func TestADaemonOutlivesTheReaderOfItsLog(t *testing.T) {
+// TestDaemonOutlivesLogReader checks that a daemon keeps running when the reader of its log, such as journald or tee, exits.
+func TestDaemonOutlivesLogReader(t *testing.T) {
 	withoutSettings(t)
 	self, err := os.Executable()
 	if err != nil {
@@ -106,9 +106,9 @@ func TestADaemonOutlivesTheReaderOfItsLog(t *testing.T) {
 	})
 }
 
-// TestAHangupEndsNoDaemonThatCloses checks that SIGHUP does not kill a daemon during shutdown. A `systemctl reload` may arrive while
+// TestHangupDoesNotKillClosingDaemon checks that SIGHUP does not kill a daemon during shutdown. A `systemctl reload` may arrive while
 // the store is closing.
-func TestAHangupEndsNoDaemonThatCloses(t *testing.T) {
+func TestHangupDoesNotKillClosingDaemon(t *testing.T) {
 	app := newApp(io.Discard, io.Discard)
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
@@ -131,7 +131,7 @@ func TestAHangupEndsNoDaemonThatCloses(t *testing.T) {
 	}
 }
 
-func TestTheFreezeLimitChangesAtHangup(t *testing.T) {
+func TestHangupReloadsFreezeLimit(t *testing.T) {
 	withoutSettings(t)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "signpost.yaml")
@@ -152,9 +152,9 @@ func TestTheFreezeLimitChangesAtHangup(t *testing.T) {
 	soon(t, "the limit is 99.5", func() bool { return limit() == 99.5 })
 }
 
-// TestAHangupCountsWhileADaemonReadsItsSettings sends SIGHUP during startup. The configuration file is a named pipe, which is replaced
+// TestHangupDuringStartupTakesEffect sends SIGHUP during startup. The configuration file is a named pipe, which is replaced
 // by a regular file once the daemon has opened it.
-func TestAHangupCountsWhileADaemonReadsItsSettings(t *testing.T) {
+func TestHangupDuringStartupTakesEffect(t *testing.T) {
 	withoutSettings(t)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "signpost.yaml")
@@ -184,7 +184,7 @@ func TestAHangupCountsWhileADaemonReadsItsSettings(t *testing.T) {
 	})
 }
 
-func TestTheCacheTimeChangesAtHangup(t *testing.T) {
+func TestHangupReloadsCacheTime(t *testing.T) {
 	withoutSettings(t)
 	id, err := peer.Decode(idA)
 	if err != nil {
@@ -224,7 +224,7 @@ func TestTheCacheTimeChangesAtHangup(t *testing.T) {
 	}
 }
 
-func TestAFrontendFollowsItsPoolFile(t *testing.T) {
+func TestFrontendFollowsPoolFile(t *testing.T) {
 	if ranAside(t) {
 		return
 	}

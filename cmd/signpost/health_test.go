@@ -15,16 +15,17 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 )
 
-// TestHealthOfNobodyIsUnknown checks that the health of an unreachable daemon is reported as unknown, rather than healthy or critical.
-func TestHealthOfNobodyIsUnknown(t *testing.T) {
+// TestHealthOfUnreachableDaemonIsUnknown checks that the health of an unreachable daemon is reported as unknown, rather than healthy
+// or critical.
+func TestHealthOfUnreachableDaemonIsUnknown(t *testing.T) {
 	if code := run([]string{"signpost", "health", "http://127.0.0.1:1"}, io.Discard, io.Discard); code != exitUnknown {
 		t.Errorf("status %d, want %d", code, exitUnknown)
 	}
 }
 
-// TestHealthBeginsWithHowManyThingsAreWrong checks that the report starts with the number of problems, and lists each problem
+// TestHealthStartsWithProblemCount checks that the report starts with the number of problems, and lists each problem
 // once even if several daemons report it.
-func TestHealthBeginsWithHowManyThingsAreWrong(t *testing.T) {
+func TestHealthStartsWithProblemCount(t *testing.T) {
 	full := health.Condition{Code: health.NoSpace, Severity: health.Critical, Detail: "1 MiB is free", Meaning: "no content is taken", Remedy: "make room"}
 	told := full
 	told.From, told.Detail = "10.0.0.1:3002", "2 MiB are free" // the assigner's slightly older view
@@ -49,8 +50,8 @@ func TestHealthBeginsWithHowManyThingsAreWrong(t *testing.T) {
 	}
 }
 
-// TestAFailureOfTLSNamesTheFlag checks that a certificate error names --tls-ca, the flag that trusts the server's certificate authority.
-func TestAFailureOfTLSNamesTheFlag(t *testing.T) {
+// TestHealthTLSErrorNamesFlag checks that a certificate error names --tls-ca, the flag that trusts the server's certificate authority.
+func TestHealthTLSErrorNamesFlag(t *testing.T) {
 	srv := httptest.NewUnstartedServer(http.NotFoundHandler())
 	srv.Config.ErrorLog = log.New(io.Discard, "", 0)
 	srv.StartTLS()
@@ -91,7 +92,7 @@ func TestHealthOfAMachineFollowsItsAssignerAboutPublishers(t *testing.T) {
 	}
 }
 
-func TestFirstLineOfHealthSaysWhetherThePoolWouldSurvive(t *testing.T) {
+func TestHealthFirstLineReportsSurvival(t *testing.T) {
 	for _, c := range []struct {
 		report, want string
 		code         int

@@ -26,7 +26,7 @@ func silent(t *testing.T) string {
 	return l.Addr().String()
 }
 
-func TestASilentListenerDoesNotHideTheHealthOfItsDaemon(t *testing.T) {
+func TestHealthLocalToleratesUnresponsiveListener(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != health.Path {
 			http.NotFound(w, r)
@@ -42,9 +42,9 @@ func TestASilentListenerDoesNotHideTheHealthOfItsDaemon(t *testing.T) {
 	}
 }
 
-// TestOnlyTheAdminAPIRefusesOurToken checks that a rejection by the relay listener, which has its own token, is not reported as a wrong
-// admin token.
-func TestOnlyTheAdminAPIRefusesOurToken(t *testing.T) {
+// TestHealthLocalIgnoresRelayTokenRejection checks that a rejection by the relay listener, which has its own token, is not reported
+// as a wrong admin token.
+func TestHealthLocalIgnoresRelayTokenRejection(t *testing.T) {
 	relay := httptest.NewServer(relay.NewHandler(nil, relay.Config{Token: func() string { return "of the relay" }}))
 	defer relay.Close()
 	locked := httptest.NewServer(admin.Protect(nil, admin.Access{Token: "of operators"}))
@@ -60,7 +60,7 @@ func TestOnlyTheAdminAPIRefusesOurToken(t *testing.T) {
 	}
 }
 
-func TestADaemonThatSaysNothingDoesNotAnswer(t *testing.T) {
+func TestHealthLocalReportsUnresponsiveDaemon(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
 	d := daemon{Role: "indexer", listeners: []string{silent(t), silent(t)}}
@@ -69,9 +69,9 @@ func TestADaemonThatSaysNothingDoesNotAnswer(t *testing.T) {
 	}
 }
 
-// TestAFrontendNeedsNoMetricsForItsHealth checks that health works for a frontend without a metrics listener, as in the first pool of
+// TestHealthLocalNeedsNoFrontendMetrics checks that health works for a frontend without a metrics listener, as in the first pool of
 // doc/reference/poolfile.md.
-func TestAFrontendNeedsNoMetricsForItsHealth(t *testing.T) {
+func TestHealthLocalNeedsNoFrontendMetrics(t *testing.T) {
 	for status, healthy := range map[int]bool{http.StatusOK: true, http.StatusServiceUnavailable: false} {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/health" {

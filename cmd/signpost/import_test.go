@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-func TestAnImportReportsWhatItSkips(t *testing.T) {
+func TestImportReportsWhatItSkips(t *testing.T) {
 	withoutSettings(t)
 	old := storetheindextest.WriteIndex(t, 1)
 	merger := &pebble.Merger{Name: "indexer.v1.binary.valueKeysMerger", Merge: pebble.DefaultMerger.Merge}

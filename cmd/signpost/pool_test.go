@@ -90,9 +90,9 @@ func TestPoolCommandsAskTheAssigner(t *testing.T) {
 	}
 }
 
-// TestPoolListShowsMembersAndWishes checks that the list shows members and operator intents, and that escape sequences in a
+// TestPoolListShowsMembersAndIntents checks that the list shows members and operator intents, and that escape sequences in a
 // response do not reach the terminal.
-func TestPoolListShowsMembersAndWishes(t *testing.T) {
+func TestPoolListShowsMembersAndIntents(t *testing.T) {
 	url, _ := servePool(t, map[string]string{
 		"/signpost/v1/pool": fmt.Sprintf(`{"Members":[
 			{"ID":%q,"Admin":"http://a:3","State":"draining","Publishers":1300,"Owned":1234,"Usage":12.5,"FreezeSeconds":90,"MultihashesPerSecond":1500000,"PendingAds":7,"LostShare":0.031},
@@ -134,9 +134,9 @@ func TestPoolListShowsMembersAndWishes(t *testing.T) {
 	}
 }
 
-// TestPoolListAnswersFirstHowThePoolIs checks the summary at the top of the list: what delays lookups, the slowest publisher, the
+// TestPoolListStartsWithSummary checks the summary at the top of the list: what delays lookups, the slowest publisher, the
 // indexer that will be full first, and the publishers that clients cannot find.
-func TestPoolListAnswersFirstHowThePoolIs(t *testing.T) {
+func TestPoolListStartsWithSummary(t *testing.T) {
 	url, _ := servePool(t, map[string]string{"/signpost/v1/intents": `{}`, "/signpost/v1/pool": fmt.Sprintf(`{"Members":[
 		{"ID":%q,"Admin":"http://a:3","State":"down","Usage":-1},{"ID":%q,"Admin":"http://b:3","State":"active","Usage":1}],
 		"Vitals":{"Asked":12,"AskedSeconds":0.9,"LookupSeconds":0.042,"SlowIndexer":%[2]q,"NoAnswer":"a:3","StillWaits":true,"IndexSeconds":0.5,"LongestIndex":12,"SlowPublisher":%[1]q,"FirstFull":%[2]q,"FirstFullIn":7200000000000},
@@ -227,9 +227,9 @@ func TestPoolAdviceSaysWhatADrainCosts(t *testing.T) {
 	}
 }
 
-// TestAPoolChangesWhileItRuns adds one member through the pool file and another through an operator's command, while a real
+// TestPoolChangesWhileRunning adds one member through the pool file and another through an operator's command, while a real
 // assigner runs with its normal flags and receives no signal. The operator's intent must survive a restart.
-func TestAPoolChangesWhileItRuns(t *testing.T) {
+func TestPoolChangesWhileRunning(t *testing.T) {
 	if ranAside(t) {
 		return
 	}
@@ -310,8 +310,8 @@ func TestAPoolChangesWhileItRuns(t *testing.T) {
 	}
 }
 
-// TestAWrongPortIsNamed checks the error when --admin points to the lookup port, which responds but has no admin API.
-func TestAWrongPortIsNamed(t *testing.T) {
+// TestPoolCommandNamesWrongPort checks the error when --admin points to the lookup port, which responds but has no admin API.
+func TestPoolCommandNamesWrongPort(t *testing.T) {
 	url := serveOne(t, idA)
 	for _, args := range []string{"store status", "status", "pool list"} {
 		var out, errs bytes.Buffer

@@ -25,9 +25,9 @@ func upgradeStep(t *testing.T, state assigner.StepState) (assigner.Task, assigne
 		Settings: &assigner.UpgradeSettings{DownFor: time.Minute, BackWithin: time.Minute}}, s
 }
 
-// TestTheCommandOfAnUpgradeKnowsItsIndexer checks that the restart command gets the indexer in its arguments and environment. If it
+// TestUpgradeCommandReceivesIndexer checks that the restart command gets the indexer in its arguments and environment. If it
 // fails, its last output becomes the error.
-func TestTheCommandOfAnUpgradeKnowsItsIndexer(t *testing.T) {
+func TestUpgradeCommandReceivesIndexer(t *testing.T) {
 	for _, name := range []string{"printenv", "echo", "ls"} {
 		if _, err := exec.LookPath(name); err != nil {
 			t.Fatal(err)
@@ -69,8 +69,8 @@ func TestTasksAreShown(t *testing.T) {
 	}
 }
 
-// TestAReindexThatStopsSaysHowToGoOn checks that each step is printed once, and that a failure names the command that resumes the task.
-func TestAReindexThatStopsSaysHowToGoOn(t *testing.T) {
+// TestReindexFailureNamesResumeCommand checks that each step is printed once, and that a failure names the command that resumes the task.
+func TestReindexFailureNamesResumeCommand(t *testing.T) {
 	task, _ := upgradeStep(t, assigner.StepRunning)
 	task.ID, task.Kind = "reindex-1", assigner.TaskReindex
 	var out bytes.Buffer

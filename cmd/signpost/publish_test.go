@@ -15,9 +15,9 @@ import (
 	"testing"
 )
 
-// TestAPublisherGoesOnIfOneAssignerTakesItsAnnounce checks that one accepted announce is enough, because a standby assigner may respond
+// TestPublishNeedsOneAcceptedAnnounce checks that one accepted announce is enough, because a standby assigner may respond
 // with 503. Until one is accepted, the publisher keeps serving and retries.
-func TestAPublisherGoesOnIfOneAssignerTakesItsAnnounce(t *testing.T) {
+func TestPublishNeedsOneAcceptedAnnounce(t *testing.T) {
 	if ranAside(t) {
 		return
 	}

@@ -24,7 +24,7 @@ func servedIn(t *testing.T, files map[string]string) func(args ...string) (code 
 	}
 }
 
-func TestAmbiguousPublishArgumentsChangeNothing(t *testing.T) {
+func TestPublishAmbiguousArgumentsChangeNothing(t *testing.T) {
 	if ranAside(t) {
 		return
 	}
@@ -63,7 +63,7 @@ func TestAmbiguousPublishArgumentsChangeNothing(t *testing.T) {
 	}
 }
 
-func TestUnambiguousPublishArguments(t *testing.T) {
+func TestPublishUnambiguousArguments(t *testing.T) {
 	if ranAside(t) {
 		return
 	}

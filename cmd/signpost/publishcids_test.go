@@ -161,7 +161,7 @@ func TestCIDListNeedsProviderAddr(t *testing.T) {
 	}
 }
 
-func TestReadingCIDsCanBeInterrupted(t *testing.T) {
+func TestCIDListReadCanBeInterrupted(t *testing.T) {
 	r, w := io.Pipe()
 	defer w.Close()
 	ctx, cancel := context.WithCancel(t.Context())

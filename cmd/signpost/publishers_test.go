@@ -126,9 +126,9 @@ func TestStatusOfANodeThatListsNoPublishers(t *testing.T) {
 	}
 }
 
-// TestWatchedPublishersAreShownAtEachChange checks that the table is printed again when a publisher changes, but not when only time has
+// TestStatusWatchShowsEachChange checks that the table is printed again when a publisher changes, but not when only time has
 // passed.
-func TestWatchedPublishersAreShownAtEachChange(t *testing.T) {
+func TestStatusWatchShowsEachChange(t *testing.T) {
 	if ranAside(t) {
 		return
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-func TestRemovalSaysWhenTheContentStaysPublished(t *testing.T) {
+func TestPublishRemovalReportsRemainingContent(t *testing.T) {
 	if ranAside(t) {
 		return
 	}
@@ -52,7 +52,7 @@ func providerIndex(t *testing.T, last func() cid.Cid) string {
 	return server.URL
 }
 
-func TestIndexThatLagsIsNotCalledUnresponsive(t *testing.T) {
+func TestPublishDoesNotCallLaggingIndexUnresponsive(t *testing.T) {
 	if ranAside(t) {
 		return
 	}
@@ -71,7 +71,7 @@ func TestIndexThatLagsIsNotCalledUnresponsive(t *testing.T) {
 	}
 }
 
-func TestMovedCARIsReportedOnlyWhileItCannotBeServed(t *testing.T) {
+func TestPublishReportsMovedCAROnlyWhileUnservable(t *testing.T) {
 	if ranAside(t) {
 		return
 	}

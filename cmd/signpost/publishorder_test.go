@@ -65,9 +65,9 @@ func publishes(t *testing.T, args ...string) (code int, said string) {
 	return code, string(b)
 }
 
-// TestAnotherRunHandsItsChangesOver checks that a second run forwards its changes to the process that serves the directory, even if the
-// path is very long. Its output must be the same as if it ran alone.
-func TestAnotherRunHandsItsChangesOver(t *testing.T) {
+// TestPublishForwardsChangesToRunningPublisher checks that a second run forwards its changes to the process that serves the
+// directory, even if the path is very long. Its output must be the same as if it ran alone.
+func TestPublishForwardsChangesToRunningPublisher(t *testing.T) {
 	if ranAside(t) {
 		return
 	}
@@ -122,8 +122,8 @@ func TestAnotherRunHandsItsChangesOver(t *testing.T) {
 	}
 }
 
-// TestAnOrderOfManyPathsIsAnnouncedOnce checks that a request with many paths causes one announce, after all of them are published.
-func TestAnOrderOfManyPathsIsAnnouncedOnce(t *testing.T) {
+// TestPublishAnnouncesManyPathsOnce checks that a request with many paths causes one announce, after all of them are published.
+func TestPublishAnnouncesManyPathsOnce(t *testing.T) {
 	dir := t.TempDir()
 	var announces atomic.Int32
 	receiver := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { announces.Add(1) }))
@@ -149,9 +149,9 @@ func TestAnOrderOfManyPathsIsAnnouncedOnce(t *testing.T) {
 	}
 }
 
-// TestAWarningForAnAddressWithAPath checks the warning for an address with a path. Clients drop the path, and would not find the
+// TestPublishWarnsAboutAddressWithPath checks the warning for an address with a path. Clients drop the path, and would not find the
 // content.
-func TestAWarningForAnAddressWithAPath(t *testing.T) {
+func TestPublishWarnsAboutAddressWithPath(t *testing.T) {
 	for at, want := range map[string]bool{"https://pub.example.com/signpost": true, "https://pub.example.com": false} {
 		content := filepath.Join(t.TempDir(), "a")
 		if err := os.WriteFile(content, []byte("a"), 0o600); err != nil {
@@ -166,9 +166,9 @@ func TestAWarningForAnAddressWithAPath(t *testing.T) {
 	}
 }
 
-// TestARunThatServesDoesNotEndWithOneThatWaits checks that a serving run starts after a --wait run on the same directory has ended, so
+// TestPublishServesAfterWaitingRunEnds checks that a serving run starts after a --wait run on the same directory has ended, so
 // that the content stays available.
-func TestARunThatServesDoesNotEndWithOneThatWaits(t *testing.T) {
+func TestPublishServesAfterWaitingRunEnds(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "a")
 	if err := os.WriteFile(file, []byte("a"), 0o600); err != nil {
@@ -204,9 +204,9 @@ func TestARunThatServesDoesNotEndWithOneThatWaits(t *testing.T) {
 	await(second, "waiting")
 }
 
-// TestOrdersAtTheSocket checks that only this user can access the control socket, and that requests of any length or version get a
+// TestPublishRequestsOverSocket checks that only this user can access the control socket, and that requests of any length or version get a
 // response. An idle connection must not block the shutdown.
-func TestOrdersAtTheSocket(t *testing.T) {
+func TestPublishRequestsOverSocket(t *testing.T) {
 	data := t.TempDir()
 	served(t, "--data", data, "--announce", "none", "--find", "none")
 	socket := filepath.Join(data, "socket")
@@ -248,7 +248,7 @@ func TestOrdersAtTheSocket(t *testing.T) {
 	}
 }
 
-func TestOneCommandIsOneChange(t *testing.T) {
+func TestPublishCommandIsOneChange(t *testing.T) {
 	if ranAside(t) {
 		return
 	}

@@ -63,7 +63,7 @@ func (x *reloading) want(text string, lines ...string) {
 	}
 }
 
-func TestEachDifferenceIsToldAndWhatCanBeIsChanged(t *testing.T) {
+func TestReloadLogsAndAppliesDifferences(t *testing.T) {
 	x := newReloading(t, "indexer", "indexer:\n  data: d\n  topic: a\n  listen-p2p: none\n", "--listen-p2p=:1")
 	unchanged := `level=INFO msg="settings reloaded" file=FILE changed=0`
 	x.want("indexer:\n  data: d\n  topic: a\n", `level=INFO msg="setting changed in the file, but a flag or environment variable overrides it" setting=listen-p2p running=:1 from=flag`, unchanged)
@@ -83,7 +83,7 @@ func TestEachDifferenceIsToldAndWhatCanBeIsChanged(t *testing.T) {
 	}
 }
 
-func TestABrokenFileChangesNothing(t *testing.T) {
+func TestReloadIgnoresInvalidFile(t *testing.T) {
 	x := newReloading(t, "indexer", "indexer:\n  data: d\n  topic: a\n")
 	for text, want := range map[string]string{
 		"indexer:\n  data: d\n  topic: b\n  freze-at: 90\n":            "FILE:4: unknown key",
@@ -110,8 +110,8 @@ func TestABrokenFileChangesNothing(t *testing.T) {
 	}
 }
 
-// TestAChangedLevelIsTold checks that a change of the log level is logged, whether the level goes up or down.
-func TestAChangedLevelIsTold(t *testing.T) {
+// TestReloadLogsLevelChange checks that a change of the log level is logged, whether the level goes up or down.
+func TestReloadLogsLevelChange(t *testing.T) {
 	x := newReloading(t, "indexer", "indexer: {data: d}\n")
 	for _, level := range []string{"error", "debug", "warn", "info"} {
 		if got := x.with("indexer: {data: d, log-level: " + level + "}\n"); !strings.Contains(got, `setting=log-level`) || !strings.Contains(got, "new="+level) {
@@ -123,7 +123,7 @@ func TestAChangedLevelIsTold(t *testing.T) {
 	}
 }
 
-func TestSecretsAreNotLogged(t *testing.T) {
+func TestReloadDoesNotLogSecrets(t *testing.T) {
 	x := newReloading(t, "indexer", "indexer:\n  data: d\n  mirror-from: s3://b/p?endpoint=https://me:first@a.example\n")
 	got := x.with("indexer:\n  data: d\n  mirror-from: s3://b/p?endpoint=https://me:second@a.example\n")
 	if !strings.Contains(got, "setting=mirror-from") || strings.Contains(got, "first") || strings.Contains(got, "second") {

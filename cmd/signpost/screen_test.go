@@ -91,17 +91,18 @@ func mustPeer(t *testing.T, text string) peer.ID {
 	return id
 }
 
-// TestExplainSaysOfWhomNothingIsKnown checks that an indexer that does not report its content is not described as holding nothing.
-func TestExplainSaysOfWhomNothingIsKnown(t *testing.T) {
+// TestExplainDoesNotShowUnreportedContentAsEmpty checks that an indexer that does not report its content is not described as holding
+// nothing.
+func TestExplainDoesNotShowUnreportedContentAsEmpty(t *testing.T) {
 	text := explainText(screen.Layout{}, assigner.Explanation{Whole: -1, Places: []assigner.Place{{Indexer: "theirs", Role: admin.RoleOwner, Plain: true}}}, time.Now())
 	if strings.Contains(text, "nothing") || !strings.Contains(text, "does not report what it stores") {
 		t.Error(text)
 	}
 }
 
-// TestShortPeerIDsAreTaken checks that a shortened ID is accepted if it matches exactly one peer of the pool. Otherwise the error must
+// TestShortPeerIDsAreAccepted checks that a shortened ID is accepted if it matches exactly one peer of the pool. Otherwise the error must
 // say what to do.
-func TestShortPeerIDsAreTaken(t *testing.T) {
+func TestShortPeerIDsAreAccepted(t *testing.T) {
 	short := func(id string) string { return id[:4] + "…" + id[len(id)-6:] }
 	typed := strings.Replace(short(idB), "…", "...", 1)
 	url, asked := servePool(t, map[string]string{
@@ -150,8 +151,8 @@ func TestShortPeerIDsAreTaken(t *testing.T) {
 	}
 }
 
-// TestWhatWasDoneIsToldInSentences checks that the parts of a one-line result are separated as sentences.
-func TestWhatWasDoneIsToldInSentences(t *testing.T) {
+// TestResultIsPrintedAsSentences checks that the parts of a one-line result are separated as sentences.
+func TestResultIsPrintedAsSentences(t *testing.T) {
 	url, _ := servePool(t, map[string]string{"/signpost/v1/store/reindex": `{"Publishers":3,"PassedOver":1}`})
 	var errs strings.Builder
 	if code := run([]string{"signpost", "store", "reindex", "--admin", url}, io.Discard, &errs); code != 0 || !strings.Contains(errs.String(), "mark-whole. Skipped") {
@@ -159,9 +160,9 @@ func TestWhatWasDoneIsToldInSentences(t *testing.T) {
 	}
 }
 
-// TestAPublisherThatIsOutOfReachIsNotJustDone checks that the progress summary mentions a failed sync. The lag alert directs operators
+// TestProgressMentionsFailedSync checks that the progress summary mentions a failed sync. The lag alert directs operators
 // to this summary.
-func TestAPublisherThatIsOutOfReachIsNotJustDone(t *testing.T) {
+func TestProgressMentionsFailedSync(t *testing.T) {
 	now := time.Now()
 	if first, _, _ := strings.Cut(progressStory(admin.Progress{NextTry: now.Add(time.Minute)}, now), "\n"); !strings.HasSuffix(first, "the last sync with the publisher failed") {
 		t.Error(first)

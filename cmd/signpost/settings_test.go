@@ -69,8 +69,8 @@ func samples(t *testing.T, f cli.Flag) [3]string {
 	return [3]string{}
 }
 
-// TestFlagBeforeEnvironmentBeforeFileBeforeDefault checks the precedence for every flag of every role.
-func TestFlagBeforeEnvironmentBeforeFileBeforeDefault(t *testing.T) {
+// TestSettingsPrecedence checks the precedence for every flag of every role.
+func TestSettingsPrecedence(t *testing.T) {
 	withoutSettings(t)
 	path := filepath.Join(t.TempDir(), "signpost.yaml")
 	for _, r := range roles() {
@@ -113,7 +113,7 @@ func TestFlagBeforeEnvironmentBeforeFileBeforeDefault(t *testing.T) {
 	}
 }
 
-func TestListsOfTheFileAreListsOfTheFlag(t *testing.T) {
+func TestSettingsFileListsMatchFlagLists(t *testing.T) {
 	withoutSettings(t)
 	r, _ := roles().Named("publish")
 	file := configText(t, filepath.Join(t.TempDir(), "f"), "publish:\n  announce: [http://a, http://b]\n  publisher-addr:\n    - /ip4/1.2.3.4/tcp/1\n")
@@ -134,8 +134,8 @@ func TestListsOfTheFileAreListsOfTheFlag(t *testing.T) {
 	}
 }
 
-// TestWhatIsShownGivesTheSameValues checks that the printed settings can be read back unchanged.
-func TestWhatIsShownGivesTheSameValues(t *testing.T) {
+// TestSettingsShownRoundTrip checks that the printed settings can be read back unchanged.
+func TestSettingsShownRoundTrip(t *testing.T) {
 	withoutSettings(t)
 	path := filepath.Join(t.TempDir(), "shown.yaml")
 	for _, r := range roles() {
@@ -166,9 +166,9 @@ func TestWhatIsShownGivesTheSameValues(t *testing.T) {
 	}
 }
 
-// TestTheExampleOfTheDocsIsGood checks that the example configuration in the manual is valid. Only the path of its pool file is
+// TestSettingsExampleInDocsIsValid checks that the example configuration in the manual is valid. Only the path of its pool file is
 // replaced.
-func TestTheExampleOfTheDocsIsGood(t *testing.T) {
+func TestSettingsExampleInDocsIsValid(t *testing.T) {
 	withoutSettings(t)
 	doc, err := os.ReadFile(filepath.Join("..", "..", "doc", "manual", "configuration.md"))
 	if err != nil {

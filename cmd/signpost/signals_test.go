@@ -17,8 +17,8 @@ func guard(t *testing.T) {
 	t.Cleanup(func() { signal.Stop(signals) })
 }
 
-// TestASignalEndsTheDrain checks that another signal ends the drain early.
-func TestASignalEndsTheDrain(t *testing.T) {
+// TestDrainEndsOnAnotherSignal checks that another signal ends the drain early.
+func TestDrainEndsOnAnotherSignal(t *testing.T) {
 	guard(t)
 	ctx, first := context.WithCancel(t.Context())
 	later, leave := withDelayedCancel(ctx, time.Hour)
@@ -31,8 +31,8 @@ func TestASignalEndsTheDrain(t *testing.T) {
 	}
 }
 
-// TestADrainEndsWhenItsTimeIsOver checks that a drain lasts exactly its configured time.
-func TestADrainEndsWhenItsTimeIsOver(t *testing.T) {
+// TestDrainLastsConfiguredTime checks that a drain lasts exactly its configured time.
+func TestDrainLastsConfiguredTime(t *testing.T) {
 	guard(t)
 	synctest.Test(t, func(t *testing.T) {
 		ctx, first := context.WithCancel(t.Context())

@@ -74,9 +74,9 @@ func TestUnitsStartOurDaemons(t *testing.T) {
 	}
 }
 
-// TestThePackageDependsOnWhatItRuns checks that the package depends on procps for the units' kill command, and on adduser for creating
+// TestPackageDependsOnWhatItRuns checks that the package depends on procps for the units' kill command, and on adduser for creating
 // the user.
-func TestThePackageDependsOnWhatItRuns(t *testing.T) {
+func TestPackageDependsOnWhatItRuns(t *testing.T) {
 	control, err := os.ReadFile("deploy/debian/control")
 	if err != nil {
 		t.Fatal(err)

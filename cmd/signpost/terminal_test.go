@@ -45,8 +45,8 @@ func TestHelpFitsATerminal(t *testing.T) {
 	look([]string{"signpost"}, newApp(nil, nil).Commands)
 }
 
-// TestPeopleReadWhereADaemonServes checks the text form of the ready line, which a terminal shows instead of JSON.
-func TestPeopleReadWhereADaemonServes(t *testing.T) {
+// TestTerminalShowsDaemonAddresses checks the text form of the ready line, which a terminal shows instead of JSON.
+func TestTerminalShowsDaemonAddresses(t *testing.T) {
 	got := readyLine{ID: idA, Find: "http://127.0.0.1:4000", P2P: []string{"/ip4/127.0.0.1/udp/1", "/ip4/127.0.0.1/tcp/1"}}.text()
 	want := "ready, as " + idA + "\n  find    http://127.0.0.1:4000\n  gossip  /ip4/127.0.0.1/udp/1\n  gossip  /ip4/127.0.0.1/tcp/1\n"
 	if got != want {
@@ -54,9 +54,9 @@ func TestPeopleReadWhereADaemonServes(t *testing.T) {
 	}
 }
 
-// TestAServersSentenceStandsAlone checks that a descriptive error from a server is shown without the URL and status, but a generic one
-// with them.
-func TestAServersSentenceStandsAlone(t *testing.T) {
+// TestServerErrorIsShownAloneIfDescriptive checks that a descriptive error from a server is shown without the URL and status, but a
+// generic one with them.
+func TestServerErrorIsShownAloneIfDescriptive(t *testing.T) {
 	for body, want := range map[string]string{
 		"not found: no indexer \"x\" in the pool": "ask: not found: no indexer \"x\" in the pool",
 		"404 page not found":                      "ask: http://a/b: 404 Not Found: 404 page not found",

@@ -165,9 +165,9 @@ func TestFindAtFrontendMergesProviders(t *testing.T) {
 	}
 }
 
-// TestIndexerDownIsNoAbsence stops one of two indexers. The other's content must still be found, and the clients must see
+// TestFindWithIndexerDownIsNotAMiss stops one of two indexers. The other's content must still be found, and the clients must see
 // inconclusive lookups as errors.
-func TestIndexerDownIsNoAbsence(t *testing.T) {
+func TestFindWithIndexerDownIsNotAMiss(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
 	byIndexer := make([]content, 2)

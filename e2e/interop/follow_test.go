@@ -281,9 +281,9 @@ func migrationStep(t *testing.T, step int, local *strings.Replacer) (commands []
 	return commands
 }
 
-// TestTheMigrationPageKeepsTheNewIndexerCurrent runs steps 1 to 4 while all announces go to storetheindex. It adds only
+// TestMigrationKeepsNewIndexerCurrent runs steps 1 to 4 while all announces go to storetheindex. It adds only
 // the flags that a test needs: free ports, private addresses and a short interval.
-func TestTheMigrationPageKeepsTheNewIndexerCurrent(t *testing.T) {
+func TestMigrationKeepsNewIndexerCurrent(t *testing.T) {
 	t.Parallel()
 	ref := startReference(t)
 	one, two := startChain(t), startChain(t)

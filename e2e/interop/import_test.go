@@ -109,9 +109,9 @@ func (c chain) tell(ix ready, ad cid.Cid) {
 	}
 }
 
-// TestAStoretheindexMoves migrates a storetheindex as doc/manual/migrate.md describes, and kills the import at many points.
+// TestImportFromStoretheindex migrates a storetheindex as doc/manual/migrate.md describes, and kills the import at many points.
 // Imported content must not be fetched again, and the publishers' later changes must apply to it.
-func TestAStoretheindexMoves(t *testing.T) {
+func TestImportFromStoretheindex(t *testing.T) {
 	t.Parallel()
 	from := newKeeping(t)
 	one, two, three := startChain(t), startChain(t), startChain(t)

@@ -12,9 +12,9 @@ import (
 	"github.com/ipni/relayx"
 )
 
-// TestAnIndexInRelayxMoves runs a real storetheindex that stores its index in a real relayx. After both are stopped, the imported
+// TestImportFromRelayx runs a real storetheindex that stores its index in a real relayx. After both are stopped, the imported
 // index must return the same results as they did.
-func TestAnIndexInRelayxMoves(t *testing.T) {
+func TestImportFromRelayx(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0") // relayx does not report which port it has chosen
 	if err != nil {

@@ -228,8 +228,8 @@ func TestRemovedBeforeIndexed(t *testing.T) {
 	checkContents(t, pool.frontendFind, pub.id, gone.gone(), forgotten.gone(), kept)
 }
 
-// TestRestartedPublisherGoesOn checks that the sync continues after a publisher restarts at another address.
-func TestRestartedPublisherGoesOn(t *testing.T) {
+// TestRestartedPublisherIsSynced checks that the sync continues after a publisher restarts at another address.
+func TestRestartedPublisherIsSynced(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
 	first := content{"first", multihashes("restart first", 30), overBitswap}

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestTheManualsExampleWithBoxoFinds runs the boxo example from doc/manual/clients.md, and checks that it finds the content of
+// TestBoxoExampleInManualFindsContent runs the boxo example from doc/manual/clients.md, and checks that it finds the content of
 // "signpost publish".
-func TestTheManualsExampleWithBoxoFinds(t *testing.T) {
+func TestBoxoExampleInManualFindsContent(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
 	files := filepath.Join(workDir(t), "files")

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAFrontendMetersReplicasOnce(t *testing.T) {
+func TestMeteringCountsReplicasOnce(t *testing.T) {
 	t.Parallel()
 	_, first := startIndexer(t, "none", "--assigned-only")
 	_, second := startIndexer(t, "none", "--assigned-only")

@@ -169,10 +169,10 @@ func (r ready) member() string {
 	return fmt.Sprintf("find=%s ingest=%s admin=%s", r.Find, r.Ingest, r.Admin)
 }
 
-// TestAStoretheindexIsDrainedInOurPool drains a storetheindex to a Signpost indexer. With SIGNPOST_SOAK=1, it then drains in the
+// TestStoretheindexIsDrainedInOurPool drains a storetheindex to a Signpost indexer. With SIGNPOST_SOAK=1, it then drains in the
 // other direction, as an operator who rolls back would. Each drain must end when the other indexer has all content, and only that
 // indexer may follow the chain afterwards. A drain takes 20 seconds, during which the assigner checks their progress.
-func TestAStoretheindexIsDrainedInOurPool(t *testing.T) {
+func TestStoretheindexIsDrainedInOurPool(t *testing.T) {
 	t.Parallel()
 	old := startStoretheindex(t, -1) // ignore the disk usage of the machine that runs the tests
 	_, new := startIndexer(t, "none", "--assigned-only")
@@ -215,9 +215,9 @@ func TestAStoretheindexIsDrainedInOurPool(t *testing.T) {
 	drain(new, old, content{"third", multihashes("drained third", 30), overBitswap})
 }
 
-// TestAStoretheindexTriesAgainWhatItCouldNotFetch checks that the assigner makes a storetheindex retry a failed sync. On its own,
+// TestStoretheindexRetriesFailedSync checks that the assigner makes a storetheindex retry a failed sync. On its own,
 // storetheindex would wait for the publisher's next announce.
-func TestAStoretheindexTriesAgainWhatItCouldNotFetch(t *testing.T) {
+func TestStoretheindexRetriesFailedSync(t *testing.T) {
 	t.Parallel()
 	ix := startStoretheindex(t, -1)
 	_, a := startDaemon(t, "assigner", "--listen", "127.0.0.1:0", "--listen-p2p", "none", "--listen-admin", "none",
@@ -267,9 +267,9 @@ func TestAStoretheindexTriesAgainWhatItCouldNotFetch(t *testing.T) {
 	checkContents(t, findClient(t, ix.Find), pub.id, want)
 }
 
-// TestTheirAssignerDrivesOurIndexers checks that the reference assigner can assign publishers to Signpost indexers, forward
+// TestReferenceAssignerDrivesOurIndexers checks that the reference assigner can assign publishers to Signpost indexers, forward
 // announces to them, and hand off a publisher when an indexer freezes.
-func TestTheirAssignerDrivesOurIndexers(t *testing.T) {
+func TestReferenceAssignerDrivesOurIndexers(t *testing.T) {
 	t.Parallel()
 	var indexers []ready
 	var members []map[string]any
@@ -352,10 +352,10 @@ func TestIndexstarAsksOurIndexers(t *testing.T) {
 	}
 }
 
-// TestAMigrationLosesNothing migrates a pool of storetheindex daemons as doc/manual/migrate.md describes. It adds an empty
+// TestMigrationLosesNothing migrates a pool of storetheindex daemons as doc/manual/migrate.md describes. It adds an empty
 // Signpost indexer and a Signpost assigner, and then drains and removes the old daemons. One of them is frozen and has already
 // handed off its publisher. No publisher announces during the migration.
-func TestAMigrationLosesNothing(t *testing.T) {
+func TestMigrationLosesNothing(t *testing.T) {
 	t.Parallel()
 	frozen, other := startStoretheindex(t, 99.9), startStoretheindex(t, 99.9)
 	assign := func(ix ready, pub *publisher) {

@@ -15,9 +15,9 @@ import (
 	"github.com/ipni/relayx"
 )
 
-// TestStoretheindexKeepsItsIndexHere runs storetheindex with Signpost's relay API as its value store. It must ingest a chain,
+// TestRelayStoresIndexOfStoretheindex runs storetheindex with Signpost's relay API as its value store. It must ingest a chain,
 // find the current content but not the removed content, and return the same results after it is killed and restarted.
-func TestStoretheindexKeepsItsIndexHere(t *testing.T) {
+func TestRelayStoresIndexOfStoretheindex(t *testing.T) {
 	t.Parallel()
 	const token = "0123456789abcdef0123456789abcdef"
 	file := filepath.Join(workDir(t), "token")

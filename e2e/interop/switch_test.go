@@ -15,11 +15,11 @@ import (
 	"testing"
 )
 
-// TestANewIndexerRunsBesideTheOldOne converts the configuration of a storetheindex that writes a mirror with "signpost config
+// TestMigrationRunsNewIndexerBesideOld converts the configuration of a storetheindex that writes a mirror with "signpost config
 // import", and starts an indexer with the result. The new indexer must use none of the old one's ports, write nothing to its
 // mirror, and discover its publishers. "signpost compare" must find no difference, even against an indexstar with an outdated
 // provider list, and must cause no errors in the old indexer's log.
-func TestANewIndexerRunsBesideTheOldOne(t *testing.T) {
+func TestMigrationRunsNewIndexerBesideOld(t *testing.T) {
 	t.Parallel()
 	home, mirror := workDir(t), filepath.Join(workDir(t), "mirror")
 	args := []string{"init", "--no-bootstrap"}

@@ -74,9 +74,9 @@ func newShelf(t *testing.T) *shelf {
 	}}
 }
 
-// TestAnswersFitTheirSchemas validates successful lookup and delegated routing responses against their schemas. It covers JSON
+// TestResponsesMatchSchemas validates successful lookup and delegated routing responses against their schemas. It covers JSON
 // and NDJSON, complete and partial responses, and indexers and frontends.
-func TestAnswersFitTheirSchemas(t *testing.T) {
+func TestResponsesMatchSchemas(t *testing.T) {
 	doc := load(t)
 	for _, missing := range []*find.PartialError{nil, {Missing: []string{"b"}}} {
 		for _, front := range []bool{true, false} {

@@ -255,9 +255,9 @@ func check(t *testing.T, doc *openapi3.T, op operation, got answer) {
 	}
 }
 
-// TestEveryOperationIsAnswered checks that every documented operation is served on every listener of its tags, with a documented
+// TestOperationsAreServed checks that every documented operation is served on every listener of its tags, with a documented
 // status, content type and schema. If a listener reports the allowed methods of a path, they must match the document.
-func TestEveryOperationIsAnswered(t *testing.T) {
+func TestOperationsAreServed(t *testing.T) {
 	doc, at := load(t), start(t)
 	id, err := peer.IDFromPrivateKey(newKey(t))
 	if err != nil {

@@ -50,9 +50,9 @@ func operations(doc *openapi3.T) (all []operation) {
 	return all
 }
 
-// TestDocumentIsSound checks that the document is valid OpenAPI 3.1, that every operation has tags that are described, and that
+// TestDocumentIsValid checks that the document is valid OpenAPI 3.1, that every operation has tags that are described, and that
 // every component is referenced.
-func TestDocumentIsSound(t *testing.T) {
+func TestDocumentIsValid(t *testing.T) {
 	doc := load(t)
 	if err := doc.Validate(t.Context()); err != nil {
 		t.Error(err)
@@ -80,8 +80,8 @@ func TestDocumentIsSound(t *testing.T) {
 	}
 }
 
-// TestServedToAnyPage checks that the document is readable from any origin, and that its path rejects other methods.
-func TestServedToAnyPage(t *testing.T) {
+// TestDocumentIsServedToAnyOrigin checks that the document is readable from any origin, and that its path rejects other methods.
+func TestDocumentIsServedToAnyOrigin(t *testing.T) {
 	for method, status := range map[string]int{"GET": 200, "OPTIONS": 200, "PUT": 405} {
 		w := httptest.NewRecorder()
 		openapi.Serve(w, httptest.NewRequest(method, openapi.Path, nil))

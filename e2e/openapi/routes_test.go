@@ -131,8 +131,8 @@ func (s source) routes(found func(pattern string)) {
 
 var placeholder = regexp.MustCompile(`{[^}]*}`)
 
-// TestEveryRouteIsDocumented finds the registered routes in the source code, and checks that the document covers them.
-func TestEveryRouteIsDocumented(t *testing.T) {
+// TestRoutesAreDocumented finds the registered routes in the source code, and checks that the document covers them.
+func TestRoutesAreDocumented(t *testing.T) {
 	var documented []string
 	for path := range load(t).Paths.Map() {
 		documented = append(documented, placeholder.ReplaceAllString(path, "{}"))

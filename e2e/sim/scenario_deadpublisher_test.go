@@ -72,7 +72,7 @@ func TestDeadAndBrokenPublishersLeaveThePoolGreen(t *testing.T) {
 	})
 }
 
-func TestBacklogOfAWorkingPublisherShows(t *testing.T) {
+func TestBacklogOfWorkingPublisherIsReported(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
 		a1 := w.machine("a1")
 		w.do("publish p1 1; publish p2 1; publish p3 3; lose-ad p3 1; wait 1m; slow p1 2s; publish p1 60; wait 1m")
@@ -83,7 +83,7 @@ func TestBacklogOfAWorkingPublisherShows(t *testing.T) {
 	})
 }
 
-func TestPublisherThatOnlyOneReplicaReachesShows(t *testing.T) {
+func TestPublisherReachedByOneReplicaIsReported(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
 		a1 := w.machine("a1")
 		w.do("publish p1 1; wait 10s; cut i2 publishers; cut i2 i1; publish p1 1; wait 32m; publish p1 1; wait 1m")
@@ -92,7 +92,7 @@ func TestPublisherThatOnlyOneReplicaReachesShows(t *testing.T) {
 	})
 }
 
-func TestPoolThatReachesNoPublisherShows(t *testing.T) {
+func TestPoolThatReachesNoPublisherIsReported(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
 		w.do("publish p1 1; publish p2 1; publish p3 1; wait 10s; cut i1 publishers; cut i2 publishers")
 		// p3 publishes nothing, so the indexers still consider it reachable.

@@ -94,7 +94,7 @@ func TestFreezeHandsOffAPublisher(t *testing.T) {
 	})
 }
 
-func TestUnfreezeFetchesWhatNobodyTookOver(t *testing.T) {
+func TestUnfreezeFetchesContentNotHandedOff(t *testing.T) {
 	run(t, "indexers=1 replicas=1", func(w *world) {
 		ix, p := w.machine("i1"), w.publisher("p1")
 		w.do("publish p1 2; wait 5s")

@@ -41,7 +41,7 @@ func (m *machine) proxy(admit func(http.ResponseWriter, *http.Request) bool) (ba
 
 // One of four indexers is faulty. Misses do not wait for it, its content is never "not found", and answers are complete
 // 10 seconds after the fault ends.
-func TestFaultsHoldUpNobody(t *testing.T) {
+func TestFaultyIndexerDoesNotDelayLookups(t *testing.T) {
 	const slowBy = 5 * time.Second
 	for _, fault := range []string{"hang", "crash", "503", "slow"} {
 		t.Run(fault, func(t *testing.T) {

@@ -50,7 +50,7 @@ func (m *machine) stuckDrain() string {
 }
 
 // The other replica has missed advertisements of a dead publisher, and cannot get them from its peers.
-func TestWaitingDrainSaysWhy(t *testing.T) {
+func TestDrainExplainsWait(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
 		a, p := w.machine("a1"), w.publisher("p1")
 		w.do("publish p1 3; wait 5s; crash i2; publish p1 2; wait 5s; die p1; cut i2 i1; start i2")
@@ -69,7 +69,7 @@ func TestWaitingDrainSaysWhy(t *testing.T) {
 }
 
 // A copy that takes longer than a minute is still making progress, so the drain is not reported as stuck.
-func TestSlowDrainIsNotStuck(t *testing.T) {
+func TestDrainIsNotStuckIfSlow(t *testing.T) {
 	run(t, "indexers=2 replicas=1 frontends=0 unobserved", func(w *world) {
 		a, p := w.machine("a1"), w.publisher("p1")
 		p.add(8000)
@@ -85,7 +85,7 @@ func TestSlowDrainIsNotStuck(t *testing.T) {
 	})
 }
 
-func TestWaitingUpgradeSaysWhy(t *testing.T) {
+func TestUpgradeExplainsWait(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
 		operator, p := w.machine("a1").operator(), w.publisher("p1")
 		w.do("publish p1 3; wait 5s; cut i2 publishers; cut i2 i1; publish p1 2; wait 5s; die p1; wait 1m")

@@ -34,7 +34,7 @@ func serve(t testing.TB, h http.Handler) string {
 	return srv.URL
 }
 
-func TestAServedMirrorIsReadWithAndWithoutItsPath(t *testing.T) {
+func TestHandlerServesWithAndWithoutPath(t *testing.T) {
 	provider, err := peer.Decode("12D3KooWNaMHeXWQbN7WP2Cm8rzdRhEBVFn7hkuRWmTGBKWDkTGc")
 	if err != nil {
 		t.Fatal(err)
@@ -77,9 +77,9 @@ func answer(h http.Handler, method, target string) *httptest.ResponseRecorder {
 	return w
 }
 
-// TestAnswersAreThoseOfTheReference checks that statuses, headers and lists match storetheindex, and that only the mirror's own files
+// TestResponsesMatchReference checks that statuses, headers and lists match storetheindex, and that only the mirror's own files
 // are served.
-func TestAnswersAreThoseOfTheReference(t *testing.T) {
+func TestResponsesMatchReference(t *testing.T) {
 	eachPlace(t, func(t *testing.T, cfg Config) {
 		m := open(t, cfg)
 		blocks := adOf(1, 3)
@@ -160,7 +160,7 @@ func list(t *testing.T, w *httptest.ResponseRecorder) (names []string) {
 	}
 }
 
-func TestAListThatBreaksOffSaysSo(t *testing.T) {
+func TestHandlerReportsInterruptedListing(t *testing.T) {
 	dir := t.TempDir()
 	m := open(t, Config{URL: dir})
 	write(t, m, adOf(1, 0))
@@ -175,8 +175,8 @@ func TestAListThatBreaksOffSaysSo(t *testing.T) {
 	}
 }
 
-// TestALargeMirrorIsListedInPieces lists more files than one directory read returns.
-func TestALargeMirrorIsListedInPieces(t *testing.T) {
+// TestHandlerListsLargeMirror lists more files than one directory read returns.
+func TestHandlerListsLargeMirror(t *testing.T) {
 	dir := t.TempDir()
 	want := 1000 + 10
 	for n := range want {
@@ -199,9 +199,9 @@ type deadlines struct {
 
 func (d *deadlines) SetWriteDeadline(t time.Time) error { d.write = t; return nil }
 
-// TestClientsAreBounded checks that the deadline of a response depends on its size, and that the number of concurrent clients is
+// TestHandlerLimitsClients checks that the deadline of a response depends on its size, and that the number of concurrent clients is
 // limited.
-func TestClientsAreBounded(t *testing.T) {
+func TestHandlerLimitsClients(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "x.car"), make([]byte, 10*64<<10), 0o644); err != nil {
 		t.Fatal(err)

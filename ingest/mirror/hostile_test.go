@@ -95,7 +95,7 @@ func zip(b []byte) []byte {
 	return out.Bytes()
 }
 
-func TestAFileCutOffAnywhereIsNeverWrong(t *testing.T) {
+func TestReadOfTruncatedFileIsNeverWrong(t *testing.T) {
 	blocks := []block{blockOf(1, 100), blockOf(2, 200), blockOf(3, 50)}
 	whole := writeAsReference(t, filepath.Join(t.TempDir(), "x"), blocks)
 	zipped := zip(whole)
@@ -116,7 +116,7 @@ func TestAFileCutOffAnywhereIsNeverWrong(t *testing.T) {
 	}
 }
 
-func TestAFlippedBitIsNeverServed(t *testing.T) {
+func TestReadNeverServesFlippedBit(t *testing.T) {
 	blocks := []block{blockOf(1, 100), blockOf(2, 200), blockOf(3, 50)}
 	whole := writeAsReference(t, filepath.Join(t.TempDir(), "x"), blocks)
 	for i := range whole {
@@ -190,8 +190,8 @@ func grown(file []byte) []byte {
 	return append(b.Bytes(), file[51:]...)
 }
 
-// TestABombIsGivenUp reads small gzip files that expand to 64 MiB, either of zeros or of tiny blocks.
-func TestABombIsGivenUp(t *testing.T) {
+// TestReadRejectsGzipBomb reads small gzip files that expand to 64 MiB, either of zeros or of tiny blocks.
+func TestReadRejectsGzipBomb(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}
@@ -221,8 +221,8 @@ func TestABombIsGivenUp(t *testing.T) {
 	}
 }
 
-// TestAHangingBucketIsGivenUp covers a bucket that stalls before the headers, before the body, or within the body.
-func TestAHangingBucketIsGivenUp(t *testing.T) {
+// TestReadTimesOutOnHungBucket covers a bucket that stalls before the headers, before the body, or within the body.
+func TestReadTimesOutOnHungBucket(t *testing.T) {
 	for name, sent := range map[string]int{"no answer": -1, "no bytes": 0, "few bytes": 2000} {
 		t.Run(name, func(t *testing.T) {
 			blocks := []block{blockOf(1, 4000)}
@@ -248,9 +248,9 @@ func TestAHangingBucketIsGivenUp(t *testing.T) {
 	}
 }
 
-// TestAReaderWhoMayNotListFindsWhatIsMissing checks that 403 is treated as "not found". S3 returns it for a missing object if the
+// TestReadTreatsForbiddenAsNotFound checks that 403 is treated as "not found". S3 returns it for a missing object if the
 // client may not list the bucket.
-func TestAReaderWhoMayNotListFindsWhatIsMissing(t *testing.T) {
+func TestReadTreatsForbiddenAsNotFound(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
 		_, _ = io.WriteString(w, "<Error><Code>AccessDenied</Code></Error>")
@@ -262,7 +262,7 @@ func TestAReaderWhoMayNotListFindsWhatIsMissing(t *testing.T) {
 	}
 }
 
-func TestOtherFaultsAreNeitherNotFoundNorCorrupt(t *testing.T) {
+func TestReadDistinguishesOtherErrors(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
 		_, _ = io.WriteString(w, "<Error><Code>InvalidAccessKeyId</Code></Error>")

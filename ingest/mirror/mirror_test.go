@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/clocktest"
 )
 
-func TestWhatIsWrittenIsRead(t *testing.T) {
+func TestMirrorRoundTrip(t *testing.T) {
 	eachPlace(t, func(t *testing.T, cfg Config) {
 		m := open(t, cfg)
 		for n := range 4 {
@@ -35,7 +35,7 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 	})
 }
 
-func TestWhatIsMissingIsNotFound(t *testing.T) {
+func TestReadOfMissingAdIsNotFound(t *testing.T) {
 	eachPlace(t, func(t *testing.T, cfg Config) {
 		m := open(t, cfg)
 		blocks := adOf(1, 3)
@@ -62,7 +62,7 @@ func TestWhatIsMissingIsNotFound(t *testing.T) {
 	})
 }
 
-func TestWhatAnotherWroteIsFoundAMinuteLater(t *testing.T) {
+func TestReadFindsOtherWritersAdAfterAMinute(t *testing.T) {
 	dir := t.TempDir()
 	m, other := open(t, Config{URL: dir}), open(t, Config{URL: dir})
 	now := time.Now()
@@ -125,7 +125,7 @@ func TestWritingAnAdAgainChangesNothing(t *testing.T) {
 	})
 }
 
-func TestWritersOfOneAdAtTheSameTime(t *testing.T) {
+func TestWritersOfOneAdRunConcurrently(t *testing.T) {
 	eachPlace(t, func(t *testing.T, cfg Config) {
 		m := open(t, cfg)
 		blocks := adOf(1, 20)
@@ -157,7 +157,7 @@ func TestWritersOfOneAdAtTheSameTime(t *testing.T) {
 	})
 }
 
-func TestALargeAdIsReadBeyondTheWindow(t *testing.T) {
+func TestReadLargeAdBeyondWindow(t *testing.T) {
 	eachPlace(t, func(t *testing.T, cfg Config) {
 		m := open(t, cfg)
 		blocks := []block{blockOf(1, 5*adWindow), blockOf(2, 100)}
@@ -166,7 +166,7 @@ func TestALargeAdIsReadBeyondTheWindow(t *testing.T) {
 	})
 }
 
-func TestThePauseAfterAFailureEndsAfterTheClockWasSetBack(t *testing.T) {
+func TestBackoffEndsAfterClockWasSetBack(t *testing.T) {
 	m := open(t, Config{URL: t.TempDir()})
 	now := time.Now()
 	m.now = func() time.Time { return now }

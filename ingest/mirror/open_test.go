@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestOpenChecksThatTheMirrorIsThere(t *testing.T) {
+func TestOpenChecksThatMirrorExists(t *testing.T) {
 	srv, _ := s3Server(t)
 	file := filepath.Join(t.TempDir(), "f")
 	if err := os.WriteFile(file, nil, 0o644); err != nil {

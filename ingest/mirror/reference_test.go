@@ -66,7 +66,7 @@ func readAsReference(t *testing.T, m *Mirror, ad cid.Cid) (roots []cid.Cid, bloc
 	return car.Roots, blocks
 }
 
-func TestTheReferenceReadsWhatWeWrite(t *testing.T) {
+func TestReferenceReadsOurFiles(t *testing.T) {
 	eachPlace(t, func(t *testing.T, cfg Config) {
 		m := open(t, cfg)
 		for n := range 4 {
@@ -122,7 +122,7 @@ func writeCAR(path string, blocks []block, opts ...carv2.Option) ([]byte, error)
 	return os.ReadFile(path)
 }
 
-func TestWeReadWhatTheReferenceWrites(t *testing.T) {
+func TestReferenceFilesAreRead(t *testing.T) {
 	for _, tt := range []struct {
 		name string
 		opts []carv2.Option
@@ -156,8 +156,8 @@ func TestWeReadWhatTheReferenceWrites(t *testing.T) {
 	}
 }
 
-// TestBytesOfAFile compares a small file with bytes that are derived from the CARv1 specification and the mirror format.
-func TestBytesOfAFile(t *testing.T) {
+// TestFileFormatBytes compares a small file with bytes that are derived from the CARv1 specification and the mirror format.
+func TestFileFormatBytes(t *testing.T) {
 	dir := t.TempDir()
 	os.WriteFile(filepath.Join(dir, "x"), nil, 0o644) // a non-empty directory gets the flat layout
 	m := open(t, Config{URL: dir, Uncompressed: true})
@@ -180,7 +180,7 @@ func TestBytesOfAFile(t *testing.T) {
 	}
 }
 
-func TestAHAMTIsMirroredInTheOrderOfItsWalk(t *testing.T) {
+func TestHAMTIsMirroredInWalkOrder(t *testing.T) {
 	m := open(t, Config{URL: t.TempDir()})
 	blocks := adOf(1, 3)
 	twice := append(blocks, blocks[2], blocks[1]) // nodes may repeat

@@ -41,7 +41,7 @@ func reference(files map[string][]byte) http.Handler {
 	return mux
 }
 
-func TestTheServerOfTheReferenceIsRead(t *testing.T) {
+func TestServerOfReferenceIsRead(t *testing.T) {
 	plain, zipped := adOf(1, 3), adOf(2, 30)
 	file := func(blocks []block) []byte { return writeAsReference(t, filepath.Join(t.TempDir(), "x"), blocks) }
 	m := openAs(t, Config{URL: serve(t, reference(map[string][]byte{
@@ -83,7 +83,7 @@ func TestAdsAreReadOverOneConnection(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoMirrorIsRefusedWithTheRemedy(t *testing.T) {
+func TestServerThatIsNotAMirrorIsRejected(t *testing.T) {
 	for name, h := range map[string]http.Handler{
 		"404": http.NotFoundHandler(),
 		"a page for everything": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -118,9 +118,9 @@ func TestWhatIsNoMirrorIsRefusedWithTheRemedy(t *testing.T) {
 	}
 }
 
-// TestAMirrorThatIsDownIsOpened checks that opening succeeds while the server is down. It may come up later, for example when all
+// TestServerMayBeDownAtOpen checks that opening succeeds while the server is down. It may come up later, for example when all
 // indexers of a pool start together.
-func TestAMirrorThatIsDownIsOpened(t *testing.T) {
+func TestServerMayBeDownAtOpen(t *testing.T) {
 	blocks := adOf(1, 2)
 	file := writeAsReference(t, filepath.Join(t.TempDir(), "x"), blocks)
 	up := reference(map[string][]byte{blocks[0].c.String() + ".car": file})
@@ -147,8 +147,8 @@ func TestAMirrorThatIsDownIsOpened(t *testing.T) {
 	}
 }
 
-// TestAMirrorThatFailsIsLeftAlone checks that after a stall, the next reads skip the mirror instead of waiting for it.
-func TestAMirrorThatFailsIsLeftAlone(t *testing.T) {
+// TestServerIsSkippedAfterStall checks that after a stall, the next reads skip the mirror instead of waiting for it.
+func TestServerIsSkippedAfterStall(t *testing.T) {
 	var asked atomic.Int32
 	blocks := adOf(1, 0)
 	m := openAs(t, Config{StallTimeout: 20 * time.Millisecond, URL: serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -178,8 +178,8 @@ func TestAMirrorThatFailsIsLeftAlone(t *testing.T) {
 	}
 }
 
-// TestEndlessFilesAreGivenUp serves a valid ad that is followed by an endless stream of blocks.
-func TestEndlessFilesAreGivenUp(t *testing.T) {
+// TestServerEndlessFilesAreAbandoned serves a valid ad that is followed by an endless stream of blocks.
+func TestServerEndlessFilesAreAbandoned(t *testing.T) {
 	ad, tiny := adOf(1, 0), blockOf(2, 1)
 	start := cutIndex(writeAsReference(t, filepath.Join(t.TempDir(), "x"), ad))
 	more := bytes.Repeat(append([]byte{37}, append(tiny.c.Bytes(), tiny.data...)...), 1000)

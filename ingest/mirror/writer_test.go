@@ -19,7 +19,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-func TestNothingIsVisibleBeforeCommitOrAfterAbort(t *testing.T) {
+func TestWriterShowsNothingUntilCommit(t *testing.T) {
 	eachPlace(t, func(t *testing.T, cfg Config) {
 		m := open(t, cfg)
 		blocks := adOf(1, 3)
@@ -49,7 +49,7 @@ func expectEmptySpool(t *testing.T, m *Mirror) {
 	}
 }
 
-func TestAWriterRefusesWhatNoReaderWouldTake(t *testing.T) {
+func TestWriterRejectsUnreadableInput(t *testing.T) {
 	m := open(t, Config{URL: t.TempDir(), MaxFileBytes: 20_000})
 	ad := adOf(1, 8)
 	for _, tt := range []struct {
@@ -97,7 +97,7 @@ func TestAWriterRefusesWhatNoReaderWouldTake(t *testing.T) {
 	}
 }
 
-func TestTheSpoolIsBounded(t *testing.T) {
+func TestSpoolIsBounded(t *testing.T) {
 	m := open(t, Config{URL: t.TempDir(), MaxSpoolBytes: 200_000})
 	one, other := blockOf(1, 150_000), blockOf(2, 150_000)
 	w := begin(t, m, []block{one})
@@ -117,7 +117,7 @@ func TestTheSpoolIsBounded(t *testing.T) {
 	expectEmptySpool(t, m)
 }
 
-func TestASpoolHasOneMirror(t *testing.T) {
+func TestSpoolBelongsToOneMirror(t *testing.T) {
 	cfg := Config{URL: t.TempDir(), SpoolDir: t.TempDir()}
 	m := open(t, cfg)
 	if _, err := Open(t.Context(), cfg); !errors.Is(err, ErrLocked) {
@@ -130,7 +130,7 @@ func TestASpoolHasOneMirror(t *testing.T) {
 	}
 }
 
-func TestWhatACrashLeftIsSweptAtOpen(t *testing.T) {
+func TestSpoolLeftoversAreDeletedAtOpen(t *testing.T) {
 	dir, spool := t.TempDir(), t.TempDir()
 	cfg := Config{URL: dir, SpoolDir: spool}
 	m := open(t, cfg)
@@ -161,7 +161,7 @@ func TestWhatACrashLeftIsSweptAtOpen(t *testing.T) {
 	}
 }
 
-func TestASpoolOnAnotherFileSystemIsCopied(t *testing.T) {
+func TestSpoolOnOtherFileSystemIsCopied(t *testing.T) {
 	dir := t.TempDir()
 	m := open(t, Config{URL: dir})
 	d := m.files.(*shardedFiles)
@@ -189,8 +189,8 @@ func TestASpoolOnAnotherFileSystemIsCopied(t *testing.T) {
 	}
 }
 
-// TestAnUploadThatBreaksLeavesNothing breaks the connection in the middle of the request body.
-func TestAnUploadThatBreaksLeavesNothing(t *testing.T) {
+// TestUploadFailureLeavesNothing breaks the connection in the middle of the request body.
+func TestUploadFailureLeavesNothing(t *testing.T) {
 	srv, backend := s3Server(t)
 	target, err := url.Parse(srv.URL)
 	if err != nil {
@@ -220,9 +220,9 @@ func TestAnUploadThatBreaksLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestMemoryStaysThatOfABlock checks that memory use stays small while 100 MiB of incompressible data are written and read, in 400
+// TestWriterMemoryIsBoundedByOneBlock checks that memory use stays small while 100 MiB of incompressible data are written and read, in 400
 // chunks of 256 KiB.
-func TestMemoryStaysThatOfABlock(t *testing.T) {
+func TestWriterMemoryIsBoundedByOneBlock(t *testing.T) {
 	slowtest.Mark(t)
 	const chunkBytes, limit = 256 << 10, 8 << 20
 	chunks := 400

@@ -53,7 +53,7 @@ func TestBuiltCARIsReadByGoCar(t *testing.T) {
 	}
 }
 
-func TestCARsOfBothVersionsAreTaken(t *testing.T) {
+func TestCARsOfBothVersionsAreAccepted(t *testing.T) {
 	blocks := numbered("block", 300)
 	v1 := carV1(blocks...)
 	identity, err := multihash.Sum([]byte("in the CID"), multihash.IDENTITY, -1)
@@ -149,7 +149,7 @@ func TestBadCARIsRefused(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoCARIsAPlainFile(t *testing.T) {
+func TestCARDetectionTreatsOtherFilesAsPlain(t *testing.T) {
 	p := open(t, testConfig(t.TempDir()))
 	for _, text := range []string{"", "x", "\xa2\x65roots", "\x0a\xa1\x67version\x01", "\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff"} {
 		if got := add(t, p, tempFile(t, "f", []byte(text))).Roots[0]; !got.Equals(rawCID([]byte(text))) {

@@ -293,7 +293,7 @@ func child(t *testing.T, env string) (*exec.Cmd, *bufio.Scanner) {
 	return cmd, bufio.NewScanner(out)
 }
 
-func TestOneProcessHasTheDirectory(t *testing.T) {
+func TestDirectoryIsLockedByOneProcess(t *testing.T) {
 	state := t.TempDir()
 	cmd, out := child(t, "SIGNPOST_TEST_HOLD="+state)
 	if !out.Scan() || out.Text() != "open" {
@@ -332,7 +332,7 @@ func TestRootLeavesADirectoryToItsUser(t *testing.T) {
 
 // If a process is killed while it adds and removes content, its chain must still verify, contain every change that was reported as
 // done, and be served.
-func TestKilledProcessLeavesAWholeChain(t *testing.T) {
+func TestKilledProcessLeavesValidChain(t *testing.T) {
 	slowtest.Mark(t)
 	state := t.TempDir()
 	for round := range 4 {

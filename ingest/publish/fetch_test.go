@@ -34,7 +34,7 @@ func handle(t *testing.T, h http.HandlerFunc) multiaddr.Multiaddr {
 	return addrOf(t, s)
 }
 
-func TestFetchTakesTheFirstTrueBlock(t *testing.T) {
+func TestFetchReturnsFirstValidBlock(t *testing.T) {
 	p := open(t, testConfig(t.TempDir()))
 	add(t, p, tempFile(t, "f", []byte("hello world")))
 	s := serve(t, p)
@@ -83,7 +83,7 @@ func TestFetchTakesTheFirstTrueBlock(t *testing.T) {
 	}
 }
 
-func TestFetchNeedsNobodyForAnIdentityCID(t *testing.T) {
+func TestFetchOfIdentityCIDNeedsNoProvider(t *testing.T) {
 	mh, err := multihash.Sum([]byte("inside"), multihash.IDENTITY, -1)
 	if err != nil {
 		t.Fatal(err)

@@ -51,7 +51,7 @@ func get(t *testing.T, s *httptest.Server, path, accept string) (*http.Response,
 	return resp, body
 }
 
-func TestEveryAdvertisedBlockIsServed(t *testing.T) {
+func TestGatewayServesEveryAdvertisedBlock(t *testing.T) {
 	p := open(t, testConfig(t.TempDir()))
 	dir := write(t, map[string]string{"a": randomBytes(1, 900_000), "sub/b": "hello world", "empty": ""})
 	for i := range 200 {

@@ -96,7 +96,7 @@ func TestIndexFindsWhatWasPutIn(t *testing.T) {
 }
 
 // The index must be identical to the one that go-car writes.
-func TestIndexIsGoCars(t *testing.T) {
+func TestIndexMatchesGoCar(t *testing.T) {
 	cids := mixed(t, 500)
 	s := newSorter(t.Context(), t.TempDir())
 	var records []carindex.Record

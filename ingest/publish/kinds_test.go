@@ -48,9 +48,9 @@ func rooted(t *testing.T, roots []cid.Cid, blocks ...[]byte) []byte {
 	return out
 }
 
-// TestCARsAsPeopleHaveThem covers irregular CAR files. All complete blocks must be published and served, only retrievable roots may be
+// TestAddCommonCARVariants covers irregular CAR files. All complete blocks must be published and served, only retrievable roots may be
 // reported, and a one-line note must describe the irregularity.
-func TestCARsAsPeopleHaveThem(t *testing.T) {
+func TestAddCommonCARVariants(t *testing.T) {
 	one, two := numbered("one", 20), numbered("two", 20)
 	a, b := carV1(one...), carV1(two...)
 	indexed := func(v1 []byte) []byte { // returns a CARv2 with an index, as go-car writes it
@@ -110,8 +110,8 @@ func TestCARsAsPeopleHaveThem(t *testing.T) {
 	}
 }
 
-// TestWhatIsNamedCARAndIsNone checks that a file that is named like a CAR but is not one is added as a plain file, with a note.
-func TestWhatIsNamedCARAndIsNone(t *testing.T) {
+// TestAddMisnamedCARAsPlainFile checks that a file that is named like a CAR but is not one is added as a plain file, with a note.
+func TestAddMisnamedCARAsPlainFile(t *testing.T) {
 	p := open(t, testConfig(t.TempDir()))
 	for _, c := range []struct{ name, content, says string }{
 		{"x.car", "<html>504 Gateway Time-out</html>", "not a CAR"},
@@ -127,8 +127,8 @@ func TestWhatIsNamedCARAndIsNone(t *testing.T) {
 	}
 }
 
-// TestADirectoryInUse checks that unreadable entries are skipped and reported, and that the rest of the directory is published.
-func TestADirectoryInUse(t *testing.T) {
+// TestAddSkipsUnreadableEntries checks that unreadable entries are skipped and reported, and that the rest of the directory is published.
+func TestAddSkipsUnreadableEntries(t *testing.T) {
 	dir := write(t, map[string]string{"a": "stays", "b/c": "also", ".hidden": "x", "sub/.well-known/y": "z", "part.car": string(carV1([]byte("x")))})
 	if err := errors.Join(
 		os.Symlink(filepath.Join(dir, "nowhere"), filepath.Join(dir, "dangling")),
@@ -167,9 +167,9 @@ func TestADirectoryInUse(t *testing.T) {
 	}
 }
 
-// TestOneDirectoryUnderTwoNames checks that a directory and a symbolic link to it are the same content, which either name can update or
+// TestAddDirectoryUnderTwoNames checks that a directory and a symbolic link to it are the same content, which either name can update or
 // remove.
-func TestOneDirectoryUnderTwoNames(t *testing.T) {
+func TestAddDirectoryUnderTwoNames(t *testing.T) {
 	dir := write(t, map[string]string{"a": "old"})
 	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(dir, link); err != nil {
@@ -196,8 +196,8 @@ func TestOneDirectoryUnderTwoNames(t *testing.T) {
 	}
 }
 
-// TestALinkThatMovesOn checks that adding a symbolic link with a new target replaces the content of the previous target.
-func TestALinkThatMovesOn(t *testing.T) {
+// TestAddRetargetedSymlink checks that adding a symbolic link with a new target replaces the content of the previous target.
+func TestAddRetargetedSymlink(t *testing.T) {
 	current := filepath.Join(t.TempDir(), "current")
 	p := open(t, testConfig(t.TempDir()))
 	for _, release := range []string{"1", "2", "3"} {
@@ -242,9 +242,9 @@ func TestContentWhoseRecordIsLost(t *testing.T) {
 	}
 }
 
-// TestAProgramListsItsMultihashes checks that AddMultihashes accepts multihashes in any order, and replaces the previous content of the
+// TestAddMultihashes checks that AddMultihashes accepts multihashes in any order, and replaces the previous content of the
 // context ID.
-func TestAProgramListsItsMultihashes(t *testing.T) {
+func TestAddMultihashes(t *testing.T) {
 	state := t.TempDir()
 	p := open(t, testConfig(state))
 	list := func(from, to int) iter.Seq2[multihash.Multihash, error] {

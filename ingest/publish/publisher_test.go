@@ -89,7 +89,7 @@ func TestAdvertisementSaysWhatWasAdded(t *testing.T) {
 	}
 }
 
-func TestProviderMayBeAnother(t *testing.T) {
+func TestProviderMayDifferFromPublisher(t *testing.T) {
 	other, err := peer.IDFromPrivateKey(testKey(2))
 	if err != nil {
 		t.Fatal(err)
@@ -232,7 +232,7 @@ func TestRemove(t *testing.T) {
 	}
 }
 
-func TestANameWithCommasIsCutOnlyIfItIsNotPublished(t *testing.T) {
+func TestNameWithCommasIsSplitOnlyIfUnpublished(t *testing.T) {
 	p := open(t, testConfig(t.TempDir()))
 	dir := t.TempDir()
 	for _, name := range []string{"2023", "2024", "2023,2024", "Rome, 2024", "Rome"} {
@@ -353,7 +353,7 @@ func TestSetAddrsAdvertisesAChangeOnly(t *testing.T) {
 	}
 }
 
-func TestNothingIsAdvertisedWithoutAnAddress(t *testing.T) {
+func TestAdvertisementRequiresAddress(t *testing.T) {
 	cfg := testConfig(t.TempDir())
 	cfg.Addrs = nil
 	p := open(t, cfg)
@@ -514,7 +514,7 @@ func TestProgressGoesThroughAllStages(t *testing.T) {
 	}
 }
 
-func TestAddsAtTheSameTime(t *testing.T) {
+func TestAddConcurrently(t *testing.T) {
 	p := open(t, testConfig(t.TempDir()))
 	done := make(chan error)
 	const n = 12
@@ -539,7 +539,7 @@ func TestAddsAtTheSameTime(t *testing.T) {
 	}
 }
 
-func TestClosedPublisherSaysSo(t *testing.T) {
+func TestClosedPublisherReturnsError(t *testing.T) {
 	p := open(t, testConfig(t.TempDir()))
 	p.Close()
 	if err := p.Close(); err != nil {
@@ -553,7 +553,7 @@ func TestClosedPublisherSaysSo(t *testing.T) {
 	}
 }
 
-func TestConfigIsJudgedBeforeAnythingIsMade(t *testing.T) {
+func TestConfigIsValidatedFirst(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state")
 	for _, c := range []struct {
 		name string

@@ -47,7 +47,7 @@ func importAs(t *testing.T, profile string, r io.Reader) (cid.Cid, *carWriter) {
 
 // The expected CIDs come from data/builder in go-unixfsnode v1.10.6 with the chunker size-262144, which shares no code with our
 // importer.
-func TestFileHasTheCIDOthersGiveIt(t *testing.T) {
+func TestFileCIDMatchesOtherImplementations(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		data         io.Reader
@@ -279,7 +279,7 @@ func TestEmptyDirectory(t *testing.T) {
 	}
 }
 
-func TestAPathThatIsASymbolicLinkIsFollowed(t *testing.T) {
+func TestSymlinkPathIsFollowed(t *testing.T) {
 	dir := write(t, map[string]string{"a": "hello world"})
 	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(filepath.Join(dir, "a"), link); err != nil {

@@ -8,8 +8,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// TestTheReferenceReadsAdsAlike compares our decoder with the reference, on the test vectors and on corrupted copies of them.
-func TestTheReferenceReadsAdsAlike(t *testing.T) {
+// TestAdvertisementDecodingMatchesReference compares our decoder with the reference, on the test vectors and on corrupted copies of them.
+func TestAdvertisementDecodingMatchesReference(t *testing.T) {
 	seed := seedtest.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	const damage = "{}[]:,\"\\/ =\nA1\x00\x80"

@@ -107,7 +107,7 @@ func TestSigningMakesTheBlocksOfTheReference(t *testing.T) {
 	}
 }
 
-func TestEveryKeyTypeSignsAndVerifies(t *testing.T) {
+func TestSignAndVerifyEveryKeyType(t *testing.T) {
 	for _, typ := range []struct{ typ, bits int }{
 		{crypto.Ed25519, 0}, {crypto.Secp256k1, 0}, {crypto.ECDSA, 0}, {crypto.RSA, 2048},
 	} {
@@ -176,7 +176,7 @@ func newKey(t testing.TB) (crypto.PrivKey, peer.ID) {
 	return key, id
 }
 
-func TestSignRefusesWhatNobodyWouldAccept(t *testing.T) {
+func TestSignRejectsInvalidAdvertisements(t *testing.T) {
 	key, id := newKey(t)
 	_, other := newKey(t)
 	strangerKey, _ := newKey(t)
@@ -223,7 +223,7 @@ func TestSignRefusesWhatNobodyWouldAccept(t *testing.T) {
 	}
 }
 
-func TestAnEmptyExtendedListNeedsNoProvider(t *testing.T) {
+func TestExtendedProvidersMayBeEmpty(t *testing.T) {
 	key, id := newKey(t)
 	ad := newAd(id)
 	ad.ExtendedProvider = &ExtendedProvider{}

@@ -95,9 +95,9 @@ func TestChunksOfTheReference(t *testing.T) {
 	}
 }
 
-// TestTheReferenceAgreesAcrossWindows decodes chunks that span many of the decoder's windows, with entries of random lengths at random
-// offsets.
-func TestTheReferenceAgreesAcrossWindows(t *testing.T) {
+// TestChunkDecodingMatchesReferenceAcrossWindows decodes chunks that span many of the decoder's windows, with entries of random
+// lengths at random offsets.
+func TestChunkDecodingMatchesReferenceAcrossWindows(t *testing.T) {
 	d := NewChunkDecoder(DefaultLimits)
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 0))
@@ -120,7 +120,7 @@ func TestTheReferenceAgreesAcrossWindows(t *testing.T) {
 	}
 }
 
-func TestEveryBitCounts(t *testing.T) {
+func TestChunkBitFlipsAreDetected(t *testing.T) {
 	d := NewChunkDecoder(DefaultLimits)
 	for _, codec := range []Codec{DagJSON, DagCBOR} {
 		c, block := encoded(t, codec, randomChunk(300))
@@ -196,7 +196,7 @@ func TestLinksMayUseAnyStrongHash(t *testing.T) {
 	}
 }
 
-func TestLimitsOfChunks(t *testing.T) {
+func TestChunkLimits(t *testing.T) {
 	mhs := func(lengths ...int) (e EntryChunk) {
 		for _, n := range lengths {
 			mh, err := multihash.Encode(bytes.Repeat([]byte{1}, n), multihash.IDENTITY)

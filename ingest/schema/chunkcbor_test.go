@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTheReferenceAgreesOnDagCBOR(t *testing.T) {
+func TestChunkDagCBORMatchesReference(t *testing.T) {
 	const (
 		mh   = "\x58\x22\x12\x20abcdefghijklmnopqrstuvwxyz012345"
 		link = "\xd8\x2a\x58\x25\x00\x01\x71\x12\x20abcdefghijklmnopqrstuvwxyz012345"

@@ -84,7 +84,7 @@ func fillShape(text string) []byte {
 		"$N", `{"/":"`+cidOne+`"}`, "$C", cidOne).Replace(text))
 }
 
-func TestTheReferenceAgreesOnDagJSON(t *testing.T) {
+func TestChunkDagJSONMatchesReference(t *testing.T) {
 	d := NewChunkDecoder(DefaultLimits)
 	for _, tt := range jsonShapes {
 		t.Run(tt.name, func(t *testing.T) {

@@ -43,7 +43,7 @@ func TestClassify(t *testing.T) {
 	}
 }
 
-func TestClassifyRefusesWhatHasNoKind(t *testing.T) {
+func TestClassifyRejectsUnknownKinds(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		codec Codec

@@ -243,7 +243,7 @@ func TestHAMTsAreBounded(t *testing.T) {
 	}
 }
 
-func TestManyBucketsDoNotAddUpAboveTheLimit(t *testing.T) {
+func TestHAMTBucketsStayWithinLimit(t *testing.T) {
 	b := new(blocks)
 	bucket := `[[{"/":{"bytes":"AAT00000"}},true],[{"/":{"bytes":"AAT00001"}},true]]`
 	root := b.put(DagJSON, jsonRoot(`[{"/":{"bytes":"AQ"}},[`+bucket+`,`+bucket+`,`+bucket+`]]`))

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestReplaceLeavesOneWholeFile(t *testing.T) {
+func TestReplaceLeavesOneCompleteFile(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "state")
 	for _, content := range []string{"a long first content", "second", ""} {
@@ -46,8 +46,8 @@ func wantFiles(t *testing.T, dir string, n int) {
 	}
 }
 
-// TestLockIsOfOneHolder checks that the lock is exclusive, and that it does not change the contents of the file.
-func TestLockIsOfOneHolder(t *testing.T) {
+// TestLockIsExclusive checks that the lock is exclusive, and that it does not change the contents of the file.
+func TestLockIsExclusive(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "lock")
 	if err := os.WriteFile(path, []byte("41"), 0o644); err != nil { // older releases wrote a process ID
 		t.Fatal(err)

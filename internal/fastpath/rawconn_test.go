@@ -34,7 +34,7 @@ func pair() (a, b net.Conn, err error) {
 	return a, b, err
 }
 
-func TestAConnKeepsThePromisesOfNetConn(t *testing.T) {
+func TestConnImplementsNetConn(t *testing.T) {
 	nettest.TestConn(t, func() (a, b net.Conn, stop func(), err error) {
 		if a, b, err = pair(); err != nil {
 			return nil, nil, nil, err
@@ -46,7 +46,7 @@ func TestAConnKeepsThePromisesOfNetConn(t *testing.T) {
 	})
 }
 
-func TestAWriteBeyondTheBufferComesWhole(t *testing.T) {
+func TestConnCompletesWriteBeyondBuffer(t *testing.T) {
 	a, b, err := pair()
 	must(t, err)
 	defer b.Close()
@@ -64,7 +64,7 @@ func TestAWriteBeyondTheBufferComesWhole(t *testing.T) {
 	}
 }
 
-func TestAResetIsNoEnd(t *testing.T) {
+func TestConnResetIsNotEOF(t *testing.T) {
 	a, b, err := pair()
 	must(t, err)
 	defer b.Close()

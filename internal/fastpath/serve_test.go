@@ -158,8 +158,8 @@ func TestLookupsAreServedAsNetHTTPDoes(t *testing.T) {
 	}
 }
 
-// TestALookupEndsWhenItsClientLeaves checks that a disconnect cancels the request's context, even if the handler writes nothing.
-func TestALookupEndsWhenItsClientLeaves(t *testing.T) {
+// TestServeCancelsLookupOnDisconnect checks that a disconnect cancels the request's context, even if the handler writes nothing.
+func TestServeCancelsLookupOnDisconnect(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -204,8 +204,8 @@ func (l *failsOnce) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-// TestServeGoesOnAfterAnErrorThatPasses checks that Serve keeps accepting connections after a temporary error.
-func TestServeGoesOnAfterAnErrorThatPasses(t *testing.T) {
+// TestServeContinuesAfterTemporaryError checks that Serve keeps accepting connections after a temporary error.
+func TestServeContinuesAfterTemporaryError(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -222,9 +222,9 @@ func TestServeGoesOnAfterAnErrorThatPasses(t *testing.T) {
 	}
 }
 
-// TestOnlyLookupListenersUseTheFastPath checks that an unmarked handler gets the requests of net/http, even for the path
+// TestServeUsesFastPathOnlyForLookupListeners checks that an unmarked handler gets the requests of net/http, even for the path
 // of a lookup.
-func TestOnlyLookupListenersUseTheFastPath(t *testing.T) {
+func TestServeUsesFastPathOnlyForLookupListeners(t *testing.T) {
 	report := func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "net/http=", r.Context().Value(http.ServerContextKey) != nil)
 	}

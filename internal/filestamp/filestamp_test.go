@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAFileIsReadOnceItStaysTheSame(t *testing.T) {
+func TestFileIsReadOnceStable(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pool")
 	write := func(text string) {
 		t.Helper()

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestASetHasWhatWasAdded compares a set with a map, including the tags that AppendTags returns.
-func TestASetHasWhatWasAdded(t *testing.T) {
+// TestSetMatchesMap compares a set with a map, including the tags that AppendTags returns.
+func TestSetMatchesMap(t *testing.T) {
 	const tag = 4
 	rng := rand.New(rand.NewPCG(1, 2))
 	s, all := New(1000, tag), make(map[uint64]bool)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTheValuesUsedLastAreRemembered(t *testing.T) {
+func TestMemoKeepsRecentlyUsedValues(t *testing.T) {
 	created := 0
 	m := New(2, func(key string) *string { created++; return &key })
 	a := m.Of("a")

@@ -9,9 +9,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// TestLookupsAreThoseOfNow checks that the figures cover only recent lookups and no other requests. A period without samples must be
+// TestLookupMetricsAreCurrent checks that the figures cover only recent lookups and no other requests. A period without samples must be
 // reported as unknown, not as zero.
-func TestLookupsAreThoseOfNow(t *testing.T) {
+func TestLookupMetricsAreCurrent(t *testing.T) {
 	reg := prometheus.NewRegistry()
 	buckets := prometheus.ExponentialBuckets(1, 2, 4)
 	factory := promauto.With(reg)

@@ -18,9 +18,9 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 )
 
-// TestNoProxyIsAsked checks that dials ignore HTTPS_PROXY. A proxy would resolve an untrusted host name itself, and so bypass the check
+// TestDialIgnoresProxy checks that dials ignore HTTPS_PROXY. A proxy would resolve an untrusted host name itself, and so bypass the check
 // for private addresses.
-func TestNoProxyIsAsked(t *testing.T) {
+func TestDialIgnoresProxy(t *testing.T) {
 	asked := make(chan string, 9)
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked <- r.Method + " " + r.Host
@@ -57,9 +57,9 @@ type failing struct {
 
 func (f failing) Connect(context.Context, peer.AddrInfo) error { return f.err }
 
-// TestAPeerIsPrivateOnlyIfNoAddressIsPublic checks that if a peer has a public address, Connect returns the error of that address
+// TestConnectPrefersErrorOfPublicAddress checks that if a peer has a public address, Connect returns the error of that address
 // instead of ErrPrivateAddress.
-func TestAPeerIsPrivateOnlyIfNoAddressIsPublic(t *testing.T) {
+func TestConnectPrefersErrorOfPublicAddress(t *testing.T) {
 	private := swarm.TransportError{Cause: swarm.ErrGaterDisallowedConnection}
 	err := Connect(t.Context(), failing{err: &swarm.DialError{DialErrors: []swarm.TransportError{private, {Cause: syscall.ECONNREFUSED}}}}, peer.AddrInfo{})
 	if errors.Is(err, ipnihttp.ErrPrivateAddress) || !errors.Is(err, syscall.ECONNREFUSED) {

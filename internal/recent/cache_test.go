@@ -115,7 +115,7 @@ func TestLargePublisherDoesNotEvictSmallOne(t *testing.T) {
 	})
 }
 
-func TestOnlyOwnFilesAreDeleted(t *testing.T) {
+func TestCacheDeletesOnlyOwnFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		foreign := []string{filepath.Join(dir, small.String()+".7"), filepath.Join(dir, "notes.1.blocks")}

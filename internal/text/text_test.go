@@ -14,7 +14,7 @@ func check(t *testing.T, f func(string) string, in, want string) {
 	}
 }
 
-func TestErrorsBeginWithTheirCause(t *testing.T) {
+func TestErrorsStartWithCause(t *testing.T) {
 	const url = "http://10.0.0.7:3104/ipni/v1/ad/head"
 	for in, want := range map[string]string{
 		"":                   "",
@@ -34,7 +34,7 @@ func TestErrorsBeginWithTheirCause(t *testing.T) {
 	}
 }
 
-func TestErrorsSayThingsOnce(t *testing.T) {
+func TestErrorsDoNotRepeatThemselves(t *testing.T) {
 	for in, want := range map[string]string{
 		"publish ./s2: publish ./s2: no such file": "publish ./s2: no such file",
 		"ask http://a:3004: unavailable: Get \"http://a:3004/signpost/v1/pool\": dial tcp 127.0.0.1:3004: connect: connection refused; is it running?": "ask http://a:3004: connection refused; is it running?",
@@ -46,7 +46,7 @@ func TestErrorsSayThingsOnce(t *testing.T) {
 	}
 }
 
-func TestIDsAreShortAndTheirEndsAreThere(t *testing.T) {
+func TestShortIDsKeepTheirEnds(t *testing.T) {
 	check(t, Short, "ad "+ad+" of "+id+", from http://a:3, is applied", "ad bagu…razjiq of 12D3…9HyQ6X, from http://a:3, is applied")
 	check(t, Short, "12D3…9HyQ6X is short", "12D3…9HyQ6X is short")
 }
@@ -59,7 +59,7 @@ func TestSmallRatesHaveNoPrefix(t *testing.T) {
 	}
 }
 
-func TestOfALongListSomeAreNamed(t *testing.T) {
+func TestLongListIsAbbreviated(t *testing.T) {
 	for want, list := range map[string][]int{"": nil, "1": {1}, "1; 2": {1, 2}, "1; 2 and 2 more": {1, 2, 3, 4}} {
 		if got := Some(list, 2, "; "); got != want {
 			t.Errorf("%v: %q, want %q", list, got, want)

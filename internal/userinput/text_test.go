@@ -25,7 +25,7 @@ var saved = map[string]string{
 	"all of them":         "\ufeff" + strings.NewReplacer("\n", "\r\n", "  ", "\t\u00a0").Replace(clean),
 }
 
-func TestOneTextHoweverItWasSaved(t *testing.T) {
+func TestTextIsNormalized(t *testing.T) {
 	for name, text := range saved {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "file")

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// TestPolicyNamesWhatThePageHas checks that the Content-Security-Policy allows only the scripts that the page declares.
-func TestPolicyNamesWhatThePageHas(t *testing.T) {
+// TestPolicyAllowsOnlyDeclaredScripts checks that the Content-Security-Policy allows only the scripts that the page declares.
+func TestPolicyAllowsOnlyDeclaredScripts(t *testing.T) {
 	h := http.Header{}
 	SetHeaders(h)
 	if got := h.Get("Content-Security-Policy"); strings.Contains(got, "script-src") || strings.Contains(got, "unsafe") || !strings.Contains(got, "style-src 'sha256-") {
@@ -42,8 +42,8 @@ func TestSparkLeavesGaps(t *testing.T) {
 	}
 }
 
-// TestStrangersTextStaysText checks that every element escapes untrusted text.
-func TestStrangersTextStaysText(t *testing.T) {
+// TestUntrustedTextIsEscaped checks that every element escapes untrusted text.
+func TestUntrustedTextIsEscaped(t *testing.T) {
 	const text = `"><script>/alert`
 	for name, got := range map[string]template.HTML{
 		"Head": Head(text), "Top": Top("/", Link{text, text}), "Copy": Copy(text, text), "Text": Text(text), "Address": Address(text),

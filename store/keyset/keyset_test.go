@@ -16,8 +16,8 @@ func randoms(seed uint64, n int) []uint64 {
 	return keys
 }
 
-// TestPartHasWhatItWasMadeOf compares a Part with a map, for random widths and numbers of values.
-func TestPartHasWhatItWasMadeOf(t *testing.T) {
+// TestPartMatchesMap compares a Part with a map, for random widths and numbers of values.
+func TestPartMatchesMap(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 300 {
 		width := uint64(1) + rng.Uint64N(1<<(1+rng.UintN(24)))

@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/api"
 )
 
-// TestABucketIsTrustedAsOtherServersAre checks that S3 connections trust the certificate authorities of --tls-ca.
-func TestABucketIsTrustedAsOtherServersAre(t *testing.T) {
+// TestBucketTrustsConfiguredCAs checks that S3 connections trust the certificate authorities of --tls-ca.
+func TestBucketTrustsConfiguredCAs(t *testing.T) {
 	t.Setenv("AWS_ACCESS_KEY_ID", "a")
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "b")
 	srv := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -29,7 +29,7 @@ func (b aByteASecond) Read(p []byte) (int, error) {
 	}
 }
 
-func TestATricklingServerIsGivenUp(t *testing.T) {
+func TestPacedAbandonsTricklingServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const stall = 30 * time.Second
 		r, err := Paced(t.Context(), 0, stall, stall, func(ctx context.Context) (io.ReadCloser, error) { return aByteASecond{ctx}, nil })

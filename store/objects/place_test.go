@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestWhatAURLNames(t *testing.T) {
+func TestURLParsing(t *testing.T) {
 	wd, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
@@ -34,7 +34,7 @@ func TestWhatAURLNames(t *testing.T) {
 	}
 }
 
-func TestAURLThatNamesNothingIsRefused(t *testing.T) {
+func TestURLIsRejectedIfInvalid(t *testing.T) {
 	for _, text := range []string{
 		"", "http://h/p", "file://host/p", "file:///p?x=1", "file://", "s3:///p", "s3://b?x=1", "s3://b?region=a&region=b",
 		"s3://b?endpoint=ftp://h", "s3://b?endpoint=http://h/p", "s3://b/p#q", "s3://%zz",

@@ -31,7 +31,7 @@ func diffPostings(got, want []posting) string {
 	return cmp.Diff(got, want, cmp.AllowUnexported(posting{}))
 }
 
-func TestBucketGivesBackWhatWasPut(t *testing.T) {
+func TestBucketRoundTrip(t *testing.T) {
 	slowtest.Mark(t)
 	rng := rand.New(rand.NewPCG(1, 2))
 	var e encoder
@@ -96,7 +96,7 @@ func TestBucketEdges(t *testing.T) {
 }
 
 // An entry should take about 80 - log2(N) + 1.5 bits for the hash, plus the bits of the ID.
-func TestBucketIsNearTheFloor(t *testing.T) {
+func TestBucketSizeIsNearOptimal(t *testing.T) {
 	for _, c := range []struct {
 		n     int
 		width uint
@@ -118,7 +118,7 @@ func TestBucketIsNearTheFloor(t *testing.T) {
 	}
 }
 
-func TestManyIDsOfOneHashAreCompact(t *testing.T) {
+func TestBucketStoresManyIDsOfOneHashCompactly(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	var ps []posting
 	for range 100_000 {
@@ -239,8 +239,8 @@ func BenchmarkBucket(b *testing.B) {
 	})
 }
 
-// TestSorterIsASort compares the sorter with a library sort. The input includes skewed hashes, hashes with several IDs, and duplicates.
-func TestSorterIsASort(t *testing.T) {
+// TestSorterSorts compares the sorter with a library sort. The input includes skewed hashes, hashes with several IDs, and duplicates.
+func TestSorterSorts(t *testing.T) {
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	var s sorter

@@ -10,14 +10,14 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// TestOneHashInAHundredThousandRecords adds one hash to very many records, over many flushes and mixed with other hashes. It must take
+// TestCrowdedHashInHundredThousandRecords adds one hash to very many records, over many flushes and mixed with other hashes. It must take
 // less than a byte per ID. Lookups of its neighbours, and lookups with a small limit, must not read all its IDs.
-func TestOneHashInAHundredThousandRecords(t *testing.T) {
+func TestCrowdedHashInHundredThousandRecords(t *testing.T) {
 	slowtest.Mark(t)
 	crowd(t, 100_000)
 }
 
-func TestOneHashInAMillionRecords(t *testing.T) {
+func TestCrowdedHashInMillionRecords(t *testing.T) {
 	if testing.Short() || race.Enabled {
 		t.Skip("takes seconds")
 	}

@@ -360,9 +360,9 @@ func TestSalvageKeepsAllPartsOfAFile(t *testing.T) {
 	}
 }
 
-// TestSettlingKeepsDamageBesideIt checks that compaction into pages does not hide damage in a neighbouring region. Pebble splits a
-// table at the edge of the excised regions, and treats an unreadable part as empty.
-func TestSettlingKeepsDamageBesideIt(t *testing.T) {
+// TestPageCompactionDoesNotHideNearbyDamage checks that compaction into pages does not hide damage in a neighbouring region. Pebble
+// splits a table at the edge of the excised regions, and treats an unreadable part as empty.
+func TestPageCompactionDoesNotHideNearbyDamage(t *testing.T) {
 	for i, damaged := range []Hash{{10}, {30}} {
 		x := openTest(t, damagedConfig())
 		for id := range uint64(10_000) { // each bucket fills a block
@@ -516,9 +516,9 @@ func wantRestored(t *testing.T, x *Index, found []Damage) {
 	}
 }
 
-// TestTheMetaRowHasATableOfItsOwn checks that the meta row never shares a table with buckets, so that damaged buckets cannot prevent
+// TestMetaRowHasItsOwnTable checks that the meta row never shares a table with buckets, so that damaged buckets cannot prevent
 // the index from opening.
-func TestTheMetaRowHasATableOfItsOwn(t *testing.T) {
+func TestMetaRowHasItsOwnTable(t *testing.T) {
 	slowtest.Mark(t)
 	x := openTest(t, memConfig())
 	fillForDamage(t, x)
@@ -550,8 +550,8 @@ func TestSalvageOfASoundIndexDoesNothing(t *testing.T) {
 	wantIDs(t, x, testHash(5), salvageWant(5)...)
 }
 
-// TestLookupsBesideSalvage checks that a damaged hash is never reported as a miss while Salvage runs.
-func TestLookupsBesideSalvage(t *testing.T) {
+// TestLookupsDuringSalvage checks that a damaged hash is never reported as a miss while Salvage runs.
+func TestLookupsDuringSalvage(t *testing.T) {
 	cfg := damagedConfig()
 	x := openTest(t, cfg)
 	fillForDamage(t, x)

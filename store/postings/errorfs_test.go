@@ -53,7 +53,7 @@ func TestFlushIsTriedAgain(t *testing.T) {
 	}
 }
 
-func TestNothingIsIngestedBeforeTheLogAllowsIt(t *testing.T) {
+func TestFlushWaitsForLog(t *testing.T) {
 	refused := errors.New("log is not synced")
 	var allow atomic.Bool
 	cfg := memConfig()

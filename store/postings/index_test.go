@@ -82,7 +82,7 @@ func TestReopenHasWhatWasFlushed(t *testing.T) {
 	wantIDs(t, x, testHash(2))
 }
 
-func TestAnotherSecretIsRefused(t *testing.T) {
+func TestOpenRejectsOtherSecret(t *testing.T) {
 	cfg := memConfig()
 	if err := openTest(t, cfg).Close(); err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	}
 }
 
-func TestTheDeadAreNotFound(t *testing.T) {
+func TestFindOmitsDeadRecords(t *testing.T) {
 	cfg := memConfig()
 	var dead atomic.Uint64
 	cfg.Alive = func(id uint64) bool { return id != dead.Load() }
@@ -116,7 +116,7 @@ func TestTheDeadAreNotFound(t *testing.T) {
 	wantIDs(t, x, h, 1, 3)
 }
 
-func TestOneHashInManyRecords(t *testing.T) {
+func TestCrowdedHashInManyRecords(t *testing.T) {
 	x := openTest(t, memConfig())
 	h, other := testHash(1), testHash(2)
 	const n = 30_000
@@ -264,8 +264,8 @@ func (m *model) check(t *testing.T, offset uint64) {
 	}
 }
 
-// TestFindsBesidePuts checks that once Put has returned, concurrent lookups find its postings throughout flushes and splits.
-func TestFindsBesidePuts(t *testing.T) {
+// TestFindDuringPuts checks that once Put has returned, concurrent lookups find its postings throughout flushes and splits.
+func TestFindDuringPuts(t *testing.T) {
 	cfg := memConfig()
 	cfg.fill = 1
 	x := openTest(t, cfg)

@@ -19,7 +19,7 @@ func fill(t testing.TB, x *Index, records uint64) {
 	flush(t, x)
 }
 
-func TestStatsAreNearTheTruth(t *testing.T) {
+func TestStatsAreAccurate(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}
@@ -82,8 +82,8 @@ func TestReclaimGivesSpaceBack(t *testing.T) {
 	}
 }
 
-// TestReclaimOfWhatWasNeverMerged reclaims entries that were flushed but never compacted.
-func TestReclaimOfWhatWasNeverMerged(t *testing.T) {
+// TestReclaimOfUncompactedEntries reclaims entries that were flushed but never compacted.
+func TestReclaimOfUncompactedEntries(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}
@@ -105,8 +105,8 @@ func TestReclaimOfWhatWasNeverMerged(t *testing.T) {
 	}
 }
 
-// TestStatsSayHowWrongTheyMayBe checks that the reported error of an estimate behaves like a standard error.
-func TestStatsSayHowWrongTheyMayBe(t *testing.T) {
+// TestStatsReportTheirErrorBound checks that the reported error of an estimate behaves like a standard error.
+func TestStatsReportTheirErrorBound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}
@@ -204,9 +204,9 @@ func (x *Index) tableBytes() (n int64) {
 	return n
 }
 
-// TestReclaimThatWasStoppedIsMadeGood cancels a pass between marking regions and compacting them. The next pass must delete all dead
+// TestReclaimRecoversFromInterruption cancels a pass between marking regions and compacting them. The next pass must delete all dead
 // postings, because the caller then forgets the dead IDs and nothing would delete them later.
-func TestReclaimThatWasStoppedIsMadeGood(t *testing.T) {
+func TestReclaimRecoversFromInterruption(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}

@@ -22,7 +22,7 @@ func testMemtable(t testing.TB, bytes int64) *memtable {
 	return newMemtable(a, partBits)
 }
 
-func TestMemtableKeepsWhatItTook(t *testing.T) {
+func TestMemtableKeepsAcceptedPostings(t *testing.T) {
 	slowtest.Mark(t)
 	puts := 5000
 	for _, bytes := range []int64{0, 1 << 20, 16 << 20, 60 << 20} {
@@ -54,8 +54,8 @@ func TestMemtableKeepsWhatItTook(t *testing.T) {
 	}
 }
 
-// TestLoadTakesAnyIDs checks that the first batch of a load may contain IDs that are far apart.
-func TestLoadTakesAnyIDs(t *testing.T) {
+// TestLoadAcceptsAnyIDs checks that the first batch of a load may contain IDs that are far apart.
+func TestLoadAcceptsAnyIDs(t *testing.T) {
 	x := openTest(t, memConfig())
 	ids := []uint64{1 << 40, 7, 1<<40 + 1<<30, 1<<40 + 1, 0}
 	var ps []Posting

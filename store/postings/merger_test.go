@@ -41,7 +41,7 @@ func mergeValues(t *testing.T, m *pebble.Merger, key []byte, newer bool, values 
 	return b
 }
 
-func TestMergeIsAUnionOfTheLiving(t *testing.T) {
+func TestMergeIsUnionOfLiveEntries(t *testing.T) {
 	slowtest.Mark(t)
 	rng := rand.New(rand.NewPCG(4, 4))
 	alive := func(id uint64) bool { return id%3 != 0 }

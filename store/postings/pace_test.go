@@ -43,7 +43,7 @@ func pacedWork(p *pacer, workers int, lookups bool) (done []int, atOnce int) {
 	return done, atOnce
 }
 
-func TestWorkIsNotHeldBackWithoutLookups(t *testing.T) {
+func TestPacingIsOffWithoutLookups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer(2)
 		if done, atOnce := pacedWork(p, 4, false); done[0] != 1000 || atOnce != 4 || p.pausedSeconds() != 0 {
@@ -52,7 +52,7 @@ func TestWorkIsNotHeldBackWithoutLookups(t *testing.T) {
 	})
 }
 
-func TestWorkersShareHalfOfTheProcessorsBesideLookups(t *testing.T) {
+func TestPacingLimitsWorkersToHalfTheCPUs(t *testing.T) {
 	const workers = 8
 	for _, procs := range []int{1, 2, 8} {
 		synctest.Test(t, func(t *testing.T) {
@@ -74,7 +74,7 @@ func TestWorkersShareHalfOfTheProcessorsBesideLookups(t *testing.T) {
 }
 
 // A worker that holds the turn may be waiting for a flush, which also needs a turn.
-func TestAWorkerThatWaitsLosesItsTurn(t *testing.T) {
+func TestPacingRevokesTurnOfWaitingWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer(2)
 		p.noteLookup()
@@ -91,7 +91,7 @@ func TestAWorkerThatWaitsLosesItsTurn(t *testing.T) {
 	})
 }
 
-func TestWorkGoesOnSoonAfterTheLastLookup(t *testing.T) {
+func TestPacingEndsSoonAfterLastLookup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer(2)
 		paced := func() bool {
@@ -112,8 +112,8 @@ func TestWorkGoesOnSoonAfterTheLastLookup(t *testing.T) {
 	})
 }
 
-// TestWhatIsPaced checks that loads, flushes, compactions into pages and scans wait for a turn, and that lookups do not.
-func TestWhatIsPaced(t *testing.T) {
+// TestPacingAppliesToBackgroundWork checks that loads, flushes, compactions into pages and scans wait for a turn, and that lookups do not.
+func TestPacingAppliesToBackgroundWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x, err := Open(Config{Dir: "x", FS: vfs.NewMem(), Processors: 2})
 		if err != nil {
@@ -166,7 +166,7 @@ func TestWhatIsPaced(t *testing.T) {
 	})
 }
 
-func TestAWriterThatLooksIsNoLookup(t *testing.T) {
+func TestPacingIgnoresReadsByWriters(t *testing.T) {
 	x := openTest(t, memConfig())
 	put(t, x, 1, 7, testHash(1))
 	for id, want := range map[uint64]bool{7: true, 8: false} {

@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestAnIndexAtRestIsSettled checks that an idle index is compacted into pages, after which a hit or a miss reads one page.
-func TestAnIndexAtRestIsSettled(t *testing.T) {
+// TestPageCompactionRunsWhenIdle checks that an idle index is compacted into pages, after which a hit or a miss reads one page.
+func TestPageCompactionRunsWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := openTest(t, Config{FS: vfs.NewMem(), Dir: "data", MemoryBytes: 16 << 20})
 		const records = 20
@@ -42,9 +42,9 @@ func TestAnIndexAtRestIsSettled(t *testing.T) {
 	})
 }
 
-// TestAnIndexThatIsCheckedIsNotWrittenAnew checks that an index opened for a check is not compacted into pages. A check works on hard
+// TestPageCompactionIsOffDuringCheck checks that an index opened for a check is not compacted into pages. A check works on hard
 // links, so rewriting the files would double the disk usage.
-func TestAnIndexThatIsCheckedIsNotWrittenAnew(t *testing.T) {
+func TestPageCompactionIsOffDuringCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := openTest(t, Config{FS: vfs.NewMem(), Dir: "data", MemoryBytes: 16 << 20, LeaveDamage: true})
 		put(t, x, 1, 1, testHashes(0, 200_000)...)
@@ -70,8 +70,9 @@ func (d smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: d.free.Load()}, nil
 }
 
-// TestSettlingWaitsForRoom checks that compaction into pages waits for enough free space, because a failed write would stop the store.
-func TestSettlingWaitsForRoom(t *testing.T) {
+// TestPageCompactionWaitsForSpace checks that compaction into pages waits for enough free space, because a failed write would stop
+// the store.
+func TestPageCompactionWaitsForSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := smallDisk{vfs.NewMem(), new(atomic.Uint64)}
 		x := openTest(t, Config{FS: disk, Dir: "data", MemoryBytes: 16 << 20})

@@ -61,9 +61,9 @@ func (x *Index) findPlainly(t testing.TB, h Hash, limit int) (ids []uint64) {
 	return merge(slices.DeleteFunc(ids, func(id uint64) bool { return !x.cfg.Alive(id) }), 0, limit)
 }
 
-// TestLookupsAgreeWithThePlainWay compares lookups with findPlainly in random multi-level states. These include hashes in many records,
+// TestLookupsMatchPlainReads compares lookups with findPlainly in random multi-level states. These include hashes in many records,
 // dead records, empty operands, splits and fully compacted values.
-func TestLookupsAgreeWithThePlainWay(t *testing.T) {
+func TestLookupsMatchPlainReads(t *testing.T) {
 	slowtest.Mark(t)
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -146,8 +146,8 @@ func TestLookupsWriteNothing(t *testing.T) {
 	}
 }
 
-// TestLookupsBesideSettling checks that single and batch lookups find postings while these move from buckets to pages.
-func TestLookupsBesideSettling(t *testing.T) {
+// TestLookupsDuringPageCompaction checks that single and batch lookups find postings while these move from buckets to pages.
+func TestLookupsDuringPageCompaction(t *testing.T) {
 	x := openTest(t, memConfig())
 	const records = 30
 	fill(t, x, records)
@@ -186,7 +186,7 @@ func TestLookupsBesideSettling(t *testing.T) {
 	readers.Wait()
 }
 
-func TestQueryIsNoBucket(t *testing.T) {
+func TestQueryIsNotABucket(t *testing.T) {
 	m := newMerger(allAlive)
 	key := bucketKey(nil, &Hash{1}, 22)
 	var e encoder
@@ -226,8 +226,8 @@ func TestQueryIsNoBucket(t *testing.T) {
 	}
 }
 
-// TestAQueryInATableIsDamage checks that lookups report a stored query as corruption, regardless of which process wrote it.
-func TestAQueryInATableIsDamage(t *testing.T) {
+// TestQueryInTableIsCorruption checks that lookups report a stored query as corruption, regardless of which process wrote it.
+func TestQueryInTableIsCorruption(t *testing.T) {
 	own := appendQuery(nil, 0, 5)
 	foreign := slices.Clone(own)
 	foreign[1]++ // changes the token

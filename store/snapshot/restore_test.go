@@ -32,8 +32,8 @@ func fileOf(t testing.TB, place string, m Manifest, path string) string {
 	return ""
 }
 
-// TestDamageAtThePlaceIsNotRestored checks that restoring a damaged backup creates no store, and that the error names the damaged file.
-func TestDamageAtThePlaceIsNotRestored(t *testing.T) {
+// TestRestoreRejectsDamagedSnapshot checks that restoring a damaged backup creates no store, and that the error names the damaged file.
+func TestRestoreRejectsDamagedSnapshot(t *testing.T) {
 	slowtest.Mark(t)
 	for name, damage := range map[string]func(file string, b []byte) error{
 		"flipped bit": func(file string, b []byte) error { b[len(b)/2] ^= 1; return os.WriteFile(file, b, 0o600) },
@@ -71,9 +71,9 @@ func TestDamageAtThePlaceIsNotRestored(t *testing.T) {
 	}
 }
 
-// TestARestoreThatWasKilledIsBegunAgain checks that the leftovers of an interrupted restore are not mistaken for a store, and are
+// TestRestoreRestartsAfterKill checks that the leftovers of an interrupted restore are not mistaken for a store, and are
 // deleted.
-func TestARestoreThatWasKilledIsBegunAgain(t *testing.T) {
+func TestRestoreRestartsAfterKill(t *testing.T) {
 	eachPlace(t, func(t *testing.T, url string) {
 		c := checkpoint("a", "b")
 		take(t, url, c)
@@ -96,8 +96,8 @@ func TestARestoreThatWasKilledIsBegunAgain(t *testing.T) {
 	})
 }
 
-// TestRestoreRefusesUnharmed checks that a rejected restore changes neither the data directory nor the backup location.
-func TestRestoreRefusesUnharmed(t *testing.T) {
+// TestRestoreRefusalChangesNothing checks that a rejected restore changes neither the data directory nor the backup location.
+func TestRestoreRefusalChangesNothing(t *testing.T) {
 	place := filepath.Join(t.TempDir(), "place")
 	take(t, place, checkpoint("a"))
 	newer := filepath.Join(t.TempDir(), "newer")
@@ -144,8 +144,8 @@ func TestRestoreRefusesUnharmed(t *testing.T) {
 	}
 }
 
-// TestAHostileManifestLeadsNowhere checks that invalid manifests are rejected, including those with paths outside the data directory.
-func TestAHostileManifestLeadsNowhere(t *testing.T) {
+// TestRestoreRejectsHostileManifest checks that invalid manifests are rejected, including those with paths outside the data directory.
+func TestRestoreRejectsHostileManifest(t *testing.T) {
 	good := take(t, filepath.Join(t.TempDir(), "place"), checkpoint("a")).Manifest
 	for name, change := range map[string]func(*Manifest){
 		"parent":        func(m *Manifest) { m.Files[0].Path = "store/../../x" },

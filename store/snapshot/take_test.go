@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/store/objects"
 )
 
-func TestWhatIsRestoredIsWhatWasTaken(t *testing.T) {
+func TestTakeAndRestoreRoundTrip(t *testing.T) {
 	eachPlace(t, func(t *testing.T, url string) {
 		c := checkpoint("a", "b", "c")
 		taken := take(t, url, c)
@@ -30,8 +30,8 @@ func TestWhatIsRestoredIsWhatWasTaken(t *testing.T) {
 	})
 }
 
-// TestNextSnapshotCopiesWhatIsNew checks that snapshots are incremental, and that each one can still be restored completely.
-func TestNextSnapshotCopiesWhatIsNew(t *testing.T) {
+// TestTakeIsIncremental checks that snapshots are incremental, and that each one can still be restored completely.
+func TestTakeIsIncremental(t *testing.T) {
 	eachPlace(t, func(t *testing.T, url string) {
 		first, second := checkpoint("a", "b", "c"), checkpoint("b", "c", "d")
 		one := take(t, url, first)
@@ -48,9 +48,9 @@ func TestNextSnapshotCopiesWhatIsNew(t *testing.T) {
 	})
 }
 
-// TestATableOfAnotherLifeIsRead checks that a table with a known name and size is copied again if its modification time differs. Table
-// numbers are reused after a restore.
-func TestATableOfAnotherLifeIsRead(t *testing.T) {
+// TestTakeCopiesTableWithReusedNumber checks that a table with a known name and size is copied again if its modification time
+// differs. Table numbers are reused after a restore.
+func TestTakeCopiesTableWithReusedNumber(t *testing.T) {
 	url := filepath.Join(t.TempDir(), "place")
 	c := checkpoint("a")
 	take(t, url, c)
@@ -67,7 +67,7 @@ func TestATableOfAnotherLifeIsRead(t *testing.T) {
 	wantRestored(t, url, "", c)
 }
 
-func TestOldSnapshotsGoAndWhatOthersNameStays(t *testing.T) {
+func TestPruneKeepsFilesOfRemainingSnapshots(t *testing.T) {
 	slowtest.Mark(t)
 	eachPlace(t, func(t *testing.T, url string) {
 		keep := func(c *TakeConfig) { c.Keep = 2 }
@@ -87,9 +87,9 @@ func TestOldSnapshotsGoAndWhatOthersNameStays(t *testing.T) {
 	})
 }
 
-// TestABrokenSnapshotIsNone checks that a failed Take leaves the previous snapshot as the newest, and that the next Take reuses the
-// files that were already copied.
-func TestABrokenSnapshotIsNone(t *testing.T) {
+// TestTakeFailureKeepsPreviousSnapshot checks that a failed Take leaves the previous snapshot as the newest, and that the next Take
+// reuses the files that were already copied.
+func TestTakeFailureKeepsPreviousSnapshot(t *testing.T) {
 	slowtest.Mark(t)
 	eachPlace(t, func(t *testing.T, url string) {
 		first := checkpoint("a")
@@ -121,7 +121,7 @@ func TestABrokenSnapshotIsNone(t *testing.T) {
 	})
 }
 
-func TestAPlaceBelongsToOneNode(t *testing.T) {
+func TestDestinationBelongsToOneNode(t *testing.T) {
 	eachPlace(t, func(t *testing.T, url string) {
 		take(t, url, checkpoint("a"))
 		cfg := TakeConfig{URL: url, Checkpoint: checkpoint("b").write(t), Head: head(), Keep: 1}
@@ -142,8 +142,8 @@ func TestSnapshotsSortByTimeWhenTheClockGoesBack(t *testing.T) {
 	wantRestored(t, url, "", c)
 }
 
-// TestAFaultyServerIsAskedAgain checks that requests are retried after error responses and truncated responses.
-func TestAFaultyServerIsAskedAgain(t *testing.T) {
+// TestRetryAfterServerErrors checks that requests are retried after error responses and truncated responses.
+func TestRetryAfterServerErrors(t *testing.T) {
 	var n atomic.Int64
 	srv := s3Server(t, func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -174,9 +174,9 @@ func TestAFaultyServerIsAskedAgain(t *testing.T) {
 	wantRestored(t, url, "", c)
 }
 
-// TestABodyThatWasTooSlowIsSentAgain checks that an upload is retried after RequestTimeout. S3 reports it with status 400, which is
+// TestRetryAfterRequestTimeout checks that an upload is retried after RequestTimeout. S3 reports it with status 400, which is
 // otherwise a permanent error.
-func TestABodyThatWasTooSlowIsSentAgain(t *testing.T) {
+func TestRetryAfterRequestTimeout(t *testing.T) {
 	var refused sync.Map
 	srv := s3Server(t, func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -194,8 +194,8 @@ func TestABodyThatWasTooSlowIsSentAgain(t *testing.T) {
 	wantRestored(t, url, "", c)
 }
 
-// TestAServerMayBeAwayForAMoment checks that a short outage of the server does not abort a snapshot, which can take hours.
-func TestAServerMayBeAwayForAMoment(t *testing.T) {
+// TestTakeOutlastsShortOutage checks that a short outage of the server does not abort a snapshot, which can take hours.
+func TestTakeOutlastsShortOutage(t *testing.T) {
 	var left atomic.Int64
 	left.Store(workers * objects.MaxTries)
 	srv := s3Server(t, func(h http.Handler) http.Handler {
@@ -211,7 +211,7 @@ func TestAServerMayBeAwayForAMoment(t *testing.T) {
 	take(t, "s3://backup/p?endpoint="+srv.URL, checkpoint("a", "b"))
 }
 
-func TestTheRateIsKept(t *testing.T) {
+func TestRateLimitIsRespected(t *testing.T) {
 	eachPlace(t, func(t *testing.T, url string) {
 		const rate = 16 << 20
 		taken := take(t, url, checkpoint("a", "b"), func(c *TakeConfig) { c.RateBytes = rate })
@@ -222,7 +222,7 @@ func TestTheRateIsKept(t *testing.T) {
 	})
 }
 
-func TestKeysAreInASnapshotWhenAskedFor(t *testing.T) {
+func TestTakeIncludesKeysOnRequest(t *testing.T) {
 	url := filepath.Join(t.TempDir(), "place")
 	keys := tree{IdentityFile: "key", SecretFile: string(testSecret)}.write(t)
 	taken := take(t, url, checkpoint("a"), func(c *TakeConfig) {

@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// TestWhatSyncReportedSurvivesEveryCrash repeatedly crashes a log at a random file operation, simulating kill -9 or a power loss. It
+// TestSyncedFramesSurviveEveryCrash repeatedly crashes a log at a random file operation, simulating kill -9 or a power loss. It
 // checks the contents after each restart.
-func TestWhatSyncReportedSurvivesEveryCrash(t *testing.T) {
+func TestSyncedFramesSurviveEveryCrash(t *testing.T) {
 	slowtest.Mark(t)
 	seed := seedtest.Seed(t)
 	want := 5000

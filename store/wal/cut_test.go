@@ -11,9 +11,9 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// TestCutLeavesWhatStandsBeforeTheDamage corrupts single bytes and deletes segments. After Cut, the log must open and replay a prefix
+// TestCutKeepsFramesBeforeDamage corrupts single bytes and deletes segments. After Cut, the log must open and replay a prefix
 // of the appended frames, and the original files must have been set aside.
-func TestCutLeavesWhatStandsBeforeTheDamage(t *testing.T) {
+func TestCutKeepsFramesBeforeDamage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 7))
 	m, all := sample(t, rng, true)
 	names := slices.Sorted(maps.Keys(m))

@@ -117,8 +117,8 @@ func damage(t *testing.T, good map[string][]byte, name string, damaged []byte, w
 	return "shorter"
 }
 
-// TestSegmentThatWasBegunButNotCompleteIsReplaced simulates a crash during segment rotation.
-func TestSegmentThatWasBegunButNotCompleteIsReplaced(t *testing.T) {
+// TestIncompleteSegmentIsReplaced simulates a crash during segment rotation.
+func TestIncompleteSegmentIsReplaced(t *testing.T) {
 	good, want := sample(t, rand.New(rand.NewPCG(seedtest.Seed(t), 4)), true)
 	last := slices.Max(slices.Collect(maps.Keys(good)))
 	number, _ := segmentNumber(last)

@@ -155,8 +155,8 @@ func TestFramesOfEverySize(t *testing.T) {
 	}
 }
 
-// TestAFrameElsewhereDoesNotPass checks that an intact frame is rejected at another position, or in another log.
-func TestAFrameElsewhereDoesNotPass(t *testing.T) {
+// TestFrameIsRejectedAtOtherPosition checks that an intact frame is rejected at another position, or in another log.
+func TestFrameIsRejectedAtOtherPosition(t *testing.T) {
 	const name, frameBytes = "00000001.wal", frameHeader + 1
 	var lives [2][]byte
 	for i := range lives {
@@ -204,7 +204,7 @@ func newGate() *gate {
 	return g
 }
 
-func TestAppendsGoOnDuringAnFsyncAndSyncsShareTheNext(t *testing.T) {
+func TestAppendsContinueDuringFsyncAndSyncsShareTheNext(t *testing.T) {
 	g := newGate()
 	l := mustOpen(t, Config{FS: g, Dir: "log", writeBytes: 100})
 	first := mustAppend(t, l, 0, []byte("first"))
@@ -243,7 +243,7 @@ func TestAppendsGoOnDuringAnFsyncAndSyncsShareTheNext(t *testing.T) {
 	wg.Wait()
 }
 
-func TestABufferThatFilledDuringAnFsyncIsWrittenAfterIt(t *testing.T) {
+func TestBufferFilledDuringFsyncIsWrittenAfterIt(t *testing.T) {
 	g := newGate()
 	l := mustOpen(t, Config{FS: g, Dir: "log", writeBytes: 100})
 	mustAppend(t, l, 0)
@@ -268,8 +268,8 @@ func TestABufferThatFilledDuringAnFsyncIsWrittenAfterIt(t *testing.T) {
 	wg.Wait()
 }
 
-// TestTheEndOfTheProcessLosesLittle checks that a process that never calls Flush loses less than 64 KiB plus one frame when it crashes.
-func TestTheEndOfTheProcessLosesLittle(t *testing.T) {
+// TestCrashWithoutFlushLosesLittle checks that a process that never calls Flush loses less than 64 KiB plus one frame when it crashes.
+func TestCrashWithoutFlushLosesLittle(t *testing.T) {
 	cfg := Config{FS: vfs.NewMem(), Dir: "log"}
 	l := mustOpen(t, cfg)
 	frame := make([]byte, 1000)
@@ -281,9 +281,9 @@ func TestTheEndOfTheProcessLosesLittle(t *testing.T) {
 	}
 }
 
-// TestASegmentThatShrinksIsNoEnd checks that Replay fails if a segment was truncated while the log is open, instead of treating the
+// TestReplayFailsIfSegmentShrinks checks that Replay fails if a segment was truncated while the log is open, instead of treating the
 // truncation as the end of the log.
-func TestASegmentThatShrinksIsNoEnd(t *testing.T) {
+func TestReplayFailsIfSegmentShrinks(t *testing.T) {
 	cfg := Config{Dir: t.TempDir(), SegmentBytes: 100}
 	l := mustOpen(t, cfg)
 	for range 3 {
@@ -377,9 +377,9 @@ func TestAppendDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// TestWhatWasNotDurableIsLeftOut reopens a log with Config.Before, as a process does after a failed sync. The file still contains the
-// frames that the sync should have covered.
-func TestWhatWasNotDurableIsLeftOut(t *testing.T) {
+// TestOpenOmitsFramesThatWereNotDurable reopens a log with Config.Before, as a process does after a failed sync. The file still
+// contains the frames that the sync should have covered.
+func TestOpenOmitsFramesThatWereNotDurable(t *testing.T) {
 	for _, segment := range []int64{100, 1 << 20} { // puts the limit in an older segment, then in the last one
 		fs := vfs.NewCrashableMem()
 		cfg := Config{FS: fs, Dir: "log", SegmentBytes: segment}
@@ -422,8 +422,8 @@ func TestWhatWasNotDurableIsLeftOut(t *testing.T) {
 	}
 }
 
-// TestLogThatLostWhatWasDurableIsRefused opens a log with a Config.Before that is beyond its end.
-func TestLogThatLostWhatWasDurableIsRefused(t *testing.T) {
+// TestOpenRejectsLogMissingDurableFrames opens a log with a Config.Before that is beyond its end.
+func TestOpenRejectsLogMissingDurableFrames(t *testing.T) {
 	cfg := Config{FS: vfs.NewMem(), Dir: "log"}
 	l := mustOpen(t, cfg)
 	mustAppend(t, l, 1, []byte("frame"))

@@ -24,8 +24,8 @@ func doubleRuleOf(text string, function uint64) string {
 	return "//" + mh.B58String()
 }
 
-// TestDenylistsOfIPFSAreTakenAsTheyAre checks, for each form of the compact denylist format, whether it denies the key "a".
-func TestDenylistsOfIPFSAreTakenAsTheyAre(t *testing.T) {
+// TestParseAcceptsIPFSDenylists checks, for each form of the compact denylist format, whether it denies the key "a".
+func TestParseAcceptsIPFSDenylists(t *testing.T) {
 	a, b := ruleOf("a"), ruleOf("b")
 	sha, blake := doubleRuleOf("a", multihash.SHA2_256), doubleRuleOf("a", multihash.BLAKE3)
 	legacy := "//" + legacyOf(cid.NewCidV1(cid.Raw, mhOf("a")))
@@ -122,8 +122,8 @@ func TestEmptyBlockAndDirectoryAreNeverDenied(t *testing.T) {
 	}
 }
 
-// TestAListThatShrinksLiftsNoTakedown checks that a much shorter list takes effect only if the file confirms its number of entries.
-func TestAListThatShrinksLiftsNoTakedown(t *testing.T) {
+// TestListShrinkageNeedsConfirmation checks that a much shorter list takes effect only if the file confirms its number of entries.
+func TestListShrinkageNeedsConfirmation(t *testing.T) {
 	lines := func(n int, more ...string) (out []string) {
 		for k := range n {
 			out = append(out, multihashLine(fmt.Sprint(k), ""))
@@ -166,8 +166,8 @@ func TestAListThatShrinksLiftsNoTakedown(t *testing.T) {
 	})
 }
 
-// TestRulesThatDoNotApplyAreTold checks that unsupported rules are reported in the log and by Left.
-func TestRulesThatDoNotApplyAreTold(t *testing.T) {
+// TestListReportsUnsupportedRules checks that unsupported rules are reported in the log and by Left.
+func TestListReportsUnsupportedRules(t *testing.T) {
 	watched(t, []string{"/ipns/domain.example", ruleOf("a")}, func(b *bench) {
 		if log := b.log.take(); !strings.Contains(log, "level=WARN") || !strings.Contains(log, `rules="1 for names`) || !b.denies("a") {
 			t.Errorf("log: %s", log)

@@ -100,8 +100,8 @@ func words(results []find.ProviderResult, err error) string {
 	return strings.TrimSpace(strings.Join(out, " ") + " | " + text)
 }
 
-// TestWhatAListMakesOfAnAnswer runs each story as a single lookup and as part of a batch.
-func TestWhatAListMakesOfAnAnswer(t *testing.T) {
+// TestFinderAppliesList runs each story as a single lookup and as part of a batch.
+func TestFinderAppliesList(t *testing.T) {
 	for _, c := range stories {
 		t.Run(c.name, func(t *testing.T) {
 			x := indexOf(c.found, c.err)
@@ -150,9 +150,9 @@ func batchWords(b find.Batch) string {
 	return words(results, nil)
 }
 
-// TestBatchesKeepTheOrderAskedFor checks that found, inconclusive and denied keys are each listed in request order, and that no key is
+// TestFinderKeepsBatchOrder checks that found, inconclusive and denied keys are each listed in request order, and that no key is
 // in two lists.
-func TestBatchesKeepTheOrderAskedFor(t *testing.T) {
+func TestFinderKeepsBatchOrder(t *testing.T) {
 	x := &index{results: map[string][]find.ProviderResult{}}
 	var keys []multihash.Multihash
 	var lines []string
@@ -179,9 +179,9 @@ func TestBatchesKeepTheOrderAskedFor(t *testing.T) {
 	}
 }
 
-// TestPeersAreDeniedWhereTheyAreAskedFor checks that provider lookups are denied only if enabled. Frontends enable it, but a handoff
+// TestFinderDeniesProviderLookupsOnlyIfEnabled checks that provider lookups are denied only if enabled. Frontends enable it, but a handoff
 // must be able to read a denied provider from an indexer.
-func TestPeersAreDeniedWhereTheyAreAskedFor(t *testing.T) {
+func TestFinderDeniesProviderLookupsOnlyIfEnabled(t *testing.T) {
 	l := listOf(t, providerLine("P", "spam"))
 	for _, c := range []struct {
 		peer   string

@@ -39,8 +39,8 @@ func saltedOf(mh multihash.Multihash) multihash.Multihash {
 	return second
 }
 
-// TestEveryFormOfAKeyDeniesIt checks that each notation of a key denies its multihash and no other.
-func TestEveryFormOfAKeyDeniesIt(t *testing.T) {
+// TestParseAcceptsEveryKeyNotation checks that each notation of a key denies its multihash and no other.
+func TestParseAcceptsEveryKeyNotation(t *testing.T) {
 	mh := mhOf("a")
 	base36, err := cid.NewCidV1(cid.Raw, mh).StringOfBase(multibase.Base36)
 	if err != nil {
@@ -76,8 +76,8 @@ func legacyOf(c cid.Cid) string {
 	return hex.EncodeToString(mhOf(c.String() + "/")[2:])
 }
 
-// TestDoubleHashesAreThoseOfOthers uses vectors from go-libipni's dhash package and from the README of nopfs.
-func TestDoubleHashesAreThoseOfOthers(t *testing.T) {
+// TestDoubleHashesMatchOtherImplementations uses vectors from go-libipni's dhash package and from the README of nopfs.
+func TestDoubleHashesMatchOtherImplementations(t *testing.T) {
 	for _, v := range []struct{ key, line string }{
 		{"QmbKKpEWFQMhASzcsMJSnbMKBmbHTaSb6Lr2RgFsnKmeir", "double-hash 2wvp2A4RPC7KDB2c8qFUQAu1BWGZSm7xeHNPAKyJzfGzvhb"},
 		{"QmVTF1yEejXd9iMgoRTFDxBv7HAz9kuZcQNBzHrceuK9HR", "//QmX9dhRcQcKUw3Ws8485T5a9dtjrSCQaUAHnG4iK9i4ceM"},
@@ -179,8 +179,8 @@ func TestFilesAreBounded(t *testing.T) {
 	parsed(t, "#"+strings.Repeat("x", maxLine-1)+"\r\n")
 }
 
-// TestOnlyRegularFilesAreRead checks that Open rejects special and oversized files, which could block the start or never end.
-func TestOnlyRegularFilesAreRead(t *testing.T) {
+// TestOpenReadsOnlyRegularFiles checks that Open rejects special and oversized files, which could block the start or never end.
+func TestOpenReadsOnlyRegularFiles(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{dir, os.DevNull, filepath.Join(dir, "none")} {
 		if _, err := Open(Config{File: name}); err == nil || !strings.Contains(err.Error(), name) || !strings.Contains(err.Error(), ";") {
@@ -199,8 +199,8 @@ func TestOnlyRegularFilesAreRead(t *testing.T) {
 	}
 }
 
-// TestTheManualsExampleIsAList checks that the example in the manual parses, and has the expected kinds of entries.
-func TestTheManualsExampleIsAList(t *testing.T) {
+// TestParseManualExample checks that the example in the manual parses, and has the expected kinds of entries.
+func TestParseManualExample(t *testing.T) {
 	doc, err := os.ReadFile("../../../doc/manual/policy.md")
 	if err != nil {
 		t.Fatal(err)
@@ -214,8 +214,8 @@ func TestTheManualsExampleIsAList(t *testing.T) {
 	}
 }
 
-// TestListsAreReadHoweverTheyWereSaved covers files from various editors, from Windows and from spreadsheets.
-func TestListsAreReadHoweverTheyWereSaved(t *testing.T) {
+// TestParseAcceptsAnyTextFormat covers files from various editors, from Windows and from spreadsheets.
+func TestParseAcceptsAnyTextFormat(t *testing.T) {
 	text := "# takedowns\nmultihash " + mhOf("a").B58String() + " court order 7\nprovider " + peerOf("P").String() + " spam\n"
 	want := parsed(t, text)
 	for name, saved := range map[string]string{

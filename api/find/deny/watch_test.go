@@ -93,9 +93,9 @@ func pass(d time.Duration) {
 	synctest.Wait()
 }
 
-// TestAChangeIsInForceWithinFiveSeconds replaces, overwrites and touches the file. The log must show the old and new numbers of
+// TestWatchAppliesChangeWithinFiveSeconds replaces, overwrites and touches the file. The log must show the old and new numbers of
 // entries.
-func TestAChangeIsInForceWithinFiveSeconds(t *testing.T) {
+func TestWatchAppliesChangeWithinFiveSeconds(t *testing.T) {
 	watched(t, []string{multihashLine("a", "one"), providerLine("P", "")}, func(b *bench) {
 		log := b.log.take()
 		for _, part := range []string{`msg="denylist loaded"`, "file=" + b.file, "sha256=", "entries.multihash=1 entries.provider=1", "before=0"} {
@@ -140,9 +140,9 @@ func TestAChangeIsInForceWithinFiveSeconds(t *testing.T) {
 	})
 }
 
-// TestABrokenListChangesNothing checks that the previous list stays in effect if the file is invalid or missing. The error is logged
+// TestWatchKeepsListIfFileIsInvalid checks that the previous list stays in effect if the file is invalid or missing. The error is logged
 // once with its line and a remedy, and the metrics show it until the file is fixed.
-func TestABrokenListChangesNothing(t *testing.T) {
+func TestWatchKeepsListIfFileIsInvalid(t *testing.T) {
 	watched(t, []string{multihashLine("a", "")}, func(b *bench) {
 		reg := prometheus.NewRegistry()
 		reg.MustRegister(b.list)
@@ -188,8 +188,8 @@ func TestABrokenListChangesNothing(t *testing.T) {
 	})
 }
 
-// TestAListHalfWrittenIsNotRead checks that a file is not loaded while it is still changing.
-func TestAListHalfWrittenIsNotRead(t *testing.T) {
+// TestWatchSkipsHalfWrittenFile checks that a file is not loaded while it is still changing.
+func TestWatchSkipsHalfWrittenFile(t *testing.T) {
 	watched(t, []string{multihashLine("a", "")}, func(b *bench) {
 		within()
 		b.log.take()
@@ -208,8 +208,9 @@ func TestAListHalfWrittenIsNotRead(t *testing.T) {
 	})
 }
 
-// TestAListThatNeverRestsIsToldOf checks that a file that keeps changing causes one warning, and is loaded once it stops changing.
-func TestAListThatNeverRestsIsToldOf(t *testing.T) {
+// TestWatchWarnsAboutConstantlyChangingFile checks that a file that keeps changing causes one warning, and is loaded once it stops
+// changing.
+func TestWatchWarnsAboutConstantlyChangingFile(t *testing.T) {
 	watched(t, []string{multihashLine("a", "")}, func(b *bench) {
 		within()
 		b.log.take()
@@ -230,9 +231,9 @@ func TestAListThatNeverRestsIsToldOf(t *testing.T) {
 	})
 }
 
-// TestReloadIsAtOnce checks that Reload takes effect immediately. Its error goes to the caller, and the watcher does not report it
+// TestReloadIsImmediate checks that Reload takes effect immediately. Its error goes to the caller, and the watcher does not report it
 // again.
-func TestReloadIsAtOnce(t *testing.T) {
+func TestReloadIsImmediate(t *testing.T) {
 	watched(t, nil, func(b *bench) {
 		b.write(multihashLine("b", ""))
 		if err := b.list.Reload(); err != nil || !b.denies("b") {
@@ -250,9 +251,9 @@ func TestReloadIsAtOnce(t *testing.T) {
 	})
 }
 
-// TestAListReadAsItChangesIsReadAgain changes the file twice within one tick of the file system's clock. The second change must be
+// TestWatchNoticesChangeWithinClockTick changes the file twice within one tick of the file system's clock. The second change must be
 // noticed, although size and modification time are the same.
-func TestAListReadAsItChangesIsReadAgain(t *testing.T) {
+func TestWatchNoticesChangeWithinClockTick(t *testing.T) {
 	watched(t, nil, func(b *bench) {
 		at := time.Now()
 		change := func(text string) {
@@ -311,8 +312,8 @@ func TestClientsCannotFillTheLog(t *testing.T) {
 	})
 }
 
-// TestAListIsSwappedUnderLookups checks that each concurrent lookup sees either the old or the new list.
-func TestAListIsSwappedUnderLookups(t *testing.T) {
+// TestWatchSwapsListAtomically checks that each concurrent lookup sees either the old or the new list.
+func TestWatchSwapsListAtomically(t *testing.T) {
 	l := listOf(t, multihashLine("a", ""))
 	x := &index{results: map[string][]find.ProviderResult{}}
 	stop := make(chan struct{})

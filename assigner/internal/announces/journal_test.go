@@ -122,9 +122,9 @@ func TestJournalKeepsTheNewestOfEachPublisherUntilAnOwnerHasIt(t *testing.T) {
 	}
 }
 
-// TestJournalOfFormat1IsReadWhole reads a journal that an earlier release left when it was killed. Publisher 0 announced twice. The
+// TestJournalOfFormat1IsReadCompletely reads a journal that an earlier release left when it was killed. Publisher 0 announced twice. The
 // first announces of publishers 1 and 3 were delivered. Publisher 2 announced by gossip and was not assigned to any indexer.
-func TestJournalOfFormat1IsReadWhole(t *testing.T) {
+func TestJournalOfFormat1IsReadCompletely(t *testing.T) {
 	file, err := os.ReadFile("testdata/format-1.journal")
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestJournalOfFormat1IsReadWhole(t *testing.T) {
 	}
 }
 
-func TestJournalTornAtAnyByteKeepsAllWholeRecords(t *testing.T) {
+func TestJournalTornAtAnyByteKeepsCompleteRecords(t *testing.T) {
 	c := newJournalCase(t)
 	c.open()
 	var ends []int // end offset of each record
@@ -172,7 +172,7 @@ func TestJournalTornAtAnyByteKeepsAllWholeRecords(t *testing.T) {
 	}
 }
 
-func TestDamageOfTheJournalCostsOnlyTheRecordThatItHits(t *testing.T) {
+func TestJournalDamageLosesOnlyAffectedRecord(t *testing.T) {
 	c := newJournalCase(t)
 	c.open()
 	var ends []int
@@ -199,7 +199,7 @@ func TestDamageOfTheJournalCostsOnlyTheRecordThatItHits(t *testing.T) {
 	}
 }
 
-func TestHostileRecordsAreSkipped(t *testing.T) {
+func TestJournalSkipsHostileRecords(t *testing.T) {
 	s := newSalt()
 	good, err := encode(announcetest.Of(announcetest.Publisher(0), "good"), time.Now())
 	if err != nil {
@@ -222,7 +222,7 @@ func TestHostileRecordsAreSkipped(t *testing.T) {
 	}
 }
 
-func TestAnnounceCannotHoldWhatPassesForARecord(t *testing.T) {
+func TestJournalRecordCannotBeForgedByAnnounce(t *testing.T) {
 	// A publisher embeds a forged record in an announce, and the enclosing record is then damaged.
 	other := newSalt()
 	inner, err := encode(announcetest.Of(announcetest.Publisher(1), "forged"), time.Now())
@@ -237,7 +237,7 @@ func TestAnnounceCannotHoldWhatPassesForARecord(t *testing.T) {
 	}
 }
 
-func TestUnreadableJournalIsSetAside(t *testing.T) {
+func TestJournalIsSetAsideIfUnreadable(t *testing.T) {
 	for name, file := range map[string][]byte{
 		"empty": nil, "short": []byte("signp"), "other": bytes.Repeat([]byte("x"), 1000),
 	} {
@@ -346,7 +346,7 @@ func TestJournalRecoversFromADiskThatFails(t *testing.T) {
 	})
 }
 
-func TestHungJournalHoldsUpNoSenderAndTakesNoMemory(t *testing.T) {
+func TestJournalHangBlocksNoSenderAndUsesNoMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newJournalCase(t)
 		c.cfg.Bytes = 16 << 10
@@ -391,9 +391,9 @@ func TestHungJournalHoldsUpNoSenderAndTakesNoMemory(t *testing.T) {
 	})
 }
 
-// TestAFloodSharesTheJournalsSyncs checks that concurrent announces share an fsync. Even on a fast disk, one fsync per announce would
+// TestJournalSharesSyncsAmongAnnounces checks that concurrent announces share an fsync. Even on a fast disk, one fsync per announce would
 // cost a third of the throughput.
-func TestAFloodSharesTheJournalsSyncs(t *testing.T) {
+func TestJournalSharesSyncsAmongAnnounces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const announces, apart = 1000, 100 * time.Microsecond
 		c := newJournalCase(t)
@@ -482,8 +482,8 @@ func FuzzJournal(f *testing.F) {
 	})
 }
 
-// TestAnnouncesFromTheFutureMakeRoom checks that a journal that filled up while the clock was ahead does not stay full until that date.
-func TestAnnouncesFromTheFutureMakeRoom(t *testing.T) {
+// TestJournalEvictsAnnouncesFromFuture checks that a journal that filled up while the clock was ahead does not stay full until that date.
+func TestJournalEvictsAnnouncesFromFuture(t *testing.T) {
 	journal := JournalConfig{Bytes: 8 << 10, Dir: t.TempDir()}
 	n := 10
 	synctest.Test(t, func(t *testing.T) {

@@ -131,7 +131,7 @@ func (p *fakePool) expect(t *testing.T, calls int, got ...string) {
 	}
 }
 
-func TestAFullTableGivesUpOnlyWhatNoOwnerTookForLong(t *testing.T) {
+func TestTableEvictsOnlyLongUndeliveredAnnounces(t *testing.T) {
 	for name, journalled := range map[string]bool{"in memory": false, "in the journal": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -166,7 +166,7 @@ func TestAFullTableGivesUpOnlyWhatNoOwnerTookForLong(t *testing.T) {
 	}
 }
 
-func TestFloodOfStrangersKeepsNobodyOut(t *testing.T) {
+func TestTableSurvivesFloodOfUnknownPublishers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}
@@ -185,9 +185,9 @@ func TestFloodOfStrangersKeepsNobodyOut(t *testing.T) {
 	}
 }
 
-// TestTakenAnnouncesAreBounded checks the size limit for delivered announces, which are kept only for indexers that get the publisher
+// TestTableBoundsDeliveredAnnounces checks the size limit for delivered announces, which are kept only for indexers that get the publisher
 // later.
-func TestTakenAnnouncesAreBounded(t *testing.T) {
+func TestTableBoundsDeliveredAnnounces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTableCase(t, JournalConfig{})
 		c.Table.delivered.maxBytes = 500
@@ -251,7 +251,7 @@ func TestGossipOfAPublisherThatMovesOrReturnsReachesItsOwner(t *testing.T) {
 	})
 }
 
-func TestWhatAnIndexerRefusesIsTriedAgain(t *testing.T) {
+func TestReceiverRefusalIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTableCase(t, JournalConfig{})
 		defer c.run()()
@@ -273,7 +273,7 @@ func TestWhatAnIndexerRefusesIsTriedAgain(t *testing.T) {
 	})
 }
 
-func TestReceiverThatDoesNotAnswerIsLeftAloneForAWhile(t *testing.T) {
+func TestReceiverIsBackedOffIfUnresponsive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTableCase(t, JournalConfig{})
 		defer c.run()()
@@ -307,7 +307,7 @@ func TestReceiverOutsideThePoolMayRefuse(t *testing.T) {
 	}
 }
 
-func TestOversizedAnnounceIsCut(t *testing.T) {
+func TestOversizedAnnounceIsTruncated(t *testing.T) {
 	an := announcetest.Of("p", "h")
 	if kept, _ := trim(an); len(kept.Publisher.Addrs) != 1 {
 		t.Error("a short one was cut")
@@ -359,7 +359,7 @@ func TestBacklogCountsFromTheFirstWaitingAnnounce(t *testing.T) {
 	})
 }
 
-func TestAnIndexerThatRefusesAnnouncesCausesOneWarning(t *testing.T) {
+func TestReceiverRefusalsCauseOneWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTableCase(t, JournalConfig{})
 		var log strings.Builder

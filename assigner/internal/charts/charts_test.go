@@ -20,8 +20,8 @@ func known(d *Day, name string) (values []float64) {
 	return values
 }
 
-// TestARestartDoesNotLoseTheDay checks that charts are restored from their file next to the intents file.
-func TestARestartDoesNotLoseTheDay(t *testing.T) {
+// TestChartsSurviveRestart checks that charts are restored from their file next to the intents file.
+func TestChartsSurviveRestart(t *testing.T) {
 	intents := filepath.Join(t.TempDir(), "intents")
 	open := func() *Day { return Open(intents, slog.New(slog.DiscardHandler)) }
 	d := open()
@@ -45,8 +45,8 @@ func TestARestartDoesNotLoseTheDay(t *testing.T) {
 	}
 }
 
-// TestADamagedFileCostsOnlyCharts checks that the charts start empty if their file is damaged or from an older release.
-func TestADamagedFileCostsOnlyCharts(t *testing.T) {
+// TestChartsStartEmptyIfFileIsDamaged checks that the charts start empty if their file is damaged or from an older release.
+func TestChartsStartEmptyIfFileIsDamaged(t *testing.T) {
 	intents := filepath.Join(t.TempDir(), "intents")
 	for _, content := range []string{"", "{", "null", `{"Slot":1960000,"Members":{"a":{"Ingest":[1]}}}`, `{"Every":60000000000,"Count":1,"Next":"9999-01-01T00:00:00Z","Charts":{"a":[1]}}`,
 		`{"Every":60000000000,"Count":-7,"Next":"` + time.Now().Format(time.RFC3339) + `","Charts":{"a":null}}`, `{"Charts":{"a":["x"]}}`} {
@@ -65,8 +65,8 @@ func TestADamagedFileCostsOnlyCharts(t *testing.T) {
 	}
 }
 
-// TestAChartFitsItsData checks that a chart spans its samples, up to a day, and shows the largest known value of each interval.
-func TestAChartFitsItsData(t *testing.T) {
+// TestChartFitsItsData checks that a chart spans its samples, up to a day, and shows the largest known value of each interval.
+func TestChartFitsItsData(t *testing.T) {
 	d := Open("", slog.New(slog.DiscardHandler))
 	begin, minute := time.Now().Truncate(time.Minute), 0
 	add := func(until int, value func(minute int) float64) {

@@ -28,7 +28,7 @@ func seqs(found []Event) string {
 	return fmt.Sprint(out)
 }
 
-func TestEventsAreFoundByNumberAndWhomTheyConcern(t *testing.T) {
+func TestEventsAreFoundByNumberAndSubject(t *testing.T) {
 	l := &Log{log: slog.New(slog.DiscardHandler)}
 	for i := range 6 {
 		l.Add(Event{Publisher: peer.ID([]string{"P", "Q"}[i%2]), Indexer: "X", From: peer.ID([]string{"Y", "", "Z"}[i%3])})
@@ -53,7 +53,7 @@ func TestEventsAreFoundByNumberAndWhomTheyConcern(t *testing.T) {
 	}
 }
 
-func TestOnlyTheLastEventsAreRemembered(t *testing.T) {
+func TestEventsInMemoryAreBounded(t *testing.T) {
 	l := &Log{log: slog.New(slog.DiscardHandler)}
 	const over = 7
 	for range maxEvents + over {
@@ -104,7 +104,7 @@ func runEvents(t *testing.T, path string, limit int64) (l *Log, stop func()) {
 	return l, func() { cancel(); wg.Wait() }
 }
 
-func TestEventsGoOnInTheirFile(t *testing.T) {
+func TestEventsContinueInTheirFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "events")
 	l, stop := runEvents(t, path, 0)
 	l.Add(Event{Kind: "operator", Text: "one", Publisher: announcetest.Publisher(1)})
@@ -137,7 +137,7 @@ func TestEventsGoOnInTheirFile(t *testing.T) {
 	}
 }
 
-func TestTheEventsFileIsBounded(t *testing.T) {
+func TestEventsFileIsBounded(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "events")
 	l, stop := runEvents(t, path, 2000)
 	for range 100 {
@@ -155,9 +155,9 @@ func TestTheEventsFileIsBounded(t *testing.T) {
 	}
 }
 
-// TestASlowDiskCostsEventLinesOnly simulates a stalled disk by never running the writer. Events are dropped from the file's queue, but
+// TestEventsStayInMemoryIfDiskStalls simulates a stalled disk by never running the writer. Events are dropped from the file's queue, but
 // stay in memory.
-func TestASlowDiskCostsEventLinesOnly(t *testing.T) {
+func TestEventsStayInMemoryIfDiskStalls(t *testing.T) {
 	dropped := prometheus.NewCounter(prometheus.CounterOpts{})
 	l, err := Open(filepath.Join(t.TempDir(), "events"), "", dropped, slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-func TestARetriedStepWarnsOncePerOutage(t *testing.T) {
+func TestRetriedStepWarnsOncePerOutage(t *testing.T) {
 	var out strings.Builder
 	l, err := Open("", "", prometheus.NewCounter(prometheus.CounterOpts{Name: "dropped"}), slog.New(slog.NewTextHandler(&out, nil)))
 	if err != nil {

@@ -73,8 +73,8 @@ func TestIntentsReadBackAsWritten(t *testing.T) {
 	}
 }
 
-// TestTheFileStaysAsItIs pins the file format, because operators edit the file and older releases have written it.
-func TestTheFileStaysAsItIs(t *testing.T) {
+// TestIntentsFileFormatIsStable pins the file format, because operators edit the file and older releases have written it.
+func TestIntentsFileFormatIsStable(t *testing.T) {
 	id := func(n int) string { return announcetest.Publisher(n).String() }
 	why := ` since=2026-11-27T03:00:00Z by="root" reason="disk is \"dying\""`
 	pinned := []string{id(1), id(4)}
@@ -118,7 +118,7 @@ func TestIntentsAnswerThePlan(t *testing.T) {
 	}
 }
 
-func TestWishesAreTakenBack(t *testing.T) {
+func TestIntentsCanBeWithdrawn(t *testing.T) {
 	p := announcetest.Publisher(11)
 	in := changed(t, fullIntents(t),
 		func(in *Requests) error { return in.Undrain(announcetest.Publisher(1)) },
@@ -143,8 +143,8 @@ func TestWishesAreTakenBack(t *testing.T) {
 	}
 }
 
-// TestAChangeLeavesOldIntentsAlone checks that changing a copy of the intents never modifies the original.
-func TestAChangeLeavesOldIntentsAlone(t *testing.T) {
+// TestIntentsCopyDoesNotModifyOriginal checks that changing a copy of the intents never modifies the original.
+func TestIntentsCopyDoesNotModifyOriginal(t *testing.T) {
 	old := fullIntents(t)
 	before := string(old.text())
 	x, p := announcetest.Publisher(1), announcetest.Publisher(11)
@@ -167,7 +167,7 @@ func TestAChangeLeavesOldIntentsAlone(t *testing.T) {
 	}
 }
 
-func TestBadWishesAreRefused(t *testing.T) {
+func TestIntentsAreValidated(t *testing.T) {
 	in := fullIntents(t)
 	many := make([]peer.ID, MaxPinned+1)
 	for i := range many {
@@ -205,7 +205,7 @@ func TestReasonsCannotBreakOutOfTheirLine(t *testing.T) {
 	}
 }
 
-func TestIntentsFileKeepsWishes(t *testing.T) {
+func TestIntentsFilePersistsChanges(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	s, err := Open(file)
 	if err != nil {
@@ -239,9 +239,9 @@ func TestIntentsFileKeepsWishes(t *testing.T) {
 	}
 }
 
-// TestAChangeThatCannotBeWrittenIsNotInForce checks that a change takes effect only if it is stored, because it would otherwise be lost
+// TestIntentsChangeTakesEffectOnlyIfStored checks that a change takes effect only if it is stored, because it would otherwise be lost
 // at the next start.
-func TestAChangeThatCannotBeWrittenIsNotInForce(t *testing.T) {
+func TestIntentsChangeTakesEffectOnlyIfStored(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "d")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -261,8 +261,8 @@ func TestAChangeThatCannotBeWrittenIsNotInForce(t *testing.T) {
 	}
 }
 
-// TestIntentsAreReadHoweverTheyWereSaved covers variations that manual editing introduces.
-func TestIntentsAreReadHoweverTheyWereSaved(t *testing.T) {
+// TestIntentsAreReadInAnyTextFormat covers variations that manual editing introduces.
+func TestIntentsAreReadInAnyTextFormat(t *testing.T) {
 	want := string(fullIntents(t).text())
 	for name, text := range map[string]string{
 		"byte-order mark": "\ufeff" + want,
@@ -277,7 +277,7 @@ func TestIntentsAreReadHoweverTheyWereSaved(t *testing.T) {
 	}
 }
 
-func TestHostileIntentsFilesAreRefused(t *testing.T) {
+func TestIntentsFileIsRejectedIfHostile(t *testing.T) {
 	id := announcetest.Publisher(1).String()
 	head := version + "\n"
 	for name, test := range map[string]struct{ text, err string }{

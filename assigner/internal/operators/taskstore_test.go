@@ -9,9 +9,9 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
-// TestATasksFileThatCannotBeCarriedOutIsRefused checks that Open fails with a remedy if the file is truncated, or has a task without
+// TestTasksFileIsRejectedIfInvalid checks that Open fails with a remedy if the file is truncated, or has a task without
 // settings or of an unknown kind.
-func TestATasksFileThatCannotBeCarriedOutIsRefused(t *testing.T) {
+func TestTasksFileIsRejectedIfInvalid(t *testing.T) {
 	for name, tc := range map[string]struct {
 		text string
 		good bool
@@ -37,8 +37,8 @@ func TestATasksFileThatCannotBeCarriedOutIsRefused(t *testing.T) {
 	}
 }
 
-// TestATaskOfAnOlderReleaseGoesOn checks that the tasks file of an older release is read, including the step in progress.
-func TestATaskOfAnOlderReleaseGoesOn(t *testing.T) {
+// TestTaskOfOlderReleaseResumes checks that the tasks file of an older release is read, including the step in progress.
+func TestTaskOfOlderReleaseResumes(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "tasks")
 	const older = `{
  "Last": 2,

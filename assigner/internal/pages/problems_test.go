@@ -7,8 +7,8 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// TestManyIndexersAreOneProblem checks that the same condition on many indexers is shown as one problem that names some of them.
-func TestManyIndexersAreOneProblem(t *testing.T) {
+// TestProblemsGroupManyIndexers checks that the same condition on many indexers is shown as one problem that names some of them.
+func TestProblemsGroupManyIndexers(t *testing.T) {
 	var all []health.Condition
 	cards := make(map[health.Condition]card)
 	for n := range placesShown + 3 {

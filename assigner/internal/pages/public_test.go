@@ -73,9 +73,9 @@ func hidden[T any](t *testing.T) []string {
 	return names
 }
 
-// TestStrangersSeeNoFieldThatIsNotListed checks that a new field of the page is visible only to operators by default. To make a
+// TestPublicViewHasOnlyListedFields checks that a new field of the page is visible only to operators by default. To make a
 // field public, list it in public.go and remove it from this test.
-func TestStrangersSeeNoFieldThatIsNotListed(t *testing.T) {
+func TestPublicViewHasOnlyListedFields(t *testing.T) {
 	for got, want := range map[string]string{
 		strings.Join(hidden[page.Pool](t), " "): ".Assigners.Cause .Assigners.FailedShare .Assigners.LookupSeconds .Assigners.Lookups " +
 			".Assigners.PartialShare .Called .Following .Frontends .Leaving.Why .Loads .MoreNext .Moved .Next .Nodes.Measured " +

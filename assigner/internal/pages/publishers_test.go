@@ -23,9 +23,9 @@ func has(name string, publishers ...peer.ID) pool.Seen {
 	return pool.Seen{PoolMember: admin.PoolMember{Admin: name}, Facts: f, Up: true}
 }
 
-// TestAPublisherIsJudgedByAllItsIndexers checks that each publisher is counted once, with a state that is derived from all of its
+// TestPublisherStateCombinesAllIndexers checks that each publisher is counted once, with a state that is derived from all of its
 // indexers, and that a publisher with a problem is listed first.
-func TestAPublisherIsJudgedByAllItsIndexers(t *testing.T) {
+func TestPublisherStateCombinesAllIndexers(t *testing.T) {
 	down := has("y", "b", "c")
 	down.Up = false
 	admitted := func(peer.ID) judge.Admission { return judge.Admission{} }
@@ -46,9 +46,9 @@ func TestAPublisherIsJudgedByAllItsIndexers(t *testing.T) {
 	}
 }
 
-// TestFiguresAreOfNow checks that the figures of an indexer that is down are marked with their age, and that a frozen indexer
+// TestFiguresAreCurrent checks that the figures of an indexer that is down are marked with their age, and that a frozen indexer
 // shows no forecast of when it will freeze.
-func TestFiguresAreOfNow(t *testing.T) {
+func TestFiguresAreCurrent(t *testing.T) {
 	seconds, read := 7200.0, time.Now().Add(-time.Hour)
 	for name, tc := range map[string]struct {
 		up, frozen bool
@@ -66,9 +66,9 @@ func TestFiguresAreOfNow(t *testing.T) {
 	}
 }
 
-// TestThePoolIsFullWhenAllRoomIsUsed checks the forecast for the whole pool. The space of an indexer that is not growing counts,
+// TestForecastCountsSpaceOfAllIndexers checks the forecast for the whole pool. The space of an indexer that is not growing counts,
 // because it will take over the publishers of a full one. The space of an indexer that is down or draining does not.
-func TestThePoolIsFullWhenAllRoomIsUsed(t *testing.T) {
+func TestForecastCountsSpaceOfAllIndexers(t *testing.T) {
 	nodes := []page.Node{
 		{State: "active", RoomBytes: 3600, FullIn: time.Hour}, {State: "standby", RoomBytes: 7200},
 		{State: "down", RoomBytes: 1e6}, {State: "draining", RoomBytes: 1e6}, {State: "active", RoomBytes: -1},

@@ -67,7 +67,7 @@ func TestShortfalls(t *testing.T) {
 }
 
 // A steady stream of handoffs always has some publisher that lacks a replica for a moment.
-func TestOnlyLastingShortfallsAreReported(t *testing.T) {
+func TestShortfallsAreReportedOnlyIfLasting(t *testing.T) {
 	var w ReplicaWatch
 	start := time.Now()
 	w.update(map[peer.ID]shortfall{"lasting": {}, "first": {}}, start)

@@ -25,9 +25,9 @@ func judged(v View, p, without peer.ID, restarts bool) judge.Judgement {
 	return judge.Publisher(readings, v.Unread)
 }
 
-// TestNoGateHidesContent checks the safety conditions on random views. Content that clients could find must still be found after any
-// removal, restart or release that the planner allows.
-func TestNoGateHidesContent(t *testing.T) {
+// TestSafetyChecksNeverHideContent checks the safety conditions on random views. Content that clients could find must still be found
+// after any removal, restart or release that the planner allows.
+func TestSafetyChecksNeverHideContent(t *testing.T) {
 	r, checked := seeded(t), 0
 	for range soak(20_000, 1_000_000) {
 		v := randomView(r)

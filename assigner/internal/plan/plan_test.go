@@ -282,9 +282,9 @@ func TestPlanOfIndexersWithRoles(t *testing.T) {
 	}
 }
 
-// TestIndexerThatComesBackCostsNoBackfill covers this history: B took over from A and was declared lost, so A resumed. When B returns,
+// TestPlanNeedsNoBackfillForReturningIndexer covers this history: B took over from A and was declared lost, so A resumed. When B returns,
 // A's content overlaps B's. No backfill is needed as long as A still reports the boundary at which it first stopped.
-func TestIndexerThatComesBackCostsNoBackfill(t *testing.T) {
+func TestPlanNeedsNoBackfillForReturningIndexer(t *testing.T) {
 	b := but(ours("B", "p:3"), func(ix *Indexer) { ix.Held[0].Continued = "A" })
 	for _, c := range []struct {
 		ranges []admin.Range
@@ -325,9 +325,9 @@ func TestBalanceTakesFewMoves(t *testing.T) {
 	}
 }
 
-// TestAnOutageMovesNoLoad checks that a briefly unreachable indexer keeps its share of the load, so that the shares of the others do
+// TestBalanceIgnoresBriefOutage checks that a briefly unreachable indexer keeps its share of the load, so that the shares of the others do
 // not change.
-func TestAnOutageMovesNoLoad(t *testing.T) {
+func TestBalanceIgnoresBriefOutage(t *testing.T) {
 	v := View{Replication: 1, Moves: -1}
 	for id, loads := range map[peer.ID][]float64{"A": {300}, "B": {10, 40, 40, 40}, "C": {50, 50}, "D": {50, 50}} {
 		ix := Indexer{ID: id, Reachable: true, Room: -1}
@@ -376,9 +376,9 @@ func TestNeedingAndSurplus(t *testing.T) {
 	}
 }
 
-// TestAnIndexerStaysAsLongAsOthersWereNotReadToHaveAll checks that an indexer is needed until other indexers have reported all its
+// TestNeedingLastsUntilOthersReportAllContent checks that an indexer is needed until other indexers have reported all its
 // content.
-func TestAnIndexerStaysAsLongAsOthersWereNotReadToHaveAll(t *testing.T) {
+func TestNeedingLastsUntilOthersReportAllContent(t *testing.T) {
 	has := func(mark string) func(*Indexer) {
 		return func(ix *Indexer) { ix.Held[0].Mark, ix.Held[0].Unsure, ix.Held[0].Current = mark, true, true }
 	}
@@ -417,8 +417,8 @@ func TestAnIndexerStaysAsLongAsOthersWereNotReadToHaveAll(t *testing.T) {
 	}
 }
 
-// TestAnAccountCountsWhatWasReadToBeWhole checks that an owner that has not applied any ad does not count as a replica.
-func TestAnAccountCountsWhatWasReadToBeWhole(t *testing.T) {
+// TestAccountCountsOnlyCompleteReplicas checks that an owner that has not applied any ad does not count as a replica.
+func TestAccountCountsOnlyCompleteReplicas(t *testing.T) {
 	nothing := func(ix *Indexer) { ix.Held[0].Height = 0 }
 	v := View{Indexers: []Indexer{but(ours("x", "p"), nothing), but(ours("y", "p"), nothing)}, Replication: 2}
 	if got := AccountOf(v, "p").Whole; got != 0 {
@@ -430,8 +430,8 @@ func TestAnAccountCountsWhatWasReadToBeWhole(t *testing.T) {
 	}
 }
 
-// TestPlanTakesTheLargestFacts checks that plans are valid for the most extreme values that the assigner passes to the planner.
-func TestPlanTakesTheLargestFacts(t *testing.T) {
+// TestPlanAcceptsLargestFacts checks that plans are valid for the most extreme values that the assigner passes to the planner.
+func TestPlanAcceptsLargestFacts(t *testing.T) {
 	v := View{Replication: 1, Moves: -1, Indexers: []Indexer{ours("A", "p q"), ours("B", "")}}
 	v.Indexers[0].Held[0].Ranges = make([]admin.Range, 1000)
 	v.Indexers[0].Held[0].Load = 1e12
@@ -442,8 +442,8 @@ func TestPlanTakesTheLargestFacts(t *testing.T) {
 	}
 }
 
-// TestTwoCopiesAreNotMovedToOneIndexer overloads both owners of each publisher, with only one other indexer to move to.
-func TestTwoCopiesAreNotMovedToOneIndexer(t *testing.T) {
+// TestPlanNeverMovesTwoReplicasToOneIndexer overloads both owners of each publisher, with only one other indexer to move to.
+func TestPlanNeverMovesTwoReplicasToOneIndexer(t *testing.T) {
 	owner := func(id peer.ID, publishers ...peer.ID) Indexer {
 		ix := Indexer{ID: id, Reachable: true, Room: -1}
 		for _, p := range publishers {

@@ -30,9 +30,9 @@ func roomy(n int) View {
 	return v
 }
 
-// TestThePoolSaysWhichIndexerItCouldDoWithout checks that the advice names the indexer with the least content, provided that the others
+// TestAdviceNamesDispensableIndexer checks that the advice names the indexer with the least content, provided that the others
 // have room for 90 days.
-func TestThePoolSaysWhichIndexerItCouldDoWithout(t *testing.T) {
+func TestAdviceNamesDispensableIndexer(t *testing.T) {
 	for name, test := range map[string]struct {
 		change func(v *View)
 		want   string // the indexer, or a substring of the reason why there is none

@@ -11,9 +11,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestAnIndexerGoesDownOnlyIfOthersHaveWhatItHas checks that an indexer may go down only if each of its chains, up to its last ad, is
+// TestRestartRequiresReplicasOnOtherIndexers checks that an indexer may go down only if each of its chains, up to its last ad, is
 // also on reachable indexers that are not draining.
-func TestAnIndexerGoesDownOnlyIfOthersHaveWhatItHas(t *testing.T) {
+func TestRestartRequiresReplicasOnOtherIndexers(t *testing.T) {
 	height := func(n uint64) func(*Indexer) {
 		return func(ix *Indexer) { ix.Held[0].Height = n }
 	}
@@ -53,9 +53,9 @@ func rawIDs(ids []peer.ID) (words []string) {
 	return words
 }
 
-// TestAnIndexerThatIsHeldKeepsItsPublishers checks that a restarting indexer keeps its publishers and gets no new ones, like an
+// TestPlanKeepsPublishersOfHeldIndexer checks that a restarting indexer keeps its publishers and gets no new ones, like an
 // indexer that is down.
-func TestAnIndexerThatIsHeldKeepsItsPublishers(t *testing.T) {
+func TestPlanKeepsPublishersOfHeldIndexer(t *testing.T) {
 	resting := but(ours("x", "p q"), func(ix *Indexer) { ix.Reachable, ix.Resting = false, true })
 	v := View{Indexers: []Indexer{resting, ours("y", "p q"), ours("z", "")}, Wanted: ids("new"), Replication: 2, Moves: -1}
 	if got := text(Plan(v)); got != "new>y new>z" && got != "new>z new>y" {
@@ -67,8 +67,8 @@ func TestAnIndexerThatIsHeldKeepsItsPublishers(t *testing.T) {
 	}
 }
 
-// TestAPausedDrainMovesNothing checks that an indexer whose drain is paused keeps its publishers and gets no new ones.
-func TestAPausedDrainMovesNothing(t *testing.T) {
+// TestDrainMovesNothingWhilePaused checks that an indexer whose drain is paused keeps its publishers and gets no new ones.
+func TestDrainMovesNothingWhilePaused(t *testing.T) {
 	paused := but(ours("x", "p"), func(ix *Indexer) { ix.NoNew = true })
 	v := View{Indexers: []Indexer{paused, ours("y", "")}, Wanted: ids("new"), Replication: 1}
 	if got := text(Plan(v)); got != "new>y" {
@@ -76,8 +76,8 @@ func TestAPausedDrainMovesNothing(t *testing.T) {
 	}
 }
 
-// TestWhatAPublisherNoLongerServesIsCopied checks that a draining indexer keeps off-chain content until another indexer has copied it.
-func TestWhatAPublisherNoLongerServesIsCopied(t *testing.T) {
+// TestCopyIncludesWhatPublisherNoLongerServes checks that a draining indexer keeps off-chain content until another indexer has copied it.
+func TestCopyIncludesWhatPublisherNoLongerServes(t *testing.T) {
 	has := func(id peer.ID, offChain bool) Indexer {
 		return Indexer{ID: id, Reachable: true, Held: []Held{{Publisher: "p", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "9", Height: 9, Current: true, OffChain: offChain}}}
 	}

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestRestartsFarApartAreNoCrashes checks that occasional restarts do not count as a crash loop.
-func TestRestartsFarApartAreNoCrashes(t *testing.T) {
+// TestRestartsFarApartAreNotACrashLoop checks that occasional restarts do not count as a crash loop.
+func TestRestartsFarApartAreNotACrashLoop(t *testing.T) {
 	var c crashes
 	now := time.Now()
 	for n := range 20 {

@@ -32,9 +32,9 @@ func doubtPool(t *testing.T, kind plan.Kind, now time.Time) (p *Pool, hung *Memb
 	return p, hung
 }
 
-// TestNobodyWaitsForAStepAtAnIndexerThatHangs covers a step whose call timed out. If polls of the indexer fail too, the publisher can
+// TestStepAtHungIndexerIsNotAwaited covers a step whose call timed out. If polls of the indexer fail too, the publisher can
 // go to another indexer immediately. If the indexer responds again, the pool waits for a new poll to show whether the step took effect.
-func TestNobodyWaitsForAStepAtAnIndexerThatHangs(t *testing.T) {
+func TestStepAtHungIndexerIsNotAwaited(t *testing.T) {
 	for _, kind := range []plan.Kind{plan.Assign, plan.Handoff} {
 		t.Run(kind.String(), func(t *testing.T) {
 			now := time.Now()
@@ -62,9 +62,9 @@ func TestNobodyWaitsForAStepAtAnIndexerThatHangs(t *testing.T) {
 	}
 }
 
-// TestIndexerThatIsSlowToBeReadGetsNothingNew checks that an indexer counts as unreachable once a poll is slow, long before that poll
+// TestSlowIndexerGetsNoNewPublishers checks that an indexer counts as unreachable once a poll is slow, long before that poll
 // times out.
-func TestIndexerThatIsSlowToBeReadGetsNothingNew(t *testing.T) {
+func TestSlowIndexerGetsNoNewPublishers(t *testing.T) {
 	p, hung := doubtPool(t, plan.Assign, time.Now())
 	hung.steps.underway, hung.steps.backoffUntil = make(map[peer.ID]*Underway), time.Time{}
 	seq, _, _, _ := p.startPoll(hung, time.Now())
@@ -79,9 +79,9 @@ func TestIndexerThatIsSlowToBeReadGetsNothingNew(t *testing.T) {
 	}
 }
 
-// TestASpareWaitsForAnIndexerThatIsSlow checks that a standby indexer does not get a publisher that a slow regular indexer could accept
+// TestSlowIndexerIsPreferredToStandby checks that a standby indexer does not get a publisher that a slow regular indexer could accept
 // a moment later.
-func TestASpareWaitsForAnIndexerThatIsSlow(t *testing.T) {
+func TestSlowIndexerIsPreferredToStandby(t *testing.T) {
 	p, busy := doubtPool(t, plan.Assign, time.Now())
 	busy.steps.underway, busy.steps.backoffUntil = make(map[peer.ID]*Underway), time.Time{}
 	p.members = p.members[:2]

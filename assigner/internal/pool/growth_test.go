@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// TestGrowthIsThatOfTheLastWeeks checks that the growth rate reflects only recent weeks, and is unknown during the first day.
-func TestGrowthIsThatOfTheLastWeeks(t *testing.T) {
+// TestGrowthCoversRecentWeeks checks that the growth rate reflects only recent weeks, and is unknown during the first day.
+func TestGrowthCoversRecentWeeks(t *testing.T) {
 	var g growth
 	at, bytes := time.Unix(1e9, 0), 0.0
 	for hour := range 24 * 60 {

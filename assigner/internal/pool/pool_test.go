@@ -28,9 +28,9 @@ func newPool() *Pool {
 	})
 }
 
-// TestNobodyWaitsForAnIndexerThatHasMoved checks that once an indexer has responded at a new address, the pool no longer waits for its
+// TestPoolDoesNotWaitForOldAddress checks that once an indexer has responded at a new address, the pool no longer waits for its
 // old one.
-func TestNobodyWaitsForAnIndexerThatHasMoved(t *testing.T) {
+func TestPoolDoesNotWaitForOldAddress(t *testing.T) {
 	now := time.Now()
 	old, at := newMember(now), newMember(now)
 	p := newPool()
@@ -48,8 +48,8 @@ func TestNobodyWaitsForAnIndexerThatHasMoved(t *testing.T) {
 	}
 }
 
-// TestAnIndexerIsFoundByItsNameInTables checks that Find ignores the URL scheme, because tables show names without one.
-func TestAnIndexerIsFoundByItsNameInTables(t *testing.T) {
+// TestFindIgnoresURLScheme checks that Find ignores the URL scheme, because tables show names without one.
+func TestFindIgnoresURLScheme(t *testing.T) {
 	p := newPool()
 	m := newMember(time.Now())
 	m.Admin = "https://ams-1:3002"
@@ -61,9 +61,9 @@ func TestAnIndexerIsFoundByItsNameInTables(t *testing.T) {
 	}
 }
 
-// TestNoLostIndexerIsForgottenInSilence loses many indexers at once, as in the outage of a zone. If the pool cannot remember all of
+// TestPoolReportsForgottenLostIndexers loses many indexers at once, as in the outage of a zone. If the pool cannot remember all of
 // them, it must report itself as incomplete, so that frontends do not report their content as absent.
-func TestNoLostIndexerIsForgottenInSilence(t *testing.T) {
+func TestPoolReportsForgottenLostIndexers(t *testing.T) {
 	const many = 200
 	p := newPool()
 	p.lostRoleLimit = many * (lostMemberCost + 1)

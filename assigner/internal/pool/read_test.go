@@ -19,8 +19,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/announcetest"
 )
 
-// TestFactsAreTakenWithinBounds checks that extreme or invalid values in an indexer's report are clamped or dropped.
-func TestFactsAreTakenWithinBounds(t *testing.T) {
+// TestFactsAreBounded checks that extreme or invalid values in an indexer's report are clamped or dropped.
+func TestFactsAreBounded(t *testing.T) {
 	f := new(Facts)
 	last := admin.Range{From: "last"}
 	f.SetRoles([]admin.PublisherRole{
@@ -37,14 +37,14 @@ func TestFactsAreTakenWithinBounds(t *testing.T) {
 	}
 }
 
-func TestACauseIsTheErrorThatItWas(t *testing.T) {
+func TestCausePreservesError(t *testing.T) {
 	if err := WithCause(&sourceError{context.Canceled}); !errors.Is(err, context.Canceled) || resultOf(err) != refused {
 		t.Errorf("%v is not what it was", err)
 	}
 }
 
-// TestARefusalIsToldWithItsCause checks that the error for a rejected call names the actual cause, and does not always blame the token.
-func TestARefusalIsToldWithItsCause(t *testing.T) {
+// TestRefusalNamesItsCause checks that the error for a rejected call names the actual cause, and does not always blame the token.
+func TestRefusalNamesItsCause(t *testing.T) {
 	refuse := func(status int) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<html>no</html>", status) })
 	}
@@ -92,10 +92,10 @@ type listing struct {
 
 func (l listing) Providers(context.Context) ([]find.ProviderInfo, error) { return l.infos, nil }
 
-// TestProvidersTellHowFarAPlainIndexerIs checks how the progress of an indexer without roles is derived from its providers. The
+// TestProvidersGiveProgressOfPlainIndexer checks how the progress of an indexer without roles is derived from its providers. The
 // checkpoint combines all providers of a publisher, which is not current if one lags or has an error. A publisher without providers has
 // no content.
-func TestProvidersTellHowFarAPlainIndexerIs(t *testing.T) {
+func TestProvidersGiveProgressOfPlainIndexer(t *testing.T) {
 	f := PlainFacts(admin.Status{ID: "X"}, []admin.Assignment{{Publisher: "p"}, {Publisher: "behind"}, {Publisher: "failed"}, {Publisher: "empty"}})
 	info := func(provider, publisher, ad string) find.ProviderInfo {
 		return find.ProviderInfo{AddrInfo: peer.AddrInfo{ID: peer.ID(provider)}, Publisher: &peer.AddrInfo{ID: peer.ID(publisher)}, LastAdvertisement: announcetest.Head(ad)}
@@ -113,9 +113,9 @@ func TestProvidersTellHowFarAPlainIndexerIs(t *testing.T) {
 	}
 }
 
-// TestAPublisherWithContentIsNotStale covers a publisher that has content but no checkpoint, because its first ads are missing. If it
+// TestStaleExcludesPublisherWithContent covers a publisher that has content but no checkpoint, because its first ads are missing. If it
 // counted as stale, the assigner would delete its content.
-func TestAPublisherWithContentIsNotStale(t *testing.T) {
+func TestStaleExcludesPublisherWithContent(t *testing.T) {
 	f, long := new(Facts), time.Now().Add(-time.Hour-staleAfter)
 	f.SetRoles([]admin.PublisherRole{
 		{Publisher: "never fetched", Role: admin.RoleOwner, Since: long},

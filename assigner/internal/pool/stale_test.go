@@ -7,9 +7,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestAnEmptyRoleIsStaleAfterAnHourWhateverTheIndexersClock checks that clock skew does not affect when an empty role is released. Too
+// TestStaleRoleIgnoresClockSkew checks that clock skew does not affect when an empty role is released. Too
 // early would interrupt a new publisher's first sync, and too late would use up the quota of unknown publishers.
-func TestAnEmptyRoleIsStaleAfterAnHourWhateverTheIndexersClock(t *testing.T) {
+func TestStaleRoleIgnoresClockSkew(t *testing.T) {
 	const day = 24 * time.Hour
 	for name, test := range map[string]struct {
 		offset     time.Duration // the role's timestamp, relative to its first poll

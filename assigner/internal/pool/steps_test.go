@@ -23,9 +23,9 @@ type brokenSource struct {
 
 func (s brokenSource) Close(context.Context, []peer.ID) ([]admin.Offer, error) { return nil, s.err }
 
-// TestSourceThatBreaksOffIsNoDoubtAboutTheTarget covers a handoff whose source dies before it responds. The target was never called, so
+// TestStepFailureAtSourceDoesNotImplicateTarget covers a handoff whose source dies before it responds. The target was never called, so
 // the pool must neither wait for it nor withhold steps from it. The source is retried after a backoff.
-func TestSourceThatBreaksOffIsNoDoubtAboutTheTarget(t *testing.T) {
+func TestStepFailureAtSourceDoesNotImplicateTarget(t *testing.T) {
 	for name, broken := range map[string]error{
 		"refused":  syscall.ECONNREFUSED,
 		"cut off":  io.ErrUnexpectedEOF,

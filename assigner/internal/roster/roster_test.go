@@ -188,9 +188,9 @@ func expect(t *testing.T, what, got, want string) {
 	}
 }
 
-// TestThePoolFollowsDNS checks that new addresses join the pool, that removed ones stay members, and that a failed or blocked lookup
+// TestRosterFollowsDNS checks that new addresses join the pool, that removed ones stay members, and that a failed or blocked lookup
 // changes nothing.
-func TestThePoolFollowsDNS(t *testing.T) {
+func TestRosterFollowsDNS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rt := newRosterTest(t, "")
 		rt.dns.set("p", "10.0.0.1")
@@ -230,9 +230,9 @@ func TestThePoolFollowsDNS(t *testing.T) {
 	})
 }
 
-// TestAVanishedAddressOfWhichNothingIsKnownIsForgotten checks that an address that has left DNS is dropped if it never responded, or if
+// TestRosterDropsVanishedAddress checks that an address that has left DNS is dropped if it never responded, or if
 // its indexer has moved or is drained.
-func TestAVanishedAddressOfWhichNothingIsKnownIsForgotten(t *testing.T) {
+func TestRosterDropsVanishedAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rt := newRosterTest(t, "")
 		rt.dns.set("p", "10.0.0.1", "10.0.0.2")
@@ -254,9 +254,9 @@ func TestAVanishedAddressOfWhichNothingIsKnownIsForgotten(t *testing.T) {
 	})
 }
 
-// TestThePoolFollowsItsFile checks that a changed file is loaded without a signal, once it has stopped changing. An invalid file leaves
+// TestRosterFollowsPoolFile checks that a changed file is loaded without a signal, once it has stopped changing. An invalid file leaves
 // the pool unchanged.
-func TestThePoolFollowsItsFile(t *testing.T) {
+func TestRosterFollowsPoolFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "pool")
 		writeFile(t, file, urlLine)
@@ -289,9 +289,9 @@ func TestThePoolFollowsItsFile(t *testing.T) {
 	})
 }
 
-// TestAnEmptyPoolFileIsEnoughIfTheOperatorAddedMembers also checks that emptying the file later does not remove the members that it
+// TestRosterAcceptsEmptyFileWithAddedMembers also checks that emptying the file later does not remove the members that it
 // listed.
-func TestAnEmptyPoolFileIsEnoughIfTheOperatorAddedMembers(t *testing.T) {
+func TestRosterAcceptsEmptyFileWithAddedMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "pool")
 		writeFile(t, file, "# none")
@@ -311,8 +311,8 @@ func TestAnEmptyPoolFileIsEnoughIfTheOperatorAddedMembers(t *testing.T) {
 	})
 }
 
-// TestGivenMembersStayWhenThePoolFileChanges covers members that a program configures in addition to the file.
-func TestGivenMembersStayWhenThePoolFileChanges(t *testing.T) {
+// TestRosterKeepsGivenMembersWhenFileChanges covers members that a program configures in addition to the file.
+func TestRosterKeepsGivenMembersWhenFileChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "pool")
 		writeFile(t, file, urlLine)
@@ -324,9 +324,9 @@ func TestGivenMembersStayWhenThePoolFileChanges(t *testing.T) {
 	})
 }
 
-// TestThePoolFollowsTheOperator checks that added members join, that removed ones leave even if the file or DNS lists them, and that
+// TestRosterFollowsOperator checks that added members join, that removed ones leave even if the file or DNS lists them, and that
 // they can be added again.
-func TestThePoolFollowsTheOperator(t *testing.T) {
+func TestRosterFollowsOperator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rt := newRosterTest(t, "")
 		rt.dns.set("p", "10.0.0.1", "10.0.0.2")
@@ -355,8 +355,8 @@ func TestThePoolFollowsTheOperator(t *testing.T) {
 	})
 }
 
-// TestAPoolThatCannotBeAppliedIsTriedAgain checks that a failure to apply the members, such as a missing token file, is retried.
-func TestAPoolThatCannotBeAppliedIsTriedAgain(t *testing.T) {
+// TestRosterRetriesFailedApply checks that a failure to apply the members, such as a missing token file, is retried.
+func TestRosterRetriesFailedApply(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rt := newRosterTest(t, "")
 		rt.dns.set("p", "10.0.0.1")
@@ -378,8 +378,8 @@ func TestAPoolThatCannotBeAppliedIsTriedAgain(t *testing.T) {
 	})
 }
 
-// TestANewTokenNeedsNoSignal checks that a changed token file causes one call of Apply, which reads the tokens.
-func TestANewTokenNeedsNoSignal(t *testing.T) {
+// TestRosterReloadsChangedToken checks that a changed token file causes one call of Apply, which reads the tokens.
+func TestRosterReloadsChangedToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		file, token := filepath.Join(dir, "pool"), filepath.Join(dir, "token")
@@ -401,7 +401,7 @@ func TestANewTokenNeedsNoSignal(t *testing.T) {
 	})
 }
 
-func TestAnAddedMemberThatCannotBeAppliedIsAwaitedOnlyForTheGracePeriod(t *testing.T) {
+func TestRosterAwaitsFailingMemberOnlyForGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const grace = time.Minute
 		rt := openRosterTest(t, "", nil, poolLines(t, urlLine))

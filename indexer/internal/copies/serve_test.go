@@ -20,7 +20,7 @@ import (
 )
 
 // To the source, a dropped connection looks like a receiver that has stopped reading.
-func TestRetriedCopyReplacesTheAbandonedOne(t *testing.T) {
+func TestCopyRetryReplacesAbandonedOne(t *testing.T) {
 	s, err := store.Open(store.Config{Dir: t.TempDir(), MemoryBytes: 128 << 20, Secret: []byte("the secret of this test")})
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func (s closingStore) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (b
 }
 
 // The receiver abandons a part that the source no longer lists, whereas it resumes the copy after an error.
-func TestAReadErrorIsNotReportedAsAMissingPart(t *testing.T) {
+func TestCopyReadErrorIsNotAMissingPart(t *testing.T) {
 	s, err := store.Open(store.Config{Dir: t.TempDir(), MemoryBytes: 128 << 20, Secret: []byte("the secret of this test")})
 	if err != nil {
 		t.Fatal(err)

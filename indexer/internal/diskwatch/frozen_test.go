@@ -13,9 +13,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestANodeThatIsHeldStaysFrozen checks that a node under a maintenance hold rejects every request to unfreeze, even after a
+// TestHoldKeepsNodeFrozen checks that a node under a maintenance hold rejects every request to unfreeze, even after a
 // restart. A hold can be extended but not shortened. After it ends, the node can be unfrozen.
-func TestANodeThatIsHeldStaysFrozen(t *testing.T) {
+func TestHoldKeepsNodeFrozen(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(dir, holdFile)
@@ -46,9 +46,9 @@ func TestANodeThatIsHeldStaysFrozen(t *testing.T) {
 	})
 }
 
-// TestAPromiseThatCannotBeReadStopsTheStart checks that an unreadable hold file prevents startup, because frontends rely on the
+// TestHoldFileUnreadablePreventsStart checks that an unreadable hold file prevents startup, because frontends rely on the
 // hold. A hold that was written with a wrong clock lasts at most an hour.
-func TestAPromiseThatCannotBeReadStopsTheStart(t *testing.T) {
+func TestHoldFileUnreadablePreventsStart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), holdFile)
 	for text, says := range map[string]string{`{"Until":`: "delete the file", `{"Until":"2999-01-01T00:00:00Z"}`: ""} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {

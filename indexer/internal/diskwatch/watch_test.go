@@ -121,7 +121,7 @@ func TestDiskThatFillsFastFreezesTheNodeInTime(t *testing.T) {
 	}
 }
 
-func TestQuietDiskIsLeftInPeace(t *testing.T) {
+func TestIdleDiskIsNotFrozen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, l, log := testWatch(95, func() float64 { return 60 })
 		watched(t, w, 10*time.Minute)
@@ -134,9 +134,9 @@ func TestQuietDiskIsLeftInPeace(t *testing.T) {
 	})
 }
 
-// TestADiskThatIsFullInHoursIsToldToday checks the warning for a disk that will be full within hours. It must appear once the
+// TestForecastWarnsHoursBeforeDiskIsFull checks the warning for a disk that will be full within hours. It must appear once the
 // growth has been observed for ten minutes.
-func TestADiskThatIsFullInHoursIsToldToday(t *testing.T) {
+func TestForecastWarnsHoursBeforeDiskIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
 		w, _, _ := testWatch(95, func() float64 { return 60 + 15*time.Since(begin).Hours() })
@@ -179,8 +179,8 @@ func TestForecastIsShownBeforeTheFreeze(t *testing.T) {
 	})
 }
 
-// TestEachBoundFreezes covers each limit that makes a node freeze.
-func TestEachBoundFreezes(t *testing.T) {
+// TestFreezeAtEachLimit covers each limit that makes a node freeze.
+func TestFreezeAtEachLimit(t *testing.T) {
 	disk := func(minFree uint64) *volume {
 		return &volume{dirs: []string{"/data", "/data/store"}, minFree: minFree}
 	}
@@ -250,8 +250,9 @@ func TestReportsNameTheReserveAndCurrentFigures(t *testing.T) {
 	}
 }
 
-// TestAnotherLimitHoldsWithinTenSeconds checks that a changed limit takes effect within ten seconds, and that it never lifts a freeze.
-func TestAnotherLimitHoldsWithinTenSeconds(t *testing.T) {
+// TestFreezeLimitChangeAppliesWithinTenSeconds checks that a changed limit takes effect within ten seconds, and that it never lifts
+// a freeze.
+func TestFreezeLimitChangeAppliesWithinTenSeconds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, l, _ := testWatch(95, func() float64 { return 60 })
 		w.SetLimit(90)
@@ -275,8 +276,8 @@ func TestAnotherLimitHoldsWithinTenSeconds(t *testing.T) {
 	})
 }
 
-// TestFailingFreezeIsTriedAgain makes the store's freeze fail three times, and makes the disk measurement fail in between.
-func TestFailingFreezeIsTriedAgain(t *testing.T) {
+// TestFreezeIsRetriedAfterFailure makes the store's freeze fail three times, and makes the disk measurement fail in between.
+func TestFreezeIsRetriedAfterFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, l, _ := testWatch(95, func() float64 { return 96 })
 		l.fails = 3
@@ -366,7 +367,7 @@ func TestDirectoriesAreGroupedByFileSystem(t *testing.T) {
 	}
 }
 
-func TestAStalledMirrorDoesNotDelayTheFreeze(t *testing.T) {
+func TestMirrorStallDoesNotDelayFreeze(t *testing.T) {
 	const stall = 10 * time.Minute
 	for name, fullAfter := range map[string]time.Duration{"during the stall": stall / 2, "after the stall": stall + time.Minute} {
 		t.Run(name, func(t *testing.T) {

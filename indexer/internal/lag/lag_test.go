@@ -42,7 +42,7 @@ func testCID(t *testing.T, of string) cid.Cid {
 	return c
 }
 
-func TestLagIsNamedOfTwentyPublishersHoweverManyThereAre(t *testing.T) {
+func TestLagNamesAtMostTwentyPublishers(t *testing.T) {
 	now := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC)
 	book := make(lagBook)
 	for n := range 1000 {
@@ -79,7 +79,7 @@ signpost_indexer_publishers_lag_seconds_count 1001
 	}
 }
 
-func TestAPublisherThatWasIdleForLongDoesNotLagAtOnce(t *testing.T) {
+func TestLagExcludesIdleTime(t *testing.T) {
 	now := time.Date(2026, 11, 27, 12, 0, 0, 0, time.UTC)
 	book := lagBook{"p": {MarkTime: now.Add(-30 * 24 * time.Hour)}}
 	s := book.watch(&now)
@@ -102,9 +102,9 @@ func TestAPublisherThatWasIdleForLongDoesNotLagAtOnce(t *testing.T) {
 	}
 }
 
-// TestAnAnnouncedAdThatCannotBeFetchedLags checks that the lag of an announced ad that cannot be fetched counts from when the
+// TestLagCountsUnfetchableAnnouncedAd checks that the lag of an announced ad that cannot be fetched counts from when the
 // indexer notices it, regardless of the age of the checkpoint.
-func TestAnAnnouncedAdThatCannotBeFetchedLags(t *testing.T) {
+func TestLagCountsUnfetchableAnnouncedAd(t *testing.T) {
 	now := time.Now()
 	s := lagBook{"awaited": {MarkTime: now.Add(-24 * time.Hour)}, "idle": {}}.watch(&now)
 	s.Measure(t.Context())
@@ -116,7 +116,7 @@ func TestAnAnnouncedAdThatCannotBeFetchedLags(t *testing.T) {
 	}
 }
 
-func TestAGapIsAConditionThatNamesThePublisher(t *testing.T) {
+func TestGapConditionNamesPublisher(t *testing.T) {
 	now := time.Now()
 	gap := store.Scan{Next: testCID(t, "missing"), Trouble: store.Trouble{Attempts: 1, Reason: "404 Not Found"}}
 	book := lagBook{"p": {Scans: []store.Scan{gap}}, "walks": {Scans: []store.Scan{{Next: testCID(t, "next")}}}}

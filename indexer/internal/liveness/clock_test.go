@@ -54,9 +54,9 @@ func TestPollingContinuesAfterTheClockWasAhead(t *testing.T) {
 	}
 }
 
-// TestAJumpForwardIsNoSilence checks that a forward jump of the clock does not count as a publisher's downtime, whether the
+// TestDowntimeIgnoresForwardClockJump checks that a forward jump of the clock does not count as a publisher's downtime, whether the
 // indexer runs during the jump or starts after it.
-func TestAJumpForwardIsNoSilence(t *testing.T) {
+func TestDowntimeIgnoresForwardClockJump(t *testing.T) {
 	t.Parallel()
 	for _, restart := range []bool{false, true} {
 		w := openWorld(t, t.TempDir(), time.Now())

@@ -71,7 +71,7 @@ func TestNextPollDecides(t *testing.T) {
 	}
 }
 
-func TestOverridesAreOfOnePublisher(t *testing.T) {
+func TestOverridesArePerPublisher(t *testing.T) {
 	c := PollConfig{}.withDefaults()
 	own := c.withOverrides(store.PublisherState{Contact: pollStart, PollInterval: time.Hour, PollRetry: -1})
 	if own.Interval != time.Hour || own.Retry != time.Hour || c.Interval != day {
@@ -79,9 +79,9 @@ func TestOverridesAreOfOnePublisher(t *testing.T) {
 	}
 }
 
-// TestSilenceIsWhatWasTriedInVain checks that a publisher's downtime excludes the time during which this node was stopped, was
+// TestDowntimeCountsOnlyFailedAttempts checks that a publisher's downtime excludes the time during which this node was stopped, was
 // cut off from the network, or did not poll the publisher.
-func TestSilenceIsWhatWasTriedInVain(t *testing.T) {
+func TestDowntimeCountsOnlyFailedAttempts(t *testing.T) {
 	c := PollConfig{}.withDefaults()
 	h := func(n int) time.Time { return pollStart.Add(time.Duration(n) * time.Hour) }
 	st := store.PublisherState{Contact: h(0)}
@@ -104,7 +104,7 @@ func TestSilenceIsWhatWasTriedInVain(t *testing.T) {
 	}
 }
 
-func TestSilenceCountsOnlyWhileHalfAreReached(t *testing.T) {
+func TestDowntimeCountsOnlyWhileHalfAreReachable(t *testing.T) {
 	o := func(hour int, reached bool) (st store.PublisherState) {
 		at := pollStart.Add(time.Duration(hour) * time.Hour)
 		if st.Tried = at; reached {

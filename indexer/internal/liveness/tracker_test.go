@@ -176,9 +176,9 @@ func (w *world) found(n int) bool {
 	return len(v) > 0
 }
 
-// TestManyExpiringAtOnceAcrossAKill lets more publishers expire than one review removes, and kills the node partway through. Each
+// TestExpiryOfManyPublishersSurvivesKill lets more publishers expire than one review removes, and kills the node partway through. Each
 // publisher must be removed exactly once, or kept because it has returned. With SIGNPOST_SOAK=1, a thousand expire.
-func TestManyExpiringAtOnceAcrossAKill(t *testing.T) {
+func TestExpiryOfManyPublishersSurvivesKill(t *testing.T) {
 	const returning, killAfter = 50, 137
 	silent := maxRemovals + 50
 	if os.Getenv("SIGNPOST_SOAK") != "" {
@@ -245,9 +245,9 @@ func TestManyExpiringAtOnceAcrossAKill(t *testing.T) {
 	}
 }
 
-// TestSilenceOfOurOwnIsNotTheirs checks that no publisher expires while this node can reach none of them. A dead publisher
+// TestDowntimeExcludesOwnOutage checks that no publisher expires while this node can reach none of them. A dead publisher
 // expires once the others respond again.
-func TestSilenceOfOurOwnIsNotTheirs(t *testing.T) {
+func TestDowntimeExcludesOwnOutage(t *testing.T) {
 	w := openWorld(t, filepath.Join(t.TempDir(), "a"), pollStart)
 	dead := w.publish(0)
 	live := []peer.ID{w.publish(1), w.publish(2)}
@@ -272,9 +272,9 @@ func TestSilenceOfOurOwnIsNotTheirs(t *testing.T) {
 	}
 }
 
-// TestSilenceCountsUntilThoseReachedAreAskedAgain checks that a dead publisher's downtime keeps accumulating between the polls of
+// TestDowntimeCountsUntilReachablePublishersArePolledAgain checks that a dead publisher's downtime keeps accumulating between the polls of
 // the reachable publishers. The first interval does not count, because no publisher is polled during it.
-func TestSilenceCountsUntilThoseReachedAreAskedAgain(t *testing.T) {
+func TestDowntimeCountsUntilReachablePublishersArePolledAgain(t *testing.T) {
 	cfg := hourly
 	cfg.Retry, cfg.DeactivateAfter, cfg.RemoveAfter = time.Minute, -1, -1
 	w := openWorldPolling(t, filepath.Join(t.TempDir(), "a"), pollStart, cfg)

@@ -15,9 +15,9 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestSmallBlocksComeTogether checks that small blocks are fetched in batches. Every block must be correct, even if large blocks are
+// TestBlocksAreBatchedIfSmall checks that small blocks are fetched in batches. Every block must be correct, even if large blocks are
 // mixed in, or the publisher rejects batches or returns invalid ones.
-func TestSmallBlocksComeTogether(t *testing.T) {
+func TestBlocksAreBatchedIfSmall(t *testing.T) {
 	t.Parallel()
 	whole := func(h http.Handler) http.Handler { return h }
 	instead := func(answer http.HandlerFunc) func(http.Handler) http.Handler {

@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestOnlyRecycledBlocksAreOverwritten fetches blocks whose sizes are close to those of the pooled buffers.
-func TestOnlyRecycledBlocksAreOverwritten(t *testing.T) {
+// TestBuffersAreReusedOnlyAfterRecycle fetches blocks whose sizes are close to those of the pooled buffers.
+func TestBuffersAreReusedOnlyAfterRecycle(t *testing.T) {
 	var cids []cid.Cid
 	blocks, rnd := make(map[string][]byte), rand.NewChaCha8([32]byte{1})
 	for _, size := range []int{freeBytes, 2 * freeBytes, 9 * freeBytes, schema.MaxBlockBytes - 1} {

@@ -82,7 +82,7 @@ type zeroReader struct{}
 
 func (zeroReader) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 
-func TestLargestBlockIsTaken(t *testing.T) {
+func TestLargestBlockIsAccepted(t *testing.T) {
 	m := newMemory(t)
 	block := make([]byte, schema.MaxBlockBytes)
 	c := m.Put(block, schema.DagCBOR)
@@ -107,7 +107,7 @@ func TestPrivateAddressesAreRefused(t *testing.T) {
 	srv := serveTest(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked.Add(1) }))
 	port := srv.Listener.Addr().(*net.TCPAddr).Port
 	c := newTestClient(t, ClientConfig{})
-	// Both hosts reach the test server. TestOnlyPublicAddressesAreDialled covers other private addresses.
+	// Both hosts reach the test server. TestGuardDialsOnlyPublicAddresses covers other private addresses.
 	for _, host := range []string{"127.0.0.1", "0.0.0.0"} {
 		p := atWith(t, c, m.ID(), fmt.Sprintf("http://%s:%d", host, port))
 		if _, err := p.Block(t.Context(), cids[0], ""); !errors.Is(err, ErrPrivateAddress) {
@@ -233,7 +233,7 @@ func TestUntrustedCertificateIsRefused(t *testing.T) {
 	}
 }
 
-func TestNoProxyIsUsed(t *testing.T) {
+func TestClientUsesNoProxy(t *testing.T) {
 	// A process reads the proxy environment only once, so inspect the transport instead.
 	c := newTestClient(t, ClientConfig{})
 	if c.http.Transport.(*http.Transport).Proxy != nil {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestOnlyPublicAddressesAreDialled(t *testing.T) {
+func TestGuardDialsOnlyPublicAddresses(t *testing.T) {
 	for text, public := range map[string]bool{
 		"8.8.8.8": true, "1.1.1.1": true, "99.255.255.255": true, "172.15.0.1": true, "172.32.0.1": true, "223.255.255.254": true,
 		"::ffff:8.8.8.8": true, "2606:4700:4700::1111": true, "2a00:1450::1": true, "2001:200::1": true,
@@ -30,9 +30,9 @@ func TestOnlyPublicAddressesAreDialled(t *testing.T) {
 	}
 }
 
-// TestNoSpecialBlockOfIPv4IsPublic checks the first, middle and last address of IANA's special-purpose blocks and of the multicast
+// TestGuardRejectsSpecialIPv4Blocks checks the first, middle and last address of IANA's special-purpose blocks and of the multicast
 // range.
-func TestNoSpecialBlockOfIPv4IsPublic(t *testing.T) {
+func TestGuardRejectsSpecialIPv4Blocks(t *testing.T) {
 	for _, text := range []string{
 		"0.0.0.0/8", "10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.0.0.0/24", "192.0.2.0/24",
 		"192.88.99.0/24", "192.168.0.0/16", "198.18.0.0/15", "198.51.100.0/24", "203.0.113.0/24", "224.0.0.0/4", "240.0.0.0/4",
@@ -52,7 +52,7 @@ func TestNoSpecialBlockOfIPv4IsPublic(t *testing.T) {
 	}
 }
 
-func TestGuardRefusesWhatIsNotTCPToAnAddress(t *testing.T) {
+func TestGuardAcceptsOnlyTCPAddresses(t *testing.T) {
 	for _, tc := range []struct {
 		network, address string
 		ok               bool

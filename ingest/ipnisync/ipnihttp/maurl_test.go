@@ -83,7 +83,7 @@ func TestURLVectorsGiveTheirMultiaddr(t *testing.T) {
 	}
 }
 
-func TestMultiaddrsThatAreNoURL(t *testing.T) {
+func TestMultiaddrsWithoutURLForm(t *testing.T) {
 	for _, text := range []string{
 		"/http", "/tcp/80/http", "/p2p/12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw",
 		"/dnsaddr/pub.example.com/http", "/memory/1/http",
@@ -104,7 +104,7 @@ func TestMultiaddrsThatAreNoURL(t *testing.T) {
 	}
 }
 
-func TestMoreMultiaddrsAndTheirURLs(t *testing.T) {
+func TestMultiaddrToURL(t *testing.T) {
 	for text, want := range map[string]string{
 		"/ip6zone/eth0/ip6/fe80::1/tcp/80/http":        "http://[fe80::1%25eth0]:80",
 		"/ip6/2001:db8::1/http":                        "http://[2001:db8::1]",
@@ -122,7 +122,7 @@ func TestMoreMultiaddrsAndTheirURLs(t *testing.T) {
 	}
 }
 
-func TestURLsThatAreNoMultiaddr(t *testing.T) {
+func TestURLsWithoutMultiaddrForm(t *testing.T) {
 	for _, text := range []string{
 		"ftp://a.example", "https:///path", "https://u:p@a.example", "https://a.example/?q=1", "https://a.example/#f",
 		"https://a.example:99999/", "https://a_b$.example", "//a.example",

@@ -75,7 +75,7 @@ func wantProblem(t *testing.T, v Verdict, want Problem, words ...string) {
 	t.Log(a.Text)
 }
 
-func TestProbeSaysWhatIsWrongWithTheChain(t *testing.T) {
+func TestProbeReportsChainProblems(t *testing.T) {
 	status := func(code int) func(*testing.T) (peer.ID, http.Handler) {
 		return func(t *testing.T) (peer.ID, http.Handler) {
 			return newMemory(t).ID(), http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) })
@@ -181,7 +181,7 @@ type headOf struct {
 
 func (h headOf) Head(context.Context) (*schema.SignedHead, error) { return h.head, nil }
 
-func TestProbeSaysWhatIsWrongWithTheAddress(t *testing.T) {
+func TestProbeReportsAddressProblems(t *testing.T) {
 	m, _ := goodChain(t)
 	text := func(s string) func(*testing.T) (multiaddr.Multiaddr, *Client) {
 		return func(t *testing.T) (multiaddr.Multiaddr, *Client) {
@@ -291,7 +291,7 @@ func TestProbeOfSlowPublishersEnds(t *testing.T) {
 	}
 }
 
-func TestProbeSumsUp(t *testing.T) {
+func TestProbeSummary(t *testing.T) {
 	m, head := goodChain(t)
 	older := NewMemory(m.key, "")
 	putAd(t, older, m.key, func(a *schema.Advertisement) { a.ContextID = []byte("another") })

@@ -301,7 +301,7 @@ func TestLegacyPathIsNotTakenForAnyPage(t *testing.T) {
 	}
 }
 
-func TestLegacyPublisherInTroubleHasNotSaidNotFound(t *testing.T) {
+func TestLegacyPublisherErrorIsNotNotFound(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
 	for _, tc := range []struct{ long, short, want int }{
@@ -338,7 +338,7 @@ func deadURL(t *testing.T) string {
 	return fmt.Sprintf("http://127.0.0.1:%d", at.(*syscall.SockaddrInet4).Port)
 }
 
-func TestDeadAddressIsPassedOverAndTheGoodOneRemembered(t *testing.T) {
+func TestAddressFailoverRemembersWorkingOne(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
 	var refused atomic.Int32
@@ -390,7 +390,7 @@ func TestPublisherMovesToAnotherAddressWhenItsOwnDies(t *testing.T) {
 	}
 }
 
-func TestAddressOfAnotherPublisherIsPassedOver(t *testing.T) {
+func TestAddressOfAnotherPublisherIsSkipped(t *testing.T) {
 	m, stranger := newMemory(t), newMemory(t)
 	chain(t, m, 1)
 	chain(t, stranger, 1)
@@ -400,7 +400,7 @@ func TestAddressOfAnotherPublisherIsPassedOver(t *testing.T) {
 	}
 }
 
-func TestStrangeAddressesReportTheMostTellingError(t *testing.T) {
+func TestAddressesReportMostRelevantError(t *testing.T) {
 	m := newMemory(t)
 	c := schema.LinkOf(schema.DagJSON, nil)
 	status := func(code int) string {

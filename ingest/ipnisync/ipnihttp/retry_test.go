@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-func TestOnlyWhatPassesSoonIsAskedAgain(t *testing.T) {
+func TestRetryOnlyTransientErrors(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
 	for code, want := range map[int]int32{
@@ -49,7 +49,7 @@ func cutOff(w http.ResponseWriter) {
 	conn.Close()
 }
 
-func TestBrokenConnectionIsTriedAgain(t *testing.T) {
+func TestRetryBrokenConnection(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
 	h := NewHandler(m)
@@ -109,7 +109,7 @@ func TestHeadIsNotRetriedDuringAnOutage(t *testing.T) {
 	}
 }
 
-func TestGoodAddressThatDiesInTheMiddleIsLeft(t *testing.T) {
+func TestRetryLeavesAddressThatDies(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 3)
 	h := NewHandler(m)
@@ -133,7 +133,7 @@ func TestGoodAddressThatDiesInTheMiddleIsLeft(t *testing.T) {
 	}
 }
 
-func TestWhatCannotChangeIsNotTriedAgain(t *testing.T) {
+func TestRetrySkipsPermanentErrors(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
 	tls := httptest.NewUnstartedServer(NewHandler(m))

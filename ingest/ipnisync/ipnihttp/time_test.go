@@ -119,7 +119,7 @@ func TestBodyThatStopsInTheMiddleIsCutOff(t *testing.T) {
 	})
 }
 
-func TestSlowButSteadyBodyIsTaken(t *testing.T) {
+func TestSlowButSteadyBodyIsAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, stop := pipeClient(ClientConfig{}, func(w http.ResponseWriter, r *http.Request) { send(w, r, 480<<10, 2<<10, time.Second) })
 		defer stop()
@@ -170,8 +170,8 @@ func TestPublisherInTroubleGetsFewerRequests(t *testing.T) {
 	})
 }
 
-// TestRedirectsAreNoWayToTakeLonger checks that a chain of redirects shares one response timeout.
-func TestRedirectsAreNoWayToTakeLonger(t *testing.T) {
+// TestRedirectsDoNotExtendTimeout checks that a chain of redirects shares one response timeout.
+func TestRedirectsDoNotExtendTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, stop := pipeClient(ClientConfig{}, func(w http.ResponseWriter, r *http.Request) {
 			if wait.For(r.Context(), answerTimeout-time.Second) {
@@ -185,9 +185,9 @@ func TestRedirectsAreNoWayToTakeLonger(t *testing.T) {
 	})
 }
 
-// TestASlowPublisherIsNotAskedForMoreThanItCanServe simulates a publisher that generates entries for each request, and keeps working on
+// TestSlowPublisherIsNotOverloaded simulates a publisher that generates entries for each request, and keeps working on
 // requests that the client has abandoned.
-func TestASlowPublisherIsNotAskedForMoreThanItCanServe(t *testing.T) {
+func TestSlowPublisherIsNotOverloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var served atomic.Int64
 		processor := make(chan struct{}, 1)
@@ -263,7 +263,7 @@ func TestRateHoldsForSmallBodies(t *testing.T) {
 	})
 }
 
-func TestWaitingForTheRateIsNoStall(t *testing.T) {
+func TestRateLimitWaitIsNotAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, stop := pipeClient(ClientConfig{RateBytes: 1 << 10}, func(w http.ResponseWriter, r *http.Request) { send(w, r, 512<<10, 64<<10, 0) })
 		defer stop()
@@ -304,7 +304,7 @@ func TestSlowBodyHoldsLittleOfTheBudget(t *testing.T) {
 	})
 }
 
-func TestWaitingForMemoryIsNoStall(t *testing.T) {
+func TestMemoryWaitIsNotAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := NewBudget(0) // only the overflow lane is available
 		c, stop := pipeClient(ClientConfig{}, func(w http.ResponseWriter, r *http.Request) { send(w, r, 1<<20, 1<<20, 0) })
@@ -402,7 +402,7 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 	}
 }
 
-func TestNoPauseOutlastsTheCaller(t *testing.T) {
+func TestPauseEndsWithCallerContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, stop := pipeClient(ClientConfig{}, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Retry-After", "20")

@@ -211,7 +211,7 @@ func TestPublisherIsFetchedOverStreams(t *testing.T) {
 	}
 }
 
-func TestHTTPAddressesGoBeforeStreams(t *testing.T) {
+func TestHTTPAddressesArePreferredToStreams(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
 	h := listenStreams(t, m)
@@ -294,7 +294,7 @@ func TestDiscoveryPathIsUsed(t *testing.T) {
 	}
 }
 
-func TestWithoutDiscoveryNothingIsSaidAboutBlocks(t *testing.T) {
+func TestDiscoveryFailureDoesNotReportMissingBlocks(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
 	for name, handler := range map[string]http.HandlerFunc{
@@ -407,7 +407,7 @@ func (r resolver) ResolveDNSComponent(context.Context, multiaddr.Multiaddr, int)
 	return []multiaddr.Multiaddr{r.to}, nil
 }
 
-func TestStreamNamesAreJudgedByWhatTheyMean(t *testing.T) {
+func TestStreamNamesAreCheckedAfterResolution(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
 	h := listenStreams(t, m)

@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
 
-func TestOnlyAdminsCanRegisterAnAssigner(t *testing.T) {
+func TestRegisterRequiresAdmin(t *testing.T) {
 	const operator, viewer = "operator-0123456789abcdef", "viewer-0123456789abcdef"
 	file := filepath.Join(t.TempDir(), "callers")
 	if err := os.WriteFile(file, []byte("viewer vera token="+viewer+"\n"), 0o600); err != nil {

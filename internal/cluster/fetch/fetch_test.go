@@ -13,8 +13,8 @@ import (
 
 var errSilent = errors.New("silent")
 
-// TestRequestsSayWhatIsWanted checks the method, URL, headers and body of requests, and the decoding of responses.
-func TestRequestsSayWhatIsWanted(t *testing.T) {
+// TestRequestsAndResponses checks the method, URL, headers and body of requests, and the decoding of responses.
+func TestRequestsAndResponses(t *testing.T) {
 	var got string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -48,8 +48,8 @@ func TestRequestsSayWhatIsWanted(t *testing.T) {
 	}
 }
 
-// TestErrorsSayWhatWentWrong checks the errors for rejected requests, and for responses that are too long, malformed or missing.
-func TestErrorsSayWhatWentWrong(t *testing.T) {
+// TestErrorsNameTheFailure checks the errors for rejected requests, and for responses that are too long, malformed or missing.
+func TestErrorsNameTheFailure(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/gone" {
 			api.Error(w, http.StatusGone, "it was here")

@@ -17,7 +17,7 @@ func (f forbiddenTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return nil, errors.ErrUnsupported
 }
 
-func TestNoRequestIsSentToALostIndexer(t *testing.T) {
+func TestLostIndexerGetsNoRequest(t *testing.T) {
 	s, err := At(lost.Indexer("12D3KooW").URL(), &http.Client{Transport: forbiddenTransport{t}}, "")
 	if err != nil {
 		t.Fatal(err)

@@ -89,7 +89,7 @@ func TestStatesOfFrontends(t *testing.T) {
 	}
 }
 
-func TestAReportOfALargePoolIsSmallAndKeepsTheWorst(t *testing.T) {
+func TestReportOfLargePoolIsSmallAndKeepsWorst(t *testing.T) {
 	r := Report{Port: "3000", ID: "A", FailedShare: 0.25, Codes: []health.Code{health.BackendFailing}}
 	var finds []string
 	for n := range 1000 {

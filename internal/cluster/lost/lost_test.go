@@ -6,7 +6,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-func TestWireFormIsThatOfOlderReleases(t *testing.T) {
+func TestWireFormatMatchesOlderReleases(t *testing.T) {
 	const (
 		text = "12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw"
 		url  = "http://12d3koowf2ubbkjgja7lquwjacxcnwkajxjbqdkftafdkfgcujdw.invalid."

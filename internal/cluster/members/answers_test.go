@@ -99,8 +99,8 @@ func TestNamesResolveToMembers(t *testing.T) {
 	}
 }
 
-// TestALineAddedTwiceIsOneMember covers a line that is in the pool file and was also added by the operator.
-func TestALineAddedTwiceIsOneMember(t *testing.T) {
+// TestLineAddedTwiceIsOneMember covers a line that is in the pool file and was also added by the operator.
+func TestLineAddedTwiceIsOneMember(t *testing.T) {
 	l := poolLines(t, "find=h:1 ingest=h:2 admin=h:3")
 	if got := resolve(append(l, l...), answers{}); len(got) != 1 {
 		t.Errorf("got %v", got)
@@ -117,7 +117,7 @@ func TestMembersOfANameHaveTheSettingsOfItsLine(t *testing.T) {
 	}
 }
 
-func TestAnSRVTargetIsOneIndexer(t *testing.T) {
+func TestSRVTargetIsOneIndexer(t *testing.T) {
 	addrs := usableAddrs([]netip.Addr{netip.MustParseAddr("fd00::1"), netip.MustParseAddr("::ffff:10.0.0.2"), netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("0.0.0.0"), netip.MustParseAddr("ff02::1")})
 	if got := fmt.Sprint(addrs); got != "[10.0.0.1 10.0.0.2 fd00::1]" {
 		t.Errorf("usable: %s", got)

@@ -55,8 +55,8 @@ func (f *fakeServer) LookupSRV(_ context.Context, _, _, name string) (string, []
 	return name, f.srv[name], nil
 }
 
-// TestAHangingNameDelaysNoOther checks that all names are resolved concurrently, within one timeout.
-func TestAHangingNameDelaysNoOther(t *testing.T) {
+// TestResolveNamesConcurrently checks that all names are resolved concurrently, within one timeout.
+func TestResolveNamesConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dns := new(fakeServer)
 		dns.set("p", "10.0.0.1")
@@ -71,8 +71,8 @@ func TestAHangingNameDelaysNoOther(t *testing.T) {
 	})
 }
 
-// TestNoNameNoLookUp checks that a pool without dns= or srv= lines causes no DNS query.
-func TestNoNameNoLookUp(t *testing.T) {
+// TestResolveSendsNoQueryWithoutNames checks that a pool without dns= or srv= lines causes no DNS query.
+func TestResolveSendsNoQueryWithoutNames(t *testing.T) {
 	dns := new(fakeServer)
 	lookUp(t.Context(), dns, poolLines(t, "find=h:1 ingest=h:2 admin=h:3\n"))
 	if dns.asked > 0 {
@@ -80,9 +80,9 @@ func TestNoNameNoLookUp(t *testing.T) {
 	}
 }
 
-// TestANameWithADotAtItsEndIsAbsolute checks that a trailing dot is passed to the resolver. It disables the system's search list, in
+// TestResolveKeepsTrailingDot checks that a trailing dot is passed to the resolver. It disables the system's search list, in
 // which a wildcard record could match any name.
-func TestANameWithADotAtItsEndIsAbsolute(t *testing.T) {
+func TestResolveKeepsTrailingDot(t *testing.T) {
 	dns := &fakeServer{srv: map[string][]*net.SRV{"s.example.": {{Target: "a.example.", Port: 7}}}}
 	for name, addr := range map[string]string{"a.example": "10.9.9.9", "p.example": "10.9.9.9", "h.example": "10.9.9.9", "a.example.": "10.0.0.1", "p.example.": "10.0.0.2", "h.example.": "10.0.0.3"} {
 		dns.set(name, addr)
@@ -94,7 +94,7 @@ func TestANameWithADotAtItsEndIsAbsolute(t *testing.T) {
 	}
 }
 
-func TestSRVTargetsThatFailCostOthersNothing(t *testing.T) {
+func TestSRVTargetFailureDoesNotAffectOthers(t *testing.T) {
 	dns := &fakeServer{srv: map[string][]*net.SRV{"s": {{Target: "a.", Port: 7}, {Target: "gone.", Port: 8}, {Target: "b.", Port: 9}, {Target: "b.", Port: 0}}}}
 	dns.set("a.", "10.0.0.2", "10.0.0.1")
 	dns.set("b.", "10.0.0.1")

@@ -58,9 +58,9 @@ func TestNamesAreFollowedWithoutAnAssigner(t *testing.T) {
 	})
 }
 
-// TestAVanishedAddressAgesAcrossFailures checks that a removed address is reported once and expires on time, even if lookups fail in
+// TestVanishedAddressExpiresAcrossFailures checks that a removed address is reported once and expires on time, even if lookups fail in
 // between.
-func TestAVanishedAddressAgesAcrossFailures(t *testing.T) {
+func TestVanishedAddressExpiresAcrossFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dns, told := new(fakeServer), 0
 		n := newNames(dns)
@@ -94,8 +94,8 @@ func findURLs(members []admin.PoolMember) string {
 	return strings.Join(urls, " ")
 }
 
-// TestTooManyAddressesAreLeftOut checks that addresses that have left DNS are dropped first when the limit is reached.
-func TestTooManyAddressesAreLeftOut(t *testing.T) {
+// TestAddressesAreBounded checks that addresses that have left DNS are dropped first when the limit is reached.
+func TestAddressesAreBounded(t *testing.T) {
 	dns := new(fakeServer)
 	n := newNames(dns)
 	lines := poolLines(t, nameLine)

@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 )
 
-func TestOnlyTheOldestTombstonesAreDropped(t *testing.T) {
+func TestTombstonesAreDroppedOldestFirst(t *testing.T) {
 	older, newer := Set{"live": {Stamp: 1, Value: "v"}}, make(Set)
 	for n := range uint64(MaxTombstones) {
 		older[fmt.Sprint("old ", n)] = Entry{Stamp: 2 + n}

@@ -57,9 +57,9 @@ func TestHeightsCountOnOneBranchOnly(t *testing.T) {
 	}
 }
 
-// TestWhatWasSeenStays checks that a confirmed result remains valid while both indexers process more ads, and is forgotten once
+// TestConfirmedResultStaysValid checks that a confirmed result remains valid while both indexers process more ads, and is forgotten once
 // no question refers to it.
-func TestWhatWasSeenStays(t *testing.T) {
+func TestConfirmedResultStaysValid(t *testing.T) {
 	holder := func(passed string) End { return EndOf("a", []admin.Range{{To: "1"}}, passed, "") }
 	w := &witness{err: errors.New("down")}
 	k, _ := Known(nil).Ask(t.Context(), w, []Question{{Own: owner("2"), Other: holder("2")}})
@@ -76,9 +76,9 @@ func TestWhatWasSeenStays(t *testing.T) {
 	}
 }
 
-// TestManyEndsAreAskedForInTurns checks that questions beyond the request limit are asked in later rounds, and that ends which
+// TestEndsAreQueriedInRotation checks that questions beyond the request limit are asked in later rounds, and that ends which
 // the indexer lacks do not starve the others.
-func TestManyEndsAreAskedForInTurns(t *testing.T) {
+func TestEndsAreQueriedInRotation(t *testing.T) {
 	w := &witness{has: []string{"last"}}
 	var questions []Question
 	for n := range maxRequests * maxAdsPerRequest {

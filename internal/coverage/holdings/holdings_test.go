@@ -18,7 +18,7 @@ func spans(words string) (out []admin.Range) {
 	return out
 }
 
-func TestCopiesAreWholeChains(t *testing.T) {
+func TestCopiesAreCompleteChains(t *testing.T) {
 	for ranges, want := range map[string]int{
 		"":                        0,
 		"-":                       1,
@@ -42,9 +42,9 @@ func TestCopiesAreWholeChains(t *testing.T) {
 	}
 }
 
-// TestCopiesEqualTheNarrowestPlace checks Copies against Menger's theorem: the number of disjoint paths equals the minimum number
+// TestCopiesEqualMinimumOverHeights checks Copies against Menger's theorem: the number of disjoint paths equals the minimum number
 // of ranges whose loss disconnects the genesis from the newest ad. It finds that minimum by brute force.
-func TestCopiesEqualTheNarrowestPlace(t *testing.T) {
+func TestCopiesEqualMinimumOverHeights(t *testing.T) {
 	seed := seedtest.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	ads := []string{"", "1", "2", "3"}
@@ -87,7 +87,7 @@ func copiesOf(ranges []admin.Range, most int) int {
 	return Copies([]Part{{Ranges: ranges}}, admin.Range{}, 0, most)
 }
 
-func TestCopiesOfAStretch(t *testing.T) {
+func TestCopiesOfARange(t *testing.T) {
 	for _, tc := range []struct {
 		ranges, stretch string
 		want            int

@@ -56,7 +56,7 @@ func from(height uint64) func(*Reading) {
 
 func holder(r *Reading) { r.Role, r.Ranges = admin.RoleHolder, []admin.Range{{To: r.Mark}} }
 
-func TestWhatClientsDoNotFindIsNeverIndexed(t *testing.T) {
+func TestStateIsNeverIndexedIfContentIsNotFound(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		readings []Reading
@@ -113,8 +113,8 @@ func TestWhatClientsDoNotFindIsNeverIndexed(t *testing.T) {
 	}
 }
 
-// TestReadingsFromElsewhereAreBounded checks the limit on the number of ranges, and that a huge height does not overflow.
-func TestReadingsFromElsewhereAreBounded(t *testing.T) {
+// TestRemoteReadingsAreBounded checks the limit on the number of ranges, and that a huge height does not overflow.
+func TestRemoteReadingsAreBounded(t *testing.T) {
 	many := owner("x", 1).with(func(r *Reading) { r.Ranges = make([]admin.Range, maxRanges) })
 	if Readable([]Reading{many}) || !Readable([]Reading{owner("x", 1), owner("y", 1)}) {
 		t.Error("the bound does not hold")
@@ -125,9 +125,9 @@ func TestReadingsFromElsewhereAreBounded(t *testing.T) {
 	}
 }
 
-// TestARecordOfAnIndexerThatFollowsIsBelieved checks that the provider record of an active indexer wins over that of a frozen one,
+// TestProviderRecordPrefersActiveIndexer checks that the provider record of an active indexer wins over that of a frozen one,
 // which processed the same ad later but skipped its content.
-func TestARecordOfAnIndexerThatFollowsIsBelieved(t *testing.T) {
+func TestProviderRecordPrefersActiveIndexer(t *testing.T) {
 	now := time.Now()
 	ad := cid.MustParse("baguqeera2ocl5mgh7zoitqrmfykahhhsgsgl7o53oluagt7ffqvaxxrazjiq")
 	follows := find.ProviderInfo{LastAdvertisement: ad, LastAdvertisementTime: now}

@@ -177,7 +177,7 @@ func detailOf(f *Follower, code health.Code) string {
 	return checks[slices.IndexFunc(checks, func(c health.Check) bool { return c.Code == code })].Look(time.Now())
 }
 
-func TestOnlySignedHeadsOfAllowedPublishersAreAnnounced(t *testing.T) {
+func TestFollowAnnouncesOnlySignedHeadsOfAllowedPublishers(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
 	w.publish(1, 1)
@@ -203,7 +203,7 @@ func TestOnlySignedHeadsOfAllowedPublishersAreAnnounced(t *testing.T) {
 	await(t, f, "the dropped publisher's last head is applied", func(s admin.Followed) bool { return w.has(1, 2) && s.CaughtUp == 2 })
 }
 
-func TestABrokenIndexIsReportedAndChangesNothing(t *testing.T) {
+func TestFollowReportsBrokenIndexAndChangesNothing(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		status     int
@@ -311,7 +311,7 @@ func TestSourceIsAPoliteClient(t *testing.T) {
 	}
 }
 
-func TestAHundredThousandProviders(t *testing.T) {
+func TestFollowHundredThousandProviders(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes several seconds of CPU")
 	}
@@ -417,7 +417,7 @@ func TestFeedCursors(t *testing.T) {
 	want(third, 0, false)
 }
 
-func TestFallsBackToTheListIfAProxyHidesTheFeed(t *testing.T) {
+func TestFeedFallsBackToListIfHiddenByProxy(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
 	w.publish(1, 1)
@@ -482,7 +482,7 @@ func TestProgressAndLag(t *testing.T) {
 	}
 }
 
-func TestAnEmptyListIsStillReportedAfterAnOutage(t *testing.T) {
+func TestFollowReportsEmptyListAfterOutage(t *testing.T) {
 	t.Parallel()
 	f, err := New(Config{URLs: []string{"http://index.invalid"}, Site: newWorld()})
 	if err != nil {
@@ -499,7 +499,7 @@ func TestAnEmptyListIsStillReportedAfterAnOutage(t *testing.T) {
 }
 
 // The owner of a newly assigned publisher reports an error until the announce has reached it.
-func TestASiteErrorCountsOnlyIfItPersists(t *testing.T) {
+func TestFollowReportsOnlyPersistentSiteErrors(t *testing.T) {
 	t.Parallel()
 	site := &slowSite{world: newWorld(), progress: Progress{Error: "never fetched"}}
 	site.publish(1, 1)
@@ -543,7 +543,7 @@ func (w *world) stepper(t *testing.T) func(at time.Duration) {
 	}
 }
 
-func TestACachedHeadIsFetchedAgain(t *testing.T) {
+func TestFollowRefetchesCachedHead(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
 	for n := range 2 {
@@ -565,7 +565,7 @@ func TestACachedHeadIsFetchedAgain(t *testing.T) {
 	}
 }
 
-func TestAMovedPublisherIsRetried(t *testing.T) {
+func TestFollowRetriesMovedPublisher(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
 	timedOut := make(chan struct{})
@@ -583,7 +583,7 @@ func TestAMovedPublisherIsRetried(t *testing.T) {
 	}
 }
 
-func TestReadsTheListWhileTheFeedFails(t *testing.T) {
+func TestFeedFailureFallsBackToList(t *testing.T) {
 	t.Parallel()
 	w := newWorld()
 	w.publish(1, 1)

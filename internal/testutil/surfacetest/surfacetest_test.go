@@ -6,7 +6,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestListKeepsWhatIsGone(t *testing.T) {
+func TestListKeepsRemovedNames(t *testing.T) {
 	list := []string{"a", "b", "c //deprecated", "d optional"}
 	now := []Promise{{Line: "b", Deprecated: true}, {Line: "c"}, {Line: "d"}, {Line: "e"}}
 	merged, lost := Merge(list, now)

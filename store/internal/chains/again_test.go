@@ -12,9 +12,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestRemovalsAboveAnAdToBeAppliedAgainAreRemembered checks that a reapplied ad does not restore content that a newer ad removed, even
+// TestReapplyRemembersLaterRemovals checks that a reapplied ad does not restore content that a newer ad removed, even
 // after the checkpoint has passed the removal and the store has restarted. The removal is forgotten once no ad is left to reapply.
-func TestRemovalsAboveAnAdToBeAppliedAgainAreRemembered(t *testing.T) {
+func TestReapplyRemembersLaterRemovals(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
 	c := storetest.NewChain("pub", "prov")
@@ -46,9 +46,9 @@ func TestRemovalsAboveAnAdToBeAppliedAgainAreRemembered(t *testing.T) {
 	storetest.Must(t, repair.Check(t.Context(), s, func(d repair.Damage) error { t.Errorf("damage: %v", d); return nil }))
 }
 
-// TestWhatIsToBeAppliedAgainIsCountedUntilItIs checks that a publisher counts as reapplying from the request, through the chain walk,
+// TestReapplyIsCountedUntilDone checks that a publisher counts as reapplying from the request, through the chain walk,
 // until its last ad is applied. The count survives a restart.
-func TestWhatIsToBeAppliedAgainIsCountedUntilItIs(t *testing.T) {
+func TestReapplyIsCountedUntilDone(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
 	c := storetest.NewChain("pub", "prov")

@@ -51,7 +51,7 @@ func againBacklog(t *testing.T, s *state.State, pub peer.ID) []rows.PendingAd {
 	return ads
 }
 
-func TestTroubleStaysWithItsAdUntilThatIsDone(t *testing.T) {
+func TestTroubleStaysUntilAdIsDone(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
 	ads := []rows.AdRef{storetest.Link(2, 1), storetest.Link(3, 2), storetest.Link(4, 3), storetest.Link(5, 4)}
@@ -98,7 +98,7 @@ func TestTroubleStaysWithItsAdUntilThatIsDone(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-func TestReasonOfTroubleIsCutWhereARuneBegins(t *testing.T) {
+func TestTroubleReasonIsTruncatedAtRuneBoundary(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	storetest.Must(t, chains.On(s).AddPending("pub", []rows.AdRef{storetest.Link(2, 1), storetest.Link(3, 2)}))
 	storetest.Must(t, chains.On(s).SetTrouble("pub", storetest.Link(2, 1), rows.Trouble{Reason: "x" + strings.Repeat("ü", 1000)}), chains.On(s).SetTrouble("pub", storetest.Link(3, 2), rows.Trouble{Reason: "a\xffb"}))
@@ -111,7 +111,7 @@ func TestReasonOfTroubleIsCutWhereARuneBegins(t *testing.T) {
 	}
 }
 
-func TestAdsToBeAppliedAgainWaitAtAnyPosition(t *testing.T) {
+func TestReapplyQueuesAdsAtAnyPosition(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ads := []rows.AdRef{storetest.Link(1, 0), storetest.Link(2, 1), storetest.Link(3, 2), storetest.Link(5, 4), storetest.Link(6, 5)}
 	for i, ref := range ads[:4] { // the checkpoint is at 3, and 5 is done beyond it
@@ -160,7 +160,7 @@ func TestAdsToBeAppliedAgainWaitAtAnyPosition(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-func TestAdThatIsPendingIsNotToBeAppliedAgainToo(t *testing.T) {
+func TestReapplySkipsPendingAd(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ads := []rows.AdRef{storetest.Link(3, 2), storetest.Link(4, 3)}
 	storetest.Must(t, chains.On(s).AddAgain("pub", ads, false), chains.On(s).AddPending("pub", ads[:1]), chains.On(s).AddAgain("pub", ads[:1], false), storetest.Sound(s))
@@ -172,9 +172,9 @@ func TestAdThatIsPendingIsNotToBeAppliedAgainToo(t *testing.T) {
 	}
 }
 
-// TestLedgerEntryOfWhoAppliedAnAdStays uses two publishers whose chains contain the same ad. The second must not take over the ledger
+// TestLedgerKeepsEntryOfApplyingPublisher uses two publishers whose chains contain the same ad. The second must not take over the ledger
 // entry while the first still has the ad.
-func TestLedgerEntryOfWhoAppliedAnAdStays(t *testing.T) {
+func TestLedgerKeepsEntryOfApplyingPublisher(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ref := storetest.Link(1, 0)
 	mirrored := rows.AdRef{Ad: ref.Ad, Pos: 7}

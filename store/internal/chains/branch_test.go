@@ -51,9 +51,9 @@ func wantMark(t *testing.T, s *state.State, mark rows.Position, pending, again i
 	}
 }
 
-// TestWhatWaitsOnAnOldBranchIsStillApplied checks that the checkpoint follows a new branch regardless of how many ads are pending on
+// TestBranchStillAppliesPendingAdsOfOldBranch checks that the checkpoint follows a new branch regardless of how many ads are pending on
 // the old one, and that those ads can still be applied.
-func TestWhatWaitsOnAnOldBranchIsStillApplied(t *testing.T) {
+func TestBranchStillAppliesPendingAdsOfOldBranch(t *testing.T) {
 	for _, n := range []rows.Position{15, 55} {
 		s := branching(t, vfs.NewMem(), n)
 		trouble := rows.Trouble{Attempts: 1, Since: storetest.Time, Next: storetest.Time, Reason: "gone"}
@@ -72,9 +72,9 @@ func TestWhatWaitsOnAnOldBranchIsStillApplied(t *testing.T) {
 	}
 }
 
-// TestABranchWaitsForAWalkUntilThatHasFailedTwice checks when the checkpoint moves to a new branch. It waits for an unfinished walk,
+// TestBranchWaitsForWalkUntilTwoFailures checks when the checkpoint moves to a new branch. It waits for an unfinished walk,
 // which may find more ads of the old branch. However, a publisher that has lost those ads must not block it for ever.
-func TestABranchWaitsForAWalkUntilThatHasFailedTwice(t *testing.T) {
+func TestBranchWaitsForWalkUntilTwoFailures(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := branching(t, fs, 0)
 	storetest.Must(t, chains.On(s).AddScanned("pub", walked(60, 50), 0, &rows.Scan{Next: storetest.CID(49), Pos: 49}))
@@ -93,9 +93,9 @@ func TestABranchWaitsForAWalkUntilThatHasFailedTwice(t *testing.T) {
 	wantMark(t, s, 100, 0, 10)
 }
 
-// TestAStoreThatAnOlderReleaseLeftBehindMovesOn checks that the checkpoint catches up in a store from an older release, which never
+// TestBranchIsFollowedInStoreOfOlderRelease checks that the checkpoint catches up in a store from an older release, which never
 // moved the checkpoint to a new branch.
-func TestAStoreThatAnOlderReleaseLeftBehindMovesOn(t *testing.T) {
+func TestBranchIsFollowedInStoreOfOlderRelease(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := branching(t, fs, 0)
 	const first, last = 100, 5000
@@ -118,7 +118,7 @@ func TestAStoreThatAnOlderReleaseLeftBehindMovesOn(t *testing.T) {
 	wantMark(t, s, last, 0, 0)
 }
 
-func TestABranchGoesOnWhenAWalkHasEnded(t *testing.T) {
+func TestBranchIsFollowedWhenWalkEnds(t *testing.T) {
 	s := branching(t, vfs.NewMem(), 0)
 	storetest.Must(t, chains.On(s).AddScanned("pub", walked(60, 50), 0, &rows.Scan{Next: storetest.CID(49), Pos: 49}))
 	apply(t, s, 100, 0)
@@ -127,9 +127,9 @@ func TestABranchGoesOnWhenAWalkHasEnded(t *testing.T) {
 	wantMark(t, s, 100, 0, 50)
 }
 
-// TestTheMarkComesToTheHead checks that the checkpoint reaches the head of a chain with random branches. Ads are applied in random
+// TestBranchCheckpointReachesHead checks that the checkpoint reaches the head of a chain with random branches. Ads are applied in random
 // order, and ads that are not ancestors of the head may be lost.
-func TestTheMarkComesToTheHead(t *testing.T) {
+func TestBranchCheckpointReachesHead(t *testing.T) {
 	slowtest.Mark(t)
 	r := storetest.Rand(t)
 	for range 50 {
@@ -175,9 +175,9 @@ func TestTheMarkComesToTheHead(t *testing.T) {
 	}
 }
 
-// TestABranchHasThePlacesOfItsOwnChain checks that the ads of a new branch get the same heights as on an indexer that never saw the old
+// TestBranchHasHeightsOfItsOwnChain checks that the ads of a new branch get the same heights as on an indexer that never saw the old
 // branch. The ads of the old branch lose their heights.
-func TestABranchHasThePlacesOfItsOwnChain(t *testing.T) {
+func TestBranchHasHeightsOfItsOwnChain(t *testing.T) {
 	s := branching(t, vfs.NewMem(), 0)
 	apply(t, s, 100, 5)
 	apply(t, s, 101, 100)

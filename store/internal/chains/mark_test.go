@@ -31,9 +31,9 @@ func doneAbove(t *testing.T, fs vfs.FS, n rows.Position) *state.State {
 	return s
 }
 
-// TestMarkMovesAPartAtATime checks that a transaction advances the checkpoint by at most MoveRows rows, and that the intermediate
-// states are consistent.
-func TestMarkMovesAPartAtATime(t *testing.T) {
+// TestCheckpointAdvancesInBoundedSteps checks that a transaction advances the checkpoint by at most MoveRows rows, and that the
+// intermediate states are consistent.
+func TestCheckpointAdvancesInBoundedSteps(t *testing.T) {
 	const n = 95
 	s := doneAbove(t, vfs.NewMem(), n)
 	storetest.Write(t, s, records.Ad{AdRef: storetest.Link(1, 0), Publisher: "pub"}, storetest.Address)
@@ -49,7 +49,7 @@ func TestMarkMovesAPartAtATime(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-func TestMarkOnItsWayArrivesByItselfAlsoAfterACrash(t *testing.T) {
+func TestCheckpointAdvanceResumesAfterCrash(t *testing.T) {
 	const n = 95
 	fs := vfs.NewCrashableMem()
 	s := doneAbove(t, fs, n)
@@ -82,8 +82,8 @@ func TestMarkOnItsWayArrivesByItselfAlsoAfterACrash(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s), s.Close())
 }
 
-// TestMarkSetOverManyAds sets the checkpoint forward over many ads, and then back.
-func TestMarkSetOverManyAds(t *testing.T) {
+// TestCheckpointIsSetAcrossManyAds sets the checkpoint forward over many ads, and then back.
+func TestCheckpointIsSetAcrossManyAds(t *testing.T) {
 	const n = 95
 	s := doneAbove(t, vfs.NewMem(), n)
 	storetest.Must(t, chains.On(s).AddPending("pub", walked(200, 121))) // 96 to 120 are unknown

@@ -55,9 +55,9 @@ func wantPlaces(t *testing.T, s *state.State, ads []rows.AdRef, first uint64) {
 	}
 }
 
-// TestPlacesAreTheSameOnAllNodes checks that heights depend neither on how the walks divided the chain, nor on the order in which the
+// TestHeightsAreEqualOnAllNodes checks that heights depend neither on how the walks divided the chain, nor on the order in which the
 // ads were applied.
-func TestPlacesAreTheSameOnAllNodes(t *testing.T) {
+func TestHeightsAreEqualOnAllNodes(t *testing.T) {
 	slowtest.Mark(t)
 	seed := seedtest.Seed(t)
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -83,9 +83,9 @@ func TestPlacesAreTheSameOnAllNodes(t *testing.T) {
 	}
 }
 
-// TestPlacesGoOnFromAnotherIndexer checks that a new owner continues counting from the height that the previous owner reports for its
+// TestHeightsContinueFromAnotherIndexer checks that a new owner continues counting from the height that the previous owner reports for its
 // checkpoint. Without a valid report, the heights are unknown.
-func TestPlacesGoOnFromAnotherIndexer(t *testing.T) {
+func TestHeightsContinueFromAnotherIndexer(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	all := asWalked(random, 0, 50)
 	a := storetest.Open(t, vfs.NewMem())
@@ -132,9 +132,9 @@ func TestPlacesGoOnFromAnotherIndexer(t *testing.T) {
 	}
 }
 
-// TestPlacesAreNotGuessed checks that a manually set checkpoint and the ads after it have no height. After a release, the heights are
+// TestHeightsAreNotGuessed checks that a manually set checkpoint and the ads after it have no height. After a release, the heights are
 // counted from scratch.
-func TestPlacesAreNotGuessed(t *testing.T) {
+func TestHeightsAreNotGuessed(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ads := asWalked(rand.New(rand.NewPCG(3, 4)), 0, 20)
 	for _, ad := range ads[:10] {

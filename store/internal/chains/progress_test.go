@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-func TestContiguousMark(t *testing.T) {
+func TestCheckpointIsContiguous(t *testing.T) {
 	slowtest.Mark(t)
 	type step struct {
 		do   string // apply, pending, mark, unmark
@@ -145,9 +145,9 @@ func TestProgressListsAreBounded(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestChainsAreReadFromRowsOfOneMoment reads in the short window in which a change is in the rows but not yet in memory. If a walk
+// TestChainsAreReadFromOneSnapshot reads in the short window in which a change is in the rows but not yet in memory. If a walk
 // chose its positions from the outdated state, it would start at the checkpoint and its ads would be lost.
-func TestChainsAreReadFromRowsOfOneMoment(t *testing.T) {
+func TestChainsAreReadFromOneSnapshot(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ad := records.Ad{AdRef: storetest.Link(5, 0), Publisher: "pub"}
 	inBetween := func(change func(), look func()) {

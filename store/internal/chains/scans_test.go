@@ -32,7 +32,7 @@ func scanPositions(scans []rows.Scan) (pos []rows.Position) {
 	return pos
 }
 
-func TestWalkGoesOnWhereItWas(t *testing.T) {
+func TestWalkResumes(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
 	storetest.Write(t, s, records.Ad{AdRef: storetest.Link(1, 0), Publisher: "pub"}, storetest.Address)
@@ -76,7 +76,7 @@ func TestWalkGoesOnWhereItWas(t *testing.T) {
 	}
 }
 
-func TestMarkDropsTheWalksItPasses(t *testing.T) {
+func TestCheckpointDropsWalksItPasses(t *testing.T) {
 	for name, set := range map[string]func(*state.State) error{
 		"mark": func(s *state.State) error { return chains.On(s).SetMark("pub", storetest.Link(12, 11)) },
 		"handoff": func(s *state.State) error {
@@ -121,8 +121,8 @@ func TestNewChainWaitsForTheWalkBelowIt(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestNothingIsForgottenBetweenAWalkAndItsAds checks that AddScanned is atomic across a crash.
-func TestNothingIsForgottenBetweenAWalkAndItsAds(t *testing.T) {
+// TestAddScannedIsAtomic checks that AddScanned is atomic across a crash.
+func TestAddScannedIsAtomic(t *testing.T) {
 	slowtest.Mark(t)
 	const n = 3000
 	ads := walked(n+9, 10)
@@ -162,9 +162,9 @@ func TestWalkOutOfOrderIsRefused(t *testing.T) {
 	}
 }
 
-// TestAWalkOverUsedPositionsKeepsTheirState repeats a walk, as a resumed session may. Each case occupies a position at
+// TestWalkOverUsedPositionsKeepsTheirState repeats a walk, as a resumed session may. Each case occupies a position at
 // one end of the walk's range.
-func TestAWalkOverUsedPositionsKeepsTheirState(t *testing.T) {
+func TestWalkOverUsedPositionsKeepsTheirState(t *testing.T) {
 	ads := []rows.AdRef{storetest.Link(7, 6), storetest.Link(6, 5), storetest.Link(5, 4)}
 	for _, used := range []rows.AdRef{ads[0], ads[2]} {
 		for _, applied := range []bool{false, true} {

@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestConditionSaysThatThereIsNoRoom checks that Condition reports ErrNoSpace exactly while the last measurement shows a full disk.
-func TestConditionSaysThatThereIsNoRoom(t *testing.T) {
+// TestConditionReportsNoSpace checks that Condition reports ErrNoSpace exactly while the last measurement shows a full disk.
+func TestConditionReportsNoSpace(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := storetest.Config(fs)
 	cfg.ReserveBytes = 64 << 10
@@ -39,8 +39,8 @@ func TestConditionSaysThatThereIsNoRoom(t *testing.T) {
 	}
 }
 
-// TestEachSyncSaysHowOldItsCommitsWere checks that a sync with commits records their age in a histogram.
-func TestEachSyncSaysHowOldItsCommitsWere(t *testing.T) {
+// TestSyncRecordsCommitAge checks that a sync with commits records their age in a histogram.
+func TestSyncRecordsCommitAge(t *testing.T) {
 	cfg := storetest.Config(vfs.NewMem())
 	reg := prometheus.NewRegistry()
 	cfg.Registerer = reg

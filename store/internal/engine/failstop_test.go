@@ -21,9 +21,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestAfterAFailedWriteReadsGoOnAndNothingReachesTheDisk writes more than the memtables can hold while the disk is failing, so that
+// TestFailedWriteKeepsReadsAndStopsWrites writes more than the memtables can hold while the disk is failing, so that
 // flushes are attempted after the failure.
-func TestAfterAFailedWriteReadsGoOnAndNothingReachesTheDisk(t *testing.T) {
+func TestFailedWriteKeepsReadsAndStopsWrites(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	disk, broken := storetest.Breakable(mem)
 	cfg := storetest.Config(disk)

@@ -9,9 +9,9 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// TestNothingIsDurableBeforeFollowersHaveItsKeys checks that a commit waits for every follower that holds a lease. An unresponsive
+// TestFollowersGetKeysBeforeCommitIsDurable checks that a commit waits for every follower that holds a lease. An unresponsive
 // follower delays it only until the lease expires.
-func TestNothingIsDurableBeforeFollowersHaveItsKeys(t *testing.T) {
+func TestFollowersGetKeysBeforeCommitIsDurable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tail := newTail()
 		at, err := tail.open("a")
@@ -113,8 +113,8 @@ func chunksOf(tail *tail) (n int) {
 	return n
 }
 
-// TestAFollowerGetsTheKeysAsTheyWerePut checks that a follower receives the keys in order, even after the buffer has wrapped around.
-func TestAFollowerGetsTheKeysAsTheyWerePut(t *testing.T) {
+// TestFollowerGetsKeysInOrder checks that a follower receives the keys in order, even after the buffer has wrapped around.
+func TestFollowerGetsKeysInOrder(t *testing.T) {
 	tail := newTail()
 	tail.add(make([]postings.Hash, 77)) // before there is a follower
 	if _, err := tail.open("a"); err != nil {
@@ -156,8 +156,8 @@ func hashesOf(from, n int) (hs []postings.Hash) {
 	return hs
 }
 
-// TestAClosingStoreWaitsForNoFollower checks that closing unblocks a bulk load that is waiting for an unresponsive follower.
-func TestAClosingStoreWaitsForNoFollower(t *testing.T) {
+// TestFollowerDoesNotBlockClose checks that closing unblocks a bulk load that is waiting for an unresponsive follower.
+func TestFollowerDoesNotBlockClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tail, start := newTail(), time.Now()
 		if _, err := tail.open("silent"); err != nil {

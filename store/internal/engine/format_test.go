@@ -128,7 +128,7 @@ func TestOpenMakesParentsThatSurvivePowerLoss(t *testing.T) {
 	}
 }
 
-func TestOpenJudgesItsConfig(t *testing.T) {
+func TestOpenValidatesConfig(t *testing.T) {
 	if _, err := open.Store(engine.Config{}); !errors.Is(err, rows.ErrInvalid) {
 		t.Errorf("open without directory: %v, want ErrInvalid", err)
 	}

@@ -2,7 +2,7 @@ package engine
 
 import "testing"
 
-func TestMemoryIsDividedWithoutRest(t *testing.T) {
+func TestMemoryIsFullyDivided(t *testing.T) {
 	for _, bytes := range []int64{minMemoryBytes, 64 << 20, DefaultMemoryBytes, 1<<40 + 7} {
 		m := memoryOf(bytes)
 		if m.work+m.rows+m.postings != bytes || m.work < 4<<20 || m.rows < 3<<20 || m.postings < 9<<20 {

@@ -21,9 +21,9 @@ func setFree(fs *vfs.MemFS, free uint64) {
 	fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: free, TotalBytes: 1 << 40})
 }
 
-// TestNoContentBelowTheReserve simulates another program filling the disk. The store must reject new content without writing any of it,
+// TestReserveRejectsNewContent simulates another program filling the disk. The store must reject new content without writing any of it,
 // allow all other operations, and accept content again once space is freed.
-func TestNoContentBelowTheReserve(t *testing.T) {
+func TestReserveRejectsNewContent(t *testing.T) {
 	fs := vfs.NewMem()
 	cfg := storetest.Config(fs)
 	metrics := prometheus.NewRegistry()
@@ -81,8 +81,8 @@ func TestNoContentBelowTheReserve(t *testing.T) {
 	until(engine.ErrFrozen)
 }
 
-// TestContentIsTakenWithoutAReserve checks that a store without a reserve accepts content even if no space is free.
-func TestContentIsTakenWithoutAReserve(t *testing.T) {
+// TestReserveOfZeroAcceptsContent checks that a store without a reserve accepts content even if no space is free.
+func TestReserveOfZeroAcceptsContent(t *testing.T) {
 	fs := vfs.NewMem()
 	setFree(fs, 0)
 	cfg := storetest.Config(fs)

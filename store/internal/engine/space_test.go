@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/clocktest"
 )
 
-// TestRoomThatComesBackIsNoticed checks that free space is measured periodically, even if nothing is written.
-func TestRoomThatComesBackIsNoticed(t *testing.T) {
+// TestFreeSpaceRecoveryIsNoticed checks that free space is measured periodically, even if nothing is written.
+func TestFreeSpaceRecoveryIsNoticed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		var log strings.Builder
@@ -45,8 +45,8 @@ func TestRoomThatComesBackIsNoticed(t *testing.T) {
 	})
 }
 
-// TestPutsBetweenTwoLooksAreFew checks that free space is measured again after a limited amount of data, even if no time passes.
-func TestPutsBetweenTwoLooksAreFew(t *testing.T) {
+// TestFreeSpaceChecksBoundPutsBetweenThem checks that free space is measured again after a limited amount of data, even if no time passes.
+func TestFreeSpaceChecksBoundPutsBetweenThem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fs := vfs.NewMem()
 		cfg := Config{FS: fs, Dir: "data", ReserveBytes: 1 << 20, Logger: slog.New(slog.DiscardHandler)}

@@ -18,9 +18,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestACopyCountsWhenItIsWhole checks that the stored range grows backwards as each requested part of the chain arrives. A part has no
+// TestPartCountsWhenComplete checks that the stored range grows backwards as each requested part of the chain arrives. A part has no
 // effect if it is no longer requested, or if it arrives after a release.
-func TestACopyCountsWhenItIsWhole(t *testing.T) {
+func TestPartCountsWhenComplete(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	var ads []records.Ad
@@ -64,9 +64,9 @@ func TestACopyCountsWhenItIsWhole(t *testing.T) {
 	}
 }
 
-// TestRemovalsAreReappliedFromTheOldestSourceMark copies two parts of a chain from sources that are both behind. The
+// TestRemovalsAreReappliedFromOldestSourceCheckpoint copies two parts of a chain from sources that are both behind. The
 // request to reapply removals is still open after the first copy, and must also cover what the second source has missed.
-func TestRemovalsAreReappliedFromTheOldestSourceMark(t *testing.T) {
+func TestRemovalsAreReappliedFromOldestSourceCheckpoint(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	var ads []records.Ad
@@ -91,9 +91,9 @@ func TestRemovalsAreReappliedFromTheOldestSourceMark(t *testing.T) {
 	}
 }
 
-// TestTheLedgerOfAPartHasItsAdsOnly checks that the exported ledger omits ads outside the copied part, such as those that the source is
+// TestPartLedgerHasOnlyItsAds checks that the exported ledger omits ads outside the copied part, such as those that the source is
 // still backfilling. A walk stops at any ad in the ledger, so the content of such an ad would never be fetched.
-func TestTheLedgerOfAPartHasItsAdsOnly(t *testing.T) {
+func TestPartLedgerHasOnlyItsAds(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	var ads []records.Ad
@@ -118,9 +118,9 @@ func TestTheLedgerOfAPartHasItsAdsOnly(t *testing.T) {
 	}
 }
 
-// TestWhatWasCopiedOffTheChainIsCopiedOn uses a store that has its own off-chain content and copies more from another store. A copy
+// TestOffChainContentIsCopiedTransitively uses a store that has its own off-chain content and copies more from another store. A copy
 // from this store must include both, with both names.
-func TestWhatWasCopiedOffTheChainIsCopiedOn(t *testing.T) {
+func TestOffChainContentIsCopiedTransitively(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	r, l, c := roles.On(s), load.On(s), storetest.NewChain("pub", "prov")
 	storetest.Must(t, r.Open([]peer.ID{"pub"}, storetest.Time)[0])
@@ -145,9 +145,9 @@ func TestWhatWasCopiedOffTheChainIsCopiedOn(t *testing.T) {
 	}
 }
 
-// TestAPartTellsOnlyOfItsOwnContentOffTheChain checks that a part reports off-chain content only if it includes some. Otherwise the
+// TestPartReportsOnlyOwnOffChainContent checks that a part reports off-chain content only if it includes some. Otherwise the
 // store that copies the part would claim content that it does not have.
-func TestAPartTellsOnlyOfItsOwnContentOffTheChain(t *testing.T) {
+func TestPartReportsOnlyOwnOffChainContent(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	storetest.Must(t, roles.On(s).Open([]peer.ID{"pub"}, storetest.Time)[0])

@@ -22,9 +22,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestManyRecordsOfOneMultihash adds hundreds of records for one multihash. Results must be exact up to the limit, other multihashes
+// TestFindManyRecordsOfOneMultihash adds hundreds of records for one multihash. Results must be exact up to the limit, other multihashes
 // must still be found, and removing all the records must produce a miss.
-func TestManyRecordsOfOneMultihash(t *testing.T) {
+func TestFindManyRecordsOfOneMultihash(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}
@@ -100,7 +100,7 @@ func TestCorruptRowsAreErrors(t *testing.T) {
 	})
 }
 
-func TestPutTakesAnyNumberAndRepetition(t *testing.T) {
+func TestPutAcceptsAnyCountAndDuplicates(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	const n = 60000 // several batches
 	mhs := storetest.MHs(0, n)
@@ -170,9 +170,9 @@ func TestRemovalsNotYetDurableDoNotHideTheRest(t *testing.T) {
 	}
 }
 
-// TestFindIsOfOneMoment moves a multihash from record to record, with syncs in between. It always adds the multihash to the next record
+// TestFindIsConsistent moves a multihash from record to record, with syncs in between. It always adds the multihash to the next record
 // before it removes the previous one, so every concurrent lookup must find it.
-func TestFindIsOfOneMoment(t *testing.T) {
+func TestFindIsConsistent(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	mhs := []multihash.Multihash{storetest.MH(1), storetest.MH(2)}
@@ -267,9 +267,9 @@ func TestFindUnderEndlessRemovals(t *testing.T) {
 	}
 }
 
-// TestRecordsInMemoryAreThoseOfTheRows checks that the record cache agrees with the rows after every change, while concurrent lookups
+// TestRecordsInMemoryMatchRows checks that the record cache agrees with the rows after every change, while concurrent lookups
 // keep refilling the cache.
-func TestRecordsInMemoryAreThoseOfTheRows(t *testing.T) {
+func TestRecordsInMemoryMatchRows(t *testing.T) {
 	rng := storetest.Rand(t)
 	s := storetest.Open(t, vfs.NewMem())
 	find := records.On(s)
@@ -324,8 +324,8 @@ func TestRecordsInMemoryAreThoseOfTheRows(t *testing.T) {
 	}
 }
 
-// TestABatchIsOfOneMoment checks that all results of a batch have the same metadata while the record is being updated.
-func TestABatchIsOfOneMoment(t *testing.T) {
+// TestFindBatchIsConsistent checks that all results of a batch have the same metadata while the record is being updated.
+func TestFindBatchIsConsistent(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	mhs := storetest.MHs(0, records.MaxBatch)

@@ -26,9 +26,9 @@ func (l reclaimLog) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// TestSpaceComesBackByItself removes half of the records of a frozen store, and waits for the store to reclaim their space
+// TestReclaimRunsAutomatically removes half of the records of a frozen store, and waits for the store to reclaim their space
 // automatically.
-func TestSpaceComesBackByItself(t *testing.T) {
+func TestReclaimRunsAutomatically(t *testing.T) {
 	slowtest.Mark(t)
 	cfg := storetest.Config(vfs.NewMem())
 	cfg.MemoryBytes = 16 << 20

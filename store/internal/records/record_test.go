@@ -20,9 +20,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestChangesOfARecordCostTheSameHoweverLargeItIs checks that a metadata update and a removal each log the same number of bytes for a
+// TestRecordChangeCostIsIndependentOfSize checks that a metadata update and a removal each log the same number of bytes for a
 // record with 100,000 multihashes as for a record with one.
-func TestChangesOfARecordCostTheSameHoweverLargeItIs(t *testing.T) {
+func TestRecordChangeCostIsIndependentOfSize(t *testing.T) {
 	slowtest.Mark(t)
 	cost := func(n uint64) (update, remove int64) {
 		s := storetest.Open(t, vfs.NewMem())
@@ -121,7 +121,7 @@ func TestPublishersOfOneRecord(t *testing.T) {
 	}
 }
 
-func TestRemovalByAnotherPublisherMeanwhileIsAConflict(t *testing.T) {
+func TestRemovalByOtherPublisherIsAConflict(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ad := doing{"q", 1, storetest.Content}.ad()
 	w, err := apply.Begin(s, ad)
@@ -185,7 +185,7 @@ func TestGenerations(t *testing.T) {
 	}
 }
 
-func TestAdBegunAgainUsesItsGeneration(t *testing.T) {
+func TestRestartedAdReusesItsGeneration(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
 	ad := doing{"p", 1, storetest.Content}.ad()
@@ -232,8 +232,8 @@ func TestRejectedAdLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestRemovalsAreForgottenWhenTheMarkHasPassed removes many records beyond the checkpoint, and then lets the checkpoint pass them.
-func TestRemovalsAreForgottenWhenTheMarkHasPassed(t *testing.T) {
+// TestRemovalsAreForgottenAfterCheckpointPasses removes many records beyond the checkpoint, and then lets the checkpoint pass them.
+func TestRemovalsAreForgottenAfterCheckpointPasses(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	count := func() (n int) {
 		t.Helper()

@@ -24,7 +24,7 @@ import (
 // fromAnyAd ignores the fields that identify the ad of an extended provider set.
 var fromAnyAd = cmpopts.IgnoreFields(rows.ExtendedSet{}, "Publisher", "Pos")
 
-func TestRegistryIsThatOfTheNewestAds(t *testing.T) {
+func TestRegistryReflectsNewestAds(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
 	c := storetest.NewChain("pub", "prov")
@@ -85,7 +85,7 @@ func TestRegistryIsThatOfTheNewestAds(t *testing.T) {
 	}
 }
 
-func TestRegisterProviderDoesNotPushNewerAside(t *testing.T) {
+func TestRegisterProviderKeepsNewerData(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	given := records.Provider{ID: "prov", Addrs: []string{"/dns/given"}, LastAd: storetest.CID(1), LastAdTime: storetest.Time, Publisher: "pub",
@@ -164,8 +164,8 @@ func TestRegisteredProvidersAreBounded(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestProviderViewIsWhatItsPartsSay checks that ProviderView reflects each kind of update, and that each update increments Changes.
-func TestProviderViewIsWhatItsPartsSay(t *testing.T) {
+// TestProviderViewReflectsUpdates checks that ProviderView reflects each kind of update, and that each update increments Changes.
+func TestProviderViewReflectsUpdates(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	before := s.Changes.Load()

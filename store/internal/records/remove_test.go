@@ -14,9 +14,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestRemoveProviderIsOneRowHoweverMuchItHad checks that the amount that RemoveProvider writes is independent of the number of records,
+// TestRemoveProviderWritesOneRow checks that the amount that RemoveProvider writes is independent of the number of records,
 // and that all records disappear immediately.
-func TestRemoveProviderIsOneRowHoweverMuchItHad(t *testing.T) {
+func TestRemoveProviderWritesOneRow(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}
@@ -55,7 +55,7 @@ func TestRemoveProviderIsOneRowHoweverMuchItHad(t *testing.T) {
 	}
 }
 
-func TestRemovedProviderComesBackAnew(t *testing.T) {
+func TestRemovedProviderReturnsFromScratch(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
 	c := storetest.NewChain("prov", "prov") // it is also the publisher, whose progress is kept
@@ -112,8 +112,8 @@ func TestProviderRemovedUnderAWriter(t *testing.T) {
 	}
 }
 
-// TestAppliedAgainAfterRemovalCountsOnce checks that reapplying an ad of a removed provider restores its postings and counts them once.
-func TestAppliedAgainAfterRemovalCountsOnce(t *testing.T) {
+// TestReapplyAfterRemovalCountsOnce checks that reapplying an ad of a removed provider restores its postings and counts them once.
+func TestReapplyAfterRemovalCountsOnce(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ad := storetest.NewChain("pub", "prov").Next("a", "m")
 	for round := range 3 {

@@ -111,9 +111,9 @@ func damageLog(t *testing.T, rng *rand.Rand, disk vfs.FS, files map[string]strin
 	return fmt.Sprintf("%s %s from %d to %d", path.Base(name), what, from, to), first + uint64(from) - 32
 }
 
-// TestADamagedLogCostsOnlyWhatWasDamaged checks that everything before the damage in the log is still found. A later multihash must be
+// TestDamagedLogLosesOnlyDamagedPart checks that everything before the damage in the log is still found. A later multihash must be
 // found, cause a lookup error, or belong to an ad beyond the checkpoint, which will be applied again.
-func TestADamagedLogCostsOnlyWhatWasDamaged(t *testing.T) {
+func TestDamagedLogLosesOnlyDamagedPart(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
 	lost, damaged, stores := 0, 0, 4
@@ -143,8 +143,8 @@ func TestADamagedLogCostsOnlyWhatWasDamaged(t *testing.T) {
 	t.Logf("%d logs were damaged, in %d cases postings may be lost", damaged, lost)
 }
 
-// TestAMissingPartIsNoEmptyIndex deletes or zeroes database files. A lookup of lost content must not be reported as a miss.
-func TestAMissingPartIsNoEmptyIndex(t *testing.T) {
+// TestDamagedOrMissingFileIsNotAMiss deletes or zeroes database files. A lookup of lost content must not be reported as a miss.
+func TestDamagedOrMissingFileIsNotAMiss(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
 	w := writeSome(t, rng)
@@ -163,8 +163,8 @@ func TestAMissingPartIsNoEmptyIndex(t *testing.T) {
 	}
 }
 
-// TestRepairOfAnOpenStoreSavesWhatItsLogHad checks that a damaged log loses no ad if the store is repaired while it is still open.
-func TestRepairOfAnOpenStoreSavesWhatItsLogHad(t *testing.T) {
+// TestRepairOfOpenStoreSavesLogContent checks that a damaged log loses no ad if the store is repaired while it is still open.
+func TestRepairOfOpenStoreSavesLogContent(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
 	w := writeSome(t, rng)
@@ -229,9 +229,9 @@ func (w written) compare(s *state.State, n int, here bool, q repair.Quarantined)
 	return nil
 }
 
-// TestDamagedPostingsAreDroppedWhileTheStoreGoesOn checks that when a compaction finds a damaged table, the store drops it and accepts
+// TestDamagedPostingsAreDroppedOnline checks that when a compaction finds a damaged table, the store drops it and accepts
 // content again. A stored multihash must never be reported as a miss.
-func TestDamagedPostingsAreDroppedWhileTheStoreGoesOn(t *testing.T) {
+func TestDamagedPostingsAreDroppedOnline(t *testing.T) {
 	slowtest.Mark(t)
 	cfg := damagedStore(t, allTables, flip("data/postings/buckets/*.sst"))
 	cfg.LeaveDamage = false

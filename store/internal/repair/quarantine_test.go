@@ -379,8 +379,8 @@ func mustFollow(t *testing.T, cfg engine.Config, name string, q repair.Quarantin
 	}
 }
 
-// TestADiskThatCannotBeReadHasNoEmptyStore checks that an I/O error is not mistaken for damage or for a missing file.
-func TestADiskThatCannotBeReadHasNoEmptyStore(t *testing.T) {
+// TestReadErrorIsNotMistakenForDamage checks that an I/O error is not mistaken for damage or for a missing file.
+func TestReadErrorIsNotMistakenForDamage(t *testing.T) {
 	for name, tc := range map[string]struct {
 		damage func(vfs.FS) error
 		kind   errorfs.OpKind
@@ -415,8 +415,9 @@ func TestADiskThatCannotBeReadHasNoEmptyStore(t *testing.T) {
 	}
 }
 
-// TestWhatCannotBeJudgedIsLeftAlone checks that CheckDir and Quarantine fail without changing a directory that they cannot interpret.
-func TestWhatCannotBeJudgedIsLeftAlone(t *testing.T) {
+// TestQuarantineLeavesUnknownDirectoryAlone checks that CheckDir and Quarantine fail without changing a directory that they cannot
+// interpret.
+func TestQuarantineLeavesUnknownDirectoryAlone(t *testing.T) {
 	format := func(text string) func(vfs.FS) error {
 		return func(disk vfs.FS) error { return write(disk, "data/"+engine.FormatFile, []byte(text)) }
 	}
@@ -453,9 +454,9 @@ func TestCheckDirRefusesAnOpenStore(t *testing.T) {
 	}
 }
 
-// TestAStoreBegunAnewGetsItsNameAfterAKill simulates a crash between the two renames that replace a damaged store with a new one. The
+// TestQuarantineCompletesReplacementAfterKill simulates a crash between the two renames that replace a damaged store with a new one. The
 // next Quarantine must complete the replacement.
-func TestAStoreBegunAnewGetsItsNameAfterAKill(t *testing.T) {
+func TestQuarantineCompletesReplacementAfterKill(t *testing.T) {
 	cfg := damagedStore(t, allTables, func(disk vfs.FS) error { return disk.Rename("data", "data"+repair.NewSuffix) })
 	if q, err := repair.Quarantine(t.Context(), cfg, aside); err != nil || len(q.Damages) > 0 {
 		t.Fatalf("%+v, %v", q, err)

@@ -18,9 +18,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestWhatIsTakenIsNotSkippedAnyMore covers an ad that begins while its publisher is closed or the store is frozen, and commits after
-// ingest has resumed. The ad must not be recorded as skipped, because the store searches for skipped ads only once.
-func TestWhatIsTakenIsNotSkippedAnyMore(t *testing.T) {
+// TestContentCommittedAfterResumeIsNotSkipped covers an ad that begins while its publisher is closed or the store is frozen, and
+// commits after ingest has resumed. The ad must not be recorded as skipped, because the store searches for skipped ads only once.
+func TestContentCommittedAfterResumeIsNotSkipped(t *testing.T) {
 	skip := records.Effect{Kind: records.EffectMetadata, Verdict: rows.SkippedFrozen, HeldOnly: true}
 	for name, tc := range map[string]struct {
 		close, take func(*state.State, roles.Closed)
@@ -61,9 +61,9 @@ func TestWhatIsTakenIsNotSkippedAnyMore(t *testing.T) {
 	}
 }
 
-// TestContentThatIsNotCommittedAtTheStopIsNotAfterIt checks that no content is committed after a publisher is closed or the store is
+// TestContentIsNotCommittedAfterCloseOrFreeze checks that no content is committed after a publisher is closed or the store is
 // frozen, even if the ad has already written all its multihashes.
-func TestContentThatIsNotCommittedAtTheStopIsNotAfterIt(t *testing.T) {
+func TestContentIsNotCommittedAfterCloseOrFreeze(t *testing.T) {
 	for name, stop := range map[string]func(*state.State) error{
 		"closed": func(s *state.State) error {
 			_, err := roles.On(s).CloseRoles([]peer.ID{"pub"}, storetest.Time)

@@ -22,7 +22,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-func TestFreezeStopsPutsOfWritersAlreadyBegun(t *testing.T) {
+func TestFreezeStopsPutsOfOpenWriters(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	w, err := apply.Begin(s, c.Next("a", "m"))
@@ -44,7 +44,7 @@ func TestFreezeStopsPutsOfWritersAlreadyBegun(t *testing.T) {
 	}
 }
 
-func TestFrozenStoreGoesOnWithRemovalsMetadataAndAddresses(t *testing.T) {
+func TestFrozenStoreAppliesRemovalsMetadataAndAddresses(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	storetest.Write(t, s, c.Next("a", "m1"), storetest.Content, storetest.MH(1))
@@ -99,7 +99,7 @@ func TestContentSkippedWhileFrozenChangesOnlyWhatIsHeld(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-func TestFrozenAtIsTheDurableMark(t *testing.T) {
+func TestFrozenAtIsDurableCheckpoint(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
 	e := storetest.Content
@@ -153,8 +153,8 @@ func TestFreezeTwiceKeepsTheFirst(t *testing.T) {
 	}
 }
 
-// TestNoPutSucceedsAfterFreezeReturned races writers against the freeze.
-func TestNoPutSucceedsAfterFreezeReturned(t *testing.T) {
+// TestFreezeRejectsAllLaterPuts races writers against the freeze.
+func TestFreezeRejectsAllLaterPuts(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	var wg sync.WaitGroup
 	frozen := make(chan struct{})
@@ -187,9 +187,9 @@ func TestNoPutSucceedsAfterFreezeReturned(t *testing.T) {
 	wg.Wait()
 }
 
-// TestHeldOnlyLeavesAloneWhatIsNotHeld checks that a frozen store applies updates only to existing providers and records. An ad that
+// TestHeldOnlyUpdatesOnlyExistingData checks that a frozen store applies updates only to existing providers and records. An ad that
 // would create a provider, record or extended provider set is recorded as skipped.
-func TestHeldOnlyLeavesAloneWhatIsNotHeld(t *testing.T) {
+func TestHeldOnlyUpdatesOnlyExistingData(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	e := storetest.Content
@@ -283,8 +283,8 @@ func TestFreezeCanBeTriedAgain(t *testing.T) {
 	}
 }
 
-// TestFrozenAtIsOfEachPublisherAndItsProviders checks that each provider's FrozenAt is the checkpoint of its own publisher.
-func TestFrozenAtIsOfEachPublisherAndItsProviders(t *testing.T) {
+// TestFrozenAtIsPerPublisherAndProvider checks that each provider's FrozenAt is the checkpoint of its own publisher.
+func TestFrozenAtIsPerPublisherAndProvider(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	e := storetest.Content
 	e.Provider = &records.ProviderUpdate{}
@@ -312,8 +312,8 @@ func TestFrozenAtIsOfEachPublisherAndItsProviders(t *testing.T) {
 	}
 }
 
-// TestAFrozenOwnerTellsWhatItLeftOut checks that LeftOut counts the skipped ads with content, but not removals.
-func TestAFrozenOwnerTellsWhatItLeftOut(t *testing.T) {
+// TestFrozenOwnerCountsSkippedAds checks that LeftOut counts the skipped ads with content, but not removals.
+func TestFrozenOwnerCountsSkippedAds(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	storetest.Must(t, roles.On(s).Open([]peer.ID{"pub"}, storetest.Time)[0])
 	c := storetest.NewChain("pub", "prov")

@@ -68,9 +68,9 @@ func wantRole(t *testing.T, s *state.State, pub peer.ID, role rows.Role, ranges 
 	return st
 }
 
-// TestClosingIsAtomicWithTheMark checks that the role, the end of the range and FrozenAt are all durable when CloseRoles returns.
+// TestClosingIsAtomicWithCheckpoint checks that the role, the end of the range and FrozenAt are all durable when CloseRoles returns.
 // Afterwards the checkpoint may advance, but the range must not, and closing again must return the same result.
-func TestClosingIsAtomicWithTheMark(t *testing.T) {
+func TestClosingIsAtomicWithCheckpoint(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
 	c := storetest.NewChain("pub", "prov")
@@ -152,9 +152,9 @@ func TestContentAboveTheFreezeIsReported(t *testing.T) {
 	}
 }
 
-// TestNoPutAfterClosing checks that closing a publisher rejects its writes, even from a writer that began earlier. Other publishers are
-// not affected.
-func TestNoPutAfterClosing(t *testing.T) {
+// TestClosingRejectsLaterPuts checks that closing a publisher rejects its writes, even from a writer that began earlier. Other
+// publishers are not affected.
+func TestClosingRejectsLaterPuts(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c, other := storetest.NewChain("pub", "prov"), storetest.NewChain("other", "else")
 	openOne(t, s, "pub")
@@ -176,9 +176,9 @@ func TestNoPutAfterClosing(t *testing.T) {
 	storetest.Must(t, w.Put([]multihash.Multihash{storetest.MH(2)}))
 }
 
-// TestPublisherStandsAtTheClosingUntilWhatWasSkippedIsHere checks that a reopened publisher reports the ad at which it was closed until
+// TestReopenedPublisherReportsClosingUntilCaughtUp checks that a reopened publisher reports the ad at which it was closed until
 // the skipped ads are applied. Closing it again before then returns the same ad.
-func TestPublisherStandsAtTheClosingUntilWhatWasSkippedIsHere(t *testing.T) {
+func TestReopenedPublisherReportsClosingUntilCaughtUp(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	openOne(t, s, "pub")
@@ -217,8 +217,8 @@ func TestPublisherStandsAtTheClosingUntilWhatWasSkippedIsHere(t *testing.T) {
 	}
 }
 
-// TestUnfreezingHasWhatWasSkippedApplied checks that Unfreeze schedules the skipped ads for reprocessing, except for closed publishers.
-func TestUnfreezingHasWhatWasSkippedApplied(t *testing.T) {
+// TestUnfreezeReprocessesSkippedAds checks that Unfreeze schedules the skipped ads for reprocessing, except for closed publishers.
+func TestUnfreezeReprocessesSkippedAds(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	kept, gone := storetest.NewChain("kept", "p"), storetest.NewChain("gone", "q")
 	var at rows.AdRef
@@ -249,9 +249,9 @@ func TestUnfreezingHasWhatWasSkippedApplied(t *testing.T) {
 	wantRole(t, s, "gone", rows.RoleHolder, rows.Range{To: at.Ad})
 }
 
-// TestTakingOverIsOneChange checks that TakeOver durably stores the role, range, checkpoint, height and providers together, and that it
+// TestTakeoverIsAtomic checks that TakeOver durably stores the role, range, checkpoint, height and providers together, and that it
 // is idempotent.
-func TestTakingOverIsOneChange(t *testing.T) {
+func TestTakeoverIsAtomic(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
 	mark := rows.AdRef{Ad: storetest.CID(7), Pos: 1 << 32}
@@ -319,9 +319,9 @@ func TestContentThatCommit50c7eecLeftOutIsFetched(t *testing.T) {
 	wantStand(waiting.AdRef)
 }
 
-// TestTakingOverAnUnknownAdOfAKnownChainBeginsAnew checks that a takeover at an unknown ad discards the known ad states, so that no
+// TestTakeoverAtUnknownAdDiscardsAdStates checks that a takeover at an unknown ad discards the known ad states, so that no
 // later ad is skipped as already seen. The stored content is kept.
-func TestTakingOverAnUnknownAdOfAKnownChainBeginsAnew(t *testing.T) {
+func TestTakeoverAtUnknownAdDiscardsAdStates(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	openOne(t, s, "pub")
@@ -343,8 +343,8 @@ func TestTakingOverAnUnknownAdOfAKnownChainBeginsAnew(t *testing.T) {
 	}
 }
 
-// TestBackfillMakesTheRangesWhole checks that the ranges cover the complete chain only after every ad of the backfill is applied.
-func TestBackfillMakesTheRangesWhole(t *testing.T) {
+// TestBackfillCompletesRanges checks that the ranges cover the complete chain only after every ad of the backfill is applied.
+func TestBackfillCompletesRanges(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	mark := rows.AdRef{Ad: storetest.CID(7), Pos: 1 << 32}
 	storetest.Must(t, roles.On(s).TakeOver([]roles.Takeover{{Publisher: "pub", From: "source", Mark: mark, Height: 3}})[0])
@@ -423,9 +423,9 @@ func TestReopenedPublisherKeepsWhereItWasClosed(t *testing.T) {
 	}
 }
 
-// TestBackfillBeginsBelowAllThatIsHeldInARow checks that a backfill starts below all adjoining ranges. Closing and reopening a
+// TestBackfillStartsBelowContiguousRanges checks that a backfill starts below all adjoining ranges. Closing and reopening a
 // publisher must not cause stored content to be fetched again.
-func TestBackfillBeginsBelowAllThatIsHeldInARow(t *testing.T) {
+func TestBackfillStartsBelowContiguousRanges(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	mark := rows.AdRef{Ad: storetest.CID(7), Pos: 1 << 32}
 	storetest.Must(t, roles.On(s).TakeOver([]roles.Takeover{{Publisher: "pub", From: "source", Mark: mark, Height: 3}})[0])
@@ -446,8 +446,8 @@ func TestBackfillBeginsBelowAllThatIsHeldInARow(t *testing.T) {
 	wantRole(t, s, "pub", rows.RoleOwner, rows.Range{To: mark.Ad}, rows.Range{From: mark.Ad, To: ref.Ad}, rows.Range{From: ref.Ad})
 }
 
-// TestFreezingHasABackfillBeginAnew checks that a freeze restarts a backfill, so that skipped ads do not count as backfilled.
-func TestFreezingHasABackfillBeginAnew(t *testing.T) {
+// TestBackfillRestartsAfterFreeze checks that a freeze restarts a backfill, so that skipped ads do not count as backfilled.
+func TestBackfillRestartsAfterFreeze(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	mark := rows.AdRef{Ad: storetest.CID(7), Pos: 1 << 32}
 	storetest.Must(t, roles.On(s).TakeOver([]roles.Takeover{{Publisher: "pub", From: "x", Mark: mark}})[0], roles.On(s).Backfill("pub"))
@@ -466,9 +466,9 @@ func TestFreezingHasABackfillBeginAnew(t *testing.T) {
 	}
 }
 
-// TestReleasedPublisherIsFetchedAnew checks that a release discards the states of the publisher's ads, and invalidates writers that
+// TestReleasedPublisherIsFetchedFromScratch checks that a release discards the states of the publisher's ads, and invalidates writers that
 // began before it.
-func TestReleasedPublisherIsFetchedAnew(t *testing.T) {
+func TestReleasedPublisherIsFetchedFromScratch(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	openOne(t, s, "pub")
@@ -513,8 +513,8 @@ func TestReleasedPublisherIsFetchedAnew(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestVersionOfRolesChangesWithThemOnly checks that the version of the roles changes when a role does, but not when ads are applied.
-func TestVersionOfRolesChangesWithThemOnly(t *testing.T) {
+// TestRolesVersionChangesOnlyWithRoles checks that the version of the roles changes when a role does, but not when ads are applied.
+func TestRolesVersionChangesOnlyWithRoles(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	openOne(t, s, "pub")
@@ -532,9 +532,9 @@ func TestVersionOfRolesChangesWithThemOnly(t *testing.T) {
 	}
 }
 
-// TestAnIndexerTellsWhatThePublisherNoLongerServes checks that off-chain content is reported after the publisher restores a backup or
+// TestOffChainContentIsReported checks that off-chain content is reported after the publisher restores a backup or
 // starts a new chain, and that this state is stored on disk.
-func TestAnIndexerTellsWhatThePublisherNoLongerServes(t *testing.T) {
+func TestOffChainContentIsReported(t *testing.T) {
 	for name, prev := range map[string]int{"restored a backup": 0, "began anew": -1} {
 		t.Run(name, func(t *testing.T) {
 			s := storetest.Open(t, vfs.NewMem())
@@ -592,9 +592,9 @@ func offChainParts(t *testing.T, s *state.State) []string {
 	return st.OffChainParts
 }
 
-// TestContentAboveTheMarkIsNotForgottenWithItsBranch covers an abandoned branch whose last ad is applied, but not the ad before it. The
+// TestOffChainIncludesContentAfterCheckpoint covers an abandoned branch whose last ad is applied, but not the ad before it. The
 // store must report off-chain content, but without a name, because it does not have the complete branch.
-func TestContentAboveTheMarkIsNotForgottenWithItsBranch(t *testing.T) {
+func TestOffChainIncludesContentAfterCheckpoint(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	storetest.Must(t, roles.On(s).Open([]peer.ID{"pub"}, storetest.Time)[0])
 	c := storetest.NewChain("pub", "prov")
@@ -609,9 +609,9 @@ func TestContentAboveTheMarkIsNotForgottenWithItsBranch(t *testing.T) {
 	}
 }
 
-// TestWhatOnlyTheOwnerBeforeHadIsNotHere covers a publisher that abandons ads from before a takeover. The new owner never stored them,
+// TestOffChainExcludesContentOfPreviousOwner covers a publisher that abandons ads from before a takeover. The new owner never stored them,
 // so it must not report off-chain content.
-func TestWhatOnlyTheOwnerBeforeHadIsNotHere(t *testing.T) {
+func TestOffChainExcludesContentOfPreviousOwner(t *testing.T) {
 	for name, prev := range map[string]int{"restored a backup": 0, "began anew": -1} {
 		t.Run(name, func(t *testing.T) {
 			s := storetest.Open(t, vfs.NewMem())
@@ -642,9 +642,9 @@ func TestWhatOnlyTheOwnerBeforeHadIsNotHere(t *testing.T) {
 	}
 }
 
-// TestABackfillThatEndsUndoesNoChangeOfRoles checks that finishing a backfill does not overwrite a role change, even one that is not
+// TestBackfillEndKeepsRoleChange checks that finishing a backfill does not overwrite a role change, even one that is not
 // yet durable.
-func TestABackfillThatEndsUndoesNoChangeOfRoles(t *testing.T) {
+func TestBackfillEndKeepsRoleChange(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
 	mark := rows.AdRef{Ad: storetest.CID(7), Pos: 1 << 32}
@@ -667,9 +667,9 @@ func TestABackfillThatEndsUndoesNoChangeOfRoles(t *testing.T) {
 	}
 }
 
-// TestABackfillOfAnotherChainClaimsNothingOfTheOldOne covers a publisher that starts a new chain between a takeover and the backfill.
+// TestBackfillOfOtherChainDoesNotClaimOldOne covers a publisher that starts a new chain between a takeover and the backfill.
 // The store must not appear to be a replica of the old chain up to the takeover.
-func TestABackfillOfAnotherChainClaimsNothingOfTheOldOne(t *testing.T) {
+func TestBackfillOfOtherChainDoesNotClaimOldOne(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
 	old := c.Next("a", "m")

@@ -88,7 +88,7 @@ func sampleRows() [][]byte {
 	}
 }
 
-func TestRowsComeBackAsWritten(t *testing.T) {
+func TestRowsRoundTrip(t *testing.T) {
 	// These are the lengths of rows without their optional trailing fields.
 	at := time.Unix(1_700_000_000, 123)
 	bare := map[string]int{

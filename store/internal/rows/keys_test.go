@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestEachKindOfRowHasAPrefixOfItsOwn checks that the key prefixes are unique, and that their comments describe the key layout.
-func TestEachKindOfRowHasAPrefixOfItsOwn(t *testing.T) {
+// TestKeyPrefixesAreUnique checks that the key prefixes are unique, and that their comments describe the key layout.
+func TestKeyPrefixesAreUnique(t *testing.T) {
 	if declared := declaredKeys(t); len(declared) < 30 {
 		t.Fatalf("found %d keys in keys.go only: %v", len(declared), declared)
 	}

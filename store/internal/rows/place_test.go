@@ -8,9 +8,9 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// TestPlacesOfLongHistoriesAreBounded checks that the oldest runs are dropped if there are too many. Their heights become unknown, but
+// TestHeightsOfLongHistoriesAreBounded checks that the oldest runs are dropped if there are too many. Their heights become unknown, but
 // never wrong.
-func TestPlacesOfLongHistoriesAreBounded(t *testing.T) {
+func TestHeightsOfLongHistoriesAreBounded(t *testing.T) {
 	slowtest.Mark(t)
 	var rs Runs
 	var mark Position
@@ -44,8 +44,8 @@ func TestPlacesOfLongHistoriesAreBounded(t *testing.T) {
 	}
 }
 
-// TestWhatTheChainLeftIsNotForgotten checks that the run of an abandoned branch is kept, regardless of how many runs follow it.
-func TestWhatTheChainLeftIsNotForgotten(t *testing.T) {
+// TestRunOfAbandonedBranchIsKept checks that the run of an abandoned branch is kept, regardless of how many runs follow it.
+func TestRunOfAbandonedBranchIsKept(t *testing.T) {
 	name, mark := ChainID{9}, Position(7)
 	rs := Runs{}.With(0, Run{Pos: 3, Place: Place{Chain: ChainID{2}, Height: 1}}).Leave(3, mark, 1<<32, name)
 	for n := range 2 * maxRuns {
@@ -61,8 +61,8 @@ func TestWhatTheChainLeftIsNotForgotten(t *testing.T) {
 	}
 }
 
-// TestWhatIsCopiedKeepsItsNames checks that copied off-chain content keeps its names, even after earlier such content was forgotten.
-func TestWhatIsCopiedKeepsItsNames(t *testing.T) {
+// TestOffChainCopyKeepsItsNames checks that copied off-chain content keeps its names, even after earlier such content was forgotten.
+func TestOffChainCopyKeepsItsNames(t *testing.T) {
 	rs := Runs{}.With(0, Run{Pos: 1 << 32, Place: Place{Chain: ChainID{2}, Height: 1}})
 	for _, names := range [][]ChainID{{{3}, {4}}, {{5}, {}}} {
 		rs = rs.WithLeft(names).WithLeft(names)

@@ -30,8 +30,8 @@ func change(t *state.Tx) error {
 		t.SetRevisit("pub", rows.Revisit{Skipped: true, Floor: rows.Stand{Ad: storetest.CID(5), Pos: 5}}))
 }
 
-// TestMemoryIsWhatTheRowsSay checks that a reopened store has the same in-memory state as the store that made the changes.
-func TestMemoryIsWhatTheRowsSay(t *testing.T) {
+// TestStateInMemoryMatchesRows checks that a reopened store has the same in-memory state as the store that made the changes.
+func TestStateInMemoryMatchesRows(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
 	_, err := s.Update(change)
@@ -76,9 +76,9 @@ func TestChangeReadsItsOwnWrites(t *testing.T) {
 	storetest.Must(t, err)
 }
 
-// TestPeerNumbersAreNeverGivenTwice checks that a number is never reused for another peer, even after a restart. An old number still
+// TestPeerNumbersAreNeverReused checks that a number is never reused for another peer, even after a restart. An old number still
 // resolves to its peer after the peer has received a new one.
-func TestPeerNumbersAreNeverGivenTwice(t *testing.T) {
+func TestPeerNumbersAreNeverReused(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
 	given := make(map[uint32]peer.ID)
@@ -144,8 +144,8 @@ func TestPassedStaysBelowAdsToBeAppliedAgain(t *testing.T) {
 	}
 }
 
-// TestProbeTellsWhetherTheDiskTakesWrites checks that Probe fails if the disk rejects writes, and that it leaves no row behind.
-func TestProbeTellsWhetherTheDiskTakesWrites(t *testing.T) {
+// TestProbeReportsWhetherDiskIsWritable checks that Probe fails if the disk rejects writes, and that it leaves no row behind.
+func TestProbeReportsWhetherDiskIsWritable(t *testing.T) {
 	disk, broken := storetest.Breakable(vfs.NewMem())
 	s, err := open.Store(storetest.Config(disk))
 	storetest.Must(t, err)

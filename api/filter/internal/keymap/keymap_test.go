@@ -117,9 +117,9 @@ func (x *model) check() {
 	}
 }
 
-// TestEachNodeIsNamedForItsKeys compares the map with the model while keys are added and loaded, runs are merged, and the map is
+// TestMapMatchesModel compares the map with the model while keys are added and loaded, runs are merged, and the map is
 // reopened. It runs with enough memory for all blocks, and with too little.
-func TestEachNodeIsNamedForItsKeys(t *testing.T) {
+func TestMapMatchesModel(t *testing.T) {
 	for name, memory := range map[string]int64{"in memory": 2 << 20, "on disk": 300 << 10, "merge by merge": 300 << 10} {
 		t.Run(name, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(1, 2))
@@ -175,8 +175,8 @@ func TestEachNodeIsNamedForItsKeys(t *testing.T) {
 	}
 }
 
-// TestATinyRunKeepsNoOthersApart checks that tiny runs do not prevent larger ones from being merged.
-func TestATinyRunKeepsNoOthersApart(t *testing.T) {
+// TestMapMergesRunsDespiteTinyOnes checks that tiny runs do not prevent larger ones from being merged.
+func TestMapMergesRunsDespiteTinyOnes(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	x := newModel(t, 1<<20, 1<<20)
 	for _, n := range []int{1, 2000, 2000, 2000, 1, 2000, 30_000, 2000, 3} {
@@ -194,8 +194,8 @@ func TestATinyRunKeepsNoOthersApart(t *testing.T) {
 	}
 }
 
-// TestAKilledMapHasWhatWasSaved checks that after a crash, both the entries and the caller's state are those of the last Save.
-func TestAKilledMapHasWhatWasSaved(t *testing.T) {
+// TestMapRecoversLastSaveAfterCrash checks that after a crash, both the entries and the caller's state are those of the last Save.
+func TestMapRecoversLastSaveAfterCrash(t *testing.T) {
 	x := newModel(t, 1000, 1<<20)
 	x.state = "one"
 	x.add(1, []uint64{1 << 60, 2 << 60})
@@ -216,8 +216,9 @@ func TestAKilledMapHasWhatWasSaved(t *testing.T) {
 	}
 }
 
-// TestADamagedFileNeverSaysNo checks that corruption never causes a false negative. Either the lookup fails, or the map starts empty.
-func TestADamagedFileNeverSaysNo(t *testing.T) {
+// TestMapCorruptionCausesNoFalseNegative checks that corruption never causes a false negative. Either the lookup fails, or the map
+// starts empty.
+func TestMapCorruptionCausesNoFalseNegative(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	keys := make([]uint64, 20_000)
 	for n := range keys {
@@ -264,8 +265,8 @@ func TestADamagedFileNeverSaysNo(t *testing.T) {
 	}
 }
 
-// TestTwoProgramsDoNotShareADirectory checks that the directory is locked, and that it can be reused after Discard.
-func TestTwoProgramsDoNotShareADirectory(t *testing.T) {
+// TestMapDirectoryIsExclusive checks that the directory is locked, and that it can be reused after Discard.
+func TestMapDirectoryIsExclusive(t *testing.T) {
 	x := newModel(t, 10, 1<<20)
 	if _, _, err := Open(x.cfg); err == nil {
 		t.Fatal("opened twice")

@@ -11,7 +11,7 @@ import (
 
 // This file reports the settings of storetheindex and its assigner that config import does not convert. The lists
 // convertedSettings and reportedSettings name each setting by its path in the JSON file. The name of a section stands
-// for everything in it. TestTheReferenceListsEverySetting checks doc/reference/storetheindex.md against both lists.
+// for everything in it. TestConfigImportDocsListEverySetting checks doc/reference/storetheindex.md against both lists.
 
 // convertedSettings lists the storetheindex settings that convert.go converts. That file also reports any value
 // that it cannot convert.

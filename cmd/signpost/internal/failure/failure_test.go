@@ -12,9 +12,9 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 )
 
-// TestWhoHasNoPermissionIsNamed checks that a permission error names the current user, because a service usually runs as a different
+// TestPermissionErrorNamesUser checks that a permission error names the current user, because a service usually runs as a different
 // user than its operator.
-func TestWhoHasNoPermissionIsNamed(t *testing.T) {
+func TestPermissionErrorNamesUser(t *testing.T) {
 	u, err := user.Current()
 	if err != nil {
 		t.Fatal(err)

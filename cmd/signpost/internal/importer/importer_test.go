@@ -21,9 +21,9 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestAnImportSurvivesAnIndexerThatStartsEarly covers an indexer that creates its store before the import has finished. The import must
+// TestImportSurvivesEarlyIndexerStart covers an indexer that creates its store before the import has finished. The import must
 // fail without losing its work, and succeed once that store is removed.
-func TestAnImportSurvivesAnIndexerThatStartsEarly(t *testing.T) {
+func TestImportSurvivesEarlyIndexerStart(t *testing.T) {
 	im := &Import{data: t.TempDir(), begunImport: begunImport{Done: &Result{}}}
 	early := filepath.Join(im.place(), "log")
 	if err := os.MkdirAll(early, 0o700); err != nil {
@@ -54,8 +54,8 @@ func (fs *fullAfter) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 	return fs.FS.Create(name, c)
 }
 
-// TestAnImportGoesOnAfterAFullDisk checks that an import reports a full disk, and resumes afterwards.
-func TestAnImportGoesOnAfterAFullDisk(t *testing.T) {
+// TestImportResumesAfterFullDisk checks that an import reports a full disk, and resumes afterwards.
+func TestImportResumesAfterFullDisk(t *testing.T) {
 	from, err := storetheindex.Open(storetheindextest.WriteIndex(t, 5000), "")
 	if err != nil {
 		t.Fatal(err)

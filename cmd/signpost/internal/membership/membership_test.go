@@ -145,7 +145,7 @@ func TestRotationLocksOutARemovedMachine(t *testing.T) {
 	start(t, returned.joining(t))
 }
 
-func TestPoolPortRefusesStrangers(t *testing.T) {
+func TestPoolPortRejectsUnauthenticatedClients(t *testing.T) {
 	t.Parallel()
 	member := start(t, testConfig(t))
 	for _, service := range []Service{Ingest, Assigner, Operator} {

@@ -2,7 +2,7 @@ package publisher
 
 import "testing"
 
-func TestAnAddressFromAURLNamesItsPort(t *testing.T) {
+func TestPublishAddressFromURLHasPort(t *testing.T) {
 	for text, want := range map[string]string{
 		"https://pub.example.com":      "/dns/pub.example.com/tcp/443/https",
 		"http://pub.example.com":       "/dns/pub.example.com/tcp/80/http",

@@ -44,7 +44,7 @@ func TestCIDListFormats(t *testing.T) {
 	}
 }
 
-func TestInvalidCIDLists(t *testing.T) {
+func TestCIDListRejectsInvalidInput(t *testing.T) {
 	long, _ := multihash.Encode(make([]byte, 129), multihash.SHAKE_256)
 	for _, c := range []struct{ list, want string }{
 		{"", "no CIDs"},

@@ -19,9 +19,9 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// TestAFrozenIndexDoesNotHaveWhatItLeavesOut checks that --wait keeps waiting if a frozen index has skipped the content, and explains
+// TestPublishWaitContinuesIfIndexIsFrozen checks that --wait keeps waiting if a frozen index has skipped the content, and explains
 // why.
-func TestAFrozenIndexDoesNotHaveWhatItLeavesOut(t *testing.T) {
+func TestPublishWaitContinuesIfIndexIsFrozen(t *testing.T) {
 	before, head := cid.MustParse("baguqeeraoc5dg4emx6yqh4ni4nfp54ztxj64aiicfmwzvksyhkv3qbmnrvtq"), cid.MustParse("baguqeeratsm35tbc7ggbqj3hgt4s2lcyzmncs2wzlxalu7gjc7t5kv3l4mbq")
 	id, err := peer.Decode("12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw")
 	if err != nil {
@@ -74,9 +74,9 @@ func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// TestWaitUsesLongPolls checks that --wait ends promptly at every kind of index, with few requests if the index supports
+// TestPublishWaitUsesLongPolls checks that --wait ends promptly at every kind of index, with few requests if the index supports
 // long polls, and without a busy loop if it does not.
-func TestWaitUsesLongPolls(t *testing.T) {
+func TestPublishWaitUsesLongPolls(t *testing.T) {
 	const indexedAfter = 10500 * time.Millisecond
 	head := cid.MustParse("baguqeeratsm35tbc7ggbqj3hgt4s2lcyzmncs2wzlxalu7gjc7t5kv3l4mbq")
 	id, err := peer.Decode("12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw")
@@ -127,7 +127,7 @@ func TestWaitUsesLongPolls(t *testing.T) {
 	}
 }
 
-func TestWaitBehindAProxy(t *testing.T) {
+func TestPublishWaitBehindProxy(t *testing.T) {
 	const indexedAfter = 10 * time.Minute
 	head := cid.MustParse("baguqeeratsm35tbc7ggbqj3hgt4s2lcyzmncs2wzlxalu7gjc7t5kv3l4mbq")
 	id, err := peer.Decode("12D3KooWF2uBBKjGJA7LqUWjAcXcnwkAjXjBQDKFTafDkfgCUJDw")

@@ -4,9 +4,9 @@ import "testing"
 
 const id = "12D3KooWPjceQrSwdWXPyLLeABRXmuqt69Rg3sBYbU1Nft9HyQ6X"
 
-// TestTablesUseTheWidthThereIs checks that columns that do not fit a narrow terminal are moved below their row or omitted. Output for
+// TestTablesUseAvailableWidth checks that columns that do not fit a narrow terminal are moved below their row or omitted. Output for
 // programs has every column, with one line per row.
-func TestTablesUseTheWidthThereIs(t *testing.T) {
+func TestTablesUseAvailableWidth(t *testing.T) {
 	head := []string{"indexer", "state", WideOnly + "version", Below + "last error"}
 	rows := [][]any{{id, "active", "v1.2.3", ""}, {"(not read yet)", "down", "", "connection refused\nno such host"}}
 	names := map[string]string{id: "ams-1:3002"}

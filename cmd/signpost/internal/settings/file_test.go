@@ -54,7 +54,7 @@ func resolveText(t *testing.T, text string, args ...string) (values map[string]s
 	return values, notes.String(), nil
 }
 
-func TestFilesAreReadAsPeopleWriteThem(t *testing.T) {
+func TestFileAcceptsCommonNotations(t *testing.T) {
 	want := map[string]string{"data": "/d", "peer": "a:1|b:2"}
 	for name, text := range map[string]string{
 		"plain":                  "indexer:\n  data: /d\n  peer: [a:1, b:2]\n",
@@ -74,7 +74,7 @@ func TestFilesAreReadAsPeopleWriteThem(t *testing.T) {
 	}
 }
 
-func TestNoPartOfAFileIsIgnored(t *testing.T) {
+func TestFileIsNeverPartlyIgnored(t *testing.T) {
 	for name, test := range map[string]struct{ text, want string }{
 		"section in two documents":  {"indexer:\n  data: a\n---\nindexer:\n  data: b\n", `f.yaml:4: section indexer appears twice`},
 		"typo in a second document": {"indexer:\n  data: a\n---\nfrontnd:\n  pool: p\n", `f.yaml:4: unknown section "frontnd"`},

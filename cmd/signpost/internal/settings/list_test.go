@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAListIsCutOnlyBetweenAddresses(t *testing.T) {
+func TestListIsSplitOnlyBetweenAddresses(t *testing.T) {
 	for text, want := range map[string][]string{
 		"http://a,http://b":                      {"http://a", "http://b"},
 		"http://a/x, https://b/y":                {"http://a/x", "https://b/y"},

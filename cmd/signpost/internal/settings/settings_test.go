@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// TestSettingsAreReadHoweverTheyWereSaved covers files that were saved by Windows editors or pasted from a web page.
-func TestSettingsAreReadHoweverTheyWereSaved(t *testing.T) {
+// TestSettingsAreReadInAnyTextFormat covers files that were saved by Windows editors or pasted from a web page.
+func TestSettingsAreReadInAnyTextFormat(t *testing.T) {
 	const clean = "# für alle\nindexer:\n  data: d#1 # here\n  gossip-peer:\n    - a\n    - b\n"
 	path := filepath.Join(t.TempDir(), "f")
 	roles := Roles{{Name: "indexer", Make: func() *cli.Command {

@@ -28,8 +28,8 @@ const (
 	p3 = "12D3KooWGQJYqGWmkLdiGiBn7Dp532suKT2pgRLaNTCSv2EmHwsj"
 )
 
-// TestIDsAreThoseOfTheLibrary compares record IDs with two from indexes that go-indexer-core wrote.
-func TestIDsAreThoseOfTheLibrary(t *testing.T) {
+// TestIDsMatchLibrary compares record IDs with two from indexes that go-indexer-core wrote.
+func TestIDsMatchLibrary(t *testing.T) {
 	for _, c := range []struct{ provider, context, want string }{
 		{p1, "ctx-1", "d809c969dd8d8e73653fa144655411367f20c5d2"},
 		{p2, "ctx-2", "0187e65b170b7b5478bdbc62f59625dee19aee0c"},
@@ -40,9 +40,9 @@ func TestIDsAreThoseOfTheLibrary(t *testing.T) {
 	}
 }
 
-// TestTheLastPieceOfARecordCounts checks that the last operation on a record wins, in every value encoding that go-indexer-core has
+// TestRecordUsesLastOperation checks that the last operation on a record wins, in every value encoding that go-indexer-core has
 // used.
-func TestTheLastPieceOfARecordCounts(t *testing.T) {
+func TestRecordUsesLastOperation(t *testing.T) {
 	a, b := strings.Repeat("a1", 20), strings.Repeat("b2", 20)
 	for _, c := range []struct{ pieces, want string }{
 		{"", ""},
@@ -159,8 +159,8 @@ func writeIndex(t *testing.T, dir string, format uint64) (mhs []multihash.Multih
 	return mhs
 }
 
-// TestEachFormatIsRead checks that each Pebble format can be read from a read-only directory, without modifying it.
-func TestEachFormatIsRead(t *testing.T) {
+// TestOpenReadsEachPebbleFormat checks that each Pebble format can be read from a read-only directory, without modifying it.
+func TestOpenReadsEachPebbleFormat(t *testing.T) {
 	for _, format := range []uint64{1, 12, 13, uint64(pebble.FormatNewest)} {
 		t.Run(fmt.Sprint(format), func(t *testing.T) {
 			dir := writeDir(t, nil)
@@ -216,9 +216,9 @@ func TestEachFormatIsRead(t *testing.T) {
 	}
 }
 
-// TestTheContextMapSaysWhichRecordCounts covers a context that was added again, and so has a new token. Only the record with that token
+// TestContextMapSelectsValidRecord covers a context that was added again, and so has a new token. Only the record with that token
 // is valid.
-func TestTheContextMapSaysWhichRecordCounts(t *testing.T) {
+func TestContextMapSelectsValidRecord(t *testing.T) {
 	dir, id := writeDir(t, nil), decode(t, p1)
 	writeIndex(t, filepath.Join(dir, "valuestore"), 13)
 	w := openWriter(t, filepath.Join(dir, "valuestore"), 13)
@@ -242,8 +242,8 @@ func TestTheContextMapSaysWhichRecordCounts(t *testing.T) {
 	}
 }
 
-// TestACopyThatIsNotWholeIsRefused checks that missing files cause an error, either in Open or when they are read.
-func TestACopyThatIsNotWholeIsRefused(t *testing.T) {
+// TestIncompleteCopyIsRejected checks that missing files cause an error, either in Open or when they are read.
+func TestIncompleteCopyIsRejected(t *testing.T) {
 	for _, missing := range []string{"valuestore/*.sst", "valuestore/MANIFEST-*", "datastore/MANIFEST-*"} {
 		dir := writeDir(t, map[string]string{"/dsInfo/version": "002"})
 		writeIndex(t, filepath.Join(dir, "valuestore"), 13)
@@ -307,9 +307,9 @@ func writeDir(t *testing.T, rows map[string]string) string {
 	return dir
 }
 
-// TestPositionsThatCount checks which sync positions are imported. The position of a publisher that needs a resync is ignored. If a
-// frozen daemon has skipped content, the position is the publisher's last ad before the freeze.
-func TestPositionsThatCount(t *testing.T) {
+// TestPositionsAreUsedOnlyIfValid checks which sync positions are imported. The position of a publisher that needs a resync is
+// ignored. If a frozen daemon has skipped content, the position is the publisher's last ad before the freeze.
+func TestPositionsAreUsedOnlyIfValid(t *testing.T) {
 	const passed, frozenAt = "baguqeeratsm35tbc7ggbqj3hgt4s2lcyzmncs2wzlxalu7gjc7t5kv3l4mbq", "baguqeera3x6jh3cuuwrsvfhnpoteru2lw2jt3o7hws7di472wdwbeuh2haea"
 	ad, other := cid.MustParse(passed), cid.NewCidV1(cid.Raw, cid.MustParse(passed).Hash())
 	dir := writeDir(t, map[string]string{
@@ -348,7 +348,7 @@ func TestPositionsThatCount(t *testing.T) {
 	}
 }
 
-func TestAProviderWithoutAPublisherAddressIsPolledAtItsOwn(t *testing.T) {
+func TestProviderAddressIsFallbackForPublisher(t *testing.T) {
 	dir := writeDir(t, map[string]string{
 		"/registry/pinfo/" + p1: `{"Publisher":"` + p1 + `","AddrInfo":{"Addrs":["/ip4/192.0.2.7/tcp/4001"]}}`,
 	})
@@ -364,8 +364,8 @@ func TestAProviderWithoutAPublisherAddressIsPolledAtItsOwn(t *testing.T) {
 	}
 }
 
-// TestRefusalsSayWhatToDo checks the error for each kind of directory that cannot be imported.
-func TestRefusalsSayWhatToDo(t *testing.T) {
+// TestRefusalsNameRemedy checks the error for each kind of directory that cannot be imported.
+func TestRefusalsNameRemedy(t *testing.T) {
 	good := writeDir(t, nil)
 	writeIndex(t, filepath.Join(good, "valuestore"), 13)
 	home := t.TempDir()

@@ -124,8 +124,8 @@ func swapper(t *testing.T, has bool) host.Host {
 	return h
 }
 
-// TestACheckSaysWhatAProviderDoesNow checks the outcome for various providers. Only one that has the content may pass.
-func TestACheckSaysWhatAProviderDoesNow(t *testing.T) {
+// TestCheckReportsProviderOutcome checks the outcome for various providers. Only one that has the content may pass.
+func TestCheckReportsProviderOutcome(t *testing.T) {
 	has, _ := server(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.RequestURI() != "/ipfs/"+held.String()+"?format=raw" {
 			t.Errorf("asked for %s", r.URL)
@@ -235,9 +235,9 @@ func post(h http.Handler, path string) *httptest.ResponseRecorder {
 	return w
 }
 
-// TestACheckStaysOutOfTheOperatorsNetwork checks that no request is sent to a private address, whether it is given as an IP address or
+// TestCheckAvoidsPrivateAddresses checks that no request is sent to a private address, whether it is given as an IP address or
 // as a name.
-func TestACheckStaysOutOfTheOperatorsNetwork(t *testing.T) {
+func TestCheckAvoidsPrivateAddresses(t *testing.T) {
 	addr, asked := server(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, content) })
 	swaps := swapper(t, true)
 	named := func(addr string) string { return strings.Replace(addr, "/ip4/127.0.0.1", "/dns4/localhost", 1) }
@@ -256,8 +256,8 @@ func TestACheckStaysOutOfTheOperatorsNetwork(t *testing.T) {
 	}
 }
 
-// TestOnlyProvidersOfTheContentAreChecked checks that a visitor cannot direct a check at an arbitrary address or peer.
-func TestOnlyProvidersOfTheContentAreChecked(t *testing.T) {
+// TestCheckContactsOnlyProvidersOfContent checks that a visitor cannot direct a check at an arbitrary address or peer.
+func TestCheckContactsOnlyProvidersOfContent(t *testing.T) {
 	addr, asked := server(t, http.NotFound)
 	id, other := swapper(t, true).ID(), swapper(t, true).ID()
 	h := NewHandler(known{results: []find.ProviderResult{result(t, id, []string{addr}, metadata.IPFSGatewayHTTP)}}, true)
@@ -275,9 +275,9 @@ func TestOnlyProvidersOfTheContentAreChecked(t *testing.T) {
 	}
 }
 
-// TestASilentIndexerIsNotHeldAgainstAProvider checks that an unresponsive indexer causes 503 instead of "not found", and does not use
-// up the provider's timeout.
-func TestASilentIndexerIsNotHeldAgainstAProvider(t *testing.T) {
+// TestCheckDoesNotBlameProviderForUnresponsiveIndexer checks that an unresponsive indexer causes 503 instead of "not found", and
+// does not use up the provider's timeout.
+func TestCheckDoesNotBlameProviderForUnresponsiveIndexer(t *testing.T) {
 	addr, _ := server(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, content) })
 	id := swapper(t, true).ID()
 	r := result(t, id, []string{addr}, metadata.IPFSGatewayHTTP)
@@ -292,8 +292,8 @@ func TestASilentIndexerIsNotHeldAgainstAProvider(t *testing.T) {
 	})
 }
 
-// TestAProviderIsReadOneMessageAtATime checks that a provider's messages are not read concurrently, because each may take 4 MiB.
-func TestAProviderIsReadOneMessageAtATime(t *testing.T) {
+// TestCheckReadsOneMessageAtATime checks that a provider's messages are not read concurrently, because each may take 4 MiB.
+func TestCheckReadsOneMessageAtATime(t *testing.T) {
 	h := swapper(t, true)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

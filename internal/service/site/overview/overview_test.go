@@ -145,7 +145,7 @@ func TestDenylistTakesEffectImmediately(t *testing.T) {
 	})
 }
 
-func TestPageSaysWhatItLacks(t *testing.T) {
+func TestPageReportsMissingData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ix := newIndex(3)
 		get := ix.page(nil)
