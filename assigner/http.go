@@ -231,6 +231,9 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 					More: r.Unsure || !f.Frozen && (r.Gaps > 0 || r.Pending > 0), OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 					Above: r.Above, Unsure: r.Unsure,
 				}
+				if r.Role == admin.RoleHolder {
+					p.Compared = r.Compared
+				}
 				for _, id := range r.LeansOn {
 					p.Lacks = append(p.Lacks, admin.Lack{Indexer: id})
 				}

@@ -49,6 +49,8 @@ type coverage struct {
 	unwritable, silent []string
 	// stale lists the backends that may return removed content, including the unwritable ones; see stale.go.
 	stale []string
+	// unknown lists the backends that may be stale, because they had never responded when the coverage was built.
+	unknown []string
 	// disturbed is when a backend was last away or left the pool.
 	disturbed time.Time
 	// reserves is the result of findReserves. It is nil if there are none, or if they are not computed yet.

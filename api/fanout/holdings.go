@@ -118,7 +118,11 @@ func (h Holdings) withProgressOf(direct Holdings) Holdings {
 	for i := range h.Coverage.Publishers {
 		p := &h.Coverage.Publishers[i]
 		q := direct.shards.find(p.Publisher)
-		if q != nil && slices.Equal(p.Ranges, q.Ranges) && holdings.Progress(q) > holdings.Progress(p) {
+		if q == nil || !slices.Equal(p.Ranges, q.Ranges) {
+			continue
+		}
+		p.EndHeight = q.EndHeight // the assigner does not know it
+		if holdings.Progress(q) > holdings.Progress(p) {
 			*p = *q
 		}
 	}
@@ -191,7 +195,7 @@ func (f *Finder) updateCoverage(set *links) {
 	}
 	before := cmp.Or(f.coverage.Load(), new(coverage))
 	c := newCoverage(all, before, now)
-	c.moved = moved
+	c.moved, c.unknown = moved, unknownBackends(links, all)
 	c.starting, c.startingUntil = startingAddresses(links, f.lastReports, moved, now)
 	for _, h := range all {
 		if _, supplies := c.versions[h.Backend]; supplies {

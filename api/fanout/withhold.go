@@ -19,6 +19,9 @@ import (
 //     That does not apply to a backend that has only just returned: its content was unavailable anyway, and it soon catches up;
 //   - dropped otherwise, and the answer is partial. The result has probably been removed, but it may also be very new.
 //
+// A backend that responds for the first time may have missed removals too. Until the next polling round, it is treated as having
+// just returned, for every publisher that another backend has.
+//
 // Results do not name their publisher, so this works only for a provider that is its own publisher.
 
 // withheld is a suspect result.
@@ -78,14 +81,28 @@ func (c *contents) findReplacements(all []Holdings, now time.Time) map[lagKey]*r
 	return replacements
 }
 
+// unknownBackends returns the value of coverage.unknown.
+func unknownBackends(links []*link, all []Holdings) (names []string) {
+	for _, l := range links {
+		reported := slices.ContainsFunc(all, func(h Holdings) bool { return h.Backend == l.Name })
+		if l.Teller != nil && !reported && l.lastResponse.Load() == nil {
+			names = append(names, l.Name)
+		}
+	}
+	return names
+}
+
 // replacementOf returns the replacement of a stale replica, or nil.
 func (c *coverage) replacementOf(backend string, publisher peer.ID) *replacement {
-	if len(c.stale) == 0 {
+	if len(c.stale) == 0 && len(c.unknown) == 0 {
 		return nil
 	}
 	shard := c.shards[shardOf(publisher)]
 	if shard == nil {
 		return nil
+	}
+	if slices.Contains(c.unknown, backend) && len(shard.supply[publisher]) > 0 {
+		return &replacement{catchingUp: true}
 	}
 	return shard.replacements[lagKey{backend, publisher}]
 }
