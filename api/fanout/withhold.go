@@ -84,7 +84,8 @@ func (c *contents) findReplacements(all []Holdings, now time.Time) map[lagKey]*r
 // unknownBackends returns the value of coverage.unknown.
 func unknownBackends(links []*link, all []Holdings) (names []string) {
 	for _, l := range links {
-		reported := slices.ContainsFunc(all, func(h Holdings) bool { return h.Backend == l.Name })
+		// The assigner's report of an unresponsive backend can have only its ID.
+		reported := slices.ContainsFunc(all, func(h Holdings) bool { return h.Backend == l.Name && (!h.silent || h.shards.len() > 0) })
 		if l.Teller != nil && !reported && l.lastResponse.Load() == nil {
 			names = append(names, l.Name)
 		}
