@@ -186,13 +186,18 @@ func (s *session) prefersMirror() bool {
 }
 
 // mirrorHead queues an update of the head of the publisher's chain in the mirror. The head is the newest ad that is done
-// and has no unfinished ads before it, counting only durable progress.
+// and has no unfinished ads before it. It is durable before it is queued.
 func (s *session) mirrorHead() {
 	if s.i.cfg.Mirror == nil {
 		return
 	}
-	mark := s.i.cfg.Store.DurableProgressSummary(s.publisher).Mark.Ad
-	if mark.Defined() && mark != s.w.mirrored {
+	st := s.i.cfg.Store
+	mark := st.ProgressSummary(s.publisher).Mark.Ad
+	if !mark.Defined() || mark == s.w.mirrored {
+		return
+	}
+	// No further session may follow, so wait for the disk. If the store has failed, its recovery starts another session.
+	if st.DurableProgressSummary(s.publisher).Mark.Ad == mark || st.Sync() == nil {
 		s.i.cfg.Mirror.EnqueueHead(s.publisher, mark)
 		s.w.mirrored = mark
 	}

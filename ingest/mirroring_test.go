@@ -42,7 +42,6 @@ func mirrorOfChain(t *testing.T, c *testChain, ads ...cid.Cid) (dir string) {
 	for _, ad := range ads {
 		n.until("the ad is mirrored", func() bool { ok, err := m.Has(t.Context(), ad); return err == nil && ok })
 	}
-	n.notify(c, cid.Undef) // by now everything is durable
 	n.until("the head is mirrored", func() bool { head, err := m.Head(t.Context(), c.id()); return err == nil && head == c.head })
 	n.close()
 	return dir
