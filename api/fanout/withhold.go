@@ -108,6 +108,27 @@ func (c *coverage) replacementOf(backend string, publisher peer.ID) *replacement
 	return shard.replacements[lagKey{backend, publisher}]
 }
 
+// replacementAfterRestart returns the replacement of a replica whose backend may have restarted with an older disk, or nil.
+func (c *coverage) replacementAfterRestart(backend string, publisher peer.ID) *replacement {
+	shard := c.shards[shardOf(publisher)]
+	if shard == nil {
+		return nil
+	}
+	r, restarted := new(replacement), c.restarted()
+	for _, h := range shard.supply[publisher] {
+		switch {
+		case h.backend == backend:
+			r.stale = h.Replica
+		case !h.incomplete && !shard.behind[lagKey{h.backend, publisher}] && !slices.Contains(restarted, h.backend):
+			r.current = append(r.current, h)
+		}
+	}
+	if r.stale.CoveredPublisher == nil {
+		return nil
+	}
+	return r
+}
+
 // isSuspect reports whether a backend's result for a provider must be withheld.
 func (c *coverage) isSuspect(l *link, provider peer.ID) bool {
 	if c.replacementOf(l.Name, provider) != nil {
@@ -141,8 +162,12 @@ func (c *coverage) resolve(
 			absent = trial
 			continue
 		}
+		replacement := c.replacementOf(s.backend, s.result.Provider.ID)
+		if replacement == nil {
+			replacement = c.replacementAfterRestart(s.backend, s.result.Provider.ID)
+		}
 		switch {
-		case !c.replacementOf(s.backend, s.result.Provider.ID).holdsWithout(absent):
+		case !replacement.holdsWithout(absent):
 			pass = append(pass, s.result)
 		case !returned[record{s.result.Provider.ID, string(s.result.ContextID)}] && !slices.Contains(doubtful, s.backend):
 			doubtful = append(doubtful, s.backend)
