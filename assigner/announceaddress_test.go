@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
-// TestAddressFromOtherMemberReachesOwner checks that a new owner gets the publisher's address from another member, with or
-// without the roles API. A health condition must name a publisher whose address no member knows.
+// TestAddressFromOtherMemberReachesOwner checks that a new owner gets the publisher's address from another member, whether or not that
+// member has the roles API. If no member knows the address, a health condition must name the publisher.
 func TestAddressFromOtherMemberReachesOwner(t *testing.T) {
 	for _, pool := range []string{"A\nB ours", "A\nB"} {
 		poolOf(t, pool, func(s *story) {

@@ -18,8 +18,8 @@ func heldFacts(id peer.ID, until time.Time) *pool.Facts {
 	return &pool.Facts{ID: id, Frozen: true, HeldUntil: until, Node: admin.NodeStatus{FrozenBy: admin.FrozenByMaintenance}}
 }
 
-// TestTimesAreSentByTheCurrentClock checks that times are adjusted after a jump of the wall clock, because frontends and other
-// assigners compare them with the time of sending.
+// TestTimesAreSentByTheCurrentClock checks that the assigner adjusts the timestamps that it sends after its wall clock has jumped.
+// Frontends and other assigners compare those timestamps with the time at which the message was sent.
 func TestTimesAreSentByTheCurrentClock(t *testing.T) {
 	for _, jump := range []time.Duration{-year, -time.Minute, time.Minute, year} {
 		read := time.Now()
@@ -39,8 +39,8 @@ func TestTimesAreSentByTheCurrentClock(t *testing.T) {
 	}
 }
 
-// TestPoolMapFromFutureHasHoldIgnored checks that a hold in a pool map with a future timestamp is not trusted. It may have ended,
-// and frontends would then report the indexer's new content as absent.
+// TestPoolMapFromFutureHasHoldIgnored checks that the assigner ignores a maintenance hold in a pool map whose timestamp is in the
+// future. The hold may already have ended. Frontends that still relied on it would report the indexer's new content as absent.
 func TestPoolMapFromFutureHasHoldIgnored(t *testing.T) {
 	now := time.Now()
 	written := now.Add(30 * time.Minute).Round(0)
@@ -55,8 +55,8 @@ func TestPoolMapFromFutureHasHoldIgnored(t *testing.T) {
 	}
 }
 
-// TestPoolMapsOutrankThoseOfAClockThatIsAhead checks that a new pool map has a higher version than every stored one, because an indexer
-// ignores it otherwise.
+// TestPoolMapsOutrankThoseOfAClockThatIsAhead checks that a new pool map has a higher version than every map that the indexers store.
+// An indexer ignores a map with a lower version.
 func TestPoolMapsOutrankThoseOfAClockThatIsAhead(t *testing.T) {
 	now := time.Now()
 	a := idleAssigner(t, "A")

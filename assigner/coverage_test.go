@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// TestCoverageIsUnionOfMembers checks that the coverage has the last report of each member, even of one that is down, and marks members
-// that have never reported.
+// TestCoverageIsUnionOfMembers checks that the coverage report includes the last report of each member, even if the member is down.
+// Members that have never reported must be marked.
 func TestCoverageIsUnionOfMembers(t *testing.T) {
 	a := idleAssigner(t, "A", "B", "C")
 	x, y, p := realID(t, 1), realID(t, 2), realID(t, 11)
@@ -72,9 +72,9 @@ func TestCoverageKnowsRestartingIndexerAtStart(t *testing.T) {
 	}
 }
 
-// TestCoverageDoesNotTreatFormerAddressAsUnknown covers Kubernetes, where an indexer restarts at a new address and the old one stays
-// a member for some seconds. Frontends must learn which indexer was at the old address. A standby assigner that becomes active or
-// passive must not wait for a pool map from there.
+// TestCoverageDoesNotTreatFormerAddressAsUnknown covers an indexer that restarts at a new address, as in Kubernetes. Its old address
+// remains a pool member for some seconds, and frontends must learn which indexer was there. A standby assigner that becomes active or
+// passive must not wait for a pool map from the old address.
 func TestCoverageDoesNotTreatFormerAddressAsUnknown(t *testing.T) {
 	x, now := realID(t, 1), time.Now()
 	for _, read := range []bool{true, false} { // if false, only a pool map identifies the old address
@@ -101,8 +101,8 @@ func TestCoverageDoesNotTreatFormerAddressAsUnknown(t *testing.T) {
 	}
 }
 
-// TestCoverageDoesNotWaitForStaleDNSAddress starts an assigner while an indexer restarts. The pool map has the new address, but DNS
-// still returns the old one. The assigner must not wait for the old address while the hold lasts.
+// TestCoverageDoesNotWaitForStaleDNSAddress starts an assigner while an indexer restarts. The pool map has the indexer's new address,
+// but DNS still returns the old one. The assigner must not wait for the old address during the indexer's maintenance hold.
 func TestCoverageDoesNotWaitForStaleDNSAddress(t *testing.T) {
 	now := time.Now()
 	for _, left := range []time.Duration{time.Minute, -time.Second} {

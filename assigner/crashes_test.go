@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// TestCrashLoopingIndexerIsEventuallyLost covers an indexer in a crash loop that still responds most of the time. It gets
-// no new publishers, and loses its own after the grace period. It counts as healthy again after it has run for long enough.
+// TestCrashLoopingIndexerIsEventuallyLost covers an indexer that is in a crash loop but still responds most of the time. It gets no
+// new publishers, and its existing publishers move after the grace period. It counts as healthy again once it has run for long enough.
 func TestCrashLoopingIndexerIsEventuallyLost(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {

@@ -93,7 +93,7 @@ func TestDNSUsesConfiguredServer(t *testing.T) {
 	const names = "dns=p.test find-port=1 ingest-port=2 admin-port=3\nsrv=s.test find-port=1 ingest-port=2\ndns=gone.test find-port=1 ingest-port=2 admin-port=3\n"
 	for lines, want := range map[string]string{
 		names: "http://10.0.0.1:3 http://10.0.0.2:3 http://[fd00::1]:3 http://10.0.0.1:7",
-		// P.test covers the first three addresses.
+		// The added line names p.test directly, so it replaces the three members that dns=p.test resolves to.
 		names + "find=p.test:1 ingest=p.test:2 admin=p.test:3": "http://10.0.0.1:7 http://p.test:3",
 	} {
 		members, errs := n.Members(t.Context(), poolLines(t, lines), 0)

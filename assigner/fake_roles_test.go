@@ -22,7 +22,7 @@ type oursIndexer struct {
 	*fakeIndexer
 
 	roles    map[peer.ID]*admin.PublisherRole
-	frozenAt map[peer.ID]string // the checkpoints at the time of the freeze
+	frozenAt map[peer.ID]string // each publisher's checkpoint at the time of the freeze
 	version  int
 	poolMap  *admin.PoolMap
 	state    *poolstate.Store // nil for a release that does not store intents
@@ -188,7 +188,7 @@ func (o *oursIndexer) TakeOver(ctx context.Context, t admin.TakeOver) ([]admin.O
 	})
 }
 
-// Handoff takes a publisher over from a frozen indexer without roles.
+// Handoff takes a publisher over from a frozen indexer that lacks the roles API.
 func (o *oursIndexer) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff) error {
 	var mark string
 	frozen := o.fakes(h.FrozenURL)

@@ -45,7 +45,7 @@ type fakeIndexer struct {
 	id    peer.ID
 	fakes func(findURL string) *fakeIndexer // finds the frozen indexer of a handoff
 	head  func(publisher peer.ID) cid.Cid   // returns the head that a publisher serves; may be nil
-	takes time.Duration                     // latency of each call; constant after the first call
+	takes time.Duration                     // latency of each call; must not be changed after the first call
 
 	mu          sync.Mutex
 	mode        mode
@@ -72,7 +72,7 @@ type fakeIndexer struct {
 
 var _ pool.Client = (*fakeIndexer)(nil)
 
-// noRoles implements Signpost's extensions of the admin API for an indexer that does not support them.
+// noRoles provides stubs for Signpost's extensions of the admin API. It is embedded in fake indexers that do not support them.
 type noRoles struct{}
 
 func (noRoles) Node(context.Context) (admin.NodeStatus, error) {

@@ -67,7 +67,7 @@ func (r *restartable) restart() error {
 	if r.fails {
 		return errors.New("no such version")
 	}
-	if !r.stays && r.mode != isDown { // a command may run twice
+	if !r.stays && r.mode != isDown { // the restart command may run twice for one indexer
 		r.restarts++
 		_ = r.Hold(context.Background(), time.Minute, "")
 		r.set(func() { r.mode = isDown })

@@ -45,7 +45,7 @@ func idleConfigured(t testing.TB, cfg Config, names ...string) *Assigner {
 	return a
 }
 
-// exchange is a recorded request with the response of storetheindex's assigner.
+// exchange is a recorded request, together with the response that storetheindex's assigner gave.
 type exchange struct {
 	Method          string            `json:"method"`
 	Path            string            `json:"path"`

@@ -202,7 +202,8 @@ func TestRemovalIsRefusedWhereItWouldDoHarm(t *testing.T) {
 	}
 }
 
-// TestRemovalOfAnIndexerThatRunsDoesNotCallItDown removes a running indexer after other indexers have reported the same content.
+// TestRemovalOfAnIndexerThatRunsDoesNotCallItDown removes a running indexer whose content other indexers also have. The response must
+// not describe the indexer as down.
 func TestRemovalOfAnIndexerThatRunsDoesNotCallItDown(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	read := func(mark string) {
@@ -338,8 +339,8 @@ func TestOperatorAPIIsGuarded(t *testing.T) {
 	}
 }
 
-// TestMoveKeepsRestartingOwner checks that a move keeps a restarting owner in the pin. Otherwise the publisher would permanently
-// lose a replica.
+// TestMoveKeepsRestartingOwner moves one replica of a publisher while the owner of the other replica is restarting. A move pins the
+// publisher to a list of indexers. That list must include the restarting owner, or the publisher would permanently lose a replica.
 func TestMoveKeepsRestartingOwner(t *testing.T) {
 	ot, now := newOperatorTest(t, Operating{}), time.Now()
 	z := &pool.Facts{ID: realID(t, 3), Frozen: true, HeldUntil: now.Add(time.Minute), Node: admin.NodeStatus{FrozenBy: admin.FrozenByMaintenance}}

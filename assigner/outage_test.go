@@ -56,8 +56,8 @@ func (s *story) mustSay(texts []string, want ...string) {
 	}
 }
 
-// TestOutageNamesIndexerAndRemedy checks that health, events and states immediately show why an indexer is unusable.
-// This holds whether or not it has responded before, and after the grace period.
+// TestOutageNamesIndexerAndRemedy checks that the health report, the events and the member state immediately show why an indexer is
+// unusable. They must also show it after the grace period, and for an indexer that has never responded.
 func TestOutageNamesIndexerAndRemedy(t *testing.T) {
 	for _, tc := range []struct {
 		mode    mode
@@ -101,7 +101,8 @@ func TestOutageNamesIndexerAndRemedy(t *testing.T) {
 	}
 }
 
-// m returns the expected start of the error text: the remedy if it begins with "it ", and otherwise just "it ".
+// m returns the text that must follow the indexer's name in the health message. That text always starts with "it ". A remedy that
+// starts with "it " is expected there in full. Any other remedy comes later in the message, so m returns only "it ".
 func m(remedy string) string {
 	if strings.HasPrefix(remedy, "it ") {
 		return remedy
@@ -242,7 +243,8 @@ func TestUnfetchedPublisherIsReportedWithCause(t *testing.T) {
 	})
 }
 
-// TestRemovalOfADeadIndexerDoesNotAskToDrainIt checks that the error instead says when the indexer can be removed.
+// TestRemovalOfADeadIndexerDoesNotAskToDrainIt tries to remove an indexer that is down. The error must say when its publishers will
+// move, and must not suggest a drain.
 func TestRemovalOfADeadIndexerDoesNotAskToDrainIt(t *testing.T) {
 	poolOf(t, "A ours\nB ours", func(s *story) {
 		s.ours["B"].set(func() { s.ours["B"].change("owned", []peer.ID{"p"}) })

@@ -140,8 +140,8 @@ func TestPageSearchListsUnavailablePublishersFirst(t *testing.T) {
 	}
 }
 
-// TestHealthNamesUnplacedPublisher checks that the condition names an unplaced publisher and the cause. If it is pinned to a frozen
-// indexer, adding an indexer would not help.
+// TestHealthNamesUnplacedPublisher checks that the health condition names a publisher that no indexer can accept, and gives the cause.
+// The cause matters because adding an indexer does not help a publisher that is pinned to a frozen one.
 func TestHealthNamesUnplacedPublisher(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	members := slices.Clone(ot.cfg.Members)

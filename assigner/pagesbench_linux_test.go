@@ -26,7 +26,7 @@ func BenchmarkPoolPage(b *testing.B) {
 			size, made := 0, a.pages.Page(true).At
 			before = cpuTime(b)
 			for b.Loop() {
-				if a.pages.Page(true).At.Equal(made) { // rebuild the page, unless Page just did
+				if a.pages.Page(true).At.Equal(made) { // rebuild the page, unless the call to Page has just rebuilt it
 					a.pages.Make(time.Now())
 				}
 				made = a.pages.Page(true).At

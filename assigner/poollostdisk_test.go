@@ -17,8 +17,8 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
-// TestLostIndexerIsNotReplacedByEmptyDisk checks that the previous indexer at an address counts as lost until other indexers have
-// its content, or an operator gives it up.
+// TestLostIndexerIsNotReplacedByEmptyDisk covers an indexer that is replaced by an empty one at the same address. The original indexer
+// counts as lost until other indexers have its content, or until an operator removes it.
 func TestLostIndexerIsNotReplacedByEmptyDisk(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	sees := func(name string, id peer.ID, roles ...admin.PublisherRole) {
@@ -71,8 +71,8 @@ func TestLostIndexerIsNotReplacedByEmptyDisk(t *testing.T) {
 	}
 }
 
-// TestLostOffChainContentIsMissing checks that the off-chain content of a removed indexer counts as missing until another indexer has the
-// same content, not just any. Pool maps carry this information too.
+// TestLostOffChainContentIsMissing removes an indexer that has off-chain content, which cannot be fetched from the publisher's chain.
+// That content counts as missing until another indexer has the same off-chain parts. Pool maps must record those parts too.
 func TestLostOffChainContentIsMissing(t *testing.T) {
 	rt := newRemovedTest(t)
 	sees := func(name string, id peer.ID, parts ...string) {
@@ -126,8 +126,9 @@ func TestLostOwnerMayHaveIngestedSinceLastPoll(t *testing.T) {
 	}
 }
 
-// TestLostContentOfRestoredIndexerIsMissing restores an indexer from a snapshot. A publisher that it got after the snapshot counts as
-// missing, but one that it was told to release does not. The indexer may return at another address, as in Kubernetes.
+// TestLostContentOfRestoredIndexerIsMissing restores an indexer from a snapshot. A publisher that was assigned to the indexer after
+// the snapshot counts as missing. A publisher that the indexer was told to release does not. The indexer may return at another
+// address, as in Kubernetes.
 func TestLostContentOfRestoredIndexerIsMissing(t *testing.T) {
 	for _, back := range []string{"x", "z"} {
 		t.Run("at "+back, func(t *testing.T) { whatARestoredIndexerForgotIsMissed(t, back) })

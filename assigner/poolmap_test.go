@@ -15,8 +15,9 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 )
 
-// TestPoolMapCannotLeakTokens checks that a member from an indexer's pool map may use only that indexer's own token, so that a map
-// cannot leak other tokens. Invalid lines are skipped. A later map is ignored, because it may come from another pool.
+// TestPoolMapCannotLeakTokens checks the members that the assigner learns from an indexer's pool map. Such a member may use only the
+// token of the indexer that supplied the map, so that a map cannot leak other tokens. Invalid lines are skipped. A map that is read
+// much later is ignored, because it may come from another pool.
 func TestPoolMapCannotLeakTokens(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "pool.txt")
@@ -50,8 +51,8 @@ func (s *story) poolPage() PoolPage {
 	return s.assigner.pages.Summary(time.Now(), false)
 }
 
-// TestPoolMapStoresIntentBeforeResponse checks that with indexers of an earlier release, an intent is in their pool maps
-// before the operator gets the response.
+// TestPoolMapStoresIntentBeforeResponse uses indexers of an earlier release, which can store intents only in the pool map. The
+// assigner must write an intent to their pool maps before it responds to the operator.
 func TestPoolMapStoresIntentBeforeResponse(t *testing.T) {
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)
@@ -74,8 +75,8 @@ func TestPoolMapStoresIntentBeforeResponse(t *testing.T) {
 	})
 }
 
-// TestPoolMapIsAwaitedAfterIntentsAreLost checks that an assigner without its intents reports an incomplete pool
-// until it has read the only pool map that lists the added members.
+// TestPoolMapIsAwaitedAfterIntentsAreLost restarts an assigner without its intents, so only one indexer's pool map still lists the
+// added members. The assigner must report the pool as incomplete until it has read that map.
 func TestPoolMapIsAwaitedAfterIntentsAreLost(t *testing.T) {
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)
@@ -125,7 +126,7 @@ func TestPoolMapLetsSuccessorReportCompletePool(t *testing.T) {
 		}{{true, true}, {true, true}, {false, false}, {true, false}} {
 			s.fakes["A"].set(func() { s.fakes["A"].mode = map[bool]mode{true: isDown, false: up}[c.down] })
 			if !c.down {
-				s.setMode("B", up) // from now on
+				s.setMode("B", up) // B stays up for the remaining cases
 			}
 			s.mustStart()
 			time.Sleep(time.Minute)
@@ -137,8 +138,8 @@ func TestPoolMapLetsSuccessorReportCompletePool(t *testing.T) {
 	})
 }
 
-// TestPoolMapOwnerReceivesEarlierAnnounce gives a new assigner an announce before it has polled any indexer, as its journal
-// can. The owner that the pool map names must still receive that announce.
+// TestPoolMapOwnerReceivesEarlierAnnounce gives a new assigner an announce before it has polled any indexer. This can happen when the
+// assigner replays its journal at startup. The owner that the pool map names must still receive the announce.
 func TestPoolMapOwnerReceivesEarlierAnnounce(t *testing.T) {
 	publisher := realID(t, 11)
 	inBubble(t, "", func(t *testing.T, s *story) {

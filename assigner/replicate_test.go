@@ -116,7 +116,7 @@ func TestLostIndexerIsKnownToTheStandbyAndCanBeGivenUpThere(t *testing.T) {
 		s.member([]string{"b", "ours", "valid-id"})
 		b, publisher := s.ours["b"], realID(t, 11)
 		b.roles[publisher] = &admin.PublisherRole{Publisher: publisher, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "ad", Height: 1}
-		s.pool("a ours\nb ours") // only in the primary's pool file
+		s.pool("a ours\nb ours") // b is listed only in the primary's pool file
 		time.Sleep(10 * time.Second)
 		s.pool("a ours")
 		time.Sleep(10 * time.Second)
@@ -159,7 +159,8 @@ func TestAssignerMovesNothingWhenItsPartitionFromAllIndexersEnds(t *testing.T) {
 	})
 }
 
-// In a rolling upgrade, the pool map is all that indexers of an earlier release store.
+// TestReturningPrimaryLearnsMembersFromIndexersOfAnEarlierRelease covers a rolling upgrade. Indexers of an earlier release store no
+// intents, so the primary must learn from their pool maps which members the standby has added.
 func TestReturningPrimaryLearnsMembersFromIndexersOfAnEarlierRelease(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	withPool(t, "a ours", func(t *testing.T, s *story) {

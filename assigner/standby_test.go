@@ -65,7 +65,7 @@ func TestStandbyIsPassiveUntilPrimaryIsGone(t *testing.T) {
 					&announce.StatusError{Code: 503}: http.StatusServiceUnavailable,
 				} {
 					answer = err
-					for range 2 { // Curio repeats announces in this way
+					for range 2 { // Curio repeats identical announces
 						w := putAnnounce(s.assigner, announceOf(r, "direct"), false)
 						if w.Code != want || want == http.StatusServiceUnavailable && w.Header().Get("Retry-After") == "" {
 							t.Errorf("direct announce to which the primary says %v: %d %s", err, w.Code, w.Body)

@@ -10,8 +10,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestStartOnAHundredIndexersIsQuick starts an assigner on 100 indexers with 10,000 publishers, where each call takes 100 ms. It must
-// assign a new publisher within a second, which requires polling all indexers concurrently and no other delay.
+// TestStartOnAHundredIndexersIsQuick starts an assigner on 100 indexers with 10,000 publishers, where each call takes 100 ms. The
+// assigner must assign a new publisher within a second. That is possible only if it polls all indexers concurrently and waits for
+// nothing else.
 func TestStartOnAHundredIndexersIsQuick(t *testing.T) {
 	const indexers, each, call = 100, 100, 100 * time.Millisecond
 	inBubble(t, "", func(t *testing.T, s *story) {

@@ -318,7 +318,7 @@ func (s *story) states() string {
 // wish applies an operator's command, such as "drain name", "undrain name", "pin publisher name...", "copies publisher=n",
 // "rebalance-off" or "clean".
 func (s *story) wish(td *datadriven.TestData) string {
-	synctest.Wait() // the assigner may still be reading the fakes, to which this command can add
+	synctest.Wait() // this command may add to s.fakes, so wait until the assigner has stopped reading it
 	args := td.CmdArgs
 	if args[0].Key == "clean" {
 		s.assigner.pool.Clean()

@@ -15,17 +15,17 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 )
 
-// reindexing holds the state and behaviour of a restartable during a reindex.
+// reindexing is the part of the fake indexer type restartable that simulates a reindex.
 type reindexing struct {
 	takes   time.Duration // duration of a reindex
 	until   time.Time
 	asked   int
 	refuses error
-	passes  int // number of publishers that it skips from the start
-	closed  int // number of publishers that it later cannot reindex
+	passes  int // number of publishers that the indexer skips when the reindex starts
+	closed  int // number of publishers that are closed during the reindex, and therefore skipped
 	lost    float64
-	whole   int  // number of times that it was marked as complete
-	silent  bool // it does not report its progress
+	whole   int  // number of successful MarkWhole calls
+	silent  bool // the indexer does not report its progress
 	during  func()
 }
 
@@ -262,8 +262,8 @@ func TestReindexPauseStartsNoOtherIndexer(t *testing.T) {
 	})
 }
 
-// TestReindexWaitsForFrozenIndexer checks that a frozen indexer is not reindexed until it is unfrozen, because it
-// would restore nothing. A freeze during the reindex restarts the step.
+// TestReindexWaitsForFrozenIndexer checks that a frozen indexer is not reindexed until it is unfrozen, because a reindex restores
+// nothing while the indexer is frozen. A freeze during the reindex restarts the step.
 func TestReindexWaitsForFrozenIndexer(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {

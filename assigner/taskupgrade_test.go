@@ -100,8 +100,8 @@ func TestUpgradeStopsAtAnyKindOfFailure(t *testing.T) {
 	}
 }
 
-// TestUpgradeWaitsUntilRestartIsSafe checks that no indexer is restarted while another one is down, while its replica is behind, or while
-// the upgrade is paused.
+// TestUpgradeWaitsUntilRestartIsSafe checks that no indexer is restarted while another indexer is down, while another replica of its
+// content is behind, or while the upgrade is paused.
 func TestUpgradeWaitsUntilRestartIsSafe(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -140,8 +140,8 @@ func TestUpgradeWaitsUntilRestartIsSafe(t *testing.T) {
 	})
 }
 
-// TestUpgradeReportsHeldIndexerToFrontends checks the coverage report for an indexer that goes down during a maintenance hold. It
-// must have the indexer's publishers as of the last successful poll, and the duration of the hold from that time.
+// TestUpgradeReportsHeldIndexerToFrontends checks the coverage report for an indexer that goes down during a maintenance hold. The
+// report must list the indexer's publishers as of the last successful poll, and give the duration of the hold measured from that poll.
 func TestUpgradeReportsHeldIndexerToFrontends(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestStatusRequestsDoNotReadTheBacklog counts allocations, because decoding a row of the backlog allocates. It cannot
-// run in parallel with other tests.
+// TestStatusRequestsDoNotReadTheBacklog detects reads of the backlog by counting allocations, because decoding a backlog row
+// allocates. The count covers the whole process, so the test cannot run in parallel with others.
 func TestStatusRequestsDoNotReadTheBacklog(t *testing.T) {
 	n := startNode(t, nil)
 	must := func(err error) {
@@ -41,7 +41,7 @@ func TestStatusRequestsDoNotReadTheBacklog(t *testing.T) {
 		must(n.ix.store.Sync())
 
 		allocs = math.Inf(1)
-		for range 5 { // the minimum excludes the indexer's background work
+		for range 5 { // take the minimum, to exclude allocations by the indexer's background work
 			allocs = min(allocs, testing.AllocsPerRun(1, func() {
 				for _, url := range []string{n.find + "/providers/" + id.String(), n.ingest + "/sync/status/ad/" + head.Ad.String()} {
 					if status, _, body := n.call(http.MethodGet, url, ""); status != http.StatusOK {

@@ -65,8 +65,8 @@ func TestRestoreWaitIsNotEndedByOutdatedReplica(t *testing.T) {
 	}
 }
 
-// TestPoolMapVersionIsReported checks that an indexer reports its pool map's version, which an assigner whose clock
-// is behind needs in order to replace the map.
+// TestPoolMapVersionIsReported checks that an indexer reports the version of its pool map. Versions are derived from the clock, so an
+// assigner whose clock is behind needs the stored version in order to write a higher one.
 func TestPoolMapVersionIsReported(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, pooled)

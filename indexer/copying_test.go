@@ -181,7 +181,7 @@ func (from *node) move(to *node, ids ...peer.ID) {
 	wantAll(from.t, out, err)
 }
 
-// handOff makes a node the owner of another one's publishers. Their older content stays where it is.
+// handOff transfers the ownership of publishers to the node to. Their existing content stays on the previous owner.
 func (from *node) handOff(to *node, ids ...peer.ID) {
 	from.t.Helper()
 	ctx := from.t.Context()
@@ -309,8 +309,8 @@ func TestCopyAddsReplicaFromOwner(t *testing.T) {
 	}
 }
 
-// TestCopyUnfinishedDoesNotBlockLaterCopy checks that an unfinished copy does not prevent a later copy from loading a provider that
-// was removed in between, because the provider may have returned.
+// TestCopyUnfinishedDoesNotBlockLaterCopy leaves a copy unfinished, and then removes a provider from the receiving node. A later copy
+// must still load that provider's content, because the provider may have returned.
 func TestCopyUnfinishedDoesNotBlockLaterCopy(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
@@ -366,7 +366,7 @@ func TestCopyRefillsEmptyNode(t *testing.T) {
 }
 
 // TestCopyDoesNotCountUntilComplete breaks the connection during every attempt to copy, and then makes the source permanently
-// unavailable. The store must not record the ads as applied, or it would never fetch them.
+// unavailable. The receiving node must not record the ads as applied, or it would never fetch them from the publisher.
 func TestCopyDoesNotCountUntilComplete(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
@@ -415,7 +415,7 @@ func TestCopyDoesNotCountUntilComplete(t *testing.T) {
 	if st, _, err := nodes[1].ix.store.RoleState(a.info.ID); err != nil || !st.Filling || backfill.IsCompleteChain(st.Ranges) {
 		t.Errorf("half a copy counts: %+v, %v", st, err)
 	}
-	a.away.Store(false) // the publisher now serves what the other node no longer does
+	a.away.Store(false) // the publisher returns, and becomes the only source of the content
 	srv.Close()
 	nodes[1].whole(id...)
 	nodes[1].wantFound(map[string]string{"0": "1", "19": "1"}, "0", "19")
@@ -436,7 +436,7 @@ func TestCopyIsIncompleteIfPublisherWasClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	nodes[0].stop() // so this test alone decides what is copied
+	nodes[0].stop() // stop the source, so that only this test decides what is copied
 	to := nodes[1].roleClient()
 	out, err = to.TakeOver(t.Context(), admin.TakeOver{From: nodes[0].ix.id, Offers: offers})
 	wantAll(t, out, err)
@@ -538,9 +538,9 @@ func TestCopyRequiresSecret(t *testing.T) {
 	}
 }
 
-// TestCopyIncludesWhatPublisherNoLongerServes checks that entries that a publisher has lost are copied from another node, even
-// though the publisher is reachable and so small that the new owner fetches from it first. Otherwise the owner would reject the
-// advertisement after six hours, and count as a complete replica.
+// TestCopyIncludesWhatPublisherNoLongerServes checks that entries that a publisher has lost are copied from another node. The
+// publisher is reachable, and so small that the new owner first tries to fetch from it. Without the copy, the new owner would reject
+// the advertisement after six hours, and then count as a complete replica despite the missing entries.
 func TestCopyIncludesWhatPublisherNoLongerServes(t *testing.T) {
 	large, reads := backfill.LargeSource, backfill.SourceReads
 	t.Cleanup(func() { backfill.LargeSource, backfill.SourceReads = large, reads })
@@ -572,8 +572,8 @@ func TestCopyIncludesWhatPublisherNoLongerServes(t *testing.T) {
 	})
 }
 
-// TestCopyReplacesStatusOfSkippedAd moves a publisher back to its holder, which had skipped an
-// advertisement. The copy brings that content, so the advertisement must be reported as indexed.
+// TestCopyReplacesStatusOfSkippedAd moves a publisher back to its former owner, which skipped an advertisement while it was not the
+// owner. The copy includes that advertisement's content, so its status must change from skipped to indexed.
 func TestCopyReplacesStatusOfSkippedAd(t *testing.T) {
 	t.Parallel()
 	nodes, a := inOnePool(t, 2), newAuthor(t)
@@ -594,9 +594,10 @@ func TestCopyReplacesStatusOfSkippedAd(t *testing.T) {
 	}
 }
 
-// TestBackfillOfOtherBranchDoesNotClaimOldOne copies the middle of a chain. The indexer with its
-// start is down and the publisher restarts its chain, so the rest of the backfill fetches another branch.
-// A range that ends where the first indexer's does would let frontends answer 404 without that indexer.
+// TestBackfillOfOtherBranchDoesNotClaimOldOne spreads a chain over two indexers: the first has its start, and the second its middle.
+// The first indexer goes down, and the publisher restarts its chain. A third indexer then backfills by copying the middle and fetching
+// the rest from the new chain. It must not report a range for the start of the old chain, or frontends would answer 404 for content
+// that only the first indexer has.
 func TestBackfillOfOtherBranchDoesNotClaimOldOne(t *testing.T) {
 	t.Parallel()
 	nodes, a := inOnePool(t, 3), newAuthor(t)
@@ -647,7 +648,7 @@ func TestBackfillContinuesBelowOlderRange(t *testing.T) {
 			a.index(first)
 			first.handOff(returning, a.info.ID)
 			a.publish("updated", "new")
-			a.index(returning) // the removal then directly follows the checkpoint, and leaves no tombstone
+			a.index(returning) // sync first, so that the removal directly follows the checkpoint and leaves no tombstone
 			a.publish("removed", "")
 			a.index(returning)
 			a.publish("middle", "new")
@@ -655,7 +656,7 @@ func TestBackfillContinuesBelowOlderRange(t *testing.T) {
 			returning.handOff(interim, a.info.ID)
 			a.publish("gap", "new")
 			a.index(interim)
-			if c.followed { // otherwise the takeover is at an unknown ad, which resets the publisher's progress
+			if c.followed { // if the indexer has not seen this ad, the takeover resets its progress for the publisher
 				a.index(returning)
 			}
 			if c.walk { // no other indexer has the start of the chain

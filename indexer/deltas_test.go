@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// reportCopies are an indexer's reports, as a client has assembled them.
+// reportCopies holds a client's copies of an indexer's roles and coverage reports, which the client assembles from deltas.
 type reportCopies struct {
 	Roles        map[peer.ID]admin.PublisherRole
 	Covered      map[peer.ID]admin.CoveredPublisher
@@ -54,8 +54,8 @@ func applyDelta[T any](before map[peer.ID]T, changed []T, removed []peer.ID, key
 	return after
 }
 
-// TestDeltasAddUpToFreshReports applies random events to an indexer. After each one, a client that has received only deltas must have
-// the same reports as a client of a keeper that builds them from scratch.
+// TestDeltasAddUpToFreshReports applies random events to an indexer. After each event, the reports that a client has assembled from
+// deltas must equal reports that are built from scratch.
 func TestDeltasAddUpToFreshReports(t *testing.T) {
 	t.Parallel()
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
@@ -74,7 +74,8 @@ func TestDeltasAddUpToFreshReports(t *testing.T) {
 	var got reportCopies
 	for step := range 150 {
 		event := randomEvent(n, rng, authors)
-		// The indexer keeps working, so the reports may differ briefly. A missed change makes them differ for seconds or for ever.
+		// The indexer keeps working, so the reports may differ briefly. If a delta omitted a change, they would differ for seconds or
+		// permanently.
 		deadline := time.Now().Add(3 * time.Second)
 		for matches := 0; matches < 3; <-time.After(5 * time.Millisecond) {
 			var want reportCopies
@@ -178,7 +179,7 @@ func TestPollsDoNotGrowWithUnchangedPublishers(t *testing.T) {
 	}
 }
 
-// onePageTransport sends one request, and fails the following ones until its field used is reset.
+// onePageTransport lets one request through, which fetches one page of a report. Further requests fail until the test resets used.
 type onePageTransport struct{ used bool }
 
 func (o *onePageTransport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -189,8 +190,9 @@ func (o *onePageTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return http.DefaultTransport.RoundTrip(r)
 }
 
-// TestLongReportsArriveAlthoughEachPollTimesOut gives each poll the time for only one request, and releases a publisher after each
-// failed poll. The joined report must be the same as the complete report that a client of an older release gets.
+// TestLongReportsArriveAlthoughEachPollTimesOut uses reports that are so long that the indexer splits them into pages, with one
+// request per page. Each poll fails after one request, so the client must resume at the next page. The test also releases a publisher
+// after each failed poll. The assembled report must equal the unpaged report that a client of an older release gets.
 func TestLongReportsArriveAlthoughEachPollTimesOut(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, pooled)

@@ -27,7 +27,8 @@ func (n *node) followed() admin.Followed {
 	return status.Following[0]
 }
 
-// The interval is an hour, so every change must arrive through the long poll.
+// TestFollowingIsMutual runs two indexers that follow each other. FollowInterval is an hour, so a change can arrive in time only
+// through the long poll.
 func TestFollowingIsMutual(t *testing.T) {
 	t.Parallel()
 	findA, findB := listenAny(t), listenAny(t)

@@ -113,7 +113,7 @@ func TestMainProviderIsRecognizedInAnyForm(t *testing.T) {
 // to that context later, even if the context ID is not valid UTF-8.
 func TestBinaryContextIDsSurviveAHandoff(t *testing.T) {
 	t.Parallel()
-	// Encoded as JSON strings, the first two would be equal, and the third would be too long for a context ID.
+	// If these context IDs were encoded as JSON strings, the first two would become equal, and the third would become too long.
 	contexts := [][]byte{{0xff, 1}, {0xfe, 1}, bytes.Repeat([]byte{0x80}, schema.MaxContextIDBytes), []byte("text \ufffd")}
 	takeOver := func(t *testing.T, source, target *node, publisher peer.ID, edit func([]byte) []byte) {
 		offers, err := source.roleClient().Close(t.Context(), []peer.ID{publisher})

@@ -35,8 +35,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// Tests that mostly wait for the indexer's timers run in parallel. They must not share the default
-// transport: a test server that closes drops its idle connections, which can break another test's request.
+// TestMain gives the default client its own transport, because tests that mostly wait for the indexer's timers run in parallel.
+// Closing an httptest server closes the idle connections of http.DefaultTransport, which could break another test's request.
 func TestMain(m *testing.M) {
 	http.DefaultClient.Transport = &http.Transport{}
 	goleak.VerifyTestMain(m)
@@ -296,7 +296,7 @@ func TestAnnounceOverHTTPMakesContentFindable(t *testing.T) {
 			t.Errorf("found %q", r.ContextID)
 		}
 	}
-	// The provider itself and the chain-level extended providers of chain-07.
+	// Expect results for the main provider, and for the chain-level extended providers that the recorded ad chain-07 adds.
 	if found < 2 {
 		t.Errorf("found %d results, want the provider and its extended providers", found)
 	}

@@ -55,7 +55,8 @@ func TestBlockedPublishersAreAdoptedOnceAllowed(t *testing.T) {
 	}
 	n.stop()
 
-	// A role would make the pool copy the content to an indexer that may not block it.
+	// The indexer must not report a role for the blocked publisher. If it did, the pool would copy the content to another indexer,
+	// which might not block it.
 	n = startNode(t, func(c *Config) { c.DataDir, c.AssignedOnly = dir, true })
 	if roles := n.roles(); len(roles.Publishers) > 0 || roles.Unassigned != nil {
 		t.Errorf("roles with only hidden content: %+v, want none and nothing unassigned", roles)
@@ -69,8 +70,8 @@ func TestBlockedPublishersAreAdoptedOnceAllowed(t *testing.T) {
 	}
 }
 
-// TestReleaseDeletesTheRecordsOfASharedProvider releases one of two publishers of a provider. Its
-// records would otherwise stay findable, and no removal would reach them.
+// TestReleaseDeletesTheRecordsOfASharedProvider releases one of a provider's two publishers. The released publisher's records must be
+// deleted. If they were kept, lookups would still find them, and no later removal would apply to them.
 func TestReleaseDeletesTheRecordsOfASharedProvider(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -107,8 +108,8 @@ func TestReleaseDeletesTheRecordsOfASharedProvider(t *testing.T) {
 	n.wantFound(map[string]string{}, "released", "kept", "of both")
 }
 
-// TestImportedHeightsFollowAnotherOwner checks that an imported replica can count as complete beside
-// one that was fetched from the first advertisement.
+// TestImportedHeightsFollowAnotherOwner covers an imported replica, which does not know the length of its chain. It must adopt the
+// height of an owner that has fetched the entire chain, or the pool would never count it as complete.
 func TestImportedHeightsFollowAnotherOwner(t *testing.T) {
 	t.Parallel()
 	nodes, a := inOnePool(t, 2), newAuthor(t)
@@ -186,7 +187,8 @@ func TestRestoredIndexerCatchesUpFromReplica(t *testing.T) {
 	restored.wantFound(map[string]string{"idle": "metadata", "kept": "metadata", "new": "metadata"}, "idle", "kept", "withdrawn", "new")
 }
 
-// TestRestoredIndexerDistrustsOutdatedReplicas offers it replicas that may lack what it has forgotten.
+// TestRestoredIndexerDistrustsOutdatedReplicas restores an indexer from a snapshot that lacks the last advertisement. Every other
+// replica lacks that advertisement too, so the indexer must keep waiting for the publisher.
 func TestRestoredIndexerDistrustsOutdatedReplicas(t *testing.T) {
 	t.Parallel()
 	nodes, a := inOnePool(t, 5), newAuthor(t)
@@ -208,7 +210,7 @@ func TestRestoredIndexerDistrustsOutdatedReplicas(t *testing.T) {
 
 	restored := restores[0]()
 	meet(t, 2, restored, restores[1](), behind, frozen, late)
-	a.own(late) // copies the state of the snapshot
+	a.own(late) // late copies a replica that is no newer than the snapshot
 	late.whole(a.info.ID)
 	restored.eventually("the publisher has failed", func() bool { return restored.ix.copier.PublisherUnavailable(a.info.ID) })
 	restored.ix.restored.CatchUp(t.Context(), restored.ix.copier)
@@ -217,7 +219,8 @@ func TestRestoredIndexerDistrustsOutdatedReplicas(t *testing.T) {
 	}
 }
 
-// TestRelayedContentIsReportedWhileTheRelayRuns uses a combination that only Go programs can configure.
+// TestRelayedContentIsReportedWhileTheRelayRuns runs a relay on a pool member. The signpost command rejects this combination, so only
+// Go programs can configure it.
 func TestRelayedContentIsReportedWhileTheRelayRuns(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -32,7 +32,7 @@ func TestFilterNeverRulesOutIndexedContent(t *testing.T) {
 	}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			t.Parallel() // each waits for the disk
+			t.Parallel() // each subtest mostly waits for the disk
 			synctest.Test(t, func(t *testing.T) {
 				f := &followed{T: t, rng: rand.New(rand.NewPCG(uint64(seed), 1)), data: t.TempDir(), dir: t.TempDir()}
 				for r := range f.own {
@@ -175,7 +175,7 @@ func (f *followed) happen() {
 		f.more.Store(min(max(f.more.Load()<<5, 1<<24), 1<<31))
 	case 4:
 		what = "the indexer restarts"
-		f.stop() // so that it has no request in flight
+		f.stop() // stop the frontend first, so that it has no request in flight
 		time.Sleep(3 * time.Second)
 		f.must(f.store.Close())
 		f.open()

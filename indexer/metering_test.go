@@ -26,7 +26,8 @@ func TestMeteringNeedsNoToken(t *testing.T) {
 		}
 		return m
 	}
-	// Counts are cached for meter.CacheFactor times the time that it took to compute them, which can be long on a busy machine.
+	// The indexer caches the counts. Their lifetime is their computation time multiplied by meter.CacheFactor, which can be long on a
+	// busy machine.
 	await := func(what string, so func(metering.Report) bool) {
 		t.Helper()
 		for start := time.Now(); !so(counts()); <-time.After(5 * time.Millisecond) {

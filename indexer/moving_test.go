@@ -132,7 +132,8 @@ func TestMoveOfAddressOrTransportTakesEffect(t *testing.T) {
 	n.eventually("the restarted indexer finds the new head", func() bool { return n.ix.store.Progress(a.info.ID).Mark.Ad == a.head })
 }
 
-// The indexer cannot try the new address while it is connected to the peer at the old one.
+// TestLibp2pAddressAnnouncedWhileTheOldHostRunsIsUsedLater announces a new address while the indexer is still connected to the same
+// peer at the old one. The indexer can try the new address only after that connection has closed.
 func TestLibp2pAddressAnnouncedWhileTheOldHostRunsIsUsedLater(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, nil)
@@ -184,7 +185,8 @@ func TestMoveAnnouncedByGossipTakesEffect(t *testing.T) {
 	defer g.Close()
 	a.away.Store(true)
 	a.moveToHTTP("")
-	// Gossip may lose a message while the peers connect, and drops one that equals an earlier one.
+	// Gossip may lose a message while the peers connect, so the announce is repeated. Its extra data varies, because gossip drops
+	// duplicate messages.
 	var extra []byte
 	n.eventually("the indexer uses the new address", func() bool {
 		extra = time.Now().AppendFormat(extra[:0], time.TimeOnly)
@@ -254,7 +256,7 @@ func TestStatusAndProbeReportSlowEntries(t *testing.T) {
 			chain.ServeHTTP(w, r)
 		}
 	}))
-	defer n.stop() // before the server waits for its requests
+	defer n.stop() // stop the indexer first, because closing the server waits for the indexer's requests
 	if v := n.probe(a); v.OK || !strings.Contains(v.Summary, "too slow with the entries") {
 		t.Errorf("probe: got %+v, want slow entries", v)
 	}

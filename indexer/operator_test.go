@@ -38,7 +38,7 @@ func TestStoreJobsRunForOperator(t *testing.T) {
 	n.runJob(client, admin.JobCheck)
 
 	n.runJob(client, admin.JobRepair)
-	for range 2 { // repeating it while it runs is harmless
+	for range 2 { // a second request during the reindex is harmless
 		if done, err := client.Reindex(t.Context()); err != nil || done != (admin.Reindexed{Publishers: 1}) {
 			t.Fatalf("reindex: %+v, %v", done, err)
 		}
@@ -143,8 +143,8 @@ func TestStoreJobsAreExclusive(t *testing.T) {
 	}
 }
 
-// TestReindexSkipsClosedPublishers checks that a reindex skips closed publishers, whose content it could not restore. A
-// released publisher has no content to lose, and a frozen node rejects the request.
+// TestReindexSkipsClosedPublishers checks that a reindex skips closed publishers, because it could not restore their content. A
+// released publisher has no content, so it does not count as skipped. A frozen node must reject the request.
 func TestReindexSkipsClosedPublishers(t *testing.T) {
 	n := startNode(t, func(c *Config) { c.AssignedOnly = true })
 	client, err := admin.NewClient(n.admin, nil, "")
@@ -184,7 +184,7 @@ func TestReindexSkipsClosedPublishers(t *testing.T) {
 			t.Errorf("%s: %v left, %d passed over, %v; want %d, %d", when, s.Reindexing, s.ReindexPassedOver, err, want, passedOver)
 		}
 	}
-	if err := n.ix.store.AddRevisit(info.ID, store.Revisit{All: true}); err != nil { // as if it had been closed meanwhile
+	if err := n.ix.store.AddRevisit(info.ID, store.Revisit{All: true}); err != nil { // simulates a close during the reindex
 		t.Fatal(err)
 	}
 	left("closed meanwhile", 1, 1)

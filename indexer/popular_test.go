@@ -142,7 +142,8 @@ func sameResult(a, b find.ProviderResult) bool {
 		a.Position.Height == b.Position.Height && a.Unreachable == b.Unreachable && a.Provider.Addrs[0].Equal(b.Provider.Addrs[0])
 }
 
-// The answer for a popular multihash is the one that results from listing all of its records and then choosing among them.
+// TestPopularSelectionMatchesModel compares the results for a multihash with many records against a model. The model lists all of the
+// records, and then selects among them.
 func TestPopularSelectionMatchesModel(t *testing.T) {
 	t.Parallel()
 	seed := seedtest.Seed(t)
@@ -282,7 +283,8 @@ func TestPopularKeepsEveryProviderBeyondLimit(t *testing.T) {
 	check(selection.Nothing, small.provider, relayed)
 }
 
-// BenchmarkPopular measures the Finder alone. "first" starts with empty caches of summaries and providers.
+// BenchmarkPopular measures the Finder without the HTTP layer. In the sub-benchmarks named "first", each lookup starts with empty
+// caches of summaries and providers.
 func BenchmarkPopular(b *testing.B) {
 	ix := openIdle(b)
 	large := newStoredChain(b, ix, "large")

@@ -50,7 +50,8 @@ func TestRelaxedPolicyAppliesARejectedRemoval(t *testing.T) {
 	p.index(s...)
 	removal := p.head
 
-	// Newer content of the same context is applied before the removal can be fetched again.
+	// Make the removal ad unavailable, so that the indexer applies newer content of the same context before it can fetch the removal
+	// again.
 	p.lost.Store(removal.String(), true)
 	s.setPolicy(relaxedPolicy)
 	p.add(modelAd{provider: customer, context: "reused", content: "new"})
@@ -95,7 +96,8 @@ func TestRelaxedPolicySyncsAnUnblockedPublisher(t *testing.T) {
 	s[0].eventually("the chain is current", func() bool { return s.finds("new") && !s.finds("removed") })
 }
 
-// The ledger is too large to be counted while the store opens.
+// TestRelaxedPolicyAppliesALongChain uses more rejected ads than the store counts while it opens (see maxCountedAtLoad). All of them
+// must still be reported, and applied once the policy allows them.
 func TestRelaxedPolicyAppliesALongChain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("publishes more than 10,000 advertisements")

@@ -28,7 +28,8 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// TestRegisterVectors uses fixed request bodies that are years old. Its age is the only defect of the otherwise valid one.
+// TestRegisterVectors decodes recorded register requests. It calls ReadRegister directly, because the requests are years old and the
+// HTTP handler would reject even the valid one as outdated.
 func TestRegisterVectors(t *testing.T) {
 	raw, err := os.ReadFile(filepath.Join("testdata", "register.json"))
 	if err != nil {
@@ -183,8 +184,8 @@ func TestImportedProvidersAreSynced(t *testing.T) {
 	}
 }
 
-// TestMarkedAdsCountAsDone checks that marking an unknown ad as processed treats it as newer than all known ads, and that marking
-// an ad below the checkpoint does not move the checkpoint.
+// TestMarkedAdsCountAsDone checks MarkAdProcessed. An unknown ad is treated as newer than all known ads, so it becomes the checkpoint.
+// An ad that is older than the checkpoint leaves the checkpoint unchanged.
 func TestMarkedAdsCountAsDone(t *testing.T) {
 	n := startNode(t, nil)
 	info := vectorPublisher(t)
@@ -293,8 +294,8 @@ func TestPolicyIsPersistedAndEnforced(t *testing.T) {
 	}
 }
 
-// TestAnyPublisherKeepsAllowedPublishers starts with a policy whose exceptions are the only peers that
-// may publish for others. The flag must not turn them into the only peers that may not.
+// TestAnyPublisherKeepsAllowedPublishers starts with a policy that lets only the peers in PublishExcept publish for other providers.
+// AnyPublisher changes the default to "allowed". That must not turn the listed peers into the only ones that are forbidden.
 func TestAnyPublisherKeepsAllowedPublishers(t *testing.T) {
 	t.Parallel()
 	dir, a := t.TempDir(), newAuthor(t)

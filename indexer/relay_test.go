@@ -124,8 +124,9 @@ func TestRelayedContentIsFound(t *testing.T) {
 	found(http.StatusNotFound)
 }
 
-// TestRelayAndChainsDoNotTouchEachOther checks that the relay neither returns nor removes content from chains. storetheindex
-// removes the records of providers that it does not know, and those may be publishers that this indexer syncs itself.
+// TestRelayAndChainsDoNotTouchEachOther checks that the relay neither returns nor removes content that the indexer has synced from
+// chains. A storetheindex that writes to the relay removes the records of providers that it does not know, and this indexer may have
+// synced those providers itself.
 func TestRelayAndChainsDoNotTouchEachOther(t *testing.T) {
 	r := startRelay(t, nil)
 	info := vectorPublisher(t)
@@ -145,8 +146,9 @@ func TestRelayAndChainsDoNotTouchEachOther(t *testing.T) {
 	}
 }
 
-// TestRelayedKeysReachFrontends checks that a frontend receives the fingerprints of relayed content before the relay
-// responds. A frontend with a lease does not query an indexer for fingerprints that it has not received.
+// TestRelayedKeysReachFrontends checks that a frontend receives the fingerprints of relayed content before the relay responds. While a
+// frontend has a lease on an indexer's fingerprints, it assumes that it has them all, and does not query that indexer for other
+// multihashes.
 func TestRelayedKeysReachFrontends(t *testing.T) {
 	r := startRelay(t, nil)
 	keys, err := r.ix.store.OpenKeys(t.Context(), "frontend")

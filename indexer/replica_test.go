@@ -8,8 +8,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestReplicaCountExcludesNewOwnerForOlderContent hands a publisher off without its content. If the new owner counted as a
-// second replica, the pool would report content that only the previous owner has.
+// TestReplicaCountExcludesNewOwnerForOlderContent hands a publisher off without copying its content. The new owner must report its
+// replica as partial. If it counted as a second replica, content that only the previous owner has would appear to be replicated.
 func TestReplicaCountExcludesNewOwnerForOlderContent(t *testing.T) {
 	t.Parallel()
 	nodes, a := inOnePool(t, 2), newAuthor(t)

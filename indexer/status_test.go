@@ -43,7 +43,7 @@ func (s nodes) says(query fmt.Stringer) string {
 	return strings.Join(report.Lines, " ")
 }
 
-// await waits until check returns "", and fails the test with its last result otherwise.
+// await waits until check returns "". On timeout, it fails the test with the last result of check.
 func (s nodes) await(check func() string) {
 	s[0].t.Helper()
 	deadline := time.Now().Add(testWait)
@@ -104,7 +104,8 @@ func (m modelAd) String() string {
 	return fmt.Sprintf("{%s %s %q fault %d}", m.provider.ShortString(), m.context, m.content, m.fault)
 }
 
-// newPlainAuthor returns an author without the batch endpoints, which would serve lost blocks.
+// newPlainAuthor returns an author that does not serve Signpost's batch endpoints. Those endpoints would still return the blocks that
+// a test has listed in author.lost.
 func newPlainAuthor(t *testing.T) *author {
 	a := &author{t: t, key: newKey(t)}
 	a.mem = ipnisync.NewMemory(a.key, announce.DefaultTopic)
@@ -177,10 +178,11 @@ func randomChain(t *testing.T, rng *rand.Rand, name int) *modelChain {
 	return c
 }
 
-// disagreement compares lookups with the model, and the status with lookups. visible reports whether the policy lets
-// clients find a provider's content.
+// disagreement describes the first mismatch between the lookups and the model, or between the status and the lookups. It returns "" if
+// there is none. visible reports whether the policy lets clients find a provider's content.
 func (c *modelChain) disagreement(s nodes, visible func(provider peer.ID) bool) string {
-	// An indexer cannot tell that an advertisement which it could not use was withdrawn later.
+	// unusable counts ads that the indexer could not use and that were withdrawn later. The indexer cannot know about the withdrawal,
+	// so the status may report their content as missing.
 	var found, missing, unusable int
 	gap := c.away.Load()
 	removed := make(map[string]bool)
@@ -241,7 +243,8 @@ func TestStatusAgreesWithLookups(t *testing.T) {
 				chains = append(chains, randomChain(t, rng, n))
 			}
 			s := startNodes(t, kind, chains)
-			// Each member has its own policy. Permission to publish is only ever added; blocks come and go.
+			// Each member has its own policy. The random changes never revoke a permission to publish, but they both add and remove
+			// blocks.
 			policies := make([]admin.Policy, len(s))
 			for range 4 {
 				for _, c := range chains {
@@ -284,7 +287,7 @@ func nextPolicy(rng *rand.Rand, before admin.Policy, chains []*modelChain) admin
 	return p
 }
 
-// startNodes starts a site that has been told about all chains.
+// startNodes starts a standalone indexer, a follower or a pool, depending on kind, and tells it about all chains.
 func startNodes(t *testing.T, kind string, chains []*modelChain) (s nodes) {
 	switch kind {
 	case "follower":
@@ -328,7 +331,7 @@ func TestStatusOfAProviderCoversOnlyItsOwnContent(t *testing.T) {
 	s.awaitText(p.head, "may not find its content")
 }
 
-// mhsText prints as a version 0 CID, which is also a valid peer ID.
+// mhsText formats as the first multihash of the named context. That text is a version 0 CID, and also a valid peer ID.
 type mhsText string
 
 func (m mhsText) String() string { return mhsOf(string(m))[0].B58String() }

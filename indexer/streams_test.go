@@ -11,7 +11,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// The indexer infers from a publisher's address that it listens only on libp2p.
+// TestPublisherOnStreamsIsIndexed uses a publisher that serves its chain only over libp2p streams. The indexer must infer that from
+// the publisher's address.
 func TestPublisherOnStreamsIsIndexed(t *testing.T) {
 	n := startNode(t, nil)
 	chain, key := vectorChain(t)

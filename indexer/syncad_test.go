@@ -12,7 +12,7 @@ func TestSyncStopsAtAdcid(t *testing.T) {
 	t.Parallel()
 	contexts := []string{"0", "1", "2", "3", "4"}
 	for name, c := range map[string]struct {
-		stop  int // index of the advertisement in adcid
+		stop  int // index of the advertisement that the adcid query parameter names
 		query string
 		gap   bool // an earlier sync has failed to fetch that advertisement
 		want  []string

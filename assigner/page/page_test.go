@@ -420,7 +420,8 @@ func TestPublisherListShowsAllOwners(t *testing.T) {
 	}
 }
 
-// The assigner cannot tell from replicas alone that lookups succeed.
+// TestPageDoesNotClaimThatPublishersCanBeFound checks that the page makes no claim about lookups. The assigner knows which replicas
+// exist, but not whether lookups succeed.
 func TestPageDoesNotClaimThatPublishersCanBeFound(t *testing.T) {
 	now := time.Now()
 	down := Problem{Severity: "warning", Text: "a:3002 is down", Places: []Trouble{{Name: "a:3002", Moves: now.Add(4 * time.Minute)}}}
@@ -430,8 +431,8 @@ func TestPageDoesNotClaimThatPublishersCanBeFound(t *testing.T) {
 	}
 }
 
-// TestUnknownPathsLeadBack checks that for an unknown path, browsers get a page with a link to the pool that works behind any
-// proxy prefix, and other clients get a plain 404.
+// TestUnknownPathsLeadBack checks the response for an unknown path. Browsers get a page with a relative link to the pool page, so that
+// the link works behind a proxy with any path prefix. Other clients get a plain 404.
 func TestUnknownPathsLeadBack(t *testing.T) {
 	h := Handler(Config{Pool: func() *Pool { return new(Pool) }})
 	for accept, want := range map[string]string{"": "404 page not found\n", "text/html,*/*": `<a href="../.././">Pool</a>`} {

@@ -9,7 +9,8 @@ import (
 )
 
 // balanced simulates a pool whose publishers have Zipf-distributed loads with exponent s. It checks that the load becomes and stays
-// even, first from an empty pool and then after join nodes are added. Each phase adds a row to table.
+// even in two phases: starting from an empty pool, and after more nodes are added. join is the number of added nodes. Each phase adds
+// a row to table.
 func balanced(t *testing.T, cfg Config, publishers int, s float64, join int, stays time.Duration, table *Table) *World {
 	t.Helper()
 	quiet := cfg

@@ -10,8 +10,8 @@ import (
 )
 
 // disturb applies one random event to the pool: a crash, the loss of a node, a freeze, a join, or the restart of an assigner. Most
-// crashed nodes return within the grace period. At most a quarter of the nodes are down or frozen at a time, and ends records when and
-// how each of them recovers.
+// crashed nodes return within the grace period. At most a quarter of the nodes are down or frozen at a time. The map ends records when
+// and how each of those nodes recovers.
 func disturb(w *World, ends map[*node]end) {
 	n := w.nodes[w.rand.IntN(len(w.nodes))]
 	switch what := w.rand.IntN(100); {

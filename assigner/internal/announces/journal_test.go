@@ -112,7 +112,7 @@ func TestJournalKeepsTheNewestOfEachPublisherUntilAnOwnerHasIt(t *testing.T) {
 	}
 	c.mustKeep(0, "new 0")
 	c.take(1, 2)
-	c.take(0, 1)                                       // an outdated announce, so this has no effect
+	c.take(0, 1)                                       // has no effect, because a newer announce has replaced this one
 	c.Close()                                          // flushes the records that no sender waits for
 	for _, when := range []string{"first", "second"} { // opening must not change the contents
 		if got := c.open(); !slices.Equal(got, []string{"2@old 2", "0@new 0"}) {
@@ -419,8 +419,9 @@ func TestJournalSharesSyncsAmongAnnounces(t *testing.T) {
 	})
 }
 
-// TestJournalIsSyncedForAnAnnounceOnlyIfNoOwnerAcceptsIt checks that a healthy pool does not sync each announce twice, and
-// that a sender barely notices a failed owner.
+// TestJournalIsSyncedForAnAnnounceOnlyIfNoOwnerAcceptsIt checks that the journal does no fsync for an announce that an owner accepts,
+// because the owner has already stored it on disk. If the owner fails, the journal must store the announce, and the sender must be
+// delayed only briefly.
 func TestJournalIsSyncedForAnAnnounceOnlyIfNoOwnerAcceptsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var syncs atomic.Int64
@@ -482,7 +483,8 @@ func FuzzJournal(f *testing.F) {
 	})
 }
 
-// TestJournalEvictsAnnouncesFromFuture checks that a journal that filled up while the clock was ahead does not stay full until that date.
+// TestJournalEvictsAnnouncesFromFuture fills the journal while the clock is a year ahead, and then restarts with the correct time. The
+// announces must expire after the usual period, although their timestamps are in the future.
 func TestJournalEvictsAnnouncesFromFuture(t *testing.T) {
 	journal := JournalConfig{Bytes: 8 << 10, Dir: t.TempDir()}
 	n := 10

@@ -65,7 +65,7 @@ func (p *fakePool) set(answer error) {
 	p.answer = answer
 }
 
-// tableCase is a table for a fakePool that owns the publishers below 10.
+// tableCase is a Table connected to a fakePool whose indexer owns the test publishers 0 to 9.
 type tableCase struct {
 	*Table
 	t    *testing.T

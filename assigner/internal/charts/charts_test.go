@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// known returns the values of a chart without gaps, newest first.
+// known returns the values of a chart, newest first. It skips the intervals that have no value.
 func known(d *Day, name string) (values []float64) {
 	all := d.Of(name).Values
 	for i := len(all) - 1; i >= 0; i-- {

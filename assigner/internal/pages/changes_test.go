@@ -17,7 +17,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// TestIncrementalResultsEqualFreshOnes lets two replicas progress, fall behind and catch up at random.
+// TestIncrementalResultsEqualFreshOnes lets two replicas progress, fall behind and catch up at random. After each step, the
+// incrementally updated results must equal those computed from scratch.
 func TestIncrementalResultsEqualFreshOnes(t *testing.T) {
 	const publishers = 6
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))

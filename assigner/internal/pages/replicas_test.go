@@ -66,7 +66,8 @@ func TestShortfalls(t *testing.T) {
 	}
 }
 
-// A steady stream of handoffs always has some publisher that lacks a replica for a moment.
+// TestShortfallsAreReportedOnlyIfLasting checks that a brief lack of replicas is not reported. During a steady stream of handoffs,
+// there is always some publisher that briefly lacks a replica.
 func TestShortfallsAreReportedOnlyIfLasting(t *testing.T) {
 	var w ReplicaWatch
 	start := time.Now()

@@ -14,7 +14,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// Frontends answer without an indexer only if its coverage report describes all of its content.
+// TestSurvivalNeedsReportsThatFrontendsRelyOn checks when the pool is said to survive the loss of an indexer. Frontends can answer
+// without an indexer only if that indexer's coverage report describes all of its content.
 func TestSurvivalNeedsReportsThatFrontendsRelyOn(t *testing.T) {
 	owner := func() pool.Seen {
 		facts := &pool.Facts{Node: admin.NodeStatus{Replicas: 2}}
@@ -36,7 +37,8 @@ func TestSurvivalNeedsReportsThatFrontendsRelyOn(t *testing.T) {
 	}
 }
 
-// Frontends do not rely on an upper bound of what an owner has applied, so that owner must not count as a replica.
+// TestLagWatchDoesNotCountUpperBounds covers an owner that reports only an upper bound of its progress (Unsure). Frontends do not rely
+// on such a report, so the owner must not count as a replica.
 func TestLagWatchDoesNotCountUpperBounds(t *testing.T) {
 	owner := func(id peer.ID, unsure bool) pool.Seen {
 		facts := &pool.Facts{ID: id}
@@ -76,7 +78,8 @@ func TestLagWatchToleratesLagOnlyIfThePublisherIsReachable(t *testing.T) {
 	}
 }
 
-// TestSurvivalIsJudgedAgainWhenAMemberChanges uses a cache that lasts as long as that of a very large pool.
+// TestSurvivalIsJudgedAgainWhenAMemberChanges checks that a change in a member's report invalidates the cached result. The test sets
+// the cache lifetime to an hour, because very large pools cache the result for a long time.
 func TestSurvivalIsJudgedAgainWhenAMemberChanges(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	requests, _ := intents.Open("") // in memory only

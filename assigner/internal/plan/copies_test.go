@@ -53,7 +53,8 @@ func TestReleaseNeedsAReplicaThatIsKnownToBeComplete(t *testing.T) {
 	}
 }
 
-// Neither owner has a checkpoint, because the publisher died during the first sync.
+// TestUnfinishedChainNeedsAReplicaWithAsManyAds uses a publisher that died during its first sync, so neither owner has a checkpoint.
+// One owner may be removed or restarted only if the other has applied as many ads.
 func TestUnfinishedChainNeedsAReplicaWithAsManyAds(t *testing.T) {
 	owner := func(id peer.ID, applied uint64) Indexer {
 		return Indexer{ID: id, Reachable: true, Held: []Held{

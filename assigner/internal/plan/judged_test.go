@@ -9,7 +9,8 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
-// judged returns the state of publisher p in a view from which one indexer is removed, or in which it is restarting.
+// judged returns the state that publisher p would have if the indexer named by without were removed from v. If restarts is true, that
+// indexer is treated as restarting instead.
 func judged(v View, p, without peer.ID, restarts bool) judge.Judgement {
 	var readings []judge.Reading
 	for _, ix := range v.Indexers {

@@ -300,8 +300,8 @@ func TestPlanNeedsNoBackfillForReturningIndexer(t *testing.T) {
 	}
 }
 
-// TestBalanceTakesFewMoves checks that the publishers that leave an overloaded indexer are chosen so that the same moves also fill the
-// underloaded ones.
+// TestBalanceTakesFewMoves checks that the planner chooses moves that both relieve an overloaded indexer and fill the underloaded
+// indexers.
 func TestBalanceTakesFewMoves(t *testing.T) {
 	rates := func(id string, rates ...float64) Indexer {
 		ix := Indexer{ID: peer.ID(id), Reachable: true, Room: -1}
@@ -357,7 +357,7 @@ func TestBalanceIgnoresBriefOutage(t *testing.T) {
 
 func TestNeedingAndSurplus(t *testing.T) {
 	v := View{Replication: 1, Indexers: []Indexer{ours("A", "p:-4 q:-4 r s:-4"), ours("B", "p:4 q s"), ours("C", "")}}
-	v.Indexers[1].Held[2].Height = 3 // it has not caught up with A
+	v.Indexers[1].Held[2].Height = 3 // B has not caught up with A
 	if got := Needing(v, "A"); !slices.Equal(got, ids("p r s")) {
 		t.Errorf("without A: %q", got)
 	}

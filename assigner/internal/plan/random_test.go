@@ -80,8 +80,9 @@ func withRandomZones(r *rand.Rand, v View) View {
 	return v
 }
 
-// nameContinued makes the Continued fields for publisher p consistent with the ranges. Each indexer names a predecessor with a range
-// that ends where its own last run of ranges starts. No predecessor is named twice. If there is no such indexer, Continued is empty.
+// nameContinued makes the Continued fields for publisher p consistent with the ranges. For each indexer, it finds the ad at which the
+// indexer's last contiguous ranges start, and names as predecessor another indexer with a range that ends at that ad. No predecessor
+// is named twice. If there is no such indexer, Continued is empty.
 func (v View) nameContinued(p peer.ID) {
 	taken := make(map[peer.ID]bool)
 	for i := range v.Indexers {

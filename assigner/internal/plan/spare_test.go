@@ -35,7 +35,7 @@ func roomy(n int) View {
 func TestAdviceNamesDispensableIndexer(t *testing.T) {
 	for name, test := range map[string]struct {
 		change func(v *View)
-		want   string // the indexer, or a substring of the reason why there is none
+		want   string // the indexer that the advice names, or a substring of the reason why it names none
 	}{
 		"room for all":     {func(*View) {}, "A"},
 		"A is exempt":      {func(v *View) { v.Indexers[0].Exempt = true }, "B"},

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestRestartRequiresReplicasOnOtherIndexers checks that an indexer may go down only if each of its chains, up to its last ad, is
-// also on reachable indexers that are not draining.
+// TestRestartRequiresReplicasOnOtherIndexers checks that an indexer may restart only if other indexers have each of its chains, up to
+// the last ad that it has applied. Those indexers must be reachable and not draining.
 func TestRestartRequiresReplicasOnOtherIndexers(t *testing.T) {
 	height := func(n uint64) func(*Indexer) {
 		return func(ix *Indexer) { ix.Held[0].Height = n }

@@ -117,7 +117,8 @@ func TestCleanupKeepsTheOnlyReplicaOutsideAZone(t *testing.T) {
 	}
 }
 
-// A zone with one indexer has half of the load. That must not keep a new indexer in the other zone empty.
+// TestBalanceWithinUnequalZones uses two replicas and two zones, so the only indexer of zone a carries half of the total load. The
+// planner must still move publishers to a new, empty indexer in zone b.
 func TestBalanceWithinUnequalZones(t *testing.T) {
 	var names []string
 	for n := range 60 {
@@ -200,7 +201,7 @@ func (h *zoneHistory) usableZones() int {
 	return len(zones)
 }
 
-// execute applies the steps, and checks that moves and deletions cost no redundancy.
+// execute applies the steps, and checks that no move or release reduces a publisher's redundancy.
 func (h *zoneHistory) execute(steps []Step) {
 	h.log = append(h.log, text(steps))
 	for _, s := range steps {
@@ -224,7 +225,8 @@ func (h *zoneHistory) execute(steps []Step) {
 		if !IsMove(s.Why) && s.Kind != Release {
 			continue
 		}
-		// A backfill only adds content, but it merges ranges, and only adjoining ranges count as a replica.
+		// Backfills are exempt from this check. A backfill only adds content, but it can lower the count because it merges ranges, and
+		// ranges count as a replica only if one starts where another ends.
 		if got := h.replicas(p, ""); got < replicas && s.Kind != Backfill {
 			h.fail("%s leaves %d of %d replicas", text([]Step{s}), got, replicas)
 		}
@@ -286,7 +288,8 @@ func (h *zoneHistory) disturb(newZone func() string) {
 	}
 }
 
-// TestRandomPoolsSurviveAZone gives zones to pools with a history, and continues that history.
+// TestRandomPoolsSurviveAZone applies random events to a pool without zones, then assigns zones and applies more events. Each time the
+// plans have converged, the replicas must be spread over as many zones as possible.
 func TestRandomPoolsSurviveAZone(t *testing.T) {
 	r := seeded(t)
 	for range soak(300, 5000) {

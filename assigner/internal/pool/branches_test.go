@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 )
 
-// doneWith is an indexer that is done with these ads.
+// doneWith is a fake indexer that reports the listed ads as processed.
 type doneWith []string
 
 func (d doneWith) Done(_ context.Context, ads []string) (done []bool, err error) {
@@ -22,8 +22,9 @@ func (d doneWith) Done(_ context.Context, ads []string) (done []bool, err error)
 	return done, nil
 }
 
-// TestContentStaysUntilAnOwnerIsOnItsBranch: a holder that lags does not know yet that the publisher has
-// left its branch. It releases nothing, and once it is gone it is missed.
+// TestContentStaysUntilAnOwnerIsOnItsBranch covers a publisher that has switched to a new branch of its chain. A lagging former owner
+// (the holder) has the old branch, and does not know of the switch yet. Unless the owner has also processed the old branch, the
+// holder's content must not be released, and must count as missing if the holder is lost.
 func TestContentStaysUntilAnOwnerIsOnItsBranch(t *testing.T) {
 	for _, has := range []doneWith{{"new"}, {"old", "new"}} {
 		now, p := time.Now(), newPool()

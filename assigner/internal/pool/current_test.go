@@ -10,8 +10,9 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// A poll that is in progress when the process is suspended times out as soon as it resumes, and the member enters
-// backoff. The member list must not be served as complete before that member has been read again.
+// TestAwaitCurrentPollsMembersInBackoff simulates a suspension of the assigner's process during a poll. The poll times out as soon as
+// the process resumes, which puts the member into backoff. AwaitCurrent must not return before that member has been polled again, or
+// an outdated member list would be served as complete.
 func TestAwaitCurrentPollsMembersInBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPool()
@@ -22,7 +23,7 @@ func TestAwaitCurrentPollsMembersInBackoff(t *testing.T) {
 		respond := func() { p.Learn("http://a", &Facts{ID: "indexer"}, nil, time.Now()) }
 		respond()
 		select {
-		case <-member.poll.wake: // discard any poll request from the start
+		case <-member.poll.wake: // discard any wake-up signal left over from the setup
 		default:
 		}
 

@@ -12,7 +12,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/plan"
 )
 
-// doubtPool returns a pool in which the member hung was sent a step for a publisher, and the call timed out.
+// doubtPool returns a pool of three indexers, and the member for the indexer "hung". The pool has sent that indexer a step of the
+// given kind, and the call has timed out. The pool therefore does not know whether the step took effect.
 func doubtPool(t *testing.T, kind plan.Kind, now time.Time) (p *Pool, hung *Member) {
 	t.Helper()
 	p = newPool()

@@ -61,8 +61,9 @@ func TestFindIgnoresURLScheme(t *testing.T) {
 	}
 }
 
-// TestPoolReportsForgottenLostIndexers loses many indexers at once, as in the outage of a zone. If the pool cannot remember all of
-// them, it must report itself as incomplete, so that frontends do not report their content as absent.
+// TestPoolReportsForgottenLostIndexers loses many indexers at once, as in the outage of a zone. The pool remembers only a limited
+// number of lost indexers. If it forgets one, it must report itself as incomplete, so that frontends do not report that indexer's
+// content as absent.
 func TestPoolReportsForgottenLostIndexers(t *testing.T) {
 	const many = 200
 	p := newPool()
@@ -77,7 +78,7 @@ func TestPoolReportsForgottenLostIndexers(t *testing.T) {
 	for i := range many {
 		lose(i)
 	}
-	p.noteNoIntentStore(p.members[0]) // the pool has been read
+	p.noteNoIntentStore(p.members[0]) // simulates a successful poll, which Complete requires
 	if n := len(p.Members(time.Now())); n != many || !p.Complete() {
 		t.Errorf("%d of %d are missed, complete: %v", n, many, p.Complete())
 	}

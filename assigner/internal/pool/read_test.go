@@ -84,7 +84,7 @@ func TestRefusalNamesItsCause(t *testing.T) {
 	}
 }
 
-// listing is an indexer without roles that lists these providers.
+// listing is a fake indexer without the roles API. Its provider list is infos.
 type listing struct {
 	Client // not called
 	infos  []find.ProviderInfo
@@ -92,9 +92,9 @@ type listing struct {
 
 func (l listing) Providers(context.Context) ([]find.ProviderInfo, error) { return l.infos, nil }
 
-// TestProvidersGiveProgressOfPlainIndexer checks how the progress of an indexer without roles is derived from its providers. The
-// checkpoint combines all providers of a publisher, which is not current if one lags or has an error. A publisher without providers has
-// no content.
+// TestProvidersGiveProgressOfPlainIndexer checks how the progress of an indexer without the roles API is derived from its provider
+// list. A publisher's checkpoint combines the last ads of all its providers. The publisher is not current if any of them lags or has
+// an error. A publisher without providers has no content.
 func TestProvidersGiveProgressOfPlainIndexer(t *testing.T) {
 	f := PlainFacts(admin.Status{ID: "X"}, []admin.Assignment{{Publisher: "p"}, {Publisher: "behind"}, {Publisher: "failed"}, {Publisher: "empty"}})
 	info := func(provider, publisher, ad string) find.ProviderInfo {

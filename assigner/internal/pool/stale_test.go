@@ -7,13 +7,13 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestStaleRoleIgnoresClockSkew checks that clock skew does not affect when an empty role is released. Too
-// early would interrupt a new publisher's first sync, and too late would use up the quota of unknown publishers.
+// TestStaleRoleIgnoresClockSkew checks that clock skew does not affect when a role without content is released. An early release would
+// interrupt a new publisher's first sync. Late releases would let such roles use up the quota for unknown publishers.
 func TestStaleRoleIgnoresClockSkew(t *testing.T) {
 	const day = 24 * time.Hour
 	for name, test := range map[string]struct {
-		offset     time.Duration // the role's timestamp, relative to its first poll
-		seenBefore bool          // the assigner has polled the indexer before it had the role
+		offset     time.Duration // the role's timestamp, relative to the first poll that reports the role
+		seenBefore bool          // the assigner polled the indexer before the role existed
 		staleAt    time.Duration
 	}{
 		"correct clock":                    {0, true, staleAfter},

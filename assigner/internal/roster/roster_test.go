@@ -23,7 +23,7 @@ import (
 
 // fakeDNS is an in-memory resolver. Lookups fail for a name without addresses, and block until ctx is done for a name in hangs.
 type fakeDNS struct {
-	members.Resolver // not called: no line has srv=
+	members.Resolver // never called, because no pool line in these tests uses srv=
 
 	mu    sync.Mutex
 	addrs map[string][]netip.Addr
@@ -188,8 +188,8 @@ func expect(t *testing.T, what, got, want string) {
 	}
 }
 
-// TestRosterFollowsDNS checks that new addresses join the pool, that removed ones stay members, and that a failed or blocked lookup
-// changes nothing.
+// TestRosterFollowsDNS checks that new addresses in DNS join the pool, and that addresses which disappear from DNS remain members. A
+// lookup that fails or hangs must change nothing.
 func TestRosterFollowsDNS(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rt := newRosterTest(t, "")
@@ -289,8 +289,8 @@ func TestRosterFollowsPoolFile(t *testing.T) {
 	})
 }
 
-// TestRosterAcceptsEmptyFileWithAddedMembers also checks that emptying the file later does not remove the members that it
-// listed.
+// TestRosterAcceptsEmptyFileWithAddedMembers checks that an empty pool file is valid if the pool has other members. If a file that
+// listed members is emptied later, those members must stay in the pool.
 func TestRosterAcceptsEmptyFileWithAddedMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "pool")

@@ -19,7 +19,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// To the source, a dropped connection looks like a receiver that has stopped reading.
+// TestCopyRetryReplacesAbandonedOne checks that a retried copy request ends the previous attempt. The source cannot detect an
+// abandoned attempt on its own, because a dropped connection looks like a receiver that has stopped reading.
 func TestCopyRetryReplacesAbandonedOne(t *testing.T) {
 	s, err := store.Open(store.Config{Dir: t.TempDir(), MemoryBytes: 128 << 20, Secret: []byte("the secret of this test")})
 	if err != nil {
@@ -74,7 +75,7 @@ func TestCopyRetryReplacesAbandonedOne(t *testing.T) {
 	}
 }
 
-// closingStore closes the store after it has found a part.
+// closingStore closes the store right after PartTo has looked up a part of a chain, so that later reads fail.
 type closingStore struct {
 	bulk.Store
 	close func() error
@@ -85,7 +86,8 @@ func (s closingStore) PartTo(publisher peer.ID, top, mark cid.Cid, left bool) (b
 	return part, ok, errors.Join(err, s.close())
 }
 
-// The receiver abandons a part that the source no longer lists, whereas it resumes the copy after an error.
+// TestCopyReadErrorIsNotAMissingPart checks that the source reports a read error, instead of omitting the affected part of the chain
+// from its response. The receiver retries after an error, but gives up on a part that the source no longer lists.
 func TestCopyReadErrorIsNotAMissingPart(t *testing.T) {
 	s, err := store.Open(store.Config{Dir: t.TempDir(), MemoryBytes: 128 << 20, Secret: []byte("the secret of this test")})
 	if err != nil {

@@ -94,8 +94,8 @@ func watched(t *testing.T, w *Watch, d time.Duration) {
 	}
 }
 
-// TestDiskThatFillsFastFreezesTheNodeInTime fills a disk from 60 % to 97 % in 20 s and in 200 s. It starts the growth at many
-// offsets between two checks of an idle disk.
+// TestDiskThatFillsFastFreezesTheNodeInTime fills a disk from 60 % to 97 %, in 20 s and in 200 s. It repeats this with many start
+// times, which are spread over the interval between two disk checks.
 func TestDiskThatFillsFastFreezesTheNodeInTime(t *testing.T) {
 	for quiet := time.Minute; quiet < time.Minute+checkInterval; quiet += 70 * time.Millisecond {
 		for _, fill := range []time.Duration{20 * time.Second, 200 * time.Second} {
@@ -345,7 +345,7 @@ func TestDirectoriesAreGroupedByFileSystem(t *testing.T) {
 		if dir == "/gone" {
 			return "", errors.New("gone")
 		}
-		return dir[:2], nil // the first letter
+		return dir[:2], nil // the first letter of the path identifies the device
 	}
 	on := func(dir string, minFree uint64) *volume {
 		return &volume{dirs: []string{dir}, minFree: minFree}

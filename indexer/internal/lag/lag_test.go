@@ -102,8 +102,8 @@ func TestLagExcludesIdleTime(t *testing.T) {
 	}
 }
 
-// TestLagCountsUnfetchableAnnouncedAd checks that the lag of an announced ad that cannot be fetched counts from when the
-// indexer notices it, regardless of the age of the checkpoint.
+// TestLagCountsUnfetchableAnnouncedAd covers an announced ad that cannot be fetched. The lag must be measured from when the indexer
+// notices the ad, regardless of the age of the checkpoint.
 func TestLagCountsUnfetchableAnnouncedAd(t *testing.T) {
 	now := time.Now()
 	s := lagBook{"awaited": {MarkTime: now.Add(-24 * time.Hour)}, "idle": {}}.watch(&now)

@@ -10,7 +10,7 @@ import (
 
 const year = 365 * day
 
-// jump sets the wall clock forward by d. With restart, the Tracker keeps only what is on disk.
+// jump sets the wall clock forward by d. If restart is true, it also simulates a restart, so the Tracker keeps only what is on disk.
 func (w *world) jump(d time.Duration, restart bool) {
 	w.t.Helper()
 	w.clock = clocktest.Jump(w.t, w.clock, d)

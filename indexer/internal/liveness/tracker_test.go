@@ -136,7 +136,7 @@ func (w *world) pass(d time.Duration) {
 	}
 }
 
-// settle runs all due work. It reviews repeatedly, because one review may leave work for the next.
+// settle runs all due work. It calls Tracker.review repeatedly, because one call may leave work for the next.
 func (w *world) settle() {
 	for idle := 0; idle < 6; {
 		w.syncs.asked = nil
@@ -176,8 +176,9 @@ func (w *world) found(n int) bool {
 	return len(v) > 0
 }
 
-// TestExpiryOfManyPublishersSurvivesKill lets more publishers expire than one review removes, and kills the node partway through. Each
-// publisher must be removed exactly once, or kept because it has returned. With SIGNPOST_SOAK=1, a thousand expire.
+// TestExpiryOfManyPublishersSurvivesKill kills the node while it is removing expired publishers. More than maxRemovals publishers
+// expire, so the tracker needs several passes to remove them. After the restart, each publisher must have been removed exactly once,
+// or kept because it has returned. With SIGNPOST_SOAK=1, a thousand publishers expire.
 func TestExpiryOfManyPublishersSurvivesKill(t *testing.T) {
 	const returning, killAfter = 50, 137
 	silent := maxRemovals + 50
@@ -203,7 +204,7 @@ func TestExpiryOfManyPublishersSurvivesKill(t *testing.T) {
 	removed := 0
 	w.syncs.onForget = func(id peer.ID) {
 		if w.state(id).Phase != store.PhaseRemoved {
-			return // only its retries are being cancelled
+			return // the publisher's retries are being cancelled, but it is not being removed
 		}
 		if removed++; removed == killAfter {
 			if err := w.store.Checkpoint(killed); err != nil {
@@ -345,8 +346,8 @@ func TestReturnAndGrace(t *testing.T) {
 	}
 }
 
-// TestProvidersOfAReturnedPublisherStay uses a provider with two dead publishers, one of which returns between its own removal
-// and that of the other. The provider must not be removed.
+// TestProvidersOfAReturnedPublisherStay uses a provider with two dead publishers. The first publisher is removed, but returns before
+// the second is removed. The provider must not be removed.
 func TestProvidersOfAReturnedPublisherStay(t *testing.T) {
 	w := openWorld(t, filepath.Join(t.TempDir(), "a"), pollStart)
 	const shared = peer.ID("provider")
@@ -418,7 +419,8 @@ func TestPollingOfOnePublisherIsKept(t *testing.T) {
 	}
 }
 
-// A new address may not work yet when it is announced, and the publisher may never announce again.
+// TestPollsTryTheLastAnnouncedAddressAlsoAfterARestart checks that polls keep trying an announced address. The address may not work
+// yet when it is announced, and the publisher may never announce again.
 func TestPollsTryTheLastAnnouncedAddressAlsoAfterARestart(t *testing.T) {
 	const moved = "/dns/moved.example/tcp/80/http"
 	dir, start := t.TempDir(), time.Now()

@@ -10,7 +10,8 @@ import (
 	"github.com/signpost-index/signpost/internal/service/metering"
 )
 
-// A client that asks once a day gets the counts that its previous request started, although each count takes a minute.
+// TestSlowCountDoesNotDelayRequests simulates a client that requests the counts once a day, while computing them takes a minute. Each
+// request must return promptly, with the result of the computation that the previous request started.
 func TestSlowCountDoesNotDelayRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &Meter{count: func() (*metering.Member, error) {
