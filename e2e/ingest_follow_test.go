@@ -63,8 +63,8 @@ func TestDevAndAStandbyFollow(t *testing.T) {
 	awaitFound(t, member.Find, "after the failover")
 }
 
-// listManyPublishers serves a provider list of which a third is dead, and returns its URL and the number of live
-// publishers. All publishers have the same IP address, so they would share one limit for forged announces.
+// listManyPublishers serves a provider list in which a third of the publishers are dead. It returns the list's URL and the number of
+// live publishers. All publishers have the same IP address, so the rate limit for forged announces would apply to them jointly.
 func listManyPublishers(t *testing.T, publishers int) (url string, live int) {
 	t.Helper()
 	mux := http.NewServeMux()
@@ -98,7 +98,8 @@ func listManyPublishers(t *testing.T, publishers int) (url string, live int) {
 	return host.URL, live
 }
 
-// If the dead publishers counted as forged announces, their host would get six attempts a minute. With SIGNPOST_SOAK=1,
+// TestDeadPublishersDoNotHoldUpAFollower checks that dead publishers in a followed provider list do not delay the live ones. If the
+// follower treated the dead ones as forged announces, it would limit their shared host to six attempts a minute. With SIGNPOST_SOAK=1,
 // the list has 3,000 publishers.
 func TestDeadPublishersDoNotHoldUpAFollower(t *testing.T) {
 	t.Parallel()

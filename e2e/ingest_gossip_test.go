@@ -25,7 +25,8 @@ func TestGossipAloneLeadsToIndexedAd(t *testing.T) {
 	})
 }
 
-// whispered publishes twice, announcing by gossip to the peer at addrs, and checks that the content is found at the URL find.
+// whispered publishes twice, and announces only by gossip to the peer at addrs. It checks that lookups at the base URL find return the
+// content.
 func whispered(t *testing.T, dir string, addrs []string, find string) {
 	t.Helper()
 	if len(addrs) == 0 {

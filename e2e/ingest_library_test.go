@@ -129,7 +129,7 @@ func librarySource(t testing.TB) string {
 	return src
 }
 
-// read determines what the publisher has published from its events and CAR files.
+// read uses the publisher's events and CAR files to determine what it has published.
 func (s *shelf) read(t *testing.T) {
 	t.Helper()
 	var err error
@@ -144,7 +144,7 @@ func (s *shelf) read(t *testing.T) {
 	}
 	for _, e := range added {
 		if e["unchanged"] == true {
-			continue // the same bytes under another name
+			continue // another path has already published the same content
 		}
 		root := e["roots"].([]any)[0].(string)
 		b := byRoot[root]

@@ -14,8 +14,8 @@ import (
 const (
 	memoryAds   = 12
 	memoryLong  = 40       // ads in a soak run
-	memoryStore = 64 << 20 // the minimum
-	memoryFetch = 32 << 20 // likewise
+	memoryStore = 64 << 20 // the smallest allowed --store-memory
+	memoryFetch = 32 << 20 // the smallest allowed --ingest-memory
 	// memoryProcess is the additional memory that a process needs according to doc/manual/sizing.md.
 	memoryProcess = 128 << 20
 )

@@ -116,7 +116,7 @@ func mirrorStory(t *testing.T, dir, url string, files mirrorFiles) {
 				delete(got, b.String())
 			}
 		}
-		whole := name == "context 4" || name == "context 5" // no block of it remains in the mirror
+		whole := name == "context 4" || name == "context 5" // the mirror has no block of these contexts left
 		if len(of) == 0 || whole && len(of) != len(blocks[name]) {
 			t.Errorf("%s: the publisher was asked for %d of %d blocks", name, len(of), len(blocks[name]))
 		}

@@ -68,8 +68,8 @@ func (l *leaver) content(name string) []multihash.Multihash {
 	return multihashes(l.id.String()+name, 50)
 }
 
-// startLeavers starts an indexer with the additional flags that polls every one to two seconds. It waits until the indexer has
-// indexed a context named "first" from each of n publishers.
+// startLeavers starts n publishers, and an indexer that polls them every one to two seconds. The flags are passed to the indexer. It
+// waits until the indexer has indexed a context named "first" from each publisher.
 func startLeavers(t *testing.T, n int, flags ...string) (ix *indexer, all []*leaver, want index) {
 	t.Helper()
 	ix, want = startIndexer(t, workDir(t), "indexer", append([]string{"--poll-interval", "1s", "--poll-retry", "1s"}, flags...)...), make(index)
@@ -179,7 +179,8 @@ func TestUnresponsivePublisherIsPolledHiddenAndFoundAgain(t *testing.T) {
 // without affecting other publishers, and that it is indexed again when it returns.
 func TestGonePublisherIsRemovedAndIndexedAgainWhenItReturns(t *testing.T) {
 	t.Parallel()
-	// The measured downtime grows by at most two seconds at a time, so the inactive state is not skipped.
+	// The indexer's measure of downtime grows by at most two seconds at a time. With these limits, the publisher therefore always
+	// becomes inactive before it is removed.
 	ix, all, want := startLeavers(t, 3, "--deactivate-after", "1s", "--remove-after", "4s")
 	gone := all[0]
 	gone.leave()
@@ -217,7 +218,8 @@ func TestDowntimeIsIgnoredWhileMostPublishersAreDown(t *testing.T) {
 	gone, back := all[0], all[1]
 	gone.leave()
 	back.leave()
-	// Make the indexer try both at the same time. Otherwise one would accumulate downtime while the other still counts as reachable.
+	// Make the indexer contact both offline publishers at the same time. If it noticed one failure first, that publisher would
+	// accumulate downtime, because the other would still count as reachable.
 	for _, l := range []*leaver{gone, back} {
 		hint := l.announced()
 		hint.Head = raw(multihashes("not there", 1)[0])

@@ -27,8 +27,8 @@ const (
 	// spareGoroutines is the number of goroutines that may remain, apart from those of idle connections between the frontend and
 	// the indexers. It allows for connections that are closing and polls in progress.
 	spareGoroutines = 20
-	// grownAtMost is how much more memory a frontend may use after many disconnects than after a few complete requests. It allows
-	// for uncollected garbage. An indexer must stay within its configured givenMemory.
+	// grownAtMost is how much more memory a frontend may use after many disconnects than after a few complete requests. It allows for
+	// uncollected garbage. The limit for an indexer is givenMemory, its configured budget.
 	grownAtMost = 64 << 20
 	givenMemory = (128 + 128 + 128) << 20
 )
@@ -171,7 +171,7 @@ type leaving struct {
 	addr    string
 	popular multihash.Multihash
 	few     []multihash.Multihash
-	often   int           // one in this many looks up popular, which costs as much as thousands of other lookups
+	often   int           // one in this many requests is for popular, which costs as much as thousands of other lookups
 	whole   func() error  // looks up popular
 	refused *atomic.Bool  // a lookup of popular has failed
 	begun   *atomic.Int64 // long responses that were abandoned after they had started
@@ -241,7 +241,8 @@ func (l leaving) ask(random *rand.Rand, stay bool) error {
 	}
 	question := l.request(random)
 	how := random.IntN(6)
-	if how == 5 { // the response may be shorter than the number of bytes that the client reads
+	// Make the server close the connection, because the client may try to read more bytes than the response has.
+	if how == 5 {
 		question = strings.Replace(question, "\r\n", "\r\nConnection: close\r\n", 1)
 	}
 	if how == 0 && !stay { // disconnect in the middle of the request's header or body
@@ -273,7 +274,7 @@ func (l leaving) ask(random *rand.Rand, stay bool) error {
 	}
 }
 
-// read reads n bytes of the response to the request question.
+// read reads n bytes of the response. The parameter question is the request that was sent.
 func (l leaving) read(conn net.Conn, question string, n int64) error {
 	const found = "HTTP/1.1 200"
 	begin := make([]byte, min(n, int64(len(found))))

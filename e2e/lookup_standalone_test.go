@@ -53,7 +53,7 @@ func TestStandaloneIndexerServesWhatAFrontendServes(t *testing.T) {
 	}
 }
 
-// TestPoolIndexerDoesNotActAsAnIndex checks that clients and caches cannot take the miss of one pool member for the pool's answer.
+// TestPoolIndexerDoesNotActAsAnIndex checks that clients and caches cannot mistake a miss at one indexer for a miss in the whole pool.
 func TestPoolIndexerDoesNotActAsAnIndex(t *testing.T) {
 	t.Parallel()
 	ix := startIndexer(t, workDir(t), "indexer", "--assigned-only")

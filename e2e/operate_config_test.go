@@ -112,7 +112,7 @@ func TestReloadAtFrontendAndAssigner(t *testing.T) {
 		p.signal(syscall.SIGHUP)
 		logs(t, p, "setting changed", "setting=log-level", "old=info", "new=debug")
 		logs(t, p, "settings reloaded", "changed=1")
-		logs(t, p, "msg=reloaded") // the pool file, as without --config
+		logs(t, p, "msg=reloaded") // SIGHUP also reloads the pool file, as it does without --config
 		file.set(text("info")...)
 	}
 }

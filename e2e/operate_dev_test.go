@@ -76,7 +76,9 @@ func TestDevPoolAcceptsAddedIndexer(t *testing.T) {
 	finds(t, r.Frontend.HTTP, raw(mhs[0]))
 }
 
-// A redirect passes the same check as a name, which is the only indirect route that a test has on loopback.
+// TestDevWithFollowReachesOnlyExplicitlyPrivateAddresses checks that "dev --follow" fetches from a private address only if the
+// announce states it explicitly. The test uses a DNS name that resolves to loopback. Redirects go through the same check, but a test
+// on loopback cannot exercise them.
 func TestDevWithFollowReachesOnlyExplicitlyPrivateAddresses(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -87,7 +89,7 @@ func TestDevWithFollowReachesOnlyExplicitlyPrivateAddresses(t *testing.T) {
 	c := newChain(t, "publisher")
 	c.add("context", mhs)
 
-	// Only the spelling "localhost" is explicit. This one is resolved like any other name.
+	// Only the exact spelling "localhost" counts as an explicitly private address. "LocalHost" is resolved like any other name.
 	named := c.announced()
 	addr := strings.Replace(named.Publisher.Addrs[0].String(), "/ip4/127.0.0.1", "/dns4/LocalHost", 1)
 	named.Publisher.Addrs = []multiaddr.Multiaddr{multiaddr.StringCast(addr)}

@@ -54,7 +54,8 @@ func serveLoopbackName(t *testing.T, name string) string {
 	return conn.LocalAddr().String()
 }
 
-// TestResolverFlagSelectsTheDNSServer checks the assigner and the frontend. Package sim tests changes of the addresses.
+// TestResolverFlagSelectsTheDNSServer checks that the assigner and the frontend resolve indexer names with the server given by
+// --resolver. Package sim tests what happens when the resolved addresses change.
 func TestResolverFlagSelectsTheDNSServer(t *testing.T) {
 	t.Parallel()
 	const name = "indexers.test"

@@ -280,8 +280,8 @@ func refusing(t *testing.T) string {
 	return fmt.Sprintf("127.0.0.1:%d", at.(*syscall.SockaddrInet4).Port)
 }
 
-// startTwelve publishes one block to an indexer from twelve providers. Of the nine that offer HTTP, seven serve the block; of the
-// five that offer Bitswap, one does. All addresses belong to the test.
+// startTwelve publishes one block to an indexer from twelve providers. Nine of them offer HTTP, and seven of those serve the block.
+// Five offer Bitswap, and one of those has the block. All addresses belong to the test.
 func (s *pageStory) startTwelve(t *testing.T, ix *indexer) {
 	block := []byte("everybody has this")
 	mh, err := multihash.Sum(block, multihash.SHA2_256, -1)
@@ -444,7 +444,7 @@ func enter(query string) (typing, sending chromedp.Action[chromedp.Void]) {
 	return typing, chromedp.SendKeys(searchBox, "\n")
 }
 
-// link is the manner of following a link to the results, which is faster than typing.
+// link is a manner that navigates directly to the URL of the results, which is faster than typing.
 func (s *pageStory) link(query string) (typing, sending chromedp.Action[chromedp.Void]) {
 	return chromedp.Steps(), chromedp.Navigate(s.front + "/?q=" + url.QueryEscape(query))
 }
@@ -491,8 +491,8 @@ func (s *pageStory) seesProviders(tb *tab) {
 	}
 }
 
-// seesSize checks that the page shows the size and freshness of the index. It reloads the page, because figures that are not
-// available in time are omitted for a while.
+// seesSize checks that the page shows the size and freshness of the index. The page temporarily omits figures that the frontend did
+// not get in time, so seesSize reloads it until they appear.
 func (s *pageStory) seesSize(tb *tab) {
 	tb.t.Helper()
 	size := regexp.MustCompile(`(?s)multihashes in the index, including replicas\s+[0-9]+\s+providers\s+14\s+newest advertisement\s+(now|[0-9]+ (second|minute)s? ago)\s+from announce to indexed\s+[0-9.]+ m?s`)

@@ -303,8 +303,8 @@ func (s *poolPageStory) publisherIsFound(t *testing.T) {
 	tb.stayedAt(s.announce)
 }
 
-// faultsAreTold checks that the page reports a dead indexer, and one that rejects the assigner's token. It uses the drained
-// indexer, which later subtests do not need.
+// faultsAreTold checks that the page reports an indexer that is dead, and an indexer that rejects the assigner's token. It causes
+// these faults in the drained indexer, which later subtests do not need.
 func (s *poolPageStory) faultsAreTold(t *testing.T) {
 	tb := s.browser.open(t)
 	s.visit(tb, s.announce, "")

@@ -26,8 +26,9 @@ import (
 // handOffWithin is the time limit for handing off all publishers of an indexer.
 const handOffWithin = time.Minute
 
-// TestHandoffOfManyPublishersWithinAMinute freezes an indexer with 10,000 publishers. A standby must continue all their
-// chains, and store nothing again. The limit depends on CPU time and disk syncs, which take no time in package sim.
+// TestHandoffOfManyPublishersWithinAMinute freezes an indexer with 10,000 publishers. A standby must continue all their chains without
+// storing their existing content again. The test uses real processes because the duration depends on CPU time and disk syncs, which
+// take no time in package sim.
 func TestHandoffOfManyPublishersWithinAMinute(t *testing.T) {
 	if !soak() {
 		t.Skip("set SIGNPOST_SOAK=1 to run it; package sim has a smaller form")
@@ -67,7 +68,7 @@ func TestHandoffOfManyPublishersWithinAMinute(t *testing.T) {
 	none.mustFind(t, to.Find, "at the new owner, which holds nothing")
 }
 
-// untilHas waits until the indexer has exactly n roles, and all of them satisfy is.
+// untilHas waits until the indexer reports a role for exactly n publishers, and the predicate is returns true for every role.
 func (ix *indexer) untilHas(t *testing.T, n int, is func(admin.PublisherRole) bool) {
 	t.Helper()
 	tick := time.NewTicker(200 * time.Millisecond)

@@ -80,7 +80,7 @@ func TestPublishRestoresBackup(t *testing.T) {
 	run("after the handoff", writeTree(t, dir, 4))
 	run("and more", writeTree(t, dir, 5))
 
-	// The first owner keeps the content that exists nowhere else, and the pool explains why.
+	// The first owner has content that exists nowhere else, so its drain cannot finish. The pool must explain why.
 	spawn(t, dir, "publisher at last", publishArgs(data, listen, p.announce, p.frontend)...).event("indexed")
 	if r := p.command(t, "drain", before[0].ID); r.code != 0 {
 		t.Fatalf("drain: %d %s", r.code, r.stderr)

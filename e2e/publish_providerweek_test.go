@@ -39,7 +39,7 @@ func TestPublishProviderWeek(t *testing.T) {
 		}
 		roots[content] = m[1]
 	}
-	// only checks that the folder's current content can be fetched, and no earlier content can.
+	// The function only checks that the folder's current content can be fetched, and that its earlier content cannot.
 	only := func(day, content string) {
 		t.Helper()
 		for other, cid := range roots {
@@ -82,7 +82,7 @@ func TestPublishProviderWeek(t *testing.T) {
 		t.Error("nobody says that the pool is ahead of the restored backup")
 	}
 	cron("thursday")
-	delete(roots, "wednesday") // the restore has lost its record
+	delete(roots, "wednesday") // the restored backup has no record of this content
 	only("after a restored backup", "thursday")
 
 	running.stop()

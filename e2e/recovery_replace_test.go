@@ -34,7 +34,7 @@ func TestDamagedStoreIsReplaced(t *testing.T) {
 	for name, damage := range map[string]func(*testing.T, *indexer){
 		"while it runs": func(t *testing.T, ix *indexer) {
 			damageFiles(t, ix, "rows/*.sst")
-			command(t, "store", "check", "--admin", ix.Admin) // it fails, or the restart interrupts it
+			command(t, "store", "check", "--admin", ix.Admin) // the check fails, or the indexer's restart interrupts it
 		},
 		"while it is stopped": func(t *testing.T, ix *indexer) {
 			ix.stop()

@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// TestRestoreFromReplicaNeedsNoPublisher restores one of two replicas after the publisher has
-// gone. Without an operator, misses are 404 again, and the restored indexer is up to date.
+// TestRestoreFromReplicaNeedsNoPublisher restores one of two replicas from an old snapshot after the publisher has gone offline. With
+// no further action by an operator, the restored indexer must catch up from the other replica, and misses must return 404 again.
 func TestRestoreFromReplicaNeedsNoPublisher(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -126,7 +126,7 @@ func TestDenylistIsLive(t *testing.T) {
 	atA.set("provider "+c.id.String()+" spam", "context "+c.id.String()+" c2V0IDE3 malware")
 	a.signal(syscall.SIGHUP)
 	denies(t, a.Find, keys[0], "spam")
-	finds(t, front.HTTP, keys[0]) // b still has it, and denies no provider
+	finds(t, front.HTTP, keys[0]) // indexer b also has the content, and does not deny the provider
 
 	salted := sha256.Sum256(append(append([]byte("CR_DOUBLEHASH"), make([]byte, 64-13)...), mhs[2]...))
 	atFront.set(fmt.Sprintf("double-hash 5620%x order 8", salted), "context "+c.id.String()+" c2V0IDE3 malware")

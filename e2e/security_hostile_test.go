@@ -71,7 +71,7 @@ func (s *hostileStory) run(name string, attack func(ingest string)) []time.Durat
 	}
 	cpu, start := cpuTime(s.t, ix.process), time.Now()
 	for n, p := range s.honest {
-		// Add jitter relative to the polling, which would otherwise round all lags in the same way.
+		// Add jitter to the start times. Lags are measured by polling, so without jitter they would all have the same rounding error.
 		first := start.Add(time.Duration(n)*time.Second/hostileHonest + rand.N(pollEvery))
 		publishers.Go(func() {
 			if err := p.run(ctx, ix.Ingest, first, book); err != nil {

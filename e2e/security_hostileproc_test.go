@@ -88,7 +88,7 @@ func runHostiles(spec string) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 2
 	}
-	const own = "127.0.0.2:0" // available by default on Linux
+	const own = "127.0.0.2:0" // a separate loopback address (see serveAt), available by default on Linux
 	if ln, err := net.Listen("tcp", own); err == nil {
 		_ = ln.Close()
 		serveAt = own

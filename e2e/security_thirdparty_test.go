@@ -214,7 +214,7 @@ func TestThirdPartyChangesNothing(t *testing.T) {
 			untilDone(t, v.ix.Ingest, v.chain)
 		}},
 		{"announce of the victim's next ad at the attacker's address, who stalls", func(t *testing.T, v *victim, attacker *chain) {
-			announceStalled(v, attacker, v.id) // the indexer may not contact it at all
+			announceStalled(v, attacker, v.id) // do not wait: the indexer may never contact the attacker
 			v.announce(v.ix.Ingest)
 			untilDone(t, v.ix.Ingest, v.chain)
 		}},
@@ -270,7 +270,8 @@ func signed(c *chain, ad schema.Advertisement) schema.Advertisement {
 	return ad
 }
 
-// rejects appends a valid ad to c's chain and announces it. It waits until that ad is indexed, and checks that the ad bad was rejected.
+// rejects appends a valid ad to c's chain, announces it, and waits until it is indexed. It then checks that the indexer has rejected
+// the earlier ad with the CID bad.
 func (c *chain) rejects(ix *indexer, bad cid.Cid) {
 	c.t.Helper()
 	good := c.add("the attacker's own", multihashes("own", 5))

@@ -32,7 +32,7 @@ const (
 type servedPool struct {
 	*testNetwork
 	followed *netDaemon // stands in for the public index
-	// These are the blocks of the page.
+	// These are the shell code blocks of installPage.
 	start, inspect, join, remove string
 
 	mu      sync.Mutex
@@ -56,8 +56,8 @@ func (p *servedPool) announceURLs() []string { return []string{p.entry().url(net
 // home returns the working directory of a machine. It contains the machine's /var/lib/signpost.
 func (p *servedPool) home(m *netMachine) string { return filepath.Join(p.dir, m.name) }
 
-// shell returns the arguments of sh that run a block of the page on a machine. The machine other stands for the page's
-// placeholders.
+// shell returns the arguments for sh that run a code block of installPage on machine m. It replaces the placeholders MEMBER and GONE
+// with the address of other.
 func (p *servedPool) shell(m *netMachine, block string, other *netMachine) []string {
 	block = strings.NewReplacer(
 		"/var/lib/signpost", "data", "https://cid.contact", p.followed.url(netFindPort), "MEMBER", other.addr, "GONE", other.addr,
@@ -134,11 +134,11 @@ func (p *servedPool) awaitRedundancy(at *netDaemon) {
 	})
 }
 
-// TestServeInstall runs the install page as it is written, under a load that checks every answer. The pool starts on one machine,
-// and outlives both that machine and the second one.
+// TestServeInstall runs the commands of the install page verbatim, while clients send lookups and check every answer. The pool starts
+// on one machine, and must survive the loss of both that machine and the second one.
 //
-// The test does not run in parallel with others. They would pause its machines, and a pause is one more failure than a pool that
-// has just lost a machine can hide.
+// The test does not run in parallel with others, because their load could stall its machines. A pool that has just lost a machine
+// cannot hide such a second failure from clients.
 func TestServeInstall(t *testing.T) {
 	needNamespaces(t)
 	p := &servedPool{testNetwork: newNetwork(t)}
@@ -160,7 +160,8 @@ func TestServeInstall(t *testing.T) {
 	announceElsewhere()
 	traffic := startCapture(p.testNetwork)
 
-	// Only the first machine has these settings. The test's addresses are private, and it cannot wait five minutes for a repair.
+	// Only the first machine gets these settings. They are needed because the test's addresses are private, and because the test
+	// cannot wait five minutes for a repair.
 	machine := p.addMachine("first")
 	first := p.serve(machine, "env SIGNPOST_ALLOW_PRIVATE=true SIGNPOST_GRACE=10s "+p.start, machine)
 	if want := "--join " + first.hostPort(netPoolPort) + " --token-file join-token"; !strings.Contains(first.proc.log(), want) {
@@ -236,7 +237,8 @@ func TestServeInstall(t *testing.T) {
 // capture counts the TCP payloads that cross the bridge of a network, by server port.
 type capture struct {
 	stop func()
-	// bytes and readable are valid after stop. readable has an example of plaintext.
+	// bytes and readable are keyed by server port, and are valid only after stop. readable holds a sample of any plaintext that was
+	// seen.
 	bytes    map[uint16]int
 	readable map[uint16]string
 }
@@ -291,8 +293,8 @@ func (c *capture) add(packet []byte) {
 	}
 }
 
-// checkEncrypted checks that the pool port has carried traffic, but no plaintext. The public port shows that the capture would
-// have found it.
+// checkEncrypted checks that the pool port has carried traffic, but no plaintext. To prove that the capture can detect plaintext, it
+// also requires some on the public port.
 func (c *capture) checkEncrypted(t *testing.T) {
 	t.Helper()
 	c.stop()

@@ -35,7 +35,7 @@ func startServed(t testing.TB, dir, name string, flags ...string) *served {
 
 func (s *served) tokenFile() string { return filepath.Join(s.dir, "join-token") }
 
-// joinFlags returns the flags that make a daemon join through this one.
+// joinFlags returns the flags that make another daemon join the pool through s.
 func (s *served) joinFlags() []string {
 	return []string{"--join", s.Pool, "--token-file", s.tokenFile()}
 }
@@ -115,7 +115,7 @@ func TestServeOpensTheDataOfAStandaloneIndexer(t *testing.T) {
 		}
 	}
 
-	// The way back works too.
+	// A standalone indexer can still use the data directory afterwards.
 	s.stop()
 	b.want.mustFind(t, startIndexer(t, dir, "data").Find, "at a standalone indexer again")
 }

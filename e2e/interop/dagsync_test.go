@@ -260,7 +260,7 @@ func TestReferenceSubscriberSyncsOurStreams(t *testing.T) {
 	blocks := writeCAR(t, car, 16384+1, carv2.WriteAsCarV1(true))
 	p := &published{process: start(t, "publish", slices.Concat([]string{"publish", "--data", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--json"},
 		toNobody, []string{"--listen-p2p", "127.0.0.1:0", "--provider-addr", providerAddr, car})...)}
-	p.events = p.untilEvent(t, "added") // after this event, it looks for a gossip peer
+	p.events = p.untilEvent(t, "added") // after this event, the publisher looks for a gossip peer
 	infos, err := addrInfos(named(p.events, "serving")[0].P2P)
 	if err != nil || len(infos) != 1 {
 		t.Fatalf("serves at %+v, %v", infos, err)

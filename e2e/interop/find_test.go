@@ -266,7 +266,7 @@ func TestReferenceProviderCacheAgrees(t *testing.T) {
 		"plain":          {self, chain1.ID, chain2.ID},
 		"more":           {self, inherit.ID, chain1.ID, chain2.ID},
 		"instead":        {self, instead.ID},
-		"other protocol": {self, self, chain1.ID, chain2.ID}, // self again, with the chain's bitswap
+		"other protocol": {self, self, chain1.ID, chain2.ID}, // self also has the chain-level record for bitswap
 	}
 	urls := map[string]string{"frontend": pool.frontend.HTTP}
 	for _, ix := range pool.indexers {

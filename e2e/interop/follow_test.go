@@ -25,7 +25,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// reference is a storetheindex that keeps its find port across restarts, and the multihashes that were published to it.
+// reference is a storetheindex that keeps its find port across restarts. It records the multihashes that were published to it.
 type reference struct {
 	*keeping
 	asked []multihash.Multihash
@@ -77,7 +77,8 @@ func (r *reference) remove(c chain, contextID string) {
 // publish announces an advertisement, and waits until it has taken effect on mh.
 func (r *reference) publish(c chain, wantFound bool, mh multihash.Multihash, create func() cid.Cid) {
 	r.t.Helper()
-	// indexstar ignores a change of a provider whose timestamp is in the same second as the previous one.
+	// Wait for the next second. indexstar ignores an update of a provider if its timestamp is in the same second as the previous
+	// update.
 	second := time.Now().Unix()
 	eventually(r.t, "the next second", func(context.Context) error {
 		if time.Now().Unix() == second {
@@ -131,7 +132,7 @@ func (c *chain) serveAnew() (stop func()) {
 	return srv.Close
 }
 
-// followingSite is a standalone indexer or a pool whose following daemon can be restarted.
+// followingSite is a standalone indexer or a pool that follows another index. The daemon that does the following can be restarted.
 type followingSite struct {
 	args    []string
 	process *process
@@ -147,7 +148,7 @@ func (s *followingSite) start(t *testing.T) {
 	}
 }
 
-// awaitOutput waits until a command prints a text. The command asks the site's admin port.
+// awaitOutput runs a command against the site's admin port repeatedly, until its output contains want.
 func (s *followingSite) awaitOutput(t *testing.T, want string, args ...string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%v prints %q", args, want), func(ctx context.Context) error {
@@ -262,7 +263,8 @@ func followTheReference(t *testing.T, followed string) {
 	}
 }
 
-// migrationStep returns the commands of a numbered step of doc/manual/migrate.md, after applying local to them.
+// migrationStep returns the commands of a numbered step of doc/manual/migrate.md. The replacer local substitutes the test's paths and
+// URLs for those in the manual.
 func migrationStep(t *testing.T, step int, local *strings.Replacer) (commands []string) {
 	t.Helper()
 	page, err := os.ReadFile("../../doc/manual/migrate.md")
@@ -281,7 +283,7 @@ func migrationStep(t *testing.T, step int, local *strings.Replacer) (commands []
 	return commands
 }
 
-// TestMigrationKeepsNewIndexerCurrent runs steps 1 to 4 while all announces go to storetheindex. It adds only
+// TestMigrationKeepsNewIndexerCurrent runs steps 1 to 4 of doc/manual/migrate.md while all announces go to storetheindex. It adds only
 // the flags that a test needs: free ports, private addresses and a short interval.
 func TestMigrationKeepsNewIndexerCurrent(t *testing.T) {
 	t.Parallel()
@@ -315,7 +317,7 @@ func TestMigrationKeepsNewIndexerCurrent(t *testing.T) {
 	t.Logf("%s", tell(t, command(3, 0, "--allow-private")...))
 	compareAndMoveLookups(t, ref.Find, ix.Find, ref.asked)
 
-	// Sampling must notice an index that has gone stale, and must not contact private addresses unless it is told to.
+	// "signpost compare" must notice a stale index by sampling, and must not contact private addresses without --allow-private.
 	_, empty := startIndexer(t, "none")
 	for want, args := range map[int][]string{1: {"--allow-private"}, 3: nil} {
 		cmd := exec.Command(binary, append([]string{"compare", ref.Find, empty.Find}, args...)...)

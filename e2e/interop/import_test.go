@@ -265,16 +265,16 @@ func TestImportFromStoretheindex(t *testing.T) {
 	}
 }
 
-// typed returns the commands that import and start the indexer in doc/manual/migrate.md, with other directories. The
-// indexer does not follow, because its callers test the import alone.
+// typed returns the arguments of two commands in doc/manual/migrate.md: the import, and the start of the indexer. It substitutes the
+// directories from and to, and drops --follow because the callers test only the import.
 func typed(t *testing.T, from, to string) (importing, serving []string) {
 	t.Helper()
 	local := strings.NewReplacer("/var/lib/storetheindex", from, "/var/lib/signpost-indexer", to, " --follow http://OLD:3000", "")
 	return strings.Fields(migrationStep(t, 1, local)[0])[1:], strings.Fields(migrationStep(t, 2, local)[0])[1:]
 }
 
-// compareAndMoveLookups runs the comparison with a manifest and step 4 of doc/manual/migrate.md, and checks that the
-// frontend then answers as the old indexer does.
+// compareAndMoveLookups follows steps 3 and 4 of doc/manual/migrate.md: it compares the two indexes on a manifest of mhs, and starts a
+// frontend. It then checks that the frontend returns the same results as the old indexer.
 func compareAndMoveLookups(t *testing.T, oldURL, newURL string, mhs []multihash.Multihash) {
 	t.Helper()
 	dir := workDir(t)
@@ -300,8 +300,8 @@ func compareAndMoveLookups(t *testing.T, oldURL, newURL string, mhs []multihash.
 	tell(t, "compare", oldURL, frontend.HTTP, "--manifest", manifest, "--sample", "500")
 }
 
-// inParts imports the index in three parts, and also as a whole as if it were stored in relayx. The parts together must contain
-// each context exactly once.
+// inParts imports the index twice: in three parts with --part, and as a whole with --relayx. The parts together must have as many
+// contexts as the whole.
 func (k *keeping) inParts(data string) {
 	k.t.Helper()
 	count := func(more ...string) int {

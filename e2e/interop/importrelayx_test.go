@@ -44,7 +44,8 @@ func TestImportFromRelayx(t *testing.T) {
 	pub.put("removed", removed, overBitswap)
 	pub.remove("removed")
 	pub.put("last", last, overBitswap)
-	padding := multihashes("relayx padding", 3000) // this relayx loses its last writes when it stops
+	// This relayx loses its last writes when it stops, so end the chain with content that the test does not compare.
+	padding := multihashes("relayx padding", 3000)
 	ad := pub.put("padding", padding, overBitswap)
 	pub.tell(from.ready, ad)
 	waitIndexed(t, findClient(t, from.Find), pub.id, ad)

@@ -275,7 +275,7 @@ func TestThirdPartyCannotPublishForOthers(t *testing.T) {
 	if _, err := thief.NotifyRemove(t.Context(), victim.id, []byte(want.contextID)); err != nil {
 		t.Fatal(err)
 	}
-	// Once its next ad is indexed, the pool has processed the forged ones.
+	// Once the thief's next ad is indexed, the pool has also processed the forged ads before it.
 	more := content{"more", multihashes("more", 10), overBitswap}
 	waitIndexed(t, pool.frontendFind, thief.id, thief.put(more.contextID, more.mhs, more.md))
 	checkContents(t, pool.frontendFind, victim.id, want, forged.gone())

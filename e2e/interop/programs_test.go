@@ -169,9 +169,9 @@ func (r ready) member() string {
 	return fmt.Sprintf("find=%s ingest=%s admin=%s", r.Find, r.Ingest, r.Admin)
 }
 
-// TestStoretheindexIsDrainedInOurPool drains a storetheindex to a Signpost indexer. With SIGNPOST_SOAK=1, it then drains in the
-// other direction, as an operator who rolls back would. Each drain must end when the other indexer has all content, and only that
-// indexer may follow the chain afterwards. A drain takes 20 seconds, during which the assigner checks their progress.
+// TestStoretheindexIsDrainedInOurPool drains a storetheindex to a Signpost indexer. With SIGNPOST_SOAK=1, it then drains in the other
+// direction, as an operator who rolls back would. Each drain must end when the target has all content, and only the target may sync
+// the chain afterwards. A drain takes 20 seconds, during which the assigner checks the progress of both indexers.
 func TestStoretheindexIsDrainedInOurPool(t *testing.T) {
 	t.Parallel()
 	old := startStoretheindex(t, -1) // ignore the disk usage of the machine that runs the tests
@@ -367,7 +367,8 @@ func TestMigrationLosesNothing(t *testing.T) {
 	moved, stayed := newPublisher(t), newPublisher(t)
 	assign(frozen, moved)
 	assign(other, stayed)
-	// The publisher keeps its address, because storetheindex would not retry entries that it had requested from an old one.
+	// The publisher announces to both indexers from the start, so that it need not restart at a new address after the handoff.
+	// storetheindex would not retry entries that it had requested from the old address.
 	moved.openAnnouncing(frozen.Ingest, engine.WithDirectAnnounce(frozen.Ingest, other.Ingest))
 	stayed.openAnnouncing(other.Ingest)
 	t.Cleanup(moved.shutdown)

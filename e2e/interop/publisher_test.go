@@ -31,8 +31,8 @@ var (
 	overGateway = metadata.Default.New(metadata.IpfsGatewayHttp{})
 )
 
-// publisher is the reference publisher: index-provider's engine, and the
-// contents it lists for each context.
+// publisher is the reference publisher. It consists of index-provider's engine, and the multihashes that the engine lists for each
+// context.
 type publisher struct {
 	*engine.Engine
 	t   *testing.T

@@ -54,7 +54,7 @@ func TestRelayStoresIndexOfStoretheindex(t *testing.T) {
 	})
 	checkContents(t, c, pub.id, removed.gone(), many, last)
 
-	// Content that it could not store while the relay was frozen arrives with its next sync.
+	// storetheindex cannot store content while the relay is frozen. Its next sync must deliver that content.
 	tell(t, "freeze", "--admin", ix.Admin)
 	late := content{"late", multihashes("relay late", 20), overBitswap}
 	pub.put(late.contextID, late.mhs, late.md)

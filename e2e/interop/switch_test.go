@@ -15,10 +15,10 @@ import (
 	"testing"
 )
 
-// TestMigrationRunsNewIndexerBesideOld converts the configuration of a storetheindex that writes a mirror with "signpost config
-// import", and starts an indexer with the result. The new indexer must use none of the old one's ports, write nothing to its
-// mirror, and discover its publishers. "signpost compare" must find no difference, even against an indexstar with an outdated
-// provider list, and must cause no errors in the old indexer's log.
+// TestMigrationRunsNewIndexerBesideOld starts from a storetheindex that writes a mirror. It converts that daemon's configuration with
+// "signpost config import", and starts a Signpost indexer with the result. The new indexer must discover the old indexer's publishers,
+// and must not use its ports or write to its mirror. "signpost compare" must find no difference, even against an indexstar with an
+// outdated provider list, and must cause no errors in the old indexer's log.
 func TestMigrationRunsNewIndexerBesideOld(t *testing.T) {
 	t.Parallel()
 	home, mirror := workDir(t), filepath.Join(workDir(t), "mirror")
@@ -96,7 +96,7 @@ var lastPort atomic.Int32
 func freePorts(t *testing.T, names ...string) map[string]string {
 	t.Helper()
 	const firstPort, endPort = 15000, 20000
-	// A process that another test starts now would inherit the probing socket for a moment.
+	// Keep other tests from forking while a port is being probed. The child would inherit the socket and briefly keep the port bound.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	ports := make(map[string]string)

@@ -334,7 +334,8 @@ func where(op operation) []string {
 func methods(t *testing.T, doc *openapi3.T, op operation, refused answer, name string) {
 	t.Helper()
 	allow := refused.Header.Get("Allow")
-	if refused.StatusCode != 405 || allow == "" || strings.HasPrefix(op.path, "/ingest/sync/") { // it combines two paths
+	// The /ingest/sync/ routes are skipped, because one handler serves two documented paths with different methods.
+	if refused.StatusCode != 405 || allow == "" || strings.HasPrefix(op.path, "/ingest/sync/") {
 		return
 	}
 	var want []string

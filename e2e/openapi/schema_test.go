@@ -66,7 +66,7 @@ func (s schemas) of(t reflect.Type) map[string]any {
 		return map[string]any{"type": []any{"object", "null"}, "additionalProperties": s.of(t.Elem())}
 	case reflect.Struct:
 		pkg := path.Base(t.PkgPath())
-		switch { // these packages have an alias for the type
+		switch { // name the type after the public package that has an alias for it
 		case strings.Contains(t.PkgPath(), "/assigner/internal/"):
 			pkg = "assigner"
 		case pkg == "ipnihttp":

@@ -15,7 +15,8 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// observe starts the clients of a machine. Throughout the history, they collect its reports and check its answers.
+// observe starts the background clients of a machine. Throughout the history, they record which advertisements the machine reports as
+// indexed, and check its answers to lookups.
 func (w *world) observe(m *machine) {
 	switch m.kind() {
 	case assignerKind:
@@ -107,8 +108,8 @@ func (a *ad) noteReport(by *machine, route string) {
 	}
 }
 
-// collectStatuses requests the status of the advertisements that have not been reported as indexed yet. A partial answer is also a
-// report, because real clients rely on it.
+// collectStatuses requests the status of the advertisements that have not been reported as indexed yet. The status "indexed" counts
+// even in a partial response, because real clients rely on it.
 func (w *world) collectStatuses(m *machine, port int) {
 	for ads := range slices.Chunk(w.unreported(), 128) {
 		cids := make([]cid.Cid, len(ads))

@@ -25,8 +25,8 @@ var ordinaryEvents = []event{
 	{2, "settle; probe I"},
 }
 
-// faults are the other events. Each history uses a random subset of them, which makes rare combinations more likely than if every
-// history used all of them.
+// faults are the events that do not occur in every history. Each history uses a random subset of them, which makes rare combinations
+// more likely than if every history used all of them.
 var faults = []event{
 	{2, "die P"},
 	{3, "publish P {5,20}; wait {100ms,300ms,700ms,1500ms}; die P"},
@@ -100,8 +100,8 @@ type generator struct {
 // generate returns the history of a seed. It has at least the given number of steps, not counting pauses. If focus is
 // not nil, the faults that it matches are frequent in every history.
 //
-// Two in five seeds have zones. One in 20 spans the six hours after which indexers reject an advertisement, and one in 500 spans the
-// week after which they hide a dead publisher.
+// Two in five histories have zones. One in 20 lasts longer than six hours, after which indexers reject an advertisement that they
+// cannot fetch. One in 500 lasts longer than a week, after which they hide a dead publisher.
 func generate(seed uint64, length int, focus *regexp.Regexp) script {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
 	replicas := []int{1, 2, 2, 2, 2, 3}[g.IntN(6)]

@@ -9,8 +9,9 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// knownLimit names a situation in which a property cannot hold. A history continues after such a violation, so that it cannot mask a
-// bug. Each limit has a script in testdata/limits that fails if the property does hold. In that case, remove the limit from this file.
+// knownLimit names a situation in which a property cannot hold. A history continues after a violation that a known limit explains, so
+// that the limit cannot mask a later bug. Each limit has a script in testdata/limits that reproduces it. If that script no longer
+// causes the violation, TestLimits fails, and the limit should be removed from this file.
 type knownLimit string
 
 const (
@@ -18,21 +19,24 @@ const (
 	// current. Advertisements have no timestamps, so choosing either branch could bring back removed content. Each replica keeps its
 	// branch, and health reports the conflict.
 	undecidedFork knownLimit = "undecided-fork"
-	// skipWithoutComparison occurs when an operator skips an advertisement at one replica while the only indexer that has it is
-	// unreachable. The purpose of the command is to give up content, so the replica obeys, and is then considered complete.
+	// skipWithoutComparison occurs when an operator tells one replica to skip an advertisement while the only indexer that has the
+	// advertisement is unreachable. The purpose of the command is to give up content, so the replica obeys. The pool then considers
+	// that replica complete, although it lacks the content.
 	skipWithoutComparison knownLimit = "skip-without-comparison"
-	// clonedIdentity occurs when two indexers run with the same identity, which the manual forbids. The pool can send announces to
-	// only one of them, and cannot tell their reports apart, so the other misses removals and new content. If the first one then
-	// stops, the pool sees an indexer that has moved to a new address with an older disk, and any content without another replica is
-	// lost.
+	// clonedIdentity occurs when two indexers run with the same identity, which the manual forbids. The pool cannot tell their reports
+	// apart, and sends announces to only one of them, so the other misses removals and new content. If the up-to-date indexer then
+	// stops, the pool mistakes the stale one for the same indexer at a new address with an older disk. Any content without another
+	// replica is lost.
 	clonedIdentity knownLimit = "cloned-identity"
 	// partialPartition occurs when an indexer misses a removal and cannot get it from a replica either. A daemon that cannot reach the
 	// indexer assumes that it has crashed, and reports the removal as indexed. Frontends that can reach the indexer continue to query
-	// it for up to a minute. Waiting for that minute would delay every report during every crash.
+	// it for up to a minute, and return the removed content. To avoid this, the pool would have to delay every report by that minute
+	// whenever an indexer really crashes.
 	partialPartition knownLimit = "partial-partition"
-	// isolatedFrontend occurs when a frontend can reach neither a running indexer nor any assigner that can reach it, and the other
-	// side of the partition reports an advertisement. Each side assumes that the other has crashed. To avoid this, either lookups
-	// would have to fail or the pool would have to stop reporting whenever a zone is really lost.
+	// isolatedFrontend occurs when a partition separates a frontend from a running indexer, and from all assigners that can reach that
+	// indexer. If the indexer's side then reports an advertisement as indexed, the frontend does not learn of it, because each side
+	// assumes that the other has crashed. To avoid this, either lookups would have to fail or the pool would have to stop reporting
+	// whenever a zone is really lost.
 	isolatedFrontend knownLimit = "isolated-frontend"
 	// lostRemoval occurs when an indexer is reverted to an older disk, and no other indexer has the publisher. The only record of the
 	// removal is then lost, and the content reappears until the indexer has synced the chain again.
@@ -121,7 +125,8 @@ func (f *machine) noteIsolation() {
 	}
 }
 
-// isIsolated reports whether assigners can poll an indexer, but the frontend can reach neither them nor that indexer.
+// isIsolated reports whether there is an indexer that some assigners can reach, while the frontend can reach neither that indexer nor
+// those assigners.
 func (f *machine) isIsolated() bool {
 	w := f.w
 	reaches := func(from, to *machine) bool {
@@ -133,8 +138,9 @@ func (f *machine) isIsolated() bool {
 	})
 }
 
-// missedReportOf reports whether the pool reported an advertisement after the frontend's last poll before it was isolated, and the
-// frontend has had no time to poll the indexers since. The caller must hold world.mu.
+// missedReportOf reports whether isolation may have kept the frontend from learning of an advertisement. That is the case if the pool
+// reported the advertisement after the frontend's last poll, and the isolation has not ended or ended too recently for another poll.
+// The caller must hold world.mu.
 func (f *machine) missedReportOf(a *ad) bool {
 	start, end := f.isolation.start, f.isolation.end
 	lastPoll := start.Add(-holdings.PollEvery - holdings.CoverageAge)

@@ -69,7 +69,7 @@ type machine struct {
 	snapshot simdisk.Image
 	restored time.Time // when the disk was last restored
 	reverted time.Time // when it was last restored or rolled back
-	// witnessed is the set of publishers that another indexer was ingesting at that time.
+	// witnessed is the set of publishers that other indexers were ingesting when the disk was last restored or rolled back.
 	witnessed map[peer.ID]bool
 
 	member   bool // an indexer that belongs to the pool
@@ -203,7 +203,8 @@ func (m *machine) start() {
 		w.must(os.Chtimes(filepath.Join(dir, restoredMarker), m.restored, m.restored))
 	}
 
-	if m.kind() == indexerKind && w.shape.uncached { // a file at the directory's path disables the cache
+	// To disable the cache of recent blocks, put a file where the indexer would create the cache's directory.
+	if m.kind() == indexerKind && w.shape.uncached {
 		w.must(os.WriteFile(filepath.Join(dir, "recent"), nil, 0o600))
 	}
 
@@ -270,7 +271,7 @@ func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Co
 		AllowPrivate: true,
 		IndexSecret:  indexSecret,
 		StoreMemory:  16 << 20,
-		Processors:   64, // a queued flush would stop the virtual clock while a writer holds a mutex
+		Processors:   64, // so that no flush queues for a CPU while a writer holds a mutex, which would stop the virtual clock
 		Draining:     p.draining,
 		AwayFor:      awayFor,
 		Left:         p.cancel,
@@ -289,7 +290,7 @@ func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Co
 		if !errors.Is(err, indexer.ErrReopen) || ctx.Err() != nil {
 			return err
 		}
-		// The signpost command replaces its process.
+		// On ErrReopen, the signpost command restarts itself. Simulate that by opening the indexer again.
 		m.w.locked(func() { m.w.forgetVolatile() })
 		run, err := m.openIndexer(p, log)
 		if err != nil {

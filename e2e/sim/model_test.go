@@ -49,13 +49,13 @@ type record struct {
 	entries     cid.Cid
 	metadata    []byte // from the most recent advertisement
 
-	added, update, removal *ad // update is the newest one; both it and removal may be nil
+	added, update, removal *ad // update is the newest update; update and removal may be nil
 
-	findable bool // a lookup has found it, and no crash can have lost it since
+	findable bool // a lookup has found the record, and no crash since then can have lost it
 	// excused is set if the pool is allowed to have lost the record, because a disk with its only replica was destroyed.
 	excused bool
-	// unspecified is set if the publisher has abandoned its own update or removal of the record, or if the only indexer
-	// that knew of it was destroyed. Every answer is then acceptable.
+	// unspecified is set if the publisher has abandoned an update or removal of the record by forking its chain. Every answer is
+	// then acceptable.
 	unspecified bool
 }
 
@@ -149,8 +149,8 @@ func (w *world) forgetVolatile() {
 	}
 }
 
-// excuseOnlyCopies is called when an indexer's data is destroyed. It excuses the records that no other undamaged indexer is known to
-// have. It ignores an indexer that has only just started, because frontends still treat it as down.
+// excuseOnlyCopies is called when an indexer's data is destroyed. It marks a record as excused unless another undamaged indexer is
+// known to have it. An indexer that has only just started does not count, because frontends still treat it as down.
 func (w *world) excuseOnlyCopies(destroyed *machine) {
 	sound := func(m *machine) bool {
 		return m != destroyed && m.cloneOf == nil && !m.damaged && m.proc.disk.State() != simdisk.Stalled &&

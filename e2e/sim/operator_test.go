@@ -21,7 +21,7 @@ func (w *world) logResult(result any, err error) bool {
 	return err == nil
 }
 
-// operatorStep sends a command to an assigner, if it responds. The assigner may refuse it.
+// operatorStep sends a command to an assigner, which may refuse it. The step does nothing if the assigner does not respond.
 func (w *world) operatorStep(c *assigner.Client, command string, args []string) bool {
 	ctx, cancel := context.WithTimeout(w.ctx, time.Second)
 	defer cancel()
@@ -101,7 +101,7 @@ func (w *world) memberCommand(c *assigner.Client, command string, m *machine) bo
 				}
 				m.member = false
 			})
-			time.Sleep(10 * time.Second) // as the manual says
+			time.Sleep(10 * time.Second) // the manual says to wait before stopping a removed indexer
 			m.crash()
 		}
 	case "freeze":
@@ -125,7 +125,8 @@ func (w *world) canSpare(m *machine) bool {
 	return others >= w.shape.replicas && !slices.ContainsFunc(w.publishers, func(p *publisher) bool { return p.replicas > others })
 }
 
-// updatePoolFile writes the pool file, if the pool has one. It lists the first indexers, except those that are unlisted.
+// updatePoolFile writes the pool file, if the pool has one. The file lists the pool's initial indexers, except those that an "unlist"
+// step has removed.
 func (w *world) updatePoolFile() {
 	if !w.shape.poolFile {
 		return

@@ -47,7 +47,8 @@ type publisher struct {
 
 	chain []*ad // oldest first
 	delay time.Duration
-	// only maps a block to the address of the only indexer that can fetch it. The zero address means that no indexer can.
+	// only restricts who can fetch a block: it maps the block to the address of the one indexer that can. The zero address means that
+	// no indexer can.
 	only      map[cid.Cid]netip.Addr
 	died      time.Time
 	returning bool // it has just come back after it was dead for a week

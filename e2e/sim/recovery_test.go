@@ -22,8 +22,8 @@ const (
 	noticeWithin = 30 * time.Second
 	// invisibleAfter is how long clients may notice the loss of a machine.
 	invisibleAfter = 5 * time.Second
-	// limitPatience is how long to wait for a recovery that known limits prevent. It exceeds the assigner's --grace, and
-	// the ten minutes for which it distrusts an indexer after a crash loop.
+	// limitPatience is how long to wait for a recovery when known limits explain all remaining defects. It exceeds the assigner's
+	// --grace, and the ten minutes for which the assigner distrusts an indexer after a crash loop.
 	limitPatience = 11 * time.Minute
 )
 
@@ -110,8 +110,9 @@ func (w *world) undoRestrictions() {
 	}
 }
 
-// giveUpDestroyedContent removes the lost indexers from the pool if a destroyed disk had the only replica of a record that its
-// publisher no longer serves. That record cannot be recovered, so the pool correctly responds with 503 until an operator gives it up.
+// giveUpDestroyedContent acts as the operator when a record is unrecoverable: its only replica was on a destroyed disk, and its
+// publisher no longer serves it. The pool correctly responds with 503 until the lost indexers are removed, so this function removes
+// them.
 func (w *world) giveUpDestroyedContent() {
 	destroyed := false
 	w.locked(func() {
@@ -264,8 +265,8 @@ func (w *world) defects() (defects []violation) {
 	return defects
 }
 
-// underReplicated returns the primary assigner's report of missing replicas, unless the pool has too few indexers for them.
-// Without this check, a pool could satisfy property 4 by never being healthy.
+// underReplicated returns the primary assigner's report of missing replicas, or "" if the pool has too few indexers to create them.
+// Property 4 (see doc.go) applies only to a healthy pool, so without this check a pool could satisfy it by never being healthy.
 func (w *world) underReplicated() string {
 	for _, p := range w.publishers {
 		if w.wantedReplicas(p) < cmp.Or(p.replicas, w.shape.replicas) {

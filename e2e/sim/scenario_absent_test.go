@@ -22,7 +22,8 @@ func (m *machine) missNames(cause string) error {
 		"%s: got %d %v %s, want 503 because of %q", m, resp.status, resp.header, resp.body, cause))
 }
 
-// mustShowNoPlaceholder checks that neither the logs nor the responses for users contain a placeholder host name.
+// mustShowNoPlaceholder checks that neither the logs nor the responses for users contain an internal placeholder host name, which ends
+// in ".invalid".
 func (w *world) mustShowNoPlaceholder() {
 	w.t.Helper()
 	p, miss := w.publisher("p1"), neverPublished.B58String()
@@ -71,7 +72,7 @@ func TestLostIndexerIsNamedInPlainWords(t *testing.T) {
 		w.do("wait 10s")
 		w.mustShowNoPlaceholder()
 
-		// A restarted assigner learns of the lost indexer from the pool map.
+		// A restarted assigner learns of the lost indexer from the pool map, the member list that assigners store on every indexer.
 		w.do("crash a2; crash a1; start a1; crash f2; start f2; wait 1m")
 		w.must(w.machine("f2").missNames(cause))
 		w.mustShowNoPlaceholder()

@@ -106,7 +106,7 @@ func TestAssignmentsSurviveTheLossOfTheAssigner(t *testing.T) {
 		w.do("crash a1; start a1; wait 1s")
 		publish(6)
 
-		// The replacement has an empty disk, a new key and a new address.
+		// Replace the assigner with a2, which has an empty disk, a new key and a new address.
 		w.do("crash a1")
 		w.machine("a2").configureAssigner = func(c *assigner.Config) { c.Announces.StandbyFor = "" }
 		w.do("start a2; wait 1s")
@@ -123,7 +123,8 @@ func TestAssignerDeliversAcceptedAnnouncesAfterACrash(t *testing.T) {
 		for range 5 {
 			var announces sync.WaitGroup
 			for _, p := range w.publishers {
-				// Only the newest announce has the current address, so neither a poll nor an older announce can replace it.
+				// Move the publisher before each announce. The indexer can then reach it only if the newest announce is delivered: a
+				// poll or an older announce would use an outdated address.
 				p.stop()
 				w.locked(func() { p.addr = p.addr.Next() })
 				p.start()
@@ -141,6 +142,6 @@ func TestAssignerDeliversAcceptedAnnouncesAfterACrash(t *testing.T) {
 		w.must(expect(!w.machine("i1").has(fromEnd(w.records, 0)), "the indexer got the announce before the assigner returned"))
 		w.do("start a1")
 		w.awaitContent(10 * time.Second)
-		w.do("crash a1; start a1; wait 1s") // with a journal of delivered announces
+		w.do("crash a1; start a1; wait 1s") // restart with a journal whose announces have all been delivered
 	})
 }

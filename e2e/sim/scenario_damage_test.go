@@ -71,8 +71,8 @@ func TestDamageOfAFrozenIndexerIsScrubbed(t *testing.T) {
 	})
 }
 
-// An operator marks the store as complete while it cannot reach its replica. It must not replace that replica before it has
-// fetched the lost postings, even after a restart.
+// An operator marks the damaged store of i1 as complete while i1 cannot reach the other replica, i2. The pool must not rely on i1 in
+// place of i2 until i1 has fetched the lost postings, even after i1 restarts.
 func TestDamageIsRepairedAfterMarkWhole(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
 		i1 := w.machine("i1")
@@ -87,7 +87,7 @@ func TestDamageIsRepairedAfterMarkWhole(t *testing.T) {
 	})
 }
 
-// The other replica has missed a removal and newer content, so the repair must wait until it has caught up.
+// The undamaged replica, i2, has missed a removal and newer content, so the repair of i1 must wait until i2 has caught up.
 func TestDamageIsNotRepairedFromAStaleReplica(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
 		i1 := w.machine("i1")

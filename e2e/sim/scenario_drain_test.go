@@ -78,9 +78,10 @@ func (w *world) owner(p *publisher) *machine {
 	return nil
 }
 
-// One indexer joins through the pool file, and another through a command. They receive the new publishers, and one that an operator
-// moves. An old indexer is then drained while its publishers keep advertising. Lookups are complete throughout, and the indexer can be
-// removed only after the drain. Without the index secret, indexers cannot copy from each other, and fetch from the publishers instead.
+// One indexer joins through the pool file, and another through a command. They receive the new publishers, and an existing publisher
+// that an operator moves. An old indexer is then drained while its publishers keep advertising. Lookups must be complete throughout,
+// and the old indexer can be removed only after the drain. In the "fetching" case, the indexers lack the index secret, so they cannot
+// copy from each other and fetch from the publishers instead.
 func TestDrainReplacesAnIndexerOfARunningPool(t *testing.T) {
 	for name, secret := range map[string][]byte{"copying": indexSecret, "fetching": nil} {
 		t.Run(name, func(t *testing.T) {

@@ -76,7 +76,8 @@ func TestStandbyForwardsAnnouncesTakesOverAndYields(t *testing.T) {
 		publishAt := func(a *machine) {
 			w.t.Helper()
 			r := p.add(3)
-			if a == standby { // without a journal, it must not respond before the owner has the announce
+			// The standby has no journal, so it must not respond before the owner has the announce.
+			if a == standby {
 				w.do("hang i1")
 				time.AfterFunc(500*time.Millisecond, func() { w.machine("i1").setHung(false) })
 			}
@@ -127,7 +128,7 @@ func TestStandbyTakesOverWithCurrentMembers(t *testing.T) {
 		standby.awaitMember("i3")
 		w.do("crash a1")
 		standby.awaitPassive(false)
-		standby.pin("p2", "i2") // its assignment shows that the standby has planned
+		standby.pin("p2", "i2") // once p2 is assigned, the standby must have run its planner
 		w.do("publish p2 1")
 		w.machine("i2").awaitIndexed(10*time.Second, w.publisher("p2"))
 		_, surplus := w.machine("i2").assignment(w.publisher("p1"))
@@ -156,7 +157,7 @@ func TestStandbyCommandsSurviveTheLossOfBothDisks(t *testing.T) {
 	})
 }
 
-// The primary cannot find the added indexer, because the only member that it knows is dead.
+// After its disk is wiped, the primary assigner cannot discover the added indexer i2, because the only member that it knows is dead.
 func TestStandbyKeepsAnAddedIndexerThatThePrimaryCannotFind(t *testing.T) {
 	run(t, "indexers=1 replicas=1 assigners=2 frontends=0", func(w *world) {
 		primary, standby := w.machine("a1"), w.machine("a2")
@@ -164,7 +165,7 @@ func TestStandbyKeepsAnAddedIndexerThatThePrimaryCannotFind(t *testing.T) {
 		standby.awaitMember("i2")
 		w.do("crash i1; wipe a1")
 		primary.mustNotOmit("i2")
-		standby.awaitPassive(false) // although the primary responds
+		standby.awaitPassive(false) // the standby takes over although the primary responds
 		page := standby.poolPage()
 		w.must(expect(!page.Incomplete && len(page.Members) == 2, "got %+v, want a complete list of both indexers", page))
 		w.do("wipe i1")

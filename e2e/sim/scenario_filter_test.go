@@ -61,7 +61,7 @@ func (w *world) awaitFilters(n int) {
 	})
 }
 
-// mustFilterMisses spreads n misses over the frontends, and limits how many lookups reach i1 and i2.
+// mustFilterMisses spreads n lookups of absent keys over the frontends, and checks that at most limit of them reach i1 and i2.
 func (w *world) mustFilterMisses(n, limit int) {
 	w.t.Helper()
 	before, frontends := w.lookupsAt("i1", "i2"), w.running(frontendKind)
@@ -133,7 +133,8 @@ func TestFiltersAreShardedAmongFrontends(t *testing.T) {
 				total += n
 				largest = max(largest, n)
 			}
-			return expect(largest <= 200 && total >= 390 && total <= 410, "they have %d, and one has %d", total, largest) // some collide
+			// The total is approximate, because some fingerprints collide.
+			return expect(largest <= 200 && total >= 390 && total <= 410, "they have %d, and one has %d", total, largest)
 		})
 		w.awaitFilters(2)
 		w.must(w.frontendsFind(w.records...))

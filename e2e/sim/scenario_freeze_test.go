@@ -103,7 +103,8 @@ func TestUnfreezeFetchesContentNotHandedOff(t *testing.T) {
 			p.add(3)
 		}
 		p.withdraw(w.records[0])
-		w.logResult("announce", p.announceTo(w.machine("a1"))) // the assigner forwards it even if it asks for a retry
+		// The assigner forwards the announce even if it tells the publisher to retry, so an error is only logged.
+		w.logResult("announce", p.announceTo(w.machine("a1")))
 		skipped := w.records[3]
 		w.within(5*time.Second, "the indexer skips content", func() error {
 			return ix.shows(ingestPort, "/sync/status/ad/"+skipped.added.cid.String(), `"skipped-frozen"`)

@@ -133,8 +133,8 @@ func TestImportedContentIsReplicated(t *testing.T) {
 	})
 }
 
-// An indexer cannot leave while storetheindex keeps its index there. Once the relay is off, the pool applies removals to
-// that content, and can move it.
+// An indexer cannot leave the pool while storetheindex uses it as a value store through the relay API. Once the relay is off, the pool
+// applies removals to the relayed content, and can move that content to another indexer.
 func TestRelayedContentJoinsThePool(t *testing.T) {
 	const relayPort = 14
 	run(t, "indexers=2 replicas=1 stopped", func(w *world) {
@@ -194,7 +194,7 @@ func TestUnassignedContentKeepsAnIndexerInThePool(t *testing.T) {
 		})
 		w.throughout(10*time.Second, func() error { return errors.Join(old.isIn(assigner.StateDraining), w.frontendsFind(r)) })
 
-		w.locked(func() { r.excused = true }) // the operator gives it up
+		w.locked(func() { r.excused = true }) // the operator gives up this content
 		w.must(old.admin().RemoveProvider(w.ctx, p.id))
 		old.retire(30 * time.Second)
 	})

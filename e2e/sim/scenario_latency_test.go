@@ -39,8 +39,8 @@ func (m *machine) proxy(admit func(http.ResponseWriter, *http.Request) bool) (ba
 	}
 }
 
-// One of four indexers is faulty. Misses do not wait for it, its content is never "not found", and answers are complete
-// 10 seconds after the fault ends.
+// One of four indexers is faulty. Lookups that miss must not wait for that indexer, and its content must never be "not found". Answers
+// must be complete again 10 seconds after the fault ends.
 func TestFaultyIndexerDoesNotDelayLookups(t *testing.T) {
 	const slowBy = 5 * time.Second
 	for _, fault := range []string{"hang", "crash", "503", "slow"} {

@@ -64,8 +64,8 @@ func (m *machine) checkAllRoutes(keys []multihash.Multihash, check func(path str
 	return lookups.Wait()
 }
 
-// While one of two indexers is down, a frontend returns what the other has, and names the missing one. It never answers
-// "not found", and forbids caching.
+// While one of two indexers is down, a frontend returns the results of the running indexer, and names the missing one. The frontend
+// never answers "not found", and forbids caching of its responses.
 func TestLookupsArePartialWhileAnIndexerIsDown(t *testing.T) {
 	for _, fault := range []string{"crash", "hang"} {
 		t.Run(fault, func(t *testing.T) {

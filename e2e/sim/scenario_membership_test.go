@@ -72,7 +72,8 @@ func TestPoolFileEditsLoseNoContent(t *testing.T) {
 	})
 }
 
-// The assigner knows an indexer that joins with content before the frontends do.
+// When an indexer joins with content, the assigner learns of it before the frontends do. The assigner must not report that content as
+// indexed until the frontends can find it.
 func TestJoinedContentIsFoundWhenTheAssignerReportsIt(t *testing.T) {
 	run(t, "indexers=1 replicas=1 unobserved", func(w *world) {
 		a, joining, p := w.machine("a1"), w.machine("i2"), w.publisher("p1")
@@ -156,7 +157,8 @@ func TestDNSNameDefinesThePool(t *testing.T) {
 				onlyDNS.answers(mh, http.StatusServiceUnavailable, third))
 		}
 		w.must(fails(onlyOnThird))
-		// Until the first frontend notices that the indexer has stopped, its filter still proves that other keys are not found.
+		// Until the frontend withAssigner notices that the indexer has stopped, it still uses the indexer's filter to answer misses
+		// with 404.
 		w.within(time.Second, "the frontend drops the indexer's filter", func() error { return fails(neverPublished) })
 		w.throughout(3*members.LookUpEvery, func() error { return errors.Join(fails(neverPublished), fails(onlyOnThird)) })
 

@@ -95,7 +95,8 @@ func TestPowerLossKeepsMissesInconclusive(t *testing.T) {
 				w.do("mend i2")
 				w.powerUp(tc.order, func() error { return w.noFrontendDenies(only) })
 				w.do("wait 5s")
-				for range 15 { // longer than frontends treat a failure as recent
+				// Keep checking until the frontends no longer treat the failure of i1 as recent.
+				for range 15 {
 					for _, f := range w.running(frontendKind) {
 						w.must(f.answers(only.multihashes[0], http.StatusServiceUnavailable, w.machine("i1")))
 					}

@@ -55,8 +55,9 @@ func TestReplicaFailureIsInvisibleDuringIngest(t *testing.T) {
 	}
 }
 
-// One replica has an advertisement that the other can never fetch. The pool reports it as indexed only after the frontends know about
-// the difference, so a crash immediately after the first report results in 503.
+// One replica has an advertisement that the other can never fetch. The pool reports the advertisement as indexed only after the
+// frontends know that the replicas differ. If the replica that has it crashes immediately after that report, lookups must therefore
+// return 503, not 404.
 func TestReplicaThatIsAheadIsMissed(t *testing.T) {
 	for name, reports := range map[string]func(m *machine, port int, p *publisher) bool{
 		"status": func(m *machine, _ int, p *publisher) bool { return m.reportsIndexed(p.head()) == nil },
@@ -154,7 +155,8 @@ func TestReplicaOfAnotherBranchDoesNotCount(t *testing.T) {
 	})
 }
 
-// isInconclusive checks that every frontend responds with 503 for a multihash that the background clients do not cache.
+// isInconclusive checks that every frontend responds with 503 for the record. It uses a multihash that the background clients never
+// look up, so that the response cannot come from a frontend's cache.
 func (w *world) isInconclusive(r *record) error {
 	for _, f := range w.running(frontendKind) {
 		resp, err := w.get(f.url(findPort) + "/multihash/" + r.multihashes[1].B58String())

@@ -10,7 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// awaitSurvival waits until the assigner's statement about the loss of an indexer matches a pattern, and returns its report.
+// awaitSurvival waits until the assigner's statement on whether the pool would survive the loss of an indexer matches a pattern. It
+// returns the assigner's health report.
 func (w *world) awaitSurvival(limit time.Duration, pattern string) (report health.Report) {
 	w.t.Helper()
 	w.within(limit, "the assigner says "+pattern, func() (err error) {

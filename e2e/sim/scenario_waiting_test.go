@@ -49,7 +49,8 @@ func (m *machine) stuckDrain() string {
 	return ""
 }
 
-// The other replica has missed advertisements of a dead publisher, and cannot get them from its peers.
+// i1 is drained while the other replica, i2, lacks advertisements of a dead publisher and cannot fetch them from i1. The assigner must
+// explain what the drain is waiting for.
 func TestDrainExplainsWait(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
 		a, p := w.machine("a1"), w.publisher("p1")

@@ -129,7 +129,8 @@ func TestZoneStaysOffAfterPowerLoss(t *testing.T) {
 	})
 }
 
-// The power fails as soon as the pool has reported an advertisement that two indexers have, both in the zone that stays off.
+// Two indexers in the same zone have the only replicas of an advertisement. The power fails as soon as the pool has reported that
+// advertisement as indexed, and their zone stays off afterwards.
 func TestZoneStaysOffWithItsOnlyReplicas(t *testing.T) {
 	run(t, "indexers=4 replicas=2 frontends=1 unobserved", func(w *world) {
 		w.restartInTwoZones()

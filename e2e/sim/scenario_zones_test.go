@@ -36,7 +36,8 @@ func TestFrontendQueriesOnlyItsZone(t *testing.T) {
 	})
 }
 
-// TestDeletingAReplicaCausesNoMiss checks that no lookup relies on a report that still lists the deleted replica.
+// TestDeletingAReplicaCausesNoMiss deletes a surplus replica. Lookups must still find the content, even while the frontend has an
+// outdated coverage report that lists the deleted replica.
 func TestDeletingAReplicaCausesNoMiss(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=2", func(w *world) {
 		w.do("publish p1 4; wait 30s; at a1 replication p1 1; wait 5s; at a1 clean")
@@ -46,7 +47,8 @@ func TestDeletingAReplicaCausesNoMiss(t *testing.T) {
 	})
 }
 
-// TestRollbackOfOneReplicaCausesNoMiss loses a new publisher at one replica, before the other has listed it in a report.
+// TestRollbackOfOneReplicaCausesNoMiss rolls one replica back to a disk that lacks a new publisher, before the other replica has
+// listed that publisher in its coverage report. Lookups must still find the publisher's content.
 func TestRollbackOfOneReplicaCausesNoMiss(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=2", func(w *world) {
 		w.do("publish p1 1; wait 30s; snapshot i1; publish p2 4")

@@ -18,9 +18,10 @@ type shape struct {
 	seed uint64
 	// If stopped is set, the test starts the daemons itself. If unobserved is set, no clients run in the background.
 	stopped, unobserved bool
-	// poolFile makes the assigners read the first indexers from a file.
+	// poolFile makes the assigners read the pool's initial indexers from a file.
 	poolFile bool
-	// uncached disables the recent blocks, so that every difference between replicas is as hard to repair as an old one.
+	// uncached disables the indexers' cache of recent blocks. Replicas must then repair every difference by merging their stores, as
+	// they do for differences that are too old for the cache.
 	uncached bool
 }
 

@@ -211,7 +211,7 @@ func (w *world) skipUnavailable(p *publisher) {
 	}
 }
 
-// unblock allows a publisher everywhere. It announces again, because its announces were refused.
+// unblock allows a publisher everywhere. The publisher then announces again, because its earlier announces were refused.
 func (w *world) unblock(p *publisher) {
 	_, err := w.machine("a1").operator().SetAllowed(w.ctx, p.id, true, assigner.Wish{})
 	for _, m := range w.running(indexerKind) {
@@ -333,7 +333,7 @@ func (m *machine) revert(declared bool) {
 	m.w.announceAll()
 }
 
-// ingestedPublishers returns the publishers that a running member owns, unless it is frozen or has been restored.
+// ingestedPublishers returns the publishers that a running member owns. It ignores members that are frozen or have been restored.
 func (w *world) ingestedPublishers() map[peer.ID]bool {
 	ingested := make(map[peer.ID]bool)
 	for _, m := range w.running(indexerKind) {
@@ -343,7 +343,7 @@ func (w *world) ingestedPublishers() map[peer.ID]bool {
 		client, err := admin.NewClient(m.url(findPort), w.client, "")
 		w.must(err)
 		report, err := client.Coverage(w.ctx)
-		status, statusErr := m.admin().Status(w.ctx) // the report omits a freeze that is about to end
+		status, statusErr := m.admin().Status(w.ctx) // the coverage report omits a freeze that is about to end
 		if err != nil || statusErr != nil || status.Frozen || report.Incomplete {
 			continue
 		}

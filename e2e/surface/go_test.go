@@ -85,8 +85,8 @@ func TestGoAPIStays(t *testing.T) {
 	surfacetest.Check(t, "go.txt", goPromises(loadGo(t), surfacetest.Read(t, "go.txt")))
 }
 
-// goPromises lists the exported names of all public packages. A type keeps the name that it already has in list, regardless of
-// where it is declared now.
+// goPromises lists the exported names of all public packages. The parameter list holds the lines of the recorded API. A type that
+// appears there keeps its recorded name, regardless of where it is declared now.
 func goPromises(src *goSource, list []string) []surfacetest.Promise {
 	s := &goSurface{goSource: src, names: make(map[string]typeName)}
 	s.nameTypes(list)
@@ -128,8 +128,8 @@ func (s *goSurface) relative(p *types.Package) string {
 
 var listedType = regexp.MustCompile(`^pkg (\S+), type (\w+)`)
 
-// nameTypes chooses a public name for each of the module's types that has one. It prefers a name that list describes, then the
-// type's own name, and then an alias.
+// nameTypes chooses one public name for each type of the module that other modules can refer to. It prefers the name under which list
+// records the type's definition, then the type's own name, and then an alias.
 func (s *goSurface) nameTypes(list []string) {
 	described := make(map[typeName]bool)
 	for _, line := range list {

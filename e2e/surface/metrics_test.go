@@ -144,8 +144,8 @@ func (s *metricSource) made(call *ast.CallExpr) string {
 	return ""
 }
 
-// callers returns the arguments of the function that encloses call, with one set per caller. It returns a single empty set if
-// there is no caller.
+// callers handles a Prometheus call inside a helper function that passes on its own parameters. It returns the helper's arguments,
+// with one set for each call of the helper. It returns a single empty set if there is no such helper, or if the helper has no callers.
 func (s *metricSource) callers(call *ast.CallExpr, stack []ast.Node) (all []arguments) {
 	if s.made(call) == "" {
 		return nil
