@@ -19,7 +19,7 @@ import (
 	"github.com/signpost-index/signpost/internal/httpclients"
 )
 
-// trust has the process trust a server.
+// trust makes this process's HTTP clients trust the certificate of srv until the test ends.
 func trust(t *testing.T, srv *httptest.Server) {
 	t.Helper()
 	roots := filepath.Join(t.TempDir(), "roots")
@@ -34,7 +34,7 @@ func trust(t *testing.T, srv *httptest.Server) {
 	t.Cleanup(func() { UseTLS(nil) })
 }
 
-// TestClientsShareTLSTrust: also those that a daemon made before it read its TLS files.
+// TestClientsShareTLSTrust checks that UseTLS also affects existing clients. A daemon may create clients before it reads its TLS files.
 func TestClientsShareTLSTrust(t *testing.T) {
 	srv := httptest.NewTLSServer(http.NotFoundHandler())
 	defer srv.Close()
@@ -52,7 +52,8 @@ func TestClientsShareTLSTrust(t *testing.T) {
 	resp.Body.Close()
 }
 
-// TestClientContactsPoolMembersDirectly: a company's proxy does not know them.
+// TestClientContactsPoolMembersDirectly checks that requests to pool members bypass the proxy that the environment configures, because
+// a corporate proxy may be unable to reach them. Requests to other servers must use the proxy.
 func TestClientContactsPoolMembersDirectly(t *testing.T) {
 	if NewHTTPClient().Transport.(plainHost).Proxy != nil {
 		t.Error("members are asked through the proxy of the environment")
@@ -74,7 +75,8 @@ func TestClientSendsNoRequestForLostMember(t *testing.T) {
 	}
 }
 
-// TestClientAcceptsAbsoluteHostName: DNS gets the dot at its end, the server does not.
+// TestClientAcceptsAbsoluteHostName checks that the trailing dot of a host name is kept for the DNS lookup, but removed from the Host
+// header.
 func TestClientAcceptsAbsoluteHostName(t *testing.T) {
 	hello := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Host) })
 	for _, start := range []func(http.Handler) *httptest.Server{httptest.NewServer, httptest.NewTLSServer} {

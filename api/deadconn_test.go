@@ -61,7 +61,8 @@ func mustEcho(t *testing.T, hc *http.Client, url string) {
 	}
 }
 
-// Dropped idle connections must fail only one request. A standby assigner, for example, takes over after three consecutive failures.
+// TestDroppedIdleConnectionsCostOneRequest checks that only one request fails after the network has dropped all idle connections to a
+// server. Repeated failures would be harmful: for example, a standby assigner takes over after three in a row.
 func TestDroppedIdleConnectionsCostOneRequest(t *testing.T) {
 	t.Parallel()
 	const idle = 20

@@ -38,7 +38,8 @@ func denied(t *testing.T, f find.Finder, peers bool, lines string) find.Finder {
 	return l.Finder(f, peers)
 }
 
-// poolUnder starts a frontend with the denylist front. Its n-th indexer has the denylist lists[n] and the content knows[n].
+// poolUnder starts a pool, and returns its frontend, which has the denylist front. Indexer n has the denylist lists[n] and the content
+// knows[n].
 func poolUnder(t *testing.T, front string, lists []string, knows []*fixture) *httptest.Server {
 	t.Helper()
 	hc := api.NewHTTPClient()
@@ -86,7 +87,7 @@ func TestTakedownAppliesToThePool(t *testing.T) {
 		lists         []string
 		knows         []*fixture
 		kind, reason  string // empty if the lookup succeeds
-		denyingKnower bool   // the response may have begun before the denial arrives
+		denyingKnower bool   // one indexer returns results while another denies the key, so the denial may arrive in a trailer
 	}{
 		{"no list", "", []string{"", ""}, []*fixture{knows, knows}, "", "", false},
 		{"list of other things", "multihash " + sha(t, "other").B58String(), []string{"multihash " + sha(t, "other").B58String(), ""}, []*fixture{knows, nothing}, "", "", false},

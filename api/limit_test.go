@@ -82,8 +82,9 @@ func TestLimitExemptsHealthPreflightsAndPoolPaths(t *testing.T) {
 	}
 }
 
-// TestLimitChargesBatchPerKey checks that a batch is charged per key. A batch that exceeds the burst must still succeed for a client that
-// honours Retry-After: after one wait if it was rejected when its keys were counted, or after two if it was rejected earlier.
+// TestLimitChargesBatchPerKey checks that a batch is charged per key. A batch that exceeds the burst must still succeed for a client
+// that honours Retry-After. The client waits at most twice: once if the request is rejected before its keys are counted, and once if it
+// is rejected because of their number.
 func TestLimitChargesBatchPerKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := limited(LimitConfig{Rate: 10})

@@ -74,7 +74,8 @@ func deals(p *peer.AddrInfo, n int) (records []find.ProviderResult) {
 	return records
 }
 
-// frugalStore is a Finder that returns no more than a query selects. It counts lookups and the records it returns.
+// frugalStore is a Finder that applies a selection.Query itself, and returns only the selected records. It counts its lookups and the
+// records that it returns.
 type frugalStore struct {
 	selection.Native
 	fixture
@@ -120,7 +121,8 @@ func indexerOf(t *testing.T, f find.Finder) *find.Client {
 	return overNetwork(t, find.NewHandler(f, find.Config{}))
 }
 
-// poolOf returns a pool of finders. Its timeouts adapt to their latency, so tests that need complete answers use virtual time.
+// poolOf returns a fan-out Finder over finders. Its timeouts adapt to the latency of the finders, so a test that needs complete answers
+// must use virtual time.
 func poolOf(cacheFor time.Duration, finders ...find.Finder) *fanout.Finder {
 	cfg := fanout.Config{CacheFor: cacheFor, Timeout: time.Minute}
 	for n, f := range finders {
@@ -152,8 +154,8 @@ func (r replyRecord) provider() string { return r.ID + r.Provider.ID }
 
 func (r reply) truncated() bool { return r.header.Get(find.HeaderLeftOut) != "" }
 
-// lookUp sends a request to h. The target "/cid" with optional parameters is a batch. It uses HTTP/1.0, so that the
-// response is not streamed when indexers are slow.
+// lookUp sends a request to h. If the path of target is just "/cid", the request is a batch lookup. The request uses HTTP/1.0, so that
+// the response is not streamed when indexers are slow.
 func lookUp(t *testing.T, h http.Handler, target, accept string) reply {
 	t.Helper()
 	r := httptest.NewRequest(http.MethodGet, target, nil)
@@ -257,7 +259,8 @@ func TestRoutingAnswersFitInBoxosBuffer(t *testing.T) {
 
 func TestConcurrentRequestsShareALookup(t *testing.T) {
 	t.Parallel()
-	// Without a cache, requests must not use a lookup that began before they arrived, so they share the next one.
+	// With a cache, all requests share one lookup. Without a cache, a request must not use a lookup that began before it arrived, so
+	// the later requests share a second lookup.
 	for cacheFor, want := range map[time.Duration]int64{time.Hour: 1, 0: 2} {
 		synctest.Test(t, func(t *testing.T) {
 			store := storeOf(deals(providerNumber(0), 500)...)
@@ -336,7 +339,8 @@ func TestOutdatedRecordsDoNotSurviveTruncation(t *testing.T) {
 	})
 }
 
-// TestDeniedRecordsNeverCauseAMiss denies more of the newest records than an indexer returns at most.
+// TestDeniedRecordsNeverCauseAMiss uses a denylist that covers every record that fits in an indexer's response. An older record is
+// allowed, but does not fit. The frontend must respond with 503 instead of "not found".
 func TestDeniedRecordsNeverCauseAMiss(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -354,7 +358,7 @@ func TestDeniedRecordsNeverCauseAMiss(t *testing.T) {
 	})
 }
 
-// stalled yields its results, waits for resume, and then yields the later ones and err.
+// stalled is a Finder that yields its first results, waits for resume, and then yields the remaining results and err.
 type stalled struct {
 	fixture
 	resume chan struct{}
@@ -458,7 +462,7 @@ func TestInvalidLookupParametersAreRejected(t *testing.T) {
 	}
 }
 
-// filteringClient is an outside Finder that embeds a Client and hides all of its results.
+// filteringClient is a Finder such as a third party might write. It embeds a Client, and overrides Find to hide all results.
 type filteringClient struct{ *find.Client }
 
 func (filteringClient) Find(context.Context, multihash.Multihash) iter.Seq2[find.ProviderResult, error] {

@@ -44,7 +44,7 @@ func TestSelectionMatchesAModel(t *testing.T) {
 	}
 }
 
-// randomRecords returns the records of up to 300 providers, of which the first few have many.
+// randomRecords returns the records of up to 300 providers. The first few providers have many records each.
 func randomRecords(rng *rand.Rand) (all []find.ProviderResult) {
 	for n := range []int{2, 6, 70, 300}[rng.IntN(4)] {
 		p := providerNumber(n)
@@ -70,7 +70,8 @@ func randomRecords(rng *rand.Rand) (all []find.ProviderResult) {
 	return all
 }
 
-// randomDenylist returns a list that may deny a provider and the newest contexts of another, and the records it allows.
+// randomDenylist returns a random denylist, and the records that it allows. The list may deny one provider, and the newest contexts of
+// another provider.
 func randomDenylist(rng *rand.Rand, records []find.ProviderResult) (list string, allowed []find.ProviderResult) {
 	if rng.IntN(3) == 0 {
 		return "", records
@@ -90,8 +91,8 @@ func randomDenylist(rng *rand.Rand, records []find.ProviderResult) (list string,
 	return list, allowed
 }
 
-// randomIndexers puts each record on one or two of three indexers. Each uses either HTTP or a multiplexed connection,
-// or ignores queries as earlier releases do.
+// randomIndexers puts each record on one or two of three indexers. Each indexer is reached over HTTP, is reached over a multiplexed
+// connection, or ignores a lookup's limits and filters as earlier releases do.
 func randomIndexers(t *testing.T, rng *rand.Rand, all []find.ProviderResult, denylist string) (indexers []find.Finder) {
 	var parts [3][]find.ProviderResult
 	for _, r := range all {
@@ -131,7 +132,7 @@ func modelQueues(records []find.ProviderResult) map[string][]find.ProviderResult
 	best := slices.Clone(records)
 	slices.SortStableFunc(best, func(a, b find.ProviderResult) int { return cmp.Compare(modelRank(a), modelRank(b)) })
 	queues := make(map[string][]find.ProviderResult)
-	seen := make(map[string]bool) // a provider followed by a protocol or context ID
+	seen := make(map[string]bool) // each key is a provider ID followed by a protocol or a context ID
 	add := func(r find.ProviderResult) {
 		if id := r.Provider.ID.String(); !seen[id+string(r.ContextID)] {
 			seen[id+string(r.ContextID)] = true
@@ -152,8 +153,8 @@ func modelQueues(records []find.ProviderResult) map[string][]find.ProviderResult
 	return queues
 }
 
-// modelTurns returns the round and the provider's rank for each position of the complete answer. They determine the
-// answer up to the order of equal providers.
+// modelTurns returns the round and the provider's rank for each position of the complete answer. Providers take turns, and each
+// contributes one record per round. The result determines the answer, except for the order of providers with equal rank.
 func modelTurns(queues map[string][]find.ProviderResult) (turns []string) {
 	for _, queue := range queues {
 		for round := range queue {

@@ -14,8 +14,9 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// A provider that passes filter-protocols keeps the protocols of its other contexts, even if another indexer has them,
-// or if the matching provider would not fit in an unfiltered answer.
+// TestProtocolFilterKeepsOtherProtocols checks that a provider that matches filter-protocols is returned with all of its protocols,
+// including those of its other contexts. This must hold even if those contexts are on another indexer, or if the provider would not fit
+// in an unfiltered answer.
 func TestProtocolFilterKeepsOtherProtocols(t *testing.T) {
 	t.Parallel()
 	for _, others := range []int{0, 600} {

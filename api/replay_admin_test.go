@@ -31,7 +31,7 @@ type scripted struct {
 	sync     admin.SyncOptions
 
 	telemetry map[peer.ID]admin.Telemetry
-	// These are nil, so a method that no recorded exchange needs panics.
+	// These embedded interfaces are nil, so calling one of their methods panics. No recorded exchange needs them.
 	admin.Registry
 	admin.Operator
 }

@@ -223,7 +223,8 @@ func TestIndexerAnswersAsRecorded(t *testing.T) {
 
 const head = "HEAD is answered as GET"
 
-// batches lists the departures for a POST to /multihash. The recorded servers redirect it, but we treat it as a batch lookup.
+// batches lists how our response to a POST to /multihash differs from the recorded one. The recorded servers redirect the request, but
+// we treat it as a batch lookup.
 var batches = func() (all []departure) {
 	for header, text := range map[string]string{
 		"status": "404", "body": "no results for query\n", "Access-Control-Allow-Origin": "*", "Cache-Control": "no-store", "Location": "",
@@ -343,7 +344,7 @@ func TestRoutingAnswersAsRecorded(t *testing.T) {
 // own metadata.
 func routed(t *testing.T) *fixture {
 	for _, e := range exchanges(t, "storetheindex-find") {
-		if e.ID == 40 { // after chain-07-xp-chain-level
+		if e.ID == 40 { // recorded after the advertisement chain-07-xp-chain-level was ingested
 			return fixtureOf(t, e)
 		}
 	}

@@ -60,9 +60,9 @@ func exchanges(t *testing.T, peers ...string) []exchange {
 
 // departure is an intentional difference from the recorded responses.
 //
-// The fields peer, request and path are path.Match patterns. They match the peer's name, "METHOD status", and the URL path with "/"
-// replaced by ":". The field named field is "status", "body" or the name of a header. Our value is want, where "" means an absent
-// header and "any" matches every value.
+// The fields peer, request and path are path.Match patterns that select exchanges. They match the peer's name, "METHOD status", and the
+// URL path with "/" replaced by ":". The part of the response that differs is named by field: "status", "body" or the name of a header.
+// The value that we send is want, where "" means an absent header and "any" matches every value.
 type departure struct {
 	peer, request, path, field, want string
 	why                              string

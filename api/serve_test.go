@@ -217,7 +217,7 @@ func TestGateAcceptsNoMoreThanItsSlots(t *testing.T) {
 		if g.drain(time.Second) {
 			t.Fatal("drained with two connections open")
 		}
-		g.connState(nil, http.StateActive) // changes nothing
+		g.connState(nil, http.StateActive) // does not release a slot
 		g.connState(nil, http.StateClosed)
 		synctest.Wait()
 		if len(accepted) != 3 {

@@ -23,8 +23,8 @@ func (hideAll) FindBatch(context.Context, []multihash.Multihash) (find.Batch, er
 	return find.Batch{}, nil
 }
 
-// TestSourceOfKeepsTheOverridesOfWrappers checks that a query reaches each exported Finder, but that a wrapper is called
-// through its own Find and FindBatch instead of the methods that it inherits.
+// TestSourceOfKeepsTheOverridesOfWrappers checks that SourceOf passes a selection.Query on to each of our exported Finders. A wrapper
+// that embeds such a Finder must instead be called through its own Find and FindBatch, so that its overrides are not bypassed.
 func TestSourceOfKeepsTheOverridesOfWrappers(t *testing.T) {
 	t.Parallel()
 	store := storeOf(deals(providerNumber(0), 200)...)

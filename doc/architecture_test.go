@@ -19,7 +19,7 @@ const module = "github.com/signpost-index/signpost"
 // packageRow is a row of the package table in engineers/packages.md.
 type packageRow struct {
 	may      []string // import patterns, relative to the module
-	reserved []string // import path elements that only the packages that list them may import
+	reserved []string // import path elements that a package may import only if its own row lists them
 }
 
 // readPackageTable returns the rows of the package table by package.
@@ -137,7 +137,7 @@ func checkReserved(t *testing.T, table map[string]packageRow, name string, p goP
 	}
 }
 
-// touches reports whether the import path imp contains what as consecutive elements.
+// touches reports whether the import path imp contains the argument what as a sequence of complete path elements.
 func touches(imp, what string) bool {
 	return strings.Contains("/"+imp+"/", "/"+what+"/")
 }
@@ -147,7 +147,8 @@ func pathMatch(pattern, name string) bool {
 	return err == nil && ok
 }
 
-// TestInternalLayers checks that the path of a package in the top-level internal directory shows whether it builds on api.
+// TestInternalLayers checks that only three directories of the top-level internal directory depend on api: cluster, coverage and
+// service. The other internal packages may import neither api nor those three.
 func TestInternalLayers(t *testing.T) {
 	isUpper := func(importPath string) bool {
 		return slices.ContainsFunc([]string{"api", "internal/cluster", "internal/coverage", "internal/service"}, func(dir string) bool {

@@ -72,7 +72,8 @@ func checkExplained(t *testing.T, file string, required map[string]bool, text st
 	}
 }
 
-// TestModulesRequireTheSameVersions ensures that the e2e module tests the libraries that are released, and compiles none of them again.
+// TestModulesRequireTheSameVersions checks that the e2e module requires the same library versions as the main module. The e2e tests
+// then exercise the versions that we release, and no library is compiled twice.
 func TestModulesRequireTheSameVersions(t *testing.T) {
 	versions := make(map[string]string)
 	for _, r := range readGoMod(t, "../go.mod").Require {

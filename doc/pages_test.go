@@ -127,8 +127,8 @@ var (
 	shown = regexp.MustCompile("(?m)^ *(bin/)?signpost [a-z]|^ *curl |^ *go run |^ *make ")
 )
 
-// TestCommandBlocksAreMarked checks that each block of commands is marked either to be run by an e2e test, or with the reason why
-// not.
+// TestCommandBlocksAreMarked checks that each block of commands has a marker. The marker says either that an e2e test runs the block,
+// or why no test does.
 func TestCommandBlocksAreMarked(t *testing.T) {
 	run := 0
 	for _, page := range pages(t) {

@@ -74,7 +74,8 @@ func judge(found map[string]string, accepted map[string]bool) (wrong []string) {
 	return wrong
 }
 
-// TestKnownHolesAreLookedAt checks the findings of `make vuln`. Without them, it checks an example.
+// TestKnownHolesAreLookedAt compares the findings of `make vuln` with the vulnerabilities that threats.md accepts. If no file of
+// findings is given, it tests the comparison on a built-in example.
 func TestKnownHolesAreLookedAt(t *testing.T) {
 	ids := accepted(t)
 	if *vulnFile != "" {

@@ -147,7 +147,7 @@ func TestGossipIgnoresOwnRepublications(t *testing.T) {
 	if err := relay.Republish(t.Context(), direct); err != nil {
 		t.Fatal(err)
 	}
-	// The relay does receive its own announces, because a publisher and an indexer may share a host.
+	// The relay also receives the announces that it publishes itself, because a publisher and an indexer may share a libp2p host.
 	own := &message.Message{Cid: testCID(t, 2)}
 	if err := relay.Publish(t.Context(), own); err != nil {
 		t.Fatal(err)

@@ -18,8 +18,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/droptest"
 )
 
-// TestRedialLostPeer watches connections instead of libp2p's events, because libp2p emits no event if the peer reconnects
-// before the loss is noticed.
+// TestRedialLostPeer checks that a node reconnects to a peer after losing the connection. It watches connections instead of libp2p's
+// events, because libp2p emits no event if the peer reconnects before the loss is noticed.
 func TestRedialLostPeer(t *testing.T) {
 	receiver, sender, _ := pair(t)
 	swarm := receiver.host.Network()

@@ -39,8 +39,8 @@ func TestRecordedExchangesReplay(t *testing.T) {
 	})
 	for _, e := range file.Exchanges {
 		t.Run(e.Peer+" "+e.Method+" "+e.Note, func(t *testing.T) {
-			// This handler accepts more than storetheindex, whose assigner supports neither OPTIONS nor JSON, and whose indexer rejects
-			// JSON with a charset.
+			// Our handler accepts more requests than storetheindex does. The storetheindex assigner supports neither OPTIONS nor JSON,
+			// and its indexer rejects a JSON content type with a charset.
 			want := e.Status
 			if e.Peer == "assigner" && e.Method == "OPTIONS" {
 				want = http.StatusOK

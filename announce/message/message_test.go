@@ -109,7 +109,7 @@ func TestVectorsDecodeAndEncodeToTheSameBytes(t *testing.T) {
 				}
 			}
 			if v.Name == "unknown-protocol-addr" {
-				return // the skipped address is lost, by design
+				return // decoding drops the address with the unknown protocol, so the message cannot be encoded to the same bytes
 			}
 			again, err := fromJSON.EncodeCBOR()
 			if err != nil || !bytes.Equal(again, raw) {
@@ -148,7 +148,8 @@ func TestNegativeVectorsAreRefused(t *testing.T) {
 	}
 }
 
-// These are the prefixes of valid messages up to the addresses: the header of an array with three or four elements, and the CID.
+// Each constant is the start of a valid CBOR message, up to the addresses. It consists of the header of an array with three or four
+// elements, followed by the CID.
 const (
 	start3 = "83d82a58260001a9021220d384beb0c7fe5c89c22c2e14039cf2348cbfbbbb72e8034fe52c2a0bde20ca51"
 	start4 = "84d82a58260001a9021220d384beb0c7fe5c89c22c2e14039cf2348cbfbbbb72e8034fe52c2a0bde20ca51"
@@ -348,8 +349,8 @@ func FuzzDecodeJSON(f *testing.F) {
 	})
 }
 
-// checkDecoded checks the guarantee of every decoder. It returns either ErrMalformed, or a message that survives a round trip through
-// both encodings and on which Direct and Gossiped do not panic.
+// checkDecoded checks the guarantee that every decoder makes: it returns either ErrMalformed or a usable message. A usable message
+// survives a round trip through both encodings, and does not make Direct or Gossiped panic.
 func checkDecoded(t *testing.T, m *Message, err error) {
 	if err != nil {
 		if !errors.Is(err, ErrMalformed) {

@@ -12,7 +12,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// TestProbeDeliversLongResult sends a result of the size that a publisher with many addresses gets.
+// TestProbeDeliversLongResult checks that a long probe result is delivered. A publisher with many addresses gets results of this size.
 func TestProbeDeliversLongResult(t *testing.T) {
 	want := strings.Repeat("the address does not respond; ", 500)
 	accept := func(context.Context, Announce) error { return nil }

@@ -22,7 +22,7 @@ func TestSeenForgetsTheLeastRecentlyAnnounced(t *testing.T) {
 		key  Key
 		want bool
 	}{
-		{a, true}, {b, true}, {a, false}, // a is now the more recent
+		{a, true}, {b, true}, {a, false}, // a is now more recent than b, so adding c evicts b
 		{c, true}, {a, false}, {b, true},
 	} {
 		if got := s.Add(step.key); got != step.want {

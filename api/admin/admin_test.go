@@ -85,7 +85,7 @@ func dial(t *testing.T, ix Indexer, cfg HandlerConfig, token string) *Client {
 	return client
 }
 
-// everyCall returns a call of each Indexer method, keyed by the name that fake records for it.
+// everyCall returns one function for each Indexer method, which calls that method on ix. The keys are the names that fake records.
 func everyCall(ctx context.Context, ix Indexer) map[string]func() error {
 	return map[string]func() error{
 		"status":                         func() error { _, err := ix.Status(ctx); return err },

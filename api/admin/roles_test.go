@@ -107,7 +107,8 @@ func testRoles() *fakeRoles {
 	}
 }
 
-// everyRoleCall returns a call of each RoleKeeper method, keyed by the name that fakeRoles records for it.
+// everyRoleCall returns one function for each RoleKeeper method, which calls that method on k. The keys are the names that fakeRoles
+// records.
 func everyRoleCall(ctx context.Context, k RoleKeeper) map[string]func() error {
 	ids := []peer.ID{publisher}
 	return map[string]func() error{

@@ -56,7 +56,7 @@ func TestPoolHungIndexerDelaysOnlyFirstStatus(t *testing.T) {
 			<-r.Context().Done()
 			return
 		}
-		time.Sleep(2 * hungTimeout) // it has recovered, but is slow
+		time.Sleep(2 * hungTimeout) // the indexer has recovered, but is slow
 		handler.ServeHTTP(w, r)
 	}))
 	defer server.Close()
@@ -83,7 +83,9 @@ func TestPoolHungIndexerDelaysOnlyFirstStatus(t *testing.T) {
 	}
 }
 
-// A third indexer still returns what a removal deletes, so two replicas are not enough while lookups query it.
+// TestPoolAwaitsEveryIndexerThatKeepsThePublisher checks that an advertisement is not reported as indexed while a third indexer that
+// keeps the publisher's content has not seen it, even though both replicas have. The advertisement may remove content that the third
+// indexer still returns.
 func TestPoolAwaitsEveryIndexerThatKeepsThePublisher(t *testing.T) {
 	publisher, err := peer.Decode(somebody)
 	if err != nil {

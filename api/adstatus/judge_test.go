@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// TestPublisherStatusCombinesIndexers checks the combined status of a publisher. It is not indexed if only a frozen indexer
-// has processed its newest ads, but it is once another indexer has taken over.
+// TestPublisherStatusCombinesIndexers checks the combined status of a publisher. If only a frozen indexer has processed the newest ads,
+// the publisher is reported as waiting. It is reported as indexed once another indexer has taken over.
 func TestPublisherStatusCombinesIndexers(t *testing.T) {
 	const frozen = `{"Readings":[{"Indexer":"%[1]s","Publisher":"%[1]s","Frozen":true,"Role":"%[2]s","Ranges":[{"To":"old"}],"Mark":"old","Height":3,"LeftOut":2,"Passed":"new","PassedHeight":5}]}`
 	const owner = `{"Readings":[{"Indexer":"%[1]s","Publisher":"%[1]s","Role":"owner","Ranges":[{"From":"old"}],"Mark":"new","Height":5}]}`

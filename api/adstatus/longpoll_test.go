@@ -274,8 +274,8 @@ func mustPeer(t *testing.T, text string) peer.ID {
 	return id
 }
 
-// TestLongPollAtOlderIndexers uses an indexer that has neither the batch form nor the State field, beside one that has
-// no status API at all, like storetheindex v0.12.
+// TestLongPollAtOlderIndexers checks long polls against two kinds of older indexer. The first supports neither batch requests nor the
+// State field. The second has no status API at all, like storetheindex v0.12.
 func TestLongPollAtOlderIndexers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
@@ -368,7 +368,8 @@ func TestLongPollIsAnsweredAtShutdown(t *testing.T) {
 	}
 }
 
-// A proxy that closes its side of the connection cancels the request, but may still read the response.
+// TestLongPollThatIsCutIsNotAnEmptySuccess checks that a cancelled long poll still responds with the current status. A proxy that
+// closes its side of the connection cancels the request, but may still read the response.
 func TestLongPollThatIsCutIsNotAnEmptySuccess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -134,7 +134,7 @@ func TestPageShowsStatusForEachQueryKind(t *testing.T) {
 	}
 }
 
-// patient is a Prober that fails unless its deadline leaves the full probeTimeout.
+// patient is a Prober that fails if its context would expire in less than probeTimeout.
 type patient struct{ probing }
 
 func (p patient) Probe(ctx context.Context, _ peer.ID) (Probed, error) {
@@ -144,8 +144,7 @@ func (p patient) Probe(ctx context.Context, _ peer.ID) (Probed, error) {
 	return Probed{Problem: "timeout"}, nil
 }
 
-// TestPageWaitsForProbeTimeout checks that the page allows for the slowest kind of probe, which is one that times
-// out.
+// TestPageWaitsForProbeTimeout checks that the page waits long enough for a probe that runs until its timeout.
 func TestPageWaitsForProbeTimeout(t *testing.T) {
 	w := httptest.NewRecorder()
 	NewPage(one{}, patient{}).ServeHTTP(w, httptest.NewRequest(http.MethodPost, PagePath+somebody, nil))
@@ -196,7 +195,8 @@ type roundTripper func(*http.Request) (*http.Response, error)
 
 func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
-// TestRefusalsAreRecognised checks that each phrase that selects a remedy occurs in the indexer's rejection messages.
+// TestRefusalsAreRecognised checks that each phrase in refusalRemedies occurs in the indexer's rejection messages. The page searches a
+// rejection message for these phrases to choose a remedy.
 func TestRefusalsAreRecognised(t *testing.T) {
 	code, err := os.ReadFile("../../ingest/apply.go")
 	if err != nil {

@@ -19,8 +19,9 @@ import (
 	"github.com/signpost-index/signpost/api/find/deny"
 )
 
-// keyed is a fake backend whose responses are given as space-separated words: "key" means that the key is found, and "key?" that
-// one of its own backends did not respond. The words "fail" and "hang" apply to all keys.
+// keyed is a fake backend whose responses are given as space-separated words. The word "key" means that the key is found. The word
+// "key?" means that the lookup is incomplete, because a backend behind this one did not respond. The words "fail" and "hang" apply to
+// all keys.
 type keyed struct {
 	find.Finder
 	answers string

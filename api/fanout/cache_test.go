@@ -19,8 +19,8 @@ func findAll(t *testing.T, f *Finder) (text string) {
 	return text
 }
 
-// TestCacheServesCompleteResponses checks that a response is cached for the configured time if it has results and is complete. A
-// change in a backend's holdings invalidates it.
+// TestCacheServesCompleteResponses checks that a response is cached for the configured time if it has results and is complete. The
+// cached response is invalidated when a backend reports a change in its content.
 func TestCacheServesCompleteResponses(t *testing.T) {
 	for name, c := range map[string]struct {
 		steps, other []string

@@ -11,8 +11,9 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// holds returns the holdings of a frozen backend, parsed from words of the form "p[from..to]@height". A publisher without a
-// height has the holder role. Multiple ranges of one publisher are concatenated, as in "p[..x][y..]".
+// holds returns the Holdings of a frozen backend, which report the parts of chains that it stores. Each word has the form
+// "p[from..to]@height", where p is a publisher. With a height, the backend is an owner of p; without one, it is a holder (see
+// admin.RoleHolder). Multiple ranges of one publisher are concatenated, as in "p[..x][y..]".
 func holds(backend string, at time.Time, words string) Holdings {
 	h := Holdings{Backend: backend, AsOf: at, Coverage: admin.Coverage{ID: peer.ID(backend), Frozen: true}}
 	for w := range strings.FieldsSeq(words) {
@@ -31,8 +32,8 @@ func holds(backend string, at time.Time, words string) Holdings {
 	return h
 }
 
-// TestCoverageDecidesWhichBackendsAreRequired checks that a response is complete without a backend only if backends that responded have
-// all of its holdings.
+// TestCoverageDecidesWhichBackendsAreRequired checks when a response is complete although a backend did not respond. The backends that
+// did respond must have all of that backend's content.
 func TestCoverageDecidesWhichBackendsAreRequired(t *testing.T) {
 	now := time.Now()
 	for _, c := range []struct {
@@ -81,8 +82,8 @@ func TestCoverageDecidesWhichBackendsAreRequired(t *testing.T) {
 	}
 }
 
-// TestCoverageIgnoresStaleReports checks that a backend must respond itself if its last report is more than ten seconds old, if it
-// has never reported its holdings, or if it is not frozen.
+// TestCoverageIgnoresStaleReports checks when other backends cannot substitute for a backend: if its last report is more than ten
+// seconds old, if it has never reported its holdings, or if it is not frozen.
 func TestCoverageIgnoresStaleReports(t *testing.T) {
 	now := time.Now()
 	cov := newCoverage([]Holdings{holds("a", now, "p[..]@5"), holds("b", now, "p[..]@5")}, new(coverage), now)
@@ -105,9 +106,9 @@ func TestCoverageIgnoresStaleReports(t *testing.T) {
 	}
 }
 
-// TestCoverageOfHeldBackendLastsUntilHoldEnds checks that the report of a backend under a maintenance hold stays valid
-// until the hold ends, which is longer than other reports do. This applies even while the backend is unreachable, and regardless
-// of what others report about it later.
+// TestCoverageOfHeldBackendLastsUntilHoldEnds checks that the report of a backend under a maintenance hold stays valid until the hold
+// ends, even if the backend is unreachable and an ordinary report would have expired. Receiving the same report again does not extend
+// that time.
 func TestCoverageOfHeldBackendLastsUntilHoldEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, _ := dials("a", "b")
@@ -193,8 +194,8 @@ func TestCoverageByReplicasKeepsResponseComplete(t *testing.T) {
 	})
 }
 
-// TestCoverageExpiresWhenHoldEnds checks that a backend's report expires as soon as its hold ends, even within
-// ConfirmedFor, because the backend then ingests again.
+// TestCoverageExpiresWhenHoldEnds checks that a backend's report expires as soon as its maintenance hold ends, because the backend then
+// resumes ingesting. This applies even if the report is more recent than ConfirmedFor.
 func TestCoverageExpiresWhenHoldEnds(t *testing.T) {
 	now := time.Now()
 	held := holds("a", now, "p[..]@5")

@@ -141,7 +141,7 @@ func TestDenialCountsAsResponse(t *testing.T) {
 	defer client.Close()
 	reg := prometheus.NewRegistry()
 	f := New(Config{Backends: []Backend{{"a", client, nil}}, Registerer: reg})
-	f.pace.update(time.Second) // so that lookups wait for it even on a busy machine
+	f.pace.update(time.Second) // raises the timeout, so that lookups wait for the backend even on a busy machine
 	for range 2 * tripMinRequests {
 		if got := deniedFind(t, f); got != "multihash no" {
 			t.Fatalf("got %q", got)

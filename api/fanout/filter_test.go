@@ -63,8 +63,9 @@ func TestFilterSkipsBackendWithoutKey(t *testing.T) {
 	})
 }
 
-// TestFilterSpotCheckCatchesFalseNegatives checks the spot checks of filters. A checked lookup must return the correct results
-// even if a filter has a false negative, and must report that error to the filter. Spot checks must add only a few queries.
+// TestFilterSpotCheckCatchesFalseNegatives checks spot checks, which occasionally query a backend although its filter rules out the
+// key. If the filter has a false negative, such a lookup must return the correct results and report the error to the filter. Spot
+// checks must add only a few queries.
 func TestFilterSpotCheckCatchesFalseNegatives(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		right, wrong := &counted{Finder: &actor{}}, &counted{Finder: &actor{steps: []string{"P/a/x"}}}

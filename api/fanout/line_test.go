@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// scripted is an indexer whose lookups call before, and then yield results with the given context IDs.
+// scripted is a fake indexer. Each lookup first calls the function before, and then yields a result for each context ID in contexts.
 type scripted struct {
 	find.Finder
 	before   func() error
@@ -39,7 +39,7 @@ func (s *scripted) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[fin
 	}
 }
 
-// overLine serves s and returns a backend for it. If multiplexed is set, its connection is ready.
+// overLine serves s and returns a backend for it. If multiplexed is set, the backend has an established multiplexed connection.
 func overLine(t *testing.T, name string, s *scripted, multiplexed bool) Backend {
 	t.Helper()
 	server := httptest.NewServer(find.NewHandler(s, find.Config{AllowAnonymousLines: func() bool { return multiplexed }}))
@@ -61,8 +61,8 @@ func overLine(t *testing.T, name string, s *scripted, multiplexed bool) Backend 
 	return Backend{Name: name, Finder: client}
 }
 
-// TestMultiplexedBackendFailureIsIsolated checks that the first backend, whatever it does, neither hides nor holds
-// back the results of the others.
+// TestMultiplexedBackendFailureIsIsolated checks that the results of healthy backends are neither lost nor delayed when the first
+// backend is slow, hangs or fails.
 func TestMultiplexedBackendFailureIsIsolated(t *testing.T) {
 	var many []string
 	for n := range 2000 {

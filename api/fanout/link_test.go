@@ -322,7 +322,7 @@ func TestTimeoutAppliesToSingleBackend(t *testing.T) {
 type hung struct {
 	actor
 	hangs atomic.Bool
-	asked chan struct{} // buffered for one hanging lookup
+	asked chan struct{} // signals that a lookup is hanging; has a buffer of one
 	ends  <-chan struct{}
 }
 
@@ -335,7 +335,8 @@ func (h *hung) Find(context.Context, multihash.Multihash) iter.Seq2[find.Provide
 	}
 }
 
-// A lookup on a multiplexed connection initially waits without watching its context. It must still end on a timeout or a cancellation.
+// TestTimeoutEndsMultiplexedLookupInTime checks that a lookup on a multiplexed connection ends when it times out or is cancelled. This
+// needs a test because such a lookup does not watch its context during the first part of its wait.
 func TestTimeoutEndsMultiplexedLookupInTime(t *testing.T) {
 	for name, timeout := range map[string]time.Duration{"the time is over": 300 * time.Millisecond, "the client leaves": time.Hour} {
 		t.Run(name, func(t *testing.T) {

@@ -102,8 +102,8 @@ func TestPollTracksHoldings(t *testing.T) {
 	})
 }
 
-// TestPollDoesNotRequireForgottenAddress starts a frontend after an indexer has left an address. The frontend
-// keeps querying that address after the assigner has forgotten it, and must still not report it as missing.
+// TestPollDoesNotRequireForgottenAddress starts a frontend after an indexer has moved to a new address. The frontend keeps querying the
+// old address, but must not report it as missing, even after the assigner has forgotten that address.
 func TestPollDoesNotRequireForgottenAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends := []Backend{{"old", &actor{}, &teller{err: admin.ErrUnavailable}}, {"new", &actor{}, nil}, {"mute", &actor{}, nil}}

@@ -95,7 +95,8 @@ func (b *ingesting) report(height uint64) Holdings {
 	return h
 }
 
-// followTwo polls two replicas. The assigner relays the report in relayed, if there is one.
+// followTwo returns a Finder that polls the holdings of two replicas, a and b. If the test stores a report in relayed, the Finder also
+// receives that report, as if from the assigner.
 func followTwo(t *testing.T) (f *Finder, a, b *ingesting, relayed *atomic.Pointer[Holdings]) {
 	a, b, relayed = &ingesting{name: "a"}, &ingesting{name: "b"}, new(atomic.Pointer[Holdings])
 	f = New(Config{Backends: []Backend{{"a", &actor{}, a}, {"b", &actor{}, b}}})

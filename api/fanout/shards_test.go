@@ -23,7 +23,7 @@ type changingBackend struct {
 	header   admin.Coverage
 	versions []map[peer.ID]admin.CoveredPublisher
 	down     bool
-	forked   bool // it denies having the advertisements of other backends
+	forked   bool // simulates a fork: the backend reports that it lacks the other backends' advertisements
 }
 
 func (b *changingBackend) Coverage(ctx context.Context) (admin.Coverage, error) { return b.changes("") }
@@ -38,7 +38,7 @@ func (b *changingBackend) changes(cursor string) (admin.Coverage, error) {
 	c.Cursor, c.Since = fmt.Sprint(len(b.versions)-1), cursor
 	var known map[peer.ID]admin.CoveredPublisher
 	if n := 0; cursor != "" {
-		_, _ = fmt.Sscan(cursor, &n) // the backend has issued the cursor
+		_, _ = fmt.Sscan(cursor, &n) // cannot fail, because this backend issued the cursor
 		known = b.versions[n]
 	}
 	for id, p := range current {

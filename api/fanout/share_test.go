@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// anyKeys implements Filters without a filter for any backend.
+// anyKeys implements Filters. It has no filter for any backend, so it never rules out a key.
 type anyKeys struct{}
 
 func (anyKeys) Of(string) Filter { return nil }
@@ -50,8 +50,8 @@ func keyOf(n int) multihash.Multihash {
 	return mh
 }
 
-// TestShareAssignsEachRegionToOneFrontend checks that all frontends agree on the owner of each region, and that few regions move when a
-// frontend joins.
+// TestShareAssignsEachRegionToOneFrontend checks that all frontends agree on which of them owns each region of the key space, and that
+// few regions move when a frontend joins.
 func TestShareAssignsEachRegionToOneFrontend(t *testing.T) {
 	names := []string{"http://a", "http://b", "http://c", "http://d", "http://e"}
 	own := func(self string, among []string) [keyRegions]bool {

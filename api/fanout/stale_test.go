@@ -9,7 +9,7 @@ import (
 )
 
 func TestLagsFindStaleBackends(t *testing.T) {
-	// A round has the reports of the backends a and b, and the backends that are stale afterwards.
+	// A round is one poll. It gives the reports of the backends a and b, and in want the backends that must be stale afterwards.
 	type round struct {
 		after  time.Duration
 		a, b   string

@@ -162,7 +162,7 @@ func TestStories(t *testing.T) {
 		d.MaybeScanArgs(t, "leave-after", &leave)
 		synctest.Test(t, func(t *testing.T) {
 			tell(&out, New(Config{Backends: parseBackends(t, d.Input)}), leave)
-			time.Sleep(2 * time.Minute) // any goroutine that is still blocked after this has leaked, which fails the bubble
+			time.Sleep(2 * time.Minute) // synctest fails the test if a goroutine is still blocked after this
 		})
 		return out.String()
 	})

@@ -278,8 +278,8 @@ func TestFilterResumesAfterRestart(t *testing.T) {
 	}
 }
 
-// TestFilterCoversOnlyOwnRegions checks that a frontend never rules out a key outside its regions. When it gets more regions,
-// it reads only the new ones.
+// TestFilterCoversOnlyOwnRegions checks that a frontend never rules out a key outside the regions of the key space that it owns. When
+// the frontend gets more regions, it reads only the new ones.
 func TestFilterCoversOnlyOwnRegions(t *testing.T) {
 	for name, dir := range map[string]string{"in memory": "", "on disk": t.TempDir()} {
 		t.Run(name, func(t *testing.T) {
@@ -320,8 +320,9 @@ func TestFilterCoversOnlyOwnRegions(t *testing.T) {
 	}
 }
 
-// TestFilterLosesNoKeyWhenMapIsReplaced replaces the key map while a session resumes from its saved position. The node
-// has not flushed the keys before that position, and the new map does not have them.
+// TestFilterLosesNoKeyWhenMapIsReplaced replaces the frontend's key map while a session with a node is resuming from its saved
+// position. Some keys before that position are at risk: the new map lacks them, and a scan misses them because the node has not flushed
+// them.
 func TestFilterLosesNoKeyWhenMapIsReplaced(t *testing.T) {
 	n, dir, others := newNode(randoms(1000)...), t.TempDir(), randoms(1000)
 	var pool atomic.Pointer[Pool]
@@ -329,7 +330,7 @@ func TestFilterLosesNoKeyWhenMapIsReplaced(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if p := pool.Load(); p != nil && r.URL.Query().Get("epoch") != "" && r.URL.Path == openPath {
 			pool.Store(nil)
-			if _, err := p.dir.open(1 << 30); err != nil { // as another node's session would
+			if _, err := p.dir.open(1 << 30); err != nil { // replaces the map, as a session with another node would
 				t.Error(err)
 			}
 		}
@@ -354,8 +355,8 @@ func TestFilterLosesNoKeyWhenMapIsReplaced(t *testing.T) {
 	}
 }
 
-// TestFilterIsRebuiltAfterFalseNegative checks that a false negative causes the filter to be rebuilt. A new key that is merely in transit
-// must not count as one.
+// TestFilterIsRebuiltAfterFalseNegative checks that a false negative causes the filter to be rebuilt. A new key that has not reached
+// the frontend yet must not count as a false negative.
 func TestFilterIsRebuiltAfterFalseNegative(t *testing.T) {
 	for name, dir := range map[string]string{"in memory": "", "on disk": t.TempDir()} {
 		t.Run(name, func(t *testing.T) {
@@ -551,8 +552,8 @@ func TestKeysRequireSecret(t *testing.T) {
 	}
 }
 
-// TestFilterUsesSpareMemoryForPrecision checks that spare memory lowers the false-positive rate, and that a set still fits if there is no
-// spare memory.
+// TestFilterUsesSpareMemoryForPrecision checks that spare memory lowers the false-positive rate, and that the filter still fits in its
+// budget if there is no spare memory.
 func TestFilterUsesSpareMemoryForPrecision(t *testing.T) {
 	const entries = 4 << 20
 	for memory, want := range map[int64]uint64{1 << 30: preciseRatio, 32 << 20: Ratio, entries*13/10 + 1<<20: Ratio} {

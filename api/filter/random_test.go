@@ -210,8 +210,8 @@ func (s *story) compare() {
 	}
 }
 
-// settle waits until the frontend uses a filter for every indexer, and compares again. Without it, the test could pass because no
-// filter is in use.
+// settle waits until the frontend uses a filter for every indexer, and then calls compare. Without this step, the test could pass
+// merely because no filter is in use.
 func (s *story) settle() {
 	s.Helper()
 	for r := range s.own {

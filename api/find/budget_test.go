@@ -67,8 +67,8 @@ func TestSizeLimitMakesBatchKeyInconclusive(t *testing.T) {
 	}
 }
 
-// TestSizeLimitFitsLargestStoreResult checks that the most records that a store returns fit in one response, even with
-// metadata of the maximum length.
+// TestSizeLimitFitsLargestStoreResult checks that one response can hold the maximum number of records that a store returns, even if
+// each has metadata of the maximum length.
 func TestSizeLimitFitsLargestStoreResult(t *testing.T) {
 	s := &static{}
 	for n := range 16_384 {

@@ -102,8 +102,8 @@ func TestClientReadsWhatServersSend(t *testing.T) {
 	}
 }
 
-// TestClientTreatsForeign404AsError checks that a 404 from a server without the find API is an error, not a miss. The client
-// identifies a server only once.
+// TestClientTreatsForeign404AsError checks that a 404 from a server without the find API is an error, not a miss. The client probes a
+// server for that API only once.
 func TestClientTreatsForeign404AsError(t *testing.T) {
 	for name, answer := range map[string]http.HandlerFunc{
 		"an API without lookups": http.NotFound,

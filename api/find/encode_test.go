@@ -101,7 +101,7 @@ func TestAppendStringEscapesAsEncodingJSON(t *testing.T) {
 	}
 }
 
-// TestLinesStayBelowTheLimit gives a provider more addresses than fit in an NDJSON line. The first ones must be kept.
+// TestLinesStayBelowTheLimit gives a provider more addresses than fit in an NDJSON line. The encoder must keep the first addresses.
 func TestLinesStayBelowTheLimit(t *testing.T) {
 	many := mustInfo(provider.ID.String())
 	for range 4000 {

@@ -245,8 +245,8 @@ signpost_find_oversized_total 1
 	}
 }
 
-// TestFrontendMergesResults checks that a frontend returns each result once, in whatever order they arrive, and that an
-// indexer keeps the order of its providers.
+// TestFrontendMergesResults checks that a frontend returns each result once, regardless of the order in which results arrive. An
+// indexer must return providers in their stored order.
 func TestFrontendMergesResults(t *testing.T) {
 	e := extendedResults
 	for _, results := range [][]ProviderResult{{e[0], e[1], e[2]}, {e[2], e[0], e[1], e[0]}, {e[1], e[1], e[2], e[0]}} {

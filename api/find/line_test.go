@@ -182,7 +182,7 @@ func (*echo) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[ProviderR
 }
 
 // TestMultiplexedLookupsFallBackToHTTP checks that pending lookups fall back to HTTP when the multiplexed connection fails, and that
-// it is replaced later.
+// the client opens a new multiplexed connection later.
 func TestMultiplexedLookupsFallBackToHTTP(t *testing.T) {
 	var lines atomic.Int32
 	inner := NewHandler(&static{results: extendedResults[:1]}, Config{LineToken: "secret"})
@@ -367,7 +367,7 @@ func TestMultiplexedWriteDeadlineIsPerWrite(t *testing.T) {
 			if _, err := conn.Write(find); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := io.ReadFull(conn, make([]byte, answerHeader+1)); err != nil { // no results
+			if _, err := io.ReadFull(conn, make([]byte, answerHeader+1)); err != nil { // reads an answer that has no results
 				t.Fatal(err)
 			}
 		}
@@ -415,7 +415,7 @@ func FuzzReadBinary(f *testing.F) {
 	})
 }
 
-// onDisk is an echo with slow lookups. The lookup of stuck blocks until release is closed.
+// onDisk is an echo whose lookups are slow, as if they read from disk. A lookup of the key in stuck blocks until release is closed.
 type onDisk struct {
 	echo
 	stuck          multihash.Multihash

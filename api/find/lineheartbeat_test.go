@@ -59,7 +59,8 @@ func (p *proxiedLine) findWithin(ctx context.Context, timeout time.Duration) err
 	return err
 }
 
-// waitUntil polls a condition. The limit leaves room for a heavily loaded machine; the namespace tests in e2e check exact times.
+// waitUntil polls ok until it returns true. Its time limit is generous, to allow for a heavily loaded machine. Exact times are checked
+// by the network namespace tests in e2e.
 func waitUntil(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	limit := time.After(15 * time.Second)
@@ -85,7 +86,8 @@ func TestMultiplexedConnectionIsReplacedWhenDropped(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			p := newProxiedLine(t, &echo{})
-			// Leave an idle HTTP connection, which is dropped too and must not be used for the replacement.
+			// Leave an idle HTTP connection. The proxy will drop it too, so the client must not reuse it for the new multiplexed
+			// connection.
 			if _, err := p.Stats(t.Context()); err != nil {
 				t.Fatal(err)
 			}
@@ -131,7 +133,8 @@ func (s *stalledOnce) Find(ctx context.Context, mh multihash.Multihash) iter.Seq
 	return s.echo.Find(ctx, mh)
 }
 
-// A slow lookup can block the server's read loop, so that the connection looks dead.
+// TestMultiplexedSlowLookupSurvivesReconnect checks that a slow lookup still succeeds, and is not repeated, when the client replaces
+// its connection. A slow lookup can block the server's read loop, which makes the connection look dead.
 func TestMultiplexedSlowLookupSurvivesReconnect(t *testing.T) {
 	t.Parallel()
 	s := &stalledOnce{release: make(chan struct{})}
@@ -156,7 +159,7 @@ func TestMultiplexedSlowLookupSurvivesReconnect(t *testing.T) {
 	waitUntil(t, "the replaced connection is closed", func() bool { return p.proxy.Open() == 1 })
 }
 
-// inBubble connects a client's line to a server through a pipe. It is for synctest.
+// inBubble returns the client's end of an in-memory multiplexed connection. It works in a synctest bubble.
 func inBubble(t *testing.T, onSilence func(*line)) *line {
 	t.Helper()
 	l := newLine(inPipe(t, &echo{}), func() {})

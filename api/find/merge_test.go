@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// randomResults returns n results that are drawn from few identities and addresses, so that duplicates with equal or different
-// addresses are common.
+// randomResults returns n random results. It draws them from a small set of identities and addresses, so duplicates are common, both
+// with equal and with different addresses.
 func randomResults(random *rand.Rand, n int) []ProviderResult {
 	peers := []peer.AddrInfo{provider, extended1, noAddress}
 	addrs := []multiaddr.Multiaddr{}

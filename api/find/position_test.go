@@ -18,8 +18,8 @@ func placedResults() []ProviderResult {
 	return results
 }
 
-// TestPositionsComeOverTheWire checks that positions are sent in every response format and on multiplexed connections, but only to
-// clients that request them.
+// TestPositionsComeOverTheWire checks that a record's position in its chain is sent in every response format and on multiplexed
+// connections, but only to clients that request it.
 func TestPositionsComeOverTheWire(t *testing.T) {
 	want := placedResults()
 	f := &static{results: want}
@@ -74,7 +74,7 @@ func TestStreamOmitsOutdatedRecords(t *testing.T) {
 	}
 }
 
-// TestPositionsAreIgnoredIfMalformed checks that an invalid position in JSON is ignored, and that one in the binary encoding is an error.
+// TestPositionsAreIgnoredIfMalformed checks that an invalid position is ignored in JSON, but is an error in the binary encoding.
 func TestPositionsAreIgnoredIfMalformed(t *testing.T) {
 	for _, text := range []string{`null`, `[]`, `7`, `{"Chain":"AAAA","Height":5}`, `{"Height":5}`, `{"Chain":"AQAAAAAAAAAAAAAAAAAAAA==","Height":0}`,
 		`{"Chain":"AAAAAAAAAAAAAAAAAAAAAA==","Height":5}`, `{"Chain":"AQAAAAAAAAAAAAAAAAAAAA==","Height":-1}`, `{"Chain":7,"Height":5}`,
@@ -84,7 +84,7 @@ func TestPositionsAreIgnoredIfMalformed(t *testing.T) {
 			t.Errorf("%s: %+v, %v", text, r.Position, err)
 		}
 	}
-	// The binary encoding doubles the height, so a height that would overflow is not sent.
+	// The binary encoding shifts the height left by one bit. A position whose height would overflow is sent as unknown.
 	if b := appendBinaryPosition(nil, Position{[16]byte{1}, 1 << 63, false}); len(b) != 1 || b[0] != 0 {
 		t.Errorf("sent %v", b)
 	}

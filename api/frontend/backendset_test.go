@@ -30,7 +30,7 @@ func (emptyIndex) Find(context.Context, multihash.Multihash) iter.Seq2[find.Prov
 type countingIndexer struct {
 	*droptest.Proxy
 	upgrades    atomic.Int32 // multiplexed connections that were opened
-	multiplexed atomic.Int32 // those that are still open
+	multiplexed atomic.Int32 // multiplexed connections that are still open
 }
 
 func startCountingIndexer(t *testing.T, secret []byte) *countingIndexer {

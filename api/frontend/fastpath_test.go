@@ -14,8 +14,9 @@ import (
 	"github.com/signpost-index/signpost/api/frontend"
 )
 
-// TestListenerUsesFastPath guards the opt-in, without which lookups would still work but cost much more CPU time.
-// It relies on the order of the response headers: the fast path sends Date first, and net/http does not.
+// TestListenerUsesFastPath checks that the frontend enables the fast path (package fastpath) on its listener. Without the fast path,
+// lookups would still work but cost much more CPU time. The test detects it by the order of the response headers: the fast path sends
+// Date first, and net/http does not.
 func TestListenerUsesFastPath(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

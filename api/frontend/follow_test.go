@@ -23,8 +23,9 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/members"
 )
 
-// TestMembershipQueriesNewMemberBeforeRelease: an indexer may remove what a new one has after
-// six seconds. The frontend reports its port to the assigner with each poll.
+// TestMembershipQueriesNewMemberBeforeRelease checks that the frontend promptly starts to query a new member. Once the new member has
+// some content, another indexer may delete its own replica after only six seconds. The test also checks that the frontend reports its
+// port when it polls the assigner.
 func TestMembershipQueriesNewMemberBeforeRelease(t *testing.T) {
 	members := make(chan string, 1)
 	members <- `{"Members":[{"Find":"http://127.0.0.1:1"}]}`
@@ -69,7 +70,8 @@ func TestMembershipQueriesNewMemberBeforeRelease(t *testing.T) {
 	}
 }
 
-// emptyPool is an assigner that says this, and two indexers that have nothing.
+// emptyPool is an HTTP transport that simulates an assigner and empty indexers. The assigner responds to every request with the text in
+// the assigner field.
 type emptyPool struct {
 	find.Finder
 	assigner string
@@ -92,8 +94,9 @@ func (p *emptyPool) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// TestMembershipIncompleteMakesMissesInconclusive: an assigner that has lost its disk may not know all members. The
-// frontend keeps asking those that it knew. Once its last complete list is no longer recent, it calls nothing absent.
+// TestMembershipIncompleteMakesMissesInconclusive covers an assigner that marks its member list as incomplete, as it does after losing
+// its disk. The frontend must keep querying the members that it already knew. Once the last complete list is older than failoverGrace,
+// every miss must be inconclusive.
 func TestMembershipIncompleteMakesMissesInconclusive(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -138,7 +141,7 @@ func TestMembershipIncompleteMakesMissesInconclusive(t *testing.T) {
 	}
 }
 
-// pods is a DNS server that has these addresses for any name.
+// pods is a fake DNS resolver that returns addrs for every name.
 type pods struct {
 	members.Resolver
 	addrs []netip.Addr
@@ -148,8 +151,8 @@ func (p *pods) LookupNetIP(context.Context, string, string) ([]netip.Addr, error
 	return p.addrs, nil
 }
 
-// TestMembershipHandlesReusedPodAddress: the pod at 10.0.0.2 has restarted at 10.0.0.1, where another one was
-// that is gone. What only that one has is not absent, also without an assigner.
+// TestMembershipHandlesReusedPodAddress starts with pods at 10.0.0.1 and 10.0.0.2. The first pod disappears, and the second restarts at
+// the first one's address. Misses must be inconclusive, even without an assigner, because the missing pod may have the content.
 func TestMembershipHandlesReusedPodAddress(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -178,8 +181,8 @@ func TestMembershipHandlesReusedPodAddress(t *testing.T) {
 	}
 }
 
-// After scaling down, the frontend must stop querying a removed pod before that pod's hold of 30 seconds ends, but only
-// if the assigner confirms that it is no longer a member.
+// TestMembershipDropsRemovedAddressPromptly covers a pod that is removed by scaling down. The frontend must stop querying the pod
+// before its 30-second maintenance hold ends, but only if the assigner confirms that the pod is no longer a member.
 func TestMembershipDropsRemovedAddressPromptly(t *testing.T) {
 	for _, c := range []struct {
 		name, assigner string
@@ -218,7 +221,7 @@ func TestMembershipDropsRemovedAddressPromptly(t *testing.T) {
 	}
 }
 
-// noLookups is a server that is no indexer, at each URL.
+// noLookups is an HTTP transport that responds to every request with 404, like a server that is not an indexer.
 type noLookups struct{}
 
 func (noLookups) RoundTrip(r *http.Request) (*http.Response, error) {

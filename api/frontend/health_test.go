@@ -65,8 +65,8 @@ func (k keysOfNone) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// TestHealthReportsFilterFailureWithCause checks the health conditions for keys that stay unreadable for a minute, and for a false
-// negative.
+// TestHealthReportsFilterFailureWithCause checks the health conditions for two filter failures: the frontend cannot read an indexer's
+// keys for a minute, or a filter has a false negative.
 func TestHealthReportsFilterFailureWithCause(t *testing.T) {
 	secret := []byte("the secret of the pool")
 	for name, tc := range map[string]struct {

@@ -63,7 +63,7 @@ func TestAssignedIndexers(t *testing.T) {
 	}
 }
 
-// hosts is a network of servers that give one response to every request. Requests to any other host hang.
+// hosts is an HTTP transport that maps each host to the body of all its responses. Requests to any other host hang.
 type hosts map[string]string
 
 func (h hosts) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -86,7 +86,7 @@ func poolJSON(member string, assigners ...string) string {
 	return fmt.Sprintf(`{"Members":[{"Find":%q}],"Assigners":[%s]}`, member, strings.Join(assigners, ","))
 }
 
-// askedAtStart returns the indexers that a new frontend asks.
+// askedAtStart returns the find URLs of the indexers that a newly started frontend queries.
 func askedAtStart(t *testing.T, cfg Config, network hosts) (finds []string) {
 	synctest.Test(t, func(t *testing.T) {
 		f, err := open(t.Context(), cfg, &http.Client{Transport: network})

@@ -10,7 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestChecksHaveALimitForEachVisitor: whoever asks for more waits, and nobody else does.
+// TestChecksHaveALimitForEachVisitor checks that requests to /check are rate-limited per client. A client that exceeds the limit gets
+// 429, and other clients are unaffected.
 func TestChecksHaveALimitForEachVisitor(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -40,7 +41,7 @@ func TestChecksHaveALimitForEachVisitor(t *testing.T) {
 	}
 }
 
-// nobody answers no request.
+// nobody is an HTTP transport that fails every request.
 type nobody struct{}
 
 func (nobody) RoundTrip(*http.Request) (*http.Response, error) { return nil, errors.New("nobody") }

@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// TestProblemsAreGroupedByCause checks that a cause counts as one problem, even if several daemons report it or it causes other conditions.
+// TestProblemsAreGroupedByCause checks that conditions with a common cause count as one problem. This applies when several daemons
+// report the same condition, and when one condition leads to others.
 func TestProblemsAreGroupedByCause(t *testing.T) {
 	of := func(code Code) Condition { return code.Since(time.Now()) }
 	starting, refusing := of(PoolNodeSilent), of(PoolNodeSilent)

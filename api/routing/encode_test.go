@@ -12,7 +12,8 @@ import (
 	"github.com/signpost-index/signpost/internal/text"
 )
 
-// TestRecordsEncodeLikeAMap uses one peer with changing addresses, so it also detects stale cached text.
+// TestRecordsEncodeLikeAMap compares the record encoder with the output of encoding/json for an equivalent map. It uses one peer with
+// changing addresses, so it also detects stale entries in the encoder's cache of peers.
 func TestRecordsEncodeLikeAMap(t *testing.T) {
 	tcp := multiaddr.StringCast("/ip4/192.0.2.1/tcp/1")
 	needsEscaping := multiaddr.StringCast(`/dns/a"<b>/tcp/443/https`)

@@ -72,8 +72,8 @@ func TestMergePutsAProtocolInTheFirstRecordItFits(t *testing.T) {
 	}
 }
 
-// TestMergeOfAPeerThatContradictsItselfIsQuick merges the most records that a store returns, each with different parameters for the
-// same protocol. Any publisher can create such records.
+// TestMergeOfAPeerThatContradictsItselfIsQuick merges the maximum number of records that a store returns. Each record has different
+// parameters for the same protocol. Any publisher can create such records.
 func TestMergeOfAPeerThatContradictsItselfIsQuick(t *testing.T) {
 	slowtest.Mark(t)
 	var results []find.ProviderResult

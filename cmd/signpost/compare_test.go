@@ -24,8 +24,8 @@ import (
 type shelf struct {
 	provider peer.ID
 	has      []multihash.Multihash
-	missing  *find.PartialError // returned for multihashes that it does not have
-	partial  *find.PartialError // returned after the result for multihashes that it has
+	missing  *find.PartialError // returned for multihashes that the index does not have
+	partial  *find.PartialError // returned after the result for multihashes that the index has
 }
 
 func (s shelf) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[find.ProviderResult, error] {

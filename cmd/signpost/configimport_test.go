@@ -47,8 +47,8 @@ const productionAssigner = `{
   "Daemon": {"HTTPAddr": "/ip4/0.0.0.0/tcp/3001", "P2PAddr": "/ip4/0.0.0.0/tcp/3003"}
 }`
 
-// convertConfig runs config import in an empty directory, does what the output asks for, and checks that
-// config check accepts the result. It returns the settings and stderr.
+// convertConfig runs `config import` in an empty directory, runs the sed command that its notes suggest, if any, and checks that
+// `config check` accepts the result. It returns the converted settings and the notes from stderr.
 func convertConfig(t *testing.T, config string) (converted map[string]string, notes string) {
 	t.Helper()
 	withoutSettings(t)
@@ -187,7 +187,8 @@ func TestConfigImportWritesThePool(t *testing.T) {
 	}
 }
 
-// TestConfigImportReportsWhatConfigCheckRejects uses a value that the conversion passes through unchanged.
+// TestConfigImportReportsWhatConfigCheckRejects checks that `config import` lists a to-do for a value that `config check` would reject.
+// It uses an invalid peer address, which the conversion copies unchanged.
 func TestConfigImportReportsWhatConfigCheckRejects(t *testing.T) {
 	withoutSettings(t)
 	t.Chdir(t.TempDir())

@@ -36,7 +36,8 @@ func TestDevForgetsDemoPublisher(t *testing.T) {
 	if code != 0 {
 		t.Fatalf("the demo exited with status %d:\n%s", code, printed)
 	}
-	// The indexers must outlive the frontend, or it warns that it cannot read their fingerprints.
+	// During shutdown, the indexers must outlive the frontend. If they stop first, the frontend warns that it cannot read their
+	// fingerprints.
 	if _, after, _ := bytes.Cut(printed, []byte("verified against the CID")); bytes.Contains(after, []byte("in every lookup")) {
 		t.Errorf("the frontend lost an indexer during the shutdown:\n%s", printed)
 	}

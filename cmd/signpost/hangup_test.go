@@ -34,7 +34,7 @@ func hangup(t *testing.T) {
 	}
 }
 
-// soon polls until is returns true. A signal has no response to wait for.
+// soon polls the given condition until it is true. Tests must poll because a signal has no response that they could wait for.
 func soon(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)

@@ -146,9 +146,9 @@ func TestImportKeepsPolling(t *testing.T) {
 func TestImportReadsTheCopy(t *testing.T) {
 	const inOriginal, inCopy = 7, 3
 	for name, tc := range map[string]struct {
-		datastore, valuestore string    // in the configuration; $O is the original, which is also the home directory
-		copied                [2]string // where the copy has these stores; empty if it lacks one
-		want                  int       // multihashes; 0 for an error
+		datastore, valuestore string    // paths in the configuration; $O is the original directory, which is also $HOME
+		copied                [2]string // paths of the two stores in the copy; empty if a store was not copied
+		want                  int       // number of imported multihashes; 0 if the import must fail
 		says                  string
 	}{
 		"absolute paths":       {"$O/datastore", "$O/valuestore/", [2]string{"datastore", "valuestore"}, inCopy, "instead of"},
@@ -180,7 +180,7 @@ func TestImportReadsTheCopy(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(dir, "config"), []byte(config), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if tc.want != inOriginal { // The original is running, so any attempt to open it fails.
+			if tc.want != inOriginal { // Lock the original as a running daemon would, so that any attempt to open it fails.
 				running, err := leveldb.OpenFile(filepath.Join(original, "datastore"), nil)
 				if err != nil {
 					t.Fatal(err)

@@ -146,7 +146,8 @@ func TestCIDListMetadata(t *testing.T) {
 	}
 }
 
-// TestCIDListNeedsProviderAddr checks that the publisher does not silently name itself as the source of blocks that it lacks.
+// TestCIDListNeedsProviderAddr checks that publishing a list of CIDs requires --provider-addr. The publisher does not have the listed
+// blocks, so it must not silently advertise itself as their source.
 func TestCIDListNeedsProviderAddr(t *testing.T) {
 	data := t.TempDir()
 	if _, err := publishAlone(t, data, "$A", "--cids", "-"); !strings.Contains(fmt.Sprint(err), "requires --provider-addr") {

@@ -38,8 +38,8 @@ func TestPublishRemovalReportsRemainingContent(t *testing.T) {
 	}
 }
 
-// providerIndex serves only /providers/{id}, with the advertisement that last returns, and no status of
-// advertisements, like the find port of storetheindex.
+// providerIndex starts a server that resembles the find port of storetheindex: it serves /providers/{id}, but not the status of
+// advertisements. It calls last to get the provider's latest advertisement.
 func providerIndex(t *testing.T, last func() cid.Cid) string {
 	t.Helper()
 	mux := http.NewServeMux()

@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 )
 
-// served runs a publisher until the test ends, and returns once it serves.
+// served starts a publisher that runs until the test ends. It returns when the publisher is ready.
 func served(t *testing.T, args ...string) {
 	t.Helper()
 	pr, pw := io.Pipe()
@@ -65,8 +65,9 @@ func publishes(t *testing.T, args ...string) (code int, said string) {
 	return code, string(b)
 }
 
-// TestPublishForwardsChangesToRunningPublisher checks that a second run forwards its changes to the process that serves the
-// directory, even if the path is very long. Its output must be the same as if it ran alone.
+// TestPublishForwardsChangesToRunningPublisher checks that a second `signpost publish` forwards its changes to the publisher that is
+// already running in the data directory, even if the directory's path is very long. The second command must print the same output as it
+// would if it ran alone.
 func TestPublishForwardsChangesToRunningPublisher(t *testing.T) {
 	if ranAside(t) {
 		return
@@ -166,8 +167,8 @@ func TestPublishWarnsAboutAddressWithPath(t *testing.T) {
 	}
 }
 
-// TestPublishServesAfterWaitingRunEnds checks that a serving run starts after a --wait run on the same directory has ended, so
-// that the content stays available.
+// TestPublishServesAfterWaitingRunEnds starts a long-running publisher while a `publish --wait` command is using the same data
+// directory. The publisher must start serving when that command ends, so that the content stays available.
 func TestPublishServesAfterWaitingRunEnds(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "a")

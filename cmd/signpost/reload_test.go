@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 )
 
-// reloading is a role whose settings a test changes.
+// reloading is a fixture for reloading the settings of one daemon role, such as the indexer.
 type reloading struct {
 	*settings.Reloader
 	t     *testing.T

@@ -19,8 +19,8 @@ func TestMain(m *testing.M) {
 }
 
 // ranAside runs the current test in a child process, in parallel with other tests, and returns true. In the child it returns false, and
-// the test continues. It is for tests that mostly wait, but cannot share a process because commands share signals and the variables of
-// package cli.
+// the test continues. Use it for tests that spend most of their time waiting. They cannot run in parallel within one process, because
+// all commands there share signals and the global variables of package cli.
 func ranAside(t *testing.T) bool {
 	t.Helper()
 	const variable = "TEST_ASIDE"

@@ -15,7 +15,8 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/importer"
 )
 
-// shapes returns the section of doc/reference/commands.md about --json. Every command except completion must have that flag.
+// shapes generates the section of doc/reference/commands.md about --json. It also checks that every command except `completion` has
+// that flag.
 func shapes(t *testing.T) string {
 	t.Helper()
 	rows := []struct{ commands, prints string }{

@@ -56,7 +56,8 @@ func TestCommandsStay(t *testing.T) {
 	surfacetest.Check(t, "commands.txt", now)
 }
 
-// flagPromises returns a promise for each name and environment variable of the flags, including the type of value.
+// flagPromises returns the lines of doc/surface/commands.txt for flags. Each name and each environment variable of a flag gets a line,
+// which includes the type of the flag's value.
 func flagPromises(command string, flags []cli.Flag) (all []surfacetest.Promise) {
 	for _, f := range flags {
 		doc := f.(cli.DocGenerationFlag)
@@ -80,8 +81,8 @@ func flagKind(f cli.Flag) string {
 	return strings.ToLower(strings.TrimRight(kind, "0123456789"))
 }
 
-// libraryVariables maps a library identifier to the environment variables that using it reads. It lists the variables that our docs
-// mention, and the standard ones of AWS.
+// libraryVariables maps an identifier from a library to the environment variables that the library reads when we use that identifier.
+// It lists the variables that our docs mention, and the standard AWS variables.
 var libraryVariables = map[string][]string{
 	"credentials.EnvAWS":             {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"},
 	"credentials.FileAWSCredentials": {"AWS_SHARED_CREDENTIALS_FILE", "AWS_PROFILE"},
@@ -124,8 +125,8 @@ func variables(t *testing.T) map[string]bool {
 // notInBinary matches the names of directories that contain no code of the binary.
 var notInBinary = regexp.MustCompile(`^(\..*|bin|e2e|testdata|testutil|.*test)$`)
 
-// fileVariables returns the variables that the libraries used by a file read. If the file reads the environment itself, it
-// also returns the string literals that look like names of variables.
+// fileVariables returns the environment variables that file reads indirectly, through libraries. If the file calls os.Getenv or
+// os.LookupEnv, the result also includes its string literals that look like names of environment variables.
 func fileVariables(file *ast.File) []string {
 	renamed := make(map[string]string) // from the name of a renamed import to the last element of its path
 	for _, spec := range file.Imports {

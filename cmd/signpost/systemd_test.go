@@ -48,7 +48,7 @@ func TestUnitsStartOurDaemons(t *testing.T) {
 			"NoNewPrivileges": "yes", "ProtectSystem": "strict", "ProtectHome": "yes", "PrivateTmp": "yes", "CapabilityBoundingSet": "",
 			"MemoryDenyWriteExecute": "yes", "ExecReload": "/bin/kill -HUP $MAINPID", "LimitNOFILE": "1048576",
 		}
-		if role == "publisher" { // it reads users' files, and cannot reload its settings
+		if role == "publisher" { // the publisher reads users' files, and cannot reload its settings
 			wanted["ProtectHome"] = "read-only"
 			delete(wanted, "PrivateTmp")
 			delete(wanted, "ExecReload")
@@ -92,7 +92,8 @@ func TestPackageDependsOnWhatItRuns(t *testing.T) {
 	}
 }
 
-// checkSettings checks that each variable in a role's settings file, even a commented-out one, belongs to one of its flags.
+// checkSettings checks that each variable in a role's settings file belongs to a flag of that role, even if the variable is commented
+// out.
 func checkSettings(t *testing.T, role string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(unitDir, role+".env"))

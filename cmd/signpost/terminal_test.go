@@ -54,8 +54,8 @@ func TestTerminalShowsDaemonAddresses(t *testing.T) {
 	}
 }
 
-// TestServerErrorIsShownAloneIfDescriptive checks that a descriptive error from a server is shown without the URL and status, but a
-// generic one with them.
+// TestServerErrorIsShownAloneIfDescriptive checks that a descriptive error from a server is shown alone. A generic error must be shown
+// with the URL and the HTTP status.
 func TestServerErrorIsShownAloneIfDescriptive(t *testing.T) {
 	for body, want := range map[string]string{
 		"not found: no indexer \"x\" in the pool": "ask: not found: no indexer \"x\" in the pool",

@@ -17,8 +17,8 @@ type entry struct {
 	value     int
 }
 
-// TestReadersMissNoChange changes random publishers, while a Subset and clients of a Table read at random times. The
-// clients read one page at a time, and must be up to date after a last page.
+// TestReadersMissNoChange changes random publishers, while a Subset and the clients of a Table read at random times. The clients read
+// one page at a time. A client must be up to date whenever it has read the last page.
 func TestReadersMissNoChange(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	var log Log

@@ -23,8 +23,8 @@ func TestPlainLookupsAreReadQuickly(t *testing.T) {
 	}
 }
 
-// readBoth returns the number of bytes of raw that the fast path parses as a lookup. If there are any, net/http must parse the same
-// request.
+// readBoth parses raw with the fast path, and returns the number of bytes consumed, or 0 if the fast path declines the request. If it
+// accepts the request, readBoth checks that net/http parses it identically.
 func readBoth(t *testing.T, raw []byte) (size int) {
 	t.Helper()
 	q := newParser(t.Context(), "")
@@ -40,7 +40,7 @@ func readBoth(t *testing.T, raw []byte) (size int) {
 	if !httpguts.ValidHostHeader(r.Host) { // the server of net/http checks this, but ReadRequest does not
 		t.Fatalf("%q: accepted the invalid host %q", raw, r.Host)
 	}
-	if r.Header["Pragma"] != nil && r.Header["Cache-Control"] == nil { // a documented difference
+	if r.Header["Pragma"] != nil && r.Header["Cache-Control"] == nil { // only net/http derives Cache-Control from Pragma; see doc.go
 		parsed.Header.Del("Cache-Control")
 	}
 	text := func(r *http.Request) string {

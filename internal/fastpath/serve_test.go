@@ -222,8 +222,8 @@ func TestServeContinuesAfterTemporaryError(t *testing.T) {
 	}
 }
 
-// TestServeUsesFastPathOnlyForLookupListeners checks that an unmarked handler gets the requests of net/http, even for the path
-// of a lookup.
+// TestServeUsesFastPathOnlyForLookupListeners checks that net/http serves all requests to a handler that is not wrapped in
+// fastpath.Handler, even those with the path of a lookup.
 func TestServeUsesFastPathOnlyForLookupListeners(t *testing.T) {
 	report := func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "net/http=", r.Context().Value(http.ServerContextKey) != nil)

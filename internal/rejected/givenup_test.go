@@ -12,7 +12,8 @@ func TestDigestIdentifiesTheSetThatWasGivenUp(t *testing.T) {
 	a.SetComplete()
 	b.SetComplete()
 
-	// A transaction can subtract an advertisement before the scan of the ledger has added it.
+	// The tally is filled by a scan of the stored rejections. A concurrent transaction can subtract an advertisement before that scan
+	// has added it.
 	b.AddKey("p", 0, []byte("second"), reason, -1)
 	b.AddKey("p", 0, []byte("invalid"), "bad signature", 1)
 	b.AddKey("p", 0, []byte("first"), Skipped+"lost", 1)

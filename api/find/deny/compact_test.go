@@ -122,7 +122,8 @@ func TestEmptyBlockAndDirectoryAreNeverDenied(t *testing.T) {
 	}
 }
 
-// TestListShrinkageNeedsConfirmation checks that a much shorter list takes effect only if the file confirms its number of entries.
+// TestListShrinkageNeedsConfirmation checks that a much shorter list takes effect only if the file has a line "# confirm N entries"
+// with the correct number.
 func TestListShrinkageNeedsConfirmation(t *testing.T) {
 	lines := func(n int, more ...string) (out []string) {
 		for k := range n {
@@ -166,7 +167,7 @@ func TestListShrinkageNeedsConfirmation(t *testing.T) {
 	})
 }
 
-// TestListReportsUnsupportedRules checks that unsupported rules are reported in the log and by Left.
+// TestListReportsUnsupportedRules checks that unsupported rules are reported in the log and by List.Left.
 func TestListReportsUnsupportedRules(t *testing.T) {
 	watched(t, []string{"/ipns/domain.example", ruleOf("a")}, func(b *bench) {
 		if log := b.log.take(); !strings.Contains(log, "level=WARN") || !strings.Contains(log, `rules="1 for names`) || !b.denies("a") {

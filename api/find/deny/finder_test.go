@@ -179,8 +179,8 @@ func TestFinderKeepsBatchOrder(t *testing.T) {
 	}
 }
 
-// TestFinderDeniesProviderLookupsOnlyIfEnabled checks that provider lookups are denied only if enabled. Frontends enable it, but a handoff
-// must be able to read a denied provider from an indexer.
+// TestFinderDeniesProviderLookupsOnlyIfEnabled checks that denying lookups of provider records is optional. Frontends enable the
+// option. Indexers do not, because a handoff must be able to read the record of a denied provider.
 func TestFinderDeniesProviderLookupsOnlyIfEnabled(t *testing.T) {
 	l := listOf(t, providerLine("P", "spam"))
 	for _, c := range []struct {

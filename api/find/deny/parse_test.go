@@ -259,7 +259,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// BenchmarkLookup measures the overhead for an allowed lookup of a list with a million entries of each kind.
+// BenchmarkLookup measures the time that a denylist adds to an allowed lookup. The list has a million entries of each kind.
 func BenchmarkLookup(b *testing.B) {
 	s := &set{reasons: []string{""}, doubles: doubleForms{salted: true, legacy: true, functions: []uint64{multihash.SHA2_256}}}
 	for k := range s.entries {

@@ -84,7 +84,7 @@ func watched(t *testing.T, lines []string, do func(b *bench)) {
 	})
 }
 
-// within waits for the time within which a change is promised to take effect.
+// within advances the clock by five seconds, the longest time that a change of the file may need to take effect.
 func within() { pass(5 * time.Second) }
 
 // pass advances the bubble's clock by d, and waits for the work that becomes due.

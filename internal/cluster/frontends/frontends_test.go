@@ -19,8 +19,8 @@ func send(rs *Reports, host, report string, at time.Time) {
 	rs.Add(r, at)
 }
 
-// TestReportsOfFrontendsAreBounded checks that reports expire, that invalid words are ignored, and that
-// unauthenticated clients can neither displace known frontends nor raise a critical condition.
+// TestReportsOfFrontendsAreBounded checks that reports expire, that invalid fields in a report are ignored, and that unauthenticated
+// clients can neither displace known frontends nor raise a critical condition.
 func TestReportsOfFrontendsAreBounded(t *testing.T) {
 	var rs Reports
 	now := time.Now()

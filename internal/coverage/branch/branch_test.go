@@ -57,8 +57,8 @@ func TestHeightsCountOnOneBranchOnly(t *testing.T) {
 	}
 }
 
-// TestConfirmedResultStaysValid checks that a confirmed result remains valid while both indexers process more ads, and is forgotten once
-// no question refers to it.
+// TestConfirmedResultStaysValid checks that once two indexers are confirmed to be on the same branch of a chain, the result remains
+// valid while both process more ads. The result is forgotten when no Question refers to it.
 func TestConfirmedResultStaysValid(t *testing.T) {
 	holder := func(passed string) End { return EndOf("a", []admin.Range{{To: "1"}}, passed, "") }
 	w := &witness{err: errors.New("down")}
@@ -76,8 +76,8 @@ func TestConfirmedResultStaysValid(t *testing.T) {
 	}
 }
 
-// TestEndsAreQueriedInRotation checks that questions beyond the request limit are asked in later rounds, and that ends which
-// the indexer lacks do not starve the others.
+// TestEndsAreQueriedInRotation checks that questions beyond the request limit are asked in later rounds. Questions about ads that the
+// indexer lacks must not starve the other questions.
 func TestEndsAreQueriedInRotation(t *testing.T) {
 	w := &witness{has: []string{"last"}}
 	var questions []Question

@@ -94,8 +94,9 @@ func TestCompareReplacesAHolderThatIsAheadOfTheOwners(t *testing.T) {
 	}
 }
 
-// A holder that was closed during ingest has content of unknown height. An owner that is stuck behind an advertisement replaces it
-// only after the holder has looked for that advertisement.
+// TestCompareReplacesAHolderThatHasComparedTheRetriedAds covers an indexer that became a holder during ingest, and so has some content
+// of unknown height. The owner is stuck on an advertisement that it cannot fetch. The owner can replace the holder only after the
+// holder has checked whether it has that advertisement, which it reports in Compared.
 func TestCompareReplacesAHolderThatHasComparedTheRetriedAds(t *testing.T) {
 	for compared, want := range map[string]bool{"digest": true, "another digest": false} {
 		replicas := ReplicasOf(admin.Coverage{Publishers: []admin.CoveredPublisher{

@@ -95,7 +95,7 @@ func TestCopiesOfARange(t *testing.T) {
 		{"-1 1-2 2-", "1-2", 1},
 		{"-1 1-2 2-", "-2", 1},
 		{"-1 1-2 2-", "1-", 1},
-		{"-", "1-2", 0}, // the range contains the stretch, but its bounds do not prove that
+		{"-", "1-2", 0}, // the range contains 1-2, but its bounds alone do not prove that
 		{"-1 1-3 2-3 1-2", "1-3", 2},
 		{"", "1-1", 9},
 	} {

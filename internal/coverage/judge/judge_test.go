@@ -32,7 +32,7 @@ func silent(r *Reading)  { r.Silent = true }
 func awaited(r *Reading) { r.Awaited = true }
 func failing(r *Reading) { r.LastError = "refused" }
 
-// frozen freezes the indexer at its current height, and makes it skip more ads after that.
+// frozen returns a change that freezes the indexer at its current height. The argument is the number of later ads that it skips.
 func frozen(more uint64) func(*Reading) {
 	return func(r *Reading) {
 		r.Frozen, r.Ranges = true, []admin.Range{{To: r.Mark}}
@@ -42,7 +42,8 @@ func frozen(more uint64) func(*Reading) {
 	}
 }
 
-// offChain gives the indexer content that the publisher no longer serves. Without parts, that content has no names.
+// offChain returns a change that gives the indexer content that the publisher no longer serves. The arguments name the parts of that
+// content (see OffChainParts). Without arguments, the content is unidentified.
 func offChain(parts ...string) func(*Reading) {
 	return func(r *Reading) { r.OffChain, r.OffChainParts = true, parts }
 }

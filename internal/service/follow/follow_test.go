@@ -54,7 +54,7 @@ func infoOf(n, height int) find.ProviderInfo {
 	}
 }
 
-// world simulates publishers, a followed index, and a site that applies each announce immediately.
+// world simulates publishers, the index that is followed, and the local index (the Site), which applies each announce immediately.
 type world struct {
 	mu        sync.Mutex
 	listed    []find.ProviderInfo
@@ -65,7 +65,7 @@ type world struct {
 	fetches   map[peer.ID]int
 	announces int
 
-	// If timeOut is not nil, requests to dead publishers fail when it is closed, instead of at their deadline. hanging
+	// If timeOut is not nil, requests to dead publishers fail when timeOut is closed, instead of at their deadline. The field hanging
 	// counts those requests.
 	timeOut <-chan struct{}
 	hanging atomic.Int64
@@ -184,7 +184,7 @@ func TestFollowAnnouncesOnlySignedHeadsOfAllowedPublishers(t *testing.T) {
 	w.publish(2, 1)
 	w.blocked[idOf(2)] = true
 	w.publish(3, 1)
-	w.heads[idOf(3)] = adOf(3, 7) // the index lists another head than the publisher serves
+	w.heads[idOf(3)] = adOf(3, 7) // the publisher serves a different head from the one that the index lists
 	f := w.follow(t, w, 10*time.Millisecond)
 	await(t, f, "both allowed publishers are caught up", func(s admin.Followed) bool { return s.CaughtUp == 2 && s.Excluded == 1 })
 	w.locked(func() {
@@ -412,7 +412,7 @@ func TestFeedCursors(t *testing.T) {
 	set(false, infoOf(1, 2), infoOf(2, 2))
 	want(third, 2, true)
 
-	state = nil // another frontend with the same list
+	state = nil // simulates switching to another frontend that has the same list
 	set(false, infoOf(3, 1), infoOf(2, 2), infoOf(1, 2))
 	want(third, 0, false)
 }
@@ -498,7 +498,8 @@ func TestFollowReportsEmptyListAfterOutage(t *testing.T) {
 	}
 }
 
-// The owner of a newly assigned publisher reports an error until the announce has reached it.
+// TestFollowReportsOnlyPersistentSiteErrors checks that an error from the local index is reported only if it persists. A brief error is
+// normal: the owner of a newly assigned publisher reports one until it has received the announce.
 func TestFollowReportsOnlyPersistentSiteErrors(t *testing.T) {
 	t.Parallel()
 	site := &slowSite{world: newWorld(), progress: Progress{Error: "never fetched"}}
@@ -523,8 +524,8 @@ func TestFollowReportsOnlyPersistentSiteErrors(t *testing.T) {
 	}
 }
 
-// stepper returns a function that gives a tracker the world's list, and runs all checks that are due at the given time
-// after the start.
+// stepper returns a function that advances a tracker to the given time since the start. That function passes the world's list of
+// publishers to the tracker, and runs all checks that are due.
 func (w *world) stepper(t *testing.T) func(at time.Duration) {
 	f, err := New(Config{URLs: []string{"http://index.invalid"}, Site: w, Head: w.head})
 	if err != nil {
@@ -553,7 +554,7 @@ func TestFollowRefetchesCachedHead(t *testing.T) {
 	step := w.stepper(t)
 	for minute := range 24 * 60 {
 		if minute == 10 {
-			w.heads[idOf(0)] = adOf(0, 2) // the cache expires
+			w.heads[idOf(0)] = adOf(0, 2) // the publisher's cached old head expires
 		}
 		step(time.Duration(minute) * time.Minute)
 		if minute == 30 && !w.has(0, 2) {

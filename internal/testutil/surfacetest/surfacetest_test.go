@@ -22,8 +22,8 @@ func TestDeprecatedNamesSayWhatToUse(t *testing.T) {
 	pages := map[string]string{"a.md": "Give --old.\n--old-one is fine.\n--old is deprecated: use --new.\n"}
 	for text, want := range map[string]int{
 		"`FILE` with peers":               0,
-		"Deprecated: use --new. The peer": 1, // a.md:1
-		"Deprecated, it was slow":         1, // the text itself
+		"Deprecated: use --new. The peer": 1, // line 1 of a.md mentions --old without its replacement
+		"Deprecated, it was slow":         1, // the text does not name a replacement
 	} {
 		if wrong := misleading(Described("signpost --old", "--old", text), pages); len(wrong) != want {
 			t.Errorf("%q: %q, want %d", text, wrong, want)

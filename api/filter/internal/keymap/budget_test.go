@@ -75,8 +75,8 @@ func cpuTime() time.Duration {
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
-// TestDocumentedBudgetIsEnough checks the figure of the manual: with 0.03 bytes per entry, the map stays within
-// its budget, and a lookup reads few files.
+// TestDocumentedBudgetIsEnough checks the memory budget that the manual gives, 0.03 bytes per entry. The map must stay within that
+// budget, and a lookup must read few files.
 func TestDocumentedBudgetIsEnough(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")

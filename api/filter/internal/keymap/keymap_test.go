@@ -21,7 +21,7 @@ type model struct {
 	has   map[uint64][]uint16
 	live  []bool
 	state string
-	waits bool // wait for merges after each change, which makes the runs deterministic
+	waits bool // wait for merges after each change, so that the map's set of runs is deterministic
 }
 
 func newModel(t *testing.T, entries uint64, memory int64) *model {
@@ -88,12 +88,12 @@ func (x *model) load(node uint16, keys []uint64) {
 	x.note(node, keys)
 }
 
-// check verifies that lookups return each node for its keys, and that there are few false positives.
+// check verifies that the lookup of a key returns every node that has the key, and that there are few false positives.
 func (x *model) check() {
 	x.t.Helper()
 	var nodes []uint16
 	checked := 0
-	for k, want := range x.has { // a random sample
+	for k, want := range x.has { // checks a random sample, because map order is random
 		if checked++; checked > 5000 {
 			break
 		}

@@ -99,7 +99,7 @@ func TestImportCountsSkippedMultihashesAndProviders(t *testing.T) {
 	records, err := index.NewIter(&pebble.IterOptions{LowerBound: []byte{2}})
 	must(err)
 	records.First()
-	inRecord := bytes.Clone(records.Key()) // a record's key is also the value that adds a multihash to it
+	inRecord := bytes.Clone(records.Key()) // to add a multihash to a record, the index stores the record's key as its value
 	must(records.Close())
 	for size, value := range map[int][]byte{store.MaxMultihashBytes: inRecord, store.MaxMultihashBytes + 1: inRecord, 8: {9}} {
 		mh, err := multihash.Encode(make([]byte, size), multihash.IDENTITY)

@@ -117,7 +117,7 @@ func TestRotationLocksOutARemovedMachine(t *testing.T) {
 	if err := first.Remove(t.Context(), removed.Self().URL(Admin)); err != nil {
 		t.Fatal(err)
 	}
-	// The removed machine has an open connection.
+	// The removed machine must be rejected even though it still has an open connection.
 	if _, err := removed.exchange(t.Context(), first.Self().Address, request{}); !errors.Is(err, ErrRemoved) {
 		t.Errorf("a request of the removed machine: got %v, want %v", err, ErrRemoved)
 	}
@@ -286,7 +286,7 @@ func TestSettingsOutliveTheirMachine(t *testing.T) {
 }
 
 func TestClaim(t *testing.T) {
-	// Upper-case machines are dedicated assigners, and i is a separate indexer.
+	// Machines with upper-case IDs run only an assigner, machine i runs only an indexer, and the others run both.
 	d := &Directory{Machines: []Machine{
 		{ID: "X", Assigner: true}, {ID: "Y", Assigner: true}, {ID: "Z", Assigner: true},
 		{ID: "a", Assigner: true, Indexer: true}, {ID: "b", Assigner: true, Indexer: true}, {ID: "c", Assigner: true, Indexer: true},

@@ -27,7 +27,8 @@ var fileRoles = Roles{
 	}},
 }
 
-// resolveText returns the non-empty settings of the indexer that a file and args give, and what was written to stderr.
+// resolveText resolves an indexer's settings from args and a configuration file that contains text. It returns the non-empty settings,
+// and the output on stderr.
 func resolveText(t *testing.T, text string, args ...string) (values map[string]string, stderr string, err error) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "f.yaml")
@@ -153,7 +154,8 @@ func TestTildeIsTheHomeDirectory(t *testing.T) {
 	t.Setenv("SIGNPOST_DATA", "~/e")
 	check("environment", map[string]string{"data": "/home/u/e"}, "")
 
-	// Earlier releases kept their data in a directory named ~. It must not be abandoned for an empty one.
+	// Earlier releases did not expand ~, and so kept their data in a directory literally named "~". If that directory exists, it must
+	// still be used.
 	if err := os.MkdirAll("~/e", 0o700); err != nil {
 		t.Fatal(err)
 	}

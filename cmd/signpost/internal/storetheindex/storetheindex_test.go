@@ -28,7 +28,7 @@ const (
 	p3 = "12D3KooWGQJYqGWmkLdiGiBn7Dp532suKT2pgRLaNTCSv2EmHwsj"
 )
 
-// TestIDsMatchLibrary compares record IDs with two from indexes that go-indexer-core wrote.
+// TestIDsMatchLibrary compares idOf with two record IDs that were taken from indexes written by go-indexer-core.
 func TestIDsMatchLibrary(t *testing.T) {
 	for _, c := range []struct{ provider, context, want string }{
 		{p1, "ctx-1", "d809c969dd8d8e73653fa144655411367f20c5d2"},
@@ -116,8 +116,9 @@ func openWriter(t *testing.T, dir string, format uint64) (w writer) {
 	return newWriter{db}
 }
 
-// writeIndex creates an index with these multihashes: one in both contexts of p1, one that was removed from the second context, one of
-// a removed context, and one that the health check left behind.
+// writeIndex creates an index for the provider p1, and returns three multihashes. The first is in both of p1's contexts, the second has
+// been removed from one of them, and the third belongs to a removed context. The index also has the entry that storetheindex's health
+// check leaves behind.
 func writeIndex(t *testing.T, dir string, format uint64) (mhs []multihash.Multihash) {
 	t.Helper()
 	w := openWriter(t, dir, format)
@@ -216,8 +217,8 @@ func TestOpenReadsEachPebbleFormat(t *testing.T) {
 	}
 }
 
-// TestContextMapSelectsValidRecord covers a context that was added again, and so has a new token. Only the record with that token
-// is valid.
+// TestContextMapSelectsValidRecord covers a context that was removed and added again. The index then maps the context to a new token,
+// which is part of the record's key. Only the record with the current token is valid.
 func TestContextMapSelectsValidRecord(t *testing.T) {
 	dir, id := writeDir(t, nil), decode(t, p1)
 	writeIndex(t, filepath.Join(dir, "valuestore"), 13)

@@ -88,7 +88,7 @@ func server(t *testing.T, h http.HandlerFunc) (addr string, asked *atomic.Int32)
 	return a.String(), asked
 }
 
-// swapper starts a Bitswap peer that reports that it has the content if has is true, and that it does not otherwise.
+// swapper starts a Bitswap peer. The argument has sets whether the peer claims to have the content.
 func swapper(t *testing.T, has bool) host.Host {
 	t.Helper()
 	h, err := libp2p.New(libp2p.ListenAddrStrings("/ip4/127.0.0.1/tcp/0"), libp2p.DisableMetrics())
@@ -124,7 +124,7 @@ func swapper(t *testing.T, has bool) host.Host {
 	return h
 }
 
-// TestCheckReportsProviderOutcome checks the outcome for various providers. Only one that has the content may pass.
+// TestCheckReportsProviderOutcome checks the outcome for various providers. Only a provider that has the content may pass.
 func TestCheckReportsProviderOutcome(t *testing.T) {
 	has, _ := server(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.RequestURI() != "/ipfs/"+held.String()+"?format=raw" {
@@ -309,7 +309,7 @@ func TestCheckReadsOneMessageAtATime(t *testing.T) {
 				}
 				defer back.Reset()
 				_ = back.SetWriteDeadline(time.Now().Add(300 * time.Millisecond))
-				// More than the stream's flow-control window.
+				// The data exceeds the stream's flow-control window, so the write succeeds only if the other side reads it.
 				if _, err := back.Write(append(binary.AppendUvarint(nil, 4<<20), make([]byte, 2<<20)...)); err == nil {
 					taken.Add(1)
 					<-ctx.Done()

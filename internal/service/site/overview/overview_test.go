@@ -33,7 +33,7 @@ type index struct {
 	ids   []string
 	infos []find.ProviderInfo
 	err   error
-	delay time.Duration // of the counts
+	delay time.Duration // how long it takes to get the multihash counts
 	lists int           // the number of requests for the providers
 }
 
