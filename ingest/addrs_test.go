@@ -49,7 +49,8 @@ func TestAddressAnnouncedWhileTheOldOneWorksIsUsedLater(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inNetwork(t, func(t *testing.T, n *testNetwork) {
 				c, old := n.newPublisher()
-				// Forged announces use up the rate limit, which only postpones the check.
+				// Forged announces use up the rate limit for checking new addresses. The check of the genuine address must only be
+				// postponed.
 				for range 20 {
 					forged := n.serve(c).slowDown(time.Hour, anyRequest)
 					n.announce(c.head, forged)
@@ -161,7 +162,8 @@ func TestForgedAddressLosesThePlaceItWonDuringAnOutage(t *testing.T) {
 	})
 }
 
-// An indexer that took a chain over does not know its older advertisements, so an old head looks new to it.
+// An indexer that has taken over a chain does not know the advertisements from before the takeover. A replayed old head therefore
+// looks new to the indexer.
 func TestReplayedOldHeadDoesNotRestoreRemovedContent(t *testing.T) {
 	inNetwork(t, func(t *testing.T, n *testNetwork) {
 		c := newTestChain(t)

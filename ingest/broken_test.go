@@ -76,8 +76,10 @@ func TestBrokenEntriesDoNotHoldUpOthers(t *testing.T) {
 						}
 					}
 					t.Logf("the intact part took %v", time.Since(start))
-					time.Sleep(time.Minute) // until then, new content queues behind requests from before the first failure
-					for k := range 4 {      // while the broken entries are retried
+					// For the first minute, new content would still queue behind requests that were sent before the first failure.
+					time.Sleep(time.Minute)
+					// New content must be indexed while the broken entries are being retried.
+					for k := range 4 {
 						time.Sleep(35 * time.Second)
 						n.announce(c.add(fmt.Sprint("new ", k)), s)
 						n.wantIndexedWithin(30*time.Second, c, fmt.Sprint("new ", k))

@@ -34,14 +34,15 @@ func (c *testChain) withhold(block cid.Cid) {
 	})
 }
 
-// shifted returns a retry state as a clock that is off by d would have written it.
+// shifted returns the retry state t with its times moved by d, as if the clock had been wrong by that amount.
 func shifted(t store.Trouble, d time.Duration) store.Trouble {
 	t.Since = t.Since.Add(d)
 	t.Next = t.Next.Add(d)
 	return t
 }
 
-// stopWithFailingAd returns a stopped node whose clock was off by d while the entries of an advertisement were missing.
+// stopWithFailingAd returns a stopped node with an ad that has failed because its entries are missing. The stored retry times look as
+// if the node's clock had been wrong by d.
 func stopWithFailingAd(t *testing.T, d time.Duration) (n *testNode, c *testChain, ad cid.Cid) {
 	c = newTestChain(t)
 	c.put("first", testMultihashes(t, "first", 3))

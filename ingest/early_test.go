@@ -39,7 +39,8 @@ func TestSmallAdsTakeFewRequests(t *testing.T) {
 	}
 }
 
-// TestFrozenStoreFetchesNoEntries checks that a frozen store fetches no entries, even for ads that a lane loads as a batch.
+// TestFrozenStoreFetchesNoEntries checks that a frozen store fetches no entries, even if a lane (a goroutine that applies ads) loads
+// several ads as a batch.
 func TestFrozenStoreFetchesNoEntries(t *testing.T) {
 	c, ads := longChain(t, 2)
 	n := openNode(t, vfs.NewMem(), c)

@@ -35,8 +35,8 @@ func TestFeedOfAnEndlessWalkStaysSmall(t *testing.T) {
 	}
 }
 
-// TestFeedGivesNoAdOfThePageTwice covers an ad that a walk pushes, but that is also in a backlog page that was read earlier. The feed
-// must return it only once.
+// TestFeedGivesNoAdOfThePageTwice covers an ad that reaches the feed twice: in a page of the backlog that the feed reads from disk,
+// and then from a chain walk. The feed must return the ad only once.
 func TestFeedGivesNoAdOfThePageTwice(t *testing.T) {
 	const waiting = 10
 	var page []store.PendingAd
@@ -84,8 +84,8 @@ func TestFeedGivesNoAdOfThePageTwice(t *testing.T) {
 	}
 }
 
-// TestFeedGivesAnAdThatIsNotedWhileBusy covers an ad that is queued for reprocessing after its commit, but before its lane has
-// finished. The feed must return it again once the lane is done.
+// TestFeedGivesAnAdThatIsNotedWhileBusy covers an ad that is queued for reprocessing just after its commit, while the lane (the
+// goroutine that applies the ad) has not yet called done. The feed must return the ad again after that call.
 func TestFeedGivesAnAdThatIsNotedWhileBusy(t *testing.T) {
 	ad := store.PendingAd{AdRef: store.AdRef{Pos: 7}, Again: true}
 	read := func(again bool, after store.Position, _ int) ([]store.PendingAd, error) {
@@ -109,8 +109,8 @@ func TestFeedGivesAnAdThatIsNotedWhileBusy(t *testing.T) {
 	}
 }
 
-// TestFeedGivesNoAdThatAWalkIsWriting checks that the feed withholds ads that a walk has stored but not yet pushed. They may be
-// removals, which the walk applies itself.
+// TestFeedGivesNoAdThatAWalkIsWriting checks that the feed withholds ads that a chain walk has stored on disk but not yet pushed to
+// the feed. These ads may be removals, which the walk applies itself.
 func TestFeedGivesNoAdThatAWalkIsWriting(t *testing.T) {
 	removal, content := store.PendingAd{AdRef: store.AdRef{Pos: 1}}, store.PendingAd{AdRef: store.AdRef{Pos: 2}}
 	disk := []store.PendingAd{removal, content}

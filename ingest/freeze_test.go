@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestFreezeTakesEffectWithinAdInFlight freezes a node while it is applying one of 500 queued ads. The entries of the other ads must
-// not be fetched, all unfinished ads must be skipped, and the freeze point must be the last ad before them.
+// TestFreezeTakesEffectWithinAdInFlight freezes a node while it is applying one of 500 queued ads. The node must not fetch the entries
+// of the other ads, and must skip all unfinished ads. It must report that it froze at the last ad before the skipped ones.
 func TestFreezeTakesEffectWithinAdInFlight(t *testing.T) {
 	c := newTestChain(t)
 	before := testMultihashes(t, "before", 20)

@@ -229,7 +229,7 @@ func testBadAd(t *testing.T, bad cid.Cid, raw []byte) {
 		}
 		return
 	}
-	// If the ad has a predecessor, the walk also ends in a gap, because the predecessor is not served. Skip the remaining checks then.
+	// The predecessor of the invalid ad is not served. If there is one, the walk ends in a gap, and the remaining checks do not apply.
 	ad, err := schema.DecodeAdvertisement(bad, raw)
 	if err != nil {
 		t.Fatal(err)

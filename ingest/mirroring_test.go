@@ -30,8 +30,8 @@ func openMirror(t *testing.T, dir, spool string) *mirror.Mirror {
 	return m
 }
 
-// mirrorOfChain syncs the chain on a node that writes a new mirror. It waits until ads and the head are mirrored, and returns the
-// mirror's directory.
+// mirrorOfChain syncs the chain on a node that writes a new mirror. It waits until the mirror has the head and the given ads, and
+// returns the mirror's directory.
 func mirrorOfChain(t *testing.T, c *testChain, ads ...cid.Cid) (dir string) {
 	t.Helper()
 	dir = t.TempDir()

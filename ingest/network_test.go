@@ -161,7 +161,7 @@ type testServer struct {
 	delay        atomic.Pointer[func(*http.Request) time.Duration]
 	headRequests atomic.Int64
 	batches      atomic.Bool // the server supports lists and batch requests
-	faults       sync.Map    // by the text of a CID, the http.HandlerFunc for requests that include it
+	faults       sync.Map    // maps a CID string to the http.HandlerFunc for requests that include that CID
 }
 
 // freezeHead makes the server keep serving the current head, like a cache or someone who replays it.

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestLanesArePacedOnlyDuringLookups checks that lanes are throttled only while lookups arrive. The ads are too small to cause a
-// flush, so all waiting is that of the lanes.
+// TestLanesArePacedOnlyDuringLookups checks that lanes, the goroutines that apply ads, are throttled only while lookups arrive. The
+// ads are too small to cause a flush, so only the lanes contribute to the measured waiting time.
 func TestLanesArePacedOnlyDuringLookups(t *testing.T) {
 	c, reg := newTestChain(t), prometheus.NewRegistry()
 	n := openNodeOn(t, store.Config{Dir: "data", FS: vfs.NewMem(), MemoryBytes: 64 << 20, Registerer: reg}, nil, c)

@@ -89,7 +89,8 @@ func TestEntriesOfSeveralAdsAreFetchedConcurrently(t *testing.T) {
 	}
 }
 
-// TestNewHeadDoesNotWaitForABacklog announces a new ad while all lanes are blocked on the entries of older ads.
+// TestNewHeadDoesNotWaitForABacklog announces a new ad while all lanes (the goroutines that apply ads) are blocked on the entries of
+// older ads.
 func TestNewHeadDoesNotWaitForABacklog(t *testing.T) {
 	c := newTestChain(t)
 	old := make(map[cid.Cid]bool)
@@ -264,8 +265,8 @@ func TestRequeuedAdIsAppliedUnlessRemovedSince(t *testing.T) {
 	}
 }
 
-// TestSameAdsUnderAnotherPublisherAreNotFetchedAgain serves the same chain under a second identity. Its ads are fetched, but its
-// entries are not, as long as the first publisher's content is stored.
+// TestSameAdsUnderAnotherPublisherAreNotFetchedAgain serves the same chain under a second publisher ID. The node fetches the ads
+// again. It must not fetch their entries again while it still stores the first publisher's content.
 func TestSameAdsUnderAnotherPublisherAreNotFetchedAgain(t *testing.T) {
 	first := newTestChain(t)
 	_, a := first.content("a", 20)
@@ -323,7 +324,7 @@ func TestAnnounceSurvivesCrashOnceAcknowledged(t *testing.T) {
 	release := make(chan struct{})
 	dial := n.i.cfg.Dial
 	n.i.cfg.Dial = func(ai peer.AddrInfo) (Publisher, error) {
-		<-release // nothing happens before the crash
+		<-release // keeps the sync from starting before the crash
 		return dial(ai)
 	}
 	info := peer.AddrInfo{ID: c.id(), Addrs: httpath.Parse([]string{"/ip4/127.0.0.1/tcp/1/http"})}
@@ -342,8 +343,8 @@ func TestAnnounceSurvivesCrashOnceAcknowledged(t *testing.T) {
 	again.until("the announce is forgotten", func() bool { a, err := again.store.Announced(); return err == nil && len(a) == 0 })
 }
 
-// TestHangingPublishersDoNotHoldOthersUp checks that a known publisher is synced while unresponsive, unverified publishers occupy all
-// of their slots.
+// TestHangingPublishersDoNotHoldOthersUp checks that a known publisher is synced while unresponsive publishers occupy all the slots
+// for unverified publishers.
 func TestHangingPublishersDoNotHoldOthersUp(t *testing.T) {
 	c := newTestChain(t)
 	c.content("a", 10)
@@ -417,8 +418,8 @@ func TestWalkReachesEndOfExactlyOneBatch(t *testing.T) {
 	n.wantFound(testMultihashes(t, "first", 10), "first")
 }
 
-// TestNewAdsAreRecordedWhileCPUIsBusy checks that a walk needs no CPU slot. Otherwise each of its ads would wait behind
-// the lanes of all publishers.
+// TestNewAdsAreRecordedWhileCPUIsBusy checks that a chain walk does not need a CPU slot. If it did, each ad of the walk would have to
+// wait for the goroutines that apply the ads of all publishers.
 func TestNewAdsAreRecordedWhileCPUIsBusy(t *testing.T) {
 	c, _ := longChain(t, 30)
 	n := openNode(t, vfs.NewMem(), c)

@@ -44,7 +44,7 @@ func (n *testNode) overHTTP(h http.Handler) {
 func TestPrefetchFetchesListedChainConcurrently(t *testing.T) {
 	none := func(w http.ResponseWriter, r *http.Request) bool { http.NotFound(w, r); return true }
 	for name, tc := range map[string]struct {
-		list   func(w http.ResponseWriter, r *http.Request) bool // reports whether it has responded
+		list   func(w http.ResponseWriter, r *http.Request) bool // handles a list request, or returns false to leave it to the publisher
 		many   bool
 		others bool // Config.List provides a list from other indexers
 	}{
@@ -66,7 +66,7 @@ func TestPrefetchFetchesListedChainConcurrently(t *testing.T) {
 			var now, most atomic.Int64
 			chain := ipnihttp.NewHandler(c)
 			n := openNode(t, vfs.NewMem(), c)
-			if tc.others { // their list lacks the newest 50 ads
+			if tc.others { // the list from other indexers lacks the newest 50 ads
 				n.i.cfg.List = func(_ context.Context, publisher peer.ID, before cid.Cid) (list []cid.Cid, _ error) {
 					if at := slices.Index(ads, before); publisher == c.id() && at >= 0 && at < 150 {
 						list = slices.Clone(ads[max(at-20, 0):at])

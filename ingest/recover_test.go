@@ -98,7 +98,7 @@ func TestRecoveryLeavesNoGapInRunningSync(t *testing.T) {
 	held, release := make(chan struct{}), make(chan struct{})
 	var asked atomic.Int32
 	mayPublish := func(id, provider peer.ID) bool {
-		if asked.Add(1) == 3 { // called twice per ad
+		if asked.Add(1) == 3 { // mayPublish is called twice per ad, so this is the start of the second ad
 			close(held)
 			<-release
 		}
@@ -136,8 +136,8 @@ func TestKillLosesNoAdThatIsDone(t *testing.T) {
 	openNodeOn(t, cfg, nil, c).wantFound(a, "a")
 }
 
-// TestSessionBecomesDurableSoon checks that the ads of a session soon become durable, even if it ends right after the disk sync for
-// another session.
+// TestSessionBecomesDurableSoon checks that the ads of a session soon become durable, even if the session ends just after another
+// session has synced the disk.
 func TestSessionBecomesDurableSoon(t *testing.T) {
 	c := newTestChain(t)
 	cfg, _ := failing()

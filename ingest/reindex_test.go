@@ -20,7 +20,7 @@ type reindexed struct {
 	*testNode
 	c            *testChain
 	fs           *vfs.MemFS
-	ads, entries []cid.Cid // of contexts "0", "1", …
+	ads, entries []cid.Cid // one for each of the contexts "0", "1", …
 }
 
 // reindexedMhs is the number of multihashes per ad. It is enough for an index of several blocks.
@@ -83,7 +83,7 @@ func damageIndex(t testing.TB, fs vfs.FS, dir string) {
 	}
 }
 
-// reindex starts a resync, and returns when the node has requested the entries of ad number at. That request blocks until letGo is
+// reindex starts a resync, and returns when the node has requested the entries of r.ads[at]. That request blocks until letGo is
 // called.
 func (r *reindexed) reindex(at int) (letGo func()) {
 	r.t.Helper()
@@ -245,8 +245,8 @@ func TestReindexOfTrimmedChainIsIncomplete(t *testing.T) {
 	}
 }
 
-// TestReindexIsIncompleteWithoutOlderRange covers an indexer with two separate ranges, because another indexer owned the
-// publisher in between.
+// TestReindexIsIncompleteWithoutOlderRange covers an indexer that stores two separate ranges of a chain. Another indexer owned the
+// publisher for the ads between them.
 func TestReindexIsIncompleteWithoutOlderRange(t *testing.T) {
 	c := newTestChain(t)
 	r := &reindexed{c: c, fs: vfs.NewMem()}

@@ -180,8 +180,8 @@ func TestDepthLimitHoldsWhenNewHeadInterruptsWalk(t *testing.T) {
 	n.wantGone(testMultihashes(t, "49", 10))
 }
 
-// TestRetiredPublisherContentIsFetchedFromDependent covers a second publisher whose ads relied on the content of an identical chain.
-// When the first publisher is retired, the content must be fetched from the second.
+// TestRetiredPublisherContentIsFetchedFromDependent covers two publishers with identical chains, whose content the node has fetched
+// only from the first. When the first publisher is retired, the node must fetch the content from the second.
 func TestRetiredPublisherContentIsFetchedFromDependent(t *testing.T) {
 	first := newTestChain(t)
 	first.content("a", 20)

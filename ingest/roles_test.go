@@ -43,8 +43,9 @@ func (n *testNode) wantRanges(c *testChain, want ...store.Range) {
 	}
 }
 
-// TestHolderSkipsNewContentOfThatPublisherOnly checks that a holder applies removals but no new content, and that other publishers are
-// not affected. When it becomes the owner again, it fetches what it skipped.
+// TestHolderSkipsNewContentOfThatPublisherOnly covers a holder, an indexer that keeps a publisher's content but no longer owns the
+// publisher. It must apply that publisher's removals but no new content, and other publishers must not be affected. When the indexer
+// becomes the owner again, it fetches what it skipped.
 func TestHolderSkipsNewContentOfThatPublisherOnly(t *testing.T) {
 	c, other := newTestChain(t), newTestChain(t)
 	n := openNode(t, vfs.NewMem(), c, other)
@@ -99,7 +100,8 @@ func TestTakeoverFetchesEverythingAfterCheckpoint(t *testing.T) {
 			t.Errorf("ad %d at or below the mark was asked for", k)
 		}
 	}
-	// The previous owner may also have the contexts that are new here, so their multihashes count as possibly repeated.
+	// A context that is new to this indexer may already exist on the previous owner, so its multihashes count as possibly stored
+	// twice.
 	if got := testutil.ToFloat64(n.i.metrics.maybeRepeated); got != 30 {
 		t.Errorf("%v multihashes are counted that may be repeated, want those of three ads", got)
 	}
@@ -216,9 +218,9 @@ func TestReleasedPublisherIsFetchedFromScratch(t *testing.T) {
 	n.wantRanges(c, store.Range{})
 }
 
-// TestTakeoverByHolderAppliesMissedChanges covers a holder that takes the publisher over again at a later ad. It must apply the
-// removals and updates of the ads in between, but not their content, which the other indexer has. At the takeover, those ads may be
-// unknown, pending or partly done.
+// TestTakeoverByHolderAppliesMissedChanges covers a former owner (a holder) that takes the publisher back at a later ad. It must apply
+// the removals and updates that were published while another indexer was the owner, but not the content, which that indexer has. At
+// the takeover, the ads from that period may be unknown, pending or partly done.
 func TestTakeoverByHolderAppliesMissedChanges(t *testing.T) {
 	for _, name := range []string{"not met", "waiting", "one is done", "waiting, and filled at once"} {
 		t.Run(name, func(t *testing.T) {

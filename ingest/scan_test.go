@@ -12,8 +12,8 @@ import (
 
 var busyAddrs = httpath.Parse([]string{"/ip4/127.0.0.1/tcp/1/http"})
 
-// announceContinuously makes the chain's next announce arrive during each request for its head. A sync request is then
-// always due, as it is for a publisher that announces more often than once per round trip.
+// announceContinuously announces the chain again during each request for its head. Another sync is then always due, as with a
+// publisher that announces more than once per round trip.
 func announceContinuously(t *testing.T, n *testNode, c *testChain) {
 	announce := func() { _ = n.i.Notify(peer.AddrInfo{ID: c.id(), Addrs: busyAddrs}, cid.Undef) }
 	c.onHead.Store(&announce)

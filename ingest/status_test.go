@@ -28,8 +28,8 @@ func TestIndexTimesAreBounded(t *testing.T) {
 	}
 }
 
-// TestStatusReadDoesNotAllocate checks that reading a status does not allocate, because an assigner reads the status of every publisher
-// each second. A snapshot must still not change afterwards.
+// TestStatusReadDoesNotAllocate checks that taking a snapshot of a status does not allocate, because an assigner reads the status of
+// every publisher each second. Later updates of the status must nevertheless leave the snapshot unchanged.
 func TestStatusReadDoesNotAllocate(t *testing.T) {
 	e := statusEntry{noteChange: func() {}}
 	for range 2 * historyLength {
@@ -49,8 +49,8 @@ func TestStatusReadDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// TestStatusAwaitsOnlyNewAdOfUnreachablePublisher checks that an announce does not count as awaited if it repeats a known ad, or if
-// the signed head contradicts it.
+// TestStatusAwaitsOnlyNewAdOfUnreachablePublisher checks that Awaited is true only while a newly announced ad cannot be fetched. It is
+// false if the announce repeats a known ad, or if the announced ad turns out not to be in the chain.
 func TestStatusAwaitsOnlyNewAdOfUnreachablePublisher(t *testing.T) {
 	c := newTestChain(t)
 	old := c.put("old", testMultihashes(t, "old", 3))

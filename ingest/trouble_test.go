@@ -34,7 +34,8 @@ func TestTroubleIsClassifiedByOrigin(t *testing.T) {
 		{"too large", ipnihttp.ErrTooLarge, kindBlock},
 		{"refused", errors.New("connection refused"), kindTransport},
 		{"timed out", context.DeadlineExceeded, kindTransport},
-		{"ended by the other side", context.Canceled, kindTransport}, // our own cancellation is handled earlier
+		// Callers check for the ingester's own cancellation before they classify an error.
+		{"ended by the other side", context.Canceled, kindTransport},
 		{"disk full", store.ErrNoSpace, kindLocal},
 		{"disk failed", store.ErrFailed, kindLocal},
 	} {

@@ -96,7 +96,8 @@ func TestUnverifiedPublishersShareLimits(t *testing.T) {
 	if wait := at("/ip4/192.0.2.1/tcp/80/http"); wait != 0 {
 		t.Errorf("after a success, the next try waits for %s", wait)
 	}
-	for n := 0; n < triesASecond-hostTriesAMinute-1; n++ { // the earlier attempts count too, except the successful one
+	// Use up the global limit. The earlier attempts count towards it, except for the one that was refunded.
+	for n := 0; n < triesASecond-hostTriesAMinute-1; n++ {
 		if wait := at(fmt.Sprintf("/ip4/192.0.2.%d/tcp/80/http", 10+n)); wait != 0 {
 			t.Fatalf("of all, try %d waits for %s", n, wait)
 		}
@@ -106,7 +107,8 @@ func TestUnverifiedPublishersShareLimits(t *testing.T) {
 	}
 }
 
-// Dead publishers that wait for a retry must neither wake up for each token nor take the token of a new publisher.
+// Unresponsive publishers wait for a token from the rate limiter before each retry. They must not all wake up for every token, and
+// they must not delay the first attempt of a newly announced publisher.
 func TestWaitingRetriesAreCheapAndYieldToNewPublishers(t *testing.T) {
 	const dead, seconds = 1000, 20
 	synctest.Test(t, func(t *testing.T) {
@@ -144,8 +146,8 @@ func TestWaitingRetriesAreCheapAndYieldToNewPublishers(t *testing.T) {
 	})
 }
 
-// TestUnverifiedPublisherCannotEvadeAddressLimit changes the address of a publisher that is waiting for a rate limit. The limit of
-// the new address must then apply.
+// TestUnverifiedPublisherCannotEvadeAddressLimit changes the address of a publisher that is waiting for a rate limit. The rate limit
+// of the new address must then apply.
 func TestUnverifiedPublisherCannotEvadeAddressLimit(t *testing.T) {
 	c := newTestChain(t)
 	i := openNode(t, vfs.NewMem(), c).i
@@ -302,8 +304,8 @@ func TestAnnounceFloodCausesFewRetries(t *testing.T) {
 	}
 }
 
-// TestLaggingHeadIsPolledAtNextAnnounce checks that an announce polls an outdated head immediately, regardless of the current
-// backoff.
+// TestLaggingHeadIsPolledAtNextAnnounce checks that after the publisher has served an outdated head, the next announce makes the
+// ingester request the head immediately, regardless of the current backoff.
 func TestLaggingHeadIsPolledAtNextAnnounce(t *testing.T) {
 	c := newTestChain(t)
 	old := c.put("old", testMultihashes(t, "old", 3))

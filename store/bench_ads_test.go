@@ -79,7 +79,8 @@ func BenchmarkCommit(b *testing.B) {
 }
 
 // BenchmarkTinyAd measures the cost of applying an ad with ten multihashes. With spread=0, ads are applied in order and are never
-// pending. Otherwise they are first recorded as pending and then committed slightly out of order, as by that many ingest workers.
+// pending. With spread=N, they are first recorded as pending and then committed slightly out of order, as N concurrent ingest workers
+// would commit them.
 func BenchmarkTinyAd(b *testing.B) {
 	for _, spread := range []uint64{0, 2, 16} {
 		b.Run(fmt.Sprintf("spread=%d", spread), func(b *testing.B) { benchTinyAds(b, spread) })

@@ -19,7 +19,7 @@ import (
 const (
 	logPart = iota
 	rowsPart
-	flushedPart   // postings: tables to be ingested
+	flushedPart   // postings: flushed tables, which Pebble then ingests
 	compactedPart // postings: everything else
 	otherPart
 	diskParts
@@ -66,8 +66,8 @@ func (f *countingFS) writtenBytes() (parts [diskParts]uint64, sum uint64) {
 	return parts, sum
 }
 
-// settle waits until compactions have finished and their input files are deleted: no table has been created, written or removed for the
-// duration quiet, and busy returns false. It returns the time of the last change.
+// settle waits until compactions have finished and their input files are deleted. It assumes that they have when busy returns false
+// and no table has been created, written or removed during the last quiet interval. It returns the time of the last change.
 func (f *countingFS) settle(ctx context.Context, quiet time.Duration, busy func() (bool, error)) (time.Time, error) {
 	look := time.NewTicker(quiet / 20)
 	defer look.Stop()

@@ -31,9 +31,9 @@ const (
 //
 //	LOAD_N=200000000 LOAD_SECONDS=600 go test -run '^$' -bench FindDuringIngest -benchtime 1x -timeout 0 -v ./store
 //
-// The times are those of the thread that calls Find, including system calls. They exclude HTTP, the writer and
-// background work. Hits are uniform over all stored multihashes, and their records are cached. So must the files
-// be: if disk-read-MB is not small, put LOAD_DIR and TMPDIR on a tmpfs.
+// The results are the CPU time of the thread that calls Find, including system calls. They exclude HTTP, the writer and background
+// work. Hits are chosen uniformly from all stored multihashes, and their records are cached. The store's files must be in the page
+// cache too: if disk-read-MB is not small, put LOAD_DIR and TMPDIR on a tmpfs.
 func BenchmarkFindDuringIngest(b *testing.B) {
 	n := benchNumber(b, "LOAD_N", 10_000_000) / duringAd * duringAd
 	seconds := benchNumber(b, "LOAD_SECONDS", 10)

@@ -108,8 +108,8 @@ func (r *benchRun) addLatencies(name string, took []time.Duration) {
 }
 
 // benchBeside measures alternating hits and misses while ads are written at the given rate. To avoid coordinated omission, lookups
-// start on a fixed schedule even if earlier ones are blocked, and each is timed from its scheduled start. Hits use only the multihashes
-// that were stored before.
+// start on a fixed schedule even if earlier ones are blocked, and each is timed from its scheduled start. Hits use only multihashes
+// that were stored before this phase.
 func (r *benchRun) benchBeside(ctx context.Context, g *ingest, mhsPerSecond float64) error {
 	r.phase("lookups beside ingest", &g.done)
 	ingesting, stop := context.WithCancel(ctx)

@@ -8,12 +8,13 @@ import (
 
 const (
 	benchMHBytes = 2 + 32
-	// missing is added to the number of a multihash to get one that is not stored.
+	// missing is an offset. Adding it to the number of a stored multihash gives the number of a multihash that is not stored.
 	missing = 1 << 40
 )
 
-// benchMHs generates multihashes for benchmarks. They have the format of sha2-256, but are derived from their number about 20 times
-// faster, so that generating them hardly affects the results. The returned multihashes are valid until the next call.
+// benchMHs generates multihashes for benchmarks. They look like sha2-256 multihashes, but are computed from a sequence number with a
+// function that is about 20 times faster. Generating them therefore hardly affects the results. The returned multihashes are valid
+// until the next call.
 type benchMHs struct {
 	raw []byte
 	mhs []multihash.Multihash

@@ -34,8 +34,8 @@ func newIngest(db benchDB, adMHs uint64, writers int) *ingest {
 	return g
 }
 
-// run writes ads until their total reaches ads or ctx is cancelled. Cancellation is not an error, and leaves the ads in progress
-// unfinished. The combined rate of all writers is mhsPerSecond, or unlimited if that is 0.
+// run writes ads until ctx is cancelled or the total number written equals the argument ads. Cancellation is not an error, and leaves
+// the ads in progress unfinished. The combined rate of all writers is mhsPerSecond, or unlimited if that is 0.
 func (g *ingest) run(ctx context.Context, ads uint64, mhsPerSecond float64) error {
 	errs := make([]error, len(g.writers))
 	pace := pacer{start: time.Now(), from: g.done.Load(), perSecond: mhsPerSecond}
@@ -111,7 +111,8 @@ func (p pacer) wait(ctx context.Context, n uint64) error {
 	}
 }
 
-// makingCPU returns the CPU time that generating one multihash takes. It measures n multihashes, clamped to 1 to 20 million.
+// makingCPU returns the CPU time needed to generate one multihash. It averages over n multihashes, but at least 1 million and at most
+// 20 million.
 func makingCPU(adMHs, n uint64) (seconds float64) {
 	var made benchMHs
 	n = max(min(n, 20e6), 1e6)

@@ -99,7 +99,8 @@ func TestFailedReadChangesNothing(t *testing.T) {
 	t.Logf("%d reads", n)
 }
 
-// failures returns about how many operations a test fails without -soak. With some seeds, a run has thousands of operations.
+// failures returns the approximate number of disk operations at which a test injects an error, unless -soak is set. With some seeds a
+// run has thousands of operations, which is too many to try them all.
 func failures() int64 {
 	if testing.Short() {
 		return 2
@@ -107,7 +108,8 @@ func failures() int64 {
 	return 10
 }
 
-// spread increases stride so that about failures() operations fail, evenly spaced over the run. With -soak, it returns stride.
+// spread returns the distance between the disk operations at which errors are injected. It is at least stride, and large enough to
+// spread about failures() errors evenly over the run. With -soak, it is always stride.
 func spread(t *testing.T, seed uint64, kind errorfs.OpReadWrite, stride int64) int64 {
 	t.Helper()
 	if *soak {

@@ -14,10 +14,11 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// TestFollowerScanAndStreamCoverAllKeys checks that the scan and the stream of new keys together deliver every key. This covers keys
-// written before, during and after the scan, flushed or not, and while buckets split.
+// TestFollowerScanAndStreamCoverAllKeys checks that a follower, a frontend that copies the index keys, receives every key from either
+// the initial scan or the stream of new keys. Keys are written before, during and after the scan, and while buckets split. Only some
+// of them are flushed.
 func TestFollowerScanAndStreamCoverAllKeys(t *testing.T) {
-	synctest.Test(t, scanAndFollow) // a poll that finds no new keys takes a second
+	synctest.Test(t, scanAndFollow) // uses virtual time, because a poll that finds no new keys takes a second
 }
 
 func scanAndFollow(t *testing.T) {
@@ -95,8 +96,8 @@ func scanAndFollow(t *testing.T) {
 	}
 }
 
-// TestFollowerDoesNotDelaySyncWithoutKeys checks that a frontend that resumes from an earlier position does not delay syncs that add no
-// keys, such as those for announces and roles.
+// TestFollowerDoesNotDelaySyncWithoutKeys covers a frontend that resumes copying keys from an earlier position. It must not delay disk
+// syncs that add no keys, such as those for announces and roles.
 func TestFollowerDoesNotDelaySyncWithoutKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openTest(t, vfs.NewMem())

@@ -55,7 +55,7 @@ func useMemory(t *testing.T, dir string) {
 	n, err := strconv.Atoi(os.Getenv("N"))
 	storetest.Must(t, err)
 	before := int64(peakBytes())
-	// As cmd/signpost does.
+	// Limit the Go heap in the same way as cmd/signpost.
 	debug.SetMemoryLimit(memoryGiven - OffHeapBytes(memoryGiven) + memorySlack - memoryUnused)
 	s, err := Open(Config{Dir: dir, MemoryBytes: memoryGiven, ReserveBytes: -1})
 	storetest.Must(t, err)

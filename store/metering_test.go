@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// checkMetering compares each provider's counts with lookups of the first mhs test multihashes, which must include all
-// that the store has.
+// checkMetering compares each provider's metering counts with the results of lookups. It looks up the test multihashes numbered below
+// mhs, and the store must contain no others.
 func checkMetering(s *Store, mhs int) error {
 	got, _, err := bulk.Of(s).Metering(context.Background())
 	if err != nil {

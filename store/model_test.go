@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// fromAnyAd ignores the fields that identify the ad of an extended provider set, because the model does not track them.
+// fromAnyAd is a comparison option that ignores which ad an extended provider set came from, because the model does not track that.
 var fromAnyAd = cmpopts.IgnoreFields(ExtendedSet{}, "Publisher", "Pos")
 
 // The model test runs random operations on a store, with ads applied in any order and with reopens and power losses in between. It
@@ -202,8 +202,8 @@ func (m *model) do(op modelOp) {
 	}
 }
 
-// applied is an entry in a record's list of ads. It is late if it was applied after a newer ad of the same publisher. A late removal
-// deletes only what its own publisher wrote.
+// applied is an entry in a record's list of ads. The field late is true if the ad was applied after a newer ad of the same publisher.
+// A late removal deletes only what its own publisher wrote.
 type applied struct {
 	*modelAd
 	late bool
@@ -330,7 +330,8 @@ func (m *model) verify(s *Store) error {
 	return checkInvariants(s)
 }
 
-// story describes, for a failure message, the operations on a record and the order in which the model replays its ads.
+// story returns text for a failure message. It lists the operations on a record, and the order in which the model replays the record's
+// ads.
 func (m *model) story(key recordKey) string {
 	var b strings.Builder
 	tell := func(a *modelAd) {

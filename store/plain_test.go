@@ -44,8 +44,8 @@ var postingMerger = &pebble.Merger{
 	},
 }
 
-// idSet collects merge operands, and computes their union in Finish or when it has grown to twice maxPostingIDs. Compactions need one
-// for every key, so idSets are pooled.
+// idSet collects merge operands. It computes their union in Finish, or earlier if it has collected twice maxPostingIDs. A compaction
+// needs an idSet for every key, so idSets are pooled.
 type idSet struct {
 	ids    []uint64
 	united bool
@@ -132,8 +132,7 @@ func putPostings(db *pebble.DB, id uint64, mhs []multihash.Multihash, apply func
 	return distinct, nil
 }
 
-// lookupPostings returns the record IDs of mh, ascending; nil if there are
-// none.
+// lookupPostings returns the record IDs of mh in ascending order, or nil if there are none.
 func lookupPostings(r pebble.Reader, mh multihash.Multihash) ([]uint64, error) {
 	var buf [1 + 64]byte
 	key := append(append(buf[:0], prefixPosting), mh...)

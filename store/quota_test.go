@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// quotaFS simulates a disk of limited size that is shared with other programs. When it is full, creating, writing and syncing files
-// fail with ENOSPC. As on a real system, a write may be partial. Data that a failed sync should have covered stays readable, but no
+// quotaFS simulates a disk of limited size that is shared with other programs. When the disk is full, creating, writing or syncing a
+// file fails with ENOSPC. As on a real system, a write may be partial. After a failed sync, the unsynced data stays readable, but no
 // later sync makes it durable.
 type quotaFS struct {
 	vfs.FS
@@ -57,7 +57,7 @@ func (q *quotaFS) writes() int64 {
 	return q.ops
 }
 
-// op counts a write operation. The caller must hold q.mu, as for the helpers below.
+// op counts a write operation. Callers of op and of the helpers below must hold q.mu.
 func (q *quotaFS) op() {
 	if q.ops++; q.ops == q.fillAt {
 		q.filled = true

@@ -43,9 +43,9 @@ func awaitRecovery(t testing.TB, recovered <-chan struct{}) {
 	}
 }
 
-// TestDiskFullAtAnyWrite fills the disk at a different write operation in each run, and then frees the space. The store must continue
-// from a prefix of the operations that includes all durable ones. The same must hold after a power loss at the failure, right after the
-// recovery, or later.
+// TestDiskFullAtAnyWrite fills the disk at a different write operation in each run, and then frees the space. The store must recover
+// to the state after some prefix of its operations, and that prefix must include all durable operations. The test also checks this for
+// a power loss at the time of the failure, right after the recovery, and later.
 func TestDiskFullAtAnyWrite(t *testing.T) {
 	slowtest.Mark(t)
 	seed := storetest.Rand(t).Uint64()
@@ -442,7 +442,7 @@ func TestStoreThatCannotBeReopenedStaysFailed(t *testing.T) {
 		t.Fatal(err)
 	}
 	set(false)
-	for done := false; !done; { // until then, a lookup must succeed or return ErrFailed
+	for done := false; !done; { // until the store has recovered, a lookup may fail, but must not miss
 		select {
 		case <-recovered:
 			done = true

@@ -173,5 +173,5 @@ func (m relayedModel) compare(t *testing.T, s *Store, mhs int) {
 		}
 	}
 	storetest.Must(t, checkInvariants(s))
-	storetest.Must(t, checkMetering(s, mhs+2)) // an advertisement has three consecutive multihashes
+	storetest.Must(t, checkMetering(s, mhs+2)) // +2, because an ad also adds the two multihashes after its first
 }

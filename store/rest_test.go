@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestDiskUsageAtRest checks that a store at rest needs little more than its live content, and that a trickle of
-// advertisements then causes few writes. With -soak, 15 million multihashes are removed instead of half a million.
+// TestDiskUsageAtRest checks that an idle store uses little more disk space than its live content needs, and that a trickle of
+// advertisements then causes few writes. With -soak, the test removes 15 million multihashes instead of half a million.
 func TestDiskUsageAtRest(t *testing.T) {
 	slowtest.Mark(t)
 	synctest.Test(t, func(t *testing.T) {

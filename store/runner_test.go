@@ -29,18 +29,19 @@ type runner struct {
 	*world
 	cfg     Config
 	s       *Store
-	now     *model // cached result of current
+	now     *model // cached result of the method current
 	certain int    // number of operations that are known to have succeeded
 	// numberBefore is the peer number that the most recently removed provider had before its removal.
 	numberBefore uint32
 	durable      int // number of operations that must survive a crash
 }
 
-// canary is a publisher whose address stores the number of completed operations. After a crash, it shows how many survived.
+// canary is a dummy publisher. The runner stores the number of completed operations as this publisher's address, so that after a crash
+// it can tell how many operations survived.
 const canary = peer.ID("canary")
 
-// do logs an operation and executes it. If do returns an error, the operation may or may not have taken effect, and no other may follow
-// it.
+// do logs an operation and executes it. If do returns an error, the operation may or may not have taken effect, and the caller must
+// not execute further operations.
 func (r *runner) do(op modelOp, run func() error) error {
 	r.ops = append(r.ops, op)
 	if err := run(); err != nil {
@@ -367,8 +368,8 @@ func (r *runner) recovered(s *Store) error {
 		return fmt.Errorf("%d operations survived, %d were durable, %d done", n, r.durable, len(r.ops))
 	}
 	if n < len(r.ops) && r.ops[n].kind == opRemoveProvider {
-		// Removing a provider also discards its earlier record removals. That is not observable until older ads arrive, so use the peer
-		// number to detect whether the operation survived.
+		// Removing a provider also makes the store forget which of its records were removed earlier. Lookups do not show this until
+		// older ads arrive. The removal also changes the provider's peer number, so use that to detect whether the operation survived.
 		number, err := r.renumbered(r.ops[n].pub)
 		if err != nil {
 			return err

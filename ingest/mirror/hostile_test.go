@@ -172,7 +172,7 @@ func TestHostileFilesAreCorrupt(t *testing.T) {
 	}
 }
 
-// cutIndex returns the payload of a CARv2 file, with more appended.
+// cutIndex returns the payload of a CARv2 file, without header and index, followed by the bytes in more.
 func cutIndex(file []byte, more ...byte) []byte {
 	var h carv2.Header
 	if _, err := h.ReadFrom(bytes.NewReader(file[carv2.PragmaSize:])); err != nil {

@@ -44,7 +44,7 @@ func placesOf(t *testing.T) map[string]Config {
 	srv, _ := s3Server(t)
 	flat := t.TempDir()
 	if err := os.WriteFile(filepath.Join(flat, "README"), nil, 0o644); err != nil {
-		t.Fatal(err) // the file makes the directory non-empty
+		t.Fatal(err) // a non-empty directory gets the flat layout
 	}
 	return map[string]Config{
 		"directory":    {URL: "file://" + t.TempDir()},

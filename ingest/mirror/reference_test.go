@@ -169,7 +169,7 @@ func TestFileFormatBytes(t *testing.T) {
 	}
 	ad, chunk := blocks[0].c.Bytes(), blocks[1].c.Bytes() // 36 bytes each
 	want := bytes.Join([][]byte{
-		[]byte{99}, []byte("\xa2\x65roots\x82"), // a map: roots, a list of two
+		[]byte{99}, []byte("\xa2\x65roots\x82"), // a CBOR map; the key "roots" has a list of two CIDs
 		[]byte("\xd8\x2a\x58\x25\x00"), ad, []byte("\xd8\x2a\x58\x25\x00"), chunk, // tag 42, 37 bytes, 0, CID
 		[]byte("\x67version\x01"),
 		[]byte{36 + 5}, ad, blocks[0].data,

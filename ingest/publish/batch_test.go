@@ -92,8 +92,9 @@ func TestInterruptedLongBatchKeepsWhatItReported(t *testing.T) {
 	checkServed(t, p)
 }
 
-// TestPowerFailureDuringABatch damages, at each step of a batch, every new file that has not been synced together with
-// its directory. What is left must be the state before or after the batch, and repeating the batch must complete it.
+// TestPowerFailureDuringABatch simulates a power loss at each step of a batch. It damages every new file unless both the file and its
+// directory have been synced. The publisher must then be in the state from before or after the batch, and repeating the batch must
+// complete it.
 func TestPowerFailureDuringABatch(t *testing.T) {
 	t.Parallel()
 	for _, earlier := range []string{"nothing", "a failed attempt"} {

@@ -23,7 +23,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// kinds summarises the chain with one word per ad, oldest first: put, again, remove or address.
+// kinds summarises the chain with one word per ad, oldest first. The words are "put" (entries for a new context), "again" (entries for
+// an existing context), "remove", and "address" (no entries).
 func kinds(t *testing.T, p *Publisher) string {
 	t.Helper()
 	var out []string
@@ -395,7 +396,7 @@ func TestChainOfAnotherIdentityIsRefused(t *testing.T) {
 	p := open(t, testConfig(state))
 	p.Close()
 	cfg := testConfig(state)
-	cfg.Key = testKey(2) // nothing has been signed yet
+	cfg.Key = testKey(2) // another key is accepted, because nothing has been signed yet
 	p = open(t, cfg)
 	add(t, p, tempFile(t, "f", []byte("x")))
 	p.Close()
@@ -519,7 +520,7 @@ func TestAddConcurrently(t *testing.T) {
 	done := make(chan error)
 	const n = 12
 	for i := range n {
-		path := tempFile(t, "f", fmt.Appendf(nil, "content %d", i/2)) // each twice
+		path := tempFile(t, "f", fmt.Appendf(nil, "content %d", i/2)) // each content is added twice
 		go func() {
 			_, err := p.Add(t.Context(), path, nil)
 			done <- err

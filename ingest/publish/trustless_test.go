@@ -18,7 +18,8 @@ import (
 
 // These tests follow https://specs.ipfs.tech/http-gateways/trustless-gateway/.
 
-// request sends a request with at most one header, given as "Name: value". The error is that of reading the body.
+// request sends a request with at most one header, given as "Name: value". It returns the response, its body, and any error from
+// reading the body.
 func request(t *testing.T, s *httptest.Server, method, path, header string) (*http.Response, []byte, error) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, s.URL+"/ipfs/"+path, nil)
@@ -144,7 +145,8 @@ func TestGatewayStatusCodesAndCacheHeaders(t *testing.T) {
 	}
 }
 
-// TestIncompleteCARIsAnIncompleteResponse checks that an HTTP cache cannot mistake it for the immutable CAR of its root.
+// TestIncompleteCARIsAnIncompleteResponse requests a DAG that lacks a block. Reading the response must fail, so that an HTTP cache
+// cannot store the partial CAR as the immutable CAR of that root.
 func TestIncompleteCARIsAnIncompleteResponse(t *testing.T) {
 	t.Parallel()
 	p := open(t, testConfig(t.TempDir()))

@@ -93,8 +93,8 @@ func TestNewProfileMakesFewerBlocks(t *testing.T) {
 	}
 }
 
-// This test builds the expected DAG directly from the UnixFS specification. Like Kubo, it puts a parent node above a single last chunk;
-// go-unixfsnode links the chunk itself.
+// This test builds the expected DAG directly from the UnixFS specification. If the last chunk has no siblings, the test still gives it
+// a parent node, as Kubo does. go-unixfsnode links to such a chunk directly.
 func TestFileIsTheDAGOfTheSpecification(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")

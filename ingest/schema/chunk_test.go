@@ -347,7 +347,7 @@ func TestDecode46IsBase64(t *testing.T) {
 		want := make([]byte, 34)
 		_, err := base64.RawStdEncoding.Decode(want, src[:])
 		if bytes.ContainsAny(src[:], "\r\n") {
-			err = errors.New("line break") // which encoding/base64 skips, and JSON does not allow
+			err = errors.New("line break") // encoding/base64 skips line breaks, but JSON does not allow them
 		}
 		var got [40]byte
 		if ok := decode46(&got, &src); ok != (err == nil) || ok && !bytes.Equal(got[:34], want) {

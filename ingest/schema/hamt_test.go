@@ -100,7 +100,7 @@ func TestHAMTsOfTheReference(t *testing.T) {
 func jsonLeaf(n, first int) string {
 	var pairs []string
 	for i := range n {
-		pairs = append(pairs, fmt.Sprintf(`[{"/":{"bytes":"AAT%05d"}},true]`, first+i)) // identity
+		pairs = append(pairs, fmt.Sprintf(`[{"/":{"bytes":"AAT%05d"}},true]`, first+i)) // an identity multihash
 	}
 	return `[{"/":{"bytes":"AQ"}},[[` + strings.Join(pairs, ",") + `]]]`
 }
@@ -198,7 +198,7 @@ func TestBadHAMTs(t *testing.T) {
 }
 
 func TestHAMTsAreBounded(t *testing.T) {
-	chain := func(b *blocks, levels int) cid.Cid { // a path of levels nodes from the root to a leaf
+	chain := func(b *blocks, levels int) cid.Cid { // builds a single path from root to leaf, with the given number of levels
 		c := b.put(DagJSON, jsonLeaf(1, 0))
 		for range levels - 2 {
 			c = b.put(DagJSON, jsonInner(c))

@@ -11,7 +11,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// TestHostileBlocksCostLittle passes every decoder blocks that are designed to use far more memory, stack or time than their size
+// TestHostileBlocksCostLittle runs every decoder on blocks that are designed to use far more memory, stack or time than their size
 // suggests. Excessive time would show as a test timeout.
 func TestHostileBlocksCostLittle(t *testing.T) {
 	if testing.Short() {

@@ -16,8 +16,8 @@ import (
 	schemadsl "github.com/ipld/go-ipld-prime/schema/dsl"
 )
 
-// referenceSchema is the IPLD schema of go-libipni. With bindnode, it gives a reference decoder that shares no code with ours above the
-// codecs.
+// referenceSchema is the IPLD schema of go-libipni. The reference decoder is bindnode with this schema. It shares no code with our
+// decoder, apart from the codecs.
 const referenceSchema = `
 type ExtendedProvider struct {
 	Providers [Provider]

@@ -27,8 +27,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// strictBucket opens a bucket with Object Lock and a size limit. The server first calls intercept, if it is not nil,
-// which reports whether it has answered the request.
+// strictBucket opens a bucket with Object Lock and a size limit. If intercept is not nil, the server passes each request to it first,
+// and does not handle the request if intercept returns true.
 func strictBucket(t *testing.T, intercept func(http.ResponseWriter, *http.Request) bool) *bucket {
 	t.Helper()
 	backend := s3mem.New()
@@ -126,7 +126,7 @@ func TestFailedUploadLeavesNoParts(t *testing.T) {
 	}
 }
 
-// TestOutageDoesNotRestartAnUpload fails one part more often than the S3 client retries a request.
+// TestOutageDoesNotRestartAnUpload makes one part of a multipart upload fail so often that the S3 client's own retries are exhausted.
 func TestOutageDoesNotRestartAnUpload(t *testing.T) {
 	t.Parallel()
 	var first, second atomic.Int32

@@ -171,8 +171,9 @@ func benchFinds(b *testing.B, x *Index, n uint64, when string) {
 	}
 }
 
-// BenchmarkFind looks up single hashes among POSTINGS_N (2 million) entries that flushes have left in several levels. It compares the
-// query operand that lookups use with the simple method of merging and decoding the complete bucket.
+// BenchmarkFind looks up single hashes in an index with POSTINGS_N (2 million) entries. The index is flushed but not fully compacted,
+// so the entries are spread over several Pebble levels. The "query" cases use the production lookup, which searches each merge operand
+// of a bucket in place (see query.go). The "plain" cases merge and decode the complete bucket.
 func BenchmarkFind(b *testing.B) {
 	n := benchN(b)
 	x, err := Open(Config{Dir: b.TempDir(), MemoryBytes: benchMemory(b), Alive: func(id uint64) bool { return id != 1<<40 }})

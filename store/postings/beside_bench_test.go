@@ -33,8 +33,8 @@ func BenchmarkBeside(b *testing.B) {
 	}
 }
 
-// beside fills an index at the rate puts while it is queried at the rate lookups, both per second. If puts is 0, the rate is unlimited.
-// It returns the achieved rate of puts.
+// beside fills an index while it is being queried. The arguments puts and lookups are rates per second, and puts is 0 for an unlimited
+// rate. It returns the achieved rate of puts.
 func beside(b *testing.B, n uint64, puts, lookups float64, paced bool) (speed float64) {
 	for b.Loop() {
 		x, err := Open(Config{Dir: b.TempDir(), MemoryBytes: benchMemory(b), Alive: func(id uint64) bool { return id != 1<<40 }})

@@ -10,8 +10,9 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// TestCrowdedHashInHundredThousandRecords adds one hash to very many records, over many flushes and mixed with other hashes. It must take
-// less than a byte per ID. Lookups of its neighbours, and lookups with a small limit, must not read all its IDs.
+// TestCrowdedHashInHundredThousandRecords adds one hash to very many records, over many flushes and mixed with other hashes. The index
+// must use less than a byte per record ID. Neither a lookup with a small limit nor a lookup of a neighbouring hash may read all of
+// those IDs.
 func TestCrowdedHashInHundredThousandRecords(t *testing.T) {
 	slowtest.Mark(t)
 	crowd(t, 100_000)
@@ -79,7 +80,7 @@ func crowd(t *testing.T, records uint64) {
 	if bytes := float64(len(b)) / float64(records+others); bytes >= 1 {
 		t.Errorf("%.3f bytes an ID", bytes)
 	}
-	// Lookups of few IDs and of neighbours do not read the rest.
+	// Erase the middle of the bucket, to show that a lookup with a small limit and lookups of the neighbours do not read it.
 	b = slices.Clone(b)
 	clear(b[len(b)/4 : len(b)*3/4])
 	few := filter{allAlive, 1000}

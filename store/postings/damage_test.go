@@ -327,8 +327,8 @@ func TestDamagedPagesAreSalvagedAndRemembered(t *testing.T) {
 	}
 }
 
-// TestSalvageKeepsAllPartsOfAFile covers several virtual tables that share one file. They arise when compaction into pages excises
-// regions from a table.
+// TestSalvageKeepsAllPartsOfAFile covers a file that is shared by several of Pebble's virtual tables. Pebble creates such tables when
+// regions are compacted into pages and then excised from the original table.
 func TestSalvageKeepsAllPartsOfAFile(t *testing.T) {
 	x := openTest(t, damagedConfig())
 	fillForDamage(t, x)
@@ -417,7 +417,7 @@ func isIn(h Hash, found []Damage) bool {
 func nextBucket(h Hash) Hash { return hashAt(h.Prefix() + 1<<(64-minWidth)) }
 
 // wantRightOrError checks that lookups in a damaged index return either the right result or ErrCorrupt, and returns the number of
-// errors. The bucket before a damaged one may also fail, because Pebble reads ahead for more of its operands.
+// errors. A lookup in the bucket before a damaged one may also fail, because Pebble reads ahead to find further merge operands.
 func wantRightOrError(t *testing.T, x *Index, found []Damage) (errs int) {
 	t.Helper()
 	var hs []Hash

@@ -79,8 +79,8 @@ func TestFlushWaitsForLog(t *testing.T) {
 	wantIDs(t, x, testHash(1), 1)
 }
 
-// TestFailedReadOfACompactionDoesNotStopPuts covers a transient read error. Pebble avoids compacting the affected span for at least
-// half a minute. If nothing is damaged, flushes must not block on level 0 for that long.
+// TestFailedReadOfACompactionDoesNotStopPuts covers a transient read error in a compaction. Pebble then avoids compacting the affected
+// key range for at least half a minute, so level 0 fills up. If nothing is damaged, flushes must not be blocked during that time.
 func TestFailedReadOfACompactionDoesNotStopPuts(t *testing.T) {
 	var fail atomic.Bool
 	cfg := memConfig()
@@ -123,7 +123,8 @@ func TestFailedReadOfACompactionDoesNotStopPuts(t *testing.T) {
 	if n := x.db.Metrics().Compact.NumProblemSpans; n == 0 {
 		t.Error("Pebble kept off nothing any more")
 	}
-	if !testing.Short() { // no write triggers another compaction during this wait
+	// Wait until Pebble allows the key range to be compacted again. No write triggers a compaction in the meantime.
+	if !testing.Short() {
 		for x.db.Metrics().Compact.NumProblemSpans > 0 {
 			time.Sleep(time.Second)
 		}

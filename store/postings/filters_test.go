@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestLookupsSkipUnrelatedPostings follows an index through growth, a restart and a compaction. At each step, every
-// posting must be found, and few lookups of other hashes may search the memtable or the buckets.
+// TestLookupsSkipUnrelatedPostings follows an index through growth, a restart and a compaction. At each step, every posting must be
+// found. The filters must answer most lookups of absent hashes without a search of the memtable or the buckets.
 func TestLookupsSkipUnrelatedPostings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const batch, absent = 4000, 1000
@@ -45,9 +45,9 @@ func TestLookupsSkipUnrelatedPostings(t *testing.T) {
 		}
 		check := func(step string) {
 			t.Helper()
-			findAll() // with the filters that writers have updated
+			findAll() // uses the existing filters, and triggers the building of missing ones
 			time.Sleep(time.Second)
-			findAll() // with the filters that the lookups have asked for
+			findAll() // uses the newly built filters too
 			before, searches := blockReads(), 0
 			for _, h := range testHashes(1<<40, absent) {
 				wantIDs(t, x, h)
@@ -90,7 +90,7 @@ func TestLookupsSkipUnrelatedPostings(t *testing.T) {
 	})
 }
 
-// A memtable's filter slows down every Put, so a few lookups must not cause one.
+// A filter on the memtable slows down every Put, so the index must not build one for just a few lookups.
 func TestRareLookupsLeaveTheMemtableUnfiltered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := openTest(t, Config{FS: vfs.NewMem(), Dir: "data", MemoryBytes: 2 << 20, Processors: 64})

@@ -73,7 +73,8 @@ func TestPacingLimitsWorkersToHalfTheCPUs(t *testing.T) {
 	}
 }
 
-// A worker that holds the turn may be waiting for a flush, which also needs a turn.
+// While lookups arrive, a worker needs a Turn to use a CPU. A worker that holds the only turn may be waiting for a flush, which also
+// needs a turn. To avoid a deadlock, the pacer revokes the turn after turnLease.
 func TestPacingRevokesTurnOfWaitingWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer(2)

@@ -42,8 +42,8 @@ func TestPageCompactionRunsWhenIdle(t *testing.T) {
 	})
 }
 
-// TestPageCompactionIsOffDuringCheck checks that an index opened for a check is not compacted into pages. A check works on hard
-// links, so rewriting the files would double the disk usage.
+// TestPageCompactionIsOffDuringCheck checks that an index that is opened to check it for damage is not compacted into pages. Such a
+// check runs on hard links to the index's files, so rewriting the files would double the disk usage.
 func TestPageCompactionIsOffDuringCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x := openTest(t, Config{FS: vfs.NewMem(), Dir: "data", MemoryBytes: 16 << 20, LeaveDamage: true})

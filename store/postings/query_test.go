@@ -118,7 +118,8 @@ func TestLookupsMatchPlainReads(t *testing.T) {
 	}
 }
 
-// TestLookupsWriteNothing checks that the batches of pooled readers stay small, and are never applied to the database.
+// TestLookupsWriteNothing checks the Pebble batches to which lookups add their queries (see query.go). These batches are pooled, so
+// they must stay small. They must never be applied to the database.
 func TestLookupsWriteNothing(t *testing.T) {
 	x := openTest(t, memConfig())
 	fill(t, x, 50)
@@ -226,7 +227,8 @@ func TestQueryIsNotABucket(t *testing.T) {
 	}
 }
 
-// TestQueryInTableIsCorruption checks that lookups report a stored query as corruption, regardless of which process wrote it.
+// TestQueryInTableIsCorruption writes a query, a merge operand that should exist only in memory during a lookup, to a table. Lookups
+// must report it as corruption, regardless of which process wrote it.
 func TestQueryInTableIsCorruption(t *testing.T) {
 	own := appendQuery(nil, 0, 5)
 	foreign := slices.Clone(own)
@@ -234,7 +236,8 @@ func TestQueryInTableIsCorruption(t *testing.T) {
 	for name, query := range map[string][]byte{"of this process": own, "of another process": foreign} {
 		t.Run(name, func(t *testing.T) {
 			cfg := memConfig()
-			// A salvage would execute a query with the token of this process, and so replace it between the two lookups.
+			// If the query has this process's token, disable the automatic salvage. It would execute the query and replace it between
+			// the two lookups below.
 			cfg.LeaveDamage = slices.Equal(query, own)
 			x := openTest(t, cfg)
 			fill(t, x, 3)

@@ -46,8 +46,7 @@ func peerID(text string) peer.ID {
 
 var testSecret = bytes.Repeat([]byte{7}, 32)
 
-// s3Server starts an S3 server in this process with the bucket "backup". wrap
-// may be nil.
+// s3Server starts an S3 server in this process with the bucket "backup". If wrap is not nil, it wraps the server's handler.
 func s3Server(t testing.TB, wrap func(http.Handler) http.Handler) *httptest.Server {
 	t.Helper()
 	backend := s3mem.New()
@@ -71,7 +70,7 @@ func eachPlace(t *testing.T, test func(t *testing.T, url string)) {
 	})
 }
 
-// tree is a directory as a map from paths to contents.
+// tree describes a directory. It maps the path of each file to its contents.
 type tree map[string]string
 
 // checkpoint returns a tree that resembles a store checkpoint with the given tables.

@@ -85,7 +85,7 @@ func TestPruneRemovesTheRemainsOfInterruptedRuns(t *testing.T) {
 	for leaseChecks := range 4 {
 		url := t.TempDir()
 		take(t, url, tree{"FORMAT": "old"})
-		if err := os.RemoveAll(filepath.Join(url, ".signpost-uploaded")); err != nil { // earlier releases do not write it
+		if err := os.RemoveAll(filepath.Join(url, ".signpost-uploaded")); err != nil { // earlier releases lack this entry
 			t.Fatal(err)
 		}
 		held := func(context.Context) error {

@@ -13,7 +13,8 @@ import (
 	"testing"
 )
 
-// interceptDownloads returns the URL of a bucket that lets send write the response to each download of a stored file.
+// interceptDownloads returns the URL of a test bucket. For each download of a stored file, the bucket calls send to write the
+// response.
 func interceptDownloads(t *testing.T, ranges bool, send func(w http.ResponseWriter, status int, body []byte)) string {
 	return "s3://backup?endpoint=" + s3Server(t, func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -84,7 +84,7 @@ func TestDamageIsNeverAWrongFrame(t *testing.T) {
 	}
 }
 
-// damage checks a log in which one file was changed at the offset at, and returns a description of the outcome.
+// damage checks a log in which the named file was damaged at the given offset, and returns a description of the outcome.
 func damage(t *testing.T, good map[string][]byte, name string, damaged []byte, want []frame, last string, at int) string {
 	t.Helper()
 	m := maps.Clone(good)

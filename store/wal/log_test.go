@@ -238,7 +238,7 @@ func TestAppendsContinueDuringFsyncAndSyncsShareTheNext(t *testing.T) {
 	if d := l.Durable(); d != l.Next() {
 		t.Errorf("durable %d, next %d", d, l.Next())
 	}
-	wg.Go(func() { <-g.entered; g.pass <- struct{}{} }) // for the mark that Close writes
+	wg.Go(func() { <-g.entered; g.pass <- struct{}{} }) // lets the final fsync of Close pass
 	mustClose(t, l)
 	wg.Wait()
 }
@@ -380,7 +380,7 @@ func TestAppendDoesNotAllocate(t *testing.T) {
 // TestOpenOmitsFramesThatWereNotDurable reopens a log with Config.Before, as a process does after a failed sync. The file still
 // contains the frames that the sync should have covered.
 func TestOpenOmitsFramesThatWereNotDurable(t *testing.T) {
-	for _, segment := range []int64{100, 1 << 20} { // puts the limit in an older segment, then in the last one
+	for _, segment := range []int64{100, 1 << 20} { // the limit is in an older segment, then in the last segment
 		fs := vfs.NewCrashableMem()
 		cfg := Config{FS: fs, Dir: "log", SegmentBytes: segment}
 		l := mustOpen(t, cfg)
@@ -398,7 +398,8 @@ func TestOpenOmitsFramesThatWereNotDurable(t *testing.T) {
 		cfg.Before = limit
 		again := mustOpen(t, cfg)
 		got := mustFrames(t, again, 0)
-		kept := 0 // starting a segment makes the previous one durable
+		// Some frames beyond the limit may be kept, because starting a segment makes the previous one durable.
+		kept := 0
 		for _, f := range got {
 			if f.kind == 2 {
 				kept++

@@ -31,8 +31,8 @@ func newRunner(rng *rand.Rand) *runner {
 	}}
 }
 
-// open opens the log on fs and compares its contents with the model. Frames below the position must are required, unless they were
-// dropped.
+// open opens the log on fs and compares its contents with the model. The argument must is a position: all frames below it have to be
+// present, unless they were dropped.
 func (r *runner) open(fs vfs.FS, must Pos) error {
 	r.cfg.FS, r.l, r.failed = fs, nil, false
 	r.durable, r.flushed = min(r.durable, must), must // raised below if the log opens
@@ -150,8 +150,8 @@ func (r *runner) outcome(err error) error {
 	return nil
 }
 
-// breaking injects an error into the n-th file operation of the selected kinds. If all is set, every later one fails too. It calls at
-// before the first failure.
+// breaking injects an error into the n-th file operation of the selected kinds. If all is set, every later operation fails too. If the
+// function in the field at is set, it is called just before the first failure.
 type breaking struct {
 	n     int64
 	all   bool

@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// TestSalvageReadsBothSidesOfTheDamage damages random parts of a log. Salvage must return, unchanged, all frames before the damage and
-// all frames from the next mark on.
+// TestSalvageReadsBothSidesOfTheDamage damages random parts of a log. Salvage must return all frames before the damage unchanged. It
+// must also return all frames from the first mark after the damage onwards. A mark is a frame that records a sync.
 func TestSalvageReadsBothSidesOfTheDamage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 8))
 	m, all := sample(t, rng, true)

@@ -127,7 +127,7 @@ func TestHandlerHeaders(t *testing.T) {
 
 func TestBlocksAreServedAsStored(t *testing.T) {
 	m := newMemory(t)
-	spaced := []byte("{ \"a\" :\t1 }") // no encoder writes this
+	spaced := []byte("{ \"a\" :\t1 }") // re-encoding would change this white space
 	c := m.Put(spaced, schema.DagJSON)
 	if rec := ask(t, NewHandler(m), "GET", "/ipni/v1/ad/"+c.String()); !bytes.Equal(rec.Body.Bytes(), spaced) {
 		t.Errorf("got %q", rec.Body)

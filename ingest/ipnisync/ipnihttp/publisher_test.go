@@ -78,7 +78,7 @@ func maddr(t testing.TB, rawURL string) multiaddr.Multiaddr {
 	return a
 }
 
-// at returns the publisher id at the given URLs, using a client that may dial loopback addresses.
+// at returns a Publisher with the given ID and URLs. Its client may dial loopback addresses.
 func at(t testing.TB, id peer.ID, urls ...string) *Publisher {
 	t.Helper()
 	return atWith(t, newTestClient(t, ClientConfig{AllowPrivate: true}), id, urls...)
@@ -356,7 +356,7 @@ func TestAddressFailoverRemembersWorkingOne(t *testing.T) {
 	if p.Addr().String() != maddr(t, good.URL).String() {
 		t.Errorf("remembers %s", p.Addr())
 	}
-	if n := refused.Load(); n != 2 { // one attempt, with and without the path
+	if n := refused.Load(); n != 2 { // one attempt is two requests: with and without the Path prefix
 		t.Errorf("asked the wrong address %d times", n)
 	}
 	// A "not found" from the working address is final.

@@ -17,7 +17,7 @@ func TestRetryOnlyTransientErrors(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
 	for code, want := range map[int]int32{
-		204: 1, 400: 1, 403: 2, 404: 2, 408: 1, 410: 1, 500: 1, 501: 1, // 403 and 404: with and without the path
+		204: 1, 400: 1, 403: 2, 404: 2, 408: 1, 410: 1, 500: 1, 501: 1, // 403 and 404 are tried with and without the Path prefix
 		429: 3, 502: 3, 503: 3, 504: 3,
 	} {
 		var asked atomic.Int32
@@ -72,7 +72,8 @@ func TestRetryBrokenConnection(t *testing.T) {
 	}
 }
 
-// During a long outage, each poll of the head costs one request. Short failures are retried again after the outage.
+// During a long outage, each poll of the head sends one request and is not retried. Once the outage has ended, the client retries
+// failed requests again.
 func TestHeadIsNotRetriedDuringAnOutage(t *testing.T) {
 	m := newMemory(t)
 	chain(t, m, 1)

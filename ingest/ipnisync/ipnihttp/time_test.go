@@ -236,7 +236,7 @@ func TestRateIsSharedByAllObjectsOfAPublisher(t *testing.T) {
 			})
 		}
 		all.Wait()
-		// The initial burst covers one second.
+		// The rate limiter allows an initial burst of one second's worth of data.
 		if took := time.Since(start); took < 2900*time.Millisecond || took > 3100*time.Millisecond {
 			t.Errorf("4 MiB at 1 MiB/s took %v", took)
 		}
@@ -257,7 +257,8 @@ func TestRateHoldsForSmallBodies(t *testing.T) {
 				t.Fatalf("%d bytes, %v", n, err)
 			}
 		}
-		if took := time.Since(start); took.Round(time.Second) != 9*time.Second { // the initial burst covers the tenth second
+		// The transfer takes 9 seconds instead of 10, because the rate limiter allows an initial burst of one second's worth of data.
+		if took := time.Since(start); took.Round(time.Second) != 9*time.Second {
 			t.Errorf("640 KiB at 64 KiB/s took %v", took)
 		}
 	})
@@ -306,7 +307,7 @@ func TestSlowBodyHoldsLittleOfTheBudget(t *testing.T) {
 
 func TestMemoryWaitIsNotAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := NewBudget(0) // only the overflow lane is available
+		b := NewBudget(0) // leaves only the overflow slot, which holds one block at a time
 		c, stop := pipeClient(ClientConfig{}, func(w http.ResponseWriter, r *http.Request) { send(w, r, 1<<20, 1<<20, 0) })
 		defer stop()
 		p := atWith(t, c, newMemory(t).ID(), pipeURL)
@@ -429,7 +430,7 @@ func TestBudgetLeavesTheLaneOnceThereIsRoom(t *testing.T) {
 		b.Used() != 80+schema.MaxBlockBytes {
 		t.Fatalf("the lane was not given, or %d bytes are used", b.Used())
 	}
-	second.finish(30) // exceeds the free budget, so it stays in the overflow lane
+	second.finish(30) // the common memory has no room for this, so second keeps the overflow slot
 	if !second.inOverflow {
 		t.Error("it has left the lane")
 	}

@@ -45,7 +45,7 @@ func TestRetriesWaitLongerUpToTheLimit(t *testing.T) {
 				defer stop()
 				var got []time.Duration
 				for range tc.want {
-					p := atWith(t, c, m.ID(), pipeURL) // the timeout outlives a Publisher object
+					p := atWith(t, c, m.ID(), pipeURL) // a new Publisher must inherit the timeout from the earlier attempts
 					start := time.Now()
 					var err error
 					if tc.head {

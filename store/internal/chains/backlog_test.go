@@ -86,7 +86,8 @@ func TestTroubleStaysUntilAdIsDone(t *testing.T) {
 		t.Errorf("after another attempt: %+v", st)
 	}
 	storetest.Write(t, s, records.Ad{AdRef: ads[2], Publisher: "pub"}, storetest.Address) // beyond the checkpoint
-	storetest.Must(t, chains.On(s).SetMark("pub", ads[1]))                                // passes 2 and 3, then advances over 4
+	// The checkpoint is set to 3, and then advances to 4, which is already done.
+	storetest.Must(t, chains.On(s).SetMark("pub", ads[1]))
 	if got := backlog(t, s, "pub"); !slices.Equal(positions(got), []rows.Position{5}) {
 		t.Errorf("backlog above the mark: %v", positions(got))
 	}
@@ -139,7 +140,7 @@ func TestReapplyQueuesAdsAtAnyPosition(t *testing.T) {
 	if a, r := stateOf(t, s, ads[0]), stateOf(t, s, ads[1]); a.Trouble != testTrouble || r.Trouble != testTrouble {
 		t.Errorf("troubles: %+v, %+v", a, r)
 	}
-	storetest.Must(t, chains.On(s).SetMark("pub", ads[2])) // does not change their states
+	storetest.Must(t, chains.On(s).SetMark("pub", ads[2])) // must not change the states of the queued ads
 	storetest.Write(t, s, records.Ad{AdRef: ads[1], Publisher: "pub"}, storetest.Address)
 	if st := stateOf(t, s, ads[1]); st.Verdict != rows.Applied || !st.Trouble.IsZero() {
 		t.Errorf("after it was applied again: %+v", st)
@@ -172,8 +173,8 @@ func TestReapplySkipsPendingAd(t *testing.T) {
 	}
 }
 
-// TestLedgerKeepsEntryOfApplyingPublisher uses two publishers whose chains contain the same ad. The second must not take over the ledger
-// entry while the first still has the ad.
+// TestLedgerKeepsEntryOfApplyingPublisher uses two publishers whose chains contain the same ad. The ledger, which records the outcome
+// of each ad, has only one entry for that ad. The second publisher must not take over the entry while the first still has the ad.
 func TestLedgerKeepsEntryOfApplyingPublisher(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ref := storetest.Link(1, 0)
@@ -182,7 +183,7 @@ func TestLedgerKeepsEntryOfApplyingPublisher(t *testing.T) {
 		return records.Ad{AdRef: ref, Publisher: pub, Provider: "prov", ContextID: []byte("c"), Metadata: []byte("m")}
 	}
 	storetest.Write(t, s, ad("first", ref), storetest.Content, storetest.MH(1), storetest.MH(2))
-	for range 2 { // the repetition is not counted
+	for range 2 { // applying the ad again must not count its postings again
 		storetest.Write(t, s, ad("mirror", mirrored), storetest.Content, storetest.MH(1), storetest.MH(2))
 	}
 	storetest.Must(t, chains.On(s).AddAgain("mirror", []rows.AdRef{mirrored}, true))
@@ -255,7 +256,7 @@ func TestLedger(t *testing.T) {
 	long := string(make([]byte, 5000))
 	storetest.Write(t, s, records.Ad{AdRef: ads[1], Publisher: "pub"}, records.Effect{Verdict: rows.Rejected, Reason: long})
 	storetest.Must(t, chains.On(s).SetMark("pub", ads[2]))
-	// The same ad in another publisher's chain.
+	// Add the same ad to another publisher's chain.
 	storetest.Must(t, chains.On(s).AddPending("mirror", ads[1:2]))
 	for i, want := range []rows.Verdict{rows.MarkedDone, rows.Rejected, rows.MarkedDone, rows.Pending} {
 		st, ok, err := chains.On(s).AdState(ads[i].Ad)

@@ -72,8 +72,9 @@ func TestBranchStillAppliesPendingAdsOfOldBranch(t *testing.T) {
 	}
 }
 
-// TestBranchWaitsForWalkUntilTwoFailures checks when the checkpoint moves to a new branch. It waits for an unfinished walk,
-// which may find more ads of the old branch. However, a publisher that has lost those ads must not block it for ever.
+// TestBranchWaitsForWalkUntilTwoFailures checks when the checkpoint moves to a new branch. The checkpoint waits for an unfinished
+// walk, which may find more ads of the old branch. It stops waiting after the walk has failed twice, because the publisher may have
+// lost those ads.
 func TestBranchWaitsForWalkUntilTwoFailures(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := branching(t, fs, 0)

@@ -38,8 +38,8 @@ func asWalked(random *rand.Rand, top rows.Position, n int) (ads []rows.AdRef) {
 	return ads
 }
 
-// wantPlaces checks that the ads up to the checkpoint have consecutive heights starting at first, and that newer ads have none. If
-// first is 0, no ad may have a height.
+// wantPlaces checks that the ads up to the checkpoint have consecutive heights, and that newer ads have none. The argument first is
+// the height of the oldest ad. If it is 0, no ad may have a height.
 func wantPlaces(t *testing.T, s *state.State, ads []rows.AdRef, first uint64) {
 	t.Helper()
 	mark := chains.On(s).Progress("pub").Mark.Pos
@@ -121,7 +121,8 @@ func TestHeightsContinueFromAnotherIndexer(t *testing.T) {
 				t.Fatal("the mark is not at the last ad")
 			}
 			wantPlaces(t, b, rest, first)
-			// Older ads that are backfilled get positions below the checkpoint. They belong to no run, and so have no height.
+			// Older ads that are backfilled get positions below the checkpoint. No rows.Run covers those positions, so the ads have no
+			// height.
 			for k := range rows.Position(40) {
 				if at := chains.On(b).PlaceOf("pub", stride-1-k); at != (rows.Place{}) {
 					t.Fatalf("place %v below the mark taken over", at)

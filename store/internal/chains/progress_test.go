@@ -145,8 +145,8 @@ func TestProgressListsAreBounded(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestChainsAreReadFromOneSnapshot reads in the short window in which a change is in the rows but not yet in memory. If a walk
-// chose its positions from the outdated state, it would start at the checkpoint and its ads would be lost.
+// TestChainsAreReadFromOneSnapshot reads during the short window in which a change is in the rows but not yet in memory. A chain walk
+// that chose its positions from the outdated in-memory state would start at the checkpoint, and its ads would be lost.
 func TestChainsAreReadFromOneSnapshot(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ad := records.Ad{AdRef: storetest.Link(5, 0), Publisher: "pub"}

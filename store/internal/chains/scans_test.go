@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// walked returns the ads at the positions from down to to, newest first.
+// walked returns the ads at the positions from, from-1, …, to. That is the order in which a chain walk finds them.
 func walked(from, to rows.Position) (refs []rows.AdRef) {
 	for pos := from; pos >= to; pos-- {
 		refs = append(refs, storetest.Link(pos, pos-1))
@@ -91,7 +91,7 @@ func TestCheckpointDropsWalksItPasses(t *testing.T) {
 				storetest.Must(t, chains.On(s).AddScanned("pub", nil, 0, &rows.Scan{Next: storetest.CID(uint64(pos)), Pos: pos}))
 			}
 			storetest.Must(t, set(s))
-			// This walk ends.
+			// This walk would continue at position 11, which is below the checkpoint, so it is not stored as unfinished.
 			storetest.Must(t, chains.On(s).AddScanned("pub", walked(15, 13), 0, &rows.Scan{Next: storetest.CID(11), Pos: 11}))
 			if scans, err := chains.On(s).Scans("pub"); err != nil || !slices.Equal(scanPositions(scans), []rows.Position{20}) {
 				t.Errorf("scans %v %v", scanPositions(scans), err)
@@ -121,7 +121,7 @@ func TestNewChainWaitsForTheWalkBelowIt(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestAddScannedIsAtomic checks that AddScanned is atomic across a crash.
+// TestAddScannedIsAtomic checks that a crash preserves either all of the changes of AddScanned or none.
 func TestAddScannedIsAtomic(t *testing.T) {
 	slowtest.Mark(t)
 	const n = 3000
@@ -162,8 +162,8 @@ func TestWalkOutOfOrderIsRefused(t *testing.T) {
 	}
 }
 
-// TestWalkOverUsedPositionsKeepsTheirState repeats a walk, as a resumed session may. Each case occupies a position at
-// one end of the walk's range.
+// TestWalkOverUsedPositionsKeepsTheirState records a chain walk over a position that is already in use, as a resumed session may. In
+// each case, the first or the last ad of the walk is already pending or applied, and must keep its state.
 func TestWalkOverUsedPositionsKeepsTheirState(t *testing.T) {
 	ads := []rows.AdRef{storetest.Link(7, 6), storetest.Link(6, 5), storetest.Link(5, 4)}
 	for _, used := range []rows.AdRef{ads[0], ads[2]} {

@@ -45,8 +45,8 @@ func TestDeadSet(t *testing.T) {
 	}
 }
 
-// TestRetryUnderEndlessRemovals checks that a read ends with a valid attempt even if an ID becomes dead during every
-// attempt that allows it.
+// TestRetryUnderEndlessRemovals marks an ID as dead during each attempt of a read, which invalidates that attempt. The read must still
+// succeed, because its last attempt blocks additions to the dead set.
 func TestRetryUnderEndlessRemovals(t *testing.T) {
 	var d deadSet
 	attempts := 0
@@ -58,7 +58,7 @@ func TestRetryUnderEndlessRemovals(t *testing.T) {
 		if a.First != (attempts == 1) {
 			t.Errorf("attempt %d: First is %v", attempts, a.First)
 		}
-		if d.additions.TryLock() { // otherwise add would block
+		if d.additions.TryLock() { // the last attempt holds this lock, and add would deadlock
 			d.additions.Unlock()
 			d.add([]uint64{uint64(attempts)})
 		}

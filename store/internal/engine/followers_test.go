@@ -9,8 +9,8 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// TestFollowersGetKeysBeforeCommitIsDurable checks that a commit waits for every follower that holds a lease. An unresponsive
-// follower delays it only until the lease expires.
+// TestFollowersGetKeysBeforeCommitIsDurable checks that a commit waits until its keys have reached every follower (a frontend that
+// copies the index keys) that holds a lease. An unresponsive follower delays the commit only until its lease expires.
 func TestFollowersGetKeysBeforeCommitIsDurable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tail := newTail()

@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// In an index that is too large to read, the sample corrects the count of a provider that repeats its multihashes, and
-// does not add noise to the count of one that does not.
+// If an index is too large to read completely, metering reads a sample. The sample must correct the count of a provider that repeats
+// its multihashes. The count of a provider without repetitions must stay exact.
 func TestMeteringFromASample(t *testing.T) {
 	const contexts, size = 2000, 50
 	s := storetest.Open(t, vfs.NewMem())

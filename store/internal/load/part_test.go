@@ -18,8 +18,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestPartCountsWhenComplete checks that the stored range grows backwards as each requested part of the chain arrives. A part has no
-// effect if it is no longer requested, or if it arrives after a release.
+// TestPartCountsWhenComplete backfills a chain by copying parts of it from other stores. The stored range must grow towards the start
+// of the chain as each requested part arrives. A part has no effect if it is no longer requested, or if the publisher has been
+// released.
 func TestPartCountsWhenComplete(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -64,8 +65,9 @@ func TestPartCountsWhenComplete(t *testing.T) {
 	}
 }
 
-// TestRemovalsAreReappliedFromOldestSourceCheckpoint copies two parts of a chain from sources that are both behind. The
-// request to reapply removals is still open after the first copy, and must also cover what the second source has missed.
+// TestRemovalsAreReappliedFromOldestSourceCheckpoint copies two parts of a chain from sources that have not applied the newest ads.
+// The first copy creates a request to reapply the removals that its source has missed. The second copy must extend that request,
+// because its source is further behind.
 func TestRemovalsAreReappliedFromOldestSourceCheckpoint(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -118,8 +120,9 @@ func TestPartLedgerHasOnlyItsAds(t *testing.T) {
 	}
 }
 
-// TestOffChainContentIsCopiedTransitively uses a store that has its own off-chain content and copies more from another store. A copy
-// from this store must include both, with both names.
+// TestOffChainContentIsCopiedTransitively covers off-chain content, which comes from a branch that the publisher has abandoned. A
+// store has such content of its own, and copies more from another store. A copy made from this store must then include both sets of
+// content, each with the name that identifies it.
 func TestOffChainContentIsCopiedTransitively(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	r, l, c := roles.On(s), load.On(s), storetest.NewChain("pub", "prov")
@@ -145,8 +148,8 @@ func TestOffChainContentIsCopiedTransitively(t *testing.T) {
 	}
 }
 
-// TestPartReportsOnlyOwnOffChainContent checks that a part reports off-chain content only if it includes some. Otherwise the
-// store that copies the part would claim content that it does not have.
+// TestPartReportsOnlyOwnOffChainContent checks that a part of a chain reports off-chain content only if the part includes such
+// content. A false report would make the store that copies the part claim content that it does not have.
 func TestPartReportsOnlyOwnOffChainContent(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -173,7 +176,8 @@ func offChainParts(t *testing.T, s *state.State) []string {
 	return st.OffChainParts
 }
 
-// A name promises that all stores with that name have the same content, so it must change when a store gains content.
+// The content of an abandoned branch is identified by a name. All stores that report the same name must have the same content, so the
+// name must change when a store gains content on that branch.
 func TestOffChainNameChangesWhenTheBranchGrows(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	l, c := load.On(s), storetest.NewChain("pub", "prov")
@@ -207,7 +211,8 @@ func TestOffChainNameChangesWhenTheBranchGrows(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// A former owner processes new ads without storing their content, so a fork among them leaves it nothing off the chain.
+// A former owner processes new ads without storing their content. If the publisher abandons only such ads, the former owner has no
+// off-chain content.
 func TestOffChainOfAHolderIsLimitedToItsRanges(t *testing.T) {
 	for forkAt, want := range map[int]int{0: 1, 1: 0} {
 		s := storetest.Open(t, vfs.NewMem())

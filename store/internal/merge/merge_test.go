@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestMergeOfRandomReplicas lets two stores read and apply random parts of a chain, and merges them in both directions. Some
-// merges are abandoned. In the end the publisher returns, and both stores must have exactly the chain's content.
+// TestMergeOfRandomReplicas lets two stores read and apply random parts of a chain, and merges them in both directions. Some merges
+// are abandoned. Finally both stores sync with the publisher, and must then have exactly the chain's content.
 func TestMergeOfRandomReplicas(t *testing.T) {
 	seeds, decided := uint64(150), 0
 	if testing.Short() {
@@ -99,7 +99,8 @@ func TestMergeAppliesOnlyRemovalsToAFrozenStore(t *testing.T) {
 	target.verify()
 }
 
-// A restart freezes the store, which then assumes that it has skipped the ads above its mark.
+// A store that has been frozen, for example by a restart, assumes that it has skipped the ads after its checkpoint. Once the store is
+// unfrozen, a merge that supplies the missing ads must leave nothing to reprocess.
 func TestMergeOfTheTailCompletesAnUnfrozenStore(t *testing.T) {
 	chain := newChain(change{add, 0}, change{add, 1}, change{add, 2}, change{add, 3})
 	source, target := newReplica(t, chain), newReplica(t, chain)

@@ -71,8 +71,8 @@ type replica struct {
 	*store.Store
 	t       *testing.T
 	chain   []testAd
-	givesUp int  // the index of an ad that it rejects, or -1
-	blocks  bool // its policy allows no provider
+	givesUp int  // index of an ad that the replica rejects, or -1
+	blocks  bool // the replica's policy rejects every provider
 }
 
 func newReplica(t *testing.T, chain []testAd) *replica {
@@ -97,7 +97,7 @@ func (r *replica) indexOf(ad cid.Cid) int {
 	return slices.IndexFunc(r.chain, func(a testAd) bool { return a.cid == ad })
 }
 
-// knows reports whether a walk stops at an ad.
+// knows reports whether a chain walk would stop at an ad, because the ad is known or an unfinished walk resumes there.
 func (r *replica) knows(index int) bool {
 	known, err := r.InChain(publisher, r.chain[index].cid)
 	r.must(err)
@@ -114,7 +114,8 @@ func (r *replica) walk(head, limit int) {
 	}
 }
 
-// walkFrom reads up to limit ads, and applies their removals. resumed is the position of the gap at which it starts, or 0.
+// walkFrom reads up to limit ads, and applies their removals. If it continues an unfinished walk, resumed is the position at which
+// that walk stopped. For a new walk, resumed is 0.
 func (r *replica) walkFrom(index int, pos, resumed store.Position, limit int) {
 	var refs []store.AdRef
 	for ; index >= 0 && len(refs) < limit && (len(refs) == 0 || !r.knows(index)); index-- {
@@ -183,7 +184,7 @@ func (r *replica) applyPending(choose func() bool) {
 	}
 }
 
-// syncPartly misses a head, or syncs to it completely, or reads and applies only some ads.
+// syncPartly does one of three things at random: it ignores the head, syncs up to the head, or reads and applies only some of the ads.
 func (r *replica) syncPartly(rng *rand.Rand, head int) {
 	switch rng.IntN(3) {
 	case 0:
@@ -254,7 +255,8 @@ func (r *replica) applied() map[int]bool {
 	return applied
 }
 
-// content returns the ads whose multihashes the store finds, each with the index of the ad that wrote the metadata.
+// content returns a map with a key for the index of each ad whose multihash the store finds. The value is the index of the ad that
+// wrote the metadata in the result.
 func (r *replica) content() map[int]int {
 	found := make(map[int]int)
 	for i, ad := range r.chain {

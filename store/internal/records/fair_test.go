@@ -36,7 +36,7 @@ func TestFindKeepsEveryProviderAndProtocolWhenItTruncates(t *testing.T) {
 	for i := range 20 {
 		storetest.Write(t, s, large.Next(fmt.Sprint(i), bitswap), storetest.Content, mh)
 	}
-	storetest.Write(t, s, large.Next("3", bitswap), storetest.Metadata) // now the newest
+	storetest.Write(t, s, large.Next("3", bitswap), storetest.Metadata) // makes "3" the newest record
 	storetest.Write(t, s, storetest.NewChain("a", "a").Next("a", bitswap), storetest.Content, mh)
 	storetest.Write(t, s, storetest.NewChain("b", "b").Next("b", bitswap), storetest.Content, mh)
 

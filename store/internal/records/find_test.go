@@ -64,7 +64,7 @@ func TestFindManyRecordsOfOneMultihash(t *testing.T) {
 func TestCorruptRowsAreErrors(t *testing.T) {
 	n := map[string]func(s *state.State) []byte{
 		"record":   func(*state.State) []byte { return rows.IDKey(rows.PrefixRecord, 1) },
-		"context":  func(s *state.State) []byte { return s.KeySecret.RecordIDKey(2, []byte("a")) }, // ID 1 belongs to the publisher
+		"context":  func(s *state.State) []byte { return s.KeySecret.RecordIDKey(2, []byte("a")) }, // peer number 1 is the publisher
 		"provider": func(*state.State) []byte { return rows.PeerKey(rows.PrefixProvider, "prov") },
 		"extended": func(*state.State) []byte { return rows.ContextKey(rows.PrefixExtended, "prov", nil) },
 		"ledger":   func(s *state.State) []byte { return s.KeySecret.LedgerKey(storetest.CID(1)) },
@@ -150,8 +150,8 @@ func TestFindFollowsABoundedNumberOfRecords(t *testing.T) {
 	}
 }
 
-// TestRemovalsNotYetDurableDoNotHideTheRest covers records that were just removed, whose IDs are still in the index. They must not
-// count toward the limit of a lookup, or it would miss although other records have the multihash.
+// TestRemovalsNotYetDurableDoNotHideTheRest covers records that were just removed, whose IDs are still in the index. These IDs must
+// not count toward the limit of a lookup. If they did, the lookup could miss a multihash that other records still have.
 func TestRemovalsNotYetDurableDoNotHideTheRest(t *testing.T) {
 	const maxFound, rest = 16, 3
 	cfg := storetest.Config(vfs.NewMem())

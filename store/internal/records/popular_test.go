@@ -30,7 +30,8 @@ func makePopular(t *testing.T, s *state.State, mhs ...multihash.Multihash) {
 	}
 }
 
-// checkPopular compares the summary of a multihash with the outcome of reading each record separately.
+// checkPopular compares the result of FindPopular, which uses a cached summary of the multihash's records, with the result of reading
+// each record separately.
 func checkPopular(t *testing.T, s *state.State, lookups *records.Lookups, mh multihash.Multihash) {
 	t.Helper()
 	popular, err := lookups.FindPopular(t.Context(), mh)
@@ -159,7 +160,7 @@ func TestRemovalTakesEffectAfterManyOtherChanges(t *testing.T) {
 	checkPopular(t, s, lookups, mh)
 	storetest.Write(t, s, c.Next("a", ""), storetest.Removal)
 	_, err := s.Update(func(tx *state.Tx) error {
-		for id := range uint64(20_000) { // more than the store remembers
+		for id := range uint64(20_000) { // more changes than the store tracks for updating summaries
 			storetest.Must(t, tx.Delete(rows.IDKey(rows.PrefixRecord, 1<<20+id)))
 		}
 		return nil
@@ -222,8 +223,8 @@ func TestCacheOfSummariesIsBounded(t *testing.T) {
 	checkPopular(t, s, lookups, mhs[0])
 }
 
-// While a provider moves a multihash from one record to the next, always adding before it removes, every lookup finds the
-// provider, and none finds a record whose removal had completed.
+// A provider moves a multihash from one record to the next, and always adds it to the new record before removing the old one. Every
+// concurrent lookup must find the provider, and no lookup may find a record whose removal has completed.
 func TestPopularLookupsDuringChanges(t *testing.T) {
 	t.Parallel()
 	s := storetest.Open(t, vfs.NewMem())

@@ -67,8 +67,8 @@ func (d doing) ad() records.Ad {
 }
 
 // TestPublishersOfOneRecord checks the precedence of ads when two publishers write the same record. Ads of different publishers take
-// effect in the order in which they are applied, and ads of one publisher in chain order. The number of the multihash that an ad adds
-// is its position, plus 100 for publisher q.
+// effect in the order in which they are applied. Ads of one publisher take effect in chain order. The ad at position n adds multihash
+// number n, or number n+100 if its publisher is q.
 func TestPublishersOfOneRecord(t *testing.T) {
 	slowtest.Mark(t)
 	p := func(pos rows.Position, e records.Effect) doing { return doing{"p", pos, e} }

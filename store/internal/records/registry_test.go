@@ -21,7 +21,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// fromAnyAd ignores the fields that identify the ad of an extended provider set.
+// fromAnyAd is a comparison option that ignores which ad an extended provider set came from.
 var fromAnyAd = cmpopts.IgnoreFields(rows.ExtendedSet{}, "Publisher", "Pos")
 
 func TestRegistryReflectsNewestAds(t *testing.T) {
@@ -152,7 +152,7 @@ func TestRegisteredProvidersAreBounded(t *testing.T) {
 	storetest.Must(t, records.On(s).Register(name(1), []string{"/dns/b"}, 10, 0))
 	c := storetest.NewChain("pub", name(2))
 	storetest.Write(t, s, c.Next("a", "m"), storetest.Updating(storetest.Content, records.ProviderUpdate{Time: storetest.Time}), storetest.MH(1))
-	storetest.Must(t, records.On(s).Register(name(4), []string{"/dns/a"}, 4, 4)) // 2 and 3 are forgotten
+	storetest.Must(t, records.On(s).Register(name(4), []string{"/dns/a"}, 4, 4)) // expires the registrations of 2 and 3
 	for n, want := range map[uint64][]string{1: {"/dns/b"}, 2: {"/dns/a"}, 4: {"/dns/a"}} {
 		if addrs, _, ok, err := records.On(s).ProviderEntry(name(n)); err != nil || !ok || !slices.Equal(addrs, want) {
 			t.Errorf("%d: %v %v %v", n, addrs, ok, err)
@@ -199,12 +199,13 @@ func TestProviderViewReflectsUpdates(t *testing.T) {
 	}
 }
 
-// TestRegisterProviderFollowsTheChainWhenClocksDiffer checks which provider entry wins when a copy from another indexer includes one.
+// TestRegisterProviderFollowsTheChainWhenClocksDiffer copies a provider's registry entry from another indexer to a store that has its
+// own entry, and checks which of the two is kept. The store's own entry comes from the ad with index 1.
 func TestRegisterProviderFollowsTheChainWhenClocksDiffer(t *testing.T) {
 	const year = 365 * 24 * time.Hour
 	now := time.Now()
 	for name, test := range map[string]struct {
-		copied      int // index of the copied entry's ad, or -1 for an ad that this store does not know; its own entry is from ad 1
+		copied      int // index of the ad that the copied entry comes from, or -1 if this store does not know that ad
 		own, theirs time.Time
 		want        string
 	}{

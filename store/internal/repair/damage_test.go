@@ -111,8 +111,9 @@ func damageLog(t *testing.T, rng *rand.Rand, disk vfs.FS, files map[string]strin
 	return fmt.Sprintf("%s %s from %d to %d", path.Base(name), what, from, to), first + uint64(from) - 32
 }
 
-// TestDamagedLogLosesOnlyDamagedPart checks that everything before the damage in the log is still found. A later multihash must be
-// found, cause a lookup error, or belong to an ad beyond the checkpoint, which will be applied again.
+// TestDamagedLogLosesOnlyDamagedPart checks that everything before the damage in the log is still found. For a multihash that was
+// written after the damage, one of three things must hold: it is found, its lookup fails, or its ad is beyond the checkpoint and will
+// be applied again.
 func TestDamagedLogLosesOnlyDamagedPart(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
@@ -185,7 +186,7 @@ func TestRepairOfOpenStoreSavesLogContent(t *testing.T) {
 	w.mustHold(t, cfg, "half of the log is zeros", math.MaxUint64, q, 1)
 }
 
-// mustHold opens the store and compares it with the model rounds times. Between rounds, it writes unrelated ads.
+// mustHold opens the store and compares it with the model, once per round. Between rounds, it writes unrelated ads.
 func (w written) mustHold(t *testing.T, cfg engine.Config, what string, sound uint64, q repair.Quarantined, rounds int) {
 	t.Helper()
 	s := storetest.OpenWith(t, cfg)
@@ -200,7 +201,7 @@ func (w written) mustHold(t *testing.T, cfg engine.Config, what string, sound ui
 		if n == rounds-1 {
 			return
 		}
-		// These new records must not inherit postings through record IDs that were used in the damaged part.
+		// The damaged part of the log used record IDs that may still have postings. The new records must not inherit those postings.
 		for range 1100 {
 			storetest.Write(t, s, c.Next(fmt.Sprint("new ", c.Last.Pos), "m"), storetest.Content, storetest.MH(1<<40+uint64(c.Last.Pos)))
 		}

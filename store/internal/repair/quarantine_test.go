@@ -37,11 +37,11 @@ const (
 	allTables
 )
 
-// closedStores caches an undamaged store for each of these constants.
+// closedStores caches an undamaged store for each of noTables, rowTables and allTables.
 var closedStores [allTables + 1]*vfs.MemFS
 
-// damagedStore returns the configuration of a damaged copy of a closed store. The store is the owner of "pub", with 10 ads of 40
-// multihashes each, and a holder of "held".
+// damagedStore returns the configuration of a damaged copy of a closed store. The store owns the publisher "pub", which has 10 ads of
+// 40 multihashes each. It is a holder (a former owner) of the publisher "held".
 func damagedStore(t *testing.T, tables int, damage func(vfs.FS) error) engine.Config {
 	t.Helper()
 	disk := closedStores[tables]
@@ -73,9 +73,9 @@ func damagedStore(t *testing.T, tables int, damage func(vfs.FS) error) engine.Co
 
 func nothing(vfs.FS) error { return nil }
 
-// flip flips a bit in the largest file that matches pattern. The bit is near the start, because Pebble searches for a flipped bit from
-// there, which can take seconds. flipEnd damages the end instead, so that a table cannot be opened. flipMiddle damages a log frame that
-// follows intact ones.
+// flip flips a bit near the start of the largest file that matches pattern. When a checksum fails, Pebble searches for the flipped bit
+// from the start, which can take seconds if the bit is further in. flipEnd damages the end instead, so that a table cannot be opened.
+// flipMiddle damages the middle, so that a log has intact frames before the damaged one.
 func flip(pattern string) func(vfs.FS) error {
 	return func(disk vfs.FS) error { return flipAt(disk, pattern, func(int) int { return 20 }) }
 }
@@ -92,7 +92,7 @@ func flipAt(disk vfs.FS, pattern string, at func(n int) int) error {
 	return flipTo(disk, pattern, at, 0)
 }
 
-// flipTo is like flipAt, but overwrites the byte with to unless to is 0.
+// flipTo is like flipAt if the argument to is 0. For any other value, it overwrites the byte with that value.
 func flipTo(disk vfs.FS, pattern string, at func(n int) int, to byte) error {
 	name, text := "", []byte(nil)
 	for file, b := range filesOf(disk, path.Dir(pattern)) {

@@ -12,8 +12,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// The target lacks the second multihash of each context, as if it had lost it. After the bound is recorded, the target removes two
-// contexts, and one of them is advertised again.
+// The target lacks the second multihash of each context, as if it had lost it. The test records the target's chain position in bounds.
+// Before the restore runs, the target removes two contexts, and one of them is advertised again. Only the context that was never
+// removed may get its multihashes from the source.
 func TestRestoreBringsBackNoRemovedContent(t *testing.T) {
 	source, target := storetest.Open(t, vfs.NewMem()), storetest.Open(t, vfs.NewMem())
 	chain := storetest.NewChain("publisher", "provider")

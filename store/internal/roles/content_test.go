@@ -19,7 +19,8 @@ import (
 )
 
 // TestContentCommittedAfterResumeIsNotSkipped covers an ad that begins while its publisher is closed or the store is frozen, and
-// commits after ingest has resumed. The ad must not be recorded as skipped, because the store searches for skipped ads only once.
+// commits after ingest has resumed. The ad must not be recorded as skipped. The store searches for skipped ads only once, when ingest
+// resumes, so it would never apply this ad.
 func TestContentCommittedAfterResumeIsNotSkipped(t *testing.T) {
 	skip := records.Effect{Kind: records.EffectMetadata, Verdict: rows.SkippedFrozen, HeldOnly: true}
 	for name, tc := range map[string]struct {

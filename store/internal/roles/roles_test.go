@@ -68,8 +68,9 @@ func wantRole(t *testing.T, s *state.State, pub peer.ID, role rows.Role, ranges 
 	return st
 }
 
-// TestClosingIsAtomicWithCheckpoint checks that the role, the end of the range and FrozenAt are all durable when CloseRoles returns.
-// Afterwards the checkpoint may advance, but the range must not, and closing again must return the same result.
+// TestClosingIsAtomicWithCheckpoint checks that the role, the end of the stored range and FrozenAt are all durable when CloseRoles
+// returns. Afterwards the checkpoint may advance, but the end of the range must not. Closing the publisher again must return the same
+// result.
 func TestClosingIsAtomicWithCheckpoint(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
@@ -176,8 +177,8 @@ func TestClosingRejectsLaterPuts(t *testing.T) {
 	storetest.Must(t, w.Put([]multihash.Multihash{storetest.MH(2)}))
 }
 
-// TestReopenedPublisherReportsClosingUntilCaughtUp checks that a reopened publisher reports the ad at which it was closed until
-// the skipped ads are applied. Closing it again before then returns the same ad.
+// TestReopenedPublisherReportsClosingUntilCaughtUp closes a publisher and reopens it. Until the skipped ads are applied, the store
+// must report the ad at which the publisher was closed. Closing the publisher again during that time must return the same ad.
 func TestReopenedPublisherReportsClosingUntilCaughtUp(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -271,8 +272,9 @@ func TestTakeoverIsAtomic(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestContentThatCommit50c7eecLeftOutIsFetched covers stores from an older release, which could leave content on the previous owner.
-// The store must report a lower checkpoint until it has fetched that content, even across a freeze.
+// TestContentThatCommit50c7eecLeftOutIsFetched covers a store from an older release, in which a takeover could leave the content of
+// some ads only on the previous owner. Until the store has fetched that content, it must report a checkpoint below those ads, even
+// across a freeze.
 func TestContentThatCommit50c7eecLeftOutIsFetched(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
@@ -370,8 +372,7 @@ func TestBackfillCompletesRanges(t *testing.T) {
 	}
 }
 
-// TestBackfillClosesTheGapBetweenRanges checks that a backfill requests exactly the ads that are older than the last range and not
-// stored.
+// TestBackfillClosesTheGapBetweenRanges checks that a backfill requests exactly the missing ads that precede the newest stored range.
 func TestBackfillClosesTheGapBetweenRanges(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -532,8 +533,8 @@ func TestRolesVersionChangesOnlyWithRoles(t *testing.T) {
 	}
 }
 
-// TestOffChainContentIsReported checks that off-chain content is reported after the publisher restores a backup or
-// starts a new chain, and that this state is stored on disk.
+// TestOffChainContentIsReported covers off-chain content, which comes from ads that are no longer in the publisher's chain. The store
+// must report such content after the publisher restores a backup or starts a new chain, and must keep this state on disk.
 func TestOffChainContentIsReported(t *testing.T) {
 	for name, prev := range map[string]int{"restored a backup": 0, "began anew": -1} {
 		t.Run(name, func(t *testing.T) {
@@ -562,8 +563,8 @@ func TestOffChainContentIsReported(t *testing.T) {
 			if !offChain() {
 				t.Error("the second ad is on no chain any more")
 			}
-			// A store with the same off-chain content must give it the same name. A store that took over later and has only part of it
-			// must not.
+			// Off-chain content is identified by a name. Another store with the same off-chain content must report the same name. A
+			// store that took over later and has only part of the content must not.
 			whole, later := storetest.Open(t, vfs.NewMem()), storetest.Open(t, vfs.NewMem())
 			storetest.Must(t, roles.On(whole).Open([]peer.ID{"pub"}, storetest.Time)[0])
 			storetest.Write(t, whole, ads[0], storetest.Content, storetest.MH(0))
@@ -592,8 +593,8 @@ func offChainParts(t *testing.T, s *state.State) []string {
 	return st.OffChainParts
 }
 
-// TestOffChainIncludesContentAfterCheckpoint covers an abandoned branch whose last ad is applied, but not the ad before it. The
-// store must report off-chain content, but without a name, because it does not have the complete branch.
+// TestOffChainIncludesContentAfterCheckpoint covers an abandoned branch whose last ad is applied, but not the ad before it. The store
+// must report off-chain content. It must not give that content a name, because a name identifies the complete content of a branch.
 func TestOffChainIncludesContentAfterCheckpoint(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	storetest.Must(t, roles.On(s).Open([]peer.ID{"pub"}, storetest.Time)[0])
@@ -667,8 +668,8 @@ func TestBackfillEndKeepsRoleChange(t *testing.T) {
 	}
 }
 
-// TestBackfillOfOtherChainDoesNotClaimOldOne covers a publisher that starts a new chain between a takeover and the backfill.
-// The store must not appear to be a replica of the old chain up to the takeover.
+// TestBackfillOfOtherChainDoesNotClaimOldOne covers a publisher that starts a new chain between a takeover and the backfill. The
+// backfill fetches only the new chain, so the store must not claim to have the part of the old chain that precedes the takeover.
 func TestBackfillOfOtherChainDoesNotClaimOldOne(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// forked returns the runs of a chain whose ads at the positions (fork, last] are abandoned, and which continues at next.
+// forked returns the runs of a chain in which the ads at the positions (fork, last] are abandoned. The chain continues at the position
+// next.
 func forked(fork, last, next Position, name ChainID) Runs {
 	rs := Runs{}.With(0, Run{Pos: 1000, Place: Place{Chain: ChainID{2}, Height: 1}})
 	return rs.Leave(fork, last, next, name).With(last, Run{Pos: next, Place: Place{Chain: ChainID{2}, Height: 2}})
@@ -58,7 +59,8 @@ func TestWithLeftAddsNamesAfterTheWholeChainWasAbandoned(t *testing.T) {
 	}
 }
 
-// The next copy from this store must include the copied content, which is not at the positions of the store's own branch.
+// A store has an unnamed abandoned branch of its own, and copies unnamed off-chain content from another store. The copied content is
+// at different positions than the branch, so it must be tracked separately. If it were not, a copy made from this store would omit it.
 func TestWithLeftKeepsUnnamedContentApartFromAnUnnamedBranch(t *testing.T) {
 	rs := forked(1000, 1005, 2000, ChainID{}).WithLeft([]ChainID{{}})
 	if !rs.LeftAmong(2, 2) {

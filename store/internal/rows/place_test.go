@@ -61,7 +61,8 @@ func TestRunOfAbandonedBranchIsKept(t *testing.T) {
 	}
 }
 
-// TestOffChainCopyKeepsItsNames checks that copied off-chain content keeps its names, even after earlier such content was forgotten.
+// TestOffChainCopyKeepsItsNames checks that off-chain content that is copied from another store keeps the names that identify it. This
+// must also hold after previously copied content was forgotten.
 func TestOffChainCopyKeepsItsNames(t *testing.T) {
 	rs := Runs{}.With(0, Run{Pos: 1 << 32, Place: Place{Chain: ChainID{2}, Height: 1}})
 	for _, names := range [][]ChainID{{{3}, {4}}, {{5}, {}}} {

@@ -76,8 +76,8 @@ func TestChangeReadsItsOwnWrites(t *testing.T) {
 	storetest.Must(t, err)
 }
 
-// TestPeerNumbersAreNeverReused checks that a number is never reused for another peer, even after a restart. An old number still
-// resolves to its peer after the peer has received a new one.
+// TestPeerNumbersAreNeverReused checks that the number that stands for a peer in the rows is never reused for another peer, even after
+// a restart. After a peer has received a new number, its old number must still resolve to it.
 func TestPeerNumbersAreNeverReused(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
@@ -112,8 +112,8 @@ func TestPeerNumbersAreNeverReused(t *testing.T) {
 	}
 }
 
-// TestPassedStaysBelowAdsToBeAppliedAgain checks that Passed does not advance beyond ads that will be reapplied. Newer removals must be
-// remembered until then.
+// TestPassedStaysBelowAdsToBeAppliedAgain checks that Passed does not advance beyond ads that will be reapplied. The store must
+// remember newer removals until those ads are done.
 func TestPassedStaysBelowAdsToBeAppliedAgain(t *testing.T) {
 	for name, tc := range map[string]struct {
 		again uint64 // number of ads queued for reapplying
