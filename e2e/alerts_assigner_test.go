@@ -52,7 +52,8 @@ func untilPool(t *testing.T, url, what string, ok func(assigner.PoolPage) bool) 
 	})
 }
 
-// TestAlertsWhenAnAssignerFails checks that the surviving assigner names the other, and stops when that one is back.
+// TestAlertsWhenAnAssignerFails checks that the surviving assigner reports the failed assigner as down, and that the report clears when
+// the failed assigner returns.
 func TestAlertsWhenAnAssignerFails(t *testing.T) {
 	t.Parallel()
 	p := startAssignerPair(t, workDir(t), false)

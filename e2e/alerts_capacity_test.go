@@ -19,7 +19,8 @@ func TestHealthWhileAPoolFills(t *testing.T) {
 	c.add("first", multihashes("fills the pool", 10))
 	c.announce(p.announce)
 
-	// fill restarts an indexer with a reserve that no disk has, so it freezes far below --freeze-at.
+	// fill makes an indexer full by restarting it with a disk reserve larger than any disk. The indexer then freezes although its usage
+	// is far below --freeze-at.
 	fill := func(ix *indexer) {
 		ix.kill()
 		ix.extra = append(ix.extra, "--freeze-at", "99.9", "--disk-reserve", "1000TiB")
@@ -69,7 +70,8 @@ func TestHealthWhileAPoolFills(t *testing.T) {
 
 	fill(p.indexers[2])
 	shows("list", `full now: no indexer can ingest`)
-	shows("page", `3 indexers are full`) // the list says the same while the assigner still considers the last one down
+	// Wait for the page too, because the list already prints "full now" while the assigner still considers the last indexer down.
+	shows("page", `3 indexers are full`)
 	c.add("second", multihashes("waits for room", 10))
 	c.announce(p.announce)
 	shows("list", `announces +1 waiting for an indexer; the longest wait so far is [0-9.]+ s, for `+c.id.String())

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Every daemon reports a certificate before and after it expires, and notices the renewal without a new connection.
+// TestAlertsAboutCertificates checks that every daemon reports a certificate that is about to expire or has expired. Each daemon must
+// also notice the renewal without a new connection.
 func TestAlertsAboutCertificates(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -101,7 +101,7 @@ func decay(t *testing.T, pattern string, atLeast int) {
 			t.Fatal(err)
 		}
 		if len(b) < atLeast {
-			continue // small files include the index's metadata, without which the indexer cannot start
+			continue // skip small files, such as the index's metadata, which the indexer needs in order to start
 		}
 		b[len(b)/2] ^= 0x55
 		if err := os.WriteFile(file, b, 0o600); err != nil {
@@ -198,8 +198,9 @@ func (ix *indexer) markedLongAgo(c *chain) {
 	})
 }
 
-// TestAlertsAboutTheKeysOfIndexers puts a proxy between a frontend and an indexer. The proxy first corrupts new fingerprints, and
-// later rejects requests for them. The frontend must detect on its own that it does not find new content.
+// TestAlertsAboutTheKeysOfIndexers puts a proxy between a frontend and an indexer. The frontend fetches the indexer's fingerprints
+// (short hashes of its multihashes) to decide which lookups to send there. The proxy first corrupts new fingerprints, and later rejects
+// requests for them. The frontend must detect on its own that it is missing new content.
 func TestAlertsAboutTheKeysOfIndexers(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -18,7 +18,8 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// TestAlertsWhenAFrontendFails checks that both assigners name a hung or killed frontend, but not one that stopped cleanly.
+// TestAlertsWhenAFrontendFails checks that both assigners report a frontend that hangs or is killed. They must not report a frontend
+// that stopped cleanly.
 func TestAlertsWhenAFrontendFails(t *testing.T) {
 	t.Parallel()
 	p := startAssignerPair(t, workDir(t), false)

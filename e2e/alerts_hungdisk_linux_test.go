@@ -17,8 +17,8 @@ import (
 	"github.com/signpost-index/signpost/announce"
 )
 
-// syncsEnv is the environment variable that makes this test binary exec the program at the given path, with its fsync calls
-// intercepted by a syncGate.
+// syncsEnv is the environment variable that makes this test binary act as a wrapper. Its value is the path of a program, which the
+// wrapper executes after it has arranged for a syncGate to intercept the program's fsync calls.
 const syncsEnv = "SIGNPOST_E2E_SYNCS"
 
 func init() {
@@ -64,8 +64,8 @@ func (g *syncGate) hang() {
 	g.open = sync.OnceFunc(g.shut.Unlock)
 }
 
-// prepare makes cmd start as this test binary (see syncsEnv). It also starts a goroutine that receives the seccomp listener from
-// the new process and serves it.
+// prepare changes cmd to run this test binary as a wrapper around the original program (see syncsEnv). It also starts a goroutine that
+// receives the seccomp listener from the new process, and then handles the listener's notifications.
 func (g *syncGate) prepare(cmd *exec.Cmd) {
 	theirs := os.NewFile(uintptr(g.socket[1]), "socket")
 	cmd.Env = append(cmd.Env, syncsEnv+"="+cmd.Path)
@@ -198,7 +198,8 @@ func TestAlertsWhenADiskHangs(t *testing.T) {
 		disk.hang()
 		c.add("after", multihashes("after", 10))
 		a := c.announced()
-		go func() { taken <- announce.NewSender(client).Send(t.Context(), ix.Ingest, a) }() // blocks until it is durable
+		// Send blocks until the indexer has made the announce durable.
+		go func() { taken <- announce.NewSender(client).Send(t.Context(), ix.Ingest, a) }()
 	}, map[string]string{"indexer": "store-slow"})
 	f.fires(t, dir, map[string][]string{"SignpostStoreSlow": {"indexer"}, "SignpostStoreFailed": nil})
 

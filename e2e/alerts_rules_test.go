@@ -91,8 +91,8 @@ func (o *observed) after(inject func(), codes map[string]string) fault {
 			}
 			return err
 		})
-		// An assigner's report includes the conditions of other daemons, so it can list a code before the assigner's own
-		// check raises it.
+		// Wait for the metric separately. An assigner's health report includes the conditions of other daemons, so the report can list a
+		// code before the assigner's own check has set the metric.
 		eventually(o.t, fmt.Sprintf("the metrics of %s show %s", name, code), func() error {
 			for series, v := range scrape(o.t, map[string]string{name: o.daemons[name]}) {
 				if strings.HasPrefix(series, conditionMetric+"{") && label(series, "code") == code && v == 0 {
@@ -101,7 +101,8 @@ func (o *observed) after(inject func(), codes map[string]string) fault {
 			}
 			return nil
 		})
-		eventually(o.t, "signpost health agrees with "+name, func() error { // a further condition may begin between the two requests
+		// Retry, because a new condition may appear between reading the conditions and running the command.
+		eventually(o.t, "signpost health agrees with "+name, func() error {
 			worst := 0
 			now, _ := o.conditions(name)
 			for _, severity := range now {
@@ -284,8 +285,8 @@ func TestAlertsAboutPublishersAndTheDenylist(t *testing.T) {
 	f.fires(t, dir, map[string][]string{"SignpostDenylistShrunk": {"indexer"}, "SignpostDenylistStale": nil})
 }
 
-// TestAlertsAreEachTestedWithAFault checks that for each rule, some test injects the real fault into real daemons and verifies that the
-// alert fires on their metrics.
+// TestAlertsAreEachTestedWithAFault checks that every alerting rule has a test in this package. Such a test injects the real fault into
+// real daemons, and verifies that the alert fires on their metrics.
 func TestAlertsAreEachTestedWithAFault(t *testing.T) {
 	files, err := filepath.Glob("*_test.go")
 	if err != nil || len(files) == 0 {

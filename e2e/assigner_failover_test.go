@@ -39,7 +39,7 @@ func startPairedAssigner(t *testing.T, dir, name, poolFile string, flags ...stri
 	return a
 }
 
-// startPrimaryAndStandby starts a primary and its standby, and waits until both have read the indexers.
+// startPrimaryAndStandby starts a primary assigner and its standby, and waits until both have polled the indexers.
 func startPrimaryAndStandby(t *testing.T, dir string, indexers []*indexer, flags ...string) (primary, standby *pairedAssigner) {
 	t.Helper()
 	file := writePool(t, dir, indexers...)
@@ -56,7 +56,7 @@ func (a *pairedAssigner) run(subcommand string, args ...string) string {
 	return commandOK(a.t, append([]string{"pool", subcommand, "--admin", a.Admin}, args...)...).stdout
 }
 
-// members returns the answer that frontends get.
+// members returns the member list that the assigner serves to frontends.
 func (a *pairedAssigner) members() (page assigner.PoolPage) {
 	a.t.Helper()
 	if err := json.Unmarshal(mustGet(a.t, a.HTTP+assigner.PoolPath, "").body, &page); err != nil {
@@ -81,7 +81,7 @@ func (a *pairedAssigner) awaitPeer(other *pairedAssigner) {
 	})
 }
 
-// awaitMembers waits until the assigner has read all these indexers.
+// awaitMembers waits until the assigner lists all the given indexers as members of the pool.
 func (a *pairedAssigner) awaitMembers(indexers ...*indexer) {
 	a.t.Helper()
 	eventually(a.t, a.name+" has read all members", func() error {
@@ -105,7 +105,7 @@ func (a *pairedAssigner) awaitPassive(want bool) {
 	})
 }
 
-// awaitCondition waits until the assigner's health report has the code, or no longer has it.
+// awaitCondition waits until the assigner's health report contains the code or, if want is false, until the code is absent.
 func (a *pairedAssigner) awaitCondition(code string, want bool) {
 	a.t.Helper()
 	eventually(a.t, fmt.Sprintf("%s reports %s: %v", a.name, code, want), func() error {
@@ -117,7 +117,7 @@ func (a *pairedAssigner) awaitCondition(code string, want bool) {
 	})
 }
 
-// mustNotOmit fails if the assigner claims that a member list without the indexer is complete.
+// mustNotOmit fails the test if the assigner's member list lacks ix and is not marked as incomplete.
 func (a *pairedAssigner) mustNotOmit(ix *indexer) {
 	a.t.Helper()
 	page := a.members()

@@ -197,8 +197,7 @@ func floodFrom(addr string, ids []peer.ID, w, rate int, start time.Time, during 
 	return took, heads, nil
 }
 
-// untilLastHeads waits until every owner has the newest announce of each of its
-// publishers.
+// untilLastHeads waits until the fake indexers have received the last head that was announced for each publisher.
 func untilLastHeads(t *testing.T, fakes []*ownerIndexer, last map[peer.ID]uint64) {
 	t.Helper()
 	timer := time.NewTimer(0)

@@ -79,7 +79,7 @@ func fillChain(
 	return sample, prev.Ad
 }
 
-// appendNumbered appends a node's k-th multihash to dst.
+// appendNumbered appends the k-th synthetic multihash of the indexer with the number node to dst.
 func appendNumbered(dst multihash.Multihash, node, k int) multihash.Multihash {
 	dst = append(dst, multihash.SHA2_256, 32)
 	for i := range 4 {

@@ -123,7 +123,7 @@ func (p *idlePool) prepareStores(t *testing.T, dir string, secret []byte) {
 		defer served.RUnlock()
 		p.polls.Add(1)
 		if head := heads[r.URL.Path]; head != nil {
-			_, _ = w.Write(head) // the indexer retries
+			_, _ = w.Write(head) // if the write fails, the indexer retries
 		} else {
 			http.NotFound(w, r)
 		}
@@ -177,7 +177,7 @@ func storeOneAd(s *store.Store, publisher peer.ID, addr string, mh multihash.Mul
 	return err
 }
 
-// counted returns the URL of a TCP proxy for the given URL, which adds its bytes to p.traffic.
+// counted starts a TCP proxy for url and returns the proxy's URL. The proxy adds the number of bytes that it forwards to p.traffic.
 func (p *idlePool) counted(t *testing.T, url string) string {
 	ln, err := net.Listen("tcp", anyPort)
 	if err != nil {
@@ -185,7 +185,7 @@ func (p *idlePool) counted(t *testing.T, url string) string {
 	}
 	t.Cleanup(func() { ln.Close() })
 	forward := func(to, from net.Conn) {
-		_, _ = io.Copy(countingWriter{to, &p.traffic}, from) // the daemons see the closed connection
+		_, _ = io.Copy(countingWriter{to, &p.traffic}, from) // on an error, the daemons see the connection close
 		to.Close()
 		from.Close()
 	}
@@ -227,7 +227,7 @@ func (p *idlePool) advertise() {
 	p.want.with(newHolding(p.active.id, []byte(context), bitswap), mhs)
 }
 
-// untilIdle waits until the pool is healthy, and the polls of all publishers that follow a start have ended.
+// untilIdle waits until the pool is healthy, and the indexers have finished polling all publishers after startup.
 func (p *idlePool) untilIdle(t *testing.T) {
 	within(t, idleTimeout, "the pool is replicated", func() error {
 		resp, err := client.Get(p.assigner.ready().Admin + health.Path)
@@ -246,7 +246,7 @@ func (p *idlePool) untilIdle(t *testing.T) {
 	})
 	polls, lastPoll := int64(0), time.Now()
 	within(t, idleTimeout, "the pool is idle", func() error {
-		// The indexers poll each publisher when they start, and again when the assigner tells them to.
+		// Expect four polls per publisher: each of its two owners polls at startup, and again when the assigner tells it to.
 		if now := p.polls.Load(); now != polls || now < int64(2*2*(p.publishers-1)) && time.Since(p.started) < time.Minute {
 			polls, lastPoll = now, time.Now()
 		}

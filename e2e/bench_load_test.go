@@ -40,7 +40,7 @@ type load struct {
 	hits   float64 // fraction of lookups that are for stored multihashes, 0 to 1
 	stocks []stock // the stored content; hits rotate through the providers
 	miss   string  // URL path for misses, or "" to use the same path as for hits
-	seed   string  // determines which keys are looked up
+	seed   string  // determines which multihashes are looked up
 	// every is the interval between the requests of one connection. A slow response delays the next request.
 	every time.Duration
 	stop  *atomic.Bool // if not nil, setting it ends the load early
@@ -49,7 +49,7 @@ type load struct {
 // loadFigures holds the measurements of a load.
 type loadFigures struct {
 	took      []time.Duration // latency of each request, sorted
-	undecided int             // number of 503 or partial responses, which are allowed but reported
+	undecided int             // number of 503 or partial responses; they are reported, but are not errors
 	elapsed   time.Duration
 }
 

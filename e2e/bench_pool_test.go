@@ -28,7 +28,8 @@ const (
 	poolWarm = 300 * time.Millisecond
 	// poolFirst is the duration of each target's warm-up before the first row.
 	poolFirst = 2 * time.Second
-	// poolUndecided is the fraction of responses that may be 503 or partial, to allow for a busy machine. None may be wrong.
+	// poolUndecided is the fraction of responses that may be 503 or partial, to allow for a busy machine. Wrong responses are never
+	// allowed.
 	poolUndecided = 0.01
 	// poolAds is the number of advertisements per second that each ingesting indexer receives.
 	poolAds = 5
@@ -370,7 +371,7 @@ func (b *benchPool) ingestCPU(busy []*poolNode) time.Duration {
 	return time.Duration(float64(after-before) / (puts2 - puts))
 }
 
-// publishWhile runs work in a new goroutine. Until it returns, the publishers of the busy nodes take turns to advertise new
+// publishWhile runs work in a new goroutine. Until work returns, the publishers of the busy nodes take turns to advertise new
 // multihashes.
 func (b *benchPool) publishWhile(busy []*poolNode, work func() error) {
 	b.t.Helper()

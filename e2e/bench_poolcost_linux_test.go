@@ -27,8 +27,8 @@ import (
 )
 
 const (
-	// costMultihashes is the size of the whole pool. It is the same for every number of indexers, so that the frontend's
-	// cache answers the same share of hits.
+	// costMultihashes is the total number of multihashes in the pool. It does not depend on the number of indexers, so that the
+	// frontend's cache answers the same share of hits in every pool.
 	costMultihashes = 200_000
 	// costTurn is how long a row is measured before the next row takes its turn.
 	costTurn = 100 * time.Millisecond
@@ -47,7 +47,7 @@ var (
 	cidRoute = costRoute{name: "/cid", path: "/cid/", accept: asJSON, missStatus: http.StatusNotFound}
 	// multihashRoute is the only route whose key is in base58.
 	multihashRoute = costRoute{name: "/multihash", path: "/multihash/", accept: asJSON, missStatus: http.StatusNotFound}
-	// kuboRoute has the filter and the Accept header of boxo's client with HTTP retrieval enabled.
+	// kuboRoute imitates Kubo. It sends the same protocol filter and Accept header as boxo's client with HTTP retrieval enabled.
 	kuboRoute = costRoute{
 		name:       "/routing/v1",
 		path:       "/routing/v1/providers/",
@@ -151,7 +151,7 @@ func startCostRows(t *testing.T, prefix string, n int, selected *regexp.Regexp) 
 			row.name = fmt.Sprintf("%s%s, %s, %s", prefix, name, route.name, outcome)
 			if selected.MatchString(row.name) {
 				row.connect(t)
-				row.turn(t, 0) // the frontend closes a connection whose first request is late
+				row.turn(t, 0) // use the connections now, or the frontend closes them as unused
 				rows = append(rows, row)
 			}
 		}

@@ -28,13 +28,14 @@ import (
 
 const (
 	popularRecords = 100_000
-	// popularReferenceRecords is the number of records at storetheindex, where more would make the run much longer.
+	// popularReferenceRecords replaces popularRecords for storetheindex, which would take much longer with more records.
 	popularReferenceRecords = 20_000
 	popularProviders        = 2000
-	// popularRounds is the number of samples of each figure. A first lookup needs a new multihash for each sample.
+	// popularRounds is the number of samples of each figure. Each sample of a first lookup needs a multihash that has never been looked
+	// up, so this is also the number of popular multihashes of each kind.
 	popularRounds = 3
 	popularSlice  = 2 * time.Second
-	popularBatch  = 1000 // per sample of the cost of ingest and removal
+	popularBatch  = 1000 // number of ads in each sample of the cost of ingest and removal
 
 	routingPath = "/routing/v1/providers/"
 )
@@ -117,7 +118,7 @@ func dealMetadata(piece multihash.Multihash) []byte {
 		[]byte("\x6cVerifiedDeal\xf5\x6dFastRetrieval\xf5"))
 }
 
-// pushDeal publishes a deal whose context ID is the multihash own. The deal contains own and the shared multihashes.
+// pushDeal publishes an ad for a storage deal. Its entries are the multihashes in shared plus own, which is also its context ID.
 func pushDeal(c *chain, provider peer.ID, own multihash.Multihash, shared []multihash.Multihash) {
 	ad := c.ad(string(own), c.entries(append(slices.Clone(shared), own), 1000)[0])
 	ad.Provider = provider.String()
@@ -150,8 +151,8 @@ func (b *popularBench) fill(records int) {
 	untilIdle(t, b.indexer)
 }
 
-// awaitRecords waits until the indexer has the given number of records for each multihash. It starts with the last, so
-// that it sends few requests while ingest is in progress.
+// awaitRecords waits until the indexer has the given number of records for each multihash. It checks the multihashes from last to first,
+// so that it sends few requests while ingest is in progress.
 func (b *popularBench) awaitRecords(mhs []multihash.Multihash, want int) {
 	within(b.t, 30*time.Minute, "the indexer applies the advertisements", func() error {
 		for ; len(mhs) > 0; mhs = mhs[:len(mhs)-1] {
@@ -225,7 +226,8 @@ func (b *popularBench) measureRepeated() {
 	}
 }
 
-// measureNeighbors sends 500 ordinary lookups per second, with and without 32 connections that request complete answers.
+// measureNeighbors measures how lookups of popular multihashes slow down ordinary lookups. It sends 500 ordinary lookups per second,
+// with and without 32 other connections that request complete answers for a popular multihash.
 func (b *popularBench) measureNeighbors() {
 	p99 := func() time.Duration {
 		return b.request(4, 8*time.Millisecond, asJSON, func() string { return b.nextOrdinary("/cid/") }).at(0.99)
@@ -256,7 +258,8 @@ func (b *popularBench) measureNeighbors() {
 	}
 }
 
-// measureIngest compares ads that contain the popular multihashes with ads that contain as many new ones.
+// measureIngest measures the CPU time to ingest and to remove ads that contain the popular multihashes. The baseline is ads of the same
+// size that contain only new multihashes.
 func (b *popularBench) measureIngest() {
 	cost := func(own []multihash.Multihash, want int) float64 {
 		before := exactCPU(b.t, b.indexer)
@@ -265,7 +268,7 @@ func (b *popularBench) measureIngest() {
 		return float64(exactCPU(b.t, b.indexer) - before)
 	}
 	for round := range popularRounds {
-		var ingest, removal [2]float64 // of ordinary and of popular ads
+		var ingest, removal [2]float64 // index 0 is for ordinary ads, and index 1 for popular ads
 		for popular := range 2 {
 			own := multihashes(fmt.Sprint("ingest ", round, popular), popularBatch)
 			for _, mh := range own {
@@ -279,7 +282,8 @@ func (b *popularBench) measureIngest() {
 			for _, mh := range own {
 				b.large.remove(string(mh))
 			}
-			end := multihashes(fmt.Sprint("end ", round, popular), 20) // removals alone may be applied in any order
+			// Removals may be applied in any order, so append an ad with content and wait for that content instead.
+			end := multihashes(fmt.Sprint("end ", round, popular), 20)
 			b.large.add(string(end[0]), end)
 			removal[popular] = cost(end, 1)
 			b.awaitRecords(own, 0)
@@ -289,8 +293,8 @@ func (b *popularBench) measureIngest() {
 	}
 }
 
-// request sends requests on several connections for popularSlice, with at least the given interval on each. The reference
-// implementation may fail under load. The latency of a failed request is recorded like any other.
+// request sends requests on conns connections for the duration popularSlice. Requests on one connection are at least interval apart. The
+// reference implementation may fail under load, and the latency of a failed request is recorded like any other.
 func (b *popularBench) request(conns int, interval time.Duration, accept string, url func() string) loadFigures {
 	var mu sync.Mutex
 	var f loadFigures
@@ -360,8 +364,8 @@ func exactCPU(t *testing.T, p *process) (total time.Duration) {
 	return total
 }
 
-// measurePopularStore compares two stores over the whole life of popularRecords ads, including the compaction of their
-// postings. In one store, all ads share a multihash.
+// measurePopularStore compares the CPU time that two stores need to add popularRecords ads, remove them, and compact their postings. In
+// one store, all ads share a multihash. In the other, no multihash is shared.
 func measurePopularStore(t *testing.T, table *sideTable) {
 	own, other := multihashes("own", popularRecords), multihashes("other", popularRecords)
 	var costs [2]time.Duration

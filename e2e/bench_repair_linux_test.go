@@ -26,11 +26,12 @@ const (
 	// Each connection sends a lookup every repairConns milliseconds, so the rate is 1,000 per second. With this many connections,
 	// a short stall does not reduce the rate.
 	repairConns = 64
-	// repairWindow is the duration of each latency measurement, except those that last as long as a repair.
+	// repairWindow is the duration of a latency measurement. Measurements during a repair last as long as the repair instead.
 	repairWindow = 20 * time.Second
 	warmUpWindow = 3 * time.Second
 
-	// An indexer logs these messages after a repair from recent blocks, after a merge, and after a pass of the scrub.
+	// An indexer logs these messages after it has fetched ads from another replica's cache of recent blocks, after it has merged another
+	// replica into its store, and after it has scrubbed its store (checked all data for corruption).
 	recentFetched = "fetched ads from another replica"
 	mergeFinished = "merged another replica"
 	scrubFinished = "scrubbed the store"
@@ -39,8 +40,8 @@ const (
 // TestBenchRepair measures what repairs and scrubs cost in a pool of two replicas. It runs only with SIGNPOST_BENCH=1.
 // SIGNPOST_BENCH_REPAIR_MHS is the number of multihashes in each replica.
 //
-// A recent difference should be repaired within 30 s, and neither a merge nor a scrub should more than double the p99 of lookups.
-// These figures depend on the machine, so the benchmark only reports them.
+// The targets are that recently missed ads are repaired within 30 s, and that neither a merge nor a scrub more than doubles the p99
+// latency of lookups. These figures depend on the machine, so the benchmark reports them but does not enforce them.
 func TestBenchRepair(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")
@@ -87,7 +88,8 @@ func startRepairBench(t *testing.T, mhs int) *repairBench {
 	b.indexers = []*indexer{b.source, b.target}
 	b.file = writePool(t, b.dir, b.indexers...)
 	b.startAssigner(t, freeAddr(t), "--replication", "2", "--poll-interval", "2s")
-	// Without filters, every lookup reaches the indexers, and no restart causes a scan for a new filter.
+	// Disable the frontend's filters, so that every lookup reaches the indexers. A restarted indexer then also does not have to scan its
+	// store to build a new filter.
 	frontend := spawn(t, b.dir, "frontend", "frontend", "--listen", anyPort, "--assigner", b.announce, "--filter-memory", "0")
 	b.frontend = frontend.ready().HTTP
 	b.daemons = []*process{b.source.process, b.target.process, b.assigner, frontend}
@@ -96,8 +98,9 @@ func startRepairBench(t *testing.T, mhs int) *repairBench {
 		hits: 0.5, stocks: []stock{{large.id, sample}},
 	}
 
-	// The large chain needs one real advertisement, because lookups return only providers that have addresses. The other publishers
-	// outnumber those that die later, so that the indexers do not suspect their own network.
+	// The large chain needs one real advertisement, because lookups return only providers that have addresses. The small publishers
+	// ensure that healthy publishers outnumber those that go offline later. If most publishers were unreachable, the indexers would
+	// raise a health warning about their network.
 	large.head = head
 	healthy := []*ledger{large, newLedger(t, "small 1"), newLedger(t, "small 2")}
 	for _, publisher := range healthy {
@@ -124,7 +127,8 @@ func compactStore(t *testing.T, data, secretFile string) {
 	}
 }
 
-// measureRecent measures a repair from the source's recent blocks, without lookups.
+// measureRecent measures a repair in which the target fetches the missed ads from the source's cache of recent blocks. No lookups run
+// during the repair.
 func (b *repairBench) measureRecent() {
 	idle := b.startCosts("idle pool")
 	<-time.After(5 * time.Second)
@@ -147,15 +151,16 @@ func (b *repairBench) measureScrub() {
 	before := b.measureWindow("before the scrub")
 	b.restartBoth("--scrub-interval", "1s")
 	during := b.measureWindow("during the scrub")
-	progress, _ := os.ReadFile(filepath.Join(b.source.dir, "damage.json")) // if it is unreadable, the check below needs the log
+	progress, _ := os.ReadFile(filepath.Join(b.source.dir, "damage.json")) // on an error, the check below relies on the log alone
 	if !strings.Contains(string(progress), "Cursor") && !strings.Contains(b.source.log(), scrubFinished) {
 		b.t.Error("the source has neither started nor finished a scrub")
 	}
-	b.restartBoth("--scrub-interval", "0") // with any other interval, the pass would continue
+	b.restartBoth("--scrub-interval", "0") // with any other interval, the scrub in progress would continue
 	b.addRatios("scrub", before, during, b.measureWindow("after the scrub"))
 }
 
-// measureMerge measures the repair of a difference that the recent blocks do not cover, and lookups during that merge.
+// measureMerge deletes the source's cache of recent blocks, so that the target has to merge the source's replica to get the missed ads.
+// It measures that merge, and the latency of lookups during it.
 func (b *repairBench) measureMerge() {
 	before := b.measureWindow("before the merge")
 	missed := b.missAds("old")
@@ -188,7 +193,8 @@ func (b *repairBench) measureMerge() {
 	b.addRatios("merge", before, during, b.measureWindow("after the merge"))
 }
 
-// missAds kills the target. It returns a publisher that has since added repairAds advertisements and then gone offline.
+// missAds makes the target miss advertisements, and returns their publisher. It kills the target, publishes repairAds advertisements to
+// the source alone, and then takes the publisher offline.
 func (b *repairBench) missAds(name string) *ledger {
 	missed := newLedger(b.t, name)
 	missed.publish(repairAdSize)
@@ -322,7 +328,8 @@ func (b *repairBench) measureWindow(name string) loadFigures {
 	return stop()
 }
 
-// addRatios compares the latencies during some work with both baselines. The difference between the two ratios shows the noise.
+// addRatios reports the latencies during some work relative to those before it and to those after it. The difference between the two
+// ratios shows the measurement noise.
 func (b *repairBench) addRatios(work string, before, during, after loadFigures) {
 	for _, percent := range []float64{50, 99} {
 		row := fmt.Sprintf("**p%v during the %s**, relative to ", percent, work)

@@ -33,7 +33,7 @@ func TestBenchServe(t *testing.T) {
 	for _, r := range rows {
 		r.route, r.missPercent = cidRoute, productionMissPercent
 		r.connect(t)
-		r.turn(t, 0) // a daemon closes a connection whose first request is late
+		r.turn(t, 0) // use the connections now, or the daemon closes them as unused
 	}
 	measureCosts(t, rows, 10*time.Second, productionRate)
 }

@@ -15,9 +15,10 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestBenchSecondSite measures the bulk start of a second site, and then how long changes take to reach it. The round-trip time
-// between the sites is siteLatency. Both the upload and the download have that latency, although a bucket at one of the sites would
-// avoid it for one of them. It runs only with SIGNPOST_BENCH=1.
+// TestBenchSecondSite measures how long it takes to start a second site from a snapshot of the first, and then how long changes take to
+// reach the second site. The round-trip time between the sites is siteLatency. The snapshot crosses that link twice, for the upload and
+// for the download, although a real deployment could keep the bucket at one site and cross it only once. The benchmark runs only with
+// SIGNPOST_BENCH=1.
 func TestBenchSecondSite(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")

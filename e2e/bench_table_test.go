@@ -23,8 +23,8 @@ func (f benchFigures) cpuPerMh() float64     { return perUnit(f.cpu, f.mhs()) }
 func (f benchFigures) cpuPerAd() float64     { return perUnit(f.cpu, f.allAds()) }
 func perUnit(d time.Duration, n int) float64 { return d.Seconds() * 1e6 / float64(n) }
 
-// target returns the case's performance target, and the percentage of it that was reached. For CPU time, that is the percentage of the
-// budget that was used.
+// target returns the case's performance target, and the measured value as a percentage of that target. For a CPU time target, a lower
+// percentage is better.
 func (f benchFigures) target(all []benchFigures) (target, reached string) {
 	base := slices.IndexFunc(all, func(o benchFigures) bool { return o.name == "a-json" })
 	against := func(rate float64, what string) (string, string) {

@@ -29,8 +29,8 @@ const (
 	sideStatic    = "bare net/http handler"
 )
 
-// inTurns calls run for each signpost binary in turn, for the given number of rounds. During each call, the variable signpost names
-// that binary.
+// inTurns calls run for each signpost binary in turn, for the given number of rounds. During each call, the package variable signpost
+// holds the path of that binary.
 func inTurns(t *testing.T, rounds int, run func(t *testing.T, program string)) {
 	for range rounds {
 		eachSignpost(func(program string) { t.Run(program, func(t *testing.T) { run(t, program) }) })

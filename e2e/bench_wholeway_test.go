@@ -24,7 +24,7 @@ const (
 	benchChunkSize = 16_384
 )
 
-// benchPoll is the minimum interval between checks whether a chain is durable. In a long run, the interval grows to the elapsed time
+// benchPoll is the minimum interval at which untilDurable polls the indexer. In a long run, the interval grows to the elapsed time
 // divided by benchLooks.
 const (
 	benchPoll  = 5 * time.Millisecond
@@ -208,8 +208,8 @@ func (c *chain) genesis() cid.Cid {
 	}
 }
 
-// untilDurable waits until all advertisements up to the head are durable. It fails only if ingest stops making progress. It first
-// polls the status of the two ends of the chain, which is cheap for the daemon.
+// untilDurable waits until all advertisements up to the head are durable. It has no overall timeout, and fails only if ingest stops
+// making progress. To keep the load on the indexer low, it polls only the status of the oldest ad and the head until both are indexed.
 func untilDurable(t *testing.T, ix *indexer, c *chain, oldest cid.Cid) {
 	t.Helper()
 	start := time.Now()

@@ -75,7 +75,8 @@ func TestReleasedSnapshotIsRestored(t *testing.T) {
 		s.unpack(t, "snapshot", place)
 		commandOK(t, "restore", place, "--data", filepath.Join(dir, "restored"))
 		ix := startIndexer(t, dir, "restored")
-		commandOK(t, "store", "mark-whole", "--admin", ix.Admin) // otherwise misses are inconclusive until the publishers respond
+		// Until a restored store is marked as complete or its publishers respond, its misses are inconclusive.
+		commandOK(t, "store", "mark-whole", "--admin", ix.Admin)
 		s.Found["snapshot"].index(t).mustFind(t, ix.Find, "before a publisher answers")
 		s.goOn(t, ix, s.chain(t, dir, "first"), s.chain(t, dir, "second"))
 	})
@@ -148,7 +149,7 @@ func TestReleasedPoolResumes(t *testing.T) {
 		open()
 
 		draining, reindexing := p.byID(t, s.Draining), p.byID(t, s.Reindexing)
-		untilIndexed(t, reindexing.Ingest, chains[2].head) // its only announce is the one in the journal
+		untilIndexed(t, reindexing.Ingest, chains[2].head) // this head was announced only through the journal
 		eventually(t, "the drained indexer has nothing left", func() error {
 			if roles := draining.roles(); len(roles) > 0 {
 				return fmt.Errorf("%+v; the plan:\n%s", roles, p.command(t, "plan").stdout)
@@ -205,7 +206,8 @@ func TestReleasedPublisherResumes(t *testing.T) {
 				t.Errorf("%s of then: held by %q, %v", root, held, err)
 			}
 		}
-		ix.stop() // otherwise the publisher's shutdown waits several seconds for an unused connection
+		// Stop the indexer first, or the publisher's shutdown waits several seconds for the indexer's unused connection.
+		ix.stop()
 	})
 }
 

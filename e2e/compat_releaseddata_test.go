@@ -148,8 +148,8 @@ func (s releasedSet) chain(t testing.TB, dir, name string) *chain {
 	return c
 }
 
-// comeBack starts the named publishers at new addresses. Because nothing listens at the recorded addresses, it writes the new
-// ones into the given data directories of indexers. The publishers block all requests until open is called.
+// comeBack starts the named publishers at new addresses. Nothing listens at the addresses that the release recorded, so comeBack writes
+// the new addresses into each indexer directory in data. The publishers block all requests until open is called.
 func (s releasedSet) comeBack(t testing.TB, dir string, names []string, data ...string) (chains []*chain, open func()) {
 	t.Helper()
 	opened, addrs := make(chan struct{}), make(map[peer.ID]string)

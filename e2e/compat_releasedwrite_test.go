@@ -24,8 +24,9 @@ import (
 // writeEnv is the environment variable that names the binary that writes the data.
 const writeEnv = "SIGNPOST_WRITE_RELEASE"
 
-// oldHost is the address of the publishers while the data is written. The data records their addresses, so an indexer that opens
-// it later connects to them. No other test uses this host, and the ports are outside the ephemeral range.
+// oldHost is the IP address of the publishers while the data is written. Their addresses are stored in the data, so an indexer that
+// opens the data later tries to connect to them. To keep it from reaching another test's server, no other test uses this host, and the
+// ports are outside the ephemeral range.
 const oldHost = "127.0.0.8"
 
 // TestWriteReleasedData writes the data that later releases must be able to open (see releasedDir), using the binary that

@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// olderEnv names an older binary. make rollback builds one that cannot open the current store format, and make upgrade builds one
-// that does not repair replicas.
+// olderEnv is the environment variable that holds the path of an older binary. For "make rollback", that binary cannot open the current
+// store format. For "make upgrade", it does not repair replicas.
 const olderEnv = "SIGNPOST_OLDER_BINARY"
 
-// rollback follows "Go back to an older store format" in doc/reference/versions.md.
+// rollback is a pool on which a test runs the procedure "Go back to an older store format" in doc/reference/versions.md.
 type rollback struct {
 	*pool
 	t       *testing.T
@@ -76,7 +76,7 @@ func (r *rollback) addOlder(name string) {
 	eventually(r.t, "the older indexer is active", func() error { return r.checkActive(r.t, ix) })
 }
 
-// removable is the check that operators repeat while an indexer drains.
+// removable returns nil if "pool remove --dry-run" succeeds for ix. Operators repeat this check while an indexer drains.
 func (r *rollback) removable(ix *indexer) error {
 	if out := command(r.t, "pool", "remove", ix.Admin, "--dry-run", "--admin", r.admin); out.code != 0 {
 		return fmt.Errorf("%s\n%s", out.stderr, r.command(r.t, "plan").stdout)
@@ -84,7 +84,8 @@ func (r *rollback) removable(ix *indexer) error {
 	return nil
 }
 
-// findAll is the check between two indexers: signpost find must succeed for known CIDs.
+// findAll checks that "signpost find" succeeds for one CID of each ad that still has content. Operators run this check after they have
+// drained one indexer and before they continue with the next.
 func (r *rollback) findAll() {
 	r.t.Helper()
 	args := []string{"find", "--find", r.frontend}
@@ -98,7 +99,7 @@ func (r *rollback) findAll() {
 	commandOK(r.t, args...)
 }
 
-// retireFirst drains the first indexer, checks the pool, and takes the indexer away.
+// retireFirst drains the first indexer, checks that content is still found, and then removes the indexer from the pool and stops it.
 func (r *rollback) retireFirst() {
 	r.t.Helper()
 	ix := r.indexers[0]

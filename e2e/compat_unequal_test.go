@@ -27,8 +27,8 @@ const (
 // TestUpgradeRepairsReplicas upgrades pools of an older binary whose replicas differ, and whose publishers are dead. No answer may
 // be wrong, except as difference.looksEqual describes, and the replicas must become equal without an operator.
 //
-// Each difference first gets a pool of its own. An indexer with unique content makes all misses inconclusive while it restarts,
-// which would hide a wrong 404 that another difference causes.
+// Each kind of difference is first tested in a separate pool, and then all are tested together. In a shared pool, one difference can
+// hide a wrong 404 that another causes: while an indexer with unique content restarts, all misses are inconclusive.
 func TestUpgradeRepairsReplicas(t *testing.T) {
 	t.Parallel()
 	older := os.Getenv(olderEnv)
@@ -185,7 +185,7 @@ func (p *pool) checkSurvival(t *testing.T) error {
 	return err
 }
 
-// checkOwners returns an error unless a publisher has two owners, and each of them returns exactly what the ledger wants.
+// checkOwners returns an error unless the publisher has two owners, and each owner returns exactly the results that the ledger expects.
 func (p *pool) checkOwners(b *ledger) error {
 	owners, err := ownersOf(p.indexers, b.id)
 	if err != nil {

@@ -18,13 +18,13 @@ import (
 type difference struct {
 	name   string
 	create func(c *unequalChain)
-	// looksEqual is true if the older binary reports the same progress for both replicas. Its frontend then returns 404 for the
-	// content that only one of them has, while that indexer restarts. No newer binary needs to be running for that.
+	// looksEqual is true if the older binary reports the same progress for both replicas. While one of the two indexers restarts, the
+	// older frontend then returns 404 for content that only this indexer has. That happens even if no daemon has been upgraded yet.
 	looksEqual bool
 }
 
-// These functions rely on the older binary in two ways. It tells no indexer of an announce that was sent to another one, and it
-// retries a failed fetch only after a minute, or after an announce.
+// differences lists the cases to test. Their create functions rely on two behaviors of the older binary. An announce that is sent
+// directly to one indexer never reaches the other. A failed fetch is retried only after a minute, or after another announce.
 var differences = []difference{
 	{name: "missed", create: missChanges},
 	{name: "unfinished", create: interruptFirstSync},
@@ -44,7 +44,8 @@ func missChanges(c *unequalChain) {
 	c.sync(c.ahead, 0, 2, 3, 5)
 }
 
-// interruptFirstSync ends a first sync when both replicas have read the chain, but one has the entries of more advertisements.
+// interruptFirstSync leaves the first sync unfinished at both replicas. Both have fetched all advertisements, but one replica has
+// fetched the entries of more advertisements than the other.
 func interruptFirstSync(c *unequalChain) {
 	c.publishAds(6)
 	c.source.withhold(c.entriesOf(2, 3, 4, 5)...)
@@ -53,7 +54,8 @@ func interruptFirstSync(c *unequalChain) {
 	c.sync(c.ahead, 0, 1, 2, 3)
 }
 
-// interruptFirstWalk ends a first sync when neither replica has walked back to the first advertisement, but one has come closer.
+// interruptFirstWalk stops both replicas while they follow the chain back from its head. Neither reaches the first advertisement, but
+// one replica gets further than the other.
 func interruptFirstWalk(c *unequalChain) {
 	c.publishAds(6)
 	c.source.withhold(c.ads[3].cid)
@@ -85,14 +87,14 @@ func applyDifferentAds(c *unequalChain) {
 	c.sync(c.behind, 0, 2, 3)
 }
 
-// unequalChain is a dead publisher whose replicas differ. Its ledger expects the union of the replicas' content.
+// unequalChain is a publisher that has gone offline and whose two replicas differ. Its ledger expects the union of their content.
 type unequalChain struct {
 	*ledger
 	name          string
 	looksEqual    bool
 	pool          *pool
 	source        *withholder
-	aheadFirst    bool // the upgrade reaches the owner ahead before the owner behind
+	aheadFirst    bool // whether the indexer in ahead is upgraded before the indexer in behind
 	ahead, behind *indexer
 	has           map[*indexer][]int // the advertisements whose content each owner returns, as indexes into ads
 }
@@ -123,7 +125,7 @@ func (c *unequalChain) publishAds(n int) {
 	}
 }
 
-// update publishes new metadata for the content of the n-th advertisement. The update gets no index in ads.
+// update publishes new metadata for the content of the n-th advertisement. The update is not appended to c.ads.
 func (c *unequalChain) update(n int) {
 	old := c.ads[n]
 	ad := c.ad(old.name, schema.NoEntries)
@@ -168,7 +170,8 @@ func (c *unequalChain) sync(ix *indexer, ads ...int) {
 	c.awaitReplicas()
 }
 
-// awaitReplicas also waits for the end of the owners' syncs, so that they do not fetch a block that is served later.
+// awaitReplicas waits until each owner has the content that c.has lists for it, and has finished syncing. A sync that was still running
+// could fetch a block that the test later makes available for the other owner.
 func (c *unequalChain) awaitReplicas() {
 	eventually(c.t, "the setup of "+c.name, func() error {
 		return errors.Join(c.checkReplicas(), syncEnded(c.ahead, c.id), syncEnded(c.behind, c.id))
@@ -203,7 +206,8 @@ func (c *unequalChain) stored() (ads []cid.Cid) {
 	return ads
 }
 
-// overlookedOn returns the advertisements that only the given indexer has, if the older frontend cannot know that.
+// overlookedOn returns the advertisements for which the older frontend wrongly returns 404 while ix is down. These are the
+// advertisements that only ix has, in a chain whose replicas report the same progress (see difference.looksEqual).
 func (c *unequalChain) overlookedOn(ix *indexer) (ads []cid.Cid) {
 	for _, n := range c.has[ix] {
 		if c.looksEqual && slices.Contains(c.has[c.ahead], n) != slices.Contains(c.has[c.behind], n) {

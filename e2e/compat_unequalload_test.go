@@ -34,7 +34,8 @@ type auditedContent struct {
 	versions []holding // every version that was published
 	addition cid.Cid
 	removal  cid.Cid // undefined until the removal is published
-	// Lookups that are sent before excusedUntil may return the content despite its removal, because the older pool did.
+	// Lookups that are sent before excusedUntil may return the content although it was removed. It is set if the pool still returned the
+	// removed content before the upgrade.
 	excusedUntil time.Time
 }
 
@@ -42,7 +43,7 @@ type auditedContent struct {
 type auditedLoad struct {
 	t    *testing.T
 	pool *pool
-	// stopPublishing returns the healthy publishers.
+	// stopPublishing stops the publication of new advertisements, and returns the healthy publishers.
 	stopPublishing func() []*ledger
 
 	mu       sync.Mutex
@@ -97,7 +98,7 @@ func callEvery(t *testing.T, interval time.Duration, f func(context.Context)) (s
 
 // extend adds an advertisement to a healthy publisher's chain. Every third one is a removal.
 func (l *auditedLoad) extend(ctx context.Context, b *ledger) {
-	l.mu.Lock() // no lookup may be judged between the publication and its record
+	l.mu.Lock() // hold the lock so that no lookup is checked before the new ad is recorded
 	if len(b.ads)%3 == 2 {
 		b.withdrawOldest()
 	} else {
@@ -105,10 +106,12 @@ func (l *auditedLoad) extend(ctx context.Context, b *ledger) {
 	}
 	l.live = l.record(l.live, b, b.ads[len(b.ads)-1])
 	l.mu.Unlock()
-	_ = announce.NewSender(client).Send(ctx, l.pool.announce, b.announced()) // if the assigner is down, the next announce includes it
+	// Ignore the error. If the assigner is down, the next announce covers this ad too.
+	_ = announce.NewSender(client).Send(ctx, l.pool.announce, b.announced())
 }
 
-// track adds the content of a dead publisher. Removed content that the frontend returns now is excused until endExcuses is called.
+// track adds the content of a dead publisher to the load. If the frontend currently returns content that the publisher has removed,
+// lookups may keep returning that content until endExcuses is called.
 func (l *auditedLoad) track(b *ledger) {
 	var list []*auditedContent
 	l.mu.Lock()
@@ -143,7 +146,7 @@ func (l *auditedLoad) record(list []*auditedContent, b *ledger, ad ledgerAd) []*
 	return append(list, &auditedContent{name: name, mhs: ad.mhs, versions: versions, addition: ad.cid})
 }
 
-// pollReports asks the frontend about the advertisements that it has not reported yet.
+// pollReports asks the frontend for the status of each advertisement that it has not yet reported as indexed.
 func (l *auditedLoad) pollReports() {
 	l.mu.Lock()
 	reported := maps.Clone(l.reported)
@@ -172,7 +175,7 @@ func (l *auditedLoad) checkReported(ads []cid.Cid) error {
 	return nil
 }
 
-// endExcuses requires that later lookups do not return the removed content of dead publishers.
+// endExcuses ends the exception that track makes. From now on, a lookup that returns removed content of a dead publisher is wrong.
 func (l *auditedLoad) endExcuses() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -208,7 +211,8 @@ func (l *auditedLoad) lookUpDead() {
 	}
 }
 
-// lookUp makes one lookup, and records its outcome. A 503 or a partial answer is a failure, but it is not wrong in itself.
+// lookUp makes one lookup, and records its outcome. A 503 or a partial answer counts as a failed lookup, which is not the same as a
+// wrong answer.
 func (l *auditedLoad) lookUp(c *auditedContent) {
 	sent := time.Now()
 	a, err := get(l.pool.frontend+"/multihash/"+c.mhs[rand.IntN(len(c.mhs))].B58String(), asJSON)

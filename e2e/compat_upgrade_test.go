@@ -44,7 +44,7 @@ func askForRestart(args []string) int {
 	return 0
 }
 
-// restarter forwards restart requests from such commands to the test's goroutine.
+// restarter receives the HTTP requests of the restart script (see restartWord), and forwards them to the test's goroutine.
 type restarter struct {
 	url  string
 	asks chan restartAsk
@@ -82,9 +82,9 @@ func (r *restarter) command() string {
 	return strings.Join([]string{os.Args[0], restartWord, r.url, "{id}"}, " ")
 }
 
-// upgradeLoad continuously looks up indexed and absent content, at a rate low enough not to starve the indexers of CPU. A partial
-// response that omits a running indexer is only counted as late. A miss that omits the most recently restarted indexer is a
-// failure.
+// upgradeLoad continuously looks up indexed and absent content, at a rate low enough not to starve the indexers of CPU. A response that
+// lacks an indexer is normally tolerated, and counted in late. The exception is a lookup without results that lacks the indexer that is
+// being restarted, which fails the test.
 type upgradeLoad struct {
 	hits, misses, late atomic.Int64
 	restarted          atomic.Pointer[indexer]
@@ -199,16 +199,17 @@ func (p *pool) upgrade(t testing.TB, name string, flags ...string) *process {
 	return spawn(t, p.dir, name, append([]string{"pool", "upgrade", "--admin", p.admin}, flags...)...)
 }
 
-// TestUpgradeFailsNoLookup performs a rolling restart of three indexers (six in a soak run) with two replicas,
-// while publishers publish and clients look up indexed and absent content. The assigner is killed during the first restart. The
-// upgrade command is killed during the second restart, and resumed with the third. No lookup may fail, no indexer may be
-// restarted twice, and no publisher may have moved at the end.
+// TestUpgradeFailsNoLookup performs a rolling restart of three indexers (six in a soak run) with two replicas, while publishers publish
+// and clients look up indexed and absent content. The assigner is killed during the first restart. The upgrade command is killed during
+// the second restart, and then resumed. No lookup may fail, no indexer may be restarted twice, and no publisher may have moved at the
+// end.
 func TestUpgradeFailsNoLookup(t *testing.T) {
 	t.Parallel()
 	indexers, downFor, away, pause := 3, 12*time.Second, time.Second, 80*time.Millisecond
 	if soak() {
 		indexers, pause = 6, 25*time.Millisecond
-		downFor, away = 30*time.Second, 15*time.Second // longer than an indexer without a hold may be unresponsive
+		// Stay down for longer than the pool would tolerate from an indexer that is not in a maintenance hold.
+		downFor, away = 30*time.Second, 15*time.Second
 	}
 	p, frontends, ledgers := startUpgradedPool(t, indexers)
 	var known []multihash.Multihash
@@ -259,7 +260,7 @@ func TestUpgradeFailsNoLookup(t *testing.T) {
 			})
 			silent += load.misses.Load() - was
 			ix.restart()
-			load.restarted.Store(nil) // from now on it may respond late, like the others
+			load.restarted.Store(nil) // from now on, a late response from this indexer is tolerated too
 			if len(restarts) == 1 {
 				p.restartAssigner(t)
 			}
@@ -310,9 +311,9 @@ func TestUpgradeFailsNoLookup(t *testing.T) {
 	}
 }
 
-// TestUpgradeStopsAtFirstFailure checks that an upgrade stops when a restart fails, and that no other upgrade can start
-// meanwhile. The operator can resume it by skipping that indexer with a reason. An indexer that was held but not restarted must
-// ingest again.
+// TestUpgradeStopsAtFirstFailure checks that an upgrade stops when a restart fails, and that no other upgrade can start meanwhile. The
+// operator can resume the upgrade by skipping that indexer and giving a reason. An indexer that was put into a maintenance hold, but was
+// never restarted, must ingest again.
 func TestUpgradeStopsAtFirstFailure(t *testing.T) {
 	t.Parallel()
 	p, _, ledgers := startUpgradedPool(t, 3)

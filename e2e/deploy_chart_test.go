@@ -224,7 +224,7 @@ var chosen = values{
 	"image.repository": "registry.example.com/signpost", "image.tag": "v1.2.3", "image.pullPolicy": "Always", "imagePullSecrets": []any{map[string]any{"name": "registry"}},
 	"secret":           "ours",
 	"indexer.replicas": 5, "indexer.storage.size": "4Ti", "indexer.storage.className": "fast",
-	// This sets every key of the default, because Helm merges a map into the default.
+	// Set every key that the default has, because Helm merges this map with the default instead of replacing it.
 	"indexer.resources": map[string]any{"limits": map[string]any{"memory": "16Gi"}, "requests": map[string]any{"cpu": "4", "memory": "8Gi"}},
 	"indexer.extraArgs": []any{"--store-memory=4GiB", "--mirror=s3://ads"}, "indexer.extraPodSpec": map[string]any{"priorityClassName": "high"},
 	"indexer.extraEnv":      []any{map[string]any{"name": "AWS_ACCESS_KEY_ID", "valueFrom": map[string]any{"secretKeyRef": map[string]any{"name": "aws", "key": "id"}}}},
@@ -406,7 +406,8 @@ func TestChartAcceptsSettingsOfOlderReleases(t *testing.T) {
 	}
 }
 
-// TestChartOmitsFiltersOnlyForNewSmallPools also checks that an upgrade never changes --filter-memory unless the operator asks for it.
+// TestChartOmitsFiltersOnlyForNewSmallPools checks that the chart disables the frontend's filters by default only when it installs a
+// small pool. An upgrade must never change --filter-memory unless the operator asks for it.
 func TestChartOmitsFiltersOnlyForNewSmallPools(t *testing.T) {
 	for name, c := range map[string]struct {
 		noCluster bool

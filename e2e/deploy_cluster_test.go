@@ -32,11 +32,11 @@ type steadyLoad struct {
 	t                                        testing.TB
 	stop                                     func()
 	find                                     string
-	hits, misses, none, lost, taken, refused atomic.Int64 // none: 503 for absent content; lost: any other failure
+	hits, misses, none, lost, taken, refused atomic.Int64 // none: 503s for absent content; lost: other failed lookups
 
 	mu        sync.Mutex
 	wrong     []string  // unexpected responses, guarded by mu
-	announced []*ledger // not looked up yet, guarded by mu
+	announced []*ledger // publishers whose content has not been looked up yet, guarded by mu
 }
 
 func startSteadyLoad(t testing.TB, announceTo, base string, known []multihash.Multihash) *steadyLoad {
@@ -312,7 +312,7 @@ func TestKubernetes(t *testing.T) {
 		}
 	})
 	load.during("an indexer and a frontend more", 0, func() { helm("upgrade", "indexer.replicas=4", "frontend.replicas=3"); copies() })
-	var single []*ledger // some of these are on the indexers that will be removed
+	var single []*ledger // publishers with one replica; some are on the indexers that will be removed
 	for n := range 8 {
 		b := newLedger(t, fmt.Sprint("with one copy ", n))
 		b.publish(5)
@@ -331,7 +331,7 @@ func TestKubernetes(t *testing.T) {
 		helm("upgrade", "indexer.replicas=2", "frontend.replicas=2")
 		found()
 		copies()
-		time.Sleep(35 * time.Second) // keep up the load until the holds of the removed indexers have ended
+		time.Sleep(35 * time.Second) // keep up the load until the maintenance holds of the removed indexers have expired
 	})
 	eventually(t, "the pool forgets those that went, and may have them again", func() error {
 		var x struct {
@@ -344,7 +344,8 @@ func TestKubernetes(t *testing.T) {
 		}
 		return nil
 	})
-	// Misses correctly return 503 while the only replica of any content is lost, so restore two replicas for all content.
+	// If the only replica of any content is lost, misses correctly return 503. The next step loses an indexer, so first give all content
+	// two replicas again.
 	for _, b := range single {
 		pool("replication", b.id.String(), "0")
 	}

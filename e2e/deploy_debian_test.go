@@ -61,7 +61,7 @@ func TestDebian(t *testing.T) {
 	typed("../doc/manual/install.md")
 	eventually(t, "signpost serve answers", func() error { return miss("http://127.0.0.1:3000", multihashes("absent", 1)[0], 404, "") })
 	in("signpost", "pool", "list", "--data", "/var/lib/signpost")
-	in("systemctl", "disable", "--now", "signpost-serve") // the separate daemons need its ports
+	in("systemctl", "disable", "--now", "signpost-serve") // the separate daemons use the same ports as signpost-serve
 	typed("../doc/reference/poolfile.md")
 	units := []string{"signpost-indexer", "signpost-assigner", "signpost-frontend", "signpost-publisher"}
 	in(append([]string{"systemctl", "enable", "--now"}, units...)...)

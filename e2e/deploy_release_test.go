@@ -263,7 +263,7 @@ func TestReleasePackageVersionsIncrease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, before := workDir(t), "0~0123abc" // the former version format of untagged builds
+	dir, before := workDir(t), "0~0123abc" // before starts in the format that untagged builds used to have
 	in := func(name string, args ...string) string {
 		t.Helper()
 		cmd := exec.Command(name, args...)
@@ -314,7 +314,8 @@ func unzipped(t *testing.T, zipped []byte) io.Reader {
 	return z
 }
 
-// readTar returns the files of an archive by path. The paths in others must not be owned by root, and all remaining paths must be.
+// readTar returns the files of an archive by path. It checks that root owns every path except those listed in others, which must have a
+// different owner.
 func readTar(t *testing.T, from io.Reader, others ...string) map[string]packed {
 	t.Helper()
 	files := make(map[string]packed)

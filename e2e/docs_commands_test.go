@@ -34,7 +34,7 @@ type block struct {
 
 var fenced = regexp.MustCompile("(?m)^(<!-- .* -->)\n```sh\n((?s:.*?))^```$")
 
-// blocks returns the blocks of a page that are marked to be run. Package doc checks that every block has a marker.
+// blocks returns the blocks of a page that are marked to be run. The tests of package doc check that every block has a marker.
 func blocks(t *testing.T, page string) (all []block) {
 	t.Helper()
 	text, err := os.ReadFile(page)
@@ -50,7 +50,8 @@ func blocks(t *testing.T, page string) (all []block) {
 	return all
 }
 
-// blocksFor returns the blocks of a page that are marked "not run" with a reason that mentions by, the command that runs them instead.
+// blocksFor returns the blocks of a page that another command runs, such as "make debian". These blocks are marked "not run", with a
+// reason that contains the string by.
 func blocksFor(t *testing.T, page, by string) (texts []string) {
 	t.Helper()
 	text, err := os.ReadFile(page)
@@ -126,7 +127,8 @@ func (s *sandbox) script(name, text string) {
 	}
 }
 
-// means maps the port on each of hosts to the address of base. It does nothing if base is empty.
+// means maps the placeholder address host:port, for each of hosts, to the real address in the URL base. It does nothing if base is
+// empty.
 func (s *sandbox) means(base, port string, hosts ...string) {
 	if u, err := url.Parse(base); err == nil && u.Host != "" {
 		for _, host := range hosts {
@@ -148,7 +150,7 @@ func (s *sandbox) learn(r readyLine) {
 		return
 	}
 	hosts := []string{"10.0.0.1"}
-	if s.names["INDEXER:3000"] == "" { // otherwise INDEXER already refers to the pool's indexer
+	if s.names["INDEXER:3000"] == "" { // keep the mapping if INDEXER already refers to the pool's indexer
 		hosts = append(hosts, "INDEXER")
 	}
 	s.means(r.Find, "3000", hosts...)
@@ -179,8 +181,8 @@ func (s *sandbox) read(out string) {
 
 var poolCommand = regexp.MustCompile(`(signpost pool .*) --data DIR`)
 
-// forSeparateDaemons converts the manual's commands for signpost serve, as "Commands for separate daemons" in
-// doc/reference/pools.md describes. The pools of these tests have no join token.
+// forSeparateDaemons rewrites commands that assume "signpost serve" so that they work with separate daemons. It follows "Commands for
+// separate daemons" in doc/reference/pools.md. The pools of these tests have no join token.
 func (s *sandbox) forSeparateDaemons(text string) string {
 	text = poolCommand.ReplaceAllString(text, "$1 --admin http://ASSIGNER:3004")
 	return strings.ReplaceAll(text, "--data DIR", s.indexerFlags)
@@ -285,7 +287,7 @@ func (s *sandbox) start(page string, b block) {
 	})
 }
 
-// readyIn finds the ready line.
+// readyIn finds and decodes the ready line in a daemon's output.
 func readyIn(out []byte) (r readyLine, ok bool) {
 	for line := range bytes.Lines(out) {
 		if bytes.HasPrefix(line, []byte(`{"ready":true`)) && bytes.HasSuffix(line, []byte("\n")) && json.Unmarshal(line, &r) == nil {
@@ -295,7 +297,7 @@ func readyIn(out []byte) (r readyLine, ok bool) {
 	return r, false
 }
 
-// poolPages are the operator's pages. The first starts a pool, and the others continue with it.
+// poolPages are the pages for operators. The first page starts a pool, and the commands of the other pages use that pool.
 var poolPages = []string{
 	"../doc/reference/poolfile.md", "../doc/reference/pools.md", "../doc/manual/pool.md", "../doc/manual/upgrade.md",
 	"../doc/manual/recovery.md",

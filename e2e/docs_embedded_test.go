@@ -13,7 +13,8 @@ import (
 	library "github.com/signpost-index/signpost/indexer"
 )
 
-// embed runs an indexer in this process as doc/reference/go.md shows, until it has indexed b and finds its first multihash.
+// embed runs an indexer in this process, as doc/reference/go.md shows. It syncs b, and closes the indexer once a lookup finds b's first
+// multihash.
 func embed(t *testing.T, data string, b *ledger) {
 	t.Helper()
 	ix, err := library.Open(library.Config{DataDir: data, Key: keyOf(t, data), AllowPrivate: true, FreezePercent: -1, StoreMemory: 64 << 20})
@@ -65,7 +66,8 @@ func TestEmbeddedStoreOpensInBinary(t *testing.T) {
 			if warned := strings.Contains(ix.log(), "without an index secret"); warned != unkeyed {
 				t.Errorf("warned about a missing secret: %v, want %v", warned, unkeyed)
 			}
-			// A frontend must not filter lookups by hashes that were made with another secret.
+			// If the store was created without the secret, its hashes differ from the frontend's. The frontend must then not use them to
+			// filter lookups.
 			frontend := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", writePool(t, dir, ix), "--index-secret", secret).ready()
 			b.want.mustFind(t, frontend.HTTP, "through a frontend")
 

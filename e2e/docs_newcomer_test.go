@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// typedAsTheyAre lists the pages whose commands a newcomer runs verbatim, from top to bottom. A non-empty value is a heading that
-// limits this to one section.
+// typedAsTheyAre lists the pages whose commands a newcomer runs verbatim, from top to bottom. If a page's value is not empty, only the
+// section with that heading is run.
 var typedAsTheyAre = map[string]string{
 	"../README.md": "", "../doc/manual/quickstart.md": "",
 }
@@ -39,9 +39,9 @@ func typedLines(t *testing.T, page string) (begin, end int, typed bool) {
 	return begin, begin + strings.Count(section, "\n") + 1, true
 }
 
-// TestDocNewcomerSucceeds simulates a newcomer with a clone of the repository, an empty home directory, the usual umask and one
-// machine. There are only two differences: the binary is already built, and the port numbers are changed because other tests run
-// concurrently.
+// TestDocNewcomerSucceeds simulates a newcomer with a clone of the repository, an empty home directory, the usual umask and one machine.
+// The test differs from a real first run in only two ways: the binary is already built, and the port numbers are changed because other
+// tests run concurrently.
 func TestDocNewcomerSucceeds(t *testing.T) {
 	t.Parallel()
 	for page := range typedAsTheyAre {
@@ -84,7 +84,7 @@ func newNewcomer(t *testing.T) *sandbox {
 		}
 		port[p], s.names["127.0.0.1:"+p] = free, "127.0.0.1:"+free
 	}
-	proc := filepath.Join(filepath.Dir(s.dir), "proc") // lists the wrapper's processes, for health --local
+	proc := filepath.Join(filepath.Dir(s.dir), "proc") // replaces /proc, so that health --local sees only this test's processes
 	asks := fmt.Sprintf("export SIGNPOST_FIND=http://127.0.0.1:%s SIGNPOST_ANNOUNCE=http://127.0.0.1:%s", port["3000"], port["3001"])
 	text := strings.Join([]string{
 		"#!/bin/sh", `case "$1" in`,

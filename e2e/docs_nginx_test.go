@@ -56,7 +56,7 @@ func startNginx(t *testing.T, frontend, httpVersion string) string {
 		}
 		site = strings.Replace(site, from, to, 1)
 	}
-	// A single process keeps the test's user, and leaves no workers behind when it is killed.
+	// Run nginx as a single process, so that it does not switch to another user and leaves no workers behind when it is killed.
 	config := "daemon off;\nmaster_process off;\npid nginx.pid;\nevents {}\nhttp {\naccess_log off;\n"
 	for _, module := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		config += module + "_temp_path " + module + ";\n"
@@ -71,7 +71,7 @@ func startNginx(t *testing.T, frontend, httpVersion string) string {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context kills it
+	t.Cleanup(func() { _ = cmd.Wait() }) // nginx is killed when the test's context ends
 	eventually(t, "nginx responds", func() error {
 		_, err := get("http://"+addr+"/health", "")
 		return err
@@ -120,7 +120,7 @@ func newFaultyIndexer(t *testing.T, ix *indexer) *faultyIndexer {
 	}
 	f := new(faultyIndexer)
 	proxy := httputil.NewSingleHostReverseProxy(target)
-	proxy.ErrorLog = log.New(io.Discard, "", 0) // it would log every request that the frontend cancels
+	proxy.ErrorLog = log.New(io.Discard, "", 0) // the default logger would print every request that the frontend cancels
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if _, broken := f.broken.Load(r.URL.Path); broken {
 			w.WriteHeader(http.StatusServiceUnavailable)
@@ -138,7 +138,7 @@ func newFaultyIndexer(t *testing.T, ix *indexer) *faultyIndexer {
 
 func lookupPath(mh multihash.Multihash) string { return "/multihash/" + mh.B58String() }
 
-// TestNginxCachingProxy checks what a real cache keeps. The subtests share one pool and run in order.
+// TestNginxCachingProxy checks which of a frontend's responses nginx caches. The subtests share one pool and run in order.
 func TestNginxCachingProxy(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -255,7 +255,8 @@ func TestNginxCachingProxy(t *testing.T) {
 				continue
 			}
 			lookups.Go(func() {
-				// On a busy machine the other indexer can be slow too. The answer is then complete, so try another URL.
+				// On a busy machine, the indexer with the content may be as slow as the delayed indexer. The frontend then sends a
+				// complete answer instead of a stream. nginx may cache that answer, so each attempt uses a new URL.
 				for attempt := range 20 {
 					address := fmt.Sprint(streamingCDN, l.path, "?attempt=", attempt)
 					first, err := get(address, l.accept)

@@ -16,8 +16,8 @@ const (
 	crashChunks   = 12 // chunks in the large ad
 	crashPerChunk = 300
 	crashSmall    = 50 // multihashes in the small ad
-	// crashSample is the number of multihashes per ad of earlier rounds that are looked up after each restart. All of them are
-	// looked up at the end.
+	// crashSample is the number of multihashes that are looked up after each restart for each ad of an earlier round. At the end of the
+	// test, all multihashes are looked up.
 	crashSample = 20
 )
 
@@ -100,8 +100,8 @@ func (s *crashStory) published(ad cid.Cid, held holding, mhs []multihash.Multiha
 	s.effects = append(s.effects, effect{ad, s.round, held, mhs})
 }
 
-// effectOf returns the combined expected results of a selection of ads. For each ad, choose reports whether to include it, and
-// how many of its leading multihashes.
+// effectOf returns the combined expected results of a selection of ads. For each ad, choose returns whether to include the ad, and how
+// many of its multihashes to include, counted from the first.
 func (s *crashStory) effectOf(choose func(effect) (bool, int)) index {
 	out := make(index)
 	for _, e := range s.effects {

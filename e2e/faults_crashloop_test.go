@@ -10,10 +10,10 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 )
 
-// TestCrashLoopingNodeIsHandedOff repeatedly kills an indexer and restarts it, as a supervisor would, so that it is never down
-// for the whole grace period. Once the assigner detects the crash loop, it must assign no new publishers to that indexer. After
-// the grace period, another indexer must own its publishers, even while it is running. The status, events, health report and
-// alert must all show this.
+// TestCrashLoopingNodeIsHandedOff repeatedly kills an indexer and restarts it, as a supervisor would, so that it is never down for the
+// whole grace period. Once the assigner detects the crash loop, it must assign no new publishers to that indexer. After the grace
+// period, the crashing indexer's publishers must move to another indexer, even if it is running at that moment. The status, events,
+// health report and alert must all show this.
 func TestCrashLoopingNodeIsHandedOff(t *testing.T) {
 	t.Parallel()
 	const noticed = "it has restarted 5 times within 10m0s"

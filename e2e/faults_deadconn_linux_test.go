@@ -48,13 +48,14 @@ func (p *netPool) lookUp(at *netDaemon, key multihash.Multihash, want int) error
 	return err
 }
 
-// follows reports whether a frontend has current fingerprints of its only indexer.
+// follows reports whether a frontend has up-to-date fingerprints of its only indexer. Fingerprints are short hashes of the indexer's
+// multihashes, which the frontend uses to decide which lookups to send there.
 func (p *netPool) follows(frontend *netDaemon) bool {
 	_, metrics, _ := p.get(frontend.url(netMetricsPort) + "/metrics")
 	return strings.Contains(metrics, "\nsignpost_filter_backends 1\n")
 }
 
-// recovers waits until ok returns true, logs the time since a fault, and fails the test if that exceeds the limit.
+// recovers waits until ok returns true, and logs how long after the fault that happened. It fails the test if that is longer than limit.
 func recovers(t *testing.T, what string, fault time.Time, limit time.Duration, ok func() bool) {
 	t.Helper()
 	for tick := time.Tick(200 * time.Millisecond); !ok(); <-tick {
@@ -70,7 +71,7 @@ func recovers(t *testing.T, what string, fault time.Time, limit time.Duration, o
 	}
 }
 
-// lookupLoad looks up an indexed and an absent multihash at a frontend, and records when that last failed.
+// lookupLoad repeatedly looks up an indexed and an absent multihash at a frontend, and records the time of the last failed lookup.
 type lookupLoad struct {
 	stop func()
 
@@ -116,8 +117,8 @@ func (l *lookupLoad) outage(fault time.Time) time.Duration {
 	}
 }
 
-// TestDroppedConnections discards the packets of each kind of long-lived connection in a pool, and measures how soon it is
-// replaced. TestFailureMatrix checks what clients see of that in a redundant pool.
+// TestDroppedConnections discards the packets of each kind of long-lived connection in a pool, and measures how soon the connection is
+// replaced. TestFailureMatrix checks how the same faults affect the clients of a redundant pool.
 func TestDroppedConnections(t *testing.T) {
 	if !soak() {
 		t.Skip("needs SIGNPOST_SOAK=1")
@@ -154,7 +155,8 @@ func testDroppedLookups(t *testing.T, multiplexed bool, traffic string) {
 		flags = []string{"--index-secret", p.secret}
 	}
 	frontend := p.startFrontend("frontend", append(flags, "--pool", p.writePool(ix))...)
-	// A burst opens the multiplexed connection, or leaves many idle HTTP connections.
+	// Send a burst of lookups. It makes the frontend open its multiplexed connection or, without multiplexing, many HTTP connections
+	// that then stay idle.
 	eventually(t, "the frontend is connected", func() error {
 		var burst sync.WaitGroup
 		for range 64 {
@@ -199,7 +201,8 @@ func testDroppedFingerprints(t *testing.T) {
 
 	frontend.dropConnections(ix.netMachine)
 	dropped := time.Now()
-	time.Sleep(2 * time.Second) // wait for the lease from before the fault to expire
+	// The frontend treats its fingerprints as up to date until their lease expires. Wait for that, or follows would succeed immediately.
+	time.Sleep(2 * time.Second)
 	recovers(t, "the frontend follows the fingerprints again", dropped, 5*time.Second, func() bool { return p.follows(frontend) })
 }
 
@@ -210,7 +213,7 @@ func testDroppedAssigners(t *testing.T) {
 	primary := p.startAssigner("primary", file)
 	standby := p.startAssigner("standby", file, "--standby-for", primary.url(netIngestPort))
 	p.index(10, standby, ix)
-	// Announces that the standby forwards concurrently leave idle connections to the primary.
+	// Send concurrent announces to the standby. It forwards them, which leaves it with several idle connections to the primary.
 	eventually(t, "the standby has several connections", func() error {
 		var burst sync.WaitGroup
 		for n := range 8 {

@@ -28,8 +28,8 @@ type fullStory struct {
 	heads []cid.Cid
 }
 
-// The disk settings of a fullStory's indexers. The space beyond the limit must hold the data that is still in memory and the
-// output of compactions. The default reserve ensures that, but is meant for larger disks.
+// The disk settings of a fullStory's indexers. After an indexer freezes, it still needs space to flush the data in memory and to write
+// the output of compactions. The default reserve provides that space, but is too large for these small disks.
 const (
 	fullFreezeAt = 75
 	fullReserve  = 16 << 20
@@ -115,7 +115,7 @@ func (s *fullStory) publish() {
 	s.p.untilSomewhere(s.t, s.heads[len(s.heads)-3])
 }
 
-// untilHandedOff publishes until the node is frozen and another owns the publisher.
+// untilHandedOff publishes until the indexer full is frozen and another indexer owns the publisher.
 func (s *fullStory) untilHandedOff(full *indexer) {
 	s.t.Helper()
 	var frozen time.Time

@@ -47,7 +47,7 @@ func TestFullDiskAllowsIndexerToStart(t *testing.T) {
 	publish("meanwhile")
 	c.remove("withdrawn")
 	want.with("", multihashes("withdrawn", 100))
-	_ = announce.NewSender(client).Send(t.Context(), ix.Ingest, c.announced()) // it may be rejected
+	_ = announce.NewSender(client).Send(t.Context(), ix.Ingest, c.announced()) // the full indexer may reject the announce
 	if err := os.Remove(filepath.Join(disk, "somebody else's")); err != nil {
 		t.Fatal(err)
 	}

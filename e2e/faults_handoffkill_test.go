@@ -15,7 +15,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// The messages that the source and the target log for the steps of a handoff.
+// The log messages that mark the two steps of a handoff. First the source (the old owner) closes the publisher, which means that it
+// stops ingesting the publisher's new content. Then the target (the new owner) takes the publisher over.
 const (
 	closedLine = `"publisher closed"`
 	takenLine  = `"publisher taken over"`
@@ -28,7 +29,7 @@ type handoffKill struct {
 	// stop suspends the target from before the handoff until after the kill, so that the kill happens when the source has closed
 	// the publisher and the target has not taken over.
 	stop  bool
-	line  string // the log message that triggers the kill; if empty, the request triggers it
+	line  string // the log message that triggers the kill; if empty, the kill follows the request to move the publisher
 	after time.Duration
 }
 
@@ -70,7 +71,9 @@ func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 		target := p.others(source)[0]
 		victim := map[string]*indexer{"source": source, "target": target}[k.victim]
 		if killed[victim] == 3 {
-			k.victim, victim = "assigner", nil // otherwise the assigner would detect a crash loop
+			// The assigner treats an indexer that restarts too often as crash-looping, which would disturb the handoff. Kill the
+			// assigner instead. That also resets the restart counts, which it keeps in memory.
+			k.victim, victim = "assigner", nil
 		}
 		if killed[victim]++; victim == nil {
 			clear(killed)
@@ -86,7 +89,7 @@ func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 			}
 			return err
 		})
-		p.untilSomewhere(t, b.head) // possibly at the source, if it was faster than the handoff
+		p.untilSomewhere(t, b.head) // the source may have indexed the head before the handoff took effect
 		p.mustEnd(t, b)
 		t.Logf("kill %d: %s, %s: whole again after %v", n+1, k.victim, k.when, time.Since(started).Round(time.Millisecond))
 		if t.Failed() {
@@ -102,7 +105,7 @@ func (p *pool) killAt(t *testing.T, k handoffKill, b *ledger, source, target *in
 	for _, ix := range p.indexers { // the assigner may not have polled a restarted indexer yet
 		eventually(t, ix.name+" is active to the assigner", func() error { return p.stateIs(ix, assigner.StateActive) })
 	}
-	for range 3 { // in flight when the source closes
+	for range 3 { // these ads are still being ingested when the source closes the publisher
 		b.publish(10)
 	}
 	b.withdraw(len(b.ads) - 4)
@@ -150,8 +153,8 @@ func (p *pool) move(t *testing.T, b *ledger, from, to *indexer) {
 	}
 }
 
-// logs waits until text appears in the log after the byte offset beyond. It polls every millisecond, because the caller has to
-// act immediately afterwards.
+// logs waits until text appears in the process's log, ignoring the first beyond bytes. It polls every millisecond, because the caller
+// has to act immediately afterwards.
 func (p *process) logs(beyond int, text string) {
 	p.t.Helper()
 	tick := time.NewTicker(time.Millisecond)

@@ -90,9 +90,9 @@ func TestHungNodeNeverResponds(t *testing.T) {
 	}
 }
 
-// TestHungNodeLosesNewlyAssignedPublisher announces a publisher right after the least loaded indexer hangs, before
-// the assigner can have noticed. Once the call to that indexer times out, another indexer must get the publisher. After the first
-// indexer returns, only one owner may remain.
+// TestHungNodeLosesNewlyAssignedPublisher announces a publisher right after the least loaded indexer hangs, before the assigner can have
+// noticed. Once the assigner's request to the hung indexer times out, another indexer must get the publisher. After the hung indexer
+// resumes, only one owner may remain.
 func TestHungNodeLosesNewlyAssignedPublisher(t *testing.T) {
 	// This test is not parallel, because it checks a time limit.
 	dir := workDir(t)
@@ -118,7 +118,8 @@ func TestHungNodeLosesNewlyAssignedPublisher(t *testing.T) {
 	b.publish(20)
 	b.announce(p.announce)
 	eventually(t, "everything is found", func() error { return b.want.check(p.frontend) })
-	eventually(t, "one of them owns it and has its newest ad", func() error { // both may own it briefly first
+	// Both indexers may own the publisher for a short time.
+	eventually(t, "one of them owns it and has its newest ad", func() error {
 		owners, err := ownersOf(p.indexers, b.id)
 		if err != nil || len(owners) != 1 {
 			return fmt.Errorf("%d owners, %w", len(owners), err)
@@ -132,7 +133,7 @@ func TestHungNodeLosesNewlyAssignedPublisher(t *testing.T) {
 	p.mustEnd(t, busy)
 }
 
-// newcomers announces n new publishers, and checks that each is promptly assigned to an indexer other than but.
+// newcomers announces n new publishers, and checks that each is promptly assigned. None may be assigned to the indexer passed as but.
 func (p *pool) newcomers(t *testing.T, name string, n int, but *indexer) (ledgers []*ledger) {
 	t.Helper()
 	for i := range n {
@@ -220,9 +221,10 @@ func (s *silentListeners) close() {
 	}
 }
 
-// TestRestartedAssignerKnowsOfANodeThatIsDown checks that a restarted assigner learns about an unreachable indexer from the pool
-// map that it stored on the other indexers. It must not reassign that indexer's publishers, whether or not they announce. It must
-// assign new publishers within seconds, without waiting for that indexer.
+// TestRestartedAssignerKnowsOfANodeThatIsDown restarts the assigner while an indexer is unreachable. The assigner must learn about that
+// indexer from the pool map, the list of members and their publishers that it stores on every indexer. It must not reassign the
+// unreachable indexer's publishers, whether or not they announce. It must assign new publishers within seconds, without waiting for that
+// indexer.
 func TestRestartedAssignerKnowsOfANodeThatIsDown(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -253,7 +255,7 @@ func TestRestartedAssignerKnowsOfANodeThatIsDown(t *testing.T) {
 	p.mustEnd(t, append(fresh, b)...)
 }
 
-// mapNames returns nil if the pool map stored on ix lists the publisher under the indexer of.
+// mapNames returns nil if the pool map stored on ix lists the given indexer with the given publisher.
 func (ix *indexer) mapNames(of *indexer, publisher peer.ID) error {
 	m, err := ix.api().PoolMap(ix.t.Context())
 	if err != nil {

@@ -16,11 +16,12 @@ import (
 
 // Limits on the blocks that may be fetched again after a kill.
 const (
-	// killLanes is the number of a publisher's ads that are processed concurrently. Each may lose one chunk. killLarge is the
-	// number of additional chunks that a large ad may lose.
+	// killLanes is the number of lanes, which are the goroutines that apply a publisher's ads concurrently. A kill may lose one chunk
+	// per lane. killLarge is the number of additional chunks that a large ad may lose.
 	killLanes = 32
 	killLarge = 1
-	// killWalk is the time for which the progress of a walk may remain unwritten, including the duration of the write.
+	// killWalk is how long the indexer may take to write the progress of a walk to disk, including the write itself. A walk follows the
+	// chain back from its head to find new ads.
 	killWalk = 150 * time.Millisecond
 	// killUnwritten is the number of ads that may complete before their lanes flush the store's log to the operating system. A
 	// kill loses these ads.
@@ -85,11 +86,11 @@ type killStory struct {
 	midway  int          // kills that ended a life that had made progress but had not finished
 	before  int          // ads reported as indexed when the life began
 	indexed map[int]bool // ads reported as indexed, by number; true once fully checked
-	walked  int          // ads that walks fetched just before the kills
+	walked  int          // total number of ads that were first fetched within killWalk before a kill
 }
 
-// watch records which ads are reported as indexed for the duration d. If progress is true, it continues until at least one ad has
-// been indexed in this life.
+// watch polls the indexer for the duration d, and records which ads it reports as indexed. If progress is true, watch continues until at
+// least one ad has been indexed in this life.
 func (s *killStory) watch(d time.Duration, progress bool) {
 	s.t.Helper()
 	tick := time.NewTicker(5 * time.Millisecond)
@@ -214,10 +215,12 @@ func (s *killStory) mustEnd() {
 	}
 }
 
-// mustFetchLittle checks how many blocks were fetched again. A kill loses the ads in flight and one chunk of each, the unwritten
-// progress of a walk, and the ads that completed in the last milliseconds. The log also shows the limits without that last part.
-// The backlog on disk holds the CIDs of ads rather than their blocks, so an ad that is in the backlog during any kill is fetched
-// once more when it is processed, regardless of the number of kills.
+// mustFetchLittle checks how many blocks were fetched again. Each kill may lose the ads in flight with one chunk of each, the unwritten
+// progress of a walk, and the ads that completed just before the kill (killUnwritten). The test logs the limits both with and without
+// the allowance for killUnwritten.
+//
+// In addition, any ad may be fetched one more time, regardless of the number of kills. The indexer's on-disk backlog of unprocessed ads
+// holds only their CIDs, so after a kill the indexer has to fetch those ads again.
 func (s *killStory) mustFetchLittle() {
 	s.t.Helper()
 	ads, chunks, most := s.fetched.again()
@@ -243,7 +246,7 @@ type fetchLog struct {
 	mu    sync.Mutex
 	life  int64
 	last  map[string]int64 // the life in which each block was last fetched
-	walk  []time.Time      // the times of this life's first fetches of ads
+	walk  []time.Time      // when each ad that was new in this life was fetched
 	lives map[int64]refetched
 	twice int // blocks fetched twice in one life
 }
@@ -258,7 +261,7 @@ func newFetchLog() *fetchLog {
 // served implements wire.served. It ignores responses to a process that has since been killed.
 func (l *fetchLog) served(life int64, resource string) {
 	if _, err := cid.Decode(resource); err != nil {
-		return // the head
+		return // a request for the head, not for a block
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

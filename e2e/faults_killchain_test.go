@@ -17,7 +17,7 @@ const (
 	killLargeEach = 80 // one in this many ads is large
 	killChunks    = 20 // chunks per large ad
 	killPerChunk  = 20 // multihashes per chunk
-	killSmallMost = 8  // the maximum number of a small ad's own multihashes
+	killSmallMost = 8  // the maximum number of multihashes in a small ad, not counting a shared multihash
 	killShared    = 40 // multihashes that many contexts share
 )
 
@@ -140,12 +140,12 @@ func (k *killChain) outcome() index {
 // progress of other ads.
 type promise struct {
 	mhs     []multihash.Multihash
-	held    []holding // one of these must be returned: with the metadata of this ad or of a later one
+	held    []holding // at least one must be returned; they have the metadata of this ad or of a later ad
 	notHeld []holding // none of these may be returned
 }
 
-// promise returns the promise of ad n. Nothing is promised for content that a later ad removes, because it may be visible
-// temporarily or never. A reported removal overrides all earlier ads, whether or not they have been applied yet.
+// promise returns the promise of ad n. Nothing is promised for content that a later ad removes, because that content may be visible for
+// a while or not at all. Once a removal is reported as indexed, it overrides all earlier ads, even those not yet applied.
 func (k *killChain) promise(n int) promise {
 	ad := k.ads[n]
 	var p promise

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// outageLimit is the time after a failure from which all lookups must succeed again.
+	// outageLimit is how long lookups may fail after a failure begins.
 	outageLimit = 5 * time.Second
-	// In the long form, a failure lasts at least failureTime, and lookups continue for at least recoveryTime after its end.
+	// In a soak run, a failure lasts at least failureTime, and lookups continue for at least recoveryTime after it ends.
 	failureTime  = 20 * time.Second
 	recoveryTime = 10 * time.Second
 	// matrixPools is the number of rows that run concurrently, each on a pool of its own.
@@ -27,9 +27,9 @@ const (
 // failure lasts, no answer is wrong, health names the failed component, and everything that was published is indexed afterwards.
 // The publishers also remove content, and three of them are faulty.
 //
-// The long form runs all rows, and also requires that no lookup fails from outageLimit after the failure until the end of the
-// recovery. It prints the table of doc/engineers/failure-matrix.md. The short form shares the CPUs with other tests, so it has no
-// such limit.
+// Each row of the matrix is one failure. A soak run (SIGNPOST_SOAK=1) tests all rows, and prints the table of
+// doc/engineers/failure-matrix.md. It also requires that no lookup fails from outageLimit after the failure until the end of the
+// recovery. A normal run tests only shortRows, and has no such time limit because it shares the CPUs with other tests.
 func TestFailureMatrix(t *testing.T) {
 	rows := matrixRows()
 	if !soak() {
@@ -114,8 +114,8 @@ func (r *matrixRun) warmUp() {
 	eventually(r.t, "health names no component that is about to fail", r.checkUnnamed)
 }
 
-// observe calls check every second until it succeeds, and in the long form for at least the given time. A timeout does not end the
-// row, so that the table shows its figures.
+// observe calls check every second until check succeeds. In a soak run, it also continues until atLeast has passed. A timeout fails the
+// test but does not abort it, so that the row's figures still appear in the table.
 func (r *matrixRun) observe(phase string, atLeast time.Duration, check func() error) {
 	began := time.Now()
 	for range time.Tick(time.Second) {
@@ -130,15 +130,16 @@ func (r *matrixRun) observe(phase string, atLeast time.Duration, check func() er
 	}
 }
 
-// names reports whether an alarm is the one that the row requires.
+// names reports whether an alarm has the row's health code and mentions one of the components in row.named.
 func (r *matrixRun) names(alarm health.Condition) bool {
 	mentioned := func(c component) bool { return r.pool.daemon(c).namedIn(alarm.From + " " + alarm.Detail) }
 	return alarm.Code == r.row.code && slices.ContainsFunc(r.row.named, mentioned)
 }
 
-// checkFailure records the current alarms. It returns an error until health has named the failure and the pool works in spite of it.
+// checkFailure records the current alarms. It returns nil once the health report has identified the failure and the pool works despite
+// the failure.
 func (r *matrixRun) checkFailure() error {
-	alarms, _ := r.pool.alarms() // the failed component may be an assigner
+	alarms, _ := r.pool.alarms() // ignore the error, because the failed component may be an assigner
 	for _, alarm := range alarms {
 		if !r.logged[alarm.Code] {
 			r.logged[alarm.Code] = true

@@ -31,15 +31,15 @@ const (
 	maxPublishers     = 24
 	newPublisherEvery = 5 * time.Second
 
-	// replicaDelay is the time for which a publisher delays a block that it has served before. One owner is therefore always ahead
-	// of the other, so a pool that reports an advertisement too early answers 404 when that owner fails.
+	// replicaDelay is how long a publisher delays a block that it has served before. The delay keeps one owner ahead of the other. If
+	// the pool reported an advertisement as indexed before both owners had it, lookups would return 404 when the faster owner fails.
 	replicaDelay = 300 * time.Millisecond
 
 	// Every removeEvery-th advertisement of a publisher is a removal.
 	removeEvery = 3
 
-	// slowLookup is the latency above which a correct answer counts as a failure in the long form. The checker still waits up to
-	// answerWithin, in case the answer is wrong.
+	// slowLookup is the latency above which a correct answer counts as a failure in a soak run. The client still waits for up to
+	// answerWithin, so that it can detect a slow answer that is also wrong.
 	slowLookup   = 3 * time.Second
 	answerWithin = 15 * time.Second
 )
@@ -69,8 +69,9 @@ type loadTarget interface {
 	entry() *netDaemon
 }
 
-// checkedLoad publishes to a pool and checks its answers. Lookups go to the pool's entry at a constant rate, however
-// long answers take. Half of them are for content that a frontend has reported as indexed, and half for content that nobody has.
+// checkedLoad publishes to a pool and checks its answers. It sends lookups to the daemon that loadTarget.entry returns, at a constant
+// rate that does not depend on their latency. Half of the lookups are for content that a frontend has reported as indexed, and half for
+// content that was never published.
 type checkedLoad struct {
 	pool                loadTarget
 	clients, publishers *netMachine
@@ -79,8 +80,8 @@ type checkedLoad struct {
 
 	mu       sync.Mutex
 	ads      map[cid.Cid]*checkedAd
-	reported []*checkedAd   // those with content, in the order of their reports
-	results  []lookupResult // of lookups through the load balancer, and wrong answers from frontends
+	reported []*checkedAd   // the ads with content that were reported as indexed, in the order of their reports
+	results  []lookupResult // all lookups through the load balancer, plus direct lookups that got a wrong answer
 }
 
 func startCheckedLoad(pool loadTarget, clients, publisherHost *netMachine) *checkedLoad {
@@ -156,7 +157,7 @@ func (l *checkedLoad) extend(b *ledger) *checkedAd {
 }
 
 // removalState reports whether the removal of an advertisement's content has been published, and whether a lookup that was sent at the
-// given time must reflect it. The frontends have no caches, so that holds as soon as the removal is reported.
+// given time must reflect the removal. The frontends have no caches, so a removal is due as soon as it is reported as indexed.
 func (l *checkedLoad) removalState(ad *checkedAd, sent time.Time) (published, due bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -166,7 +167,7 @@ func (l *checkedLoad) removalState(ad *checkedAd, sent time.Time) (published, du
 	return true, !ad.removal.reported.IsZero() && sent.After(ad.removal.reported)
 }
 
-// checkRemoved returns an error until a lookup that was sent since a time has checked a removal.
+// checkRemoved returns nil once a lookup of removed content, sent at or after the given time, has been answered.
 func (l *checkedLoad) checkRemoved(since time.Time) error {
 	if !slices.ContainsFunc(l.resultsSince(since), func(r lookupResult) bool { return r.removed && r.failure == "" }) {
 		return errors.New("no lookup of removed content has been answered")
@@ -174,7 +175,8 @@ func (l *checkedLoad) checkRemoved(since time.Time) error {
 	return nil
 }
 
-// watch polls one frontend for a few seconds, by one of the two routes that report progress, until it reports the advertisement.
+// watch polls a random frontend until it reports the advertisement as indexed, and gives up after a few seconds. It uses either
+// pollStatus or pollProvider, chosen at random.
 func (l *checkedLoad) watch(ctx context.Context, ad *checkedAd) {
 	frontends := l.pool.frontends()
 	frontend := frontends[rand.IntN(len(frontends))]
@@ -198,7 +200,8 @@ func (l *checkedLoad) pollStatus(ctx context.Context, at *netDaemon, ad *checked
 	return true
 }
 
-// pollProvider checks the content of the provider's last advertisement, and reports whether that is ad or a later one.
+// pollProvider asks a frontend for the provider's last advertisement, and checks that its content is found. It reports whether the last
+// advertisement is at least as new as ad.
 func (l *checkedLoad) pollProvider(ctx context.Context, at *netDaemon, ad *checkedAd) bool {
 	var info find.ProviderInfo
 	a, err := l.get(ctx, at, "/providers/"+ad.provider.String())
@@ -258,7 +261,7 @@ func (l *checkedLoad) pick() *checkedAd {
 	return from[rand.IntN(len(from))]
 }
 
-// lookUp looks up a multihash of an advertisement, or one that nobody has if ad is nil, and judges the answer.
+// lookUp looks up one of the multihashes of ad, and checks the answer. If ad is nil, it looks up a multihash that was never published.
 func (l *checkedLoad) lookUp(at *netDaemon, ad *checkedAd) lookupResult {
 	var key multihash.Multihash
 	if ad == nil {
@@ -322,14 +325,14 @@ func (l *checkedLoad) record(r lookupResult) {
 	l.results = append(l.results, r)
 }
 
-// resultsSince returns the results of the lookups that were sent since a time, in the order in which they ended.
+// resultsSince returns the results of the lookups that were sent at or after t, in the order in which they ended.
 func (l *checkedLoad) resultsSince(t time.Time) []lookupResult {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(l.results), func(r lookupResult) bool { return r.sent.Before(t) })
 }
 
-// checkSteady returns an error unless the last 80 lookups that were sent since a time have all succeeded.
+// checkSteady returns nil if at least 80 lookups that were sent since the given time have ended, and the last 80 all succeeded.
 func (l *checkedLoad) checkSteady(since time.Time) error {
 	const streak = 80
 	results := l.resultsSince(since)
@@ -344,14 +347,14 @@ func (l *checkedLoad) checkSteady(since time.Time) error {
 	return nil
 }
 
-// countIndexedSince returns the number of advertisements that were published since a time and have been reported as indexed.
+// countIndexedSince returns the number of advertisements that were published at or after t and have been reported as indexed.
 func (l *checkedLoad) countIndexedSince(t time.Time) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(slices.DeleteFunc(slices.Clone(l.reported), func(ad *checkedAd) bool { return ad.published.Before(t) }))
 }
 
-// checkIndexed returns an error unless all advertisements that were published before a time have been reported as indexed.
+// checkIndexed returns nil if all advertisements that were published before the given time have been reported as indexed.
 func (l *checkedLoad) checkIndexed(before time.Time) error {
 	var pending []*checkedAd
 	l.mu.Lock()

@@ -19,8 +19,9 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// redundantPool has two of everything, with default timeouts: three indexers with two replicas, two assigners, and two frontends
-// behind a load balancer. Each frontend is given only the URL of the primary assigner.
+// redundantPool is a pool in which every Signpost component is redundant. It has three indexers with two replicas of each chain, two
+// assigners, and two frontends behind a load balancer. All timeouts are the defaults. Each frontend is given only the URL of the primary
+// assigner.
 type redundantPool struct {
 	*netPool
 	indexers         []*netDaemon
@@ -76,7 +77,7 @@ func startRedundantPool(t *testing.T, assignerFlags ...string) *redundantPool {
 	p.filtering = p.startFrontend("filtering", "--assigner", primaryURL, "--index-secret", p.secret)
 	p.plain = p.startFrontend("plain", "--assigner", primaryURL)
 	p.startBalancer()
-	// An orderly shutdown would only add time.
+	// Kill the daemons at the end, because a clean shutdown would only make the test slower.
 	t.Cleanup(func() {
 		for _, d := range p.daemons() {
 			if d.proc.running() {
@@ -168,7 +169,7 @@ func (p *redundantPool) alarms() ([]health.Condition, error) {
 	return slices.DeleteFunc(all, func(c health.Condition) bool { return c.Severity == health.Info }), errors.Join(errs[:]...)
 }
 
-// checkFingerprints returns an error unless the frontend with the index secret follows the fingerprints of all indexers.
+// checkFingerprints returns an error unless the frontend with the index secret has up-to-date fingerprints of all indexers.
 func (p *redundantPool) checkFingerprints() error {
 	_, metrics, err := p.get(p.filtering.url(netMetricsPort) + "/metrics")
 	if err == nil && !strings.Contains(metrics, fmt.Sprintf("\nsignpost_filter_backends %d\n", len(p.indexers))) {

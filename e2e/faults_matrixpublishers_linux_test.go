@@ -11,15 +11,16 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// publisherFaults are the handlers that replace those of faulty publishers. With nil, a publisher still serves the blocks that it has.
+// publisherFaults maps each fault to the HTTP handler that a publisher uses once the fault starts. If the handler is nil, the publisher
+// keeps serving the blocks that it has, and only the entries of its new advertisement are missing.
 var publisherFaults = map[string]http.HandlerFunc{
 	"dies with a backlog": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
 	"serves garbage":      func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("not the requested block")) },
 	"loses its entries":   nil,
 }
 
-// addFaultyPublisher adds a publisher whose first advertisement is indexed, and whose second one can never be. The load keeps looking
-// up the content of the first.
+// addFaultyPublisher adds a publisher with two advertisements. The first is indexed normally, and the load keeps looking up its content.
+// The second can never be indexed.
 //
 // The fault starts when both owners have the first advertisement, and affects all indexers alike. Package sim covers replicas that
 // differ.

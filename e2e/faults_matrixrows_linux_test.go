@@ -21,8 +21,8 @@ type matrixRow struct {
 	prepare func(p *redundantPool)
 	// inject causes the failure, and returns the function that ends it.
 	inject func(p *redundantPool) (repair func())
-	// code is the condition that health must report, with the address of one of the named components. It is empty if no daemon can
-	// observe the failure, or only for seconds.
+	// code is the condition that health must report, with the address of one of the components in named. It is empty if the daemons
+	// cannot observe the failure, or can observe it for only a few seconds.
 	code  health.Code
 	named []component
 }
@@ -72,7 +72,7 @@ var partitionCodes = map[link]health.Code{
 	{theStandby, plainFrontend}:  "assigner-silent",
 }
 
-// shortRows are the names of the rows of the short form.
+// shortRows are the names of the rows that TestFailureMatrix tests in a normal run. A soak run tests all rows.
 var shortRows = []string{"indexer killed", "primary hung", "indexer cut off from frontend with secret"}
 
 // matrixRows returns all rows. The load balancer does not fail: it is not part of Signpost, and there is only one.
@@ -126,7 +126,8 @@ func hung(c component) matrixRow {
 	return row
 }
 
-// isolated cuts a machine off from all others. Unlike with a killed or hung process, its peers get no packet at all.
+// isolated returns a row that cuts a machine off from all others. Its peers receive no packets at all, whereas the kernel of a machine
+// with a killed or hung process still responds.
 func isolated(c component) matrixRow {
 	row := matrixRow{name: fmt.Sprint(c, " cut off from everything"), network: true, code: downCodes[c], named: []component{c}}
 	row.inject = func(p *redundantPool) func() {
@@ -150,7 +151,8 @@ func partitioned(l link) matrixRow {
 	return row
 }
 
-// dropped silently drops all current connections on a link. The packet filters stay, because a firewall does not recover lost state.
+// dropped returns a row that silently drops all current connections on a link, like a firewall that has lost its state. The repair does
+// nothing, because such a firewall never lets the old connections through again.
 func dropped(l link) matrixRow {
 	row := matrixRow{name: fmt.Sprint("connections dropped between ", l.a, " and ", l.b), network: true}
 	row.inject = func(p *redundantPool) func() {
@@ -160,7 +162,8 @@ func dropped(l link) matrixRow {
 	return row
 }
 
-// droppedCopy drops the connection on which an indexer copies a large publisher, to add a third replica.
+// droppedCopy returns a row in which an indexer copies a large publisher from another indexer to create a third replica. The failure
+// drops the connection of that copy.
 func droppedCopy() matrixRow {
 	row := matrixRow{name: "connection of a copy between indexers dropped", network: true}
 	var source, target *netDaemon
@@ -203,7 +206,8 @@ func droppedCopy() matrixRow {
 	return row
 }
 
-// afterFailover causes the failure of a row while the standby acts for a dead primary.
+// afterFailover returns a variant of row in which the primary assigner is killed first, so that the standby is active during the
+// failure.
 func afterFailover(row matrixRow) matrixRow {
 	row.name += " while the primary is dead"
 	row.prepare = func(p *redundantPool) {

@@ -45,7 +45,7 @@ type chain struct {
 	mem   *ipnisync.Memory
 	head  cid.Cid
 	addr  multiaddr.Multiaddr
-	made  []cid.Cid // blocks added since a wire last copied them
+	made  []cid.Cid // blocks that wire.publish has not copied yet
 
 	leave func()       // shuts the publisher down permanently
 	heads atomic.Int64 // the number of requests for the head
@@ -74,8 +74,8 @@ func keyOf(t testing.TB, name string) crypto.PrivKey {
 	return key
 }
 
-// serveAt is the address on which publishers listen. Hostile publishers use a separate address, because new publishers at the
-// same address share a limit.
+// serveAt is the address on which publishers listen. Tests with hostile publishers give them a separate address, because all new
+// publishers at one address share a limit.
 var serveAt = anyPort
 
 // serve serves h until the test ends and returns its address.
@@ -111,9 +111,9 @@ type begun struct{ http.ResponseWriter }
 
 func (begun) WriteHeader(int) {}
 
-// begin sends the header of a response whose body has to wait at the gate. This gives the test more time: a fetch waits ten
-// seconds for a body, but only two for the header of a publisher that usually responds quickly. After a timeout, the ad is not
-// retried for a minute.
+// begin sends the header of a response whose body has to wait at the gate. This lets the test stall the fetch for longer. The indexer
+// waits ten seconds for a body, but only two seconds for the header if the publisher usually responds quickly. A timeout would slow the
+// test down, because the indexer then does not retry the ad for a minute.
 func begin(w http.ResponseWriter) http.ResponseWriter {
 	w.WriteHeader(http.StatusOK)
 	_ = http.NewResponseController(w).Flush() // fails only if the client has disconnected
@@ -172,8 +172,8 @@ func (c *chain) block(b []byte, err error) cid.Cid {
 	return link
 }
 
-// entries stores mhs as a list of chunks of at most per multihashes and
-// returns the links, in the order they are fetched.
+// entries stores mhs as a linked list of chunks, and returns their CIDs in the order in which an indexer fetches them. The argument per
+// is the maximum number of multihashes in a chunk.
 func (c *chain) entries(mhs []multihash.Multihash, per int) []cid.Cid {
 	c.t.Helper()
 	var links []cid.Cid
@@ -255,12 +255,12 @@ func multihashes(seed string, n int) []multihash.Multihash {
 type gate struct {
 	mu      sync.Mutex
 	what    string
-	reached chan struct{} // closed when the first request for what arrives
+	reached chan struct{} // closed when the first request for the resource arrives
 	open    chan struct{} // closed to release the blocked requests
 }
 
-// close blocks requests for what, which is a CID or "head", until letGo is called. The returned channel is closed when the first
-// such request arrives.
+// close blocks requests for one resource until letGo is called. The argument what is a CID or "head". The returned channel is closed
+// when the first such request arrives.
 func (g *gate) close(what string) (reached <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -288,14 +288,14 @@ func (c *chain) await(reached <-chan struct{}) {
 	}
 }
 
-// holds reports whether requests for what are blocked.
+// holds reports whether requests for the given resource are blocked.
 func (g *gate) holds(what string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.what != "" && g.what == what
 }
 
-// pass waits until the gate lets a request for what through. It returns false if the client disconnects first.
+// pass waits until the gate lets a request for the given resource through. It returns false if the client disconnects first.
 func (g *gate) pass(ctx context.Context, what string) bool {
 	g.mu.Lock()
 	if g.what == "" || g.what != what {

@@ -69,8 +69,8 @@ func (b *ledger) withdrawOldest() {
 	}
 }
 
-// place returns the index in b.ads of the ad that bounds a range. If ad is empty, it returns undefined, for which callers pass -1
-// for a range that starts at the genesis, or the newest index for a range that is still growing.
+// place returns the index in b.ads of the ad that bounds a range. If ad is empty, it returns the argument undefined. Callers pass -1 for
+// the start of a range, which then begins with the first ad. They pass the newest index for the end of a range that is still growing.
 func (b *ledger) place(ad string, undefined int) (int, error) {
 	if ad == "" {
 		return undefined, nil
@@ -89,7 +89,7 @@ type part struct {
 	grows    bool
 }
 
-// coverage returns the coverage that the indexer reports on its find port.
+// coverage returns the indexer's report of which ranges of which chains it stores. It reads the report from the find port.
 func (ix *indexer) coverage() (c admin.Coverage, err error) {
 	a, err := get(ix.Find+admin.CoveragePath, "")
 	if err != nil {
@@ -160,8 +160,8 @@ func (b *ledger) joined(indexers []*indexer) error {
 	return nil
 }
 
-// caughtUp returns nil if an owner has processed every ad up to the newest. It ignores holders and frozen indexers, because their
-// checkpoint only means that they have no pending work.
+// caughtUp returns nil if an owner has processed every ad up to the newest. It ignores frozen indexers, and holders (indexers that store
+// part of the chain but ingest no new content). Their checkpoints show only that they have no pending work.
 func (b *ledger) caughtUp(indexers []*indexer) error {
 	newest := b.ads[len(b.ads)-1].cid.String()
 	var owners []string
@@ -303,7 +303,7 @@ func ownersOf(indexers []*indexer, publisher peer.ID) (found []*indexer, err err
 	return found, nil
 }
 
-// others returns all indexers of the pool except but.
+// others returns all indexers of the pool except the given indexer.
 func (p *pool) others(but *indexer) (out []*indexer) {
 	for _, ix := range p.indexers {
 		if ix != but {

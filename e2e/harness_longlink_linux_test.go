@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// longLinkMTU is that of jumbo frames, because forwarding smaller packets in user space would be limited by the CPU.
+	// longLinkMTU is the size of a jumbo frame. The link forwards packets in user space, so with smaller packets the CPU would limit its
+	// throughput.
 	longLinkMTU = 9000
 	// longLinkQueue is the number of packets that can be in flight in each direction.
 	longLinkQueue = 8192

@@ -20,14 +20,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// testNetwork is a set of machines, each a network namespace, on a bridge in a further namespace. It changes nothing in the namespace
-// of the test process, and is deleted when the test ends.
+// testNetwork is a set of simulated machines. Each machine is a network namespace, and a bridge in a separate namespace connects them.
+// The network changes nothing in the namespace of the test process, and is deleted when the test ends.
 //
 // Where namespaces are not permitted, all machines share the loopback interface, and packets cannot be dropped.
 type testNetwork struct {
 	t        *testing.T
 	dir      string // for the data and logs of processes
-	prefix   string // of the namespace names
+	prefix   string // the common prefix of the namespace names
 	bridge   string // the namespace of the bridge; empty on loopback
 	machines int
 }
@@ -42,7 +42,7 @@ var probeNamespaces = sync.OnceValue(func() error {
 	return nil
 })
 
-// needNamespaces skips a test that drops packets if that is not possible.
+// needNamespaces skips the test if this process cannot create the network namespaces that are needed to drop packets.
 func needNamespaces(t *testing.T) {
 	t.Helper()
 	if err := probeNamespaces(); err != nil {
@@ -95,7 +95,7 @@ type netMachine struct {
 	net       *testNetwork
 	name      string
 	namespace string         // empty on loopback
-	addr      string         // IP address; no machine's is a prefix of another's
+	addr      string         // IP address; never a prefix of another machine's address
 	loopback  map[int]string // on loopback, the free host:port that stands for each fixed port
 	client    *http.Client   // connects from this machine
 }
@@ -165,8 +165,8 @@ func (m *netMachine) namedIn(text string) bool {
 
 func (m *netMachine) url(port int) string { return "http://" + m.hostPort(port) }
 
-// enter moves the calling goroutine to the machine's namespace until it calls leave, which it may do more than once. Sockets that it
-// creates meanwhile remain in that namespace.
+// enter moves the calling goroutine to the machine's namespace until the goroutine calls leave. Sockets that are created in between
+// remain in that namespace. It is safe to call leave more than once.
 func (m *netMachine) enter() (leave func(), err error) {
 	if m.namespace == "" {
 		return func() {}, nil
@@ -203,7 +203,8 @@ func (m *netMachine) dial(ctx context.Context, protocol, addr string) (net.Conn,
 		return nil, err
 	}
 	defer leave()
-	// Control runs as soon as the socket exists. Leaving there frees the thread while the connection is being established.
+	// Control runs as soon as the socket exists. Leave the namespace at that point, so that no OS thread stays locked while the
+	// connection is being established.
 	dialer := net.Dialer{Control: func(string, string, syscall.RawConn) error {
 		leave()
 		return nil
@@ -229,7 +230,7 @@ func (m *netMachine) serve(h http.Handler) string {
 	return "http://" + ln.Addr().String()
 }
 
-// tcpFlow is a TCP connection as one machine sees it. id tells it from a later connection with the same ports.
+// tcpFlow is a TCP connection as one machine sees it. The id distinguishes it from a later connection with the same ports.
 type tcpFlow struct{ localPort, peerPort, id string }
 
 // flowsTo lists the established TCP connections between the machine and a peer.
@@ -254,8 +255,8 @@ func (m *netMachine) stillOpen(peer *netMachine, flows []tcpFlow) int {
 	return len(slices.DeleteFunc(m.flowsTo(peer), func(f tcpFlow) bool { return !slices.Contains(flows, f) }))
 }
 
-// dropFrom makes the machine discard the packets from a peer that match an nftables expression. An empty one matches all. Packets
-// are dropped on arrival, because the sender's kernel would notice a drop on departure.
+// dropFrom makes the machine discard the packets from a peer that match an nftables expression. An empty expression matches all packets.
+// The receiver drops the packets, because the sender's kernel would notice if they were dropped on the way out.
 func (m *netMachine) dropFrom(peer *netMachine, match string) {
 	m.net.t.Helper()
 	m.run("nft", fmt.Sprintf("add rule inet faults input ip saddr %s %s drop", peer.addr, match))
@@ -268,8 +269,8 @@ func (m *netMachine) partition(peer *netMachine) {
 	peer.dropFrom(m, "")
 }
 
-// dropConnections discards all further packets of the current TCP connections between two machines, as a firewall does that has
-// lost its state. Connections from other ports work. It returns the dropped connections.
+// dropConnections discards all further packets of the current TCP connections between two machines, like a firewall that has lost its
+// state. New connections from other ports still work. It returns the dropped connections.
 func (m *netMachine) dropConnections(peer *netMachine) []tcpFlow {
 	m.net.t.Helper()
 	flows := m.flowsTo(peer)
@@ -286,7 +287,7 @@ func (m *netMachine) dropConnections(peer *netMachine) []tcpFlow {
 	return flows
 }
 
-// heal removes all faults from the packets that arrive at the machine.
+// heal removes all rules that drop packets arriving at the machine.
 func (m *netMachine) heal() {
 	m.net.t.Helper()
 	m.run("nft", "flush chain inet faults input")

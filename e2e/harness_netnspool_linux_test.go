@@ -14,7 +14,7 @@ const netToken = "0123456789abcdef0123456789abcdef"
 type netPool struct {
 	*testNetwork
 	outside       *netMachine // the machine of clients and operators
-	secret, token string      // paths
+	secret, token string      // paths of the files with the index secret and the admin token
 }
 
 type netDaemon struct {

@@ -252,7 +252,7 @@ func (p *process) await(n int, what string, want func(line []byte) bool) []byte 
 	}
 }
 
-// ready waits for the ready line, which must be the first.
+// ready waits for the ready line, which must be the first line on stdout.
 func (p *process) ready() readyLine {
 	p.t.Helper()
 	line := p.await(0, "ready line", func([]byte) bool { return true })

@@ -73,8 +73,8 @@ func alertRules(t testing.TB) map[string]alertRule {
 // scrapes maps each series of a set of daemons to its value, with the labels that Prometheus would add.
 type scrapes map[string]float64
 
-// scrape reads the metrics of daemons, which maps instance names to base URLs. A daemon that does not respond contributes only an
-// "up" series with the value 0.
+// scrape reads the metrics of each daemon. The daemons map holds their base URLs by instance name. A daemon that does not respond
+// contributes only an "up" series with the value 0.
 func scrape(t testing.TB, daemons map[string]string) scrapes {
 	t.Helper()
 	s := make(scrapes)
@@ -159,8 +159,8 @@ type firing struct {
 	Annotations map[string]string `json:"exp_annotations"`
 }
 
-// fires uses promtool to evaluate the rules over the fault's timeline. It checks that no alert fires before the fault, and that
-// five minutes after it each alert in want fires for exactly the listed instances.
+// fires uses promtool to evaluate the rules over the fault's timeline. It checks that no alert fires before the fault. Five minutes
+// after the fault, each alert in want must fire for exactly the listed instances.
 func (f fault) fires(t *testing.T, dir string, want map[string][]string) {
 	t.Helper()
 	if f.elapsed > firesWithin-time.Minute {

@@ -62,8 +62,8 @@ func cpuOf(t *testing.T, pid int) time.Duration {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The name, in parentheses, may contain anything; utime and stime are the
-	// 12th and 13th field after it.
+	// The command name is in parentheses and may contain any character, so skip to the last ")". utime and stime are the 12th and 13th
+	// fields after it.
 	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 	var ticks int64
 	for _, text := range fields[11:13] {

@@ -34,7 +34,7 @@ type wire struct {
 	content sync.RWMutex
 	blocks  map[string]*rendered // by CID
 	archive *archive             // additional blocks; immutable, and may be nil
-	own     http.Handler         // serves ownPaths; nil imitates the reference implementation's publishers
+	own     http.Handler         // serves ownPaths; if nil, they are not served, as with the reference implementation
 
 	// served, if not nil, is called after each response has been written completely. Its first argument is the value that the
 	// life field had when the connection was accepted.
@@ -55,8 +55,8 @@ func render(body []byte) *rendered {
 	return &rendered{fmt.Appendf(nil, "HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", len(body)), body}
 }
 
-// newWire returns a publisher that serves the current blocks and head of c on a new address. Later announces of c use that
-// address. The publisher serves from the call to start until the test ends.
+// newWire returns a publisher that serves the current blocks and head of c on a new address. Later announces of c use that address. The
+// publisher begins serving when start is called, and stops when the test ends.
 func newWire(c *chain, delay time.Duration) *wire {
 	c.t.Helper()
 	w := &wire{
