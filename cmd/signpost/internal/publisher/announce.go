@@ -127,7 +127,8 @@ func ExplainAnnounceError(to string, err error) error {
 	var status *message.StatusError
 	switch {
 	case !errors.As(err, &status):
-		return fmt.Errorf("not announced: %s; is an assigner or indexer running there?", text.Cause(err.Error()))
+		return fmt.Errorf("not announced: %s; is an assigner or indexer running there? signpost serve accepts announces at port 3000",
+			text.Cause(err.Error()))
 	case status.Code == http.StatusNotFound || status.Code == http.StatusMethodNotAllowed:
 		return fmt.Errorf(
 			"not announced: %s does not accept announces; give the URL of an assigner (port 3001), or of an indexer's --%s",
