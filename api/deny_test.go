@@ -87,7 +87,7 @@ func TestTakedownAppliesToThePool(t *testing.T) {
 		lists         []string
 		knows         []*fixture
 		kind, reason  string // empty if the lookup succeeds
-		denyingKnower bool   // one indexer returns results while another denies the key, so the denial may arrive in a trailer
+		denyingKnower bool   // a stream may start with the results of one indexer, and report the denial of another in a trailer
 	}{
 		{"no list", "", []string{"", ""}, []*fixture{knows, knows}, "", "", false},
 		{"list of other things", "multihash " + sha(t, "other").B58String(), []string{"multihash " + sha(t, "other").B58String(), ""}, []*fixture{knows, nothing}, "", "", false},

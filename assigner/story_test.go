@@ -223,7 +223,8 @@ func (s *story) announce(td *datadriven.TestData) string {
 	return "ok"
 }
 
-// change modifies a fake indexer. Its arguments are "name what [publishers]".
+// change modifies a fake indexer. Its arguments are the indexer's name, an action such as "freeze", and any publishers
+// that the action applies to.
 func (s *story) change(td *datadriven.TestData) string {
 	f := s.fakes[td.CmdArgs[0].Key]
 	what := td.CmdArgs[1].Key

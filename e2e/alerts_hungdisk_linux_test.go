@@ -149,8 +149,8 @@ func control(fd int, request uintptr, arg unsafe.Pointer) syscall.Errno {
 	return err
 }
 
-// becomeWatched installs a seccomp filter for this thread's syncs, sends the filter's listener to the test, and execs the
-// program. It returns only on failure.
+// becomeWatched installs a seccomp filter for this thread's fsync and fdatasync calls, sends the filter's listener to the
+// test, and execs the program. It returns only on failure.
 func becomeWatched(program string) error {
 	runtime.LockOSThread()
 	if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {

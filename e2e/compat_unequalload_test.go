@@ -34,8 +34,8 @@ type auditedContent struct {
 	versions []holding // every version that was published
 	addition cid.Cid
 	removal  cid.Cid // undefined until the removal is published
-	// Lookups that are sent before excusedUntil may return the content although it was removed. It is set if the pool still returned the
-	// removed content before the upgrade.
+	// excusedUntil is set if the old release still returned this content after its removal. Lookups that are sent earlier than
+	// excusedUntil may then return the content.
 	excusedUntil time.Time
 }
 

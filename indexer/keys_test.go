@@ -64,7 +64,7 @@ type followed struct {
 	last  store.AdRef
 	all   []multihash.Multihash // the multihashes that were reported as indexed
 	more  atomic.Uint64         // the number by which the store overstates its entries
-	cut   atomic.Int64          // the end of the frontend's partition, in Unix nanoseconds
+	cut   atomic.Int64          // the frontend's requests fail until this time, in Unix nanoseconds
 
 	dir  string
 	own  [keyset.Regions]bool

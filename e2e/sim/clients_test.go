@@ -34,7 +34,7 @@ func (w *world) observe(m *machine) {
 	}
 }
 
-// repeat calls fn while m is running: often after each step, and less often while nothing happens.
+// repeat calls fn while m is running. The pause between calls is short after a step, and grows until the next step.
 func (w *world) repeat(m *machine, fn func(round int)) {
 	if w.shape.unobserved {
 		return

@@ -199,7 +199,7 @@ func TestManifestLineCutShortIsDropped(t *testing.T) {
 			got := fingerprint(t, p)
 			p.Close()
 			if cut == len(longer)-len(whole)-1 && tail == "\n" {
-				continue // this restores the complete line
+				continue // only the newline was cut, and the tail puts it back
 			}
 			if got != before {
 				t.Errorf("cut %d, tail %q: %s", cut, tail, got)

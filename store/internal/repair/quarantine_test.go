@@ -349,7 +349,7 @@ func mustFollow(t *testing.T, cfg engine.Config, name string, q repair.Quarantin
 	s := storetest.OpenWith(t, cfg)
 	storetest.Must(t, storetest.Sound(s))
 	if name == "block of rows" || name == "table of rows" || name == "EIO from rows" {
-		return // the damaged rows may have listed the publishers
+		return // the assignments that are checked below may have been lost with the damaged rows
 	}
 	if a, ok := roles.On(s).Assignment("pub"); !ok || a.Role != rows.RoleOwner {
 		t.Errorf("assignment %+v", a)
