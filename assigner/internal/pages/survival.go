@@ -91,6 +91,10 @@ func judgeSurvival(members []pool.Seen, replication int, requests intents.Reques
 		s.zoneRisk = zoneRisk(members, replicas, atRisk, requests, rebalances)
 	}
 	if len(atRisk) == 0 {
+		if responding := slices.DeleteFunc(slices.Clone(members), func(m pool.Seen) bool { return m.Missing }); len(responding) < 2 {
+			s.text = no + "fewer than two indexers respond"
+			return s
+		}
 		for _, m := range members {
 			if why := whyIndispensable(m); why != "" {
 				s.text = no + "lookups need " + m.Host() + ", because " + why

@@ -37,6 +37,16 @@ func TestSurvivalNeedsReportsThatFrontendsRelyOn(t *testing.T) {
 	}
 }
 
+func TestSurvivalOfAnEmptyPoolNeedsTwoIndexers(t *testing.T) {
+	for _, missing := range []bool{false, true} {
+		facts := &pool.Facts{Node: admin.NodeStatus{Replicas: 2}}
+		members := []pool.Seen{{Facts: facts, Up: true}, {Facts: facts, Up: !missing, Missing: missing}}
+		if got := judgeSurvival(members, 2, intents.Requests{}, true, nil); got.survives == missing {
+			t.Errorf("one of two indexers is missing: %v; got %q", missing, got.text)
+		}
+	}
+}
+
 // TestLagWatchDoesNotCountUpperBounds covers an owner that reports only an upper bound of its progress (Unsure). Frontends do not rely
 // on such a report, so the owner must not count as a replica.
 func TestLagWatchDoesNotCountUpperBounds(t *testing.T) {
