@@ -29,7 +29,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"golang.org/x/sync/errgroup"
 
@@ -157,7 +156,6 @@ func Open(cfg Config) (*Indexer, error) {
 	ix.closers = []func() error{closeClient}
 	ix.close = sync.OnceValue(ix.closeComponents)
 	ix.lookups.From = ix.registry
-	ix.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	limit := cfg.ClientLimit
 	limit.Registerer = ix.registry
 	ix.clients, ix.visitors = api.NewLimit(limit), api.NewLimit(site.CheckLimit(limit))
@@ -299,7 +297,7 @@ func (ix *Indexer) Run(ctx context.Context) error {
 			g.Go(func() error { return api.Serve(ctx, ln, h, ix.log) })
 		}
 	}
-	metrics := promhttp.HandlerFor(ix.registry, promhttp.HandlerOpts{})
+	scrape := promhttp.HandlerFor(metrics.WithRuntime(ix.registry), promhttp.HandlerOpts{})
 	if ix.cfg.Find != nil {
 		g.Go(func() error {
 			return api.ServeDraining(ctx, ix.cfg.Draining, ix.cfg.Find, fastpath.Handler{Handler: ix.findHandler(ctx)}, ix.log)
@@ -315,12 +313,12 @@ func (ix *Indexer) Run(ctx context.Context) error {
 		Operator: ix.Operator(), Registry: ix.Registry(), LogLevel: ix.cfg.LogLevel, Reload: ix.cfg.Reload,
 		Ingest: ix.IngestOperator(), Node: ix.Node(), Roles: ix.Roles(), States: states.Source(ix.status.States),
 		Snapshots: ix.Snapshots(), Health: ix.board, Assigners: ix.assigners.AdminHandler(), PoolState: ix.openPoolState(),
-		Metrics: metrics, Pprof: true, Logger: ix.log,
+		Metrics: scrape, Pprof: true, Logger: ix.log,
 	}))))
 	relayMetering := http.StripPrefix(relay.Path, ix.meter.Handler(http.NotFoundHandler()))
 	serve(ix.cfg.Relay, api.Below(relay.Path+metering.Path, relayMetering,
 		relay.NewHandler(ix.newRelayStore(), relay.Config{Token: ix.cfg.RelayToken, Logger: ix.log, Registerer: ix.registry})))
-	serve(ix.cfg.Metrics, ix.board.Beside(metrics))
+	serve(ix.cfg.Metrics, ix.board.Beside(scrape))
 	serve(ix.cfg.Mirror, ix.mirrorHandler)
 	g.Go(func() error { return ix.ingester.Run(ctx) })
 	g.Go(func() error { return ix.copier.Run(ctx) })

@@ -28,7 +28,6 @@ import (
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.opentelemetry.io/otel/trace"
 	"golang.org/x/sync/errgroup"
@@ -206,7 +205,6 @@ func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {
 	if cfg.Tracers != nil {
 		tracing.Client(hc, cfg.Tracers)
 	}
-	f.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	if cfg.Denylist != nil {
 		f.registry.MustRegister(cfg.Denylist)
 	}
@@ -271,8 +269,8 @@ func (f *Frontend) Run(ctx context.Context) error {
 		return api.ServeDraining(ctx, f.cfg.Draining, f.cfg.Listener, fastpath.Handler{Handler: f.handler()}, f.log)
 	})
 	if f.cfg.Metrics != nil {
-		metrics := f.board.Beside(promhttp.HandlerFor(f.registry, promhttp.HandlerOpts{}))
-		g.Go(func() error { return api.Serve(ctx, f.cfg.Metrics, metrics, f.log) })
+		handler := f.board.Beside(promhttp.HandlerFor(metrics.WithRuntime(f.registry), promhttp.HandlerOpts{}))
+		g.Go(func() error { return api.Serve(ctx, f.cfg.Metrics, handler, f.log) })
 	}
 	g.Go(func() error { return f.board.Run(ctx) })
 	g.Go(func() error { return f.sampleQuality(ctx) })
