@@ -45,6 +45,9 @@ func TestLookupOfEndlessResponseUsesLittleMemory(t *testing.T) {
 			for _, media := range []string{asJSON, asNDJSON} {
 				a, err := get(fe.ready().HTTP+"/cid/"+raw(mh).String(), media)
 				t.Logf("%s: %d, %d bytes, %v", media, a.status, len(a.body), err)
+				if a.status == http.StatusNotFound {
+					t.Errorf("%s: got 404, although the backend has results", media)
+				}
 			}
 			took := peakMemory(t, fe) - before
 			t.Logf("%d MiB more than the %d before", took>>20, before>>20)
