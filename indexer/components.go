@@ -124,6 +124,8 @@ func (ix *Indexer) newReplicaReporter() *replica.Reporter {
 		Store:    ix.store,
 		Restored: ix.restored,
 		Replicas: ix.poolMap.Replicas,
+
+		OthersMayHave: func(publisher peer.ID) bool { return ix.poolMap.View().MayHave(publisher) },
 	})
 }
 

@@ -62,7 +62,7 @@ type Ad struct {
 	// Imported is true if storetheindex processed the advertisement, and the index of storetheindex was then imported.
 	// The time and the outcome of the processing are not known.
 	Imported bool `json:",omitempty"`
-	// Recent is set by an indexer of a replicated pool that has just processed the advertisement. Frontends and
+	// Recent is set by a member of a pool that has just processed the advertisement, if others may keep its publisher. Frontends and
 	// assigners use the field to decide when the pool reports the advertisement as indexed, and omit the field from
 	// their answers.
 	Recent *Recent `json:",omitempty"`

@@ -63,8 +63,8 @@ func confirmed(answers []Ad, awaited bool, has func(Ad) bool) bool {
 		case !has(a):
 			lagging = lagging || a.State == Pending
 		case a.Recent == nil:
-			// An indexer omits Recent if the advertisement is old, or if the pool is not replicated. In both cases, no
-			// other indexer has to confirm the status.
+			// An indexer omits Recent if the advertisement is old, or if no other indexer keeps the publisher. In both
+			// cases, no other indexer has to confirm the status.
 			return true
 		default:
 			domains[holdings.DomainOf(a.Recent.Indexer, a.Recent.Zone)] = true

@@ -98,9 +98,9 @@ func NewClient(url string, client *http.Client) *Pool {
 	return p
 }
 
-// Ads returns the status of advertisements in the pool. With one replica, an advertisement is indexed as soon as any
-// indexer has it. With more replicas, the advertisement stays pending until the crash of an indexer can no longer make
-// lookups of its content return "not found".
+// Ads returns the status of advertisements in the pool. An advertisement stays pending while an indexer may still return
+// content that it removes (see Awaiting). In a replicated pool, it also stays pending until the crash of an indexer can no
+// longer make lookups of its content return "not found".
 func (p *Pool) Ads(ctx context.Context, ads []cid.Cid) ([]Ad, error) {
 	type answer struct {
 		find     string

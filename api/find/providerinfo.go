@@ -39,10 +39,13 @@ type ProviderInfo struct {
 	// LastError is the most recent error in syncing the publisher's chain, or empty.
 	LastError     string    `json:",omitempty"`
 	LastErrorTime time.Time `json:",omitzero"`
-	// Replica describes the progress of the responding indexer's replica of the chain. It is set only in a replicated
-	// pool, by an indexer that ingests the publisher. It is a Signpost extension, and is absent from the answers of
-	// frontends and assigners.
+	// Replica describes the progress of the responding indexer's replica of the chain. It is set only by an indexer that
+	// ingests the publisher, if other members of its pool may keep the publisher too. It is a Signpost extension, and is
+	// absent from the answers of frontends and assigners.
 	Replica *ReplicaProgress `json:",omitempty"`
+	// ReadHeight is the number of the chain's advertisements whose removals the responding indexer has applied. It is set
+	// like Replica, but by an indexer that no longer stores the publisher's new content.
+	ReadHeight uint64 `json:",omitzero"`
 	// Heads has the newest known advertisement of the publisher's chain while LastAdvertisement is behind it, for example
 	// because an older block is missing. It has several elements if the indexers of a pool differ. It is a Signpost
 	// extension.

@@ -17,8 +17,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// In a replicated pool, advertisement statuses and provider records say how long ago the indexer processed an ad.
-// Frontends and assigners use that age to decide what the pool may report as indexed; see holdings.Confirmed.
+// If other indexers may keep a publisher too, advertisement statuses and provider records say how long ago the indexer processed an
+// ad. Frontends and assigners use that age to decide what the pool may report as indexed; see holdings.Confirmed.
 
 // Config holds the settings and components that a Reporter uses.
 type Config struct {
@@ -27,6 +27,8 @@ type Config struct {
 	Store    *store.Store
 	Restored *restore.Tracker
 	Replicas func() int // the number of replicas that the pool keeps, or 0 if unknown
+	// OthersMayHave reports whether another member of the pool may have content of the publisher.
+	OthersMayHave func(publisher peer.ID) bool
 }
 
 // Reporter describes the progress of this indexer's replicas. It is safe for concurrent use.
@@ -67,7 +69,15 @@ func (r *Reporter) watchedUntil() time.Time {
 // Reported records the checkpoints of a coverage report, so that provider records can list them later. It takes the roles that have
 // changed since the previous report, and the publishers that no longer have one.
 func (r *Reporter) Reported(changed []store.RoleState, ended []peer.ID, now time.Time) {
-	r.reported.record(changed, ended, now)
+	unshared := func(st store.RoleState) bool { return !r.isShared(st.Publisher) }
+	r.reported.record(slices.DeleteFunc(slices.Clone(changed), unshared), ended, now)
+}
+
+// isShared reports whether the pool may have to wait for other indexers before it reports an advertisement of the publisher. Even
+// with one replica, an advertisement may remove content from a previous owner.
+func (r *Reporter) isShared(publisher peer.ID) bool {
+	replicas := r.cfg.Replicas()
+	return replicas > 1 || replicas == 1 && r.cfg.OthersMayHave(publisher)
 }
 
 // ReliableReplicas returns the value of admin.Coverage.Replicas. It returns 0 if the pool is not replicated, or if the
@@ -80,11 +90,11 @@ func (r *Reporter) ReliableReplicas() int {
 	return 0
 }
 
-// Recent returns the Recent field for the status of an advertisement that was processed. It returns nil if the pool is not
-// replicated, or if the advertisement is no longer recent.
+// Recent returns the Recent field for the status of an advertisement that was processed. It returns nil if no other indexer
+// keeps the publisher, or if the advertisement is no longer recent.
 func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
 	age := r.visibleFor(ad.Time)
-	if r.cfg.Replicas() < 2 || age >= holdings.RelayedAfter {
+	if !r.isShared(ad.Publisher) || age >= holdings.RelayedAfter {
 		return nil
 	}
 	return &adstatus.Recent{
@@ -123,20 +133,23 @@ func JustTakenOver(a store.Assignment) bool {
 	return a.Ranges[len(a.Ranges)-1].From.Defined() && ageOf(a.Time, time.Now()) < holdings.ReportedAfter
 }
 
-// WithReplica adds the progress of this indexer's replica to a provider record, if the indexer owns the publisher in a
-// replicated pool.
+// WithReplica adds the progress of this indexer's replica to a provider record, if other indexers may keep the publisher too.
 func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
-	if r.cfg.Replicas() < 2 {
+	if !r.isShared(info.Publisher.ID) {
 		return info
 	}
 	// If the role cannot be read, continue with the zero RoleState. The provider record then lists no checkpoints, so
 	// frontends do not conclude from it that any ad is indexed.
 	st, known, err := r.cfg.Store.RoleState(info.Publisher.ID)
+	if st.Role == store.RoleHolder || st.Role == store.RoleOwner && r.cfg.Store.Frozen() {
+		info.ReadHeight = st.Height + max(st.AppliedAbove, st.Ahead)
+	}
 	if err == nil && (!known || st.Role != store.RoleOwner) {
 		return info
 	}
 	info.Replica = &find.ReplicaProgress{
-		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(), Partial: JustTakenOver(st.Assignment),
+		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(),
+		Partial: r.cfg.Replicas() > 1 && JustTakenOver(st.Assignment),
 	}
 	if !st.Ad.Defined() || bulk.IsPlaceholder(st.Ad) {
 		return info

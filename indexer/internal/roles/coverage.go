@@ -111,11 +111,9 @@ func (k *Keeper) updateCoverage() error {
 	c.Incomplete = k.cfg.Damage.Incomplete()
 	c.Damaged = k.cfg.Damage.Detail() != ""
 	c.Releasing = k.notice.isActive()
-	if replicated {
-		k.cfg.Replica.Reported(states, ended, time.Now())
-		if k.cfg.Inventory.Unassigned(context.Background(), c.Version) == nil {
-			c.Replicas = k.cfg.Replica.ReliableReplicas()
-		}
+	k.cfg.Replica.Reported(states, ended, time.Now())
+	if replicated && k.cfg.Inventory.Unassigned(context.Background(), c.Version) == nil {
+		c.Replicas = k.cfg.Replica.ReliableReplicas()
 	}
 	r.header = &c
 	return nil

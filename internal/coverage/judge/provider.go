@@ -18,21 +18,24 @@ const maxCheckpoints = 8
 
 // Provider merges the records of one provider from the indexers of a pool. There must be at least one record.
 //
-// The result is the newest record. In a replicated pool, its LastAdvertisement is replaced by the highest checkpoint
+// The result is the newest record. If several indexers keep the publisher, its LastAdvertisement is replaced by the highest checkpoint
 // that the pool may report as indexed (see [holdings.Confirmed]). That checkpoint can be older than the checkpoint of
 // the most advanced replica.
 func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 	merged := *slices.MaxFunc(records, Newer)
-	merged.Replica = nil
-	var replicas, others []*find.ProviderInfo
+	merged.Replica, merged.ReadHeight = nil, 0
+	var replicas, others, holders []*find.ProviderInfo
 	for _, r := range records {
+		if r.ReadHeight > 0 && samePublisher(r, &merged) {
+			holders = append(holders, r)
+		}
 		if r.Replica != nil && samePublisher(r, &merged) {
 			replicas = append(replicas, r)
 		} else {
 			others = append(others, r)
 		}
 	}
-	confirmed, top := highestConfirmed(replicas)
+	confirmed, top := highestConfirmed(replicas, holders)
 	switch {
 	case top == 0 && (len(replicas) == 0 || len(others) == 0):
 		// No replica reports a checkpoint, so keep the newest record unchanged.
@@ -74,12 +77,16 @@ func samePublisher(a, b *find.ProviderInfo) bool {
 }
 
 // highestConfirmed returns the highest checkpoint that the pool may report as indexed, or the zero Checkpoint if there
-// is none. It also returns the greatest height of any checkpoint, confirmed or not.
-func highestConfirmed(replicas []*find.ProviderInfo) (confirmed find.Checkpoint, top uint64) {
+// is none. It also returns the greatest height of any checkpoint, confirmed or not. The holders are the indexers that apply only
+// removals, and include the frozen replicas.
+func highestConfirmed(replicas, holders []*find.ProviderInfo) (confirmed find.Checkpoint, top uint64) {
 	for _, r := range replicas {
 		for _, c := range r.Replica.Checkpoints[:min(len(r.Replica.Checkpoints), maxCheckpoints)] {
 			top = max(top, c.Height)
 			have, lagging := countAtCheckpoint(replicas, c)
+			lagging = lagging || slices.ContainsFunc(holders, func(h *find.ProviderInfo) bool {
+				return h.ReadHeight < c.Height && h.LastAdvertisement != c.Ad // a height may be an estimate
+			})
 			age := time.Duration(min(c.AgeSeconds, holdings.RelayedAfter.Seconds()) * float64(time.Second))
 			better := c.Height > confirmed.Height || c.Height == confirmed.Height && c.Time.After(confirmed.Time)
 			if better && holdings.Confirmed(r.Replica.Replicas, have, age, lagging) {

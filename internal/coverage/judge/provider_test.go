@@ -52,6 +52,11 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		info.FrozenAt, info.FrozenAtTime = adAt(stop), time.Unix(1e9, 0)
 		return plain(info)
 	}
+	reading := func(height uint64) *find.ProviderInfo {
+		info := holder(record("c", 0, height, 0), 3)
+		info.ReadHeight = height
+		return info
+	}
 	for _, c := range []struct {
 		name    string
 		records []*find.ProviderInfo
@@ -68,12 +73,15 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		{"a new owner continues from a holder", []*find.ProviderInfo{record("a", 0, 9, 0), plain(record("b", 0, 8, 30))}, 8},
 		{"a holder is ahead of a new owner", []*find.ProviderInfo{record("a", 0, 8, 0), holder(record("b", 0, 9, 0), 8)}, 8},
 		{"a holder is ahead of an empty owner", []*find.ProviderInfo{record("a", 0), holder(record("b", 0, 9, 0), 8)}, 8},
+		{"a holder has read as much", []*find.ProviderInfo{record("a", 0, 9, 0, 8, 0), record("b", 0, 9, 0, 8, 0), reading(9)}, 9},
+		{"a holder may miss a removal", []*find.ProviderInfo{record("a", 0, 9, 20, 8, 20), record("b", 0, 9, 20, 8, 20), reading(8)}, 8},
+		{"a holder has lagged for a minute", []*find.ProviderInfo{record("a", 0, 9, 60), record("b", 0, 9, 60), reading(8)}, 9},
 		{"one has taken over without the content", []*find.ProviderInfo{record("a", 0, 9, 1, 5, 15), partial(record("b", 0, 9, 0))}, 5},
 		{"the pool is not replicated", []*find.ProviderInfo{plain(record("a", 0, 9, 0)), plain(record("b", 0, 8, 30))}, 9},
 	} {
 		for range 2 {
 			got := Provider(c.records)
-			if got.LastAdvertisement != adAt(c.want) || got.Replica != nil {
+			if got.LastAdvertisement != adAt(c.want) || got.Replica != nil || got.ReadHeight != 0 {
 				t.Errorf("%s: got %+v, want the advertisement at height %d", c.name, got, c.want)
 			}
 			slices.Reverse(c.records)
