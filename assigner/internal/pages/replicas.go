@@ -148,7 +148,7 @@ func storedReplicas(parts []holdings.Part, desired int) int {
 			parts[i].Ranges[last].To = ""
 		}
 	}
-	return holdings.Copies(parts, admin.Range{}, 0, desired)
+	return holdings.IndependentCopies(parts, desired)
 }
 
 // offChainReplicas counts the replicas of the least replicated off-chain part, up to the desired number. all has the names

@@ -27,7 +27,7 @@ func (t *tally) lacksReplicas(p peer.ID, desired int) bool {
 			planned = append(planned, c.part())
 		}
 	}
-	return holdings.Copies(planned, admin.Range{}, 0, desired) < desired
+	return holdings.IndependentCopies(planned, desired) < desired
 }
 
 // part returns the ranges and the height of h in the form that holdings.Copies needs to count replicas.

@@ -54,6 +54,22 @@ func OverlappingCopies(parts []Part, extra []admin.Range, height uint64, limit i
 	return countPaths(edges, admin.Range{}, limit)
 }
 
+// IndependentCopies is like Copies for the whole chain, but counts only replicas of which the loss of one indexer destroys at most one.
+// Two replicas can use different ranges of the same indexer, and the other ranges replace them only if they are known to overlap:
+//
+//	genesis ──A──► M1     M2 ──A──► growing      Without A, the ranges do not show whether M1 precedes M2.
+//	               M1 ──────B─────► growing      A's ranges are not always in the order of the chain.
+//	genesis ──────C─────► M2
+func IndependentCopies(parts []Part, limit int) int {
+	n := Copies(parts, admin.Range{}, 0, limit)
+	for i, p := range parts {
+		if n > 1 && len(p.Ranges) > 1 {
+			n = 1 + OverlappingCopies(slices.Concat(parts[:i], parts[i+1:]), p.Ranges, 0, n-1)
+		}
+	}
+	return n
+}
+
 // edgesOf returns the ranges that can be part of a replica of the given height.
 func edgesOf(parts []Part, height uint64) (edges []edge) {
 	for _, p := range parts {

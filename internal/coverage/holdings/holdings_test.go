@@ -87,6 +87,27 @@ func copiesOf(ranges []admin.Range, most int) int {
 	return Copies([]Part{{Ranges: ranges}}, admin.Range{}, 0, most)
 }
 
+func TestIndependentCopies(t *testing.T) {
+	for _, tc := range []struct {
+		indexers []string
+		want     int
+	}{
+		{[]string{"-", "-1 1-"}, 2},
+		{[]string{"-1 1-", "-1", "1-"}, 2},
+		{[]string{"-1 1-2 2-", "-2", "1-"}, 2}, // the first indexer shows that the others overlap
+		{[]string{"-1 2-", "-2", "1-"}, 1},
+		{[]string{"-1 2-", "-2", "1-", "-"}, 2},
+	} {
+		var parts []Part
+		for _, ranges := range tc.indexers {
+			parts = append(parts, Part{Ranges: spans(ranges)})
+		}
+		if got := IndependentCopies(parts, 9); got != tc.want {
+			t.Errorf("%q: got %d replicas, want %d", tc.indexers, got, tc.want)
+		}
+	}
+}
+
 func TestCopiesOfARange(t *testing.T) {
 	for _, tc := range []struct {
 		ranges, stretch string
