@@ -12,7 +12,7 @@ import (
 // respond "not found" for its content. The slice holds the statuses from the indexers that responded. awaited is
 // the result of awaitsAny.
 func confirm(merged Ad, answers []Ad, awaited bool) Ad {
-	merged.Recent = nil
+	merged.Recent, merged.Early = nil, false
 	merged.Complete = confirmed(answers, awaited, func(a Ad) bool { return a.Complete })
 	if merged.Indexed && !confirmed(answers, awaited, func(a Ad) bool { return a.Indexed }) {
 		merged = asPending(merged, "waiting for the other replicas")

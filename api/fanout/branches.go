@@ -90,6 +90,9 @@ func (h Holdings) askBranches(
 	ctx context.Context, w branch.Witness, needed *[shardCount]map[peer.ID][]branch.End, lastRound Holdings,
 ) *[shardCount]*shardBranches {
 	results := [shardCount]*shardBranches(slices.Repeat([]*shardBranches{noQuestions}, shardCount))
+	if lastRound.process != h.process {
+		lastRound = Holdings{} // the backend may have restarted with an older disk
+	}
 	if lastRound.branches != nil {
 		results = *lastRound.branches
 	}
@@ -133,7 +136,9 @@ func (h Holdings) branchQuestions(ends map[peer.ID][]branch.End, lastRound Holdi
 			if q := previous()[p.Publisher]; q != nil && lastRound.Coverage.ID == own.Indexer {
 				questions = append(questions, branch.Question{Own: lastRound.end(q), Other: other, Unasked: true})
 			}
-			questions = append(questions, branch.Question{Own: own, Other: other, Unasked: h.silent || p.Role != admin.RoleOwner})
+			questions = append(questions, branch.Question{
+				Own: own, Other: other, Unasked: h.silent || p.Role != admin.RoleOwner, Parts: p.OffChainParts,
+			})
 		}
 	}
 	return questions

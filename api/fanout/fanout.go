@@ -232,7 +232,7 @@ func (f *Finder) SetMembers(members Members) {
 // One responsive backend is enough. Reporting "not ready" would only send clients to other frontends, which would not
 // reach more backends.
 func (f *Finder) Ready() (ready bool, why string) {
-	silent, all := f.Silent()
+	silent, all := f.silent(true)
 	switch {
 	case all == 0:
 		return false, "there are no indexers to ask"
@@ -243,11 +243,14 @@ func (f *Finder) Ready() (ready bool, why string) {
 }
 
 // Silent returns the names of the backends that have not responded within the last 10 s, and the total number of
-// backends. If a server does not implement the find API, an explanation follows its name.
-func (f *Finder) Silent() (silent []string, all int) {
+// backends. If a server does not implement the find API, an explanation follows its name. A backend that has just been
+// added is omitted, because it may not have been polled yet.
+func (f *Finder) Silent() (silent []string, all int) { return f.silent(false) }
+
+func (f *Finder) silent(withJoining bool) (silent []string, all int) {
 	links, c := f.links.Load().all, f.coverage.Load()
 	for _, l := range links {
-		if !l.isUp() && !c.moved[l.Name] {
+		if !l.isUp() && !c.moved[l.Name] && (withJoining || !l.isJoining()) {
 			silent = append(silent, l.unresponsiveLabel())
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
 // replica is like holds, for a backend that is not frozen and belongs to a pool with two replicas.
@@ -283,12 +284,8 @@ func BenchmarkCoverageRound(b *testing.B) {
 // witness is a backend that has every advertisement.
 type witness struct{ Teller }
 
-func (witness) Done(_ context.Context, ads []string) ([]bool, error) {
-	done := make([]bool, len(ads))
-	for i := range done {
-		done[i] = true
-	}
-	return done, nil
+func (witness) Progress(_ context.Context, ads []string) ([]branch.Progress, error) {
+	return slices.Repeat([]branch.Progress{branch.Done}, len(ads)), nil
 }
 
 func TestReplicaThatFailsAgainIsDispensable(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
@@ -54,10 +55,13 @@ func (b *changingBackend) changes(cursor string) (admin.Coverage, error) {
 	return c, nil
 }
 
-func (b *changingBackend) Done(_ context.Context, ads []string) ([]bool, error) {
+func (b *changingBackend) Progress(_ context.Context, ads []string) ([]branch.Progress, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return slices.Repeat([]bool{!b.forked}, len(ads)), nil
+	if b.forked {
+		return make([]branch.Progress, len(ads)), nil
+	}
+	return slices.Repeat([]branch.Progress{branch.Done}, len(ads)), nil
 }
 
 // deltaBackend is a changingBackend that also reports changes.

@@ -18,6 +18,8 @@ import (
 //   - It has not read as much of a chain as another backend had read holdings.StaleAfter ago.
 //   - Another backend has read further while this one was away, and it has not caught up since. The pool does not wait for
 //     an unresponsive backend before it reports a removal. A backend also was away if it has restarted or is new.
+//
+// A backend on a branch that another has left has read less than that backend, whatever their heights.
 
 type lagKey struct {
 	backend   string
@@ -39,7 +41,9 @@ func (l lag) isCatchingUp(now time.Time) bool { return now.Sub(l.away) < holding
 // earlier is the first result of the previous polling round.
 func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[lagKey]lag, behind map[lagKey]bool) {
 	lags, behind = make(map[lagKey]lag), make(map[lagKey]bool)
-	furthest, furthestResponding := furthestWalks(all), furthestWalks(slices.DeleteFunc(slices.Clone(all), Holdings.isSilent))
+	passed := passedReplicas(all)
+	furthest := furthestWalks(all, passed)
+	furthestResponding := furthestWalks(slices.DeleteFunc(slices.Clone(all), Holdings.isSilent), passed)
 	for _, h := range all {
 		for i := range h.Coverage.Publishers {
 			own := &h.Coverage.Publishers[i]
@@ -49,13 +53,17 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 			if h.wasAway || current.isCatchingUp(now) {
 				other = furthest[own.Publisher] // the backend that applied a removal in the meantime may have failed since
 			}
-			if other == nil || !holdings.MayMissRemovals(own, other) {
+			if other == nil || !passed[key] && !holdings.MayMissRemovals(own, other) {
 				continue
 			}
+			ads := holdings.Walked(other)
+			if passed[key] {
+				ads = holdings.Walked(own) + 1
+			}
 			if h.wasAway {
-				current = lag{ads: holdings.Walked(other), due: now, away: now}
+				current = lag{ads: ads, due: now, away: now}
 			} else if !known || holdings.Walked(own) >= current.ads {
-				current = lag{ads: holdings.Walked(other), due: now.Add(holdings.StaleAfter)}
+				current = lag{ads: ads, due: now.Add(holdings.StaleAfter)}
 			}
 			lags[key] = current
 			if !now.Before(current.due) || h.Coverage.Unwritable {
@@ -86,12 +94,37 @@ func (c *coverage) findStale() (stale []string) {
 
 func (h Holdings) isSilent() bool { return h.silent }
 
-// furthestWalks returns, for each publisher, the report of the backend that has read the most of its chain.
-func furthestWalks(all []Holdings) map[peer.ID]*admin.CoveredPublisher {
+// passedReplicas returns the replicas that are on a branch which another backend has left; see branch.Known.HasPassed.
+func passedReplicas(all []Holdings) map[lagKey]bool {
+	var passed map[lagKey]bool
+	for _, witness := range all {
+		if !witness.known.HasPassedAny() {
+			continue
+		}
+		if passed == nil {
+			passed = make(map[lagKey]bool)
+		}
+		for _, h := range all {
+			for i := range h.Coverage.Publishers {
+				if p := &h.Coverage.Publishers[i]; witness.known.HasPassed(h.end(p)) {
+					passed[lagKey{h.Backend, p.Publisher}] = true
+				}
+			}
+		}
+	}
+	return passed
+}
+
+// furthestWalks returns, for each publisher, the report of the backend that has read the most of its chain. It ignores the passed
+// replicas.
+func furthestWalks(all []Holdings, passed map[lagKey]bool) map[peer.ID]*admin.CoveredPublisher {
 	furthest := make(map[peer.ID]*admin.CoveredPublisher)
 	for _, h := range all {
 		for i := range h.Coverage.Publishers {
 			p := &h.Coverage.Publishers[i]
+			if passed[lagKey{h.Backend, p.Publisher}] {
+				continue
+			}
 			if best := furthest[p.Publisher]; best == nil || holdings.Walked(p) > holdings.Walked(best) {
 				furthest[p.Publisher] = p
 			}

@@ -36,6 +36,7 @@ var faults = []event{
 	{2, "slow P {200ms,2s,8s} ... slow P 0s"},
 	{1, "slow P 1s; publish P 60"},
 	{2, "fork P {1,2,4}"},
+	{1, "fork P {2,5}; wait {100ms,1s}; withdraw P {0,2,7}"},
 	{2, "move P"},
 
 	{4, "crash {I,M} ... heal"},

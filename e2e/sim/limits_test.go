@@ -38,6 +38,11 @@ const (
 	// assumes that the other has crashed. To avoid this, either lookups would have to fail or the pool would have to stop reporting
 	// whenever a zone is really lost.
 	isolatedFrontend knownLimit = "isolated-frontend"
+	// forkDuringBacklog occurs when an indexer fails while it has applied advertisements beyond its checkpoint, and the chain forks to
+	// a shorter branch. Its last report only counts those advertisements, so it does not show that they were on the abandoned branch,
+	// which the other replica has too. They could as well be newer ones that only the failed indexer has. Misses are therefore
+	// inconclusive until the indexer returns, or the chain has regained its length.
+	forkDuringBacklog knownLimit = "fork-during-backlog"
 	// lostRemoval occurs when an indexer is reverted to an older disk, and no other indexer has the publisher. The only record of the
 	// removal is then lost, and the content reappears until the indexer has synced the chain again.
 	lostRemoval knownLimit = "lost-removal"
@@ -62,7 +67,7 @@ func (w *world) explain(v violation) knownLimit {
 		if v.machine.missedReportOf(v.record.removal) {
 			return isolatedFrontend
 		}
-		if slices.ContainsFunc(w.machines, func(m *machine) bool { return m.cloneOf != nil && m.member }) {
+		if slices.ContainsFunc(w.machines, func(m *machine) bool { return m.cloneOf != nil && (m.member || m.proc != nil) }) {
 			return clonedIdentity
 		}
 		if removal := v.record.removal; removal.partitioned && time.Since(removal.reported) < holdings.RelayedAfter {
@@ -75,6 +80,10 @@ func (w *world) explain(v violation) knownLimit {
 		if slices.ContainsFunc(w.holders(v.record), hasLostIt) {
 			return lostRemoval
 		}
+	case healthyIsRedundant:
+		if slices.ContainsFunc(w.publishers, func(p *publisher) bool { return p.shortened && p.hadBacklogAt(w.probed) }) {
+			return forkDuringBacklog
+		}
 	case recovers:
 		undecided := func(p *publisher) bool {
 			return p.forked && (p.host == nil || len(p.only) > 0) && (v.record == nil || v.record.publisher == p)
@@ -84,6 +93,12 @@ func (w *world) explain(v violation) knownLimit {
 		}
 	}
 	return ""
+}
+
+// hadBacklogAt reports whether the indexers were working on the chain at the given time, as far as the frontends' last reports show.
+// The caller must hold world.mu.
+func (p *publisher) hadBacklogAt(t time.Time) bool {
+	return slices.ContainsFunc(p.chain, func(a *ad) bool { return p.serves(a) && !a.reportedBefore(t.Add(-holdings.ReliedOn)) })
 }
 
 // isImpaired reports whether a fault keeps an indexer from applying changes. The caller must hold world.mu.

@@ -54,9 +54,10 @@ type publisher struct {
 	returning bool // it has just come back after it was dead for a week
 	blocked   bool // an operator has blocked or denied it
 	// replicas is the number that an operator has asked for, or 0 for the pool's default.
-	replicas int
-	forked   bool // it has abandoned advertisements
-	skipped  bool // an operator has told an indexer to skip an advertisement
+	replicas  int
+	forked    bool // it has abandoned advertisements
+	shortened bool // a fork has made the chain shorter
+	skipped   bool // an operator has told an indexer to skip an advertisement
 }
 
 // publisher returns the publisher of the given name, and starts it if it is new.

@@ -52,6 +52,7 @@ func (w *world) probe(machines ...*machine) {
 		return
 	}
 	w.log.printf("", "the pool is healthy, and loses %v", machines)
+	w.locked(func() { w.probed = time.Now() })
 	for _, m := range machines {
 		m.crash()
 	}

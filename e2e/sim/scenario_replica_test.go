@@ -166,3 +166,17 @@ func (w *world) isInconclusive(r *record) error {
 	}
 	return nil
 }
+
+func TestShortenedChainsDoNotMakeADeadIndexerIndispensable(t *testing.T) {
+	run(t, "indexers=3 replicas=2 frontends=1", func(w *world) {
+		f1 := w.machine("f1")
+		isConclusive := func() error { return w.lookUpAll(f1).err }
+		w.do("publish p1 6; publish p2 6; publish p3 6; wait 30s; crash i2; wait 20s")
+		w.do("fork p1 4; fork p2 6; fork p3 2; wait 10s")
+		w.throughout(20*time.Second, isConclusive)
+
+		// A new frontend has only the assigner's report of the dead indexer.
+		w.do("crash f1; start f1; wait 15s")
+		w.throughout(20*time.Second, isConclusive)
+	})
+}

@@ -183,6 +183,7 @@ func (p *publisher) fork(forgotten int) {
 	p.w.locked(func() {
 		p.forked = true
 		kept := max(len(p.chain)-forgotten, 0)
+		p.shortened = p.shortened || len(p.chain)-kept > 1
 		for _, a := range p.chain[kept:] {
 			p.blocks.Delete(a.cid)
 			if a != a.record.added {

@@ -48,6 +48,7 @@ type world struct {
 	stepped    chan struct{} // closed and replaced at each step
 	steps      int           // the number of steps that have begun
 	volatile   time.Time     // content that was found before this time may not have been on disk
+	probed     time.Time     // when a probe has last crashed a machine
 
 	log logBuffer
 }

@@ -45,7 +45,7 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 		GivenUp: h.GivenUp, Compares: ix.Compares, RetriedAds: uint64(max(h.Pending, 0)),
 	}
 	if !ix.Plain {
-		r.End = branch.EndOf(ix.ID, h.Ranges, h.Mark, h.passed)
+		r.End = branch.EndOf(ix.ID, h.Ranges, h.Mark, h.passed, h.Height)
 	}
 	for _, id := range h.LeansOn {
 		r.Lacks = append(r.Lacks, admin.Lack{Indexer: id})

@@ -10,16 +10,20 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/plan"
+	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
 // doneWith is a fake indexer that reports the listed ads as processed.
 type doneWith []string
 
-func (d doneWith) Done(_ context.Context, ads []string) (done []bool, err error) {
-	for _, ad := range ads {
-		done = append(done, slices.Contains(d, ad))
+func (d doneWith) Progress(_ context.Context, ads []string) ([]branch.Progress, error) {
+	all := make([]branch.Progress, len(ads))
+	for i, ad := range ads {
+		if slices.Contains(d, ad) {
+			all[i] = branch.Done
+		}
 	}
-	return done, nil
+	return all, nil
 }
 
 // TestContentStaysUntilAnOwnerIsOnItsBranch covers a publisher that has switched to a new branch of its chain. A lagging former owner

@@ -78,6 +78,7 @@ func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 				marks[st.Publisher] = mark
 			}
 			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= mark
+			out[n].Early = out[n].Indexed && !out[n].Complete && st.Pos > s.cfg.Store.DurableProgressSummary(st.Publisher).Mark.Pos
 			if !out[n].Imported && (out[n].Indexed || out[n].Complete) {
 				out[n].Recent = s.cfg.Replica.Recent(st)
 			}

@@ -35,6 +35,7 @@ type Config struct {
 type Reporter struct {
 	cfg      Config
 	reported checkpointHistory
+	stalls   stalls
 	started  time.Time
 	// lastProgress is when a checkpoint last advanced before the indexer started. The previous run lasted at least until then.
 	lastProgress time.Time
@@ -54,7 +55,11 @@ func New(cfg Config) *Reporter {
 }
 
 // Polled records that an assigner is watching the indexer.
-func (r *Reporter) Polled() { r.polled.Store(new(time.Now())) }
+func (r *Reporter) Polled() {
+	now := time.Now()
+	r.polled.Store(&now)
+	r.stalls.observe(r.cfg.Store.Condition().DurableLag, now)
+}
 
 // watchedUntil returns the time up to which ages are measured. They stop growing while no assigner polls the indexer, because
 // nobody would then record that it has the only replica of an advertisement.
@@ -97,18 +102,22 @@ func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
 	if !r.isShared(ad.Publisher) || age >= holdings.RelayedAfter {
 		return nil
 	}
-	return &adstatus.Recent{
-		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(), AgeSeconds: age.Seconds(),
-		Publisher: ad.Publisher, Height: r.cfg.Store.PlaceOf(ad.Publisher, ad.Pos).Height,
+	recent := &adstatus.Recent{
+		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(), AgeSeconds: age.Seconds(), Publisher: ad.Publisher,
 	}
+	// After a fork, an indexer with a greater height may still be on the abandoned branch.
+	if st, _, err := r.cfg.Store.RoleState(ad.Publisher); err == nil && !st.OffChain {
+		recent.Height = r.cfg.Store.PlaceOf(ad.Publisher, ad.Pos).Height
+	}
+	return recent
 }
 
 // visibleFor returns for how long frontends have been able to learn of progress that was made at the given time. That is
-// its age, unless the previous run may have ended before it reported the progress. Frontends learned nothing while the
-// indexer was down, so the age then counts from the start of this run.
+// its age on the disk, unless the previous run may have ended before it reported the progress. Frontends learned nothing
+// while the indexer was down, so the age then counts from the start of this run.
 func (r *Reporter) visibleFor(processed time.Time) time.Duration {
 	until := r.watchedUntil()
-	age := ageOf(processed, until)
+	age := ageOf(r.stalls.durableBy(processed), until)
 	if !r.lastProgress.IsZero() && r.lastProgress.Sub(processed) < holdings.RelayedAfter {
 		return min(age, ageOf(r.started, until))
 	}
@@ -149,7 +158,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 	}
 	info.Replica = &find.ReplicaProgress{
 		Indexer: r.cfg.Self, Zone: r.cfg.Zone, Replicas: r.cfg.Replicas(),
-		Partial: r.cfg.Replicas() > 1 && JustTakenOver(st.Assignment),
+		Partial: r.cfg.Replicas() > 1 && JustTakenOver(st.Assignment), OffChain: st.OffChain,
 	}
 	if !st.Ad.Defined() || bulk.IsPlaceholder(st.Ad) {
 		return info

@@ -7,7 +7,12 @@
 //	        ✓──✓──✓──✓        A, which is down
 //	           └──✓──✓──✓     B is higher, but is missing two of A's ads
 //
-// The heights of A and B are therefore comparable only if B is known to have the ad at which A ends.
+// The heights of A and B are therefore comparable only if B is known to have the ad at which A ends. Conversely, an indexer that
+// has followed a fork to a shorter branch is lower than A, but has all of its content:
+//
+//	height  1  2  3  4
+//	        ✓──✓──✓──✓        C has had A's checkpoint,
+//	           └──✓           and is now at height 3
 package branch
 
 import (
@@ -32,11 +37,12 @@ type End struct {
 	// Passed is the newest ad that the indexer has processed, even if it did not store the content. Content from other
 	// branches of the chain is reported separately; see admin.PublisherRole.OffChain.
 	Passed string
+	Height uint64 // of the indexer's checkpoint
 }
 
 // EndOf derives an End from an indexer's report about a publisher.
-func EndOf(indexer peer.ID, ranges []admin.Range, mark, passed string) End {
-	e := End{Indexer: indexer, Ad: mark, Passed: cmp.Or(passed, mark)}
+func EndOf(indexer peer.ID, ranges []admin.Range, mark, passed string, height uint64) End {
+	e := End{Indexer: indexer, Ad: mark, Passed: cmp.Or(passed, mark), Height: height}
 	if n := len(ranges); n > 0 {
 		e.Ad = cmp.Or(ranges[n-1].To, mark)
 	}
@@ -46,13 +52,12 @@ func EndOf(indexer peer.ID, ranges []admin.Range, mark, passed string) End {
 	return e
 }
 
-// key returns e without its Passed field, for use as a map key that stays the same while the indexer processes more
-// ads.
+// key returns the part of e that stays the same while the indexer processes more ads, for use as a map key.
 func (e End) key() End { return End{Indexer: e.Indexer, Ad: e.Ad} }
 
 // Known belongs to one indexer, and lists the other indexers that are on the same branch of a chain. Each key is
-// another indexer's last ad. A key is present if the first indexer is confirmed to have that ad too. A Known is
-// immutable.
+// another indexer's last ad. A key is present if the first indexer is confirmed to have that ad too. A key that includes
+// the field Passed is for [Known.HasPassed]. A Known is immutable.
 //
 // A nil Known represents an indexer that cannot be queried. That indexer is assumed to be on every branch, so only
 // heights are compared.
@@ -62,6 +67,20 @@ type Known map[End]bool
 // other is the last ad of the second indexer.
 func (k Known) Has(own, other End) bool {
 	return k == nil || other.Ad == "" || own.Ad == other.Ad || own.Ad == other.Passed || k[other.key()]
+}
+
+// HasPassed reports whether the checkpoint of the indexer that k belongs to has passed all that another indexer has processed. It is
+// asked only if the heights suggest otherwise, and the first indexer has left a branch.
+func (k Known) HasPassed(other End) bool { return other.Passed != "" && k[other] }
+
+// HasPassedAny reports whether HasPassed is true for some End.
+func (k Known) HasPassedAny() bool {
+	for end := range k {
+		if end.Passed != "" {
+			return true
+		}
+	}
+	return false
 }
 
 // Question asks whether two indexers are on the same branch of a chain. Own and Other are their last ads.
@@ -76,12 +95,27 @@ type Question struct {
 	Parts []string
 }
 
+// mayBeShortened reports whether the first indexer may have followed a fork from the other's branch to one that is no longer. The
+// answer then also says whether its checkpoint has passed the other's. A restart can invalidate that, so it is never reused.
+func (q Question) mayBeShortened() bool {
+	return len(q.Parts) > 0 && !q.Unasked && q.Own.Height <= q.Other.Height && q.Own.Passed != q.Other.Passed
+}
+
 // Witness is an indexer that can be queried about ads.
 type Witness interface {
-	// Done reports, for each ad, whether the indexer has processed the ad and did not skip it. A call has at most
-	// maxAdsPerRequest ads.
-	Done(ctx context.Context, ads []string) ([]bool, error)
+	// Progress reports how far the indexer is with each ad. A call has at most maxAdsPerRequest ads.
+	Progress(ctx context.Context, ads []string) ([]Progress, error)
 }
+
+// Progress says how far an indexer is with an ad.
+type Progress int
+
+const (
+	NotDone  Progress = iota
+	Early             // it has processed the ad, which is beyond its checkpoint
+	Done              // it has processed the ad, and did not skip it
+	Complete          // the same is true of all older ads
+)
 
 const (
 	maxAdsPerRequest = 128 // the API's limit on ads per request
@@ -99,14 +133,17 @@ const (
 // rest. Entries of k that no question mentions are dropped. The result is never nil, even with an error.
 func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known, error) {
 	known := make(Known)
-	var open []End
+	var open []Question
 	for _, q := range questions {
-		switch {
-		case q.Other.Ad == "":
-		case k[q.Other.key()] || known.Has(q.Own, q.Other) || q.Other.endsImport(q.Parts):
+		if q.Other.Ad == "" {
+			continue
+		}
+		sameBranch := k[q.Other.key()] || known.Has(q.Own, q.Other) || q.Other.endsImport(q.Parts)
+		if sameBranch {
 			known[q.Other.key()] = true
-		case !q.Unasked && max(len(q.Other.Ad), len(q.Other.Passed)) <= maxAdText:
-			open = append(open, q.Other)
+		}
+		if (!sameBranch || q.mayBeShortened()) && !q.Unasked && max(len(q.Other.Ad), len(q.Other.Passed)) <= maxAdText {
+			open = append(open, q)
 		}
 	}
 	// Shuffle the questions, because one call may not get to all of them. Otherwise, questions that always get a
@@ -114,18 +151,24 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 	rand.Shuffle(len(open), func(i, j int) { open[i], open[j] = open[j], open[i] })
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	for ends := range slices.Chunk(open[:min(len(open), maxRequests*maxAdsPerRequest/2)], maxAdsPerRequest/2) {
+	for batch := range slices.Chunk(open[:min(len(open), maxRequests*maxAdsPerRequest/2)], maxAdsPerRequest/2) {
 		var ads []string
-		for _, e := range ends {
-			ads = append(ads, e.Ad, e.Passed)
+		for _, q := range batch {
+			ads = append(ads, q.Other.Ad, q.Other.Passed)
 		}
-		done, err := w.Done(ctx, ads)
+		answers, err := w.Progress(ctx, ads)
 		if err != nil {
 			return known, err
 		}
-		for n, is := range done[:min(len(done), len(ads))] {
-			if is {
-				known[ends[n/2].key()] = true
+		for n, progress := range answers[:min(len(answers), len(ads))] {
+			q := batch[n/2]
+			// If a checkpoint is as high as an ad but has not passed it, the indexer has only started to follow a fork. Its
+			// height is still that of the old branch.
+			if progress >= Done || progress == Early && q.Own.Height < q.Other.Height {
+				known[q.Other.key()] = true
+			}
+			if progress == Complete && q.mayBeShortened() && ads[n] == q.Other.Passed {
+				known[q.Other] = true
 			}
 		}
 	}
@@ -141,6 +184,12 @@ func (k Known) Select(questions []Question) (selected Known, open bool) {
 		} else if q.Other.Ad != "" && !q.Unasked {
 			open = true
 		}
+		if q.mayBeShortened() {
+			open = true
+			if k.HasPassed(q.Other) {
+				selected[q.Other] = true
+			}
+		}
 	}
 	return selected, open
 }
@@ -148,18 +197,26 @@ func (k Known) Select(questions []Question) (selected Known, open bool) {
 // Client is a Witness that queries an indexer's find or ingest API.
 type Client struct{ Server *fetch.Server }
 
-// Done implements Witness.
-func (c Client) Done(ctx context.Context, ads []string) (done []bool, err error) {
+// Progress implements Witness.
+func (c Client) Progress(ctx context.Context, ads []string) (all []Progress, err error) {
 	var answer struct {
-		Statuses []struct{ Indexed, Complete, Imported bool }
+		Statuses []struct{ Indexed, Complete, Imported, Early bool }
 	} // a subset of adstatus.Ad
 	_, err = c.Server.Do(ctx,
 		fetch.Ask{Method: http.MethodPost, Path: "/sync/status/ad", Header: http.Header{"Accept": {"application/json"}},
 			Body: map[string][]string{"Ads": ads}, Limit: maxAnswer}, &answer)
 	for _, s := range answer.Statuses {
-		// An indexer reports an imported advertisement as Indexed even if the content is on another indexer. An
-		// imported advertisement is therefore done only if it is also Complete.
-		done = append(done, s.Indexed && !s.Imported || s.Complete)
+		progress := NotDone
+		switch {
+		case s.Complete:
+			progress = Complete
+		case s.Indexed && !s.Imported: // an imported advertisement is Indexed even if its content is on another indexer
+			progress = Done
+			if s.Early {
+				progress = Early
+			}
+		}
+		all = append(all, progress)
 	}
-	return done, err
+	return all, err
 }

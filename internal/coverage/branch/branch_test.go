@@ -11,24 +11,34 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// witness is a fake indexer that has processed the ads in has.
+// witness is a fake indexer that has processed the ads in has. Its checkpoint has passed those in complete.
 type witness struct {
 	has      []string
+	complete []string
+	early    []string // processed beyond the checkpoint
 	err      error
 	requests int
 }
 
-func (w *witness) Done(_ context.Context, ads []string) (done []bool, err error) {
+func (w *witness) Progress(_ context.Context, ads []string) (all []Progress, err error) {
 	if w.requests++; len(ads) > maxAdsPerRequest {
 		return nil, errors.New("too many ads")
 	}
 	for _, ad := range ads {
-		done = append(done, slices.Contains(w.has, ad))
+		progress := NotDone
+		if slices.Contains(w.complete, ad) {
+			progress = Complete
+		} else if slices.Contains(w.has, ad) {
+			progress = Done
+		} else if slices.Contains(w.early, ad) {
+			progress = Early
+		}
+		all = append(all, progress)
 	}
-	return done, w.err
+	return all, w.err
 }
 
-func owner(mark string) End { return EndOf("owner", []admin.Range{{}}, mark, "") }
+func owner(mark string) End { return EndOf("owner", []admin.Range{{}}, mark, "", 0) }
 
 func TestHeightsCountOnOneBranchOnly(t *testing.T) {
 	for _, c := range []struct {
@@ -44,9 +54,9 @@ func TestHeightsCountOnOneBranchOnly(t *testing.T) {
 		{"on another branch", owner("old"), nil, false, false, 1},
 		{"its mark is no CID", owner(strings.Repeat("x", maxAdText+1)), nil, false, false, 0},
 		{"a holder passes ads without content", owner("old"), []string{"old"}, true, false, 0},
-		{"a holder has followed to the same ad", EndOf("a", []admin.Range{{To: "old"}}, "new", ""), nil, false, true, 0},
-		{"a frozen one has followed to an older ad", EndOf("a", []admin.Range{{To: "old"}}, "old", "later"), []string{"later"}, false, true, 1},
-		{"it took over, and nothing came", EndOf("a", []admin.Range{{From: "old"}}, "old", ""), nil, false, true, 0},
+		{"a holder has followed to the same ad", EndOf("a", []admin.Range{{To: "old"}}, "new", "", 0), nil, false, true, 0},
+		{"a frozen one has followed to an older ad", EndOf("a", []admin.Range{{To: "old"}}, "old", "later", 0), []string{"later"}, false, true, 1},
+		{"it took over, and nothing came", EndOf("a", []admin.Range{{From: "old"}}, "old", "", 0), nil, false, true, 0},
 		{"a pool map of an older release names no mark", owner(""), nil, false, true, 0},
 	} {
 		w := &witness{has: c.has}
@@ -60,7 +70,7 @@ func TestHeightsCountOnOneBranchOnly(t *testing.T) {
 // TestConfirmedResultStaysValid checks that once two indexers are confirmed to be on the same branch of a chain, the result remains
 // valid while both process more ads. The result is forgotten when no Question refers to it.
 func TestConfirmedResultStaysValid(t *testing.T) {
-	holder := func(passed string) End { return EndOf("a", []admin.Range{{To: "1"}}, passed, "") }
+	holder := func(passed string) End { return EndOf("a", []admin.Range{{To: "1"}}, passed, "", 0) }
 	w := &witness{err: errors.New("down")}
 	k, _ := Known(nil).Ask(t.Context(), w, []Question{{Own: owner("2"), Other: holder("2")}})
 	k, err := k.Ask(t.Context(), w, []Question{{Own: owner("3"), Other: holder("4")}})
@@ -90,6 +100,32 @@ func TestEndsAreQueriedInRotation(t *testing.T) {
 		w.requests = 0
 		if k, err = k.Ask(t.Context(), w, questions); err != nil || w.requests > maxRequests || turn == 60 {
 			t.Fatalf("turn %d: %d requests, %v", turn, w.requests, err)
+		}
+	}
+}
+
+func TestPassingAnAbandonedCheckpointIsAskedEachTime(t *testing.T) {
+	other := owner("old")
+	questions := []Question{{Own: owner("new"), Other: other, Parts: []string{"branch"}}}
+	k, err := Known(nil).Ask(t.Context(), &witness{complete: []string{"old"}}, questions)
+	if selected, open := k.Select(questions); err != nil || !selected.HasPassed(other) || !open {
+		t.Errorf("got %v, open %v, %v; want a passed checkpoint and an open question", selected, open, err)
+	}
+	// The indexer has been rolled back to a time at which it had the advertisement, but not all older ones.
+	k, err = k.Ask(t.Context(), &witness{has: []string{"old"}}, questions)
+	if err != nil || k.HasPassed(other) {
+		t.Errorf("after a rollback: got %v, %v; want no passed checkpoint", k, err)
+	}
+}
+
+func TestEarlyAdvertisementProvesTheBranchOnlyBelowItsHeight(t *testing.T) {
+	at := func(mark string, height uint64) End { return EndOf("owner", []admin.Range{{}}, mark, "", height) }
+	other := at("new", 5)
+	for height, want := range map[uint64]bool{4: true, 5: false, 8: false} {
+		own := at("old", height)
+		k, err := Known(nil).Ask(t.Context(), &witness{early: []string{"new"}}, []Question{{Own: own, Other: other}})
+		if got := k.Has(own, other); err != nil || got != want {
+			t.Errorf("with a checkpoint at height %d: got %v, %v; want %v", height, got, err, want)
 		}
 	}
 }

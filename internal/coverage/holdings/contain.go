@@ -144,7 +144,7 @@ func (c comparison) height(r *Replica) uint64 {
 	if c.hasAllItCan(r) {
 		return r.Height + r.Above + r.RetriedAds
 	}
-	if c.scope != AllContent && c.hasPassedHolder(r) {
+	if c.scope != AllContent && (c.hasPassedHolder(r) || r.Known.HasPassed(c.needed.End)) {
 		return max(r.Height, c.needed.Height)
 	}
 	return r.Height

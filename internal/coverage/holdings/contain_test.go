@@ -35,8 +35,8 @@ func TestCompareNamesTheCause(t *testing.T) {
 	} {
 		needed, other := owner(), owner()
 		tc.change(&needed, &other)
-		needed.End = branch.EndOf("A", needed.Ranges, needed.Mark, "")
-		other.End = branch.EndOf("B", other.Ranges, other.Mark, "")
+		needed.End = branch.EndOf("A", needed.Ranges, needed.Mark, "", needed.Height)
+		other.End = branch.EndOf("B", other.Ranges, other.Mark, "", other.Height)
 		for scope, cause := range map[Scope]Cause{ConfirmedContent: tc.confirmed, AllContent: tc.all} {
 			got := Compare([]Replica{other}, needed, scope, 1)
 			namesOther := cause != None && cause != TooFew
@@ -76,7 +76,7 @@ func TestCompareReplacesAHolderThatIsAheadOfTheOwners(t *testing.T) {
 		p := &admin.CoveredPublisher{
 			Role: role, Ranges: spans(ranges), Mark: fmt.Sprint(height), Height: height, ExactHeight: true, Ahead: pending,
 		}
-		return Replica{CoveredPublisher: p, End: branch.EndOf("", p.Ranges, p.Mark, "")}
+		return Replica{CoveredPublisher: p, End: branch.EndOf("", p.Ranges, p.Mark, "", p.Height)}
 	}
 	holder := replica(admin.RoleHolder, "-4", 9, 0)
 	holder.EndHeight = 4

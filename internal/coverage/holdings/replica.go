@@ -43,8 +43,8 @@ func ReplicasOf(c admin.Coverage, known branch.Known) []Replica {
 	for i := range c.Publishers {
 		p := &c.Publishers[i]
 		replicas[i] = Replica{
-			CoveredPublisher: p, Frozen: c.Frozen, Zone: c.Zone, End: branch.EndOf(c.ID, p.Ranges, p.Mark, p.Passed), Known: known,
-			RetriedAds: p.Ahead - min(p.Above, p.Ahead),
+			CoveredPublisher: p, Frozen: c.Frozen, Zone: c.Zone, Known: known,
+			End: branch.EndOf(c.ID, p.Ranges, p.Mark, p.Passed, p.Height), RetriedAds: p.Ahead - min(p.Above, p.Ahead),
 		}
 	}
 	return replicas

@@ -11,8 +11,10 @@ const (
 	PollWithin = 2 * time.Second
 	// CoverageAge is how long an indexer caches its report.
 	CoverageAge = time.Second
-	// syncedWithin is how long a commit normally needs to become durable, and thereby to appear in a report.
-	syncedWithin = time.Second
+	// usualSync is how long a commit normally needs to become durable, and thereby to appear in a report. If it needs longer than
+	// SyncedWithin, the age of its advertisement counts from the end of the wait.
+	usualSync    = time.Second
+	SyncedWithin = 2 * time.Second
 	// noticedWithin is how long frontends need to learn of a change at an indexer.
 	noticedWithin = CoverageAge + PollEvery + PollWithin
 
@@ -51,12 +53,12 @@ const (
 const (
 	// Frontends compare a failed indexer's report of the previous round, and that report has every advertisement that the
 	// pool has reported. The content is therefore found, or the miss is inconclusive.
-	_ = uint64(ReportedAfter - (syncedWithin + noticedWithin + PollEvery + PollWithin))
+	_ = uint64(ReportedAfter - (SyncedWithin + WatchedFor + noticedWithin + PollEvery + PollWithin))
 	// Frontends stop querying an indexer that lags or cannot write before the pool reports a removal that it has missed.
 	_ = uint64(RelayedAfter - (noticedWithin + StaleAfter + noticedWithin))
 	_ = uint64(ReportedAfter - (StalledAfter + CoverageAge + PollEvery))
 	// The assigner records that an indexer has the only replica of an advertisement before the pool reports that advertisement.
-	_ = uint64(ReportedAfter - (syncedWithin + UnreplicatedAfter + UnreplicatedEvery + WatchedFor))
+	_ = uint64(ReportedAfter - (usualSync + UnreplicatedAfter + UnreplicatedEvery + WatchedFor))
 	// Frontends learn of a maintenance hold before the indexer exits.
 	_ = uint64(HoldNoticeDelay - noticedWithin)
 	// Frontends query all replicas before an indexer deletes one.

@@ -35,7 +35,7 @@ func (r *Reading) End() branch.End {
 	if r.Plain {
 		return branch.End{}
 	}
-	return branch.EndOf(r.Indexer, r.Ranges, r.Mark, r.Passed)
+	return branch.EndOf(r.Indexer, r.Ranges, r.Mark, r.Passed, r.Height)
 }
 
 // ReadingOf derives a Reading from a provider record, for an indexer without the roles API.

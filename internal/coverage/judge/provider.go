@@ -87,6 +87,9 @@ func highestConfirmed(replicas, holders []*find.ProviderInfo) (confirmed find.Ch
 			lagging = lagging || slices.ContainsFunc(holders, func(h *find.ProviderInfo) bool {
 				return h.ReadHeight < c.Height && h.LastAdvertisement != c.Ad // a height may be an estimate
 			})
+			lagging = lagging || r.Replica.OffChain && slices.ContainsFunc(replicas, func(other *find.ProviderInfo) bool {
+				return predates(other.Replica.Checkpoints, c)
+			})
 			age := time.Duration(min(c.AgeSeconds, holdings.RelayedAfter.Seconds()) * float64(time.Second))
 			better := c.Height > confirmed.Height || c.Height == confirmed.Height && c.Time.After(confirmed.Time)
 			if better && holdings.Confirmed(r.Replica.Replicas, have, age, lagging) {
@@ -95,6 +98,11 @@ func highestConfirmed(replicas, holders []*find.ProviderInfo) (confirmed find.Ch
 		}
 	}
 	return confirmed, top
+}
+
+// predates reports whether a replica has made no progress since another reached the checkpoint c, and is not known to have c.
+func predates(own []find.Checkpoint, c find.Checkpoint) bool {
+	return len(own) > 0 && own[0].AgeSeconds > c.AgeSeconds && !slices.ContainsFunc(own, func(o find.Checkpoint) bool { return o.Ad == c.Ad })
 }
 
 // countAtCheckpoint counts the failure domains whose records list the checkpoint c, and reports whether any indexer is
