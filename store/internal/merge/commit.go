@@ -91,6 +91,13 @@ func (p *plan) catchUp(t *state.Tx, gaps map[string]rows.Position) error {
 	if to.pos == t.Progress(publisher).Mark.Pos {
 		return nil
 	}
+	if p.source.Follows { // see mayInherit
+		mark := t.Progress(publisher).Mark
+		request := rows.Revisit{Follow: true, Since: rows.AdRef{Ad: to.Ad, Pos: to.pos}, Until: rows.AdRef{Ad: mark.Ad, Pos: mark.Pos}}
+		if err := chains.NoteRevisit(t, publisher, request); err != nil {
+			return err
+		}
+	}
 	place := rows.Place{Chain: p.source.Checkpoint.Chain, Height: p.source.Checkpoint.ChainHeight}
 	return chains.JumpMark(t, publisher, rows.AdRef{Ad: to.Ad, Prev: to.Prev, Pos: to.pos}, stand.Height, place)
 }

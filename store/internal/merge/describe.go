@@ -188,7 +188,7 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target bulk.ChainSum
 	case floorAd.Defined() && !floorKnown, len(p.Assignment.Ranges) == 0:
 		d.Obstacle = otherRange
 		return 0, nil
-	case request.Follow, request.All && !request.Lost:
+	case request.Follow && !mayInherit(target, request), request.All && !request.Lost:
 		d.Obstacle = reprocessing
 		return 0, nil
 	case floorAd.Defined():
@@ -208,6 +208,13 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target bulk.ChainSum
 		d.OffChain = append(d.OffChain, name)
 	}
 	return stand.Height - min(p.Runs.At(rows.Position(d.Floor)).Height, stand.Height), nil
+}
+
+// mayInherit reports whether the target can catch up with a source that has yet to apply some removals. That is the case if they all
+// follow the target's checkpoint, as they do if the source has copied its older content from the target. They then concern only content
+// that the target has anyway, and it takes over the request to apply them.
+func mayInherit(target bulk.ChainSummary, request rows.Revisit) bool {
+	return target.Takes && !target.Follows && target.Stand.Defined() && target.Stand == target.Mark && target.Mark == request.Until.Ad
 }
 
 // addTail appends the rows above the mark to d.Tail, and adds the outcomes.

@@ -26,7 +26,7 @@
 //  1. Content is deleted only if the source has applied every ad that added it, and no longer has it. If the source never had
 //     some content, it cannot tell whether that was removed, and the target keeps it.
 //  2. No removed content returns. Content from the tail is checked against the removals that the target remembers, and older
-//     content comes only from a source that has applied all others.
+//     content comes only from a source that has applied all removals that concern it (see mayInherit).
 //  3. An ad is recorded as done only after its postings are durable, and new content is loaded before old content is deleted.
 //  4. A merge can be abandoned at any point. An ad that the target has not read gets a lower position than a walk would give it,
 //     so everything that is later fetched from the publisher takes precedence.
