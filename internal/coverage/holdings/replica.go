@@ -53,6 +53,17 @@ func ReplicasOf(c admin.Coverage, known branch.Known) []Replica {
 // ingests reports whether the indexer stores the publisher's new advertisements.
 func (r *Replica) ingests() bool { return r.Role == admin.RoleOwner && !r.Frozen }
 
+// endHeight returns the height at which the indexer's last range has ended. It returns 0 if the range is open, or the height is unknown.
+func (r *Replica) endHeight() uint64 {
+	switch {
+	case len(r.Ranges) == 0 || r.Ranges[len(r.Ranges)-1].To == "":
+		return 0
+	case r.Role == admin.RoleHolder:
+		return r.EndHeight
+	}
+	return r.Height
+}
+
 func (r *Replica) hasCheckpoint() bool { return r.Mark != "" || max(r.Height, r.Top) > 0 }
 
 // part returns what the indexer contributes to a replica of the given height.
