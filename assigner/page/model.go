@@ -106,6 +106,9 @@ type Vitals struct {
 	// SurvivesZone is true if the indexers have zones, and the pool is known to survive the loss of any one. If they have zones
 	// and Survives is true, Survival is about the loss of a zone.
 	SurvivesZone bool `json:",omitzero"`
+	// AtRisk is the number of publishers that should survive the loss of an indexer, but would not. Unlike UnderReplicated, it
+	// includes those with a replica that is still catching up.
+	AtRisk int `json:",omitzero"`
 	// UnderReplicated is the number of publishers that have fewer replicas than configured.
 	UnderReplicated int `json:",omitzero"`
 	// WaitingAnnounces is the number of publishers with an announce that no indexer has accepted. These waits are also

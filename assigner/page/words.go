@@ -118,6 +118,8 @@ func (p *Pool) Doubt() string {
 		return text.Count(p.Lagging, "publisher") + " not findable yet"
 	case p.FullNow > 0:
 		return text.Count(p.FullNow, "indexer") + " full"
+	case p.AtRisk > 0:
+		return text.Count(p.AtRisk, "publisher") + " not replicated yet"
 	case p.FirstFullIn > 0 && p.FirstFullIn < 24*time.Hour:
 		return "An indexer will be full " + formatTimeUntil(p.FirstFullIn)
 	}

@@ -64,6 +64,7 @@ func (ps *Pages) Make(now time.Time) (full, open *page.Pool) {
 	p.UnderReplicated = ps.Replicas.current().publishers
 	survival := ps.Replicas.survival()
 	p.Survives, p.SurvivesZone, p.Survival = survival.survives, survival.survivesZone, survival.text
+	p.AtRisk = survival.atRisk
 	addBacklog(&p.Vitals, ps.Announces.Backlog(now, minAnnounceWait))
 	p.NoAnswer = text.Some(unanswered, 3, ", ")
 	ps.addDaemons(p, known)

@@ -13,7 +13,7 @@ var public = map[reflect.Type]string{
 	reflect.TypeFor[page.Pool](): "At ID Passive Publishers Unplaced Lagging Failing Standings Unread Nodes Tasks Leaving Steps " +
 		"Broken MoreSteps Vitals Worst Events Actions Names Assigners",
 	reflect.TypeFor[page.Vitals](): "Lookups LookupSeconds SlowIndexer NoAnswer IndexSeconds LongestIndex SlowPublisher StillWaits " +
-		"FirstFull FirstFullIn AllFullIn FullNow PoolFull Survives SurvivesZone Survival UnderReplicated WaitingAnnounces",
+		"FirstFull FirstFullIn AllFullIn FullNow PoolFull Survives SurvivesZone Survival AtRisk UnderReplicated WaitingAnnounces",
 	reflect.TypeFor[page.Node](): "ID Name Admin State Why Error Moves Usage FreezeAt UsageOf DiskUsage RoomBytes FreeBytes " +
 		"FullIn NearFull QuotaUsage StoredBytes " +
 		"QuotaBytes Owned Held Rate Lag Lookups LookupSeconds Plain Old Filling Version Seen Actions Keep " +

@@ -31,6 +31,7 @@ type survival struct {
 	known    bool   // false until all members have responded
 	text     string // one sentence, without a capital letter and a full stop
 	stuck    string // the detail of health.ReplicaBehind
+	atRisk   int    // see page.Vitals.AtRisk
 
 	zoned        bool   // some indexer has a zone
 	survivesZone bool   // implies survives
@@ -110,9 +111,14 @@ func judgeSurvival(members []pool.Seen, replication int, requests intents.Reques
 		return s
 	}
 	example := slices.Min(slices.Collect(maps.Keys(atRisk)))
-	wanted := wantedReplicas(members, replication, requests)(example)
+	wanted := wantedReplicas(members, replication, requests)
+	for id := range atRisk {
+		if wanted(id) > 1 && requests.Policy.Allows(id) {
+			s.atRisk++
+		}
+	}
 	s.text = no + fmt.Sprintf("%d of %s without a second replica; for example, %s",
-		len(atRisk), text.Count(len(replicas), "publisher"), whyAtRisk(example, wanted, atRisk[example], members, behind))
+		len(atRisk), text.Count(len(replicas), "publisher"), whyAtRisk(example, wanted(example), atRisk[example], members, behind))
 	return s
 }
 
