@@ -43,6 +43,10 @@ const (
 	// which the other replica has too. They could as well be newer ones that only the failed indexer has. Misses are therefore
 	// inconclusive until the indexer returns, or the chain has regained its length.
 	forkDuringBacklog knownLimit = "fork-during-backlog"
+	// indispensableStaleIndexer occurs when an indexer cannot apply a removal, and no working indexer has the rest of its content of
+	// that publisher. Frontends then serve its results, because they cannot tell which of them were removed. The alternative would be
+	// to hide all of that content, or never to report the publisher's advertisements.
+	indispensableStaleIndexer knownLimit = "indispensable-stale-indexer"
 	// lostRemoval occurs when an indexer is reverted to an older disk, and no other indexer has the publisher. The only record of the
 	// removal is then lost, and the content reappears until the indexer has synced the chain again.
 	lostRemoval knownLimit = "lost-removal"
@@ -60,7 +64,8 @@ func (w *world) explain(v violation) knownLimit {
 			return clonedIdentity
 		}
 		p := v.record.publisher
-		if p.skipped && !p.serves(v.record.added) && slices.ContainsFunc(w.machines, w.recentlyImpaired) {
+		cannotCompare := func(m *machine) bool { return w.recentlyImpaired(m) || m.member && w.isCutFromAnIndexer(m) }
+		if p.skipped && !p.serves(v.record.added) && slices.ContainsFunc(w.machines, cannotCompare) {
 			return skipWithoutComparison
 		}
 	case removedIsGone:
@@ -80,6 +85,9 @@ func (w *world) explain(v violation) knownLimit {
 		if slices.ContainsFunc(w.holders(v.record), hasLostIt) {
 			return lostRemoval
 		}
+		if slices.ContainsFunc(w.holders(v.record), func(m *machine) bool { return w.isStaleAndIndispensable(m, v.record.publisher) }) {
+			return indispensableStaleIndexer
+		}
 	case healthyIsRedundant:
 		if slices.ContainsFunc(w.publishers, func(p *publisher) bool { return p.shortened && p.hadBacklogAt(w.probed) }) {
 			return forkDuringBacklog
@@ -93,6 +101,16 @@ func (w *world) explain(v violation) knownLimit {
 		}
 	}
 	return ""
+}
+
+// isStaleAndIndispensable reports whether an indexer cannot apply changes, and either the publisher has only one replica, or the indexer
+// has content of it that no working indexer has. The caller must hold world.mu.
+func (w *world) isStaleAndIndispensable(m *machine, p *publisher) bool {
+	hasOnlyCopy := func(r *record) bool {
+		works := func(other *machine) bool { return other != m && !w.recentlyImpaired(other) }
+		return r.publisher == p && r.removal == nil && m.has(r) && !slices.ContainsFunc(w.holders(r), works)
+	}
+	return w.recentlyImpaired(m) && (w.wantedReplicas(p) == 1 || slices.ContainsFunc(w.records, hasOnlyCopy))
 }
 
 // hadBacklogAt reports whether the indexers were working on the chain at the given time, as far as the frontends' last reports show.

@@ -104,11 +104,25 @@ func (w *world) undoRestrictions() {
 		if m.cloneOf != nil {
 			m.replaceDisk(nil)
 			w.locked(func() { m.member = false })
-			w.logResult(primary.Remove(w.ctx, m.url(adminPort), false, assigner.Wish{}))
 		} else if status, err := m.admin().Status(w.ctx); err == nil && status.Frozen {
 			w.logResult(primary.Unfreeze(w.ctx, m.url(adminPort), assigner.Wish{}))
 		}
 	}
+	for _, m := range w.listedClones() {
+		w.logResult(primary.Remove(w.ctx, m.url(adminPort), false, assigner.Wish{}))
+	}
+}
+
+// listedClones returns the clones that have been stopped, but whose addresses the primary assigner still lists. The assigner refuses
+// to remove such an address for as long as it takes the clone for the original.
+func (w *world) listedClones() (clones []*machine) {
+	for _, m := range w.machines {
+		isListed := func(member assigner.Member) bool { return member.Admin == m.url(adminPort) }
+		if m.cloneOf != nil && !m.member && slices.ContainsFunc(w.machine("a1").poolPage().Members, isListed) {
+			clones = append(clones, m)
+		}
+	}
+	return clones
 }
 
 // giveUpDestroyedContent acts as the operator when a record is unrecoverable: its only replica was on a destroyed disk, and its
@@ -260,6 +274,9 @@ func (w *world) defects() (defects []violation) {
 			defects = append(defects, violation{property: recovers, machine: m, text: "the damage is not repaired: " + damage})
 		}
 	}
+	for _, m := range w.listedClones() {
+		defects = append(defects, violation{property: recovers, machine: m, text: "the clone cannot be removed"})
+	}
 	if detail := w.underReplicated(); detail != "" {
 		defects = append(defects, violation{property: recovers, text: "health reports " + detail})
 	}
@@ -279,6 +296,9 @@ func (w *world) underReplicated() string {
 		if c.Code == health.UnderReplicated {
 			return c.Detail
 		}
+	}
+	if strings.HasSuffix(report.Doubt, "not replicated yet") {
+		return report.Survival
 	}
 	return ""
 }
