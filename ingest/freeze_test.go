@@ -26,7 +26,7 @@ func TestFreezeTakesEffectWithinAdInFlight(t *testing.T) {
 	n.sync(c)
 	mark := c.head
 
-	// Each ad has two chunks. The publisher withholds the second one until the freeze.
+	// Each ad has two entry chunks. The publisher withholds the second chunk until the node is frozen.
 	const queued = 500
 	var ads, firsts, seconds []cid.Cid
 	var mhs []multihash.Multihash

@@ -28,8 +28,8 @@ const (
 	vectorCBORHead = "bafyreicfkkluoysgt3y7ngjo4uaiyuc6neuq7pk2gg2gk6kxkm2l6zwvlq"
 )
 
-// TestVectorChainEndsAsTheSpecSays applies the chain of the test vectors, and expects the state after chain-11 that their README
-// describes.
+// TestVectorChainEndsAsTheSpecSays applies the chain of the test vectors. The result must be the state that the README of the vectors
+// describes for the ad chain-11.
 func TestVectorChainEndsAsTheSpecSays(t *testing.T) {
 	c := vectorChain(t, vectorHead)
 	n := openNode(t, vfs.NewMem(), c)
@@ -117,8 +117,8 @@ func TestCBORVectorChainIsApplied(t *testing.T) {
 	}
 }
 
-// TestChainsOfBeforeMay2022AreRead covers links with truncated digests, which publishers used until May 2022. A publisher that has
-// added nothing since then still has such a head.
+// TestChainsOfBeforeMay2022AreRead checks that a chain is indexed if its links have truncated digests, which publishers used until May
+// 2022. If a publisher has added nothing since then, the CID of its head still has a truncated digest.
 func TestChainsOfBeforeMay2022AreRead(t *testing.T) {
 	c := newTestChain(t)
 	old, recent := testMultihashes(t, "april 2022", 25), testMultihashes(t, "june 2022", 5)
@@ -229,7 +229,8 @@ func testBadAd(t *testing.T, bad cid.Cid, raw []byte) {
 		}
 		return
 	}
-	// The predecessor of the invalid ad is not served. If there is one, the walk ends in a gap, and the remaining checks do not apply.
+	// The publisher does not serve the ad before the invalid one. If the invalid ad links to such a predecessor, the walk cannot reach the
+	// start of the chain, so skip the remaining checks.
 	ad, err := schema.DecodeAdvertisement(bad, raw)
 	if err != nil {
 		t.Fatal(err)
@@ -269,8 +270,9 @@ func TestWrongSignerIsRejectedUnlessPolicyAllows(t *testing.T) {
 	n2.wantGone(mhs)
 }
 
-// TestGenuineAdInAnotherChainChangesNothing copies a victim's signed ads into another publisher's chain. The context ID is not signed,
-// so an attacker could redirect a removal to another context. An attacker could also replay an old ad after its removal.
+// TestGenuineAdInAnotherChainChangesNothing copies a victim's signed ads into an attacker's chain. The victim's content must not change.
+// The attacker tries to replay an ad whose content has since been removed, and to redirect a removal to another context by changing the
+// context ID, which the signature does not cover.
 func TestGenuineAdInAnotherChainChangesNothing(t *testing.T) {
 	victim, thief := newTestChain(t), newTestChain(t)
 	kept, gone := testMultihashes(t, "kept", 10), testMultihashes(t, "gone", 10)
@@ -385,7 +387,7 @@ func TestWalkResumesAfterError(t *testing.T) {
 	c.put("ctx", old)
 	bottom := c.remove("ctx")
 	for range 2 * scanBatch {
-		c.ad(schema.Advertisement{}) // address-only
+		c.ad(schema.Advertisement{}) // an ad with addresses but no content
 	}
 	c.put("ctx", fresh)
 	c.setFault(func(k cid.Cid, _ ipnihttp.Hint) error {

@@ -33,12 +33,13 @@ func (l *recordedLog) count(text string) int {
 	return bytes.Count(l.out, []byte(text))
 }
 
-// TestFailingPublisherWarnsOncePerOutage makes a publisher fail for many retries, recover, and fail again.
+// TestFailingPublisherWarnsOncePerOutage makes a publisher fail for many retries, recover, and fail again. Each of the two outages must log
+// exactly one warning.
 func TestFailingPublisherWarnsOncePerOutage(t *testing.T) {
 	for name, tc := range map[string]struct {
-		dead    bool  // connections fail
-		entries error // the result of fetching entries
-		ad      error // the result of fetching the advertisement before the head
+		dead    bool  // whether dialing the publisher fails
+		entries error // error returned for requests for entries
+		ad      error // error returned for requests for the advertisement before the head
 	}{
 		"dead":                {dead: true},
 		"entries unreachable": {entries: errNobodyThere},

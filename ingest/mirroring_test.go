@@ -72,7 +72,7 @@ func TestMirrorIsReadInsteadOfPublisher(t *testing.T) {
 	n.i.cfg.MirrorFrom = openMirror(t, dir, "")
 	n.sync(c)
 	n.wantFound(testMultihashes(t, "hamt1000", 1000), "context-hamt")
-	if asked := c.timesAskedAll() - before; asked > 2 { // superseded ads are not in the mirror
+	if asked := c.timesAskedAll() - before; asked > 2 { // the publisher is still asked for superseded ads, which the mirror lacks
 		t.Errorf("the publisher was asked for %d blocks", asked)
 	}
 }
@@ -149,7 +149,7 @@ func TestMirrorThatIsBypassedStillServesWhatThePublisherLost(t *testing.T) {
 func TestMirrorDirectoryThatHangsStopsNeitherIngestNorClose(t *testing.T) {
 	c, dir := newTestChain(t), t.TempDir()
 	ad, _ := c.content("a", 30)
-	pipe := filepath.Join(dir, ad.String()+".car.gz") // opening it blocks, as on a dead network file system
+	pipe := filepath.Join(dir, ad.String()+".car.gz") // opening this FIFO blocks, like a file on an unresponsive network file system
 	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -158,7 +158,7 @@ func TestMirrorDirectoryThatHangsStopsNeitherIngestNorClose(t *testing.T) {
 	n.sync(c)
 	n.wantFound(testMultihashes(t, "a", 30), "a")
 	n.close()
-	if err := os.WriteFile(pipe, nil, 0o600); err != nil { // releases the abandoned read
+	if err := os.WriteFile(pipe, nil, 0o600); err != nil { // unblocks the goroutine that is still opening the FIFO
 		t.Fatal(err)
 	}
 }

@@ -201,7 +201,7 @@ func (s *testServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	extension := path.Dir(r.URL.Path) != ipnihttp.Path
-	if extension && !s.batches.Load() { // like most publishers, it serves no lists or batches
+	if extension && !s.batches.Load() { // like most publishers, this server does not support lists or batch requests
 		http.NotFound(w, r)
 		return
 	}

@@ -56,7 +56,8 @@ func TestEntriesOfRemovedAdAreNotFetched(t *testing.T) {
 	n.wantGone(testMultihashes(t, "ctx", 20))
 }
 
-// TestEntriesOfSeveralAdsAreFetchedConcurrently blocks each request for a first chunk until four are in flight.
+// TestEntriesOfSeveralAdsAreFetchedConcurrently blocks the request for each ad's first entry chunk until four such requests are in flight.
+// The sync can therefore succeed only if it fetches them concurrently.
 func TestEntriesOfSeveralAdsAreFetchedConcurrently(t *testing.T) {
 	c := newTestChain(t)
 	firsts := make(map[cid.Cid]bool)
@@ -89,8 +90,8 @@ func TestEntriesOfSeveralAdsAreFetchedConcurrently(t *testing.T) {
 	}
 }
 
-// TestNewHeadDoesNotWaitForABacklog announces a new ad while all lanes (the goroutines that apply ads) are blocked on the entries of
-// older ads.
+// TestNewHeadDoesNotWaitForABacklog announces a new ad while all lanes (the goroutines that apply ads) are blocked on the entries of older
+// ads. The new ad must be indexed while the older ones are still blocked.
 func TestNewHeadDoesNotWaitForABacklog(t *testing.T) {
 	c := newTestChain(t)
 	old := make(map[cid.Cid]bool)
@@ -219,7 +220,8 @@ func TestGapSkipAdvancesCheckpoint(t *testing.T) {
 	}
 }
 
-// TestRequeuedAdIsAppliedUnlessRemovedSince requeues a rejected ad that the checkpoint has already passed.
+// TestRequeuedAdIsAppliedUnlessRemovedSince requeues a rejected ad after newer ads have been applied. The ad must then be applied too,
+// unless a newer ad has removed its context.
 func TestRequeuedAdIsAppliedUnlessRemovedSince(t *testing.T) {
 	for _, removed := range []bool{false, true} {
 		t.Run(fmt.Sprintf("removed=%v", removed), func(t *testing.T) {
@@ -406,7 +408,8 @@ func TestChainOverItsBudgetBacksOffWithAReason(t *testing.T) {
 	}
 }
 
-// TestWalkReachesEndOfExactlyOneBatch covers a chain whose length is exactly scanBatch.
+// TestWalkReachesEndOfExactlyOneBatch checks that the oldest ad is indexed if the chain has exactly scanBatch ads, which is the number of
+// ads after which a walk saves its progress.
 func TestWalkReachesEndOfExactlyOneBatch(t *testing.T) {
 	c := newTestChain(t)
 	c.content("first", 10)

@@ -39,14 +39,14 @@ func (n *testNode) overHTTP(h http.Handler) {
 	}
 }
 
-// TestPrefetchFetchesListedChainConcurrently checks that ads are fetched concurrently if a list of the chain is available. A wrong
-// or missing list affects only the speed.
+// TestPrefetchFetchesListedChainConcurrently checks that ads are fetched concurrently if the publisher or another indexer provides a list
+// of their CIDs. If the list is wrong or missing, the sync is slower but must still succeed.
 func TestPrefetchFetchesListedChainConcurrently(t *testing.T) {
 	none := func(w http.ResponseWriter, r *http.Request) bool { http.NotFound(w, r); return true }
 	for name, tc := range map[string]struct {
 		list   func(w http.ResponseWriter, r *http.Request) bool // handles a list request, or returns false to leave it to the publisher
 		many   bool
-		others bool // Config.List provides a list from other indexers
+		others bool // whether other indexers provide a list, through Config.List
 	}{
 		"list":      {list: func(http.ResponseWriter, *http.Request) bool { return false }, many: true},
 		"none":      {list: none},

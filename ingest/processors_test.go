@@ -7,7 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The runtime derives GOMAXPROCS from the container's CPU limit, while NumCPU counts the CPUs of the host.
+// The default concurrency must follow GOMAXPROCS, which the runtime derives from the container's CPU limit. NumCPU would count all CPUs of
+// the host.
 func TestConcurrencyFollowsTheCPULimitNotTheHost(t *testing.T) {
 	limit := runtime.NumCPU() + 5
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(limit))

@@ -72,7 +72,7 @@ func TestRecoveryReappliesLostAds(t *testing.T) {
 	c.put("a", a)
 	cfg, broken := failing()
 	n := openNodeOn(t, cfg, nil, c)
-	n.i.syncShortly = func() {} // nothing is durable before the failure
+	n.i.syncShortly = func() {} // disable the automatic disk sync, so that the failure loses the second ad
 	n.know(c)
 	n.run()
 	n.until("the first ad is applied", func() bool { return n.store.Progress(c.id()).Mark.Ad == c.head })
@@ -89,7 +89,8 @@ func TestRecoveryReappliesLostAds(t *testing.T) {
 	n.wantFound(b, "b")
 }
 
-// TestRecoveryLeavesNoGapInRunningSync pauses a sync just before it begins an ad, while a disk failure loses the previous ad.
+// TestRecoveryLeavesNoGapInRunningSync pauses the sync of a chain just before its second ad, and then loses the first ad in a disk failure.
+// After the sync resumes, both ads must be indexed.
 func TestRecoveryLeavesNoGapInRunningSync(t *testing.T) {
 	c := newTestChain(t)
 	a, b := testMultihashes(t, "a", 20), testMultihashes(t, "b", 20)
@@ -120,7 +121,8 @@ func TestRecoveryLeavesNoGapInRunningSync(t *testing.T) {
 	n.wantFound(b, "b")
 }
 
-// TestKillLosesNoAdThatIsDone simulates kill -9: the store has not synced, but the operating system keeps everything that was written.
+// TestKillLosesNoAdThatIsDone checks that an applied ad survives kill -9. The store has not synced the ad to disk, but the operating system
+// keeps everything that was written.
 func TestKillLosesNoAdThatIsDone(t *testing.T) {
 	c := newTestChain(t)
 	a := testMultihashes(t, "a", 20)
@@ -136,8 +138,8 @@ func TestKillLosesNoAdThatIsDone(t *testing.T) {
 	openNodeOn(t, cfg, nil, c).wantFound(a, "a")
 }
 
-// TestSessionBecomesDurableSoon checks that the ads of a session soon become durable, even if the session ends just after another
-// session has synced the disk.
+// TestSessionBecomesDurableSoon checks that ads become durable soon after the session (one sync of a chain) that applied them ends. This
+// must hold even if the previous session has only just synced the disk.
 func TestSessionBecomesDurableSoon(t *testing.T) {
 	c := newTestChain(t)
 	cfg, _ := failing()

@@ -15,12 +15,12 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// reindexed is a node that has lost some postings of each ad of a chain.
+// reindexed is a test node whose index is damaged. For each ad of the chain c, it has lost some postings (index entries for multihashes).
 type reindexed struct {
 	*testNode
 	c            *testChain
 	fs           *vfs.MemFS
-	ads, entries []cid.Cid // one for each of the contexts "0", "1", …
+	ads, entries []cid.Cid // CIDs of the ads and their entries; element i belongs to the context ID "i"
 }
 
 // reindexedMhs is the number of multihashes per ad. It is enough for an index of several blocks.
@@ -225,7 +225,7 @@ func TestReindexOfTrimmedChainIsIncomplete(t *testing.T) {
 			r := losePostings(t)
 			r.i.cfg.GiveUpAfter = 1
 			r.trim(block(r))
-			for range 2 { // a second resync must not clear the state
+			for range 2 { // the reindex must still be incomplete after a second resync
 				if err := r.i.Sync(r.c.id(), SyncOptions{Resync: true}); err != nil {
 					t.Fatal(err)
 				}
@@ -245,8 +245,8 @@ func TestReindexOfTrimmedChainIsIncomplete(t *testing.T) {
 	}
 }
 
-// TestReindexIsIncompleteWithoutOlderRange covers an indexer that stores two separate ranges of a chain. Another indexer owned the
-// publisher for the ads between them.
+// TestReindexIsIncompleteWithoutOlderRange covers an indexer that stores two separate ranges of a chain, because another indexer owned the
+// publisher in between. A resync does not restore the older range, so the reindex must stay incomplete.
 func TestReindexIsIncompleteWithoutOlderRange(t *testing.T) {
 	c := newTestChain(t)
 	r := &reindexed{c: c, fs: vfs.NewMem()}

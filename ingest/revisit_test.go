@@ -58,7 +58,7 @@ func TestResyncResumesAfterRestart(t *testing.T) {
 	c.setFault(nil)
 
 	again := openNode(t, fs, c)
-	walked := []cid.Cid{cid.Undef} // written by a single session, which has ended when Run returns
+	walked := []cid.Cid{cid.Undef} // needs no lock: one goroutine appends to it, and stops before Run returns
 	again.i.cfg.Walked = func(_ peer.ID, ad, after cid.Cid) {
 		if after != walked[len(walked)-1] {
 			t.Errorf("%s comes after %s, not %s", ad, walked[len(walked)-1], after)
@@ -115,7 +115,8 @@ func TestNewHeadDoesNotWaitForAResync(t *testing.T) {
 	}
 }
 
-// TestResyncDoesNotRestoreRemovedContent removes a context before the walk of a resync has reached the ad that added it.
+// TestResyncDoesNotRestoreRemovedContent removes a context while a resync is still walking back towards the ad that added it. The context's
+// content must stay removed after the resync.
 func TestResyncDoesNotRestoreRemovedContent(t *testing.T) {
 	c, ads := longChain(t, 60)
 	n := openNode(t, vfs.NewMem(), c)

@@ -79,7 +79,8 @@ func TestHolderSkipsNewContentOfThatPublisherOnly(t *testing.T) {
 	}
 }
 
-// TestTakeoverFetchesEverythingAfterCheckpoint checks that a new owner fetches every ad after the takeover checkpoint, and no other.
+// TestTakeoverFetchesEverythingAfterCheckpoint checks that an indexer that takes over a publisher fetches only the ads after the previous
+// owner's checkpoint, and fetches all of them.
 func TestTakeoverFetchesEverythingAfterCheckpoint(t *testing.T) {
 	c, ads := longChain(t, 6)
 	n := openNode(t, vfs.NewMem(), c)
@@ -126,8 +127,8 @@ func TestTakeoverFetchesEverythingAfterCheckpoint(t *testing.T) {
 	n.wantRanges(c, store.Range{To: ads[2]}, store.Range{From: ads[2]})
 }
 
-// TestTakeoverDropsOlderAnnounceSoon announces an ad that is older than the takeover checkpoint. The new owner never walks
-// that far, so it must not wait long for the ad to appear.
+// TestTakeoverDropsOlderAnnounceSoon announces an ad that precedes the checkpoint at which the indexer took over the publisher. The indexer
+// never walks back that far, so it must soon stop waiting for the announced ad to appear in the chain.
 func TestTakeoverDropsOlderAnnounceSoon(t *testing.T) {
 	c, ads := longChain(t, 6)
 	n := openNode(t, vfs.NewMem(), c)
@@ -144,8 +145,9 @@ func TestTakeoverDropsOlderAnnounceSoon(t *testing.T) {
 	}
 }
 
-// TestBackfillCompletesChain checks that a backfill does not restore removed content, and that it resumes after a restart. The ranges
-// stay unchanged while it cannot finish.
+// TestBackfillCompletesChain covers a backfill, which fetches the ads from before the indexer took over the publisher. The backfill must
+// resume after a restart, and must not restore removed content. Until it has finished, the ranges of the chain that the indexer reports
+// must not change.
 func TestBackfillCompletesChain(t *testing.T) {
 	c, ads := longChain(t, 30)
 	c.put("3", testMultihashes(t, "3 too", 10))
@@ -218,9 +220,9 @@ func TestReleasedPublisherIsFetchedFromScratch(t *testing.T) {
 	n.wantRanges(c, store.Range{})
 }
 
-// TestTakeoverByHolderAppliesMissedChanges covers a former owner (a holder) that takes the publisher back at a later ad. It must apply
-// the removals and updates that were published while another indexer was the owner, but not the content, which that indexer has. At
-// the takeover, the ads from that period may be unknown, pending or partly done.
+// TestTakeoverByHolderAppliesMissedChanges covers a former owner (a holder) that takes a publisher back from another indexer. The holder
+// must apply the removals and updates that were published while the other indexer was the owner. It must not fetch the content from that
+// period, because the other indexer has it. At the takeover, the ads from that period may be unknown, pending or partly done.
 func TestTakeoverByHolderAppliesMissedChanges(t *testing.T) {
 	for _, name := range []string{"not met", "waiting", "one is done", "waiting, and filled at once"} {
 		t.Run(name, func(t *testing.T) {
@@ -297,7 +299,7 @@ func TestTakeoverByHolderAppliesMissedChanges(t *testing.T) {
 				st, _, err := n.store.RoleState(c.id())
 				return err == nil && st.Ad == c.head && st.Height == 9 && st.Pending == 0
 			})
-			// A backfill must still fetch the content of those ads.
+			// A backfill must still fetch the content that was published while the other indexer was the owner.
 			if err := n.store.Backfill(c.id()); err != nil {
 				t.Fatal(err)
 			}

@@ -117,7 +117,8 @@ func TestSlotsKeepOrderOfNewPublishers(t *testing.T) {
 	})
 }
 
-// TestSlotsGoToTheLeastUsedAccount changes the usage of accounts while they wait, and cancels some of the waiters.
+// TestSlotsGoToTheLeastUsedAccount checks that a free slot goes to the account (a client of the slots) that has held slots for the least
+// time. The order must stay correct when these times change during the wait, and when some waiters are cancelled.
 func TestSlotsGoToTheLeastUsedAccount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSlots(1, time.Second)

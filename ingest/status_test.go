@@ -55,7 +55,8 @@ func TestStatusAwaitsOnlyNewAdOfUnreachablePublisher(t *testing.T) {
 	c := newTestChain(t)
 	old := c.put("old", testMultihashes(t, "old", 3))
 	n := openNode(t, vfs.NewMem(), c)
-	n.i.cfg.RetryMin, n.i.cfg.RetryMax = 100*time.Millisecond, 200*time.Millisecond // each attempt adds to n.failed
+	// Retry slowly, because each failed attempt is queued in n.failed.
+	n.i.cfg.RetryMin, n.i.cfg.RetryMax = 100*time.Millisecond, 200*time.Millisecond
 	n.i.headLagTimeout = time.Hour
 	var away atomic.Bool
 	dial := n.i.cfg.Dial

@@ -34,7 +34,7 @@ func TestTroubleIsClassifiedByOrigin(t *testing.T) {
 		{"too large", ipnihttp.ErrTooLarge, kindBlock},
 		{"refused", errors.New("connection refused"), kindTransport},
 		{"timed out", context.DeadlineExceeded, kindTransport},
-		// Callers check for the ingester's own cancellation before they classify an error.
+		// context.Canceled counts as a transport error, because callers have already ruled out that the ingester itself was cancelled.
 		{"ended by the other side", context.Canceled, kindTransport},
 		{"disk full", store.ErrNoSpace, kindLocal},
 		{"disk failed", store.ErrFailed, kindLocal},

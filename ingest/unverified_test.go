@@ -68,8 +68,8 @@ func TestUnverifiedPublisherIsRetriedWithoutAnnounce(t *testing.T) {
 	n.wantFound(mhs, "a")
 }
 
-// TestUnverifiedPublishersShareLimits checks the rate limits per host and in total. Without them, anyone could flood a victim by
-// announcing publishers at its address.
+// TestUnverifiedPublishersShareLimits checks the per-host and global rate limits on requests to publishers that have never served a valid
+// head. Without these limits, anyone could flood a victim by announcing publishers at the victim's address.
 func TestUnverifiedPublishersShareLimits(t *testing.T) {
 	now := time.Now()
 	l := newTryLimits(triesASecond, rate.Every(time.Minute/hostTriesAMinute))
@@ -170,7 +170,8 @@ func TestUnverifiedPublisherCannotEvadeAddressLimit(t *testing.T) {
 	}
 }
 
-// TestUnverifiedPublisherWithMostFailuresIsEvicted also checks that a publisher that has served a valid head is never evicted.
+// TestUnverifiedPublisherWithMostFailuresIsEvicted checks that when there are too many unverified publishers, the one that has failed most
+// often is evicted. A publisher that has served a valid head must never be evicted.
 func TestUnverifiedPublisherWithMostFailuresIsEvicted(t *testing.T) {
 	known, first, second, third := newTestChain(t), newTestChain(t), newTestChain(t), newTestChain(t)
 	known.put("a", testMultihashes(t, "a", 1))
@@ -208,7 +209,8 @@ func TestUnverifiedPublisherWithMostFailuresIsEvicted(t *testing.T) {
 	}
 }
 
-// TestLaggingHeadIsFoundLater simulates a cache in front of the publisher that serves an outdated head for a while.
+// TestLaggingHeadIsFoundLater simulates a cache in front of the publisher that serves an outdated head for a while. The ingester must keep
+// polling the head until it can index the announced ad.
 func TestLaggingHeadIsFoundLater(t *testing.T) {
 	c := newTestChain(t)
 	old := c.put("old", testMultihashes(t, "old", 3))

@@ -25,8 +25,8 @@ const (
 
 // parsed holds the expected result for each test vector.
 var parsed = map[string]struct {
-	records   []string // hex
-	rest      string   // hex
+	records   []string // the records that Parse returns, in hex
+	rest      string   // the bytes that Parse leaves unparsed, in hex
 	protocols []string
 }{
 	"bitswap":                   {[]string{"8012"}, "", []string{bitswap}},
@@ -224,8 +224,8 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// TestProposedCodesHideNoOther checks that the proposed protocol codes have no length field, so the following bytes are parsed as the
-// next protocol.
+// TestProposedCodesHideNoOther covers protocol codes that are only proposed. They have no length field, so the bytes after such a code must
+// be parsed as the next protocol.
 func TestProposedCodesHideNoOther(t *testing.T) {
 	for _, code := range []uint64{0x3d0000, 0x3e0000, 0x3e0001, 0x3e0002} {
 		md := append(varint.ToUvarint(code), varint.ToUvarint(uint64(Bitswap))...)

@@ -175,7 +175,7 @@ func TestHandlerReportsInterruptedListing(t *testing.T) {
 	}
 }
 
-// TestHandlerListsLargeMirror lists more files than one directory read returns.
+// TestHandlerListsLargeMirror checks that the list of files is complete even if the directory is too large to be read in one call.
 func TestHandlerListsLargeMirror(t *testing.T) {
 	dir := t.TempDir()
 	want := 1000 + 10

@@ -190,7 +190,8 @@ func grown(file []byte) []byte {
 	return append(b.Bytes(), file[51:]...)
 }
 
-// TestReadRejectsGzipBomb reads small gzip files that expand to 64 MiB, either of zeros or of tiny blocks.
+// TestReadRejectsGzipBomb reads small gzip files that expand to 64 MiB, either of zeros or of tiny blocks. The read must fail with
+// ErrCorrupt, and must allocate less than the expanded size.
 func TestReadRejectsGzipBomb(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -200,7 +201,8 @@ func TestReadRejectsGzipBomb(t *testing.T) {
 	tiny := blockOf(2, 1)
 	section := append([]byte{37}, append(tiny.c.Bytes(), tiny.data...)...)
 	for name, bomb := range map[string][]byte{
-		"one block":   append(cutIndex(start, 0x80, 0x80, 0x80, 0x02), make([]byte, 64<<20)...), // declares 4 MiB
+		// The four bytes are a varint that declares a block of 4 MiB.
+		"one block":   append(cutIndex(start, 0x80, 0x80, 0x80, 0x02), make([]byte, 64<<20)...),
 		"many blocks": cutIndex(start, bytes.Repeat(section, 64<<20/len(section))...),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -221,7 +223,8 @@ func TestReadRejectsGzipBomb(t *testing.T) {
 	}
 }
 
-// TestReadTimesOutOnHungBucket covers a bucket that stalls before the headers, before the body, or within the body.
+// TestReadTimesOutOnHungBucket covers an S3 server that stalls before the headers, before the body, or within the body. The read must fail,
+// but not with ErrNotFound or ErrCorrupt, because a retry may succeed.
 func TestReadTimesOutOnHungBucket(t *testing.T) {
 	for name, sent := range map[string]int{"no answer": -1, "no bytes": 0, "few bytes": 2000} {
 		t.Run(name, func(t *testing.T) {
@@ -229,7 +232,7 @@ func TestReadTimesOutOnHungBucket(t *testing.T) {
 			file := writeAsReference(t, filepath.Join(t.TempDir(), "x"), blocks)
 			srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if r.Method != http.MethodGet {
-					return // the bucket exists
+					return // respond with 200 to the check that the bucket exists
 				}
 				if sent >= 0 {
 					w.Header().Set("Content-Length", fmt.Sprint(len(file)))

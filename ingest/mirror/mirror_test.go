@@ -27,7 +27,7 @@ func TestMirrorRoundTrip(t *testing.T) {
 			}
 			expect(t, m, blocks)
 		}
-		reader := openAs(t, Config{URL: cfg.URL}) // looks for .car.gz first
+		reader := openAs(t, Config{URL: cfg.URL}) // this reader tries .car.gz first, but must also find uncompressed files
 		expect(t, reader, adOf(3, 3))
 		if _, err := reader.Create(adOf(1, 1)[0].c, cid.Undef); !errors.Is(err, ErrReadOnly) {
 			t.Errorf("Create without a spool: %v", err)
@@ -48,7 +48,7 @@ func TestReadOfMissingAdIsNotFound(t *testing.T) {
 		if _, err := m.Ad(t.Context(), cid.Undef); err == nil {
 			t.Error("an undefined CID is found")
 		}
-		write(t, m, blocks) // the earlier miss must not be cached
+		write(t, m, blocks) // the mirror must not have cached the "not found" results above
 		expect(t, m, blocks)
 		e := entries(t, m, blocks[0].c)
 		if _, err := e.Block(blocks[2].c); err != nil {

@@ -170,10 +170,11 @@ func TestFileFormatBytes(t *testing.T) {
 	ad, chunk := blocks[0].c.Bytes(), blocks[1].c.Bytes() // 36 bytes each
 	want := bytes.Join([][]byte{
 		[]byte{99}, []byte("\xa2\x65roots\x82"), // a CBOR map; the key "roots" has a list of two CIDs
-		[]byte("\xd8\x2a\x58\x25\x00"), ad, []byte("\xd8\x2a\x58\x25\x00"), chunk, // tag 42, 37 bytes, 0, CID
+		// Each root is CBOR tag 42 and a 37-byte string: a zero byte and the CID.
+		[]byte("\xd8\x2a\x58\x25\x00"), ad, []byte("\xd8\x2a\x58\x25\x00"), chunk,
 		[]byte("\x67version\x01"),
 		[]byte{36 + 5}, ad, blocks[0].data,
-		[]byte{0xd0, 0x02}, chunk, blocks[1].data, // length 336
+		[]byte{0xd0, 0x02}, chunk, blocks[1].data, // the varint 336 is the combined length of the CID and the data
 	}, nil)
 	if !bytes.Equal(got, want) {
 		t.Errorf("file\n%swant\n%s", hex.Dump(got), hex.Dump(want))
@@ -183,7 +184,7 @@ func TestFileFormatBytes(t *testing.T) {
 func TestHAMTIsMirroredInWalkOrder(t *testing.T) {
 	m := open(t, Config{URL: t.TempDir()})
 	blocks := adOf(1, 3)
-	twice := append(blocks, blocks[2], blocks[1]) // nodes may repeat
+	twice := append(blocks, blocks[2], blocks[1]) // a walk of a HAMT may visit the same node twice
 	write(t, m, twice)
 	expect(t, m, twice)
 	_, got := readAsReference(t, m, blocks[0].c)

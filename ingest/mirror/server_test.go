@@ -178,7 +178,8 @@ func TestServerIsSkippedAfterStall(t *testing.T) {
 	}
 }
 
-// TestServerEndlessFilesAreAbandoned serves a valid ad that is followed by an endless stream of blocks.
+// TestServerEndlessFilesAreAbandoned serves a valid ad that is followed by an endless stream of blocks. The ad must be readable, but
+// reading its entries or the head must fail with ErrCorrupt.
 func TestServerEndlessFilesAreAbandoned(t *testing.T) {
 	ad, tiny := adOf(1, 0), blockOf(2, 1)
 	start := cutIndex(writeAsReference(t, filepath.Join(t.TempDir(), "x"), ad))

@@ -55,7 +55,7 @@ func TestWriterRejectsUnreadableInput(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		blocks []block
-		want   error // nil accepts any error
+		want   error // expected error; if nil, any error is accepted
 	}{
 		{"nothing", nil, nil},
 		{"another ad", []block{ad[1]}, nil},
@@ -113,7 +113,7 @@ func TestSpoolIsBounded(t *testing.T) {
 	if err := w.Commit(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	write(t, m, []block{other}) // there is room again
+	write(t, m, []block{other}) // the commit has freed space in the spool directory
 	expectEmptySpool(t, m)
 }
 
@@ -189,7 +189,8 @@ func TestSpoolOnOtherFileSystemIsCopied(t *testing.T) {
 	}
 }
 
-// TestUploadFailureLeavesNothing breaks the connection in the middle of the request body.
+// TestUploadFailureLeavesNothing breaks the connection in the middle of an upload. No file may remain in the bucket or in the local spool
+// directory.
 func TestUploadFailureLeavesNothing(t *testing.T) {
 	srv, backend := s3Server(t)
 	target, err := url.Parse(srv.URL)

@@ -73,7 +73,7 @@ func TestBatchIsOneChange(t *testing.T) {
 func TestInterruptedLongBatchKeepsWhatItReported(t *testing.T) {
 	t.Parallel()
 	p := open(t, testConfig(t.TempDir()))
-	p.commitEvery = 0 // as if each path took longer than a minute
+	p.commitEvery = 0 // commit after every path, as if each took longer than the commit interval
 	paths := numberedFiles(t, 5)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -109,7 +109,7 @@ func TestPowerFailureDuringABatch(t *testing.T) {
 			}
 			paths := numberedFiles(t, 3)
 			add(t, p, paths[0])
-			if earlier != "nothing" { // leaves blocks that are intact but not synced
+			if earlier != "nothing" { // a failed batch leaves block files that are intact but not synced to disk
 				record := p.sync
 				p.sync = func(string) error { return errors.New("disk error") }
 				if err := p.AddAll(t.Context(), paths, Options{}, nil, nil); err == nil {

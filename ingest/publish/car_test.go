@@ -158,7 +158,8 @@ func TestCARDetectionTreatsOtherFilesAsPlain(t *testing.T) {
 	}
 }
 
-// A CAR is not copied, so later changes to the file can make reads fail. They must never cause wrong bytes to be served.
+// The publisher serves an added CAR from the original file, so later changes to that file can make reads fail. Such changes must never
+// cause wrong bytes to be served.
 func TestCARThatChangesAfterwardsYieldsErrorsOnly(t *testing.T) {
 	blocks := numbered("block", 10)
 	path := tempFile(t, "x.car", carV1(blocks...))
@@ -191,7 +192,7 @@ func TestCARThatChangesAfterwardsYieldsErrorsOnly(t *testing.T) {
 		t.Error("a block of a deleted CAR reads")
 	}
 	p.Close()
-	p = open(t, testConfig(state)) // the problem must not prevent a start
+	p = open(t, testConfig(state)) // the publisher must open although the CAR has been deleted
 	if c := p.Contents()[0]; len(c.Problems) != 1 {
 		t.Errorf("problems after a restart: %q", c.Problems)
 	}

@@ -55,7 +55,7 @@ func TestCrashBetweenTheWritesOfAChange(t *testing.T) {
 		name   string
 		change func(*Publisher) error
 		steps  int
-		want   string // the chain afterwards
+		want   string // expected chain after the change, in the format that kinds returns
 	}{
 		{"first content", nil, 0, "put put"},
 		{"a CAR, several ads", adding(car), 19, "put put put again again"},
@@ -199,7 +199,7 @@ func TestManifestLineCutShortIsDropped(t *testing.T) {
 			got := fingerprint(t, p)
 			p.Close()
 			if cut == len(longer)-len(whole)-1 && tail == "\n" {
-				continue // only the newline was cut, and the tail puts it back
+				continue // only the final newline was cut off and tail restores it, so the file is intact
 			}
 			if got != before {
 				t.Errorf("cut %d, tail %q: %s", cut, tail, got)
@@ -330,8 +330,8 @@ func TestRootLeavesADirectoryToItsUser(t *testing.T) {
 	}
 }
 
-// If a process is killed while it adds and removes content, its chain must still verify, contain every change that was reported as
-// done, and be served.
+// This test kills a publisher process while it adds and removes content. Afterwards, the chain must be valid and contain every change that
+// the process reported as done, and all advertised content must be served.
 func TestKilledProcessLeavesValidChain(t *testing.T) {
 	slowtest.Mark(t)
 	state := t.TempDir()

@@ -121,12 +121,12 @@ func TestGatewayRefusesWhatItDoesNotServe(t *testing.T) {
 		path   string
 		status int
 	}{
-		{"/ipfs/" + root.String(), http.StatusBadRequest}, // no deserialized responses
+		{"/ipfs/" + root.String(), http.StatusBadRequest}, // the gateway serves only raw blocks and CARs, so a format is required
 		{"/ipfs/" + root.String() + "/a", http.StatusBadRequest},
 		{"/ipfs/" + root.String() + "?format=tar", http.StatusNotAcceptable},
 		{"/ipfs/" + absent.String() + "?format=raw", http.StatusNotFound},
 		{"/ipfs/nonsense?format=raw", http.StatusBadRequest},
-		{"/ipfs/bafkqaaa?format=raw", http.StatusOK}, // the specification's probe
+		{"/ipfs/bafkqaaa?format=raw", http.StatusOK}, // the empty identity CID, which the gateway specification uses as a probe
 		{"/ipns/example.com?format=raw", http.StatusNotFound},
 		{"/etc/passwd", http.StatusNotFound},
 	} {

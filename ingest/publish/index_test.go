@@ -58,7 +58,7 @@ func TestIndexFindsWhatWasPutIn(t *testing.T) {
 	}{{"in memory", 2}, {"by a file", 3*sorterChunk/n + 1}} {
 		t.Run(c.name, func(t *testing.T) {
 			s := newSorter(t.Context(), t.TempDir())
-			for pass := range c.passes { // adds duplicates; the first offset wins
+			for pass := range c.passes { // each later pass adds the same multihashes again; the index must keep the first offset
 				for i, k := range cids {
 					if err := s.add(k.Hash(), int64(pass*n+i)); err != nil {
 						t.Fatal(err)

@@ -139,7 +139,7 @@ func TestAddSkipsUnreadableEntries(t *testing.T) {
 	}
 	p := open(t, testConfig(t.TempDir()))
 	a, err := p.Add(t.Context(), dir, func(pr Progress) {
-		if pr.Stage == StageReading && pr.Blocks == 0 { // after the names were read
+		if pr.Stage == StageReading && pr.Blocks == 0 { // Add has listed the directory, but not yet read the files
 			_ = os.Remove(filepath.Join(dir, "b", "c"))
 		}
 	})
@@ -212,8 +212,8 @@ func TestAddRetargetedSymlink(t *testing.T) {
 	}
 }
 
-// TestContentWhoseRecordIsLost checks that content without a local record can be removed by its context ID, and that a mistyped path is
-// not taken for a context ID.
+// TestContentWhoseRecordIsLost checks that content can be removed by its context ID even if the publisher no longer has a record of it. A
+// mistyped path must not be mistaken for a context ID.
 func TestContentWhoseRecordIsLost(t *testing.T) {
 	p := open(t, testConfig(t.TempDir()))
 	dir := write(t, map[string]string{"cars/1.car": string(carV1([]byte("1"))), "cars/2.car": string(carV1([]byte("2")))})

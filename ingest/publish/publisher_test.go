@@ -157,7 +157,7 @@ func TestChangedContentReplacesTheOld(t *testing.T) {
 	if _, err := p.ReadBlock(t.Context(), first.Roots[0]); err == nil {
 		t.Error("the old root is still served")
 	}
-	// Undoing the change advertises the first context again.
+	// After the directory is restored to its original state, it must be advertised under its original context ID.
 	if err := os.Remove(filepath.Join(dir, "b")); err != nil {
 		t.Fatal(err)
 	}
@@ -325,7 +325,7 @@ func TestSetAddrsAdvertisesAChangeOnly(t *testing.T) {
 			t.Errorf("set addresses: %s, %v", ad, err)
 		}
 	}
-	set(false, testAddr) // there is no content to advertise yet
+	set(false, testAddr) // expect no ad, because there is no content yet
 	add(t, p, tempFile(t, "1", []byte("one")))
 	set(false, testAddr)
 	set(true, moved)
@@ -346,7 +346,7 @@ func TestSetAddrsAdvertisesAChangeOnly(t *testing.T) {
 		t.Errorf("no addresses: %v", err)
 	}
 	p.Close()
-	cfg.Addrs = nil // keeps the advertised addresses
+	cfg.Addrs = nil // without configured addresses, the publisher keeps those that it last advertised
 	p = open(t, cfg)
 	add(t, p, tempFile(t, "2", []byte("two")))
 	if ad := walk(t, p)[2]; !slices.Equal(ad.Addresses, []string{moved.String()}) {
@@ -414,7 +414,7 @@ func TestChainOfAnotherIdentityIsRefused(t *testing.T) {
 func TestBigContentIsSpreadOverAdvertisements(t *testing.T) {
 	for _, c := range []struct {
 		blocks, perChunk, perAd int
-		want                    string // chunk lengths of each ad, head first
+		want                    string // expected chunk lengths in link order, with one list per ad, oldest ad first
 	}{
 		{10, 4, 100, "[2 4 4]"},
 		{8, 4, 100, "[4 4]"},

@@ -168,7 +168,7 @@ func TestDirectoryIsShardedAboveTheThreshold(t *testing.T) {
 	}{
 		{3, "bafybeibgq5e5eq2lackdvaex3vtso36xb6fkuhpsk2t4nplm5bl6gyu6q4", false},
 		{5577, "bafybeic6b673hdnjpdeawl5ozim5piqi2ay55ti5wd4sf43n7gjmbbmkye", false}, // 262,119 bytes of links
-		{5578, "bafybeih6toz2fw4ucw2gtcb7ix2ckx3qlpg7ggk3wemhfrnxls7bjwabhi", true},  // 262,166
+		{5578, "bafybeih6toz2fw4ucw2gtcb7ix2ckx3qlpg7ggk3wemhfrnxls7bjwabhi", true},  // 262,166 bytes of links
 	} {
 		t.Run(fmt.Sprint(c.files), func(t *testing.T) {
 			t.Parallel()

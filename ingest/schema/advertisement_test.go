@@ -82,7 +82,7 @@ func TestSigningMakesTheBlocksOfTheReference(t *testing.T) {
 	keys := testKeys(t)
 	for _, v := range adVectors(t) {
 		if v.Quirk || v.Old {
-			continue // we do not write these forms
+			continue // our encoder never produces irregular or deprecated encodings
 		}
 		t.Run(v.Name, func(t *testing.T) {
 			ad, err := v.Fields.ad(), error(nil)

@@ -81,7 +81,7 @@ func TestChunksOfTheReference(t *testing.T) {
 					t.Errorf("Classify: %v, %v", kind, err)
 				}
 				if skipped > 0 {
-					return // skipped entries cannot be encoded again
+					return // the decoder dropped some entries, so encoding cannot reproduce the block
 				}
 				again, err := e.Encode(Codec(c.Type()))
 				if err != nil {
@@ -95,8 +95,8 @@ func TestChunksOfTheReference(t *testing.T) {
 	}
 }
 
-// TestChunkDecodingMatchesReferenceAcrossWindows decodes chunks that span many of the decoder's windows, with entries of random
-// lengths at random offsets.
+// TestChunkDecodingMatchesReferenceAcrossWindows checks that our decoder agrees with the reference decoder on large chunks, with entries of
+// random lengths at random offsets.
 func TestChunkDecodingMatchesReferenceAcrossWindows(t *testing.T) {
 	d := NewChunkDecoder(DefaultLimits)
 	for seed := range uint64(20) {
@@ -241,7 +241,7 @@ func TestChunkLimits(t *testing.T) {
 }
 
 func TestLinksAreBounded(t *testing.T) {
-	// An identity CID, which may have any length.
+	// c returns an identity CID with a digest of the given length. Unlike other digests, an identity digest may have any length.
 	c := func(digestBytes int) cid.Cid {
 		mh, err := multihash.Encode(make([]byte, digestBytes), multihash.IDENTITY)
 		if err != nil {

@@ -15,8 +15,7 @@ func codecOfBool(dagCBOR bool) Codec {
 	return DagJSON
 }
 
-// FuzzChunkDecoder compares the decoder with go-ipld-prime's bindnode, which is what the reference
-// uses.
+// FuzzChunkDecoder compares ChunkDecoder with go-ipld-prime's bindnode, the decoder that go-libipni uses.
 func FuzzChunkDecoder(f *testing.F) {
 	for _, v := range chunkVectors(f) {
 		for _, c := range v.Chunks {
@@ -118,7 +117,7 @@ func FuzzDecodeSignedHead(f *testing.F) {
 	})
 }
 
-// FuzzWalkHAMT walks a root whose children are all the same node.
+// FuzzWalkHAMT walks a HAMT with a fuzzed root block. Every link to another block resolves to the same fuzzed child block.
 func FuzzWalkHAMT(f *testing.F) {
 	for _, v := range hamtVectors(f) {
 		child := []byte(jsonLeaf(3, 0))

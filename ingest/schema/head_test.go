@@ -31,7 +31,7 @@ func TestHeadsOfTheReference(t *testing.T) {
 			}
 			same(t, "signed head", signed, want)
 			if v.Name == "empty-topic" {
-				return // our encoder omits an empty topic
+				return // our encoder omits an empty topic, so it cannot reproduce this vector's bytes
 			}
 			again, err := h.Encode()
 			if err != nil {

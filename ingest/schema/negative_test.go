@@ -10,7 +10,7 @@ import (
 var negativeAds = map[string]struct {
 	gate   string
 	err    error
-	signer string // set if Verify succeeds
+	signer string // expected signer; empty if the ad fails before or in Verify
 }{
 	"ad-bad-signature":            {"verify", ErrBadSignature, ""},
 	"ad-tampered-metadata":        {"verify", ErrBadSignature, ""},

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestPlainBytesEndAtTheFirstSpecialByte tries every pair of bytes at every offset.
+// TestPlainBytesEndAtTheFirstSpecialByte checks that plainBytes stops at the first quote, backslash, control character or non-ASCII byte.
+// It tries every pair of bytes at every offset.
 func TestPlainBytesEndAtTheFirstSpecialByte(t *testing.T) {
 	special := func(c byte) bool { return c == '"' || c == '\\' || c < ' ' || c >= 0x80 }
 	const length = 19 // two 8-byte words and a remainder

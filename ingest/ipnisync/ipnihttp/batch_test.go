@@ -61,7 +61,8 @@ func TestBlocksAreBatchedIfSmall(t *testing.T) {
 				h.ServeHTTP(w, r)
 			}))
 			p := at(t, m.ID(), srv.URL)
-			if _, err := p.Block(t.Context(), cids[0], HintEntryChunk); err != nil { // discovers support for BlocksPath
+			// The first request lets the client discover that the publisher supports batch requests (BlocksPath).
+			if _, err := p.Block(t.Context(), cids[0], HintEntryChunk); err != nil {
 				t.Fatal(err)
 			}
 			for some := range slices.Chunk(cids, 50) {

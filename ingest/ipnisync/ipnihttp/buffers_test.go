@@ -14,7 +14,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestBuffersAreReusedOnlyAfterRecycle fetches blocks whose sizes are close to those of the pooled buffers.
+// TestBuffersAreReusedOnlyAfterRecycle checks that later fetches do not overwrite the buffer of a block that was released with Release
+// instead of Recycle. The sizes of the blocks are close to those of the pooled buffers.
 func TestBuffersAreReusedOnlyAfterRecycle(t *testing.T) {
 	var cids []cid.Cid
 	blocks, rnd := make(map[string][]byte), rand.NewChaCha8([32]byte{1})

@@ -107,7 +107,8 @@ func TestPrivateAddressesAreRefused(t *testing.T) {
 	srv := serveTest(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked.Add(1) }))
 	port := srv.Listener.Addr().(*net.TCPAddr).Port
 	c := newTestClient(t, ClientConfig{})
-	// Both hosts reach the test server. TestGuardDialsOnlyPublicAddresses covers other private addresses.
+	// Without the check for private addresses, both hosts would reach the test server. TestGuardDialsOnlyPublicAddresses covers other
+	// private addresses.
 	for _, host := range []string{"127.0.0.1", "0.0.0.0"} {
 		p := atWith(t, c, m.ID(), fmt.Sprintf("http://%s:%d", host, port))
 		if _, err := p.Block(t.Context(), cids[0], ""); !errors.Is(err, ErrPrivateAddress) {
@@ -187,7 +188,7 @@ func TestHundredBlocksUseOneConnection(t *testing.T) {
 	t.Cleanup(srv.Close)
 	p := at(t, m.ID(), srv.URL)
 	for i, c := range cids {
-		if i%10 == 9 { // a missing block must not close the connection either
+		if i%10 == 9 { // the connection must also be reused after a "not found" response
 			m.Delete(c)
 		}
 		if _, err := p.Block(t.Context(), c, ""); err != nil && !errors.Is(err, ErrNotFound) {
@@ -234,7 +235,8 @@ func TestUntrustedCertificateIsRefused(t *testing.T) {
 }
 
 func TestClientUsesNoProxy(t *testing.T) {
-	// A process reads the proxy environment only once, so inspect the transport instead.
+	// net/http reads the proxy environment variables only once per process, so this test cannot set them. It inspects the transport
+	// instead.
 	c := newTestClient(t, ClientConfig{})
 	if c.http.Transport.(*http.Transport).Proxy != nil {
 		t.Error("a proxy would hide the address that is dialled")

@@ -49,8 +49,8 @@ func TestRebindingIsRefused(t *testing.T) {
 	}
 }
 
-// Every hop of a redirect chain is checked. The first two servers are exempted, and the third has a name that resolves to a private
-// address.
+// The client must check every hop of a redirect chain for private addresses. The first two servers are exempt from the check. The third has
+// a name that resolves to a private address, and must be refused.
 func TestRedirectChainToAPrivateNameIsRefused(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)

@@ -26,12 +26,12 @@ func Example() {
 	defer client.Close()
 	publisher, err := client.Publisher(at)
 	check(err)
-	head, err := publisher.Head(ctx) // signed by the publisher
+	head, err := publisher.Head(ctx) // Head verifies the publisher's signature
 	check(err)
 	for c := head.Head; c.Defined(); {
 		block, err := publisher.Block(ctx, c, ipnihttp.HintAdvertisement)
 		check(err)
-		ad, err := schema.DecodeAdvertisement(c, block) // the block is what its CID says
+		ad, err := schema.DecodeAdvertisement(c, block) // also verifies that the block matches its CID
 		check(err)
 		fmt.Printf("%s removed: %v\n", ad.ContextID, ad.IsRm)
 		c = ad.PreviousID

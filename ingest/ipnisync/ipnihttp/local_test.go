@@ -20,7 +20,8 @@ func TestLocalClientServesOnlyExplicitlyPrivateAddresses(t *testing.T) {
 	defer private.Close()
 	redirector := httptest.NewServer(http.RedirectHandler(private.URL, http.StatusFound))
 	defer redirector.Close()
-	// The dialers stand in for DNS and the Internet, so every connection goes to one of the two servers.
+	// newClient returns a client with fake dialers in place of DNS and the Internet. Connections to public.invalid go to the redirector,
+	// and all others go to the private server.
 	newClient := func(cfg ClientConfig) *Client {
 		cfg.Streams = NewStreams(func(context.Context, peer.AddrInfo) (net.Conn, multiaddr.Multiaddr, error) {
 			if !cfg.AllowPrivate {
@@ -47,7 +48,8 @@ func TestLocalClientServesOnlyExplicitlyPrivateAddresses(t *testing.T) {
 		addr    string
 		allowed bool
 	}{
-		{fmt.Sprintf("/ip4/127.0.0.1/tcp/%d/http", port), true}, // leaves an idle connection that the redirect must not reuse
+		// This case leaves an idle connection to the private server. The redirect from public.invalid must not reuse it.
+		{fmt.Sprintf("/ip4/127.0.0.1/tcp/%d/http", port), true},
 		{fmt.Sprintf("/dns/localhost/tcp/%d/http", port), true},
 		{fmt.Sprintf("/ip4/127.0.0.1/tcp/%d", port), true},
 		{"/dns/public.invalid/tcp/80/http", false},

@@ -162,7 +162,7 @@ func TestUnknownBlockIsNotFound(t *testing.T) {
 	srv := serveTest(t, NewHandler(m))
 	p := at(t, m.ID(), srv.URL)
 	m.Delete(cids[0])
-	for range 2 { // before and after the publisher has served anything
+	for range 2 { // the first round runs before any fetch has succeeded, and the second after one has
 		_, err := p.Block(t.Context(), cids[0], HintEntryChunk)
 		var status *StatusError
 		if !errors.Is(err, ErrNotFound) || !errors.As(err, &status) || status.Code != 404 || !strings.Contains(status.URL, Path) {
@@ -356,10 +356,10 @@ func TestAddressFailoverRemembersWorkingOne(t *testing.T) {
 	if p.Addr().String() != maddr(t, good.URL).String() {
 		t.Errorf("remembers %s", p.Addr())
 	}
-	if n := refused.Load(); n != 2 { // one attempt is two requests: with and without the Path prefix
+	if n := refused.Load(); n != 2 { // one attempt makes two requests: with and without the prefix /ipni/v1/ad
 		t.Errorf("asked the wrong address %d times", n)
 	}
-	// A "not found" from the working address is final.
+	// If the working address responds with "not found", the client must not try the other addresses.
 	if _, err := p.Block(t.Context(), schema.LinkOf(schema.DagJSON, nil), ""); !errors.Is(err, ErrNotFound) {
 		t.Errorf("missing block: %v", err)
 	}
@@ -458,7 +458,7 @@ func TestNumberOfAddressesIsBounded(t *testing.T) {
 	m := newMemory(t)
 	var addrs []multiaddr.Multiaddr
 	for i := range 1000 {
-		addrs = append(addrs, maddr(t, fmt.Sprintf("http://127.0.0.1:%d", i/2+1))) // each twice
+		addrs = append(addrs, maddr(t, fmt.Sprintf("http://127.0.0.1:%d", i/2+1))) // each address is listed twice
 	}
 	p, err := newTestClient(t, ClientConfig{}).Publisher(peer.AddrInfo{ID: m.ID(), Addrs: addrs})
 	if err != nil || len(p.endpoints) != maxAddresses || p.endpoints[1].root.Port() != "2" {

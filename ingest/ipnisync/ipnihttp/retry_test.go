@@ -17,7 +17,8 @@ func TestRetryOnlyTransientErrors(t *testing.T) {
 	m := newMemory(t)
 	cids := chain(t, m, 1)
 	for code, want := range map[int]int32{
-		204: 1, 400: 1, 403: 2, 404: 2, 408: 1, 410: 1, 500: 1, 501: 1, // 403 and 404 are tried with and without the Path prefix
+		// After 403 or 404, the client sends a second request without the prefix /ipni/v1/ad.
+		204: 1, 400: 1, 403: 2, 404: 2, 408: 1, 410: 1, 500: 1, 501: 1,
 		429: 3, 502: 3, 503: 3, 504: 3,
 	} {
 		var asked atomic.Int32
@@ -160,7 +161,8 @@ func TestRetrySkipsPermanentErrors(t *testing.T) {
 	}
 }
 
-// held is a handler that signals each request on arrived, and blocks it until it is released.
+// held is a handler that blocks requests. For each request, it sends on the channel arrived, and then waits to receive from the channel
+// release.
 type held struct {
 	next    http.Handler
 	arrived chan struct{}
@@ -208,7 +210,7 @@ func TestRequestsToOnePublisherAreBounded(t *testing.T) {
 			go func() { h.release <- struct{}{} }()
 			ask() // establishes the connection
 			<-h.arrived
-			// A second Publisher with the same ID shares the limit of the first.
+			// A second Publisher with the same peer ID shares the first one's limit on concurrent requests.
 			q := atWith(t, c, m.ID(), srv.URL)
 			var all sync.WaitGroup
 			for range firstInFlight {

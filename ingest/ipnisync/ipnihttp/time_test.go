@@ -85,7 +85,8 @@ func fetchZeros(t *testing.T, p *Publisher) (n int, took time.Duration, err erro
 	t.Helper()
 	start := time.Now()
 	e := p.current()
-	e.base.Store(e.root.JoinPath(Path)) // skips path discovery, which would reject the zeros as a block
+	// Set the base URL directly. Discovering it would fail, because the zeros do not match the requested CID.
+	e.base.Store(e.root.JoinPath(Path))
 	b, err := p.Block(t.Context(), schema.LinkOf(schema.DagJSON, nil), "")
 	return len(b), time.Since(start), err
 }
@@ -185,8 +186,8 @@ func TestRedirectsDoNotExtendTimeout(t *testing.T) {
 	})
 }
 
-// TestSlowPublisherIsNotOverloaded simulates a publisher that generates entries for each request, and keeps working on
-// requests that the client has abandoned.
+// TestSlowPublisherIsNotOverloaded simulates a slow publisher that handles one request at a time, and keeps working on requests that the
+// client has abandoned. The client must limit its requests, so that most of the publisher's responses arrive in time.
 func TestSlowPublisherIsNotOverloaded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var served atomic.Int64
@@ -307,7 +308,7 @@ func TestSlowBodyHoldsLittleOfTheBudget(t *testing.T) {
 
 func TestMemoryWaitIsNotAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := NewBudget(0) // leaves only the overflow slot, which holds one block at a time
+		b := NewBudget(0) // the smallest budget, which has room for only one block at a time
 		c, stop := pipeClient(ClientConfig{}, func(w http.ResponseWriter, r *http.Request) { send(w, r, 1<<20, 1<<20, 0) })
 		defer stop()
 		p := atWith(t, c, newMemory(t).ID(), pipeURL)
@@ -375,7 +376,7 @@ func TestRetryAfterIsHonoured(t *testing.T) {
 	for _, tc := range []struct {
 		header   string
 		requests int32
-		took     time.Duration // minimum duration
+		took     time.Duration // minimum time that the fetch must take
 	}{{"20", 2, 20 * time.Second}, {"31", 1, 0}, {"", 2, 0}, {"soon", 2, 0}} {
 		synctest.Test(t, func(t *testing.T) {
 			var asked atomic.Int32
@@ -430,7 +431,9 @@ func TestBudgetLeavesTheLaneOnceThereIsRoom(t *testing.T) {
 		b.Used() != 80+schema.MaxBlockBytes {
 		t.Fatalf("the lane was not given, or %d bytes are used", b.Used())
 	}
-	second.finish(30) // the common memory has no room for this, so second keeps the overflow slot
+	// The budget's shared memory has no room for 30 more bytes, so the second reservation must stay in the overflow slot, which is set
+	// aside for one block.
+	second.finish(30)
 	if !second.inOverflow {
 		t.Error("it has left the lane")
 	}

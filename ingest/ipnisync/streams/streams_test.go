@@ -107,7 +107,7 @@ func listenStreams(t *testing.T, m memory, listen ...string) host.Host {
 	return h
 }
 
-// serveStreamsTest serves until the end of the test.
+// serveStreamsTest serves handler over the libp2p streams of h until the test ends.
 func serveStreamsTest(t *testing.T, h host.Host, handler http.Handler) {
 	t.Helper()
 	ln, err := Listen(h)
@@ -430,7 +430,7 @@ func TestStreamOfAnotherPeerIsRefused(t *testing.T) {
 	m, stranger := newMemory(t), newMemory(t)
 	cids := chain(t, m, 1)
 	h := listenStreams(t, stranger)
-	serveStreamsTest(t, h, ipnihttp.NewHandler(m)) // the impostor even has the right blocks
+	serveStreamsTest(t, h, ipnihttp.NewHandler(m)) // h serves the right blocks, but has the wrong peer ID
 	p := atStreams(t, newStreamClient(t, true), m.ID(), h.Addrs()...)
 	if b, err := p.Block(t.Context(), cids[0], ""); err == nil {
 		t.Errorf("fetched %q", b)
