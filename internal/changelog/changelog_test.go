@@ -43,7 +43,7 @@ func TestReadersMissNoChange(t *testing.T) {
 			log.Note(id)
 		case n < 61:
 			log.NoteAll()
-			if step > 5_000 { // after this, complete reports have only one page
+			if step > 5_000 { // in the second half, also make the table send its complete contents in a single page
 				table.log.NoteAll()
 			}
 			clients[0].cursor = ""

@@ -49,7 +49,7 @@ func wantFiles(t *testing.T, dir string, n int) {
 // TestLockIsExclusive checks that the lock is exclusive, and that it does not change the contents of the file.
 func TestLockIsExclusive(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "lock")
-	if err := os.WriteFile(path, []byte("41"), 0o644); err != nil { // older releases wrote a process ID
+	if err := os.WriteFile(path, []byte("41"), 0o644); err != nil { // an existing lock file may contain a process ID
 		t.Fatal(err)
 	}
 	for range 2 {

@@ -133,7 +133,7 @@ func TestLookupsAreServedAsNetHTTPDoes(t *testing.T) {
 		"GET /cid/x HTTP/1.0\r\n\r\n", "GET /cid/x HTTP/1.1\r\n\r\n", "GET /cid/../x"+end, "GET /cid//x"+end, "GET http://a/cid/x"+end,
 		"GET /cid/x HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n"+requests[0],
 		"GET /cid/x HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\nabc"+requests[0],
-		// The low byte of these code points is an ASCII letter or digit.
+		// These non-ASCII host names must not be mistaken for ASCII, although the low byte of each code point is a letter or digit.
 		"GET /cid/x HTTP/1.1\r\nHost: \u0161.example\r\n\r\n", "GET /cid/x HTTP/1.1\r\nHost: \u4e30\r\n\r\n",
 	)
 	for _, raw := range requests {

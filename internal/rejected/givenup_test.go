@@ -12,8 +12,8 @@ func TestDigestIdentifiesTheSetThatWasGivenUp(t *testing.T) {
 	a.SetComplete()
 	b.SetComplete()
 
-	// The tally is filled by a scan of the stored rejections. A concurrent transaction can subtract an advertisement before that scan
-	// has added it.
+	// A tally is filled by a scan of the stored rejections. A concurrent transaction can subtract an advertisement before the scan has
+	// added it. The result must not depend on that order.
 	b.AddKey("p", 0, []byte("second"), reason, -1)
 	b.AddKey("p", 0, []byte("invalid"), "bad signature", 1)
 	b.AddKey("p", 0, []byte("first"), Skipped+"lost", 1)

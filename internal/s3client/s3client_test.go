@@ -26,7 +26,8 @@ func clearSettings(t *testing.T) {
 	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", os.DevNull)
 }
 
-// roleServer is an HTTP transport that answers every request itself, so no request reaches a network.
+// roleServer is an HTTP transport that fakes the service that issues credentials for an IAM role. It answers every request itself, so no
+// request reaches a network.
 type roleServer struct{ down bool }
 
 func (s *roleServer) RoundTrip(r *http.Request) (*http.Response, error) {

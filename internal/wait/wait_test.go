@@ -14,7 +14,7 @@ func TestWaitEndsByTimeSignalOrContext(t *testing.T) {
 		defer cancel()
 		start, early := time.Now(), make(chan struct{}, 1)
 		Wake(early)
-		Wake(early) // does not block, and adds no signal
+		Wake(early) // a second call must neither block nor queue a second signal
 		if !Or(ctx, time.Second, early) || time.Since(start) != 0 {
 			t.Errorf("with a signal: ended after %v", time.Since(start))
 		}

@@ -81,7 +81,8 @@ func TestStatesOfFrontends(t *testing.T) {
 		}
 		var got []string
 		for _, f := range rs.List(start.Add(time.Duration(c.second)*time.Second), nil) {
-			got = append(got, strings.Replace(f.Address, "a:2", "a:1", 1)+" "+f.State) // either dead frontend may remain
+			// Either of the dead frontends a:1 and a:2 may remain in the list, so treat them as the same.
+			got = append(got, strings.Replace(f.Address, "a:2", "a:1", 1)+" "+f.State)
 		}
 		if strings.Join(got, ", ") != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)

@@ -99,7 +99,8 @@ func TestNamesResolveToMembers(t *testing.T) {
 	}
 }
 
-// TestLineAddedTwiceIsOneMember covers a line that is in the pool file and was also added by the operator.
+// TestLineAddedTwiceIsOneMember checks that two identical pool lines yield one member. This happens if the operator adds a line that is
+// already in the pool file.
 func TestLineAddedTwiceIsOneMember(t *testing.T) {
 	l := poolLines(t, "find=h:1 ingest=h:2 admin=h:3")
 	if got := resolve(append(l, l...), answers{}); len(got) != 1 {

@@ -14,7 +14,8 @@ func newNames(ask Resolver) *Names {
 	return &Names{Ask: ask, Note: func(string, error) {}}
 }
 
-// after resolves the names and returns the members, including those that disappeared less than keep ago.
+// after resolves the DNS names in lines and returns the members. Members that have disappeared from DNS are still included for the duration
+// keep.
 func (n *Names) after(t *testing.T, lines []admin.PoolLine, keep time.Duration) ([]admin.PoolMember, map[string]error) {
 	n.Keep = func(_ admin.PoolMember, gone time.Duration) bool { return gone < keep }
 	errs := n.LookUp(t.Context(), lines)

@@ -11,11 +11,12 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// witness is a fake indexer that has processed the ads in has. Its checkpoint has passed those in complete.
+// witness is a fake indexer. The field has lists the ads that it has processed, and the field complete lists the ads that it has processed
+// together with all older ones.
 type witness struct {
 	has      []string
 	complete []string
-	early    []string // processed beyond the checkpoint
+	early    []string // ads that it has processed ahead of its checkpoint
 	err      error
 	requests int
 }

@@ -94,9 +94,10 @@ func TestCompareReplacesAHolderThatIsAheadOfTheOwners(t *testing.T) {
 	}
 }
 
-// TestCompareReplacesAHolderThatHasComparedTheRetriedAds covers an indexer that became a holder during ingest, and so has some content
-// of unknown height. The owner is stuck on an advertisement that it cannot fetch. The owner can replace the holder only after the
-// holder has checked whether it has that advertisement, which it reports in Compared.
+// TestCompareReplacesAHolderThatHasComparedTheRetriedAds covers a holder, an indexer that keeps a publisher's content but no longer owns
+// the publisher. It lost ownership during ingest, so it has some ads whose height in the chain is unknown. The new owner is stuck on an ad
+// that it cannot fetch. The owner can replace the holder only after the holder has checked whether it has that ad itself, and has reported
+// the check in the field Compared.
 func TestCompareReplacesAHolderThatHasComparedTheRetriedAds(t *testing.T) {
 	for compared, want := range map[string]bool{"digest": true, "another digest": false} {
 		replicas := ReplicasOf(admin.Coverage{Publishers: []admin.CoveredPublisher{

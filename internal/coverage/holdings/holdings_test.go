@@ -94,7 +94,7 @@ func TestIndependentCopies(t *testing.T) {
 	}{
 		{[]string{"-", "-1 1-"}, 2},
 		{[]string{"-1 1-", "-1", "1-"}, 2},
-		{[]string{"-1 1-2 2-", "-2", "1-"}, 2}, // the first indexer shows that the others overlap
+		{[]string{"-1 1-2 2-", "-2", "1-"}, 2}, // the first indexer's ranges prove that 1 precedes 2, so the other two overlap
 		{[]string{"-1 2-", "-2", "1-"}, 1},
 		{[]string{"-1 2-", "-2", "1-", "-"}, 2},
 	} {
@@ -116,7 +116,7 @@ func TestCopiesOfARange(t *testing.T) {
 		{"-1 1-2 2-", "1-2", 1},
 		{"-1 1-2 2-", "-2", 1},
 		{"-1 1-2 2-", "1-", 1},
-		{"-", "1-2", 0}, // the range contains 1-2, but its bounds alone do not prove that
+		{"-", "1-2", 0}, // the complete chain includes 1-2, but nothing shows that ads 1 and 2 are in it
 		{"-1 1-3 2-3 1-2", "1-3", 2},
 		{"", "1-1", 9},
 	} {
@@ -126,8 +126,8 @@ func TestCopiesOfARange(t *testing.T) {
 	}
 }
 
-// TestPartsThatDoNotCount checks that Copies ignores parts that are below the requested height, have no ads, or lack content that
-// is stored on another indexer.
+// TestPartsThatDoNotCount checks that Copies ignores an indexer's Part if it is below the requested height, has no ads, or lacks content
+// that is stored on another indexer.
 func TestPartsThatDoNotCount(t *testing.T) {
 	whole := spans("-")
 	low, high := Part{Ranges: whole, Height: 4}, Part{Ranges: whole, Height: 5}

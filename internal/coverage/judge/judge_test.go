@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
-// owner returns the reading of an owner that has the complete chain up to height.
+// owner returns the Reading (status report) of an indexer that owns the publisher, and has the complete chain up to the given height.
 func owner(id peer.ID, height uint64) Reading {
 	return Reading{Indexer: id, PublisherRole: admin.PublisherRole{
 		Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: mark(height), Height: height,
@@ -22,7 +22,7 @@ func owner(id peer.ID, height uint64) Reading {
 
 func mark(height uint64) string { return strings.Repeat("|", int(height)) }
 
-// with returns a copy of r that change has modified.
+// with returns a copy of r, modified by the function change.
 func (r Reading) with(change func(*Reading)) Reading {
 	change(&r)
 	return r

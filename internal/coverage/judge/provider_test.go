@@ -17,11 +17,12 @@ func adAt(height uint64) cid.Cid {
 	if height == 0 {
 		return cid.Undef
 	}
-	mh, _ := multihash.Sum(fmt.Append(nil, height), multihash.SHA2_256, -1) // the hash function is known
+	mh, _ := multihash.Sum(fmt.Append(nil, height), multihash.SHA2_256, -1) // Sum cannot fail for SHA2_256
 	return cid.NewCidV1(cid.DagJSON, mh)
 }
 
-// record returns the provider record of one of two replicas. checkpoints are pairs of height and age in seconds.
+// record returns the provider record as reported by one of two replicas. The checkpoints are given as pairs of a height and an age in
+// seconds, newest first.
 func record(indexer peer.ID, lag int, checkpoints ...uint64) *find.ProviderInfo {
 	now := time.Unix(1e9, 0)
 	info := &find.ProviderInfo{Publisher: &peer.AddrInfo{ID: "p"}, Lag: lag, Replica: &find.ReplicaProgress{Indexer: indexer, Replicas: 2}}
@@ -47,7 +48,8 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		info.Replica.Partial = true
 		return info
 	}
-	// A holder keeps reading the chain, but stores no content after the advertisement at which it has stopped.
+	// holder makes info look like the record of a former owner. Such an indexer keeps reading the chain, but stores no content after the
+	// advertisement at height stop.
 	holder := func(info *find.ProviderInfo, stop uint64) *find.ProviderInfo {
 		info.FrozenAt, info.FrozenAtTime = adAt(stop), time.Unix(1e9, 0)
 		return plain(info)

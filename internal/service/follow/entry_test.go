@@ -18,7 +18,8 @@ func TestEntryOfABrokenChainIsCheckedUntilTheListedHeadIsServed(t *testing.T) {
 		now := time.Now()
 		var e entry
 		e.setHint(listOf([]find.ProviderInfo{info})[idOf(1)], now)
-		for n, announced := range []cid.Cid{cid.Undef, adOf(1, 4), adOf(1, 5)} { // a cache serves an old head first
+		// Nothing is announced at first, then an outdated head from a cache, and finally the current head.
+		for n, announced := range []cid.Cid{cid.Undef, adOf(1, 4), adOf(1, 5)} {
 			e.announced = announced
 			e.observe(stuck, now)
 			if got, want := e.needsCheck(stuck, now), announced != adOf(1, 5); got != want {

@@ -84,7 +84,7 @@ func (w *world) locked(f func()) {
 	f()
 }
 
-// publish sets the head of publisher n, and lists it at the index.
+// publish sets the head of publisher n, and lists the publisher with that head in the followed index.
 func (w *world) publish(n, height int) {
 	w.locked(func() {
 		w.heads[idOf(n)] = adOf(n, height)
@@ -195,7 +195,7 @@ func TestFollowAnnouncesOnlySignedHeadsOfAllowedPublishers(t *testing.T) {
 	})
 	await(t, f, "the unblocked publisher is caught up", func(s admin.Followed) bool { return s.CaughtUp == 3 })
 
-	// An index may drop a publisher that has removed everything.
+	// The followed index may stop listing a publisher that has removed all its content. That publisher's last head must still be applied.
 	w.locked(func() {
 		w.heads[idOf(1)] = adOf(1, 2)
 		w.listed = w.listed[1:]
@@ -347,7 +347,8 @@ func TestFollowHundredThousandProviders(t *testing.T) {
 	})
 }
 
-// The dead publishers never respond, and the index does not mark them as failing.
+// A third of the listed publishers never respond, and the followed index does not mark them as failing. They must not be announced to the
+// local index, and must not delay a new publisher.
 func TestDeadPublishersDoNotReachTheSiteOrDelayNewContent(t *testing.T) {
 	t.Parallel()
 	const publishers = 3000
@@ -404,7 +405,7 @@ func TestFeedCursors(t *testing.T) {
 	}
 	first := set(false, infoOf(1, 1), infoOf(2, 1), infoOf(3, 1))
 	second := set(false, infoOf(1, 2), infoOf(2, 1), infoOf(3, 1))
-	third := set(true, infoOf(2, 2)) // an indexer of the pool is down
+	third := set(true, infoOf(2, 2)) // a partial list, as when an indexer of the pool is down
 	want("", 3, true)
 	want(first, 2, false)
 	want(second, 1, false)
@@ -429,7 +430,7 @@ func TestFeedFallsBackToListIfHiddenByProxy(t *testing.T) {
 	await(t, f, "the change arrives", func(s admin.Followed) bool { return w.has(1, 2) && s.Error == "" })
 }
 
-// slowSite has one publisher whose progress the test sets.
+// slowSite is a local index that reports the same progress for every publisher. The test sets that progress.
 type slowSite struct {
 	*world
 	progress Progress
@@ -554,7 +555,7 @@ func TestFollowRefetchesCachedHead(t *testing.T) {
 	step := w.stepper(t)
 	for minute := range 24 * 60 {
 		if minute == 10 {
-			w.heads[idOf(0)] = adOf(0, 2) // the publisher's cached old head expires
+			w.heads[idOf(0)] = adOf(0, 2) // publisher 0 stops serving an outdated head, as when a cache expires
 		}
 		step(time.Duration(minute) * time.Minute)
 		if minute == 30 && !w.has(0, 2) {
@@ -576,7 +577,7 @@ func TestFollowRetriesMovedPublisher(t *testing.T) {
 	w.marks[idOf(1)] = adOf(1, 1)
 	w.addrs[idOf(1)] = "/dns/old.invalid/tcp/80/http"
 	step := w.stepper(t)
-	step(0) // neither address responds
+	step(0) // the publisher responds at neither its old nor its new address
 	w.heads[idOf(1)] = adOf(1, 1)
 	step(time.Minute)
 	if got, want := w.addrs[idOf(1)], w.listed[0].Publisher.Addrs[0].String(); got != want {
