@@ -32,7 +32,8 @@ func (r *benchRun) benchAds(ctx context.Context, s benchStore) error {
 	return r.addRowBytes(s)
 }
 
-// addRowBytes reports the size of a record and of a ledger entry in the compacted rows. It assumes one record per ad.
+// addRowBytes reports how many bytes a record and a ledger entry (the stored outcome of an ad) take in the compacted row database. It
+// assumes one record per ad.
 func (r *benchRun) addRowBytes(s benchStore) error {
 	sum, byPrefix, err := rowBytes(s.Store)
 	if err != nil {

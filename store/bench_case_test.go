@@ -12,13 +12,13 @@ import (
 
 // benchCase describes one column of the result table. Each case runs in its own process, so that its memory use can be measured.
 type benchCase struct {
-	Kind        string // store, plain or ads
+	Kind        string // "store", "plain" (the baseline) or "ads" (many small ads)
 	Name        string
 	AdMHs, Ads  uint64
 	MemoryBytes int64
 	Writers     int
 
-	Finds  int           // number of measured lookups, per goroutine and kind
+	Finds  int           // number of measured hits, and of measured misses, per goroutine
 	Beside time.Duration // how long lookups are measured during ingest
 	Quiet  time.Duration // time without disk activity after which the store counts as idle
 	Every  time.Duration // interval between progress reports
@@ -97,8 +97,8 @@ func (c benchCase) needs() (diskBytes uint64, elapsed time.Duration) {
 	case "ads":
 		return uint64(20*mhs+2000*float64(c.Ads)) + 1<<30, time.Duration(float64(c.Ads) / 20e3 * 1e9)
 	}
-	// Allow 10 bytes per multihash, including those written during the lookups, and double that for a full compaction. Then add the
-	// log.
+	// Allow 10 bytes per multihash, including the multihashes that are ingested while lookups are measured. Double that for a full
+	// compaction, and add room for the write-ahead log.
 	const besidePerSecond = 4e6
 	disk := 20*(mhs+besidePerSecond*c.Beside.Seconds()) + float64(c.MemoryBytes) + 1<<30
 	return uint64(disk), time.Duration((mhs/2e6+mhs/8e6)*1e9) + time.Minute + 2*c.Beside

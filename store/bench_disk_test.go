@@ -14,13 +14,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Written bytes are counted separately for these parts of a store's directory. For the baseline, everything except the log is in
+// Written bytes are counted separately for these parts of a store's directory. The baseline (a plain Pebble database) uses only logPart and
 // otherPart.
 const (
 	logPart = iota
 	rowsPart
-	flushedPart   // postings: flushed tables, which Pebble then ingests
-	compactedPart // postings: everything else
+	flushedPart   // tables of postings that the store flushes and Pebble then ingests
+	compactedPart // all other files of the postings database, mainly the output of compactions
 	otherPart
 	diskParts
 )

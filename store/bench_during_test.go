@@ -71,7 +71,7 @@ func BenchmarkFindDuringIngest(b *testing.B) {
 	}
 }
 
-// loadCompacted creates a store with the multihashes numbered below n, all of them in pages.
+// loadCompacted creates a fully compacted store with the multihashes numbered below n.
 func loadCompacted(b *testing.B, cfg Config, n uint64) {
 	s, err := Open(cfg)
 	storetest.Must(b, err)
@@ -108,7 +108,7 @@ func openCopy(b *testing.B, cfg Config, n uint64) *growingStore {
 	s := &growingStore{Store: openWith(b, cfg)}
 	s.n.Store(n)
 	for number := uint64(0); number < n; number += duringAd {
-		s.find(b, number, true) // caches the record
+		s.find(b, number, true) // loads the record of each ad into the cache
 	}
 	return s
 }

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	findSamples = 50_000 // per goroutine and kind
+	findSamples = 50_000 // number of measured hits, and of measured misses, per goroutine
 	// besidePerSecond is the rate of lookups during ingest.
 	besidePerSecond = 1000
 	besideWorkers   = 32
@@ -44,7 +44,7 @@ func (r *benchRun) benchFinds(ctx context.Context, when string) error {
 
 type findKind struct {
 	name string
-	add  uint64 // offset added to the number of a stored multihash
+	add  uint64 // added to the number of a stored multihash to get the one to look up
 	want bool
 }
 

@@ -10,7 +10,7 @@ import (
 
 // This file contains every access that the benchmarks make to the internals of a store.
 
-// flushStore flushes both databases and truncates the log.
+// flushStore flushes the rows and the postings to disk, and truncates the write-ahead log.
 func flushStore(ctx context.Context, s *Store) error { return s.state.TruncateLog(ctx, true) }
 
 // compactPostings merges all postings into one level.

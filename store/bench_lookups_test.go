@@ -95,7 +95,8 @@ func lookUpInPlain(b *testing.B, dir string, n uint64) {
 		}
 		storetest.Must(b, errors.Join(db.flush(b.Context()), db.compact(b.Context()), db.close()))
 	}
-	db, err := openBenchPlain(dir, newCountingFS(), lookupsMemory) // reopen, because memtables use the cache's memory
+	// Reopen the database, so that the memtables from filling it no longer take memory from the block cache.
+	db, err := openBenchPlain(dir, newCountingFS(), lookupsMemory)
 	storetest.Must(b, err)
 	defer func() { storetest.Must(b, db.close()) }()
 	lookUp(b, dir, n, func(i uint64) ([]uint64, error) { return lookupPostings(db.db, key(i)) })

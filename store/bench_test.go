@@ -138,7 +138,7 @@ func (c benchCase) runApart(ctx context.Context) (f figures, err error) {
 		return nil, err
 	}
 	cmd := exec.CommandContext(ctx, binary)
-	// Use two malloc arenas, as `signpost indexer` does. The child also sets the same kind of limit for the Go heap.
+	// Use two malloc arenas, as `signpost indexer` does. The child also limits its Go heap like an indexer; see runBenchCase.
 	cmd.Env = append(os.Environ(), "MALLOC_ARENA_MAX=2", benchCaseEnv+"="+string(text), benchDirEnv+"="+dir)
 	cmd.Stderr = os.Stderr
 	// The child exits when its standard input is closed, so it cannot outlive this process.
