@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestConcurrentOperations runs several publishers, which write their own contexts and a shared one, concurrently with lookups, metric
-// scrapes, status calls and syncs.
+// TestConcurrentOperations writes ads from several publishers while lookups, metric scrapes, status calls and syncs run. Each publisher
+// writes to its own contexts and to a shared one. In the end, each publisher's own contexts must have their newest metadata.
 func TestConcurrentOperations(t *testing.T) {
 	cfg := testConfig(vfs.NewMem())
 	cfg.SyncEvery, cfg.SyncBytes = time.Millisecond, 1<<10
@@ -117,7 +117,7 @@ func TestConcurrentOperations(t *testing.T) {
 	}
 }
 
-// TestCloseDuringWork closes a store that is being used.
+// TestCloseDuringWork closes a store while other goroutines write to it and read from it. Their calls may fail only with ErrClosed.
 func TestCloseDuringWork(t *testing.T) {
 	s := openTest(t, vfs.NewMem())
 	var wg sync.WaitGroup

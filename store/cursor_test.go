@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// putPart begins or resumes an ad, and writes its chunks from the stored cursor up to but not including end. It returns the writer and
-// the number of chunks written.
+// putPart begins or resumes an ad, and writes some of its chunks. It starts at the stored cursor, and stops before the chunk whose index is
+// end. It returns the writer and the number of chunks written.
 func putPart(t *testing.T, s *Store, ad Ad, end int) (w *AdWriter, puts int) {
 	t.Helper()
 	w, err := s.Begin(ad)
@@ -43,7 +43,7 @@ func TestLargeAdResumesFromItsCursor(t *testing.T) {
 		t.Fatalf("%d chunks put at first", n)
 	}
 	storetest.Must(t, s.Sync())
-	if err := w.PutTo(storetest.MHs(300, 10), []byte("4")); err != nil { // lost in the crash
+	if err := w.PutTo(storetest.MHs(300, 10), []byte("4")); err != nil { // this chunk is not synced, so the crash loses it
 		t.Fatal(err)
 	}
 	s = openTest(t, fs.CrashClone(vfs.CrashCloneCfg{}))

@@ -51,7 +51,7 @@ func TestCommitIsDurableAfterSyncNotBefore(t *testing.T) {
 
 func TestWaitDurable(t *testing.T) {
 	cfg := testConfig(vfs.NewMem())
-	cfg.SyncBytes = 1 // every commit wakes the syncer
+	cfg.SyncBytes = 1 // every commit triggers a background sync
 	s, err := Open(cfg)
 	storetest.Must(t, err)
 	seq := write(t, s, storetest.NewChain("pub", "prov").Next("a", "m"), storetest.Content, storetest.MH(1))
@@ -146,7 +146,7 @@ func powerLoss(t *testing.T, rng *rand.Rand) {
 	var (
 		claims []claim
 		wg     sync.WaitGroup
-		ticks  = make(chan struct{}) // one value per commit
+		ticks  = make(chan struct{}) // receives one value per commit
 	)
 	for pub := range writers {
 		wg.Go(func() {

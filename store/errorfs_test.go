@@ -25,7 +25,7 @@ type failFrom struct {
 	all     bool
 	count   atomic.Int64
 	hit     atomic.Bool
-	stopped atomic.Bool // the store has stopped accepting writes
+	stopped atomic.Bool // set if the injected error made the store stop accepting writes
 }
 
 func (f *failFrom) String() string { return fmt.Sprintf("fail from %d", f.n) }
@@ -45,8 +45,8 @@ func (f *failFrom) MaybeError(op errorfs.Op) error {
 	return nil
 }
 
-// TestFailedWriteNeverLeadsToAWrongState runs a sequence of operations many times, and fails a different disk write in each run. It
-// then checks the state after a restart and after a power loss.
+// TestFailedWriteNeverLeadsToAWrongState runs a sequence of operations many times, and fails a different disk write in each run. After a
+// restart, and after a power loss, the store must match the model and contain every durable operation.
 func TestFailedWriteNeverLeadsToAWrongState(t *testing.T) {
 	slowtest.Mark(t)
 	for _, all := range []bool{false, true} {
@@ -133,7 +133,8 @@ func runWithErrors(t *testing.T, seed uint64, f *failFrom, steps int) {
 	if err == nil {
 		if err := r.recovered(s); err == nil {
 			err = r.steps(steps)
-			// After a failed read, the store reports zero progress, which causes other errors.
+			// After a failed read, the store may report that a publisher has made no progress. The runner then fails with errors other than
+			// the injected one, so accept any error in that case.
 			misread := f.kind == errorfs.OpIsRead && f.hit.Load()
 			if err != nil && !errors.Is(err, errorfs.ErrInjected) && !misread {
 				fatal("unexpected error", err)

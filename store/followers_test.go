@@ -14,9 +14,9 @@ import (
 	"github.com/signpost-index/signpost/store/keyset"
 )
 
-// TestFollowerScanAndStreamCoverAllKeys checks that a follower, a frontend that copies the index keys, receives every key from either
-// the initial scan or the stream of new keys. Keys are written before, during and after the scan, and while buckets split. Only some
-// of them are flushed.
+// TestFollowerScanAndStreamCoverAllKeys covers a follower, which is a frontend that copies the index keys. The follower must receive every
+// key, either from its initial scan or from the stream of new keys. The test writes keys before, during and after the scan, and while
+// buckets split. It flushes only some of the keys.
 func TestFollowerScanAndStreamCoverAllKeys(t *testing.T) {
 	synctest.Test(t, scanAndFollow) // uses virtual time, because a poll that finds no new keys takes a second
 }
@@ -96,8 +96,8 @@ func scanAndFollow(t *testing.T) {
 	}
 }
 
-// TestFollowerDoesNotDelaySyncWithoutKeys covers a frontend that resumes copying keys from an earlier position. It must not delay disk
-// syncs that add no keys, such as those for announces and roles.
+// TestFollowerDoesNotDelaySyncWithoutKeys covers a frontend that resumes copying keys from an earlier position. The frontend must not delay
+// a disk sync that adds no keys, such as the sync of a publisher's new addresses.
 func TestFollowerDoesNotDelaySyncWithoutKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openTest(t, vfs.NewMem())

@@ -11,14 +11,15 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestFreezeSkipsOnlyAdsAfterCheckpoint races ads against Freeze. Every ad that is skipped because of the freeze must be newer
-// than FrozenAt, because the indexer that takes over continues from there.
+// TestFreezeSkipsOnlyAdsAfterCheckpoint writes ads concurrently with Freeze. The freeze may skip only ads that are newer than the ad
+// reported as FrozenAt, because the indexer that takes over continues from that ad.
 func TestFreezeSkipsOnlyAdsAfterCheckpoint(t *testing.T) {
 	raceSkipped(t, func(s *Store, _ []peer.ID) error { return s.Freeze(storetest.Time) },
 		func(s *Store, _ []peer.ID) error { return s.Unfreeze() })
 }
 
-// TestClosingSkipsOnlyAdsAfterCheckpoint is like the previous test, but closes the publishers instead of freezing the store.
+// TestClosingSkipsOnlyAdsAfterCheckpoint is like TestFreezeSkipsOnlyAdsAfterCheckpoint, but uses CloseRoles instead of Freeze. CloseRoles
+// stops the store from ingesting new content of the given publishers.
 func TestClosingSkipsOnlyAdsAfterCheckpoint(t *testing.T) {
 	raceSkipped(t, func(s *Store, ids []peer.ID) error {
 		_, err := s.CloseRoles(ids, storetest.Time)

@@ -228,7 +228,7 @@ func TestMeteringCountsEachMultihashOnce(t *testing.T) {
 	s := openTest(t, vfs.NewMem())
 	for _, provider := range []peer.ID{"one", "two"} {
 		c := storetest.NewChain("publisher-"+provider, provider)
-		for n := range uint64(3) { // 0 to 99, 50 to 149, 100 to 199
+		for n := range uint64(3) { // the three contexts overlap: they have the multihashes 0 to 99, 50 to 149, and 100 to 199
 			storetest.Write(t, s.state, c.Next(string(rune('a'+n)), "m"), storetest.Content, storetest.MHs(n*50, 100)...)
 		}
 	}

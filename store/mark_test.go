@@ -22,7 +22,7 @@ func moveAll(s *Store) error { return chains.MoveMarks(context.Background(), s.s
 type job struct {
 	ad  Ad
 	e   Effect
-	mhs uint64 // number of the first multihash
+	mhs uint64 // number of the first of the ad's ten test multihashes
 }
 
 func (j job) put() []multihash.Multihash {

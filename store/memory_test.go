@@ -30,8 +30,9 @@ const (
 	memoryUnused = 6 << 20
 )
 
-// TestMemoryStaysWithinItsBound runs a child process that writes 2 million multihashes and 7,000 small records to an on-disk store with
-// 32 MiB of memory. The workload includes flushes, splits, compactions, removals and lookups.
+// TestMemoryStaysWithinItsBound runs a child process that writes 2 million multihashes and 7,000 small records to an on-disk store with 32
+// MiB of memory. The workload includes flushes, splits, compactions, removals and lookups. The child's peak memory use may grow by at most
+// that budget plus memorySlack.
 func TestMemoryStaysWithinItsBound(t *testing.T) {
 	if dir := os.Getenv(memoryChild); dir != "" {
 		useMemory(t, dir)
@@ -45,7 +46,7 @@ func TestMemoryStaysWithinItsBound(t *testing.T) {
 	}
 	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 	cmd.Env = append(os.Environ(), memoryChild+"="+t.TempDir(), "N=2000000",
-		"MALLOC_ARENA_MAX=2") // as cmd/signpost does
+		"MALLOC_ARENA_MAX=2") // limits malloc's arenas, as cmd/signpost does
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)
 	storetest.Must(t, err)

@@ -59,7 +59,7 @@ const (
 
 type modelOp struct {
 	kind    opKind
-	pub, ad int // ad is an index into the chain; opPending covers all ads up to it
+	pub, ad int // pub selects a chain, and ad is an index into it; opPending applies to all ads up to that index
 	verdict Verdict
 }
 
@@ -278,7 +278,7 @@ func (m *model) verify(s *Store) error {
 		return err
 	}
 	states := make(map[recordKey]recordState)
-	for _, a := range m.w.loads { // a record may exist only because of an interrupted load
+	for _, a := range m.w.loads { // include the record of every load, because an interrupted load can create a record that the model lacks
 		states[a.record()] = recordState{}
 	}
 	for key, list := range m.records {

@@ -33,7 +33,7 @@ func healConfig(fs vfs.FS) Config {
 	return cfg
 }
 
-// awaitRecovery waits for the store to recover. The channel must have been obtained before the failure.
+// awaitRecovery waits for the store to recover. The caller must have obtained the channel from Store.Recovered before the failure.
 func awaitRecovery(t testing.TB, recovered <-chan struct{}) {
 	t.Helper()
 	select {
@@ -43,9 +43,9 @@ func awaitRecovery(t testing.TB, recovered <-chan struct{}) {
 	}
 }
 
-// TestDiskFullAtAnyWrite fills the disk at a different write operation in each run, and then frees the space. The store must recover
-// to the state after some prefix of its operations, and that prefix must include all durable operations. The test also checks this for
-// a power loss at the time of the failure, right after the recovery, and later.
+// TestDiskFullAtAnyWrite fills the disk at a different write operation in each run, and then frees the space. The store must recover to the
+// state after some prefix of its operations, and that prefix must include all durable operations. The same must hold after a power loss,
+// whether it occurs at the time of the failure, right after the recovery, or later.
 func TestDiskFullAtAnyWrite(t *testing.T) {
 	slowtest.Mark(t)
 	seed := storetest.Rand(t).Uint64()
@@ -244,8 +244,8 @@ func TestStoreOpensOnAReadOnlyDisk(t *testing.T) {
 	storetest.Must(t, checkInvariants(s), s.Close())
 }
 
-// TestFullDiskIsAnticipated writes until ErrNoSpace. The reserve must then be enough for the work in progress, a flush and a
-// full compaction, without any space being freed.
+// TestFullDiskIsAnticipated writes until the store returns ErrNoSpace. The disk space that the store has kept in reserve must then be
+// enough for the work in progress, a flush and a full compaction.
 func TestFullDiskIsAnticipated(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -404,7 +404,8 @@ func (b *lockedBuilder) String() string {
 	return b.b.String()
 }
 
-// TestStoreThatCannotBeReopenedStaysFailed makes the first attempts to reopen the store fail, each at a different read.
+// TestStoreThatCannotBeReopenedStaysFailed injects read errors into the first attempts of a failed store to reopen itself, each at a
+// different read. The store must keep retrying until it recovers with its synced content.
 func TestStoreThatCannotBeReopenedStaysFailed(t *testing.T) {
 	mem := vfs.NewMem()
 	var mu sync.Mutex
@@ -464,7 +465,8 @@ func TestStoreThatCannotBeReopenedStaysFailed(t *testing.T) {
 	storetest.Must(t, checkInvariants(s), s.Close())
 }
 
-// TestLookupsWhileTheDiskComesAndGoes runs lookups and a writer through many disk failures and recoveries.
+// TestLookupsWhileTheDiskComesAndGoes runs lookups and a writer through many disk failures and recoveries. Lookups must succeed throughout,
+// and no durable ad may be lost.
 func TestLookupsWhileTheDiskComesAndGoes(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	disk := newQuotaFS(mem, 1<<30)

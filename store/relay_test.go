@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// relayedModel holds the expected metadata and multihashes of each relayed record.
+// relayedModel holds the expected metadata and multihashes of each record that was written with Store.Relay instead of an ad.
 type relayedModel map[recordKey]*relayedRecord
 
 type relayedRecord struct {
@@ -23,8 +23,8 @@ type relayedRecord struct {
 	mhs      map[int]bool
 }
 
-// TestRelayMatchesMap compares the store with a map under random and repeated relay calls. They are mixed with ads
-// for the same providers and contexts, freezes and power losses.
+// TestRelayMatchesMap makes random calls to Relay, repeats some of them, and compares the store with a map. Between the calls, it freezes
+// the store, simulates power losses, and applies ads for the same providers and contexts.
 func TestRelayMatchesMap(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
@@ -42,7 +42,7 @@ func TestRelayMatchesMap(t *testing.T) {
 			for range 1 + rng.IntN(5) {
 				some = append(some, rng.IntN(mhs))
 			}
-			for range 1 + rng.IntN(2) { // the client retries after a lost response
+			for range 1 + rng.IntN(2) { // sometimes send the request twice, as a client does after a lost response
 				model.put(t, s, key, md, some)
 			}
 		case n < 60:

@@ -54,7 +54,7 @@ func TestDiskUsageAtRest(t *testing.T) {
 			}
 			for range ads {
 				add(each)
-				found(t, s, mhs.of(next - 1)[0]) // lookups enable compactions
+				found(t, s, mhs.of(next - 1)[0]) // the index compacts only if it receives lookups
 				time.Sleep(30 * time.Second)
 			}
 			for part := range fs.written {

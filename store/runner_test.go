@@ -29,7 +29,7 @@ type runner struct {
 	*world
 	cfg     Config
 	s       *Store
-	now     *model // cached result of the method current
+	now     *model // the model that r.current has cached
 	certain int    // number of operations that are known to have succeeded
 	// numberBefore is the peer number that the most recently removed provider had before its removal.
 	numberBefore uint32
@@ -180,7 +180,7 @@ func (r *runner) begin(pub, i int) (commit func() error, err error) {
 	}
 	if r.rng.IntN(8) == 0 {
 		w.Abort()
-		return nil, nil // abandoned before the commit
+		return nil, nil // simulates an ad that is abandoned before its commit
 	}
 	e := Effect{Kind: a.kind, Verdict: Applied, Provider: &ProviderUpdate{Addrs: a.addrs, Extended: a.xp}}
 	return func() error {
@@ -379,7 +379,7 @@ func (r *runner) recovered(s *Store) error {
 		}
 	}
 	err := r.after(r.ops[:n]).verify(s)
-	if err != nil && n < len(r.ops) { // the canary is written after its operation, so it may lag by one
+	if err != nil && n < len(r.ops) { // the canary is updated after each operation, so one more operation may have survived than it shows
 		next := r.after(r.ops[:n+1]).verify(s)
 		if next != nil {
 			return fmt.Errorf("%w; and after %+v: %w", err, r.ops[n], next)
@@ -414,7 +414,7 @@ func TestModelResultIsIndependentOfOrder(t *testing.T) {
 	slowtest.Mark(t)
 	rng := storetest.Rand(t)
 	steps := modelSteps(t)
-	const segment = 2000 // start a new world regularly, because the model replays its complete log
+	const segment = 2000 // steps per generated world; limited because the model replays its complete log of operations
 	for done := 0; done < steps; done += segment {
 		runModel(t, rng, min(segment, steps-done))
 	}

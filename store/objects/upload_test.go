@@ -126,7 +126,8 @@ func TestFailedUploadLeavesNoParts(t *testing.T) {
 	}
 }
 
-// TestOutageDoesNotRestartAnUpload makes one part of a multipart upload fail so often that the S3 client's own retries are exhausted.
+// TestOutageDoesNotRestartAnUpload makes one part of a multipart upload fail so often that the S3 client's own retries are exhausted. The
+// upload must still succeed, without sending the earlier part again.
 func TestOutageDoesNotRestartAnUpload(t *testing.T) {
 	t.Parallel()
 	var first, second atomic.Int32

@@ -95,7 +95,7 @@ func TestBucketEdges(t *testing.T) {
 	}
 }
 
-// An entry should take about 80 - log2(N) + 1.5 bits for the hash, plus the bits of the ID.
+// In an index of N entries, an encoded entry should need about 80 - log2(N) + 1.5 bits for its 80-bit hash, plus the bits of its record ID.
 func TestBucketSizeIsNearOptimal(t *testing.T) {
 	for _, c := range []struct {
 		n     int

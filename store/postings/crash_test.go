@@ -31,7 +31,7 @@ func TestPowerLoss(t *testing.T) {
 				}
 			}
 		}
-		// Background work continues while the disk is cloned.
+		// Simulate a power loss by cloning the disk. The index is still open, so its background work continues during the clone.
 		flushed := m.x.Flushed()
 		disk = disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(101), RNG: rng})
 		if err := m.x.Close(); err != nil {
@@ -48,7 +48,7 @@ func TestPowerLoss(t *testing.T) {
 	}
 }
 
-// checkBetween checks that the index contains everything up to Flushed, and nothing that was never written.
+// checkBetween checks that the index contains every put up to the position that Flushed returns, and nothing that was never written.
 func (m *model) checkBetween(t *testing.T) {
 	t.Helper()
 	for n := m.rng.Uint64N(23); n < modelHashes; n += 23 {

@@ -365,7 +365,7 @@ func TestSalvageKeepsAllPartsOfAFile(t *testing.T) {
 func TestPageCompactionDoesNotHideNearbyDamage(t *testing.T) {
 	for i, damaged := range []Hash{{10}, {30}} {
 		x := openTest(t, damagedConfig())
-		for id := range uint64(10_000) { // each bucket fills a block
+		for id := range uint64(10_000) { // add enough IDs that each of the three buckets fills a table block
 			put(t, x, id+1, 1000*id, Hash{10}, Hash{20}, Hash{30})
 		}
 		flush(t, x)
@@ -516,8 +516,8 @@ func wantRestored(t *testing.T, x *Index, found []Damage) {
 	}
 }
 
-// TestMetaRowHasItsOwnTable checks that the meta row never shares a table with buckets, so that damaged buckets cannot prevent
-// the index from opening.
+// TestMetaRowHasItsOwnTable covers the meta row, which holds the index's own metadata. That row must never share a table with buckets, so
+// that damaged buckets cannot prevent the index from opening.
 func TestMetaRowHasItsOwnTable(t *testing.T) {
 	slowtest.Mark(t)
 	x := openTest(t, memConfig())

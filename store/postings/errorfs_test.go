@@ -106,8 +106,8 @@ func TestFailedReadOfACompactionDoesNotStopPuts(t *testing.T) {
 	if err := x.db.Compact(t.Context(), []byte{prefixBucket}, []byte{prefixBucket + 1}, true); err != nil {
 		t.Fatal(err)
 	}
-	fill(x, 2)                        // too few to trigger a compaction
-	if err := x.Close(); err != nil { // empties the cache
+	fill(x, 2)                        // two flushes are too few to trigger a compaction
+	if err := x.Close(); err != nil { // reopening empties the block cache, so the compaction must read from disk
 		t.Fatal(err)
 	}
 	x = openTest(t, cfg)

@@ -218,7 +218,7 @@ func (m *model) put(t *testing.T) {
 	put(t, m.x, p.pos, p.id, testHashes(p.first, p.n)...)
 }
 
-// replay repeats the puts above Flushed, as the owner of the log does after opening the index.
+// replay repeats the puts after the position that Flushed returns. The store does the same from its log after it opens the index.
 func (m *model) replay(t *testing.T) {
 	t.Helper()
 	from := m.x.Flushed()
@@ -229,7 +229,7 @@ func (m *model) replay(t *testing.T) {
 	}
 }
 
-// want returns the live IDs that puts up to position upTo added to the n-th hash.
+// want returns the record IDs expected for the n-th hash. It considers only the puts at positions up to upTo, and omits removed records.
 func (m *model) want(n, upTo uint64) (ids []uint64) {
 	for _, p := range m.puts {
 		if p.first <= n && n < p.first+p.n && p.pos <= upTo && m.cfg.Alive(p.id) {

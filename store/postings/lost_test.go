@@ -11,7 +11,7 @@ import (
 func TestPiecesCoverWhatEarlierReleasesWrote(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
-		// Choose spans with arbitrary boundaries.
+		// Choose lost ranges of the hash space with arbitrary boundaries, as earlier releases could store them.
 		ends := []uint64{0, math.MaxUint64}[:rng.IntN(3)]
 		for range 2 * (1 + rng.IntN(20)) {
 			ends = append(ends, rng.Uint64()>>rng.IntN(64))

@@ -26,7 +26,7 @@ func TestStatsAreAccurate(t *testing.T) {
 	x := openTest(t, memConfig())
 	const records = 600
 	fill(t, x, records)
-	put(t, x, records+1, records, testHashes(0, 15_000)...) // the same hashes again
+	put(t, x, records+1, records, testHashes(0, 15_000)...) // adds hashes that are already in the index to one more record
 	flush(t, x)
 	put(t, x, records+2, 1, testHash(1))
 	s, err := x.Stats(1000)
@@ -82,7 +82,7 @@ func TestReclaimGivesSpaceBack(t *testing.T) {
 	}
 }
 
-// TestReclaimOfUncompactedEntries reclaims entries that were flushed but never compacted.
+// TestReclaimOfUncompactedEntries checks that Reclaim deletes the entries of removed records even if they were flushed but never compacted.
 func TestReclaimOfUncompactedEntries(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -204,8 +204,8 @@ func (x *Index) tableBytes() (n int64) {
 	return n
 }
 
-// TestReclaimRecoversFromInterruption cancels a pass between marking regions and compacting them. The next pass must delete all dead
-// postings, because the caller then forgets the dead IDs and nothing would delete them later.
+// TestReclaimRecoversFromInterruption first calls Reclaim with a cancelled context. The next call must delete all postings of removed
+// records. The caller then forgets which IDs were removed, so nothing would delete those postings later.
 func TestReclaimRecoversFromInterruption(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -228,7 +228,7 @@ func TestReclaimRecoversFromInterruption(t *testing.T) {
 	if _, err := x.Reclaim(t.Context(), 0); err != nil {
 		t.Fatal(err)
 	}
-	dead.Store(false) // the caller forgets the dead IDs
+	dead.Store(false) // simulates the caller forgetting which IDs were removed
 	for id := range uint64(records) {
 		if id%2 == 0 {
 			wantIDs(t, x, testHash(id*100), id)

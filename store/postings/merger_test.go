@@ -67,7 +67,8 @@ func TestMergeIsUnionOfLiveEntries(t *testing.T) {
 		if d := diffPostings(got, want); d != "" {
 			t.Fatal(d)
 		}
-		// Merging is associative, commutative and idempotent, so the bytes must be identical.
+		// Merge the same values again, grouped differently and with duplicates. The result must be identical, because merging is
+		// associative, commutative and idempotent.
 		cut := rng.IntN(len(values)) + 1
 		parts := [][]byte{mergeValues(t, m, key, true, values[:cut]...), all}
 		if cut < len(values) {

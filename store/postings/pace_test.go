@@ -73,8 +73,8 @@ func TestPacingLimitsWorkersToHalfTheCPUs(t *testing.T) {
 	}
 }
 
-// While lookups arrive, a worker needs a Turn to use a CPU. A worker that holds the only turn may be waiting for a flush, which also
-// needs a turn. To avoid a deadlock, the pacer revokes the turn after turnLease.
+// While lookups arrive, a background worker needs a turn (a permit from the pacer) to use a CPU. A worker that holds the only turn may be
+// waiting for a flush, which also needs a turn. To avoid a deadlock, the pacer revokes the turn after turnLease.
 func TestPacingRevokesTurnOfWaitingWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer(2)
@@ -113,7 +113,8 @@ func TestPacingEndsSoonAfterLastLookup(t *testing.T) {
 	})
 }
 
-// TestPacingAppliesToBackgroundWork checks that loads, flushes, compactions into pages and scans wait for a turn, and that lookups do not.
+// TestPacingAppliesToBackgroundWork checks that loads, flushes, compactions into pages and scans wait until the pacer gives them a turn on
+// a CPU. Lookups must not wait.
 func TestPacingAppliesToBackgroundWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		x, err := Open(Config{Dir: "x", FS: vfs.NewMem(), Processors: 2})

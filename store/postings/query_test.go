@@ -194,7 +194,7 @@ func TestQueryIsNotABucket(t *testing.T) {
 	bucket := e.encode(nil, []posting{{5, 6}}, 58)
 	query := appendQuery(nil, 0, 5)
 	old := slices.Clone(query)
-	old[1]++ // changes the token to that of another process
+	old[1]++ // alters the query's per-process token, so that it seems to come from another process
 	for name, b := range map[string][]byte{"of another process": old, "cut": query[:len(query)-1], "short": {0}} {
 		if _, err := m.Merge(key, b); !errors.Is(err, ErrCorrupt) {
 			t.Errorf("%s: %v", name, err)
@@ -232,7 +232,7 @@ func TestQueryIsNotABucket(t *testing.T) {
 func TestQueryInTableIsCorruption(t *testing.T) {
 	own := appendQuery(nil, 0, 5)
 	foreign := slices.Clone(own)
-	foreign[1]++ // changes the token
+	foreign[1]++ // alters the query's per-process token, so that it seems to come from another process
 	for name, query := range map[string][]byte{"of this process": own, "of another process": foreign} {
 		t.Run(name, func(t *testing.T) {
 			cfg := memConfig()
@@ -268,7 +268,7 @@ func TestFindAllocatesLittle(t *testing.T) {
 		t.Skip("pools are not what they are under the race detector")
 	}
 	cfg := memConfig()
-	cfg.MemoryBytes = 64 << 20 // caches all blocks, because reading one allocates
+	cfg.MemoryBytes = 64 << 20 // large enough to cache all blocks, because reading a block from disk allocates
 	x := openTest(t, cfg)
 	fill(t, x, 100)
 	if err := x.Compact(t.Context()); err != nil {

@@ -85,7 +85,8 @@ func TestPruneRemovesTheRemainsOfInterruptedRuns(t *testing.T) {
 	for leaseChecks := range 4 {
 		url := t.TempDir()
 		take(t, url, tree{"FORMAT": "old"})
-		if err := os.RemoveAll(filepath.Join(url, ".signpost-uploaded")); err != nil { // earlier releases lack this entry
+		// Simulates a backup from an earlier release, which did not create this entry.
+		if err := os.RemoveAll(filepath.Join(url, ".signpost-uploaded")); err != nil {
 			t.Fatal(err)
 		}
 		held := func(context.Context) error {

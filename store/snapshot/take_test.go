@@ -57,7 +57,7 @@ func TestTakeCopiesTableWithReusedNumber(t *testing.T) {
 	c["rows/a.sst"] = strings.Repeat("x", len(c["rows/a.sst"]))
 	c2 := tree{}
 	for name, text := range c {
-		c2[strings.Replace(name, "a.sst", "b.sst", 1)] = text // the other name gives it a different modification time
+		c2[strings.Replace(name, "a.sst", "b.sst", 1)] = text // writing the table as b.sst gives it a different modification time
 	}
 	dir := c2.write(t)
 	rename(t, filepath.Join(dir, "rows", "b.sst"), filepath.Join(dir, "rows", "a.sst"))
@@ -75,7 +75,7 @@ func TestPruneKeepsFilesOfRemainingSnapshots(t *testing.T) {
 		second, third := checkpoint("b", "c"), checkpoint("c", "d")
 		two := take(t, url, second, keep)
 		three := take(t, url, third, keep)
-		if three.Removed != 1 || three.RemovedFile != 2 { // table a and the first MANIFEST
+		if three.Removed != 1 || three.RemovedFile != 2 { // the two removed files are table a and the first snapshot's MANIFEST
 			t.Errorf("%+v", three)
 		}
 		wantRestored(t, url, two.Manifest.ID, second)

@@ -60,7 +60,8 @@ func crashes(seed uint64, lives int) (life int, err error) {
 	return lives, r.open(mem, must)
 }
 
-// live opens the log and uses it until the crash. If no crash occurs, it closes the log.
+// live simulates the lifetime of one process: it opens the log, and runs random operations until the injected crash. If no crash occurs, it
+// closes the log.
 func live(r *runner, fs vfs.FS, crash *breaking, must Pos) error {
 	if err := r.open(fs, must); err != nil {
 		return unlessInjected(err)

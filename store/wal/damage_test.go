@@ -54,7 +54,8 @@ func sample(t *testing.T, rng *rand.Rand, closed bool) (map[string][]byte, []fra
 	return files(t, mem, "log"), all
 }
 
-// TestDamageIsNeverAWrongFrame flips a bit in every byte of a log, and truncates its files at every offset.
+// TestDamageIsNeverAWrongFrame flips a bit in every byte of a log, and truncates its files at every offset. Replay must always return a
+// prefix of the original frames.
 func TestDamageIsNeverAWrongFrame(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -117,7 +118,8 @@ func damage(t *testing.T, good map[string][]byte, name string, damaged []byte, w
 	return "shorter"
 }
 
-// TestIncompleteSegmentIsReplaced simulates a crash during segment rotation.
+// TestIncompleteSegmentIsReplaced simulates a crash during segment rotation, which leaves a new segment without a valid header. The log
+// must still open with all its frames, and accept new ones.
 func TestIncompleteSegmentIsReplaced(t *testing.T) {
 	good, want := sample(t, rand.New(rand.NewPCG(seedtest.Seed(t), 4)), true)
 	last := slices.Max(slices.Collect(maps.Keys(good)))

@@ -7,7 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// FuzzReplay opens a log of two arbitrary segments, optionally with valid headers, and then appends to it.
+// FuzzReplay opens a log of two arbitrary segments, optionally with valid headers. If the log can be read, a frame that is then appended
+// must follow the existing frames after a reopen.
 func FuzzReplay(f *testing.F) {
 	fs := vfs.NewMem()
 	l, err := Open(Config{FS: fs, Dir: "log"})

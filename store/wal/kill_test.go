@@ -12,7 +12,8 @@ import (
 // killedDir is the environment variable that gives the child process its log directory.
 const killedDir = "WAL_TEST_KILLED_DIR"
 
-// appendUntilKilled appends numbered frames, continuing after those in the log, and prints how many are durable.
+// appendUntilKilled appends numbered frames to the log in dir, starting after the last existing number. It repeatedly prints how many
+// frames are durable.
 func appendUntilKilled(dir string) {
 	die := func(err error) {
 		if err != nil {
@@ -43,7 +44,8 @@ func appendUntilKilled(dir string) {
 	}
 }
 
-// TestKill9LosesNothingDurable kills a process that appends to a log on disk.
+// TestKill9LosesNothingDurable kills a process that appends to a log on disk. Every frame that the process reported as durable must
+// survive.
 func TestKill9LosesNothingDurable(t *testing.T) {
 	rounds := 5
 	if *soak {

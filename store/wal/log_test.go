@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// newer returns header with the next format number and a valid checksum.
+// newer returns the given segment header with its format number set to the next, unsupported version, and with a valid checksum.
 func newer(header []byte) []byte {
 	binary.BigEndian.PutUint32(header[8:], format+1)
 	return binary.BigEndian.AppendUint32(header[:28], crc32.Checksum(header[:28], castagnoli))
@@ -258,7 +258,7 @@ func TestBufferFilledDuringFsyncIsWrittenAfterIt(t *testing.T) {
 	if size, want := l.Size(), int64(l.Next())-1+headerBytes; size < want-100 {
 		t.Errorf("%d bytes written of %d", size, want)
 	}
-	wg.Go(func() { // Close syncs twice
+	wg.Go(func() { // lets both fsyncs of Close pass
 		for range 2 {
 			<-g.entered
 			g.pass <- struct{}{}
@@ -377,10 +377,11 @@ func TestAppendDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// TestOpenOmitsFramesThatWereNotDurable reopens a log with Config.Before, as a process does after a failed sync. The file still
-// contains the frames that the sync should have covered.
+// TestOpenOmitsFramesThatWereNotDurable reopens a log with Config.Before set to the last durable position, as a process does after a failed
+// sync. The file still contains frames beyond that position, and Open must omit them.
 func TestOpenOmitsFramesThatWereNotDurable(t *testing.T) {
-	for _, segment := range []int64{100, 1 << 20} { // the limit is in an older segment, then in the last segment
+	// The segment size decides whether Config.Before is in an older segment or in the last one.
+	for _, segment := range []int64{100, 1 << 20} {
 		fs := vfs.NewCrashableMem()
 		cfg := Config{FS: fs, Dir: "log", SegmentBytes: segment}
 		l := mustOpen(t, cfg)
@@ -423,7 +424,7 @@ func TestOpenOmitsFramesThatWereNotDurable(t *testing.T) {
 	}
 }
 
-// TestOpenRejectsLogMissingDurableFrames opens a log with a Config.Before that is beyond its end.
+// TestOpenRejectsLogMissingDurableFrames checks that Open returns ErrCorrupt if Config.Before is beyond the end of the log.
 func TestOpenRejectsLogMissingDurableFrames(t *testing.T) {
 	cfg := Config{FS: vfs.NewMem(), Dir: "log"}
 	l := mustOpen(t, cfg)
@@ -435,7 +436,8 @@ func TestOpenRejectsLogMissingDurableFrames(t *testing.T) {
 	mustClose(t, l)
 }
 
-// TestRotateLetsDropRemoveAllEarlierFrames also checks that positions continue after a restart.
+// TestRotateLetsDropRemoveAllEarlierFrames checks that Drop can remove every frame that was written before Rotate. Positions must continue
+// to increase after a restart.
 func TestRotateLetsDropRemoveAllEarlierFrames(t *testing.T) {
 	cfg := Config{FS: vfs.NewMem(), Dir: "log"}
 	l := mustOpen(t, cfg)

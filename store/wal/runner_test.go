@@ -35,7 +35,7 @@ func newRunner(rng *rand.Rand) *runner {
 // present, unless they were dropped.
 func (r *runner) open(fs vfs.FS, must Pos) error {
 	r.cfg.FS, r.l, r.failed = fs, nil, false
-	r.durable, r.flushed = min(r.durable, must), must // raised below if the log opens
+	r.durable, r.flushed = min(r.durable, must), must // both are raised again below if Open succeeds
 	l, err := Open(r.cfg)
 	if err != nil {
 		return err
@@ -102,14 +102,14 @@ func (r *runner) step() error {
 		r.dropped = max(r.dropped, before)
 		err := r.l.Drop(before)
 		if errors.Is(err, errorfs.ErrInjected) && !errors.Is(err, ErrFailed) {
-			return nil // a segment could not be removed
+			return nil // Drop failed to remove a segment, but the log remains usable
 		}
 		return r.outcome(err)
 	default:
 		got, err := frames(r.l, 0)
 		if err != nil {
 			if errors.Is(err, errorfs.ErrInjected) && !errors.Is(err, ErrFailed) {
-				return nil // a segment could not be read
+				return nil // Replay failed to read a segment, but the log remains usable
 			}
 			return r.outcome(err)
 		}

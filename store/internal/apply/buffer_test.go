@@ -22,7 +22,7 @@ func TestDedupeKeepsTheFirstOfEach(t *testing.T) {
 		b.hs = b.hs[:0]
 		for range n {
 			v := rng.Uint64N(distinct)
-			h := postings.Hash{byte(v), byte(v >> 8), 2: byte(v % 3)} // many hashes share a slot
+			h := postings.Hash{byte(v), byte(v >> 8), 2: byte(v % 3)} // makes many hashes collide in dedupe's hash table
 			b.hs = append(b.hs, h)
 			if !seen[h] {
 				seen[h] = true

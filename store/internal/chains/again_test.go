@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestReapplyRemembersLaterRemovals checks that a reapplied ad does not restore content that a newer ad removed, even
-// after the checkpoint has passed the removal and the store has restarted. The removal is forgotten once no ad is left to reapply.
+// TestReapplyRemembersLaterRemovals checks that a reapplied ad does not restore content that a newer ad removed. This must hold even after
+// the checkpoint has passed the removal and the store has restarted.
 func TestReapplyRemembersLaterRemovals(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)
@@ -33,7 +33,7 @@ func TestReapplyRemembersLaterRemovals(t *testing.T) {
 	if err != nil || !removed {
 		t.Fatalf("removal of the ad's context is known: %v, %v", removed, err)
 	}
-	storetest.Write(t, s, old, storetest.Content, storetest.MH(1)) // reapply it despite the known removal
+	storetest.Write(t, s, old, storetest.Content, storetest.MH(1)) // reapply the old ad, although its context has been removed
 	if v, err := records.On(s).Find(storetest.MH(1)); err != nil || len(v) != 0 {
 		t.Errorf("the ad brought back what was removed: %v, %v", v, err)
 	}
@@ -46,8 +46,8 @@ func TestReapplyRemembersLaterRemovals(t *testing.T) {
 	storetest.Must(t, repair.Check(t.Context(), s, func(d repair.Damage) error { t.Errorf("damage: %v", d); return nil }))
 }
 
-// TestReapplyIsCountedUntilDone checks that a publisher counts as reapplying from the request, through the chain walk,
-// until its last ad is applied. The count survives a restart.
+// TestReapplyIsCountedUntilDone checks the count of publishers whose ads are being reapplied. A publisher must be counted from the time of
+// the request, during the chain walk, and until its last ad is applied. The count must survive a restart.
 func TestReapplyIsCountedUntilDone(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.Open(t, fs)

@@ -86,7 +86,8 @@ func TestAnnouncedHeadsAreBounded(t *testing.T) {
 	}
 	announce(t, s, rows.Announced{Publisher: "publisher-7", Head: storetest.CID(2)})
 	storetest.Must(t, chains.On(s).SetPublisherAddrs("followed", []string{"/ip4/192.0.2.1/tcp/3104/http"}))
-	announce(t, s, rows.Announced{Publisher: "followed", Head: head}) // unknown publishers cannot crowd it out
+	// The limit does not apply to a publisher that the store already knows.
+	announce(t, s, rows.Announced{Publisher: "followed", Head: head})
 	storetest.Must(t, chains.On(s).DropAnnounced("followed", cid.Undef))
 	storetest.Must(t, chains.On(s).DropAnnounced("publisher-8", cid.Undef))
 	announce(t, s, rows.Announced{Publisher: "one more", Head: head})
@@ -102,7 +103,8 @@ func TestAnnouncedHeadsAreBounded(t *testing.T) {
 	}
 }
 
-// TestAnnouncementsShareASync checks that all concurrent callers that wait for a sync after SyncSoon return.
+// TestAnnouncementsShareASync stores announces from many goroutines. Each goroutine calls SyncSoon and then waits until its announce is
+// durable. Every wait must succeed.
 func TestAnnouncementsShareASync(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	var wg sync.WaitGroup
@@ -121,8 +123,8 @@ func TestAnnouncementsShareASync(t *testing.T) {
 	wg.Wait()
 }
 
-// TestSyncShortlySyncsTwentyTimesASecondAtMost checks the rate limit of SyncShortly. With many small publishers, a sync after every
-// session would reduce the ingest rate by a fifth.
+// TestSyncShortlySyncsTwentyTimesASecondAtMost checks the rate limit of SyncShortly. With many small publishers, syncing the disk after
+// every ingest session would reduce the ingest rate by a fifth.
 func TestSyncShortlySyncsTwentyTimesASecondAtMost(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	start := time.Now()

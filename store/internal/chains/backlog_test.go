@@ -20,7 +20,7 @@ import (
 
 var testTrouble = rows.Trouble{Attempts: 3, Since: storetest.Time, Next: storetest.Time.Add(time.Hour), Reason: "refused"}
 
-// stateOf returns an ad's state, which must be known.
+// stateOf returns an ad's state. It fails the test if the store does not know the ad.
 func stateOf(t *testing.T, s *state.State, ref rows.AdRef) chains.AdState {
 	t.Helper()
 	st, ok, err := chains.On(s).AdState(ref.Ad)
@@ -59,7 +59,7 @@ func TestTroubleStaysUntilAdIsDone(t *testing.T) {
 		chains.On(s).SetTrouble("pub", ads[3], testTrouble))
 	storetest.Must(t, chains.On(s).AddPending("pub", ads)) // a repeated walk finds the same ads
 	storetest.Must(t, chains.On(s).SetTrouble("pub", ads[3], rows.Trouble{}))
-	// Neither of these ads is pending.
+	// Neither of these two ads is pending, so SetTrouble must have no effect.
 	storetest.Must(t, chains.On(s).SetTrouble("pub", rows.AdRef{Ad: storetest.CID(77), Pos: 5}, testTrouble), chains.On(s).SetTrouble("pub", storetest.Link(9, 8), testTrouble))
 	storetest.Must(t, s.Close())
 	s = storetest.Open(t, fs)
@@ -85,8 +85,8 @@ func TestTroubleStaysUntilAdIsDone(t *testing.T) {
 	if st := stateOf(t, s, ads[0]); st.Durable || st.Trouble.Attempts != 4 {
 		t.Errorf("after another attempt: %+v", st)
 	}
-	storetest.Write(t, s, records.Ad{AdRef: ads[2], Publisher: "pub"}, storetest.Address) // beyond the checkpoint
-	// The checkpoint is set to 3, and then advances to 4, which is already done.
+	storetest.Write(t, s, records.Ad{AdRef: ads[2], Publisher: "pub"}, storetest.Address) // applies ad 4 while older ads are still pending
+	// Set the checkpoint to ad 3. It must then advance to ad 4, which is already done.
 	storetest.Must(t, chains.On(s).SetMark("pub", ads[1]))
 	if got := backlog(t, s, "pub"); !slices.Equal(positions(got), []rows.Position{5}) {
 		t.Errorf("backlog above the mark: %v", positions(got))
@@ -115,7 +115,7 @@ func TestTroubleReasonIsTruncatedAtRuneBoundary(t *testing.T) {
 func TestReapplyQueuesAdsAtAnyPosition(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ads := []rows.AdRef{storetest.Link(1, 0), storetest.Link(2, 1), storetest.Link(3, 2), storetest.Link(5, 4), storetest.Link(6, 5)}
-	for i, ref := range ads[:4] { // the checkpoint is at 3, and 5 is done beyond it
+	for i, ref := range ads[:4] { // leaves the checkpoint at ad 3, because ad 5 is done but ad 4 is missing
 		e := storetest.Address
 		if i%2 == 1 {
 			e = records.Effect{Verdict: rows.Rejected, Reason: "malformed"}
@@ -140,7 +140,7 @@ func TestReapplyQueuesAdsAtAnyPosition(t *testing.T) {
 	if a, r := stateOf(t, s, ads[0]), stateOf(t, s, ads[1]); a.Trouble != testTrouble || r.Trouble != testTrouble {
 		t.Errorf("troubles: %+v, %+v", a, r)
 	}
-	storetest.Must(t, chains.On(s).SetMark("pub", ads[2])) // must not change the states of the queued ads
+	storetest.Must(t, chains.On(s).SetMark("pub", ads[2])) // must not change the states of the ads queued for reapplying
 	storetest.Write(t, s, records.Ad{AdRef: ads[1], Publisher: "pub"}, storetest.Address)
 	if st := stateOf(t, s, ads[1]); st.Verdict != rows.Applied || !st.Trouble.IsZero() {
 		t.Errorf("after it was applied again: %+v", st)
@@ -227,7 +227,7 @@ func TestStandsAndRemovedAt(t *testing.T) {
 	}
 	stands(a, false)
 	removed("pub", a, false)
-	storetest.Write(t, s, b, storetest.Content, storetest.MH(2)) // beyond the checkpoint
+	storetest.Write(t, s, b, storetest.Content, storetest.MH(2)) // applies b before the older ad a
 	stands(b, true)
 	storetest.Write(t, s, gone, storetest.Removal)
 	removed("pub", a, true)
@@ -235,7 +235,7 @@ func TestStandsAndRemovedAt(t *testing.T) {
 	removed("other", a, false)
 	removed("pub", b, false)
 	storetest.Write(t, s, a, storetest.Content, storetest.MH(1))
-	stands(a, false) // a newer ad has already removed it
+	stands(a, false) // the newer ad gone has already removed a's context
 	removed("pub", a, false)
 	storetest.Write(t, s, late, storetest.Content, storetest.MH(1))
 	stands(late, true)

@@ -51,8 +51,8 @@ func wantMark(t *testing.T, s *state.State, mark rows.Position, pending, again i
 	}
 }
 
-// TestBranchStillAppliesPendingAdsOfOldBranch checks that the checkpoint follows a new branch regardless of how many ads are pending on
-// the old one, and that those ads can still be applied.
+// TestBranchStillAppliesPendingAdsOfOldBranch covers a chain that forks while ads of the old branch are pending. The checkpoint must move
+// to the new branch regardless of how many ads are pending, and it must still be possible to apply those ads.
 func TestBranchStillAppliesPendingAdsOfOldBranch(t *testing.T) {
 	for _, n := range []rows.Position{15, 55} {
 		s := branching(t, vfs.NewMem(), n)
@@ -166,7 +166,7 @@ func TestBranchCheckpointReachesHead(t *testing.T) {
 		for _, pos := range needed {
 			done(pos)
 		}
-		for pos, prev := range before { // the remaining ads fail a second time
+		for pos, prev := range before { // record two failed attempts for the ads that are still pending
 			storetest.Must(t, chains.On(s).SetTrouble("pub", storetest.Link(pos, prev), rows.Trouble{Attempts: 2, Since: storetest.Time, Next: storetest.Time}))
 		}
 		storetest.Must(t, chains.MoveMarks(t.Context(), s), storetest.Sound(s))

@@ -40,8 +40,10 @@ func TestCheckpointAdvancesInBoundedSteps(t *testing.T) {
 	if p := chains.On(s).Progress("pub"); p.Mark != storetest.Link(11, 10) || p.AppliedCount != n-11 || p.Pending != 0 {
 		t.Errorf("after one change: mark %d, %d done above, %d pending", p.Mark.Pos, p.AppliedCount, p.Pending)
 	}
-	storetest.Write(t, s, records.Ad{AdRef: storetest.Link(n+1, n), Publisher: "pub"}, storetest.Address) // beyond the checkpoint
-	storetest.Write(t, s, records.Ad{AdRef: storetest.Link(50, 49), Publisher: "pub"}, storetest.Address) // already done
+	// A new ad, far ahead of the checkpoint.
+	storetest.Write(t, s, records.Ad{AdRef: storetest.Link(n+1, n), Publisher: "pub"}, storetest.Address)
+	// An ad that has already been applied.
+	storetest.Write(t, s, records.Ad{AdRef: storetest.Link(50, 49), Publisher: "pub"}, storetest.Address)
 	storetest.Must(t, storetest.Sound(s), chains.MoveMarks(t.Context(), s))
 	if p := chains.On(s).Progress("pub"); p.Mark != storetest.Link(n+1, n) || p.AppliedCount != 0 {
 		t.Errorf("in the end: mark %d, %d done above", p.Mark.Pos, p.AppliedCount)
@@ -82,11 +84,12 @@ func TestCheckpointAdvanceResumesAfterCrash(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s), s.Close())
 }
 
-// TestCheckpointIsSetAcrossManyAds sets the checkpoint forward over many ads, and then back.
+// TestCheckpointIsSetAcrossManyAds uses SetMark to move the checkpoint forward over many ads, and then back. The pending ads that are newer
+// than both checkpoints must stay pending.
 func TestCheckpointIsSetAcrossManyAds(t *testing.T) {
 	const n = 95
 	s := doneAbove(t, vfs.NewMem(), n)
-	storetest.Must(t, chains.On(s).AddPending("pub", walked(200, 121))) // 96 to 120 are unknown
+	storetest.Must(t, chains.On(s).AddPending("pub", walked(200, 121))) // leaves a gap: the store does not know ads 96 to 120
 	storetest.Must(t, chains.On(s).SetMark("pub", storetest.Link(150, 149)))
 	p := chains.On(s).Progress("pub")
 	if p.Mark != storetest.Link(150, 149) || p.AppliedCount != 0 || p.Pending != 50 || p.Holes[0].Pos != 151 {

@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// stride is the gap that package ingest leaves between the positions of two walks.
+// stride is the gap that package ingest leaves between the positions that it assigns in two successive chain walks.
 const stride = rows.Position(1) << 32
 
 // asWalked returns the first n ads of a chain, with the positions that a series of short walks would assign. Each walk starts one
@@ -83,8 +83,8 @@ func TestHeightsAreEqualOnAllNodes(t *testing.T) {
 	}
 }
 
-// TestHeightsContinueFromAnotherIndexer checks that a new owner continues counting from the height that the previous owner reports for its
-// checkpoint. Without a valid report, the heights are unknown.
+// TestHeightsContinueFromAnotherIndexer covers a new owner that takes over a publisher. It must continue counting ad heights from the
+// checkpoint height that the previous owner reported. Without a valid report, the heights must be unknown.
 func TestHeightsContinueFromAnotherIndexer(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	all := asWalked(random, 0, 50)
@@ -121,8 +121,8 @@ func TestHeightsContinueFromAnotherIndexer(t *testing.T) {
 				t.Fatal("the mark is not at the last ad")
 			}
 			wantPlaces(t, b, rest, first)
-			// Older ads that are backfilled get positions below the checkpoint. No rows.Run covers those positions, so the ads have no
-			// height.
+			// A backfill gives older ads positions below the checkpoint that was taken over. The store must report no height for those
+			// positions, because no rows.Run covers them.
 			for k := range rows.Position(40) {
 				if at := chains.On(b).PlaceOf("pub", stride-1-k); at != (rows.Place{}) {
 					t.Fatalf("place %v below the mark taken over", at)
@@ -133,8 +133,8 @@ func TestHeightsContinueFromAnotherIndexer(t *testing.T) {
 	}
 }
 
-// TestHeightsAreNotGuessed checks that a manually set checkpoint and the ads after it have no height. After a release, the heights are
-// counted from scratch.
+// TestHeightsAreNotGuessed checks that a manually set checkpoint and the ads after it have no height. After the store releases the
+// publisher, heights are counted from scratch.
 func TestHeightsAreNotGuessed(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ads := asWalked(rand.New(rand.NewPCG(3, 4)), 0, 20)

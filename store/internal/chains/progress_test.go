@@ -16,11 +16,11 @@ import (
 func TestCheckpointIsContiguous(t *testing.T) {
 	slowtest.Mark(t)
 	type step struct {
-		do   string // apply, pending, mark, unmark
+		do   string // the operation: "apply", "pending", "mark" (set the checkpoint) or "unmark" (clear it)
 		ads  []rows.AdRef
 		mark rows.Position
-		done []rows.Position // applied beyond the checkpoint
-		open []rows.Position // pending
+		done []rows.Position // expected positions of the applied ads beyond the checkpoint after this step
+		open []rows.Position // expected positions of the ads that are still pending after this step
 	}
 	for _, tc := range []struct {
 		name  string
@@ -116,7 +116,7 @@ func TestProgressListsAreBounded(t *testing.T) {
 	for i := rows.Position(1); i <= n; i++ {
 		refs = append(refs, storetest.Link(2*i, 2*i-2))
 	}
-	refs[0].Prev = storetest.CID(1 << 50) // an unknown ad
+	refs[0].Prev = storetest.CID(1 << 50) // the oldest ad links to an ad that the store does not know
 	storetest.Must(t, chains.On(s).AddPending("pub", refs))
 	for i := 0; i < n; i += 2 {
 		storetest.Write(t, s, records.Ad{AdRef: refs[i], Publisher: "pub"}, storetest.Address)
@@ -145,8 +145,9 @@ func TestProgressListsAreBounded(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestChainsAreReadFromOneSnapshot reads during the short window in which a change is in the rows but not yet in memory. A chain walk
-// that chose its positions from the outdated in-memory state would start at the checkpoint, and its ads would be lost.
+// TestChainsAreReadFromOneSnapshot simulates the short window in which a commit has updated the database rows, but not yet the in-memory
+// state. Reads in that window must see the commit. Otherwise a chain walk would assign positions that start at the checkpoint, and its ads
+// would be lost.
 func TestChainsAreReadFromOneSnapshot(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	ad := records.Ad{AdRef: storetest.Link(5, 0), Publisher: "pub"}

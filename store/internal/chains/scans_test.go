@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// walked returns the ads at the positions from, from-1, …, to. That is the order in which a chain walk finds them.
+// walked returns the ads at the positions in the range [to, from], newest first. That is the order in which a chain walk finds them.
 func walked(from, to rows.Position) (refs []rows.AdRef) {
 	for pos := from; pos >= to; pos-- {
 		refs = append(refs, storetest.Link(pos, pos-1))

@@ -39,7 +39,7 @@ func TestConditionReportsNoSpace(t *testing.T) {
 	}
 }
 
-// TestSyncRecordsCommitAge checks that a sync with commits records their age in a histogram.
+// TestSyncRecordsCommitAge checks that a sync records, in a histogram, how long its oldest commit took to become durable.
 func TestSyncRecordsCommitAge(t *testing.T) {
 	cfg := storetest.Config(vfs.NewMem())
 	reg := prometheus.NewRegistry()

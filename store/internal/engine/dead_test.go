@@ -45,8 +45,8 @@ func TestDeadSet(t *testing.T) {
 	}
 }
 
-// TestRetryUnderEndlessRemovals marks an ID as dead during each attempt of a read, which invalidates that attempt. The read must still
-// succeed, because its last attempt blocks additions to the dead set.
+// TestRetryUnderEndlessRemovals marks a record ID as dead (removed) during each attempt of a read, which forces the read to retry. The read
+// must still succeed, because no ID can be marked as dead during its last attempt.
 func TestRetryUnderEndlessRemovals(t *testing.T) {
 	var d deadSet
 	attempts := 0
@@ -58,7 +58,7 @@ func TestRetryUnderEndlessRemovals(t *testing.T) {
 		if a.First != (attempts == 1) {
 			t.Errorf("attempt %d: First is %v", attempts, a.First)
 		}
-		if d.additions.TryLock() { // the last attempt holds this lock, and add would deadlock
+		if d.additions.TryLock() { // the read holds this lock during its last attempt, when calling add would deadlock
 			d.additions.Unlock()
 			d.add([]uint64{uint64(attempts)})
 		}

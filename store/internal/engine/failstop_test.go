@@ -21,8 +21,8 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestFailedWriteKeepsReadsAndStopsWrites writes more than the memtables can hold while the disk is failing, so that
-// flushes are attempted after the failure.
+// TestFailedWriteKeepsReadsAndStopsWrites writes more than the memtables can hold while the disk is failing, so that flushes are attempted
+// after the failure. Writes must return ErrFailed, and lookups must still work.
 func TestFailedWriteKeepsReadsAndStopsWrites(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	disk, broken := storetest.Breakable(mem)
@@ -102,7 +102,8 @@ func TestStalledWriterOfAFailedStoreIsReleased(t *testing.T) {
 	}
 }
 
-// TestCloseOfAFailedStoreDoesNotWait closes a store that is waiting for its disk to recover and has a blocked compaction.
+// TestCloseOfAFailedStoreDoesNotWait closes a store that is waiting for its disk to recover and has a blocked compaction. Close must return
+// ErrFailed without waiting for either.
 func TestCloseOfAFailedStoreDoesNotWait(t *testing.T) {
 	disk, broken := storetest.Breakable(vfs.NewMem())
 	s, err := open.Store(storetest.Config(disk))

@@ -9,8 +9,8 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// TestFollowersGetKeysBeforeCommitIsDurable checks that a commit waits until its keys have reached every follower (a frontend that
-// copies the index keys) that holds a lease. An unresponsive follower delays the commit only until its lease expires.
+// TestFollowersGetKeysBeforeCommitIsDurable covers followers, which are frontends that copy the index keys. A commit must wait until every
+// follower that holds a lease has received the commit's keys. An unresponsive follower may delay the commit only until its lease expires.
 func TestFollowersGetKeysBeforeCommitIsDurable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tail := newTail()
@@ -37,7 +37,7 @@ func TestFollowersGetKeysBeforeCommitIsDurable(t *testing.T) {
 			t.Fatal("durable before the keys were confirmed")
 		default:
 		}
-		// The response is lost. Repeating the request must not extend the lease.
+		// Simulate a lost response: the follower requests the same keys again. That must not extend its lease.
 		if _, lease, err := tail.follow(t.Context(), "a", at); err != nil || lease != 0 {
 			t.Fatal("a lease for who has not confirmed what it got", lease, err)
 		}
@@ -47,7 +47,7 @@ func TestFollowersGetKeysBeforeCommitIsDurable(t *testing.T) {
 		if _, _, err := tail.follow(t.Context(), "a", at+10); err != nil {
 			t.Fatal(err)
 		}
-		tail.await(end, nil) // returns immediately
+		tail.await(end, nil) // must not block, because the follower has now confirmed all keys
 	})
 }
 

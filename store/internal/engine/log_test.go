@@ -27,7 +27,7 @@ func TestLogIsShortenedAndThenLeftAlone(t *testing.T) {
 	}
 	flushes := func() int64 { return s.Rows.Metrics().Flush.Count }
 	before := flushes()
-	for range 3 { // spurious wake-ups
+	for range 3 { // wake the truncation task although it has nothing to do
 		s.ShortenLog()
 	}
 	s.ShortenLog() // waits until the earlier wake-ups were received

@@ -28,7 +28,7 @@ func TestReserveRejectsNewContent(t *testing.T) {
 	cfg := storetest.Config(fs)
 	metrics := prometheus.NewRegistry()
 	cfg.Registerer = metrics
-	cfg.ReserveBytes = 64 << 10 // free space is measured every 102 multihashes
+	cfg.ReserveBytes = 64 << 10 // with this reserve, the store measures free space after every 102 multihashes
 	setFree(fs, 1<<20)
 	s := storetest.OpenWith(t, cfg)
 	c := storetest.NewChain("pub", "prov")
@@ -39,7 +39,7 @@ func TestReserveRejectsNewContent(t *testing.T) {
 	var err error
 	until := func(want error) {
 		t.Helper()
-		for range 2 { // the first write may still use the previous measurement
+		for range 2 { // try twice, because the first write may still use an outdated measurement of free space
 			if _, err = storetest.TryWrite(s, refused, storetest.Content, storetest.MHs(1000, 103)...); errors.Is(err, want) {
 				return
 			}
@@ -65,7 +65,7 @@ func TestReserveRejectsNewContent(t *testing.T) {
 	}
 	storetest.Must(t, chains.On(s).SetPublisherAddrs("pub", []string{"a"}), s.Sync())
 
-	setFree(fs, 64<<10) // not enough yet, because of hysteresis
+	setFree(fs, 64<<10) // writes resume only when free space exceeds the reserve by a margin
 	until(engine.ErrNoSpace)
 	setFree(fs, 68<<10)
 	until(nil)

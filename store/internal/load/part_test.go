@@ -18,9 +18,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestPartCountsWhenComplete backfills a chain by copying parts of it from other stores. The stored range must grow towards the start
-// of the chain as each requested part arrives. A part has no effect if it is no longer requested, or if the publisher has been
-// released.
+// TestPartCountsWhenComplete backfills a chain by copying parts of it from other stores. As each requested part arrives, the range of ads
+// that the store has must grow towards the start of the chain. A part must have no effect if it was not requested, or if the store has
+// released the publisher.
 func TestPartCountsWhenComplete(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -176,8 +176,8 @@ func offChainParts(t *testing.T, s *state.State) []string {
 	return st.OffChainParts
 }
 
-// The content of an abandoned branch is identified by a name. All stores that report the same name must have the same content, so the
-// name must change when a store gains content on that branch.
+// A store reports a name that identifies the content it has from an abandoned branch of a chain. All stores that report the same name must
+// have the same content, so the name must change when a store gains content on that branch.
 func TestOffChainNameChangesWhenTheBranchGrows(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	l, c := load.On(s), storetest.NewChain("pub", "prov")
@@ -211,8 +211,8 @@ func TestOffChainNameChangesWhenTheBranchGrows(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// A former owner processes new ads without storing their content. If the publisher abandons only such ads, the former owner has no
-// off-chain content.
+// A former owner processes new ads without storing their content. If the publisher later drops only such ads from its chain, the former
+// owner must not report off-chain content (content from an abandoned branch).
 func TestOffChainOfAHolderIsLimitedToItsRanges(t *testing.T) {
 	for forkAt, want := range map[int]int{0: 1, 1: 0} {
 		s := storetest.Open(t, vfs.NewMem())

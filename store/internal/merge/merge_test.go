@@ -99,8 +99,8 @@ func TestMergeAppliesOnlyRemovalsToAFrozenStore(t *testing.T) {
 	target.verify()
 }
 
-// A store that has been frozen, for example by a restart, assumes that it has skipped the ads after its checkpoint. Once the store is
-// unfrozen, a merge that supplies the missing ads must leave nothing to reprocess.
+// A store that has been frozen, for example by a restart, assumes that it has skipped the ads after its checkpoint. This test unfreezes
+// such a store, and merges the missing ads into it from another replica. No ads may then be left to reprocess.
 func TestMergeOfTheTailCompletesAnUnfrozenStore(t *testing.T) {
 	chain := newChain(change{add, 0}, change{add, 1}, change{add, 2}, change{add, 3})
 	source, target := newReplica(t, chain), newReplica(t, chain)

@@ -39,7 +39,7 @@ const (
 	remove = store.EffectRemove
 )
 
-// change is what an ad does to a context. An ad that adds content has one multihash of its own.
+// change describes an ad's effect on a context. Each ad that adds content adds a single multihash, which no other ad has.
 type change struct {
 	kind    store.EffectKind
 	context int
@@ -57,7 +57,7 @@ func newChain(changes ...change) (chain []testAd) {
 	return chain
 }
 
-// randomChain returns ads for a few contexts, so that many are extended, updated, removed and added again.
+// randomChain returns a chain of random ads. It uses only a few contexts, so that each is often extended, updated, removed and added again.
 func randomChain(rng *rand.Rand, length int) []testAd {
 	changes := make([]change, length)
 	for i := range changes {
@@ -105,7 +105,7 @@ func (r *replica) knows(index int) bool {
 	return known || slices.ContainsFunc(r.ProgressSummary(publisher).Scans, resumesThere)
 }
 
-// walk reads up to limit ads, back from a head.
+// walk reads at most limit ads, going backwards from the ad whose index is head.
 func (r *replica) walk(head, limit int) {
 	if !r.knows(head) {
 		top, err := r.Top(publisher)
@@ -211,7 +211,7 @@ func (r *replica) summary() bulk.ChainSummary {
 	return summary
 }
 
-// merge merges another replica into r. If finish is false, it abandons the merge after the postings.
+// merge merges another replica into r. If finish is false, it copies the postings but does not commit the merge.
 func (r *replica) merge(source *replica, finish bool) bulk.MergeResult {
 	ctx, noPause := r.t.Context(), func() error { return nil }
 	described, err := bulk.MergerOf(source.Store).Describe(ctx, []bulk.ChainSummary{r.summary()}, noPause)
@@ -255,8 +255,8 @@ func (r *replica) applied() map[int]bool {
 	return applied
 }
 
-// content returns a map with a key for the index of each ad whose multihash the store finds. The value is the index of the ad that
-// wrote the metadata in the result.
+// content looks up the multihash of every ad. For each hit, it maps the index of that ad to the index of the ad whose metadata the lookup
+// returned.
 func (r *replica) content() map[int]int {
 	found := make(map[int]int)
 	for i, ad := range r.chain {

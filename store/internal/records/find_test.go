@@ -63,8 +63,9 @@ func TestFindManyRecordsOfOneMultihash(t *testing.T) {
 
 func TestCorruptRowsAreErrors(t *testing.T) {
 	n := map[string]func(s *state.State) []byte{
-		"record":   func(*state.State) []byte { return rows.IDKey(rows.PrefixRecord, 1) },
-		"context":  func(s *state.State) []byte { return s.KeySecret.RecordIDKey(2, []byte("a")) }, // peer number 1 is the publisher
+		"record": func(*state.State) []byte { return rows.IDKey(rows.PrefixRecord, 1) },
+		// The provider's peer number is 2, because the publisher has number 1.
+		"context":  func(s *state.State) []byte { return s.KeySecret.RecordIDKey(2, []byte("a")) },
 		"provider": func(*state.State) []byte { return rows.PeerKey(rows.PrefixProvider, "prov") },
 		"extended": func(*state.State) []byte { return rows.ContextKey(rows.PrefixExtended, "prov", nil) },
 		"ledger":   func(s *state.State) []byte { return s.KeySecret.LedgerKey(storetest.CID(1)) },
@@ -102,7 +103,7 @@ func TestCorruptRowsAreErrors(t *testing.T) {
 
 func TestPutAcceptsAnyCountAndDuplicates(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
-	const n = 60000 // several batches
+	const n = 60000 // enough multihashes to fill several batches
 	mhs := storetest.MHs(0, n)
 	mhs = append(mhs, mhs[:1000]...)
 	given := slices.Clone(mhs)
@@ -246,8 +247,8 @@ func TestFindBatchAnswersAsFind(t *testing.T) {
 	}
 }
 
-// TestFindUnderEndlessRemovals checks that a lookup starts over when IDs become dead while it runs. The engine's tests
-// check that the number of attempts is limited.
+// TestFindUnderEndlessRemovals checks that a lookup starts over if record IDs become dead (their records are removed) while it runs. The
+// engine's tests check that the number of attempts is limited.
 func TestFindUnderEndlessRemovals(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	const removals = 3

@@ -21,7 +21,7 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// makePopular adds enough records of one provider to make the multihashes popular.
+// makePopular adds the multihashes to more than bulk.MaxFew records of one provider, so that lookups treat them as popular.
 func makePopular(t *testing.T, s *state.State, mhs ...multihash.Multihash) {
 	t.Helper()
 	c := storetest.NewChain("filler", "filler")
@@ -80,7 +80,7 @@ func TestSummaryFollowsEveryChange(t *testing.T) {
 	defer reader.Wait()
 	defer close(stop)
 	step := make(chan struct{}, 1)
-	reader.Go(func() { // updates the summary concurrently with each change
+	reader.Go(func() { // runs a lookup, which refreshes the cached summary, concurrently with each change
 		for {
 			select {
 			case <-stop:
@@ -93,7 +93,8 @@ func TestSummaryFollowsEveryChange(t *testing.T) {
 		}
 	})
 
-	// Two publishers write the same records, which gives these records several generations.
+	// The publishers "pub" and "pub2" write the same records. Such a record has several generations: separate sets of postings, each with
+	// its own record ID.
 	chains := []*storetest.Chain{storetest.NewChain("pub", "prov"), storetest.NewChain("pub2", "prov"), storetest.NewChain("pub3", "prov3")}
 	for range 400 {
 		select {
@@ -119,7 +120,7 @@ func TestSummaryFollowsEveryChange(t *testing.T) {
 			_, err = records.On(s).RemoveRelayed(c.Provider, []byte(context))
 		case 9:
 			storetest.Write(t, s, c.Next(context, md), storetest.Content, other)
-		case 10: // a lookup between the postings and the commit
+		case 10: // look up the multihash after its postings are written, but before the ad is committed
 			w, err := apply.Begin(s, c.Next(context, md))
 			storetest.Must(t, err, w.Put([]multihash.Multihash{mh}))
 			checkPopular(t, s, lookups, mh)
@@ -135,7 +136,7 @@ func TestSummaryFollowsEveryChange(t *testing.T) {
 	}
 }
 
-// A bulk load adds postings without modifying any row.
+// A bulk load adds postings without modifying any row. The cached summary of a multihash's records must still reflect those postings.
 func TestSummaryFollowsLoadedPostings(t *testing.T) {
 	t.Parallel()
 	s := storetest.Open(t, vfs.NewMem())

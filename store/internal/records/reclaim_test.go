@@ -87,7 +87,7 @@ func TestReclaimKeepsWhatIsNotDurablyRemoved(t *testing.T) {
 	storetest.Write(t, s, c.Next("a", "m"), storetest.Content, storetest.MHs(0, 100)...)
 	storetest.Write(t, s, c.Next("b", "m"), storetest.Content, storetest.MHs(0, 100)...)
 	storetest.Write(t, s, c.Next("a", ""), storetest.Removal)
-	storetest.Must(t, records.Reclaim(t.Context(), s)) // syncs the first removal
+	storetest.Must(t, records.Reclaim(t.Context(), s)) // also makes the removal of "a" durable
 	if ids, err := s.Index.Find(s.Index.HashOf(storetest.MH(0))); len(ids) != 1 || err != nil {
 		t.Errorf("the index leads to %v, %v; want the record that is left", ids, err)
 	}

@@ -195,7 +195,7 @@ func TestRestartedAdReusesItsGeneration(t *testing.T) {
 		storetest.Must(t, err)
 		defer w.Abort()
 		storetest.Must(t, w.Put(storetest.MHs(1, 10)))
-		var id uint64 // ID of the generation that the writer joined
+		var id uint64 // record ID under which the writer stored the ad's postings
 		err = s.Read(func(tx *state.Tx) (err error) { id, _, err = records.JoinGeneration(tx, ad); return err })
 		storetest.Must(t, err)
 		return id
@@ -232,7 +232,8 @@ func TestRejectedAdLeavesNothing(t *testing.T) {
 	}
 }
 
-// TestRemovalsAreForgottenAfterCheckpointPasses removes many records beyond the checkpoint, and then lets the checkpoint pass them.
+// TestRemovalsAreForgottenAfterCheckpointPasses applies many removal ads while an older ad is still missing. The store must keep the rows
+// of the removed records until the checkpoint has passed those ads. A reclaim pass must then delete the rows.
 func TestRemovalsAreForgottenAfterCheckpointPasses(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	count := func() (n int) {
@@ -251,7 +252,7 @@ func TestRemovalsAreForgottenAfterCheckpointPasses(t *testing.T) {
 	for pos := rows.Position(2); pos <= n; pos++ {
 		storetest.Write(t, s, ad(pos), storetest.Removal)
 	}
-	for range 2 { // a reclaim pass must keep the removals that older ads still need
+	for range 2 { // count before and after a reclaim pass, which must keep the removals while ad 1 is missing
 		if got := count(); got != 3*(n-1) {
 			t.Errorf("%d rows, want three for each record", got)
 		}
@@ -273,8 +274,8 @@ func TestRemovalsAreForgottenAfterCheckpointPasses(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestRemovalsOfEarlierReleasesAreForgottenToo covers the layout of earlier releases, which stored a tombstone row for each removed
-// record, in chain order.
+// TestRemovalsOfEarlierReleasesAreForgottenToo covers the layout of earlier releases, which stored a tombstone row for each removed record,
+// in chain order. A reclaim pass must delete those rows too.
 func TestRemovalsOfEarlierReleasesAreForgottenToo(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	removal := func(pos rows.Position) records.Ad {

@@ -117,8 +117,8 @@ func TestPublisherAddrs(t *testing.T) {
 	}
 }
 
-// TestOverrideWithoutProvidersHidesTheChain checks that an empty set with Override is kept until its context is removed, because it
-// hides the chain-level extended providers.
+// TestOverrideWithoutProvidersHidesTheChain covers an empty set of extended providers that has Override set. The store must keep the set
+// until its context is removed, because the set hides the chain-level extended providers.
 func TestOverrideWithoutProvidersHidesTheChain(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -152,7 +152,7 @@ func TestRegisteredProvidersAreBounded(t *testing.T) {
 	storetest.Must(t, records.On(s).Register(name(1), []string{"/dns/b"}, 10, 0))
 	c := storetest.NewChain("pub", name(2))
 	storetest.Write(t, s, c.Next("a", "m"), storetest.Updating(storetest.Content, records.ProviderUpdate{Time: storetest.Time}), storetest.MH(1))
-	storetest.Must(t, records.On(s).Register(name(4), []string{"/dns/a"}, 4, 4)) // expires the registrations of 2 and 3
+	storetest.Must(t, records.On(s).Register(name(4), []string{"/dns/a"}, 4, 4)) // expires the registrations of providers 2 and 3
 	for n, want := range map[uint64][]string{1: {"/dns/b"}, 2: {"/dns/a"}, 4: {"/dns/a"}} {
 		if addrs, _, ok, err := records.On(s).ProviderEntry(name(n)); err != nil || !ok || !slices.Equal(addrs, want) {
 			t.Errorf("%d: %v %v %v", n, addrs, ok, err)

@@ -58,7 +58,7 @@ func TestRemoveProviderWritesOneRow(t *testing.T) {
 func TestRemovedProviderReturnsFromScratch(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
-	c := storetest.NewChain("prov", "prov") // the provider is also the publisher, whose progress is kept
+	c := storetest.NewChain("prov", "prov") // one peer is both provider and publisher; removing the provider must keep its checkpoint
 	storetest.Write(t, s, c.Next("a", "old"), storetest.Content, storetest.MH(1), storetest.MH(2))
 	if _, err := records.On(s).RemoveProvider("prov"); err != nil {
 		t.Fatal(err)

@@ -34,8 +34,8 @@ type written struct {
 type writtenAd struct {
 	ctx     string
 	pos     rows.Position
-	removed rows.Position // position of the ad that removed it, or 0
-	end     uint64        // log position after the ad
+	removed rows.Position // position of the ad that removed this ad's context, or 0 if none did
+	end     uint64        // position in the write-ahead log just after this ad
 }
 
 // writeSome fills a store so that its log has several segments, and only part of its content is flushed to tables.
@@ -186,7 +186,7 @@ func TestRepairOfOpenStoreSavesLogContent(t *testing.T) {
 	w.mustHold(t, cfg, "half of the log is zeros", math.MaxUint64, q, 1)
 }
 
-// mustHold opens the store and compares it with the model, once per round. Between rounds, it writes unrelated ads.
+// mustHold opens the store and compares it with the model the given number of times. Between comparisons, it writes unrelated ads.
 func (w written) mustHold(t *testing.T, cfg engine.Config, what string, sound uint64, q repair.Quarantined, rounds int) {
 	t.Helper()
 	s := storetest.OpenWith(t, cfg)
@@ -208,8 +208,8 @@ func (w written) mustHold(t *testing.T, cfg engine.Config, what string, sound ui
 	}
 }
 
-// compare checks lookups of the n-th ad's multihashes against the model. If here is true, the ad is in the intact part of the log, so
-// its content must not be lost.
+// compare checks lookups of the n-th ad's multihashes against the model. If the argument here is true, the ad is in the intact part of the
+// log, so its content must not be lost.
 func (w written) compare(s *state.State, n int, here bool, q repair.Quarantined) error {
 	ad, mark := w.ads[n], chains.On(s).Progress("pub").Mark.Pos
 	for _, i := range []uint64{0, 39} {

@@ -30,7 +30,7 @@ import (
 // aside is the quarantine directory.
 const aside = "quarantine/1"
 
-// These constants select which data of a closed store is flushed to tables. The rest is only in the log.
+// These constants select which data a test store flushes to tables before it is closed. The remaining data is only in the log.
 const (
 	noTables = iota
 	rowTables
@@ -92,7 +92,8 @@ func flipAt(disk vfs.FS, pattern string, at func(n int) int) error {
 	return flipTo(disk, pattern, at, 0)
 }
 
-// flipTo is like flipAt if the argument to is 0. For any other value, it overwrites the byte with that value.
+// flipTo changes one byte of the largest file that matches pattern. The function at computes the byte's offset from the file size. If the
+// last argument is 0, flipTo flips the byte's lowest bit. Otherwise it overwrites the byte with that argument.
 func flipTo(disk vfs.FS, pattern string, at func(n int) int, to byte) error {
 	name, text := "", []byte(nil)
 	for file, b := range filesOf(disk, path.Dir(pattern)) {
@@ -342,8 +343,8 @@ func mustBeAside(t *testing.T, cfg engine.Config, before map[string]string, q re
 	}
 }
 
-// mustFollow checks that the store still follows its publishers. A lookup of a lost multihash must fail, unless its ad will be applied
-// again.
+// mustFollow checks that a repaired store still has its assignment, publisher addresses and policy. It also checks that a lookup of a lost
+// multihash returns an error instead of a miss, unless the multihash's ad will be applied again.
 func mustFollow(t *testing.T, cfg engine.Config, name string, q repair.Quarantined) {
 	t.Helper()
 	s := storetest.OpenWith(t, cfg)
@@ -399,7 +400,7 @@ func TestReadErrorIsNotMistakenForDamage(t *testing.T) {
 				}
 				return nil
 			}))
-			if tc.kind != errorfs.OpStat { // without a format file, Store would open the existing data
+			if tc.kind != errorfs.OpStat { // skip the Stat case: without a format file, open.Store would open the existing data
 				if _, err := open.Store(cfg); !errors.Is(err, errorfs.ErrInjected) {
 					t.Errorf("open: %v", err)
 				}

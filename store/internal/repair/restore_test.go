@@ -12,9 +12,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// The target lacks the second multihash of each context, as if it had lost it. The test records the target's chain position in bounds.
-// Before the restore runs, the target removes two contexts, and one of them is advertised again. Only the context that was never
-// removed may get its multihashes from the source.
+// This test restores lost multihashes from a source store to a target store, which lacks the second multihash of each context. After the
+// target's chain position is recorded in bounds, the target removes two contexts, and one of them is advertised again. Restore must copy
+// multihashes only for the context that was never removed.
 func TestRestoreBringsBackNoRemovedContent(t *testing.T) {
 	source, target := storetest.Open(t, vfs.NewMem()), storetest.Open(t, vfs.NewMem())
 	chain := storetest.NewChain("publisher", "provider")

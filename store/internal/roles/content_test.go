@@ -18,9 +18,9 @@ import (
 	"github.com/signpost-index/signpost/store/internal/storetest"
 )
 
-// TestContentCommittedAfterResumeIsNotSkipped covers an ad that begins while its publisher is closed or the store is frozen, and
-// commits after ingest has resumed. The ad must not be recorded as skipped. The store searches for skipped ads only once, when ingest
-// resumes, so it would never apply this ad.
+// TestContentCommittedAfterResumeIsNotSkipped covers an ad that begins while its publisher is closed (see CloseRoles) or the store is
+// frozen, and commits after ingest has resumed. The ad must not be recorded as skipped. The store searches for skipped ads only once, when
+// ingest resumes, so it would never apply this ad.
 func TestContentCommittedAfterResumeIsNotSkipped(t *testing.T) {
 	skip := records.Effect{Kind: records.EffectMetadata, Verdict: rows.SkippedFrozen, HeldOnly: true}
 	for name, tc := range map[string]struct {
@@ -62,8 +62,8 @@ func TestContentCommittedAfterResumeIsNotSkipped(t *testing.T) {
 	}
 }
 
-// TestContentIsNotCommittedAfterCloseOrFreeze checks that no content is committed after a publisher is closed or the store is
-// frozen, even if the ad has already written all its multihashes.
+// TestContentIsNotCommittedAfterCloseOrFreeze checks that an ad cannot commit content after CloseRoles has stopped ingest for its
+// publisher, or after the store is frozen. This must hold even if the ad has already written all its multihashes.
 func TestContentIsNotCommittedAfterCloseOrFreeze(t *testing.T) {
 	for name, stop := range map[string]func(*state.State) error{
 		"closed": func(s *state.State) error {

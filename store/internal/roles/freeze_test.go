@@ -108,7 +108,7 @@ func TestFrozenAtIsDurableCheckpoint(t *testing.T) {
 	first, hole := c.Next("a", "m"), c.Next("a", "m")
 	above := c.Next("a", "m")
 	storetest.Write(t, s, first, e, storetest.MH(1))
-	storetest.Write(t, s, above, e, storetest.MH(2)) // follows a gap, so the checkpoint does not advance
+	storetest.Write(t, s, above, e, storetest.MH(2)) // an older ad is still missing, so the checkpoint does not advance
 	storetest.Must(t, roles.On(s).FreezeFor(storetest.Time, ""))
 	// Everything applied before the freeze is durable when FreezeFor returns.
 	for name, s := range map[string]*state.State{"frozen": s, "after power loss": storetest.Open(t, fs.CrashClone(vfs.CrashCloneCfg{}))} {
@@ -153,7 +153,8 @@ func TestFreezeTwiceKeepsTheFirst(t *testing.T) {
 	}
 }
 
-// TestFreezeRejectsAllLaterPuts races writers against the freeze.
+// TestFreezeRejectsAllLaterPuts freezes the store while several writers call Put. Every Put that starts after the freeze has returned must
+// fail with ErrFrozen.
 func TestFreezeRejectsAllLaterPuts(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	var wg sync.WaitGroup
@@ -248,8 +249,8 @@ func TestHeldOnlyUpdatesOnlyExistingData(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestFreezeCanBeTriedAgain checks that a freeze does not take effect if it cannot be written, and succeeds after the disk recovers.
-// Its reason is kept until the store is unfrozen.
+// TestFreezeCanBeTriedAgain checks that a freeze does not take effect if it cannot be written, and succeeds after the disk recovers. The
+// store must keep the reason for the freeze until it is unfrozen.
 func TestFreezeCanBeTriedAgain(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	disk, broken := storetest.Breakable(mem)

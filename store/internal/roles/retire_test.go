@@ -53,7 +53,8 @@ func TestRetiredPublisherTakesOnlyItsOwnProviders(t *testing.T) {
 	storetest.Write(t, s, other.Next("a", "m0"), storetest.Updating(storetest.Content, records.ProviderUpdate{Time: storetest.Time}), storetest.MH(1))
 	storetest.Write(t, s, pub.Next("b", "m1"), storetest.Updating(storetest.Content, records.ProviderUpdate{Time: storetest.Time.Add(1), PublisherAddrs: []string{"/dns/pub"}}), storetest.MH(2))
 	storetest.Write(t, s, own.Next("c", "m2"), storetest.Updating(storetest.Content, records.ProviderUpdate{Time: storetest.Time}), storetest.MH(3))
-	// This ad of another publisher stands for one that arrives after its provider was selected for removal.
+	// Simulate a race: the provider "taken" is selected for removal below, but meanwhile gets this ad from another publisher. The provider
+	// must be kept.
 	taken := other.Next("d", "m3")
 	taken.Provider = "taken"
 	storetest.Write(t, s, taken, storetest.Updating(storetest.Content, records.ProviderUpdate{Time: storetest.Time}), storetest.MH(4))

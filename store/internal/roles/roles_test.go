@@ -68,9 +68,9 @@ func wantRole(t *testing.T, s *state.State, pub peer.ID, role rows.Role, ranges 
 	return st
 }
 
-// TestClosingIsAtomicWithCheckpoint checks that the role, the end of the stored range and FrozenAt are all durable when CloseRoles
-// returns. Afterwards the checkpoint may advance, but the end of the range must not. Closing the publisher again must return the same
-// result.
+// TestClosingIsAtomicWithCheckpoint covers CloseRoles, which turns a publisher's owner into a holder (a former owner). When it returns, the
+// new role, the end of the stored range of ads and FrozenAt must all be durable. Afterwards the checkpoint may advance, but the end of the
+// range must not. Closing the publisher again must return the same result.
 func TestClosingIsAtomicWithCheckpoint(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
@@ -122,8 +122,8 @@ func TestClosingIsAtomicWithCheckpoint(t *testing.T) {
 	}
 }
 
-// TestContentAboveTheFreezeIsReported checks that content beyond the freeze point is still reported after the checkpoint has passed it,
-// the publisher has been closed, and the store has been reopened.
+// TestContentAboveTheFreezeIsReported covers content from ads that are newer than the checkpoint at which the store froze. The store must
+// still report that content after the checkpoint has passed it, the publisher has been closed, and the store has been reopened.
 func TestContentAboveTheFreezeIsReported(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
@@ -153,8 +153,8 @@ func TestContentAboveTheFreezeIsReported(t *testing.T) {
 	}
 }
 
-// TestClosingRejectsLaterPuts checks that closing a publisher rejects its writes, even from a writer that began earlier. Other
-// publishers are not affected.
+// TestClosingRejectsLaterPuts checks that the store rejects a publisher's writes after CloseRoles, even from a writer that began earlier.
+// Other publishers must not be affected.
 func TestClosingRejectsLaterPuts(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c, other := storetest.NewChain("pub", "prov"), storetest.NewChain("other", "else")
@@ -250,8 +250,8 @@ func TestUnfreezeReprocessesSkippedAds(t *testing.T) {
 	wantRole(t, s, "gone", rows.RoleHolder, rows.Range{To: at.Ad})
 }
 
-// TestTakeoverIsAtomic checks that TakeOver durably stores the role, range, checkpoint, height and providers together, and that it
-// is idempotent.
+// TestTakeoverIsAtomic checks that TakeOver is atomic, durable and idempotent. It must store the owner role, the range of ads, the
+// checkpoint, the height and the providers together.
 func TestTakeoverIsAtomic(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)
@@ -345,7 +345,7 @@ func TestTakeoverAtUnknownAdDiscardsAdStates(t *testing.T) {
 	}
 }
 
-// TestBackfillCompletesRanges checks that the ranges cover the complete chain only after every ad of the backfill is applied.
+// TestBackfillCompletesRanges checks that the store reports having the complete chain only after every ad of the backfill is applied.
 func TestBackfillCompletesRanges(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	mark := rows.AdRef{Ad: storetest.CID(7), Pos: 1 << 32}
@@ -398,8 +398,8 @@ func TestBackfillClosesTheGapBetweenRanges(t *testing.T) {
 	wantRole(t, s, "pub", rows.RoleOwner, rows.Range{To: last.Ad}, rows.Range{From: last.Ad})
 }
 
-// TestReopenedPublisherKeepsWhereItWasClosed checks that the ranges keep a boundary at each ad where the publisher was closed. Another
-// indexer may have continued from that ad, and may return later.
+// TestReopenedPublisherKeepsWhereItWasClosed closes and reopens a publisher several times. The stored ranges of ads must stay split at each
+// ad where the publisher was closed, because another indexer may have continued from that ad and may return later.
 func TestReopenedPublisherKeepsWhereItWasClosed(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -412,7 +412,7 @@ func TestReopenedPublisherKeepsWhereItWasClosed(t *testing.T) {
 		if n < 2 {
 			closeOne(t, s, "pub")
 			openOne(t, s, "pub")
-			closeOne(t, s, "pub") // no new ads since it was opened
+			closeOne(t, s, "pub") // closes the publisher again, with no new ads since it was reopened
 			openOne(t, s, "pub")
 		}
 	}
@@ -467,8 +467,8 @@ func TestBackfillRestartsAfterFreeze(t *testing.T) {
 	}
 }
 
-// TestReleasedPublisherIsFetchedFromScratch checks that a release discards the states of the publisher's ads, and invalidates writers that
-// began before it.
+// TestReleasedPublisherIsFetchedFromScratch checks that Release discards the states of the publisher's ads, and invalidates writers that
+// began before the call.
 func TestReleasedPublisherIsFetchedFromScratch(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -514,7 +514,8 @@ func TestReleasedPublisherIsFetchedFromScratch(t *testing.T) {
 	storetest.Must(t, storetest.Sound(s))
 }
 
-// TestRolesVersionChangesOnlyWithRoles checks that the version of the roles changes when a role does, but not when ads are applied.
+// TestRolesVersionChangesOnlyWithRoles checks the version number of the store's roles (owner or former owner of each publisher). The number
+// must change when a role changes, but not when ads are applied.
 func TestRolesVersionChangesOnlyWithRoles(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
 	c := storetest.NewChain("pub", "prov")
@@ -623,7 +624,7 @@ func TestOffChainExcludesContentOfPreviousOwner(t *testing.T) {
 				Publisher: "pub", From: "before", Time: storetest.Time, Mark: rows.AdRef{Ad: last.Ad, Prev: last.Prev, Pos: last.Pos}, Height: 2,
 				Place: rows.Place{Chain: rows.ChainOf("pub", ads[0].Ad), Height: 2},
 			}})[0])
-			if prev >= 0 { // the new owner has not seen this ad yet
+			if prev >= 0 { // the new chain continues from an old ad, which the new owner must apply first
 				again := c.Next("a", "m")
 				again.Ad, again.Prev = ads[prev].Ad, cid.Undef
 				storetest.Write(t, s, again, storetest.Content, storetest.MH(0))
@@ -643,8 +644,8 @@ func TestOffChainExcludesContentOfPreviousOwner(t *testing.T) {
 	}
 }
 
-// TestBackfillEndKeepsRoleChange checks that finishing a backfill does not overwrite a role change, even one that is not
-// yet durable.
+// TestBackfillEndKeepsRoleChange unassigns a publisher during a backfill. Finishing the backfill must not restore the assignment, even if
+// the unassignment is not yet durable.
 func TestBackfillEndKeepsRoleChange(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	s := storetest.Open(t, fs)

@@ -38,7 +38,8 @@ func get(t *testing.T, r engine.Reader, key []byte) (value []byte, ok bool) {
 	return value, ok
 }
 
-// TestReadsMatchPebble runs random transactions, some of which are rolled back, on caches that wrap around often.
+// TestReadsMatchPebble runs random transactions, and rolls some of them back. Reads through the cache must match reads from Pebble. The
+// caches are small, so their buffers wrap around often.
 func TestReadsMatchPebble(t *testing.T) {
 	t.Parallel()
 	seed := seedtest.Seed(t)
@@ -83,7 +84,8 @@ func TestReadsMatchPebble(t *testing.T) {
 	}
 }
 
-// TestKnownRowsAreNotReadAgain changes rows directly in Pebble, to detect whether a read is served from the cache.
+// TestKnownRowsAreNotReadAgain checks that a cached row, or a cached absence of a row, is not read from Pebble again. To detect such a
+// read, it changes the row directly in Pebble.
 func TestKnownRowsAreNotReadAgain(t *testing.T) {
 	t.Parallel()
 	for _, exists := range []bool{true, false} {

@@ -89,7 +89,7 @@ func sampleRows() [][]byte {
 }
 
 func TestRowsRoundTrip(t *testing.T) {
-	// These are the lengths of rows without their optional trailing fields.
+	// The map bare holds the encoded length of each kind of row without its optional trailing fields.
 	at := time.Unix(1_700_000_000, 123)
 	bare := map[string]int{
 		"waiting": len(Encode(&PendingAd{AdRef: AdRef{Ad: cidOf(1), Prev: cidOf(2)}})),
@@ -106,7 +106,7 @@ func TestRowsRoundTrip(t *testing.T) {
 		}
 		for n := range row {
 			if kind.name == "ledger" && n >= len(row)-len("why") {
-				break // the reason has no length prefix, so a truncated one is valid
+				break // a ledger row ends with a reason that has no length prefix, so truncating the reason leaves a valid row
 			}
 			if n > 0 && n == bare[kind.name] {
 				continue // only the optional fields are missing

@@ -41,7 +41,7 @@ func declaredKeys(t *testing.T) map[string]string {
 			name := c.Names[0].Name
 			literal, ok := c.Values[0].(*ast.BasicLit)
 			if !ok || literal.Kind != token.CHAR && literal.Kind != token.STRING {
-				continue // a number, such as the length of a hash
+				continue // skip numeric constants, such as the length of a hash
 			}
 			value, err := strconv.Unquote(literal.Value)
 			if err != nil {

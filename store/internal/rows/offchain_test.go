@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// forked returns the runs of a chain in which the ads at the positions (fork, last] are abandoned. The chain continues at the position
-// next.
+// forked returns the Runs of a chain in which the ads at the positions (fork, last] are abandoned. The argument next is the position of the
+// first ad of the new branch.
 func forked(fork, last, next Position, name ChainID) Runs {
 	rs := Runs{}.With(0, Run{Pos: 1000, Place: Place{Chain: ChainID{2}, Height: 1}})
 	return rs.Leave(fork, last, next, name).With(last, Run{Pos: next, Place: Place{Chain: ChainID{2}, Height: 2}})
@@ -59,8 +59,9 @@ func TestWithLeftAddsNamesAfterTheWholeChainWasAbandoned(t *testing.T) {
 	}
 }
 
-// A store has an unnamed abandoned branch of its own, and copies unnamed off-chain content from another store. The copied content is
-// at different positions than the branch, so it must be tracked separately. If it were not, a copy made from this store would omit it.
+// A store has an abandoned branch of its own, and copies the content of another abandoned branch from a second store. Neither branch has a
+// name that identifies its content. The two must still be tracked separately, because they are at different positions. Otherwise a copy
+// made from this store would omit the copied content.
 func TestWithLeftKeepsUnnamedContentApartFromAnUnnamedBranch(t *testing.T) {
 	rs := forked(1000, 1005, 2000, ChainID{}).WithLeft([]ChainID{{}})
 	if !rs.LeftAmong(2, 2) {

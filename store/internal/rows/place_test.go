@@ -8,8 +8,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// TestHeightsOfLongHistoriesAreBounded checks that the oldest runs are dropped if there are too many. Their heights become unknown, but
-// never wrong.
+// TestHeightsOfLongHistoriesAreBounded checks that Runs drops its oldest elements if it has too many. The heights of the ads that they
+// covered become unknown, but must never be wrong.
 func TestHeightsOfLongHistoriesAreBounded(t *testing.T) {
 	slowtest.Mark(t)
 	var rs Runs
@@ -44,7 +44,8 @@ func TestHeightsOfLongHistoriesAreBounded(t *testing.T) {
 	}
 }
 
-// TestRunOfAbandonedBranchIsKept checks that the run of an abandoned branch is kept, regardless of how many runs follow it.
+// TestRunOfAbandonedBranchIsKept checks that Runs never drops the element that records an abandoned branch, regardless of how many elements
+// follow it.
 func TestRunOfAbandonedBranchIsKept(t *testing.T) {
 	name, mark := ChainID{9}, Position(7)
 	rs := Runs{}.With(0, Run{Pos: 3, Place: Place{Chain: ChainID{2}, Height: 1}}).Leave(3, mark, 1<<32, name)
@@ -61,8 +62,8 @@ func TestRunOfAbandonedBranchIsKept(t *testing.T) {
 	}
 }
 
-// TestOffChainCopyKeepsItsNames checks that off-chain content that is copied from another store keeps the names that identify it. This
-// must also hold after previously copied content was forgotten.
+// TestOffChainCopyKeepsItsNames covers content of abandoned branches that is copied from another store. Runs must keep the names that
+// identify this content, even after ForgetLeft has discarded an earlier copy.
 func TestOffChainCopyKeepsItsNames(t *testing.T) {
 	rs := Runs{}.With(0, Run{Pos: 1 << 32, Place: Place{Chain: ChainID{2}, Height: 1}})
 	for _, names := range [][]ChainID{{{3}, {4}}, {{5}, {}}} {
@@ -82,7 +83,7 @@ func TestRunsStayInOrder(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
 		var rs Runs
-		mark := Position(100 + random.IntN(4)) // WithLeft uses the lowest positions
+		mark := Position(100 + random.IntN(4)) // start at 100, because WithLeft stores copied branches at the lowest positions
 		for n := range 30 {
 			next := mark + 1 + Position(random.IntN(4))
 			pos := Position(random.IntN(int(mark) + 1))

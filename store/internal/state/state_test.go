@@ -112,8 +112,8 @@ func TestPeerNumbersAreNeverReused(t *testing.T) {
 	}
 }
 
-// TestPassedStaysBelowAdsToBeAppliedAgain checks that Passed does not advance beyond ads that will be reapplied. The store must
-// remember newer removals until those ads are done.
+// TestPassedStaysBelowAdsToBeAppliedAgain covers Passed, the position up to which the store may forget removals. It must not advance beyond
+// ads that will be reapplied, because those ads must be checked against newer removals.
 func TestPassedStaysBelowAdsToBeAppliedAgain(t *testing.T) {
 	for name, tc := range map[string]struct {
 		again uint64 // number of ads queued for reapplying
