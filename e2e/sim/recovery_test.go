@@ -15,15 +15,16 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// This file checks the properties that need an experiment: surviving a failure, and recovering.
+// This file checks that a pool survives a failure and recovers (properties 3 to 5 in doc.go). These checks act on the pool, for example by
+// crashing a machine, instead of only observing it.
 
 const (
-	// noticeWithin is how long health may take to reflect the last step.
+	// noticeWithin is how long the health report may take to reflect the most recent step of a script.
 	noticeWithin = 30 * time.Second
-	// invisibleAfter is how long clients may notice the loss of a machine.
+	// invisibleAfter is the time after the loss of a machine by which all lookups must be complete again.
 	invisibleAfter = 5 * time.Second
-	// limitPatience is how long to wait for a recovery when known limits explain all remaining defects. It exceeds the assigner's
-	// --grace, and the ten minutes for which the assigner distrusts an indexer after a crash loop.
+	// limitPatience is how long to wait for a recovery when all remaining defects are known limitations (see limits_test.go). It exceeds
+	// both the assigner's --grace and the ten minutes for which the assigner distrusts an indexer after a crash loop.
 	limitPatience = 11 * time.Minute
 )
 
@@ -42,7 +43,8 @@ func (w *world) healthy() bool {
 	return true
 }
 
-// probe crashes a machine or a zone of a healthy, replicated pool, checks that clients do not notice, and starts it again.
+// probe crashes the given machines, checks that clients do not notice the loss, and restarts the machines. It does nothing unless the pool
+// is healthy and replicated.
 func (w *world) probe(machines ...*machine) {
 	if w.shape.replicas < 2 || slices.ContainsFunc(w.publishers, func(p *publisher) bool { return p.replicas == 1 }) {
 		return
@@ -198,7 +200,8 @@ func (w *world) damageOf(m *machine) (damage string) {
 			damage = m.exit.Error()
 		}
 	})
-	report, _ := health.Ask(w.ctx, w.client, m.url(adminPort), "") // lookups reveal an indexer that does not respond
+	// The error is ignored, because the lookups already detect an indexer that does not respond.
+	report, _ := health.Ask(w.ctx, w.client, m.url(adminPort), "")
 	for _, c := range report.Conditions {
 		if c.Code == health.StoreDamaged || c.Code == health.StoreRestored { // the more severe condition is listed first
 			return c.Detail
@@ -291,7 +294,8 @@ func (w *world) underReplicated() string {
 			return ""
 		}
 	}
-	report, _ := health.Ask(w.ctx, w.client, w.machine("a1").url(adminPort), "") // startup failures are reported elsewhere
+	// The error is ignored, because an assigner that fails to start is reported elsewhere.
+	report, _ := health.Ask(w.ctx, w.client, w.machine("a1").url(adminPort), "")
 	for _, c := range report.Conditions {
 		if c.Code == health.UnderReplicated {
 			return c.Detail
@@ -303,7 +307,8 @@ func (w *world) underReplicated() string {
 	return ""
 }
 
-// recordDefect compares a frontend's answer with that of a pool that has recovered. The caller must hold world.mu.
+// recordDefect checks a frontend's answer for r against the answer that a recovered pool would give. It returns the violated property and a
+// description, which is empty if there is no defect. The caller must hold world.mu.
 func (w *world) recordDefect(r *record, s survey) (property, string) {
 	p, got := r.publisher, s.outcomes[r]
 	switch {

@@ -86,7 +86,7 @@ func TestLostIndexerIsNamedInPlainWords(t *testing.T) {
 func TestIncompleteMemberListIsNamedInPlainWords(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=2", func(w *world) {
 		w.do("publish p1 2; wait 10s")
-		// f1 knows no member. f2 knows them all, but cannot learn of new ones.
+		// After these steps, the frontend f1 knows no pool member. f2 knows all current members, but cannot learn of new ones.
 		w.do("crash a1; crash f1; start f1; cut f2 i1; cut f2 i2; wait 30s")
 		for _, f := range w.running(frontendKind) {
 			w.must(f.missNames("member list"))

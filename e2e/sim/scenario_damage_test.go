@@ -21,8 +21,8 @@ func (w *world) damagePostings(m *machine) {
 	}
 }
 
-// awaitRestored waits until an indexer has completed the given number of repairs. It then checks that the indexer finds every
-// multihash of the live records, and none of the removed ones.
+// awaitRestored waits until an indexer has completed the given number of repairs. It then checks that the indexer finds every multihash of
+// the live records, and no multihash of the removed records.
 func (w *world) awaitRestored(m *machine, repairs int, limit time.Duration) {
 	w.t.Helper()
 	w.within(limit, "the lost postings are restored", func() error {

@@ -28,7 +28,7 @@ func (m *machine) reports(code health.Code, severity health.Severity) error {
 	return expect(slices.ContainsFunc(all, matches), "%s reports %v, want %s (%s)", m, all, code, severity)
 }
 
-// isGreen checks that neither the health report nor the page of an assigner asks for attention.
+// isGreen checks that neither an assigner's health report nor its admin web page shows a problem.
 func (m *machine) isGreen() error {
 	report := m.health()
 	calm := report.Doubt == "" && (report.Severity == "" || report.Severity == health.Info)
@@ -41,7 +41,7 @@ func TestDeadAndBrokenPublishersLeaveThePoolGreen(t *testing.T) {
 	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
 		a1 := w.machine("a1")
 		w.do("publish p1 2; publish p2 2; publish p3 2; publish p4 2; publish p5 2; publish p6 2; publish p7 2; wait 10s")
-		// p2, p4 and p5 die during a backlog.
+		// The publishers p2, p4 and p5 die while the indexers are still fetching their advertisements.
 		w.do("slow p2 1s; slow p4 1s; slow p5 1s; publish p2 40; publish p4 20; publish p5 3")
 		w.do("wait 2500ms; die p5; wait 10s; die p2; die p4")
 		w.do("publish p3 3; lose-ad p3 1")

@@ -13,10 +13,11 @@ import (
 	"github.com/signpost-index/signpost/indexer"
 )
 
-// hasOneReplica checks that a publisher has one owner, which has caught up, and that each advertisement is in the range
-// of exactly one running indexer. No other indexer may have its content.
+// hasOneReplica checks that a publisher has exactly one owner, and that the owner has caught up. For each advertisement, exactly one
+// running indexer must report a range of the chain that includes it, and only that indexer may store its content.
 func (w *world) hasOneReplica(p *publisher) error {
-	height := func(link string) int { // 0 for the start of the chain
+	// height returns the 1-based position of an advertisement in the chain, or 0 for an empty link.
+	height := func(link string) int {
 		return 1 + slices.IndexFunc(p.chain, func(a *ad) bool { return a.cid.String() == link })
 	}
 	var owners []*machine
@@ -170,7 +171,9 @@ func TestCopySurvivesCrashes(t *testing.T) {
 			})
 		}
 		awaitCopied(0.01)
-		target.finishJob(admin.JobCompact) // a copy can resume only after a flush, and this data is too small to cause one
+		// An interrupted copy can resume only from data that the target has flushed. This test has too little data to trigger a flush, so
+		// force one with a compaction.
+		target.finishJob(admin.JobCompact)
 		for n, victim := range []*machine{target, source, target} {
 			awaitCopied(0.3 + 0.15*float64(n))
 			stored := target.countStored(records[0])

@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 )
 
-// takeoverWithin is how long an assigner may take to change its role.
+// takeoverWithin is how long an assigner may take to switch between standby and active.
 const takeoverWithin = 15 * time.Second
 
 // poolPage returns the member list that an assigner gives to frontends.
@@ -39,7 +39,7 @@ func (m *machine) awaitMember(name string) {
 	})
 }
 
-// mustNotOmit fails if an assigner claims that a member list without the indexer is complete.
+// mustNotOmit fails the test if an assigner's member list lacks the named indexer, unless the list is marked as incomplete.
 func (m *machine) mustNotOmit(name string) {
 	m.w.t.Helper()
 	page := m.poolPage()
@@ -47,7 +47,7 @@ func (m *machine) mustNotOmit(name string) {
 	m.w.must(expect(listed || page.Incomplete, "%s omits %s from a complete member list", m, name))
 }
 
-// addWithContent adds an indexer at an assigner, and gives it the only replica of a new publisher.
+// addWithContent tells the assigner m to add the named indexer, and gives that indexer the only replica of a new publisher.
 func (m *machine) addWithContent(name, publisher string) {
 	w := m.w
 	w.t.Helper()
@@ -76,7 +76,8 @@ func TestStandbyForwardsAnnouncesTakesOverAndYields(t *testing.T) {
 		publishAt := func(a *machine) {
 			w.t.Helper()
 			r := p.add(3)
-			// The standby has no journal, so it must not respond before the owner has the announce.
+			// The standby assigner has no journal to store announces in, so it must not respond until the indexer has received the
+			// announce.
 			if a == standby {
 				w.do("hang i1")
 				time.AfterFunc(500*time.Millisecond, func() { w.machine("i1").setHung(false) })
@@ -101,7 +102,8 @@ func TestStandbyForwardsAnnouncesTakesOverAndYields(t *testing.T) {
 func TestPrimaryLearnsOfAnIndexerAddedAtTheLostStandby(t *testing.T) {
 	run(t, "indexers=1 replicas=1 assigners=2 frontends=0", func(w *world) {
 		primary, standby := w.machine("a1"), w.machine("a2")
-		w.ok(primary.operator().SetRebalance(w.ctx, false, assigner.Wish{})) // creates its intents file
+		// Make the primary create the file in which it stores the operator's commands.
+		w.ok(primary.operator().SetRebalance(w.ctx, false, assigner.Wish{}))
 		w.do("stop a1")
 		standby.awaitPassive(false)
 		w.do("at a2 add i2")
@@ -128,7 +130,8 @@ func TestStandbyTakesOverWithCurrentMembers(t *testing.T) {
 		standby.awaitMember("i3")
 		w.do("crash a1")
 		standby.awaitPassive(false)
-		standby.pin("p2", "i2") // once p2 is assigned, the standby must have run its planner
+		// The assignment of p2 will show that the standby has run its planner, which must not have added a replica of p1.
+		standby.pin("p2", "i2")
 		w.do("publish p2 1")
 		w.machine("i2").awaitIndexed(10*time.Second, w.publisher("p2"))
 		_, surplus := w.machine("i2").assignment(w.publisher("p1"))
@@ -157,7 +160,8 @@ func TestStandbyCommandsSurviveTheLossOfBothDisks(t *testing.T) {
 	})
 }
 
-// After its disk is wiped, the primary assigner cannot discover the added indexer i2, because the only member that it knows is dead.
+// After its disk is wiped, the primary assigner cannot discover the added indexer i2, because the only member that it knows is dead. The
+// standby must take over and keep i2 in the member list until the primary has discovered i2.
 func TestStandbyKeepsAnAddedIndexerThatThePrimaryCannotFind(t *testing.T) {
 	run(t, "indexers=1 replicas=1 assigners=2 frontends=0", func(w *world) {
 		primary, standby := w.machine("a1"), w.machine("a2")

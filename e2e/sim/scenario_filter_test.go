@@ -26,7 +26,7 @@ func (w *world) withoutAssigner(configure func(*frontend.Config)) {
 	}
 }
 
-// metric returns the sum of the series that start with a prefix.
+// metric returns the sum of the machine's Prometheus series whose names and labels start with prefix.
 func (m *machine) metric(port int, prefix string) (sum int) {
 	for line := range strings.Lines(m.page(port, "/metrics")) {
 		if strings.HasPrefix(line, prefix) {
@@ -39,7 +39,7 @@ func (m *machine) metric(port int, prefix string) (sum int) {
 	return sum
 }
 
-// lookupsAt returns the number of single lookups that the indexers have answered.
+// lookupsAt returns the number of lookups that the named indexers have answered, excluding batch lookups.
 func (w *world) lookupsAt(indexers ...string) (n int) {
 	for _, name := range indexers {
 		for _, endpoint := range []string{`"multihash"`, `"line"`} {
@@ -72,8 +72,8 @@ func (w *world) mustFilterMisses(n, limit int) {
 	w.must(expect(got <= limit, "%d misses caused %d lookups at the indexers, want at most %d", n, got, limit))
 }
 
-// Frontends with filters in memory and on disk find content as soon as an indexer reports it. The pool has a frozen
-// indexer, a restarted one, and one that sends no fingerprints.
+// A frontend must find content as soon as an indexer reports it as indexed, whether the frontend keeps its filters in memory or on disk.
+// The test freezes one indexer and restarts another. The third indexer sends no fingerprints for the filters.
 func TestFiltersNeverHideIndexedContent(t *testing.T) {
 	run(t, "indexers=3 assigners=0 frontends=3 stopped unobserved", func(w *world) {
 		w.withoutAssigner(func(c *frontend.Config) {

@@ -17,8 +17,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// hasRange checks that an indexer has exactly the advertisements p.chain[from:to], and no other content of the
-// publisher. If they include the head, it must be the owner and have caught up.
+// hasRange checks that an indexer has exactly the advertisements p.chain[from:to], and no other content of the publisher. If that range
+// includes the head, the indexer must also be the owner and have caught up.
 func (m *machine) hasRange(p *publisher, from, to int) error {
 	coverage, err := m.admin().Coverage(m.w.ctx)
 	i := slices.IndexFunc(coverage.Publishers, func(c admin.CoveredPublisher) bool { return c.Publisher == p.id })
@@ -47,7 +47,7 @@ func (m *machine) hasRange(p *publisher, from, to int) error {
 	return nil
 }
 
-// awaitSplit waits until the first n advertisements are on one indexer, and the rest on the owner.
+// awaitSplit waits until the indexer first has the oldest n advertisements of p, and the indexer owner has the rest.
 func (w *world) awaitSplit(p *publisher, n int, first, owner *machine) {
 	w.t.Helper()
 	w.within(10*time.Second, "the ranges join", func() error {
@@ -197,8 +197,8 @@ func TestUnfreezeOfAFullIndexerNamesTheRemedy(t *testing.T) {
 	}
 }
 
-// A standby takes over more publishers than fit in a batch. It continues each chain where the frozen indexer stopped, and
-// stores nothing again. A process test measures the handoff of 10,000 publishers in real time.
+// A standby indexer takes over more publishers than fit in one admin request. It must continue each chain where the frozen indexer stopped,
+// and must not store the older content again. A test with real processes measures the handoff of 10,000 publishers.
 func TestFreezeHandsOffManyPublishers(t *testing.T) {
 	const n = admin.MaxBatch + 10
 	run(t, "indexers=2 replicas=1 frontends=1 stopped unobserved", func(w *world) {
@@ -206,13 +206,15 @@ func TestFreezeHandsOffManyPublishers(t *testing.T) {
 		a.configureAssigner = func(c *assigner.Config) { c.Members[1].Standby = true }
 		w.do("heal; wait 10s")
 		hasAll := func(ix *machine, matches func(admin.PublisherRole) bool) error {
-			time.Sleep(time.Second) // the list is long, so read it rarely
+			time.Sleep(time.Second) // the list of publishers is long, so poll it only once a second
 			roles := ix.roles()
 			total := len(roles)
 			wrong := len(slices.DeleteFunc(roles, matches))
 			return expect(total == n && wrong == 0, "%s has %d publishers, %d of them in another state; want %d", ix, total, wrong, n)
 		}
-		var announces errgroup.Group // concurrent, because the assigner rereads all roles after each batch
+		// Announce concurrently, so that the assigner handles many announces per batch. It rereads each indexer's list of publishers after
+		// every batch.
+		var announces errgroup.Group
 		for i := range n {
 			p := w.publisher(fmt.Sprint("p", i+1))
 			p.add(1)

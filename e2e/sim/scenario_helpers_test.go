@@ -30,7 +30,8 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// This file has the assertions that scenarios share. Those that return an error work with both must and within.
+// This file has the assertions that scenarios share. An assertion that returns an error can be used with world.must, which checks it once,
+// or with world.within, which retries it.
 
 // ok ends the test if an operator's command has failed.
 func (w *world) ok(_ assigner.Done, err error) {
@@ -79,7 +80,7 @@ func (w *world) inBackground(interval time.Duration, fn func(n int) error) (stop
 	})
 }
 
-// request is like get, for any method.
+// request is like world.get, but takes an HTTP method and a request body.
 func (w *world) request(method, url, body string) (response, error) {
 	req, err := http.NewRequest(method, url, strings.NewReader(body))
 	if err != nil {
@@ -94,7 +95,7 @@ func (w *world) request(method, url, body string) (response, error) {
 	return response{resp.StatusCode, resp.Header, text}, err
 }
 
-// page returns the body of a response.
+// page sends a GET request to one of the machine's ports, and returns the response body.
 func (m *machine) page(port int, path string) string {
 	m.w.t.Helper()
 	resp, err := m.w.get(m.url(port) + path)
@@ -108,8 +109,8 @@ func (m *machine) shows(port int, path, text string) error {
 	return expect(strings.Contains(got, text), "%s at %s: got %.1000s, want %q in it", path, m, got, text)
 }
 
-// answers checks the status code of a lookup, and that the response names the missing indexer. If missing is nil, the response must be
-// complete.
+// answers looks up mh and checks the status code. The response must be marked as partial and name the indexer missing, or be complete if
+// that argument is nil.
 func (m *machine) answers(mh multihash.Multihash, status int, missing *machine) error {
 	resp, err := m.w.get(m.url(findPort) + "/multihash/" + mh.B58String())
 	partial := resp.header.Get(find.HeaderPartial)
@@ -178,13 +179,13 @@ func (m *machine) findsInBatches(records ...*record) error {
 	return nil
 }
 
-// isExactly reports whether the results of a lookup consist of the record.
+// isExactly reports whether a lookup has exactly one result, and that result matches r.
 func (r *record) isExactly(results []find.ProviderResult) bool {
 	return len(results) == 1 && results[0].Provider.ID == r.publisher.id && len(results[0].Provider.Addrs) > 0 &&
 		string(results[0].ContextID) == r.name && bytes.Equal(results[0].Metadata, r.metadata)
 }
 
-// frontendsFind checks the records, and a miss, at every running frontend.
+// frontendsFind checks that every running frontend finds the records, and returns 404 for a multihash that was never published.
 func (w *world) frontendsFind(records ...*record) (err error) {
 	for _, f := range w.running(frontendKind) {
 		err = errors.Join(err, f.finds(records...), f.answers(neverPublished, http.StatusNotFound, nil))
@@ -237,7 +238,7 @@ func (m *machine) assignment(p *publisher) (admin.Assignment, bool) {
 	return admin.Assignment{}, false
 }
 
-// roles returns the roles of the publishers for which an indexer stores a range of the chain.
+// roles returns the indexer's role, such as owner, for each publisher of whose chain it stores a part.
 func (m *machine) roles() []admin.PublisherRole {
 	roles, err := m.admin().Roles(m.w.ctx, "")
 	m.w.must(err)
@@ -256,7 +257,7 @@ func (w *world) ownerAndOther(p *publisher) (owner, other *machine) {
 	return w.machine("i2"), w.machine("i1")
 }
 
-// pin pins a publisher to indexers at an assigner.
+// pin tells the assigner m to pin a publisher to the given indexers.
 func (m *machine) pin(publisher string, indexers ...string) {
 	m.w.t.Helper()
 	var ids []string

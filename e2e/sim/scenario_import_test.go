@@ -28,9 +28,9 @@ import (
 	"github.com/signpost-index/signpost/store/postings"
 )
 
-// importRecords writes one publisher's records to a stopped indexer's disk as signpost import does: in bulk, and without
-// their advertisements. checkpoint is undefined if the position in the chain is unknown. The interop tests run the
-// command itself on the data of a real storetheindex.
+// importRecords writes one publisher's records to a stopped indexer's disk as signpost import does: in bulk, and without their
+// advertisements. Pass cid.Undef as the checkpoint if the position in the chain is unknown. The interop tests cover the real command, with
+// the data of a real storetheindex.
 func (m *machine) importRecords(checkpoint cid.Cid, records ...*record) {
 	w, p := m.w, records[0].publisher
 	w.t.Helper()
@@ -80,8 +80,9 @@ func (p *publisher) addOffChain(multihashes int) *record {
 	return r
 }
 
-// A storetheindex pool is imported after its publishers have died. One publisher had been handed off, so each import has a different
-// part of its chain. The other publisher's position in its chain is unknown. Both imported indexers are then retired.
+// A storetheindex pool is imported into two indexers after its publishers have died. One publisher had been handed off, so each indexer
+// imports a different part of its chain. The other publisher's position in its chain is unknown. All content must still be found after both
+// indexers have been drained and removed.
 func TestImportedContentSurvivesDrains(t *testing.T) {
 	run(t, "indexers=3 replicas=1 stopped", func(w *world) {
 		first, second := w.machine("i1"), w.machine("i2")
@@ -176,7 +177,8 @@ func TestRelayedContentJoinsThePool(t *testing.T) {
 	})
 }
 
-// The tools of storetheindex can unassign a publisher without the assigner's knowledge.
+// The tools of storetheindex can unassign a publisher without the assigner's knowledge. The indexer still has that publisher's content, so
+// the assigner must refuse to remove the indexer until an operator has deleted the content.
 func TestUnassignedContentKeepsAnIndexerInThePool(t *testing.T) {
 	run(t, "indexers=2 replicas=1 stopped", func(w *world) {
 		old, p := w.machine("i1"), w.publisher("p1")

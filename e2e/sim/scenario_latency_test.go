@@ -32,10 +32,10 @@ func (m *machine) proxy(admit func(http.ResponseWriter, *http.Request) bool) (ba
 			proxy.ServeHTTP(rw, r)
 		}
 	})}
-	m.w.tasks.Go(func() { _ = server.Serve(ln) }) // it ends with ErrServerClosed
+	m.w.tasks.Go(func() { _ = server.Serve(ln) }) // Serve returns ErrServerClosed when the proxy is stopped
 	return fmt.Sprintf("http://%s:%d", addr, findPort), func() {
 		host.Kill()
-		_ = server.Close() // the connections are already reset
+		_ = server.Close() // the error is irrelevant, because the connections have already been reset
 	}
 }
 

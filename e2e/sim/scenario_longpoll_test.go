@@ -12,7 +12,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// longPoll checks the result of one long poll, which uses the batch form if there are several advertisements.
+// longPoll sends one long poll for the sync status of ads, and checks that their states, joined by spaces, equal want. It uses the batch
+// request if there are several ads.
 func (w *world) longPoll(base, wait, want string, ads ...string) error {
 	method, path, body := http.MethodGet, "/"+ads[0], ""
 	if len(ads) > 1 {

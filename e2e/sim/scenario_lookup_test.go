@@ -27,7 +27,7 @@ const (
 	asNDJSON = "application/x-ndjson"
 )
 
-// getAs requests a path of the find API in a media type. The header of the result includes the trailers.
+// getAs requests a path of the find API with the given Accept header. It merges any HTTP trailers into the returned header.
 func (m *machine) getAs(path, accept string) (response, error) {
 	req, err := http.NewRequest(http.MethodGet, m.url(findPort)+path, nil)
 	if err != nil {
@@ -106,8 +106,8 @@ func TestLookupsArePartialWhileAnIndexerIsDown(t *testing.T) {
 	}
 }
 
-// A JSON response of Delegated Routing has 100 providers, and says how many it omits. A stream has all of them, and the
-// search page says what it does not show.
+// With 250 providers, a JSON response of the Delegated Routing API must list 100 of them, and state how many it omits. An NDJSON stream
+// must list all of them. The search page must say that it shows only the first 100.
 func TestRoutingReturnsAHundredOfManyProviders(t *testing.T) {
 	const providers = 250
 	run(t, "indexers=1 assigners=0 frontends=2 stopped unobserved", func(w *world) {

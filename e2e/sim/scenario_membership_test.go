@@ -54,7 +54,8 @@ func TestDrainsNeedNoPublishers(t *testing.T) {
 	})
 }
 
-// Deleting a line of the pool file does not give up the indexer's content.
+// If an indexer is deleted from the pool file and stopped, lookups of its content must return 503, not 404. The content must be found again
+// once the indexer returns.
 func TestPoolFileEditsLoseNoContent(t *testing.T) {
 	run(t, "indexers=1 replicas=1 frontends=3 stopped", func(w *world) {
 		a, file := w.machine("a1"), w.writePoolFile("i1")
@@ -173,6 +174,6 @@ func TestDNSNameDefinesThePool(t *testing.T) {
 		w.within(2*noticed, "the frontend uses only the new address", findsAll(withAssigner))
 		w.do("publish p6 1")
 		w.within(5*time.Second, "no assignment waits for the old address", findsAll(withAssigner))
-		w.awaitOneReplica(5 * time.Minute) // a frontend without an assigner keeps the old address for that long
+		w.awaitOneReplica(5 * time.Minute) // a frontend without an assigner may keep the old address for five minutes
 	})
 }

@@ -56,7 +56,9 @@ func TestPowerLossKeepsMissesConclusive(t *testing.T) {
 				w.machine("a1").pin("p1", "i1", "i2")
 				w.do("publish p1 2; publish p2 2; publish p3 2; wait 5s; " + tc.steps)
 				w.awaitContent(5 * time.Second)
-				for range 2 { // in the second round, the pool map comes from an assigner that has never reached i1
+				// In the second round, the stored pool map (which indexer has which publisher) was written by an assigner that has not
+				// reached i1 since it started.
+				for range 2 {
 					w.losePower()
 					w.powerUp(tc.order, func() error { return w.noFrontendDenies(w.records[0]) })
 					w.awaitContent(15 * time.Second)
@@ -70,7 +72,8 @@ func TestPowerLossKeepsMissesConclusive(t *testing.T) {
 	}
 }
 
-// In each case, the power fails as soon as the pool has reported an advertisement that only i1 has.
+// In each case, the power fails as soon as the pool has reported as indexed an advertisement that only i1 has. Because i1 stays off,
+// lookups of that content must return 503, never 404.
 func TestPowerLossKeepsMissesInconclusive(t *testing.T) {
 	const cutOff, publish = "cut i2 publishers; cut i2 i1; ", "publish p1 1; wait 1s; die p1"
 	for name, tc := range map[string]struct{ pool, steps, order string }{

@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// awaitSpare waits until a frontend can tolerate the loss of any one of n indexers.
+// awaitSpare waits until a frontend reports n spare indexers. An indexer is spare if lookups would stay complete without it.
 func (m *machine) awaitSpare(n int) {
 	m.w.t.Helper()
 	m.w.within(15*time.Second, "the frontend knows the replicas", func() error {
@@ -130,8 +130,8 @@ func TestReplicaThatIsTheOnlyOneIsMissed(t *testing.T) {
 	}
 }
 
-// A publisher abandons a branch while the only indexer that has it is away. The other indexer then has a complete chain
-// of the same height, which must not count as a replica.
+// A publisher abandons a branch of its chain while the only indexer with that branch is down. The other indexer then syncs the new branch,
+// which has the same height. It must not count as a replica of the abandoned branch.
 func TestReplicaOfAnotherBranchDoesNotCount(t *testing.T) {
 	t.Run("restarted", func(t *testing.T) {
 		run(t, "indexers=2 replicas=2 frontends=3", func(w *world) {
@@ -175,7 +175,7 @@ func TestShortenedChainsDoNotMakeADeadIndexerIndispensable(t *testing.T) {
 		w.do("fork p1 4; fork p2 6; fork p3 2; wait 10s")
 		w.throughout(20*time.Second, isConclusive)
 
-		// A new frontend has only the assigner's report of the dead indexer.
+		// After a restart, the frontend knows about the dead indexer only from the assigner. Lookups must still be conclusive.
 		w.do("crash f1; start f1; wait 15s")
 		w.throughout(20*time.Second, isConclusive)
 	})

@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// awaitSurvival waits until the assigner's statement on whether the pool would survive the loss of an indexer matches a pattern. It
-// returns the assigner's health report.
+// awaitSurvival waits until the assigner's health report has a survival statement that matches pattern, and returns the report. That
+// statement says whether the pool would survive the loss of an indexer.
 func (w *world) awaitSurvival(limit time.Duration, pattern string) (report health.Report) {
 	w.t.Helper()
 	w.within(limit, "the assigner says "+pattern, func() (err error) {
@@ -41,7 +41,7 @@ func TestSurvivalNamesItsObstacle(t *testing.T) {
 			t.Errorf("got the conditions %v, want %s", report.Conditions, health.ReplicaBehind)
 		}
 
-		// A dead publisher is no obstacle once the replicas are equal.
+		// Once i2 has caught up with i1, the pool must report that it would survive, although the publisher is still dead.
 		w.do("heal")
 		w.awaitSurvival(30*time.Second, survives)
 		w.do("crash i1; wait 5s")
@@ -70,7 +70,7 @@ func TestSurvivalNeedsTwoReplicas(t *testing.T) {
 
 func TestPublisherThatHangsUpKeepsThePoolHealthy(t *testing.T) {
 	run(t, "indexers=2 replicas=2", func(w *world) {
-		// Each step cancels the announce of the previous one.
+		// Each publish or withdraw step aborts the announce request of the previous step, if that request is still in flight.
 		w.do("publish p1 3; wait 20s; publish p1 3; withdraw p1 1; withdraw p1 3; publish p1 2; wait 30s")
 		w.must(expect(w.healthy(), "the pool is not healthy"))
 	})

@@ -2,7 +2,8 @@ package sim
 
 import "testing"
 
-// Throughout the test, the clients check that the removed content is not returned.
+// The disk of i1 becomes read-only, so i1 cannot apply a removal. After the grace period, i3 must have a replica of the remaining content.
+// Throughout the test, the background clients check that the removed content is not returned.
 func TestUnwritableIndexerIsReplaced(t *testing.T) {
 	run(t, "indexers=2 replicas=2", func(w *world) {
 		w.do(`

@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 )
 
-// waitText returns a pattern for the message that an operation is waiting for one publisher, whose content an indexer is missing.
+// waitText returns a pattern for the assigner's explanation that an operation is waiting for an indexer to get the content of p.
 func waitText(p *publisher, lacking *machine, cause string) *regexp.Regexp {
 	host := regexp.QuoteMeta(strings.TrimPrefix(lacking.url(adminPort), "http://"))
 	return regexp.MustCompile(fmt.Sprintf("1 publisher, such as %s: %s %s", p.id, host, cause))
@@ -24,7 +24,8 @@ func mentions(where, got string, want *regexp.Regexp) error {
 	return expect(want.MatchString(got), "%s: got %.1000q, want a match of %q", where, got, want)
 }
 
-// explainsDrain checks what an assigner's list of members, plan, tasks and page say about a drain.
+// explainsDrain checks that the assigner's member list, plan, task list and admin web page each explain a drain with a text that matches
+// want.
 func (m *machine) explainsDrain(want *regexp.Regexp) error {
 	var listed string
 	for _, member := range m.poolPage().Members {
@@ -39,7 +40,7 @@ func (m *machine) explainsDrain(want *regexp.Regexp) error {
 		mentions("page", m.page(adminPort, "/"), want))
 }
 
-// stuckDrain returns the detail of an assigner's condition drain-stuck, or "".
+// stuckDrain returns the detail of an assigner's drain-stuck health condition, or "" if the condition is absent.
 func (m *machine) stuckDrain() string {
 	report, err := health.Ask(m.w.ctx, m.w.client, m.url(adminPort), "")
 	m.w.must(err)

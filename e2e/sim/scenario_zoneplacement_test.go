@@ -18,7 +18,7 @@ import (
 
 const survivesZone = "^the pool would survive the loss of any one zone"
 
-// restartInZone restarts indexers, one at a time, with a zone.
+// restartInZone restarts the named indexers one at a time, and configures them to be in the given zone.
 func (w *world) restartInZone(zone string, names ...string) {
 	for _, name := range names {
 		w.do("stop " + name)
@@ -130,7 +130,7 @@ func TestZoneStaysOffAfterPowerLoss(t *testing.T) {
 }
 
 // Two indexers in the same zone have the only replicas of an advertisement. The power fails as soon as the pool has reported that
-// advertisement as indexed, and their zone stays off afterwards.
+// advertisement as indexed, and their zone stays off afterwards. No frontend may answer "not found" for the advertisement's content.
 func TestZoneStaysOffWithItsOnlyReplicas(t *testing.T) {
 	run(t, "indexers=4 replicas=2 frontends=1 unobserved", func(w *world) {
 		w.restartInTwoZones()

@@ -23,7 +23,7 @@ func (w *world) requestsOfASurvey(f *machine, indexers ...string) []int {
 
 func TestFrontendQueriesOnlyItsZone(t *testing.T) {
 	run(t, "indexers=4 replicas=2 zones=2 frontends=2 unobserved", func(w *world) {
-		f2 := w.machine("f2") // in z2, with i2 and i4
+		f2 := w.machine("f2") // f2 is in the zone z2, as are the indexers i2 and i4
 		w.do("publish p1 5; publish p2 5; publish p3 5; publish p4 5; wait 30s")
 		got := w.requestsOfASurvey(f2, "i1", "i2", "i3", "i4")
 		w.must(expect(got[0] == 0 && got[2] == 0 && got[1] > 0 && got[3] > 0, "got the requests %v, want them only at i2 and i4", got))

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// shape describes the pool with which a history starts.
+// shape describes the initial pool of a simulation.
 type shape struct {
 	indexers, replicas, assigners, frontends int
 	// zones is the number of zones, or 0.
@@ -54,7 +54,7 @@ func parseShape(words []string) (shape, error) {
 	return s, nil
 }
 
-// script is a history in its text form.
+// script is a simulation in text form: an initial pool, and the steps to perform on it.
 type script struct {
 	shape shape
 	steps []string
@@ -109,7 +109,7 @@ func (s script) play(t *testing.T) *world {
 	})
 }
 
-// newBug returns the first violation that no known limit explains.
+// newBug returns the first violation that is not one of the known limitations in limits_test.go.
 func (w *world) newBug() (violation, bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -119,8 +119,8 @@ func (w *world) newBug() (violation, bool) {
 	return violation{}, false
 }
 
-// minimize removes steps as long as the script still causes a violation of the same kind, until the time limit. It tries to remove
-// long sequences of steps first.
+// minimize shortens the script by removing steps, as long as the result still causes the same kind of violation as want. It tries to remove
+// long sequences of steps first, and stops when the time limit has passed.
 func (s script) minimize(t *testing.T, want violation, limit time.Duration) script {
 	deadline := time.Now().Add(limit)
 	s.steps = s.steps[:want.step]

@@ -48,7 +48,7 @@ func (w *world) do(text string) {
 	}
 }
 
-// dispatch performs a step, and reports whether it is known.
+// dispatch performs one step of a script. It returns false if the step is not recognized.
 func (w *world) dispatch(verb, subject string, args []string) bool {
 	switch {
 	case verb == "wait":
@@ -168,7 +168,7 @@ func (w *world) publisherStep(verb string, p *publisher, args []string) bool {
 	return true
 }
 
-// restrict stops serving a block to everyone except one indexer, which may be nil.
+// restrict makes the publisher serve a block only to the given indexer, or to nobody if that argument is nil.
 func (p *publisher) restrict(block cid.Cid, except *machine) {
 	p.w.mu.Lock()
 	defer p.w.mu.Unlock()
@@ -220,7 +220,7 @@ func (w *world) unblock(p *publisher) {
 	}
 	w.logResult("allow "+p.name, err)
 	p.announce()
-	time.Sleep(noticeWithin) // lookups that began while it was blocked must end
+	time.Sleep(noticeWithin) // wait for the lookups that began while the publisher was blocked
 	w.locked(func() { p.blocked = err != nil })
 }
 
@@ -277,7 +277,7 @@ func (m *machine) wipe() {
 	m.replaceDisk(nil)
 	m.snapshot = nil
 	w.locked(func() {
-		m.draining = false // a drain applies to an identity
+		m.draining = false // the wiped indexer has a new identity, so the drain of the old one no longer applies
 		m.damaged = false
 	})
 	m.key, m.id = w.identity(fmt.Sprint(m.name, ".", w.steps, ".", elapsed()))
@@ -312,7 +312,8 @@ func (m *machine) setDisk(state simdisk.State) {
 		m.proc.disk.SetState(state)
 		m.w.locked(func() {
 			m.w.forgetVolatile()
-			m.w.volatile = time.Now().Add(time.Minute) // a store drops unsynced data when it recovers, after a backoff
+			// A store drops its unsynced data when it recovers from a disk fault, which happens only after a backoff.
+			m.w.volatile = time.Now().Add(time.Minute)
 		})
 	}
 }

@@ -22,8 +22,8 @@ import (
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
-// epoch is the virtual time at which every history starts. It is in the future, because some packages measure time from
-// the real start of the process.
+// epoch is the virtual time at which every simulation starts. It is in the future, because some packages measure time from the real start
+// of the process.
 var epoch = time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // world is a pool with its publishers and clients, in one synctest bubble. Only the test's goroutine performs steps.
@@ -31,10 +31,10 @@ type world struct {
 	t        *testing.T
 	shape    shape
 	dir      string
-	poolFile string // the path of the assigners' pool file, if the shape has one
+	poolFile string // the path of the assigners' pool file, if shape.poolFile is set
 	rng      *rand.Rand
 	net      *simnet.Network
-	client   *http.Client // for clients and operators
+	client   *http.Client // sends the requests of the simulated clients and operators
 	ctx      context.Context
 	tasks    sync.WaitGroup // everything that runs in the background
 
@@ -47,8 +47,8 @@ type world struct {
 	violations []violation
 	stepped    chan struct{} // closed and replaced at each step
 	steps      int           // the number of steps that have begun
-	volatile   time.Time     // content that was found before this time may not have been on disk
-	probed     time.Time     // when a probe has last crashed a machine
+	volatile   time.Time     // content that a lookup found before this time may have been lost with unsynced data
+	probed     time.Time     // when world.probe last crashed a machine
 
 	log logBuffer
 }
@@ -199,14 +199,14 @@ func (w *world) get(url string) (response, error) {
 	return response{resp.StatusCode, resp.Header, body}, err
 }
 
-// elapsed returns the virtual time since the start of the history.
+// elapsed returns the virtual time since the start of the simulation.
 func elapsed() time.Duration { return time.Since(epoch).Round(time.Millisecond) }
 
 // logBuffer collects the logs of all daemons, and the steps between them.
 type logBuffer struct {
 	mu    sync.Mutex
 	text  bytes.Buffer
-	names []string // pairs of a peer ID and its name
+	names []string // alternating peer IDs and the names that replace them in the printed log
 }
 
 // name makes the printed log show a name instead of a peer ID.

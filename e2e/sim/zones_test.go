@@ -14,7 +14,7 @@ func (m *machine) zone() string {
 	if m.w.shape.zones == 0 {
 		return ""
 	}
-	n, _ := strconv.Atoi(m.name[1:]) // world.machine has checked it
+	n, _ := strconv.Atoi(m.name[1:]) // cannot fail, because world.machine has validated the name
 	return fmt.Sprint("z", (n-1)%m.w.shape.zones+1)
 }
 
@@ -32,7 +32,7 @@ func (w *world) onHost(host string) []*machine {
 	})
 }
 
-// groupStep performs a step for all daemons of a zone or a host, and reports whether it is known.
+// groupStep performs a script step on all daemons of a zone or a host. It returns false if the step is not recognized.
 func (w *world) groupStep(verb string, machines []*machine, args []string) bool {
 	switch verb {
 	case "probe":

@@ -85,8 +85,8 @@ func TestGoAPIStays(t *testing.T) {
 	surfacetest.Check(t, "go.txt", goPromises(loadGo(t), surfacetest.Read(t, "go.txt")))
 }
 
-// goPromises lists the exported names of all public packages. The parameter list holds the lines of the recorded API. A type that
-// appears there keeps its recorded name, regardless of where it is declared now.
+// goPromises lists the exported names of all public packages. The list argument holds the lines of the recorded API. A type that appears in
+// those lines keeps its recorded name, regardless of where it is declared now.
 func goPromises(src *goSource, list []string) []surfacetest.Promise {
 	s := &goSurface{goSource: src, names: make(map[string]typeName)}
 	s.nameTypes(list)
@@ -104,7 +104,7 @@ func goPromises(src *goSource, list []string) []surfacetest.Promise {
 	return s.now
 }
 
-// typeName is a package, relative to the module, and a name in it.
+// typeName identifies a type by its package path, relative to the module, and its name.
 type typeName struct{ pkg, name string }
 
 type goSurface struct {
@@ -128,8 +128,8 @@ func (s *goSurface) relative(p *types.Package) string {
 
 var listedType = regexp.MustCompile(`^pkg (\S+), type (\w+)`)
 
-// nameTypes chooses one public name for each type of the module that other modules can refer to. It prefers the name under which list
-// records the type's definition, then the type's own name, and then an alias.
+// nameTypes chooses one public name for each type of the module that other modules can refer to. Its first choice is the name that the
+// recorded API in list uses for the type's definition. It falls back to the type's own name, and then to an alias.
 func (s *goSurface) nameTypes(list []string) {
 	described := make(map[typeName]bool)
 	for _, line := range list {
@@ -179,7 +179,7 @@ func originOf(t *types.Named) string {
 	return obj.Pkg().Path() + "." + obj.Name()
 }
 
-// add records a line for the declaration at pos.
+// add appends a line to the API listing, for the declaration at pos.
 func (s *goSurface) add(pos token.Pos, format string, args ...any) {
 	p := surfacetest.Promise{Line: "pkg " + s.pkg + ", " + fmt.Sprintf(format, args...)}
 	if _, text, found := strings.Cut("\n"+s.docs[pos], "\nDeprecated"); found {
@@ -206,7 +206,8 @@ func (s *goSurface) object(obj types.Object) {
 	}
 }
 
-// typeName lists a type with its fields and methods under its chosen name. Under any other name it is listed as an alias.
+// typeName adds a type to the API listing. If obj is the name that nameTypes chose for the type, it lists the fields and methods too.
+// Otherwise it lists obj as an alias.
 func (s *goSurface) typeName(obj *types.TypeName) {
 	named, ok := types.Unalias(obj.Type()).(*types.Named)
 	if !ok || s.names[keyOf(named)] != (typeName{s.pkg, obj.Name()}) {
@@ -237,8 +238,8 @@ func (s *goSurface) typeName(obj *types.TypeName) {
 	s.methods(obj.Name(), named)
 }
 
-// comparability records that programs can use a struct or array with == and as a map key. No other line implies this, because it also
-// depends on unexported fields and on the fields of internal types.
+// comparability records that programs can use a struct or array with == and as a map key. This needs its own line in the API listing,
+// because comparability also depends on unexported fields and on the fields of internal types.
 func (s *goSurface) comparability(obj *types.TypeName, t *types.Named) {
 	switch t.Underlying().(type) {
 	case *types.Struct, *types.Array:

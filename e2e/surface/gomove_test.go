@@ -30,7 +30,8 @@ func TestNamesMayMoveBehindAliases(t *testing.T) {
 	}
 }
 
-// TestLosingComparabilityBreaksAPromise makes types incomparable without changing any of their exported fields.
+// TestLosingComparabilityBreaksAPromise makes types incomparable without changing any of their exported fields. The API check must report
+// each of them as a breaking change.
 func TestLosingComparabilityBreaksAPromise(t *testing.T) {
 	module := func(fieldType string) *txtar.Archive {
 		return txtar.Parse([]byte(strings.ReplaceAll(`
@@ -58,7 +59,7 @@ type Pointer struct{ Inner *inner.T }
 	}
 }
 
-// listModule lists the module in testdata/NAME.txtar.
+// listModule returns the lines of the API listing for the module in testdata/NAME.txtar.
 func listModule(t *testing.T, name string, list []string) []string {
 	t.Helper()
 	files, err := txtar.ParseFile("testdata/" + name + ".txtar")

@@ -22,7 +22,7 @@ import (
 // reads the code that creates the metrics, because a registry omits vectors that have no series yet.
 func TestMetricsStay(t *testing.T) {
 	var now []surfacetest.Promise
-	rows := make(map[string]string) // by name
+	rows := make(map[string]string) // rows of the table in metrics.md, keyed by metric name
 	add := func(m metric) {
 		rows[m.name] = fmt.Sprintf("| `%s` | %s | %s | %s |\n", m.name, m.kind, strings.Join(m.labels, ", "), strings.ReplaceAll(m.help, "|", "\\|"))
 		line := strings.Join(append([]string{m.name, m.kind}, m.labels...), " ")
@@ -144,8 +144,8 @@ func (s *metricSource) made(call *ast.CallExpr) string {
 	return ""
 }
 
-// callers handles a Prometheus call inside a helper function that passes on its own parameters. It returns the helper's arguments,
-// with one set for each call of the helper. It returns a single empty set if there is no such helper, or if the helper has no callers.
+// callers resolves the arguments of a Prometheus call inside a helper function that forwards its own parameters. It returns one set of
+// arguments for each call of the helper. It returns a single empty set if there is no such helper, or if the helper has no callers.
 func (s *metricSource) callers(call *ast.CallExpr, stack []ast.Node) (all []arguments) {
 	if s.made(call) == "" {
 		return nil
@@ -168,7 +168,7 @@ func (s *metricSource) callers(call *ast.CallExpr, stack []ast.Node) (all []argu
 			continue
 		}
 		if len(s.calls[f]) == 0 {
-			break // its arguments are unknown
+			break // the helper is never called, so its arguments are unknown
 		}
 		for _, from := range s.calls[f] {
 			with, at := make(arguments), 0
@@ -220,7 +220,7 @@ func (s *metricSource) metric(call *ast.CallExpr, with arguments) (m metric, mad
 		return m, false
 	}
 	opts := call.Args[0]
-	if name, ok := opts.(*ast.Ident); ok { // options in a variable
+	if name, ok := opts.(*ast.Ident); ok { // the options are passed in a variable, so use its initializer
 		opts = s.values[s.info.Uses[name]]
 	}
 	options, ok := opts.(*ast.CompositeLit)
