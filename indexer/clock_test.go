@@ -12,8 +12,8 @@ import (
 
 const year = 365 * day
 
-// TestHoldEndsAfterClockWasAhead checks that a hold lasts no longer than its duration, even if its recorded end is far
-// in the future, and that the indexer then ingests again.
+// TestHoldEndsAfterClockWasAhead checks that a maintenance hold (a temporary freeze for a restart) lasts no longer than its duration, even
+// if its recorded end is far in the future. The indexer must then ingest again.
 func TestHoldEndsAfterClockWasAhead(t *testing.T) {
 	t.Parallel()
 	key, dir := newKey(t), t.TempDir()
@@ -40,8 +40,8 @@ func TestHoldEndsAfterClockWasAhead(t *testing.T) {
 	})
 }
 
-// TestRestoreWaitIsNotEndedByOutdatedReplica checks that a restored indexer does not trust a replica that is as old as
-// its snapshot, even if the restore's timestamp is in the future.
+// TestRestoreWaitIsNotEndedByOutdatedReplica restores two indexers from equally old snapshots. The first must not treat the second as an
+// up-to-date replica, even if the timestamp of the first restore is in the future.
 func TestRestoreWaitIsNotEndedByOutdatedReplica(t *testing.T) {
 	t.Parallel()
 	g := newGrowing(t)
@@ -65,8 +65,9 @@ func TestRestoreWaitIsNotEndedByOutdatedReplica(t *testing.T) {
 	}
 }
 
-// TestPoolMapVersionIsReported checks that an indexer reports the version of its pool map. Versions are derived from the clock, so an
-// assigner whose clock is behind needs the stored version in order to write a higher one.
+// TestPoolMapVersionIsReported checks that an indexer reports the version of its pool map, the assigner's record of which indexer has which
+// publisher. Versions are derived from the clock, so an assigner whose clock is behind needs the stored version in order to write a higher
+// one.
 func TestPoolMapVersionIsReported(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, pooled)

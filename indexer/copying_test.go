@@ -43,8 +43,8 @@ type author struct {
 	provider peer.ID // the provider of its ads; the publisher itself unless a test changes it
 	head     cid.Cid
 	ads      []cid.Cid
-	away     atomic.Bool // makes it abort all requests
-	lost     sync.Map    // CIDs for which it responds with 404
+	away     atomic.Bool // if set, the publisher aborts all requests
+	lost     sync.Map    // CIDs for which the publisher responds with 404
 }
 
 func newAuthor(t *testing.T) *author {
@@ -133,7 +133,7 @@ func inOnePool(t *testing.T, n int) (nodes []*node) {
 	return nodes
 }
 
-// meet sends the nodes a pool map that lists all of them, as the assigner would.
+// meet makes the nodes known to each other by sending each a pool map that lists all of them, as the assigner would.
 func meet(t *testing.T, version uint64, nodes ...*node) {
 	t.Helper()
 	m := admin.PoolMap{Version: version}
@@ -173,7 +173,7 @@ func (n *node) wantFound(want map[string]string, contexts ...string) {
 	}
 }
 
-// move hands publishers off to another node, and starts a backfill of their existing content.
+// move hands publishers off to another node, and tells that node to backfill, that is, to copy or fetch their older content.
 func (from *node) move(to *node, ids ...peer.ID) {
 	from.t.Helper()
 	from.handOff(to, ids...)
@@ -181,7 +181,7 @@ func (from *node) move(to *node, ids ...peer.ID) {
 	wantAll(from.t, out, err)
 }
 
-// handOff transfers the ownership of publishers to the node to. Their existing content stays on the previous owner.
+// handOff makes the given node the owner of the publishers. Their existing content stays on the previous owner.
 func (from *node) handOff(to *node, ids ...peer.ID) {
 	from.t.Helper()
 	ctx := from.t.Context()
@@ -246,8 +246,8 @@ func TestCopyNeedsNoPublishers(t *testing.T) {
 	}
 }
 
-// TestCopyAssemblesRangesFromSeveralNodes assembles a replica from ranges on several nodes. A removal that only the new owner has
-// seen must take effect on the copied content once the publisher returns.
+// TestCopyAssemblesRangesFromSeveralNodes builds a complete replica from parts of a chain that are stored on different nodes. A removal
+// that only the new owner has seen must take effect on the copied content once the publisher is reachable again.
 func TestCopyAssemblesRangesFromSeveralNodes(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 3)
@@ -421,8 +421,8 @@ func TestCopyDoesNotCountUntilComplete(t *testing.T) {
 	nodes[1].wantFound(map[string]string{"0": "1", "19": "1"}, "0", "19")
 }
 
-// TestCopyIsIncompleteIfPublisherWasClosed checks that a copy does not count as complete if the publisher was closed
-// while the copy was in progress, because content may be missing from it.
+// TestCopyIsIncompleteIfPublisherWasClosed closes a publisher at the receiving node, which stops its ingestion there, while a copy is in
+// progress. That copy must not count as complete, because content may be missing from it.
 func TestCopyIsIncompleteIfPublisherWasClosed(t *testing.T) {
 	nodes := inOnePool(t, 2)
 	a := newAuthor(t)
@@ -477,8 +477,8 @@ func TestCopyIsRestrictedToPool(t *testing.T) {
 	}
 }
 
-// TestCopyIncludesAbandonedBranch uses a publisher that has reverted to an older ad. The content of the abandoned branch exists
-// on only one node, until another node copies it.
+// TestCopyIncludesAbandonedBranch uses a publisher that has reverted to an older ad, so only one node has the content of the abandoned
+// branch. A backfill at a second node must copy that content too.
 func TestCopyIncludesAbandonedBranch(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
@@ -563,7 +563,7 @@ func TestCopyIncludesWhatPublisherNoLongerServes(t *testing.T) {
 		text, _ := nodes[1].ix.store.PublisherError(small.info.ID)
 		return text != ""
 	})
-	nodes[1].ix.copier.Wake() // simulates the end of recheckInterval
+	nodes[1].ix.copier.Wake() // make the copier retry now, instead of after recheckInterval
 	nodes[1].whole(small.info.ID)
 	nodes[1].wantFound(map[string]string{"small old": "first", "small new": "first"}, "small old", "small new")
 	nodes[1].eventually("nothing is missed", func() bool {
@@ -626,9 +626,9 @@ func TestBackfillOfOtherBranchDoesNotClaimOldOne(t *testing.T) {
 	}
 }
 
-// TestBackfillContinuesBelowOlderRange returns a publisher to an indexer that owned it before. The first copy closes
-// the gap between the indexer's two ranges. The rest of the backfill must add all older content, without undoing the
-// removals and updates in the older range.
+// TestBackfillContinuesBelowOlderRange returns a publisher to an indexer that owned it before, so the indexer has two separate ranges of
+// the chain. The backfill first copies the gap between them. It must then add the content from before the older range, without undoing the
+// removals and updates in that range.
 func TestBackfillContinuesBelowOlderRange(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ followed, walk bool }{
@@ -656,10 +656,13 @@ func TestBackfillContinuesBelowOlderRange(t *testing.T) {
 			returning.handOff(interim, a.info.ID)
 			a.publish("gap", "new")
 			a.index(interim)
-			if c.followed { // if the indexer has not seen this ad, the takeover resets its progress for the publisher
+			// Let the returning indexer see the "gap" ad before the takeover. Without this, the takeover resets the indexer's progress for
+			// the publisher.
+			if c.followed {
 				a.index(returning)
 			}
-			if c.walk { // no other indexer has the start of the chain
+			// Stop the only indexer with the start of the chain, so that the backfill must fetch that part from the publisher.
+			if c.walk {
 				first.stop()
 			}
 

@@ -20,7 +20,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// reportCopies holds a client's copies of an indexer's roles and coverage reports, which the client assembles from deltas.
+// reportCopies holds a client's copies of two reports of an indexer: its role for each publisher, and its coverage (the parts of each chain
+// that it stores). The client assembles them from deltas.
 type reportCopies struct {
 	Roles        map[peer.ID]admin.PublisherRole
 	Covered      map[peer.ID]admin.CoveredPublisher
@@ -144,7 +145,8 @@ func randomEvent(n *node, rng *rand.Rand, authors []*author) string {
 	return fmt.Sprintf("%s, %s: %v", event, a.info.ID, err)
 }
 
-// TestPollsDoNotGrowWithUnchangedPublishers compares the responses of a small and a large indexer after one advertisement.
+// TestPollsDoNotGrowWithUnchangedPublishers polls an indexer for changes after one new advertisement. The responses must be about the same
+// size whether the indexer has few or many unchanged publishers.
 func TestPollsDoNotGrowWithUnchangedPublishers(t *testing.T) {
 	t.Parallel()
 	pollBytes := func(unchanged int) (total int) {
@@ -179,7 +181,8 @@ func TestPollsDoNotGrowWithUnchangedPublishers(t *testing.T) {
 	}
 }
 
-// onePageTransport lets one request through, which fetches one page of a report. Further requests fail until the test resets used.
+// onePageTransport lets one request through, which fetches one page of a report. Further requests fail until the test clears the field
+// named used.
 type onePageTransport struct{ used bool }
 
 func (o *onePageTransport) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -190,8 +193,8 @@ func (o *onePageTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return http.DefaultTransport.RoundTrip(r)
 }
 
-// TestLongReportsArriveAlthoughEachPollTimesOut uses reports that are so long that the indexer splits them into pages, with one
-// request per page. Each poll fails after one request, so the client must resume at the next page. The test also releases a publisher
+// TestLongReportsArriveAlthoughEachPollTimesOut uses reports that are so long that the indexer splits them into pages, with one request per
+// page. Each poll fails after one request, so the client must resume at the next page. The test also removes a publisher from the indexer
 // after each failed poll. The assembled report must equal the unpaged report that a client of an older release gets.
 func TestLongReportsArriveAlthoughEachPollTimesOut(t *testing.T) {
 	t.Parallel()

@@ -13,7 +13,8 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// TestHungFileSystemDoesNotBlockIndexer makes statfs hang, as it does when an NFS server is gone.
+// TestHungFileSystemDoesNotBlockIndexer makes statfs hang, as it does when an NFS server is gone. The indexer must report the problem, and
+// must still answer health checks, freeze on request and shut down.
 func TestHungFileSystemDoesNotBlockIndexer(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, nil)

@@ -53,7 +53,8 @@ func Example() {
 	// Output: the publisher has it: true
 }
 
-// createSecret writes a random index secret into a data directory, unless it has one. Open and the signpost command both use it.
+// createSecret writes a random index secret into a data directory, unless the directory already has one. Open and the signpost command both
+// read the secret from there.
 func createSecret(data string) error {
 	file := filepath.Join(data, "index-secret")
 	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) {
@@ -67,7 +68,7 @@ func createSecret(data string) error {
 	return os.WriteFile(file, secret, 0o600)
 }
 
-// publishFile serves a file, and the chain with its advertisement, at an address of this machine.
+// publishFile starts a local publisher. It serves a file, together with a chain that advertises the file.
 func publishFile(dir string) (publisher peer.ID, at multiaddr.Multiaddr, file cid.Cid, stop func()) {
 	srv := httptest.NewUnstartedServer(nil)
 	u, err := url.Parse("http://" + srv.Listener.Addr().String())

@@ -11,9 +11,9 @@ import (
 	"github.com/signpost-index/signpost/indexer"
 )
 
-// TestFindListenerUsesFastPath checks that the find listener serves requests through package fastpath. Without it, lookups would still
-// work but cost much more CPU time. The test detects the fast path by the order of the response headers: it sends Date first, and
-// net/http does not.
+// TestFindListenerUsesFastPath checks that the find listener serves requests through package fastpath. Without it, lookups would still work
+// but cost much more CPU time. The test detects the fast path by the order of the response headers: fastpath sends Date first, and net/http
+// does not.
 func TestFindListenerUsesFastPath(t *testing.T) {
 	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

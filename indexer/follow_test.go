@@ -135,7 +135,7 @@ func (n *node) awaitContext(context string) {
 
 func TestFollowerTriesTheProvidersAddresses(t *testing.T) {
 	t.Parallel()
-	wrong := newAuthor(t).info.Addrs[0] // serves the chain of another publisher
+	wrong := newAuthor(t).info.Addrs[0] // an address that serves another publisher's chain
 	port, _ := wrong.ValueForProtocol(multiaddr.P_TCP)
 	var unusable []multiaddr.Multiaddr
 	for _, text := range []string{"/ip4/127.0.0.1/udp/%s/quic-v1/webtransport", "/dns4/localhost/tcp/%s/ws", "/ip4/127.0.0.1/tcp/%s/http"} {

@@ -152,7 +152,7 @@ func listenAny(t testing.TB) net.Listener {
 
 func base(ln net.Listener) string { return "http://" + ln.Addr().String() }
 
-// vectorChain returns the recorded chain and its publisher's key.
+// vectorChain returns the chain that is recorded in testdata/blocks, and its publisher's key.
 func vectorChain(t *testing.T) (*ipnisync.Memory, crypto.PrivKey) {
 	t.Helper()
 	raw, err := base64.StdEncoding.DecodeString(vectorKeys(t)["provider"])
@@ -342,7 +342,7 @@ func TestAnnounceOfKnownHeadStartsRemainingWork(t *testing.T) {
 	})
 }
 
-// checkSyncStatus compares the sync status with the recorded exchanges of the ingest port.
+// checkSyncStatus checks that the ingest port reports a publisher's sync status in the same format as the recorded responses.
 func (n *node) checkSyncStatus(publisher peer.ID) {
 	n.t.Helper()
 	status, header, body := n.call(http.MethodGet, n.ingest+"/sync/status/"+publisher.String(), "")

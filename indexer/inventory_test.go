@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/store/snapshot"
 )
 
-// roles returns the roles that the node reports to an assigner.
+// roles returns the node's role for each publisher, such as owner, as the node reports it to an assigner.
 func (n *node) roles() *admin.Roles {
 	n.t.Helper()
 	roles, err := n.roleClient().Roles(n.t.Context(), "")
@@ -70,8 +70,9 @@ func TestBlockedPublishersAreAdoptedOnceAllowed(t *testing.T) {
 	}
 }
 
-// TestReleaseDeletesTheRecordsOfASharedProvider releases one of a provider's two publishers. The released publisher's records must be
-// deleted. If they were kept, lookups would still find them, and no later removal would apply to them.
+// TestReleaseDeletesTheRecordsOfASharedProvider uses a provider with two publishers, and tells the indexer to release (give up) one of
+// them. That publisher's records must be deleted. If they were kept, lookups would still find them, and no later removal would apply to
+// them.
 func TestReleaseDeletesTheRecordsOfASharedProvider(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -108,8 +109,8 @@ func TestReleaseDeletesTheRecordsOfASharedProvider(t *testing.T) {
 	n.wantFound(map[string]string{}, "released", "kept", "of both")
 }
 
-// TestImportedHeightsFollowAnotherOwner covers an imported replica, which does not know the length of its chain. It must adopt the
-// height of an owner that has fetched the entire chain, or the pool would never count it as complete.
+// TestImportedHeightsFollowAnotherOwner covers an imported replica, which does not know its height (the number of ads in its chain). It
+// must adopt the height of an owner that has fetched the entire chain, or the pool would never count it as complete.
 func TestImportedHeightsFollowAnotherOwner(t *testing.T) {
 	t.Parallel()
 	nodes, a := inOnePool(t, 2), newAuthor(t)
@@ -153,8 +154,8 @@ func (n *node) takeSnapshot() (restore func() *node) {
 	}
 }
 
-// TestRestoredIndexerCatchesUpFromReplica restores an indexer whose publishers are gone. One of them
-// had published and withdrawn content after the snapshot.
+// TestRestoredIndexerCatchesUpFromReplica restores an indexer from a snapshot while its publishers are unreachable. One publisher has added
+// and removed content since the snapshot. The indexer must get those changes from the other replica.
 func TestRestoredIndexerCatchesUpFromReplica(t *testing.T) {
 	t.Parallel()
 	nodes := inOnePool(t, 2)
@@ -210,7 +211,7 @@ func TestRestoredIndexerDistrustsOutdatedReplicas(t *testing.T) {
 
 	restored := restores[0]()
 	meet(t, 2, restored, restores[1](), behind, frozen, late)
-	a.own(late) // late copies a replica that is no newer than the snapshot
+	a.own(late) // the node named late copies a replica that is no newer than the snapshot
 	late.whole(a.info.ID)
 	restored.eventually("the publisher has failed", func() bool { return restored.ix.copier.PublisherUnavailable(a.info.ID) })
 	restored.ix.restored.CatchUp(t.Context(), restored.ix.copier)
@@ -219,8 +220,8 @@ func TestRestoredIndexerDistrustsOutdatedReplicas(t *testing.T) {
 	}
 }
 
-// TestRelayedContentIsReportedWhileTheRelayRuns runs a relay on a pool member. The signpost command rejects this combination, so only
-// Go programs can configure it.
+// TestRelayedContentIsReportedWhileTheRelayRuns checks that a pool member with a running relay reports the relayed content as unassigned.
+// The signpost command does not allow a relay on a pool member, so only Go programs can configure this.
 func TestRelayedContentIsReportedWhileTheRelayRuns(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

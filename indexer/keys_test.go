@@ -63,7 +63,7 @@ type followed struct {
 	store *store.Store
 	last  store.AdRef
 	all   []multihash.Multihash // the multihashes that were reported as indexed
-	more  atomic.Uint64         // the number by which the store overstates its entries
+	more  atomic.Uint64         // how many extra entries the store claims to have; see roomy
 	cut   atomic.Int64          // the frontend's requests fail until this time, in Unix nanoseconds
 
 	dir  string
@@ -88,7 +88,7 @@ func (f *followed) open() {
 	f.store = s
 }
 
-// roomy is a store that overstates its number of entries, which makes the frontend build a new map.
+// roomy is a store that overstates its number of entries, which makes the frontend rebuild its map of fingerprints.
 type roomy struct {
 	localKeys
 	more uint64
@@ -190,7 +190,8 @@ func (f *followed) happen() {
 	f.compare()
 }
 
-// settle waits until the frontend uses its filter, and then compares it with the store. An unused filter would pass trivially.
+// settle waits until the frontend has started to use its filter, and then compares the filter with the store. The comparison would pass
+// trivially for a filter that is not in use.
 func (f *followed) settle() {
 	f.Helper()
 	for r := range f.own {

@@ -132,8 +132,8 @@ func TestMoveOfAddressOrTransportTakesEffect(t *testing.T) {
 	n.eventually("the restarted indexer finds the new head", func() bool { return n.ix.store.Progress(a.info.ID).Mark.Ad == a.head })
 }
 
-// TestLibp2pAddressAnnouncedWhileTheOldHostRunsIsUsedLater announces a new address while the indexer is still connected to the same
-// peer at the old one. The indexer can try the new address only after that connection has closed.
+// TestLibp2pAddressAnnouncedWhileTheOldHostRunsIsUsedLater announces a new address while the indexer is still connected to the same peer at
+// the old one. The indexer cannot try the new address yet, so it must store the address and use it once that connection has closed.
 func TestLibp2pAddressAnnouncedWhileTheOldHostRunsIsUsedLater(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, nil)

@@ -91,7 +91,8 @@ func TestUnfreezeAtAFullQuotaIsRefused(t *testing.T) {
 	}
 }
 
-// TestLastAdvertisementWaitsForContentSkippedDuringAFreeze unfreezes an indexer while the publisher is unreachable.
+// TestLastAdvertisementWaitsForContentSkippedDuringAFreeze unfreezes an indexer while the publisher is unreachable. The provider's
+// LastAdvertisement must not advance until the indexer has fetched the content that it skipped while frozen.
 func TestLastAdvertisementWaitsForContentSkippedDuringAFreeze(t *testing.T) {
 	t.Parallel()
 	n, a := startNode(t, nil), newAuthor(t)

@@ -86,7 +86,7 @@ func TestStoreJobsRunForOperator(t *testing.T) {
 	n.runJob(client, admin.JobCheck)
 }
 
-// eventually polls until so returns true, and fails the test after testWait.
+// eventually polls until the given condition returns true, and fails the test if that takes longer than testWait.
 func (n *node) eventually(what string, so func() bool) {
 	n.t.Helper()
 	deadline := time.Now().Add(testWait)
@@ -143,8 +143,9 @@ func TestStoreJobsAreExclusive(t *testing.T) {
 	}
 }
 
-// TestReindexSkipsClosedPublishers checks that a reindex skips closed publishers, because it could not restore their content. A
-// released publisher has no content, so it does not count as skipped. A frozen node must reject the request.
+// TestReindexSkipsClosedPublishers checks that a reindex skips closed publishers (those that the node no longer ingests), because it could
+// not restore their content. A released publisher, whose content has been deleted, does not count as skipped. A frozen node must reject the
+// reindex.
 func TestReindexSkipsClosedPublishers(t *testing.T) {
 	n := startNode(t, func(c *Config) { c.AssignedOnly = true })
 	client, err := admin.NewClient(n.admin, nil, "")
@@ -184,7 +185,8 @@ func TestReindexSkipsClosedPublishers(t *testing.T) {
 			t.Errorf("%s: %v left, %d passed over, %v; want %d, %d", when, s.Reindexing, s.ReindexPassedOver, err, want, passedOver)
 		}
 	}
-	if err := n.ix.store.AddRevisit(info.ID, store.Revisit{All: true}); err != nil { // simulates a close during the reindex
+	// Simulate a publisher that was closed in the middle of a reindex.
+	if err := n.ix.store.AddRevisit(info.ID, store.Revisit{All: true}); err != nil {
 		t.Fatal(err)
 	}
 	left("closed meanwhile", 1, 1)

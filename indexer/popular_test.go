@@ -58,7 +58,7 @@ func newStoredChain(t testing.TB, ix *Indexer, name string) *storedChain {
 	return &storedChain{t: t, ix: ix, publisher: id, provider: id, addrs: []string{"/dns4/" + name + ".example.org/tcp/443/https"}}
 }
 
-// write applies the next ad. Its position is also its height.
+// write applies the next ad. Positions are numbered consecutively from 1, so an ad's position equals its height in the chain.
 func (c *storedChain) write(kind store.EffectKind, context string, md []byte, extended *store.ExtendedSet, mhs ...multihash.Multihash) {
 	c.t.Helper()
 	pos := c.last.Pos + 1
@@ -247,7 +247,8 @@ func TestPopularSelectionMatchesModel(t *testing.T) {
 	}
 }
 
-// The records of one provider do not displace other providers, an old record's extended providers, or relayed records.
+// One provider has more records than a lookup can return. The results must still include the other provider, the extended provider of the
+// oldest record, and the record that was written through the relay.
 func TestPopularKeepsEveryProviderBeyondLimit(t *testing.T) {
 	t.Parallel()
 	ix, mh := openIdle(t), digest("popular")
@@ -290,7 +291,7 @@ func BenchmarkPopular(b *testing.B) {
 	large := newStoredChain(b, ix, "large")
 	for i := range 100_000 {
 		mhs := []multihash.Multihash{digest("100000-records")}
-		if i%100 == 0 { // records that are far apart need one block of the row database each
+		if i%100 == 0 { // spread these records out, so that each is in a different block of the row database
 			mhs = append(mhs, digest("1000-scattered-records"))
 		}
 		large.write(store.EffectContent, string(digest(fmt.Sprint(i))), graphsyncMetadata(i), nil, mhs...)

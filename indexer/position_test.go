@@ -131,7 +131,7 @@ func TestPositionsPreferNewerNode(t *testing.T) {
 		t.Errorf("beside another chain: %v, want all", slices.Collect(maps.Keys(got)))
 	}
 
-	// Clients that do not request positions do not get them.
+	// A client that does not ask for positions (the version of each result) must not get them.
 	_, _, body := whole.call(http.MethodGet, whole.find+"/multihash/"+mh.B58String(), "")
 	var response find.Response
 	if err := json.Unmarshal([]byte(body), &response); err != nil || len(response.MultihashResults) != 1 {
@@ -144,8 +144,8 @@ func TestPositionsPreferNewerNode(t *testing.T) {
 	}
 }
 
-// TestPositionsContinueAfterHandoff checks that a node that takes over a publisher assigns the same positions as a node with the
-// entire chain.
+// TestPositionsContinueAfterHandoff checks that a node that takes over a publisher gives its lookup results the same positions (versions)
+// as a node that has the entire chain.
 func TestPositionsContinueAfterHandoff(t *testing.T) {
 	g := newGrowing(t)
 	ids := []peer.ID{g.info.ID}

@@ -96,8 +96,8 @@ func TestRelaxedPolicySyncsAnUnblockedPublisher(t *testing.T) {
 	s[0].eventually("the chain is current", func() bool { return s.finds("new") && !s.finds("removed") })
 }
 
-// TestRelaxedPolicyAppliesALongChain uses more rejected ads than the store counts while it opens (see maxCountedAtLoad). All of them
-// must still be reported, and applied once the policy allows them.
+// TestRelaxedPolicyAppliesALongChain uses more rejected ads than maxCountedAtLoad, the most that the store counts at startup. All of them
+// must still be reported, and must be applied once the policy allows them.
 func TestRelaxedPolicyAppliesALongChain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("publishes more than 10,000 advertisements")

@@ -116,7 +116,7 @@ func TestRelayedContentIsFound(t *testing.T) {
 	if _, _, answer := r.call("GET", r.find+"/stats", ""); answer != `{"EntriesEstimate":1,"EntriesCount":1}` {
 		t.Errorf("stats are %s", answer)
 	}
-	r.want(http.StatusAccepted, "DELETE", "/ingest/"+provider.String(), "") // removes only the empty context
+	r.want(http.StatusAccepted, "DELETE", "/ingest/"+provider.String(), "") // this removes only the records with an empty context ID
 	found(http.StatusOK)
 	if known, err := r.ix.store.RemoveProvider(provider); !known || err != nil {
 		t.Errorf("remove provider: %v %v", known, err)
@@ -146,9 +146,9 @@ func TestRelayAndChainsDoNotTouchEachOther(t *testing.T) {
 	}
 }
 
-// TestRelayedKeysReachFrontends checks that a frontend receives the fingerprints of relayed content before the relay responds. While a
-// frontend has a lease on an indexer's fingerprints, it assumes that it has them all, and does not query that indexer for other
-// multihashes.
+// TestRelayedKeysReachFrontends checks that a frontend receives the fingerprints of relayed content before the relay responds. This matters
+// because a frontend with a valid lease assumes that it has all of an indexer's fingerprints, and does not query that indexer for any other
+// multihash.
 func TestRelayedKeysReachFrontends(t *testing.T) {
 	r := startRelay(t, nil)
 	keys, err := r.ix.store.OpenKeys(t.Context(), "frontend")

@@ -118,7 +118,7 @@ func TestHealthFailsUntilSkippedContentIsIndexed(t *testing.T) {
 func TestShutdownWithManyPublishersEndsInTime(t *testing.T) {
 	many := 2000
 	if race.Enabled {
-		many = 200 // the detector makes a coverage report 30 times slower, but the time limits stay the same
+		many = 200 // the race detector makes a coverage report 30 times slower, but the time limits stay the same
 	}
 	if os.Getenv("SIGNPOST_SOAK") != "" {
 		many = 200_000

@@ -191,7 +191,7 @@ func TestRestoredIndexerStopsWaitingForPublisher(t *testing.T) {
 	g := newGrowing(t)
 	for name, settle := range map[string]func(n *node) error{
 		"marked as whole": func(n *node) error { return n.roleClient().MarkWhole(t.Context(), false) },
-		"marked as whole during a sync": func(n *node) error { // an assigner requests a sync at startup
+		"marked as whole during a sync": func(n *node) error { // a sync can be running, because an assigner requests one at startup
 			if err := n.ix.Admin().Sync(t.Context(), g.info.ID, admin.SyncOptions{}); err != nil {
 				return err
 			}

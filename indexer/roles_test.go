@@ -25,7 +25,7 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// growing serves the recorded chain up to a head that the test can move.
+// growing is a test publisher that serves the recorded chain (see vectorChain) up to a head that the test can move.
 type growing struct {
 	t      *testing.T
 	mem    *ipnisync.Memory
@@ -97,7 +97,7 @@ func (n *node) roleClient() *admin.Client {
 	return c
 }
 
-// wantRole checks that the node has exactly one role, and that it equals want.
+// wantRole checks that the node reports a role for exactly one publisher, and that the role equals want.
 func (n *node) wantRole(want admin.PublisherRole) {
 	n.t.Helper()
 	roles, err := n.roleClient().Roles(n.t.Context(), "")
@@ -120,8 +120,8 @@ func wantDone(t *testing.T, out []admin.Outcome, err error) {
 	}
 }
 
-// TestHandoffThroughTheAssigner moves a publisher with two providers from one node to another. It restarts the source after
-// closing the publisher there, and makes every call twice to check idempotence.
+// TestHandoffThroughTheAssigner moves a publisher with two providers from one node to another. It restarts the source node after telling it
+// to stop ingesting the publisher, and makes every call twice to check idempotence.
 func TestHandoffThroughTheAssigner(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -198,7 +198,8 @@ func TestHandoffThroughTheAssigner(t *testing.T) {
 	if v, err := target.ix.store.Find(vectorMultihash(t, "hamt1000-7")); err != nil || len(v) == 0 {
 		t.Errorf("not found at the target: %v, %v", v, err)
 	}
-	// After the release, the source treats the publisher as new and fetches its entire chain.
+	// The release has deleted the publisher's content from the source. When the publisher is assigned there again, the source must fetch
+	// the entire chain.
 	out, err = source.roleClient().Open(ctx, ids)
 	wantDone(t, out, err)
 	g.grow(last, source)
@@ -207,8 +208,8 @@ func TestHandoffThroughTheAssigner(t *testing.T) {
 	}
 }
 
-// TestTakeoverDuringSyncSkipsNothing makes a former owner take a publisher back while it is reading new ads only to
-// apply their removals. It must not skip the content of those ads.
+// TestTakeoverDuringSyncSkipsNothing returns a publisher to a former owner in the middle of a sync. That sync began before the takeover, so
+// it was meant to apply only removals. The node must nevertheless index the content of the new ads.
 func TestTakeoverDuringSyncSkipsNothing(t *testing.T) {
 	ctx := t.Context()
 	g := newGrowing(t)
@@ -253,8 +254,8 @@ func TestTakeoverDuringSyncSkipsNothing(t *testing.T) {
 	})
 }
 
-// TestHandoffUsesFreezeCheckpoint checks that a frozen node hands a publisher off at the checkpoint where it froze. After it
-// is unfrozen, it owns the publishers that were not handed off, and fetches the content that it skipped.
+// TestHandoffUsesFreezeCheckpoint checks that a frozen node hands a publisher off at the checkpoint where it froze. After the node is
+// unfrozen, it must still own the publishers that were not handed off, and must fetch the content that it skipped.
 func TestHandoffUsesFreezeCheckpoint(t *testing.T) {
 	ctx := t.Context()
 	g := newGrowing(t)
@@ -331,7 +332,8 @@ func TestRoleCallsReportErrors(t *testing.T) {
 	}
 }
 
-// TestCoverageIsServedToFrontends checks that the find listener serves the same coverage as the admin listener.
+// TestCoverageIsServedToFrontends checks that the find and admin listeners serve the same coverage report, which lists the parts of each
+// chain that the indexer stores.
 func TestCoverageIsServedToFrontends(t *testing.T) {
 	ctx := t.Context()
 	n, g := startNode(t, pooled), newGrowing(t)
@@ -359,7 +361,8 @@ func TestCoverageIsServedToFrontends(t *testing.T) {
 	}
 }
 
-// TestPatchedPoolMapSurvivesARestart patches a compressed map twice.
+// TestPatchedPoolMapSurvivesARestart stores a compressed pool map, patches it, and restarts the node. The node must still report the
+// patched version. Each patch is relative to the original map, so the patch with the highest version must replace the others.
 func TestPatchedPoolMapSurvivesARestart(t *testing.T) {
 	ctx, dir, key := t.Context(), t.TempDir(), newKey(t)
 	start := func() *node { return startNode(t, func(c *Config) { pooled(c); c.DataDir, c.Key = dir, key }) }
@@ -434,8 +437,8 @@ func TestPoolMapOfTheNewestVersionIsKept(t *testing.T) {
 	}
 }
 
-// TestRolesReportUnfetchedPublishers checks that a role reports a publisher as never fetched, with the cause, but only after a
-// fetch has been attempted.
+// TestRolesReportUnfetchedPublishers checks that an indexer tells the assigner if it has never managed to fetch from a publisher, and why.
+// It must not report this before the first attempt.
 func TestRolesReportUnfetchedPublishers(t *testing.T) {
 	n := startNode(t, pooled)
 	mem, _ := vectorChain(t)

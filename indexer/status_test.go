@@ -31,7 +31,7 @@ func (s nodes) finds(content string) bool {
 	})
 }
 
-// says returns the text of signpost status and of the provider page.
+// says returns the explanation that signpost status and the provider page show for a query.
 func (s nodes) says(query fmt.Stringer) string {
 	pool := adstatus.NewPool(func() (all []adstatus.Indexer) {
 		for _, n := range s {
@@ -181,8 +181,8 @@ func randomChain(t *testing.T, rng *rand.Rand, name int) *modelChain {
 // disagreement describes the first mismatch between the lookups and the model, or between the status and the lookups. It returns "" if
 // there is none. visible reports whether the policy lets clients find a provider's content.
 func (c *modelChain) disagreement(s nodes, visible func(provider peer.ID) bool) string {
-	// unusable counts ads that the indexer could not use and that were withdrawn later. The indexer cannot know about the withdrawal,
-	// so the status may report their content as missing.
+	// unusable counts the ads that the indexer could not apply, and whose content the publisher removed later. The indexer cannot know
+	// about the removal, so the status may report that content as missing.
 	var found, missing, unusable int
 	gap := c.away.Load()
 	removed := make(map[string]bool)
@@ -217,7 +217,7 @@ func (c *modelChain) disagreement(s nodes, visible func(provider peer.ID) bool) 
 	return ""
 }
 
-// serveList serves the provider list of an index that has all chains.
+// serveList serves a provider list like that of an index that has ingested all the given chains.
 func serveList(t *testing.T, chains []*modelChain) string {
 	var records []string
 	for _, c := range chains {
@@ -331,7 +331,8 @@ func TestStatusOfAProviderCoversOnlyItsOwnContent(t *testing.T) {
 	s.awaitText(p.head, "may not find its content")
 }
 
-// mhsText formats as the first multihash of the named context. That text is a version 0 CID, and also a valid peer ID.
+// mhsText is a context name whose String method returns the context's first multihash. That string is both a valid version 0 CID and a
+// valid peer ID.
 type mhsText string
 
 func (m mhsText) String() string { return mhsOf(string(m))[0].B58String() }

@@ -14,7 +14,7 @@ func TestSyncStopsAtAdcid(t *testing.T) {
 	for name, c := range map[string]struct {
 		stop  int // index of the advertisement that the adcid query parameter names
 		query string
-		gap   bool // an earlier sync has failed to fetch that advertisement
+		gap   bool // if set, an earlier sync has failed to fetch the advertisement at index stop
 		want  []string
 	}{
 		"middle":        {stop: 1, want: contexts[2:]},

@@ -83,7 +83,7 @@ func (n *node) usage() (u usage) {
 	return u
 }
 
-// TestMain also serves as the source process for BenchmarkCopy.
+// TestMain runs the tests. If COPY_SOURCE is set, it instead acts as the process from which BenchmarkCopy copies.
 func TestMain(m *testing.M) {
 	if dir := os.Getenv("COPY_SOURCE"); dir != "" {
 		if err := serveCopies(dir); err != nil {

@@ -41,7 +41,7 @@ func TestScrubKeepsItsScheduleAcrossRestarts(t *testing.T) {
 			t.Errorf("got %d passes although the first interval has ended since the previous start, want 1", got)
 		}
 
-		// A pass takes no virtual time, so the test cannot interrupt one. Instead, write the state that an interrupted pass would
+		// A scrub pass takes no virtual time, so the test cannot interrupt one. Instead, write the state that an interrupted pass would
 		// leave.
 		if err := Open(dir, slog.Default()).change(func(s *state) { s.Cursor.Region = 200 }); err != nil {
 			t.Fatal(err)

@@ -46,8 +46,9 @@ func TestHoldKeepsNodeFrozen(t *testing.T) {
 	})
 }
 
-// TestHoldFileUnreadablePreventsStart checks that an unreadable hold file prevents startup, because frontends rely on the
-// hold. A hold that was written with a wrong clock lasts at most an hour.
+// TestHoldFileUnreadablePreventsStart checks that startup fails if the file that records a maintenance hold is unreadable, because
+// frontends rely on the node staying frozen during a hold. It also checks that a hold whose recorded end is far in the future lasts at most
+// an hour.
 func TestHoldFileUnreadablePreventsStart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), holdFile)
 	for text, says := range map[string]string{`{"Until":`: "delete the file", `{"Until":"2999-01-01T00:00:00Z"}`: ""} {

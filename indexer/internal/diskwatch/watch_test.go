@@ -65,7 +65,7 @@ func (f *fakeStore) Unfreeze() error {
 
 func (f *fakeStore) DiskUsage() int64 { return f.stored }
 
-// testWatch returns a Watch for a 100 GiB disk whose usage in percent is the result of used.
+// testWatch returns a Watch for a simulated 100 GiB disk. The used callback returns the disk's current usage in percent.
 func testWatch(limit float64, used func() float64, volumes ...*volume) (*Watch, *fakeStore, *strings.Builder) {
 	log := &strings.Builder{}
 	l := &fakeStore{}
@@ -94,8 +94,8 @@ func watched(t *testing.T, w *Watch, d time.Duration) {
 	}
 }
 
-// TestDiskThatFillsFastFreezesTheNodeInTime fills a disk from 60 % to 97 %, in 20 s and in 200 s. It repeats this with many start
-// times, which are spread over the interval between two disk checks.
+// TestDiskThatFillsFastFreezesTheNodeInTime fills a disk from 60 % to 97 %, in 20 s and in 200 s. The node must freeze within a second of
+// crossing the limit. The test tries many start times, spread over the interval between two disk checks.
 func TestDiskThatFillsFastFreezesTheNodeInTime(t *testing.T) {
 	for quiet := time.Minute; quiet < time.Minute+checkInterval; quiet += 70 * time.Millisecond {
 		for _, fill := range []time.Duration{20 * time.Second, 200 * time.Second} {
@@ -193,7 +193,7 @@ func TestFreezeAtEachLimit(t *testing.T) {
 		used    float64
 		stored  int64
 		volumes []*volume
-		want    string // "" for not frozen
+		want    string // empty if the node must not freeze
 	}{
 		{"below all", 95, 94.9, 9 * gib, []*volume{disk(gib), quota(10 * gib)}, ""},
 		{"percent", 95, 95, 0, []*volume{disk(gib)}, "percent: /data is 95.0 % full with 5.0 GiB free, and the limit is 95 %"},
@@ -219,8 +219,8 @@ func TestFreezeAtEachLimit(t *testing.T) {
 	}
 }
 
-// TestReportsNameTheReserveAndCurrentFigures uses a reserve that freezes the indexer at 9 %, long before the
-// configured 95 %.
+// TestReportsNameTheReserveAndCurrentFigures uses a free-space reserve that freezes the indexer at 9 % usage, long before the configured
+// limit of 95 %. The warning and the reason for the freeze must state the reserve and the current free space.
 func TestReportsNameTheReserveAndCurrentFigures(t *testing.T) {
 	used := 5.0
 	w, _, _ := testWatch(95, func() float64 { return used }, &volume{dirs: []string{"/data"}, minFree: 91 * gib})
@@ -276,7 +276,8 @@ func TestFreezeLimitChangeAppliesWithinTenSeconds(t *testing.T) {
 	})
 }
 
-// TestFreezeIsRetriedAfterFailure makes the store's freeze fail three times, and makes the disk measurement fail in between.
+// TestFreezeIsRetriedAfterFailure makes the store's freeze fail three times, and makes the disk measurement fail in between. The watch must
+// keep retrying until the store is frozen.
 func TestFreezeIsRetriedAfterFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, l, _ := testWatch(95, func() float64 { return 96 })
@@ -287,7 +288,7 @@ func TestFreezeIsRetriedAfterFailure(t *testing.T) {
 		}
 		good := w.stat
 		w.stat = func(string) (*psdisk.UsageStat, error) { return nil, errors.New("gone") }
-		watched(t, w, time.Second/2) // the previous measurement still applies
+		watched(t, w, time.Second/2) // the disk cannot be measured now, so the watch uses its previous measurement
 		w.stat = good
 		watched(t, w, 5*time.Second)
 		if !l.Frozen() || testutil.ToFloat64(w.metrics.failed) != 0 {

@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// TestForecast feeds series with one sample per second to a Forecast, and checks the predicted time until 1000 units of free
-// space are used up.
+// TestForecast feeds one sample per second to a Forecast, and checks the predicted time until 1000 units of free space are used up.
 func TestForecast(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
@@ -48,7 +47,8 @@ func TestForecast(t *testing.T) {
 	}
 }
 
-// TestForecastFollowsAChange checks that the estimate reaches about two thirds of a new rate after one minute.
+// TestForecastFollowsAChange checks that one minute after the growth rate changes, the estimate has reached about two thirds of the new
+// rate.
 func TestForecastFollowsAChange(t *testing.T) {
 	var f Forecast
 	begin, value := time.Unix(1e9, 0), 0.0

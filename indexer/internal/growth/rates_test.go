@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestRateOfAPublisherIsKnownSoon checks that a publisher's rate is known soon after startup. After a handoff, the weighted mean
-// of the previous and the current owner's estimates must always equal the true rate.
+// TestRateOfAPublisherIsKnownSoon checks that a publisher's ingest rate is estimated correctly soon after startup. After a handoff, the
+// weighted mean of the previous and the current owner's estimates must always equal the true rate.
 func TestRateOfAPublisherIsKnownSoon(t *testing.T) {
 	var old, next Rates
 	now, count, moved := time.Now(), uint64(1_000_000), uint64(0)
@@ -48,7 +48,7 @@ func TestRateOfAPublisherIsKnownSoon(t *testing.T) {
 		t.Errorf("hours weigh %v", weight)
 	}
 	atOld = false
-	moved += 1e12 // the new owner's first sync is not counted
+	moved += 1e12 // the new owner's initial sync is a burst that must not affect the rate
 	for range 6 {
 		see(240, 500)
 		near("after a move")

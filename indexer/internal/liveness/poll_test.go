@@ -14,7 +14,7 @@ var pollStart = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 
 const day = 24 * time.Hour
 
-// TestNextPollDecides covers the combinations of publisher states and times.
+// TestNextPollDecides checks which action nextPoll chooses, and for when, for combinations of publisher states and times.
 func TestNextPollDecides(t *testing.T) {
 	at := func(d time.Duration) time.Time { return pollStart.Add(d) }
 	c := PollConfig{}.withDefaults()

@@ -161,10 +161,10 @@ func (w *world) state(id peer.ID) store.PublisherState {
 	w.tracker.mu.Lock()
 	e := w.tracker.entries[id]
 	w.tracker.mu.Unlock()
-	if e == nil { // the tracker has not seen it yet
+	if e == nil { // the tracker has no entry for this publisher yet
 		return w.tracker.Snapshot()[id]
 	}
-	return e.st // only the test's goroutine changes it
+	return e.st // safe without the lock, because only the test's goroutine changes e.st
 }
 
 func (w *world) found(n int) bool {
@@ -226,7 +226,7 @@ func TestExpiryOfManyPublishersSurvivesKill(t *testing.T) {
 	if before != killAfter {
 		t.Fatalf("%d were removed when the node was killed, want %d", before, killAfter)
 	}
-	for _, id := range ids[silent-returning : silent] { // these announce before they are polled
+	for _, id := range ids[silent-returning : silent] { // these publishers return, and announce before they are polled
 		again.dead[id] = false
 		again.tracker.Reached(id, nil)
 	}
@@ -340,7 +340,7 @@ func TestReturnAndGrace(t *testing.T) {
 	if st := w.state(gone); st.Phase != store.PhaseRemoved || len(st.Addrs) > 0 {
 		t.Errorf("after the grace: %+v", st)
 	}
-	w.tracker.Reached(gone, nil) // it announces
+	w.tracker.Reached(gone, nil) // simulate an announce from the removed publisher
 	if st := w.state(gone); st.Phase != store.PhaseReturning {
 		t.Errorf("returned after the grace: %+v", st)
 	}
