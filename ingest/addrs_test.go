@@ -105,7 +105,7 @@ func TestOldAddressThatHangsDoesNotDelayAMove(t *testing.T) {
 		c, old := n.newPublisher()
 		old.slowDown(time.Hour, anyRequest)
 		n.poll(c)
-		time.Sleep(5 * time.Minute) // a request with the longest timeout is in flight now
+		time.Sleep(5 * time.Minute) // by now, the pending request to the old address has the longest possible timeout
 		n.announce(c.add("second"), n.serve(c))
 		n.wantIndexedWithin(3*time.Second, c, "second")
 	})

@@ -30,7 +30,8 @@ func TestQuotaIsAnAverage(t *testing.T) {
 				t.Fatalf("another publisher pays too: %v", err)
 			}
 		}
-		if ads < 3600 || ads > 3600+60+400 { // each pause admits one extra ad
+		// The upper bound allows for the initial burst of 60 ads, and for one extra ad per pause.
+		if ads < 3600 || ads > 3600+60+400 {
 			t.Errorf("%d ads in an hour, want some 3600", ads)
 		}
 	})
@@ -51,7 +52,7 @@ func TestQuotaOfBytesAdmitsCompleteBlock(t *testing.T) {
 func TestQuotaPausesPublisherWithReason(t *testing.T) {
 	c, ads := longChain(t, 40)
 	n := openNode(t, vfs.NewMem(), c)
-	n.i.allowances = newAllowances(Allowance{AdsAnHour: 600}) // a burst of 10
+	n.i.allowances = newAllowances(Allowance{AdsAnHour: 600}) // one minute's quota allows a burst of 10 ads
 	n.know(c)
 	n.notify(c, c.head)
 	n.until("the pause has a reason", func() bool {

@@ -48,7 +48,7 @@ type testChain struct {
 	mu    sync.Mutex
 	fault func(c cid.Cid, hint ipnihttp.Hint) error // injects errors into block requests
 	asked map[cid.Cid]int
-	heads atomic.Int32 // requests for the head
+	heads atomic.Int32 // the number of requests for the head
 
 	onHead atomic.Pointer[func()] // called during each request for the head
 }

@@ -154,7 +154,7 @@ func containsMH(list []multihash.Multihash, mh multihash.Multihash) bool {
 // may be fetched again.
 func TestPowerLossResumesLargeAd(t *testing.T) {
 	c := newTestChain(t)
-	mhs := testMultihashes(t, "large", 300) // 30 chunks, with a cursor after every second one
+	mhs := testMultihashes(t, "large", 300) // 30 chunks; the node saves its progress (a cursor) after every second chunk
 	ad := c.put("ctx", mhs)
 	fs := vfs.NewCrashableMem()
 	n := openNode(t, fs, c)
@@ -162,7 +162,7 @@ func TestPowerLossResumesLargeAd(t *testing.T) {
 	blocks := 0
 	cut := make(chan struct{})
 	c.setFault(func(cid.Cid, ipnihttp.Hint) error {
-		if blocks++; blocks < 21 { // the ad, and 19 chunks
+		if blocks++; blocks < 21 { // serve the first 20 blocks: the ad and 19 chunks
 			return nil
 		}
 		if blocks == 21 {
@@ -189,7 +189,7 @@ func TestPowerLossResumesLargeAd(t *testing.T) {
 	if got, err := n.store.Counts(); err != nil || got.Postings != 300 {
 		t.Errorf("counts %+v %v", got, err)
 	}
-	// Expect the ad, and the 12 chunks after the cursor at chunk 18.
+	// Only the ad and the last 12 chunks may be fetched again, because the last durable cursor is at chunk 18.
 	if again := c.timesAskedAll() - before; again != 13 {
 		t.Errorf("%d blocks fetched after the power came back, want 13", again)
 	}

@@ -62,7 +62,7 @@ func TestFrozenStoreFetchesNoEntries(t *testing.T) {
 		}
 		return jobs[0].entries != nil
 	}
-	if _, _, err := s.loadAd(t.Context(), ads[0]); err != nil { // discovers that the publisher supports batches
+	if _, _, err := s.loadAd(t.Context(), ads[0]); err != nil { // this first request detects the publisher's support for batches
 		t.Fatal(err)
 	}
 	if !load() {

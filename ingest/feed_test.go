@@ -16,7 +16,8 @@ func (f *feed) one() (j job, ok bool, wait <-chan struct{}) {
 	return jobs[0], true, nil
 }
 
-// TestFeedOfAnEndlessWalkStaysSmall checks that the feed forgets applied ads while a long walk is still running.
+// TestFeedOfAnEndlessWalkStaysSmall checks that the feed (the queue of ads to apply) forgets applied ads while a long chain walk is still
+// running.
 func TestFeedOfAnEndlessWalkStaysSmall(t *testing.T) {
 	read := func(bool, store.Position, int) ([]store.PendingAd, error) { return nil, nil }
 	f := newFeed(read, func() bool { return false })
@@ -100,7 +101,7 @@ func TestFeedGivesAnAdThatIsNotedWhileBusy(t *testing.T) {
 		t.Fatal("the ad is not given")
 	}
 	f.noteOnDisk(ad.AdRef)
-	if _, ok, _ := f.one(); ok { // reads the disk while the ad is busy
+	if _, ok, _ := f.one(); ok { // the feed finds the ad on disk again while a lane is still applying it
 		t.Fatal("the ad is given to two lanes")
 	}
 	f.done(j, time.Time{})
@@ -135,8 +136,8 @@ func TestFeedGivesNoAdThatAWalkIsWriting(t *testing.T) {
 	}
 }
 
-// TestFeedClosesOnceNothingIsLeft checks that lanes wait while the scanner may find more ads or another lane is busy, and exit when the
-// feed is drained.
+// TestFeedClosesOnceNothingIsLeft checks that the lanes (the goroutines that apply ads) wait while the scanner may find more ads, or while
+// another lane is busy. They must exit once the feed is empty.
 func TestFeedClosesOnceNothingIsLeft(t *testing.T) {
 	read := func(bool, store.Position, int) ([]store.PendingAd, error) { return nil, nil }
 	f := newFeed(read, func() bool { return false })
