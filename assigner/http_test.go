@@ -58,14 +58,14 @@ type exchange struct {
 	Note            string            `json:"note"`
 }
 
-// expected returns the recorded response, with our intentional differences applied.
+// expected returns the recorded exchange, modified where our assigner intentionally responds differently from storetheindex's.
 func (e exchange) expected() exchange {
 	switch {
 	case e.Path == "/health":
-		e.ResponseBody = "assigner ready\n" // without a version
+		e.ResponseBody = "assigner ready\n" // unlike storetheindex, we do not include a version
 		delete(e.ResponseHeaders, "Content-Length")
 	case e.Note == "JSON is not understood by the assigner":
-		e.Status, e.ResponseBody = http.StatusNoContent, "" // we accept JSON
+		e.Status, e.ResponseBody = http.StatusNoContent, "" // unlike storetheindex, we accept JSON announces
 		e.ResponseHeaders = map[string]string{"Content-Type": "application/json"}
 	}
 	return e

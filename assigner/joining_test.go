@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// playJoining starts an assigner with two indexers and runs play. A responds, and B is in mode m. If known is true, A has a pool map
-// that lists B.
+// playJoining starts an assigner with the indexers A and B, and calls play. A responds normally, and B behaves as the mode m specifies. If
+// known is true, A stores a pool map that lists B.
 func playJoining(t *testing.T, known bool, m mode, play func(s *story)) {
 	t.Helper()
 	inBubble(t, "", func(t *testing.T, s *story) {
@@ -40,8 +40,8 @@ func (s *story) silence() string {
 	return ""
 }
 
-// TestJoiningWithAssignerIsNotAFault checks that an indexer that has never responded raises no condition at first. This
-// holds whether it refuses connections or hangs, and even if a pool map lists it.
+// TestJoiningWithAssignerIsNotAFault checks that an indexer that has never responded raises no health condition shortly after the assigner
+// starts. This holds whether the indexer refuses connections or hangs, and even if a pool map lists it.
 func TestJoiningWithAssignerIsNotAFault(t *testing.T) {
 	for _, known := range []bool{false, true} {
 		for _, m := range []mode{isDown, hung} {
@@ -80,7 +80,7 @@ func TestJoiningIndexerThatNeverRespondsIsReported(t *testing.T) {
 				t.Errorf("%q after two minutes, want that B %s", said, name)
 			}
 			s.member([]string{"C", "ours"})
-			s.setMode("C", isDown) // before the assigner can poll it
+			s.setMode("C", isDown) // take C down before adding it, so that no poll of it succeeds
 			s.pool("A ours\nC ours")
 			time.Sleep(10 * time.Second)
 			if said := s.silence(); said != "" {

@@ -160,7 +160,7 @@ func holders(fakes []*fakeIndexer, word string) map[peer.ID]int {
 	return n
 }
 
-// counted reads a counter or gauge with one label.
+// counted returns the value of the named counter or gauge, for the series whose first label has the given value.
 func counted(t *testing.T, reg *prometheus.Registry, name, label string) float64 {
 	t.Helper()
 	families, err := reg.Gather()
@@ -226,8 +226,8 @@ func TestAnnouncesReachTheIndexerAssigned(t *testing.T) {
 	}
 }
 
-// pollUntil returns a function that polls done until it is true or patience expires. Use it with await for conditions that no fake
-// signals.
+// pollUntil returns a function that polls done until it returns true or a timeout expires. Pass the function to await for conditions that
+// can become true without any activity of a fake indexer.
 func pollUntil(done func() bool) func() bool {
 	return func() bool {
 		for until := time.Now().Add(patience); time.Now().Before(until); {
@@ -327,8 +327,8 @@ func hungListener(t *testing.T) string {
 	return "http://" + ln.Addr().String()
 }
 
-// TestHungIndexerDoesNotDelayOthers uses a member that accepts connections but never responds. The call timeout is far longer than
-// the test.
+// TestHungIndexerDoesNotDelayOthers adds a member that accepts connections but never responds, and sets a call timeout that is far longer
+// than the test. The other indexers must still be assigned publishers and receive their announces.
 func TestHungIndexerDoesNotDelayOthers(t *testing.T) {
 	c := newCluster(t, 2, "")
 	u := hungListener(t)
@@ -339,13 +339,13 @@ func TestHungIndexerDoesNotDelayOthers(t *testing.T) {
 	await(t, c.fakes, "announce", func() bool { return allOnce(publishers, holders(c.fakes, "1")) })
 }
 
-// TestHungIndexerDoesNotDelayForwards hangs the announce endpoint of one of
-// two indexers that both have every publisher.
+// TestHungIndexerDoesNotDelayForwards uses two indexers that both own every publisher. The announce endpoint of one hangs, and the other
+// must still receive every announce.
 func TestHungIndexerDoesNotDelayForwards(t *testing.T) {
 	c := newCluster(t, 2, "")
 	c.members[0].Ingest = hungListener(t)
 	a, _ := run(t, Config{Members: c.members, CallTimeout: 10 * time.Minute, Replication: 2})
-	publishers := publisherIDs(t, 4000, 40) // more than are sent to one indexer concurrently
+	publishers := publisherIDs(t, 4000, 40) // more publishers than the limit on concurrent announces to one indexer
 	for _, word := range []string{"1", "2"} {
 		send(t, a, publishers, word)
 		await(t, c.fakes, "announce "+word, func() bool { return allOnce(publishers, holders(c.fakes[1:], word)) })
@@ -374,7 +374,7 @@ func TestGossipIsReceived(t *testing.T) {
 	if err := there.WaitForPeer(ctx); err != nil {
 		t.Fatal(err)
 	}
-	// Pubsub may lose what is published while a connection is new.
+	// Publish repeatedly until an announce arrives, because pubsub may drop messages just after a connection is established.
 	heard := false
 	for i := 0; !heard; i++ {
 		an := announceOf(there.ID(), fmt.Sprint(i))

@@ -185,7 +185,8 @@ func TestOperatorFreezesNamedIndexer(t *testing.T) {
 	}
 }
 
-// TestRemovalIsRefusedWhereItWouldDoHarm also checks that a dry run changes nothing.
+// TestRemovalIsRefusedWhereItWouldDoHarm checks that a running indexer with the only replica of a publisher cannot be removed. It also
+// checks that a dry run changes nothing.
 func TestRemovalIsRefusedWhereItWouldDoHarm(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	for _, dry := range []bool{true, false} {
@@ -308,8 +309,8 @@ func TestOperatorBadRequestsAreRejected(t *testing.T) {
 	}
 }
 
-// TestOperatorAPIIsGuarded checks that the API requires the token if one is set, and otherwise rejects requests for a foreign host
-// name. The public listener must not serve it.
+// TestOperatorAPIIsGuarded checks that the operator's API requires the token if one is set. If none is set, the API must reject requests
+// whose Host header names another host. The public listener must not serve the API.
 func TestOperatorAPIIsGuarded(t *testing.T) {
 	ot := newOperatorTest(t, Operating{Access: admin.Access{Token: "a token of some length"}})
 	if _, err := ot.client.Intents(t.Context()); err != nil {

@@ -15,7 +15,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// twoOperators is an assigner with the two-person rule. It has clients for alice, bob and an unnamed operator.
+// twoOperators is an assigner that requires a second operator to confirm risky commands. It has clients for alice, bob and an unnamed
+// operator.
 type twoOperators struct {
 	*operatorTest
 	alice, bob, unnamed *Client
@@ -93,7 +94,8 @@ func TestProposalNeedsSecondOperator(t *testing.T) {
 	}
 }
 
-// TestProposalSurvivesRestart checks that a proposal survives a restart, can be withdrawn, and expires after a day.
+// TestProposalSurvivesRestart checks that a proposal (a command that awaits a second operator) survives a restart, can be withdrawn, and
+// expires after a day.
 func TestProposalSurvivesRestart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	o := newTwoOperators(t, file)
@@ -129,7 +131,8 @@ func TestProposalSurvivesRestart(t *testing.T) {
 	}
 }
 
-// TestProposalOverrideNeedsReason also checks that an override is recorded as a separate event, which the public page does not show.
+// TestProposalOverrideNeedsReason checks that an operator must give a reason to confirm their own proposal without a second operator. This
+// override must be recorded as a separate event. The public page must show neither the operator's name nor the reason.
 func TestProposalOverrideNeedsReason(t *testing.T) {
 	o := newTwoOperators(t, "")
 	ctx := t.Context()

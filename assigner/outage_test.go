@@ -15,7 +15,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// poolOf starts an assigner for the given members in a bubble, waits until it has polled them, and runs play.
+// poolOf starts an assigner for the given members in a synctest bubble, waits until the assigner has polled them, and calls play.
 func poolOf(t *testing.T, members string, play func(s *story)) {
 	t.Helper()
 	inBubble(t, "", func(t *testing.T, s *story) {
@@ -31,7 +31,8 @@ func (s *story) pass(d time.Duration) {
 	synctest.Wait()
 }
 
-// said returns the texts of the member events after *since, and advances *since.
+// said returns the texts of the events about pool members that are newer than the sequence number *since. It then sets *since to the newest
+// sequence number.
 func (s *story) said(since *uint64) (texts []string) {
 	found, newest := s.assigner.events.Find(EventQuery{Since: *since})
 	*since = newest
@@ -101,8 +102,8 @@ func TestOutageNamesIndexerAndRemedy(t *testing.T) {
 	}
 }
 
-// m returns the text that must follow the indexer's name in the health message. That text always starts with "it ". A remedy that
-// starts with "it " is expected there in full. Any other remedy comes later in the message, so m returns only "it ".
+// m returns the text that must directly follow the indexer's name in the health message. If remedy starts with "it ", that text is the
+// complete remedy. Any other remedy appears later in the message, so m returns only the prefix "it ".
 func m(remedy string) string {
 	if strings.HasPrefix(remedy, "it ") {
 		return remedy
@@ -110,7 +111,8 @@ func m(remedy string) string {
 	return "it "
 }
 
-// TestExplainNamesIndexersThatCannotBeUsed checks that the explanation of a waiting publisher says why the indexer is unusable.
+// TestExplainNamesIndexersThatCannotBeUsed covers a publisher that cannot be assigned, because the only indexer is unusable. The result of
+// explain for that publisher must say what is wrong with the indexer.
 func TestExplainNamesIndexersThatCannotBeUsed(t *testing.T) {
 	poolOf(t, "A ours", func(s *story) {
 		s.ours["A"].set(func() { s.ours["A"].change("owned", []peer.ID{"p"}) })
@@ -141,7 +143,7 @@ func TestOutagesAreEvents(t *testing.T) {
 		s.setMode("B", up)
 		s.pass(30 * time.Second)
 		back := s.said(&since)
-		for n := range back { // the next poll detects an outage up to a second late
+		for n := range back { // the reported duration can be a second short, because an outage is detected only at the next poll
 			back[n] = strings.Replace(back[n], "after 1m59s", "after 2m", 1)
 		}
 		s.mustSay(back, "admin.B is responding again after 2m")
@@ -220,8 +222,8 @@ func TestCallErrorsStartWithCause(t *testing.T) {
 	}
 }
 
-// TestUnfetchedPublisherIsReportedWithCause checks that the explanation, the member list and the assignments all report a publisher
-// that was never fetched.
+// TestUnfetchedPublisherIsReportedWithCause covers a publisher whose head its owner has never fetched. The result of explain, the member
+// list and the list of assignments must all report this problem.
 func TestUnfetchedPublisherIsReportedWithCause(t *testing.T) {
 	poolOf(t, "A ours", func(s *story) {
 		s.ours["A"].set(func() {

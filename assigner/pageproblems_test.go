@@ -114,8 +114,8 @@ func TestPageShowsProblemsAndRemedies(t *testing.T) {
 	}
 }
 
-// TestPageSearchListsUnavailablePublishersFirst checks that a search for a down indexer shows its unavailable publishers, regardless
-// of how many others it has.
+// TestPageSearchListsUnavailablePublishersFirst searches for the publishers of an indexer that is down. The results are truncated, so they
+// must start with the publishers that have no replica on another indexer.
 func TestPageSearchListsUnavailablePublishersFirst(t *testing.T) {
 	a, now := idleAssigner(t, "up", "down"), time.Now()
 	learn := func(name string, publishers ...peer.ID) {

@@ -231,8 +231,8 @@ func TestPageOfLargePoolIsBounded(t *testing.T) {
 
 func leavingOf(full, _ *page.Pool) []page.Leaving { return full.Leaving }
 
-// TestPageMeasuresHandoffProgressFromFreeze checks that the page measures the progress of handoffs from the state at the time of the
-// freeze.
+// TestPageMeasuresHandoffProgressFromFreeze checks that the page shows the progress of a frozen indexer's handoffs relative to the number
+// of publishers that the indexer had when it froze.
 func TestPageMeasuresHandoffProgressFromFreeze(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	show := func(frozen bool, owned, held int) []string {

@@ -51,7 +51,7 @@ func TestLostIndexerIsNotReplacedByEmptyDisk(t *testing.T) {
 	m := ot.pool.Map(time.Now())
 	later := newOperatorTest(t, Operating{})
 	later.pool.SetMembers(nil, time.Now())
-	if err := later.SetPool(later.cfg.Members); err != nil { // no member has been polled yet
+	if err := later.SetPool(later.cfg.Members); err != nil { // adds the members again, so that none of them counts as polled
 		t.Fatal(err)
 	}
 	later.pool.LearnMap(url("admin", "y"), &m, time.Now())
@@ -186,11 +186,11 @@ func (rt *removedTest) without(name string) []admin.PoolMember {
 	return slices.DeleteFunc(slices.Clone(rt.cfg.Members), func(m admin.PoolMember) bool { return m.Admin == url("admin", name) })
 }
 
-// TestRemovedIndexerContentIsMissing removes an indexer that is down. Its content counts as missing until other indexers have it, or an
-// operator gives it up.
+// TestRemovedIndexerContentIsMissing removes an indexer that is down. Its content must count as missing until other indexers have it, or
+// until an operator accepts the loss by removing the indexer a second time.
 func TestRemovedIndexerContentIsMissing(t *testing.T) {
 	rt := newRemovedTest(t)
-	for _, want := range []judge.State{judge.Silent, judge.Waiting} { // the second removal gives the content up
+	for _, want := range []judge.State{judge.Silent, judge.Waiting} { // the second removal accepts the loss of the content
 		if _, err := rt.client.Remove(t.Context(), rt.x.id.String(), false, Wish{}); err != nil {
 			t.Fatal(err)
 		}

@@ -45,7 +45,7 @@ func TestPoolMapCannotLeakTokens(t *testing.T) {
 	}
 }
 
-// poolPage returns the assigner's response to frontends.
+// poolPage returns the description of the pool that the assigner serves to frontends.
 func (s *story) poolPage() PoolPage {
 	s.assigner.pool.AwaitFirstPlan()
 	return s.assigner.pages.Summary(time.Now(), false)
@@ -94,7 +94,7 @@ func TestPoolMapIsAwaitedAfterIntentsAreLost(t *testing.T) {
 		s.stop()
 		s.fakes["A"].set(func() { s.fakes["A"].mode = isDown })
 		s.mustStart()
-		for range 2 { // longer than the grace period
+		for range 2 { // the pool must still be incomplete after 10 minutes, when the grace period has passed
 			if p := s.poolPage(); !p.Incomplete || len(p.Members) != 1 {
 				t.Errorf("%d members, incomplete %v: the indexer with the map does not answer", len(p.Members), p.Incomplete)
 			}
@@ -113,8 +113,8 @@ func TestPoolMapIsAwaitedAfterIntentsAreLost(t *testing.T) {
 	})
 }
 
-// TestPoolMapLetsSuccessorReportCompletePool checks that once an assigner has read all pool maps, its successor reports a complete pool
-// even if a member is down.
+// TestPoolMapLetsSuccessorReportCompletePool restarts an assigner several times. Once one run has read the pool maps of all indexers, later
+// runs must report the member list as complete even if a member is down.
 func TestPoolMapLetsSuccessorReportCompletePool(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	inBubble(t, "", func(t *testing.T, s *story) {
@@ -145,7 +145,7 @@ func TestPoolMapOwnerReceivesEarlierAnnounce(t *testing.T) {
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)
 		s.pool("A ours")
-		for _, word := range []string{"first", "second"} { // the first assigner writes the pool map
+		for _, word := range []string{"first", "second"} { // the first run writes the pool map, which the second run reads
 			s.fakes["A"].set(func() { s.fakes["A"].mode = isDown })
 			s.mustStart()
 			if err := s.assigner.announces.Hear(t.Context(), announceOf(publisher, word)); err != nil {

@@ -29,8 +29,8 @@ func historyOf(log *events.Log, id peer.ID) string {
 	return strings.Join(words, " ")
 }
 
-// TestHistoryHasEachStateAndWhoAskedForIt follows an indexer from its first poll until it leaves the pool. Short outages are not
-// recorded.
+// TestHistoryHasEachStateAndWhoAskedForIt follows an indexer from its first poll until it leaves the pool. The indexer's state history must
+// list each state, with the operator who requested it, but must omit short outages.
 func TestHistoryHasEachStateAndWhoAskedForIt(t *testing.T) {
 	poolOf(t, "A ours\nB ours", func(s *story) {
 		b := s.ours["B"]
@@ -52,7 +52,7 @@ func TestHistoryHasEachStateAndWhoAskedForIt(t *testing.T) {
 		s.pass(time.Minute)
 		then("read", "")
 		why := Wish{By: "alice", Reason: "disk is dying"}
-		b.set(func() { b.mode = hungSteps }) // keeps the publisher from moving
+		b.set(func() { b.mode = hungSteps }) // the indexer's steps hang, so its publisher cannot move and the drain cannot finish
 		wish(func(in *intents.Requests) error {
 			return in.Drain(intents.Drain{Indexer: "B", Wish: why})
 		})
@@ -89,7 +89,8 @@ func TestHistoryHasEachStateAndWhoAskedForIt(t *testing.T) {
 	})
 }
 
-// TestHistoryHasWhoAddedAndRemovedAnIndexer adds and removes an indexer through the operator's API.
+// TestHistoryHasWhoAddedAndRemovedAnIndexer checks that an indexer's state history names the operators who added and removed it through the
+// API.
 func TestHistoryHasWhoAddedAndRemovedAnIndexer(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	if _, err := ot.client.Add(t.Context(), poolLine(t, "find=h:1 ingest=h:2 admin=h:3"), Wish{By: "alice", Reason: "more room"}); err != nil {
@@ -103,8 +104,8 @@ func TestHistoryHasWhoAddedAndRemovedAnIndexer(t *testing.T) {
 	}
 }
 
-// TestHistoryOutlivesTheAssigner checks that the history is stored next to the intents file, and that restarting the assigner adds no
-// entry.
+// TestHistoryOutlivesTheAssigner checks that the state history of indexers is stored next to the intents file, and that restarting the
+// assigner adds no entry.
 func TestHistoryOutlivesTheAssigner(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "intents")
 	for range 3 {
@@ -114,14 +115,14 @@ func TestHistoryOutlivesTheAssigner(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
-		if err := ot.events.Run(ctx); err != nil { // writes what is queued
+		if err := ot.events.Run(ctx); err != nil { // writes the queued events and returns, because ctx is canceled
 			t.Fatal(err)
 		}
 		ot.Close()
 	}
 }
 
-// TestHistoryAppearsOnPoolPage also checks that only operators see who requested a state.
+// TestHistoryAppearsOnPoolPage checks that the pool page shows an indexer's state history. Only operators may see who requested a state.
 func TestHistoryAppearsOnPoolPage(t *testing.T) {
 	ot := newOperatorTest(t, Operating{})
 	if _, err := ot.client.Drain(t.Context(), ot.x.id.String(), Wish{By: "alice", Reason: "disk is dying"}); err != nil {

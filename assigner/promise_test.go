@@ -232,7 +232,7 @@ func TestAnnounceReplacesPendingOne(t *testing.T) {
 
 const journalFile = "announces.journal"
 
-// killed copies a journal as kill -9 would leave it.
+// killed copies the journal in dir to a new directory, which it returns. The copy has the contents that kill -9 would leave.
 func killed(t *testing.T, dir string) string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(dir, journalFile))
@@ -326,7 +326,7 @@ func TestAnnounceGets503IfJournalIsFull(t *testing.T) {
 	if got := testutil.ToFloat64(a.announceMetrics.Unavailable.WithLabelValues("journal_full")); int(got) != codes[503] {
 		t.Errorf("counted %v of %v", got, codes)
 	}
-	// A newer announce still fits if it replaces one that is in the journal.
+	// Although the journal is full, it must accept an announce that replaces an older one of the same publisher.
 	if w := putAnnounce(a, announceOf(realID(t, 0), "i"), false); w.Code != http.StatusNoContent {
 		t.Errorf("newer one: %d %s", w.Code, w.Body)
 	}

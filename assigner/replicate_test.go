@@ -14,7 +14,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 )
 
-// withPool runs play in a bubble, with an assigner that has read a pool of fake Signpost indexers.
+// withPool calls play in a synctest bubble, with an assigner that has polled a pool of fake Signpost indexers.
 func withPool(t *testing.T, members string, play func(t *testing.T, s *story)) {
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)
@@ -143,7 +143,7 @@ func TestAssignerMovesNothingWhenItsPartitionFromAllIndexersEnds(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Minute)
-		for _, name := range s.names() { // one at a time, so that their retries are not synchronized
+		for _, name := range s.names() { // stop the indexers one at a time, so that the assigner retries them at different times
 			s.setMode(name, isDown)
 			time.Sleep(3 * time.Second)
 		}
@@ -191,7 +191,7 @@ func TestAssignerWithoutItsFileFindsThePoolThroughARemovedIndexer(t *testing.T) 
 		s.add("b")
 		s.mustCommand(http.MethodDelete, operators.MembersPath+"?indexer="+url("admin", "a"), "")
 		time.Sleep(time.Minute)
-		s.add("c") // the removed indexer does not learn of this
+		s.add("c") // indexer a has been removed, so it never learns that c was added
 		s.stop()
 		s.setMode("b", isDown)
 		s.mustStart()

@@ -65,7 +65,7 @@ func TestStandbyIsPassiveUntilPrimaryIsGone(t *testing.T) {
 					&announce.StatusError{Code: 503}: http.StatusServiceUnavailable,
 				} {
 					answer = err
-					for range 2 { // Curio repeats identical announces
+					for range 2 { // send the same announce twice, as Curio publishers do
 						w := putAnnounce(s.assigner, announceOf(r, "direct"), false)
 						if w.Code != want || want == http.StatusServiceUnavailable && w.Header().Get("Retry-After") == "" {
 							t.Errorf("direct announce to which the primary says %v: %d %s", err, w.Code, w.Body)
@@ -185,8 +185,8 @@ func TestHealthOfThePrimaryIsItsStatus(t *testing.T) {
 	}
 }
 
-// TestStandbyKnowsMembersAddedAtPrimary checks that a standby learns added members from the pool map, although its own
-// intents have none.
+// TestStandbyKnowsMembersAddedAtPrimary covers a member that an operator added at the primary assigner. The standby assigner has no intent
+// for that member, so it must learn the member from the pool map on the indexers.
 func TestStandbyKnowsMembersAddedAtPrimary(t *testing.T) {
 	inBubble(t, "", func(t *testing.T, s *story) {
 		s.ours = make(map[string]*oursIndexer)
@@ -214,8 +214,8 @@ func TestStandbyKnowsMembersAddedAtPrimary(t *testing.T) {
 	})
 }
 
-// TestStandbyForwardsAnnounceToReturningPrimary checks that a standby forwards an undelivered announce when the primary returns. The
-// primary returns before the standby becomes active, with or without a restart of the standby.
+// TestStandbyForwardsAnnounceToReturningPrimary sends an announce to a standby assigner while the primary is briefly down. The primary
+// returns before the standby becomes active. The standby must then forward the announce, even if it has restarted in the meantime.
 func TestStandbyForwardsAnnounceToReturningPrimary(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
 		inBubble(t, "A", func(t *testing.T, s *story) {

@@ -51,8 +51,8 @@ type story struct {
 	intents string // path of the intents file; empty for none
 
 	announces AnnounceConfig
-	journal   announces.JournalConfig                                        // without Dir
-	primary   func(ctx context.Context, u string) error                      // answers health checks
+	journal   announces.JournalConfig                                        // journal settings other than the directory
+	primary   func(ctx context.Context, u string) error                      // answers a standby's health checks of the primary
 	other     func(ctx context.Context, u string, a announce.Announce) error // receives announces that are forwarded outside the pool
 
 	assigner *Assigner
@@ -122,7 +122,7 @@ func (s *story) member(fields []string) admin.PoolMember {
 			s.ours[name] = newOurs(s.fakes[name])
 			continue
 		}
-		if f == "valid-id" { // makes intents that name the indexer parsable
+		if f == "valid-id" { // use a real peer ID, so that an intents file that names this indexer can be parsed
 			s.fakes[name].id = realID(s.t, int64(name[0]))
 		}
 		if presets, ok := strings.CutPrefix(f, "preset="); ok {
@@ -137,7 +137,7 @@ func (s *story) member(fields []string) admin.PoolMember {
 	return m
 }
 
-// served returns the head that any of the indexers has received for the publisher.
+// served returns a head that one of the fake indexers has received for the publisher, or cid.Undef if none has received one.
 func (s *story) served(publisher peer.ID) (head cid.Cid) {
 	for _, f := range s.fakes {
 		f.set(func() {
@@ -181,7 +181,7 @@ func (s *story) start(td *datadriven.TestData) string {
 			} else if f := s.byURL(u); f != nil {
 				err = f.announced(ctx, a)
 			} else {
-				err = s.other(ctx, u, a) // another assigner
+				err = s.other(ctx, u, a) // the URL is not an indexer's, so the receiver is another assigner
 			}
 			if err == announce.ErrNotAllowed {
 				return &announce.StatusError{Code: 403}
@@ -370,7 +370,7 @@ func (s *story) plan() string {
 	return "nothing"
 }
 
-// explain formats the explanation of a publisher's placement.
+// explain formats the result of Explain for a publisher: which indexers have it, the planned steps, and what it is waiting for.
 func (s *story) explain(td *datadriven.TestData) string {
 	x := Explain(s.assigner.pool.Peek(time.Now()), peer.ID(td.CmdArgs[0].Key))
 	var b strings.Builder

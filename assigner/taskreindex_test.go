@@ -15,14 +15,14 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/operators"
 )
 
-// reindexing is the part of the fake indexer type restartable that simulates a reindex.
+// reindexing holds the state with which a fake indexer (see the type restartable) simulates a reindex.
 type reindexing struct {
 	takes   time.Duration // duration of a reindex
 	until   time.Time
 	asked   int
 	refuses error
 	passes  int // number of publishers that the indexer skips when the reindex starts
-	closed  int // number of publishers that are closed during the reindex, and therefore skipped
+	closed  int // number of publishers that the indexer stops owning during the reindex, and therefore skips
 	lost    float64
 	whole   int  // number of successful MarkWhole calls
 	silent  bool // the indexer does not report its progress
@@ -68,7 +68,7 @@ func (r *restartable) tell(n *admin.NodeStatus) {
 // newReindexTest returns an upgradeTest whose indexers take five seconds for a reindex.
 func newReindexTest(t *testing.T, dir string) *upgradeTest {
 	u := newUpgradeTest(t, dir)
-	u.unheld = true // indexers may go down without a hold
+	u.unheld = true // do not fail the test if an indexer is down without a maintenance hold
 	for _, r := range u.nodes {
 		r.takes = 5 * time.Second
 	}
@@ -121,8 +121,8 @@ func (u *upgradeTest) text(n int) string {
 	return all[len(all)-1].Steps[n].Text
 }
 
-// TestReindexIsSequentialAcrossKills kills the assigner at each tick in turn. Every indexer must be reindexed exactly
-// once, and never two at the same time.
+// TestReindexIsSequentialAcrossKills runs a reindex many times, and kills and restarts the assigner at a different tick in each run. Every
+// indexer must be reindexed exactly once, and never two at the same time.
 func TestReindexIsSequentialAcrossKills(t *testing.T) {
 	for kill := range 30 {
 		dir := t.TempDir()
@@ -149,8 +149,8 @@ func TestReindexIsSequentialAcrossKills(t *testing.T) {
 	}
 }
 
-// TestReindexRepeatsUnrecordedRequest covers an assigner that is killed after it has sent the reindex request, but before it
-// has stored that fact.
+// TestReindexRepeatsUnrecordedRequest covers an assigner that is killed after it has sent the reindex request, but before it has stored
+// that fact. After the restart, the assigner must send the request again and finish the task.
 func TestReindexRepeatsUnrecordedRequest(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -290,8 +290,8 @@ func TestReindexWaitsForFrozenIndexer(t *testing.T) {
 	})
 }
 
-// TestReindexMarksDamagedIndexersComplete checks that with MarkWhole, each indexer is marked as complete when its reindex finishes,
-// unless it has skipped publishers.
+// TestReindexMarksDamagedIndexersComplete checks the MarkWhole setting. An indexer that has lost index entries must be marked as complete
+// when its reindex finishes, unless the reindex has skipped publishers.
 func TestReindexMarksDamagedIndexersComplete(t *testing.T) {
 	t.Run("passed over at once", func(t *testing.T) { marksWhole(t, func(r *restartable) { r.passes = 3 }) })
 	t.Run("closed meanwhile", func(t *testing.T) { marksWhole(t, func(r *restartable) { r.closed = 3 }) })

@@ -14,8 +14,8 @@ import (
 
 const allDone = "done: done done done"
 
-// TestUpgradeResumesAfterAnyKill kills the assigner, and the client that runs the restart commands, at each tick in turn. Every
-// indexer must be restarted exactly once, and never two at the same time.
+// TestUpgradeResumesAfterAnyKill runs an upgrade many times. Each run kills and restarts the assigner, and the client that runs the restart
+// commands, at a different tick. Every indexer must be restarted exactly once, and never two at the same time.
 func TestUpgradeResumesAfterAnyKill(t *testing.T) {
 	for kill := range 70 {
 		dir := t.TempDir()
@@ -67,7 +67,7 @@ func TestUpgradeStopsAtAnyKindOfFailure(t *testing.T) {
 				u.until("running: done pending pending")
 				bad := u.nodes[1]
 				c.breaks(bad)
-				u.unheld = true // the indexer may stay down after its hold has ended
+				u.unheld = true // do not fail the test if the indexer stays down after its maintenance hold has ended
 				for range 200 {
 					u.tick(true)
 				}
@@ -109,7 +109,8 @@ func TestUpgradeWaitsUntilRestartIsSafe(t *testing.T) {
 		defer func() { u.Close() }()
 		u.begin()
 		other := u.nodes[2]
-		other.frozen, other.heldUntil, other.mode = true, time.Now().Add(time.Hour), isDown // the reason for the outage is irrelevant
+		// An indexer that is down must block the upgrade even if it is in a maintenance hold.
+		other.frozen, other.heldUntil, other.mode = true, time.Now().Add(time.Hour), isDown
 		for range 100 {
 			u.tick(true)
 		}
@@ -165,9 +166,9 @@ func TestUpgradeReportsHeldIndexerToFrontends(t *testing.T) {
 	})
 }
 
-// TestUpgradeKeepsPublishersOfHeldIndexer checks that an indexer that is down keeps its publishers until its hold ends, even after the
-// grace period. Frontends still rely on its last report, and a new owner could have less content if the publisher has restarted its
-// chain.
+// TestUpgradeKeepsPublishersOfHeldIndexer checks that an indexer that is down keeps its publishers until its maintenance hold ends, even
+// after the grace period. Frontends still rely on the indexer's last report, and a new owner could have less content if the publisher has
+// restarted its chain.
 func TestUpgradeKeepsPublishersOfHeldIndexer(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -194,7 +195,8 @@ func TestUpgradeKeepsPublishersOfHeldIndexer(t *testing.T) {
 	})
 }
 
-// TestUpgradeLeavesRestartsToOrchestrator checks that an indexer's step stays ready until an external orchestrator restarts it.
+// TestUpgradeLeavesRestartsToOrchestrator checks that the upgrade step for an indexer stays in the state "ready" until an external
+// orchestrator restarts the indexer.
 func TestUpgradeLeavesRestartsToOrchestrator(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {

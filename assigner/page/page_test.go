@@ -34,7 +34,7 @@ func newID(t testing.TB) peer.ID {
 	return id
 }
 
-// get requests the page for the pool p and the publisher d.
+// get requests a page with the given query, from a handler that serves p as the pool and d as the details of any publisher.
 func get(t testing.TB, access Access, p *Pool, d *Detail, query string) *http.Response {
 	t.Helper()
 	h := Handler(Config{Access: access, Pool: func() *Pool { return p }, Publisher: func(peer.ID) *Detail { return d },
@@ -329,8 +329,8 @@ func TestPageLimitsConcurrentRenders(t *testing.T) {
 	}
 }
 
-// TestFiguresAreLabelled checks that a usage is labelled as disk or quota, that a small rate has no ambiguous SI prefix, and
-// that an error message starts with its cause.
+// TestFiguresAreLabelled checks the formatting of an indexer's row. Storage usage must be labelled as disk or quota, a rate below 1 must
+// have no SI prefix, and an error message must start with its cause.
 func TestFiguresAreLabelled(t *testing.T) {
 	body := textOf(t, get(t, ReadOnly, &Pool{Nodes: []Node{{ID: newID(t), Name: "10.0.0.7:3", State: "active", Usage: 50, UsageOf: "quota", QuotaUsage: 50, QuotaBytes: 1 << 30, DiskUsage: 12.5, FreeBytes: 1 << 30, Rate: 0.5702,
 		Error: `read status: Get "http://a:3/status": dial tcp 10.0.0.7:3: connect: connection refused`}}}, nil, "part=live"))

@@ -8,9 +8,9 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// balanced simulates a pool whose publishers have Zipf-distributed loads with exponent s. It checks that the load becomes and stays
-// even in two phases: starting from an empty pool, and after more nodes are added. join is the number of added nodes. Each phase adds
-// a row to table.
+// balanced simulates a pool whose publishers have Zipf-distributed loads with exponent s. The simulation has two phases: the pool starts
+// empty, and later gets more nodes, as many as the parameter join specifies. In each phase, the load must become even and stay even. Each
+// phase adds a row to table.
 func balanced(t *testing.T, cfg Config, publishers int, s float64, join int, stays time.Duration, table *Table) *World {
 	t.Helper()
 	quiet := cfg
@@ -30,12 +30,12 @@ func balanced(t *testing.T, cfg Config, publishers int, s float64, join int, sta
 		if !even || last.maxToMean > last.balanceBound() {
 			t.Errorf("s=%.1f, %s: max/mean is %.3f, want at most %.3f", s, what, last.maxToMean, last.balanceBound())
 		}
-		limit := least + max(least*3/10, 5) // the heuristic is relatively worse when few moves are needed
+		limit := least + max(least*3/10, 5) // allow 30% more moves than the minimum, but at least 5 more, because small counts vary more
 		if moves > limit {
 			t.Errorf("s=%.1f, %s: %d moves, at least %d", s, what, moves, least)
 		}
 	}
-	// Balancing was disabled so far, because the loads of the first minutes are mostly noise.
+	// Enable balancing only now, because the loads that are measured in the first minutes are mostly noise.
 	w.cfg.Moves = cfg.Moves
 	w.RestartAssigner(0)
 	row("from empty")

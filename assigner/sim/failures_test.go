@@ -9,9 +9,9 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// disturb applies one random event to the pool: a crash, the loss of a node, a freeze, a join, or the restart of an assigner. Most
-// crashed nodes return within the grace period. At most a quarter of the nodes are down or frozen at a time. The map ends records when
-// and how each of those nodes recovers.
+// disturb applies one random event to the pool: a crash, the loss of a node, a freeze, a join, or the restart of an assigner. Most crashed
+// nodes return within the grace period. At most a quarter of the nodes are down or frozen at a time. For each such node, disturb records in
+// the parameter ends when and how the node recovers.
 func disturb(w *World, ends map[*node]end) {
 	n := w.nodes[w.rand.IntN(len(w.nodes))]
 	switch what := w.rand.IntN(100); {
@@ -38,8 +38,9 @@ type end struct {
 	do func()
 }
 
-// These constants limit how often a publisher is moved for balance, on average per day, while the pool is disturbed about every half
-// hour. Runs without SIGNPOST_SOAK get the higher limit, because the load is still uneven during the first hours.
+// These constants are upper limits for the average number of balancing moves per publisher and day, in a pool that has a random event about
+// every half hour. The higher limit applies to the short runs without SIGNPOST_SOAK, because the load is still uneven during the first
+// hours.
 const (
 	mostMovesADay   = 4
 	mostMovesAtOnce = 25
@@ -67,7 +68,7 @@ func failures(t *testing.T, cfg Config, publishers int, days float64, table *Tab
 	}
 	perDay := float64(w.moves) / float64(len(w.publishers)) / days
 	table.Add(what, days, len(w.publishers), w.longestOwnerless, w.longestSurplus, w.unexplained, w.moves, perDay)
-	// A restarted assigner starts the grace period again.
+	// The limit allows two grace periods, because an assigner that restarts begins the grace period again.
 	if limit := 2*cfg.Grace + time.Minute; w.longestOwnerless > limit {
 		t.Errorf("%s: a publisher had no owner for %s, want at most %s", what, w.longestOwnerless, limit)
 	}

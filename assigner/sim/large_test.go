@@ -8,13 +8,14 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// planTimes returns the median and maximum duration of the plans, starting at index from.
+// planTimes returns the median and maximum time that it took to compute a plan. It considers only the plans in w.planning[from:].
 func (w *World) planTimes(from int) (median, longest time.Duration) {
 	took := slices.Sorted(slices.Values(w.planning[from:]))
 	return took[len(took)/2], took[len(took)-1]
 }
 
-// TestLargePoolIsPlannedWithinAPoll lets two assigners fill an empty pool, and then freezes and loses some of its nodes.
+// TestLargePoolIsPlannedWithinAPoll lets two assigners fill an empty pool, and then freezes and loses some of its nodes. In each phase,
+// every publisher must get an owner, and the median planning time must not exceed the poll interval.
 func TestLargePoolIsPlannedWithinAPoll(t *testing.T) {
 	nodes, publishers := 100, 1_000
 	if soak() {

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 // soak reports whether the simulations should run at full size.
 func soak() bool { return os.Getenv("SIGNPOST_SOAK") != "" }
 
-// plot writes p as an SVG file, if the flag for plots is set.
+// plot writes p as an SVG file to the directory that the -plots flag names. It does nothing if the flag is not set.
 func plot(t *testing.T, p Plot, name string) {
 	if *plots == "" {
 		return

@@ -65,7 +65,7 @@ func (c *journalCase) open() (words []string) {
 	return words
 }
 
-// mustKeep adds an announce, and waits until it is on disk.
+// mustKeep adds an announce whose head is derived from word, and waits until the announce is on disk.
 func (c *journalCase) mustKeep(publisher int, word string) {
 	c.t.Helper()
 	if err := c.Accept(c.t.Context(), announcetest.Of(announcetest.Publisher(publisher), word)); err != nil {
@@ -112,9 +112,9 @@ func TestJournalKeepsTheNewestOfEachPublisherUntilAnOwnerHasIt(t *testing.T) {
 	}
 	c.mustKeep(0, "new 0")
 	c.take(1, 2)
-	c.take(0, 1)                                       // has no effect, because a newer announce has replaced this one
-	c.Close()                                          // flushes the records that no sender waits for
-	for _, when := range []string{"first", "second"} { // opening must not change the contents
+	c.take(0, 1)                                       // has no effect, because "new 0" has replaced the announce "old 0"
+	c.Close()                                          // flushes the delivery records, which are written asynchronously
+	for _, when := range []string{"first", "second"} { // opening the journal must not change its contents
 		if got := c.open(); !slices.Equal(got, []string{"2@old 2", "0@new 0"}) {
 			t.Errorf("%s time: found %v", when, got)
 		}
@@ -182,7 +182,7 @@ func TestJournalDamageLosesOnlyAffectedRecord(t *testing.T) {
 	}
 	file := c.file()
 	c.Close()
-	for at := ends[0]; at < ends[2]; at++ { // the second and third record
+	for at := ends[0]; at < ends[2]; at++ { // damage each byte of the second and third records in turn
 		hit := slices.Clone(file)
 		hit[at] ^= 0x55
 		lost := 1
@@ -223,7 +223,8 @@ func TestJournalSkipsHostileRecords(t *testing.T) {
 }
 
 func TestJournalRecordCannotBeForgedByAnnounce(t *testing.T) {
-	// A publisher embeds a forged record in an announce, and the enclosing record is then damaged.
+	// A publisher embeds a forged journal record in an announce, and the enclosing record is then damaged. When the journal skips the
+	// damage, it must not accept the forged record.
 	other := newSalt()
 	inner, err := encode(announcetest.Of(announcetest.Publisher(1), "forged"), time.Now())
 	if err != nil {
@@ -496,7 +497,7 @@ func TestJournalEvictsAnnouncesFromFuture(t *testing.T) {
 			n++
 		}
 	})
-	synctest.Test(t, func(t *testing.T) { // each bubble starts at the same date
+	synctest.Test(t, func(t *testing.T) { // a new bubble resets the fake clock, so the time is a year earlier again
 		c := newTableCase(t, journal)
 		defer c.Close()
 		if err := c.hear(n, "h"); err == nil {

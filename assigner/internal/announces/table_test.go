@@ -25,9 +25,9 @@ import (
 type fakePool struct {
 	mu     sync.Mutex
 	owned  map[peer.ID]bool
-	answer error    // the result of sending an announce
-	calls  int      // announces sent to the indexer
-	got    []string // heads that it has accepted
+	answer error    // the error that Announce returns; nil if the indexer accepts announces
+	calls  int      // number of announces sent to the indexer
+	got    []string // heads of the announces that the indexer has accepted
 }
 
 func (p *fakePool) Having(publisher peer.ID) []Indexer {
@@ -70,7 +70,7 @@ type tableCase struct {
 	*Table
 	t    *testing.T
 	pool *fakePool
-	out  *fakePool // a receiver outside the pool
+	out  *fakePool // records the announces that are forwarded to a URL outside the pool
 }
 
 func newTableCase(t *testing.T, journal JournalConfig) *tableCase {
@@ -109,7 +109,7 @@ func (c *tableCase) hear(publisher int, word string) error {
 	return c.Hear(c.t.Context(), announcetest.Of(announcetest.Publisher(publisher), word))
 }
 
-// mustHear adds an announce, and waits until the resulting work is done.
+// mustHear adds an announce to the table, and waits until the table's goroutines are idle.
 func (c *tableCase) mustHear(publisher int, word string) {
 	c.t.Helper()
 	if err := c.hear(publisher, word); err != nil {
@@ -185,8 +185,8 @@ func TestTableSurvivesFloodOfUnknownPublishers(t *testing.T) {
 	}
 }
 
-// TestTableBoundsDeliveredAnnounces checks the size limit for delivered announces, which are kept only for indexers that get the publisher
-// later.
+// TestTableBoundsDeliveredAnnounces checks that the memory for delivered announces is limited. The table keeps such announces only so that
+// it can send them to indexers that are assigned the publisher later.
 func TestTableBoundsDeliveredAnnounces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTableCase(t, JournalConfig{})
@@ -210,7 +210,7 @@ func TestReceiversGetTheNewestOnce(t *testing.T) {
 		synctest.Wait()
 		c.pool.expect(t, 1, "2")
 		c.out.expect(t, 1, "2")
-		c.mustHear(1, "2") // sent again, because the publisher may have fixed a fetch problem
+		c.mustHear(1, "2") // a repeated announce is sent to the owner again, because the publisher may have fixed a fetch problem
 		c.pool.expect(t, 2, "2", "2")
 		c.out.expect(t, 1, "2")
 		c.mustHear(1, "3")
@@ -243,7 +243,7 @@ func TestGossipOfAPublisherThatMovesOrReturnsReachesItsOwner(t *testing.T) {
 		hearAt(b)
 		hearAt(a)
 		c.pool.expect(t, 3, "1", "1", "1")
-		hearAt(a) // a duplicate that arrived by another route
+		hearAt(a) // a duplicate of the previous announce, which must not be sent to the owner again
 		c.pool.expect(t, 3, "1", "1", "1")
 		time.Sleep(8 * 24 * time.Hour)
 		hearAt(a)

@@ -65,7 +65,8 @@ func TestChartsStartEmptyIfFileIsDamaged(t *testing.T) {
 	}
 }
 
-// TestChartFitsItsData checks that a chart spans its samples, up to a day, and shows the largest known value of each interval.
+// TestChartFitsItsData checks that a chart's time axis covers only the period that has samples, up to a day. Each point must show the
+// largest known value in its interval.
 func TestChartFitsItsData(t *testing.T) {
 	d := Open("", slog.New(slog.DiscardHandler))
 	begin, minute := time.Now().Truncate(time.Minute), 0

@@ -40,7 +40,7 @@ func TestEventsAreFoundByNumberAndSubject(t *testing.T) {
 		{Query{}, "[1 2 3 4 5 6]"},
 		{Query{Since: 4}, "[5 6]"},
 		{Query{Since: 6}, "[]"},
-		{Query{Since: 600}, "[1 2 3 4 5 6]"}, // a sequence number from before a restart
+		{Query{Since: 600}, "[1 2 3 4 5 6]"}, // Since is beyond the newest event, as after a restart, so all events match
 		{Query{Limit: 2}, "[5 6]"},
 		{Query{Publisher: "P"}, "[1 3 5]"},
 		{Query{Indexer: "X", Limit: 1}, "[6]"},
@@ -175,8 +175,8 @@ func TestEventsStayInMemoryIfDiskStalls(t *testing.T) {
 	}
 }
 
-// TestHistoryFollowsTheIndexer checks that an indexer's history continues at a new address, and omits the previous indexer at that
-// address.
+// TestHistoryFollowsTheIndexer checks the state history of an indexer that moves to another address. The history must include the indexer's
+// states at both addresses, but not the states of other indexers that have used those addresses.
 func TestHistoryFollowsTheIndexer(t *testing.T) {
 	l := &Log{log: slog.New(slog.DiscardHandler)}
 	for _, e := range []Event{

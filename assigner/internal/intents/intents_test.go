@@ -191,8 +191,8 @@ func TestIntentsAreValidated(t *testing.T) {
 	}
 }
 
-// TestReasonsCannotBreakOutOfTheirLine checks that any reason survives a round trip through the file, and cannot inject fields or
-// lines.
+// TestReasonsCannotBreakOutOfTheirLine checks that the free-text reason that an operator gives for an intent is read back unchanged from
+// the intents file. Special characters in the reason must not inject fields or lines into the file.
 func TestReasonsCannotBreakOutOfTheirLine(t *testing.T) {
 	for _, reason := range []string{"a\nrebalance off", "\x1b[2J", `" by="x`, "\u202e", strings.Repeat("ü", 400), "# c", "\\"} {
 		in := changed(t, Requests{}, func(in *Requests) error {
@@ -261,7 +261,8 @@ func TestIntentsChangeTakesEffectOnlyIfStored(t *testing.T) {
 	}
 }
 
-// TestIntentsAreReadInAnyTextFormat covers variations that manual editing introduces.
+// TestIntentsAreReadInAnyTextFormat checks that a manually edited intents file may have a byte-order mark, CRLF line endings, tabs or
+// capitalized keywords.
 func TestIntentsAreReadInAnyTextFormat(t *testing.T) {
 	want := string(fullIntents(t).text())
 	for name, text := range map[string]string{

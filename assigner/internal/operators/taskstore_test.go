@@ -9,8 +9,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
-// TestTasksFileIsRejectedIfInvalid checks that Open fails with a remedy if the file is truncated, or has a task without
-// settings or of an unknown kind.
+// TestTasksFileIsRejectedIfInvalid checks that Open fails if the tasks file is truncated, or contains a task that lacks its settings or has
+// an unknown kind. The error must tell the operator what to do.
 func TestTasksFileIsRejectedIfInvalid(t *testing.T) {
 	for name, tc := range map[string]struct {
 		text string
@@ -72,7 +72,7 @@ func TestTaskOfOlderReleaseResumes(t *testing.T) {
 }
 
 func inMemory() *intents.Store {
-	s, _ := intents.Open("") // fails only for a file
+	s, _ := intents.Open("") // cannot fail, because an empty path means that no file is read
 	return s
 }
 

@@ -46,8 +46,8 @@ func TestPublisherStateCombinesAllIndexers(t *testing.T) {
 	}
 }
 
-// TestFiguresAreCurrent checks that the figures of an indexer that is down are marked with their age, and that a frozen indexer
-// shows no forecast of when it will freeze.
+// TestFiguresAreCurrent checks that the statistics of an indexer that is down are marked with their age. Neither such an indexer nor a
+// frozen one may show a forecast of when it will freeze.
 func TestFiguresAreCurrent(t *testing.T) {
 	seconds, read := 7200.0, time.Now().Add(-time.Hour)
 	for name, tc := range map[string]struct {

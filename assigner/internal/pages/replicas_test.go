@@ -41,7 +41,7 @@ func TestShortfalls(t *testing.T) {
 	for name, tc := range map[string]struct {
 		members  []pool.Seen
 		requests intents.Requests
-		want     shortfall // zero if there is no shortfall
+		want     shortfall // the expected replica counts of publisher "p"; zero if it has enough replicas
 	}{
 		"healthy":             {members: []pool.Seen{owner(), owner()}},
 		"lagging":             {members: []pool.Seen{owner(), owner(lagging)}},

@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// TestSurvivalNeedsReportsThatFrontendsRelyOn checks when the pool is said to survive the loss of an indexer. Frontends can answer
-// without an indexer only if that indexer's coverage report describes all of its content.
+// TestSurvivalNeedsReportsThatFrontendsRelyOn checks when the assigner reports that the pool would survive the loss of an indexer. Each
+// indexer must report all of the content that it stores, because frontends need that report to answer lookups without the indexer.
 func TestSurvivalNeedsReportsThatFrontendsRelyOn(t *testing.T) {
 	owner := func() pool.Seen {
 		facts := &pool.Facts{Node: admin.NodeStatus{Replicas: 2}}

@@ -9,8 +9,8 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/judge"
 )
 
-// judged returns the state that publisher p would have if the indexer named by without were removed from v. If restarts is true, that
-// indexer is treated as restarting instead.
+// judged returns the state that publisher p would have if one indexer were removed from v. The parameter "without" is that indexer's ID. If
+// restarts is true, the indexer stays in v, but is treated as unresponsive, as during a restart.
 func judged(v View, p, without peer.ID, restarts bool) judge.Judgement {
 	var readings []judge.Reading
 	for _, ix := range v.Indexers {
@@ -44,7 +44,7 @@ func TestSafetyChecksNeverHideContent(t *testing.T) {
 		for i := range v.Indexers {
 			plain = plain || v.Indexers[i].Plain
 		}
-		if plain { // Plain indexers do not report their content
+		if plain { // skip views with an indexer that lacks the roles API, because such an indexer does not report its content
 			continue
 		}
 		for _, s := range Plan(v) {

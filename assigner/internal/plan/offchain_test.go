@@ -35,7 +35,7 @@ func TestOffChainContentIsReplicated(t *testing.T) {
 	}
 	for name, tc := range map[string]struct {
 		indexers []Indexer
-		want     peer.ID // the indexer that must copy, if any
+		want     peer.ID // the indexer that must copy the off-chain content; empty if no step is expected
 	}{
 		"same names":               {[]Indexer{owner("A", "x"), owner("B", "x")}, ""},
 		"one replica":              {[]Indexer{owner("A", "x"), owner("B")}, "B"},

@@ -21,8 +21,8 @@ func ids(words string) []peer.ID {
 	return out
 }
 
-// holding returns the roles of an indexer without the roles API. Each word is "publisher", or "publisher<frozen" if the publisher was
-// taken over from the indexer named frozen.
+// holding returns the publishers that an indexer without the roles API owns. Each word has the form "p" for publisher p, or "p<F" if the
+// indexer took p over from the frozen indexer F.
 func holding(words string) []Held {
 	var out []Held
 	for w := range strings.FieldsSeq(words) {
@@ -53,7 +53,8 @@ func but(ix Indexer, change func(*Indexer)) Indexer {
 	return ix
 }
 
-// ours returns a Signpost indexer. Each word of roles has one of these forms:
+// ours returns a Signpost indexer. Each word of roles describes what the indexer has of one publisher p. A holder is a former owner,
+// which stores part of the chain but ingests no new ads. The words have these forms:
 //   - "p": owner of p's complete chain
 //   - "p:2": owner of the ads after ad 2
 //   - "p:-4": holder of the ads up to ad 4
@@ -282,8 +283,9 @@ func TestPlanOfIndexersWithRoles(t *testing.T) {
 	}
 }
 
-// TestPlanNeedsNoBackfillForReturningIndexer covers this history: B took over from A and was declared lost, so A resumed. When B returns,
-// A's content overlaps B's. No backfill is needed as long as A still reports the boundary at which it first stopped.
+// TestPlanNeedsNoBackfillForReturningIndexer covers an indexer B that took over a publisher from A and was then declared lost, so A resumed
+// ingesting. When B returns, the content of the two overlaps. B needs no backfill as long as A still reports a range that ends at the ad
+// where B took over.
 func TestPlanNeedsNoBackfillForReturningIndexer(t *testing.T) {
 	b := but(ours("B", "p:3"), func(ix *Indexer) { ix.Held[0].Continued = "A" })
 	for _, c := range []struct {
@@ -357,7 +359,7 @@ func TestBalanceIgnoresBriefOutage(t *testing.T) {
 
 func TestNeedingAndSurplus(t *testing.T) {
 	v := View{Replication: 1, Indexers: []Indexer{ours("A", "p:-4 q:-4 r s:-4"), ours("B", "p:4 q s"), ours("C", "")}}
-	v.Indexers[1].Held[2].Height = 3 // B has not caught up with A
+	v.Indexers[1].Held[2].Height = 3 // B has not caught up with A on publisher s
 	if got := Needing(v, "A"); !slices.Equal(got, ids("p r s")) {
 		t.Errorf("without A: %q", got)
 	}
@@ -370,7 +372,7 @@ func TestNeedingAndSurplus(t *testing.T) {
 	if got := text(Surplus(v)); got != "q!A" {
 		t.Errorf("surplus %q", got)
 	}
-	v.Indexers[0].Refused = ids("q") // a recently rejected step is not repeated
+	v.Indexers[0].Refused = ids("q") // A has recently rejected a step for q, so the release must not be planned again
 	if got := text(Surplus(v)); got != "" {
 		t.Errorf("surplus of who refused: %q", got)
 	}
@@ -442,7 +444,8 @@ func TestPlanAcceptsLargestFacts(t *testing.T) {
 	}
 }
 
-// TestPlanNeverMovesTwoReplicasToOneIndexer overloads both owners of each publisher, with only one other indexer to move to.
+// TestPlanNeverMovesTwoReplicasToOneIndexer overloads both owners of each publisher, and offers only one other indexer to move to. The plan
+// must not move both replicas of a publisher to that indexer.
 func TestPlanNeverMovesTwoReplicasToOneIndexer(t *testing.T) {
 	owner := func(id peer.ID, publishers ...peer.ID) Indexer {
 		ix := Indexer{ID: id, Reachable: true, Room: -1}

@@ -38,7 +38,7 @@ func randomView(r *rand.Rand) View {
 		v.Denied, v.Busy = some(0.1), some(0.1)
 	}
 	names := ids("A B C D E F")[:1+r.IntN(6)]
-	foreign := r.IntN(3) // selects how many indexers are Plain: 0 for none, 1 for all, 2 for some
+	foreign := r.IntN(3) // selects how many indexers lack the roles API (Plain): 0 for none, 1 for all, 2 for some
 	for _, id := range names {
 		ix := Indexer{ID: id, Reachable: r.IntN(4) > 0, Frozen: r.IntN(3) == 0, Standby: r.IntN(5) == 0,
 			Preferred: some(0.1), Refused: some(0.1), Spent: some(0.1), Draining: r.IntN(8) == 0,
@@ -80,9 +80,9 @@ func withRandomZones(r *rand.Rand, v View) View {
 	return v
 }
 
-// nameContinued makes the Continued fields for publisher p consistent with the ranges. For each indexer, it finds the ad at which the
-// indexer's last contiguous ranges start, and names as predecessor another indexer with a range that ends at that ad. No predecessor
-// is named twice. If there is no such indexer, Continued is empty.
+// nameContinued sets each indexer's Continued field for publisher p, which names the indexer that it took p over from. This predecessor is
+// another indexer with a range that ends where the indexer's last run of contiguous ranges starts. No indexer is used as a predecessor
+// twice. If there is no suitable predecessor, Continued is empty.
 func (v View) nameContinued(p peer.ID) {
 	taken := make(map[peer.ID]bool)
 	for i := range v.Indexers {
@@ -117,9 +117,9 @@ func randomRole(r *rand.Rand, h *Held, frozen bool) {
 			break
 		}
 		h.Ranges = append(h.Ranges, admin.Range{From: ads[at], To: ads[to]})
-		// An indexer reports its predecessor only for its last range. For an older range that starts in mid-chain, the planner would
-		// have to guess the predecessor, and a later step could change the guess. Only a first range that starts at the beginning of
-		// the chain is therefore followed by another one.
+		// Add a second range only if the first one starts at the beginning of the chain, and never add a third. An indexer reports its
+		// predecessor only for its last range. For an older range that starts in mid-chain, the planner would have to guess the
+		// predecessor, and a later step could change the guess.
 		if first := h.Ranges[0].From != "" || len(h.Ranges) > 1; first || r.IntN(3) == 0 {
 			break
 		}
@@ -259,7 +259,7 @@ func checkStep(v View, s Step) string {
 	case target.Plain && s.Kind != Release, h == nil:
 		return "it cannot do that"
 	case target.Plain && !h.Unsure && v.owners(s.Publisher) >= v.desired(s.Publisher):
-		return "" // the indexer has no content for the publisher
+		return "" // the release is valid, because the indexer has no content for the publisher
 	case s.From != "":
 		return "a source without a handoff"
 	case s.Kind == Close && (h.Role != admin.RoleOwner || v.owners(s.Publisher) <= v.desired(s.Publisher)):
@@ -313,8 +313,8 @@ func (v View) desired(p peer.ID) int {
 	return v.Replication
 }
 
-// owners returns the number of active owners of p. It excludes indexers that are frozen, lost or draining, and those that a pin does
-// not allow.
+// owners returns the number of active owners of p. It excludes indexers that are frozen, lost or draining. If p is pinned, it also excludes
+// the indexers that p is not pinned to.
 func (v View) owners(p peer.ID) (n int) {
 	for _, ix := range v.Indexers {
 		h := ix.held(p)
@@ -326,8 +326,8 @@ func (v View) owners(p peer.ID) (n int) {
 	return n
 }
 
-// goingOn returns the number of Plain indexers that took p over from another indexer. They cannot backfill, so if their predecessor
-// leaves, an additional owner has to fetch the complete chain.
+// goingOn returns the number of indexers without the roles API (Plain) that took p over from another indexer. They cannot backfill older
+// ads, so if their predecessor leaves, an additional owner has to fetch the complete chain.
 func (v View) goingOn(p peer.ID) (n int) {
 	for _, ix := range v.Indexers {
 		if h := ix.held(p); h != nil && ix.Plain && h.Continued != "" {
@@ -337,8 +337,8 @@ func (v View) goingOn(p peer.ID) (n int) {
 	return n
 }
 
-// hasCompleteReplica returns the number of complete replicas of p's chain. It ignores the indexer named by without, and indexers that
-// are lost or draining.
+// hasCompleteReplica returns the number of complete replicas of p's chain. It ignores indexers that are lost or draining, and the indexer
+// whose ID is passed as "without".
 func (v View) hasCompleteReplica(p, without peer.ID) int {
 	var ranges []admin.Range
 	for _, ix := range v.Indexers {
@@ -358,8 +358,8 @@ func seeded(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 0))
 }
 
-// soak returns the number of iterations for a random test: long if SIGNPOST_SOAK is set, a fifth of usual with -short, and usual
-// otherwise.
+// soak returns the number of iterations for a random test. It returns the second argument if SIGNPOST_SOAK is set. Otherwise it returns the
+// first argument, or a fifth of it with -short.
 func soak(usual, long int) int {
 	if os.Getenv("SIGNPOST_SOAK") != "" {
 		return long

@@ -30,8 +30,8 @@ func roomy(n int) View {
 	return v
 }
 
-// TestAdviceNamesDispensableIndexer checks that the advice names the indexer with the least content, provided that the others
-// have room for 90 days.
+// TestAdviceNamesDispensableIndexer checks the advice on which indexer the pool can do without. It must name the indexer with the least
+// content, provided that the others have room for 90 days of growth.
 func TestAdviceNamesDispensableIndexer(t *testing.T) {
 	for name, test := range map[string]struct {
 		change func(v *View)
@@ -70,7 +70,7 @@ func eachIndexer(v *View, change func(*Indexer)) {
 	}
 }
 
-// TestAdviceForALargePoolIsQuick checks that the advice is fast enough to compute on demand.
+// TestAdviceForALargePoolIsQuick checks that the advice on which indexer the pool can do without is fast enough to compute on demand.
 func TestAdviceForALargePoolIsQuick(t *testing.T) {
 	const indexers, publishers = 1000, 100_000
 	v := View{Replication: 2}

@@ -76,7 +76,8 @@ func TestDrainMovesNothingWhilePaused(t *testing.T) {
 	}
 }
 
-// TestCopyIncludesWhatPublisherNoLongerServes checks that a draining indexer keeps off-chain content until another indexer has copied it.
+// TestCopyIncludesWhatPublisherNoLongerServes covers a draining indexer with off-chain content, which the publisher no longer serves. The
+// indexer must keep that content until another indexer has copied it.
 func TestCopyIncludesWhatPublisherNoLongerServes(t *testing.T) {
 	has := func(id peer.ID, offChain bool) Indexer {
 		return Indexer{ID: id, Reachable: true, Held: []Held{{Publisher: "p", Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: "9", Height: 9, Current: true, OffChain: offChain}}}

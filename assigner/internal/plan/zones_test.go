@@ -14,7 +14,8 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// zoned is like ours. The first letter of the indexer's name is its zone. Its publishers are idle, so they are not balanced.
+// zoned returns an indexer like the function ours does, and uses the first letter of id as its zone. The indexer's publishers have no load,
+// so the planner does not move them for balance.
 func zoned(id, roles string) Indexer {
 	ix := ours(id, roles)
 	ix.Zone = id[:1]
@@ -170,7 +171,7 @@ func (h *zoneHistory) fail(format string, args ...any) {
 	h.t.Fatalf("%s, with %d replicas, after\n%s", fmt.Sprintf(format, args...), h.v.Replication, strings.Join(h.log, "\n"))
 }
 
-// replicas counts the complete replicas of p outside a zone.
+// replicas counts the complete replicas of p. If the parameter "without" names a zone, the indexers in that zone are ignored.
 func (h *zoneHistory) replicas(p peer.ID, without string) int {
 	var parts []holdings.Part
 	for _, ix := range h.v.Indexers {
@@ -208,7 +209,7 @@ func (h *zoneHistory) execute(steps []Step) {
 		p := s.Publisher
 		replicas, worstCase := h.replicas(p, ""), min(h.worstCase(p), h.usableZones()-1, h.v.Replication-1)
 		if s.Kind == Handoff || s.Kind == Close {
-			// Give the end of the range a unique name.
+			// The indexer that stops ingesting ends its open range. Use a new ad as the end, so that no other range ends there.
 			stopping := h.v.find(cmp.Or(s.From, s.Indexer)).held(p)
 			if last := len(stopping.Ranges) - 1; stopping.Ranges[last].To == "" {
 				stopping.Ranges = append(slices.Clone(stopping.Ranges[:last]), admin.Range{From: stopping.Ranges[last].From, To: h.newAd()})
@@ -225,8 +226,8 @@ func (h *zoneHistory) execute(steps []Step) {
 		if !IsMove(s.Why) && s.Kind != Release {
 			continue
 		}
-		// Backfills are exempt from this check. A backfill only adds content, but it can lower the count because it merges ranges, and
-		// ranges count as a replica only if one starts where another ends.
+		// A move or release must not reduce the number of replicas. Backfills are exempt: they only add content, but they also merge
+		// ranges. That can lower the count, because ranges combine into a replica only if one starts exactly where another ends.
 		if got := h.replicas(p, ""); got < replicas && s.Kind != Backfill {
 			h.fail("%s leaves %d of %d replicas", text([]Step{s}), got, replicas)
 		}
@@ -315,7 +316,8 @@ func TestRandomPoolsSurviveAZone(t *testing.T) {
 	}
 }
 
-// checkSpread checks that a settled pool has as many replicas, in as many zones, as its indexers allow.
+// checkSpread checks a pool whose plans have converged. Each publisher must have the desired number of replicas, spread over as many zones
+// as possible, unless the pool has too few usable indexers.
 func (h *zoneHistory) checkSpread() {
 	usable := len(slices.DeleteFunc(slices.Clone(h.v.Indexers), func(ix Indexer) bool { return !ix.acceptsPublishers() }))
 	for _, p := range h.v.Wanted {

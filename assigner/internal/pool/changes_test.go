@@ -20,14 +20,15 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// deltaIndexer is an indexer that reports the changes of its roles, and stores patches of the pool map.
+// deltaIndexer is a fake indexer that supports incremental updates. It reports only the publishers whose state has changed since the
+// previous poll, and accepts patches of the pool map.
 type deltaIndexer struct {
 	Client
 	node         admin.NodeStatus
 	down         bool
 	roles        *changelog.Table[admin.PublisherRole]
 	base, stored admin.PoolMap
-	maps         int // number of complete maps that it has received
+	maps         int // number of complete pool maps, as opposed to patches, that the indexer has received
 }
 
 func (ix *deltaIndexer) Node(context.Context) (admin.NodeStatus, error) {
@@ -70,7 +71,7 @@ func (ix *deltaIndexer) PatchPoolMap(_ context.Context, base uint64, patch admin
 	return nil
 }
 
-// roleAt returns the role of an owner with the whole chain.
+// roleAt returns the report of an indexer that owns the publisher, and has its complete chain up to the given height.
 func roleAt(publisher peer.ID, height uint64) *admin.PublisherRole {
 	return &admin.PublisherRole{
 		Publisher: publisher, Role: admin.RoleOwner, Ranges: []admin.Range{{}}, Mark: fmt.Sprint("ad ", height), Height: height,
@@ -99,8 +100,8 @@ func newDeltaPool(publishers int) (p *Pool, indexers []*deltaIndexer) {
 	return p, indexers
 }
 
-// TestIncrementalResultsEqualFreshOnes changes the roles of a pool at random. Everything that the assigner derives from the changes must
-// equal what it would derive from complete reports.
+// TestIncrementalResultsEqualFreshOnes makes random changes to what the indexers report about their publishers. Everything that the
+// assigner derives from incremental reports must equal what it would derive from complete reports.
 func TestIncrementalResultsEqualFreshOnes(t *testing.T) {
 	const publishers = 30
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))

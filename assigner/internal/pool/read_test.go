@@ -84,9 +84,9 @@ func TestRefusalNamesItsCause(t *testing.T) {
 	}
 }
 
-// listing is a fake indexer without the roles API. Its provider list is infos.
+// listing is a fake indexer without the roles API. It returns the field infos as its provider list.
 type listing struct {
-	Client // not called
+	Client // nil, because the tests call only Providers
 	infos  []find.ProviderInfo
 }
 
@@ -113,8 +113,8 @@ func TestProvidersGiveProgressOfPlainIndexer(t *testing.T) {
 	}
 }
 
-// TestStaleExcludesPublisherWithContent covers a publisher that has content but no checkpoint, because its first ads are missing. If it
-// counted as stale, the assigner would delete its content.
+// TestStaleExcludesPublisherWithContent covers a publisher that has content but no checkpoint, because its first ads are missing. The
+// publisher must not count as stale (assigned long ago, but never fetched), or the assigner would delete its content.
 func TestStaleExcludesPublisherWithContent(t *testing.T) {
 	f, long := new(Facts), time.Now().Add(-time.Hour-staleAfter)
 	f.SetRoles([]admin.PublisherRole{

@@ -7,13 +7,14 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// TestStaleRoleIgnoresClockSkew checks that clock skew does not affect when a role without content is released. An early release would
-// interrupt a new publisher's first sync. Late releases would let such roles use up the quota for unknown publishers.
+// TestStaleRoleIgnoresClockSkew covers a publisher from which its owner has never fetched an ad. Clock skew must not affect when the
+// assigner considers the assignment stale and releases it. An early release would interrupt a new publisher's first sync. Late releases
+// would let such assignments use up the quota for unknown publishers.
 func TestStaleRoleIgnoresClockSkew(t *testing.T) {
 	const day = 24 * time.Hour
 	for name, test := range map[string]struct {
-		offset     time.Duration // the role's timestamp, relative to the first poll that reports the role
-		seenBefore bool          // the assigner polled the indexer before the role existed
+		offset     time.Duration // the time of the assignment by the indexer's clock, relative to the first poll that reports it
+		seenBefore bool          // whether the assigner had polled the indexer before the assignment existed
 		staleAt    time.Duration
 	}{
 		"correct clock":                    {0, true, staleAfter},

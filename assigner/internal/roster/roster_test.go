@@ -65,7 +65,7 @@ func poolLines(t *testing.T, text string) []admin.PoolLine {
 	return lines
 }
 
-// rosterTest is a roster that applies its members to a slice instead of a real pool.
+// rosterTest wraps a Roster that stores its member list in a slice, instead of applying it to a real pool.
 type rosterTest struct {
 	*Roster
 	dns      *fakeDNS
@@ -245,7 +245,7 @@ func TestRosterDropsVanishedAddress(t *testing.T) {
 		rt.dns.set("p", "10.0.0.3")
 		expect(t, "moved", rt.after(members.LookUpEvery+fileCheckInterval), "10.0.0.1 10.0.0.3")
 		rt.read("10.0.0.1", "")
-		rt.read("10.0.0.3", "X") // X has moved here
+		rt.read("10.0.0.3", "X") // indexer X has moved from 10.0.0.1 to this address
 		expect(t, "read elsewhere", rt.after(members.LookUpEvery+fileCheckInterval), "10.0.0.3")
 		rt.read("10.0.0.3", "drained")
 		expect(t, "drained", rt.after(members.LookUpEvery+fileCheckInterval), "10.0.0.3")
@@ -311,7 +311,8 @@ func TestRosterAcceptsEmptyFileWithAddedMembers(t *testing.T) {
 	})
 }
 
-// TestRosterKeepsGivenMembersWhenFileChanges covers members that a program configures in addition to the file.
+// TestRosterKeepsGivenMembersWhenFileChanges checks that members that are passed directly to the roster stay in the pool when the pool file
+// changes.
 func TestRosterKeepsGivenMembersWhenFileChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "pool")
