@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/compare"
 )
 
-// shelf is an index with one provider, which has the given multihashes.
+// shelf is a fake index in which a single provider has a fixed list of multihashes.
 type shelf struct {
 	provider peer.ID
 	has      []multihash.Multihash

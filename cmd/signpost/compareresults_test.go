@@ -149,7 +149,8 @@ func TestCompareReadsTheWholeManifestUnlessAskedToSample(t *testing.T) {
 	}
 }
 
-// TestCompareHandlesAnswersThatOverflowABatch uses keys whose results only fit in separate responses.
+// TestCompareHandlesAnswersThatOverflowABatch checks that compare succeeds if the results of two multihashes are together too large for one
+// batch response.
 func TestCompareHandlesAnswersThatOverflowABatch(t *testing.T) {
 	keys, manifest := writeManifest(t, 2)
 	var many []find.ProviderResult

@@ -18,8 +18,8 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/configconv"
 )
 
-// productionIndexer has the features of deployed configurations: an admin port on all interfaces, absolute
-// paths, and settings of older releases.
+// productionIndexer is a storetheindex configuration that resembles deployed ones. It has an admin port on all interfaces, absolute paths,
+// and settings of older releases.
 const productionIndexer = `{
   "Version": 2,
   "Identity": {"PeerID": "$A", "PrivKey": "s3cr3t"},

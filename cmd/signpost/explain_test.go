@@ -13,7 +13,7 @@ func TestStatusOfInconclusiveContent(t *testing.T) {
 	for status, want := range map[int]string{http.StatusServiceUnavailable: "inconclusive", http.StatusNotFound: "not found", http.StatusGone: "taken down"} {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch {
-			// The client's probe for the find API.
+			// The client detects the find API by looking up an invalid key, and expects this error.
 			case strings.HasPrefix(r.URL.Path, "/multihash/0"), strings.HasPrefix(r.URL.Path, "/cid/0"):
 				http.Error(w, "find: input is not a valid base58 or hex encoded multihash", http.StatusBadRequest)
 			case strings.HasPrefix(r.URL.Path, "/providers"):

@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/metadata"
 )
 
-// serving is a Finder whose provider serves content.
+// serving is a Finder that returns one provider for every multihash, with the metadata and address that the test sets.
 type serving struct {
 	oneProvider
 	metadata []byte

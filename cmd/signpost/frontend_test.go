@@ -46,8 +46,8 @@ func serveOne(t *testing.T, id string) string {
 	return srv.URL
 }
 
-// startApp runs a daemon in this process until the test ends and returns its
-// ready line.
+// startApp runs a daemon in this process until the test ends. It returns the parsed line of JSON that the daemon prints when it is ready,
+// which contains the daemon's addresses.
 func startApp(t *testing.T, args ...string) readyLine {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())

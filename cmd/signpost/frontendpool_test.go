@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// TestFrontendNeedsOnlyFindURLs checks that a frontend queries every indexer of a pool file without
-// ingest and admin addresses, and that an assigner still rejects such a file.
+// TestFrontendNeedsOnlyFindURLs uses a pool file that has no ingest or admin addresses. A frontend must query every indexer in the file,
+// but an assigner must reject the file.
 func TestFrontendNeedsOnlyFindURLs(t *testing.T) {
 	withoutSettings(t)
 	first := serveOne(t, idA)

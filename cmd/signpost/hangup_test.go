@@ -71,7 +71,7 @@ func TestDaemonOutlivesLogReader(t *testing.T) {
 		"  listen-p2p: none\n  store-memory: 128MiB\n  ingest-memory: 64MiB\n  freeze-at: "
 	configText(t, path, text+"100\n")
 	cmd := exec.Command(self, "indexer", "--config", path)
-	cmd.Args[0] = "signpost" // see TestMain
+	cmd.Args[0] = "signpost" // under this name, the test binary runs main instead of the tests (see TestMain)
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -152,8 +152,8 @@ func TestHangupReloadsFreezeLimit(t *testing.T) {
 	soon(t, "the limit is 99.5", func() bool { return limit() == 99.5 })
 }
 
-// TestHangupDuringStartupTakesEffect sends SIGHUP during startup. The configuration file is a named pipe, which is replaced
-// by a regular file once the daemon has opened it.
+// TestHangupDuringStartupTakesEffect checks that a SIGHUP during startup causes a reload. The configuration file is a named pipe, so the
+// daemon blocks while reading it. The test then sends the signal, and replaces the pipe with a file that has a new setting.
 func TestHangupDuringStartupTakesEffect(t *testing.T) {
 	withoutSettings(t)
 	dir := t.TempDir()
@@ -207,7 +207,7 @@ func TestHangupReloadsCacheTime(t *testing.T) {
 	text := "frontend:\n  pool: " + pool + "\n  listen: 127.0.0.1:0\n  drain-for: 0s\n  cache-for: "
 	configText(t, path, text+"5s\n")
 	ready := startApp(t, "frontend", "--config", path)
-	more := func() int64 { // returns how many of two lookups reach the indexer
+	more := func() int64 { // sends two lookups, and returns how many of them reached the indexer
 		before := asked.Load()
 		for range 2 {
 			getJSON(t, ready.HTTP+"/multihash/"+key, new(any))
@@ -260,7 +260,7 @@ func TestFrontendFollowsPoolFile(t *testing.T) {
 		return slices.ContainsFunc(report.Conditions, func(c health.Condition) bool { return c.Code == health.PoolFileStale })
 	}
 	write(line(a) + "nonsense\n")
-	hangup(t) // reloads immediately
+	hangup(t) // makes the frontend reload the pool file immediately
 	soon(t, "the broken file is reported", stale)
 	if got := providers(); got != 2 {
 		t.Errorf("%d providers with a broken file, want 2", got)

@@ -28,7 +28,7 @@ func TestHealthOfUnreachableDaemonIsUnknown(t *testing.T) {
 func TestHealthStartsWithProblemCount(t *testing.T) {
 	full := health.Condition{Code: health.NoSpace, Severity: health.Critical, Detail: "1 MiB is free", Meaning: "no content is taken", Remedy: "make room"}
 	told := full
-	told.From, told.Detail = "10.0.0.1:3002", "2 MiB are free" // the assigner's slightly older view
+	told.From, told.Detail = "10.0.0.1:3002", "2 MiB are free" // the same problem, as the assigner saw it slightly earlier
 	frozen := health.Condition{Code: health.Frozen, Severity: health.Warning, From: "10.0.0.2:3002", Detail: "by root"}
 	daemons := []daemon{
 		{Role: "assigner", PID: 1, URL: "http://10.0.0.9:3004", Report: health.Report{Conditions: []health.Condition{frozen, told}}},

@@ -11,7 +11,8 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/failure"
 )
 
-// TestHelpListsEachItemOnceInAGroup fails for a new command or flag that is missing from the groups.
+// TestHelpListsEachItemOnceInAGroup checks that --help lists each command and flag exactly once. It fails if a new command or flag has not
+// been added to one of the groups in help.go.
 func TestHelpListsEachItemOnceInAGroup(t *testing.T) {
 	check := func(args, names []string, lastHeading string, ungrouped ...string) {
 		t.Helper()

@@ -23,8 +23,8 @@ import (
 // withPeers replaces $P with storetheindextest.Provider, and $A and $B with two other peer IDs.
 var withPeers = strings.NewReplacer("$P", storetheindextest.Provider.String(), "$A", idA, "$B", idB).Replace
 
-// importWith imports a small storetheindex directory with the given configuration and provider row.
-// It returns the output of the command and the arguments of the start command that it advises.
+// importWith imports a small storetheindex directory with the given configuration and provider record. It returns the output of `signpost
+// import`, and the arguments that this output suggests for starting an indexer.
 func importWith(t *testing.T, config, providerRow string) (output string, start []string) {
 	t.Helper()
 	withoutSettings(t)
@@ -117,11 +117,12 @@ func TestImportKeepsThePolicy(t *testing.T) {
 	}
 }
 
-// TestImportKeepsPolling checks the settings that decide when content is hidden and deleted.
+// TestImportKeepsPolling checks that an import preserves storetheindex's polling settings, which determine when the content of an
+// unreachable publisher is hidden and deleted.
 func TestImportKeepsPolling(t *testing.T) {
 	config := `{"Discovery":{"UseAssigner":true,"PollStopAfter":"8760h","PollOverrides":[
 		{"ProviderID":"$P","Interval":"30m","RetryAfter":"10m","StopAfter":"9000h"},{"ProviderID":"$B","Interval":"1h"}]}}`
-	// The indexer does not contact a private address without --allow-private.
+	// The publisher has a loopback address, so the output must mention that the indexer needs --allow-private to contact it.
 	out, start := importWith(t, config, `{"Publisher":"$A","PublisherAddr":"/ip4/127.0.0.1/tcp/1/http"}`)
 	for _, want := range []string{"--assigned-only", "--remove-after 8760h0m0s"} {
 		if !strings.Contains(strings.Join(start, " "), want) {
@@ -142,7 +143,8 @@ func TestImportKeepsPolling(t *testing.T) {
 	}
 }
 
-// TestImportReadsTheCopy gives the original and the copy different sizes, so the result shows which one was read.
+// TestImportReadsTheCopy imports a copy of a storetheindex directory whose configuration still points to the original stores. The import
+// must read the stores in the copy. The two indexes have different sizes, so the result shows which one was read.
 func TestImportReadsTheCopy(t *testing.T) {
 	const inOriginal, inCopy = 7, 3
 	for name, tc := range map[string]struct {

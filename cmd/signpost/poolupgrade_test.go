@@ -25,8 +25,8 @@ func upgradeStep(t *testing.T, state assigner.StepState) (assigner.Task, assigne
 		Settings: &assigner.UpgradeSettings{DownFor: time.Minute, BackWithin: time.Minute}}, s
 }
 
-// TestUpgradeCommandReceivesIndexer checks that the restart command gets the indexer in its arguments and environment. If it
-// fails, its last output becomes the error.
+// TestUpgradeCommandReceivesIndexer checks that the restart command receives the indexer's ID and addresses in its arguments and
+// environment. If the command fails, the error must contain the end of its output.
 func TestUpgradeCommandReceivesIndexer(t *testing.T) {
 	for _, name := range []string{"printenv", "echo", "ls"} {
 		if _, err := exec.LookPath(name); err != nil {

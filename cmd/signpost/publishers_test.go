@@ -109,7 +109,8 @@ func TestStatusOfANodeAsJSON(t *testing.T) {
 	}
 }
 
-// TestStatusOfANodeThatListsNoPublishers covers storetheindex, which has no list of publishers, and a node whose list fails.
+// TestStatusOfANodeThatListsNoPublishers checks that status succeeds for storetheindex, which has no endpoint that lists publishers. If a
+// node has the endpoint but responds with an error, status must fail.
 func TestStatusOfANodeThatListsNoPublishers(t *testing.T) {
 	for _, tc := range []struct {
 		status, code int
@@ -132,7 +133,7 @@ func TestStatusWatchShowsEachChange(t *testing.T) {
 	if ranAside(t) {
 		return
 	}
-	const asked = 3 // number of requests that return the first state
+	const asked = 3 // number of requests for which the publisher is active, before it becomes inactive
 	var n atomic.Int64
 	contact := stamp(time.Hour)
 	url := serveNode(t, func() (int, string) {

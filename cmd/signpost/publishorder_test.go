@@ -123,7 +123,7 @@ func TestPublishForwardsChangesToRunningPublisher(t *testing.T) {
 	}
 }
 
-// TestPublishAnnouncesManyPathsOnce checks that a request with many paths causes one announce, after all of them are published.
+// TestPublishAnnouncesManyPathsOnce checks that publishing many paths in one command causes at most one announce, apart from retries.
 func TestPublishAnnouncesManyPathsOnce(t *testing.T) {
 	dir := t.TempDir()
 	var announces atomic.Int32
@@ -139,7 +139,8 @@ func TestPublishAnnouncesManyPathsOnce(t *testing.T) {
 		args = append(args, file)
 	}
 	start := time.Now()
-	if code, said := publishes(t, args[:3]...); code != 0 { // from now on, each change is announced
+	// Publish one path first. From then on, the publisher announces each change.
+	if code, said := publishes(t, args[:3]...); code != 0 {
 		t.Fatal(said)
 	}
 	if code, said := publishes(t, args...); code != 0 {
@@ -158,7 +159,7 @@ func TestPublishWarnsAboutAddressWithPath(t *testing.T) {
 		if err := os.WriteFile(content, []byte("a"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		receiver := httptest.NewServer(http.NotFoundHandler()) // its 404 ends the command
+		receiver := httptest.NewServer(http.NotFoundHandler()) // rejects the announce with 404, which makes the command exit
 		t.Cleanup(receiver.Close)
 		_, said := publishes(t, "--data", t.TempDir(), "--listen", "127.0.0.1:0", "--announce", receiver.URL, "--find", "none", "--publisher-addr", at, content)
 		if strings.Contains(said, "clients drop the path of /dns/pub.example.com/tcp/443/https/http-path/%2Fsignpost") != want || strings.Contains(said, "--provider-addr") != want {
@@ -175,7 +176,7 @@ func TestPublishServesAfterWaitingRunEnds(t *testing.T) {
 	if err := os.WriteFile(file, []byte("a"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	index := httptest.NewServer(http.NotFoundHandler()) // never has the content
+	index := httptest.NewServer(http.NotFoundHandler()) // an index that never finds the content, so --wait keeps waiting
 	t.Cleanup(index.Close)
 	start := func(args ...string) (events *json.Decoder, end func()) {
 		pr, pw := io.Pipe()
@@ -223,7 +224,8 @@ func TestPublishRequestsOverSocket(t *testing.T) {
 		status byte
 		says   string
 	}{
-		{fmt.Sprintf(list, strings.Repeat("x", 512+2-len(list))), 0, "nothing is published yet"}, // exactly fills the decoder's first read
+		// This request is 512 bytes long, so it exactly fills the JSON decoder's first read.
+		{fmt.Sprintf(list, strings.Repeat("x", 512+2-len(list))), 0, "nothing is published yet"},
 		{`{"List":true,"Later":1}`, 1, "a different version"},
 	} {
 		conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket, Net: "unix"})

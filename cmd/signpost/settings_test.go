@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 )
 
-// aboveRole returns the parent CLI context for resolving a role's settings.
+// aboveRole returns the parent CLI context that is needed to resolve the settings of a daemon role, such as the indexer.
 func aboveRole(r settings.Role) *cli.Context {
 	app := newApp(io.Discard, io.Discard)
 	app.Metadata = make(map[string]any)
@@ -25,7 +25,7 @@ func aboveRole(r settings.Role) *cli.Context {
 	return c
 }
 
-// configText writes a file for --config.
+// configText writes text to a configuration file at the given path, and returns the parsed file.
 func configText(t *testing.T, file, text string) *settings.File {
 	t.Helper()
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -69,7 +69,8 @@ func samples(t *testing.T, f cli.Flag) [3]string {
 	return [3]string{}
 }
 
-// TestSettingsPrecedence checks the precedence for every flag of every role.
+// TestSettingsPrecedence checks that the command line overrides the environment, which overrides the configuration file. It covers every
+// flag of every daemon role.
 func TestSettingsPrecedence(t *testing.T) {
 	withoutSettings(t)
 	path := filepath.Join(t.TempDir(), "signpost.yaml")
@@ -127,7 +128,7 @@ func TestSettingsFileListsMatchFlagLists(t *testing.T) {
 	}
 	want := map[string][]string{
 		"args": {"dir"}, flagAnnounce: {"http://a", "http://b"}, flagPublisherAddr: {"/ip4/1.2.3.4/tcp/1"},
-		flagProviderAddr: {"x", "y"}, flagRemove: {"2023,2024", "2025"}, // commas may be in a name
+		flagProviderAddr: {"x", "y"}, flagRemove: {"2023,2024", "2025"}, // a name may contain commas, so --remove is not split at them
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

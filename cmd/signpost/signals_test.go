@@ -17,7 +17,8 @@ func guard(t *testing.T) {
 	t.Cleanup(func() { signal.Stop(signals) })
 }
 
-// TestDrainEndsOnAnotherSignal checks that another signal ends the drain early.
+// TestDrainEndsOnAnotherSignal checks that a second SIGTERM ends the drain period, during which a daemon keeps serving before it shuts
+// down.
 func TestDrainEndsOnAnotherSignal(t *testing.T) {
 	guard(t)
 	ctx, first := context.WithCancel(t.Context())
@@ -31,7 +32,7 @@ func TestDrainEndsOnAnotherSignal(t *testing.T) {
 	}
 }
 
-// TestDrainLastsConfiguredTime checks that a drain lasts exactly its configured time.
+// TestDrainLastsConfiguredTime checks that without a second signal, the drain period before a shutdown lasts exactly the configured time.
 func TestDrainLastsConfiguredTime(t *testing.T) {
 	guard(t)
 	synctest.Test(t, func(t *testing.T) {

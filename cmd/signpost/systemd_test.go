@@ -37,8 +37,8 @@ func readService(t *testing.T, file string) map[string]string {
 	return options
 }
 
-// TestUnitsStartOurDaemons checks that each unit parses, is sandboxed, starts its role with valid flags, and writes only to permitted
-// paths. Its settings file may contain only variables of that role.
+// TestUnitsStartOurDaemons checks that each systemd unit parses, is sandboxed, starts its daemon with valid flags, and writes only to
+// permitted paths. The unit's environment file may contain only variables that this daemon reads.
 func TestUnitsStartOurDaemons(t *testing.T) {
 	for _, role := range []string{"serve", "indexer", "assigner", "frontend", "publisher"} {
 		command := strings.Replace(role, "publisher", "publish", 1)

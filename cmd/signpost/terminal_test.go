@@ -45,7 +45,8 @@ func TestHelpFitsATerminal(t *testing.T) {
 	look([]string{"signpost"}, newApp(nil, nil).Commands)
 }
 
-// TestTerminalShowsDaemonAddresses checks the text form of the ready line, which a terminal shows instead of JSON.
+// TestTerminalShowsDaemonAddresses checks the message that a daemon prints when it is ready. On a terminal, the message is text that lists
+// the daemon's addresses, instead of JSON.
 func TestTerminalShowsDaemonAddresses(t *testing.T) {
 	got := readyLine{ID: idA, Find: "http://127.0.0.1:4000", P2P: []string{"/ip4/127.0.0.1/udp/1", "/ip4/127.0.0.1/tcp/1"}}.text()
 	want := "ready, as " + idA + "\n  find    http://127.0.0.1:4000\n  gossip  /ip4/127.0.0.1/udp/1\n  gossip  /ip4/127.0.0.1/tcp/1\n"

@@ -84,7 +84,8 @@ func TestImportResumesAfterFullDisk(t *testing.T) {
 	}
 }
 
-// The report of skipped data is complete and has no duplicates, however often the import was resumed.
+// TestImportCountsSkippedMultihashesAndProviders checks that the report of skipped data is complete and has no duplicates, even if the
+// import was interrupted and resumed.
 func TestImportCountsSkippedMultihashesAndProviders(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
@@ -99,7 +100,8 @@ func TestImportCountsSkippedMultihashesAndProviders(t *testing.T) {
 	records, err := index.NewIter(&pebble.IterOptions{LowerBound: []byte{2}})
 	must(err)
 	records.First()
-	inRecord := bytes.Clone(records.Key()) // to add a multihash to a record, the index stores the record's key as its value
+	// The index maps each multihash to the key of a record. Use the key of an existing record as the value for the new multihashes.
+	inRecord := bytes.Clone(records.Key())
 	must(records.Close())
 	for size, value := range map[int][]byte{store.MaxMultihashBytes: inRecord, store.MaxMultihashBytes + 1: inRecord, 8: {9}} {
 		mh, err := multihash.Encode(make([]byte, size), multihash.IDENTITY)
@@ -129,7 +131,7 @@ func TestImportCountsSkippedMultihashesAndProviders(t *testing.T) {
 		_, err = im.begin()
 		must(err)
 		cfg := store.Config{Dir: im.work(), Secret: bytes.Repeat([]byte{1}, secretfile.IndexSecretBytes), MemoryBytes: 64 << 20, ReserveBytes: -1}
-		if run == 0 { // stop after the multihashes are loaded
+		if run == 0 { // the first run simulates an import that is interrupted after it has loaded the multihashes
 			im.to, err = store.Open(cfg)
 			must(err)
 			im.loader, err = bulk.Of(im.to).Loader("storetheindex")

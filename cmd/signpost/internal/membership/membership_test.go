@@ -163,7 +163,7 @@ func TestPoolPortRejectsUnauthenticatedClients(t *testing.T) {
 	guessed.Secret[0]++
 	for name, tc := range map[string]struct {
 		certificates []tls.Certificate
-		status       int // 0 if the handshake fails
+		status       int // the expected HTTP status, or 0 if the TLS handshake must fail
 	}{
 		"no certificate":  {nil, 0},
 		"another pool":    {present(newToken()), http.StatusForbidden},
@@ -200,13 +200,14 @@ func newTestCredentials(t *testing.T, issuer token) *credentials {
 	return c
 }
 
-// handshake connects two configurations in memory. It returns what the server has seen, and the error of each end.
+// handshake runs a TLS handshake over an in-memory connection. It returns the server's connection state, and the error of each end.
 func handshake(client, server *tls.Config) (seen tls.ConnectionState, clientErr, serverErr error) {
 	near, far := net.Pipe()
 	var dialing sync.WaitGroup
 	dialing.Go(func() {
 		defer near.Close()
-		_ = near.SetDeadline(time.Now().Add(time.Second)) // both ends may be writing when one of them refuses
+		// The pipe is unbuffered, and both ends may be writing when one of them rejects the handshake. The deadline ends that deadlock.
+		_ = near.SetDeadline(time.Now().Add(time.Second))
 		conn := tls.Client(near, client)
 		if clientErr = conn.Handshake(); clientErr == nil {
 			_, _ = io.Copy(io.Discard, conn)

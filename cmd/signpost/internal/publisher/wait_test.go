@@ -74,8 +74,8 @@ func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-// TestPublishWaitUsesLongPolls checks that --wait ends promptly at every kind of index, with few requests if the index supports
-// long polls, and without a busy loop if it does not.
+// TestPublishWaitUsesLongPolls checks that --wait returns soon after the content is indexed, for every kind of index. It must send few
+// requests if the index supports long polls, and must not busy-loop otherwise.
 func TestPublishWaitUsesLongPolls(t *testing.T) {
 	const indexedAfter = 10500 * time.Millisecond
 	head := cid.MustParse("baguqeeratsm35tbc7ggbqj3hgt4s2lcyzmncs2wzlxalu7gjc7t5kv3l4mbq")
@@ -90,7 +90,7 @@ func TestPublishWaitUsesLongPolls(t *testing.T) {
 			var requests atomic.Int64
 			server := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				if requests.Add(1) > 1000 {
-					time.Sleep(time.Second) // let the clock advance in a busy loop, so that the test ends
+					time.Sleep(time.Second) // if the client is in a busy loop, advance the fake clock so that the test still ends
 				}
 				switch {
 				case strings.HasPrefix(r.URL.Path, "/providers/"):

@@ -72,7 +72,7 @@ func TestRecordUsesLastOperation(t *testing.T) {
 	}
 }
 
-// writer is a Pebble database of either version.
+// writer is a database of Pebble v1 or Pebble v2, to which a test writes an index.
 type writer interface {
 	put(merge bool, key, value []byte) error
 	Flush() error
@@ -321,7 +321,7 @@ func TestPositionsAreUsedOnlyIfValid(t *testing.T) {
 			"LastAdvertisement":{"/":"` + passed + `"},"LastAdvertisementTime":"2026-12-01T10:00:00Z","Publisher":"` + p3 + `","FrozenAt":{"/":"` + frozenAt + `"},
 			"ExtendedProviders":{"Providers":[{"PeerID":"` + p2 + `","Metadata":"gBI=","Addrs":[]}],
 				"ContextualProviders":{"�":{"Providers":[],"Override":true,"ContextID":"/w=="},"�":{"Override":true,"ContextID":"/g=="}}}}`,
-		// p2 used to be its own publisher.
+		// Provider p2 was once its own publisher, and is now published by p3.
 		"/registry/pinfo/" + p2: `{"FrozenAt":{"/":"` + other.String() + `"},"FrozenAtTime":"2026-12-02T10:00:00Z","Publisher":"` + p3 + `"}`,
 		"/registry/pinfo/" + p1: `damaged`,
 	})
@@ -388,7 +388,7 @@ func TestRefusalsNameRemedy(t *testing.T) {
 		{filepath.Join(home, "missing"), "", "no such file"},
 		{with(`"ValueStoreType":"dhstore"`), "", "fetch the chains"},
 		{with(`"ValueStoreType":"none","DHStoreURL":"http://dhstore"`), "", "fetch the chains"},
-		{with(`"DHStoreURL":"http://dhstore"`), "", "make it again"}, // Without a type the index is in Pebble.
+		{with(`"DHStoreURL":"http://dhstore"`), "", "make it again"}, // without ValueStoreType, a Pebble index is expected
 		{with(`"ValueStoreDir":"~other/valuestore"`), "", "other users"},
 		{with(`"ValueStoreType":"memory"`), "", "memory"},
 		{with(`"ValueStoreType":"sth"`), "", "fetch the chains"},
