@@ -18,8 +18,8 @@ const module = "github.com/signpost-index/signpost"
 
 // packageRow is a row of the package table in engineers/packages.md.
 type packageRow struct {
-	may      []string // import patterns, relative to the module
-	reserved []string // import path elements that a package may import only if its own row lists them
+	may      []string // patterns for the packages of this module that the package may import
+	reserved []string // restricted libraries that the package may import; packages whose rows do not list them may not
 }
 
 // readPackageTable returns the rows of the package table by package.
@@ -124,7 +124,7 @@ func checkImports(t *testing.T, name string, r packageRow, p goPackage) {
 	}
 }
 
-// checkReserved compares a package's library imports with the table's last column.
+// checkReserved checks that a package imports a restricted library only if the last column of the package's row lists that library.
 func checkReserved(t *testing.T, table map[string]packageRow, name string, p goPackage) {
 	for owner, r := range table {
 		for _, what := range r.reserved {
@@ -137,7 +137,8 @@ func checkReserved(t *testing.T, table map[string]packageRow, name string, p goP
 	}
 }
 
-// touches reports whether the import path imp contains the argument what as a sequence of complete path elements.
+// touches reports whether the import path imp contains the given sequence of complete path elements. For example, "a/b/c" contains "b/c",
+// but "a/bb/c" does not.
 func touches(imp, what string) bool {
 	return strings.Contains("/"+imp+"/", "/"+what+"/")
 }

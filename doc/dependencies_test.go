@@ -19,7 +19,7 @@ type goMod struct {
 
 func readGoMod(t *testing.T, file string) goMod {
 	t.Helper()
-	read(t, file) // makes the cached test result depend on the file
+	read(t, file) // go test caches results by the files that a test opens, and would not notice that the subprocess reads this one
 	out, err := exec.Command("go", "mod", "edit", "-json", file).Output()
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,8 @@ func (m goMod) direct() map[string]bool {
 	return paths
 }
 
-// TestDependenciesAreExplained compares the tables of decisions/dependencies.md with the go.mod files, in both directions.
+// TestDependenciesAreExplained checks that the tables in decisions/dependencies.md list every direct requirement of the go.mod files, and
+// nothing else.
 func TestDependenciesAreExplained(t *testing.T) {
 	const heading = "## In the e2e module only"
 	rootText, e2eText, ok := strings.Cut(read(t, "engineers/decisions/dependencies.md"), heading)
