@@ -16,7 +16,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// index publishes n multihashes, announces them to a daemon, and waits until an indexer has them. It returns the last one.
+// index publishes n multihashes, sends the announce to announceTo, and waits until indexer has indexed them. It returns the last multihash.
 func (p *netPool) index(n int, announceTo, indexer *netDaemon) multihash.Multihash {
 	p.t.Helper()
 	b := newLedger(p.t, "publisher")
@@ -48,14 +48,14 @@ func (p *netPool) lookUp(at *netDaemon, key multihash.Multihash, want int) error
 	return err
 }
 
-// follows reports whether a frontend has up-to-date fingerprints of its only indexer. Fingerprints are short hashes of the indexer's
-// multihashes, which the frontend uses to decide which lookups to send there.
+// follows reports whether a frontend has up-to-date fingerprints from its only indexer. Fingerprints are short hashes of an indexer's
+// multihashes. The frontend uses them to decide which lookups to send to that indexer.
 func (p *netPool) follows(frontend *netDaemon) bool {
 	_, metrics, _ := p.get(frontend.url(netMetricsPort) + "/metrics")
 	return strings.Contains(metrics, "\nsignpost_filter_backends 1\n")
 }
 
-// recovers waits until ok returns true, and logs how long after the fault that happened. It fails the test if that is longer than limit.
+// recovers waits until ok returns true, and logs the time that has passed since the fault. It fails the test if that time exceeds limit.
 func recovers(t *testing.T, what string, fault time.Time, limit time.Duration, ok func() bool) {
 	t.Helper()
 	for tick := time.Tick(200 * time.Millisecond); !ok(); <-tick {
@@ -155,8 +155,8 @@ func testDroppedLookups(t *testing.T, multiplexed bool, traffic string) {
 		flags = []string{"--index-secret", p.secret}
 	}
 	frontend := p.startFrontend("frontend", append(flags, "--pool", p.writePool(ix))...)
-	// Send a burst of lookups. It makes the frontend open its multiplexed connection or, without multiplexing, many HTTP connections
-	// that then stay idle.
+	// Send a burst of lookups, so that the frontend connects to the indexer. With multiplexing it opens one connection. Without, it opens
+	// many HTTP connections, which then stay idle.
 	eventually(t, "the frontend is connected", func() error {
 		var burst sync.WaitGroup
 		for range 64 {
@@ -201,7 +201,8 @@ func testDroppedFingerprints(t *testing.T) {
 
 	frontend.dropConnections(ix.netMachine)
 	dropped := time.Now()
-	// The frontend treats its fingerprints as up to date until their lease expires. Wait for that, or follows would succeed immediately.
+	// The frontend treats its fingerprints as up to date until their lease expires. Wait for the expiry, because p.follows would otherwise
+	// return true even if the frontend never reconnected.
 	time.Sleep(2 * time.Second)
 	recovers(t, "the frontend follows the fingerprints again", dropped, 5*time.Second, func() bool { return p.follows(frontend) })
 }
@@ -270,7 +271,8 @@ func testDroppedCopy(t *testing.T) {
 	target := p.startIndexer("target", "--assigned-only")
 	assigner := p.startAssigner("assigner", p.writePool(source), "--replication", "2")
 	key := p.index(100_000, assigner, source)
-	target.dropFrom(p.outside, "")                                          // the content has to come from the source
+	// Block the publisher, so that the target must copy from the source.
+	target.dropFrom(p.outside, "")
 	target.dropFrom(source.netMachine, "limit rate over 100 kbytes/second") // throttle the copy so that it lasts long enough
 	p.writePool(source, target)
 	copies := func() int { return strings.Count(source.proc.log(), "another indexer copies content") }

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// fullStory is a pool in which each indexer has its own small disk.
+// fullStory holds the state of TestFullDiskCausesHandoff: a publisher, and a pool in which each indexer has its own small disk.
 type fullStory struct {
 	t     *testing.T
 	p     *pool
@@ -35,9 +35,9 @@ const (
 	fullReserve  = 16 << 20
 )
 
-// TestFullDiskCausesHandoff publishes until an indexer's real disk reaches the usage limit and the indexer freezes,
-// with space to spare. The publisher must continue on another indexer, nothing may be lost or stored twice, and removals of
-// content on the frozen indexer must take effect within a minute.
+// TestFullDiskCausesHandoff publishes until an indexer's real disk reaches the usage limit. The indexer must freeze before it runs out of
+// space, and another indexer must take over the publisher without losing content. Removals of content on the frozen indexer must take
+// effect within a minute.
 func TestFullDiskCausesHandoff(t *testing.T) {
 	t.Parallel()
 	size, room := 128<<20, 1<<20
@@ -48,7 +48,7 @@ func TestFullDiskCausesHandoff(t *testing.T) {
 	s.start(size)
 	s.publish()
 	full := s.p.owner(t, s.b.id)
-	untilDone(t, full.Ingest, s.b.chain) // from now on the indexer has a checkpoint
+	untilDone(t, full.Ingest, s.b.chain) // ensure that the indexer has a checkpoint before its disk fills up
 	s.fillBut(full, room)
 	s.untilHandedOff(full)
 	to := s.p.owner(t, s.b.id)
@@ -88,7 +88,7 @@ func (s *fullStory) start(size int) {
 	s.p.frontend = startFrontend(s.t, dir, s.p.file)
 }
 
-// fillBut writes an unrelated file to an indexer's disk, so that only room bytes remain below the usage limit.
+// fillBut writes an unrelated file to an indexer's disk. The argument room is the number of bytes to leave below the usage limit.
 func (s *fullStory) fillBut(ix *indexer, room int) {
 	s.t.Helper()
 	size, free := fileSystem(s.t, s.disks[ix])
@@ -98,8 +98,8 @@ func (s *fullStory) fillBut(ix *indexer, room int) {
 	}
 }
 
-// publish publishes and announces a batch of ads, whose metadata accounts for most of their size on disk. It stays at most two
-// batches ahead of the pool.
+// publish publishes and announces a batch of ads, whose metadata accounts for most of their size on disk. It then waits until the pool has
+// at most two batches left to index.
 func (s *fullStory) publish() {
 	s.t.Helper()
 	for range s.batch {
@@ -115,7 +115,7 @@ func (s *fullStory) publish() {
 	s.p.untilSomewhere(s.t, s.heads[len(s.heads)-3])
 }
 
-// untilHandedOff publishes until the indexer full is frozen and another indexer owns the publisher.
+// untilHandedOff keeps publishing until the given indexer has frozen and another indexer has taken over the publisher.
 func (s *fullStory) untilHandedOff(full *indexer) {
 	s.t.Helper()
 	var frozen time.Time
@@ -198,8 +198,8 @@ func (s *fullStory) mustBeSound(full *indexer) {
 	}
 }
 
-// TestFullDiskCanGrowWithoutRestart checks that a full indexer can be unfrozen after its file system has grown, as a
-// Kubernetes volume can.
+// TestFullDiskCanGrowWithoutRestart enlarges the file system of a frozen indexer while it runs, as when a Kubernetes volume is expanded.
+// Unfreezing the indexer must fail before the change, and succeed after it.
 func TestFullDiskCanGrowWithoutRestart(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -10,8 +10,8 @@ import (
 	"github.com/signpost-index/signpost/announce"
 )
 
-// TestFullDiskAllowsIndexerToStart starts an indexer whose disk an unrelated file has filled completely. It must serve lookups, and
-// report that it cannot write and why. Once space is available, it must resume automatically and apply the additions and removals
+// TestFullDiskAllowsIndexerToStart starts an indexer on a disk that an unrelated file has filled completely. The indexer must serve
+// lookups, and report why it cannot write. Once space is available, it must resume without a restart, and apply the additions and removals
 // that were published meanwhile.
 func TestFullDiskAllowsIndexerToStart(t *testing.T) {
 	t.Parallel()

@@ -26,17 +26,17 @@ const (
 type handoffKill struct {
 	victim string // assigner, source or target
 	when   string
-	// stop suspends the target from before the handoff until after the kill, so that the kill happens when the source has closed
-	// the publisher and the target has not taken over.
+	// stop, if true, suspends the target from before the handoff until after the kill. The kill can then happen after the source has closed
+	// the publisher, but before the target has taken it over.
 	stop  bool
-	line  string // the log message that triggers the kill; if empty, the kill follows the request to move the publisher
+	line  string // the log message that triggers the kill; if empty, the request to move the publisher triggers it
 	after time.Duration
 }
 
-// TestKillAtAnyStepOfAHandoff sends SIGKILL to the assigner, the source or the target of a handoff, while the publisher keeps
-// publishing. It does so before the source closes the publisher, between the close and the takeover, and after the takeover. Once
-// all processes run again, there must be one owner, the ranges of the chain must be contiguous without overlap, every multihash
-// must be found, and each indexer must have only the content of its own ranges.
+// TestKillAtAnyStepOfAHandoff sends SIGKILL to the assigner, the source or the target of a handoff, while the publisher keeps publishing.
+// The kill happens right after the handoff is requested, between its two steps, or after the takeover. Once all processes run again, the
+// publisher must have one owner, and every multihash must be found. The ranges of the chain that the indexers store must cover it without
+// gaps or overlap.
 func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 	t.Parallel()
 	kills := []handoffKill{
@@ -99,7 +99,7 @@ func TestKillAtAnyStepOfAHandoff(t *testing.T) {
 	}
 }
 
-// killAt requests a move, kills the victim at the point that k describes, and restarts it.
+// killAt asks the assigner to move b's publisher from source to target. It kills k.victim at the point that k describes, and restarts it.
 func (p *pool) killAt(t *testing.T, k handoffKill, b *ledger, source, target *indexer) {
 	t.Helper()
 	for _, ix := range p.indexers { // the assigner may not have polled a restarted indexer yet
@@ -153,8 +153,8 @@ func (p *pool) move(t *testing.T, b *ledger, from, to *indexer) {
 	}
 }
 
-// logs waits until text appears in the process's log, ignoring the first beyond bytes. It polls every millisecond, because the caller
-// has to act immediately afterwards.
+// logs waits until text appears in the process's log. The argument beyond is the byte offset at which the search starts. It polls every
+// millisecond, because the caller has to act immediately afterwards.
 func (p *process) logs(beyond int, text string) {
 	p.t.Helper()
 	tick := time.NewTicker(time.Millisecond)

@@ -25,7 +25,7 @@ const assignWithin = 5 * time.Second
 // must stay assigned during the grace period, and then move to other indexers, which fetch the entire chains from the publishers.
 // After the indexer returns, each publisher must end up with one owner.
 func TestHungNodeNeverResponds(t *testing.T) {
-	// This test is not parallel, because it checks a time limit.
+	// This test does not run in parallel with other tests, because it checks a time limit. Only its subtests run concurrently.
 	for _, tc := range []struct {
 		name string
 		hang func(ix *indexer) (comeBack func())
@@ -133,7 +133,8 @@ func TestHungNodeLosesNewlyAssignedPublisher(t *testing.T) {
 	p.mustEnd(t, busy)
 }
 
-// newcomers announces n new publishers, and checks that each is promptly assigned. None may be assigned to the indexer passed as but.
+// newcomers announces n new publishers. It checks that each is assigned within assignWithin to an indexer other than the one passed as the
+// last argument.
 func (p *pool) newcomers(t *testing.T, name string, n int, but *indexer) (ledgers []*ledger) {
 	t.Helper()
 	for i := range n {
@@ -222,9 +223,8 @@ func (s *silentListeners) close() {
 }
 
 // TestRestartedAssignerKnowsOfANodeThatIsDown restarts the assigner while an indexer is unreachable. The assigner must learn about that
-// indexer from the pool map, the list of members and their publishers that it stores on every indexer. It must not reassign the
-// unreachable indexer's publishers, whether or not they announce. It must assign new publishers within seconds, without waiting for that
-// indexer.
+// indexer from the pool map, a list of all indexers and their publishers that is stored on every indexer. The assigner must not reassign
+// the unreachable indexer's publisher, even when that publisher announces. It must still assign new publishers within seconds.
 func TestRestartedAssignerKnowsOfANodeThatIsDown(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -255,7 +255,7 @@ func TestRestartedAssignerKnowsOfANodeThatIsDown(t *testing.T) {
 	p.mustEnd(t, append(fresh, b)...)
 }
 
-// mapNames returns nil if the pool map stored on ix lists the given indexer with the given publisher.
+// mapNames returns nil if the pool map stored on ix says that the given publisher is assigned to the indexer in the first argument.
 func (ix *indexer) mapNames(of *indexer, publisher peer.ID) error {
 	m, err := ix.api().PoolMap(ix.t.Context())
 	if err != nil {

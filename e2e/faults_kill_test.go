@@ -14,17 +14,17 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// Limits on the blocks that may be fetched again after a kill.
+// These constants determine how many blocks the indexer may fetch a second time after it is killed.
 const (
-	// killLanes is the number of lanes, which are the goroutines that apply a publisher's ads concurrently. A kill may lose one chunk
-	// per lane. killLarge is the number of additional chunks that a large ad may lose.
+	// killLanes is the number of lanes, which are the goroutines that apply a publisher's ads concurrently. After a kill, the indexer may
+	// refetch one entry chunk per lane. killLarge is the number of additional chunks that it may refetch for a large ad.
 	killLanes = 32
 	killLarge = 1
-	// killWalk is how long the indexer may take to write the progress of a walk to disk, including the write itself. A walk follows the
-	// chain back from its head to find new ads.
+	// killWalk is the longest time for which the progress of a walk may remain unsaved. A walk is the indexer's traversal of a chain,
+	// backwards from the head, to find new ads.
 	killWalk = 150 * time.Millisecond
-	// killUnwritten is the number of ads that may complete before their lanes flush the store's log to the operating system. A
-	// kill loses these ads.
+	// killUnwritten is the maximum number of ads that are applied, but still buffered in the store's write-ahead log. After a kill, the
+	// indexer has to fetch these ads again.
 	killUnwritten = 25
 )
 
@@ -53,8 +53,8 @@ func TestKillAnywhereInALongChain(t *testing.T) {
 	s.ix = startIndexer(t, workDir(t), "indexer")
 	s.k.announce(s.ix.Ingest)
 	for long := false; s.kills < kills; long = !long {
-		// Alternate between short and long lives. Some short lives make no durable progress. Long lives last until there is
-		// progress, however busy the machine is.
+		// Alternate between short and long lives. A short life may end before the indexer has saved any progress. A long life lasts until
+		// at least one more ad is indexed, however busy the machine is.
 		life := time.Duration(s.rng.Int64N(int64(mean)))
 		if long {
 			life += mean
@@ -62,7 +62,7 @@ func TestKillAnywhereInALongChain(t *testing.T) {
 		s.watch(life, long)
 		s.kill()
 		if s.rng.IntN(5) == 0 && s.kills < kills {
-			s.ix.launch() // on its previous ports, if it has been restarted before
+			s.ix.launch() // do not wait until it is ready, so that the next kill interrupts its startup
 			<-time.After(time.Duration(s.rng.Int64N(int64(60 * time.Millisecond))))
 			s.kill()
 		}
@@ -73,7 +73,7 @@ func TestKillAnywhereInALongChain(t *testing.T) {
 	s.mustFetchLittle()
 }
 
-// killStory is the state that all rounds share.
+// killStory holds the state of TestKillAnywhereInALongChain across restarts of the indexer.
 type killStory struct {
 	t       *testing.T
 	ix      *indexer
@@ -83,9 +83,9 @@ type killStory struct {
 	fetched *fetchLog
 
 	kills   int
-	midway  int          // kills that ended a life that had made progress but had not finished
-	before  int          // ads reported as indexed when the life began
-	indexed map[int]bool // ads reported as indexed, by number; true once fully checked
+	midway  int          // number of kills after the indexer had made new progress, but before it had finished the chain
+	before  int          // number of ads that were reported as indexed when the current life began
+	indexed map[int]bool // keys are the positions of the ads reported as indexed; true once all of an ad's content was checked
 	walked  int          // total number of ads that were first fetched within killWalk before a kill
 }
 
@@ -215,9 +215,9 @@ func (s *killStory) mustEnd() {
 	}
 }
 
-// mustFetchLittle checks how many blocks were fetched again. Each kill may lose the ads in flight with one chunk of each, the unwritten
-// progress of a walk, and the ads that completed just before the kill (killUnwritten). The test logs the limits both with and without
-// the allowance for killUnwritten.
+// mustFetchLittle checks that the number of blocks that were fetched more than once is within the limits. After each kill, the indexer may
+// refetch the ads that it was applying, with one chunk of each (killLanes), the ads that it had just discovered (killWalk), and the ads
+// that it had just completed (killUnwritten). The log shows the limits without killUnwritten as "promised".
 //
 // In addition, any ad may be fetched one more time, regardless of the number of kills. The indexer's on-disk backlog of unprocessed ads
 // holds only their CIDs, so after a kill the indexer has to fetch those ads again.
@@ -246,7 +246,7 @@ type fetchLog struct {
 	mu    sync.Mutex
 	life  int64
 	last  map[string]int64 // the life in which each block was last fetched
-	walk  []time.Time      // when each ad that was new in this life was fetched
+	walk  []time.Time      // the fetch times of the ads that were fetched for the first time in the current life
 	lives map[int64]refetched
 	twice int // blocks fetched twice in one life
 }
@@ -284,7 +284,7 @@ func (l *fetchLog) served(life int64, resource string) {
 	l.lives[life] = r
 }
 
-// next starts a new life. It returns the number of ads that the previous life fetched for the first time after since.
+// next starts a new life. It returns the number of ads that were first fetched in the previous life, later than the given time.
 func (l *fetchLog) next(life int64, since time.Time) (walked int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

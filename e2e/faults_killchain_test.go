@@ -18,7 +18,7 @@ const (
 	killChunks    = 20 // chunks per large ad
 	killPerChunk  = 20 // multihashes per chunk
 	killSmallMost = 8  // the maximum number of multihashes in a small ad, not counting a shared multihash
-	killShared    = 40 // multihashes that many contexts share
+	killShared    = 40 // size of the set of multihashes that ads of different contexts draw from
 )
 
 // killAd is one ad of a killChain, with the content that it adds.
@@ -140,8 +140,8 @@ func (k *killChain) outcome() index {
 // progress of other ads.
 type promise struct {
 	mhs     []multihash.Multihash
-	held    []holding // at least one must be returned; they have the metadata of this ad or of a later ad
-	notHeld []holding // none of these may be returned
+	held    []holding // a lookup must return at least one of these results, which differ only in their metadata
+	notHeld []holding // a lookup must return none of these results
 }
 
 // promise returns the promise of ad n. Nothing is promised for content that a later ad removes, because that content may be visible for
@@ -168,7 +168,7 @@ func (k *killChain) promise(n int) promise {
 	return p
 }
 
-// removedBy returns the multihashes that removal n deletes from its context and that no later ad adds back.
+// removedBy returns the multihashes that the removal ad at position n deletes from its context, except those that a later ad adds back.
 func (k *killChain) removedBy(n int) []multihash.Multihash {
 	back := make(map[string]bool)
 	for _, later := range k.ads[n+1:] {
@@ -192,7 +192,7 @@ func (k *killChain) removedBy(n int) []multihash.Multihash {
 	return out
 }
 
-// ways returns every holding that a context can have during the test.
+// ways returns every lookup result that a context can have during the test, one for each kind of metadata.
 func (k *killChain) ways(contextID string) []holding {
 	return []holding{newHolding(k.id, []byte(contextID), bitswap), newHolding(k.id, []byte(contextID), bitswapGateway)}
 }

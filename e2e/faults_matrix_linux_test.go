@@ -19,17 +19,17 @@ const (
 	// In a soak run, a failure lasts at least failureTime, and lookups continue for at least recoveryTime after it ends.
 	failureTime  = 20 * time.Second
 	recoveryTime = 10 * time.Second
-	// matrixPools is the number of rows that run concurrently, each on a pool of its own.
+	// matrixPools is the number of rows (failure scenarios) that are tested concurrently, each on its own pool.
 	matrixPools = 4
 )
 
-// TestFailureMatrix checks that a pool with two of everything hides each single failure from clients: lookups succeed again while the
-// failure lasts, no answer is wrong, health names the failed component, and everything that was published is indexed afterwards.
-// The publishers also remove content, and three of them are faulty.
+// TestFailureMatrix checks that a pool in which every component is redundant hides any single failure from clients. Lookups must recover
+// while the failure lasts, and must never return a wrong answer. The health report must identify the failed component. After the repair,
+// everything that was published must be indexed. The load includes removals, and three faulty publishers.
 //
-// Each row of the matrix is one failure. A soak run (SIGNPOST_SOAK=1) tests all rows, and prints the table of
-// doc/engineers/failure-matrix.md. It also requires that no lookup fails from outageLimit after the failure until the end of the
-// recovery. A normal run tests only shortRows, and has no such time limit because it shares the CPUs with other tests.
+// Each row of the matrix is one failure. A soak run (SIGNPOST_SOAK=1) tests all rows, and prints the table for
+// doc/engineers/failure-matrix.md. In a soak run, lookups may fail only during the first outageLimit of a failure. A normal run tests only
+// shortRows, and has no such time limit because it shares the CPUs with other tests.
 func TestFailureMatrix(t *testing.T) {
 	rows := matrixRows()
 	if !soak() {
@@ -54,7 +54,7 @@ func TestFailureMatrix(t *testing.T) {
 		strings.Join(lines, ""))
 }
 
-// matrixRun is the state of one row.
+// matrixRun holds the state of TestFailureMatrix while it tests one row.
 type matrixRun struct {
 	t    *testing.T
 	row  matrixRow
@@ -62,12 +62,12 @@ type matrixRun struct {
 	load *checkedLoad
 
 	failed, repaired time.Time
-	named            time.Time // when health first reported the row's code
+	named            time.Time // when the health report first contained the alarm that the row expects
 	indexedMeanwhile int       // advertisements that were both published and reported as indexed during the failure
 	logged           map[health.Code]bool
 }
 
-// runMatrixRow runs a row on a new pool, and returns its line of the table.
+// runMatrixRow tests one failure on a new pool, and returns a line for the Markdown table of results.
 func runMatrixRow(t *testing.T, row matrixRow) string {
 	if row.network {
 		needNamespaces(t)
@@ -100,7 +100,7 @@ func runMatrixRow(t *testing.T, row matrixRow) string {
 	return r.judge()
 }
 
-// warmUp waits until the pool is redundant and healthy.
+// warmUp waits until the pool has replicated the first publishers and answers lookups. It also adds the faulty publishers.
 func (r *matrixRun) warmUp() {
 	began := time.Now()
 	published := began.Add(firstPublishers * publishEvery)
@@ -114,8 +114,8 @@ func (r *matrixRun) warmUp() {
 	eventually(r.t, "health names no component that is about to fail", r.checkUnnamed)
 }
 
-// observe calls check every second until check succeeds. In a soak run, it also continues until atLeast has passed. A timeout fails the
-// test but does not abort it, so that the row's figures still appear in the table.
+// observe calls check every second until it succeeds. In a soak run, observe does not return before the duration atLeast has passed. A
+// timeout fails the test but does not abort it, so that the row still appears in the table of results.
 func (r *matrixRun) observe(phase string, atLeast time.Duration, check func() error) {
 	began := time.Now()
 	for range time.Tick(time.Second) {
@@ -159,13 +159,13 @@ func (r *matrixRun) checkFailure() error {
 	return errors.Join(errs...)
 }
 
-// checkRecovery returns an error until the pool has caught up, and health no longer names the repaired component.
+// checkRecovery returns nil once the pool has caught up with the publishers, and the health report no longer blames the repaired component.
 func (r *matrixRun) checkRecovery() error {
 	return errors.Join(r.load.checkSteady(r.repaired), r.load.checkIndexed(r.repaired), r.load.checkRemoved(r.repaired),
 		r.pool.checkFingerprints(), r.checkUnnamed())
 }
 
-// checkUnnamed returns an error unless both assigners answer, and neither reports the alarm of the row.
+// checkUnnamed returns nil if both assigners respond, and neither reports the alarm that the row expects during its failure.
 func (r *matrixRun) checkUnnamed() error {
 	alarms, err := r.pool.alarms()
 	if n := slices.IndexFunc(alarms, r.names); n >= 0 {
@@ -174,7 +174,7 @@ func (r *matrixRun) checkUnnamed() error {
 	return err
 }
 
-// judge checks the results of the lookups, and returns the row's line of the table.
+// judge checks the results of the lookups, and returns a line for the Markdown table of results.
 func (r *matrixRun) judge() string {
 	var lookups, failed, late, wrong int
 	lateBySecond := make(map[string]int)

@@ -26,16 +26,17 @@ const (
 	lookUpEvery  = 25 * time.Millisecond
 	publishEvery = 300 * time.Millisecond // the interval between advertisements, across all publishers
 
-	// The load starts with firstPublishers. Another one joins every newPublisherEvery, up to maxPublishers.
+	// The load starts with firstPublishers publishers. It adds one at each interval of newPublisherEvery, until there are maxPublishers.
 	firstPublishers   = 6
 	maxPublishers     = 24
 	newPublisherEvery = 5 * time.Second
 
-	// replicaDelay is how long a publisher delays a block that it has served before. The delay keeps one owner ahead of the other. If
-	// the pool reported an advertisement as indexed before both owners had it, lookups would return 404 when the faster owner fails.
+	// replicaDelay is how long a publisher delays a block that it has served before. The delay keeps one of the publisher's two owners
+	// ahead of the other, which exposes a pool that reports an advertisement as indexed before both owners have it: lookups would return
+	// 404 when the faster owner fails.
 	replicaDelay = 300 * time.Millisecond
 
-	// Every removeEvery-th advertisement of a publisher is a removal.
+	// One in removeEvery advertisements of a publisher is a removal.
 	removeEvery = 3
 
 	// slowLookup is the latency above which a correct answer counts as a failure in a soak run. The client still waits for up to
@@ -44,7 +45,7 @@ const (
 	answerWithin = 15 * time.Second
 )
 
-// checkedAd is an advertisement of the load.
+// checkedAd is an advertisement that a checkedLoad has published.
 type checkedAd struct {
 	ledgerAd
 	provider  peer.ID
@@ -56,12 +57,12 @@ type checkedAd struct {
 // lookupResult is the outcome of one lookup. At most one of failure and wrong is set.
 type lookupResult struct {
 	sent    time.Time
-	removed bool   // the content must no longer be found
+	removed bool   // whether the content's removal was reported as indexed before the lookup was sent
 	failure string // why the client got no complete answer in time
 	wrong   string // describes how the answer is wrong
 }
 
-// loadTarget is a pool in a network, as its publishers and clients see it. Its methods must be safe for concurrent use.
+// loadTarget is the pool that a checkedLoad publishes to and queries. Its methods must be safe for concurrent use.
 type loadTarget interface {
 	announceURLs() []string
 	frontends() []*netDaemon
@@ -115,7 +116,7 @@ func delayRepeats(h http.Handler) http.Handler {
 	})
 }
 
-// publish lets the publishers add advertisements in turn. They send each announce to all of the pool's announce URLs.
+// publish makes the publishers add advertisements in turn, until ctx is done. Each announce goes to all of the pool's announce URLs.
 func (l *checkedLoad) publish(ctx context.Context, publishers []*ledger) {
 	sender := announce.NewSender(l.publishers.client)
 	began := time.Now()
@@ -131,7 +132,7 @@ func (l *checkedLoad) publish(ctx context.Context, publishers []*ledger) {
 			l.running.Go(func() {
 				ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 				defer cancel()
-				_ = sender.Send(ctx, url, message) // the test checks that every advertisement is indexed in the end
+				_ = sender.Send(ctx, url, message) // an announce may fail; checkIndexed detects ads that are never indexed
 			})
 		}
 		l.running.Go(func() { l.watch(ctx, ad) })
@@ -139,7 +140,7 @@ func (l *checkedLoad) publish(ctx context.Context, publishers []*ledger) {
 	}
 }
 
-// extend adds an advertisement to a chain. It has new content, or removes the oldest content that was reported as indexed.
+// extend adds an advertisement to b's chain. The advertisement either adds new content, or removes b's oldest indexed content.
 func (l *checkedLoad) extend(b *ledger) *checkedAd {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -156,8 +157,8 @@ func (l *checkedLoad) extend(b *ledger) *checkedAd {
 	return ad
 }
 
-// removalState reports whether the removal of an advertisement's content has been published, and whether a lookup that was sent at the
-// given time must reflect the removal. The frontends have no caches, so a removal is due as soon as it is reported as indexed.
+// removalState reports whether a removal of ad's content has been published, and whether that removal is due: a lookup sent at the given
+// time must not find the content. The frontends have no caches, so a removal is due as soon as it is reported as indexed.
 func (l *checkedLoad) removalState(ad *checkedAd, sent time.Time) (published, due bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -218,8 +219,8 @@ func (l *checkedLoad) pollProvider(ctx context.Context, at *netDaemon, ad *check
 	return !last.published.Before(ad.published)
 }
 
-// checkReported looks up the content of an advertisement at all frontends immediately after its first report. These lookups bypass
-// the load balancer and may reach a failed frontend, so only wrong answers count.
+// checkReported records that ad was reported as indexed. On the first such report, it immediately looks up ad's content at every frontend.
+// These lookups bypass the load balancer and may reach a failed frontend, so it records wrong answers but ignores failures.
 func (l *checkedLoad) checkReported(ad *checkedAd) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -247,7 +248,8 @@ func (l *checkedLoad) sendLookups(ctx context.Context) {
 	}
 }
 
-// pick chooses what to look up: nil for a miss, one of the three advertisements that were reported last, or any reported one.
+// pick chooses the advertisement whose content to look up next, favouring the three that were most recently reported as indexed. Half of
+// the time it returns nil, which stands for content that was never published.
 func (l *checkedLoad) pick() *checkedAd {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -332,7 +334,7 @@ func (l *checkedLoad) resultsSince(t time.Time) []lookupResult {
 	return slices.DeleteFunc(slices.Clone(l.results), func(r lookupResult) bool { return r.sent.Before(t) })
 }
 
-// checkSteady returns nil if at least 80 lookups that were sent since the given time have ended, and the last 80 all succeeded.
+// checkSteady returns nil if the 80 most recently completed lookups all succeeded. It considers only lookups sent since the given time.
 func (l *checkedLoad) checkSteady(since time.Time) error {
 	const streak = 80
 	results := l.resultsSince(since)
@@ -347,7 +349,8 @@ func (l *checkedLoad) checkSteady(since time.Time) error {
 	return nil
 }
 
-// countIndexedSince returns the number of advertisements that were published at or after t and have been reported as indexed.
+// countIndexedSince returns the number of advertisements, excluding removals, that were published at or after t and have been reported as
+// indexed.
 func (l *checkedLoad) countIndexedSince(t time.Time) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -26,10 +26,10 @@ type redundantPool struct {
 	*netPool
 	indexers         []*netDaemon
 	primary, standby *netDaemon
-	filtering        *netDaemon // the frontend with the index secret
-	plain            *netDaemon // the frontend without it
+	filtering        *netDaemon // the frontend that has the index secret, and so can filter lookups by fingerprints
+	plain            *netDaemon // the frontend that does not have the index secret
 	balancer         *netDaemon
-	publishers       *netDaemon // has no process: the test serves the chains
+	publishers       *netDaemon // the machine of the publishers; it has no process, because the test serves the chains
 }
 
 // balancerConfig is the configuration of HAProxy. It does not retry a 503, which would hide the failure of one frontend.
@@ -193,7 +193,7 @@ func (p *redundantPool) heal() {
 	}
 }
 
-// operate runs a command of signpost pool at the primary.
+// operate runs a "signpost pool" subcommand against the primary assigner.
 func (p *redundantPool) operate(args ...string) {
 	p.t.Helper()
 	command := []string{signpost, "pool"}

@@ -22,8 +22,8 @@ var publisherFaults = map[string]http.HandlerFunc{
 // addFaultyPublisher adds a publisher with two advertisements. The first is indexed normally, and the load keeps looking up its content.
 // The second can never be indexed.
 //
-// The fault starts when both owners have the first advertisement, and affects all indexers alike. Package sim covers replicas that
-// differ.
+// The publisher becomes faulty once both of its owners have indexed the first advertisement, and is equally faulty for all indexers. Faults
+// that leave the replicas with different content are tested in package assigner/sim.
 func (l *checkedLoad) addFaultyPublisher(name string, fault http.HandlerFunc) {
 	p := l.pool.(*redundantPool)
 	b := newLedger(p.t, name)

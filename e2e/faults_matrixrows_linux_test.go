@@ -11,23 +11,24 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// matrixRow is one failure of a redundantPool.
+// matrixRow describes one failure that TestFailureMatrix injects into a redundantPool.
 type matrixRow struct {
 	name    string
 	network bool // whether the failure drops packets
-	// grace, if not zero, is the assigners' --grace. The failure lasts long enough for the pool to replace the indexer.
+	// grace, if not zero, is the value of the assigners' --grace flag. The failure then outlasts this grace period, so that the pool
+	// reassigns the failed indexer's publishers.
 	grace time.Duration
-	// prepare, if set, runs under load before the failure.
+	// prepare, if set, is called after the load has started and before the failure is injected.
 	prepare func(p *redundantPool)
 	// inject causes the failure, and returns the function that ends it.
 	inject func(p *redundantPool) (repair func())
-	// code is the condition that health must report, with the address of one of the components in named. It is empty if the daemons
-	// cannot observe the failure, or can observe it for only a few seconds.
+	// code is the health code that the pool must report during the failure. The report must mention the address of one of the components in
+	// the field named. The code is empty if the daemons cannot observe the failure, or can observe it for only a few seconds.
 	code  health.Code
 	named []component
 }
 
-// component is a role in a redundantPool.
+// component identifies one machine of a redundantPool by its function.
 type component string
 
 const (
@@ -48,17 +49,18 @@ func (p *redundantPool) daemon(c component) *netDaemon {
 	}[c]
 }
 
-// link is a pair of components.
+// link is the network path between two components.
 type link struct{ a, b component }
 
-// downCodes are the health codes for the failure of each kind of daemon.
+// downCodes maps each kind of daemon to the health code that the pool must report when that daemon is down.
 var downCodes = map[component]health.Code{
 	anIndexer:  "pool-node-silent",
 	thePrimary: "assigner-down", theStandby: "assigner-down",
 	filterFrontend: "frontend-down", plainFrontend: "frontend-down",
 }
 
-// partitionCodes are the health codes for the loss of each link on which a daemon sends requests all the time.
+// partitionCodes maps a link to the health code that the pool must report when the link is cut. It lists only the links that carry requests
+// continuously, because the daemons may not notice the loss of the others.
 var partitionCodes = map[link]health.Code{
 	{anIndexer, thePrimary}:      "pool-node-silent",
 	{anIndexer, theStandby}:      "pool-node-silent",
@@ -75,7 +77,7 @@ var partitionCodes = map[link]health.Code{
 // shortRows are the names of the rows that TestFailureMatrix tests in a normal run. A soak run tests all rows.
 var shortRows = []string{"indexer killed", "primary hung", "indexer cut off from frontend with secret"}
 
-// matrixRows returns all rows. The load balancer does not fail: it is not part of Signpost, and there is only one.
+// matrixRows returns all rows. No row stops the load balancer, because it is not part of Signpost and the pool has only one.
 func matrixRows() []matrixRow {
 	daemons := []component{anIndexer, thePrimary, theStandby, filterFrontend, plainFrontend}
 	var rows []matrixRow

@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// TestDamagedNodeComesBackFromQuarantine corrupts a table while the indexer is stopped. "signpost check" must name the table, and
-// --quarantine must move it aside so that the indexer can start. The indexer must then reindex the missing content automatically,
-// until every multihash is found.
+// TestDamagedNodeComesBackFromQuarantine corrupts files of the store while the indexer is stopped. "signpost check" must name the damaged
+// part of the store, and with --quarantine must move it aside so that the indexer can start. The indexer must then reindex the missing
+// content automatically, until every multihash is found.
 func TestDamagedNodeComesBackFromQuarantine(t *testing.T) {
 	t.Parallel()
 	for name, tables := range map[string]string{"postings": "postings/buckets/*.sst", "rows": "rows/MANIFEST-*"} {
@@ -28,7 +28,7 @@ func TestDamagedNodeComesBackFromQuarantine(t *testing.T) {
 			c.announce(ix.Ingest)
 			untilDone(t, ix.Ingest, c)
 			commandOK(t, "store", "compact", "--admin", ix.Admin)
-			mustExit(t, 2, "check", ix.dir) // the indexer is still running
+			mustExit(t, 2, "check", ix.dir) // the command must refuse to check the directory of a running indexer
 			ix.stop()
 			mustExit(t, 0, "check", ix.dir)
 			files, err := filepath.Glob(filepath.Join(ix.dir, "store", filepath.FromSlash(tables)))

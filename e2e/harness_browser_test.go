@@ -63,8 +63,8 @@ func startBrowser(t testing.TB, dir string) *browser {
 		chromedp.NoSandbox, // the sandbox is unavailable to root and in many containers; only our own pages are loaded
 		chromedp.Flag("no-proxy-server", true),
 		chromedp.Flag("disable-component-update", true),
-		// The WebUIOmnibox features are invisible pages behind Chromium's address bar. They never go idle, and account for a
-		// third of its CPU time.
+		// Disable the WebUIOmnibox features, which are invisible pages behind Chromium's address bar. They never go idle, and account for a
+		// third of Chromium's CPU time.
 		chromedp.Flag("disable-features", "Translate,BlinkGenPropertyTrees,WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup"),
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
 	)
@@ -110,7 +110,7 @@ type tab struct {
 	ctx context.Context
 
 	mu       sync.Mutex
-	requests []string // URLs
+	requests []string // the URLs that the tab has requested
 	console  []string // console messages, including errors and warnings
 
 	statuses []string // the console messages that are expected for pages with an HTTP error status
@@ -228,7 +228,7 @@ func (tb *tab) screenshot(dir, name string) {
 	if dir == "" {
 		return
 	}
-	const quality = 100 // selects PNG
+	const quality = 100 // a quality of 100 selects PNG instead of JPEG
 	image := read(tb, "screenshot", chromedp.FullScreenshot(quality))
 	size, err := png.DecodeConfig(bytes.NewReader(image))
 	if err != nil || size.Width < 300 || size.Height < 300 {
@@ -241,9 +241,9 @@ func (tb *tab) screenshot(dir, name string) {
 	tb.t.Logf("screenshot of %d bytes: %s", len(image), file)
 }
 
-// artefacts returns the directory for the test's artefacts: the one named by artefactsEnv, which must be outside the repository,
-// or else the one that "go test -artifacts" provides. It returns "" if artefacts were not requested, because full-page
-// screenshots account for a fifth of the browser's time.
+// artefacts returns the directory for the test's artefacts, or "" if none were requested. It prefers the directory named by artefactsEnv,
+// which must be outside the repository, to the one that "go test -artifacts" provides. Artefacts are optional because full-page screenshots
+// account for a fifth of the browser's time.
 func artefacts(t testing.TB) string {
 	t.Helper()
 	dir := os.Getenv(artefactsEnv)

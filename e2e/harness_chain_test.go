@@ -74,8 +74,8 @@ func keyOf(t testing.TB, name string) crypto.PrivKey {
 	return key
 }
 
-// serveAt is the address on which publishers listen. Tests with hostile publishers give them a separate address, because all new
-// publishers at one address share a limit.
+// serveAt is the address on which publishers listen. Tests give hostile publishers a separate IP address, because the daemons apply a
+// shared rate limit to all new publishers at one address.
 var serveAt = anyPort
 
 // serve serves h until the test ends and returns its address.
@@ -111,9 +111,9 @@ type begun struct{ http.ResponseWriter }
 
 func (begun) WriteHeader(int) {}
 
-// begin sends the header of a response whose body has to wait at the gate. This lets the test stall the fetch for longer. The indexer
-// waits ten seconds for a body, but only two seconds for the header if the publisher usually responds quickly. A timeout would slow the
-// test down, because the indexer then does not retry the ad for a minute.
+// begin sends the header of a response immediately, before the gate blocks its body. This lets a test stall a fetch for longer: the indexer
+// waits ten seconds for a body, but only two seconds for the header of a publisher that is usually fast. A timeout would slow the test
+// down, because the indexer then does not retry the ad for a minute.
 func begin(w http.ResponseWriter) http.ResponseWriter {
 	w.WriteHeader(http.StatusOK)
 	_ = http.NewResponseController(w).Flush() // fails only if the client has disconnected
@@ -161,7 +161,7 @@ func sendOnce(t testing.TB, url string, a announce.Announce) error {
 	return err
 }
 
-// block stores a block and returns its CID.
+// block stores the encoded block b and returns its CID. It fails the test if err is not nil, so it can wrap a call of Encode.
 func (c *chain) block(b []byte, err error) cid.Cid {
 	c.t.Helper()
 	if err != nil {
@@ -251,7 +251,7 @@ func multihashes(seed string, n int) []multihash.Multihash {
 	return out
 }
 
-// gate blocks requests for one resource.
+// gate lets a test stall a publisher's responses for one resource, which is either a block or the head.
 type gate struct {
 	mu      sync.Mutex
 	what    string
@@ -268,7 +268,7 @@ func (g *gate) close(what string) (reached <-chan struct{}) {
 	return g.reached
 }
 
-// letGo opens the gate.
+// letGo releases the blocked requests, and stops blocking new ones.
 func (g *gate) letGo() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -278,7 +278,7 @@ func (g *gate) letGo() {
 	}
 }
 
-// await waits until a request has reached the gate.
+// await waits until the gate has blocked a request. The argument is the channel that gate.close returned.
 func (c *chain) await(reached <-chan struct{}) {
 	c.t.Helper()
 	select {

@@ -101,7 +101,7 @@ type pool struct {
 	indexers []*indexer
 	assigner *process
 	announce string // URL of the assigner
-	admin    string // URL of its admin API
+	admin    string // URL of the assigner's admin API
 	frontend string // URL of the frontend
 	gossip   []string
 	flags    []string // additional flags of the assigner
@@ -168,8 +168,8 @@ func writePoolLines(t testing.TB, dir string, lines ...string) string {
 	return file
 }
 
-// freePorts and freePortsEnd delimit a range below the ephemeral ports. The kernel never assigns these ports by itself, so they
-// are still free when a process restarts.
+// freePorts and freePortsEnd delimit a range below the ephemeral ports. The kernel never assigns these ports automatically, so a process
+// that restarts finds its port still free.
 const freePorts, freePortsEnd = 20_000, 32_000
 
 var nextPort atomic.Int64 // starts at a random offset, because other tests may be running on this machine
@@ -179,7 +179,7 @@ func init() { nextPort.Store(rand.Int64N(freePortsEnd - freePorts)) }
 // freeAddr returns an unused loopback address for a process that must restart on the same address. Each call returns a different port.
 func freeAddr(t testing.TB) string {
 	t.Helper()
-	// Block forks, because a child of a concurrent test would inherit the listener and briefly keep the port in use.
+	// Prevent forks while the listener is open. A child process of a concurrent test would inherit it and briefly keep the port in use.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
 	for range freePortsEnd - freePorts {
@@ -200,7 +200,7 @@ func publishArgs(dir, listen, announce, find string, more ...string) []string {
 	}, more...)
 }
 
-// roles returns the roles that the indexer reports to an assigner.
+// roles returns the indexer's role for each of its publishers, such as owner, as it reports them to an assigner.
 func (ix *indexer) roles() []admin.PublisherRole {
 	ix.t.Helper()
 	r, err := ix.api().Roles(ix.t.Context(), "")

@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// diskEnv is the environment variable that makes this test binary run as the keeper of a small disk (see smallDisk). Its value is
-// "SIZE DIR", where DIR is the mount point.
+// diskEnv is the environment variable that makes this test binary run as a keeper, the helper process that mounts a small disk (see
+// smallDisk). Its value is "SIZE DIR", where DIR is the mount point.
 const diskEnv = "SIGNPOST_E2E_DISK"
 
 func init() {
@@ -36,7 +36,7 @@ func smallDisk(t testing.TB, dir string, bytes int) string {
 		t.Fatal(err)
 	}
 	var errs []error
-	// Try with and without a user namespace, because root in a container may be permitted only one of the two.
+	// Try with and without a user namespace, because a container may allow root to mount in only one of these two ways.
 	for _, flags := range []uintptr{syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS, syscall.CLONE_NEWNS} {
 		keeper, err := startKeeper(t, flags, fmt.Sprintf("%d %s", bytes, at))
 		if err == nil {

@@ -28,7 +28,7 @@ type ledgerAd struct {
 	cid  cid.Cid
 	name string // the context ID
 	mhs  []multihash.Multihash
-	gone bool // a later ad removes it
+	gone bool // whether a later ad removes this ad's content
 }
 
 func newLedger(t testing.TB, name string) *ledger {
@@ -69,8 +69,9 @@ func (b *ledger) withdrawOldest() {
 	}
 }
 
-// place returns the index in b.ads of the ad that bounds a range. If ad is empty, it returns the argument undefined. Callers pass -1 for
-// the start of a range, which then begins with the first ad. They pass the newest index for the end of a range that is still growing.
+// place returns the index in b.ads of the ad with the given CID, which is one end of a range of the chain. An empty CID means that the
+// range is open at that end, and place then returns its second argument. Callers pass -1 for an open start, and the index of the newest ad
+// for an open end.
 func (b *ledger) place(ad string, undefined int) (int, error) {
 	if ad == "" {
 		return undefined, nil
@@ -82,7 +83,7 @@ func (b *ledger) place(ad string, undefined int) (int, error) {
 	return n, nil
 }
 
-// part is the range (from, to] of a chain that one indexer stores.
+// part is a range of consecutive ads that one indexer stores. The fields from (exclusive) and to (inclusive) are indexes into ledger.ads.
 type part struct {
 	on       *indexer
 	from, to int
@@ -134,8 +135,8 @@ func (b *ledger) parts(indexers []*indexer) (parts []part, owners []*indexer, er
 	return parts, owners, nil
 }
 
-// joined returns nil if the publisher has exactly one owner, and the ranges cover the entire chain without overlap. Empty ranges
-// are ignored.
+// joined returns nil if the publisher has exactly one owner, and the ranges that the indexers store cover its entire chain without overlap.
+// Empty ranges are ignored.
 func (b *ledger) joined(indexers []*indexer) error {
 	parts, owners, err := b.parts(indexers)
 	if err != nil {
@@ -160,8 +161,8 @@ func (b *ledger) joined(indexers []*indexer) error {
 	return nil
 }
 
-// caughtUp returns nil if an owner has processed every ad up to the newest. It ignores frozen indexers, and holders (indexers that store
-// part of the chain but ingest no new content). Their checkpoints show only that they have no pending work.
+// caughtUp returns nil if an owner of the publisher has processed every ad up to the newest. It ignores frozen indexers and former owners.
+// They ingest no new content, so their checkpoints do not prove that the content is indexed.
 func (b *ledger) caughtUp(indexers []*indexer) error {
 	newest := b.ads[len(b.ads)-1].cid.String()
 	var owners []string
@@ -193,8 +194,8 @@ func describe(parts []part) (text string) {
 	return text
 }
 
-// few selects the multihashes of an ad that are looked up on each individual indexer: all of them, or only the first if the chain
-// is long.
+// few returns those of an ad's multihashes that keepsToPieces looks up on each indexer: all of them, or only the first if the chain is
+// long.
 func (b *ledger) few(mhs []multihash.Multihash) []multihash.Multihash {
 	if len(b.ads) > 1000 {
 		return mhs[:min(1, len(mhs))]
@@ -202,8 +203,8 @@ func (b *ledger) few(mhs []multihash.Multihash) []multihash.Multihash {
 	return mhs
 }
 
-// keepsToPieces returns nil if no indexer has content from another indexer's range. Ads above the checkpoint at which an
-// indexer's range was closed are exempt, because the indexer may already have applied them. The next owner stores them again.
+// keepsToPieces returns nil if no indexer has content from a range of the chain that belongs to another indexer. If an indexer has handed
+// the publisher off, all ads after its first handoff are exempt, because it may have applied some of them before the handoff took effect.
 func (b *ledger) keepsToPieces(indexers []*indexer) error {
 	parts, _, err := b.parts(indexers)
 	if err != nil {

@@ -18,9 +18,9 @@ const (
 	longLinkQueue = 8192
 )
 
-// addLongLink connects two machines with a link that delays every IP packet by half of roundTrip, so that TCP behaves as
-// it does over a distance. It needs no netem in the kernel. Afterwards the two machines reach each other only through
-// that link, at their usual addresses.
+// addLongLink connects two machines with a link that delays every IP packet by half of roundTrip, so that TCP behaves as it does over a
+// long distance. It does not need the kernel's network emulator (netem). Afterwards the two machines reach each other only through that
+// link, at their usual addresses.
 func (m *netMachine) addLongLink(peer *netMachine, roundTrip time.Duration) {
 	m.net.t.Helper()
 	near, far := m.openTunnel(peer), peer.openTunnel(m)
@@ -62,7 +62,7 @@ func (m *netMachine) openTunnel(peer *netMachine) *os.File {
 	return os.NewFile(uintptr(fd), device)
 }
 
-// delayPackets forwards packets after a delay, until from is closed.
+// delayPackets reads packets from the first file, and writes each to the second after the delay. It returns when the first is closed.
 func delayPackets(from, to *os.File, delay time.Duration) {
 	type packet struct {
 		data []byte

@@ -23,12 +23,13 @@ import (
 // testNetwork is a set of simulated machines. Each machine is a network namespace, and a bridge in a separate namespace connects them.
 // The network changes nothing in the namespace of the test process, and is deleted when the test ends.
 //
-// Where namespaces are not permitted, all machines share the loopback interface, and packets cannot be dropped.
+// If the process may not create namespaces, the network runs in loopback mode: all machines share the loopback interface, and packets
+// cannot be dropped.
 type testNetwork struct {
 	t        *testing.T
 	dir      string // for the data and logs of processes
 	prefix   string // the common prefix of the namespace names
-	bridge   string // the namespace of the bridge; empty on loopback
+	bridge   string // the namespace of the bridge; empty in loopback mode
 	machines int
 }
 
@@ -90,13 +91,13 @@ const (
 	netMetricsPort
 )
 
-// netMachine is a network namespace with one address. Its ports are its own, so tests may use fixed ones.
+// netMachine is a simulated machine: a network namespace with one IP address. Machines do not share ports, so tests may use fixed ones.
 type netMachine struct {
 	net       *testNetwork
 	name      string
-	namespace string         // empty on loopback
-	addr      string         // IP address; never a prefix of another machine's address
-	loopback  map[int]string // on loopback, the free host:port that stands for each fixed port
+	namespace string         // name of the network namespace; empty in loopback mode
+	addr      string         // IP address; never a string prefix of another machine's address, which namedIn relies on
+	loopback  map[int]string // in loopback mode, maps each fixed port to the free host:port that replaces it
 	client    *http.Client   // connects from this machine
 }
 
@@ -140,7 +141,7 @@ func (m *netMachine) spawn(program string, args ...string) *process {
 	p.prepare = func(cmd *exec.Cmd) {
 		line := append([]string{program}, p.args...)
 		if m.namespace != "" {
-			// ip replaces itself with the program, so signals reach the program.
+			// "ip netns exec" replaces itself with the program, so signals sent to this process reach the program.
 			line = append([]string{"ip", "netns", "exec", m.namespace}, line...)
 		}
 		wrapped := exec.Command(line[0], line[1:]...)
@@ -249,14 +250,14 @@ func (m *netMachine) flowsTo(peer *netMachine) (flows []tcpFlow) {
 	return flows
 }
 
-// stillOpen counts the flows to a peer that the machine has not closed.
+// stillOpen returns how many of the given connections to peer are still established on this machine.
 func (m *netMachine) stillOpen(peer *netMachine, flows []tcpFlow) int {
 	m.net.t.Helper()
 	return len(slices.DeleteFunc(m.flowsTo(peer), func(f tcpFlow) bool { return !slices.Contains(flows, f) }))
 }
 
 // dropFrom makes the machine discard the packets from a peer that match an nftables expression. An empty expression matches all packets.
-// The receiver drops the packets, because the sender's kernel would notice if they were dropped on the way out.
+// The rule is installed on the receiver, because a rule on the sender would let the sender's kernel notice the loss.
 func (m *netMachine) dropFrom(peer *netMachine, match string) {
 	m.net.t.Helper()
 	m.run("nft", fmt.Sprintf("add rule inet faults input ip saddr %s %s drop", peer.addr, match))

@@ -18,7 +18,7 @@ import (
 
 // ownerIndexer is a fake indexer that owns publishers and only records the announces that it receives.
 type ownerIndexer struct {
-	admin.Indexer // nil: only the methods defined below are called
+	admin.Indexer // always nil; embedded only to satisfy the interface, whose other methods are never called
 	id            peer.ID
 	owns          []admin.Assignment
 	admin, ingest *httptest.Server

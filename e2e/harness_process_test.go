@@ -30,8 +30,8 @@ const (
 	// stopPatience is the timeout for a process to exit. It exceeds the daemons' grace period for requests in flight.
 	stopPatience = 20 * time.Second
 	pollEvery    = 50 * time.Millisecond
-	// The pause between two polls is a tenth of the time waited so far, within these bounds. The backoff keeps the polling from
-	// slowing down a long operation.
+	// leastPause and mostPause bound the pause between two polls, which is otherwise a tenth of the time waited so far. This backoff keeps
+	// the polling from slowing down a long operation.
 	leastPause, mostPause = 20 * time.Millisecond, 300 * time.Millisecond
 )
 
@@ -219,9 +219,9 @@ func (p *process) launch() {
 	}(p.cmd, p.lines, p.exited)
 }
 
-// cleanEnv returns the environment without any inherited SIGNPOST_ settings. It also overrides three defaults, unless a process's
-// flags set them: indexers do not freeze when this machine's disk is nearly full, responses are not cached, and frontends do not
-// drain before they exit.
+// cleanEnv returns the environment without any inherited SIGNPOST_ settings. It also changes three defaults, which flags can still
+// override: indexers do not freeze when the disk is nearly full, responses are not cached, and daemons do not keep serving for a while
+// after SIGTERM.
 func cleanEnv() []string {
 	env := slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "SIGNPOST_") })
 	return append(env, "SIGNPOST_FREEZE_AT=-1", "SIGNPOST_CACHE_FOR=0", "SIGNPOST_DRAIN_FOR=0")
@@ -303,8 +303,8 @@ func (p *process) kill() {
 // stop sends SIGTERM and checks that the process exits with code 0.
 func (p *process) stop() {
 	p.t.Helper()
-	// On shutdown, a server waits several seconds for connections that were opened but never used. A client with many workers
-	// usually has a few of those.
+	// Close the client's idle connections first. A client with many workers usually has a few that it has never used, and a server that is
+	// shutting down waits several seconds for those.
 	client.CloseIdleConnections()
 	p.signal(syscall.SIGTERM)
 	p.succeeds()
@@ -404,7 +404,7 @@ type lineLog struct {
 	mu    sync.Mutex
 	lines [][]byte
 	ended bool
-	more  chan struct{} // closed and replaced at each change
+	more  chan struct{} // closed and replaced whenever a line is added or the stream ends, to wake up readers
 }
 
 func newLineLog() *lineLog { return &lineLog{more: make(chan struct{})} }

@@ -46,7 +46,7 @@ type alertRule struct {
 // code returns the health code that the rule covers.
 func (r alertRule) code() string { return r.Annotations["code"] }
 
-// ofCondition reports whether the rule fires directly on the health condition metric.
+// ofCondition reports whether the rule's expression starts with a selector of conditionMetric.
 func (r alertRule) ofCondition() bool { return strings.HasPrefix(r.Expr, conditionMetric+"{") }
 
 const conditionMetric = "signpost_health_condition"
@@ -70,7 +70,7 @@ func alertRules(t testing.TB) map[string]alertRule {
 	return rules
 }
 
-// scrapes maps each series of a set of daemons to its value, with the labels that Prometheus would add.
+// scrapes holds the metrics of a set of daemons. Each key is a series name with its labels, including those that Prometheus would add.
 type scrapes map[string]float64
 
 // scrape reads the metrics of each daemon. The daemons map holds their base URLs by instance name. A daemon that does not respond
@@ -159,8 +159,9 @@ type firing struct {
 	Annotations map[string]string `json:"exp_annotations"`
 }
 
-// fires uses promtool to evaluate the rules over the fault's timeline. It checks that no alert fires before the fault. Five minutes
-// after the fault, each alert in want must fire for exactly the listed instances.
+// fires uses promtool to evaluate the alerting rules on the metrics from before and after the fault. No alert may fire before the fault.
+// The argument want maps alert names to instances: five minutes after the fault, each of these alerts must fire for exactly those
+// instances.
 func (f fault) fires(t *testing.T, dir string, want map[string][]string) {
 	t.Helper()
 	if f.elapsed > firesWithin-time.Minute {
@@ -204,7 +205,7 @@ func (f fault) fires(t *testing.T, dir string, want map[string][]string) {
 		}
 		checks = append(checks, c)
 	}
-	// JSON is a subset of YAML.
+	// promtool expects a YAML file, and accepts JSON because it is a subset of YAML.
 	b, err := json.MarshalIndent(map[string]any{
 		"rule_files":          []string{alertsFile(t)},
 		"evaluation_interval": "30s",

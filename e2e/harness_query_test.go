@@ -35,7 +35,7 @@ const (
 // answer is an HTTP response whose body has been read completely.
 type answer struct {
 	status int
-	header http.Header // trailers included
+	header http.Header // the response's headers and trailers
 	body   []byte
 }
 
@@ -123,7 +123,7 @@ func findNDJSON(base string, key cid.Cid) ([]holding, error) {
 		return nil, err
 	}
 	var results []find.ProviderResult
-	lines := bufio.NewScanner(bytes.NewReader(a.body)) // the default line limit, as in deployed clients
+	lines := bufio.NewScanner(bytes.NewReader(a.body)) // keep the default limit on line length, as deployed clients do
 	for lines.Scan() {
 		var r find.ProviderResult
 		if err := json.Unmarshal(lines.Bytes(), &r); err != nil {
@@ -224,7 +224,7 @@ func (x index) drop(h holding, mhs []multihash.Multihash) {
 	}
 }
 
-// singles is the maximum number of multihashes that check looks up individually.
+// singles is the maximum number of multihashes that index.check looks up one by one, rather than in batches.
 const singles = 50
 
 // some returns an arbitrary subset of x with at most n multihashes.
@@ -295,7 +295,7 @@ func sorted(held []holding) []holding {
 	return slices.Compact(held)
 }
 
-// each calls ask concurrently for every multihash, with its sorted holdings.
+// each calls ask concurrently for every multihash in x, passing its CID and its sorted expected results.
 func (x index) each(ask func(key cid.Cid, want []holding) error) error {
 	g := new(errgroup.Group)
 	g.SetLimit(workers)
@@ -311,7 +311,7 @@ func (x index) each(ask func(key cid.Cid, want []holding) error) error {
 	return g.Wait()
 }
 
-// mustFind fails the test unless base returns exactly x at the first attempt.
+// mustFind fails the test unless lookups at the URL base return exactly the results in x. It does not retry.
 func (x index) mustFind(t testing.TB, base, when string) {
 	t.Helper()
 	if err := x.check(base); err != nil {
@@ -438,7 +438,8 @@ func syncEnded(ix *indexer, publisher peer.ID) error {
 	return nil
 }
 
-// awaitAds sends one long poll, in the batch form if there are several advertisements, and returns their states.
+// awaitAds sends one long-polling request for the status of the ads, and returns their states separated by spaces. It uses the batch API if
+// there is more than one ad.
 func awaitAds(base, wait string, ads ...cid.Cid) (string, error) {
 	req, err := http.NewRequest(http.MethodGet, base+"/sync/status/ad/"+ads[0].String()+"?wait="+wait, nil)
 	if len(ads) > 1 {

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// ticksPerSecond is the unit of CPU times in /proc, the same on every Linux
-// that Go runs on.
+// ticksPerSecond is the number of clock ticks in a second. /proc reports CPU times in ticks, whose length is the same on all Linux systems
+// that Go supports.
 const ticksPerSecond = 100
 
 // diskUse returns the number of bytes that the files below dir occupy on disk.

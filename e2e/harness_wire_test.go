@@ -25,7 +25,7 @@ import (
 type wire struct {
 	ln    net.Listener
 	delay time.Duration // added before each response
-	near  atomic.Bool   // disables the delay
+	near  atomic.Bool   // if true, responses are sent without the delay
 	quit  chan struct{}
 	wg    sync.WaitGroup
 
@@ -33,11 +33,11 @@ type wire struct {
 
 	content sync.RWMutex
 	blocks  map[string]*rendered // by CID
-	archive *archive             // additional blocks; immutable, and may be nil
-	own     http.Handler         // serves ownPaths; if nil, they are not served, as with the reference implementation
+	archive *archive             // further blocks, searched after the blocks map; immutable, and may be nil
+	own     http.Handler         // handles the paths under ownPaths; if nil, they return 404, as at a publisher other than Signpost
 
-	// served, if not nil, is called after each response has been written completely. Its first argument is the value that the
-	// life field had when the connection was accepted.
+	// served, if not nil, is called after each response has been written completely. Its first argument is the value of the life field when
+	// the connection was accepted. A test increments life at each kill of the indexer, to tell the indexer's runs apart.
 	served func(life int64, resource string)
 	life   atomic.Int64
 
@@ -73,7 +73,7 @@ func newWire(c *chain, delay time.Duration) *wire {
 	return w
 }
 
-// publish copies the head of c, and the blocks that were added to c since the last call.
+// publish makes w serve the current head of c, and the blocks that were added to c since the last call.
 func (w *wire) publish(c *chain) {
 	c.t.Helper()
 	w.content.Lock()

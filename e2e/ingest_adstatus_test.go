@@ -12,8 +12,8 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// curioAsks queries the status of a piece's ad as Curio does: at the lookup base URL, with a timeout of 5 seconds, and decoding
-// the same fields. Curio treats synced and refused as final, and never asks again.
+// curioAsks queries the status of an ad in the same way as Curio, the Filecoin storage provider software: it uses the base URL for lookups,
+// has a timeout of 5 seconds, and decodes the same fields. Once either result is true, Curio never asks about that ad again.
 func curioAsks(base string, ad cid.Cid) (synced, refused bool, err error) {
 	client := http.Client{Timeout: 5 * time.Second}
 	resp, err := client.Get(base + "/sync/status/ad/" + ad.String())
@@ -26,7 +26,7 @@ func curioAsks(base string, ad cid.Cid) (synced, refused bool, err error) {
 	}
 	var s struct {
 		Indexed, Skipped         bool
-		IndexedTime, SkippedTime time.Time // an empty string makes decoding the whole response fail
+		IndexedTime, SkippedTime time.Time // as in Curio, an empty string in these fields makes decoding fail
 	}
 	if err := json.NewDecoder(resp.Body).Decode(&s); err != nil {
 		return false, false, err
@@ -37,16 +37,16 @@ func curioAsks(base string, ad cid.Cid) (synced, refused bool, err error) {
 	return s.Indexed, s.Skipped, nil
 }
 
-// TestAdStatusForCurio checks the statuses that Curio gets from a frontend and from the assigner. All valid pieces
-// must be reported as synced, including removed ones, and the invalid piece as refused. No piece may be reported as permanently
-// refused just because an indexer is down.
+// TestAdStatusForCurio checks the ad statuses that Curio gets from a frontend and from the assigner. All valid ads must be reported as
+// synced, even if their content was removed, and the invalid ad as refused. While any indexer is down, the frontend must not report the
+// invalid ad as refused, because that indexer might have accepted it.
 func TestAdStatusForCurio(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, workDir(t), 2)
 	b := newLedger(t, "a provider with Curio")
 	b.publish(5)
 	ad := b.ad("without metadata", b.entries(multihashes("bad", 5), 5)[0])
-	ad.Metadata = nil // an ad with entries requires metadata
+	ad.Metadata = nil // make the ad invalid: an ad with entries requires metadata
 	bad := b.push(ad)
 	b.publish(5)
 	b.withdraw(0)

@@ -14,9 +14,9 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestNewHeadIsFoundBehindALongBacklog publishes a new ad while an indexer with minimal memory performs the first sync of a long
-// chain. The ad's content must be found within a minute. The chain has 3,000 ads, or 100,000 with SIGNPOST_SOAK=1. SIGNPOST_ADS
-// sets another length and disables the publisher's delay. For 10,000,000 ads, the publisher needs 9 GiB and an hour.
+// TestNewHeadIsFoundBehindALongBacklog publishes a new ad while an indexer with minimal memory performs the first sync of a long chain. The
+// new ad's content must be found within a minute. The chain has 3,000 ads, or 100,000 with SIGNPOST_SOAK=1. Setting SIGNPOST_ADS overrides
+// that number, and makes the publisher respond without its artificial delay. For 10,000,000 ads, the publisher needs 9 GiB and an hour.
 func TestNewHeadIsFoundBehindALongBacklog(t *testing.T) {
 	ads := 3_000
 	if soak() {
@@ -59,8 +59,8 @@ func TestNewHeadIsFoundBehindALongBacklog(t *testing.T) {
 	withinMemory(t, ix)
 }
 
-// TestLargeAdsStayWithinMemory ingests an ad with 400 full chunks and a HAMT with a million keys on an indexer with minimal
-// memory. Without SIGNPOST_SOAK=1, both are a tenth of that size.
+// TestLargeAdsStayWithinMemory checks that an indexer with minimal memory stays within its budget while it ingests two large ads. In a soak
+// run, one has 400 full entry chunks, and the other has a HAMT with a million keys. In a normal run, both are a tenth of that size.
 func TestLargeAdsStayWithinMemory(t *testing.T) {
 	chunks, keys := 40, 100_000
 	if soak() {
@@ -130,7 +130,7 @@ func (a *archive) get(resource string) ([]byte, bool) {
 	return a.pieces[s.piece][s.from:s.to], true
 }
 
-// longMhs returns the two multihashes of ad n.
+// longMhs returns the two multihashes of the n-th ad that chain.long publishes.
 func longMhs(n int) []multihash.Multihash { return multihashes(fmt.Sprint("long ", n), 2) }
 
 // long publishes the given number of ads with two multihashes each. It stores the blocks only in the returned archive and not in

@@ -19,7 +19,7 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// awaitFound waits until an index finds the first multihash of a seed.
+// awaitFound waits until the index at base returns one result for the first multihash that is derived from seed.
 func awaitFound(t *testing.T, base, seed string) {
 	t.Helper()
 	eventually(t, base+" finds "+seed, func() error {
@@ -63,8 +63,9 @@ func TestDevAndAStandbyFollow(t *testing.T) {
 	awaitFound(t, member.Find, "after the failover")
 }
 
-// listManyPublishers serves a provider list in which a third of the publishers are dead. It returns the list's URL and the number of
-// live publishers. All publishers have the same IP address, so the rate limit for forged announces would apply to them jointly.
+// listManyPublishers serves a provider list in which a third of the publishers are unresponsive or return 404. It returns the server's URL
+// and the number of working publishers. All publishers have the same IP address, so they would share one rate limit if a follower mistook
+// the failures for forged announces.
 func listManyPublishers(t *testing.T, publishers int) (url string, live int) {
 	t.Helper()
 	mux := http.NewServeMux()
@@ -83,7 +84,7 @@ func listManyPublishers(t *testing.T, publishers int) (url string, live int) {
 		switch n % 6 {
 		case 0:
 			server = unresponsive
-		case 3: // its host responds with 404
+		case 3: // register no handler, so that the server responds with 404
 		default:
 			mux.Handle(prefix+"/", http.StripPrefix(prefix, ipnisync.NewHandler(c.mem)))
 			live++

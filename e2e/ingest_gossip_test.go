@@ -8,8 +8,8 @@ import (
 	"github.com/ipfs/go-cid"
 )
 
-// TestGossipAloneLeadsToIndexedAd checks that a publisher is indexed if it announces only to a single gossip peer, and not over
-// HTTP. The peer is either a standalone indexer or the assigner of a pool.
+// TestGossipAloneLeadsToIndexedAd checks that a publisher is indexed even if it sends no HTTP announces, and only gossips with a single
+// peer. That peer is either a standalone indexer or the assigner of a pool.
 func TestGossipAloneLeadsToIndexedAd(t *testing.T) {
 	t.Parallel()
 	t.Run("indexer", func(t *testing.T) {
@@ -25,8 +25,8 @@ func TestGossipAloneLeadsToIndexedAd(t *testing.T) {
 	})
 }
 
-// whispered publishes twice, and announces only by gossip to the peer at addrs. It checks that lookups at the base URL find return the
-// content.
+// whispered runs "signpost publish" twice, announcing only by gossip to the peer at addrs. After each run, the content must be found at the
+// lookup URL given as the last argument.
 func whispered(t *testing.T, dir string, addrs []string, find string) {
 	t.Helper()
 	if len(addrs) == 0 {

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// TestPublisherDownAtAnnounceIsIndexed checks that a publisher that was unreachable after its announce is indexed
-// immediately when it announces again, and after a short delay if it does not.
+// TestPublisherDownAtAnnounceIsIndexed makes two publishers announce while their servers are down, and then starts the servers. The one
+// that announces again must be indexed promptly. The other must be indexed too, when the indexer retries it.
 func TestPublisherDownAtAnnounceIsIndexed(t *testing.T) {
 	t.Parallel()
 	down, soonest, soon := 5*time.Second, 10*time.Second, time.Minute

@@ -20,16 +20,16 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// libraryLarge lists the directories of the standard library that only a soak run publishes. They make up three quarters of it.
+// libraryLarge lists the largest directories of the Go standard library, three quarters of its size. Only a soak run publishes them.
 var libraryLarge = []string{"cmd", "crypto", "internal", "net", "runtime", "syscall", "vendor"}
 
-// libraryShelves is the number of publishers the library is split over.
+// libraryShelves is the number of publishers among which the standard library's sources are divided.
 const libraryShelves = 3
 
 // gateway is the metadata that "signpost publish" advertises by default.
 var gateway = []byte{0xa0, 0x12, 0x00} // transport-ipfs-gateway-http
 
-// shelf is one publisher and the part of the library it publishes.
+// shelf is a "signpost publish" process, together with the part of the standard library that it publishes.
 type shelf struct {
 	*process
 	dir    string
@@ -39,7 +39,7 @@ type shelf struct {
 	books  map[string]*book // by path
 }
 
-// book is one published path, which corresponds to one context ID.
+// book is a file or directory that a shelf has published under its own context ID.
 type book struct {
 	contextID []byte
 	root      cid.Cid
@@ -162,7 +162,7 @@ func (s *shelf) read(t *testing.T) {
 	}
 }
 
-// readCARs reads a publisher's CAR files with an independent implementation.
+// readCARs reads the CAR files in dir with a third-party library, and returns their contents by root CID.
 func readCARs(t *testing.T, dir string) map[string]*book {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(dir, "*.car"))

@@ -13,15 +13,15 @@ import (
 
 const (
 	memoryAds   = 12
-	memoryLong  = 40       // ads in a soak run
+	memoryLong  = 40       // the number of ads in a soak run, which replaces memoryAds
 	memoryStore = 64 << 20 // the smallest allowed --store-memory
 	memoryFetch = 32 << 20 // the smallest allowed --ingest-memory
-	// memoryProcess is the additional memory that a process needs according to doc/manual/sizing.md.
+	// memoryProcess is the memory that an indexer needs in addition to these two budgets, according to doc/manual/sizing.md.
 	memoryProcess = 128 << 20
 )
 
-// TestMemoryStaysWithinLimit makes an indexer with minimal memory ingest a million multihashes (3.3 million in a soak run)
-// in both encodings, while it serves lookups.
+// TestMemoryStaysWithinLimit makes an indexer with minimal memory ingest a million multihashes (3.3 million in a soak run), half in
+// DAG-JSON and half in DAG-CBOR, and then looks some of them up. The indexer's peak memory must stay within its budget.
 func TestMemoryStaysWithinLimit(t *testing.T) {
 	if _, err := os.Stat("/proc/self/status"); err != nil {
 		t.Fatalf("the peak comes from /proc: %v", err)

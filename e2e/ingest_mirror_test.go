@@ -24,8 +24,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestMirrorDirectoryFillsNewNode checks that a new indexer fetches from the publisher only the head and the blocks that are
-// damaged in the mirror.
+// TestMirrorDirectoryFillsNewNode checks that a new indexer reads a chain from a mirror in a local directory. It may ask the publisher only
+// for the head, and for the blocks of ads that are damaged or missing in the mirror.
 func TestMirrorDirectoryFillsNewNode(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -45,8 +45,8 @@ func TestMirrorBucketFillsNewNode(t *testing.T) {
 	mirrorStory(t, workDir(t), "s3://ads/some/prefix?endpoint="+srv.URL, mirrorBucket{backend})
 }
 
-// mirrorStory makes one indexer write the mirror at url. Other indexers then read it: intact, after it has been damaged, and over
-// HTTP from the first indexer.
+// mirrorStory makes a first indexer write a mirror at url, and a second indexer read that mirror. It then damages some of the files, and
+// makes a third indexer read the mirror over HTTP from the first.
 func mirrorStory(t *testing.T, dir, url string, files mirrorFiles) {
 	c := newChain(t, "mirrored")
 	asked := &askedLog{}
@@ -116,7 +116,7 @@ func mirrorStory(t *testing.T, dir, url string, files mirrorFiles) {
 				delete(got, b.String())
 			}
 		}
-		whole := name == "context 4" || name == "context 5" // the mirror has no block of these contexts left
+		whole := name == "context 4" || name == "context 5" // these contexts' files were deleted or replaced, so all blocks must be fetched
 		if len(of) == 0 || whole && len(of) != len(blocks[name]) {
 			t.Errorf("%s: the publisher was asked for %d of %d blocks", name, len(of), len(blocks[name]))
 		}
@@ -235,7 +235,8 @@ func (b mirrorBucket) write(t testing.TB, name string, content []byte) {
 	t.Helper()
 	_, err := b.backend.DeleteObject("ads", b.key(name))
 	if err == nil && content != nil {
-		meta := map[string]string{"Last-Modified": time.Now().UTC().Format(http.TimeFormat)} // as a PUT request would set it
+		// Set the metadata that a real PUT request would set.
+		meta := map[string]string{"Last-Modified": time.Now().UTC().Format(http.TimeFormat)}
 		_, err = b.backend.PutObject("ads", b.key(name), meta, bytes.NewReader(content), int64(len(content)), nil)
 	}
 	if err != nil {

@@ -16,7 +16,7 @@ func TestPoolFollowsPublisherThatMovesAndReturns(t *testing.T) {
 	p := startPool(t, workDir(t), 1)
 	ix := p.indexers[0]
 	c := newChain(t, "moves")
-	var current atomic.Int32 // the server that has the chain
+	var current atomic.Int32 // index of the server that currently serves the chain; the other returns 404
 	var addrs []multiaddr.Multiaddr
 	for n := range int32(2) {
 		addrs = append(addrs, c.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

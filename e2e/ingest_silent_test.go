@@ -149,9 +149,9 @@ func inactiveProviders(t testing.TB, base string) (ids []peer.ID) {
 	return ids
 }
 
-// TestUnresponsivePublisherIsPolledHiddenAndFoundAgain sends no announces after the first ads. Polling must discover a new head. The
-// content of a publisher that goes offline must be hidden, and must be found again when the publisher returns, along with what it
-// published meanwhile.
+// TestUnresponsivePublisherIsPolledHiddenAndFoundAgain uses publishers that announce only their first ad, so the indexer must discover
+// later ads by polling. While a publisher is offline, its content must be hidden. When it returns, that content must be found again, along
+// with what it published meanwhile.
 func TestUnresponsivePublisherIsPolledHiddenAndFoundAgain(t *testing.T) {
 	t.Parallel()
 	ix, all, want := startLeavers(t, 3, "--deactivate-after", "1s", "--remove-after", "0")
@@ -179,8 +179,8 @@ func TestUnresponsivePublisherIsPolledHiddenAndFoundAgain(t *testing.T) {
 // without affecting other publishers, and that it is indexed again when it returns.
 func TestGonePublisherIsRemovedAndIndexedAgainWhenItReturns(t *testing.T) {
 	t.Parallel()
-	// The indexer's measure of downtime grows by at most two seconds at a time. With these limits, the publisher therefore always
-	// becomes inactive before it is removed.
+	// The indexer adds at most two seconds to a publisher's downtime at each poll. The two limits are three seconds apart, so the publisher
+	// always becomes inactive before it is removed.
 	ix, all, want := startLeavers(t, 3, "--deactivate-after", "1s", "--remove-after", "4s")
 	gone := all[0]
 	gone.leave()
@@ -209,8 +209,8 @@ func TestGonePublisherIsRemovedAndIndexedAgainWhenItReturns(t *testing.T) {
 	}
 }
 
-// TestDowntimeIsIgnoredWhileMostPublishersAreDown checks that downtime does not accumulate while most publishers are
-// unreachable, because the indexer's own network may be at fault. It accumulates again once half of them are reachable.
+// TestDowntimeIsIgnoredWhileMostPublishersAreDown takes two of three publishers offline. The indexer must neither hide nor remove their
+// content, because its own network may be at fault. Once one of the two returns, the indexer must remove the other.
 func TestDowntimeIsIgnoredWhileMostPublishersAreDown(t *testing.T) {
 	t.Parallel()
 	const interval, expire = time.Second, 2 * time.Second

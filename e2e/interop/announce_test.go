@@ -98,7 +98,8 @@ func TestReferenceAnnounceLeadsToIndexedAd(t *testing.T) {
 	}
 }
 
-// TestPublisherAddresses checks that the indexer finds the address that serves the chain among those that reference publishers announce.
+// TestPublisherAddresses checks that the indexer can sync a reference publisher that announces unusable addresses along with a working one,
+// an address with a URL path, or libp2p addresses.
 func TestPublisherAddresses(t *testing.T) {
 	t.Parallel()
 	_, ix := startIndexer(t, "none")
@@ -176,7 +177,8 @@ func TestRefusedAnnounces(t *testing.T) {
 	}
 }
 
-// putTwoPublishers sends a reference message whose addresses name two peers, which the reference senders would never do.
+// putTwoPublishers sends an announce whose addresses name two different peers, and returns the HTTP status. It builds the request itself,
+// because the reference senders never produce such a message.
 func putTwoPublishers(t *testing.T, url string, head cid.Cid, publisher peer.AddrInfo, other peer.ID) int {
 	t.Helper()
 	var addrs []multiaddr.Multiaddr

@@ -22,7 +22,7 @@ type brokenChain struct {
 	chain
 	name        string
 	head        cid.Cid
-	broken      sync.Map // keyed by CID string
+	broken      sync.Map // the set of CIDs, as strings, of the blocks that the server fails to deliver
 	all, intact []multihash.Multihash
 }
 
@@ -47,7 +47,8 @@ func startBrokenChain(t *testing.T, name string, fault http.HandlerFunc) *broken
 	return c
 }
 
-// add appends an advertisement for each character of a pattern: 'e' has broken entries, and '.' is intact.
+// add appends one advertisement for each character of pattern. For 'e', the server fails to deliver the advertisement's entries. For '.',
+// it delivers them normally.
 func (c *brokenChain) add(pattern string) {
 	c.t.Helper()
 	for _, kind := range pattern {
@@ -68,7 +69,9 @@ func (c *brokenChain) add(pattern string) {
 	}
 }
 
-// An indexer and a pool follow storetheindex, and another indexer follows that pool. Only storetheindex gets announces.
+// TestFollowersFindWhatTheReferenceFindsInBrokenChains announces chains with unavailable entries only to storetheindex. An indexer and a
+// pool follow storetheindex, and another indexer follows that pool. Each follower must find the content of all intact advertisements, and
+// return the same results as storetheindex for everything that storetheindex finds.
 func TestFollowersFindWhatTheReferenceFindsInBrokenChains(t *testing.T) {
 	t.Parallel()
 	ref := startReference(t)

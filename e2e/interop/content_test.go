@@ -32,7 +32,7 @@ func writeFiles(t *testing.T, dir string) (small []multihash.Multihash) {
 		write(filepath.Join(fmt.Sprint("folder ", i%3), fmt.Sprint(i)), b)
 		small = append(small, sum(b))
 	}
-	write("large", randomBytes(700_000)) // three chunks
+	write("large", randomBytes(700_000)) // a file of three chunks, which is not included in the result
 	return small
 }
 

@@ -77,8 +77,8 @@ func (s *subscriber) decode(c cid.Cid) (schema.Advertisement, error) {
 	return schema.BytesToAdvertisement(c, b)
 }
 
-// chain returns the ads from head back to the genesis. It checks that the reference implementation can decode each ad, and finds
-// it within the limits and signed by the publisher.
+// chain returns the synced ads, from head back to the first ad. It uses the reference implementation to check that each ad can be decoded,
+// is within the size limits, and is signed by the publisher.
 func (s *subscriber) chain(t *testing.T, head cid.Cid, publisher peer.ID, codec uint64) []schema.Advertisement {
 	t.Helper()
 	var ads []schema.Advertisement
@@ -183,8 +183,8 @@ func (s *subscriber) sync(t *testing.T, p *published) cid.Cid {
 	return head
 }
 
-// TestReferenceSubscriberSyncsOurChain checks that the reference implementation fetches, verifies and decodes every block of a
-// Signpost chain, in both codecs. It must also follow the chain when the publisher restarts at another address with changes.
+// TestReferenceSubscriberSyncsOurChain checks that the reference implementation fetches, verifies and decodes every block of a Signpost
+// chain, in both codecs. It must also sync the new ads after the publisher restarts at another address and changes its content.
 func TestReferenceSubscriberSyncsOurChain(t *testing.T) {
 	t.Parallel()
 	codecs := map[string]uint64{"dag-json": cid.DagJSON, "dag-cbor": cid.DagCBOR}
@@ -260,7 +260,7 @@ func TestReferenceSubscriberSyncsOurStreams(t *testing.T) {
 	blocks := writeCAR(t, car, 16384+1, carv2.WriteAsCarV1(true))
 	p := &published{process: start(t, "publish", slices.Concat([]string{"publish", "--data", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--json"},
 		toNobody, []string{"--listen-p2p", "127.0.0.1:0", "--provider-addr", providerAddr, car})...)}
-	p.events = p.untilEvent(t, "added") // after this event, the publisher looks for a gossip peer
+	p.events = p.untilEvent(t, "added") // do not wait for later events, because the publisher next waits for a gossip peer
 	infos, err := addrInfos(named(p.events, "serving")[0].P2P)
 	if err != nil || len(infos) != 1 {
 		t.Fatalf("serves at %+v, %v", infos, err)
@@ -342,7 +342,7 @@ func hashes(cids []cid.Cid) []multihash.Multihash {
 	return mhs
 }
 
-// contains reports whether all includes every element of some and has no duplicates.
+// contains reports whether the first list has no duplicates and includes every element of the second.
 func contains(all, some []multihash.Multihash) bool {
 	have := make(map[string]bool, len(all))
 	for _, mh := range all {

@@ -165,8 +165,8 @@ func TestFindAtFrontendMergesProviders(t *testing.T) {
 	}
 }
 
-// TestFindWithIndexerDownIsNotAMiss stops one of two indexers. The other's content must still be found, and the clients must see
-// inconclusive lookups as errors.
+// TestFindWithIndexerDownIsNotAMiss stops one of two indexers. Content on the remaining indexer must still be found. For any other
+// multihash, the reference clients must return an error rather than "not found".
 func TestFindWithIndexerDownIsNotAMiss(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -236,8 +236,8 @@ func (p *publisher) publishExtended(contextID string, md []byte, override bool, 
 	return c
 }
 
-// TestReferenceProviderCacheAgrees checks that the reference provider cache, fed from Signpost's /providers, derives the same
-// results as Signpost's lookups, including extended providers.
+// TestReferenceProviderCacheAgrees fills the reference implementation's provider cache from Signpost's /providers endpoint. The results
+// that the cache derives, including extended providers, must equal those of Signpost's lookups.
 func TestReferenceProviderCacheAgrees(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -266,7 +266,7 @@ func TestReferenceProviderCacheAgrees(t *testing.T) {
 		"plain":          {self, chain1.ID, chain2.ID},
 		"more":           {self, inherit.ID, chain1.ID, chain2.ID},
 		"instead":        {self, instead.ID},
-		"other protocol": {self, self, chain1.ID, chain2.ID}, // self also has the chain-level record for bitswap
+		"other protocol": {self, self, chain1.ID, chain2.ID}, // self has a second record, as its own extended provider for bitswap
 	}
 	urls := map[string]string{"frontend": pool.frontend.HTTP}
 	for _, ix := range pool.indexers {

@@ -25,14 +25,14 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// reference is a storetheindex that keeps its find port across restarts. It records the multihashes that were published to it.
+// reference is a storetheindex process that keeps its find port across restarts. It records the multihashes that were published to it.
 type reference struct {
 	*keeping
 	asked []multihash.Multihash
 }
 
-// stablePort returns a free port below the range of ephemeral ports, so that no connection takes it while its daemon is
-// stopped.
+// stablePort returns a free port below the range of ephemeral ports. No outgoing connection can take such a port while the daemon that uses
+// it is restarting.
 func stablePort(t *testing.T) string {
 	t.Helper()
 	for range 100 {
@@ -74,7 +74,8 @@ func (r *reference) remove(c chain, contextID string) {
 	r.publish(c, false, multihashes("follow "+contextID, 1)[0], func() cid.Cid { return c.remove(contextID) })
 }
 
-// publish announces an advertisement, and waits until it has taken effect on mh.
+// publish calls create to make an advertisement, and announces it to storetheindex. It waits until mh is found there or, if wantFound is
+// false, until mh is no longer found.
 func (r *reference) publish(c chain, wantFound bool, mh multihash.Multihash, create func() cid.Cid) {
 	r.t.Helper()
 	// Wait for the next second. indexstar ignores an update of a provider if its timestamp is in the same second as the previous
@@ -175,7 +176,7 @@ func followTheReference(t *testing.T, followed string) {
 	ref := startReference(t)
 	one, two := startChain(t), startChain(t)
 	stopServing := one.serveAnew()
-	ref.put(one, "before") // an indexstar that starts without providers never refreshes its list for /providers
+	ref.put(one, "before") // publish first: if indexstar starts without any providers, it never refreshes /providers
 	index, stopIndex, startIndex := ref.Find, ref.stop, ref.start
 	if followed == "indexstar" {
 		listen := "127.0.0.1:" + stablePort(t)
@@ -229,7 +230,7 @@ func followTheReference(t *testing.T, followed string) {
 	one.serveAnew()
 	startIndex()
 	if followed == "indexstar" {
-		ref.stop() // so that storetheindex cannot have cached the old address
+		ref.stop() // restart storetheindex, so that it does not use a cached copy of the publisher's old address
 		ref.start()
 	}
 	ref.put(one, "moved")
@@ -263,8 +264,8 @@ func followTheReference(t *testing.T, followed string) {
 	}
 }
 
-// migrationStep returns the commands of a numbered step of doc/manual/migrate.md. The replacer local substitutes the test's paths and
-// URLs for those in the manual.
+// migrationStep returns the shell commands in a numbered step of doc/manual/migrate.md. The argument local replaces the manual's example
+// paths and URLs with those of the test.
 func migrationStep(t *testing.T, step int, local *strings.Replacer) (commands []string) {
 	t.Helper()
 	page, err := os.ReadFile("../../doc/manual/migrate.md")
@@ -283,8 +284,9 @@ func migrationStep(t *testing.T, step int, local *strings.Replacer) (commands []
 	return commands
 }
 
-// TestMigrationKeepsNewIndexerCurrent runs steps 1 to 4 of doc/manual/migrate.md while all announces go to storetheindex. It adds only
-// the flags that a test needs: free ports, private addresses and a short interval.
+// TestMigrationKeepsNewIndexerCurrent runs steps 1 to 4 of doc/manual/migrate.md while all announces go to storetheindex. The new indexer
+// must keep returning the same results as storetheindex. The test adds to the manual's commands only the flags that it needs, such as free
+// ports and a short follow interval.
 func TestMigrationKeepsNewIndexerCurrent(t *testing.T) {
 	t.Parallel()
 	ref := startReference(t)
@@ -317,7 +319,8 @@ func TestMigrationKeepsNewIndexerCurrent(t *testing.T) {
 	t.Logf("%s", tell(t, command(3, 0, "--allow-private")...))
 	compareAndMoveLookups(t, ref.Find, ix.Find, ref.asked)
 
-	// "signpost compare" must notice a stale index by sampling, and must not contact private addresses without --allow-private.
+	// Comparing with an empty index must report a difference (exit code 1). Without --allow-private, "signpost compare" must not contact
+	// the publishers on loopback to sample their content, so it must be inconclusive (exit code 3).
 	_, empty := startIndexer(t, "none")
 	for want, args := range map[int][]string{1: {"--allow-private"}, 3: nil} {
 		cmd := exec.Command(binary, append([]string{"compare", ref.Find, empty.Find}, args...)...)

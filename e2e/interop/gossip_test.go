@@ -57,8 +57,8 @@ func newHost(t *testing.T, options ...libp2p.Option) host.Host {
 	return h
 }
 
-// meet connects to the node and waits until messages can be sent to it. The node's subscription to the topic is not enough: until
-// the stream to it is open, pubsub silently drops published messages, and it does not signal when the stream opens.
+// meet connects to the node, and waits until gossip messages can be sent to it. Waiting for the node to subscribe to the topic is not
+// enough: pubsub silently drops messages until its stream to the node is open. No event signals the opening, so meet polls.
 func (g *gossiper) meet(t *testing.T, node peer.AddrInfo) {
 	t.Helper()
 	if err := g.host.Connect(t.Context(), node); err != nil {
@@ -88,7 +88,7 @@ func TestReferenceGossipLeadsToIndexedAd(t *testing.T) {
 	for _, n := range nodes {
 		t.Run(n.name+"/publisher", func(t *testing.T) {
 			pub, addr := startSilent(t)
-			g := joinGossip(t, pub.key) // the sender of the message is the publisher
+			g := joinGossip(t, pub.key) // use the publisher's key, so that the message comes from the publisher's peer ID
 			g.meet(t, n.node)
 			sender, err := p2psender.New(g.host, "", p2psender.WithTopic(g.topic), p2psender.WithExtraData([]byte("f01234")))
 			if err != nil {

@@ -12,11 +12,13 @@ import (
 	"testing"
 )
 
-// heliaEnv is the environment variable that names the bundle of testdata/helia.js and its imports. "make helia" builds it.
+// heliaEnv is the environment variable with the path of a JavaScript bundle of testdata/helia.js and its imports. "make helia" builds the
+// bundle.
 const heliaEnv = "SIGNPOST_HELIA"
 
-// TestHeliaFetchesInABrowser checks that a page from another origin can look up a file at the frontend and fetch it from the
-// publisher's HTTPS port. It covers Helia's own request headers, a double slash in the path, and Retry-After.
+// TestHeliaFetchesInABrowser checks that a web page from another origin can use Helia, the JavaScript IPFS client, to look up a file at the
+// frontend and fetch it from the publisher over HTTPS. The page must also be able to send a lookup with custom headers and a double slash
+// in its path, and to read the Retry-After header of a failed lookup.
 func TestHeliaFetchesInABrowser(t *testing.T) {
 	t.Parallel()
 	script := os.Getenv(heliaEnv)

@@ -115,7 +115,8 @@ func TestImportFromStoretheindex(t *testing.T) {
 	t.Parallel()
 	from := newKeeping(t)
 	one, two, three := startChain(t), startChain(t), startChain(t)
-	// publish only waits for the last advertisement, because storetheindex applies a provider's advertisements sequentially.
+	// publish announces ad, and waits until the content passed as last is found. That implies that the earlier advertisements have been
+	// applied too, because storetheindex applies a provider's advertisements in order.
 	publish := func(ix ready, c chain, ad cid.Cid, last content) {
 		t.Helper()
 		c.tell(ix, ad)
@@ -143,7 +144,7 @@ func TestImportFromStoretheindex(t *testing.T) {
 	publish(from.ready, one, one.put(updated.contextID, updated.mhs, updated.md), updated)
 	shared := content{"shared", append(slices.Clone(other.mhs), kept.mhs[:500]...), overGateway}
 	publish(from.ready, two, two.put(shared.contextID, shared.mhs, shared.md), shared)
-	two.listing(foreign) // for another provider
+	two.listing(foreign) // publisher two advertises this content on behalf of provider one
 	ad, err := two.NotifyPut(t.Context(), &peer.AddrInfo{ID: one.id, Addrs: []multiaddr.Multiaddr{parseAddr(t, retrievalAddr)}}, []byte(foreign.contextID), foreign.md)
 	if err != nil {
 		t.Fatal(err)
@@ -154,7 +155,7 @@ func TestImportFromStoretheindex(t *testing.T) {
 	publish(from.ready, three, three.put(early.contextID, early.mhs, early.md), early)
 
 	post(t, http.MethodPut, from.Admin+"/freeze", nil)
-	ad = three.put(late.contextID, late.mhs, late.md) // the frozen indexer skips its content
+	ad = three.put(late.contextID, late.mhs, late.md) // storetheindex is now frozen, so it skips this ad's content
 	three.tell(from.ready, ad)
 	waitIndexed(t, findClient(t, from.Find), three.id, ad)
 	all := slices.Concat(early.mhs, kept.mhs, removed.mhs, updated.mhs, again.mhs, gone.mhs, other.mhs, foreign.mhs, multihashes("nobody has this", 10))
@@ -218,7 +219,7 @@ func TestImportFromStoretheindex(t *testing.T) {
 	if err != nil || !strings.Contains(string(status), "processed by storetheindex") {
 		t.Errorf("status of an imported advertisement: %v, %s", err, status)
 	}
-	from.start() // rolling back must still work
+	from.start() // storetheindex must still work after the import, so that an operator can roll back
 	equal(from.ready)
 	compareAndMoveLookups(t, from.Find, to.Find, all)
 
@@ -265,16 +266,16 @@ func TestImportFromStoretheindex(t *testing.T) {
 	}
 }
 
-// typed returns the arguments of two commands in doc/manual/migrate.md: the import, and the start of the indexer. It substitutes the
-// directories from and to, and drops --follow because the callers test only the import.
+// typed returns the arguments of two commands in doc/manual/migrate.md: the import, and the start of the indexer. It replaces the manual's
+// source and destination directories with the given ones, and drops --follow because the callers test only the import.
 func typed(t *testing.T, from, to string) (importing, serving []string) {
 	t.Helper()
 	local := strings.NewReplacer("/var/lib/storetheindex", from, "/var/lib/signpost-indexer", to, " --follow http://OLD:3000", "")
 	return strings.Fields(migrationStep(t, 1, local)[0])[1:], strings.Fields(migrationStep(t, 2, local)[0])[1:]
 }
 
-// compareAndMoveLookups follows steps 3 and 4 of doc/manual/migrate.md: it compares the two indexes on a manifest of mhs, and starts a
-// frontend. It then checks that the frontend returns the same results as the old indexer.
+// compareAndMoveLookups follows steps 3 and 4 of doc/manual/migrate.md: it runs "signpost compare" on the two indexes for the multihashes
+// mhs, and starts a frontend. It then checks that the frontend returns the same results as the old indexer.
 func compareAndMoveLookups(t *testing.T, oldURL, newURL string, mhs []multihash.Multihash) {
 	t.Helper()
 	dir := workDir(t)
@@ -300,8 +301,8 @@ func compareAndMoveLookups(t *testing.T, oldURL, newURL string, mhs []multihash.
 	tell(t, "compare", oldURL, frontend.HTTP, "--manifest", manifest, "--sample", "500")
 }
 
-// inParts imports the index twice: in three parts with --part, and as a whole with --relayx. The parts together must have as many
-// contexts as the whole.
+// inParts imports the index twice: once completely with --relayx, and once in three parts with --part. The three parts must add up to the
+// same number of contexts as the complete import.
 func (k *keeping) inParts(data string) {
 	k.t.Helper()
 	count := func(more ...string) int {

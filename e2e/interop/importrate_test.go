@@ -19,8 +19,9 @@ import (
 	"github.com/syndtr/goleveldb/leveldb"
 )
 
-// TestImportRate creates a storetheindex with SIGNPOST_IMPORT million multihashes, using storetheindex's own library and options,
-// and imports it. The results are in doc/manual/migrate.md. If SIGNPOST_IMPORT_DIR is set, both indexes are kept there.
+// TestImportRate measures the speed of importing a storetheindex database, which it creates with storetheindex's own library and options.
+// SIGNPOST_IMPORT sets the number of multihashes, in millions. If SIGNPOST_IMPORT_DIR is set, both indexes are kept there. The results are
+// in doc/reference/storetheindex.md.
 func TestImportRate(t *testing.T) {
 	millions, _ := strconv.Atoi(os.Getenv("SIGNPOST_IMPORT"))
 	if millions == 0 {
@@ -69,7 +70,8 @@ func sizeOf(t *testing.T, dir string) (bytes float64) {
 	return bytes
 }
 
-// fillStoretheindex gives each provider a million multihashes, in contexts of a thousand.
+// fillStoretheindex creates a storetheindex database in home with the given number of providers. Each provider has 1,000 contexts of 1,000
+// multihashes.
 func fillStoretheindex(t *testing.T, home string, millions int) {
 	t.Helper()
 	if err := os.MkdirAll(home, 0o755); err != nil {

@@ -12,11 +12,11 @@ import (
 	"github.com/ipni/relayx"
 )
 
-// TestImportFromRelayx runs a real storetheindex that stores its index in a real relayx. After both are stopped, the imported
-// index must return the same results as they did.
+// TestImportFromRelayx runs a real storetheindex that stores its index in relayx, a remote storage server. The test stops both and imports
+// the index. Signpost must then return the same results as storetheindex did.
 func TestImportFromRelayx(t *testing.T) {
 	t.Parallel()
-	ln, err := net.Listen("tcp", "127.0.0.1:0") // relayx does not report which port it has chosen
+	ln, err := net.Listen("tcp", "127.0.0.1:0") // pick a free port here, because relayx does not report a port that it chooses
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ type content struct {
 	md        metadata.Metadata // empty if the content must not be found
 }
 
-// checkContents looks every multihash up through c and compares the answers.
+// checkContents uses c to look up every multihash in contents, and fails the test unless all results are as expected.
 func checkContents(t *testing.T, c *client.Client, provider peer.ID, contents ...content) {
 	t.Helper()
 	for _, want := range contents {
@@ -83,14 +83,14 @@ func (want content) check(provider peer.ID, md []byte, mh multihash.Multihash, r
 	return nil
 }
 
-// gone returns a copy of the content that is expected not to be found.
+// gone returns a copy of want with empty metadata, so that checkContents expects its multihashes not to be found.
 func (want content) gone() content {
 	want.md = metadata.Default.New()
 	return want
 }
 
-// TestPoolIndexesReferencePublisher follows a reference publisher's chain through additions, metadata updates, removals, and the
-// re-addition of removed content.
+// TestPoolIndexesReferencePublisher makes a reference publisher add content, update its metadata, remove it, and add part of it again.
+// After each step, lookups at the pool's frontend must reflect the change.
 func TestPoolIndexesReferencePublisher(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
@@ -179,9 +179,8 @@ func TestPublishersSpreadOverIndexers(t *testing.T) {
 	}
 }
 
-// TestRemovedBeforeIndexed checks that content that was added and removed before the pool learned of the publisher is never
-// found. The reference publisher does not serve the entries of a removed context indefinitely. It responds with 404, and the sync
-// must continue regardless.
+// TestRemovedBeforeIndexed announces a chain in which one context has already been removed, and the publisher responds with 404 for the
+// entries of another. The pool must index the remaining context, find nothing for the other two, and report an error for the provider.
 func TestRemovedBeforeIndexed(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)
@@ -197,7 +196,7 @@ func TestRemovedBeforeIndexed(t *testing.T) {
 	pub.remove(gone.contextID)
 	pub.shutdown()
 
-	// The entries of one context are lost without a removal.
+	// Make the publisher lose the entries of one context without publishing a removal.
 	forgetEntries(t, pub, forgotten.contextID)
 
 	pub.openAnnouncing(pool.assigner.HTTP, engine.WithChainedEntries(100), engine.WithPurgeCacheOnStart(true))
@@ -295,7 +294,7 @@ func TestThirdPartyCannotPublishForOthers(t *testing.T) {
 func forgetEntries(t *testing.T, p *publisher, contextID string) {
 	t.Helper()
 	delete(p.contexts, contextID)
-	// The keys are those of the engine's datastore.go.
+	// The datastore keys below are copied from datastore.go in the reference publisher's engine package.
 	entries, err := p.ds.Get(t.Context(), datastore.NewKey("map/keyCid/"+contextID))
 	if err != nil {
 		t.Fatal(err)

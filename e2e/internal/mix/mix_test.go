@@ -62,7 +62,8 @@ func TestProductionAdSizes(t *testing.T) {
 	}
 	checkNear(t, "share with one multihash", upTo(1), 0.5, 0.005)
 	checkNear(t, "share with 2 to 9", upTo(9)-upTo(1), 0, 0.001)
-	checkNear(t, "share with up to 1,000", upTo(1000), 0.8+0.2*0.23, 0.005) // 23 % of the log-normal ones are that small
+	// A fifth of the ads have log-normal sizes, and 23 % of those have at most 1,000 multihashes.
+	checkNear(t, "share with up to 1,000", upTo(1000), 0.8+0.2*0.23, 0.005)
 	checkNear(t, "share with up to 3,000", upTo(3000), 0.9, 0.005)
 }
 
@@ -121,7 +122,8 @@ func TestProductionLookups(t *testing.T) {
 	checkNear(t, "Zipf exponent of hits", math.Log10(ratio(counts[9], counts[99])), 0.9, 0.15)
 }
 
-// TestModelMatchesBlocks applies the encoded chains to a plain map, and compares the result with the model.
+// TestModelMatchesBlocks decodes a workload's ads and entries, and builds a simple index from them. For every multihash, that index must
+// have the records that Workload.Records predicts.
 func TestModelMatchesBlocks(t *testing.T) {
 	t.Parallel()
 	w, err := Production(1, MinSize+50)
@@ -129,7 +131,7 @@ func TestModelMatchesBlocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	contexts := make(map[string]Record)
-	contextsOf := make(map[string][]string) // by multihash
+	contextsOf := make(map[string][]string) // maps each multihash to the IDs of the contexts that added it
 	for n, planned := range w.Ads {
 		block, _ := w.AppendBlock(nil, planned.CID)
 		ad, err := schema.DecodeAdvertisement(planned.CID, block)
