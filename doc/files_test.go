@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// sourceFiles returns the paths of the Go files in all modules, relative to the root. It does not need a git checkout.
+// sourceFiles returns the paths of the Go files in all modules, relative to the repository root. It does not need a git checkout.
 func sourceFiles(t *testing.T) []string {
 	t.Helper()
 	var files []string

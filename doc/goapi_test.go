@@ -27,8 +27,8 @@ func packageComment(t *testing.T, dir string) string {
 	return strings.Join(words, " ")
 }
 
-// TestPublicPackagesSayWhetherToUseThem checks that each package with a public API is either listed in the root package
-// comment or says that it is not recommended.
+// TestPublicPackagesSayWhetherToUseThem checks that each package with a public API tells readers whether to use it. Either the root
+// package's comment lists the package, or the package's own comment says that it is not recommended.
 func TestPublicPackagesSayWhetherToUseThem(t *testing.T) {
 	const notice = "This package is supported, but not recommended for new use."
 	root := packageComment(t, "..")

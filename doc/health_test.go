@@ -10,7 +10,8 @@ import (
 	"github.com/signpost-index/signpost/api/health"
 )
 
-// TestHealthCodesAreDocumented compares the codes with the sections below "Codes" in reference/health.md, in both directions.
+// TestHealthCodesAreDocumented checks that the "Codes" section of reference/health.md has one paragraph for each health code, in the order
+// in which the codes are defined, and no other paragraphs.
 func TestHealthCodesAreDocumented(t *testing.T) {
 	page, err := os.ReadFile("reference/health.md")
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 // ownHTTP matches code that creates an HTTP client or uses the default one.
 var ownHTTP = regexp.MustCompile(`\bhttp\.(DefaultClient|DefaultTransport|Get\(|Post\(|PostForm\(|Head\(|Client\{|Transport\{)`)
 
-// TestHTTPClientsComeFromOnePlace checks that HTTP clients come from package api. All components of a daemon then trust the same
-// certificate authorities, and connect to pool members directly.
+// TestHTTPClientsComeFromOnePlace checks that only package api creates HTTP clients, apart from the exceptions listed in the test. This
+// ensures that all components of a daemon trust the same certificate authorities, and connect to pool members directly.
 func TestHTTPClientsComeFromOnePlace(t *testing.T) {
 	others := map[string]string{
 		"api/client.go":                       "makes them",

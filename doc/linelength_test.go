@@ -11,8 +11,8 @@ const (
 	tabWidth   = 4
 )
 
-// unwrappable matches the text that may make a line too long: a URL, or at least 60 characters of encoded data such as
-// hex or base64.
+// unwrappable matches text that cannot be wrapped, and so may exceed the line length limit: a URL, or at least 60 characters of encoded
+// data such as hex or base64.
 var unwrappable = regexp.MustCompile(`https?://[^\s"]+|[A-Za-z0-9+/=_-]{60,}`)
 
 // columns returns the width of line, with tabs expanded.

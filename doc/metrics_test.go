@@ -23,7 +23,8 @@ func TestMonitoringNamesMetricsThatExist(t *testing.T) {
 	}
 }
 
-// metricNames reads surface/metrics.txt, which a test in e2e/surface compares with the code.
+// metricNames returns the names of all metrics, as listed in surface/metrics.txt. A test in e2e/surface checks that this file matches the
+// code.
 func metricNames(t *testing.T) (names []string) {
 	t.Helper()
 	list, err := os.ReadFile("surface/metrics.txt")

@@ -76,7 +76,7 @@ var (
 	ofHistogram = regexp.MustCompile(`_(bucket|sum|count)$`)
 )
 
-// checkMetrics checks that the code exports every metric that an expression uses.
+// checkMetrics checks that every metric that expr uses is in made, the list of metrics that Signpost exports.
 func checkMetrics(t *testing.T, made []string, where, expr string) {
 	t.Helper()
 	for _, m := range usedMetric.FindAllString(expr, -1) {

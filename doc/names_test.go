@@ -83,8 +83,8 @@ var (
 	codeName = regexp.MustCompile(`^[A-Za-z]\w*(\.[A-Za-z]\w*)?$`)
 )
 
-// TestArchitectureNamesExist checks each reference to a source file in architecture.md. The names that precede it in the same
-// sentence or table cell must be declared in that file.
+// TestArchitectureNamesExist checks that each Go file that architecture.md mentions exists. The file must also declare the identifiers that
+// precede its name in the same sentence or table cell.
 func TestArchitectureNamesExist(t *testing.T) {
 	files, count := declared(t), 0
 	prose, _ := split(read(t, "engineers/architecture.md"))

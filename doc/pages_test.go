@@ -45,7 +45,7 @@ var (
 
 // fenced is a fenced code block.
 type fenced struct {
-	before   string // the line before it
+	before   string // the line before the opening fence
 	language string
 	text     string
 }
@@ -127,8 +127,8 @@ var (
 	shown = regexp.MustCompile("(?m)^ *(bin/)?signpost [a-z]|^ *curl |^ *go run |^ *make ")
 )
 
-// TestCommandBlocksAreMarked checks that each block of commands has a marker. The marker says either that an e2e test runs the block,
-// or why no test does.
+// TestCommandBlocksAreMarked checks that each block of shell commands in the docs is preceded by a marker, which is an HTML comment. The
+// marker either says that an e2e test runs the block, or explains why no test does.
 func TestCommandBlocksAreMarked(t *testing.T) {
 	run := 0
 	for _, page := range pages(t) {
@@ -138,7 +138,7 @@ func TestCommandBlocksAreMarked(t *testing.T) {
 		_, blocks := split(read(t, page))
 		for _, b := range blocks {
 			if b.language != "sh" && (b.language != "" || !shown.MatchString(b.text)) {
-				continue // output or a diagram
+				continue // the block is not a list of commands, but for example output or a diagram
 			}
 			switch {
 			case b.language == "":
@@ -155,7 +155,7 @@ func TestCommandBlocksAreMarked(t *testing.T) {
 	}
 }
 
-// usage returns the section of commands.md for each command, by name.
+// usage returns the sections of commands.md, keyed by the name of the command that each describes.
 func usage(t *testing.T) map[string]string {
 	t.Helper()
 	all := make(map[string]string)
@@ -200,7 +200,8 @@ func TestCommandsInDocsExist(t *testing.T) {
 	}
 }
 
-// checkCommand finds the longest prefix of command that names a command, and checks that this command has the given flags.
+// checkCommand checks a command line that a page shows. The line must start with the name of a command in commands, and may use only flags
+// that this command has.
 func checkCommand(t *testing.T, commands map[string]string, page, command string) {
 	t.Helper()
 	words := strings.FieldsFunc(command, func(r rune) bool { return r == ' ' || r == ',' })
@@ -252,7 +253,8 @@ func TestGoInDocsCompiles(t *testing.T) {
 	}
 }
 
-// TestProbeProblemsAreDocumented checks that wire.md documents every problem code of a probe.
+// TestProbeProblemsAreDocumented checks that wire.md documents every problem code that a probe can report. A probe is an indexer's trial
+// fetch from a publisher.
 func TestProbeProblemsAreDocumented(t *testing.T) {
 	page := read(t, "reference/wire.md")
 	found := regexp.MustCompile(`Problem = "([a-z-]+)"`).FindAllStringSubmatch(read(t, "../ingest/ipnisync/ipnihttp/problem.go"), -1)

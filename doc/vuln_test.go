@@ -16,7 +16,7 @@ import (
 
 var vulnFile = flag.String("vuln", "", "what govulncheck -format json said of the whole module; see make vuln")
 
-// hole is the part of a govulncheck message that shows whether our code calls a vulnerable function.
+// hole is a govulncheck message, reduced to the fields that show whether our code calls a vulnerable function.
 type hole struct {
 	Finding *struct {
 		OSV   string `json:"osv"`
