@@ -18,7 +18,8 @@ type assignerPair struct {
 	standbyReady readyLine
 }
 
-// startAssignerPair returns when the primary knows the standby. If partitioned is set, the standby cannot reach the primary.
+// startAssignerPair starts an assignerPair, and waits until the primary has discovered the standby. If partitioned is set, the standby
+// cannot reach the primary.
 func startAssignerPair(t *testing.T, dir string, partitioned bool) *assignerPair {
 	t.Helper()
 	p := &assignerPair{pool: &pool{dir: dir}}
@@ -36,7 +37,7 @@ func startAssignerPair(t *testing.T, dir string, partitioned bool) *assignerPair
 	return p
 }
 
-// untilPool waits until the pool API of an assigner satisfies ok.
+// untilPool polls the pool API of the assigner at url until the function ok accepts the response.
 func untilPool(t *testing.T, url, what string, ok func(assigner.PoolPage) bool) {
 	t.Helper()
 	eventually(t, what, func() error {

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestHealthWhileAPoolFills fills a pool with two replicas, one indexer after another. The health report, the alerts,
-// signpost pool list and the pool page must describe each stage.
+// TestHealthWhileAPoolFills makes the three indexers of a pool with two replicas run out of disk space, one after another. The health
+// report, the alerts, "signpost pool list" and the pool's web page must describe each stage.
 func TestHealthWhileAPoolFills(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -70,7 +70,8 @@ func TestHealthWhileAPoolFills(t *testing.T) {
 
 	fill(p.indexers[2])
 	shows("list", `full now: no indexer can ingest`)
-	// Wait for the page too, because the list already prints "full now" while the assigner still considers the last indexer down.
+	// Wait for the web page too. "pool list" prints "full now" as soon as the last indexer is down, before the assigner has seen that this
+	// indexer is back and full.
 	shows("page", `3 indexers are full`)
 	c.add("second", multihashes("waits for room", 10))
 	c.announce(p.announce)

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestAlertsAboutCertificates checks that every daemon reports a certificate that is about to expire or has expired. Each daemon must
-// also notice the renewal without a new connection.
+// TestAlertsAboutCertificates checks that every kind of daemon reports when the CA certificate in --tls-ca is about to expire, and when it
+// has expired. Once the file is renewed, the report must clear even though no new TLS connection is made.
 func TestAlertsAboutCertificates(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -12,8 +12,8 @@ import (
 	"github.com/signpost-index/signpost/announce"
 )
 
-// TestAlertsWhenADiskFills fills an indexer's real file system with an unrelated file. In turn, the indexer warns, freezes, stops
-// accepting anything, and finally fails to write.
+// TestAlertsWhenADiskFills gradually fills an indexer's file system with an unrelated file. The indexer first warns, then freezes, then
+// stops accepting anything, and finally fails to write. Each stage must fire its own alert.
 func TestAlertsWhenADiskFills(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -52,8 +52,8 @@ func TestAlertsWhenADiskFills(t *testing.T) {
 	ix.kill() // a clean stop would exit with an error because of the failed write
 }
 
-// TestAlertsWhenAMirrorIsGone removes the disk of a mirror. The indexer can no longer measure the disk's usage, and fails to
-// mirror the ads that it applies afterwards.
+// TestAlertsWhenAMirrorIsGone removes the disk that holds an indexer's mirror (its archive of the ads that it has applied). One alert must
+// fire because the disk's usage cannot be measured, and another once the indexer fails to mirror a new ad.
 func TestAlertsWhenAMirrorIsGone(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -80,7 +80,8 @@ func TestAlertsWhenAMirrorIsGone(t *testing.T) {
 	f.fires(t, dir, map[string][]string{"SignpostDiskUnmeasured": {"indexer"}, "SignpostMirrorFailing": {"indexer"}})
 }
 
-// TestAlertsWhenAJournalHasNoRoom fills the disk of an assigner's journal with an unrelated file.
+// TestAlertsWhenAJournalHasNoRoom fills the disk that holds an assigner's journal of announces with an unrelated file. An alert must fire
+// once a write to the journal fails.
 func TestAlertsWhenAJournalHasNoRoom(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -23,8 +23,8 @@ import (
 	"github.com/signpost-index/signpost/store"
 )
 
-// TestAlertsWhenADiskDecays corrupts the postings while an indexer is stopped. Lookups of the affected entries fail, and the
-// indexer reports data loss once it has detected the corruption.
+// TestAlertsWhenADiskDecays corrupts the index files of a stopped indexer. After the restart, lookups of the affected multihashes must
+// fail, and the indexer must report that its store is damaged.
 func TestAlertsWhenADiskDecays(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -61,7 +61,8 @@ func TestAlertsWhenADiskDecays(t *testing.T) {
 	f.fires(t, dir, map[string][]string{"SignpostLookupsFail": {"indexer"}, "SignpostStoreDamaged": {"indexer"}, "SignpostStoreFailed": nil})
 }
 
-// TestAlertsWhenARestoreWaits restores an indexer whose only publisher is gone, so that it cannot catch up.
+// TestAlertsWhenARestoreWaits simulates an indexer that was restored from a snapshot, and cannot catch up because its only publisher is
+// offline. The alert for a restored store must fire, but not the alert for a damaged one.
 func TestAlertsWhenARestoreWaits(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -141,8 +142,8 @@ func TestAlertsWhenClocksDiffer(t *testing.T) {
 	f.fires(t, p.dir, map[string][]string{"SignpostClockSkew": {"frontend"}, "SignpostAssignerSilent": nil})
 }
 
-// TestAlertsWhenAPublisherLags uses a publisher that does not serve the entries of an ad. The only simulated part is the duration
-// of the lag: the test backdates the indexer's checkpoint by more than the half hour that the alert requires.
+// TestAlertsWhenAPublisherLags checks that an alert fires when an ad stays pending because its publisher does not serve the entries. The
+// alert requires a lag of half an hour, so the test backdates the indexer's checkpoint instead of waiting.
 func TestAlertsWhenAPublisherLags(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -198,9 +199,9 @@ func (ix *indexer) markedLongAgo(c *chain) {
 	})
 }
 
-// TestAlertsAboutTheKeysOfIndexers puts a proxy between a frontend and an indexer. The frontend fetches the indexer's fingerprints
-// (short hashes of its multihashes) to decide which lookups to send there. The proxy first corrupts new fingerprints, and later rejects
-// requests for them. The frontend must detect on its own that it is missing new content.
+// TestAlertsAboutTheKeysOfIndexers puts a proxy between a frontend and an indexer. The frontend fetches the indexer's fingerprints (short
+// hashes of its multihashes) to decide which lookups to send there. First the proxy corrupts new fingerprints, and the frontend must detect
+// on its own that it is missing new content. Then the proxy rejects requests for fingerprints. Each fault must fire an alert.
 func TestAlertsAboutTheKeysOfIndexers(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

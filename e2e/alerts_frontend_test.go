@@ -78,8 +78,8 @@ func wantRow(t *testing.T, out string, cells ...string) {
 	t.Errorf("no line has %q in:\n%s", cells, out)
 }
 
-// TestAlertsWhenAnIndexerFailsOnlyForFrontends delays the lookups of one indexer on the network, while the indexer
-// and the assigner see nothing wrong. Health must report the failing lookups and blame that indexer only.
+// TestAlertsWhenAnIndexerFailsOnlyForFrontends uses a proxy to make the frontend's lookups at one indexer hang, while that indexer and the
+// assigner see nothing wrong. The health report must show the failing lookups, and blame only that indexer.
 func TestAlertsWhenAnIndexerFailsOnlyForFrontends(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -109,7 +109,8 @@ func TestAlertsWhenAnIndexerFailsOnlyForFrontends(t *testing.T) {
 	defer cancel()
 	load.Go(func() {
 		for range wait.Ticks(ctx, 50*time.Millisecond) {
-			_, _ = get(fe.HTTP+"/multihash/"+multihashes("absent", 1)[0].B58String(), asJSON) // the frontend counts the outcomes
+			// The response is not needed: the test checks the frontend's own count of failed lookups.
+			_, _ = get(fe.HTTP+"/multihash/"+multihashes("absent", 1)[0].B58String(), asJSON)
 		}
 	})
 	untilPool(t, p.admin, "the frontend reports both indexers", func(page assigner.PoolPage) bool {

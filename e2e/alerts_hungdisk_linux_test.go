@@ -32,9 +32,9 @@ func init() {
 // each call and executes it only after the test allows it. This requires no privileges.
 type syncGate struct {
 	t      testing.TB
-	shut   sync.Mutex // held while syncs are blocked
-	open   func()     // unblocks syncs; idempotent
-	socket [2]int     // the test's end and the process's end
+	shut   sync.Mutex // locked while fsync calls are blocked
+	open   func()     // unblocks fsync calls; may be called more than once
+	socket [2]int     // socket pair that passes the seccomp listener: [0] is the test's end, [1] the process's
 	done   chan struct{}
 	wg     sync.WaitGroup
 }
@@ -58,7 +58,7 @@ func startGatedIndexer(t testing.TB, dir, name string) (*indexer, *syncGate) {
 	return ix, g
 }
 
-// hang blocks all syncs until open is called.
+// hang blocks all fsync calls until g.open is called.
 func (g *syncGate) hang() {
 	g.shut.Lock()
 	g.open = sync.OnceFunc(g.shut.Unlock)
@@ -111,7 +111,8 @@ type (
 	}
 )
 
-// serve allows one sync at a time while the gate is open, until the process exits or the test ends.
+// serve reads notifications from the seccomp listener fd, and lets each fsync call proceed as soon as the gate is open. It returns when the
+// process exits or the test ends.
 func (g *syncGate) serve(fd int) error {
 	for {
 		select {
@@ -130,7 +131,7 @@ func (g *syncGate) serve(fd int) error {
 		}
 		var notice seccompNotice
 		if err := control(fd, unix.SECCOMP_IOCTL_NOTIF_RECV, unsafe.Pointer(&notice)); err == unix.ENOENT || err == unix.EINTR {
-			continue // a signal interrupted the call, which will be restarted
+			continue // a signal interrupted the process's fsync call, which will be restarted
 		} else if err != 0 {
 			return err
 		}
@@ -169,7 +170,7 @@ func becomeWatched(program string) error {
 	if errno != 0 {
 		return fmt.Errorf("seccomp: %w", errno)
 	}
-	const socket = 3 // the first of ExtraFiles
+	const socket = 3 // the file descriptor of the first entry in cmd.ExtraFiles
 	if err := unix.Sendmsg(socket, []byte{1}, unix.UnixRights(int(fd)), nil, 0); err != nil {
 		return err
 	}
@@ -181,7 +182,8 @@ func becomeWatched(program string) error {
 	return syscall.Exec(program, os.Args, os.Environ())
 }
 
-// TestAlertsWhenADiskHangs blocks an indexer's fsync calls.
+// TestAlertsWhenADiskHangs blocks an indexer's fsync calls. The alert for a slow store must fire, and ingest must continue once the calls
+// are unblocked.
 func TestAlertsWhenADiskHangs(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestAlertsWhenAReplicaStaysBehind gives each indexer a different branch of a chain, and then shuts the publisher down. That
-// difference cannot be repaired.
+// TestAlertsWhenAReplicaStaysBehind gives each of two indexers a different branch of a chain, and then shuts the publisher down. The pool
+// cannot repair this difference, so the assigner must report that a replica is behind.
 func TestAlertsWhenAReplicaStaysBehind(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, workDir(t), 2, "--replication", "2", "--listen-metrics", anyPort)
@@ -47,7 +47,8 @@ func TestAlertsWhenAReplicaStaysBehind(t *testing.T) {
 	f.fires(t, p.dir, map[string][]string{"SignpostReplicaBehind": {"assigner"}})
 }
 
-// TestAlertsWhenAZoneIsAtRisk moves one of two indexers into the zone of the other.
+// TestAlertsWhenAZoneIsAtRisk moves one of two indexers into the zone (failure domain) of the other. The assigner must report that the pool
+// would no longer survive the loss of a zone.
 func TestAlertsWhenAZoneIsAtRisk(t *testing.T) {
 	t.Parallel()
 	p := &pool{dir: workDir(t)}

@@ -77,8 +77,8 @@ func (o *observed) untilHealthy() {
 // exitOf maps a severity to the exit code of "signpost health".
 var exitOf = map[string]int{"info": 0, "warning": 1, "critical": 2}
 
-// after injects a fault and waits until each daemon in codes reports its health code. It returns the metrics of all daemons from
-// before and after the fault.
+// after calls inject to cause a fault, and waits until the daemons report it. The map codes holds the expected health code for each daemon
+// name. The result has the metrics of all daemons from before and after the fault.
 func (o *observed) after(inject func(), codes map[string]string) fault {
 	o.t.Helper()
 	began := time.Now()
@@ -222,12 +222,14 @@ func TestAlertsWhenAPoolHasNoRoom(t *testing.T) {
 		commandOK(t, "freeze", "--admin", owner.Admin)
 		stranger := newChain(t, "has no node")
 		stranger.add("all", multihashes("has no node", 1))
-		_ = announce.NewSender(client).Send(t.Context(), p.announce, stranger.announced()) // no indexer can accept it
+		// The error is ignored, because no indexer can accept the announce.
+		_ = announce.NewSender(client).Send(t.Context(), p.announce, stranger.announced())
 	}, map[string]string{"assigner": "assigner-no-room"})
 	f.fires(t, p.dir, map[string][]string{"SignpostAssignerNoRoom": {"assigner"}, "SignpostFrozen": names(owner, other)})
 }
 
-// TestAlertsAboutPublishersAndTheDenylist covers unreachable publishers, a gap in a chain, and an invalid denylist.
+// TestAlertsAboutPublishersAndTheDenylist checks the alerts for unreachable publishers, for an ad that is missing from a chain, and for a
+// denylist file that becomes invalid or empty.
 func TestAlertsAboutPublishersAndTheDenylist(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -285,8 +287,8 @@ func TestAlertsAboutPublishersAndTheDenylist(t *testing.T) {
 	f.fires(t, dir, map[string][]string{"SignpostDenylistShrunk": {"indexer"}, "SignpostDenylistStale": nil})
 }
 
-// TestAlertsAreEachTestedWithAFault checks that every alerting rule has a test in this package. Such a test injects the real fault into
-// real daemons, and verifies that the alert fires on their metrics.
+// TestAlertsAreEachTestedWithAFault searches the source of this package, and checks that for every alerting rule some test expects the
+// alert to fire. Those tests inject a real fault into real daemons, and evaluate the rules on the daemons' metrics.
 func TestAlertsAreEachTestedWithAFault(t *testing.T) {
 	files, err := filepath.Glob("*_test.go")
 	if err != nil || len(files) == 0 {
@@ -341,7 +343,7 @@ func TestAlertsFireOnExportedSeries(t *testing.T) {
 	o.untilHealthy()
 
 	f, want := fault{before: o.healthy, after: make(scrapes)}, make(map[string][]string)
-	codes := make(map[string][]string) // the daemons that export each code
+	codes := make(map[string][]string) // for each health code, the daemons that export a series for it
 	for series, v := range o.healthy {
 		if strings.HasPrefix(series, conditionMetric+"{") {
 			v = 1

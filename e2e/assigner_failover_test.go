@@ -22,7 +22,7 @@ import (
 type pairedAssigner struct {
 	*process
 	readyLine
-	disk string // the directory of its intents file
+	disk string // the directory of its intents file, which records the operator's commands
 }
 
 func startPairedAssigner(t *testing.T, dir, name, poolFile string, flags ...string) *pairedAssigner {
@@ -161,10 +161,10 @@ func TestAlertsWhenAnIndexerCannotStoreThePoolMap(t *testing.T) {
 	a.awaitMembers(ix)
 	o := &observed{t: t, dir: dir, daemons: map[string]string{"assigner": a.Metrics}}
 	o.untilHealthy()
-	obstacle := filepath.Join(ix.dir, ".poolmap.json.new") // the file that the indexer writes and renames
+	obstacle := filepath.Join(ix.dir, ".poolmap.json.new") // the temporary file through which the indexer saves the pool map
 	f := o.after(func() {
 		eventually(t, "a directory blocks the write", func() error { return os.MkdirAll(filepath.Join(obstacle, "entry"), 0o700) })
-		a.run("rebalance", "off") // any change causes a write
+		a.run("rebalance", "off") // any change to the pool's settings makes the indexer save the pool map
 	}, map[string]string{"assigner": "pool-map-failed"})
 	if err := os.RemoveAll(obstacle); err != nil {
 		t.Fatal(err)
@@ -188,7 +188,7 @@ func TestResumedPrimaryDoesNotServeItsOldMembers(t *testing.T) {
 	primary.awaitMembers(added)
 }
 
-// switchedProxy returns the URL of a proxy that responds with 502 while up returns false.
+// switchedProxy starts a proxy for target and returns its URL. The proxy responds with 502 whenever the function up returns false.
 func switchedProxy(t *testing.T, target string, up func() bool) string {
 	u, err := url.Parse(target)
 	if err != nil {

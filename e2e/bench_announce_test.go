@@ -32,7 +32,7 @@ const (
 	floodIndexers   = 10
 	floodPublishers = 10_000
 	floodSenders    = 256
-	floodRate       = 5000 // announces/s, when paced
+	floodRate       = 5000 // announces per second in the cases with a fixed rate
 	floodTime       = 15 * time.Second
 )
 
@@ -54,7 +54,8 @@ func TestBenchAnnounces(t *testing.T) {
 	t.Logf("\n%s", table.String())
 }
 
-// floodAssigner runs one case and returns its row of the table. A rate of 0 is unlimited.
+// floodAssigner sends announces to a new assigner at the given rate per second, and returns the results as a row of a Markdown table. A
+// rate of 0 is unlimited.
 func floodAssigner(t *testing.T, journal bool, rate int) string {
 	dir := workDir(t)
 	ids := floodIDs(t)
@@ -123,9 +124,9 @@ func floodHead(n uint64) cid.Cid {
 
 func floodNumber(c cid.Cid) uint64 { return binary.BigEndian.Uint64(c.Hash()[2:]) }
 
-// sendFlood announces new heads for all publishers in rotation, over many connections, for the given duration. It returns the latency
-// of each request and the number of each publisher's last head. If the rate is limited, latency is measured from the time at which the
-// request was scheduled.
+// sendFlood announces new heads for all publishers in rotation, over many connections, for the given duration. It returns the latency of
+// each request and, for each publisher, the number that its last head encodes (see floodHead). If the rate is limited, latency is measured
+// from the time at which the request was scheduled.
 func sendFlood(t *testing.T, addr string, ids []peer.ID, rate int, during time.Duration) ([]time.Duration, map[peer.ID]uint64) {
 	t.Helper()
 	start := time.Now()
@@ -150,7 +151,8 @@ func sendFlood(t *testing.T, addr string, ids []peer.ID, rate int, during time.D
 	return all, last
 }
 
-// floodFrom runs sender number w. No two senders share a publisher, so each publisher's heads are announced in order.
+// floodFrom runs the w-th of the concurrent senders of sendFlood. No two senders share a publisher, so each publisher's heads are announced
+// in order.
 func floodFrom(addr string, ids []peer.ID, w, rate int, start time.Time, during time.Duration) (took []time.Duration, heads map[peer.ID]uint64, err error) {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {

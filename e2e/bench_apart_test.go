@@ -16,7 +16,8 @@ import (
 // apartEnv is the environment variable that makes this test binary run as a load generator.
 const apartEnv = "SIGNPOST_E2E_LOAD"
 
-// apartLoad describes a load on one provider's content, in the form that is sent to a load generator process.
+// apartLoad describes the lookups that a separate load generator process sends for one provider's content. It is passed to that process as
+// JSON.
 type apartLoad struct {
 	Addr     string
 	Conns    int
@@ -31,7 +32,7 @@ type apartLoad struct {
 func (l apartLoad) start(t *testing.T) (stop func() loadFigures) {
 	t.Helper()
 	cmd, in, out := startSelf(t, apartEnv)
-	t.Cleanup(func() { in.Close() }) // ends the load of a test that failed
+	t.Cleanup(func() { in.Close() }) // stops the load generator if the test fails before it calls stop
 	answers, began := json.NewDecoder(out), false
 	if err := json.NewEncoder(in).Encode(l); err != nil {
 		t.Fatal(err)

@@ -40,7 +40,8 @@ func TestBenchBeside(t *testing.T) {
 	t.Logf("\n%s", &table)
 }
 
-// askBeside measures lookups at an indexer while it is idle, and while it ingests the chain c, which has mhs multihashes.
+// askBeside measures the lookups of l at an indexer, first while the indexer is idle and then while it ingests the chain c. The argument
+// mhs is the number of multihashes in c. Each result is passed to the function add.
 func askBeside(t *testing.T, ix *indexer, l apartLoad, c *benchChain, mhs int, add func(what string, figure float64)) {
 	static, _ := startStatic(t, staticAnswers{Hit: staticAnswer{Status: http.StatusNotFound}})
 	control := apartLoad{Addr: static, Conns: 4, Every: 16 * time.Millisecond, Provider: l.Provider}

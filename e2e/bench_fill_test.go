@@ -23,8 +23,8 @@ const (
 	fillSample = 997
 )
 
-// fillStore writes n multihashes of a provider directly to the store of a stopped indexer, which is much faster than ingesting them
-// over HTTP. It returns a sample of one in oneIn multihashes.
+// fillStore writes n multihashes of a provider directly to the store of a stopped indexer, which is much faster than ingesting them over
+// HTTP. It returns every oneIn-th multihash as a sample.
 func fillStore(t *testing.T, data, secretFile string, provider peer.ID, node, n, oneIn int) []multihash.Multihash {
 	t.Helper()
 	sample, _ := fillChain(t, data, secretFile, "fills stores", provider, node, n, oneIn)
@@ -37,7 +37,7 @@ func fillChain(
 ) (sample []multihash.Multihash, head cid.Cid) {
 	t.Helper()
 	secret, err := os.ReadFile(secretFile)
-	if err != nil { // the first indexer has not started yet
+	if err != nil { // no secret exists until the first indexer has started, so create one
 		secret = make([]byte, 32)
 		if err := os.WriteFile(secretFile, secret, 0o600); err != nil {
 			t.Fatal(err)
@@ -79,7 +79,8 @@ func fillChain(
 	return sample, prev.Ad
 }
 
-// appendNumbered appends the k-th synthetic multihash of the indexer with the number node to dst.
+// appendNumbered appends the k-th synthetic multihash to dst. Each value of node, which numbers an indexer, gives a different sequence of
+// multihashes.
 func appendNumbered(dst multihash.Multihash, node, k int) multihash.Multihash {
 	dst = append(dst, multihash.SHA2_256, 32)
 	for i := range 4 {

@@ -26,7 +26,7 @@ import (
 
 const (
 	idleIndexers = 3
-	// publisherMemory is added to the memory limit of each indexer for every publisher of the pool, in bytes.
+	// publisherMemory is the number of bytes by which each publisher in the pool raises each indexer's memory limit.
 	publisherMemory = 16 << 10
 	// idleAfter is how long a pool must go without polling any publisher to be considered idle.
 	idleAfter = 10 * time.Second
@@ -68,14 +68,14 @@ func TestBenchIdlePool(t *testing.T) {
 	})
 }
 
-// idlePool is a pool whose publishers are all indexed. Only one of them is able to advertise.
+// idlePool is a pool that has indexed all of its publishers. Only the publisher in the field active publishes new advertisements.
 type idlePool struct {
 	publishers         int
 	indexers           []*indexer
 	assigner, frontend *process
 	started            time.Time
-	polls              atomic.Int64 // requests for the heads of the other publishers
-	traffic            atomic.Int64 // bytes between the daemons
+	polls              atomic.Int64 // number of head requests that the inactive publishers have received
+	traffic            atomic.Int64 // number of bytes that the daemons have sent to each other
 
 	active *chain
 	ads    int
@@ -111,8 +111,8 @@ func startIdlePool(t *testing.T, publishers int) *idlePool {
 	return p
 }
 
-// prepareStores writes all publishers but the active one directly to the indexers' stores, which is much faster than ingesting them. It
-// also serves their heads.
+// prepareStores writes the chains of the inactive publishers directly to the indexers' stores, which is much faster than ingesting them. It
+// also starts a server for the heads of these chains.
 func (p *idlePool) prepareStores(t *testing.T, dir string, secret []byte) {
 	heads := make(map[string][]byte, p.publishers)
 	var served sync.RWMutex
@@ -278,7 +278,8 @@ func (c idleCost) minus(d idleCost) idleCost {
 
 func (c idleCost) cpu() time.Duration { return c.indexers + c.assigner + c.frontend }
 
-// measureIdlePools calls everySecond for each pool during the given time, and logs the table.
+// measureIdlePools measures the pools for the given duration, and logs the results as a table. Once per second, it calls everySecond for
+// each pool.
 func measureIdlePools(t *testing.T, pools []*idlePool, duration time.Duration, everySecond func(*idlePool)) {
 	costs := make([]idleCost, len(pools))
 	for i, p := range pools {

@@ -17,9 +17,9 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestBenchLarge measures HTTP lookups at an indexer with SIGNPOST_BENCH_LARGE multihashes, alternating with an indexer that has 3.3
-// million. If SIGNPOST_BENCH_CGROUP names the directory of a cgroup with a memory limit, the large indexer is then run in that cgroup,
-// and measured with and without concurrent ingest.
+// TestBenchLarge measures HTTP lookups at a large and a small indexer in turns. SIGNPOST_BENCH_LARGE is the number of multihashes in the
+// large indexer, and the small one has 3.3 million. If SIGNPOST_BENCH_CGROUP names the directory of a cgroup with a memory limit, the large
+// indexer is then run in that cgroup, and measured with and without concurrent ingest.
 func TestBenchLarge(t *testing.T) {
 	mhs, err := strconv.Atoi(os.Getenv("SIGNPOST_BENCH_LARGE"))
 	if err != nil {

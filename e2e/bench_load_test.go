@@ -27,7 +27,7 @@ import (
 // maxAnswer is the maximum size of a response body that a load generator reads.
 const maxAnswer = 64 << 10
 
-// stock is the content of one provider.
+// stock is a provider and the multihashes that are stored for it. A load picks its hits from them.
 type stock struct {
 	provider peer.ID
 	mhs      []multihash.Multihash

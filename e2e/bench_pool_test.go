@@ -23,10 +23,10 @@ const (
 	// poolMhs is the number of multihashes in each indexer, and poolAd the number in each advertisement.
 	poolMhs = 50_000
 	poolAd  = 10_000
-	// poolRow is how long each row is measured, after a warm-up of poolWarm.
+	// poolRow is how long each row of the result table is measured, after a warm-up of poolWarm.
 	poolRow  = 3 * time.Second
 	poolWarm = 300 * time.Millisecond
-	// poolFirst is the duration of each target's warm-up before the first row.
+	// poolFirst is the duration of the extra warm-up that each server gets once, before any row is measured.
 	poolFirst = 2 * time.Second
 	// poolUndecided is the fraction of responses that may be 503 or partial, to allow for a busy machine. Wrong responses are never
 	// allowed.
@@ -41,12 +41,12 @@ var poolHits = []float64{1, 0.5, 0}
 // poolVariant is a configuration of the frontend.
 type poolVariant struct {
 	name string
-	// args returns the flags of a frontend that may keep files in dir, for a pool with mhs multihashes.
+	// args returns the frontend's flags, given a directory for its files and the number of multihashes in the pool.
 	args func(dir string, mhs int) []string
 }
 
-// poolVariants are measured in the same run, with the same indexers. The baseline for the cost of a pool is the first variant with one
-// indexer.
+// poolVariants lists the frontend configurations, which are all measured in the same run and with the same indexers. CPU costs are reported
+// relative to the first variant in a pool of one indexer.
 var poolVariants = []poolVariant{
 	{"asks all indexers", func(string, int) []string { return []string{"--index-secret", ""} }},
 	{"filters in memory", func(string, int) []string { return []string{"--filter-memory", "4GiB"} }},
@@ -202,7 +202,8 @@ func untilIdle(t *testing.T, p *process) {
 	}
 }
 
-// run measures all rows.
+// run measures each target at each hit ratio, and then measures the frontends again while half of the indexers ingest. It returns the rows
+// of the result table.
 func (b *benchPool) run() (rows []poolFigures) {
 	pools := b.pools()
 	quiet := slices.Concat([]poolTarget{b.static(), b.direct()}, pools)
@@ -266,7 +267,7 @@ func (b *benchPool) static() poolTarget {
 	return poolTarget{name: rowStatic, addr: addr, stocks: []stock{nd.stock}, servers: []int{pid}, miss: staticMiss}
 }
 
-// ask sends lookups to a target for the given duration, while the busy nodes ingest advertisements.
+// ask sends lookups to a target for the given duration. Meanwhile, the indexers listed in busy ingest advertisements.
 func (b *benchPool) ask(target poolTarget, hits float64, during time.Duration, busy []*poolNode) (f loadFigures) {
 	b.t.Helper()
 	b.next++
@@ -281,8 +282,8 @@ func (b *benchPool) ask(target poolTarget, hits float64, during time.Duration, b
 	return f
 }
 
-// measure measures one row. perMh is the CPU time for ingesting one multihash, which is used to subtract the cost of ingest from the
-// indexers' CPU time.
+// measure measures lookups at one target, and returns a row of the result table. perMh is the CPU time for ingesting one multihash, which
+// is used to subtract the cost of ingest from the indexers' CPU time.
 func (b *benchPool) measure(target poolTarget, hits float64, busy []*poolNode, perMh time.Duration) poolFigures {
 	b.t.Helper()
 	b.ask(target, hits, poolWarm, busy)
@@ -347,7 +348,8 @@ func metric(t *testing.T, page []byte, name string) (sum float64) {
 	return sum
 }
 
-// ingestCPU measures the CPU time of all nodes per multihash that the busy nodes ingest, without any lookups.
+// ingestCPU makes the indexers listed in busy ingest advertisements while no lookups are sent. It returns the CPU time of all indexers per
+// ingested multihash.
 func (b *benchPool) ingestCPU(busy []*poolNode) time.Duration {
 	b.t.Helper()
 	wait := func(during time.Duration) {
@@ -371,8 +373,8 @@ func (b *benchPool) ingestCPU(busy []*poolNode) time.Duration {
 	return time.Duration(float64(after-before) / (puts2 - puts))
 }
 
-// publishWhile runs work in a new goroutine. Until work returns, the publishers of the busy nodes take turns to advertise new
-// multihashes.
+// publishWhile calls the function work in a new goroutine. Until it returns, the publishers of the indexers listed in busy take turns to
+// advertise new multihashes.
 func (b *benchPool) publishWhile(busy []*poolNode, work func() error) {
 	b.t.Helper()
 	done := make(chan error, 1)
@@ -403,7 +405,7 @@ func (b *benchPool) publishWhile(busy []*poolNode, work func() error) {
 	}
 }
 
-// newIsFound publishes another advertisement at each busy node, and checks that every frontend finds its content as soon as it is
+// newIsFound publishes another advertisement to each indexer listed in busy. Every frontend must find the new content as soon as it is
 // indexed.
 func (b *benchPool) newIsFound(busy []*poolNode) {
 	b.t.Helper()

@@ -30,7 +30,7 @@ const (
 	// costMultihashes is the total number of multihashes in the pool. It does not depend on the number of indexers, so that the
 	// frontend's cache answers the same share of hits in every pool.
 	costMultihashes = 200_000
-	// costTurn is how long a row is measured before the next row takes its turn.
+	// costTurn is how long one costRow is measured before the benchmark switches to the next.
 	costTurn = 100 * time.Millisecond
 )
 
@@ -47,7 +47,8 @@ var (
 	cidRoute = costRoute{name: "/cid", path: "/cid/", accept: asJSON, missStatus: http.StatusNotFound}
 	// multihashRoute is the only route whose key is in base58.
 	multihashRoute = costRoute{name: "/multihash", path: "/multihash/", accept: asJSON, missStatus: http.StatusNotFound}
-	// kuboRoute imitates Kubo. It sends the same protocol filter and Accept header as boxo's client with HTTP retrieval enabled.
+	// kuboRoute imitates Kubo, the IPFS node. It sends the same protocol filter and Accept header as Kubo's routing client (from the boxo
+	// library) does when HTTP retrieval is enabled.
 	kuboRoute = costRoute{
 		name:       "/routing/v1",
 		path:       "/routing/v1/providers/",
@@ -57,12 +58,12 @@ var (
 	}
 )
 
-// costRow is one kind of lookup at one frontend, and its measurements.
+// costRow is a row of the result table: one kind of lookup at one frontend, and its measurements.
 type costRow struct {
 	name        string
 	servers     []*process // the daemons behind the frontend
 	stocks      []stock
-	frontend    func() *process // starts the frontend on the first call
+	frontend    func() *process // returns the frontend, and starts it on the first call
 	route       costRoute
 	missPercent int
 	tls         *tls.Config // nil for plain HTTP
@@ -72,11 +73,12 @@ type costRow struct {
 	frontendCPU, indexerCPU time.Duration
 }
 
-// costClient sends one request. The body is valid until the next call.
+// costClient sends one GET request for target, which is a path and query. The returned body is valid until the next call.
 type costClient func(target []byte) (status int, body []byte, err error)
 
-// TestBenchPoolCost measures the CPU time of all daemons per lookup, for each kind of frontend, each route, and TLS. The
-// rows take short turns, so that their ratios hold on a busy machine. It runs only with SIGNPOST_BENCH=1, and reads:
+// TestBenchPoolCost measures the CPU time of all daemons per lookup, for each kind of frontend, each route, and TLS. Each combination is a
+// row of the result table. The rows are measured in short alternating turns, so that the ratios between them stay valid on a busy machine.
+// The benchmark runs only with SIGNPOST_BENCH=1, and reads:
 //
 //   - SIGNPOST_BENCH_POOL: the numbers of indexers (default 4);
 //   - SIGNPOST_BENCH_POOL_ROW: the total duration of each row (default 3s);
@@ -117,7 +119,8 @@ func TestBenchPoolCost(t *testing.T) {
 	}
 }
 
-// startCostRows starts a pool of n indexers, and returns the selected rows with their clients connected.
+// startCostRows starts a pool of n indexers. It returns the rows whose names match the expression selected, with their clients already
+// connected.
 func startCostRows(t *testing.T, prefix string, n int, selected *regexp.Regexp) (rows []*costRow) {
 	dir := workDir(t)
 	nodes, poolFile := startPoolNodes(t, dir, n, costMultihashes/n)

@@ -28,11 +28,11 @@ import (
 
 const (
 	popularRecords = 100_000
-	// popularReferenceRecords replaces popularRecords for storetheindex, which would take much longer with more records.
+	// popularReferenceRecords is used instead of popularRecords for storetheindex, which would take much longer with more records.
 	popularReferenceRecords = 20_000
 	popularProviders        = 2000
-	// popularRounds is the number of samples of each figure. Each sample of a first lookup needs a multihash that has never been looked
-	// up, so this is also the number of popular multihashes of each kind.
+	// popularRounds is the number of times that each measurement is repeated. Each measurement of a first lookup needs a multihash that has
+	// never been looked up, so this is also the number of popular multihashes of each kind.
 	popularRounds = 3
 	popularSlice  = 2 * time.Second
 	popularBatch  = 1000 // number of ads in each sample of the cost of ingest and removal
@@ -40,8 +40,8 @@ const (
 	routingPath = "/routing/v1/providers/"
 )
 
-// TestBenchPopular measures the cost of multihashes that have very many records or providers. It compares a frontend and
-// an indexer with indexstar and storetheindex. It runs only with SIGNPOST_BENCH=1.
+// TestBenchPopular measures the cost of popular multihashes, which have very many records or providers. It compares Signpost's frontend and
+// indexer with the reference implementations, indexstar and storetheindex. It runs only with SIGNPOST_BENCH=1.
 func TestBenchPopular(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")
@@ -52,7 +52,8 @@ func TestBenchPopular(t *testing.T) {
 		ix := startIndexer(t, dir, "indexer", "--store-memory", "1GiB", "--freeze-at", "-1", "--any-publisher")
 		b := &popularBench{t: t, table: &table, program: sideThis, find: ix.Find, ingest: ix.Ingest, indexer: ix.process}
 		b.fill(popularRecords)
-		b.frontend = spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", writePool(t, dir, ix), "--cache-for", "5s") // the default
+		// 5s is the default of --cache-for.
+		b.frontend = spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", writePool(t, dir, ix), "--cache-for", "5s")
 		b.url = b.frontend.ready().HTTP
 		b.measure()
 	})
@@ -97,11 +98,11 @@ type popularBench struct {
 	t                 *testing.T
 	table             *sideTable
 	program           string
-	find, ingest, url string // url is that of the frontend
+	find, ingest, url string // the indexer's find and ingest URLs, and the frontend's URL
 	indexer, frontend *process
 
 	large    *chain                // the provider with many records
-	ordinary []multihash.Multihash // each has one record
+	ordinary []multihash.Multihash // multihashes that have only one record each
 	next     atomic.Int64          // index of the next ordinary multihash to request
 	kinds    []popularKind
 }
@@ -112,13 +113,14 @@ type popularKind struct {
 	mhs  []multihash.Multihash
 }
 
-// dealMetadata returns the Graphsync metadata of a deal for a piece.
+// dealMetadata returns the Graphsync metadata of a Filecoin storage deal, whose piece CID has the same digest as piece.
 func dealMetadata(piece multihash.Multihash) []byte {
 	return slices.Concat([]byte("\x90\x12\xa3\x68PieceCID\xd8\x2a\x58\x28\x00\x01\x81\xe2\x03\x92\x20\x20"), piece[2:],
 		[]byte("\x6cVerifiedDeal\xf5\x6dFastRetrieval\xf5"))
 }
 
-// pushDeal publishes an ad for a storage deal. Its entries are the multihashes in shared plus own, which is also its context ID.
+// pushDeal publishes an ad for a storage deal. Its entries are the multihashes in the argument shared, plus the one in the argument own.
+// That last multihash is also the ad's context ID.
 func pushDeal(c *chain, provider peer.ID, own multihash.Multihash, shared []multihash.Multihash) {
 	ad := c.ad(string(own), c.entries(append(slices.Clone(shared), own), 1000)[0])
 	ad.Provider = provider.String()
@@ -146,7 +148,7 @@ func (b *popularBench) fill(records int) {
 	}
 	many.announce(b.ingest)
 	b.awaitRecords(b.ordinary[records-popularBatch:], 1)
-	b.awaitRecords(b.ordinary[:popularBatch], 1) // ads are not applied in order
+	b.awaitRecords(b.ordinary[:popularBatch], 1) // ads are not applied in order, so wait for the oldest ones too
 	b.awaitRecords(own, 1)
 	untilIdle(t, b.indexer)
 }
@@ -175,7 +177,7 @@ func (b *popularBench) measure() {
 	b.measureFirst()
 	b.measureRepeated()
 	b.measureIngest()
-	b.measureNeighbors() // last, because it may leave a backlog of requests
+	b.measureNeighbors() // runs last, because it may leave a backlog of requests
 }
 
 // nextOrdinary returns the URL of an ordinary multihash that has not been requested recently.
@@ -293,8 +295,8 @@ func (b *popularBench) measureIngest() {
 	}
 }
 
-// request sends requests on conns connections for the duration popularSlice. Requests on one connection are at least interval apart. The
-// reference implementation may fail under load, and the latency of a failed request is recorded like any other.
+// request sends requests on conns connections for the duration popularSlice. The argument interval is the minimum time between two requests
+// on one connection. The reference implementation may fail under load, and the latency of a failed request is recorded like any other.
 func (b *popularBench) request(conns int, interval time.Duration, accept string, url func() string) loadFigures {
 	var mu sync.Mutex
 	var f loadFigures
@@ -336,7 +338,7 @@ func fetchAndDiscard(ctx context.Context, url, accept string) error {
 		return err
 	}
 	req.Header.Set("Accept", accept)
-	req.Header.Set("Accept-Encoding", "gzip") // as Go clients do; setting it explicitly saves the decompression
+	req.Header.Set("Accept-Encoding", "gzip") // Go clients send this header; setting it here stops net/http from decompressing the body
 	resp, err := client.Do(req)
 	if err != nil {
 		return err
@@ -348,7 +350,8 @@ func fetchAndDiscard(ctx context.Context, url, accept string) error {
 	return errors.New(resp.Status)
 }
 
-// exactCPU is like cpuTime, but is not rounded to clock ticks. It omits threads that have exited, which is rare in Go.
+// exactCPU is like cpuTime, but is not rounded to clock ticks. It omits the time of threads that have exited, but Go programs rarely end a
+// thread.
 func exactCPU(t *testing.T, p *process) (total time.Duration) {
 	t.Helper()
 	files, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", p.cmd.Process.Pid))

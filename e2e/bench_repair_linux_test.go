@@ -17,21 +17,21 @@ import (
 )
 
 const (
-	// A replica misses repairAds advertisements, with repairAdSize multihashes each.
+	// Before each repair, one replica misses repairAds advertisements with repairAdSize multihashes each.
 	repairAds    = 100
 	repairAdSize = 1000
 	// repairLimit is how long the benchmark waits for a repair.
 	repairLimit = 20 * time.Minute
 
-	// Each connection sends a lookup every repairConns milliseconds, so the rate is 1,000 per second. With this many connections,
-	// a short stall does not reduce the rate.
+	// repairConns is the number of connections. Each sends a lookup every repairConns milliseconds, so the total rate is 1,000 per second.
+	// With this many connections, a short stall does not reduce the rate.
 	repairConns = 64
 	// repairWindow is the duration of a latency measurement. Measurements during a repair last as long as the repair instead.
 	repairWindow = 20 * time.Second
 	warmUpWindow = 3 * time.Second
 
-	// An indexer logs these messages after it has fetched ads from another replica's cache of recent blocks, after it has merged another
-	// replica into its store, and after it has scrubbed its store (checked all data for corruption).
+	// An indexer logs recentFetched after it has fetched ads from another replica's cache of recent blocks. It logs mergeFinished after it
+	// has merged another replica into its store, and scrubFinished after it has scrubbed its store (checked all data for corruption).
 	recentFetched = "fetched ads from another replica"
 	mergeFinished = "merged another replica"
 	scrubFinished = "scrubbed the store"
@@ -57,7 +57,8 @@ func TestBenchRepair(t *testing.T) {
 	b.measureMerge()
 }
 
-// repairBench is a pool of two indexers with equal stores. The target misses advertisements, and gets them from the source.
+// repairBench is a pool of two indexers, called source and target, that start with equal stores. The target misses advertisements, and is
+// then repaired from the source.
 type repairBench struct {
 	*pool
 	t              *testing.T
@@ -210,7 +211,8 @@ func (b *repairBench) missAds(name string) *ledger {
 	return missed
 }
 
-// awaitRepair waits until the target finds a multihash of each advertisement and has no copy in progress. It calls poll every 50 ms.
+// awaitRepair waits until the target finds a multihash of each missed advertisement, and is no longer copying from the source. While it
+// waits, it calls the function poll every 50 ms.
 func (b *repairBench) awaitRepair(missed *ledger, poll func()) {
 	began := time.Now()
 	for waiting := missed.ads; ; <-time.After(pollEvery) {
@@ -253,7 +255,7 @@ func (b *repairBench) restartBoth(flags ...string) {
 	b.awaitSteady()
 }
 
-// awaitSteady waits until the pool is healthy, and has answered all lookups of a short warm-up completely.
+// awaitSteady waits until the pool is healthy, and a short run of lookups gets no 503 or partial response.
 func (b *repairBench) awaitSteady() {
 	eventually(b.t, "the pool is steady", func() error {
 		if err := errors.Join(checkHealthy(b.source.Find), checkHealthy(b.target.Find), b.checkSurvival(b.t)); err != nil {
@@ -273,7 +275,7 @@ func (b *repairBench) awaitSteady() {
 	})
 }
 
-// startCosts returns a function that records the elapsed time and each daemon's CPU time since the call.
+// startCosts starts a measurement. The returned function ends it, and adds the elapsed time and each daemon's CPU time to the table.
 func (b *repairBench) startCosts(name string) (done func()) {
 	began := time.Now()
 	var before []time.Duration
@@ -288,7 +290,7 @@ func (b *repairBench) startCosts(name string) (done func()) {
 	}
 }
 
-// startLookups starts the load. stop ends it, and records its figures.
+// startLookups starts sending lookups in the background. The returned function stops them, and adds their measurements to the table.
 func (b *repairBench) startLookups(name string) (stop func() loadFigures) {
 	l := b.load
 	l.seed, l.stop = name, new(atomic.Bool)
@@ -305,7 +307,7 @@ func (b *repairBench) startLookups(name string) (stop func() loadFigures) {
 	})
 	began, sourceCPU := time.Now(), cpuTime(b.t, b.source.process)
 	return func() loadFigures {
-		<-time.After(time.Until(began.Add(l.every))) // each connection sends at least one lookup
+		<-time.After(time.Until(began.Add(l.every))) // wait long enough for each connection to send one lookup
 		l.stop.Store(true)
 		<-ended
 		if err != nil {
@@ -328,8 +330,8 @@ func (b *repairBench) measureWindow(name string) loadFigures {
 	return stop()
 }
 
-// addRatios reports the latencies during some work relative to those before it and to those after it. The difference between the two
-// ratios shows the measurement noise.
+// addRatios adds the latencies during a scrub or merge to the table, relative to the latencies before it and to those after it. The
+// difference between the two ratios shows the measurement noise.
 func (b *repairBench) addRatios(work string, before, during, after loadFigures) {
 	for _, percent := range []float64{50, 99} {
 		row := fmt.Sprintf("**p%v during the %s**, relative to ", percent, work)

@@ -21,8 +21,8 @@ import (
 // restartTimeout limits how long TestBenchRestart waits for the indexer to poll all publishers.
 const restartTimeout = 5 * time.Minute
 
-// TestBenchRestart starts an indexer whose store has many publishers, and measures it until it has fetched the head of
-// each one. It runs only with SIGNPOST_BENCH=1. SIGNPOST_BENCH_PUBLISHERS lists the numbers of publishers.
+// TestBenchRestart starts an indexer whose store has many publishers. It measures the time, CPU and memory that the indexer needs to fetch
+// the head of every publisher. It runs only with SIGNPOST_BENCH=1. SIGNPOST_BENCH_PUBLISHERS lists the numbers of publishers.
 func TestBenchRestart(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")

@@ -8,8 +8,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// TestBenchServe compares the CPU time per lookup of signpost serve on one machine with that of a standalone indexer that has the
-// same content. It includes what the daemons do at rest. It runs only with SIGNPOST_BENCH=1.
+// TestBenchServe compares the CPU time per lookup of "signpost serve" on one machine with that of a standalone indexer that has the same
+// content. The CPU time includes the daemons' background work. The benchmark runs only with SIGNPOST_BENCH=1.
 func TestBenchServe(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")

@@ -57,7 +57,8 @@ func startStatic(t *testing.T, answers staticAnswers) (addr string, pid int) {
 	return strings.TrimSpace(line), cmd.Process.Pid
 }
 
-// startSelf starts this test binary in the role that the given environment variable selects.
+// startSelf starts this test binary with the given environment variable set, which makes it run as a helper process instead of running
+// tests. It returns the command, and the process's stdin and stdout.
 func startSelf(t *testing.T, variable string) (*exec.Cmd, io.WriteCloser, io.Reader) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0])

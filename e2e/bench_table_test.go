@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// Performance targets for a machine with two cores, which the indexer shares with the publishers.
+// Performance targets of TestBenchWholeWay, for a machine with two cores that the indexer shares with the publishers. Names such as a-json
+// refer to benchCases.
 const (
 	targetJSON    = 1_000_000 // multihashes per second in the case a-json
 	targetCBOR    = 2_000_000 // multihashes per second in the case a-cbor

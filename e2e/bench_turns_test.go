@@ -13,15 +13,15 @@ import (
 // Parameters of the benchmarks that measure several servers in turns.
 const (
 	sideRounds = 5
-	// sideAds is the number of chunks in a small index: 3.3 million multihashes.
+	// sideAds is the size of a small index, in chunks of benchChunkSize multihashes. That makes 3.3 million multihashes.
 	sideAds = 200
-	// Each target is measured sideSlices times, for sideSlice each, with sideConns connections.
+	// Each server is measured in sideSlices time slices. Each slice lasts for the duration sideSlice, and uses sideConns connections.
 	sideConns  = 32
 	sideSlice  = 400 * time.Millisecond
 	sideSlices = 15
 )
 
-// Columns of the table.
+// Names of the programs that are compared, which are also the column headings of a sideTable.
 const (
 	sideThis      = "this"
 	sideOther     = "SIGNPOST_BENCH_OTHER"
@@ -29,8 +29,8 @@ const (
 	sideStatic    = "bare net/http handler"
 )
 
-// inTurns calls run for each signpost binary in turn, for the given number of rounds. During each call, the package variable signpost
-// holds the path of that binary.
+// inTurns calls the function run once per round for each binary: the one under test and, if set, SIGNPOST_BENCH_OTHER. During each call,
+// the package variable signpost holds the path of that binary.
 func inTurns(t *testing.T, rounds int, run func(t *testing.T, program string)) {
 	for range rounds {
 		eachSignpost(func(program string) { t.Run(program, func(t *testing.T) { run(t, program) }) })
@@ -89,7 +89,7 @@ func startSideStatic(t *testing.T, l load) sideTarget {
 	return sideTarget{sideStatic, load{addr: addr, stocks: l.stocks, miss: staticMiss}, pid}
 }
 
-// sideTable collects samples by measurement and binary.
+// sideTable compares programs side by side. It collects samples, with one row for each measurement and one column for each program.
 type sideTable struct {
 	rows, programs []string
 	figures        map[[2]string][]float64

@@ -35,8 +35,8 @@ const (
 type benchCase struct {
 	name       string
 	publishers int
-	ads        int // per publisher
-	chunks     int // per advertisement
+	ads        int // advertisements per publisher
+	chunks     int // entry chunks per advertisement
 	size       int // multihashes per chunk
 	delay      time.Duration
 	codec      schema.Codec
@@ -208,8 +208,9 @@ func (c *chain) genesis() cid.Cid {
 	}
 }
 
-// untilDurable waits until all advertisements up to the head are durable. It has no overall timeout, and fails only if ingest stops
-// making progress. To keep the load on the indexer low, it polls only the status of the oldest ad and the head until both are indexed.
+// untilDurable waits until all advertisements up to the head of c are durable. It has no overall timeout, and fails only if ingest stops
+// making progress. To keep the load on the indexer low, it asks for the overall progress only after the oldest ad and the head are both
+// indexed, or when it is time to check for a stall.
 func untilDurable(t *testing.T, ix *indexer, c *chain, oldest cid.Cid) {
 	t.Helper()
 	start := time.Now()

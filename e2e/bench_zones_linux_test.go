@@ -15,8 +15,9 @@ const (
 	productionMissPercent = 70
 )
 
-// TestBenchZones compares the CPU time of all daemons per lookup in replicated pools with that of one indexer that is queried
-// directly. The frontends have no filters. It runs only with SIGNPOST_BENCH=1.
+// TestBenchZones measures the CPU time of all daemons per lookup in replicated pools, with and without zones (failure domains). The
+// baseline is one indexer that is queried directly. The frontends use no filters to choose which indexers to ask. The benchmark runs only
+// with SIGNPOST_BENCH=1.
 func TestBenchZones(t *testing.T) {
 	if os.Getenv("SIGNPOST_BENCH") != "1" {
 		t.Skip("SIGNPOST_BENCH=1 is not set")

@@ -13,7 +13,8 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// eachRelease runs story as a subtest for the data of each release, each in its own directory.
+// eachRelease calls the function story in a subtest for each release whose data is in releasedDir. Each subtest gets its own working
+// directory.
 func eachRelease(t *testing.T, story func(t *testing.T, s releasedSet, dir string)) {
 	t.Parallel()
 	for _, s := range releasedSets(t) {
@@ -26,7 +27,7 @@ func eachRelease(t *testing.T, story func(t *testing.T, s releasedSet, dir strin
 	}
 }
 
-// nodeChains are the publishers of the indexer that produced the "killed", "snapshot" and "mirror" data.
+// nodeChains names the publishers of the indexer that wrote the "killed", "snapshot" and "mirror" archives in releasedDir.
 var nodeChains = []string{"first", "second"}
 
 // goOn extends the chains with new ads, and checks that the indexer finds both the old and the new content.
@@ -44,8 +45,8 @@ func (s releasedSet) goOn(t *testing.T, ix *indexer, chains ...*chain) {
 	whole.mustFind(t, ix.Find, "after the chains went on")
 }
 
-// TestReleasedDataOfKilledIndexerOpens opens the data of a killed indexer of each release. The indexer must return the
-// same results, keep its checkpoints, and resume the chains where it left off.
+// TestReleasedDataOfKilledIndexerOpens starts the current binary on the data that each release left behind when its indexer was killed. The
+// indexer must return the same results, keep its checkpoints, and resume the chains where it left off.
 func TestReleasedDataOfKilledIndexerOpens(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		data := filepath.Join(dir, "killed")
@@ -75,14 +76,15 @@ func TestReleasedSnapshotIsRestored(t *testing.T) {
 		s.unpack(t, "snapshot", place)
 		commandOK(t, "restore", place, "--data", filepath.Join(dir, "restored"))
 		ix := startIndexer(t, dir, "restored")
-		// Until a restored store is marked as complete or its publishers respond, its misses are inconclusive.
+		// A restored indexer does not return 404 until its publishers have responded. Mark its store as complete to skip that wait.
 		commandOK(t, "store", "mark-whole", "--admin", ix.Admin)
 		s.Found["snapshot"].index(t).mustFind(t, ix.Find, "before a publisher answers")
 		s.goOn(t, ix, s.chain(t, dir, "first"), s.chain(t, dir, "second"))
 	})
 }
 
-// TestReleasedMirrorIsRead checks that an indexer reads a mirror of each release, and fetches only the remainder from publishers.
+// TestReleasedMirrorIsRead checks that an indexer can ingest from the mirror (an archive of ads) that each release wrote. For a chain that
+// the mirror has in full, the indexer may ask the publisher only for its head.
 func TestReleasedMirrorIsRead(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		mirror := filepath.Join(dir, "mirror")
@@ -99,8 +101,8 @@ func TestReleasedMirrorIsRead(t *testing.T) {
 	})
 }
 
-// TestReleasedFrozenIndexerHandsOff checks that a new indexer takes over the publisher of a frozen indexer of each release, and
-// that the frozen indexer's content is still found.
+// TestReleasedFrozenIndexerHandsOff starts an indexer on the data of a frozen indexer that each release wrote. A new indexer must take over
+// its publisher, and the frozen indexer's content must still be found.
 func TestReleasedFrozenIndexerHandsOff(t *testing.T) {
 	eachRelease(t, func(t *testing.T, s releasedSet, dir string) {
 		s.unpack(t, "frozen", filepath.Join(dir, "frozen"))
@@ -149,7 +151,7 @@ func TestReleasedPoolResumes(t *testing.T) {
 		open()
 
 		draining, reindexing := p.byID(t, s.Draining), p.byID(t, s.Reindexing)
-		untilIndexed(t, reindexing.Ingest, chains[2].head) // this head was announced only through the journal
+		untilIndexed(t, reindexing.Ingest, chains[2].head) // only the assigner's journal has an announce for this head
 		eventually(t, "the drained indexer has nothing left", func() error {
 			if roles := draining.roles(); len(roles) > 0 {
 				return fmt.Errorf("%+v; the plan:\n%s", roles, p.command(t, "plan").stdout)

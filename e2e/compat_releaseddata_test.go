@@ -44,10 +44,10 @@ type releasedSet struct {
 
 	IDs   map[string]peer.ID
 	Heads map[string]string // the final head of each chain
-	// Killed holds the checkpoints of the killed indexer. All later ads are pending.
+	// Killed holds the killed indexer's checkpoint for each publisher. The ads after a checkpoint were still pending at the kill.
 	Killed map[string]string
-	// Found holds the expected lookup results for each kind of data before any publisher is reachable. The entry "whole" holds
-	// the results once nodeChains have been synced completely.
+	// Found holds the expected lookup results while no publisher is reachable, keyed by the name of the archive, such as "killed". The
+	// extra key "whole" holds the results once the chains in nodeChains have been synced completely.
 	Found map[string]releasedIndex
 	// PublishedRoots are the root CIDs of the content of "signpost publish".
 	PublishedRoots []string
@@ -77,7 +77,7 @@ func releasedSets(t testing.TB) (sets []releasedSet) {
 	return sets
 }
 
-// releasedIndex is the JSON form of an index. It maps each holding to its base58 multihashes.
+// releasedIndex is the JSON form of the type index. It maps each lookup result to the multihashes, in base58, that must return it.
 type releasedIndex map[holding][]string
 
 func newReleasedIndex(x index) releasedIndex {
@@ -112,7 +112,7 @@ func (r releasedIndex) index(t testing.TB) index {
 	return x
 }
 
-// unpack creates dir and extracts one kind of data into it.
+// unpack creates dir and extracts the archive KIND.tar.gz into it, where KIND is the argument kind.
 func (s releasedSet) unpack(t testing.TB, kind, dir string) {
 	t.Helper()
 	f, err := os.Open(filepath.Join(s.dir, kind+".tar.gz"))
@@ -148,8 +148,9 @@ func (s releasedSet) chain(t testing.TB, dir, name string) *chain {
 	return c
 }
 
-// comeBack starts the named publishers at new addresses. Nothing listens at the addresses that the release recorded, so comeBack writes
-// the new addresses into each indexer directory in data. The publishers block all requests until open is called.
+// comeBack starts the named publishers at new addresses. Nothing listens at the addresses that the release recorded, so comeBack writes the
+// new addresses into the store of each indexer directory that the argument data lists. The publishers block all requests until the returned
+// function open is called.
 func (s releasedSet) comeBack(t testing.TB, dir string, names []string, data ...string) (chains []*chain, open func()) {
 	t.Helper()
 	opened, addrs := make(chan struct{}), make(map[peer.ID]string)

@@ -21,12 +21,12 @@ import (
 	"github.com/signpost-index/signpost/ingest/schema"
 )
 
-// writeEnv is the environment variable that names the binary that writes the data.
+// writeEnv is the environment variable that holds the path of the released binary that TestWriteReleasedData runs.
 const writeEnv = "SIGNPOST_WRITE_RELEASE"
 
-// oldHost is the IP address of the publishers while the data is written. Their addresses are stored in the data, so an indexer that
-// opens the data later tries to connect to them. To keep it from reaching another test's server, no other test uses this host, and the
-// ports are outside the ephemeral range.
+// oldHost is the IP address of the publishers in TestWriteReleasedData. Their addresses are stored in the written data, so an indexer that
+// opens the data later tries to connect to them. To keep that indexer from reaching another test's server, no other test uses this host,
+// and the ports are outside the ephemeral range.
 const oldHost = "127.0.0.8"
 
 // TestWriteReleasedData writes the data that later releases must be able to open (see releasedDir), using the binary that
@@ -60,7 +60,7 @@ type releaseWriter struct {
 	t      *testing.T
 	dir    string
 	set    releasedSet
-	kinds  map[string]string // the directory of each kind of data
+	kinds  map[string]string // maps the name of each archive to the directory that it is made from
 	chains map[string]*chain
 }
 
@@ -137,7 +137,7 @@ func (w *releaseWriter) node() {
 	ix := startIndexer(t, w.dir, "node", "--mirror", mirror)
 	first, second, want := w.chain("first"), w.chain("second"), make(index)
 	publishTo(want, first, "kept", 60)
-	publishChanges(want, first, ix.Ingest) // an ad that is removed before it is applied would not be mirrored
+	publishChanges(want, first, ix.Ingest) // index the ads before one is removed, or that ad would not be mirrored
 	publishTo(want, second, "kept", 10)
 	first.announce(ix.Ingest)
 	second.announce(ix.Ingest)
@@ -149,7 +149,8 @@ func (w *releaseWriter) node() {
 	takeSnapshot(t, ix, place, "--with-keys")
 	w.set.Found["snapshot"] = newReleasedIndex(want)
 
-	// The following changes are only in the write-ahead log. One ad of the second publisher stalls at its second chunk.
+	// At the kill, the following changes are only in the write-ahead log. One ad of the second publisher stays pending, because the
+	// publisher does not serve its second chunk.
 	publishTo(want, first, "later", 10)
 	first.announce(ix.Ingest)
 	untilDone(t, ix.Ingest, first)
@@ -277,7 +278,7 @@ func (w *releaseWriter) pool() {
 	w.set.Found["pool"], w.kinds["pool"] = newReleasedIndex(want), dir
 }
 
-// write archives all data in the directory that is named after its formats.
+// write saves the archives and found.json in a subdirectory of releasedDir, which is named by releasedName.
 func (w *releaseWriter) write() {
 	t := w.t
 	out := filepath.Join(releasedDir, releasedName(t, filepath.Join(w.kinds["killed"], "store")))

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// olderEnv is the environment variable that holds the path of an older binary. For "make rollback", that binary cannot open the current
-// store format. For "make upgrade", it does not repair replicas.
+// olderEnv is the environment variable that holds the path of an older binary. "make rollback" sets it to a binary that cannot open the
+// current store format. "make upgrade" sets it to a binary that cannot repair replicas.
 const olderEnv = "SIGNPOST_OLDER_BINARY"
 
 // rollback is a pool on which a test runs the procedure "Go back to an older store format" in doc/reference/versions.md.
@@ -21,7 +21,7 @@ type rollback struct {
 	ledgers []*ledger
 }
 
-// startRollback starts a pool of two current indexers with content.
+// startRollback starts a pool of two indexers that run the current binary, and publishes content to it.
 func startRollback(t *testing.T, replication int) *rollback {
 	r := &rollback{t: t, older: os.Getenv(olderEnv)}
 	if r.older == "" {
@@ -65,7 +65,7 @@ func (r *rollback) spawnOlder(name string, args ...string) *process {
 	return p.start()
 }
 
-// addOlder starts the older binary with an empty directory, and adds it to the pool file.
+// addOlder starts an indexer with the older binary and an empty data directory, and adds it to the pool file.
 func (r *rollback) addOlder(name string) {
 	r.t.Helper()
 	ix := &indexer{dir: filepath.Join(r.dir, name), extra: []string{"--assigned-only", "--index-secret", r.secret}}
@@ -113,7 +113,8 @@ func (r *rollback) retireFirst() {
 	r.untilFound(r.frontend)
 }
 
-// TestRollbackToAnOlderStoreFormat replaces every daemon with the older binary, while no publisher announces.
+// TestRollbackToAnOlderStoreFormat replaces every daemon with one that runs the older binary, while no publisher announces. All content
+// must still be found after each step, and the resulting pool must ingest new ads.
 func TestRollbackToAnOlderStoreFormat(t *testing.T) {
 	t.Parallel()
 	for _, replication := range []int{1, 2} {

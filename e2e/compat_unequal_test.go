@@ -20,12 +20,14 @@ const (
 	// normalWithin is how long lookups may fail after an indexer is killed. It is far below the assigner's grace period, so no
 	// publisher moves in that time.
 	normalWithin = 20 * time.Second
-	// normalStreak is the number of consecutive lookups that must then succeed. They span more than one poll of the frontend.
+	// normalStreak is the number of consecutive lookups that must succeed before lookups count as normal again. These lookups take longer
+	// than the frontend's polling interval.
 	normalStreak = 100
 )
 
-// TestUpgradeRepairsReplicas upgrades pools of an older binary whose replicas differ, and whose publishers are dead. No answer may
-// be wrong, except as difference.looksEqual describes, and the replicas must become equal without an operator.
+// TestUpgradeRepairsReplicas starts pools with an older binary, makes their replicas differ, takes the publishers offline, and then
+// upgrades the pools. The replicas must become equal without an operator's help. No lookup may get a wrong answer, except as described at
+// difference.looksEqual.
 //
 // Each kind of difference is first tested in a separate pool, and then all are tested together. In a shared pool, one difference can
 // hide a wrong 404 that another causes: while an indexer with unique content restarts, all misses are inconclusive.
@@ -96,7 +98,8 @@ func testUpgradeRepairs(t *testing.T, older string, differences ...difference) {
 	load.endPhase("at the end")
 }
 
-// olderPool is a pool with three indexers and two replicas that starts with an older binary. Its daemons restart at the same addresses.
+// olderPool is a pool with three indexers and two replicas, whose daemons initially run an older binary. They keep their addresses when
+// they restart.
 type olderPool struct {
 	*pool
 	t               *testing.T
@@ -131,7 +134,7 @@ func startOlderPool(t *testing.T, older string) *olderPool {
 	return p
 }
 
-// upgradeAll follows "Install another version" in doc/manual/upgrade.md.
+// upgradeAll restarts each daemon with the current binary, following "Install another version" in doc/manual/upgrade.md.
 func (p *olderPool) upgradeAll(load *auditedLoad, chains []*unequalChain) {
 	replace := func(daemon *process, url string) {
 		daemon.stop()
@@ -185,7 +188,7 @@ func (p *pool) checkSurvival(t *testing.T) error {
 	return err
 }
 
-// checkOwners returns an error unless the publisher has two owners, and each owner returns exactly the results that the ledger expects.
+// checkOwners returns an error unless the publisher b has two owners, and each owner returns exactly the results that b expects.
 func (p *pool) checkOwners(b *ledger) error {
 	owners, err := ownersOf(p.indexers, b.id)
 	if err != nil {

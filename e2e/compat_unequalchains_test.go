@@ -18,8 +18,9 @@ import (
 type difference struct {
 	name   string
 	create func(c *unequalChain)
-	// looksEqual is true if the older binary reports the same progress for both replicas. While one of the two indexers restarts, the
-	// older frontend then returns 404 for content that only this indexer has. That happens even if no daemon has been upgraded yet.
+	// looksEqual is true if the older binary reports the same progress for both replicas, although their content differs. While one of the
+	// two indexers restarts, the older frontend then wrongly returns 404 for content that only this indexer has. That happens even if no
+	// daemon has been upgraded yet.
 	looksEqual bool
 }
 
@@ -87,14 +88,15 @@ func applyDifferentAds(c *unequalChain) {
 	c.sync(c.behind, 0, 2, 3)
 }
 
-// unequalChain is a publisher that has gone offline and whose two replicas differ. Its ledger expects the union of their content.
+// unequalChain is a publisher that has gone offline and whose two replicas differ. The expected lookup results, in the embedded ledger, are
+// the union of both replicas.
 type unequalChain struct {
 	*ledger
 	name          string
 	looksEqual    bool
 	pool          *pool
 	source        *withholder
-	aheadFirst    bool // whether the indexer in ahead is upgraded before the indexer in behind
+	aheadFirst    bool // whether the indexer c.ahead is upgraded before the indexer c.behind
 	ahead, behind *indexer
 	has           map[*indexer][]int // the advertisements whose content each owner returns, as indexes into ads
 }
@@ -134,7 +136,7 @@ func (c *unequalChain) update(n int) {
 	c.want.with("", old.mhs).with(newHolding(c.id, []byte(old.name), bitswapGateway), old.mhs)
 }
 
-// entriesOf returns the only entry chunk of each of the given advertisements.
+// entriesOf returns the CID of the entry chunk of each given advertisement, which has only one. The arguments are indexes into c.ads.
 func (c *unequalChain) entriesOf(ads ...int) (chunks []cid.Cid) {
 	for _, n := range ads {
 		chunks = append(chunks, c.entries(c.ads[n].mhs, 1000)[0])
@@ -224,7 +226,7 @@ type withholder struct {
 	withheld []cid.Cid
 }
 
-// withhold replaces the list of missing blocks.
+// withhold makes w report the given blocks as not found, and serve all others. It replaces the list of the previous call.
 func (w *withholder) withhold(blocks ...cid.Cid) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

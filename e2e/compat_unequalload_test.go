@@ -22,7 +22,7 @@ import (
 const (
 	auditEvery       = 40 * time.Millisecond // the interval between lookups
 	auditReportEvery = 500 * time.Millisecond
-	// Each healthy publisher adds an advertisement every healthyPublishers * auditPublishEvery.
+	// Every auditPublishEvery, one of the healthy publishers adds an advertisement. They take turns.
 	auditPublishEvery = time.Second
 	healthyPublishers = 3
 )
@@ -31,7 +31,7 @@ const (
 type auditedContent struct {
 	name     string
 	mhs      []multihash.Multihash
-	versions []holding // every version that was published
+	versions []holding // the valid lookup results: one for each version of the metadata
 	addition cid.Cid
 	removal  cid.Cid // undefined until the removal is published
 	// excusedUntil is set if the old release still returned this content after its removal. Lookups that are sent earlier than
@@ -39,7 +39,8 @@ type auditedContent struct {
 	excusedUntil time.Time
 }
 
-// auditedLoad publishes to a pool, and compares the answers of its frontend with what that frontend has reported as indexed.
+// auditedLoad publishes to a pool and sends lookups to its frontend in the background. It checks that each answer is consistent with the
+// advertisements that the frontend has reported as indexed.
 type auditedLoad struct {
 	t    *testing.T
 	pool *pool
@@ -47,13 +48,13 @@ type auditedLoad struct {
 	stopPublishing func() []*ledger
 
 	mu       sync.Mutex
-	dead     []*auditedContent // the content of the publishers that were passed to track
+	dead     []*auditedContent // the content of the offline publishers, which were passed to track
 	live     []*auditedContent
-	reported map[cid.Cid]time.Time // zero until the frontend reports the advertisement as indexed
-	missable []cid.Cid             // see excuseMisses
+	reported map[cid.Cid]time.Time // when the frontend first reported each ad as indexed; zero if it has not
+	missable []cid.Cid             // ads for whose content a 404 is tolerated; see excuseMisses
 	streak   int                   // consecutive lookups with a complete answer
 
-	// These fields describe the current phase.
+	// These fields describe the current phase of the test, which is the time since the last call to endPhase.
 	began           time.Time
 	lookups, failed int
 	wrong           map[string]int // the number of times that each wrong answer was given
@@ -110,8 +111,8 @@ func (l *auditedLoad) extend(ctx context.Context, b *ledger) {
 	_ = announce.NewSender(client).Send(ctx, l.pool.announce, b.announced())
 }
 
-// track adds the content of a dead publisher to the load. If the frontend currently returns content that the publisher has removed,
-// lookups may keep returning that content until endExcuses is called.
+// track makes the load look up the content of an offline publisher too. If the frontend currently returns content that the publisher has
+// removed, lookups may keep returning that content until endExcuses is called.
 func (l *auditedLoad) track(b *ledger) {
 	var list []*auditedContent
 	l.mu.Lock()
@@ -175,7 +176,8 @@ func (l *auditedLoad) checkReported(ads []cid.Cid) error {
 	return nil
 }
 
-// endExcuses ends the exception that track makes. From now on, a lookup that returns removed content of a dead publisher is wrong.
+// endExcuses stops tolerating removed content of offline publishers (see track). From now on, a lookup that returns such content counts as
+// a wrong answer.
 func (l *auditedLoad) endExcuses() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -191,7 +193,7 @@ func (l *auditedLoad) excuseMisses(ads []cid.Cid) {
 	l.missable = ads
 }
 
-// pick returns random content: of a dead publisher, of a healthy publisher, or content that was never published.
+// pick chooses random content to look up. It may belong to an offline or a healthy publisher, or may never have been published.
 func (l *auditedLoad) pick() *auditedContent {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -204,7 +206,8 @@ func (l *auditedLoad) pick() *auditedContent {
 	return list[rand.IntN(len(list))]
 }
 
-// lookUpDead looks up all content of the dead publishers once. Random lookups would miss a wrong answer that lasts only a moment.
+// lookUpDead looks up the content of each advertisement of the offline publishers once. The random lookups alone could miss a wrong answer
+// that is given only for a moment.
 func (l *auditedLoad) lookUpDead() {
 	for _, c := range l.dead {
 		l.lookUp(c)

@@ -21,8 +21,8 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// restartWord is the argument that makes this test binary act as an operator's restart script, by asking the test to restart an
-// indexer. It is followed by a URL and a peer ID.
+// restartWord is the command-line argument that makes this test binary act as an operator's restart script. The script asks the running
+// test to restart an indexer. The next two arguments are the URL of the test's restarter and the indexer's peer ID.
 const restartWord = "e2e-restart"
 
 func askForRestart(args []string) int {
@@ -77,14 +77,14 @@ func newRestarter(t testing.TB) *restarter {
 	return r
 }
 
-// command returns the value for the --exec flag.
+// command returns the command line of the restart script, for the --exec flag of "signpost pool upgrade".
 func (r *restarter) command() string {
 	return strings.Join([]string{os.Args[0], restartWord, r.url, "{id}"}, " ")
 }
 
 // upgradeLoad continuously looks up indexed and absent content, at a rate low enough not to starve the indexers of CPU. A response that
-// lacks an indexer is normally tolerated, and counted in late. The exception is a lookup without results that lacks the indexer that is
-// being restarted, which fails the test.
+// lists an indexer as missing is normally tolerated, and counted in the field late. However, the test fails if a lookup has no results and
+// lists the indexer that is being restarted as missing.
 type upgradeLoad struct {
 	hits, misses, late atomic.Int64
 	restarted          atomic.Pointer[indexer]
@@ -92,7 +92,7 @@ type upgradeLoad struct {
 	stop               func()
 }
 
-// startLoad starts six clients, each of which pauses after a lookup.
+// startLoad starts an upgradeLoad with six clients. The argument pause is the interval between the lookups of one client.
 func startLoad(t *testing.T, pause time.Duration, frontends []string, known, unknown []multihash.Multihash) *upgradeLoad {
 	t.Helper()
 	l := &upgradeLoad{failed: make(chan error, 1)}
@@ -199,16 +199,16 @@ func (p *pool) upgrade(t testing.TB, name string, flags ...string) *process {
 	return spawn(t, p.dir, name, append([]string{"pool", "upgrade", "--admin", p.admin}, flags...)...)
 }
 
-// TestUpgradeFailsNoLookup performs a rolling restart of three indexers (six in a soak run) with two replicas, while publishers publish
-// and clients look up indexed and absent content. The assigner is killed during the first restart. The upgrade command is killed during
-// the second restart, and then resumed. No lookup may fail, no indexer may be restarted twice, and no publisher may have moved at the
-// end.
+// TestUpgradeFailsNoLookup performs a rolling restart of a pool with two replicas and three indexers (six with SIGNPOST_SOAK=1). Meanwhile,
+// publishers publish, and clients look up indexed and absent content. The assigner is killed during the first restart. The upgrade command
+// is killed during the second restart, and then resumed. No lookup may fail (see upgradeLoad for what is tolerated), no indexer may be
+// restarted twice, and each publisher must have the same owners at the end.
 func TestUpgradeFailsNoLookup(t *testing.T) {
 	t.Parallel()
 	indexers, downFor, away, pause := 3, 12*time.Second, time.Second, 80*time.Millisecond
 	if soak() {
 		indexers, pause = 6, 25*time.Millisecond
-		// Stay down for longer than the pool would tolerate from an indexer that is not in a maintenance hold.
+		// Keep each indexer down for longer than the pool would tolerate if the restart had not been declared as maintenance.
 		downFor, away = 30*time.Second, 15*time.Second
 	}
 	p, frontends, ledgers := startUpgradedPool(t, indexers)
@@ -311,9 +311,9 @@ func TestUpgradeFailsNoLookup(t *testing.T) {
 	}
 }
 
-// TestUpgradeStopsAtFirstFailure checks that an upgrade stops when a restart fails, and that no other upgrade can start meanwhile. The
-// operator can resume the upgrade by skipping that indexer and giving a reason. An indexer that was put into a maintenance hold, but was
-// never restarted, must ingest again.
+// TestUpgradeStopsAtFirstFailure checks that an upgrade stops when the restart of an indexer fails, and that no other upgrade can start
+// meanwhile. That indexer paused ingest in preparation for the restart, and must ingest again. The operator can resume the upgrade after
+// skipping that indexer, which requires a reason.
 func TestUpgradeStopsAtFirstFailure(t *testing.T) {
 	t.Parallel()
 	p, _, ledgers := startUpgradedPool(t, 3)

@@ -105,7 +105,8 @@ func chartValues(t *testing.T) values {
 	return v
 }
 
-// add flattens a tree of values into v. It does not descend into resources or empty maps, because users may put arbitrary keys there.
+// add flattens a tree of values into v. It does not descend into maps that are empty or named "resources", because users may put arbitrary
+// keys there.
 func (v values) add(name string, value any) {
 	tree, ok := value.(map[string]any)
 	if !ok || len(tree) == 0 || strings.HasSuffix(name, ".resources") {
@@ -148,8 +149,8 @@ func renderChart(t *testing.T, v values) map[string]string {
 	return files
 }
 
-// renderChartIn is like renderChart, but renders for a cluster that the lookup function in funcs simulates. The option is a
-// text/template option; Helm uses missingkey=zero.
+// renderChartIn is like renderChart, but uses the template functions in funcs, whose "lookup" entry can simulate a cluster. The argument
+// option is passed to Template.Option; Helm uses missingkey=zero.
 func renderChartIn(t *testing.T, v values, funcs template.FuncMap, option string) (map[string]string, error) {
 	t.Helper()
 	templates, err := template.New("").Funcs(funcs).Option(option).ParseGlob(filepath.Join(chartDir, "templates", "*.yaml"))
@@ -224,7 +225,7 @@ var chosen = values{
 	"image.repository": "registry.example.com/signpost", "image.tag": "v1.2.3", "image.pullPolicy": "Always", "imagePullSecrets": []any{map[string]any{"name": "registry"}},
 	"secret":           "ours",
 	"indexer.replicas": 5, "indexer.storage.size": "4Ti", "indexer.storage.className": "fast",
-	// Set every key that the default has, because Helm merges this map with the default instead of replacing it.
+	// Override every key of the default resources, because Helm merges this map with the default instead of replacing it.
 	"indexer.resources": map[string]any{"limits": map[string]any{"memory": "16Gi"}, "requests": map[string]any{"cpu": "4", "memory": "8Gi"}},
 	"indexer.extraArgs": []any{"--store-memory=4GiB", "--mirror=s3://ads"}, "indexer.extraPodSpec": map[string]any{"priorityClassName": "high"},
 	"indexer.extraEnv":      []any{map[string]any{"name": "AWS_ACCESS_KEY_ID", "valueFrom": map[string]any{"secretKeyRef": map[string]any{"name": "aws", "key": "id"}}}},
@@ -387,8 +388,9 @@ func TestChartDrainsBeforeScaleDown(t *testing.T) {
 	}
 }
 
-// TestChartAcceptsSettingsOfOlderReleases checks two kinds of compatibility. The chart must render without the newer values, which
-// "helm upgrade --reuse-values" omits. Each assigner must keep its own service name, because publishers may announce to it.
+// TestChartAcceptsSettingsOfOlderReleases checks that an installation of an older release can be upgraded. The chart must render without
+// the values that were added since, because "helm upgrade --reuse-values" omits them. Each assigner must also keep its own Service, because
+// publishers may announce to that name.
 func TestChartAcceptsSettingsOfOlderReleases(t *testing.T) {
 	v := chartValues(t)
 	maps.DeleteFunc(v, func(name string, _ any) bool {
@@ -448,7 +450,8 @@ func TestChartOmitsFiltersOnlyForNewSmallPools(t *testing.T) {
 	}
 }
 
-// TestHelmRendersTheSame checks the chart with the real Helm binary that SIGNPOST_HELM names. "make chart" builds that binary.
+// TestHelmRendersTheSame checks that the real Helm binary accepts the chart, and renders the same objects as renderChart. SIGNPOST_HELM is
+// the path of that binary, which "make chart" builds.
 func TestHelmRendersTheSame(t *testing.T) {
 	helm := os.Getenv("SIGNPOST_HELM")
 	if helm == "" {

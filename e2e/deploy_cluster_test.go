@@ -29,10 +29,11 @@ import (
 // steadyLoad sends 200 lookups per second for indexed and absent content to a frontend. If it has an announce URL, it also
 // announces a new publisher every second.
 type steadyLoad struct {
-	t                                        testing.TB
-	stop                                     func()
-	find                                     string
-	hits, misses, none, lost, taken, refused atomic.Int64 // none: 503s for absent content; lost: other failed lookups
+	t    testing.TB
+	stop func()
+	find string
+	// none counts 503s for absent content, and lost counts all other failed lookups. taken and refused count announces.
+	hits, misses, none, lost, taken, refused atomic.Int64
 
 	mu        sync.Mutex
 	wrong     []string  // unexpected responses, guarded by mu
@@ -103,8 +104,8 @@ func (l *steadyLoad) note(format string, args ...any) {
 // missesPerSecond is the rate at which a steadyLoad looks up content that was never published.
 const missesPerSecond = 100
 
-// during runs a step and logs the outcomes of the lookups and announces during it. Indexed content must always be found, and
-// announced content must be found eventually. At most max503 lookups of absent content may return 503.
+// during calls the function step, and logs the outcomes of the lookups and announces that were sent meanwhile. Indexed content must always
+// be found, and announced content must be found eventually. At most max503 lookups of absent content may return 503.
 func (l *steadyLoad) during(what string, max503 int64, step func()) {
 	l.t.Helper()
 	began, counts := time.Now(), []*atomic.Int64{&l.hits, &l.misses, &l.none, &l.lost, &l.taken, &l.refused}
@@ -291,7 +292,8 @@ func TestKubernetes(t *testing.T) {
 		}
 		kubectl("uncordon", "node1")
 	})
-	// The standby becomes active and then passive again while the indexer's old address is still a pool member.
+	// In this step, the standby assigner becomes active and then passive again, while the pool still lists the indexer at the address of
+	// its deleted pod.
 	load.during("an indexer and the first assigner end", 0, func() {
 		kubectl("delete", "pod", "signpost-assigner-0", "signpost-indexer-0")
 		for _, pod := range []string{"pod/signpost-assigner-0", "pod/signpost-indexer-0"} {
@@ -331,7 +333,7 @@ func TestKubernetes(t *testing.T) {
 		helm("upgrade", "indexer.replicas=2", "frontend.replicas=2")
 		found()
 		copies()
-		time.Sleep(35 * time.Second) // keep up the load until the maintenance holds of the removed indexers have expired
+		time.Sleep(35 * time.Second) // keep up the load until the pool no longer expects the removed indexers to restart
 	})
 	eventually(t, "the pool forgets those that went, and may have them again", func() error {
 		var x struct {
@@ -351,7 +353,7 @@ func TestKubernetes(t *testing.T) {
 	}
 	ledgers = append(ledgers, single...)
 	copies()
-	// As after any single failure, lookups may fail for five seconds.
+	// As after any single failure, lookups of absent content may return 503 for five seconds. Indexed content must still be found.
 	load.during("an indexer is lost with its volume", 5*missesPerSecond, func() {
 		before := members()
 		kubectl("delete", "pvc", "data-signpost-indexer-1", "--wait=false")

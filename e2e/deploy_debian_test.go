@@ -29,7 +29,7 @@ func TestDebian(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	t.Setenv("DPKG_DEB_COMPRESSOR_LEVEL", "1") // the highest level takes ten seconds per package
+	t.Setenv("DPKG_DEB_COMPRESSOR_LEVEL", "1") // the highest compression level takes ten seconds per package
 	for _, version := range []string{"v1.0.0", "v1.0.1"} {
 		run(t, "../cmd/signpost/deploy/debian/build.sh", signpost, runtime.GOARCH, version, root)
 	}
@@ -38,7 +38,7 @@ func TestDebian(t *testing.T) {
 		in("apt-get", "install", "-y", "-qq", "/signpost_"+version+"_"+runtime.GOARCH+".deb")
 	}
 
-	// The settings exist before the package is installed, and are readable only by root.
+	// Write the configuration files before the package is installed, and make them readable only by root.
 	write("etc/signpost/index-secret", strings.Repeat("s", 32))
 	outside := startIndexer(t, dir, "outside", "--assigned-only", "--index-secret", filepath.Join(root, "etc/signpost/index-secret"))
 	const unit = "find=http://127.0.0.1:4000 ingest=http://127.0.0.1:4001 admin=http://127.0.0.1:4002"

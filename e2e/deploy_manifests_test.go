@@ -121,7 +121,7 @@ func parseManifests(t *testing.T, files map[string]string) *manifests {
 	m := new(manifests)
 	for file, all := range files {
 		if file == "monitoring.yaml" {
-			continue // its types belong to the Prometheus operator
+			continue // skip the custom resources of the Prometheus operator, which the decoder does not know
 		}
 		for docs := utilyaml.NewYAMLReader(bufio.NewReader(strings.NewReader(all))); ; {
 			text, err := docs.Read()
@@ -290,15 +290,15 @@ func (m *manifests) checkPod(t *testing.T, w workload) {
 	}
 }
 
-// listenFlags maps each role and port name to the flag that opens the port.
+// listenFlags holds the flag that opens each port, keyed by the daemon (such as "indexer") and then by the port's name.
 var listenFlags = map[string]map[string]string{
 	"indexer":  {"find": "listen-find", "ingest": "listen-ingest", "admin": "listen-admin", "metrics": "listen-metrics"},
 	"assigner": {"announce": "listen", "p2p": "listen-p2p", "admin": "listen-admin", "metrics": "listen-metrics"},
 	"frontend": {"http": "listen", "metrics": "listen-metrics"},
 }
 
-// TestManifestsMatchCommands checks the containers' arguments: the binary must accept the flags, the listen flags must
-// match the container ports, URLs must refer to existing services, and the pool must consist of the headless service's pods.
+// TestManifestsMatchCommands checks the containers' arguments. The binary must accept the flags, the listen flags must match the container
+// ports, and URLs must refer to existing services. The pool file must name a headless service, and match the ports of its pods.
 func TestManifestsMatchCommands(t *testing.T) {
 	m := readManifests(t)
 	for _, w := range m.workloads() {
@@ -355,7 +355,8 @@ func (m *manifests) serves(u string) bool {
 	})
 }
 
-// TestProbesAreServed checks that each running daemon responds to the probes of its pod, even in a pool that has no publishers yet.
+// TestProbesAreServed checks that each daemon responds with 200 to the HTTP probes in its Kubernetes manifest, even in a pool that has no
+// publishers yet.
 func TestProbesAreServed(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

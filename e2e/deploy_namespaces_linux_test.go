@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestHealthIgnoresOtherNetworkNamespaces runs two indexers with the same ports, as two containers on one host would.
+// TestHealthIgnoresOtherNetworkNamespaces runs two indexers with the same ports in separate network namespaces, like two containers on one
+// host. "signpost health" must report only the indexer in its own namespace.
 func TestHealthIgnoresOtherNetworkNamespaces(t *testing.T) {
 	t.Parallel()
 	needNamespaces(t)

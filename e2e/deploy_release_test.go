@@ -36,9 +36,9 @@ done
 echo "$GOOS/$GOARCH $flags" >"$out"
 `
 
-// TestReleaseIsStaticAndRuns checks that "make release" builds a static binary stamped with the version, puts it into
-// packages and images, and produces identical bytes in another directory. The binary for this architecture must run a pool
-// without any other files. A soak run builds for both architectures. The macOS archives contain placeholders, because each
+// TestReleaseIsStaticAndRuns checks that "make release" builds a static binary stamped with the version, and puts it into packages and
+// images. A second build in another directory must produce identical bytes. The binary for this architecture must run a pool without any
+// other files. With SIGNPOST_SOAK=1, the test builds for both amd64 and arm64. The macOS archives contain placeholders, because each
 // additional platform would take minutes to compile.
 func TestReleaseIsStaticAndRuns(t *testing.T) {
 	t.Parallel()
@@ -263,7 +263,7 @@ func TestReleasePackageVersionsIncrease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, before := workDir(t), "0~0123abc" // before starts in the format that untagged builds used to have
+	dir, before := workDir(t), "0~0123abc" // the previous version; initially 0~COMMIT, which existing installations may have
 	in := func(name string, args ...string) string {
 		t.Helper()
 		cmd := exec.Command(name, args...)
@@ -314,8 +314,8 @@ func unzipped(t *testing.T, zipped []byte) io.Reader {
 	return z
 }
 
-// readTar returns the files of an archive by path. It checks that root owns every path except those listed in others, which must have a
-// different owner.
+// readTar returns the files of a tar archive by path. It checks that root owns every path, except that the paths in the argument others
+// must have a different owner.
 func readTar(t *testing.T, from io.Reader, others ...string) map[string]packed {
 	t.Helper()
 	files := make(map[string]packed)

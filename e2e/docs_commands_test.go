@@ -28,7 +28,7 @@ const (
 // block is a fenced block of shell commands on a page.
 type block struct {
 	line   int
-	daemon bool // keeps running until the end of the page
+	daemon bool // whether the block starts a daemon, which runs until all blocks of the page are done
 	text   string
 }
 
@@ -50,8 +50,8 @@ func blocks(t *testing.T, page string) (all []block) {
 	return all
 }
 
-// blocksFor returns the blocks of a page that another command runs, such as "make debian". These blocks are marked "not run", with a
-// reason that contains the string by.
+// blocksFor returns the blocks of a page that a separate make target tests. Such blocks are marked "not run", with a reason that names the
+// target. The argument by selects the target, for example "make debian".
 func blocksFor(t *testing.T, page, by string) (texts []string) {
 	t.Helper()
 	text, err := os.ReadFile(page)
@@ -79,7 +79,7 @@ type sandbox struct {
 	names map[string]string
 	env   []string // additional environment for all commands
 	log   int
-	exact bool // run the commands verbatim, with the default addresses
+	exact bool // whether to run the commands verbatim, without moving their listeners to free ports
 
 	indexerFlags string // replaces "--data DIR" in commands for an indexer
 }
@@ -108,7 +108,7 @@ func newSandbox(t *testing.T) *sandbox {
 	if err != nil {
 		t.Fatalf("the pages use curl: %v", err)
 	}
-	// Make an HTTP error status fail the page.
+	// Wrap curl, so that an HTTP error status makes the command, and thus the test, fail.
 	s.script("curl", `exec "`+curl+`" -sS --fail-with-body "$@"`)
 	s.names["/etc/signpost"] = filepath.Join(s.home, "etc", "signpost")
 	s.names["/var/lib/"] = filepath.Join(s.home, "var") + "/"
@@ -127,8 +127,8 @@ func (s *sandbox) script(name, text string) {
 	}
 }
 
-// means maps the placeholder address host:port, for each of hosts, to the real address in the URL base. It does nothing if base is
-// empty.
+// means records that, for each of the given hosts, the placeholder host:port stands for the real address in the URL base. It does nothing
+// if base is empty.
 func (s *sandbox) means(base, port string, hosts ...string) {
 	if u, err := url.Parse(base); err == nil && u.Host != "" {
 		for _, host := range hosts {
@@ -137,7 +137,7 @@ func (s *sandbox) means(base, port string, hosts ...string) {
 	}
 }
 
-// learn maps placeholders to the addresses in a daemon's ready line.
+// learn maps placeholders to the real addresses in the JSON line that a daemon prints when it is ready.
 func (s *sandbox) learn(r readyLine) {
 	if r.Frontend != nil && r.Assigner != nil {
 		s.means(r.Frontend.HTTP, "3000", "127.0.0.1", "FRONTEND")
@@ -146,7 +146,8 @@ func (s *sandbox) learn(r readyLine) {
 		r = r.Indexers[0]
 		s.means(r.Admin, "3002", "127.0.0.1")
 	}
-	if r.Ingest == "" || s.names["10.0.0.2:3000"] != "" { // not an indexer, or its addresses were chosen in advance
+	// The daemon is not an indexer, or the test chose the indexers' addresses in advance.
+	if r.Ingest == "" || s.names["10.0.0.2:3000"] != "" {
 		return
 	}
 	hosts := []string{"10.0.0.1"}
@@ -182,7 +183,7 @@ func (s *sandbox) read(out string) {
 var poolCommand = regexp.MustCompile(`(signpost pool .*) --data DIR`)
 
 // forSeparateDaemons rewrites commands that assume "signpost serve" so that they work with separate daemons. It follows "Commands for
-// separate daemons" in doc/reference/pools.md. The pools of these tests have no join token.
+// separate daemons" in doc/reference/pools.md. The --data flag needs a join token, which the pools of these tests do not have.
 func (s *sandbox) forSeparateDaemons(text string) string {
 	text = poolCommand.ReplaceAllString(text, "$1 --admin http://ASSIGNER:3004")
 	return strings.ReplaceAll(text, "--data DIR", s.indexerFlags)
@@ -309,7 +310,7 @@ func TestDocPoolIsRunAsThePagesSay(t *testing.T) {
 	t.Parallel()
 	s := newSandbox(t)
 	s.names["/var/backups/"] = filepath.Join(s.home, "backups") + "/"
-	s.names["sudo -u signpost "], s.names[" -o signpost"] = "", "" // there is no such user
+	s.names["sudo -u signpost "], s.names[" -o signpost"] = "", "" // the test machine has no user named signpost
 	s.indexerFlags = "--admin http://10.0.0.1:3002 --admin-token-file /etc/signpost/admin-token"
 	s.script("sleep", "exec /bin/sleep 0.2")
 	for _, at := range []string{"ASSIGNER:3001", "ASSIGNER:3004", "FRONTEND:3000"} {
@@ -395,7 +396,7 @@ func TestDocCommandsRun(t *testing.T) {
 	}
 }
 
-// publish publishes content for the pages that look something up without starting a publisher.
+// publish starts a publisher with one file. Some pages look up content, but do not start a publisher of their own.
 func (s *sandbox) publish(t *testing.T) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "a.txt")

@@ -13,8 +13,8 @@ import (
 	library "github.com/signpost-index/signpost/indexer"
 )
 
-// embed runs an indexer in this process, as doc/reference/go.md shows. It syncs b, and closes the indexer once a lookup finds b's first
-// multihash.
+// embed runs an indexer in this process, as doc/reference/go.md shows. It syncs the chain of the publisher b, and closes the indexer once a
+// lookup finds the chain's first multihash.
 func embed(t *testing.T, data string, b *ledger) {
 	t.Helper()
 	ix, err := library.Open(library.Config{DataDir: data, Key: keyOf(t, data), AllowPrivate: true, FreezePercent: -1, StoreMemory: 64 << 20})
@@ -41,8 +41,8 @@ func embed(t *testing.T, data string, b *ledger) {
 	})
 }
 
-// TestEmbeddedStoreOpensInBinary checks that the binary opens the store of an embedded indexer, even one that was
-// created without an index secret.
+// TestEmbeddedStoreOpensInBinary checks that the signpost binary can open a store that was written by an indexer embedded in a Go program.
+// This must work even if the store was created without an index secret (the key with which multihashes are hashed).
 func TestEmbeddedStoreOpensInBinary(t *testing.T) {
 	t.Parallel()
 	for _, unkeyed := range []bool{false, true} {

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// typedAsTheyAre lists the pages whose commands a newcomer runs verbatim, from top to bottom. If a page's value is not empty, only the
-// section with that heading is run.
+// typedAsTheyAre lists the pages whose commands a newcomer runs verbatim, from top to bottom. Each page maps to the heading of the only
+// section to run, or to "" if the entire page is run.
 var typedAsTheyAre = map[string]string{
 	"../README.md": "", "../doc/manual/quickstart.md": "",
 }

@@ -31,7 +31,7 @@ func startNginx(t *testing.T, frontend, httpVersion string) string {
 	t.Helper()
 	program, err := exec.LookPath("nginx")
 	if err != nil {
-		program, err = exec.LookPath("/usr/sbin/nginx") // not in the PATH of ordinary users
+		program, err = exec.LookPath("/usr/sbin/nginx") // /usr/sbin is not in the PATH of ordinary users
 	}
 	if err != nil {
 		t.Fatal("no nginx in PATH: `make tools` as root installs Debian's package")
@@ -92,8 +92,8 @@ func cdnLookups(mh multihash.Multihash) (all []cdnLookup) {
 
 func (a answer) fromCache() bool { return a.header.Get("X-Cache-Status") == "HIT" }
 
-// cachedAnswer repeats a lookup until nginx answers it from its cache. One repetition may not be enough, because on a busy
-// machine an answer can be streamed, or can expire in between.
+// cachedAnswer repeats a lookup until nginx answers it from its cache. One repetition may not be enough on a busy machine: the frontend may
+// stream its answer, which is not cacheable, or the cached answer may expire before the next request.
 func cachedAnswer(t *testing.T, cdn string, l cdnLookup) (a answer) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%v is cached", l), func() error {
@@ -106,10 +106,10 @@ func cachedAnswer(t *testing.T, cdn string, l cdnLookup) (a answer) {
 	return a
 }
 
-// faultyIndexer is a proxy for an indexer that can delay or fail the lookups of single multihashes.
+// faultyIndexer is a proxy for an indexer that can delay or fail the lookups of selected multihashes.
 type faultyIndexer struct {
 	url          string
-	slow, broken sync.Map // keyed by the path of a lookup
+	slow, broken sync.Map // the URL paths of the lookups to delay, and of those to fail
 }
 
 func newFaultyIndexer(t *testing.T, ix *indexer) *faultyIndexer {
@@ -127,7 +127,7 @@ func newFaultyIndexer(t *testing.T, ix *indexer) *faultyIndexer {
 			return
 		}
 		if _, slow := f.slow.Load(r.URL.Path); slow {
-			time.Sleep(400 * time.Millisecond) // long enough for the frontend to start a stream
+			time.Sleep(400 * time.Millisecond) // long enough for the frontend to start streaming the other indexer's results
 		}
 		proxy.ServeHTTP(w, r)
 	}))

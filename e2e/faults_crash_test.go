@@ -16,13 +16,13 @@ const (
 	crashChunks   = 12 // chunks in the large ad
 	crashPerChunk = 300
 	crashSmall    = 50 // multihashes in the small ad
-	// crashSample is the number of multihashes that are looked up after each restart for each ad of an earlier round. At the end of the
-	// test, all multihashes are looked up.
+	// crashSample is the number of multihashes per ad that are looked up after a restart, for ads from before the previous round. At the
+	// end of the test, all multihashes are looked up.
 	crashSample = 20
 )
 
-// TestKillMidAdResumes repeatedly kills an indexer with SIGKILL while it fetches the entries of a large ad, each time at a
-// different chunk. After each restart, while the publisher is still stalling, it checks that:
+// TestKillMidAdResumes repeatedly kills an indexer with SIGKILL while it fetches the entries of a large ad. The publisher stalls at a
+// different chunk each time. After each restart, while that chunk is still unavailable, the test checks that:
 //   - newer ads are applied;
 //   - ads that were reported as indexed before the kill still are;
 //   - all content that is reported as indexed is found.
@@ -58,7 +58,8 @@ func TestKillMidAdResumes(t *testing.T) {
 	s.removeProvider()
 }
 
-// removeProvider removes the provider. Its content must disappear immediately, and its space and counts must be released by a compaction.
+// removeProvider removes the provider from the store. Lookups must stop finding its content immediately. After a compaction, the store must
+// report no postings, records or garbage.
 func (s *crashStory) removeProvider() {
 	s.t.Helper()
 	commandOK(s.t, "store", "remove-provider", s.c.id.String(), "--admin", s.ix.Admin)
@@ -79,16 +80,17 @@ func (s *crashStory) removeProvider() {
 	}
 }
 
-// crashStory is the state that all rounds share.
+// crashStory is the state that all rounds of TestKillMidAdResumes share.
 type crashStory struct {
 	t       *testing.T
 	ix      *indexer
 	c       *chain
 	round   int
-	effects []effect // in the order of the chain
+	effects []effect // the expected result of each published ad, oldest first
 }
 
-// effect is the expected result of one ad: mhs are found with the holding, or not found if the holding is empty.
+// effect is the expected result of one ad. A lookup of any multihash in mhs must return the record in the field held, or nothing if that
+// field is empty.
 type effect struct {
 	ad    cid.Cid
 	round int
@@ -100,8 +102,8 @@ func (s *crashStory) published(ad cid.Cid, held holding, mhs []multihash.Multiha
 	s.effects = append(s.effects, effect{ad, s.round, held, mhs})
 }
 
-// effectOf returns the combined expected results of a selection of ads. For each ad, choose returns whether to include the ad, and how
-// many of its multihashes to include, counted from the first.
+// effectOf returns the combined expected results of a selection of ads. It calls the function choose for each ad, which returns whether to
+// include the ad, and how many of the ad's first multihashes to include.
 func (s *crashStory) effectOf(choose func(effect) (bool, int)) index {
 	out := make(index)
 	for _, e := range s.effects {
@@ -115,7 +117,8 @@ func (s *crashStory) effectOf(choose func(effect) (bool, int)) index {
 	return out
 }
 
-// crash announces the chain, kills the indexer when it requests stallAt, and restarts it.
+// crash announces the chain, kills the indexer when it requests the chunk stallAt, and restarts it. It checks the indexer's state while
+// that chunk is still unavailable, and then lets the sync finish.
 func (s *crashStory) crash(stallAt cid.Cid) {
 	s.t.Helper()
 	reached := s.c.gate.close(stallAt.String())
@@ -125,7 +128,7 @@ func (s *crashStory) crash(stallAt cid.Cid) {
 	s.ix.kill()
 	s.ix.restart()
 	if s.round > 0 {
-		untilIndexed(s.t, s.ix.Ingest, s.c.head) // the removal is applied although an earlier ad is stalled
+		untilIndexed(s.t, s.ix.Ingest, s.c.head) // the head is a removal, which must be applied although an earlier ad is stalled
 	}
 	after := s.indexed()
 	for ad := range before {
