@@ -95,7 +95,8 @@ func receive(t *testing.T, from <-chan message.Announce) message.Announce {
 	}
 }
 
-// pair returns a receiver that listens, a sender that has dialled it, and the channel of received announces.
+// pair returns two connected nodes: a receiver that listens, and a sender that has dialled it. The channel delivers the announces that the
+// receiver gets.
 func pair(t *testing.T) (receiver, sender *Node, received <-chan message.Announce) {
 	t.Helper()
 	receiver = openTest(t, Config{Listen: []string{loopback}})
@@ -142,12 +143,13 @@ func TestRepublishedAnnounceNamesItsPublisher(t *testing.T) {
 func TestGossipIgnoresOwnRepublications(t *testing.T) {
 	receiver, relay, _ := pair(t)
 	atRelay := runTest(t, relay)
-	waitForPeer(t, receiver) // the relay has subscribed
+	waitForPeer(t, receiver) // wait until the receiver sees that the relay has subscribed to the topic
 	direct := message.Announce{Head: testCID(t, 1), Publisher: peer.AddrInfo{ID: mustPeer(t, providerID)}, Direct: true}
 	if err := relay.Republish(t.Context(), direct); err != nil {
 		t.Fatal(err)
 	}
-	// The relay also receives the announces that it publishes itself, because a publisher and an indexer may share a libp2p host.
+	// A node ignores what it republishes, but must receive what it publishes as its own, because a publisher and an indexer may share a
+	// libp2p host.
 	own := &message.Message{Cid: testCID(t, 2)}
 	if err := relay.Publish(t.Context(), own); err != nil {
 		t.Fatal(err)
@@ -207,7 +209,7 @@ func TestGossipCountsAnnouncesDroppedByBusyReceiver(t *testing.T) {
 	}
 }
 
-// careless joins the topic as a peer that does not validate what it publishes.
+// careless starts a peer that connects to target and joins the gossip topic without a validator, so it can publish malformed messages.
 func careless(t *testing.T, target peer.AddrInfo) *pubsub.Topic {
 	t.Helper()
 	h, err := newHost(Config{Key: newKey(t)})
@@ -246,7 +248,7 @@ func TestMalformedGossipIsNotDelivered(t *testing.T) {
 	if err := topic.Publish(t.Context(), []byte("no announce either")); err != nil {
 		t.Fatal(err)
 	}
-	// Valid messages must still arrive while the malformed one is rejected.
+	// Publish valid messages until the receiver has counted the malformed one. Each valid message must still arrive.
 	for i := 0; metric(t, registry, "signpost_announce_gossip_messages_total", outcomeMalformed) == before; i++ {
 		m := &message.Message{Cid: testCID(t, i)}
 		data, err := m.EncodeCBOR()

@@ -113,7 +113,7 @@ func TestRedialUntilPeerIsReachable(t *testing.T) {
 		Logger: slog.New(slog.NewTextHandler(log, nil)),
 	})
 	start := time.Now()
-	for range 12 { // failed dials, with a backoff that starts at 1 ms
+	for range 12 { // wait for 12 failed dials; the backoff between them starts at 1 ms
 		<-gate.refused
 	}
 	if took := time.Since(start); took < 80*time.Millisecond {
@@ -151,7 +151,7 @@ func TestRedialRestoresAnnouncesAfterDroppedConnection(t *testing.T) {
 
 	proxy.Drop()
 	dropped := time.Now()
-	limit := time.After(35 * time.Second) // libp2p's default keep-alive would take 40 seconds
+	limit := time.After(35 * time.Second) // with libp2p's default keep-alive, detecting the dead connection would take 40 seconds
 	for n := 0; ; n++ {
 		if err := sender.Publish(t.Context(), &message.Message{Cid: testCID(t, n)}); err != nil {
 			t.Fatal(err)

@@ -148,8 +148,8 @@ func TestNegativeVectorsAreRefused(t *testing.T) {
 	}
 }
 
-// Each constant is the start of a valid CBOR message, up to the addresses. It consists of the header of an array with three or four
-// elements, followed by the CID.
+// start3 and start4 are hex-encoded prefixes of valid CBOR messages, which end just before the addresses. Each consists of the header of an
+// array with three or four elements, followed by the CID.
 const (
 	start3 = "83d82a58260001a9021220d384beb0c7fe5c89c22c2e14039cf2348cbfbbbb72e8034fe52c2a0bde20ca51"
 	start4 = "84d82a58260001a9021220d384beb0c7fe5c89c22c2e14039cf2348cbfbbbb72e8034fe52c2a0bde20ca51"
@@ -378,7 +378,7 @@ func checkDecoded(t *testing.T, m *Message, err error) {
 	}
 	for form, other := range map[string]*Message{"cbor": again, "JSON": fromText} {
 		if other.Cid != m.Cid || !bytes.Equal(other.ExtraData, m.ExtraData) ||
-			form == "cbor" && other.OrigPeer != m.OrigPeer || // JSON replaces invalid UTF-8
+			form == "cbor" && other.OrigPeer != m.OrigPeer || // OrigPeer is not compared for JSON, which replaces invalid UTF-8
 			!cmp.Equal(addrStrings(other.Addrs), addrStrings(m.Addrs)) {
 			t.Fatalf("%s: %+v became %+v", form, m, other)
 		}

@@ -12,7 +12,8 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// TestProbeDeliversLongResult checks that a long probe result is delivered. A publisher with many addresses gets results of this size.
+// TestProbeDeliversLongResult checks that SendProbe returns a result of about 15 kB intact. Probing a publisher with many addresses
+// produces results of this size.
 func TestProbeDeliversLongResult(t *testing.T) {
 	want := strings.Repeat("the address does not respond; ", 500)
 	accept := func(context.Context, Announce) error { return nil }

@@ -68,7 +68,7 @@ func TestSeenIsNewForOneOfMany(t *testing.T) {
 	}
 }
 
-// TestKeyTellsAnnouncesApart checks that the key of an announce depends on its publisher, head and addresses.
+// TestKeyTellsAnnouncesApart checks that the deduplication key of an announce depends on its publisher, head and addresses.
 func TestKeyTellsAnnouncesApart(t *testing.T) {
 	of := func(publisher, head string, addrs ...string) Announce {
 		mh, err := multihash.Sum([]byte(head), multihash.SHA2_256, -1)
