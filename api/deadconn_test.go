@@ -13,10 +13,11 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/droptest"
 )
 
-// longBody exceeds the write buffer of the transport.
+// longBody is a request body that is larger than the write buffer of the HTTP transport.
 var longBody = strings.Repeat("x", 64<<10)
 
-// withIdleConnections starts a server behind a proxy, and leaves n idle connections to it in hc.
+// withIdleConnections starts a server behind a proxy, and returns the proxy. It leaves n idle connections to the proxy in the connection
+// pool of hc.
 func withIdleConnections(t *testing.T, hc *http.Client, n int) *droptest.Proxy {
 	t.Helper()
 	var arrived, done sync.WaitGroup

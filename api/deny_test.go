@@ -21,7 +21,7 @@ import (
 	"github.com/signpost-index/signpost/api/routing"
 )
 
-// denied returns f filtered by a denylist with the given lines, or f itself if there are none.
+// denied wraps f in a denylist that consists of the given lines. If lines is empty, it returns f unchanged.
 func denied(t *testing.T, f find.Finder, peers bool, lines string) find.Finder {
 	t.Helper()
 	if lines == "" {
@@ -38,8 +38,8 @@ func denied(t *testing.T, f find.Finder, peers bool, lines string) find.Finder {
 	return l.Finder(f, peers)
 }
 
-// poolUnder starts a pool, and returns its frontend, which has the denylist front. Indexer n has the denylist lists[n] and the content
-// knows[n].
+// poolUnder starts a pool and returns its frontend. The argument front is the text of the frontend's denylist. Indexer n uses lists[n] as
+// its denylist, and serves the content in knows[n].
 func poolUnder(t *testing.T, front string, lists []string, knows []*fixture) *httptest.Server {
 	t.Helper()
 	hc := api.NewHTTPClient()
@@ -82,12 +82,13 @@ func TestTakedownAppliesToThePool(t *testing.T) {
 	double := "double-hash 5620" + (&salted).HexString()[4:] + " order 8"
 	knows, nothing := found, &fixture{infos: found.infos}
 	for _, c := range []struct {
-		name          string
-		front         string
-		lists         []string
-		knows         []*fixture
-		kind, reason  string // empty if the lookup succeeds
-		denyingKnower bool   // a stream may start with the results of one indexer, and report the denial of another in a trailer
+		name         string
+		front        string
+		lists        []string
+		knows        []*fixture
+		kind, reason string // expected kind and reason of the denial; empty if the lookup must succeed
+		// denyingKnower allows a streamed response to start with one indexer's results, and report another's denial in a trailer.
+		denyingKnower bool
 	}{
 		{"no list", "", []string{"", ""}, []*fixture{knows, knows}, "", "", false},
 		{"list of other things", "multihash " + sha(t, "other").B58String(), []string{"multihash " + sha(t, "other").B58String(), ""}, []*fixture{knows, nothing}, "", "", false},

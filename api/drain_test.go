@@ -48,7 +48,7 @@ func testAServerThatDrainsAnswersAndSaysSo(t *testing.T, kind serverKind) {
 		t.Errorf("before it drains: %q, closed %v", text, last)
 	}
 	close(draining)
-	for range 2 { // on the old connection, and on a new one
+	for range 2 { // the first request reuses the existing connection, and the second opens a new one
 		if text, last := get(); text != "leave" || !last {
 			t.Errorf("while it drains: %q, closed %v", text, last)
 		}

@@ -54,7 +54,7 @@ func TestLimitIsPerClient(t *testing.T) {
 		if got := letIn(h, 40, "192.0.2.2:999"); got != 40 {
 			t.Errorf("another client: %d of 40", got)
 		}
-		a := ask(h, http.MethodGet, "/cid/x", "192.0.2.1:1000") // another port, the same client
+		a := ask(h, http.MethodGet, "/cid/x", "192.0.2.1:1000") // a different source port still counts as the same client
 		if a.StatusCode != http.StatusTooManyRequests || a.Header.Get("Retry-After") != "1" || a.Header.Get("Access-Control-Allow-Origin") != "*" {
 			t.Errorf("refused with %d, %v", a.StatusCode, a.Header)
 		}

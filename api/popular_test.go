@@ -56,7 +56,7 @@ func providerNumber(n int) *peer.AddrInfo {
 	return &peer.AddrInfo{ID: peer.ID(id), Addrs: []multiaddr.Multiaddr{publicAddr}}
 }
 
-// recordAt returns the record that the advertisement at the given height wrote.
+// recordAt returns a record of provider p with metadata md, as if it came from the advertisement at the given height of p's chain.
 func recordAt(p *peer.AddrInfo, height int, md []byte) find.ProviderResult {
 	return find.ProviderResult{
 		Provider:  p,
@@ -146,7 +146,7 @@ type reply struct {
 type replyRecord struct {
 	ContextID, Metadata []byte
 	Provider            struct{ ID string }
-	ID                  string // Delegated Routing
+	ID                  string // the provider's ID, in responses of the Delegated Routing API
 	Protocols           []string
 }
 
@@ -315,7 +315,7 @@ func TestRemovalsReachLargeAnswers(t *testing.T) {
 }
 
 // TestOutdatedRecordsDoNotSurviveTruncation uses a lagging replica that still has a Bitswap record. The other replica has changed that
-// record to HTTP, but omits it because of a limit or filter.
+// record to HTTP, but omits it from its response because of a limit or filter. The frontend must not return the outdated Bitswap record.
 func TestOutdatedRecordsDoNotSurviveTruncation(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -358,7 +358,8 @@ func TestDeniedRecordsNeverCauseAMiss(t *testing.T) {
 	})
 }
 
-// stalled is a Finder that yields its first results, waits for resume, and then yields the remaining results and err.
+// stalled is a Finder that pauses in the middle of a lookup. It yields its first results, waits on the channel resume, and then yields the
+// remaining results and err.
 type stalled struct {
 	fixture
 	resume chan struct{}
@@ -462,7 +463,7 @@ func TestInvalidLookupParametersAreRejected(t *testing.T) {
 	}
 }
 
-// filteringClient is a Finder such as a third party might write. It embeds a Client, and overrides Find to hide all results.
+// filteringClient imitates a Finder that a third party might write. It embeds a Client, and overrides Find to hide all results.
 type filteringClient struct{ *find.Client }
 
 func (filteringClient) Find(context.Context, multihash.Multihash) iter.Seq2[find.ProviderResult, error] {

@@ -91,8 +91,9 @@ func randomDenylist(rng *rand.Rand, records []find.ProviderResult) (list string,
 	return list, allowed
 }
 
-// randomIndexers puts each record on one or two of three indexers. Each indexer is reached over HTTP, is reached over a multiplexed
-// connection, or ignores a lookup's limits and filters as earlier releases do.
+// randomIndexers creates three indexers, and puts each record on one or two of them. Each indexer is randomly one of three kinds: one that
+// is reached over HTTP, one that is reached over a multiplexed connection, or one that ignores a lookup's limits and filters, as earlier
+// releases do.
 func randomIndexers(t *testing.T, rng *rand.Rand, all []find.ProviderResult, denylist string) (indexers []find.Finder) {
 	var parts [3][]find.ProviderResult
 	for _, r := range all {
@@ -153,8 +154,9 @@ func modelQueues(records []find.ProviderResult) map[string][]find.ProviderResult
 	return queues
 }
 
-// modelTurns returns the round and the provider's rank for each position of the complete answer. Providers take turns, and each
-// contributes one record per round. The result determines the answer, except for the order of providers with equal rank.
+// modelTurns describes the expected order of a complete answer, in which providers take turns and each contributes one record per round.
+// For each record of that answer, it returns the round and the rank of the record's provider. Providers of equal rank may appear in any
+// order.
 func modelTurns(queues map[string][]find.ProviderResult) (turns []string) {
 	for _, queue := range queues {
 		for round := range queue {

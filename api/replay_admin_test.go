@@ -182,7 +182,8 @@ func TestAdminClientReadsRecordedAnswers(t *testing.T) {
 			got.peers, err = c.Preferred(t.Context())
 			return err
 		},
-		"GET /ingest": func(c *admin.Client, got *scripted) (err error) { // path.Dir of /ingest/sync/
+		// The route is /ingest/sync/, but this key is the result of path.Dir.
+		"GET /ingest": func(c *admin.Client, got *scripted) (err error) {
 			got.peers, err = c.Syncs(t.Context())
 			return err
 		},
@@ -237,7 +238,7 @@ func TestAdminClientReadsRecordedAnswers(t *testing.T) {
 				t.Errorf("got %v, want a StatusError of %d", err, e.Status)
 			}
 			if e.Status == http.StatusInternalServerError {
-				return // storetheindex gives no reason
+				return // storetheindex's 500 responses give no reason, so there is nothing more to check
 			}
 			if kind == nil && e.Status == http.StatusBadRequest {
 				kind = admin.ErrBadRequest

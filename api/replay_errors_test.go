@@ -10,7 +10,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// checkRefusal compares a find client's error with the recorded status.
+// checkRefusal checks that err, which a find client returned, corresponds to the HTTP status that is recorded in e.
 func checkRefusal(t *testing.T, e exchange, err error) {
 	t.Helper()
 	var status *api.StatusError

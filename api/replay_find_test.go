@@ -223,8 +223,8 @@ func TestIndexerAnswersAsRecorded(t *testing.T) {
 
 const head = "HEAD is answered as GET"
 
-// batches lists how our response to a POST to /multihash differs from the recorded one. The recorded servers redirect the request, but
-// we treat it as a batch lookup.
+// batches lists the intentional differences between our responses to POST /multihash and the recorded ones. The recorded servers redirect
+// that request, but we treat it as a batch lookup.
 var batches = func() (all []departure) {
 	for header, text := range map[string]string{
 		"status": "404", "body": "no results for query\n", "Access-Control-Allow-Origin": "*", "Cache-Control": "no-store", "Location": "",
@@ -340,8 +340,8 @@ func TestRoutingAnswersAsRecorded(t *testing.T) {
 	})
 }
 
-// routed returns the contents of the indexers behind the recorded frontend: one provider, and a chain-level extended provider with its
-// own metadata.
+// routed returns a fixture with the content that the indexers had when the frontend's responses were recorded: one provider, and a
+// chain-level extended provider with its own metadata.
 func routed(t *testing.T) *fixture {
 	for _, e := range exchanges(t, "storetheindex-find") {
 		if e.ID == 40 { // recorded after the advertisement chain-07-xp-chain-level was ingested

@@ -68,8 +68,8 @@ type departure struct {
 	why                              string
 }
 
-// replay sends the request of each exchange to the handler that serve returns for it. It reports every difference that no departure
-// explains, and every unused departure.
+// replay sends the request of each recorded exchange to the handler that serve returns for that exchange, and compares the response with
+// the recorded one. The test fails for each difference that departures does not list, and for each entry of departures that is unused.
 func replay(t *testing.T, recorded []exchange, serve func(exchange) http.Handler, departures []departure) {
 	used := make([]bool, len(departures))
 	for _, e := range recorded {

@@ -17,9 +17,9 @@ import (
 	"github.com/signpost-index/signpost/internal/fastpath"
 )
 
-// serverKind is one of the ways in which a request can be served.
+// serverKind selects whether a test's requests are served by net/http or by the fast path (package fastpath).
 type serverKind struct {
-	lookups bool   // the listener has the fast path
+	lookups bool   // whether the listener has the fast path enabled
 	prefix  string // the start of the request's path
 }
 
@@ -191,7 +191,8 @@ func testServeCutsOffAtTheEndOfTheGracePeriod(t *testing.T, kind serverKind) {
 	})
 }
 
-// TestGateAcceptsNoMoreThanItsSlots opens more connections than a gate has slots, and counts the accepted ones.
+// TestGateAcceptsNoMoreThanItsSlots checks that a gate, the listener that limits open connections, accepts no more than its limit. It must
+// accept a waiting connection once another has closed.
 func TestGateAcceptsNoMoreThanItsSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ln := newPipeListener()

@@ -32,7 +32,7 @@ func TestSourceOfKeepsTheOverridesOfWrappers(t *testing.T) {
 	pool := poolOf(0, store)
 	shared := pool.Share()
 
-	// These types add a level of embedding, so that the methods of hideAll take precedence.
+	// These types embed each Finder one level deeper than the wrappers below embed hideAll, so the methods of hideAll take precedence.
 	type (
 		embedsClient struct{ *find.Client }
 		embedsPool   struct{ *fanout.Finder }

@@ -42,7 +42,8 @@ var truths = map[string]func(w http.ResponseWriter, r *http.Request){
 	"is not asked": func(w http.ResponseWriter, _ *http.Request) { api.Error(w, http.StatusBadGateway, "") },
 }
 
-// refusedNoKey answers the probe with which a client recognises a find API, and reports whether r was that probe.
+// refusedNoKey reports whether r is the lookup of an invalid key that a client sends to detect the find API. If so, it responds with 400,
+// as a real server does.
 func refusedNoKey(w http.ResponseWriter, r *http.Request) bool {
 	is := r.URL.Path == "/multihash/0"
 	if is {
@@ -132,7 +133,8 @@ func told(resp *http.Response, body string) string {
 	}, " ")
 }
 
-// frontend starts a frontend with the backends a and other. If other is nil, that backend refuses connections.
+// frontend starts a frontend with two backends. The first serves the Finder a, and the second uses the handler other. If that handler is
+// nil, the second backend refuses connections.
 func frontend(t *testing.T, a find.Finder, other http.HandlerFunc, held bool, timeout time.Duration) *httptest.Server {
 	t.Helper()
 	url := refusing(t)

@@ -28,8 +28,8 @@ func callersFile(t *testing.T, text string) string {
 	return file
 }
 
-// TestAccessDependsOnRole checks which methods each role may use, for tokens and for certificates. Unauthenticated callers get
-// no access.
+// TestAccessDependsOnRole checks which requests a caller with the operator or viewer role may make, whether it authenticates with a token
+// or with a certificate. Unauthenticated callers get no access.
 func TestAccessDependsOnRole(t *testing.T) {
 	callers, err := OpenCallers(callersFile(t, "# who\noperator alice token="+actToken+"\n\nviewer grafana token="+lookToken+" # dashboards\n"+
 		"operator assigner cert=assigner.example\nviewer probe cert=spiffe://pool/probe\n"), nil)
@@ -51,7 +51,7 @@ func TestAccessDependsOnRole(t *testing.T) {
 		"cert of a stranger":   {Subject: pkix.Name{CommonName: "stranger"}, DNSNames: []string{""}},
 	}
 	const ok, no, who = http.StatusAccepted, http.StatusForbidden, http.StatusUnauthorized
-	for name, want := range map[string][4]int{ // statuses for GET, HEAD, PUT, and GET of a profile
+	for name, want := range map[string][4]int{ // expected statuses for GET, HEAD and PUT of /x, and for GET of a pprof profile
 		"":                       {who, who, who, who},
 		"Bearer " + actToken:     {ok, ok, ok, ok},
 		"bearer " + lookToken:    {ok, ok, no, no},

@@ -85,7 +85,8 @@ func dial(t *testing.T, ix Indexer, cfg HandlerConfig, token string) *Client {
 	return client
 }
 
-// everyCall returns one function for each Indexer method, which calls that method on ix. The keys are the names that fake records.
+// everyCall returns a map with one function for each Indexer method. Each function calls its method on ix. Its key is the name under which
+// the type fake records that call.
 func everyCall(ctx context.Context, ix Indexer) map[string]func() error {
 	return map[string]func() error{
 		"status":                         func() error { _, err := ix.Status(ctx); return err },
@@ -100,7 +101,8 @@ func everyCall(ctx context.Context, ix Indexer) map[string]func() error {
 	}
 }
 
-// TestErrorsAreTheSameLocallyAndRemotely checks that each kind of error from each method keeps its identity over HTTP.
+// TestErrorsAreTheSameLocallyAndRemotely checks that errors.Is recognizes each kind of error from each Indexer method, even after the error
+// has been sent over HTTP.
 func TestErrorsAreTheSameLocallyAndRemotely(t *testing.T) {
 	f := &fake{status: Status{ID: frozen}}
 	client := dial(t, f, HandlerConfig{}, "")
@@ -242,7 +244,7 @@ func TestBadRequestsNeverReachTheIndexer(t *testing.T) {
 	}
 }
 
-// TestAccessByTokenHostAndOrigin checks access for combinations of token, Host and Origin.
+// TestAccessByTokenHostAndOrigin checks which requests are allowed, depending on their token and their Host and Origin headers.
 func TestAccessByTokenHostAndOrigin(t *testing.T) {
 	const token = "0123456789abcdef"
 	withToken, open, insecure := HandlerConfig{Token: token}, HandlerConfig{}, HandlerConfig{Insecure: true}
@@ -308,7 +310,7 @@ func TestOperationsEndpoints(t *testing.T) {
 		cfg        HandlerConfig
 		err        error
 		status     int
-		body       string // expected prefix
+		body       string // expected prefix of the response body
 	}{
 		{"health by status", "/healthcheck", HandlerConfig{}, nil, 200, `"OK"`},
 		{"no health by status", "/healthcheck", HandlerConfig{}, sick, 500, "disk on fire\n"},

@@ -35,7 +35,8 @@ func (f *fakeNode) Hold(_ context.Context, d time.Duration, reason string) error
 	return f.err
 }
 
-// TestHoldOverHTTP checks that the duration and reason of a hold are transmitted, and that durations out of range are rejected.
+// TestHoldOverHTTP checks that the duration and reason of a maintenance hold (a temporary freeze for a planned restart) reach the server,
+// and that durations out of range are rejected.
 func TestHoldOverHTTP(t *testing.T) {
 	f := &fakeNode{}
 	client := dial(t, &fake{}, HandlerConfig{Node: f}, "")

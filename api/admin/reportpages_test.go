@@ -14,7 +14,7 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// namedPeer returns a valid peer ID. IDs of names with the same length sort like the names.
+// namedPeer returns a valid peer ID that embeds name. For names of equal length, the IDs sort in the same order as the names.
 func namedPeer(t *testing.T, name string) peer.ID {
 	t.Helper()
 	mh, err := multihash.Sum([]byte(name), multihash.IDENTITY, -1)
@@ -24,7 +24,8 @@ func namedPeer(t *testing.T, name string) peer.ID {
 	return peer.ID(mh)
 }
 
-// pageClient returns a client of an indexer that responds to each cursor with the page that pageFor returns, or with 503 if it is nil.
+// pageClient returns a client for a fake indexer that serves a paginated coverage report. The indexer responds with the page that pageFor
+// returns for the request's cursor, or with 503 if that page is nil.
 func pageClient(t *testing.T, pageFor func(cursor string) *Coverage) *Client {
 	t.Helper()
 	indexer := namedPeer(t, "indexer")

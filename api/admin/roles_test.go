@@ -107,8 +107,8 @@ func testRoles() *fakeRoles {
 	}
 }
 
-// everyRoleCall returns one function for each RoleKeeper method, which calls that method on k. The keys are the names that fakeRoles
-// records.
+// everyRoleCall returns a map with one function for each RoleKeeper method. Each function calls its method on k. Its key is the name under
+// which fakeRoles records that call.
 func everyRoleCall(ctx context.Context, k RoleKeeper) map[string]func() error {
 	ids := []peer.ID{publisher}
 	return map[string]func() error{
@@ -167,7 +167,8 @@ func TestRolesAreTheSameLocallyAndRemotely(t *testing.T) {
 	}
 }
 
-// TestRolesAreUnsupportedByForeignIndexer checks that a 404 for an unknown path becomes ErrNotSupported, not ErrNotFound.
+// TestRolesAreUnsupportedByForeignIndexer calls the RoleKeeper methods on an indexer that does not implement them. The indexer's 404 must
+// become ErrNotSupported, not ErrNotFound.
 func TestRolesAreUnsupportedByForeignIndexer(t *testing.T) {
 	foreign := httptest.NewServer(http.NotFoundHandler())
 	defer foreign.Close()
@@ -185,8 +186,8 @@ func TestRolesAreUnsupportedByForeignIndexer(t *testing.T) {
 	}
 }
 
-// TestBatchesAreBounded checks that batches that are too large or too expensive to decode are rejected with an explanation. The largest
-// valid takeover must still be accepted.
+// TestBatchesAreBounded checks that a batch request is rejected, with an error that gives the reason, if it is too large or too expensive
+// to decode. The largest valid TakeOver request must still be accepted.
 func TestBatchesAreBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -248,7 +249,8 @@ func TestBatchesAreBounded(t *testing.T) {
 	}
 }
 
-// TestCoverageIsServedAlone checks the coverage handler for public listeners, which is separate from the rest of the admin API.
+// TestCoverageIsServedAlone tests NewCoverageHandler, which serves an indexer's coverage report on a public listener without the rest of
+// the admin API.
 func TestCoverageIsServedAlone(t *testing.T) {
 	f := testRoles()
 	h := NewCoverageHandler(f, HandlerConfig{})

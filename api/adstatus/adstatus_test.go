@@ -30,7 +30,7 @@ var (
 	late  = early.Add(time.Hour)
 )
 
-// shelf is a Source with a fixed status for each advertisement.
+// shelf is a fake Source that maps the CID of each advertisement to a fixed status.
 type shelf map[string]Ad
 
 func (s shelf) Ads(_ context.Context, ads []cid.Cid) ([]Ad, error) {
@@ -104,7 +104,8 @@ func TestStatusIsIndexedIfAnyIndexerHasAd(t *testing.T) {
 	}
 }
 
-// TestStatusQueriesReferenceIndexersAtIngestPort covers storetheindex, which serves the status API only on its ingest port.
+// TestStatusQueriesReferenceIndexersAtIngestPort checks that a Pool can get a status from an indexer's ingest port. That is the only port
+// on which storetheindex serves the status API.
 func TestStatusQueriesReferenceIndexersAtIngestPort(t *testing.T) {
 	findPort := httptest.NewServer(http.NotFoundHandler())
 	ingestPort := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -125,8 +126,8 @@ func TestStatusQueriesReferenceIndexersAtIngestPort(t *testing.T) {
 	}
 }
 
-// TestStatusNamesUnresponsiveIndexerNotFrontend checks that a frontend's client is told which indexer is unavailable, instead of
-// blaming the frontend.
+// TestStatusNamesUnresponsiveIndexerNotFrontend queries a frontend that has an unavailable indexer. The client's error must name that
+// indexer as missing, not the frontend.
 func TestStatusNamesUnresponsiveIndexerNotFrontend(t *testing.T) {
 	frontend := httptest.NewServer(NewHandler(poolOf(t, shelf{}, nil), nil))
 	t.Cleanup(frontend.Close)

@@ -83,9 +83,9 @@ func TestPoolHungIndexerDelaysOnlyFirstStatus(t *testing.T) {
 	}
 }
 
-// TestPoolAwaitsEveryIndexerThatKeepsThePublisher checks that an advertisement is not reported as indexed while a third indexer that
-// keeps the publisher's content has not seen it, even though both replicas have. The advertisement may remove content that the third
-// indexer still returns.
+// TestPoolAwaitsEveryIndexerThatKeepsThePublisher uses an advertisement that both replicas have indexed, but that a third indexer has not
+// seen. If the third indexer also stores content of the publisher, the advertisement must not be reported as indexed yet. It may remove
+// content that the third indexer still returns.
 func TestPoolAwaitsEveryIndexerThatKeepsThePublisher(t *testing.T) {
 	publisher, err := peer.Decode(somebody)
 	if err != nil {

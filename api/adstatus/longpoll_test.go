@@ -32,7 +32,7 @@ type changingSource struct {
 	mu     sync.Mutex
 	calls  int
 	err    error
-	called chan struct{} // signaled by each call
+	called chan struct{} // signaled by each call of Ads
 }
 
 func newChangingSource() *changingSource {
@@ -87,7 +87,7 @@ func request(ctx context.Context, h http.Handler, query string, ads ...string) *
 func TestLongPollEndsWhenTheStatusIsFinal(t *testing.T) {
 	const changeAfter, limit = 3 * time.Second, 30 * time.Second
 	for name, tc := range map[string]struct {
-		ads  []string // anAd changes, and otherAd is indexed from the start
+		ads  []string // the ads to query; anAd changes its status during the test, and otherAd is indexed from the start
 		to   Ad
 		took time.Duration
 		want string
@@ -148,8 +148,8 @@ func TestWaitParameter(t *testing.T) {
 	}
 }
 
-// TestWaitersAreBounded fills the watcher to its limit. It checks that the load on the source is bounded, that ordinary requests are
-// unaffected, that every waiter is served, and that disconnected clients free their slots.
+// TestWaitersAreBounded starts the maximum number of concurrent long polls. It checks that the load on the source is bounded, that ordinary
+// requests are unaffected, that every long poll gets its response, and that disconnected clients free their slots.
 func TestWaitersAreBounded(t *testing.T) {
 	for name, size := range map[string]int{"single": 1, "batch": maxAds} {
 		t.Run(name, func(t *testing.T) {

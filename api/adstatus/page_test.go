@@ -48,7 +48,7 @@ func (o one) Provider(_ context.Context, id peer.ID) (*find.ProviderInfo, error)
 
 func (o one) Stats(context.Context) (find.Stats, error) { return find.Stats{}, nil }
 
-// probing is a shelf that also supports probes and reports a sync history.
+// probing is a fake Source that extends shelf: it returns a fixed result for probes of a publisher, and can report past syncs.
 type probing struct {
 	shelf
 	syncs json.RawMessage
@@ -134,7 +134,7 @@ func TestPageShowsStatusForEachQueryKind(t *testing.T) {
 	}
 }
 
-// patient is a Prober that fails if its context would expire in less than probeTimeout.
+// patient is a Prober whose Probe method fails if the context's deadline is less than probeTimeout away.
 type patient struct{ probing }
 
 func (p patient) Probe(ctx context.Context, _ peer.ID) (Probed, error) {
@@ -226,7 +226,7 @@ func TestPageHasRemedyForEachProblem(t *testing.T) {
 	}
 }
 
-// TestPageShowsOverduePollAsImminent checks that an overdue poll is shown as "in a moment".
+// TestPageShowsOverduePollAsImminent checks that the time of the next poll is shown as "in a moment" if that time has already passed.
 func TestPageShowsOverduePollAsImminent(t *testing.T) {
 	if got := formatDueTime(time.Now().Add(-3 * time.Second)); got != "in a moment" {
 		t.Errorf("the next visit is %s", got)
@@ -243,7 +243,8 @@ func (failing) Provider(context.Context, peer.ID) (*find.ProviderInfo, error) {
 	return nil, find.ErrUnavailable
 }
 
-// meeting is both a Finder and a Source. Each of the two responds only after the other has been called.
+// meeting is both a Finder and a Source. Its Provider and Publisher methods each block until the other has been called, so they succeed
+// only if they are called concurrently.
 type meeting struct {
 	one
 	shelf

@@ -19,9 +19,9 @@ import (
 	"github.com/signpost-index/signpost/api/find/deny"
 )
 
-// keyed is a fake backend whose responses are given as space-separated words. The word "key" means that the key is found. The word
-// "key?" means that the lookup is incomplete, because a backend behind this one did not respond. The words "fail" and "hang" apply to
-// all keys.
+// keyed is a fake backend whose behavior is given by the space-separated words in answers. A word such as "k" means that the key k is
+// found. "k?" means that the lookup of k is incomplete, because one of this backend's own backends did not respond. The words "fail" and
+// "hang" apply to all keys.
 type keyed struct {
 	find.Finder
 	answers string
@@ -50,7 +50,7 @@ func (k keyed) Find(ctx context.Context, mh multihash.Multihash) iter.Seq2[find.
 	}
 }
 
-// words formats a batch as "found | unknown | missing".
+// words formats a batch as "found keys | inconclusive keys | missing backends".
 func words(b find.Batch) string {
 	var found, unknown []string
 	for _, r := range b.Results {

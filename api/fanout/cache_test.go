@@ -26,7 +26,7 @@ func TestCacheServesCompleteResponses(t *testing.T) {
 		steps, other []string
 		cacheFor     time.Duration
 		then         func(f *Finder)
-		asked        int64 // queries to the backend during two lookups
+		asked        int64 // expected number of queries to the backend during two lookups
 	}{
 		"again":          {steps: []string{"P/a/x"}, cacheFor: 5 * time.Second, asked: 1},
 		"switched off":   {steps: []string{"P/a/x"}, asked: 2},

@@ -11,9 +11,10 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// holds returns the Holdings of a frozen backend, which report the parts of chains that it stores. Each word has the form
-// "p[from..to]@height", where p is a publisher. With a height, the backend is an owner of p; without one, it is a holder (see
-// admin.RoleHolder). Multiple ranges of one publisher are concatenated, as in "p[..x][y..]".
+// holds returns the Holdings of a frozen backend, that is, its report of which parts of which chains it stores. Each space-separated word
+// in words has the form "p[from..to]@height", where p is a publisher. With a height, the backend is an owner of p. Without one, it only
+// stores that part of the chain and ingests no new content (admin.RoleHolder). Multiple ranges of one publisher are concatenated, as in
+// "p[..x][y..]".
 func holds(backend string, at time.Time, words string) Holdings {
 	h := Holdings{Backend: backend, AsOf: at, Coverage: admin.Coverage{ID: peer.ID(backend), Frozen: true}}
 	for w := range strings.FieldsSeq(words) {
@@ -32,15 +33,15 @@ func holds(backend string, at time.Time, words string) Holdings {
 	return h
 }
 
-// TestCoverageDecidesWhichBackendsAreRequired checks when a response is complete although a backend did not respond. The backends that
-// did respond must have all of that backend's content.
+// TestCoverageDecidesWhichBackendsAreRequired checks that a response without some backend is complete only if the backends that did respond
+// have all of the missing backend's content.
 func TestCoverageDecidesWhichBackendsAreRequired(t *testing.T) {
 	now := time.Now()
 	for _, c := range []struct {
 		what    string
 		a, b, c string
 		change  func(a, b *admin.CoveredPublisher)
-		want    map[string]bool // keyed by the space-separated names of the unresponsive backends
+		want    map[string]bool // maps space-separated names of unresponsive backends to whether the response is still complete
 	}{
 		{what: "two copies", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a": true, "b": true, "a b": false, "c": true}},
 		{what: "one copy", a: "p[..]@5", want: map[string]bool{"a": false, "b": true, "b c": true}},
@@ -82,8 +83,8 @@ func TestCoverageDecidesWhichBackendsAreRequired(t *testing.T) {
 	}
 }
 
-// TestCoverageIgnoresStaleReports checks when other backends cannot substitute for a backend: if its last report is more than ten
-// seconds old, if it has never reported its holdings, or if it is not frozen.
+// TestCoverageIgnoresStaleReports checks that a response without some backend is incomplete if that backend's last report of its content is
+// more than ten seconds old, if it has never sent a report, or if it is not frozen.
 func TestCoverageIgnoresStaleReports(t *testing.T) {
 	now := time.Now()
 	cov := newCoverage([]Holdings{holds("a", now, "p[..]@5"), holds("b", now, "p[..]@5")}, new(coverage), now)
@@ -106,9 +107,9 @@ func TestCoverageIgnoresStaleReports(t *testing.T) {
 	}
 }
 
-// TestCoverageOfHeldBackendLastsUntilHoldEnds checks that the report of a backend under a maintenance hold stays valid until the hold
-// ends, even if the backend is unreachable and an ordinary report would have expired. Receiving the same report again does not extend
-// that time.
+// TestCoverageOfHeldBackendLastsUntilHoldEnds uses a backend that is under a maintenance hold (a temporary freeze for a planned restart).
+// Its report of its content must stay valid until the hold ends, even if the backend is unreachable and an ordinary report would have
+// expired. Receiving the same report again must not extend the hold.
 func TestCoverageOfHeldBackendLastsUntilHoldEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, _ := dials("a", "b")
@@ -168,8 +169,8 @@ func TestCoverageIgnoresUnqueriedBackends(t *testing.T) {
 	}
 }
 
-// TestCoverageByReplicasKeepsResponseComplete checks that a hung backend whose holdings are replicated does not make a response
-// partial. Lookups still wait for it, because it may have gained content since its last report.
+// TestCoverageByReplicasKeepsResponseComplete checks that a hung backend does not make a response partial if other backends have replicas
+// of all its content. Lookups still wait for the hung backend, because it may have gained content since its last report.
 func TestCoverageByReplicasKeepsResponseComplete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a", "b", "c")
@@ -244,13 +245,14 @@ func TestCoverageSurvivesAddingBackend(t *testing.T) {
 	}
 }
 
-// inDNS is the Teller of a backend that was discovered through DNS.
+// inDNS is a Teller (the source of a backend's content reports) that marks its backend as discovered through DNS.
 type inDNS struct{ Teller }
 
 func (inDNS) FromDNS() bool { return true }
 
-// TestCoverageAttributesNewAddressToRestartingIndexer checks that a new DNS address is assumed to belong to the restarting indexer,
-// until the address responds or the hold ends. No such assumption applies to a backend that has been unresponsive from the start.
+// TestCoverageAttributesNewAddressToRestartingIndexer adds an address from DNS while an indexer is restarting under a maintenance hold.
+// Until the hold ends, the Finder must assume that the address belongs to that indexer, and not require a response from it. It must not
+// assume this for a backend that has been unresponsive from the start.
 func TestCoverageAttributesNewAddressToRestartingIndexer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends := []Backend{{"a", &actor{}, nil}, {"b", &actor{}, nil}, {"mute", &actor{}, inDNS{}}}

@@ -25,8 +25,8 @@ import (
 func TestDenialByOneBackendAppliesToPool(t *testing.T) {
 	for _, c := range []struct {
 		name     string
-		backends []string // the comma-separated steps of the backends a, b and c
-		want     string   // results | final error
+		backends []string // the scripts of the backends a, b and c, as comma-separated actor steps
+		want     string   // expected outcome, formatted as "results | final error"
 	}{
 		{"key", []string{"P/a/x", "deny multihash one"}, "multihash one"},
 		{"key, at once", []string{"wait 50ms,P/a/x", "deny multihash one"}, "multihash one"},

@@ -57,7 +57,7 @@ func TestFindIsIndependentOfResultDistribution(t *testing.T) {
 	}
 }
 
-// answerOf distributes known randomly over backends, and returns the response in canonical form.
+// answerOf distributes the results in known randomly over several backends, performs a lookup, and returns the response in canonical form.
 func answerOf(t *testing.T, random *rand.Rand, known []string) string {
 	actors := make([]*actor, 1+random.IntN(5))
 	var backends []Backend
@@ -170,7 +170,7 @@ func TestBackendsCanBeReplaced(t *testing.T) {
 	}
 	backends := []Backend{{"new", &actor{steps: []string{"Q/a/x"}}, nil}}
 	f.SetBackends(backends)
-	backends[0].Finder = nil // SetBackends must have copied the slice
+	backends[0].Finder = nil // this must have no effect, because SetBackends copies the slice
 	if got := ask(); !slices.Equal(got, []string{"Q"}) {
 		t.Errorf("got %v", got)
 	}

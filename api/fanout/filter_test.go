@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// lacking implements Filters. It maps a backend's name to whether its filter rules out every key.
+// lacking is a fake implementation of Filters. If it maps a backend's name to true, that backend's filter rules out every key.
 type lacking map[string]bool
 
 func (l lacking) Key(multihash.Multihash) uint64 { return 1 }

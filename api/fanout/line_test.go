@@ -16,7 +16,8 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// scripted is a fake indexer. Each lookup first calls the function before, and then yields a result for each context ID in contexts.
+// scripted is a fake indexer. Each lookup first calls the hook in the field "before", and then yields one result for each context ID in
+// contexts.
 type scripted struct {
 	find.Finder
 	before   func() error
@@ -71,9 +72,9 @@ func TestMultiplexedBackendFailureIsIsolated(t *testing.T) {
 	for name, c := range map[string]struct {
 		contexts []string
 		err      error
-		blocks   string // "until a result" or "forever"
+		blocks   string // how long the first backend blocks: "until a result" has arrived from another backend, or "forever"
 		httpOnly bool
-		want     int // number of results; 0 if the error makes them irrelevant
+		want     int // expected number of results; 0 if the error makes them irrelevant
 		wantErr  string
 	}{
 		"misses":       {want: 2},
@@ -106,7 +107,7 @@ func TestMultiplexedBackendFailureIsIsolated(t *testing.T) {
 				overLine(t, "c", &scripted{contexts: []string{"c"}}, true),
 			}})
 			if c.blocks != "forever" {
-				f.pace.Store(int64(time.Second)) // tolerate a busy machine
+				f.pace.Store(int64(time.Second)) // raises the adaptive timeout, so that the test passes on a busy machine
 			}
 			var got []string
 			gotErr := ""

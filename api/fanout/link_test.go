@@ -36,7 +36,7 @@ func oneFind(t *testing.T, f *Finder) (took time.Duration, missing []string) {
 	return time.Since(start), missing
 }
 
-// dial is a backend whose script can be changed, and that counts its lookups.
+// dial is a fake backend that counts its lookups. It executes a script like an actor, but the test can replace the script.
 type dial struct {
 	actor
 	asked atomic.Int64
@@ -213,7 +213,7 @@ func TestBreakerIgnoresPartialFanOut(t *testing.T) {
 // only one is.
 func TestTimeoutIsLongerWhenAllBackendsAreDelayed(t *testing.T) {
 	for name, c := range map[string]struct {
-		steps []string // one step for each of the two backends
+		steps []string // the actor step that each of the two backends executes
 		whole bool
 	}{
 		"both":     {[]string{"wait 700ms", "wait 800ms"}, true},
@@ -225,7 +225,7 @@ func TestTimeoutIsLongerWhenAllBackendsAreDelayed(t *testing.T) {
 				backends, ds := dials("a", "b")
 				f := New(Config{Backends: backends})
 				for range 5 {
-					oneFind(t, f) // lets the Finder learn their latency
+					oneFind(t, f) // lets the Finder learn the normal latency of the backends
 				}
 				for n, step := range c.steps {
 					ds[n].set(step)
@@ -318,7 +318,7 @@ func TestTimeoutAppliesToSingleBackend(t *testing.T) {
 	}
 }
 
-// hung is an indexer that responds until hangs is set.
+// hung is a fake indexer that responds immediately until the test sets hangs. After that, its lookups block.
 type hung struct {
 	actor
 	hangs atomic.Bool
@@ -375,7 +375,8 @@ func TestTimeoutEndsMultiplexedLookupInTime(t *testing.T) {
 	}
 }
 
-// While one replica is down, a short pause of another backend must not turn a miss into a 503.
+// TestTimeoutToleratesPauseWhileReplicaIsDown checks that while one replica is down, a short pause of the other replica does not turn a
+// miss into a 503.
 func TestTimeoutToleratesPauseWhileReplicaIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		backends, ds := dials("a", "b", "c")
@@ -402,7 +403,8 @@ func TestTimeoutToleratesPauseWhileReplicaIsDown(t *testing.T) {
 	})
 }
 
-// In a replicated pool, a short pause of a backend that the others cannot replace must not turn a miss into a 503.
+// TestTimeoutIsLongerForAnIrreplaceableBackend pauses a backend whose content the other backends are not known to have. In a replicated
+// pool, a short pause of such a backend must not turn a miss into a 503.
 func TestTimeoutIsLongerForAnIrreplaceableBackend(t *testing.T) {
 	for name, reportOfC := range map[string]string{"it has the only replica": "q[..]@1", "it has not reported yet": ""} {
 		t.Run(name, func(t *testing.T) {

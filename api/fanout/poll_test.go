@@ -12,7 +12,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 )
 
-// teller is a backend that reports its holdings, unless it is set to fail or hang.
+// teller is a fake Teller. It reports which content a backend stores, unless the test makes it fail or hang.
 type teller struct {
 	holds atomic.Pointer[string]
 	err   error

@@ -17,7 +17,7 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/branch"
 )
 
-// replica is like holds, for a backend that is not frozen and belongs to a pool with two replicas.
+// replica is like the function holds, but returns the report of a backend that is not frozen and belongs to a pool with two replicas.
 func replica(backend string, at time.Time, words string) Holdings {
 	h := holds(backend, at, words)
 	h.Coverage.Frozen, h.Coverage.Replicas = false, 2
@@ -30,7 +30,7 @@ func TestReplicasReplaceIngestingBackend(t *testing.T) {
 		name    string
 		a, b, c string
 		change  func(a, b *Holdings)
-		want    map[string]bool // keyed by the names of the unresponsive backends
+		want    map[string]bool // maps names of unresponsive backends to whether the response is still complete
 	}{
 		{name: "two replicas", a: "p[..]@5", b: "p[..]@5", want: map[string]bool{"a": true, "b": true, "c": true, "a b": false}},
 		{name: "one replica", a: "p[..]@5 q[..]@1", b: "p[..]@5", want: map[string]bool{"a": false, "b": true}},
@@ -76,7 +76,7 @@ func TestReplicasReplaceIngestingBackend(t *testing.T) {
 	}
 }
 
-// ingesting is a backend of a replicated pool that owns the publisher p.
+// ingesting is a fake backend in a replicated pool. It reports that it is an owner of the publisher p, at a height that the test sets.
 type ingesting struct {
 	name   string
 	height atomic.Uint64
@@ -281,7 +281,7 @@ func BenchmarkCoverageRound(b *testing.B) {
 	}
 }
 
-// witness is a backend that has every advertisement.
+// witness is a Teller that reports every advertisement it is asked about as processed.
 type witness struct{ Teller }
 
 func (witness) Progress(_ context.Context, ads []string) ([]branch.Progress, error) {

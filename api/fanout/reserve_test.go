@@ -20,7 +20,8 @@ type zonedPool struct {
 	reports  []Holdings
 }
 
-// newZonedPool builds a pool from one description for each backend: its zone or "-", and the publishers that it owns.
+// newZonedPool builds a pool with one backend for each description. A description consists of space-separated words: the backend's zone
+// ("-" for none), followed by the publishers that it owns. The argument zone is the Finder's own zone.
 func newZonedPool(zone string, replicas int, descriptions ...string) *zonedPool {
 	p := new(zonedPool)
 	var names []string
@@ -38,7 +39,7 @@ func newZonedPool(zone string, replicas int, descriptions ...string) *zonedPool 
 	return p
 }
 
-// pollAfter lets time pass, and then renews the reports.
+// pollAfter sleeps for d, and then gives the Finder a fresh report from every backend, as a poll would.
 func (p *zonedPool) pollAfter(d time.Duration) {
 	time.Sleep(d)
 	for i := range p.reports {

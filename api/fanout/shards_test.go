@@ -18,7 +18,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/seedtest"
 )
 
-// changingBackend reports content that a test changes between two polls. It keeps all versions, so that it can answer any cursor.
+// changingBackend is a fake backend whose content the test changes between polls. It keeps every version of its report, so that it can list
+// the changes since any cursor.
 type changingBackend struct {
 	mu       sync.Mutex // guards the other fields
 	header   admin.Coverage
@@ -64,7 +65,7 @@ func (b *changingBackend) Progress(_ context.Context, ads []string) ([]branch.Pr
 	return slices.Repeat([]branch.Progress{branch.Done}, len(ads)), nil
 }
 
-// deltaBackend is a changingBackend that also reports changes.
+// deltaBackend is a changingBackend that also supports incremental reports, which list only the changes since a cursor.
 type deltaBackend struct{ *changingBackend }
 
 func (b deltaBackend) CoverageSince(_ context.Context, cursor string) (admin.Coverage, error) {

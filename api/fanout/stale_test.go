@@ -9,7 +9,8 @@ import (
 )
 
 func TestLagsFindStaleBackends(t *testing.T) {
-	// A round is one poll. It gives the reports of the backends a and b, and in want the backends that must be stale afterwards.
+	// A round describes one poll. The fields a and b are the reports of the two backends, and want names the backends that must be
+	// considered stale after the poll.
 	type round struct {
 		after  time.Duration
 		a, b   string

@@ -87,7 +87,7 @@ func (a *actor) Find(ctx context.Context, _ multihash.Multihash) iter.Seq2[find.
 	}
 }
 
-// all executes the steps for a request other than Find.
+// all executes the actor's whole script. The methods other than Find use it.
 func (a *actor) all(ctx context.Context) error {
 	for _, step := range a.steps {
 		if err := a.step(ctx, step); err != nil {
@@ -185,8 +185,8 @@ func parseBackends(t *testing.T, input string) (backends []Backend) {
 	return backends
 }
 
-// tell performs one lookup and writes each event with its time. Simultaneous results come from different goroutines in an
-// unspecified order, so the test cases avoid depending on that order.
+// tell performs one lookup, and writes each event with its time to out. If leave is positive, it stops after that many results.
+// Simultaneous results come from different goroutines in an unspecified order, so the test cases avoid depending on that order.
 func tell(out *strings.Builder, f *Finder, leave int) {
 	start := time.Now()
 	say := func(s string) { fmt.Fprintf(out, "%6s %s\n", time.Since(start), s) }

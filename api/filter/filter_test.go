@@ -23,7 +23,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var secret = []byte("the pool's secret")
 
-// node is a fake Source whose keys the test sets. As in a real store, ScanKeys sees only flushed keys, and OpenKeys flushes.
+// node is a fake indexer. It implements Source with keys that the test sets. As in a real store, ScanKeys sees only flushed keys, and
+// OpenKeys flushes all keys.
 type node struct {
 	mu       sync.Mutex
 	changed  chan struct{}
@@ -32,11 +33,11 @@ type node struct {
 	flushed  int // number of flushed keys
 	gone     bool
 	damaged  bool
-	confirms uint64 // position that a follower last confirmed
-	kept     uint64 // lowest position from which a follower can resume
+	confirms uint64 // index in keys up to which a frontend has confirmed receipt
+	kept     uint64 // lowest index in keys from which a frontend can resume
 	scans    int
 	lease    time.Duration
-	more     uint64 // added to the number of keys that the node reports
+	more     uint64 // added to the key count that the node reports, to make it look larger
 }
 
 func newNode(keys ...uint64) *node {
@@ -115,14 +116,15 @@ func randoms(n int) (keys []uint64) {
 	return keys
 }
 
-// follow serves h and follows it with a pool that keeps its filters in memory.
+// follow starts a server for h, and returns an in-memory Filter that a running Pool keeps in sync with that server's keys.
 func follow(t *testing.T, h http.Handler, memory int64) *Filter {
 	t.Helper()
 	f, _ := followIn(t, "", httptest.NewServer(h), memory)
 	return f
 }
 
-// followIn follows srv with a pool that keeps its filters in dir, or in memory if dir is empty.
+// followIn starts a Pool that keeps a Filter in sync with the keys of srv. It returns the Filter and a function that stops the Pool. The
+// Pool stores its filters in dir, or in memory if dir is empty.
 func followIn(t *testing.T, dir string, srv *httptest.Server, memory int64) (f *Filter, stop func()) {
 	t.Helper()
 	client := srv.Client()
@@ -162,7 +164,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// lacksMost reports whether the filter rules out more than 97% of keys.
+// lacksMost reports whether f rules out more than 97% of the given keys.
 func lacksMost(f *Filter, keys []uint64) bool {
 	n := 0
 	for _, k := range keys {
@@ -173,8 +175,8 @@ func lacksMost(f *Filter, keys []uint64) bool {
 	return n > len(keys)*97/100
 }
 
-// TestFilterNeverRulesOutConfirmedKeys checks that the filter has no false negatives for existing or newly confirmed keys, and few
-// false positives.
+// TestFilterNeverRulesOutConfirmedKeys checks that the filter never rules out a key that the node had at the start, or a new key whose
+// receipt the frontend has confirmed. The filter must also have few false positives.
 func TestFilterNeverRulesOutConfirmedKeys(t *testing.T) {
 	t.Run("in memory", func(t *testing.T) {
 		t.Parallel() // the subtests mostly wait
@@ -217,7 +219,7 @@ func confirmedKeysAreNeverLacked(t *testing.T, dir string) {
 	if !lacksMost(f, others) {
 		t.Error("most other keys are taken to be there")
 	}
-	// After the node restarts with a new epoch, all its keys are read again.
+	// A new epoch means that the node has restarted, so the frontend must read all of the node's keys again.
 	n.mu.Lock()
 	n.epoch = "2"
 	n.mu.Unlock()
@@ -261,7 +263,7 @@ func TestFilterResumesAfterRestart(t *testing.T) {
 	}
 	n.put(randoms(1000)...)
 	killed := t.TempDir()
-	if err := os.CopyFS(killed, os.DirFS(dir)); err != nil { // the state that a crash would leave
+	if err := os.CopyFS(killed, os.DirFS(dir)); err != nil { // the copy has the files that a crash at this point would leave
 		t.Fatal(err)
 	}
 	stop()
@@ -320,9 +322,9 @@ func TestFilterCoversOnlyOwnRegions(t *testing.T) {
 	}
 }
 
-// TestFilterLosesNoKeyWhenMapIsReplaced replaces the frontend's key map while a session with a node is resuming from its saved
-// position. Some keys before that position are at risk: the new map lacks them, and a scan misses them because the node has not flushed
-// them.
+// TestFilterLosesNoKeyWhenMapIsReplaced replaces the frontend's key map while the frontend is resuming a node's stream of keys from a saved
+// position. The filter must not rule out any of the node's keys afterwards. The keys at risk are those before the saved position that the
+// node has not flushed: the new map lacks them, and a scan misses them.
 func TestFilterLosesNoKeyWhenMapIsReplaced(t *testing.T) {
 	n, dir, others := newNode(randoms(1000)...), t.TempDir(), randoms(1000)
 	var pool atomic.Pointer[Pool]
@@ -346,7 +348,7 @@ func TestFilterLosesNoKeyWhenMapIsReplaced(t *testing.T) {
 	})
 	pool.Store(f.pool)
 	n.mu.Lock()
-	n.gone = true // forces a new session
+	n.gone = true // forces the frontend to reopen the node's stream of keys
 	n.mu.Unlock()
 	eventually(t, "the node goes on, and the map is replaced", func() bool { return pool.Load() == nil })
 	eventually(t, "other keys are lacked again", func() bool { return lacksMost(f, others) })
@@ -385,7 +387,7 @@ func TestFilterIsRebuiltAfterFalseNegative(t *testing.T) {
 			eventually(t, "the key is lost", func() bool { return f.Lacks(lost) })
 			eventually(t, "all is read anew", func() bool {
 				if f.Lacks(lost) {
-					f.Found(lost) // a verification lookup found the key
+					f.Found(lost) // report the false negative, as a lookup that found the key would
 				}
 				return !f.Lacks(lost) && lacksMost(f, others)
 			})
@@ -419,7 +421,8 @@ func TestRegionsArePaginated(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			keys := randoms(20_000)
 			slices.Sort(keys)
-			keys = append(keys, keys[100]+1, keys[200]+1, keys[300]+1) // keys with duplicate fingerprints
+			// These keys differ from existing ones only in bits that the filter discards.
+			keys = append(keys, keys[100]+1, keys[200]+1, keys[300]+1)
 			n := newNode(keys...)
 			f, _ := followIn(t, dir, httptest.NewServer(newHandler(pagingNode{n}, HandlerConfig{Token: keyset.Token(secret)}, 10)), 0)
 			eventually(t, "other keys are lacked", func() bool { return lacksMost(f, randoms(1000)) })
@@ -455,7 +458,8 @@ func TestFilterDoesNotRuleOutNewNode(t *testing.T) {
 	}
 }
 
-// TestFilterIsUnusedAfterLeaseExpires checks that the filter of an unresponsive node is no longer used once its lease has expired.
+// TestFilterIsUnusedAfterLeaseExpires checks that the frontend stops using the filter of an unresponsive node when the lease expires. The
+// lease is the time for which the node's last response allows the filter to be used.
 func TestFilterIsUnusedAfterLeaseExpires(t *testing.T) {
 	n := newNode(randoms(100)...)
 	n.lease = 500 * time.Millisecond
@@ -487,8 +491,8 @@ func TestFilterIsUnusedAfterLeaseExpires(t *testing.T) {
 	})
 }
 
-// TestFilterIsUnusedForUnfollowableNodes checks that no filter is used for a node that has another secret, is damaged, exceeds the
-// memory budget, lacks the keys API, or sends invalid data.
+// TestFilterIsUnusedForUnfollowableNodes checks that no filter is used for a node that has a different secret than the frontend, is
+// damaged, exceeds the memory budget, lacks the keys API, or sends invalid data.
 func TestFilterIsUnusedForUnfollowableNodes(t *testing.T) {
 	damaged := newNode(randoms(100)...)
 	damaged.damaged = true

@@ -39,7 +39,7 @@ func TestFilterLosesNoKeyUnderRandomEvents(t *testing.T) {
 	}
 }
 
-// story holds a frontend's pool, its indexers, and the log of events so far.
+// story is the state of one random test: a frontend's Pool of filters, the fake indexers, and the log of events so far.
 type story struct {
 	*testing.T
 	rng   *rand.Rand
@@ -70,7 +70,7 @@ func newStory(t *testing.T, seed uint64) *story {
 	return s
 }
 
-// RoundTrip serves a request from the node that its URL names.
+// RoundTrip implements http.RoundTripper. It passes the request to the node that the request's URL names.
 func (s *story) RoundTrip(r *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	serving(s.nodes[slices.Index(s.urls, "http://"+r.URL.Host)]).ServeHTTP(w, r)
@@ -134,7 +134,7 @@ func (s *story) happen() {
 		s.start()
 	case 2:
 		what = "the frontend keeps other regions"
-		share := s.rng.IntN(5) // from no region to all regions
+		share := s.rng.IntN(5) // the frontend will own about share/4 of the regions
 		for r := range s.own {
 			s.own[r] = s.rng.IntN(4) < share
 		}
@@ -184,7 +184,7 @@ func (s *story) happen() {
 	time.Sleep(wait)
 }
 
-// compare fails the test if a filter rules out a key that is older than the longest lease.
+// compare fails the test if a node's filter rules out a key that was added to that node more than maxLease ago.
 func (s *story) compare() {
 	s.Helper()
 	for n, node := range s.nodes {
@@ -193,7 +193,7 @@ func (s *story) compare() {
 			continue
 		}
 		if n := len(node.keys); n > 0 && f.Lacks(node.keys[n-1]) {
-			f.Found(node.keys[n-1]) // a verification lookup found the key
+			f.Found(node.keys[n-1]) // report the wrongly excluded key, as a lookup that found it would
 		}
 		for i, key := range node.keys {
 			if time.Since(s.put[n][i]) <= maxLease {

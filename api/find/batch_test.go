@@ -205,7 +205,7 @@ func TestBatchUsesOneRequest(t *testing.T) {
 			t.Fatalf("%v, %d requests", err, requests.Load())
 		}
 		for _, r := range got.Results {
-			Merge(r.ProviderResults) // sorts them
+			Merge(r.ProviderResults) // sorts the results in place, so that they can be compared
 		}
 		a, _ := json.Marshal(got)
 		b, _ := json.Marshal(tc.want)

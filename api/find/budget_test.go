@@ -20,7 +20,7 @@ type endless struct {
 
 func (e *endless) Find(_ context.Context, mh multihash.Multihash) iter.Seq2[ProviderResult, error] {
 	return func(yield func(ProviderResult, error) bool) {
-		md := append([]byte{0x81, 0x7d, 0xfc, 0x07}, make([]byte, 1020)...) // code 16001
+		md := append([]byte{0x81, 0x7d, 0xfc, 0x07}, make([]byte, 1020)...) // metadata with protocol code 16001 and a 1020-byte payload
 		for n := 0; ; n++ {
 			if !yield(result(fmt.Sprint(n), md, provider), nil) || string(mh) != string(e.of) {
 				return

@@ -34,13 +34,13 @@ const (
 	cacheMissed = "public, max-age=5"
 )
 
-// static is a Finder with fixed answers, each of which ends with err.
+// static is a fake Finder with fixed answers. If err is not nil, every answer ends with that error.
 type static struct {
 	results []ProviderResult
 	infos   []ProviderInfo
 	stats   Stats
 	err     error
-	between func(sent int) // called before each result and before the end
+	between func(sent int) // if not nil, Find calls it before each result and after the last one
 }
 
 func (s *static) Find(context.Context, multihash.Multihash) iter.Seq2[ProviderResult, error] {
@@ -195,7 +195,8 @@ func collect(t *testing.T, f Finder) (results []ProviderResult, err error) {
 	return results, nil
 }
 
-// TestStreamSendsEachResultAsItComes lets the finder produce the next result only after the client has read the previous one.
+// TestStreamSendsEachResultAsItComes checks that a streamed response is not buffered. The finder produces the next result only after the
+// client has read the previous one.
 func TestStreamSendsEachResultAsItComes(t *testing.T) {
 	read := make(chan struct{})
 	f := &static{results: extendedResults, between: func(sent int) {

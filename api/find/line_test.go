@@ -113,7 +113,7 @@ func TestMultiplexedLookupsMatchHTTP(t *testing.T) {
 			if diff := diffResults(want, got); diff != "" {
 				t.Errorf("(-http +line)\n%s", diff)
 			}
-			text := func(err error) string { // ignores the server's address
+			text := func(err error) string { // returns the error's text without the server's address
 				if err == nil {
 					return ""
 				}
@@ -310,7 +310,7 @@ func TestMultiplexedConnectionClosesIfUnread(t *testing.T) {
 	for n := range 300 {
 		many = append(many, result(fmt.Sprint("context ", n), bitswap, provider))
 	}
-	peer, conn := net.Pipe() // nothing is buffered
+	peer, conn := net.Pipe() // a pipe has no buffer, so a write blocks until the other end reads
 	defer peer.Close()
 	h := &handler{source: SourceOf(&static{results: many}), log: slog.New(slog.DiscardHandler), metrics: newHandlerMetrics(nil)}
 	l := &servedLine{h: h, conn: conn, work: make(chan []byte), outbox: outbox{to: conn, maxBacklog: maxLineBacklog}}
@@ -415,7 +415,8 @@ func FuzzReadBinary(f *testing.F) {
 	})
 }
 
-// onDisk is an echo whose lookups are slow, as if they read from disk. A lookup of the key in stuck blocks until release is closed.
+// onDisk is a Finder like echo, but its lookups are slow, as if they read from disk. A lookup of the multihash in the field stuck also
+// blocks until the channel release is closed.
 type onDisk struct {
 	echo
 	stuck          multihash.Multihash
@@ -453,7 +454,7 @@ func TestMultiplexedDiskLookupsRunConcurrently(t *testing.T) {
 	ask(3)
 	close(d.release)
 	wg.Wait()
-	// The extra workers must exit while the connection is still open.
+	// The worker goroutines that the server started for the slow lookups must exit when idle, although the connection is still open.
 	stacks := make([]byte, 1<<20)
 	for limit := time.Now().Add(30 * time.Second); bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("(*servedLine).worker")); {
 		if <-time.After(workerIdle / 10); time.Now().After(limit) {
@@ -462,7 +463,8 @@ func TestMultiplexedDiskLookupsRunConcurrently(t *testing.T) {
 	}
 }
 
-// TCP may split the stream of requests at any byte.
+// TestMultiplexedRequestsMaySplitAtAnyByte checks that requests are read correctly wherever TCP splits the stream. A request that has
+// arrived completely must not wait for the next one.
 func TestMultiplexedRequestsMaySplitAtAnyByte(t *testing.T) {
 	var line []byte
 	var ends []int

@@ -98,7 +98,7 @@ func TestMultiplexedConnectionIsReplacedWhenDropped(t *testing.T) {
 			for range traffic.clients {
 				clients.Go(func() {
 					for tick := time.Tick(traffic.every); ctx.Err() == nil; <-tick {
-						_ = p.findWithin(ctx, 200*time.Millisecond) // the shortest timeout of a frontend
+						_ = p.findWithin(ctx, 200*time.Millisecond) // 200 ms is the shortest timeout that a frontend uses
 					}
 				})
 			}

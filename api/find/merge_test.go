@@ -64,8 +64,9 @@ func TestMergeIgnoresOrderRepetitionAndGrouping(t *testing.T) {
 	}
 }
 
-// TestMergeReplacesOnlyOlderResultsOfSameChain checks that a result replaces only older versions from the same chain. Results of
-// other publishers, contexts or roles are kept, as are results without a position.
+// TestMergeReplacesOnlyOlderResultsOfSameChain checks that a result replaces only its own older versions from the same chain. Merge must
+// keep results from another chain, with another context ID, or without a position in a chain. It must also keep results in which the same
+// peer is an extended provider.
 func TestMergeReplacesOnlyOlderResultsOfSameChain(t *testing.T) {
 	at := func(metadata string, chain byte, height uint64, extended bool) ProviderResult {
 		r := result("a", []byte(metadata), provider)

@@ -17,7 +17,7 @@ const (
 	somePath = "a dir/b%c"
 )
 
-// pastedCIDs lists notations of one CID, each with the path that follows the CID.
+// pastedCIDs lists ways in which a user might write the same CID. The field below is the file path that follows the CID in text, if any.
 var pastedCIDs = []struct{ text, below string }{
 	{someV1, ""},
 	{" \t" + someV1 + "\u00a0\r\n", ""},
@@ -68,7 +68,7 @@ func TestCIDInputAcceptsCommonForms(t *testing.T) {
 	}
 }
 
-// notCIDs maps text that users may mistake for a CID to its description in the error message.
+// notCIDs lists inputs that users may mistake for a CID. It maps each input to the words with which the error message must describe it.
 var notCIDs = map[string]string{
 	someKey:                     "a peer ID",
 	"https://x/ipfs/" + someKey: "a peer ID",

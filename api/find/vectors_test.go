@@ -157,7 +157,7 @@ func TestVectorsMarshalByteForByte(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			// Our only addition is the field with the exact bytes of a binary context ID.
+			// Our JSON differs from the vector only by the extra field ContextIDBytes, which has the exact bytes of a binary context ID.
 			if diff := cmp.Diff(want, regexp.MustCompile(`,"ContextIDBytes":"[^"]*"`).ReplaceAllString(string(got), "")); diff != "" {
 				t.Fatalf("-want +got\n%s", diff)
 			}
@@ -197,7 +197,7 @@ func TestVectorsMarshalByteForByte(t *testing.T) {
 	})
 
 	t.Run("full read again", func(t *testing.T) {
-		// Everything is preserved except the binary context ID, which the vector's JSON has corrupted.
+		// Decoding restores everything except the binary context ID, whose invalid UTF-8 was replaced when the vector was encoded as JSON.
 		var got ProviderInfo
 		if err := json.Unmarshal([]byte(vector(t, "provider-info-full")), &got); err != nil {
 			t.Fatal(err)

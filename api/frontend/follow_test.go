@@ -23,9 +23,9 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/members"
 )
 
-// TestMembershipQueriesNewMemberBeforeRelease checks that the frontend promptly starts to query a new member. Once the new member has
-// some content, another indexer may delete its own replica after only six seconds. The test also checks that the frontend reports its
-// port when it polls the assigner.
+// TestMembershipQueriesNewMemberBeforeRelease checks that the frontend promptly starts to query an indexer that joins the pool. This
+// matters because another indexer may delete its replica only six seconds after the new one has copied the content. The test also checks
+// that the frontend reports its own port when it polls the assigner.
 func TestMembershipQueriesNewMemberBeforeRelease(t *testing.T) {
 	members := make(chan string, 1)
 	members <- `{"Members":[{"Find":"http://127.0.0.1:1"}]}`
@@ -70,8 +70,8 @@ func TestMembershipQueriesNewMemberBeforeRelease(t *testing.T) {
 	}
 }
 
-// emptyPool is an HTTP transport that simulates an assigner and empty indexers. The assigner responds to every request with the text in
-// the assigner field.
+// emptyPool is an HTTP transport that simulates an assigner and empty indexers. Every request to the assigner gets the value of the field
+// "assigner" as its response body.
 type emptyPool struct {
 	find.Finder
 	assigner string

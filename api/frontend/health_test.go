@@ -86,7 +86,7 @@ func TestHealthReportsFilterFailureWithCause(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				f.finder.SetBackends(nil) // an unresponsive backend would raise another condition
+				f.finder.SetBackends(nil) // otherwise an unresponsive backend would raise an unrelated health condition
 				ctx, cancel := context.WithCancel(t.Context())
 				done := make(chan error, 1)
 				go func() { done <- f.filters.Run(ctx) }()

@@ -16,7 +16,7 @@ import (
 
 const incompleteMark = "(incomplete)"
 
-// describeList returns the find URLs of a list, followed by incompleteMark if it is incomplete.
+// describeList returns the find URLs of the members in l. If l is incomplete, it appends incompleteMark.
 func describeList(l memberList) []string {
 	if l.incomplete {
 		return append(l.urls(), incompleteMark)

@@ -115,7 +115,7 @@ func TestGrowthForgetsOldSamples(t *testing.T) {
 			t.Errorf("after %s: %v lately, want %v", after, got, n)
 		}
 	}
-	want(0, 0) // earlier increments do not count
+	want(0, 0) // the 100 increments before the first call of Lately are not counted
 	c.Add(3)
 	want(time.Minute, 3)
 	c.Add(2)

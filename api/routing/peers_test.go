@@ -13,7 +13,7 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// registry is a Finder that knows providers.
+// registry is a fake Finder that serves a fixed set of provider records.
 type registry struct {
 	static
 	infos map[peer.ID]*find.ProviderInfo

@@ -16,7 +16,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// TestMergePutsAProtocolInTheFirstRecordItFits compares the merge with a linear search through the peer's records.
+// TestMergePutsAProtocolInTheFirstRecordItFits checks that each protocol is added to the peer's first record that does not already have
+// that protocol with different parameters. It compares the merge with a simple linear search on random input.
 func TestMergePutsAProtocolInTheFirstRecordItFits(t *testing.T) {
 	choices := [][]byte{bitswap, gateway, both, unreadable, vendorOne, vendorOther, append(append([]byte{}, bitswap...), vendorOther...), nil}
 	random := rand.New(rand.NewPCG(1, 2))
@@ -72,13 +73,13 @@ func TestMergePutsAProtocolInTheFirstRecordItFits(t *testing.T) {
 	}
 }
 
-// TestMergeOfAPeerThatContradictsItselfIsQuick merges the maximum number of records that a store returns. Each record has different
-// parameters for the same protocol. Any publisher can create such records.
+// TestMergeOfAPeerThatContradictsItselfIsQuick checks that merging stays fast in the worst case, which any publisher can cause. The input
+// is the maximum number of records that a store returns, each with different parameters for the same protocol.
 func TestMergeOfAPeerThatContradictsItselfIsQuick(t *testing.T) {
 	slowtest.Mark(t)
 	var results []find.ProviderResult
 	for n := range 16_384 {
-		md := binary.BigEndian.AppendUint32([]byte{0x81, 0x7d, 4}, uint32(n)) // code 16001, four bytes
+		md := binary.BigEndian.AppendUint32([]byte{0x81, 0x7d, 4}, uint32(n)) // protocol code 16001 with a four-byte payload
 		results = append(results, find.ProviderResult{ContextID: fmt.Append(nil, n), Metadata: md, Provider: &peer.AddrInfo{ID: "one"}})
 	}
 	began := time.Now()

@@ -75,7 +75,7 @@ var (
 	gateway     = encoded(metadata.IPFSGatewayHTTP)
 	both        = encoded(metadata.Bitswap, metadata.IPFSGatewayHTTP)
 	unreadable  = []byte{0xff}
-	vendorOne   = []byte{0x81, 0x7d, 0x01, 0x01} // code 16001, one byte of payload
+	vendorOne   = []byte{0x81, 0x7d, 0x01, 0x01} // protocol code 16001 with a one-byte payload
 	vendorOther = []byte{0x81, 0x7d, 0x01, 0x02}
 )
 
@@ -190,7 +190,7 @@ func TestFilters(t *testing.T) {
 	all := []string{"A 2", "B 2", "C 0", "D 1"}
 	tests := []struct {
 		name, query string
-		want        []string // name and number of addresses
+		want        []string // each expected peer, as its name followed by its number of addresses
 		err         error
 	}{
 		{"none", "", all, nil},
@@ -320,8 +320,8 @@ func TestHandlerReportsCompleteness(t *testing.T) {
 		accept  string
 		status  int
 		cache   string
-		partial string // header or trailer
-		body    string // expected prefix, or suffix if it starts with "..."
+		partial string // expected value of the header or trailer that marks a partial response
+		body    string // expected prefix of the body, or its suffix if the value starts with "..."
 	}{
 		{"found", static{results: found}, "", "", 200, cacheFound, "", `{"Providers":[{"Addrs":`},
 		{"nothing", static{}, "", "", 200, cacheEmpty, "", `{"Providers":[]}`},

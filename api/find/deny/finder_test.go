@@ -46,13 +46,14 @@ func contextLine(text, contextID, reason string) string {
 
 var errMissing = &find.PartialError{Missing: []string{"x"}}
 
-// stories lists how a denylist changes the index's answer for the key "a". P/1 stands for a result of provider P with context ID 1.
+// stories lists test cases for how a denylist changes the answer for the key "a". In them, "P/1" stands for a result with provider P and
+// context ID 1.
 var stories = []struct {
 	name  string
 	lines []string
-	found string // results of the index
-	err   error  // error of the index
-	want  string // "results | error"
+	found string // results that the index returns before the denylist is applied
+	err   error  // error that the index returns after its results
+	want  string // expected answer, formatted as "results | error"
 	asked bool
 }{
 	{"nothing listed", nil, "P/1 Q/1", nil, "P/1 Q/1 |", true},
@@ -100,7 +101,7 @@ func words(results []find.ProviderResult, err error) string {
 	return strings.TrimSpace(strings.Join(out, " ") + " | " + text)
 }
 
-// TestFinderAppliesList runs each story as a single lookup and as part of a batch.
+// TestFinderAppliesList runs each test case in stories, both as a single lookup and as part of a batch.
 func TestFinderAppliesList(t *testing.T) {
 	for _, c := range stories {
 		t.Run(c.name, func(t *testing.T) {
@@ -133,7 +134,7 @@ func TestFinderAppliesList(t *testing.T) {
 	}
 }
 
-// batchWords formats a batch's answer for the key "a" in the same way as words.
+// batchWords formats a batch's answer for the key "a" in the same way as the function words formats a single lookup.
 func batchWords(b find.Batch) string {
 	var results []find.ProviderResult
 	for _, r := range b.Results {

@@ -33,7 +33,7 @@ func peerOf(text string) peer.ID {
 	return id
 }
 
-// index is a Finder with fixed results for each multihash. Every answer ends with err.
+// index is a fake Finder with fixed results for each multihash. If err is not nil, every lookup yields it after the results.
 type index struct {
 	find.Finder
 	results map[string][]find.ProviderResult

@@ -29,7 +29,7 @@ func parsed(t *testing.T, text string) *set {
 	return s
 }
 
-// saltedOf returns the double hash of mh that IPNI's reader privacy defines.
+// saltedOf returns the double hash of mh, as defined by IPNI's reader privacy specification.
 func saltedOf(mh multihash.Multihash) multihash.Multihash {
 	sum := salted(mh)
 	second, err := multihash.Encode(sum[:], multihash.DBL_SHA2_256)

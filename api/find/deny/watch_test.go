@@ -41,7 +41,8 @@ func (j *journal) take() string {
 	return s
 }
 
-// bench is a List that runs in a synctest bubble. Its file is real, but gets modification times from the bubble's clock.
+// bench is a test fixture for a List that runs in a synctest bubble. The list's file is a real file, but its modification times come from
+// the bubble's clock.
 type bench struct {
 	t    *testing.T
 	list *List
@@ -93,8 +94,8 @@ func pass(d time.Duration) {
 	synctest.Wait()
 }
 
-// TestWatchAppliesChangeWithinFiveSeconds replaces, overwrites and touches the file. The log must show the old and new numbers of
-// entries.
+// TestWatchAppliesChangeWithinFiveSeconds checks that a change takes effect within five seconds, whether the file is replaced or
+// overwritten in place. The log must show the old and new numbers of entries. Merely touching the file must log nothing.
 func TestWatchAppliesChangeWithinFiveSeconds(t *testing.T) {
 	watched(t, []string{multihashLine("a", "one"), providerLine("P", "")}, func(b *bench) {
 		log := b.log.take()

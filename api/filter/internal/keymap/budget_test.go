@@ -12,16 +12,16 @@ import (
 	"time"
 )
 
-// growth describes a map while it grows from half of its final size to the final size.
+// growth holds measurements of a map, taken while it grows from half of its final size to its final size.
 type growth struct {
-	memory     float64       // largest memory use, in bytes per entry of the final size
-	runsOnDisk float64       // average number of runs that a lookup reads from a file
+	memory     float64       // peak memory use in bytes, divided by the final number of entries
+	runsOnDisk float64       // average number of runs (sorted files) that a lookup reads from disk
 	lookup     time.Duration // average CPU time of a lookup
 	add        time.Duration // CPU time to add an entry, including merges
 }
 
-// grow fills a map in equal steps, with a memory budget of the given bytes per entry. After each step of the second
-// half, it waits for the merges and looks up absent keys.
+// grow fills a map in equal steps, and returns the measurements. The argument budget is the map's memory budget in bytes per entry. After
+// each step, grow waits for merges to finish. Once the map is half full, it also looks up absent keys after each step.
 func grow(t testing.TB, entries, steps int, budget float64, lookups int) (g growth) {
 	const nodes = 16
 	m, _, err := Open(Config{

@@ -163,7 +163,8 @@ func TestMapMatchesModel(t *testing.T) {
 			x.m.merges.Wait()
 			x.check()
 			entries, mem, disk := x.m.Stats()
-			// Which runs were merged depends on timing, but each run must be larger than all smaller ones together.
+			// Which runs were merged depends on timing, so check only their number. Each run should be larger than all smaller runs
+			// together, which makes that number logarithmic in the number of entries.
 			if runs := *x.m.runs.Load(); len(runs) > bits.Len64(uint64(entries)/runs[0].n) || x.waits && len(runs) > 6 {
 				t.Errorf("%d runs, the smallest of %d entries", len(runs), runs[0].n)
 			}
@@ -225,7 +226,7 @@ func TestMapCorruptionCausesNoFalseNegative(t *testing.T) {
 		keys[n] = rng.Uint64()
 	}
 	for round := range 30 {
-		x := newModel(t, 1<<20, 1) // all on disk
+		x := newModel(t, 1<<20, 1) // a memory budget of one byte keeps all blocks on disk
 		x.load(1, slices.Clone(keys))
 		if err := x.m.Close(); err != nil {
 			t.Fatal(err)
@@ -246,7 +247,7 @@ func TestMapCorruptionCausesNoFalseNegative(t *testing.T) {
 		if err := os.WriteFile(files[0], b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if state := x.open(); state == nil { // the index was damaged, so the map starts empty
+		if state := x.open(); state == nil { // the damage hit the file's block index, so the map starts empty
 			if n, _, _ := x.m.Stats(); n != 0 {
 				t.Fatalf("%d entries without a state", n)
 			}
