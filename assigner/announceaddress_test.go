@@ -11,8 +11,9 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 )
 
-// TestAddressFromOtherMemberReachesOwner checks that a new owner gets the publisher's address from another member, whether or not that
-// member has the roles API. If no member knows the address, a health condition must name the publisher.
+// TestAddressFromOtherMemberReachesOwner checks that a publisher's new owner gets the publisher's address, which only another indexer
+// knows. The other indexer is a storetheindex, and the new owner is either a storetheindex or a Signpost indexer. If no indexer knows a
+// publisher's address, a health condition must name that publisher.
 func TestAddressFromOtherMemberReachesOwner(t *testing.T) {
 	for _, pool := range []string{"A\nB ours", "A\nB"} {
 		poolOf(t, pool, func(s *story) {

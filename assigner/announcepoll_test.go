@@ -122,8 +122,8 @@ func TestPollIsRetriedUntilItSucceeds(t *testing.T) {
 	})
 }
 
-// TestPollRefusalDoesNotDelayAnnounces uses an indexer that rejects every poll request, as it does if it has no address for the
-// publisher.
+// TestPollRefusalDoesNotDelayAnnounces uses an indexer that rejects every request to poll a publisher, as it does if it has no address for
+// that publisher. The assigner must count each poll as failed, and still accept announces.
 func TestPollRefusalDoesNotDelayAnnounces(t *testing.T) {
 	ids := publisherIDs(t, 1, 200)
 	inBubble(t, "A", func(t *testing.T, s *story) {
@@ -146,7 +146,7 @@ func TestPollSkipsPublisherAnnouncedSinceStart(t *testing.T) {
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.assign("A", ids...)
 		s.mustStart()
-		for i := range 3 { // publishers at the end of the poll queue
+		for i := range 3 { // announce the three publishers that are last in the poll queue
 			if w := putAnnounce(s.assigner, announceOf(ids[7+i], fmt.Sprint(i)), false); w.Code != http.StatusNoContent {
 				t.Fatal(w.Code)
 			}
@@ -159,8 +159,8 @@ func TestPollSkipsPublisherAnnouncedSinceStart(t *testing.T) {
 	})
 }
 
-// TestPollRetriesFailedSyncOfPlainIndexer checks that the assigner makes an indexer without roles retry a failed sync at the
-// announced address, until the error clears.
+// TestPollRetriesFailedSyncOfPlainIndexer uses an indexer without Signpost's extensions of the admin API, such as storetheindex. After a
+// sync fails, the assigner must tell the indexer to retry it at the announced address, until the error clears.
 func TestPollRetriesFailedSyncOfPlainIndexer(t *testing.T) {
 	p, well := realID(t, 1), realID(t, 2)
 	inBubble(t, "A", func(t *testing.T, s *story) {

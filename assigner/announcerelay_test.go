@@ -80,7 +80,7 @@ func TestDirectAnnouncesAreGossipedOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := realID(t, 1)
-	for range 2 { // the duplicate is not published again
+	for range 2 { // send the same announce twice; the assigner must gossip it only once
 		if err := announce.NewSender(http.DefaultClient).Send(ctx, a.URL(), announceOf(p, "1")); err != nil {
 			t.Fatal(err)
 		}
@@ -96,7 +96,7 @@ func TestDirectAnnouncesAreGossipedOnce(t *testing.T) {
 			t.Fatalf("%s did not come by gossip", want)
 		}
 	}
-	gossiped("1") // wait, or the next announce could replace this one in the queue
+	gossiped("1") // wait for the first announce, because the next one could otherwise replace it in the queue
 	if err := announce.NewSender(http.DefaultClient).Send(ctx, a.URL(), announceOf(p, "2")); err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,8 @@ import (
 
 const year = 365 * 24 * time.Hour
 
-// heldFacts returns the facts of an indexer that is in a planned restart.
+// heldFacts returns the polled state of an indexer that is frozen for a planned restart. The argument until is the end of this maintenance
+// hold.
 func heldFacts(id peer.ID, until time.Time) *pool.Facts {
 	return &pool.Facts{ID: id, Frozen: true, HeldUntil: until, Node: admin.NodeStatus{FrozenBy: admin.FrozenByMaintenance}}
 }
@@ -39,8 +40,9 @@ func TestTimesAreSentByTheCurrentClock(t *testing.T) {
 	}
 }
 
-// TestPoolMapFromFutureHasHoldIgnored checks that the assigner ignores a maintenance hold in a pool map whose timestamp is in the
-// future. The hold may already have ended. Frontends that still relied on it would report the indexer's new content as absent.
+// TestPoolMapFromFutureHasHoldIgnored uses a pool map (the assigner's snapshot of the pool, which the indexers store) whose timestamp is in
+// the future. The assigner must ignore a maintenance hold in that map, because the hold may already have ended. Frontends that still relied
+// on the hold would report the indexer's new content as absent.
 func TestPoolMapFromFutureHasHoldIgnored(t *testing.T) {
 	now := time.Now()
 	written := now.Add(30 * time.Minute).Round(0)
@@ -63,7 +65,7 @@ func TestPoolMapsOutrankThoseOfAClockThatIsAhead(t *testing.T) {
 	a.pool.Learn(url("admin", "A"), &pool.Facts{ID: realID(t, 1)}, nil, now)
 	a.pool.LearnMap(url("admin", "A"), &admin.PoolMap{}, now)
 
-	stored := uint64(now.Add(year).UnixMilli()) // written by another assigner during a partition
+	stored := uint64(now.Add(year).UnixMilli()) // the version of a map that an assigner with a fast clock wrote during a partition
 	a.pool.Learn(url("admin", "A"), &pool.Facts{ID: realID(t, 1), Node: admin.NodeStatus{PoolMapVersion: stored}}, nil, now)
 	if got := a.pool.Map(now).Version; got <= stored {
 		t.Errorf("the next map has version %d, want more than %d", got, stored)

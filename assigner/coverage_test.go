@@ -13,8 +13,8 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// TestCoverageIsUnionOfMembers checks that the coverage report includes the last report of each member, even if the member is down.
-// Members that have never reported must be marked.
+// TestCoverageIsUnionOfMembers checks that the assigner's report of the pool's content includes the last report of each indexer, even if
+// the indexer is down. An indexer that has never reported must be listed as unknown.
 func TestCoverageIsUnionOfMembers(t *testing.T) {
 	a := idleAssigner(t, "A", "B", "C")
 	x, y, p := realID(t, 1), realID(t, 2), realID(t, 11)
@@ -46,8 +46,8 @@ func TestCoverageIsUnionOfMembers(t *testing.T) {
 	}
 }
 
-// TestCoverageKnowsRestartingIndexerAtStart checks that a new assigner learns from the pool map which indexer is restarting. The indexer
-// may be at its old address, or at a new one where it does not respond yet.
+// TestCoverageKnowsRestartingIndexerAtStart checks that a newly started assigner learns which indexer is restarting from the pool map, the
+// snapshot of the pool that the indexers store. The indexer may be at its old address, or at a new one where it does not respond yet.
 func TestCoverageKnowsRestartingIndexerAtStart(t *testing.T) {
 	x, y, now := realID(t, 1), realID(t, 2), time.Now()
 	facts := func(id peer.ID) *pool.Facts {
@@ -72,12 +72,12 @@ func TestCoverageKnowsRestartingIndexerAtStart(t *testing.T) {
 	}
 }
 
-// TestCoverageDoesNotTreatFormerAddressAsUnknown covers an indexer that restarts at a new address, as in Kubernetes. Its old address
-// remains a pool member for some seconds, and frontends must learn which indexer was there. A standby assigner that becomes active or
-// passive must not wait for a pool map from the old address.
+// TestCoverageDoesNotTreatFormerAddressAsUnknown covers an indexer that restarts at a new address, as in Kubernetes. Its old address stays
+// in the member list for some seconds, and the assigner must tell frontends which indexer was there. When a standby assigner switches
+// between active and passive, it rereads the pool map from every member, but must not wait for the old address.
 func TestCoverageDoesNotTreatFormerAddressAsUnknown(t *testing.T) {
 	x, now := realID(t, 1), time.Now()
-	for _, read := range []bool{true, false} { // if false, only a pool map identifies the old address
+	for _, read := range []bool{true, false} { // whether the assigner polled the old address; if not, it knows it only from a pool map
 		a := idleWith(t, AnnounceConfig{StandbyFor: "http://primary.example"}, "old", "new", "B")
 		a.pool.Learn(url("admin", "B"), &pool.Facts{ID: realID(t, 2)}, nil, now)
 		a.pool.LearnMap(url("admin", "B"), &admin.PoolMap{Version: 1, Members: []admin.MappedMember{(&pool.Facts{ID: x}).Mapped(url("admin", "old"))}}, now)

@@ -16,8 +16,9 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
 )
 
-// oursIndexer is an in-memory Signpost indexer: a fakeIndexer with the roles API. When it accepts an announce as owner, the head
-// immediately becomes its checkpoint.
+// oursIndexer is an in-memory Signpost indexer. It extends fakeIndexer with admin.RoleKeeper, the API with which the assigner changes which
+// publishers an indexer ingests and stores. When it accepts an announce for a publisher that it owns, the announced head immediately
+// becomes its checkpoint for that publisher.
 type oursIndexer struct {
 	*fakeIndexer
 
@@ -25,15 +26,15 @@ type oursIndexer struct {
 	frozenAt map[peer.ID]string // each publisher's checkpoint at the time of the freeze
 	version  int
 	poolMap  *admin.PoolMap
-	state    *poolstate.Store // nil for a release that does not store intents
+	state    *poolstate.Store // stores the operator's intents, such as pins; nil simulates a release without this store
 	mapErr   error            // returned by SetPoolMap
-	dropTake bool             // the next TakeOver has no effect and gets no response
+	dropTake bool             // if set, the next TakeOver call has no effect and gets no response
 }
 
 var _ pool.Client = (*oursIndexer)(nil)
 
 func newOurs(f *fakeIndexer) *oursIndexer {
-	state, _ := poolstate.Open("") // in memory
+	state, _ := poolstate.Open("") // an empty path keeps the store in memory
 	return &oursIndexer{fakeIndexer: f, state: state, roles: make(map[peer.ID]*admin.PublisherRole), frozenAt: make(map[peer.ID]string)}
 }
 
@@ -78,7 +79,7 @@ func (o *oursIndexer) Roles(ctx context.Context, version string) (*admin.Roles, 
 	return r, nil
 }
 
-// step executes a batch call. It runs do for each publisher and collects the outcomes.
+// step implements the admin calls that take a batch of publishers. It calls the function do for each publisher, and collects the outcomes.
 func (o *oursIndexer) step(ctx context.Context, what string, ids []peer.ID, do func(p peer.ID) error) ([]admin.Outcome, error) {
 	if err := o.lock(ctx, true); err != nil {
 		return nil, err
@@ -188,7 +189,7 @@ func (o *oursIndexer) TakeOver(ctx context.Context, t admin.TakeOver) ([]admin.O
 	})
 }
 
-// Handoff takes a publisher over from a frozen indexer that lacks the roles API.
+// Handoff takes over a publisher from a frozen indexer that does not implement admin.RoleKeeper, such as storetheindex.
 func (o *oursIndexer) Handoff(ctx context.Context, publisher peer.ID, h admin.Handoff) error {
 	var mark string
 	frozen := o.fakes(h.FrozenURL)
@@ -265,7 +266,7 @@ func (o *oursIndexer) UpdateState(ctx context.Context, u poolstate.Update) error
 	return o.state.UpdateState(ctx, u)
 }
 
-// announced accepts an announce for a publisher that the indexer owns or holds.
+// announced implements the announce endpoint. It accepts an announce if the indexer owns the publisher or stores part of its chain.
 func (o *oursIndexer) announced(ctx context.Context, a announce.Announce) error {
 	if err := o.lock(ctx, false); err != nil {
 		return err
@@ -289,7 +290,7 @@ func (o *oursIndexer) announced(ctx context.Context, a announce.Announce) error 
 	return nil
 }
 
-// change applies a story's command to the indexer. It reports whether it handled the command.
+// change applies a command from a data-driven test, such as "freeze", to the indexer. It reports whether it handled the command.
 func (o *oursIndexer) change(what string, publishers []peer.ID) bool {
 	o.version++
 	switch what {

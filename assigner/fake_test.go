@@ -35,7 +35,7 @@ const (
 	hung      mode = "hung" // accepts calls but never responds
 	hungSteps mode = "hung-steps"
 	locked    mode = "locked"     // rejects every token
-	alone     mode = "standalone" // started without --assigned-only
+	alone     mode = "standalone" // simulates an indexer that was started without --assigned-only
 )
 
 // fakeIndexer is an in-memory admin.Indexer with an announce endpoint. It behaves like storetheindex. In particular, a handoff succeeds
@@ -43,19 +43,19 @@ const (
 type fakeIndexer struct {
 	noRoles
 	id    peer.ID
-	fakes func(findURL string) *fakeIndexer // finds the frozen indexer of a handoff
+	fakes func(findURL string) *fakeIndexer // returns the fake at a find URL; Handoff uses it to reach the frozen indexer
 	head  func(publisher peer.ID) cid.Cid   // returns the head that a publisher serves; may be nil
 	takes time.Duration                     // latency of each call; must not be changed after the first call
 
 	mu          sync.Mutex
 	mode        mode
 	frozen      bool
-	strict      bool                // reject a handoff if the frozen indexer has no content
-	assigned    map[peer.ID]peer.ID // maps each publisher to the indexer that it was taken over from
+	strict      bool                // if set, a handoff fails when the frozen indexer has no content for the publisher
+	assigned    map[peer.ID]peer.ID // maps each assigned publisher to the indexer it was taken over from, or to ""
 	preferred   []peer.ID
 	refuses     map[peer.ID]bool
 	content     map[peer.ID]bool    // publishers for which the indexer has ads
-	heads       map[peer.ID]cid.Cid // head of the last accepted announce
+	heads       map[peer.ID]cid.Cid // head of each publisher's last accepted announce
 	slow        map[peer.ID]bool    // publishers whose ads are not applied yet
 	failed      map[peer.ID]string  // last error of each publisher; a sync with an address clears it
 	asked       int                 // number of Status calls
@@ -63,11 +63,11 @@ type fakeIndexer struct {
 	synced      []peer.ID           // publishers passed to Sync
 	syncTakes   time.Duration       // duration of a Sync call
 	syncFails   int                 // number of upcoming Sync calls that fail
-	syncErr     error               // result of the remaining Sync calls
+	syncErr     error               // returned by the Sync calls that syncFails does not affect
 	syncing     int                 // number of Sync calls in progress
 	mostSyncing int
-	did         []string      // log of the executed steps
-	acted       chan struct{} // signalled after a step, announce or sync; may be nil
+	did         []string      // log of the changes that the assigner has made, such as handoffs
+	acted       chan struct{} // signalled after each such change, announce or sync; may be nil
 }
 
 var _ pool.Client = (*fakeIndexer)(nil)
@@ -260,7 +260,7 @@ func (f *fakeIndexer) announced(ctx context.Context, a announce.Announce) error 
 	return nil
 }
 
-// Providers returns one provider for each assigned publisher, with the publisher's ID.
+// Providers returns one provider for each assigned publisher. The provider has the same peer ID as the publisher.
 func (f *fakeIndexer) Providers(ctx context.Context) ([]find.ProviderInfo, error) {
 	if err := f.lock(ctx, false); err != nil {
 		return nil, err
@@ -269,7 +269,7 @@ func (f *fakeIndexer) Providers(ctx context.Context) ([]find.ProviderInfo, error
 	var infos []find.ProviderInfo
 	for publisher := range f.assigned {
 		info := find.ProviderInfo{AddrInfo: peer.AddrInfo{ID: publisher}, LastAdvertisement: f.heads[publisher]}
-		if info.LastAdvertisement.Defined() { // the indexer has reached the publisher
+		if info.LastAdvertisement.Defined() { // the indexer knows the publisher's address only after it has received an ad
 			at := announceOf(publisher, "").Publisher
 			info.Publisher = &at
 		}
@@ -300,7 +300,7 @@ var errNotUsed = errors.New("the assigner does not call this")
 func (f *fakeIndexer) Freeze(context.Context) error             { return errNotUsed }
 func (f *fakeIndexer) Syncs(context.Context) ([]peer.ID, error) { return nil, errNotUsed }
 
-// poll records a sync request for the publisher. The next syncFails calls fail instead.
+// poll records a sync request for the publisher. If syncFails is positive, poll decrements it and fails instead.
 func (f *fakeIndexer) poll(ctx context.Context, publisher peer.ID, o admin.SyncOptions) error {
 	if err := f.lock(ctx, false); err != nil {
 		return err
@@ -331,7 +331,8 @@ func (f *fakeIndexer) poll(ctx context.Context, publisher peer.ID, o admin.SyncO
 	return f.syncErr
 }
 
-// polled records a sync request. If the request has an address and the publisher serves a head, it passes that head to take.
+// polled records a sync request, as poll does. If the request has an address and the publisher serves a head, polled also calls take with
+// an announce of that head.
 func (f *fakeIndexer) polled(ctx context.Context, publisher peer.ID, o admin.SyncOptions, take func(context.Context, announce.Announce) error) error {
 	err := f.poll(ctx, publisher, o)
 	if err != nil || o.Addr == nil || f.head == nil || !f.head(publisher).Defined() {

@@ -18,7 +18,7 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/pool"
 )
 
-// restartable is a fake Signpost indexer that enters a maintenance hold when it is restarted.
+// restartable is a fake Signpost indexer that can be restarted. Like a real one, it first enters a maintenance hold (a temporary freeze).
 type restartable struct {
 	*oursIndexer
 	reindexing
@@ -26,7 +26,7 @@ type restartable struct {
 	heldUntil time.Time
 	by        admin.FrozenBy
 	restarts  int
-	sick      bool // its find port is unresponsive
+	sick      bool // if set, the indexer's find port is unresponsive
 	fails     bool // the restart command fails
 	stays     bool // the restart command has no effect
 	downFor   time.Duration
@@ -82,10 +82,10 @@ type upgradeTest struct {
 	t     *testing.T
 	file  string
 	nodes []*restartable
-	ran   map[string]bool // indexers that the current command runner has restarted
+	ran   map[string]bool // indexers for which the simulated `pool upgrade --exec` has run the restart command
 	most  int             // maximum number of indexers that were down at the same time
-	exec  bool            // the operator's command restarts the indexers
-	// unheld allows indexers to be down without a hold, and publishers to move.
+	exec  bool            // whether the upgrade is started as with --exec, which runs the restart commands
+	// unheld disables the checks that an indexer is down only during a maintenance hold, and that no publisher moves.
 	unheld bool
 }
 
@@ -134,8 +134,8 @@ func (u *upgradeTest) launch() {
 	}
 }
 
-// tick advances the test by one second. Restarted indexers come back, all indexers are polled, and the task advances once. If command
-// is true, the command runner also gets a turn.
+// tick advances the test by one second. Indexers whose restart is over come back, all indexers are polled, and the upgrade task advances
+// once. If command is true, tick also runs the restart commands that are due.
 func (u *upgradeTest) tick(command bool) {
 	out := 0
 	for _, r := range u.nodes {
@@ -201,7 +201,7 @@ func (u *upgradeTest) begin() {
 	}
 }
 
-// states returns the state of the newest task, followed by the state of each step.
+// states returns the state of the assigner's newest task, such as an upgrade, followed by the state of each of the task's steps.
 func (u *upgradeTest) states() string {
 	all := u.operators.Requested()
 	if len(all) == 0 {
@@ -226,7 +226,7 @@ func (u *upgradeTest) until(state string) {
 	u.t.Fatalf("it is %q, want %q", u.states(), state)
 }
 
-// wait is like until, but does not run restart commands.
+// wait advances the test until u.states returns the given state. Unlike the method until, it runs no restart commands.
 func (u *upgradeTest) wait(state string) {
 	u.t.Helper()
 	for range 100 {
