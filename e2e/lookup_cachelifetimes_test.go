@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestOperatorsSetCacheLifetimes checks that the lifetimes of hits, denials and misses apply to every lookup route, that
-// they change when the settings are reloaded, and that 0 forbids caching.
+// TestOperatorsSetCacheLifetimes checks that the configured Cache-Control lifetimes of hits, denied lookups and misses apply to every
+// lookup route. The lifetimes must change when the settings are reloaded, and a lifetime of 0 must forbid caching.
 func TestOperatorsSetCacheLifetimes(t *testing.T) {
 	t.Parallel()
 	for _, daemon := range []string{"frontend", "indexer"} {
@@ -20,7 +20,7 @@ func TestOperatorsSetCacheLifetimes(t *testing.T) {
 	}
 }
 
-// testCacheLifetimes tests the named daemon, which is a frontend or a standalone indexer.
+// testCacheLifetimes runs the test against one daemon: "frontend", or "indexer" for a standalone indexer.
 func testCacheLifetimes(t *testing.T, daemon string) {
 	dir := workDir(t)
 	file := configFile{t, filepath.Join(dir, "signpost.yaml")}

@@ -22,10 +22,10 @@ import (
 
 const (
 	popularAds     = 2000
-	popularPadding = 700 // bytes of metadata, so that a stream exceeds the kernel's socket buffers
+	popularPadding = 700 // bytes of metadata per record, so that a streamed response overflows the kernel's socket buffers
 	leavers        = 50  // concurrent clients
-	// spareGoroutines is the number of goroutines that may remain, apart from those of idle connections between the frontend and
-	// the indexers. It allows for connections that are closing and polls in progress.
+	// spareGoroutines is the number of extra goroutines that may remain after the clients have left, not counting those of idle
+	// connections between the frontend and the indexers. It allows for connections that are closing and polls in progress.
 	spareGoroutines = 20
 	// grownAtMost is how much more memory a frontend may use after many disconnects than after a few complete requests. It allows for
 	// uncollected garbage. The limit for an indexer is givenMemory, its configured budget.
@@ -47,9 +47,9 @@ func popular(t testing.TB, n, padding int) (*chain, multihash.Multihash) {
 	return c, mh[0]
 }
 
-// TestDisconnectsFreeEverything checks that clients that disconnect leak no goroutines, connections or memory in a frontend and
-// its indexers. The clients disconnect before the response, within a header, in the middle of a stream or after it. There are
-// 1,000 clients, or 100,000 in a soak run.
+// TestDisconnectsFreeEverything checks that a frontend and its indexers leak no goroutines, connections or memory when clients
+// disconnect. The clients disconnect before the response, within a header, in the middle of a stream or after it. There are 1,000
+// clients, or 100,000 in a soak run.
 func TestDisconnectsFreeEverything(t *testing.T) {
 	t.Parallel()
 	clients := 1000
@@ -142,9 +142,9 @@ func (f *footprint) now(t *testing.T) use {
 	return use{metric(t, page, "go_goroutines "), metric(t, page, "process_open_fds "), procNumber(t, f.p, "status", "VmRSS:") << 10}
 }
 
-// settled waits until the process uses no more resources than before, except for idle connections between the frontend and its
-// indexers. There may be one such connection per concurrent client, with two goroutines each. If before is nil, settled waits
-// until the usage stops changing.
+// settled waits until the process uses no more goroutines and files than recorded in before. It allows for one idle connection between
+// the frontend and its indexers per concurrent client, with two goroutines each. If before is nil, settled waits until the usage stops
+// changing.
 func (f *footprint) settled(t *testing.T, before *use) (now use) {
 	t.Helper()
 	client.CloseIdleConnections()
@@ -171,15 +171,15 @@ type leaving struct {
 	addr    string
 	popular multihash.Multihash
 	few     []multihash.Multihash
-	often   int           // one in this many requests is for popular, which costs as much as thousands of other lookups
-	whole   func() error  // looks up popular
-	refused *atomic.Bool  // a lookup of popular has failed
-	begun   *atomic.Int64 // long responses that were abandoned after they had started
+	often   int           // one in this many requests is for the popular multihash, which costs as much as thousands of other lookups
+	whole   func() error  // looks up the popular multihash, and checks that all of its records arrive
+	refused *atomic.Bool  // set when a lookup of the popular multihash has failed
+	begun   *atomic.Int64 // counts the long responses that clients abandoned after they had started
 }
 
-// waves runs n clients in concurrent waves. If stay is true, they read their responses completely. Several concurrent long
-// responses can make an indexer so slow that the frontend avoids it for a second. In that case, the next wave waits until lookups
-// succeed again.
+// waves runs n clients in successive groups of concurrent clients. If stay is true, the clients read their responses completely.
+// Several concurrent long responses can make an indexer so slow that the frontend avoids it for a second. In that case, the next group
+// waits until lookups succeed again.
 func (l leaving) waves(t *testing.T, seed uint64, n int, stay bool) {
 	t.Helper()
 	for at := 0; at < n; at += leavers {
@@ -222,7 +222,7 @@ func (l leaving) request(random *rand.Rand) string {
 	return "GET " + path + " HTTP/1.1\r\nHost: x\r\nAccept: " + accept + "\r\n\r\n"
 }
 
-// ask runs one client. The connection must succeed, but the response is checked only if the client stays.
+// ask runs one client. The connection must succeed, but the response is checked only if the client reads all of it.
 func (l leaving) ask(random *rand.Rand, stay bool) error {
 	conn, err := net.DialTimeout("tcp", l.addr, patience)
 	if err != nil {
@@ -255,17 +255,17 @@ func (l leaving) ask(random *rand.Rand, stay bool) error {
 	switch {
 	case stay || how == 1: // disconnect after the response
 		return readAnswer(conn)
-	case how == 2: // before the response
+	case how == 2: // disconnect before the response
 		return nil
-	case how == 3: // in the middle of the response header
+	case how == 3: // disconnect in the middle of the response header
 		return l.read(conn, question, 1+random.Int64N(100))
-	case how == 4: // immediately after sending a second request
+	case how == 4: // disconnect immediately after sending a second request
 		if err := l.read(conn, question, 100); err != nil {
 			return err
 		}
 		_, _ = io.WriteString(conn, l.request(random))
 		return nil
-	default: // in the middle of the response, if it is long enough
+	default: // disconnect in the middle of the response, if it is long enough
 		err := l.read(conn, question, 1<<random.IntN(21))
 		if errors.Is(err, io.EOF) {
 			err = nil

@@ -22,7 +22,7 @@ import (
 const (
 	drainFor       = 2 * time.Second
 	drainClients   = 8
-	drainLookups   = 500 // lookups before, between and after the restarts
+	drainLookups   = 500 // the number of lookups to wait for before, between and after the restarts
 	balancerChecks = 100 * time.Millisecond
 )
 
@@ -116,7 +116,7 @@ type balancer struct {
 	client   *http.Client
 	turn     atomic.Int64
 	answered atomic.Int64
-	last     atomic.Int64 // responses after which the server closed the connection
+	last     atomic.Int64 // counts the responses after which the server closed the connection
 
 	mu   sync.Mutex
 	good []string

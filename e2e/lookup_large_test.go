@@ -15,14 +15,14 @@ import (
 
 const (
 	largeAds  = 3_000
-	largeLong = 14_000 // in a soak run
+	largeLong = 14_000 // replaces largeAds in a soak run
 	// The amounts by which a frontend's peak memory may grow for one NDJSON stream of all records, and for one JSON response.
 	largeStreamMemory = 64 << 20
 	largeJSONMemory   = 128 << 20
 )
 
-// TestLookupOfThousandsOfRecords checks that a frontend returns all records as NDJSON and JSON, and a hundred
-// through Delegated Routing, and that it needs little memory for them.
+// TestLookupOfThousandsOfRecords looks up a multihash that has thousands of records. A frontend must return all of them as NDJSON and
+// as JSON, using little memory. Through Delegated Routing, it must return only a hundred.
 func TestLookupOfThousandsOfRecords(t *testing.T) {
 	t.Parallel()
 	ads := largeAds
@@ -62,7 +62,7 @@ func TestLookupOfThousandsOfRecords(t *testing.T) {
 	if more := peakMemory(t, fe) - before; more > largeJSONMemory {
 		t.Errorf("JSON takes %d MiB, want %d at most", more>>20, largeJSONMemory>>20)
 	}
-	// Each record has different parameters, so none can be merged.
+	// Each record has different metadata, so Delegated Routing cannot merge any of them.
 	a := mustGet(t, base+"/routing/v1/providers/"+raw(mh).String(), asJSON)
 	var routed struct{ Providers []routingRecord }
 	if err := json.Unmarshal(a.body, &routed); err != nil || len(routed.Providers) != 100 || a.header.Get(find.HeaderLeftOut) != find.LeftUncounted {

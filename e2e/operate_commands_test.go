@@ -43,8 +43,8 @@ func TestAnnounceProbeReportsProblems(t *testing.T) {
 	}
 }
 
-// TestOperatorSeesAndResolvesPendingAds creates an ad with missing entries and a gap in the chain. The status command must report
-// them, skip must abandon them, and requeue must apply them after all.
+// TestOperatorSeesAndResolvesPendingAds creates a chain in which one ad is missing, and another ad's entries are missing. "status"
+// must report both ads, and "ad skip" must abandon them. Once the entries are available again, "ad requeue" must apply their ad.
 func TestOperatorSeesAndResolvesPendingAds(t *testing.T) {
 	t.Parallel()
 	ix := startIndexer(t, workDir(t), "indexer")
@@ -113,7 +113,7 @@ func TestOperatorSeesAndResolvesPendingAds(t *testing.T) {
 }
 
 // TestPublishExplainsWhyContentIsNotIndexed covers a common first attempt: a publisher on the same machine as an indexer that fetches
-// only from public addresses.
+// only from public addresses. The publish command must name the remedy, --allow-private.
 func TestPublishExplainsWhyContentIsNotIndexed(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -145,7 +145,7 @@ func TestHealthLocalFindsDaemons(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
 	ix := startIndexer(t, dir, "indexer")
-	// The command sees only this daemon, not those of other tests.
+	// Give the command a substitute for /proc that lists only this daemon, so that it does not find the daemons of other tests.
 	pid, proc := ix.cmd.Process.Pid, filepath.Join(dir, "proc")
 	if err := errors.Join(os.Mkdir(proc, 0o755), os.Symlink(fmt.Sprint("/proc/", pid), filepath.Join(proc, strconv.Itoa(pid)))); err != nil {
 		t.Fatal(err)

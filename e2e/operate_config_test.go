@@ -117,8 +117,8 @@ func TestReloadAtFrontendAndAssigner(t *testing.T) {
 	}
 }
 
-// TestReloadAtDevAndPublish checks that dev and publish reload their --config file on SIGHUP. Without such a file,
-// SIGHUP would terminate them.
+// TestReloadAtDevAndPublish checks that "signpost dev" and "signpost publish" reload their --config file on SIGHUP. Without such a
+// file, SIGHUP would terminate them.
 func TestReloadAtDevAndPublish(t *testing.T) {
 	dir := workDir(t)
 	file := configFile{t, filepath.Join(dir, "signpost.yaml")}

@@ -11,8 +11,9 @@ import (
 	"github.com/signpost-index/signpost/ingest/ipnisync"
 )
 
-// TestDevDemo runs the demo command, which publishes a real directory to a complete pool in one process, looks it up, fetches it
-// and exits. It then runs the command twice more on the same data: once with the same directory, and once with another.
+// TestDevDemo runs "signpost dev --demo", which publishes a real directory to a complete pool in one process, looks it up, fetches it
+// and exits. The test then runs the command twice more with the same data directory, first to publish the same content and then to
+// publish other content. Every run must succeed, and the daemons must keep their identities.
 func TestDevDemo(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -39,7 +40,7 @@ func TestDevDemo(t *testing.T) {
 	}
 }
 
-// checkDevReady checks that the ready line of dev describes every component of the pool.
+// checkDevReady checks that the ready line of "signpost dev" describes every component of the pool.
 func checkDevReady(t *testing.T, r readyLine) {
 	t.Helper()
 	if len(r.Indexers) != 2 || r.Assigner == nil || r.Frontend == nil {
@@ -77,8 +78,8 @@ func TestDevPoolAcceptsAddedIndexer(t *testing.T) {
 }
 
 // TestDevWithFollowReachesOnlyExplicitlyPrivateAddresses checks that "dev --follow" fetches from a private address only if the
-// announce states it explicitly. The test uses a DNS name that resolves to loopback. Redirects go through the same check, but a test
-// on loopback cannot exercise them.
+// announce contains that address literally. A DNS name that resolves to loopback must be refused. Redirects go through the same check,
+// but a test on loopback cannot exercise them.
 func TestDevWithFollowReachesOnlyExplicitlyPrivateAddresses(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

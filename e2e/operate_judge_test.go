@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestPublisherStateAgreesEverywhere checks that all pages and commands agree on the state of a publisher that is
-// pinned to a frozen indexer. The publisher is indexed until it publishes a new ad, then waiting, and indexed again after the
-// operator applies the remedy that the alarm suggests.
+// TestPublisherStateAgreesEverywhere checks that all pages and commands agree on the state of a publisher. The state starts as
+// "indexed", becomes "stopped" when the publisher is pinned to a frozen indexer, and becomes "waiting" when it publishes a new ad. It
+// is "indexed" again after the operator unpins the publisher, as "signpost health" suggests.
 func TestPublisherStateAgreesEverywhere(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

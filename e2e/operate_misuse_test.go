@@ -35,7 +35,7 @@ func TestMisuse(t *testing.T) {
 	cases := []struct {
 		name string
 		args []string
-		says string // must appear in the message
+		says string // text that must appear in the error message
 	}{
 		{"unknown command", []string{"launch"}, "launch"},
 		{"unknown flag", indexer("--nope"), "nope"},

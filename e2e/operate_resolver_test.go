@@ -47,7 +47,7 @@ func serveLoopbackName(t *testing.T, name string) string {
 				}}
 			}
 			if response, err := m.Pack(); err == nil {
-				_, _ = conn.WriteTo(response, from) // the client may have left
+				_, _ = conn.WriteTo(response, from) // fails only if the client has stopped waiting
 			}
 		}
 	}()

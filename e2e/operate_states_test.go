@@ -14,8 +14,8 @@ import (
 	"github.com/signpost-index/signpost/announce"
 )
 
-// awaitState waits until the provider page and signpost status contain the sentence, and the assigner lists the peer in
-// the given state.
+// awaitState waits until the provider page and the output of "signpost status" contain the given sentence, and the assigner lists the
+// peer in the given state.
 func (p *pool) awaitState(t *testing.T, id peer.ID, state, sentence string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%s is %s", id, state), func() error {
@@ -33,7 +33,7 @@ func containsText(text, want string) error {
 	return nil
 }
 
-// addFor publishes the multihash of a seed for another provider.
+// addFor appends an ad to c that names another peer as its provider. The ad has one multihash, which is derived from seed.
 func (c *chain) addFor(provider peer.ID, seed string) {
 	ad := c.ad(seed, c.entries(multihashes(seed, 1), 1)[0])
 	ad.Provider = provider.String()

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// received is a span as the receiver got it.
+// received is a trace span that the test's receiver has collected.
 type received struct {
 	service, name, trace, id, parent string
 }
@@ -64,8 +64,8 @@ func (r *receiver) take(batch *collector.ExportTraceServiceRequest) {
 	}
 }
 
-// chainOf returns the ID of a trace that contains the spans in path, each the parent of the next. An empty name in path matches
-// any span of the service.
+// chainOf returns the ID of a trace that contains the spans in path, where each span is the parent of the next. An element of path
+// with an empty name matches any span of its service.
 func (r *receiver) chainOf(path ...received) (trace string, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -91,8 +91,8 @@ func (r *receiver) chainOf(path ...received) (trace string, err error) {
 }
 
 // TestTracingCoversLookupAndSync checks that a lookup produces a single trace from the frontend to the indexer, despite the
-// multiplexed connection between them and regardless of the client's traceparent header. A sync must produce a single trace from
-// the session to the ad.
+// multiplexed connection between them. The frontend must not adopt the trace ID in the client's traceparent header. A sync must
+// produce a single trace that contains both the sync and the application of its ad.
 func TestTracingCoversLookupAndSync(t *testing.T) {
 	t.Parallel()
 	dir, to := workDir(t), startReceiver(t)

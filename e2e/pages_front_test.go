@@ -46,13 +46,13 @@ var longAddrs = []string{
 	"/ip6/2001:db8:85a3:1234:5678:8a2e:370:7334/udp/4001/quic-v1/webtransport/certhash/uEiAkH5a4DPGKUuOBjYw0CgwjvcJCJMD2K_1aluKR_tpevQ/certhash/uEiAfbgiymPP2_nX7Dgir8B4QkksjHp2lVuJZz0F79Be9JA",
 }
 
-// pageStory is a pool with content, and a browser.
+// pageStory is the fixture for tests of the front page: a pool with content, and a browser.
 type pageStory struct {
-	front       string // URL
+	front       string // the URL of the frontend
 	spare       *indexer
-	down        bool    // spare has been stopped
+	down        bool    // set once the spare indexer has been killed
 	held, other cid.Cid // held is indexed; other has no provider
-	popular     cid.Cid // has twelve providers
+	popular     cid.Cid // a CID that has twelve providers
 	providers   []string
 	browser     *browser
 	artefacts   string
@@ -208,8 +208,8 @@ func (s *pageStory) provider(t *testing.T) {
 	tb.stayedAt(s.front)
 }
 
-// copies clicks two copy buttons and checks that each confirms the copy. Before the second click, it removes the clipboard API,
-// which pages without TLS do not have.
+// copies clicks two copy buttons and checks that each confirms the copy. Before the second click, it removes the clipboard API, to
+// simulate a page that is served without TLS.
 func copies(tb *tab) {
 	tb.t.Helper()
 	tb.do("copy", chromedp.Evaluate[chromedp.Void](`void new MutationObserver(changes => {
@@ -271,7 +271,7 @@ func refusing(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = syscall.Close(fd) }) // the test no longer needs it
+	t.Cleanup(func() { _ = syscall.Close(fd) }) // a failure to close does not matter after the test
 	err = syscall.Bind(fd, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}})
 	at, nameErr := syscall.Getsockname(fd)
 	if err := errors.Join(err, nameErr); err != nil {
@@ -280,8 +280,8 @@ func refusing(t *testing.T) string {
 	return fmt.Sprintf("127.0.0.1:%d", at.(*syscall.SockaddrInet4).Port)
 }
 
-// startTwelve publishes one block to an indexer from twelve providers. Nine of them offer HTTP, and seven of those serve the block.
-// Five offer Bitswap, and one of those has the block. All addresses belong to the test.
+// startTwelve makes twelve providers advertise the same block to an indexer. Nine of them offer HTTP, and seven of those serve the
+// block. Five offer Bitswap, and one of those has the block. All of their addresses are local ports that the test controls.
 func (s *pageStory) startTwelve(t *testing.T, ix *indexer) {
 	block := []byte("everybody has this")
 	mh, err := multihash.Sum(block, multihash.SHA2_256, -1)
@@ -359,7 +359,8 @@ func (s *pageStory) twelve(t *testing.T) {
 		if strings.Contains(text, "11 of 11 checked: 7 have it now") {
 			return nil
 		}
-		if strings.Contains(text, "11 of 11 checked") && strings.Contains(text, "try again") { // an indexer was slow
+		// Retry if some checks did not finish because an indexer was slow.
+		if strings.Contains(text, "11 of 11 checked") && strings.Contains(text, "try again") {
 			tb.do("check all again", chromedp.Click(chromedp.CSS("#checks button")))
 		}
 		return errors.New(text)
@@ -375,7 +376,8 @@ func (s *pageStory) twelve(t *testing.T) {
 	tb.stayedAt(s.front)
 }
 
-// indexerHangs checks that a provider's page loads with the available information, and says that it is waiting for an indexer.
+// indexerHangs suspends an indexer. A provider's page must still load with the available information, and must say that it is waiting
+// for an indexer.
 func (s *pageStory) indexerHangs(t *testing.T) {
 	s.spare.hang()
 	defer s.spare.signal(syscall.SIGCONT)
@@ -393,7 +395,7 @@ func (s *pageStory) indexerHangs(t *testing.T) {
 	eventually(t, "the page completes itself", func() error {
 		ctx, cancel := context.WithTimeout(tb.ctx, patience)
 		defer cancel()
-		text, err := chromedp.Run(ctx, chromedp.Text(pageBody)) // fails while the page is replaced
+		text, err := chromedp.Run(ctx, chromedp.Text(pageBody)) // fails while the browser is reloading the page
 		if err == nil && !strings.Contains(text, "may know more did not respond.") {
 			err = errors.New(text)
 		}
@@ -454,8 +456,8 @@ func (s *pageStory) search(tb *tab, query string, status int64) {
 	s.searchBy(tb, s.link, query, status)
 }
 
-// searchBy repeats a search until the response has the given status. On a busy machine, the frontend may give up on a slow
-// indexer. The page then tells the user to try again, and so does searchBy.
+// searchBy repeats a search until the response has the given status. On a busy machine, the frontend may give up on a slow indexer.
+// The page then tells the user to try again, so searchBy retries.
 func (s *pageStory) searchBy(tb *tab, by manner, query string, status int64) {
 	tb.t.Helper()
 	eventually(tb.t, "an answer to "+query, func() error {
@@ -517,7 +519,7 @@ func sees(tb *tab, pattern string) {
 
 // layout holds measurements of a rendered page.
 type layout struct {
-	Window, Page     float64 // widths, CSS pixels
+	Window, Page     float64 // the widths of the window and of the page, in CSS pixels
 	Text             float64 // the smallest font size, CSS pixels
 	Contrast         float64 // the lowest contrast ratio
 	Faint            string  // the text with the lowest contrast

@@ -12,7 +12,7 @@ import (
 // TestHomePageListsTheIndex browses the providers of a standalone indexer, and of a pool with two replicas that follows it.
 func TestHomePageListsTheIndex(t *testing.T) {
 	t.Parallel()
-	const providers = 27 // two pages
+	const providers = 27 // enough to need a second page of the list
 	dir := workDir(t)
 	ix := startIndexer(t, dir, "standalone")
 	for n := 1; n <= providers; n++ {

@@ -22,7 +22,7 @@ const (
 	yesButton   = chromedp.CSS("#yes")
 )
 
-// poolPageStory is a pool with a publisher, and a browser.
+// poolPageStory is the fixture for tests of the pool page: a pool with one publisher, and a browser.
 type poolPageStory struct {
 	*pool
 	owner, other *indexer
@@ -58,7 +58,7 @@ func TestPoolPageInABrowser(t *testing.T) {
 	t.Run("the assigner is down", s.assignerDown)
 }
 
-// visit opens the page below base.
+// visit opens the pool page at the URL base, with the given query. It marks the document, so that later checks can detect a reload.
 func (s *poolPageStory) visit(tb *tab, base, query string) {
 	tb.t.Helper()
 	resp := tb.load("open the pool page", chromedp.Navigate(base+"/"+query))
@@ -68,7 +68,7 @@ func (s *poolPageStory) visit(tb *tab, base, query string) {
 	tb.do("mark the document", chromedp.Evaluate[chromedp.Void](`void (document.marked = true)`))
 }
 
-// alias returns the name of an indexer on the public page.
+// alias returns the name under which the public pool page shows an indexer, such as "indexer 1".
 func (s *poolPageStory) alias(ix *indexer) string {
 	return fmt.Sprint("indexer ", slices.Index(s.indexers, ix)+1)
 }
@@ -122,8 +122,8 @@ func (s *poolPageStory) asks(t *testing.T, args ...string) {
 	commandOK(t, append(append([]string{"pool"}, args...), "--admin", s.admin, "--admin-token-file", s.file)...)
 }
 
-// problem waits until the assigner reports an indexer in the given state. The top of the page must then match pattern within two
-// refreshes.
+// problem waits until the assigner reports an indexer in the given state. The list of problems at the top of the page must then match
+// pattern within two of the page's automatic refreshes.
 func (s *poolPageStory) problem(tb *tab, ix *indexer, state assigner.State, pattern string) {
 	tb.t.Helper()
 	eventually(tb.t, "the assigner knows that "+ix.name+" is "+string(state), func() error {
@@ -262,7 +262,7 @@ func (s *poolPageStory) operatorActs(t *testing.T) {
 	tb.stayedAt(s.admin)
 }
 
-// forged checks that requests that bypass the page and have no token are rejected.
+// forged sends admin requests directly, without the page and without a token, and checks that they are rejected.
 func (s *poolPageStory) forged(t *testing.T) {
 	t.Helper()
 	for _, path := range []string{"freeze", "drain"} {
@@ -304,7 +304,7 @@ func (s *poolPageStory) publisherIsFound(t *testing.T) {
 }
 
 // faultsAreTold checks that the page reports an indexer that is dead, and an indexer that rejects the assigner's token. It causes
-// these faults in the drained indexer, which later subtests do not need.
+// these faults in s.other, which later subtests do not need.
 func (s *poolPageStory) faultsAreTold(t *testing.T) {
 	tb := s.browser.open(t)
 	s.visit(tb, s.announce, "")
@@ -323,8 +323,8 @@ func (s *poolPageStory) faultsAreTold(t *testing.T) {
 	tells(tb, `(?is)`+hostport(s.other.Admin)+` refuses the assigner.*What to do.*token-file`)
 }
 
-// assignerDown checks that the page keeps its content after the assigner dies, and shows since when it is stale. It must be the
-// last subtest.
+// assignerDown kills the assigner, so it must be the last subtest. The page must keep its content, and show when the assigner last
+// responded.
 func (s *poolPageStory) assignerDown(t *testing.T) {
 	tb := s.browser.open(t)
 	s.visit(tb, s.announce, "")

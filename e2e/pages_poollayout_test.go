@@ -145,7 +145,8 @@ func checkPoolPage(tb *tab, width float64) layout {
 	return checkLayout(tb, width)
 }
 
-// measureFinish lists charts that lack a time axis or are not aligned with their neighbors, and buttons inside text.
+// measureFinish is a script that lists visual defects: charts that lack a time axis or are not aligned with their neighbors, and
+// buttons inside running text.
 const measureFinish = `(() => {
 	const faults = [], bottoms = new Map();
 	for (const chart of document.querySelectorAll("figure.spark")) {

@@ -29,7 +29,7 @@ type troubledPool struct {
 	*pool
 	filling, hung *indexer
 	chains        []*chain
-	prometheus    string // URL
+	prometheus    string // the URL of the Prometheus server
 }
 
 func startTroubledPool(t *testing.T) *troubledPool {
@@ -60,11 +60,11 @@ func (p *troubledPool) work(t *testing.T) {
 		p.chains, keys = append(p.chains, c), append(keys, raw(mhs[0]).String())
 	}
 	for _, key := range keys {
-		repeat(t, 250*time.Millisecond, func(int) { _, _ = get(p.frontend+"/cid/"+key, "") }) // some are expected to fail
+		repeat(t, 250*time.Millisecond, func(int) { _, _ = get(p.frontend+"/cid/"+key, "") }) // some lookups are expected to fail
 	}
 }
 
-// repeat calls do periodically until the test ends.
+// repeat calls the function do at the given interval until the test ends.
 func repeat(t *testing.T, every time.Duration, do func(n int)) {
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -76,8 +76,8 @@ func repeat(t *testing.T, every time.Duration, do func(n int)) {
 	t.Cleanup(running.Wait)
 }
 
-// trouble fills up one indexer. The publisher "Gone Storage" announces an ad and dies, and "Example Storage" then starts to
-// serve a long backlog slowly.
+// trouble causes three problems. One indexer gets content until its quota fills up, the publisher "Gone Storage" announces an ad but
+// is offline, and the publisher "Example Storage" serves a long backlog slowly.
 func (p *troubledPool) trouble(t *testing.T) {
 	busy, gone, slow := p.chains[1], p.chains[0], p.chains[3]
 	repeat(t, time.Second, func(n int) {
@@ -121,7 +121,7 @@ func startPrometheus(t *testing.T, dir string, daemons ...string) string {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test's context kills it
+	t.Cleanup(func() { _ = cmd.Wait() }) // Prometheus is killed when the test's context is canceled
 	return "http://" + at
 }
 
@@ -198,7 +198,9 @@ func TestScreensAnswerTheFourQuestions(t *testing.T) {
 			}
 		}
 		told := command(t, "health", p.admin).stdout
-		verdict, _, _ := strings.Cut(told, ";") // critical because lookups fail; also a warning if the quota is near
+		// The verdict is the summary before the first semicolon. It counts a critical problem because lookups fail, and also a warning
+		// if the filling indexer is near its quota.
+		verdict, _, _ := strings.Cut(told, ";")
 		warnings := fmt.Sprint(strings.Count(verdict, "warning"))
 		says("the page", read(tb, "text", chromedp.Text(pageBody)), `(?m)^`+verdict+`$`,
 			`Time until full\s+\d.*\s+for `+filling+`.*\s+entire pool: (in|not within) `,

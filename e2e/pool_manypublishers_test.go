@@ -68,7 +68,7 @@ func TestHandoffOfManyPublishersWithinAMinute(t *testing.T) {
 	none.mustFind(t, to.Find, "at the new owner, which holds nothing")
 }
 
-// untilHas waits until the indexer reports a role for exactly n publishers, and the predicate is returns true for every role.
+// untilHas waits until the indexer reports a role, such as owner, for exactly n publishers, and every role satisfies the predicate.
 func (ix *indexer) untilHas(t *testing.T, n int, is func(admin.PublisherRole) bool) {
 	t.Helper()
 	tick := time.NewTicker(200 * time.Millisecond)

@@ -10,7 +10,8 @@ import (
 )
 
 // startRestarted starts a pool with two indexers and two replicas, an assigner, and four frontends. Two frontends have the index
-// secret, and keep their fingerprints in memory and on disk respectively. The other two do not have the secret.
+// secret, with which they keep fingerprints of the indexers' multihashes, one in memory and one on disk. The other two frontends do
+// not have the secret.
 func startRestarted(t *testing.T) (p *pool, frontends []string) {
 	t.Helper()
 	dir := workDir(t)
@@ -40,7 +41,7 @@ func startRestarted(t *testing.T) (p *pool, frontends []string) {
 	return p, frontends
 }
 
-// settled waits until all frontends answer a miss with a complete 404.
+// settled waits until all frontends answer a miss with 404, which shows that they can reach enough indexers.
 func settled(t *testing.T, frontends []string) {
 	t.Helper()
 	for _, base := range frontends {
@@ -63,7 +64,7 @@ func TestGracefulShutdownIsBounded(t *testing.T) {
 	}
 	settled(t, frontends)
 	first.launch()
-	first.signal(syscall.SIGTERM) // during startup
+	first.signal(syscall.SIGTERM) // the signal arrives while the indexer is still starting
 	<-first.exited
 	first.restart()
 	settled(t, frontends)

@@ -52,8 +52,8 @@ func TestPublishRestoresBackup(t *testing.T) {
 	}
 	run("new", writeTree(t, dir, 3))
 
-	// The owner freezes, and the publisher restores its backup again. The other indexer then continues from an advertisement that
-	// is no longer in the chain.
+	// Freeze the publisher's owner, and restore the publisher's backup again. The other indexer takes over, and must continue from an
+	// advertisement that is no longer in the chain.
 	pub := spawn(t, dir, "publisher", publishArgs(data, listen, p.announce, p.frontend)...)
 	pub.event("indexed")
 	if told := pub.events("behind"); len(told) > 0 {

@@ -25,7 +25,7 @@ func TestPublishProviderWeek(t *testing.T) {
 		running = spawn(t, dir, "publisher", publishArgs(data, at, ix.Ingest, ix.Find)...)
 		running.event("waiting")
 	}
-	roots := make(map[string]string) // keyed by the folder's content
+	roots := make(map[string]string) // maps each version of the folder's content to its root CID
 	root := regexp.MustCompile(`root (baf\w+)`)
 	cron := func(content string) {
 		t.Helper()
@@ -39,7 +39,7 @@ func TestPublishProviderWeek(t *testing.T) {
 		}
 		roots[content] = m[1]
 	}
-	// The function only checks that the folder's current content can be fetched, and that its earlier content cannot.
+	// This helper checks that the given version of the folder's content can be fetched, and that no other version can.
 	only := func(day, content string) {
 		t.Helper()
 		for other, cid := range roots {
@@ -87,7 +87,7 @@ func TestPublishProviderWeek(t *testing.T) {
 
 	running.stop()
 	copyTo(data, backup)
-	data, at = backup, freeAddr(t) // another machine
+	data, at = backup, freeAddr(t) // simulate a move to another machine
 	serve()
 	only("on another machine", "thursday")
 

@@ -43,7 +43,7 @@ func TestPublishRestartContinuesChain(t *testing.T) {
 		} else if serving["id"] != id {
 			t.Errorf("run %d: identity %s, in the first %s", n, serving["id"], id)
 		}
-		if n == 3 { // nothing new
+		if n == 3 { // the last run publishes the same content again, so the head must not change
 			if head != ads[2] || added["unchanged"] != true {
 				t.Errorf("run %d: head %s, unchanged %v; want still %s", n, head, added["unchanged"], ads[2])
 			}

@@ -11,8 +11,8 @@ import (
 	"github.com/signpost-index/signpost/assigner"
 )
 
-// losePostings stops an indexer, corrupts its postings on disk, and repairs the store. Afterwards, the indexer lacks some
-// postings and reports that loss.
+// losePostings stops an indexer, corrupts its postings (the stored index entries) on disk, and repairs the store. Afterwards, the
+// indexer lacks some postings and reports that loss.
 func losePostings(t *testing.T, ix *indexer) {
 	t.Helper()
 	commandOK(t, "store", "compact", "--admin", ix.Admin)
@@ -31,7 +31,7 @@ func losePostings(t *testing.T, ix *indexer) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for n := range 64 { // in the middle, where postings are
+	for n := range 64 { // corrupt the middle of the table, which holds postings rather than table metadata
 		b[len(b)/2+n] ^= 0x55
 	}
 	if err := os.WriteFile(largest, b, 0o600); err != nil {
@@ -44,9 +44,8 @@ func losePostings(t *testing.T, ix *indexer) {
 	}
 }
 
-// TestReindexRestoresContentLostInRepair reindexes a pool in which both indexers have lost postings. They must be
-// reindexed one at a time and marked as complete, although the assigner is killed during the first reindex. Afterwards, both must
-// find every multihash.
+// TestReindexRestoresContentLostInRepair reindexes a pool in which both indexers have lost postings. The indexers must be reindexed one at
+// a time and marked as complete, even though the assigner is killed during the first reindex. Afterwards, both must find every multihash.
 func TestReindexRestoresContentLostInRepair(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

@@ -27,14 +27,15 @@ func damageFiles(t *testing.T, ix *indexer, pattern string) {
 	}
 }
 
-// TestDamagedStoreIsReplaced damages the rows of one replica of a dead publisher. The indexer must get its content back without
-// an operator or a supervisor.
+// TestDamagedStoreIsReplaced damages the rows database of one of two indexers that have the content of a dead publisher. The indexer
+// must get that content back from the other replica, without help from an operator or a process supervisor.
 func TestDamagedStoreIsReplaced(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(*testing.T, *indexer){
 		"while it runs": func(t *testing.T, ix *indexer) {
 			damageFiles(t, ix, "rows/*.sst")
-			command(t, "store", "check", "--admin", ix.Admin) // the check fails, or the indexer's restart interrupts it
+			// The exit code is ignored: the check either fails or is interrupted by the indexer's restart.
+			command(t, "store", "check", "--admin", ix.Admin)
 		},
 		"while it is stopped": func(t *testing.T, ix *indexer) {
 			ix.stop()

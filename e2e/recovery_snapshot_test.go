@@ -24,7 +24,7 @@ func TestDestroyedNodeIsRestored(t *testing.T) {
 	restoreStory(t, dir, filepath.Join(dir, "place"))
 }
 
-// TestDestroyedNodeIsRestoredFromABucket is like TestDestroyedNodeIsRestored with an S3 server.
+// TestDestroyedNodeIsRestoredFromABucket is like TestDestroyedNodeIsRestored, but stores the snapshots on an S3 server.
 func TestDestroyedNodeIsRestoredFromABucket(t *testing.T) {
 	t.Parallel()
 	backend := s3mem.New()

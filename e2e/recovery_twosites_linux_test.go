@@ -57,8 +57,8 @@ func (p *netPool) startSite(name string, assignerFlags ...string) netSite {
 	return s
 }
 
-// TestSecondSite follows "Start a second site" in doc/manual/follow.md. With SIGNPOST_SOAK=1, the partition lasts ten
-// minutes.
+// TestSecondSite runs the procedure "Start a second site" from doc/manual/follow.md. The second site must catch up with the first
+// after a network partition, and keep working after the first is lost. With SIGNPOST_SOAK=1, the partition lasts ten minutes.
 func TestSecondSite(t *testing.T) {
 	t.Parallel()
 	needNamespaces(t)
@@ -100,7 +100,7 @@ func TestSecondSite(t *testing.T) {
 	orphaned := publish(first, leaving, "orphaned")
 	gone.Store(true)
 
-	// All traffic between the sites passes through link.
+	// All traffic between the sites passes through the machine named "link".
 	link := p.addMachine("link")
 	bucket := "s3://sites/first?endpoint=" + link.serve(distant(newSitesBucket(t)))
 	target, err := url.Parse(first.frontend.url(netFindPort))

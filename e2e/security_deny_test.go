@@ -39,7 +39,7 @@ func (f *denyFile) set(lines ...string) {
 	}
 }
 
-// denies waits until base denies lookups of key with the given reason.
+// denies waits until the server at base denies lookups of key with the given reason.
 func denies(t testing.TB, base string, key cid.Cid, reason string) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%s denied for %q", key, reason), func() error {
@@ -56,7 +56,7 @@ func denies(t testing.TB, base string, key cid.Cid, reason string) {
 	})
 }
 
-// finds waits until base returns a complete response with results for key.
+// finds waits until the server at base returns a complete response with results for key.
 func finds(t testing.TB, base string, key cid.Cid) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("%s found at %s", key, base), func() error {
@@ -68,9 +68,9 @@ func finds(t testing.TB, base string, key cid.Cid) {
 	})
 }
 
-// TestDenylistIsLive adds a takedown to one of two indexers that have the same content. The pool must enforce it within five
-// seconds, without a restart. If the file later becomes invalid, the denials must remain in effect. The frontend's own denylist
-// must work too.
+// TestDenylistIsLive adds a multihash to the denylist of one of two indexers that have the same content. Without a restart, that
+// indexer must deny the multihash within five seconds, and the frontend must then deny it too. If the file later becomes invalid, the
+// denials must remain in effect. The frontend's own denylist must also work.
 func TestDenylistIsLive(t *testing.T) {
 	// This test is not parallel, because it checks a time limit.
 	dir := workDir(t)
@@ -150,8 +150,8 @@ func TestDenylistIsLive(t *testing.T) {
 	}
 }
 
-// goneOrEnded returns nil if key is denied. A stream may already have started with another indexer's results, in which case the
-// denial is in its trailer.
+// goneOrEnded returns nil if lookups of key are denied. A streamed response may already have started with another indexer's results,
+// in which case the denial is in its HTTP trailer.
 func goneOrEnded(base string, key cid.Cid, reason string) error {
 	for _, accept := range []string{asJSON, asNDJSON} {
 		a, err := get(base+"/cid/"+key.String(), accept)
@@ -166,7 +166,7 @@ func goneOrEnded(base string, key cid.Cid, reason string) error {
 	return nil
 }
 
-// TestDevHasADenylist checks that the denylist of dev applies to its frontend and all of its indexers.
+// TestDevHasADenylist checks that the denylist of "signpost dev" applies to its frontend and all of its indexers.
 func TestDevHasADenylist(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)

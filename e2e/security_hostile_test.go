@@ -19,18 +19,19 @@ const (
 	hostileHonest  = 50 // the number of honest publishers, and of hostile ones
 	hostileAdMhs   = 2000
 	hostilePause   = 200 * time.Millisecond // the interval between a hostile publisher's announces
-	hostileStores  = 128 << 20              // --store-memory and --ingest-memory of startIndexer
+	hostileStores  = 128 << 20              // the value that startIndexer passes to --store-memory and --ingest-memory
 	hostileAskers  = 4
 	hostileSeconds = 3
-	hostileLong    = 60 // seconds in a soak run
+	hostileLong    = 60 // replaces hostileSeconds in a soak run
 )
 
 // TestHostilePublishersDoNotSlowHonestOnes runs fifty honest publishers that each publish one ad per second, alongside fifty
 // hostile ones that hang, trickle, flood or serve invalid data. All honest ads must be indexed, and the indexer must stay within
 // its memory budget.
 //
-// A soak run, which requires a quiet machine, also compares the indexing lag with that of a run without hostile publishers. It
-// excludes each publisher's first ad, because all publishers that have never served a valid head share one set of limits.
+// A soak run, which requires a quiet machine, also compares the indexing lag with that of a run without hostile publishers. The
+// comparison excludes each publisher's first ad, because until a publisher has served a valid head, it shares one set of limits with
+// all other unknown publishers, including the hostile ones.
 func TestHostilePublishersDoNotSlowHonestOnes(t *testing.T) {
 	s := &hostileStory{t: t, seconds: hostileSeconds}
 	if soak() {
@@ -57,7 +58,8 @@ type hostileStory struct {
 	honest  []*steady
 }
 
-// run makes the honest publishers publish to a new indexer, and returns the lags of all ads except each publisher's first.
+// run makes the honest publishers publish to a new indexer. It returns the time from announce to indexed for every ad except each
+// publisher's first.
 func (s *hostileStory) run(name string, attack func(ingest string)) []time.Duration {
 	s.t.Helper()
 	ix := startIndexer(s.t, workDir(s.t), "indexer", "--freeze-at", "-1")
@@ -118,7 +120,7 @@ func newSteady(t *testing.T, n, ads int) *steady {
 	return p
 }
 
-// run publishes and announces one ad per second, starting at the time first.
+// run publishes and announces one ad per second. The parameter first is the time of the first announce.
 func (p *steady) run(ctx context.Context, ingest string, first time.Time, book *lagBook) error {
 	sender := announce.NewSender(client)
 	for k, ad := range p.ads {
@@ -184,7 +186,7 @@ func (b *lagBook) waiting() (ads []cid.Cid) {
 	return ads
 }
 
-// follow polls the status of the pending ads until the time end has passed and all ads are indexed.
+// follow polls the status of the pending ads. It returns once the given end time has passed and all ads are indexed.
 func (b *lagBook) follow(t *testing.T, ingest string, end time.Time) {
 	t.Helper()
 	tick := time.NewTicker(pollEvery)

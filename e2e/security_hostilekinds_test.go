@@ -23,9 +23,9 @@ import (
 
 const (
 	hostileChainAds = 3000 // ads per long chain
-	// hostileChains is the maximum number of long chains per publisher. After the last, the publisher serves the first again.
+	// hostileChains is the maximum number of long chains per publisher. After serving its last chain, a publisher starts over.
 	hostileChains  = 10
-	hostileNothing = 4 // ads per second whose entries are a large empty block
+	hostileNothing = 4 // the number of ads per second that largeNothing publishes
 )
 
 // hostile is a malicious publisher.
@@ -67,7 +67,7 @@ func (h *hostile) run(ctx context.Context, ingest string, first time.Duration) {
 // one publishes a single ad of one chunk.
 func (h *hostile) one() { h.c.add("one", multihashes(h.c.id.String(), 10)) }
 
-// serve serves f until the test ends, at which point the quit channel is closed.
+// serve handles the publisher's HTTP requests with f. The quit channel that f receives is closed when the test ends.
 func (h *hostile) serve(f func(w http.ResponseWriter, r *http.Request, quit <-chan struct{})) {
 	quit := make(chan struct{})
 	h.c.addr = h.c.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { f(w, r, quit) }))
@@ -201,7 +201,7 @@ var bomb = sync.OnceValue(func() []byte {
 func gzipBomb(_ testing.TB, h *hostile, _ int) {
 	h.blocks(func(w http.ResponseWriter, _ *http.Request, _ <-chan struct{}) {
 		w.Header().Set("Content-Encoding", "gzip")
-		_, _ = w.Write(bomb()) // the client disconnects early
+		_, _ = w.Write(bomb()) // an error is expected, because the indexer disconnects early
 	})
 }
 

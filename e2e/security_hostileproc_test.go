@@ -16,8 +16,8 @@ import (
 	"time"
 )
 
-// hostileEnv is the environment variable that makes this test binary run hostile publishers. Its value is their number and the
-// duration in seconds, such as "50/6".
+// hostileEnv is the environment variable that makes this test binary run hostile publishers. Its value is the number of publishers and
+// the duration in seconds, such as "50/6".
 const hostileEnv = "SIGNPOST_E2E_HOSTILE"
 
 // hostileCrowd is a separate process that runs the hostile publishers. It has the lowest scheduling priority, because real
@@ -88,7 +88,8 @@ func runHostiles(spec string) int {
 		fmt.Fprintln(os.Stderr, err)
 		return 2
 	}
-	const own = "127.0.0.2:0" // a separate loopback address (see serveAt), available by default on Linux
+	// Serve from a separate loopback address, because publishers at the same address share a limit. Linux provides this address by default.
+	const own = "127.0.0.2:0"
 	if ln, err := net.Listen("tcp", own); err == nil {
 		_ = ln.Close()
 		serveAt = own

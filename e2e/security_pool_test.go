@@ -209,7 +209,8 @@ func TestSecurePool(t *testing.T) {
 	t.Run("secrets", p.testSecrets)
 }
 
-// moves drains the indexer that has the content of root, whose publisher has exited, and checks that the other indexer receives it.
+// moves drains the indexer that has the content with the given root CID, and checks that the other indexer receives that content. The
+// publisher has already exited, so the content must come from the drained indexer.
 func (p *securePool) moves(root string) {
 	p.t.Helper()
 	c, from, to := p.ca.client(""), p.indexers[0], p.indexers[1]
@@ -390,7 +391,7 @@ func (p *securePool) testAudit(t *testing.T) {
 	}
 }
 
-// testSecrets checks that nothing a daemon writes contains a token, a private key or the index secret.
+// testSecrets checks that the daemons' logs, the audit logs and the output of "config show" contain no token or private key.
 func (p *securePool) testSecrets(t *testing.T) {
 	secrets := map[string][]byte{"operator's token": []byte(operatorToken), "viewer's token": []byte(viewerToken), "late token": []byte(lateToken)}
 	for _, name := range []string{"indexer-1.key", "assigner.key", "frontend.key"} {
@@ -479,7 +480,7 @@ func refusesEndlessHeader(addr string) error {
 		line := "X-Filler: " + strings.Repeat("a", 1000) + "\r\n"
 		for range 200 {
 			if _, err := io.WriteString(conn, line); err != nil {
-				return // the server has rejected it
+				return // the server has rejected the oversized header and closed the connection
 			}
 		}
 	}()
@@ -494,7 +495,8 @@ func refusesEndlessHeader(addr string) error {
 	return nil
 }
 
-// mostBody exceeds the largest body that any listener reads, plus the data in transit.
+// mostBody is the number of bytes after which a server must have stopped reading a request body. It exceeds the largest body that any
+// listener accepts, plus the data that can be in transit.
 const mostBody = 24 << 20
 
 // refusesEndlessBody sends an endless body, and returns an error unless the server stops reading it.

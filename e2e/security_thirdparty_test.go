@@ -24,9 +24,9 @@ type victim struct {
 	want    index
 	addrs   []multiaddr.Multiaddr // the provider's addresses, as the indexer lists them
 	next    int                   // number of the next honest ad
-	removed *schema.Advertisement // its genuine removal of "removed"
-	content *schema.Advertisement // its genuine ad that added "removed", since superseded
-	adCID   cid.Cid               // the CID of the content ad
+	removed *schema.Advertisement // the victim's genuine ad that removed the context "removed"
+	content *schema.Advertisement // the victim's earlier genuine ad that added that context
+	adCID   cid.Cid               // the CID of the ad in the field content
 }
 
 func newVictim(t *testing.T, ix *indexer) *victim {
@@ -71,8 +71,7 @@ func (v *victim) listed() []multiaddr.Multiaddr {
 	return info.AddrInfo.Addrs
 }
 
-// unharmed checks that nothing has changed, and that the victim can still
-// publish.
+// unharmed checks that the victim's indexed content, addresses and publisher are unchanged, and that the victim can still publish.
 func (v *victim) unharmed() {
 	v.t.Helper()
 	v.want.mustFind(v.t, v.ix.Find, "after the attack")
@@ -241,8 +240,8 @@ func TestThirdPartyChangesNothing(t *testing.T) {
 	}
 }
 
-// announceStalled creates v's next ad and announces it before v does, with the given publisher ID and the address of c. Requests
-// for the head of c then stall.
+// announceStalled creates the victim's next ad and announces it before the victim does, with the given publisher ID and the address of
+// the attacker's chain c. Requests for c's head then stall. The returned channel is closed when the first one arrives.
 func announceStalled(v *victim, c *chain, publisher peer.ID) (reached <-chan struct{}) {
 	v.t.Helper()
 	v.honest()
@@ -270,8 +269,8 @@ func signed(c *chain, ad schema.Advertisement) schema.Advertisement {
 	return ad
 }
 
-// rejects appends a valid ad to c's chain, announces it, and waits until it is indexed. It then checks that the indexer has rejected
-// the earlier ad with the CID bad.
+// rejects checks that the indexer rejects the ad whose CID is given in bad, which must already be in c's chain. It first appends a
+// valid ad, announces it, and waits until that ad is indexed.
 func (c *chain) rejects(ix *indexer, bad cid.Cid) {
 	c.t.Helper()
 	good := c.add("the attacker's own", multihashes("own", 5))
@@ -319,14 +318,15 @@ func (c *chain) copyBlock(v *victim, link cid.Cid) []byte {
 	return block
 }
 
-// mirrors serves a copy of v's chain as c's chain, with ad as its head. The ad carries v's signature.
+// mirrors makes c serve a copy of the victim's chain with ad as its head, and waits until the indexer has synced it. The ad carries
+// the victim's signature.
 func (c *chain) mirrors(v *victim, ad schema.Advertisement) {
 	c.t.Helper()
 	c.copyOf(v)
 	c.deals(v.ix, c.pushRaw(ad))
 }
 
-// deals announces c's head, which is ad, and waits until the indexer has finished the sync.
+// deals announces c's head, and waits until the indexer has finished the sync. It then logs the status of ad, the CID of that head.
 func (c *chain) deals(ix *indexer, ad cid.Cid) {
 	c.t.Helper()
 	before := c.heads.Load()
@@ -344,8 +344,8 @@ func (c *chain) deals(ix *indexer, ad cid.Cid) {
 	c.t.Logf("the indexer about the attacker's ad: %+v", st)
 }
 
-// withExtended returns the ad with c added as an extended provider. It also adds the entry for the ad's own provider that the
-// specification requires, although only that provider could sign it validly.
+// withExtended returns the ad with c added as an extended provider. The specification also requires an entry for the ad's own
+// provider, so withExtended adds one, although it cannot sign that entry validly.
 func withExtended(ad schema.Advertisement, c *chain) schema.Advertisement {
 	ad.ExtendedProvider = &schema.ExtendedProvider{Providers: []schema.Provider{
 		{ID: ad.Provider, Addresses: ad.Addresses, Signature: ad.Signature},
@@ -412,7 +412,7 @@ func TestBadAdsAreRejectedAndChainContinues(t *testing.T) {
 		}
 		verdict := "rejected"
 		if name == "entries that are not there" {
-			verdict = "pending" // it stays pending for 6 hours
+			verdict = "pending" // an ad with missing entries is rejected only after 6 hours
 		}
 		if st.Indexed || st.Verdict != verdict || st.Reason == "" {
 			t.Errorf("%s: %+v, want it %s with a reason", name, st, verdict)

@@ -24,11 +24,11 @@ import (
 const (
 	installPage = "../doc/manual/install.md"
 	netPoolPort = 3002
-	// invisibleAfter is how long clients may notice the loss of a machine.
+	// invisibleAfter is how long lookups may fail after the loss of a machine.
 	invisibleAfter = 5 * time.Second
 )
 
-// servedPool runs the commands of installPage on the machines of a network. It is a loadTarget.
+// servedPool is a pool that is set up by running the commands of installPage on the machines of a test network. It implements loadTarget.
 type servedPool struct {
 	*testNetwork
 	followed *netDaemon // stands in for the public index
@@ -65,7 +65,7 @@ func (p *servedPool) shell(m *netMachine, block string, other *netMachine) []str
 	return []string{"-euc", fmt.Sprintf("PATH=%s:$PATH; mkdir -p %[2]s; cd %[2]s; %s", filepath.Dir(signpost), p.home(m), block)}
 }
 
-// run runs a block to completion, and returns its output.
+// run runs a code block of installPage to completion on a daemon's machine, and returns its output.
 func (p *servedPool) run(on *netDaemon, block string, other *netMachine) (string, error) {
 	cmd := exec.Command("ip", append([]string{"netns", "exec", on.namespace, "sh"}, p.shell(on.netMachine, block, other)...)...)
 	cmd.Env = cleanEnv()
@@ -76,7 +76,7 @@ func (p *servedPool) run(on *netDaemon, block string, other *netMachine) (string
 	return string(out), nil
 }
 
-// serve starts the daemon of a block, and sends it lookups once it is ready.
+// serve runs a code block of installPage that starts a daemon on m. Once the daemon is ready, clients start to send it lookups.
 func (p *servedPool) serve(m *netMachine, block string, other *netMachine) *netDaemon {
 	p.t.Helper()
 	proc := m.spawn("sh", p.shell(m, "exec "+block, other)...)
@@ -122,7 +122,7 @@ func (p *servedPool) destroy(d *netDaemon) time.Time {
 	return at
 }
 
-// awaitRedundancy waits until the pool is healthy, says that it would survive a failure, and has two assigners.
+// awaitRedundancy waits until the pool reports that it is healthy, would survive a failure, and has a standby assigner.
 func (p *servedPool) awaitRedundancy(at *netDaemon) {
 	p.t.Helper()
 	within(p.t, 2*patience, "the pool is redundant", func() error {
@@ -271,7 +271,7 @@ func startCapture(n *testNetwork) *capture {
 		}
 	})
 	c.stop = func() {
-		_ = socket.Close() // the second call fails
+		_ = socket.Close() // fails harmlessly if stop is called twice
 		reading.Wait()
 	}
 	n.t.Cleanup(c.stop)
@@ -285,7 +285,7 @@ func (c *capture) add(packet []byte) {
 		return
 	}
 	segment := packet[4*(packet[0]&15):]
-	port := min(binary.BigEndian.Uint16(segment), binary.BigEndian.Uint16(segment[2:])) // the client's port is higher
+	port := min(binary.BigEndian.Uint16(segment), binary.BigEndian.Uint16(segment[2:])) // the lower port is the server's
 	payload := segment[4*(segment[12]>>4):]
 	c.bytes[port] += len(payload)
 	if slices.ContainsFunc(plaintextMarks, func(mark string) bool { return bytes.Contains(payload, []byte(mark)) }) {
@@ -294,7 +294,7 @@ func (c *capture) add(packet []byte) {
 }
 
 // checkEncrypted checks that the pool port has carried traffic, but no plaintext. To prove that the capture can detect plaintext, it
-// also requires some on the public port.
+// also checks that plaintext was seen on the public port.
 func (c *capture) checkEncrypted(t *testing.T) {
 	t.Helper()
 	c.stop()

@@ -40,7 +40,7 @@ func (s *served) joinFlags() []string {
 	return []string{"--join", s.Pool, "--token-file", s.tokenFile()}
 }
 
-// awaitOutput waits until the output of a command with this member's --data contains all of the texts.
+// awaitOutput repeatedly runs the signpost command in line with this member's --data, until the output contains all of the texts.
 func (s *served) awaitOutput(t testing.TB, line string, texts ...string) {
 	t.Helper()
 	eventually(t, "the output of "+line, func() error {
@@ -54,7 +54,7 @@ func (s *served) awaitOutput(t testing.TB, line string, texts ...string) {
 	})
 }
 
-// publishAndFind publishes new content, and waits until it is found at the same URL.
+// publishAndFind announces new content to url, and waits until lookups at that URL find it.
 func publishAndFind(t testing.TB, url, name string) *ledger {
 	t.Helper()
 	b := newLedger(t, name)
@@ -96,7 +96,7 @@ func TestServeOpensTheDataOfAStandaloneIndexer(t *testing.T) {
 			t.Errorf("%s has status %d, and no health conditions", path, a.status)
 		}
 	}
-	if out := command(t, "health").stdout; !strings.Contains(out, s.Pool) { // it also finds the daemons of other tests
+	if out := command(t, "health").stdout; !strings.Contains(out, s.Pool) { // the output may also list the daemons of other tests
 		t.Errorf("signpost health without arguments does not list %s:\n%s", s.Pool, out)
 	}
 
@@ -192,7 +192,8 @@ func TestServeRefusesToJoin(t *testing.T) {
 	}
 }
 
-// TestServeMachinesStartInAnyOrder starts a machine before the one that it joins, and later restarts a member without any peer.
+// TestServeMachinesStartInAnyOrder starts a machine while the member that it joins through is down. The machine must wait, and join
+// when that member starts. Later it must restart and serve lookups while no other member is running.
 func TestServeMachinesStartInAnyOrder(t *testing.T) {
 	t.Parallel()
 	dir := workDir(t)
@@ -214,7 +215,7 @@ func TestServeMachinesStartInAnyOrder(t *testing.T) {
 
 	first.stop()
 	second.stop()
-	second.args = serveArgs(t, second.dir, "--away-for", "0") // at other ports, and without --join
+	second.args = serveArgs(t, second.dir, "--away-for", "0") // restart on different ports, and without --join
 	second.launch()
 	second.readyLine = second.ready()
 	eventually(t, "the second machine finds the content alone", func() error { return b.want.check(second.HTTP) })

@@ -46,7 +46,7 @@ func startKubo(t *testing.T, router string, env ...string) *kubo {
 	t.Helper()
 	k := &kubo{t, filepath.Join(workDir(t), "repo"), append(env, "IPFS_TELEMETRY=off")}
 	k.run("init")
-	for key, value := range map[string]string{ // these only keep the node on loopback
+	for key, value := range map[string]string{ // these settings only keep the node's traffic on loopback
 		"Addresses.API":           `"/ip4/127.0.0.1/tcp/0"`,
 		"Addresses.Gateway":       `"/ip4/127.0.0.1/tcp/0"`,
 		"Addresses.Swarm":         `["/ip4/127.0.0.1/tcp/0"]`,
@@ -136,8 +136,8 @@ func (k *kubo) output(args ...string) []byte {
 	return out
 }
 
-// TestKuboAsksTheFrontend runs Kubo with the frontend as its only router. Kubo must find the providers that it can use and their
-// addresses, and no providers for absent content.
+// TestKuboAsksTheFrontend runs Kubo with the frontend as its only router. Kubo must find the providers whose protocols it supports,
+// and their addresses. For content that is not indexed, it must find no providers.
 func TestKuboAsksTheFrontend(t *testing.T) {
 	needKubo(t)
 	r := startRouted(t)
@@ -161,8 +161,8 @@ func TestKuboAsksTheFrontend(t *testing.T) {
 	}
 }
 
-// TestKuboFetchesWhatWasPublished checks that Kubo finds the publisher through a pool's frontend or a standalone indexer, and
-// fetches all content from the publisher's HTTPS port. Kubo uses only HTTP/2, and has no other source.
+// TestKuboFetchesWhatWasPublished checks that Kubo finds the publisher through a pool's frontend or a standalone indexer, and fetches
+// a published file from the publisher's HTTPS port. Kubo uses only HTTP/2, and has no other source for the file.
 func TestKuboFetchesWhatWasPublished(t *testing.T) {
 	needKubo(t)
 	cert, key := loopbackCertificate(t)

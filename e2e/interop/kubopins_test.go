@@ -14,8 +14,9 @@ import (
 	"testing"
 )
 
-// TestKuboFetchesFromAnotherKubo runs the recipe for Kubo in doc/reference/publish.md. The second Kubo can learn of the first only
-// from the frontend. The pool has the default policy, and allows private addresses because everything runs on loopback.
+// TestKuboFetchesFromAnotherKubo runs the commands in doc/reference/publish.md that advertise a Kubo node's pins. A second Kubo node,
+// whose only router is the frontend, must then find and fetch the pinned content. The pool has the default policy, and allows private
+// addresses because everything runs on loopback.
 func TestKuboFetchesFromAnotherKubo(t *testing.T) {
 	needKubo(t)
 	page, err := os.ReadFile("../../doc/reference/publish.md")

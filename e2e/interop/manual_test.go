@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestBoxoExampleInManualFindsContent runs the boxo example from doc/manual/clients.md, and checks that it finds the content of
-// "signpost publish".
+// TestBoxoExampleInManualFindsContent runs the boxo example from doc/manual/clients.md, and checks that the example finds content that
+// was published with "signpost publish".
 func TestBoxoExampleInManualFindsContent(t *testing.T) {
 	t.Parallel()
 	pool := startPool(t, false)

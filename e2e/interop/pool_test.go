@@ -15,13 +15,13 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// pool is an assigner, two indexers and a frontend, each a process.
+// pool consists of an assigner, two indexers and a frontend, each of which runs as a separate process.
 type pool struct {
 	indexers     []ready
-	processes    []*process // of the indexers
+	processes    []*process // the indexers' processes, in the same order as indexers
 	assigner     ready
 	frontend     ready
-	frontendFind *client.Client // the reference find client
+	frontendFind *client.Client // go-libipni's find client, connected to the frontend
 }
 
 // startPool starts a pool. If gossip is true, the assigner gets a libp2p listener. The flags are passed to the indexers.
@@ -67,7 +67,7 @@ func findClient(t *testing.T, url string) *client.Client {
 	return c
 }
 
-// waitIndexed waits until the node behind c has durably applied ad, which must be the provider's latest.
+// waitIndexed waits until the daemon that c queries has durably applied ad, which must be the provider's latest advertisement.
 func waitIndexed(t *testing.T, c *client.Client, provider peer.ID, ad cid.Cid) *model.ProviderInfo {
 	t.Helper()
 	var info *model.ProviderInfo

@@ -47,15 +47,14 @@ func (r ready) peerInfo(t *testing.T) peer.AddrInfo {
 	return infos[0]
 }
 
-// process is one running signpost. Its stdout is read line by line, its stderr
-// goes to a file that is shown if the test fails.
+// process is a running signpost binary. Its stdout is read line by line. Its stderr goes to a file that is shown if the test fails.
 type process struct {
 	name   string
 	cmd    *exec.Cmd
 	stdout *bufio.Reader
 	pipe   io.Closer
 	log    string
-	daemon bool // it must print only its ready line on stdout
+	daemon bool // if true, the process must print nothing but its ready line on stdout
 	ended  bool
 }
 
@@ -110,8 +109,9 @@ func start(t *testing.T, name string, args ...string) *process {
 	return p
 }
 
-// environment returns the environment without the user's home directory and SIGNPOST_ variables, which would set flags. It
-// disables the frontends' cache, because tests look up changes immediately, and their drain period, so that they exit promptly.
+// environment returns the environment for a child process. It replaces the user's home directory with home, and removes the user's
+// SIGNPOST_ variables, which would set flags. It disables the frontends' cache, because tests look up changes immediately. It also
+// disables their drain period, so that they exit promptly.
 func environment(home string) []string {
 	var env []string
 	for _, v := range os.Environ() {
@@ -175,7 +175,7 @@ func (p *process) stop(t *testing.T) {
 	}
 }
 
-// wait waits for the end of a process and returns the rest of its stdout.
+// wait waits until the process has exited, and returns the rest of its stdout.
 func (p *process) wait(t *testing.T) []byte {
 	t.Helper()
 	p.ended = true
@@ -195,7 +195,7 @@ func (p *process) wait(t *testing.T) []byte {
 	return rest
 }
 
-// tell runs a command to completion and returns its stdout.
+// tell runs a signpost command that must succeed, and returns its stdout.
 func tell(t *testing.T, args ...string) []byte {
 	t.Helper()
 	p := start(t, args[0], args...)
@@ -240,7 +240,7 @@ func events(t *testing.T, out []byte) []event {
 	}
 }
 
-// untilEvent reads events up to the named one and returns them all.
+// untilEvent reads events up to and including the first one with the given name, and returns all of them.
 func (p *process) untilEvent(t *testing.T, name string) []event {
 	t.Helper()
 	var all []event
@@ -256,7 +256,7 @@ func (p *process) untilEvent(t *testing.T, name string) []event {
 	}
 }
 
-// named returns the events of one name.
+// named returns the events that have the given name.
 func named(all []event, name string) []event {
 	var out []event
 	for _, e := range all {

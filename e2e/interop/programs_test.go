@@ -28,7 +28,8 @@ import (
 	"github.com/ipni/index-provider/engine"
 )
 
-// built holds the reference implementation's binaries, which go.mod lists as tools. Each is built on first use.
+// built maps the name of each reference binary to a function that builds it on first use and returns its path. The file go.mod lists
+// these binaries as tools.
 var built = map[string]func() (string, error){
 	"storetheindex": building("github.com/ipni/storetheindex"),
 	"assigner":      building("github.com/ipni/storetheindex/assigner"),
@@ -47,7 +48,7 @@ func building(pkg string) func() (string, error) {
 	})
 }
 
-// theirs returns a command that runs a reference binary with its configuration in home.
+// theirs returns a command that runs a binary of the reference implementation, with its configuration in the directory home.
 func theirs(t *testing.T, tool, home string, args ...string) *exec.Cmd {
 	t.Helper()
 	file, err := built[tool]()
@@ -62,8 +63,8 @@ func theirs(t *testing.T, tool, home string, args ...string) *exec.Cmd {
 
 var listening = regexp.MustCompile(`"msg":"([a-z]*) ?(?:http )?server listening","listen_addr":"([^"]+)"`)
 
-// startTheirs runs a reference daemon until the test ends. It waits until the daemon has logged the given number of listeners,
-// and returns their URLs by the names in the log.
+// startTheirs runs a reference daemon until the test ends. It waits until the daemon has logged the given number of listeners, and
+// returns their URLs, keyed by the listener names in the log.
 func startTheirs(t *testing.T, listeners int, cmd *exec.Cmd) map[string]string {
 	t.Helper()
 	name := filepath.Base(cmd.Path)
@@ -176,7 +177,7 @@ func TestStoretheindexIsDrainedInOurPool(t *testing.T) {
 	t.Parallel()
 	old := startStoretheindex(t, -1) // ignore the disk usage of the machine that runs the tests
 	_, new := startIndexer(t, "none", "--assigned-only")
-	file := poolFile(t, old.member(), new.member()+" standby") // so that the old indexer gets the publisher
+	file := poolFile(t, old.member(), new.member()+" standby") // the new indexer is a standby, so the old one gets the publisher
 	_, a := startDaemon(t, "assigner", "--listen", "127.0.0.1:0", "--listen-p2p", "none", "--listen-admin", "127.0.0.1:0",
 		"--pool", file, "--poll-interval", "200ms")
 	pub := startAnnouncing(t, a.HTTP)
@@ -414,7 +415,7 @@ func TestMigrationLosesNothing(t *testing.T) {
 	checkContents(t, findClient(t, new.Find), stayed.id, third)
 }
 
-// post makes a request that has to succeed.
+// post sends a request with the given method, and fails the test unless the response has status 200.
 func post(t *testing.T, method, url string, body any) {
 	t.Helper()
 	if status, text := ask(t, method, url, body); status != http.StatusOK {

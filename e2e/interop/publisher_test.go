@@ -23,7 +23,8 @@ import (
 	"github.com/multiformats/go-multihash"
 )
 
-// retrievalAddr and the protocols are what reference publishers advertise.
+// retrievalAddr is the provider address that reference publishers advertise. overBitswap and overGateway are the metadata that they
+// advertise.
 const retrievalAddr = "/ip4/192.0.2.7/tcp/4001"
 
 var (
@@ -137,7 +138,7 @@ func startSilentAt(t *testing.T, path string, more ...engine.Option) (*publisher
 	return p, peer.AddrInfo{ID: p.id, Addrs: []multiaddr.Multiaddr{addr}}
 }
 
-// put publishes the multihashes under the context.
+// put publishes the multihashes under the given context ID, and returns the CID of the advertisement.
 func (p *publisher) put(contextID string, mhs []multihash.Multihash, md metadata.Metadata) cid.Cid {
 	p.t.Helper()
 	p.listing(content{contextID: contextID, mhs: mhs})
@@ -148,14 +149,14 @@ func (p *publisher) put(contextID string, mhs []multihash.Multihash, md metadata
 	return ad
 }
 
-// listing registers the multihashes of a context for the engine's lister.
+// listing stores the multihashes of c, so that the engine gets them when it asks for the entries of c's context ID.
 func (p *publisher) listing(c content) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.contexts[c.contextID] = c.mhs
 }
 
-// remove publishes the removal of the context.
+// remove publishes the removal of the given context ID, and returns the CID of the advertisement.
 func (p *publisher) remove(contextID string) cid.Cid {
 	p.t.Helper()
 	ad, err := p.NotifyRemove(p.t.Context(), "", []byte(contextID))

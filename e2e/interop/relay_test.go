@@ -15,8 +15,8 @@ import (
 	"github.com/ipni/relayx"
 )
 
-// TestRelayStoresIndexOfStoretheindex runs storetheindex with Signpost's relay API as its value store. It must ingest a chain,
-// find the current content but not the removed content, and return the same results after it is killed and restarted.
+// TestRelayStoresIndexOfStoretheindex runs storetheindex with Signpost's relay API as its value store. storetheindex must ingest a
+// chain, and find the current content but not the removed content. It must return the same results after it is killed and restarted.
 func TestRelayStoresIndexOfStoretheindex(t *testing.T) {
 	t.Parallel()
 	const token = "0123456789abcdef0123456789abcdef"
@@ -54,7 +54,8 @@ func TestRelayStoresIndexOfStoretheindex(t *testing.T) {
 	})
 	checkContents(t, c, pub.id, removed.gone(), many, last)
 
-	// storetheindex cannot store content while the relay is frozen. Its next sync must deliver that content.
+	// storetheindex cannot store content while the indexer behind the relay API is frozen. After the indexer is unfrozen, the next
+	// sync must store that content.
 	tell(t, "freeze", "--admin", ix.Admin)
 	late := content{"late", multihashes("relay late", 20), overBitswap}
 	pub.put(late.contextID, late.mhs, late.md)

@@ -36,7 +36,7 @@ const (
 type accepting struct {
 	accept string
 	status int
-	answer string // Content-Type
+	answer string // the Content-Type of the last response
 }
 
 func (a *accepting) RoundTrip(req *http.Request) (*http.Response, error) {
@@ -69,8 +69,7 @@ func routingClientOver(t *testing.T, url string, transport http.RoundTripper, op
 
 func rawCID(mh multihash.Multihash) cid.Cid { return cid.NewCidV1(cid.Raw, mh) }
 
-// findRecords returns what FindProviders yields, all of which must be of the
-// peer schema.
+// findRecords returns the records that FindProviders yields for mh. It fails the test unless all of them have the "peer" schema.
 func findRecords(t *testing.T, c *client.Client, mh multihash.Multihash) []*types.PeerRecord {
 	t.Helper()
 	it, err := c.FindProviders(t.Context(), rawCID(mh))

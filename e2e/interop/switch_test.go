@@ -15,10 +15,10 @@ import (
 	"testing"
 )
 
-// TestMigrationRunsNewIndexerBesideOld starts from a storetheindex that writes a mirror. It converts that daemon's configuration with
-// "signpost config import", and starts a Signpost indexer with the result. The new indexer must discover the old indexer's publishers,
-// and must not use its ports or write to its mirror. "signpost compare" must find no difference, even against an indexstar with an
-// outdated provider list, and must cause no errors in the old indexer's log.
+// TestMigrationRunsNewIndexerBesideOld starts a storetheindex that copies its advertisements to a mirror directory. It converts that
+// daemon's configuration with "signpost config import", and starts a Signpost indexer with the result. The new indexer must discover
+// the old indexer's publishers, and must not use the old indexer's ports or write to its mirror. "signpost compare" must find no
+// difference, even against an indexstar with an outdated provider list, and must cause no errors in the old indexer's log.
 func TestMigrationRunsNewIndexerBesideOld(t *testing.T) {
 	t.Parallel()
 	home, mirror := workDir(t), filepath.Join(workDir(t), "mirror")

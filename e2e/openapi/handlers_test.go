@@ -38,11 +38,11 @@ const (
 	longWords = 60 // the number of characters of a response that an error message shows
 )
 
-// listeners maps the name of each listener to its base URL. The listeners belong to a pool with one indexer, which has roles and
-// an index secret.
+// listeners maps the name of each listener to its base URL. The listeners belong to a pool with one indexer, which gets its publishers
+// from the assigner and has an index secret.
 type listeners map[string]string
 
-// servedAt maps each tag to the listeners that serve its operations, as the tag's description states.
+// servedAt maps each OpenAPI tag to the listeners that serve its operations, according to the tag's description in the document.
 var servedAt = map[string][]string{
 	"find": {"frontend", "find"}, "routing": {"frontend"}, "announce": {"ingest", "assigner"}, "ingest": {"ingest"},
 	"frontends": {"find"}, "indexer": {"admin"}, "assigner": {"assigner", "operator"}, "operator": {"operator"},
@@ -107,7 +107,7 @@ func start(t *testing.T) listeners {
 	return at
 }
 
-// run runs a role until the test ends.
+// run calls role, the Run method of a daemon, in the background until the test ends.
 func run(t *testing.T, role func(context.Context) error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -219,7 +219,7 @@ func do(t *testing.T, req *http.Request) answer {
 	return answer{resp, string(body)}
 }
 
-// check validates a response against the document's description of the operation.
+// check validates a response against the OpenAPI document's description of the operation.
 func check(t *testing.T, doc *openapi3.T, op operation, got answer) {
 	t.Helper()
 	what := fmt.Sprintf("%s %s: %d %.*q", op.method, got.Request.URL, got.StatusCode, longWords, got.body)
@@ -279,7 +279,7 @@ func TestOperationsAreServed(t *testing.T) {
 			if op.method == http.MethodGet {
 				sameHead(t, request(t, at[name], op, id.String()), got)
 			}
-			if strings.HasPrefix(op.path, "/debug/") { // these accept any method
+			if strings.HasPrefix(op.path, "/debug/") { // the debug routes accept any method, so they never return 405
 				continue
 			}
 			methods(t, doc, op, do(t, request(t, at[name], operation{"BREW", op.path, nil}, id.String())), name)
@@ -296,7 +296,7 @@ func sameHead(t *testing.T, req *http.Request, got answer) {
 		t.Errorf("HEAD %s: %d %q, GET is %d", req.URL, head.StatusCode, head.body, got.StatusCode)
 	}
 	names := func(a answer) []string {
-		a.Header.Del("Content-Length") // a long response to GET does not have it
+		a.Header.Del("Content-Length") // a long response to GET is chunked, and has no Content-Length
 		return slices.Sorted(maps.Keys(a.Header))
 	}
 	if h, g := names(head), names(got); !slices.Equal(h, g) {

@@ -16,7 +16,7 @@ import (
 // covers, and the web pages, which need no specification.
 var rooms = []string{"announce", "api", "assigner", "cmd/signpost", "indexer", "ingest", "store"}
 
-// elsewhere maps the routes that are not part of the documented APIs to the reason why.
+// elsewhere lists the routes that are deliberately missing from the OpenAPI document, each with the reason.
 var elsewhere = map[string]string{
 	"/encrypted/":              "404 with a reason: reader privacy is not served",
 	"/metadata/":               "the same",
@@ -37,10 +37,10 @@ var elsewhere = map[string]string{
 // registered lists the functions whose first argument is a route pattern: the methods of a mux, and the handlers' own helpers.
 var registered = map[string]bool{"Handle": true, "HandleFunc": true, "route": true, "batch": true, "get": true, "put": true}
 
-// source is the parsed non-test Go code in rooms.
+// source is the parsed Go code, without tests, of the directories listed in rooms.
 type source struct {
 	files     map[*ast.File]string // maps each file to its package name
-	constants map[string]ast.Expr  // by package.name
+	constants map[string]ast.Expr  // maps "package.name" to the constant's expression
 }
 
 func readSource(t *testing.T) source {
@@ -106,7 +106,7 @@ func (s source) text(pkg string, e ast.Expr) (string, bool) {
 	return "", false
 }
 
-// routes calls found with each pattern that is registered.
+// routes calls the function found for each route pattern that the source code registers.
 func (s source) routes(found func(pattern string)) {
 	for f, pkg := range s.files {
 		ast.Inspect(f, func(n ast.Node) bool {

@@ -106,7 +106,7 @@ func (s schemas) fields(t reflect.Type, object map[string]any) {
 			object["properties"] = properties
 		}
 		properties[name] = s.of(f.Type)
-		// StoreJob's MarshalJSON omits the end time of a running job.
+		// The fields of StoreJob are not marked as required, because its MarshalJSON omits the end time of a running job.
 		if !strings.Contains(options, "omit") && t != reflect.TypeFor[admin.StoreJob]() {
 			required, _ := object["required"].([]any)
 			object["required"] = append(required, name)

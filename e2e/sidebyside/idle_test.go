@@ -10,7 +10,7 @@ func TestPhaseEndsWhenOnlyPeriodicWorkRemains(t *testing.T) {
 	const never = -1
 	for _, c := range []struct {
 		name      string
-		perSecond []time.Duration // CPU time, in milliseconds
+		perSecond []time.Duration // the CPU time used in each second, in milliseconds
 		want      time.Duration
 	}{
 		{"quiet indexer", []time.Duration{900, 400, 20, 20}, 1320},

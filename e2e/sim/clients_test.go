@@ -15,8 +15,8 @@ import (
 	"github.com/signpost-index/signpost/api/find"
 )
 
-// observe starts the background clients of a machine. Throughout the history, they record which advertisements the machine reports as
-// indexed, and check its answers to lookups.
+// observe starts the background clients of a machine. Throughout the simulation, they record which advertisements the machine reports
+// as indexed, and check its answers to lookups.
 func (w *world) observe(m *machine) {
 	switch m.kind() {
 	case assignerKind:
@@ -34,7 +34,8 @@ func (w *world) observe(m *machine) {
 	}
 }
 
-// repeat calls fn while m is running. The pause between calls is short after a step, and grows until the next step.
+// repeat calls fn repeatedly in the background, whenever m is running. The pause between calls is short right after a step of the
+// script, and grows until the next step.
 func (w *world) repeat(m *machine, fn func(round int)) {
 	if w.shape.unobserved {
 		return
@@ -54,7 +55,7 @@ func (w *world) repeat(m *machine, fn func(round int)) {
 				return
 			case <-stepped:
 				pause = minPause
-				time.Sleep(time.Millisecond) // most steps have taken effect by then
+				time.Sleep(time.Millisecond) // long enough for most steps to take effect
 			case <-time.After(pause):
 				pause = min(2*pause, pause+2*time.Second, maxPause)
 			}
@@ -68,8 +69,8 @@ func (w *world) allRecords() []*record {
 	return slices.Clip(w.records)
 }
 
-// sample returns the records of each publisher's newest advertisements, and a rotating selection of the others. Looking up all records
-// in every round would dominate the cost of a history.
+// sample returns the records of each publisher's newest advertisements, and a rotating selection of the other records. Looking up all
+// records in every round would dominate the cost of a simulation.
 func (w *world) sample(round int) (records []*record) {
 	const newest, others = 2, 8
 	w.mu.Lock()
@@ -108,8 +109,8 @@ func (a *ad) noteReport(by *machine, route string) {
 	}
 }
 
-// collectStatuses requests the status of the advertisements that have not been reported as indexed yet. The status "indexed" counts
-// even in a partial response, because real clients rely on it.
+// collectStatuses requests the status of the advertisements that have not been reported as indexed yet. It records the status
+// "indexed" even if the response is partial, because real clients would rely on that status too.
 func (w *world) collectStatuses(m *machine, port int) {
 	for ads := range slices.Chunk(w.unreported(), 128) {
 		cids := make([]cid.Cid, len(ads))
@@ -127,8 +128,8 @@ func (w *world) collectStatuses(m *machine, port int) {
 	}
 }
 
-// collectProviders reads each provider's LastAdvertisement, which implies that all older advertisements are indexed too. The
-// exceptions are those that the publisher cannot serve, or that a frozen indexer has skipped.
+// collectProviders reads each provider's LastAdvertisement from a frontend, and records that advertisement and all older ones as reported
+// to be indexed. It skips a provider whose publisher withholds some blocks, or whose frozen indexer has skipped advertisements.
 func (w *world) collectProviders(f *machine) {
 	if len(w.unreported()) == 0 {
 		return
@@ -186,7 +187,7 @@ func (w *world) lookUpAll(f *machine) survey { return w.lookUpBatch(f, w.allReco
 // lookUpBatch looks up the first multihash of each record, and checks the answers.
 func (w *world) lookUpBatch(f *machine, all []*record) survey {
 	s := survey{outcomes: make(map[*record]outcome), metadata: make(map[*record][]byte)}
-	client, _ := find.NewClient(f.url(findPort), w.client) // the URL is valid
+	client, _ := find.NewClient(f.url(findPort), w.client) // cannot fail, because the URL is valid
 	for records := range slices.Chunk(all, find.MaxBatch-1) {
 		keys := []multihash.Multihash{neverPublished}
 		for _, r := range records {

@@ -9,9 +9,9 @@ import (
 	"github.com/signpost-index/signpost/indexer"
 )
 
-// hiddenAfter is the time after which every indexer has hidden a dead publisher. An indexer hides a publisher after a week of
-// downtime. It counts from the first poll that is due after the publisher died, and notices the end of the week only at the next
-// retry.
+// hiddenAfter is the time after a publisher's death by which every indexer has hidden its content. An indexer hides a publisher after
+// a week of downtime. The week starts at the first poll that is due after the publisher died, and the indexer notices its end only at
+// the next retry.
 const hiddenAfter = indexer.DefaultPollInterval + indexer.DefaultDeactivateAfter + indexer.DefaultPollRetry + time.Hour
 
 // expire keeps a publisher offline for over a week. It checks that the publisher's content is hidden, and that it is found again when

@@ -8,9 +8,9 @@ import (
 	"strings"
 )
 
-// event is a kind of random event. In its text, {a,b} is a choice, and these letters stand for random names: I and J
-// for indexers, N for a new indexer, A for an assigner, M and O for any machines, P for a publisher, Z for a zone, and
-// H for a host with all three daemons. Other events can happen at each "...".
+// event is a template for a random part of a history, which is the sequence of steps in one simulation. In its text, {a,b} is a random
+// choice, and these letters stand for random names: I and J for indexers, N for a new indexer, A for an assigner, M and O for any
+// machines, P for a publisher, Z for a zone, and H for a host with all three daemons. Other events can happen at each "...".
 type event struct {
 	weight int
 	text   string
@@ -94,12 +94,12 @@ var (
 type generator struct {
 	*rand.Rand
 	shape      shape
-	indexers   int // including those that were added
+	indexers   int // the number of indexers so far, including those that events have added
 	publishers int
 }
 
-// generate returns the history of a seed. It has at least the given number of steps, not counting pauses. If focus is
-// not nil, the faults that it matches are frequent in every history.
+// generate returns the script of the random history for a seed. The script has at least the given number of steps, not counting
+// pauses. If focus is not nil, the faults whose text it matches are frequent in every history.
 //
 // Two in five histories have zones. One in 20 lasts longer than six hours, after which indexers reject an advertisement that they
 // cannot fetch. One in 500 lasts longer than a week, after which they hide a dead publisher.

@@ -71,7 +71,7 @@ func playFiles(t *testing.T, pattern string, check func(t *testing.T, name strin
 	}
 }
 
-// TestScripts runs the regression tests. They tolerate no violation, not even of a known limit.
+// TestScripts runs the regression scripts in testdata. Any violation fails the test, even one that a known limit explains.
 func TestScripts(t *testing.T) {
 	playFiles(t, *scriptFiles, func(t *testing.T, _ string, violations []violation) {
 		for _, v := range violations {
@@ -80,7 +80,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// TestLimits checks that each known limit still occurs, so that an exemption is removed once its cause is fixed.
+// TestLimits checks that each known limit can still be reproduced, so that a limit is removed from the list once its cause is fixed.
 func TestLimits(t *testing.T) {
 	playFiles(t, "testdata/limits/*.txt", func(t *testing.T, name string, violations []violation) {
 		if !slices.ContainsFunc(violations, func(v violation) bool { return v.known == knownLimit(name) }) {
@@ -89,7 +89,7 @@ func TestLimits(t *testing.T) {
 	})
 }
 
-// saveLog writes the log to the directory of the flag -save, because a failure may not recur.
+// saveLog writes the log to the directory given by the -save flag, if any, because a failure may not recur in another run.
 func (w *world) saveLog(t *testing.T) {
 	if *saveTo == "" {
 		return

@@ -9,9 +9,9 @@ import (
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
-// knownLimit names a situation in which a property cannot hold. A history continues after a violation that a known limit explains, so
-// that the limit cannot mask a later bug. Each limit has a script in testdata/limits that reproduces it. If that script no longer
-// causes the violation, TestLimits fails, and the limit should be removed from this file.
+// knownLimit names a situation in which one of the properties in the package comment cannot hold. A simulation continues after a
+// violation that a known limit explains, so that the limit cannot mask a later bug. Each limit has a script in testdata/limits that
+// reproduces it. If that script no longer causes the violation, TestLimits fails, and the limit should be removed from this file.
 type knownLimit string
 
 const (
@@ -38,10 +38,10 @@ const (
 	// assumes that the other has crashed. To avoid this, either lookups would have to fail or the pool would have to stop reporting
 	// whenever a zone is really lost.
 	isolatedFrontend knownLimit = "isolated-frontend"
-	// forkDuringBacklog occurs when an indexer fails while it has applied advertisements beyond its checkpoint, and the chain forks to
-	// a shorter branch. Its last report only counts those advertisements, so it does not show that they were on the abandoned branch,
-	// which the other replica has too. They could as well be newer ones that only the failed indexer has. Misses are therefore
-	// inconclusive until the indexer returns, or the chain has regained its length.
+	// forkDuringBacklog occurs when an indexer fails after it has applied advertisements beyond its checkpoint, and the chain forks to
+	// a shorter branch. The indexer's last report gives only the number of those advertisements. The pool therefore cannot tell
+	// whether they were on the abandoned branch, which the other replica has too, or are newer ones that only the failed indexer has.
+	// Misses are inconclusive until the indexer returns, or the chain has regained its length.
 	forkDuringBacklog knownLimit = "fork-during-backlog"
 	// indispensableStaleIndexer occurs when an indexer cannot apply a removal, and no working indexer has the rest of its content of
 	// that publisher. Frontends then serve its results, because they cannot tell which of them were removed. The alternative would be
@@ -52,7 +52,7 @@ const (
 	lostRemoval knownLimit = "lost-removal"
 )
 
-// explain returns the known limit whose precondition holds for a violation, or "". The caller must hold world.mu.
+// explain returns the known limit that accounts for a violation, or "" if there is none. The caller must hold world.mu.
 func (w *world) explain(v violation) knownLimit {
 	switch v.property {
 	case indexedIsFound:
@@ -113,8 +113,8 @@ func (w *world) isStaleAndIndispensable(m *machine, p *publisher) bool {
 	return w.recentlyImpaired(m) && (w.wantedReplicas(p) == 1 || slices.ContainsFunc(w.records, hasOnlyCopy))
 }
 
-// hadBacklogAt reports whether the indexers were working on the chain at the given time, as far as the frontends' last reports show.
-// The caller must hold world.mu.
+// hadBacklogAt reports whether, according to the reports that the frontends had at time t, the indexers had not finished ingesting p's
+// chain. The caller must hold world.mu.
 func (p *publisher) hadBacklogAt(t time.Time) bool {
 	return slices.ContainsFunc(p.chain, func(a *ad) bool { return p.serves(a) && !a.reportedBefore(t.Add(-holdings.ReliedOn)) })
 }
@@ -144,10 +144,11 @@ func (w *world) isCutFromAnIndexer(from *machine) bool {
 	return slices.ContainsFunc(w.running(indexerKind), func(m *machine) bool { return w.net.IsCut(simnet.Link{From: from.addr, To: m.addr}) })
 }
 
-// isolation is the most recent period in which a frontend was isolated. Its end is zero while the frontend is still isolated.
+// isolation is the most recent period in which a frontend was cut off, as defined by isIsolated. Its end is zero while the frontend is
+// still isolated.
 type isolation struct{ start, end time.Time }
 
-// noteIsolation updates the isolation of a frontend after a step. The caller must hold world.mu.
+// noteIsolation records whether a step has started or ended the isolation of a frontend. The caller must hold world.mu.
 func (f *machine) noteIsolation() {
 	lasts := !f.isolation.start.IsZero() && f.isolation.end.IsZero()
 	switch isolated := f.isIsolated(); {

@@ -42,7 +42,7 @@ const (
 	findPort      = 4
 	ingestPort    = 6 // also an assigner's public port
 	adminPort     = 8
-	metricsPort   = 10 // frontends only
+	metricsPort   = 10 // only frontends listen on this port
 	publisherPort = 12
 )
 
@@ -77,11 +77,11 @@ type machine struct {
 	cloneOf  *machine
 	hung     bool
 	damaged  bool      // a bit of its disk was flipped
-	exit     error     // why the daemon has failed since its last start
+	exit     error     // the error with which the daemon has failed since its last start, or nil
 	unlisted bool      // its line was deleted from the pool file
 	impaired time.Time // when it was last seen unable to apply changes
 
-	isolation isolation // frontends only
+	isolation isolation // the last period in which a frontend was isolated; unused for other daemons
 }
 
 // process is one run of a daemon.
@@ -90,7 +90,7 @@ type process struct {
 	host     *simnet.Host
 	disk     *simdisk.Disk
 	indexer  *indexer.Indexer // nil for other daemons
-	draining chan struct{}    // closed by SIGTERM
+	draining chan struct{}    // closed to simulate SIGTERM
 	cancel   func()
 	exited   chan struct{}
 	crashed  atomic.Bool
@@ -220,7 +220,7 @@ func (m *machine) start() {
 	}
 	if err != nil {
 		p.host.Kill()
-		m.image, _ = p.disk.Image() // the disk is healthy
+		m.image, _ = p.disk.Image() // the error is ignored, because the newly mounted disk is healthy
 		w.locked(func() { m.noteExit(fmt.Errorf("it does not start: %w", err)) })
 		return
 	}
@@ -237,8 +237,8 @@ func (m *machine) start() {
 	})
 }
 
-// noteExit records that the daemon has failed. That is allowed only if its disk is damaged, and settle then checks that it recovers.
-// The caller must hold world.mu.
+// noteExit records that the daemon has failed, and reports a violation unless its disk is damaged. For a damaged disk, world.settle
+// later checks that the daemon recovers. The caller must hold world.mu.
 func (m *machine) noteExit(err error) {
 	m.w.log.printf("", "%s: %v", m, err)
 	m.exit = err
@@ -250,7 +250,7 @@ func (m *machine) noteExit(err error) {
 // restoredMarker is the file that tells an indexer that its disk was restored.
 const restoredMarker = "restored"
 
-// indexerListener gives an indexer its simulated disk.
+// indexerListener is a listener that also passes a simulated disk to the indexer, through its SimulatedFS method.
 type indexerListener struct {
 	*simnet.Listener
 	disk vfs.FS
@@ -271,11 +271,13 @@ func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Co
 		AllowPrivate: true,
 		IndexSecret:  indexSecret,
 		StoreMemory:  16 << 20,
-		Processors:   64, // so that no flush queues for a CPU while a writer holds a mutex, which would stop the virtual clock
-		Draining:     p.draining,
-		AwayFor:      awayFor,
-		Left:         p.cancel,
-		Logger:       log,
+		// Allow enough CPUs that a flush never has to wait for one. If it waited while a writer holds a mutex, the virtual clock would
+		// stop.
+		Processors: 64,
+		Draining:   p.draining,
+		AwayFor:    awayFor,
+		Left:       p.cancel,
+		Logger:     log,
 	}
 	if m.configureIndexer != nil {
 		m.configureIndexer(&cfg)
@@ -397,7 +399,7 @@ func (m *machine) crash() {
 func (m *machine) stop() {
 	if p := m.proc; p != nil && !m.hung && p.disk.State() != simdisk.Stalled {
 		close(p.draining)
-		if m.kind() != indexerKind { // an indexer decides when to exit
+		if m.kind() != indexerKind { // an indexer exits on its own once it has drained
 			p.cancel()
 		}
 		select {

@@ -16,8 +16,8 @@ import (
 	"github.com/signpost-index/signpost/indexer"
 )
 
-// This file is the specification. It tracks what publishers have advertised and what the pool has reported, and derives which answers
-// are wrong. Callers of all its functions must hold world.mu.
+// This file is the model against which the pool's answers are checked. It tracks what publishers have advertised and what the pool has
+// reported, and derives which answers are wrong. Callers of all its functions must hold world.mu.
 
 // property is one of the five promises that the package comment lists.
 type property int
@@ -37,21 +37,21 @@ type ad struct {
 	// reported is when a client first heard from a frontend or an assigner that the advertisement is indexed.
 	reported   time.Time
 	reportedBy string
-	// partitioned is set if the daemon that reported it could not reach a running indexer.
+	// partitioned is set if the daemon that reported the advertisement was cut off from a running indexer at that time.
 	partitioned bool
 }
 
 // record is one context ID of a publisher. It is added once, may be updated, and is removed at most once.
 type record struct {
 	publisher   *publisher
-	name        string // also the context ID
+	name        string // the record's name in logs, which is also its context ID
 	multihashes []multihash.Multihash
 	entries     cid.Cid
 	metadata    []byte // from the most recent advertisement
 
 	added, update, removal *ad // update is the newest update; update and removal may be nil
 
-	findable bool // a lookup has found the record, and no crash since then can have lost it
+	findable bool // a lookup has found the record, and no later crash can have lost it
 	// excused is set if the pool is allowed to have lost the record, because a disk with its only replica was destroyed.
 	excused bool
 	// unspecified is set if the publisher has abandoned an update or removal of the record by forking its chain. Every answer is
@@ -77,7 +77,7 @@ type violation struct {
 
 	at    time.Duration
 	step  int
-	known knownLimit // empty for a new bug
+	known knownLimit // the known limit that explains the violation, or empty for a new bug
 }
 
 func (v violation) String() string {
@@ -95,7 +95,7 @@ func (v violation) String() string {
 	return text
 }
 
-// report records a violation, unless the history already has one of the same property and cause.
+// report records a violation, unless the simulation has already recorded one with the same property and known limit.
 func (w *world) report(v violation) {
 	v.at = elapsed()
 	v.step = w.steps
@@ -115,8 +115,8 @@ func (a *ad) reportedBefore(t time.Time) bool {
 	return a != nil && !a.reported.IsZero() && !a.reported.After(t)
 }
 
-// visible reports whether lookups must return the record if the pool has it. Blocked publishers are hidden, and so are
-// those that have been dead for a week.
+// visible reports whether lookups must return the record if the pool has it. Indexers hide the records of publishers that are blocked,
+// or that have been dead for a week.
 func (r *record) visible() bool {
 	p := r.publisher
 	inactive := p.returning || p.host == nil && time.Since(p.died) > indexer.DefaultDeactivateAfter
@@ -163,7 +163,7 @@ func (w *world) excuseOnlyCopies(destroyed *machine) {
 	}
 }
 
-// holders returns the running members that have a record.
+// holders returns the running indexers of the pool that have the record.
 func (w *world) holders(r *record) (holders []*machine) {
 	for _, m := range w.machines {
 		if m.member && m.proc != nil && m.has(r) {

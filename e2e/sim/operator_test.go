@@ -21,7 +21,8 @@ func (w *world) logResult(result any, err error) bool {
 	return err == nil
 }
 
-// operatorStep sends a command to an assigner, which may refuse it. The step does nothing if the assigner does not respond.
+// operatorStep sends a command to an assigner, which may refuse it. The step does nothing if the assigner does not respond. It returns
+// false if the command is unknown.
 func (w *world) operatorStep(c *assigner.Client, command string, args []string) bool {
 	ctx, cancel := context.WithTimeout(w.ctx, time.Second)
 	defer cancel()
@@ -62,8 +63,8 @@ func (w *world) operatorStep(c *assigner.Client, command string, args []string) 
 	return true
 }
 
-// addIndexer starts a new indexer and adds it to the pool. If original is not nil, the new one has a copy of its disk,
-// including its identity.
+// addIndexer starts a new indexer and adds it to the pool. If original is not nil, the new indexer is a clone, with the disk and the
+// identity of that machine.
 func (w *world) addIndexer(c *assigner.Client, name string, original *machine) {
 	m := w.machine(name)
 	if m.member {
@@ -96,7 +97,7 @@ func (w *world) memberCommand(c *assigner.Client, command string, m *machine) bo
 	case "remove":
 		if w.canSpare(m) && w.logResult(c.Remove(w.ctx, url, false, wish)) {
 			w.locked(func() {
-				if w.isImpaired(m) { // removing a lost indexer gives up its content
+				if w.isImpaired(m) { // removing an impaired indexer gives up the content that only it has
 					w.excuseOnlyCopies(m)
 				}
 				m.member = false
@@ -142,8 +143,9 @@ func (w *world) updatePoolFile() {
 	}
 }
 
-// joinWithContent adds an indexer that has run standalone, and may be frozen. The indexer has two chains: that of a publisher that the
-// pool may also know, and that of a new publisher that the pool can discover only through this indexer.
+// joinWithContent runs a new indexer standalone, optionally freezes it, and then adds it to the pool. By then the indexer has two
+// chains. One belongs to the publisher in shared, which the pool may also know. The other belongs to a new publisher that the pool can
+// discover only through this indexer.
 func (w *world) joinWithContent(c *assigner.Client, name string, shared *publisher, frozen bool) {
 	m := w.machine(name)
 	if m.member {
@@ -171,8 +173,8 @@ func (w *world) joinWithContent(c *assigner.Client, name string, shared *publish
 	}
 }
 
-// upgrade runs a rolling upgrade of all indexers, and restarts each one when the assigner allows it. If the pool remains unable to
-// tolerate the restart of an indexer, the operator ends the task.
+// upgrade runs a rolling upgrade of all indexers, and restarts each one when the assigner allows it. If the assigner allows no restart
+// for a minute, upgrade ends the task, as an operator would.
 func (w *world) upgrade(c *assigner.Client) {
 	settings := assigner.UpgradeSettings{
 		MaxDown:    "1",

@@ -47,15 +47,15 @@ type publisher struct {
 
 	chain []*ad // oldest first
 	delay time.Duration
-	// only restricts who can fetch a block: it maps the block to the address of the one indexer that can. The zero address means that
-	// no indexer can.
+	// The keys of this map are the blocks that the publisher withholds. Each value is the address of the one indexer that can still
+	// fetch the block, or the zero address if none can.
 	only      map[cid.Cid]netip.Addr
 	died      time.Time
 	returning bool // it has just come back after it was dead for a week
 	blocked   bool // an operator has blocked or denied it
-	// replicas is the number that an operator has asked for, or 0 for the pool's default.
+	// replicas is the number of replicas that an operator has requested for the publisher, or 0 for the pool's default.
 	replicas  int
-	forked    bool // it has abandoned advertisements
+	forked    bool // it has forked its chain, and abandoned some advertisements
 	shortened bool // a fork has made the chain shorter
 	skipped   bool // an operator has told an indexer to skip an advertisement
 }
@@ -85,7 +85,7 @@ func (p *publisher) start() {
 	p.client = httpClient(host)
 	server, ln := &http.Server{Handler: p}, host.Listen(publisherPort)
 	p.server = server
-	p.w.tasks.Go(func() { _ = server.Serve(ln) }) // it ends with ErrServerClosed
+	p.w.tasks.Go(func() { _ = server.Serve(ln) }) // Serve returns ErrServerClosed when the publisher stops
 }
 
 func (p *publisher) stop() {
@@ -94,7 +94,7 @@ func (p *publisher) stop() {
 	}
 	p.stopAnnounces()
 	p.host.Kill()
-	_ = p.server.Close() // the connections are already reset
+	_ = p.server.Close() // errors do not matter, because Kill has already reset the connections
 	p.w.locked(func() {
 		p.host = nil
 		p.died = time.Now()
@@ -145,7 +145,7 @@ func (p *publisher) announcement() message.Announce {
 	return message.Announce{Head: p.head(), Publisher: peer.AddrInfo{ID: p.id, Addrs: []multiaddr.Multiaddr{addr}}}
 }
 
-// announce sends the head to every assigner in the background, and repeats it until one of them has accepted it.
+// announce sends an announce of the head to every assigner in the background, and retries until one of them has accepted it.
 func (p *publisher) announce() {
 	p.stopAnnounces()
 	if p.host == nil || len(p.chain) == 0 {
@@ -170,8 +170,8 @@ func (p *publisher) announce() {
 	}
 }
 
-// add advertises a new context with the given number of multihashes, in two chunks if there are several. It does not
-// announce it.
+// add appends an advertisement for a new context with the given number of multihashes, but does not announce it. If there are several
+// multihashes, they are split into two entry chunks.
 func (p *publisher) add(multihashes int) *record {
 	r := &record{publisher: p, name: fmt.Sprintf("%s/%d", p.name, len(p.w.records)+1), metadata: bitswap}
 	for n := range multihashes {
