@@ -13,7 +13,7 @@ import (
 // This example queries a frontend with boxo's client, like any other delegated router.
 func Example() {
 	ctx, c := context.Background(), cid.MustParse("bafkreick5v2e7bfmkaau7vqpxq2wknsj3vmgaiz5sit22heoekeguth7qa")
-	router, err := client.New("http://FRONTEND:3000", client.WithProtocolFilter(nil)) // it asks for Bitswap alone otherwise
+	router, err := client.New("http://FRONTEND:3000", client.WithProtocolFilter(nil)) // by default, the client requests only Bitswap providers
 	if err != nil {
 		log.Fatal(err)
 	}
