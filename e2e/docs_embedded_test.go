@@ -66,8 +66,8 @@ func TestEmbeddedStoreOpensInBinary(t *testing.T) {
 			if warned := strings.Contains(ix.log(), "without an index secret"); warned != unkeyed {
 				t.Errorf("warned about a missing secret: %v, want %v", warned, unkeyed)
 			}
-			// If the store was created without the secret, its hashes differ from the frontend's. The frontend must then not use them to
-			// filter lookups.
+			// A store that was created without the index secret hashes multihashes differently from the frontend. In that case,
+			// the frontend must not filter lookups by the store's hashes, because it would miss indexed content.
 			frontend := spawn(t, dir, "frontend", "frontend", "--listen", anyPort, "--pool", writePool(t, dir, ix), "--index-secret", secret).ready()
 			b.want.mustFind(t, frontend.HTTP, "through a frontend")
 

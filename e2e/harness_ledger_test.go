@@ -203,8 +203,9 @@ func (b *ledger) few(mhs []multihash.Multihash) []multihash.Multihash {
 	return mhs
 }
 
-// keepsToPieces returns nil if no indexer has content from a range of the chain that belongs to another indexer. If an indexer has handed
-// the publisher off, all ads after its first handoff are exempt, because it may have applied some of them before the handoff took effect.
+// keepsToPieces returns an error if an indexer stores content from outside its own ranges of the chain. For an indexer that has handed
+// off the publisher, only the ads up to the first handoff are checked, because that indexer may have applied later ads before the
+// handoff took effect.
 func (b *ledger) keepsToPieces(indexers []*indexer) error {
 	parts, _, err := b.parts(indexers)
 	if err != nil {

@@ -478,8 +478,8 @@ func metricIs(base, name string, want int) error {
 	return err
 }
 
-// miss looks up a multihash that no indexer has. It returns nil if the response has the given status, and its partial-result header
-// contains the string passed as missing. If that string is empty, the header must be absent.
+// miss looks up mh, which no indexer has, and returns an error if the response does not have the given status and partial-result header.
+// The last argument is a substring that the header must contain. If that argument is empty, the header must be absent.
 func miss(base string, mh multihash.Multihash, status int, missing string) error {
 	a, err := get(base+"/multihash/"+mh.B58String(), asJSON)
 	if err == nil && (a.status != status || !strings.Contains(a.header.Get(find.HeaderPartial), missing) || missing == "" && a.header.Get(find.HeaderPartial) != "") {

@@ -72,8 +72,9 @@ func (w *world) mustFilterMisses(n, limit int) {
 	w.must(expect(got <= limit, "%d misses caused %d lookups at the indexers, want at most %d", n, got, limit))
 }
 
-// A frontend must find content as soon as an indexer reports it as indexed, whether the frontend keeps its filters in memory or on disk.
-// The test freezes one indexer and restarts another. The third indexer sends no fingerprints for the filters.
+// A frontend must find content as soon as an indexer reports it as indexed. Frontends use filters, in memory or on disk, to skip indexers
+// that do not have a multihash. The test freezes one indexer and restarts another. A third indexer runs with NoFilter, so frontends must
+// query it for every multihash.
 func TestFiltersNeverHideIndexedContent(t *testing.T) {
 	run(t, "indexers=3 assigners=0 frontends=3 stopped unobserved", func(w *world) {
 		w.withoutAssigner(func(c *frontend.Config) {

@@ -8,8 +8,8 @@ import (
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 )
 
-// TestHeightsOfLongHistoriesAreBounded checks that Runs drops its oldest elements if it has too many. The heights of the ads that they
-// covered become unknown, but must never be wrong.
+// TestHeightsOfLongHistoriesAreBounded checks that a Runs value drops its oldest runs when it exceeds maxRuns. Runs.At may then report
+// the height of an ad in a dropped run as unknown (0), but must never return an incorrect height.
 func TestHeightsOfLongHistoriesAreBounded(t *testing.T) {
 	slowtest.Mark(t)
 	var rs Runs
