@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/signpost-index/signpost/internal/testutil/slowtest"
 	"github.com/signpost-index/signpost/store/internal/storetest"
@@ -77,8 +78,8 @@ func TestFailedWriteNeverLeadsToAWrongState(t *testing.T) {
 	}
 }
 
-// TestFailedReadChangesNothing fails a different disk read in each run. An operation may return the error, but the store must keep
-// working and the data on disk must remain complete.
+// TestFailedReadChangesNothing fails a different disk read in each run. An operation may return the injected error, and Progress may
+// return the zero value, as documented. No other error is allowed, the store must keep working, and the data on disk must remain complete.
 func TestFailedReadChangesNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -120,30 +121,39 @@ func spread(t *testing.T, seed uint64, kind errorfs.OpReadWrite, stride int64) i
 	return max(stride, f.count.Load()/failures())
 }
 
+// runWithErrors runs a random workload until it ends or f makes it fail. It then compares the store with the model, both after a restart
+// and after a power loss.
 func runWithErrors(t *testing.T, seed uint64, f *failFrom, steps int) {
 	t.Helper()
 	mem := vfs.NewCrashableMem()
 	rng := rand.New(rand.NewPCG(seed, 2))
 	r := &runner{world: newWorld(rng), cfg: testConfig(errorfs.Wrap(mem, f))}
+	metrics := prometheus.NewRegistry()
+	r.cfg.Registerer = metrics
 	fatal := func(what string, err error) {
 		t.Helper()
 		t.Fatalf("SIGNPOST_SEED=%d, operation %d failed, %s after %d operations, %d durable: %v", seed, f.n, what, len(r.ops), r.durable, err)
 	}
 	s, err := Open(r.cfg)
 	if err == nil {
-		if err := r.recovered(s); err == nil {
+		err = r.recovered(s)
+		if err == nil {
 			err = r.steps(steps)
-			// After a failed read, the store may report that a publisher has made no progress. The runner then fails with errors other than
-			// the injected one, so accept any error in that case.
-			misread := f.kind == errorfs.OpIsRead && f.hit.Load()
-			if err != nil && !errors.Is(err, errorfs.ErrInjected) && !misread {
-				fatal("unexpected error", err)
-			}
+		}
+		if f.kind == errorfs.OpIsRead && errors.Is(err, errWrongProgress) && storetest.Metric(t, metrics, "read_errors_total") > 0 {
+			// Progress cannot return an error, so it counts the failed read and returns the zero value. Only one read fails, so the store
+			// must now match the model.
+			err = r.current().verify(s)
+		}
+		if err != nil && !errors.Is(err, errorfs.ErrInjected) {
+			fatal("unexpected error", err)
 		}
 		if s.state.Disk.Err() != nil {
 			f.stopped.Store(true)
 		}
-		_ = r.sync()
+		if err := r.sync(); err != nil && f.kind == errorfs.OpIsRead {
+			fatal("sync", err)
+		}
 		_, err := s.Find(storetest.MH(1)) // lookups must still work
 		if err != nil && !errors.Is(err, errorfs.ErrInjected) {
 			fatal("find", err)

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -272,6 +273,9 @@ func (m *model) mark(pub int) int {
 	return n
 }
 
+// errWrongProgress is the error of verify if Store.Progress or Store.ProgressSummary disagrees with the model.
+var errWrongProgress = errors.New("wrong progress")
+
 // verify compares the observable state of the store with the model.
 func (m *model) verify(s *Store) error {
 	if err := moveAll(s); err != nil {
@@ -439,16 +443,18 @@ func (m *model) verifyPublisher(s *Store, pub int) error {
 		}
 	}
 	if got := s.ProgressSummary(publisherID(pub)); got.Mark != p.Mark || got.Pending != p.Pending || got.AppliedCount != p.AppliedCount {
-		return fmt.Errorf("progress summary of %d: %+v, want the values of %+v", pub, got, p)
+		return fmt.Errorf("%w: summary of %d: %+v, want the values of %+v", errWrongProgress, pub, got, p)
 	}
 	if p.Mark != wantMark {
-		return fmt.Errorf("mark of %d: %v, want %v", pub, p.Mark, wantMark)
+		return fmt.Errorf("%w: mark of %d: %v, want %v", errWrongProgress, pub, p.Mark, wantMark)
 	}
 	if !slices.Equal(p.Applied, applied) || p.AppliedCount != len(applied) {
-		return fmt.Errorf("applied of %d: %d %v, want %v", pub, p.AppliedCount, storetest.Positions(p.Applied), storetest.Positions(applied))
+		return fmt.Errorf("%w: applied of %d: %d %v, want %v",
+			errWrongProgress, pub, p.AppliedCount, storetest.Positions(p.Applied), storetest.Positions(applied))
 	}
 	if !slices.Equal(p.Holes, holes) || p.Pending != len(holes) {
-		return fmt.Errorf("holes of %d: %d %v, want %v", pub, p.Pending, storetest.Positions(p.Holes), storetest.Positions(holes))
+		return fmt.Errorf("%w: holes of %d: %d %v, want %v",
+			errWrongProgress, pub, p.Pending, storetest.Positions(p.Holes), storetest.Positions(holes))
 	}
 	backlog, err := s.Backlog(publisherID(pub), 0, 1<<20)
 	var next []AdRef

@@ -404,12 +404,15 @@ func (b *lockedBuilder) String() string {
 	return b.b.String()
 }
 
-// TestStoreThatCannotBeReopenedStaysFailed injects read errors into the first attempts of a failed store to reopen itself, each at a
-// different read. The store must keep retrying until it recovers with its synced content.
+// TestStoreThatCannotBeReopenedStaysFailed first fails every read while a failed store tries to reopen itself. The store must keep
+// reporting the failure and rejecting writes, although the disk accepts writes again. The test then fails a single, different read in each
+// of the next attempts. The store must keep retrying until it recovers with its synced content.
 func TestStoreThatCannotBeReopenedStaysFailed(t *testing.T) {
 	mem := vfs.NewMem()
 	var mu sync.Mutex
 	writes, reads, probed, failures := false, 0, false, 0
+	unreadable, probes := true, 0
+	failedTwice := make(chan struct{})
 	fs := errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		mu.Lock()
 		defer mu.Unlock()
@@ -418,6 +421,15 @@ func TestStoreThatCannotBeReopenedStaysFailed(t *testing.T) {
 		}
 		if strings.HasSuffix(op.Path, engine.ProbeFile) {
 			probed, reads = true, 0
+			if op.Kind == errorfs.OpRemove { // the probe has succeeded, and an attempt to reopen follows
+				probes++
+				if probes == 3 {
+					close(failedTwice)
+				}
+			}
+		}
+		if probed && unreadable && op.Kind.ReadOrWrite() == errorfs.OpIsRead {
+			return errorfs.ErrInjected
 		}
 		if probed && op.Kind.ReadOrWrite() == errorfs.OpIsRead && failures < 10 {
 			if reads++; reads == 5*failures {
@@ -443,6 +455,25 @@ func TestStoreThatCannotBeReopenedStaysFailed(t *testing.T) {
 		t.Fatal(err)
 	}
 	set(false)
+	select {
+	case <-failedTwice:
+	case <-recovered:
+		t.Fatal("the store recovered although it cannot read its files")
+	case <-time.After(time.Minute):
+		t.Fatal("the store made fewer than three attempts to reopen itself")
+	}
+	if err := s.Condition().Failed; !errors.Is(err, ErrFailed) {
+		t.Errorf("condition after two failed attempts: got %v, want ErrFailed", err)
+	}
+	if _, err := tryWrite(s, c.Next("refused", "m"), storetest.Metadata); !errors.Is(err, ErrFailed) {
+		t.Errorf("write after two failed attempts: got %v, want ErrFailed", err)
+	}
+	if err := s.Sync(); !errors.Is(err, ErrFailed) {
+		t.Errorf("sync after two failed attempts: got %v, want ErrFailed", err)
+	}
+	mu.Lock()
+	unreadable = false
+	mu.Unlock()
 	for done := false; !done; { // until the store has recovered, a lookup may fail, but must not miss
 		select {
 		case <-recovered:
