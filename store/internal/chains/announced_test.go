@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/google/go-cmp/cmp"
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -103,16 +105,44 @@ func TestAnnouncedHeadsAreBounded(t *testing.T) {
 	}
 }
 
-// TestAnnouncementsShareASync stores announces from many goroutines. Each goroutine calls SyncSoon and then waits until its announce is
-// durable. Every wait must succeed.
+// TestAnnouncementsShareASync blocks one sync of the log, and meanwhile stores announces from many goroutines, each of which calls
+// SyncSoon. A single further sync must make all of those announces durable.
 func TestAnnouncementsShareASync(t *testing.T) {
-	s := storetest.Open(t, vfs.NewMem())
-	var wg sync.WaitGroup
-	for i := range 50 {
-		wg.Go(func() {
+	var counting atomic.Bool
+	var syncs atomic.Int32
+	blocked, released := make(chan struct{}), make(chan struct{})
+	release := sync.OnceFunc(func() { close(released) })
+	defer release()
+	s := storetest.Open(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		isSync := op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData
+		if counting.Load() && isSync && strings.HasPrefix(op.Path, "data/log/") && syncs.Add(1) == 1 {
+			close(blocked)
+			<-released
+		}
+		return nil
+	})))
+	// Create the log segment first, because the sync that is part of its creation blocks commits.
+	seq := announce(t, s, rows.Announced{Publisher: "earlier", Head: storetest.CID(1)})
+	s.SyncSoon()
+	storetest.Must(t, s.WaitDurable(t.Context(), seq))
+	counting.Store(true)
+	announce(t, s, rows.Announced{Publisher: "first", Head: storetest.CID(1)})
+	s.SyncSoon()
+	select {
+	case <-blocked:
+	case <-time.After(time.Minute):
+		t.Fatal("SyncSoon did not sync the log")
+	}
+
+	const announces = 50
+	var stored, durable sync.WaitGroup
+	stored.Add(announces)
+	for i := range announces {
+		durable.Go(func() {
 			seq, err := chains.On(s).SetAnnounced(rows.Announced{Publisher: peer.ID(fmt.Sprint("publisher-", i)), Head: storetest.CID(1)})
+			s.SyncSoon()
+			stored.Done()
 			if err == nil {
-				s.SyncSoon()
 				err = s.WaitDurable(t.Context(), seq)
 			}
 			if err != nil {
@@ -120,7 +150,12 @@ func TestAnnouncementsShareASync(t *testing.T) {
 			}
 		})
 	}
-	wg.Wait()
+	stored.Wait()
+	release()
+	durable.Wait()
+	if got := syncs.Load() - 1; got != 1 {
+		t.Errorf("%d announces caused %d syncs of the log, want 1", announces, got)
+	}
 }
 
 // TestSyncShortlySyncsTwentyTimesASecondAtMost checks the rate limit of SyncShortly. With many small publishers, syncing the disk after
