@@ -204,9 +204,9 @@ func (x *Index) tableBytes() (n int64) {
 	return n
 }
 
-// TestReclaimRecoversFromInterruption first calls Reclaim with a cancelled context. The next call must delete all postings of removed
+// TestReclaimIsCompleteAfterACanceledCall first calls Reclaim with a canceled context. The next call must delete all postings of removed
 // records. The caller then forgets which IDs were removed, so nothing would delete those postings later.
-func TestReclaimRecoversFromInterruption(t *testing.T) {
+func TestReclaimIsCompleteAfterACanceledCall(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
 	}
