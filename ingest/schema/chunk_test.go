@@ -95,9 +95,9 @@ func TestChunksOfTheReference(t *testing.T) {
 	}
 }
 
-// TestChunkDecodingMatchesReferenceAcrossWindows checks that our decoder agrees with the reference decoder on large chunks, with entries of
-// random lengths at random offsets.
-func TestChunkDecodingMatchesReferenceAcrossWindows(t *testing.T) {
+// TestLargeChunkDecodingMatchesReference checks that our decoder agrees with the reference decoder on large chunks, with entries of random
+// lengths at random offsets.
+func TestLargeChunkDecodingMatchesReference(t *testing.T) {
 	d := NewChunkDecoder(DefaultLimits)
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 0))
