@@ -182,8 +182,17 @@ func TestAnnounceOfForeignCIDChangesNothing(t *testing.T) {
 	}
 }
 
-// TestUnsignedAndTamperedAdsDoNotBlockChain checks that no invalid ad of the test vectors blocks a newer, valid ad.
+// TestUnsignedAndTamperedAdsDoNotBlockChain checks that the invalid ads of the test vectors are not indexed, and that none of them blocks
+// a newer, valid ad.
 func TestUnsignedAndTamperedAdsDoNotBlockChain(t *testing.T) {
+	// These vectors are irregular, but Signpost accepts them.
+	accepted := map[string]bool{
+		"ad-tampered-context-id":      true, // the signature does not cover the context ID
+		"ad-padded-base64":            true,
+		"xp-on-remove":                true, // the extended providers are ignored; see doc/reference/wire.md
+		"xp-override-without-context": true, // likewise
+		"xp-without-address":          true, // the specification skips only that extended provider
+	}
 	var file struct {
 		Vectors []struct {
 			Name, Kind, File, Expect string
@@ -200,23 +209,27 @@ func TestUnsignedAndTamperedAdsDoNotBlockChain(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			testBadAd(t, mustCID(t, v.CID), raw)
+			want := store.Rejected
+			if accepted[v.Name] {
+				want = store.Applied
+			}
+			testBadAd(t, mustCID(t, v.CID), raw, want)
 		})
 	}
 }
 
-// testBadAd syncs a chain that consists of an invalid ad followed by a valid one.
-func testBadAd(t *testing.T, bad cid.Cid, raw []byte) {
-	c := chainOf(t, vectorKey(t, "provider"))
+// testBadAd syncs a chain that consists of a suspect ad followed by a valid one, which must be indexed. If the suspect ad can be decoded,
+// its outcome must be want. Otherwise it must be reported as a gap.
+func testBadAd(t *testing.T, bad cid.Cid, raw []byte, want store.Verdict) {
+	c := vectorChain(t, vectorHead) // serves the ad's entries, so that missing entries cannot be the reason for a rejection
 	c.mem.PutCID(bad, raw)
 	c.head = bad
 	mhs := testMultihashes(t, "good", 10)
 	c.put("good", mhs)
 	n := openNode(t, vfs.NewMem(), c)
-	n.i.cfg.GiveUpAfter = time.Nanosecond
-	n.notify(c, c.head)
-	_, err := schema.DecodeAdvertisement(bad, raw)
-	if err != nil { // the walk cannot pass an undecodable ad, and reports a gap
+	if _, err := schema.DecodeAdvertisement(bad, raw); err != nil { // the walk cannot pass an undecodable ad, and reports a gap
+		n.i.cfg.GiveUpAfter = time.Nanosecond // a gap must remain even after this time
+		n.notify(c, c.head)
 		n.until("the gap is shown", func() bool {
 			scans, err := n.store.Scans(c.id())
 			return err == nil && len(scans) == 1 && scans[0].Next == bad && scans[0].Trouble.Attempts > 0
@@ -224,26 +237,25 @@ func testBadAd(t *testing.T, bad cid.Cid, raw []byte) {
 		n.until("the newer ad is applied", func() bool { return len(n.found(mhs[0])) == 1 })
 		n.i.Forget(c.id())
 		n.idle()
+		n.wantFound(mhs, "good")
 		if p := n.store.Progress(c.id()); p.Mark.Ad.Defined() {
 			t.Errorf("mark %s stands above a gap", p.Mark.Ad)
 		}
 		return
 	}
-	// The publisher does not serve the ad before the invalid one. If the invalid ad links to such a predecessor, the walk cannot reach the
-	// start of the chain, so skip the remaining checks.
-	ad, err := schema.DecodeAdvertisement(bad, raw)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if ad.PreviousID.Defined() {
-		n.i.Forget(c.id())
-		n.idle()
-		return
-	}
-	n.idle()
+	n.sync(c)
 	n.wantFound(mhs, "good")
 	st := n.verdict(bad)
-	if st.Verdict == store.Rejected && st.Reason == "" {
+	if st.Verdict != want {
+		t.Fatalf("got the outcome %s (%s), want %s", st.Verdict, st.Reason, want)
+	}
+	if want != store.Rejected {
+		return
+	}
+	if counts, err := n.store.Counts(); err != nil || int(counts.Postings) != len(mhs) {
+		t.Errorf("got %d postings and %v, want only the %d of the valid ad", counts.Postings, err, len(mhs))
+	}
+	if st.Reason == "" {
 		t.Error("rejected without a reason")
 	}
 }
@@ -272,11 +284,11 @@ func TestWrongSignerIsRejectedUnlessPolicyAllows(t *testing.T) {
 
 // TestGenuineAdInAnotherChainChangesNothing copies a victim's signed ads into an attacker's chain. The victim's content must not change.
 // The attacker tries to replay an ad whose content has since been removed, and to redirect a removal to another context by changing the
-// context ID, which the signature does not cover.
+// context ID, which the signature does not cover. The attacker also serves all earlier ads, so its chain must sync to the head.
 func TestGenuineAdInAnotherChainChangesNothing(t *testing.T) {
 	victim, thief := newTestChain(t), newTestChain(t)
 	kept, gone := testMultihashes(t, "kept", 10), testMultihashes(t, "gone", 10)
-	victim.put("kept", kept)
+	first := victim.put("kept", kept)
 	oldPut := victim.put("gone", gone)
 	removal := victim.remove("gone")
 
@@ -289,24 +301,24 @@ func TestGenuineAdInAnotherChainChangesNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		thief.mem.PutCID(c, b)
 		if b, err = victim.mem.Block(context.Background(), ad.Entries); err == nil {
 			thief.mem.PutCID(ad.Entries, b)
 		}
 		return ad
 	}
+	load(first)
 	altered := load(removal)
 	altered.ContextID = []byte("kept")
 	for _, ad := range []*schema.Advertisement{load(oldPut), altered} {
 		n := openNode(t, vfs.NewMem(), victim, thief)
 		n.sync(victim)
 		attack := thief.raw(ad)
-		n.notify(thief, attack)
-		n.until("the attack has its verdict", func() bool {
-			p := n.store.Progress(thief.id())
-			return p.Mark.Ad == attack || p.AppliedCount > 0 || len(n.failed) > 0
-		})
-		n.i.Forget(thief.id())
-		n.idle()
+		n.sync(thief)
+		// The replayed ad has the CID of the original, so only the altered ad has an outcome of its own.
+		if st := n.verdict(attack); ad == altered && st.Verdict != store.Rejected {
+			t.Errorf("altered removal: got the outcome %s, want %s", st.Verdict, store.Rejected)
+		}
 		n.wantFound(kept, "kept")
 		n.wantGone(gone)
 	}

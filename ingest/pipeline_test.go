@@ -57,7 +57,7 @@ func TestEntriesOfRemovedAdAreNotFetched(t *testing.T) {
 }
 
 // TestEntriesOfSeveralAdsAreFetchedConcurrently blocks the request for each ad's first entry chunk until four such requests are in flight.
-// The sync can therefore succeed only if it fetches them concurrently.
+// A request that times out no longer counts, so fetching the chunks one by one fails the test.
 func TestEntriesOfSeveralAdsAreFetchedConcurrently(t *testing.T) {
 	c := newTestChain(t)
 	firsts := make(map[cid.Cid]bool)
@@ -66,20 +66,28 @@ func TestEntriesOfSeveralAdsAreFetchedConcurrently(t *testing.T) {
 		firsts[e] = true
 	}
 	var mu sync.Mutex
-	at, enough := 0, make(chan struct{})
+	inFlight, enough := 0, make(chan struct{})
+	release := sync.OnceFunc(func() { close(enough) })
 	c.setFault(func(k cid.Cid, _ ipnihttp.Hint) error {
 		if !firsts[k] {
 			return nil
 		}
 		mu.Lock()
-		if at++; at == 4 {
-			close(enough)
+		inFlight++
+		if inFlight == 4 {
+			release()
 		}
 		mu.Unlock()
+		defer func() {
+			mu.Lock()
+			defer mu.Unlock()
+			inFlight--
+		}()
 		select {
 		case <-enough:
 			return nil
 		case <-time.After(testWait):
+			t.Errorf("fewer than four requests for entries were in flight after %v", testWait)
 			return errors.New("fetched one by one")
 		}
 	})
