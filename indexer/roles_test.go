@@ -361,8 +361,8 @@ func TestCoverageIsServedToFrontends(t *testing.T) {
 	}
 }
 
-// TestPatchedPoolMapSurvivesARestart stores a compressed pool map, patches it, and restarts the node. The node must still report the
-// patched version. Each patch is relative to the original map, so the patch with the highest version must replace the others.
+// TestPatchedPoolMapSurvivesARestart stores a compressed pool map, patches it, and restarts the node. The node must still return the
+// patched map. Each patch is relative to the original map, so the patch with the highest version must replace the others.
 func TestPatchedPoolMapSurvivesARestart(t *testing.T) {
 	ctx, dir, key := t.Context(), t.TempDir(), newKey(t)
 	start := func() *node { return startNode(t, func(c *Config) { pooled(c); c.DataDir, c.Key = dir, key }) }
@@ -385,18 +385,23 @@ func TestPatchedPoolMapSurvivesARestart(t *testing.T) {
 	if status, err := c.Node(ctx); err != nil || status.PoolMapVersion != 6 {
 		t.Errorf("got the version %d and %v, want 6", status.PoolMapVersion, err)
 	}
+	wantMap := func(when string, want admin.PoolMap) {
+		t.Helper()
+		stored, err := c.PoolMap(ctx)
+		succeed(t, err)
+		got, err := poolmaps.Unpack(stored)
+		succeed(t, err)
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("map %s (-want +got):\n%s", when, diff)
+		}
+	}
+	wantMap("after the restart", mapOf(6, at(a, 2), at(b, 1)))
 	if err := c.PatchPoolMap(ctx, 6, mapOf(9)); !errors.Is(err, admin.ErrNotFound) {
 		t.Errorf("patch for another map: got %v, want %v", err, admin.ErrNotFound)
 	}
 	succeed(t, c.PatchPoolMap(ctx, 5, mapOf(8, at(b, 3))))
 	succeed(t, c.PatchPoolMap(ctx, 5, mapOf(7, at(b, 2))))
-	stored, err := c.PoolMap(ctx)
-	succeed(t, err)
-	got, err := poolmaps.Unpack(stored)
-	succeed(t, err)
-	if diff := cmp.Diff(mapOf(8, at(a, 1), at(b, 3)), got); diff != "" {
-		t.Errorf("map (-want +got):\n%s", diff)
-	}
+	wantMap("after further patches", mapOf(8, at(a, 1), at(b, 3)))
 }
 
 // TestPoolMapOfTheNewestVersionIsKept checks that a node keeps the newest pool map, even across a restart, and treats an

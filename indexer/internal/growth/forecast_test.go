@@ -86,7 +86,7 @@ func TestFullInFollowsTheLastHour(t *testing.T) {
 		}
 	}
 	grow(2*time.Minute, 1000)
-	if left, ok := f.Until(day); !ok || left > 3*time.Minute {
+	if left, ok := f.Until(day); !ok || left >= 2*time.Minute {
 		t.Errorf("full in %v (foreseen: %v), want less than two minutes", left, ok)
 	}
 }
