@@ -10,13 +10,17 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"golang.org/x/sys/unix"
 
+	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 )
 
@@ -123,11 +127,24 @@ func TestPublishForwardsChangesToRunningPublisher(t *testing.T) {
 	}
 }
 
-// TestPublishAnnouncesManyPathsOnce checks that publishing many paths in one command causes at most one announce, apart from retries.
+// TestPublishAnnouncesManyPathsOnce checks that publishing many paths in one command causes exactly one announce of a new head. The
+// periodic retry may add one announce per interval.
 func TestPublishAnnouncesManyPathsOnce(t *testing.T) {
+	start := time.Now() // before the retry timer starts
 	dir := t.TempDir()
-	var announces atomic.Int32
-	receiver := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { announces.Add(1) }))
+	var mu sync.Mutex
+	var heads []cid.Cid
+	receiver := httptest.NewServer(message.NewHandler(func(_ context.Context, a message.Announce) error {
+		mu.Lock()
+		defer mu.Unlock()
+		heads = append(heads, a.Head)
+		return nil
+	}))
+	announced := func() []cid.Cid {
+		mu.Lock()
+		defer mu.Unlock()
+		return slices.Clone(heads)
+	}
 	t.Cleanup(receiver.Close)
 	args := []string{"--data", filepath.Join(dir, "data")}
 	served(t, append(args, "--announce", receiver.URL, "--find", "none")...)
@@ -138,16 +155,21 @@ func TestPublishAnnouncesManyPathsOnce(t *testing.T) {
 		}
 		args = append(args, file)
 	}
-	start := time.Now()
 	// Publish one path first. From then on, the publisher announces each change.
 	if code, said := publishes(t, args[:3]...); code != 0 {
 		t.Fatal(said)
 	}
+	before := announced()
+	if len(before) == 0 {
+		t.Fatal("the first path was not announced")
+	}
 	if code, said := publishes(t, args...); code != 0 {
 		t.Fatal(said)
 	}
-	if most := 2 + int32(time.Since(start)/publisher.AnnounceRetryInterval); announces.Load() > most {
-		t.Errorf("%d announces, want at most %d", announces.Load(), most)
+	got := len(slices.DeleteFunc(announced(), before[0].Equals))
+	most := 1 + int(time.Since(start)/publisher.AnnounceRetryInterval)
+	if got < 1 || got > most {
+		t.Errorf("%d announces of a new head, want at least 1 and at most %d", got, most)
 	}
 }
 
