@@ -25,7 +25,6 @@ import (
 type wire struct {
 	ln    net.Listener
 	delay time.Duration // added before each response
-	near  atomic.Bool   // if true, responses are sent without the delay
 	quit  chan struct{}
 	wg    sync.WaitGroup
 
@@ -167,7 +166,7 @@ func (w *wire) serve(conn net.Conn) {
 		if err != nil {
 			return
 		}
-		if w.delay > 0 && !w.near.Load() {
+		if w.delay > 0 {
 			timer.Reset(w.delay)
 			select {
 			case <-timer.C:

@@ -9,6 +9,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"encoding/base64"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -391,7 +392,8 @@ func (p *securePool) testAudit(t *testing.T) {
 	}
 }
 
-// testSecrets checks that the daemons' logs, the audit logs and the output of "config show" contain no token or private key.
+// testSecrets checks that the daemons' logs, the audit logs and the output of "config show" contain no token, no private key,
+// and no common encoding of the index secret.
 func (p *securePool) testSecrets(t *testing.T) {
 	secrets := map[string][]byte{"operator's token": []byte(operatorToken), "viewer's token": []byte(viewerToken), "late token": []byte(lateToken)}
 	for _, name := range []string{"indexer-1.key", "assigner.key", "frontend.key"} {
@@ -400,6 +402,22 @@ func (p *securePool) testSecrets(t *testing.T) {
 			t.Fatal(err)
 		}
 		secrets[name] = bytes.Split(b, []byte("\n"))[1]
+	}
+	secretFile := filepath.Join(p.dir, "secret")
+	indexSecret, err := os.ReadFile(secretFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for encoding, text := range map[string]string{
+		"raw":            string(indexSecret),
+		"quoted":         strings.Trim(fmt.Sprintf("%q", indexSecret), `"`),
+		"decimal":        fmt.Sprint(indexSecret),
+		"hex":            fmt.Sprintf("%x", indexSecret),
+		"upper-case hex": fmt.Sprintf("%X", indexSecret),
+		"base64":         base64.RawStdEncoding.EncodeToString(indexSecret),
+		"base64url":      base64.RawURLEncoding.EncodeToString(indexSecret),
+	} {
+		secrets["index secret ("+encoding+")"] = []byte(text)
 	}
 	texts := map[string][]byte{}
 	for _, proc := range p.procs {
@@ -413,6 +431,7 @@ func (p *securePool) testSecrets(t *testing.T) {
 		texts[name] = b
 	}
 	texts["config show"] = []byte(commandOK(t, "config", "show", "indexer", "--data", p.dir, "--admin-token-file", p.callers,
+		"--index-secret", secretFile,
 		"--tls-cert", filepath.Join(p.dir, "frontend.crt"), "--tls-key", filepath.Join(p.dir, "frontend.key")).stdout)
 	for where, text := range texts {
 		for what, secret := range secrets {
@@ -466,6 +485,7 @@ func TestListenersAreBounded(t *testing.T) {
 	wg.Wait()
 }
 
+// refusesEndlessHeader sends a header of 200 KB, and returns an error unless the server responds with 431 or closes the connection.
 func refusesEndlessHeader(addr string) error {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -483,8 +503,13 @@ func refusesEndlessHeader(addr string) error {
 				return // the server has rejected the oversized header and closed the connection
 			}
 		}
+		// End the header. Otherwise a server without a size limit would pass, because its header timeout closes the connection.
+		_, _ = io.WriteString(conn, "\r\n")
 	}()
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return fmt.Errorf("a header of 200 KB: no response, and the connection is still open after %s", patience)
+	}
 	if err != nil {
 		return nil // the server closed the connection
 	}
@@ -499,7 +524,7 @@ func refusesEndlessHeader(addr string) error {
 // listener accepts, plus the data that can be in transit.
 const mostBody = 24 << 20
 
-// refusesEndlessBody sends an endless body, and returns an error unless the server stops reading it.
+// refusesEndlessBody sends an endless body, and returns an error unless the server closes the connection within mostBody bytes.
 func refusesEndlessBody(addr, request string) error {
 	conn, err := net.Dial("tcp", addr)
 	if err != nil {
@@ -523,7 +548,11 @@ func refusesEndlessBody(addr, request string) error {
 		if sent > mostBody {
 			return fmt.Errorf("%d bytes of a body were taken", sent)
 		}
-		if _, err := conn.Write(chunk); err != nil {
+		_, err := conn.Write(chunk)
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			return fmt.Errorf("the connection is still open after %s and %d bytes of a body", patience, sent)
+		}
+		if err != nil {
 			return nil // the server closed the connection
 		}
 	}
