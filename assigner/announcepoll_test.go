@@ -122,9 +122,9 @@ func TestPollIsRetriedUntilItSucceeds(t *testing.T) {
 	})
 }
 
-// TestPollRefusalDoesNotDelayAnnounces uses an indexer that rejects every request to poll a publisher, as it does if it has no address for
-// that publisher. The assigner must count each poll as failed, and still accept announces.
-func TestPollRefusalDoesNotDelayAnnounces(t *testing.T) {
+// TestRefusedPollsCountAsFailedAndAnnouncesAreAccepted uses an indexer that rejects every request to poll a publisher, as it does if it has
+// no address for that publisher. The assigner must count each poll as failed, and still accept announces.
+func TestRefusedPollsCountAsFailedAndAnnouncesAreAccepted(t *testing.T) {
 	ids := publisherIDs(t, 1, 200)
 	inBubble(t, "A", func(t *testing.T, s *story) {
 		s.assign("A", ids...)

@@ -268,7 +268,7 @@ func checkStep(v View, s Step) string {
 		return "nothing to fill"
 	case s.Kind == Release && !target.Draining && !h.Stale:
 		return "released one that is needed"
-	case s.Kind == Release && target.Draining && !h.Stale && v.hasCompleteReplica(s.Publisher, target.ID) < v.desired(s.Publisher):
+	case s.Kind == Release && target.Draining && !h.Stale && v.countCompleteReplicas(s.Publisher, target.ID) < v.desired(s.Publisher):
 		return "released before others have it"
 	}
 	return ""
@@ -337,9 +337,9 @@ func (v View) goingOn(p peer.ID) (n int) {
 	return n
 }
 
-// hasCompleteReplica returns the number of complete replicas of p's chain. It ignores indexers that are lost or draining, and the indexer
-// whose ID is passed as "without".
-func (v View) hasCompleteReplica(p, without peer.ID) int {
+// countCompleteReplicas returns the number of complete replicas of p's chain. It ignores indexers that are lost or draining, and the
+// indexer whose ID is passed as "without".
+func (v View) countCompleteReplicas(p, without peer.ID) int {
 	var ranges []admin.Range
 	for _, ix := range v.Indexers {
 		if h := ix.held(p); h != nil && ix.ID != without && !ix.Lost && !ix.Draining {
