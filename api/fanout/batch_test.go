@@ -62,9 +62,9 @@ func words(b find.Batch) string {
 	return strings.Join([]string{strings.Join(found, " "), strings.Join(unknown, " "), strings.Join(b.Missing, " ")}, " | ")
 }
 
-// TestBatchMatchesSingleLookups checks that a key without results is inconclusive if and only if a required backend did
-// not respond for that key.
-func TestBatchMatchesSingleLookups(t *testing.T) {
+// TestBatchMissIsInconclusiveWithoutARequiredBackend checks that a key without results is inconclusive if and only if a required backend
+// did not respond for that key.
+func TestBatchMissIsInconclusiveWithoutARequiredBackend(t *testing.T) {
 	for _, c := range []struct {
 		name, a, b string
 		held       bool // a and b are replicas of each other
