@@ -122,8 +122,8 @@ func TestPollIsRetriedUntilItSucceeds(t *testing.T) {
 	})
 }
 
-// TestRefusedPollsCountAsFailedAndAnnouncesAreAccepted uses an indexer that rejects every request to poll a publisher, as it does if it has
-// no address for that publisher. The assigner must count each poll as failed, and still accept announces.
+// TestRefusedPollsCountAsFailedAndAnnouncesAreAccepted uses an indexer that rejects every request to poll a publisher, as it does if it
+// has no address for that publisher. The assigner must count each poll as failed, and still accept announces.
 func TestRefusedPollsCountAsFailedAndAnnouncesAreAccepted(t *testing.T) {
 	ids := publisherIDs(t, 1, 200)
 	inBubble(t, "A", func(t *testing.T, s *story) {
