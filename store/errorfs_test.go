@@ -79,7 +79,7 @@ func TestFailedWriteNeverLeadsToAWrongState(t *testing.T) {
 }
 
 // TestFailedReadChangesNothing fails a different disk read in each run. An operation may return the injected error, and Progress may
-// return the zero value, as documented. No other error is allowed, the store must keep working, and the data on disk must remain complete.
+// return the zero value, as documented. No other error is allowed, lookups must keep working, and the data on disk must remain complete.
 func TestFailedReadChangesNothing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("much data, and one goroutine")
@@ -151,7 +151,8 @@ func runWithErrors(t *testing.T, seed uint64, f *failFrom, steps int) {
 		if s.state.Disk.Err() != nil {
 			f.stopped.Store(true)
 		}
-		if err := r.sync(); err != nil && f.kind == errorfs.OpIsRead {
+		// The log opens its directory to create a segment, so even a failed read can stop the store.
+		if err := r.sync(); err != nil && f.kind == errorfs.OpIsRead && !errors.Is(err, errorfs.ErrInjected) {
 			fatal("sync", err)
 		}
 		_, err := s.Find(storetest.MH(1)) // lookups must still work
