@@ -74,7 +74,7 @@ func neededEnds(reports []Holdings, n int, stale []string) map[peer.ID][]branch.
 		}
 	}
 	for _, h := range reports {
-		if h.Coverage.Frozen || slices.Contains(stale, h.Backend) {
+		if restarted := h.baseline().process != h.process; restarted || h.Coverage.Frozen || slices.Contains(stale, h.Backend) {
 			add(h)
 		}
 		if h.Coverage.Replicas > 1 {

@@ -154,12 +154,12 @@ func (c *coverage) dispensableStale(all []*link, now time.Time) (dispensable []s
 }
 
 // Awaits reports whether the pool must wait for a backend before it reports an advertisement as indexed. That is the case if
-// lookups query the backend for the publisher's content, and the backend's last report is below the advertisement's height. A
-// height of 0 means unknown. Signpost's own components use Awaits.
+// lookups query the backend for the publisher's content, and its last report suggests that the advertisement may remove some of
+// that content. A height of 0 means unknown. Signpost's own components use Awaits.
 func (f *Finder) Awaits(backend string, publisher peer.ID, height uint64) bool {
 	c := f.coverage.Load()
 	shard := c.shards[shardOf(publisher)]
 	return shard != nil && !slices.Contains(c.unwritable, backend) && slices.ContainsFunc(shard.supply[publisher], func(h holding) bool {
-		return h.backend == backend && (height == 0 || h.Height < height)
+		return h.backend == backend && holdings.MustProcess(h.Ranges, h.Height, height)
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -167,8 +168,8 @@ func HostOf(members []Seen, id peer.ID) string {
 	return id.String()
 }
 
-// Awaits reports whether the member with this find URL keeps a publisher, and was below the height at its last poll. A height
-// of 0 means unknown. It is the argument of adstatus.Pool.Awaiting.
+// Awaits reports whether the member with this find URL keeps a publisher, and must process an advertisement at that height; see
+// holdings.MustProcess. It is the argument of adstatus.Pool.Awaiting.
 func (p *Pool) Awaits(find string, publisher peer.ID, height uint64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -177,6 +178,6 @@ func (p *Pool) Awaits(find string, publisher peer.ID, height uint64) bool {
 			return false
 		}
 		role := n.facts.Role(publisher)
-		return role != nil && (height == 0 || role.Height < height)
+		return role != nil && holdings.MustProcess(role.Ranges, role.Height, height)
 	})
 }

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
 )
 
 // In a replicated pool, frontends can answer "not found" while an indexer is down. They rely on that indexer's last
@@ -17,6 +19,13 @@ import (
 //
 // An advertisement may also be a removal, which takes effect only when every indexer that lookups query has applied it. The
 // pool therefore waits for each responding indexer that keeps the publisher, but only until frontends stop querying it.
+
+// MustProcess reports whether the pool waits for an indexer that has not processed an advertisement at the given height, which is 0 if
+// unknown. An indexer that is higher may have taken the publisher over after the advertisement, and then has no content that it could
+// remove. If such an indexer has the start of the chain, it is on another branch instead.
+func MustProcess(ranges []admin.Range, checkpointHeight, height uint64) bool {
+	return height == 0 || checkpointHeight < height || len(ranges) > 0 && ranges[0].From == ""
+}
 
 // Domain is a failure domain: a zone, or an indexer that has no zone. The loss of all of its indexers counts as one failure.
 type Domain struct {

@@ -84,12 +84,7 @@ func highestConfirmed(replicas, holders []*find.ProviderInfo) (confirmed find.Ch
 		for _, c := range r.Replica.Checkpoints[:min(len(r.Replica.Checkpoints), maxCheckpoints)] {
 			top = max(top, c.Height)
 			have, lagging := countAtCheckpoint(replicas, c)
-			lagging = lagging || slices.ContainsFunc(holders, func(h *find.ProviderInfo) bool {
-				return h.ReadHeight < c.Height && h.LastAdvertisement != c.Ad // a height may be an estimate
-			})
-			lagging = lagging || r.Replica.OffChain && slices.ContainsFunc(replicas, func(other *find.ProviderInfo) bool {
-				return predates(other.Replica.Checkpoints, c)
-			})
+			lagging = lagging || mayMissRemovals(r, c, replicas, holders)
 			age := time.Duration(min(c.AgeSeconds, holdings.RelayedAfter.Seconds()) * float64(time.Second))
 			better := c.Height > confirmed.Height || c.Height == confirmed.Height && c.Time.After(confirmed.Time)
 			if better && holdings.Confirmed(r.Replica.Replicas, have, age, lagging) {
@@ -100,9 +95,22 @@ func highestConfirmed(replicas, holders []*find.ProviderInfo) (confirmed find.Ch
 	return confirmed, top
 }
 
-// predates reports whether a replica has made no progress since another reached the checkpoint c, and is not known to have c.
-func predates(own []find.Checkpoint, c find.Checkpoint) bool {
-	return len(own) > 0 && own[0].AgeSeconds > c.AgeSeconds && !slices.ContainsFunc(own, func(o find.Checkpoint) bool { return o.Ad == c.Ad })
+// mayMissRemovals reports whether a holder has yet to reach the checkpoint c of the replica r, or an indexer may be on another branch.
+//
+// An indexer can have a greater height than c although it has made no progress since r reached c. Normally r is just slower, and
+// has the advertisements in between pending. Otherwise, or if r has left a branch, that indexer may still be on the longer, abandoned one.
+func mayMissRemovals(r *find.ProviderInfo, c find.Checkpoint, replicas, holders []*find.ProviderInfo) bool {
+	mayHaveForked := r.Lag == 0 || r.Replica.OffChain
+	holderLags := func(h *find.ProviderInfo) bool {
+		// Heights may be estimates, so the advertisement decides first.
+		return h.LastAdvertisement != c.Ad && (h.ReadHeight < c.Height || mayHaveForked && h.LastAdvertisementTime.Before(c.Time))
+	}
+	predates := func(other *find.ProviderInfo) bool {
+		own := other.Replica.Checkpoints
+		hasIt := slices.ContainsFunc(own, func(o find.Checkpoint) bool { return o.Ad == c.Ad })
+		return mayHaveForked && len(own) > 0 && !hasIt && other.FrozenAtTime.IsZero() && own[0].AgeSeconds > c.AgeSeconds
+	}
+	return slices.ContainsFunc(holders, holderLags) || slices.ContainsFunc(replicas, predates)
 }
 
 // countAtCheckpoint counts the failure domains whose records list the checkpoint c, and reports whether any indexer is
