@@ -155,3 +155,35 @@ func TestUnfrozenNodeFetchesWhatItSkipped(t *testing.T) {
 		}
 	}
 }
+
+// TestUnfreezeFetchesSkippedContentBehindAGap freezes a node, and makes it skip ads on both sides of one that the publisher does not
+// serve. After the freeze, the node must fetch the content of all skipped ads, although it cannot follow the chain through the gap.
+func TestUnfreezeFetchesSkippedContentBehindAGap(t *testing.T) {
+	c := newTestChain(t)
+	c.put("before", testMultihashes(t, "before", 2))
+	n := openNode(t, vfs.NewMem(), c)
+	n.sync(c)
+	if err := n.store.Freeze(timeNow()); err != nil {
+		t.Fatal(err)
+	}
+	older, newer := testMultihashes(t, "older", 2), testMultihashes(t, "newer", 2)
+	c.put("older", older)
+	n.sync(c)
+
+	c.put("hidden", testMultihashes(t, "hidden", 2))
+	lost := c.put("lost", testMultihashes(t, "lost", 2))
+	c.setFault(func(k cid.Cid, _ ipnihttp.Hint) error {
+		if k == lost {
+			return ipnihttp.ErrNotFound
+		}
+		return nil
+	})
+	n.notify(c, c.put("newer", newer))
+	n.until("the newest ad is skipped", func() bool { return n.store.Progress(c.id()).AppliedCount == 1 })
+
+	if err := n.store.Unfreeze(); err != nil {
+		t.Fatal(err)
+	}
+	n.notify(c, c.head)
+	n.until("the skipped content is found", func() bool { return len(n.found(older[1])) > 0 && len(n.found(newer[1])) > 0 })
+}

@@ -68,6 +68,7 @@ type revisit struct {
 	trouble     store.Trouble     // retry state of the ad to examine next
 	began       cid.Cid           // the ad at which the walk started
 	missing     cid.Cid           // the ad that could not be loaded, if that made the walk restart
+	jumped      bool              // the walk has left out a section of the chain; see jumpOverUnread
 	gap         *openedGap        // set while the walk is behind a gap; see revisitgap.go
 }
 
@@ -167,6 +168,9 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 	}
 	at := visitedAd{ad: rv.next, state: st, known: ok}
 	if !ok && !rv.request.Follow && !rv.request.Fill && rv.gap == nil {
+		if jumped, err := rv.jumpOverUnread(s); jumped || err != nil {
+			return false, err
+		}
 		role, _, err := s.i.cfg.Store.RoleState(s.publisher)
 		if err == nil && rv.entireChain && len(role.Ranges) > 1 && s.i.cfg.Store.Condition().LostShare > 0 {
 			err = errOlder
@@ -185,12 +189,26 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 	if err := rv.examine(s, at, ad); err != nil {
 		return false, err
 	}
-	if rv.entireChain && s.i.cfg.Walked != nil {
+	if rv.entireChain && !rv.jumped && s.i.cfg.Walked != nil {
 		s.i.cfg.Walked(s.publisher, rv.next, rv.last)
 	}
 	rv.last, rv.next, rv.above = rv.next, ad.PreviousID, at.pos
 	rv.n++
 	return false, nil
+}
+
+// jumpOverUnread is called when the next ad is unknown. If that ad is above the checkpoint, it belongs to a section of the chain that
+// the indexer has yet to read. The walk then continues at the newest known ad before that section, and jumpOverUnread returns true.
+func (rv *revisit) jumpOverUnread(s *session) (bool, error) {
+	older, ok, err := s.i.cfg.Store.NewestBelow(s.publisher, rv.above)
+	if err != nil || !ok {
+		return false, err
+	}
+	rv.next, rv.above, rv.jumped = older.Ad, older.Pos+1, true
+	if _, known, err := s.i.cfg.Store.AdState(older.Ad); err != nil || !known {
+		return false, err // a checkpoint from another indexer has no ledger entry
+	}
+	return true, nil
 }
 
 // visitedAd is an ad that a reprocessing walk has reached.

@@ -44,6 +44,11 @@ func (s *Store) Newest(publisher peer.ID) (newest AdRef, ok bool, err error) {
 	return s.chains.Newest(publisher)
 }
 
+// NewestBelow is like Newest, but considers only the ads below a position.
+func (s *Store) NewestBelow(publisher peer.ID, pos Position) (newest AdRef, ok bool, err error) {
+	return s.chains.NewestBelow(publisher, pos)
+}
+
 // Top returns the highest position in use for a publisher, including positions from before a reset of its
 // progress.
 func (s *Store) Top(publisher peer.ID) (Position, error) { return s.chains.Top(publisher) }

@@ -149,11 +149,19 @@ func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error
 	if w, ok := c.cachedProgress(publisher); ok && w.Above == 0 && w.Pending == 0 {
 		return w.Mark, w.Mark.Ad.Defined(), nil
 	}
+	return c.NewestBelow(publisher, rows.MaxPosition+1)
+}
+
+// NewestBelow implements store.Store.NewestBelow.
+func (c *Store) NewestBelow(publisher peer.ID, below rows.Position) (newest rows.AdRef, ok bool, err error) {
 	err = c.s.ReadSnapshot("find newest ad of", publisher, func(r engine.Reader) error {
 		w, _, err := engine.Get[rows.Progress](r, publisher)
+		if w.Mark.Pos >= below {
+			return err
+		}
 		newest = w.Mark
 		for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
-			ad, lastErr := newestAd(r, prefix, publisher, newest.Pos)
+			ad, lastErr := newestAd(r, prefix, publisher, newest.Pos, below)
 			if err = errors.Join(err, lastErr); ad.Pos > newest.Pos {
 				newest = ad
 			}
@@ -166,16 +174,16 @@ func (c *Store) Newest(publisher peer.ID) (newest rows.AdRef, ok bool, err error
 // LastPending implements store.Store.LastPending.
 func (c *Store) LastPending(publisher peer.ID) (ref rows.AdRef, ok bool, err error) {
 	err = c.s.ReadSnapshot("find last pending ad of", publisher, func(r engine.Reader) (err error) {
-		ref, err = newestAd(r, rows.PrefixPending, publisher, c.s.Known(publisher).Progress.Mark.Pos)
+		ref, err = newestAd(r, rows.PrefixPending, publisher, c.s.Known(publisher).Progress.Mark.Pos, rows.MaxPosition+1)
 		return err
 	})
 	return ref, ref.Ad.Defined(), err
 }
 
-// newestAd returns a publisher's newest ad under a prefix. It considers only positions greater than afterPos. This
+// newestAd returns a publisher's newest ad under a prefix. It considers only positions between afterPos and below. The
 // lower bound avoids iterating over the Pebble tombstones below the progress mark, which is slow.
-func newestAd(r engine.Reader, prefix byte, pub peer.ID, afterPos rows.Position) (ad rows.AdRef, err error) {
-	ads, err := collectRows(engine.ScanBack, r, rows.PeerPosKey(prefix, pub, afterPos+1), rows.KeyEnd(rows.PeerKey(prefix, pub)),
+func newestAd(r engine.Reader, prefix byte, pub peer.ID, afterPos, below rows.Position) (ad rows.AdRef, err error) {
+	ads, err := collectRows(engine.ScanBack, r, rows.PeerPosKey(prefix, pub, afterPos+1), rows.PeerPosKey(prefix, pub, below),
 		1, rows.DecodeAd)
 	if err == nil && len(ads) > 0 {
 		ad = ads[0].AdRef
