@@ -59,8 +59,8 @@ type Ad struct {
 	Stages *Stages `json:",omitempty"`
 	// Complete is true if an indexer has processed this advertisement and all older ones.
 	Complete bool `json:",omitempty"`
-	// Early is true if an indexer has processed the advertisement, but its checkpoint has not passed it yet. Frontends and
-	// assigners omit the field.
+	// Early is true if an indexer has processed the advertisement, but may not have the content of all older ones. Frontends
+	// and assigners omit the field.
 	Early bool `json:",omitempty"`
 	// Imported is true if storetheindex processed the advertisement, and the index of storetheindex was then imported.
 	// The time and the outcome of the processing are not known.

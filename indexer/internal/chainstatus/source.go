@@ -60,7 +60,7 @@ func New(cfg Config) *Source {
 // Ads implements adstatus.Source.
 func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 	out := make([]adstatus.Ad, len(ads))
-	marks := make(map[peer.ID]store.Position)
+	marks := make(map[peer.ID]positions)
 	for n, c := range ads {
 		st, known, err := s.cfg.Store.AdState(c)
 		if err != nil {
@@ -74,11 +74,11 @@ func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 			}
 			mark, ok := marks[st.Publisher]
 			if !ok {
-				mark = s.completeUpTo(st.Publisher)
+				mark = positions{s.completeUpTo(st.Publisher), s.checkpoint(st.Publisher)}
 				marks[st.Publisher] = mark
 			}
-			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= mark
-			out[n].Early = out[n].Indexed && !out[n].Complete && st.Pos > s.cfg.Store.DurableProgressSummary(st.Publisher).Mark.Pos
+			out[n].Complete = st.Durable && st.Verdict != store.Pending && st.Verdict != store.SkippedFrozen && st.Pos <= mark.complete
+			out[n].Early = out[n].Indexed && st.Pos > mark.checkpoint
 			if !out[n].Imported && (out[n].Indexed || out[n].Complete) {
 				out[n].Recent = s.cfg.Replica.Recent(st)
 			}
@@ -88,6 +88,22 @@ func (s *Source) Ads(_ context.Context, ads []cid.Cid) ([]adstatus.Ad, error) {
 		}
 	}
 	return out, nil
+}
+
+// positions holds the results of completeUpTo and checkpoint for one publisher.
+type positions struct{ complete, checkpoint store.Position }
+
+// checkpoint returns the position of the checkpoint in the indexer's reports, or 0 if it cannot be read. It is before any content that
+// a freeze has skipped.
+func (s *Source) checkpoint(publisher peer.ID) store.Position {
+	role, known, err := s.cfg.Store.RoleState(publisher)
+	switch {
+	case err != nil:
+		return 0
+	case !known:
+		return s.cfg.Store.DurableProgressSummary(publisher).Mark.Pos
+	}
+	return role.Pos
 }
 
 // completeUpTo returns the highest chain position at which a publisher's advertisements may be reported as complete.

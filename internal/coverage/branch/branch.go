@@ -208,13 +208,12 @@ func (c Client) Progress(ctx context.Context, ads []string) (all []Progress, err
 	for _, s := range answer.Statuses {
 		progress := NotDone
 		switch {
+		case s.Early && !s.Imported:
+			progress = Early
 		case s.Complete:
 			progress = Complete
 		case s.Indexed && !s.Imported: // an imported advertisement is Indexed even if its content is on another indexer
 			progress = Done
-			if s.Early {
-				progress = Early
-			}
 		}
 		all = append(all, progress)
 	}

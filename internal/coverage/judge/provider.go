@@ -42,7 +42,7 @@ func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 	case top > 0 && confirmed.Height == top && !merged.FrozenAtTime.IsZero():
 		// Keep the frozen indexer's record unchanged. Its LastAdvertisement is the last ad that the indexer processed,
 		// and its FrozenAt is the last ad whose content the indexer stored.
-	case confirmed.Height == 0 && len(others) > 0:
+	case confirmed.Height == 0 && len(others) > 0 && !anyPrecedes(replicas, slices.MaxFunc(others, Newer)):
 		// After a handoff, report the previous owner's progress until the new owner's progress is confirmed.
 		previous := slices.MaxFunc(others, Newer)
 		merged.LastAdvertisement, merged.LastAdvertisementTime = previous.LastAdvertisement, previous.LastAdvertisementTime
@@ -56,6 +56,15 @@ func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 	}
 	merged.Heads = mergeHeads(records, &merged)
 	return merged
+}
+
+// anyPrecedes reports whether one of the replicas has made no progress since a previous owner processed its last advertisement, and is
+// at another advertisement. That replica may have missed a removal.
+func anyPrecedes(replicas []*find.ProviderInfo, previous *find.ProviderInfo) bool {
+	return slices.ContainsFunc(replicas, func(r *find.ProviderInfo) bool {
+		elsewhere := r.LastAdvertisement.Defined() && r.LastAdvertisement != previous.FrozenAt
+		return previous.ReadHeight > 0 && elsewhere && r.LastAdvertisementTime.Before(previous.LastAdvertisementTime)
+	})
 }
 
 // mergeHeads returns the distinct heads that the indexers report for the merged record's publisher, in a stable order.
