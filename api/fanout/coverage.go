@@ -111,6 +111,7 @@ func newCoverage(all []Holdings, before *coverage, now time.Time) *coverage {
 		h.wasAway = h.silent || !slices.ContainsFunc(before.reports, func(earlier Holdings) bool {
 			return earlier.Backend == h.Backend && earlier.process == h.process
 		})
+		h.wasUnwritable = h.Coverage.Unwritable || slices.Contains(before.unwritable, h.Backend)
 		c.addBackend(*h, now)
 	}
 	c.disturbed = before.disturbed

@@ -46,6 +46,8 @@ type Holdings struct {
 	// newCoverage sets these fields.
 	expired bool // see the method until
 	wasAway bool // the backend is silent or new, or has restarted
+	// wasUnwritable is true if this report or the previous one says that the backend cannot write.
+	wasUnwritable bool
 }
 
 // domain returns the backend's failure domain. Without a zone, each address is a domain of its own.

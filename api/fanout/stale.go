@@ -14,7 +14,7 @@ import (
 // A backend is stale if it may return content that has been removed. Lookups treat it as if it had crashed, provided that the
 // other backends have its content; otherwise see withhold.go. A backend is stale in these cases:
 //
-//   - It cannot write to its disk.
+//   - It cannot write to its disk, or has not caught up since it could not.
 //   - It has not read as much of a chain as another backend had read holdings.StaleAfter ago.
 //   - Another backend has read further while this one was away, and it has not caught up since. The pool does not wait for
 //     an unresponsive backend before it reports a removal. A backend also was away if it has restarted or is new.
@@ -62,11 +62,13 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 			}
 			if h.wasAway {
 				current = lag{ads: ads, due: now, away: now}
+			} else if h.wasUnwritable {
+				current.ads, current.due = ads, now
 			} else if !known || holdings.Walked(own) >= current.ads {
 				current = lag{ads: ads, due: now.Add(holdings.StaleAfter)}
 			}
 			lags[key] = current
-			if !now.Before(current.due) || h.Coverage.Unwritable {
+			if !now.Before(current.due) {
 				behind[key] = true
 			}
 		}

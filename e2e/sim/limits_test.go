@@ -1,9 +1,11 @@
 package sim
 
 import (
+	"context"
 	"slices"
 	"time"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
@@ -47,6 +49,14 @@ const (
 	// that publisher. Frontends then serve its results, because they cannot tell which of them were removed. The alternative would be
 	// to hide all of that content, or never to report the publisher's advertisements.
 	indispensableStaleIndexer knownLimit = "indispensable-stale-indexer"
+	// lossAfterFork occurs when a disk is destroyed just after a fork that crosses a handoff. Each indexer then has another part of the
+	// abandoned branch, and the parts are compared by name until they have been copied. Nothing shows that the other indexers have the
+	// lost part, so misses are inconclusive until the operator removes the lost indexer, as health asks.
+	lossAfterFork knownLimit = "loss-after-fork"
+	// checkpointBeyondSource occurs when a frozen indexer has read past an advertisement whose entries no replica can fetch, and the
+	// publisher is dead when the freeze ends. The indexer has forgotten the removals below its checkpoint, so it merges the skipped
+	// content only from a replica whose checkpoint is as high, and there is none. Health reports the replica that is behind.
+	checkpointBeyondSource knownLimit = "checkpoint-beyond-source"
 	// lostRemoval occurs when an indexer is reverted to an older disk, and no other indexer has the publisher. The only record of the
 	// removal is then lost, and the content reappears until the indexer has synced the chain again.
 	lostRemoval knownLimit = "lost-removal"
@@ -94,13 +104,36 @@ func (w *world) explain(v violation) knownLimit {
 		}
 	case recovers:
 		undecided := func(p *publisher) bool {
-			return p.forked && (p.host == nil || len(p.only) > 0) && (v.record == nil || v.record.publisher == p)
+			return !p.forked.IsZero() && (p.host == nil || len(p.only) > 0) && (v.record == nil || v.record.publisher == p)
 		}
 		if slices.ContainsFunc(w.publishers, undecided) {
 			return undecidedFork
 		}
+		wipedAfterFork := func(p *publisher) bool { return p.wipedAfterFork }
+		if v.record == nil && slices.ContainsFunc(w.publishers, wipedAfterFork) {
+			return lossAfterFork
+		}
+		beyondSource := func(p *publisher) bool {
+			stuck := p.host == nil && slices.ContainsFunc(p.chain, func(a *ad) bool { return a.reported.IsZero() })
+			return stuck && (v.record == nil || v.record.publisher == p) && slices.ContainsFunc(w.machines, p.hasSkippedContentAt)
+		}
+		if slices.ContainsFunc(w.publishers, beyondSource) {
+			return checkpointBeyondSource
+		}
 	}
 	return ""
+}
+
+// hasSkippedContentAt reports whether m is an unfrozen owner of p that has yet to fetch content that it has skipped. The caller must
+// hold world.mu.
+func (p *publisher) hasSkippedContentAt(m *machine) bool {
+	if !m.member || m.proc == nil {
+		return false
+	}
+	report, err := m.proc.indexer.Roles().Coverage(context.Background())
+	return err == nil && !report.Frozen && slices.ContainsFunc(report.Publishers, func(c admin.CoveredPublisher) bool {
+		return c.Publisher == p.id && c.Role == admin.RoleOwner && c.Unsure
+	})
 }
 
 // isStaleAndIndispensable reports whether an indexer cannot apply changes, and either the publisher has only one replica, or the indexer

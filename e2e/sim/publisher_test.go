@@ -54,10 +54,12 @@ type publisher struct {
 	returning bool // it has just come back after it was dead for a week
 	blocked   bool // an operator has blocked or denied it
 	// replicas is the number of replicas that an operator has requested for the publisher, or 0 for the pool's default.
-	replicas  int
-	forked    bool // it has forked its chain, and abandoned some advertisements
-	shortened bool // a fork has made the chain shorter
-	skipped   bool // an operator has told an indexer to skip an advertisement
+	replicas int
+	forked   time.Time // when it has last abandoned advertisements
+	// wipedAfterFork is set if the disk of an indexer was destroyed shortly after a fork.
+	wipedAfterFork bool
+	shortened      bool // a fork has made the chain shorter
+	skipped        bool // an operator has told an indexer to skip an advertisement
 }
 
 // publisher returns the publisher of the given name, and starts it if it is new.

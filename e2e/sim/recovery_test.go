@@ -149,13 +149,14 @@ func (w *world) giveUpDestroyedContent() {
 }
 
 // endHopelessRestores runs signpost store mark-whole at each restored indexer that has no way to find out what it has lost. That is
-// the case if a publisher no longer serves its complete chain, and no other indexer was ingesting it at the time of the restore.
+// the case if a publisher no longer serves its complete chain, and it has only one replica or no other indexer was ingesting it at the
+// time of the restore.
 func (w *world) endHopelessRestores(since time.Time) {
 	for _, m := range w.running(indexerKind) {
 		hopeless := false
 		w.locked(func() {
 			hopeless = !m.restored.IsZero() && slices.ContainsFunc(w.publishers, func(p *publisher) bool {
-				return !m.witnessed[p.id] && (p.host == nil || len(p.only) > 0)
+				return (!m.witnessed[p.id] || w.wantedReplicas(p) == 1) && (p.host == nil || len(p.only) > 0)
 			})
 		})
 		if hopeless && time.Since(since) > 2*time.Minute && strings.HasPrefix(w.damageOf(m), "restored from a snapshot") {

@@ -181,7 +181,7 @@ func (p *publisher) restrict(block cid.Cid, except *machine) {
 // fork forgets the newest advertisements, as after a restore from a backup, and publishes another one.
 func (p *publisher) fork(forgotten int) {
 	p.w.locked(func() {
-		p.forked = true
+		p.forked = time.Now()
 		kept := max(len(p.chain)-forgotten, 0)
 		p.shortened = p.shortened || len(p.chain)-kept > 1
 		for _, a := range p.chain[kept:] {
@@ -279,6 +279,9 @@ func (m *machine) wipe() {
 	w.locked(func() {
 		m.draining = false // the wiped indexer has a new identity, so the drain of the old one no longer applies
 		m.damaged = false
+		for _, p := range w.publishers {
+			p.wipedAfterFork = p.wipedAfterFork || m.kind() == indexerKind && time.Since(p.forked) < noticeWithin
+		}
 	})
 	m.key, m.id = w.identity(fmt.Sprint(m.name, ".", w.steps, ".", elapsed()))
 	m.start()
