@@ -174,8 +174,8 @@ checks: ## run the tests in the subpackages of e2e: the promised interfaces, the
 simulator: ## test whole pools in virtual time, with fixed seeds
 	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 20m ./sim
 
-histories: ## test HISTORIES random histories of simulated pools, starting at SEED
-	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run TestRandomHistories ./sim -seed $(SEED) -histories $(HISTORIES)
+histories: ## test HISTORIES random and as many combined histories of simulated pools, starting at SEED
+	cd e2e && GOGC=400 $(TEST) -count 1 -timeout 0 -v -run 'Test(Random|Combined)Histories' ./sim -seed $(SEED) -histories $(HISTORIES)
 
 processes: ## run the basic tests of real Signpost processes
 	@cd e2e && $(TEST) -count 1 -timeout 10m -parallel 6 -run '$(PROCESS_TESTS)' .

@@ -17,6 +17,7 @@
 //
 //	go test -C e2e ./sim -run TestRandomHistories -seed 1000 -histories 200 -timeout 0
 //	go test -C e2e ./sim -run TestRandomHistories -focus 'fork|drain'
+//	go test -C e2e ./sim -run TestCombinedHistories -seed 1000 -histories 500 -timeout 0
 //	go test -C e2e ./sim -run TestScripts -script testdata/NAME.txt -logs
 //
 // A failure prints its seed and a minimized script, and the flag -save writes its log to a directory. Add the script to testdata to

@@ -13,8 +13,8 @@ import (
 )
 
 var (
-	firstSeed     = flag.Uint64("seed", 1, "the first seed of TestRandomHistories")
-	seedCount     = flag.Uint64("histories", 20, "the number of random histories")
+	firstSeed     = flag.Uint64("seed", 1, "the first seed of the random and the combined histories")
+	seedCount     = flag.Uint64("histories", 20, "the number of histories of each kind")
 	stepCount     = flag.Int("steps", 30, "the number of steps of a random history")
 	focusOn       = flag.String("focus", "", "a regular expression for the faults that are frequent in every history, such as fork|drain")
 	minimizeFor   = flag.Duration("minimize", time.Minute, "the time to spend on minimizing each failed history")
@@ -31,10 +31,17 @@ func TestRandomHistories(t *testing.T) {
 	if *focusOn != "" {
 		focus = regexp.MustCompile(*focusOn)
 	}
+	playSeeds(t, func(seed uint64) script { return generate(seed, *stepCount, focus) })
+}
+
+func TestCombinedHistories(t *testing.T) { playSeeds(t, generateCombined) }
+
+// playSeeds plays the history of each seed that the flags select, and minimizes those that fail.
+func playSeeds(t *testing.T, historyOf func(seed uint64) script) {
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			s := generate(seed, *stepCount, focus)
+			s := historyOf(seed)
 			w := s.play(t)
 			for _, v := range w.violations {
 				if v.known == "" || v.known == knownLimit(*wantedLimit) {
