@@ -101,6 +101,9 @@ func (f *Finder) selectBatch(
 		found[n] = append(found[n], passed...)
 		missing = append(missing, doubtful...)
 		partial[n], denied[n] = len(doubtful) > 0 || !held.completeWithout(unresponsive[n], now), denials[n].err
+		if partial[n] {
+			missing = append(missing, unresponsive[n]...) // includes the omitted backends
+		}
 		if !partial[n] && denied[n] == nil && len(found[n]) == 0 {
 			found[n] = f.spotCheck(ctx, mh)
 		}

@@ -131,7 +131,7 @@ func (f *Finder) find(
 	case outcome == selection.Denied:
 		err = g.denial.err
 	case evidence.Partial:
-		err = partialError(ctx, append(doubtful, missingOf(asked, g.errs)...))
+		err = partialError(ctx, slices.Concat(doubtful, skipped, missingOf(asked, g.errs)))
 	case outcome == selection.NotFound && omitted == selection.Nothing:
 		if !yieldAll(f.spotCheck(ctx, mh), give) {
 			return nil, selection.Nothing, nil
