@@ -133,7 +133,7 @@ func (c comparison) part(r *Replica) Part {
 	p := r.part(max(c.needed.Height, c.needed.Top))
 	p.Height = max(p.Height, c.height(r))
 	p.Empty = p.Empty && !c.hasAllItCan(r) || !c.onSameBranch(r)
-	if c.scope == CheckpointedContent && !p.Empty && r.endHeight() >= max(c.needed.Height, c.needed.Top, 1) {
+	if n := c.needed; c.scope == CheckpointedContent && !p.Empty && n.Above == 0 && r.endHeight() >= max(n.Height, n.Top, 1) {
 		// The last range has ended, but not before needed's checkpoint, so it is as good as one that still grows.
 		p.Ranges = slices.Clone(p.Ranges)
 		p.Ranges[len(p.Ranges)-1].To = ""
