@@ -49,16 +49,16 @@ const (
 	// that publisher. Frontends then serve its results, because they cannot tell which of them were removed. The alternative would be
 	// to hide all of that content, or never to report the publisher's advertisements.
 	indispensableStaleIndexer knownLimit = "indispensable-stale-indexer"
-	// lossAfterFork occurs when a disk is destroyed just after a fork that crosses a handoff. Each indexer then has another part of the
-	// abandoned branch, and the parts are compared by name until they have been copied. Nothing shows that the other indexers have the
-	// lost part, so misses are inconclusive until the operator removes the lost indexer, as health asks.
+	// lossAfterFork occurs when a disk is destroyed or damaged at about the time of a fork that crosses a handoff. Each indexer then has
+	// another part of the abandoned branch, and the parts are compared by name until they have been copied. Nothing shows that the other
+	// indexers have the lost part, so the operator must remove the lost indexer or replace the disk, as health asks.
 	lossAfterFork knownLimit = "loss-after-fork"
 	// checkpointBeyondSource occurs when a frozen indexer has read past an advertisement whose entries no replica can fetch, and the
 	// publisher is dead when the freeze ends. The indexer has forgotten the removals below its checkpoint, so it merges the skipped
 	// content only from a replica whose checkpoint is as high, and there is none. Health reports the replica that is behind.
 	checkpointBeyondSource knownLimit = "checkpoint-beyond-source"
-	// lostRemoval occurs when an indexer is reverted to an older disk, and no other indexer has the publisher. The only record of the
-	// removal is then lost, and the content reappears until the indexer has synced the chain again.
+	// lostRemoval occurs when an indexer's disk is reverted or destroyed, and no other indexer that had the content has applied its
+	// removal. The only record of the removal is then lost, and the content reappears until the publisher serves the removal again.
 	lostRemoval knownLimit = "lost-removal"
 )
 
@@ -92,8 +92,12 @@ func (w *world) explain(v violation) knownLimit {
 			return m.reverted.After(v.record.removal.reported) && !m.witnessed[v.record.publisher.id] &&
 				(time.Since(m.reverted) < time.Minute || w.recentlyImpaired(m) || !v.record.publisher.serves(v.record.removal))
 		}
-		if slices.ContainsFunc(w.holders(v.record), hasLostIt) {
+		p := v.record.publisher
+		if slices.ContainsFunc(w.holders(v.record), hasLostIt) || v.record.removalLost && !p.serves(v.record.removal) {
 			return lostRemoval
+		}
+		if p.isUndecided() {
+			return undecidedFork
 		}
 		if slices.ContainsFunc(w.holders(v.record), func(m *machine) bool { return w.isStaleAndIndispensable(m, v.record.publisher) }) {
 			return indispensableStaleIndexer
@@ -103,14 +107,13 @@ func (w *world) explain(v violation) knownLimit {
 			return forkDuringBacklog
 		}
 	case recovers:
-		undecided := func(p *publisher) bool {
-			return !p.forked.IsZero() && (p.host == nil || len(p.only) > 0) && (v.record == nil || v.record.publisher == p)
-		}
+		undecided := func(p *publisher) bool { return p.isUndecided() && (v.record == nil || v.record.publisher == p) }
 		if slices.ContainsFunc(w.publishers, undecided) {
 			return undecidedFork
 		}
-		wipedAfterFork := func(p *publisher) bool { return p.wipedAfterFork }
-		if v.record == nil && slices.ContainsFunc(w.publishers, wipedAfterFork) {
+		lostAfterFork := func(p *publisher) bool { return p.lostAfterFork }
+		staysDamaged := slices.ContainsFunc(w.machines, func(m *machine) bool { return m.member && m.damaged }) // and takes no replicas
+		if (v.record == nil || staysDamaged) && slices.ContainsFunc(w.publishers, lostAfterFork) {
 			return lossAfterFork
 		}
 		beyondSource := func(p *publisher) bool {
@@ -122,6 +125,11 @@ func (w *world) explain(v violation) knownLimit {
 		}
 	}
 	return ""
+}
+
+// isUndecided reports whether p has forked, and no longer serves all of its chain. The caller must hold world.mu.
+func (p *publisher) isUndecided() bool {
+	return !p.forked.IsZero() && (p.host == nil || len(p.only) > 0)
 }
 
 // hasSkippedContentAt reports whether m is an unfrozen owner of p that has yet to fetch content that it has skipped. The caller must
@@ -212,4 +220,11 @@ func (f *machine) missedReportOf(a *ad) bool {
 	start, end := f.isolation.start, f.isolation.end
 	lastPoll := start.Add(-holdings.PollEvery - holdings.CoverageAge)
 	return !start.IsZero() && a.reported.After(lastPoll) && (end.IsZero() || time.Since(end) < holdings.PollEvery+holdings.PollWithin)
+}
+
+// noteLossAfterFork is called when a disk is destroyed or damaged. The caller must hold world.mu.
+func (w *world) noteLossAfterFork() {
+	for _, p := range w.publishers {
+		p.lostAfterFork = p.lostAfterFork || time.Since(p.forked) < noticeWithin
+	}
 }

@@ -57,6 +57,10 @@ type record struct {
 	// unspecified is set if the publisher has abandoned an update or removal of the record by forking its chain. Every answer is
 	// then acceptable.
 	unspecified bool
+
+	removedFrom []*machine // the running members that had the record when its removal was published
+	// removalLost is set if a disk was destroyed while none of the other members in removedFrom had applied the removal.
+	removalLost bool
 }
 
 // outcome is what an answer says about a record.
@@ -159,6 +163,10 @@ func (w *world) excuseOnlyCopies(destroyed *machine) {
 	for _, r := range w.records {
 		if !slices.ContainsFunc(w.holders(r), sound) {
 			r.excused = true
+		}
+		hasRemoved := func(m *machine) bool { return m != destroyed && m.member && m.proc != nil && !m.has(r) }
+		if slices.Contains(r.removedFrom, destroyed) && !slices.ContainsFunc(r.removedFrom, hasRemoved) {
+			r.removalLost = true
 		}
 	}
 }

@@ -56,10 +56,10 @@ type publisher struct {
 	// replicas is the number of replicas that an operator has requested for the publisher, or 0 for the pool's default.
 	replicas int
 	forked   time.Time // when it has last abandoned advertisements
-	// wipedAfterFork is set if the disk of an indexer was destroyed shortly after a fork.
-	wipedAfterFork bool
-	shortened      bool // a fork has made the chain shorter
-	skipped        bool // an operator has told an indexer to skip an advertisement
+	// lostAfterFork is set if the disk of an indexer was destroyed or damaged before the pool could copy the abandoned branch.
+	lostAfterFork bool
+	shortened     bool // a fork has made the chain shorter
+	skipped       bool // an operator has told an indexer to skip an advertisement
 }
 
 // publisher returns the publisher of the given name, and starts it if it is new.
@@ -192,7 +192,7 @@ func (p *publisher) add(multihashes int) *record {
 // withdraw advertises the removal of a context.
 func (p *publisher) withdraw(r *record) {
 	removal := p.push(r, schema.Advertisement{Entries: schema.NoEntries, IsRm: true})
-	p.w.locked(func() { r.removal = removal })
+	p.w.locked(func() { r.removal, r.removedFrom = removal, p.w.holders(r) })
 }
 
 // update advertises new metadata for a context.

@@ -182,6 +182,9 @@ func (p *publisher) restrict(block cid.Cid, except *machine) {
 func (p *publisher) fork(forgotten int) {
 	p.w.locked(func() {
 		p.forked = time.Now()
+		if slices.ContainsFunc(p.w.machines, func(m *machine) bool { return m.damaged }) {
+			p.lostAfterFork = true
+		}
 		kept := max(len(p.chain)-forgotten, 0)
 		p.shortened = p.shortened || len(p.chain)-kept > 1
 		for _, a := range p.chain[kept:] {
@@ -279,8 +282,8 @@ func (m *machine) wipe() {
 	w.locked(func() {
 		m.draining = false // the wiped indexer has a new identity, so the drain of the old one no longer applies
 		m.damaged = false
-		for _, p := range w.publishers {
-			p.wipedAfterFork = p.wipedAfterFork || m.kind() == indexerKind && time.Since(p.forked) < noticeWithin
+		if m.kind() == indexerKind {
+			w.noteLossAfterFork()
 		}
 	})
 	m.key, m.id = w.identity(fmt.Sprint(m.name, ".", w.steps, ".", elapsed()))
@@ -375,7 +378,12 @@ func (m *machine) flipBit(subdir string) {
 	file, err := m.proc.disk.FlipBit(subdir, m.w.rng)
 	m.w.must(err)
 	m.w.log.printf("", "damaged %q", file)
-	m.w.locked(func() { m.damaged = m.damaged || file != "" })
+	if file != "" {
+		m.w.locked(func() {
+			m.damaged = true
+			m.w.noteLossAfterFork()
+		})
+	}
 }
 
 // repair follows the manual's procedure for a damaged index.
