@@ -84,8 +84,9 @@ type Copier struct {
 
 	progress atomic.Pointer[copies.Progress] // progress of the running copy, or nil
 
-	unresponsive   sync.Map          // peer IDs of the members whose last query failed
-	unavailable    *changelog.Subset // assigned publishers for which PublisherUnavailable is true; only Run uses it
+	unresponsive   sync.Map                // peer IDs of the members whose last query failed
+	failedSource   atomic.Pointer[peer.ID] // the source of the last abandoned copy, while backfills are pending
+	unavailable    *changelog.Subset       // assigned publishers for which PublisherUnavailable is true; only Run uses it
 	merger         merger
 	aligner        aligner
 	heightFailures wait.Streak

@@ -34,6 +34,7 @@ func (c *Copier) planCopy(ctx context.Context) *copies.Copy {
 	c.Adopt(ctx, AskTimeout, failing)
 	wanted := c.PendingBackfills()
 	if len(wanted) == 0 {
+		c.failedSource.Store(nil)
 		return cp
 	}
 	all, anyFailed := c.AskMembers(ctx, AskTimeout, wanted)

@@ -30,7 +30,7 @@ type Source struct {
 }
 
 // AskMembers concurrently asks all other pool members which of the requested chain parts they store. It returns the
-// members that responded, those with the most parts first. anyFailed is true if any member did not respond. It omits
+// members that responded, the best source first. anyFailed is true if any member did not respond. It omits
 // off-chain content that this indexer already has.
 func (c *Copier) AskMembers(ctx context.Context, timeout time.Duration, wanted []copies.Part) (all []Source, anyFailed bool) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -52,10 +52,45 @@ func (c *Copier) AskMembers(ctx context.Context, timeout time.Duration, wanted [
 		answers[n].Parts = slices.DeleteFunc(answers[n].Parts, func(p copies.Part) bool { return p.OnlyLeft && c.hasOffChainOf(p) })
 		all = append(all, Source{id, answers[n]})
 	}
-	slices.SortFunc(all, func(a, b Source) int {
-		return cmp.Or(cmp.Compare(len(b.Parts), len(a.Parts)), cmp.Compare(a.partsBehind(), b.partsBehind()), cmp.Compare(a.ID, b.ID))
-	})
+	c.sortSources(all)
 	return all, anyFailed
+}
+
+// sortSources puts the source with the most parts first, with two exceptions:
+//
+//   - The source of the last abandoned copy comes last, because it may keep responding although its store has failed.
+//   - A source that has read less of an unavailable publisher's chain than another comes later, because it may have missed removals
+//     that this indexer could then not fetch.
+func (c *Copier) sortSources(all []Source) {
+	furthest := make(map[peer.ID]uint64)
+	for _, s := range all {
+		for _, p := range s.Parts {
+			furthest[p.Publisher] = max(furthest[p.Publisher], p.Read)
+		}
+	}
+	const usable, outdated, failed, useless = 0, 1, 2, 3
+	rank := make(map[peer.ID]int, len(all))
+	for _, s := range all {
+		isOutdated := func(p copies.Part) bool { return p.Read < furthest[p.Publisher] && c.PublisherUnavailable(p.Publisher) }
+		switch last := c.failedSource.Load(); {
+		case len(s.Parts) == 0:
+			rank[s.ID] = useless
+		case last != nil && *last == s.ID:
+			rank[s.ID] = failed
+		case slices.ContainsFunc(s.Parts, isOutdated):
+			rank[s.ID] = outdated
+		default:
+			rank[s.ID] = usable
+		}
+	}
+	slices.SortFunc(all, func(a, b Source) int {
+		return cmp.Or(
+			cmp.Compare(rank[a.ID], rank[b.ID]),
+			cmp.Compare(len(b.Parts), len(a.Parts)),
+			cmp.Compare(a.partsBehind(), b.partsBehind()),
+			cmp.Compare(a.ID, b.ID),
+		)
+	})
 }
 
 // partsBehind counts the parts for which the source has read less of the chain than this indexer. After a copy of such a part, this

@@ -56,6 +56,7 @@ func (c *Copier) runCopy(ctx context.Context, cp *copies.Copy) {
 		}
 		if tries >= maxCopyAttempts && (time.Since(moved) > min(maxCopyStall, moved.Sub(cp.Since)) || c.hasOtherSource(ctx, cp)) {
 			log.Warn("copy abandoned; looking for another source")
+			c.failedSource.Store(&cp.From)
 			break
 		}
 		wait.For(ctx, min(time.Duration(tries)*time.Second, recheckInterval))

@@ -69,6 +69,7 @@ type Part struct {
 
 	bulk.ChainPart
 	Multihashes uint64
+	Read        uint64 // the number of the chain's ads that the source has read
 }
 
 // Request asks the source indexer for the content of some parts of publishers' chains.

@@ -254,7 +254,7 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 		if err != nil {
 			return a, err
 		}
-		p.Multihashes = role.Multihashes
+		p.Multihashes, p.Read = role.Multihashes, role.Height+max(role.AppliedAbove, role.Ahead)
 		a.Parts = append(a.Parts, p)
 	}
 	return a, nil
