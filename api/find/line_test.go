@@ -317,18 +317,19 @@ func TestMultiplexedConnectionClosesIfUnread(t *testing.T) {
 	answer := l.h.appendAnswer(t.Context(), nil, 1, mhA)
 	first := make(chan struct{})
 	go func() { l.send(answer); close(first) }()
-	for n := 0; ; n++ {
+	for sent := 0; ; runtime.Gosched() {
 		l.mu.Lock()
 		broken, backlog, writing := l.broken, len(l.out), l.writing
 		l.mu.Unlock()
-		if backlog > maxLineBacklog+len(answer) || n > 1_000_000 {
-			t.Fatalf("%d bytes wait", backlog)
+		if backlog > maxLineBacklog+len(answer) || sent > 1_000_000 {
+			t.Fatalf("after %d answers, the connection is open with a backlog of %d bytes", sent, backlog)
 		}
 		if broken {
 			break
 		}
 		if writing {
 			l.send(answer)
+			sent++
 		}
 	}
 	<-first
