@@ -101,15 +101,14 @@ func (f *Finder) selectBatch(
 		found[n] = append(found[n], passed...)
 		missing = append(missing, doubtful...)
 		partial[n], denied[n] = len(doubtful) > 0 || !held.completeWithout(unresponsive[n], now), denials[n].err
-		if partial[n] {
-			missing = append(missing, unresponsive[n]...) // includes the omitted backends
-		}
 		if !partial[n] && denied[n] == nil && len(found[n]) == 0 {
 			found[n] = f.spotCheck(ctx, mh)
 		}
 	}
 	if !slices.Contains(partial, true) {
 		missing = nil
+	} else if len(missing) == 0 {
+		missing = slices.Clone(omit) // no request has failed, but the other backends can no longer replace these
 	}
 	slices.Sort(missing)
 	all := find.NewBatch(keys, found, partial, denied, slices.Compact(missing))

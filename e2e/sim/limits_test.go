@@ -99,6 +99,9 @@ func (w *world) explain(v violation) knownLimit {
 		if p.isUndecided() {
 			return undecidedFork
 		}
+		if !p.serves(v.record.removal) && !slices.ContainsFunc(w.machines, v.record.removalIsReadByOwner) {
+			return indispensableStaleIndexer
+		}
 		if slices.ContainsFunc(w.holders(v.record), func(m *machine) bool { return w.isStaleAndIndispensable(m, v.record.publisher) }) {
 			return indispensableStaleIndexer
 		}
@@ -135,13 +138,32 @@ func (p *publisher) isUndecided() bool {
 // hasSkippedContentAt reports whether m is an unfrozen owner of p that has yet to fetch content that it has skipped. The caller must
 // hold world.mu.
 func (p *publisher) hasSkippedContentAt(m *machine) bool {
-	if !m.member || m.proc == nil {
+	chain := m.ingestedChain(p)
+	return chain != nil && chain.Unsure
+}
+
+// removalIsReadByOwner reports whether m ingests the record's publisher, and has read the chain as far as the removal. Only such an
+// indexer can pass the removal on once the publisher is gone. The caller must hold world.mu.
+func (r *record) removalIsReadByOwner(m *machine) bool {
+	chain := m.ingestedChain(r.publisher)
+	if chain == nil {
 		return false
 	}
+	// Advertisements beyond a gap have no known height, so any of them may be the removal.
+	return chain.Above > 0 || holdings.Walked(chain) > uint64(slices.Index(r.publisher.chain, r.removal))
+}
+
+// ingestedChain returns what a running member reports about p, or nil unless it is an owner that is not frozen. It bypasses the network.
+func (m *machine) ingestedChain(p *publisher) *admin.CoveredPublisher {
+	if !m.member || m.proc == nil {
+		return nil
+	}
 	report, err := m.proc.indexer.Roles().Coverage(context.Background())
-	return err == nil && !report.Frozen && slices.ContainsFunc(report.Publishers, func(c admin.CoveredPublisher) bool {
-		return c.Publisher == p.id && c.Role == admin.RoleOwner && c.Unsure
-	})
+	i := slices.IndexFunc(report.Publishers, func(c admin.CoveredPublisher) bool { return c.Publisher == p.id && c.Role == admin.RoleOwner })
+	if err != nil || report.Frozen || i < 0 {
+		return nil
+	}
+	return &report.Publishers[i]
 }
 
 // isStaleAndIndispensable reports whether an indexer cannot apply changes, and either the publisher has only one replica, or the indexer

@@ -423,6 +423,13 @@ func (m *machine) replaceDisk(image simdisk.Image) {
 	m.crash()
 	m.image = image
 	if m.kind() == indexerKind {
-		m.w.locked(func() { m.w.excuseOnlyCopies(m) })
+		m.w.locked(func() {
+			m.w.excuseOnlyCopies(m)
+			for _, other := range m.w.machines {
+				if time.Since(other.reverted) < noticeWithin { // it may not have caught up with m yet
+					other.witnessed = nil
+				}
+			}
+		})
 	}
 }
