@@ -145,7 +145,7 @@ func TestDamageOfTheOnlyCopyIsReportedAndKept(t *testing.T) {
 		i1.configureIndexer = func(cfg *indexer.Config) { cfg.ScrubInterval = time.Minute }
 		w.do("publish p1 1; wait 10s; cut i2 publishers; cut i2 i1; stop i1; start i1; wait 5s; " + deadPublisher)
 		w.do(damageRows + "; wait 5m")
-		if detail := w.damageOf(i1); !strings.HasPrefix(detail, "the rows database is damaged") {
+		if detail := w.damageOf(i1); !strings.HasPrefix(detail, "the store is damaged, and must be replaced") {
 			t.Errorf("health reports %q, want the damage", detail)
 		}
 		if strings.Contains(w.log.String(), "moved damaged files aside") {

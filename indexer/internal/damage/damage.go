@@ -157,7 +157,7 @@ func (r *Record) Detail() string {
 	var detail string
 	switch rows := r.damagedRows(); {
 	case rows != "":
-		detail = "the rows database is damaged, so the store must be replaced from a replica or a snapshot: " + rows
+		detail = "the store is damaged, and must be replaced from a replica or a snapshot: " + rows
 	case share > 0:
 		detail = fmt.Sprintf("index entries may be lost for a fraction of all multihashes (%.4g)", share)
 	case len(s.Accepted) > 0:

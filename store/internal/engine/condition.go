@@ -10,7 +10,8 @@ type Condition struct {
 	NoSpace error
 	// LostShare is the fraction of multihashes whose postings may have been lost, as in Stats.
 	LostShare float64
-	// Corrupt is nil unless a read or a compaction has found a damaged file of the rows database since the store was opened.
+	// Corrupt is nil unless a read or a compaction has found a damaged file of the rows database since the store was opened,
+	// or damage has kept the store from reopening after a failure.
 	Corrupt error
 	// DurableLag is the age of the oldest commit that is not durable.
 	DurableLag time.Duration

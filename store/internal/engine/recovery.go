@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/signpost-index/signpost/internal/wait"
@@ -118,6 +119,9 @@ func (s *DB) tryRecovery(cause error, reopens *wait.Streak) bool {
 		return false
 	}
 	if err := s.reopen(cause); err != nil {
+		if pebble.IsCorruptionError(err) {
+			s.corrupt.CompareAndSwap(nil, &err) // retries will not help, but a replica can
+		}
 		level := reopens.Fail(slog.LevelWarn)
 		s.Config.Logger.Log(context.Background(), level, "reopening the store failed and will be retried", "dir", s.Config.Dir, "err", err)
 		return false
