@@ -59,8 +59,8 @@ func (c *Copier) AskMembers(ctx context.Context, timeout time.Duration, wanted [
 // sortSources puts the source with the most parts first, with two exceptions:
 //
 //   - The source of the last abandoned copy comes last, because it may keep responding although its store has failed.
-//   - A source that has read less of an unavailable publisher's chain than another comes later, because it may have missed removals
-//     that this indexer could then not fetch.
+//   - A source that has read less of a chain than another comes later, unless this indexer is getting new ads from the publisher.
+//     It may have missed removals that this indexer could then not fetch.
 func (c *Copier) sortSources(all []Source) {
 	furthest := make(map[peer.ID]uint64)
 	for _, s := range all {
@@ -71,7 +71,9 @@ func (c *Copier) sortSources(all []Source) {
 	const usable, outdated, failed, useless = 0, 1, 2, 3
 	rank := make(map[peer.ID]int, len(all))
 	for _, s := range all {
-		isOutdated := func(p copies.Part) bool { return p.Read < furthest[p.Publisher] && c.PublisherUnavailable(p.Publisher) }
+		isOutdated := func(p copies.Part) bool {
+			return p.Read < furthest[p.Publisher] && (c.PublisherUnavailable(p.Publisher) || p.Since.Ad == p.Top)
+		}
 		switch last := c.failedSource.Load(); {
 		case len(s.Parts) == 0:
 			rank[s.ID] = useless
