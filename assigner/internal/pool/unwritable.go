@@ -26,4 +26,4 @@ func (o *writeOutage) observe(unwritable bool, now time.Time) {
 }
 
 // unwritable reports whether n could not apply changes at its last successful poll.
-func (n *Member) unwritable() bool { return n.facts != nil && n.facts.Node.Unwritable }
+func (n *Member) unwritable() bool { return n.facts != nil && !n.lostDisk && n.facts.Node.Unwritable }
