@@ -28,7 +28,7 @@ const (
 	limitPatience = 11 * time.Minute
 )
 
-// healthy reports whether signpost health would exit with code 0 at every assigner.
+// healthy reports whether signpost health would print "ok" at every assigner.
 func (w *world) healthy() bool {
 	for _, a := range w.machines {
 		if a.kind() != assignerKind {
