@@ -131,14 +131,8 @@ func (w *world) listedClones() (clones []*machine) {
 // publisher no longer serves it. The pool correctly responds with 503 until the lost indexers are removed, so this function removes
 // them.
 func (w *world) giveUpDestroyedContent() {
-	destroyed := false
-	w.locked(func() {
-		destroyed = slices.ContainsFunc(w.records, func(r *record) bool {
-			return r.excused && r.removal == nil && !r.publisher.serves(r.added) && len(w.holders(r)) == 0
-		})
-	})
 	primary := w.machine("a1")
-	if !destroyed || primary.proc == nil {
+	if !w.hasDestroyedContent() || primary.proc == nil {
 		return
 	}
 	for _, member := range primary.poolPage().Members {
@@ -146,6 +140,15 @@ func (w *world) giveUpDestroyedContent() {
 			w.logResult(primary.operator().Remove(w.ctx, member.ID.String(), false, assigner.Wish{}))
 		}
 	}
+}
+
+// hasDestroyedContent reports whether the only replica of a record was on a destroyed disk, and its publisher no longer serves it.
+func (w *world) hasDestroyedContent() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.ContainsFunc(w.records, func(r *record) bool {
+		return r.excused && r.removal == nil && !r.publisher.serves(r.added) && len(w.holders(r)) == 0
+	})
 }
 
 // endHopelessRestores runs signpost store mark-whole at each restored indexer that has no way to find out what it has lost. That is
@@ -290,6 +293,9 @@ func (w *world) defects() (defects []violation) {
 // underReplicated returns the primary assigner's report of missing replicas, or "" if the pool has too few indexers to create them.
 // Property 4 (see doc.go) applies only to a healthy pool, so without this check a pool could satisfy it by never being healthy.
 func (w *world) underReplicated() string {
+	if w.hasDestroyedContent() {
+		return "" // health rightly reports that content as missing
+	}
 	for _, p := range w.publishers {
 		if w.wantedReplicas(p) < cmp.Or(p.replicas, w.shape.replicas) {
 			return ""
