@@ -126,6 +126,7 @@ func (c *coverage) replacementAfterRestart(backend string, publisher peer.ID) *r
 	if r.stale.CoveredPublisher == nil {
 		return nil
 	}
+	r.catchingUp = len(r.current) > 0 // until its next report, which is requested immediately
 	return r
 }
 
