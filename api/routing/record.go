@@ -69,8 +69,7 @@ func group(results []find.ProviderResult) []record {
 			peers = append(peers, p)
 		}
 		p.addrs = find.UnionAddrs(p.addrs, result.Provider.Addrs)
-		protocols, _ := metadata.Parse(result.Metadata)
-		for _, protocol := range protocols {
+		for protocol := range metadata.Records(result.Metadata) {
 			if p.placed[string(protocol.Bytes)] {
 				continue
 			}

@@ -24,7 +24,9 @@ package metadata
 import (
 	"encoding/base64"
 	"fmt"
+	"iter"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/multiformats/go-varint"
@@ -58,7 +60,7 @@ func (c Code) String() string {
 	if name, ok := names[c]; ok {
 		return name
 	}
-	return fmt.Sprintf("Code(%d)", uint64(c))
+	return "Code(" + strconv.FormatUint(uint64(c), 10) + ")"
 }
 
 // Record is the part of the metadata that describes one protocol.
@@ -76,23 +78,43 @@ func Parse(md []byte) (records []Record, rest []byte) {
 
 // parse implements Parse. It appends to the given slice, which must be empty but may have spare capacity.
 func parse(records []Record, md []byte) (_ []Record, rest []byte) {
-	for len(md) > 0 {
-		code, n, err := varint.FromUvarint(md)
-		if err != nil {
-			break
-		}
-		size, ok := payloadBytes(Code(code), md[n:])
-		if !ok {
-			break
-		}
-		end := n + size
-		records = append(records, Record{Code(code), md[:end:end]})
-		md = md[end:]
+	rest = md
+	for r := range Records(md) {
+		records = append(records, r)
+		rest = rest[len(r.Bytes):]
 	}
 	if len(records) == 0 {
-		return nil, md
+		return nil, rest
 	}
-	return records, md
+	return records, rest
+}
+
+// Records returns an iterator over the records that [Parse] returns. Unlike Parse, it does not allocate, even if md
+// consists of hundreds of records.
+func Records(md []byte) iter.Seq[Record] {
+	return func(yield func(Record) bool) {
+		for rest := md; ; {
+			r, ok := firstRecord(rest)
+			if !ok || !yield(r) {
+				return
+			}
+			rest = rest[len(r.Bytes):]
+		}
+	}
+}
+
+// firstRecord returns the record at the start of md, if there is a valid one.
+func firstRecord(md []byte) (_ Record, ok bool) {
+	code, n, err := varint.FromUvarint(md)
+	if err != nil {
+		return Record{}, false
+	}
+	size, ok := payloadBytes(Code(code), md[n:])
+	if !ok {
+		return Record{}, false
+	}
+	end := n + size
+	return Record{Code(code), md[:end:end]}, true
 }
 
 // payloadBytes returns the length of the payload at the start of b, for a record with the given code.
@@ -118,9 +140,8 @@ func payloadBytes(code Code, b []byte) (size int, ok bool) {
 
 // Protocols returns the names of the protocols in md, in order of appearance and without duplicates.
 func Protocols(md []byte) []string {
-	records, _ := Parse(md)
 	var protocols []string
-	for _, r := range records {
+	for r := range Records(md) {
 		if name := r.Code.String(); !slices.Contains(protocols, name) {
 			protocols = append(protocols, name)
 		}

@@ -37,8 +37,7 @@ const other Set = 1
 // Of returns the protocols in the metadata md.
 func Of(md []byte) Set {
 	var set Set
-	records, _ := metadata.Parse(md)
-	for _, r := range records {
+	for r := range metadata.Records(md) {
 		set |= bitOf(r.Code)
 	}
 	return set

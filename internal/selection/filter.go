@@ -104,8 +104,14 @@ func (f *Filter) WantsMetadata(md []byte) bool {
 	if len(f.Protocols) == 0 {
 		return true
 	}
-	protocols, _ := metadata.Parse(md)
-	return f.WantsProtocols(protocols)
+	readable := false
+	for r := range metadata.Records(md) {
+		if f.wantsProtocol(r) {
+			return true
+		}
+		readable = true
+	}
+	return !readable && slices.Contains(f.Protocols, unknownName)
 }
 
 // WantsProtocols is like WantsMetadata for parsed metadata. An empty list matches "unknown".
@@ -113,7 +119,10 @@ func (f *Filter) WantsProtocols(protocols []metadata.Record) bool {
 	if len(f.Protocols) == 0 || len(protocols) == 0 {
 		return len(f.Protocols) == 0 || slices.Contains(f.Protocols, unknownName)
 	}
-	return slices.ContainsFunc(protocols, func(p metadata.Record) bool {
-		return slices.Contains(f.Protocols, strings.ToLower(p.Code.String()))
-	})
+	return slices.ContainsFunc(protocols, f.wantsProtocol)
+}
+
+func (f *Filter) wantsProtocol(r metadata.Record) bool {
+	name := r.Code.String()
+	return slices.ContainsFunc(f.Protocols, func(wanted string) bool { return strings.EqualFold(wanted, name) })
 }

@@ -45,8 +45,7 @@ const (
 // bit for unreadable metadata.
 func ProtocolsOf(md []byte) Protocols {
 	var set Protocols
-	records, _ := metadata.Parse(md)
-	for _, r := range records {
+	for r := range metadata.Records(md) {
 		switch r.Code {
 		case metadata.Bitswap:
 			set |= bitswap

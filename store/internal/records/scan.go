@@ -274,8 +274,7 @@ func (sc *scan) hashExtended(provider peer.ID, contextID []byte) (uint64, error)
 
 // appendProtocols appends the codes of the protocols in md to dst.
 func appendProtocols(dst, md []byte) []byte {
-	protocols, _ := metadata.Parse(md)
-	for _, p := range protocols {
+	for p := range metadata.Records(md) {
 		dst = binary.AppendUvarint(dst, uint64(p.Code))
 	}
 	return dst
