@@ -230,6 +230,7 @@ func (ix *Indexer) open() error {
 		MayPublish:  ix.policy.MayPublish,
 		Reached:     ix.liveness.Reached,
 		MayGiveUp:   func(since time.Time) bool { return ix.repairer.AllHaveExamined(since) },
+		Shared:      func(publisher peer.ID) bool { return ix.replica.IsShared(publisher) },
 		Mirror:      ix.mirror,
 		MirrorFrom:  ix.mirrorFrom,
 		Recent:      ix.recent,

@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multihash"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
@@ -186,4 +189,46 @@ func TestUnfreezeFetchesSkippedContentBehindAGap(t *testing.T) {
 	}
 	n.notify(c, c.head)
 	n.until("the skipped content is found", func() bool { return len(n.found(older[1])) > 0 && len(n.found(newer[1])) > 0 })
+}
+
+// TestUnfreezeKeepsSeekingContentThatOthersMayHave makes the publisher lose an ad that the node has skipped. If the node gave up, it
+// would report the checkpoint that it reached while it was frozen, and a drain could then delete the only copy of that content.
+func TestUnfreezeKeepsSeekingContentThatOthersMayHave(t *testing.T) {
+	for _, shared := range []bool{false, true} {
+		t.Run(fmt.Sprint("shared=", shared), func(t *testing.T) {
+			c := newTestChain(t)
+			before := c.put("before", testMultihashes(t, "before", 2))
+			n := openNode(t, vfs.NewMem(), c)
+			n.i.cfg.GiveUpAfter = time.Nanosecond
+			n.i.cfg.Shared = func(peer.ID) bool { return shared }
+			n.sync(c)
+			if err := n.store.Freeze(timeNow()); err != nil {
+				t.Fatal(err)
+			}
+			lost := c.put("lost", testMultihashes(t, "lost", 2))
+			newest := c.put("newest", testMultihashes(t, "newest", 2))
+			n.sync(c)
+
+			var attempts atomic.Int32
+			c.setFault(func(k cid.Cid, _ ipnihttp.Hint) error {
+				if k != lost {
+					return nil
+				}
+				attempts.Add(1)
+				return ipnihttp.ErrNotFound
+			})
+			if err := n.store.Unfreeze(); err != nil {
+				t.Fatal(err)
+			}
+			n.notify(c, c.head)
+			reports := func(ad cid.Cid) bool {
+				st, err := n.store.ChainState(c.id())
+				return err == nil && st.Ad == ad
+			}
+			n.until("the node gives up or keeps retrying", func() bool { return reports(newest) || attempts.Load() > 8 })
+			if got := reports(before); got != shared {
+				t.Errorf("reports the checkpoint before the freeze: %v, want %v", got, shared)
+			}
+		})
+	}
 }

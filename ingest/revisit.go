@@ -372,11 +372,16 @@ func (rv *revisit) handleLoadError(ctx context.Context, s *session, err error) e
 		return unreachableError{err}
 	case rv.next != rv.missing && s.hasOtherBranch(rv):
 		return nil
-	case shouldGiveUp(rv.trouble, k, now, s.i.cfg.GiveUpAfter):
+	case shouldGiveUp(rv.trouble, k, now, s.i.cfg.GiveUpAfter) && !rv.seeksSharedContent(s):
 		return rv.end(s, fmt.Errorf("given up at %s: %w", rv.next, err))
 	}
 	rv.trouble = nextTrouble(rv.trouble, err, k, now, s.i.cfg.AdRetryMin, s.i.cfg.AdRetryMax)
 	return s.i.cfg.Store.SetError(s.publisher, "reprocessing ads: "+err.Error(), now)
+}
+
+// seeksSharedContent reports whether the walk looks for skipped ads whose content another indexer may have; see Config.Shared.
+func (rv *revisit) seeksSharedContent(s *session) bool {
+	return rv.request.Skipped && s.i.cfg.Shared != nil && s.i.cfg.Shared(s.publisher)
 }
 
 // hasOtherBranch is called when the reprocessing walk rv cannot load an ad. It reports whether the publisher's newest

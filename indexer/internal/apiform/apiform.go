@@ -5,7 +5,6 @@ import (
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -15,11 +14,6 @@ func CID(c cid.Cid) string {
 		return ""
 	}
 	return c.String()
-}
-
-// Unwritable returns the value of admin.NodeStatus.Unwritable.
-func Unwritable(c store.Condition) bool {
-	return c.Failed != nil || c.DurableLag >= holdings.StalledAfter
 }
 
 // Role converts a stored role.

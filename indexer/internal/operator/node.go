@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/internal/bulk"
 )
 
@@ -30,8 +29,7 @@ func (o *Operator) Node(ctx context.Context) (admin.NodeStatus, error) {
 	s.Copies = o.cfg.Copier.Progress()
 	s.Following = o.cfg.Follower.Status()
 	s.Publishers, s.PendingAds = bulk.InventoryOf(st).Counts()
-	condition := st.Condition()
-	s.LostShare, s.Unwritable = condition.LostShare, apiform.Unwritable(condition)
+	s.LostShare, s.Unwritable = st.Condition().LostShare, o.cfg.Replica.Unwritable()
 	s.Damaged = o.cfg.Damage.Detail() != ""
 	s.Compares = o.cfg.Recent != nil
 	s.Conditions = o.cfg.Board.Report().Conditions

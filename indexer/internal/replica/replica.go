@@ -40,6 +40,7 @@ type Reporter struct {
 	// lastProgress is when a checkpoint last advanced before the indexer started. The previous run lasted at least until then.
 	lastProgress time.Time
 	polled       atomic.Pointer[time.Time] // when an assigner last asked for the roles
+	unwritable   atomic.Pointer[time.Time] // when Unwritable last returned true; nil if it never has
 }
 
 // New returns a new Reporter.
@@ -61,6 +62,27 @@ func (r *Reporter) Polled() {
 	r.stalls.observe(r.cfg.Store.Condition().DurableLag, now)
 }
 
+// Unwritable returns the value of admin.NodeStatus.Unwritable.
+func (r *Reporter) Unwritable() bool {
+	c := r.cfg.Store.Condition()
+	if c.Failed == nil && c.DurableLag < holdings.StalledAfter {
+		return false
+	}
+	now := time.Now()
+	r.unwritable.Store(&now)
+	return true
+}
+
+// RecentlyUnwritable returns the value of admin.Coverage.Unwritable. A daemon that has seen the indexer unwritable reports removals
+// without waiting for it. Every frontend must therefore learn of the fault, even if it ends between two of its polls.
+func (r *Reporter) RecentlyUnwritable() bool {
+	if r.Unwritable() {
+		return true
+	}
+	last := r.unwritable.Load()
+	return last != nil && time.Since(*last) < holdings.UnwritableFor
+}
+
 // watchedUntil returns the time up to which ages are measured. They stop growing while no assigner polls the indexer, because
 // nobody would then record that it has the only replica of an advertisement.
 func (r *Reporter) watchedUntil() time.Time {
@@ -74,13 +96,13 @@ func (r *Reporter) watchedUntil() time.Time {
 // Reported records the checkpoints of a coverage report, so that provider records can list them later. It takes the roles that have
 // changed since the previous report, and the publishers that no longer have one.
 func (r *Reporter) Reported(changed []store.RoleState, ended []peer.ID, now time.Time) {
-	unshared := func(st store.RoleState) bool { return !r.isShared(st.Publisher) }
+	unshared := func(st store.RoleState) bool { return !r.IsShared(st.Publisher) }
 	r.reported.record(slices.DeleteFunc(slices.Clone(changed), unshared), ended, now)
 }
 
-// isShared reports whether the pool may have to wait for other indexers before it reports an advertisement of the publisher. Even
+// IsShared reports whether the pool may have to wait for other indexers before it reports an advertisement of the publisher. Even
 // with one replica, an advertisement may remove content from a previous owner.
-func (r *Reporter) isShared(publisher peer.ID) bool {
+func (r *Reporter) IsShared(publisher peer.ID) bool {
 	replicas := r.cfg.Replicas()
 	return replicas > 1 || replicas == 1 && r.cfg.OthersMayHave(publisher)
 }
@@ -99,7 +121,7 @@ func (r *Reporter) ReliableReplicas() int {
 // keeps the publisher, or if the advertisement is no longer recent.
 func (r *Reporter) Recent(ad store.AdState) *adstatus.Recent {
 	age := r.visibleFor(ad.Time)
-	if !r.isShared(ad.Publisher) || age >= holdings.RelayedAfter {
+	if !r.IsShared(ad.Publisher) || age >= holdings.RelayedAfter {
 		return nil
 	}
 	recent := &adstatus.Recent{
@@ -144,7 +166,7 @@ func JustTakenOver(a store.Assignment) bool {
 
 // WithReplica adds the progress of this indexer's replica to a provider record, if other indexers may keep the publisher too.
 func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
-	if !r.isShared(info.Publisher.ID) {
+	if !r.IsShared(info.Publisher.ID) {
 		return info
 	}
 	// If the role cannot be read, continue with the zero RoleState. The provider record then lists no checkpoints, so

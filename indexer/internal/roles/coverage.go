@@ -106,7 +106,7 @@ func (k *Keeper) updateCoverage() error {
 		return k.updateCoverage() // the freeze has ended in the meantime
 	}
 	c.Version = k.versionOf(r.sum)
-	c.Unwritable = apiform.Unwritable(k.cfg.Store.Condition())
+	c.Unwritable = k.cfg.Replica.RecentlyUnwritable()
 	c.Zone, c.Rules = k.cfg.Zone, k.cfg.Rules()
 	c.Incomplete = k.cfg.Damage.Incomplete()
 	c.Damaged = k.cfg.Damage.Detail() != ""

@@ -39,6 +39,8 @@ const (
 	RelayedAfter = time.Minute
 	// StalledAfter is how long a commit may wait for the disk before the indexer reports that it is unwritable.
 	StalledAfter = 10 * time.Second
+	// UnwritableFor is how long the coverage report says that an indexer is unwritable, after the indexer has last found that it is.
+	UnwritableFor = 6 * time.Second
 	// StaleAfter is how long a responding indexer may lag behind another before frontends stop querying it.
 	StaleAfter = 30 * time.Second
 	// UnreplicatedAfter is how long content may be on only one indexer before the assigner durably records that. The assigner
@@ -57,6 +59,8 @@ const (
 	// Frontends stop querying an indexer that lags or cannot write before the pool reports a removal that it has missed.
 	_ = uint64(RelayedAfter - (noticedWithin + StaleAfter + noticedWithin))
 	_ = uint64(ReportedAfter - (StalledAfter + CoverageAge + PollEvery))
+	// If one daemon has seen that an indexer cannot write, all frontends see it.
+	_ = uint64(UnwritableFor - noticedWithin)
 	// The assigner records that an indexer has the only replica of an advertisement before the pool reports that advertisement.
 	_ = uint64(ReportedAfter - (usualSync + UnreplicatedAfter + UnreplicatedEvery + WatchedFor))
 	// Frontends learn of a maintenance hold before the indexer exits.
