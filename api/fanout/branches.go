@@ -120,7 +120,8 @@ func (h Holdings) askBranches(
 
 // branchQuestions returns the queries that check whether this backend is on the same branch of each chain as other
 // indexers. A query asks whether this backend has the other indexer's newest advertisement. No query is needed if both
-// have the same newest advertisement. lastRound is this backend's report from the previous polling round.
+// have the same newest advertisement, unless this backend has since followed a fork without storing its content. lastRound
+// is this backend's report from the previous polling round.
 func (h Holdings) branchQuestions(ends map[peer.ID][]branch.End, lastRound Holdings) []branch.Question {
 	var questions []branch.Question
 	previous := sync.OnceValue(lastRound.byPublisher)
@@ -128,7 +129,8 @@ func (h Holdings) branchQuestions(ends map[peer.ID][]branch.End, lastRound Holdi
 		p := &h.Coverage.Publishers[i]
 		own := h.end(p)
 		for _, other := range ends[p.Publisher] {
-			if other.Indexer == own.Indexer || other.Ad == own.Ad {
+			hasLeftBranch := len(p.OffChainParts) > 0 && other.Passed != own.Passed
+			if other.Indexer == own.Indexer || other.Ad == own.Ad && !hasLeftBranch {
 				continue
 			}
 			// Also compare with this backend's newest advertisement of the previous round. It is often the same as the
@@ -137,7 +139,7 @@ func (h Holdings) branchQuestions(ends map[peer.ID][]branch.End, lastRound Holdi
 				questions = append(questions, branch.Question{Own: lastRound.end(q), Other: other, Unasked: true})
 			}
 			questions = append(questions, branch.Question{
-				Own: own, Other: other, Unasked: h.silent || p.Role != admin.RoleOwner, Parts: p.OffChainParts,
+				Own: own, Other: other, Unasked: h.silent, Holder: p.Role != admin.RoleOwner, Parts: p.OffChainParts,
 			})
 		}
 	}

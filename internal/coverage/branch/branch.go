@@ -84,16 +84,20 @@ func (k Known) HasPassedAny() bool {
 }
 
 // Question asks whether two indexers are on the same branch of a chain. Own and Other are their last ads.
-//
-// If Unasked is set, Known.Ask answers the question without sending a request to the first indexer. This is for an
-// indexer that is unresponsive, or that processes new ads without storing their content (admin.RoleHolder).
 type Question struct {
 	Own, Other End
-	Unasked    bool
+	// Unasked makes Known.Ask answer without sending a request to the first indexer, for example because it is unresponsive.
+	Unasked bool
+	// Holder is set if the first indexer processes new ads without storing their content (admin.RoleHolder). Its response does
+	// not show that it has the other's content, but it can show that the other is on an abandoned branch.
+	Holder bool
 	// Parts names the first indexer's content that the publisher no longer serves, with one name for each import or
 	// abandoned branch.
 	Parts []string
 }
+
+// asksForContent reports whether a response can show that the first indexer has the other's last ad.
+func (q Question) asksForContent() bool { return !q.Unasked && !q.Holder }
 
 // mayBeShortened reports whether the first indexer may have followed a fork from the other's branch to one that is no longer. The
 // answer then also says whether its checkpoint has passed the other's. A restart can invalidate that, so it is never reused.
@@ -142,7 +146,7 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 		if sameBranch {
 			known[q.Other.key()] = true
 		}
-		if (!sameBranch || q.mayBeShortened()) && !q.Unasked && max(len(q.Other.Ad), len(q.Other.Passed)) <= maxAdText {
+		if (!sameBranch && q.asksForContent() || q.mayBeShortened()) && max(len(q.Other.Ad), len(q.Other.Passed)) <= maxAdText {
 			open = append(open, q)
 		}
 	}
@@ -164,7 +168,7 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 			q := batch[n/2]
 			// If a checkpoint is as high as an ad but has not passed it, the indexer has only started to follow a fork. Its
 			// height is still that of the old branch.
-			if progress >= Done || progress == Early && q.Own.Height < q.Other.Height {
+			if q.asksForContent() && (progress >= Done || progress == Early && q.Own.Height < q.Other.Height) {
 				known[q.Other.key()] = true
 			}
 			if progress == Complete && q.mayBeShortened() && ads[n] == q.Other.Passed {
@@ -181,7 +185,7 @@ func (k Known) Select(questions []Question) (selected Known, open bool) {
 	for _, q := range questions {
 		if k[q.Other.key()] {
 			selected[q.Other.key()] = true
-		} else if q.Other.Ad != "" && !q.Unasked {
+		} else if q.Other.Ad != "" && q.asksForContent() {
 			open = true
 		}
 		if q.mayBeShortened() {

@@ -130,3 +130,12 @@ func TestEarlyAdvertisementProvesTheBranchOnlyBelowItsHeight(t *testing.T) {
 		}
 	}
 }
+
+func TestHolderShowsAnAbandonedBranchButNoContent(t *testing.T) {
+	own, other := owner("new"), owner("old")
+	questions := []Question{{Own: own, Other: other, Holder: true, Parts: []string{"branch"}}}
+	k, err := Known(nil).Ask(t.Context(), &witness{complete: []string{"old"}}, questions)
+	if err != nil || !k.HasPassed(other) || k.Has(own, other) {
+		t.Errorf("got %v, %v; want a passed checkpoint, and no proof of content", k, err)
+	}
+}

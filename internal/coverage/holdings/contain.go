@@ -133,12 +133,21 @@ func (c comparison) part(r *Replica) Part {
 	p := r.part(max(c.needed.Height, c.needed.Top))
 	p.Height = max(p.Height, c.height(r))
 	p.Empty = p.Empty && !c.hasAllItCan(r) || !c.onSameBranch(r)
-	if n := c.needed; c.scope == CheckpointedContent && !p.Empty && n.Above == 0 && r.endHeight() >= max(n.Height, n.Top, 1) {
-		// The last range has ended, but not before needed's checkpoint, so it is as good as one that still grows.
+	if c.scope == CheckpointedContent && !p.Empty && c.needed.Above == 0 && c.endsAfterCheckpoint(r) {
+		// The last range is as good as one that still grows.
 		p.Ranges = slices.Clone(p.Ranges)
 		p.Ranges[len(p.Ranges)-1].To = ""
 	}
 	return p
+}
+
+// endsAfterCheckpoint reports whether r's last range has ended, but not before needed's checkpoint.
+func (c comparison) endsAfterCheckpoint(r *Replica) bool {
+	n := c.needed
+	if n.Top == 0 && n.Mark != "" && len(r.Ranges) > 0 && r.Ranges[len(r.Ranges)-1].To == n.Mark {
+		return true // even if a fork has since made the height of that advertisement unknown
+	}
+	return r.endHeight() >= max(n.Height, n.Top, 1)
 }
 
 // height returns the height of r's checkpoint. A height can be an estimate, so lookups trust equal checkpoints more.
