@@ -82,7 +82,11 @@ func (w *world) explain(v violation) knownLimit {
 		if v.machine.missedReportOf(v.record.removal) {
 			return isolatedFrontend
 		}
-		if slices.ContainsFunc(w.machines, func(m *machine) bool { return m.cloneOf != nil && (m.member || m.proc != nil) }) {
+		// The original needs time to catch up after its clone has stopped.
+		isRecentClone := func(m *machine) bool {
+			return m.cloneOf != nil && (m.member || m.proc != nil || time.Since(m.impaired) < holdings.RelayedAfter)
+		}
+		if slices.ContainsFunc(w.machines, isRecentClone) {
 			return clonedIdentity
 		}
 		if removal := v.record.removal; removal.partitioned && time.Since(removal.reported) < holdings.RelayedAfter {
