@@ -158,10 +158,16 @@ func (c comparison) height(r *Replica) uint64 {
 	if c.hasAllItCan(r) {
 		return r.Height + r.Above + r.RetriedAds
 	}
-	if c.scope != AllContent && (c.hasPassedHolder(r) || r.Known.HasPassed(c.needed.End)) {
+	if c.scope != AllContent && (c.hasPassedHolder(r) || c.hasPassed(r)) {
 		return max(r.Height, c.needed.Height)
 	}
 	return r.Height
+}
+
+// hasPassed reports whether r's checkpoint has passed all that needed has processed. After a fork to a shorter branch, the heights do
+// not show that. A frozen indexer even keeps the height of the old branch after it has followed the fork.
+func (c comparison) hasPassed(r *Replica) bool {
+	return c.needed.Passed != "" && r.Mark == c.needed.Passed || r.Known.HasPassed(c.needed.End)
 }
 
 // hasPassedHolder reports whether needed is a holder, and r has reached the end of its content and has read all of its removals. A
