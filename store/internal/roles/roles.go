@@ -139,6 +139,9 @@ type RoleState struct {
 	Ahead uint64
 }
 
+// maxCountedAds limits the ledger entries that are read for one RoleState.
+const maxCountedAds = 1024
+
 // RoleStates implements store.Store.RoleStates.
 func (c *Store) RoleStates(unless string) (version string, all []RoleState, err error) {
 	err = c.s.ReadSnapshot("read roles", nil, func(engine.Reader) error {
@@ -236,6 +239,18 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	}
 	if a.Role == rows.RoleOwner && !s.Frozen.Load() || len(a.Above) > 0 {
 		st.AppliedAbove = w.Above + w.Height - min(st.Height, w.Height)
+	}
+	if request.Skipped && !st.Behind && a.Role == rows.RoleOwner && !s.Frozen.Load() {
+		// The skipped ads are all beyond a gap in the chain, so Stand does not show that their content is missing.
+		if w.Above > maxCountedAds {
+			st.Behind = true
+		} else {
+			skipped, err := chains.CountSkippedAbove(s, r, a.Publisher, w)
+			if err != nil {
+				return RoleState{}, err
+			}
+			st.AppliedAbove -= skipped
+		}
 	}
 	st.Ahead = w.Height - min(st.Height, w.Height) + w.Above + w.Pending
 	scans, err := chains.ListScans(r, a.Publisher, w)

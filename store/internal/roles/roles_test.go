@@ -218,6 +218,34 @@ func TestReopenedPublisherReportsClosingUntilCaughtUp(t *testing.T) {
 	}
 }
 
+// TestReopenedPublisherDoesNotCountSkippedAdsBeyondAGap skips an ad while an older one is pending, so the checkpoint does not move.
+// If the ad counted as applied, lookups would do without the replica that really has its content.
+func TestReopenedPublisherDoesNotCountSkippedAdsBeyondAGap(t *testing.T) {
+	s := storetest.Open(t, vfs.NewMem())
+	c := storetest.NewChain("pub", "prov")
+	openOne(t, s, "pub")
+	first := c.Next("a", "m")
+	storetest.Write(t, s, first, storetest.Content, storetest.MH(1))
+	closeOne(t, s, "pub")
+	gap, above := c.Next("b", "m"), c.Next("c", "m")
+	storetest.Must(t, chains.On(s).AddPending("pub", []rows.AdRef{above.AdRef, gap.AdRef}))
+	storetest.Write(t, s, above, storetest.Skipped)
+	wantApplied := func(when string, want uint64) {
+		t.Helper()
+		storetest.Must(t, s.Sync())
+		st := wantRole(t, s, "pub", rows.RoleOwner, rows.Range{To: first.Ad}, rows.Range{From: first.Ad})
+		if st.AppliedAbove != want || st.Behind {
+			t.Errorf("%s: got %+v, want exactly %d applied ads above the checkpoint", when, st, want)
+		}
+	}
+	openOne(t, s, "pub")
+	wantApplied("after reopening", 0)
+	storetest.Must(t, chains.On(s).AddAgain("pub", []rows.AdRef{above.AdRef}, true))
+	wantApplied("while the ad is queued", 0)
+	storetest.Write(t, s, above, storetest.Content, storetest.MH(2))
+	wantApplied("after the ad is applied", 1)
+}
+
 // TestUnfreezeReprocessesSkippedAds checks that Unfreeze schedules the skipped ads for reprocessing, except for closed publishers.
 func TestUnfreezeReprocessesSkippedAds(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
