@@ -10,6 +10,7 @@ import (
 
 // replaces reports whether lookups can do without one role of an indexer that has left the pool, or is about to; see missingRoles.
 func replaces(others []Seen, departed *Facts, role *admin.PublisherRole, requireSameBranch bool) bool {
+	role = withoutInheritedCheckpoint(role)
 	var replicas []holdings.Replica
 	for i := range others {
 		if f := others[i].Facts; f != nil && f.Role(role.Publisher) != nil {
@@ -28,6 +29,18 @@ func replaces(others []Seen, departed *Facts, role *admin.PublisherRole, require
 		scope = holdings.ConfirmedContent
 	}
 	return holdings.Compare(replicas, needed, scope, 1).Enough() && hasCaughtUp(others, departed, role)
+}
+
+// withoutInheritedCheckpoint clears the checkpoint of an owner that has applied nothing since it took the publisher over. The content
+// up to that checkpoint is on other indexers. If the chain has forked since, no owner may ever reach it.
+func withoutInheritedCheckpoint(role *admin.PublisherRole) *admin.PublisherRole {
+	unchanged := len(role.Ranges) == 1 && role.Ranges[0] == admin.Range{From: role.Mark} && role.Above == 0 && role.Top == 0
+	if !unchanged || role.Mark == "" || role.Multihashes > 0 || role.Unsure || role.Filling {
+		return role
+	}
+	empty := *role
+	empty.Mark, empty.Height = "", 0
+	return &empty
 }
 
 // hasCaughtUp reports whether the other members have applied all advertisements that they know. The departed indexer may have
