@@ -108,9 +108,13 @@ func newCoverage(all []Holdings, before *coverage, now time.Time) *coverage {
 	for i := range c.reports {
 		h := &c.reports[i]
 		h.expired = now.After(h.until())
-		h.wasAway = h.silent || !slices.ContainsFunc(before.reports, func(earlier Holdings) bool {
-			return earlier.Backend == h.Backend && earlier.process == h.process
-		})
+		earlier := slices.IndexFunc(before.reports, func(r Holdings) bool { return r.Backend == h.Backend && r.process == h.process })
+		h.wasAway = h.silent || earlier < 0
+		if !h.wasAway {
+			h.lastAway = before.reports[earlier].lastAway
+		} else if len(before.reports) > 0 {
+			h.lastAway = now
+		}
 		h.wasUnwritable = h.Coverage.Unwritable || slices.Contains(before.unwritable, h.Backend)
 		c.addBackend(*h, now)
 	}

@@ -60,7 +60,8 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 			if passed[key] {
 				ads = holdings.Walked(own) + 1
 			}
-			if h.wasAway {
+			// The other reports can be a few seconds old, so a later round may be the first to show what the backend has missed.
+			if h.wasAway || !known && now.Sub(h.lastAway) < holdings.ReturnedFor {
 				current = lag{ads: ads, due: now, away: now}
 			} else if h.wasUnwritable {
 				current.ads, current.due = ads, now

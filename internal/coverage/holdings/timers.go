@@ -41,6 +41,8 @@ const (
 	StalledAfter = 10 * time.Second
 	// UnwritableFor is how long the coverage report says that an indexer is unwritable, after the indexer has last found that it is.
 	UnwritableFor = 6 * time.Second
+	// ReturnedFor is how long after an indexer's return frontends assume that it has missed whatever it lags by.
+	ReturnedFor = 6 * time.Second
 	// StaleAfter is how long a responding indexer may lag behind another before frontends stop querying it.
 	StaleAfter = 30 * time.Second
 	// UnreplicatedAfter is how long content may be on only one indexer before the assigner durably records that. The assigner
@@ -61,6 +63,8 @@ const (
 	_ = uint64(ReportedAfter - (StalledAfter + CoverageAge + PollEvery))
 	// If one daemon has seen that an indexer cannot write, all frontends see it.
 	_ = uint64(UnwritableFor - noticedWithin)
+	// Within that time, a polling round shows all that the others had applied when the indexer returned.
+	_ = uint64(ReturnedFor - (SyncedWithin + CoverageAge + PollEvery))
 	// The assigner records that an indexer has the only replica of an advertisement before the pool reports that advertisement.
 	_ = uint64(ReportedAfter - (usualSync + UnreplicatedAfter + UnreplicatedEvery + WatchedFor))
 	// Frontends learn of a maintenance hold before the indexer exits.
