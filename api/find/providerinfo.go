@@ -46,6 +46,8 @@ type ProviderInfo struct {
 	// ReadHeight is the number of the chain's advertisements whose removals the responding indexer has applied. It is set
 	// like Replica, but by an indexer that no longer stores the publisher's new content.
 	ReadHeight uint64 `json:",omitzero"`
+	// ReadAgeSeconds is how long ago that indexer's checkpoint last advanced, up to a minute. It is set with ReadHeight.
+	ReadAgeSeconds float64 `json:",omitzero"`
 	// Heads has the newest known advertisement of the publisher's chain while LastAdvertisement is behind it, for example
 	// because an older block is missing. It has several elements if the indexers of a pool differ. It is a Signpost
 	// extension.

@@ -174,6 +174,7 @@ func (r *Reporter) WithReplica(info find.ProviderInfo) find.ProviderInfo {
 	st, known, err := r.cfg.Store.RoleState(info.Publisher.ID)
 	if st.Role == store.RoleHolder || st.Role == store.RoleOwner && r.cfg.Store.Frozen() {
 		info.ReadHeight = st.Height + max(st.AppliedAbove, st.Ahead)
+		info.ReadAgeSeconds = ageOf(r.cfg.Store.DurableProgressSummary(st.Publisher).MarkTime, time.Now()).Seconds()
 	}
 	if err == nil && (!known || st.Role != store.RoleOwner) {
 		return info

@@ -23,7 +23,7 @@ const maxCheckpoints = 8
 // the most advanced replica.
 func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 	merged := *slices.MaxFunc(records, Newer)
-	merged.Replica, merged.ReadHeight = nil, 0
+	merged.Replica, merged.ReadHeight, merged.ReadAgeSeconds = nil, 0, 0
 	var replicas, others, holders []*find.ProviderInfo
 	for _, r := range records {
 		if r.ReadHeight > 0 && samePublisher(r, &merged) {
@@ -62,8 +62,10 @@ func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 // at another advertisement. That replica may have missed a removal.
 func anyPrecedes(replicas []*find.ProviderInfo, previous *find.ProviderInfo) bool {
 	return slices.ContainsFunc(replicas, func(r *find.ProviderInfo) bool {
-		elsewhere := r.LastAdvertisement.Defined() && r.LastAdvertisement != previous.FrozenAt
-		return previous.ReadHeight > 0 && elsewhere && r.LastAdvertisementTime.Before(previous.LastAdvertisementTime)
+		elsewhere := r.LastAdvertisement.Defined() && r.LastAdvertisement != previous.FrozenAt &&
+			r.LastAdvertisement != previous.LastAdvertisement
+		own := r.Replica.Checkpoints
+		return previous.ReadHeight > 0 && elsewhere && (len(own) == 0 || own[0].AgeSeconds > previous.ReadAgeSeconds)
 	})
 }
 
@@ -112,7 +114,8 @@ func mayMissRemovals(r *find.ProviderInfo, c find.Checkpoint, replicas, holders 
 	mayHaveForked := r.Lag == 0 || r.Replica.OffChain
 	holderLags := func(h *find.ProviderInfo) bool {
 		// Heights may be estimates, so the advertisement decides first.
-		return h.LastAdvertisement != c.Ad && (h.ReadHeight < c.Height || mayHaveForked && h.LastAdvertisementTime.Before(c.Time))
+		level := h.LastAdvertisement == c.Ad || h.LastAdvertisement == r.Replica.Checkpoints[0].Ad
+		return !level && (h.ReadHeight < c.Height || mayHaveForked && h.ReadAgeSeconds > c.AgeSeconds)
 	}
 	predates := func(other *find.ProviderInfo) bool {
 		own := other.Replica.Checkpoints

@@ -59,6 +59,9 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		info.ReadHeight = height
 		return info
 	}
+	// This holder has made no progress on a longer branch for a minute, but its clock is an hour ahead.
+	abandoned := reading(12)
+	abandoned.ReadAgeSeconds, abandoned.LastAdvertisementTime = 60, abandoned.LastAdvertisementTime.Add(time.Hour)
 	for _, c := range []struct {
 		name    string
 		records []*find.ProviderInfo
@@ -77,6 +80,7 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		{"a holder is ahead of an empty owner", []*find.ProviderInfo{record("a", 0), holder(record("b", 0, 9, 0), 8)}, 8},
 		{"a holder has read as much", []*find.ProviderInfo{record("a", 0, 9, 0, 8, 0), record("b", 0, 9, 0, 8, 0), reading(9)}, 9},
 		{"a holder may miss a removal", []*find.ProviderInfo{record("a", 0, 9, 20, 8, 20), record("b", 0, 9, 20, 8, 20), reading(8)}, 8},
+		{"a holder is on another branch", []*find.ProviderInfo{record("a", 0, 9, 1, 2, 60), record("b", 0, 9, 1, 2, 60), abandoned}, 2},
 		{"a holder has lagged for a minute", []*find.ProviderInfo{record("a", 0, 9, 60), record("b", 0, 9, 60), reading(8)}, 9},
 		{"one has taken over without the content", []*find.ProviderInfo{record("a", 0, 9, 1, 5, 15), partial(record("b", 0, 9, 0))}, 5},
 		{"the pool is not replicated", []*find.ProviderInfo{plain(record("a", 0, 9, 0)), plain(record("b", 0, 8, 30))}, 9},
