@@ -75,8 +75,10 @@ func (r *Reporter) Unwritable() bool {
 
 // RecentlyUnwritable returns the value of admin.Coverage.Unwritable. A daemon that has seen the indexer unwritable reports removals
 // without waiting for it. Every frontend must therefore learn of the fault, even if it ends between two of its polls.
+//
+// Damaged rows have the same effect: they can fail both changes and status requests, while lookups still succeed.
 func (r *Reporter) RecentlyUnwritable() bool {
-	if r.Unwritable() {
+	if r.Unwritable() || r.cfg.Store.Condition().Corrupt != nil {
 		return true
 	}
 	last := r.unwritable.Load()
