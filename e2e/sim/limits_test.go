@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
@@ -49,9 +50,9 @@ const (
 	// that publisher. Frontends then serve its results, because they cannot tell which of them were removed. The alternative would be
 	// to hide all of that content, or never to report the publisher's advertisements.
 	indispensableStaleIndexer knownLimit = "indispensable-stale-indexer"
-	// lossAfterFork occurs when a disk is destroyed or damaged at about the time of a fork that crosses a handoff. Each indexer then has
-	// another part of the abandoned branch, and the parts are compared by name until they have been copied. Nothing shows that the other
-	// indexers have the lost part, so the operator must remove the lost indexer or replace the disk, as health asks.
+	// lossAfterFork occurs when a disk is destroyed or damaged after a fork that crosses a handoff, before the pool has copied the
+	// abandoned branch. Each indexer then has another part of that branch, and the parts are compared by name. Nothing shows that the
+	// other indexers have the lost part, so the operator must remove the lost indexer or replace the disk, as health asks.
 	lossAfterFork knownLimit = "loss-after-fork"
 	// checkpointBeyondSource occurs when a frozen indexer has read past an advertisement whose entries no replica can fetch, and the
 	// publisher is dead when the freeze ends. The indexer has forgotten the removals below its checkpoint, so it merges the skipped
@@ -248,9 +249,13 @@ func (f *machine) missedReportOf(a *ad) bool {
 	return !start.IsZero() && a.reported.After(lastPoll) && (end.IsZero() || time.Since(end) < holdings.PollEvery+holdings.PollWithin)
 }
 
-// noteLossAfterFork is called when a disk is destroyed or damaged. The caller must hold world.mu.
-func (w *world) noteLossAfterFork() {
+// noteLossAfterFork is called when the disk of an indexer is destroyed or damaged. The caller must hold world.mu.
+func (w *world) noteLossAfterFork(lost *machine) {
+	copiedWithin := noticeWithin
+	if slices.ContainsFunc(w.machines, func(m *machine) bool { return m != lost && w.recentlyImpaired(m) }) {
+		copiedWithin += assigner.DefaultGrace // the pool waits for that indexer before it chooses another target
+	}
 	for _, p := range w.publishers {
-		p.lostAfterFork = p.lostAfterFork || time.Since(p.forked) < noticeWithin
+		p.lostAfterFork = p.lostAfterFork || time.Since(p.forked) < copiedWithin
 	}
 }

@@ -283,7 +283,7 @@ func (m *machine) wipe() {
 		m.draining = false // the wiped indexer has a new identity, so the drain of the old one no longer applies
 		m.damaged = false
 		if m.kind() == indexerKind {
-			w.noteLossAfterFork()
+			w.noteLossAfterFork(m)
 		}
 	})
 	m.key, m.id = w.identity(fmt.Sprint(m.name, ".", w.steps, ".", elapsed()))
@@ -381,7 +381,7 @@ func (m *machine) flipBit(subdir string) {
 	if file != "" {
 		m.w.locked(func() {
 			m.damaged = true
-			m.w.noteLossAfterFork()
+			m.w.noteLossAfterFork(m)
 		})
 	}
 }
