@@ -321,7 +321,7 @@ func readProvider(s *state.State, r engine.Reader, id peer.ID, w rows.Provider) 
 	})
 	p.PublisherAddrs, p.LastError, p.LastErrorTime = known.Info.Addrs, known.Info.LastError, known.Info.LastErrorTime
 	switch {
-	case a.Role == rows.RoleHolder && a.Stop.Ad.Defined():
+	case a.Role == rows.RoleHolder: // FrozenAt is undefined if it was closed before its first checkpoint
 		p.FrozenAt, p.FrozenAtTime = a.Stop.Ad, a.Time
 	case frozen:
 		p.FrozenAt, p.FrozenAtTime = known.Info.Frozen.Ad, frozenAt

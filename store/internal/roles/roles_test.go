@@ -246,6 +246,24 @@ func TestReopenedPublisherDoesNotCountSkippedAdsBeyondAGap(t *testing.T) {
 	wantApplied("after the ad is applied", 1)
 }
 
+// TestHolderWithoutCheckpointAppearsFrozen closes a publisher before its first checkpoint. The provider's record must show that ads are
+// skipped, or the pool would report them as indexed.
+func TestHolderWithoutCheckpointAppearsFrozen(t *testing.T) {
+	s := storetest.Open(t, vfs.NewMem())
+	c := storetest.NewChain("pub", "prov")
+	openOne(t, s, "pub")
+	gap, above := c.Next("a", "m"), c.Next("b", "m")
+	storetest.Must(t, chains.On(s).AddPending("pub", []rows.AdRef{above.AdRef, gap.AdRef}))
+	content := storetest.Content
+	content.Provider = &records.ProviderUpdate{Addrs: []string{"/ip4/127.0.0.1"}}
+	storetest.Write(t, s, above, content, storetest.MH(1))
+	closeOne(t, s, "pub")
+	storetest.Write(t, s, gap, storetest.Skipped)
+	if p, ok, err := records.On(s).Provider("prov"); err != nil || !ok || p.FrozenAt.Defined() || p.FrozenAtTime.IsZero() {
+		t.Errorf("got %+v, %v, %v; want a time of freezing and no ad", p, ok, err)
+	}
+}
+
 // TestUnfreezeReprocessesSkippedAds checks that Unfreeze schedules the skipped ads for reprocessing, except for closed publishers.
 func TestUnfreezeReprocessesSkippedAds(t *testing.T) {
 	s := storetest.Open(t, vfs.NewMem())
