@@ -14,6 +14,9 @@ type Members struct {
 	// Lost lists the peer IDs of indexers that have left the pool before others had all of their content. In Holdings.Backend
 	// and in errors, the name of such an indexer is "lost indexer ID".
 	Lost []string
+	// Joining names the backends that other frontends may not know yet; see [Finder.Joining]. It matters only at startup, because
+	// the Finder assumes that of every backend that is added later.
+	Joining []string
 	// Incomplete is true if the pool may have indexers that are not listed.
 	Incomplete bool
 }

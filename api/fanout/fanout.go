@@ -186,7 +186,7 @@ func (f *Finder) SetMembers(members Members) {
 	working := slices.ContainsFunc(before, func(l *link) bool { return l.lastResponse.Load() != nil })
 	for _, b := range members.Backends {
 		l := newLink(b, f.onBreakerChange)
-		if working {
+		if working || slices.Contains(members.Joining, b.Name) {
 			l.addedAt = time.Now()
 		}
 		if at, ok := b.Teller.(interface{ FromDNS() bool }); ok {

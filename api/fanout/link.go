@@ -52,7 +52,7 @@ type state struct {
 	lastSlow     atomic.Pointer[time.Time] // when a lookup last had to use its reserve instead
 	mean         atomic.Int64              // moving average of the latency in nanoseconds; 0 if unknown
 	joined       bool                      // the address appeared in DNS after startup; immutable
-	addedAt      time.Time                 // when it was added to a working pool, or zero; immutable
+	addedAt      time.Time                 // when it joined a working pool, or zero; immutable
 	foreign      atomic.Bool               // the server does not implement the find API
 }
 

@@ -70,6 +70,7 @@ type poolMember struct {
 	Find, Ingest string
 	Publishers   int
 	Error        string
+	New          bool
 }
 
 // identity returns the assigners.Assigner.Identity of the assigner that responded, or "" if it reported none.

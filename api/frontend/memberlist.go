@@ -16,6 +16,8 @@ import (
 type memberList struct {
 	indexers []adstatus.Indexer // the servers to query
 	lost     []lost.Indexer
+	// joining lists the find URLs of the indexers that an assigner has only just added. The method equal ignores it.
+	joining []string
 	// incomplete is true if the pool may have further indexers. A lookup that finds nothing then returns 503 instead of 404.
 	incomplete bool
 }
@@ -63,6 +65,11 @@ func union(lists ...memberList) (all memberList) {
 		for _, ix := range l.lost {
 			all.addLost(ix)
 		}
+		for _, find := range l.joining {
+			if !slices.Contains(all.joining, find) {
+				all.joining = append(all.joining, find)
+			}
+		}
 		all.incomplete = all.incomplete || l.incomplete
 	}
 	return all
@@ -82,7 +89,7 @@ func (l memberList) urls() (urls []string) {
 
 // withBackends returns the list in the form of package fanout, given the backends for its indexers.
 func (l memberList) withBackends(backends []fanout.Backend) fanout.Members {
-	m := fanout.Members{Backends: backends, Incomplete: l.incomplete}
+	m := fanout.Members{Backends: backends, Joining: l.joining, Incomplete: l.incomplete}
 	for _, ix := range l.lost {
 		m.Lost = append(m.Lost, string(ix))
 	}

@@ -2,6 +2,7 @@ package frontend
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -33,12 +34,17 @@ func assignedIndexers(all []assignerState, previous memberList, now time.Time) m
 		trusted := reliesOn(s, all)
 		complete = complete || trusted && !s.pool.Incomplete
 		justFailed := !s.responds() && !s.pool.Passive && now.Sub(s.respondedAt) < failoverGrace
+		// While an assigner starts, all of its members are new to it, but not to other frontends.
+		established := slices.ContainsFunc(s.pool.Members, func(m poolMember) bool { return !m.New })
 		for _, m := range s.pool.Members {
 			// The list of a standby assigner may still contain an indexer that was removed from the pool. So if the
 			// frontend does not rely on this assigner, it adds only the indexers that respond and have publishers.
 			serving := s.responds() && m.Error == "" && m.Publishers > 0
 			if trusted || justFailed || serving {
 				named.add(m.Find, m.Ingest, m.ID)
+			}
+			if trusted && established && m.New {
+				named.joining = append(named.joining, strings.TrimRight(m.Find, "/"))
 			}
 		}
 	}

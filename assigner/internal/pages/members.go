@@ -79,6 +79,8 @@ type Member struct {
 	Plain  bool         `json:",omitzero"`  // it has no roles API, so it is not a Signpost indexer
 	Steps  int          `json:",omitzero"`  // number of steps in progress
 	Error  string       `json:",omitempty"` // why the last poll failed, with the remedy if one is known
+	// New is true in the first seconds after the indexer has joined, while some frontends may not know it yet.
+	New bool `json:",omitzero"`
 	// Waiting is set while a drain of the indexer waits. It gives the number of publishers, an example, and the cause.
 	Waiting string `json:",omitempty"`
 	// AsOf is when these figures were read. It is present only if the indexer is currently not responding.
@@ -90,6 +92,7 @@ func MemberOf(s pool.Seen) Member {
 	urls := s.Listed()
 	m := Member{
 		Find: urls.Find, Ingest: urls.Ingest, Admin: urls.Admin, State: s.State, Error: s.Error, Steps: s.Steps, Usage: -1, RoomBytes: -1,
+		New: s.New,
 	}
 	f := s.Facts
 	if f == nil {
