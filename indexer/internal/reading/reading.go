@@ -72,6 +72,7 @@ func (r *Reader) role(st store.RoleState, provider peer.ID, brief bool) admin.Pu
 		Walking:     st.Walks > 0,
 		Retrying:    bulk.InventoryOf(r.Store).Retrying(id),
 	}
+	role.Unsure = role.Unsure || st.Unordered && !o.Unreachable
 	o.Responds = role.LastError != "" && !o.Unreachable && !contact.Contact.IsZero()
 	if err := r.addContent(&o, st, provider, brief); err != nil {
 		o.Finds, o.Doubt = "", "an indexer cannot read its store"

@@ -126,10 +126,12 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 	}
 	p := &admin.CoveredPublisher{
 		Publisher: st.Publisher, Role: apiform.Role(st.Role), Ranges: apiform.Ranges(st.Ranges),
-		Mark: apiform.CID(st.Ad), Height: st.Height, Top: st.Top, More: st.Behind || st.Unsure,
+		Mark: apiform.CID(st.Ad), Height: st.Height, Top: st.Top,
 		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, Unsure: st.Behind || st.Unsure,
 		Ahead: st.Ahead, Unreachable: k.cfg.Liveness.IsFailing(st.Publisher), Hidden: k.cfg.Liveness.IsInactive(st.Publisher),
 	}
+	p.Unsure = p.Unsure || st.Unordered && !p.Unreachable
+	p.More = p.Unsure
 	p.ExactHeight = st.Height > 0 && k.cfg.Store.PlaceOf(st.Publisher, st.Pos).Height == st.Height
 	if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {
 		p.Mark = p.Ranges[n-1].To // the content of later ads was skipped

@@ -135,6 +135,9 @@ type RoleState struct {
 	// AppliedAbove is the number of applied advertisements that are newer than Stand. If Behind or Unsure is true, the
 	// number is only an upper bound. So it is for a former owner, which sets it only if Also is not empty.
 	AppliedAbove uint64
+	// Unordered is true if AppliedAbove leaves out skipped ads. Other replicas apply the ads in another order, so the counts can be
+	// compared only while the publisher is unreachable.
+	Unordered bool
 	// Ahead is the number of advertisements beyond Stand that the store knows, whether or not it has their content.
 	Ahead uint64
 }
@@ -250,6 +253,7 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 				return RoleState{}, err
 			}
 			st.AppliedAbove -= skipped
+			st.Unordered = skipped > 0
 		}
 	}
 	st.Ahead = w.Height - min(st.Height, w.Height) + w.Above + w.Pending

@@ -234,7 +234,7 @@ func TestReopenedPublisherDoesNotCountSkippedAdsBeyondAGap(t *testing.T) {
 		t.Helper()
 		storetest.Must(t, s.Sync())
 		st := wantRole(t, s, "pub", rows.RoleOwner, rows.Range{To: first.Ad}, rows.Range{From: first.Ad})
-		if st.AppliedAbove != want || st.Behind {
+		if st.AppliedAbove != want || st.Behind || st.Unordered != (want == 0) {
 			t.Errorf("%s: got %+v, want exactly %d applied ads above the checkpoint", when, st, want)
 		}
 	}
