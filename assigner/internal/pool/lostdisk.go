@@ -219,12 +219,24 @@ func (p *Pool) Missed(id peer.ID, now time.Time) int {
 func missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (roles []admin.PublisherRole) {
 	others := slices.DeleteFunc(slices.Clone(members), func(m Seen) bool { return m.ID() == departed.ID })
 	for _, r := range departed.Roles {
-		if !departed.rolesReadAt.IsZero() && !r.Unsure && r.Mark == "" && r.Multihashes == 0 && max(r.Height, r.Top) == 0 {
-			continue // the indexer had no content for this publisher
-		}
-		if !replaces(others, departed, r, requireSameBranch) {
-			roles = append(roles, *r)
+		if !departed.wasEmpty(r) && !replaces(others, departed, r, requireSameBranch) {
+			missing := *r
+			// Frontends would otherwise do without a role that lists no content.
+			missing.Unsure = r.Unsure || r.Mark == "" && departed.wasJustAssigned(r)
+			roles = append(roles, missing)
 		}
 	}
 	return roles
+}
+
+// wasEmpty reports whether the indexer had no content for one of its roles.
+func (f *Facts) wasEmpty(r *admin.PublisherRole) bool {
+	listsContent := r.Unsure || r.Mark != "" || r.Multihashes > 0 || max(r.Height, r.Top) > 0
+	return !f.rolesReadAt.IsZero() && !listsContent && !f.wasJustAssigned(r)
+}
+
+// wasJustAssigned reports whether the indexer got a publisher shortly before its last poll, and had not failed to fetch from it. It has
+// then probably ingested the chain after that poll.
+func (f *Facts) wasJustAssigned(r *admin.PublisherRole) bool {
+	return !f.rolesReadAt.IsZero() && r.Role == admin.RoleOwner && r.LastError == "" && f.rolesReadAt.Sub(r.Since) < RefreshFacts
 }
