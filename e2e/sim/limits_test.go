@@ -41,6 +41,10 @@ const (
 	// assumes that the other has crashed. To avoid this, either lookups would have to fail or the pool would have to stop reporting
 	// whenever a zone is really lost.
 	isolatedFrontend knownLimit = "isolated-frontend"
+	// successiveOutages occurs when one part of the pool reports an advertisement while the rest is down, and then fails completely
+	// before the rest returns. No running machine has ever heard of the advertisement, so the pool cannot tell this from a power loss
+	// after which one zone stays off. To avoid it, every miss would have to be inconclusive until all machines have returned.
+	successiveOutages knownLimit = "successive-outages"
 	// forkDuringBacklog occurs when an indexer fails after it has applied advertisements beyond its checkpoint, and the chain forks to
 	// a shorter branch. The indexer's last report gives only the number of those advertisements. The pool therefore cannot tell
 	// whether they were on the abandoned branch, which the other replica has too, or are newer ones that only the failed indexer has.
@@ -70,6 +74,9 @@ func (w *world) explain(v violation) knownLimit {
 		if v.machine.missedReportOf(v.record.added) {
 			return isolatedFrontend
 		}
+		if v.record.added.hasNoWitness() {
+			return successiveOutages
+		}
 		replacesOriginal := func(m *machine) bool { return m.member && m.cloneOf != nil && m.cloneOf.proc == nil }
 		if slices.ContainsFunc(w.machines, replacesOriginal) && len(w.holders(v.record)) == 0 {
 			return clonedIdentity
@@ -82,6 +89,9 @@ func (w *world) explain(v violation) knownLimit {
 	case removedIsGone:
 		if v.machine.missedReportOf(v.record.removal) {
 			return isolatedFrontend
+		}
+		if v.record.removal.hasNoWitness() {
+			return successiveOutages
 		}
 		// The original needs time to catch up after its clone has stopped.
 		isRecentClone := func(m *machine) bool {
@@ -133,6 +143,12 @@ func (w *world) explain(v violation) knownLimit {
 		}
 	}
 	return ""
+}
+
+// hasNoWitness reports whether all indexers and assigners that were running when the pool reported a have stopped. The caller must hold
+// world.mu.
+func (a *ad) hasNoWitness() bool {
+	return len(a.witnesses) > 0 && !slices.ContainsFunc(a.witnesses, func(m *machine) bool { return m.proc != nil })
 }
 
 // isUndecided reports whether p has forked, and no longer serves all of its chain. The caller must hold world.mu.
@@ -222,9 +238,15 @@ func (f *machine) noteIsolation() {
 	switch isolated := f.isIsolated(); {
 	case isolated && !lasts:
 		f.isolation = isolation{start: time.Now()}
-	case !isolated && lasts:
+	case !isolated && lasts && !f.isCutFromAnAssigner():
 		f.isolation.end = time.Now()
 	}
+}
+
+// isCutFromAnAssigner reports whether a fault keeps the frontend from asking a running assigner about the indexers that have stopped.
+func (f *machine) isCutFromAnAssigner() bool {
+	isCut := func(a *machine) bool { return f.hung || f.w.net.IsCut(simnet.Link{From: f.addr, To: a.addr}) }
+	return slices.ContainsFunc(f.w.running(assignerKind), isCut)
 }
 
 // isIsolated reports whether there is an indexer that some assigners can reach, while the frontend can reach neither that indexer nor

@@ -39,6 +39,8 @@ type ad struct {
 	reportedBy string
 	// partitioned is set if the daemon that reported the advertisement was cut off from a running indexer at that time.
 	partitioned bool
+	// witnesses lists the indexers and assigners that were running at that time.
+	witnesses []*machine
 }
 
 // record is one context ID of a publisher. It is added once, may be updated, and is removed at most once.
