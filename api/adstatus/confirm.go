@@ -61,7 +61,8 @@ func confirmed(answers []Ad, awaited bool, has func(Ad) bool) bool {
 	for _, a := range answers {
 		switch {
 		case !has(a):
-			lagging = lagging || a.State == Pending
+			// A replica that has skipped the advertisement looks complete until frontends learn that another has its content.
+			lagging = lagging || a.State == Pending || a.State == Skipped
 		case a.Recent == nil:
 			// An indexer omits Recent if the advertisement is old, or if no other indexer keeps the publisher. In both
 			// cases, no other indexer has to confirm the status.
