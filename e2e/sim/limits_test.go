@@ -74,7 +74,7 @@ func (w *world) explain(v violation) knownLimit {
 		if v.machine.missedReportOf(v.record.added) {
 			return isolatedFrontend
 		}
-		if v.record.added.hasNoWitness() {
+		if w.hasOutlivedWitnessesOf(v.record.added) {
 			return successiveOutages
 		}
 		replacesOriginal := func(m *machine) bool { return m.member && m.cloneOf != nil && m.cloneOf.proc == nil }
@@ -90,7 +90,7 @@ func (w *world) explain(v violation) knownLimit {
 		if v.machine.missedReportOf(v.record.removal) {
 			return isolatedFrontend
 		}
-		if v.record.removal.hasNoWitness() {
+		if w.hasOutlivedWitnessesOf(v.record.removal) {
 			return successiveOutages
 		}
 		// The original needs time to catch up after its clone has stopped.
@@ -145,10 +145,11 @@ func (w *world) explain(v violation) knownLimit {
 	return ""
 }
 
-// hasNoWitness reports whether all indexers and assigners that were running when the pool reported a have stopped. The caller must hold
-// world.mu.
-func (a *ad) hasNoWitness() bool {
-	return len(a.witnesses) > 0 && !slices.ContainsFunc(a.witnesses, func(m *machine) bool { return m.proc != nil })
+// hasOutlivedWitnessesOf reports whether all indexers and assigners that were running when the pool reported a have stopped, and
+// another indexer has started since. The caller must hold world.mu.
+func (w *world) hasOutlivedWitnessesOf(a *ad) bool {
+	isRunning := func(m *machine) bool { return m.proc != nil }
+	return len(a.witnesses) > 0 && !slices.ContainsFunc(a.witnesses, isRunning) && len(w.running(indexerKind)) > 0
 }
 
 // isUndecided reports whether p has forked, and no longer serves all of its chain. The caller must hold world.mu.
