@@ -159,7 +159,17 @@ func compareEach(all []holdings.Replica) (result holdings.Result) {
 		if needed.Unavailable || needed.Damaged {
 			wanted = 2
 		}
-		result = holdings.Compare(slices.Concat(all[:i], all[i+1:]), needed, holdings.ConfirmedContent, wanted)
+		others := slices.Concat(all[:i], all[i+1:])
+		// lagWatch compares only the owners that ingest. An indexer that has stopped can have content beyond its ranges, and an owner
+		// that cannot reach the publisher would never catch up with that.
+		if stopped := needed.Role == admin.RoleHolder || needed.Frozen; stopped && (needed.Above > 0 || needed.Top > 0) {
+			for j := range others {
+				if others[j].Stalled {
+					others[j].Tolerance = 0
+				}
+			}
+		}
+		result = holdings.Compare(others, needed, holdings.ConfirmedContent, wanted)
 		if !result.Enough() {
 			break
 		}

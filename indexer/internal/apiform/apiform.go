@@ -37,7 +37,7 @@ func Ranges(ranges []store.Range) []admin.Range {
 func PublisherRole(st store.RoleState, awaited bool) admin.PublisherRole {
 	role := admin.PublisherRole{
 		Publisher: st.Publisher, Role: Role(st.Role), Since: st.Time.UTC(), Continued: st.Continued,
-		Ranges: Ranges(st.Ranges), Mark: CID(st.Ad), Height: st.Height, Top: st.Top, Unsure: st.Behind || st.Unsure,
+		Ranges: Ranges(st.Ranges), Mark: CID(st.Ad), Height: st.Height, Top: st.Top, Unsure: st.Uncounted(),
 		LeftOut: int(st.LeftOut), Passed: CID(st.Passed.Ad), PassedHeight: st.Passed.Height,
 		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Pending: st.Pending, Gaps: st.Gaps,
 		Filling: st.Filling, Multihashes: st.Multihashes, LastError: st.LastError,

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"slices"
@@ -90,13 +91,30 @@ func (f *failureFeed) retriedAds(publisher peer.ID) (keys [][]byte, err error) {
 	if time.Since(f.started) < failingFor {
 		return nil, nil // the failures may be from before a long outage
 	}
-	backlog, err := f.store.Backlog(publisher, 0, maxRetried)
+	backlog, err := f.backlog(publisher)
 	for _, ad := range backlog {
 		if ad.Trouble.Attempts > 0 && time.Since(ad.Trouble.Since) >= failingFor {
 			keys = append(keys, bulk.Of(f.store).LedgerKey(ad.Ad))
 		}
 	}
 	return keys, err
+}
+
+// backlog returns a publisher's oldest pending advertisements, including those that this indexer has skipped while it was frozen or a
+// holder. They are in the order of the chain, so that replicas compute the same digest.
+func (f *failureFeed) backlog(publisher peer.ID) ([]store.PendingAd, error) {
+	pending, err := f.store.Backlog(publisher, 0, maxRetried)
+	if err != nil {
+		return nil, err
+	}
+	request, _, err := f.store.Revisit(publisher)
+	if err != nil || !request.Skipped || request.All || request.Fill || request.Follow {
+		return pending, err
+	}
+	skipped, err := f.store.AgainBacklog(publisher, request.Floor.Pos, maxRetried-len(pending))
+	all := slices.Concat(skipped, pending)
+	slices.SortFunc(all, func(a, b store.PendingAd) int { return cmp.Compare(a.Pos, b.Pos) })
+	return all, err
 }
 
 // list returns all of a publisher's advertisements that this indexer could not fetch.
@@ -117,7 +135,7 @@ func digestOf(keys [][]byte) string {
 
 // Retried returns the value of admin.PublisherRole.Retried.
 func (r *Repairer) Retried(role store.RoleState) string {
-	if role.Pending == 0 || role.Pending > maxRetried || role.Walks > 0 || role.Behind || role.Filling || role.LastError == "" {
+	if role.Pending == 0 || role.Pending > maxRetried || role.Walks > 0 || role.Uncounted() || role.Filling || role.LastError == "" {
 		return ""
 	}
 	keys, err := r.failed.retriedAds(role.Publisher)

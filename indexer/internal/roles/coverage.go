@@ -3,6 +3,7 @@ package roles
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -127,7 +128,7 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 	p := &admin.CoveredPublisher{
 		Publisher: st.Publisher, Role: apiform.Role(st.Role), Ranges: apiform.Ranges(st.Ranges),
 		Mark: apiform.CID(st.Ad), Height: st.Height, Top: st.Top,
-		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, Unsure: st.Behind || st.Unsure,
+		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, Unsure: st.Uncounted(),
 		Ahead: st.Ahead, Unreachable: k.cfg.Liveness.IsFailing(st.Publisher), Hidden: k.cfg.Liveness.IsInactive(st.Publisher),
 	}
 	p.Unsure = p.Unsure || st.Unordered && !p.Unreachable
@@ -148,7 +149,7 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 	// A frozen indexer reports no gaps. A gap is content that is not stored yet, whereas a frozen indexer skips the
 	// content of all further ads.
 	if !frozen && st.Role == store.RoleOwner && (st.Pending > 0 || st.Walks > 0) {
-		k.gaps(p)
+		k.gaps(p, st.FailedSkipped)
 	}
 	return p
 }
@@ -166,7 +167,7 @@ func (k *Keeper) endHeight(st store.RoleState) uint64 {
 }
 
 // gaps adds to p.Gaps the ads after the checkpoint that are known but whose content is not stored yet.
-func (k *Keeper) gaps(p *admin.CoveredPublisher) {
+func (k *Keeper) gaps(p *admin.CoveredPublisher, skipped []store.AdRef) {
 	progress := k.cfg.Store.DurableProgress(p.Publisher)
 	p.More = p.More || progress.Pending > len(progress.Holes)
 	add := func(ad string) {
@@ -179,7 +180,8 @@ func (k *Keeper) gaps(p *admin.CoveredPublisher) {
 	for _, sc := range progress.Scans {
 		add(apiform.CID(sc.Next))
 	}
-	for _, ad := range progress.Holes {
+	byPosition := func(a, b store.AdRef) int { return cmp.Compare(a.Pos, b.Pos) }
+	for _, ad := range slices.SortedFunc(slices.Values(slices.Concat(skipped, progress.Holes)), byPosition) {
 		add(apiform.CID(ad.Ad))
 	}
 }

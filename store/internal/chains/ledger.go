@@ -1,7 +1,6 @@
 package chains
 
 import (
-	"math"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -96,25 +95,6 @@ func (c *Store) AdState(ad cid.Cid) (st AdState, ok bool, err error) {
 		})
 	})
 	return st, ok && err == nil, err
-}
-
-// CountSkippedAbove counts the ads that are done and above a publisher's progress mark, but whose content the store has skipped and
-// not fetched since. It reads the ledger entry of each ad above the mark.
-func CountSkippedAbove(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress) (skipped uint64, err error) {
-	above, err := ListRefs(r, rows.PrefixAbove, pub, w.Mark.Pos, clampLimit(math.MaxInt32, w.Above))
-	if err != nil {
-		return 0, err
-	}
-	for _, ref := range above {
-		st, _, err := readAdState(s, r, ref.Ad)
-		if err != nil {
-			return 0, err
-		}
-		if st.Verdict == rows.SkippedFrozen || st.Verdict == rows.Pending {
-			skipped++
-		}
-	}
-	return skipped, nil
 }
 
 // InChain implements store.Store.InChain.

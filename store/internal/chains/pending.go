@@ -195,13 +195,12 @@ func (c *Store) DropAgain(publisher peer.ID) error {
 	})
 }
 
-// DropAgainAt removes the ad at pos from the reprocessing queue. If the queue is then empty, DropAgainAt tries to
-// complete the publisher's reprocessing request.
+// DropAgainAt removes the ad at pos from the reprocessing queue, and updates the publisher's reprocessing request.
 func DropAgainAt(t *state.Tx, pub peer.ID, pos rows.Position) error {
-	if was, err := deleteRow(t, rows.PrefixAgain, pub, pos); err != nil || !was || t.Progress(pub).Again > 0 {
+	if was, err := deleteRow(t, rows.PrefixAgain, pub, pos); err != nil || !was {
 		return err
 	}
-	return completeRevisit(t, pub)
+	return advanceRevisit(t, pub)
 }
 
 // The helpers below access the rows that are keyed by publisher and position. They maintain the row counters in

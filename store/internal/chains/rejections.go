@@ -27,6 +27,9 @@ func PutLedger(t *state.Tx, key []byte, pub peer.ID, entry, prior rows.Ledger) e
 	if entry.Verdict == rows.Applied && prior.Verdict != rows.Applied {
 		dropBranchName(t, pub, entry.Pos)
 	}
+	if entry.Verdict != rows.Pending && entry.Verdict != rows.SkippedFrozen && t.Publisher(pub).OnlySkipped {
+		t.ChangePublisher(pub).OnlySkipped = false
+	}
 	return t.Set(key, rows.Encode(&entry))
 }
 

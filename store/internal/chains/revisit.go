@@ -168,11 +168,19 @@ func (c *Store) endRevisit(publisher peer.ID, number uint64, change func(*rows.R
 			return nil
 		}
 		change(&w)
-		if err := t.SetRevisit(publisher, w); err != nil || t.Progress(publisher).Again > 0 {
+		if err := t.SetRevisit(publisher, w); err != nil {
 			return err
 		}
-		return completeRevisit(t, publisher)
+		return advanceRevisit(t, publisher)
 	})
+}
+
+// advanceRevisit is called when the walk of a publisher's reprocessing request ends, or an ad leaves the queue.
+func advanceRevisit(t *state.Tx, pub peer.ID) error {
+	if t.Progress(pub).Again > 0 {
+		return raiseFloor(t, pub)
+	}
+	return completeRevisit(t, pub)
 }
 
 // completeRevisit ends a publisher's reprocessing request when no more ads are queued. If the request was a backfill,

@@ -128,5 +128,9 @@ func revisitSkipped(t *state.Tx, id peer.ID, at rows.Stand) error {
 	if w := t.Progress(id); w.Mark.Pos <= at.Pos && w.Above == 0 {
 		return nil
 	}
+	// After a takeover, at is where another indexer has stopped, and this store may have newer content.
+	p := t.ChangePublisher(id)
+	stoppedHere := p.Assignment.Role == rows.RoleHolder && at == p.Assignment.Stop || t.Committed().Frozen() && at == p.Info.Frozen
+	p.OnlySkipped = stoppedHere && len(p.Assignment.Above) == 0
 	return chains.NoteRevisit(t, id, rows.Revisit{Skipped: true, Floor: at})
 }

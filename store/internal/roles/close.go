@@ -91,6 +91,9 @@ func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 // doneAbove looks for an ad that may be applied although it is newer than the publisher's reported progress. It returns
 // one such ad, or nil if there is none.
 func doneAbove(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
+	if t.Publisher(pub).OnlySkipped && t.Revisit(pub).Skipped {
+		return nil, nil
+	}
 	mark := t.Progress(pub).Mark
 	if t.Stand(pub).Pos < mark.Pos {
 		return []cid.Cid{mark.Ad}, nil

@@ -115,6 +115,9 @@ type RoleState struct {
 	Filling bool
 	// Behind is true if the store has skipped ads and still has to reprocess them. Stand is then older than those ads.
 	Behind bool
+	// FailedSkipped lists the skipped ads that are still missing, oldest first, once the store has failed to fetch each of them.
+	// Pending then includes them.
+	FailedSkipped []rows.AdRef
 	// Top and Unsure are set only if the store is frozen and owns the publisher. Stand is then the progress at the time
 	// of the freeze. Ads finish out of order, so some ads newer than Stand may already be applied. Top is an upper
 	// bound on the height of those ads, or 0 if there are none. Unsure is true if Top is not final yet.
@@ -132,7 +135,7 @@ type RoleState struct {
 	Multihashes   uint64 // number of multihashes added by committed ads
 	Addrs         []string
 	LastError     string
-	// AppliedAbove is the number of applied advertisements that are newer than Stand. If Behind or Unsure is true, the
+	// AppliedAbove is the number of applied advertisements that are newer than Stand. If Uncounted returns true, the
 	// number is only an upper bound. So it is for a former owner, which sets it only if Also is not empty.
 	AppliedAbove uint64
 	// Unordered is true if AppliedAbove leaves out skipped ads. Other replicas apply the ads in another order, so the counts can be
@@ -243,17 +246,9 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	if a.Role == rows.RoleOwner && !s.Frozen.Load() || len(a.Above) > 0 {
 		st.AppliedAbove = w.Above + w.Height - min(st.Height, w.Height)
 	}
-	if request.Skipped && !st.Behind && a.Role == rows.RoleOwner && !s.Frozen.Load() {
-		// The skipped ads are all beyond a gap in the chain, so Stand does not show that their content is missing.
-		if w.Above > maxCountedAds {
-			st.Behind = true
-		} else {
-			skipped, err := chains.CountSkippedAbove(s, r, a.Publisher, w)
-			if err != nil {
-				return RoleState{}, err
-			}
-			st.AppliedAbove -= skipped
-			st.Unordered = skipped > 0
+	if request.Skipped && a.Role == rows.RoleOwner && !s.Frozen.Load() {
+		if err := st.subtractSkipped(s, r, w, request); err != nil {
+			return RoleState{}, err
 		}
 	}
 	st.Ahead = w.Height - min(st.Height, w.Height) + w.Above + w.Pending
@@ -265,3 +260,31 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	}
 	return st, err
 }
+
+// subtractSkipped corrects the counts of an owner that has yet to fetch skipped ads, as far as the missing ads can be determined.
+func (st *RoleState) subtractSkipped(s *state.State, r engine.Reader, w rows.Progress, request rows.Revisit) error {
+	failed, err := chains.FailedSkipped(r, st.Publisher, w, request, maxCountedAds)
+	if err != nil {
+		return err
+	}
+	// After a fork, the difference of two heights is not a number of ads.
+	onSameBranch := !st.Behind || s.Known(st.Publisher).Runs.At(st.Pos).Height == st.Height
+	switch {
+	case len(failed) > 0 && onSameBranch && uint64(len(failed)) <= st.AppliedAbove:
+		st.FailedSkipped = failed
+		st.Pending += len(failed)
+		st.AppliedAbove -= uint64(len(failed))
+	case st.Behind:
+	case w.Above > maxCountedAds:
+		st.Behind = true
+	default: // the skipped ads are all beyond a gap in the chain, so Stand does not show that their content is missing
+		skipped, err := chains.CountSkippedAbove(s, r, st.Publisher, w)
+		st.AppliedAbove -= skipped
+		st.Unordered = skipped > 0
+		return err
+	}
+	return nil
+}
+
+// Uncounted reports whether AppliedAbove is only an upper bound.
+func (st RoleState) Uncounted() bool { return st.Unsure || st.Behind && len(st.FailedSkipped) == 0 }

@@ -26,8 +26,8 @@ type Revisit struct {
 	// Ads lists rejected ads that should be retried.
 	Ads []cid.Cid
 	// Skipped is true if the request is for ads whose content the store skipped, during a freeze or after a handoff.
-	// Floor is the point in the chain just before those ads. Until they are applied, the store reports Floor as the
-	// publisher's progress.
+	// Floor is the point in the chain just before those ads, and advances as they are applied. Until all of them are, the
+	// store reports Floor as the publisher's progress.
 	Skipped bool
 	Floor   Stand
 	// Fill is true if the request is for a backfill: all missing ads from the start of the chain up to the ad

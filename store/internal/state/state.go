@@ -71,6 +71,9 @@ type Publisher struct {
 	// LeftOut is the number of ads whose content was skipped because the store is frozen. It is not persisted:
 	// after a restart, it is estimated as the number of all ads processed since the freeze.
 	LeftOut uint64
+	// OnlySkipped is true if the store accepts content again, but has yet to apply any ad that is newer than Revisit.Floor.
+	// It is not persisted: after a restart, the store assumes that it has applied some.
+	OnlySkipped bool
 }
 
 // Unfinished reports whether the publisher has advertisements that are waiting to be applied or reprocessed.

@@ -1,0 +1,84 @@
+package chains
+
+import (
+	"math"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+	"github.com/signpost-index/signpost/store/internal/state"
+)
+
+// The progress mark passes the ads whose content the store skips, during a freeze or after a handoff. This file determines which of
+// them are still missing once the store accepts content again.
+
+// queueIsSkippedContent reports whether the reprocessing queue has all skipped ads that are still missing, and no ad that is applied.
+func queueIsSkippedContent(w rows.Revisit) bool {
+	return w.Skipped && w.Walked && !w.All && !w.Fill && !w.Follow
+}
+
+// raiseFloor advances Revisit.Floor, and with it the reported progress, to just below the oldest skipped ad that is still missing.
+// One ad that cannot be fetched would otherwise hide all older ones that have been applied.
+func raiseFloor(t *state.Tx, pub peer.ID) error {
+	w, progress := t.Revisit(pub), t.Progress(pub)
+	if !queueIsSkippedContent(w) || w.Floor.Pos >= progress.Mark.Pos {
+		return nil
+	}
+	oldest, err := ListRefs(t.Batch, rows.PrefixAgain, pub, w.Floor.Pos, 1)
+	if err != nil || len(oldest) == 0 {
+		return err
+	}
+	floor := rows.Stand{Ad: progress.Mark.Ad, Pos: progress.Mark.Pos, Height: progress.Height}
+	if oldest[0].Pos <= progress.Mark.Pos {
+		if !oldest[0].Prev.Defined() {
+			return nil
+		}
+		entry, known, err := LedgerEntry(t, pub, oldest[0].Prev)
+		if err != nil || !known || entry.Pos <= w.Floor.Pos || entry.Pos >= oldest[0].Pos {
+			return err
+		}
+		floor = rows.Stand{Ad: oldest[0].Prev, Pos: entry.Pos, Height: t.Publisher(pub).Runs.At(entry.Pos).Height}
+	}
+	if floor.Height == 0 {
+		return nil // the ad is on an abandoned branch, or the heights are unknown
+	}
+	w.Floor = floor
+	return t.SetRevisit(pub, w)
+}
+
+// FailedSkipped returns the skipped ads that are still missing, oldest first. It returns nil unless they are all known, the store has
+// failed to fetch each of them, and there are at most limit.
+func FailedSkipped(r engine.Reader, pub peer.ID, w rows.Progress, request rows.Revisit, limit uint64) ([]rows.AdRef, error) {
+	if !queueIsSkippedContent(request) || w.Again > limit {
+		return nil, nil
+	}
+	queued, err := listAds(r, rows.PrefixAgain, pub, request.Floor.Pos, int(w.Again))
+	var failed []rows.AdRef
+	for _, ad := range queued {
+		if ad.Trouble.Attempts == 0 {
+			return nil, err
+		}
+		failed = append(failed, ad.AdRef)
+	}
+	return failed, err
+}
+
+// CountSkippedAbove counts the ads that are done and above a publisher's progress mark, but whose content the store has skipped and
+// not fetched since. It reads the ledger entry of each ad above the mark.
+func CountSkippedAbove(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress) (skipped uint64, err error) {
+	above, err := ListRefs(r, rows.PrefixAbove, pub, w.Mark.Pos, clampLimit(math.MaxInt32, w.Above))
+	if err != nil {
+		return 0, err
+	}
+	for _, ref := range above {
+		st, _, err := readAdState(s, r, ref.Ad)
+		if err != nil {
+			return 0, err
+		}
+		if st.Verdict == rows.SkippedFrozen || st.Verdict == rows.Pending {
+			skipped++
+		}
+	}
+	return skipped, nil
+}
