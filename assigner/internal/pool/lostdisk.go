@@ -222,7 +222,7 @@ func missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (role
 		if !departed.wasEmpty(r) && !replaces(others, departed, r, requireSameBranch) {
 			missing := *r
 			// Frontends would otherwise do without a role that lists no content.
-			missing.Unsure = r.Unsure || r.Mark == "" && departed.wasJustAssigned(r)
+			missing.Unsure = r.Unsure || r.Mark == "" && departed.wasStarting(r)
 			roles = append(roles, missing)
 		}
 	}
@@ -232,11 +232,13 @@ func missingRoles(members []Seen, departed *Facts, requireSameBranch bool) (role
 // wasEmpty reports whether the indexer had no content for one of its roles.
 func (f *Facts) wasEmpty(r *admin.PublisherRole) bool {
 	listsContent := r.Unsure || r.Mark != "" || r.Multihashes > 0 || max(r.Height, r.Top) > 0
-	return !f.rolesReadAt.IsZero() && !listsContent && !f.wasJustAssigned(r)
+	return !f.rolesReadAt.IsZero() && !listsContent && !f.wasStarting(r)
 }
 
-// wasJustAssigned reports whether the indexer got a publisher shortly before its last poll, and had not failed to fetch from it. It has
-// then probably ingested the chain after that poll.
-func (f *Facts) wasJustAssigned(r *admin.PublisherRole) bool {
-	return !f.rolesReadAt.IsZero() && r.Role == admin.RoleOwner && r.LastError == "" && f.rolesReadAt.Sub(r.Since) < RefreshFacts
+// wasStarting reports whether the indexer has probably ingested a chain after its last poll. That is the case if it had not failed to
+// fetch from the publisher, and either had pending ads or had only just been given the publisher.
+func (f *Facts) wasStarting(r *admin.PublisherRole) bool {
+	since, empty := f.emptySince[r.Publisher]
+	justAssigned := empty && f.rolesReadAt.Sub(since) < RefreshFacts
+	return !f.rolesReadAt.IsZero() && r.Role == admin.RoleOwner && r.LastError == "" && (r.Pending > 0 || justAssigned)
 }

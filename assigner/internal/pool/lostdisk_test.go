@@ -1,0 +1,29 @@
+package pool
+
+import (
+	"testing"
+	"time"
+
+	"github.com/signpost-index/signpost/api/admin"
+)
+
+// TestEmptyRoleOfLostIndexerIgnoresItsClock gives a publisher to an indexer whose clock is wrong. If the indexer is lost right after the
+// next poll, it may have content of that publisher. If it had still fetched nothing a minute later, it has none.
+func TestEmptyRoleOfLostIndexerIgnoresItsClock(t *testing.T) {
+	assigned := time.Now()
+	for _, skew := range []time.Duration{-time.Hour, 0, time.Hour} {
+		poll := func(previous *Facts, at time.Time) *Facts {
+			f := &Facts{ID: "lost", rolesReadAt: at}
+			f.SetRoles([]admin.PublisherRole{{Publisher: "publisher", Role: admin.RoleOwner, Since: assigned.Add(skew)}})
+			f.dateEmptyRoles(previous, at)
+			return f
+		}
+		first := poll(new(Facts), assigned.Add(time.Second))
+		if missing := missingRoles(nil, first, true); len(missing) != 1 || !missing[0].Unsure {
+			t.Errorf("skew %v, lost after a second: the missing roles are %+v, want one with unknown content", skew, missing)
+		}
+		if missing := missingRoles(nil, poll(first, assigned.Add(time.Minute)), true); len(missing) != 0 {
+			t.Errorf("skew %v, lost after a minute: the missing roles are %+v, want none", skew, missing)
+		}
+	}
+}
