@@ -35,6 +35,8 @@ type coverage struct {
 	// moved is the set of backend addresses that are obsolete, because the same indexer has since responded at another
 	// address. This happens in Kubernetes.
 	moved map[string]bool
+	// clones is the set of backends that run from copies of one disk. They have the same identity, but none has moved.
+	clones map[string]bool
 	// starting lists the addresses at which a restarting indexer is expected. They have no content of their own, so lookups
 	// are complete without them until startingUntil.
 	starting      []string

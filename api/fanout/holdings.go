@@ -187,9 +187,10 @@ func (f *Finder) updateCoverage(set *links) {
 		}
 		all = append(all, h)
 	}
-	moved := make(map[string]bool)
+	before := cmp.Or(f.coverage.Load(), new(coverage))
+	moved, clones := make(map[string]bool), findClones(all, before.clones)
 	all = slices.DeleteFunc(all, func(h Holdings) bool {
-		moved[h.Backend] = newest[h.Coverage.ID].Sub(h.AsOf) >= holdingsEvery
+		moved[h.Backend] = !clones[h.Backend] && newest[h.Coverage.ID].Sub(h.AsOf) >= holdingsEvery
 		return moved[h.Backend]
 	})
 	for _, l := range links {
@@ -197,9 +198,8 @@ func (f *Finder) updateCoverage(set *links) {
 			moved[l.Name] = true
 		}
 	}
-	before := cmp.Or(f.coverage.Load(), new(coverage))
 	c := newCoverage(all, before, now)
-	c.moved, c.unknown = moved, unknownBackends(links, all)
+	c.moved, c.clones, c.unknown = moved, clones, unknownBackends(links, all)
 	c.starting, c.startingUntil = startingAddresses(links, f.lastReports, moved, now)
 	for _, h := range all {
 		if _, supplies := c.versions[h.Backend]; supplies {
@@ -233,6 +233,29 @@ func (f *Finder) updateCoverage(set *links) {
 		inReserve = max(inReserve, len(r))
 	}
 	f.metrics.reserve.Set(float64(inReserve))
+}
+
+// findClones returns the backends that have the identity of another, but are not the same indexer, because both have answered one poll
+// from different processes. earlier is the result of the previous polling round.
+func findClones(all []Holdings, earlier map[string]bool) map[string]bool {
+	byID := make(map[peer.ID][]Holdings, len(all))
+	for _, h := range all {
+		if h.Coverage.ID != "" {
+			byID[h.Coverage.ID] = append(byID[h.Coverage.ID], h)
+		}
+	}
+	clones := make(map[string]bool)
+	for _, same := range byID {
+		for i, a := range same {
+			for _, b := range same[i+1:] {
+				bothRun := !a.silent && !b.silent && a.process != "" && b.process != "" && a.process != b.process
+				if bothRun || earlier[a.Backend] && earlier[b.Backend] {
+					clones[a.Backend], clones[b.Backend] = true, true
+				}
+			}
+		}
+	}
+	return clones
 }
 
 // hasSilentAddress reports whether a lost indexer still has a report under its former address, which no longer responds.

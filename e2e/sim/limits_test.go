@@ -28,8 +28,8 @@ const (
 	skipWithoutComparison knownLimit = "skip-without-comparison"
 	// clonedIdentity occurs when two indexers run with the same identity, which the manual forbids. The pool cannot tell their reports
 	// apart, and sends announces to only one of them, so the other misses removals and new content. If the up-to-date indexer then
-	// stops, the pool mistakes the stale one for the same indexer at a new address with an older disk. Any content without another
-	// replica is lost.
+	// stops, the assigner mistakes the stale one for the same indexer at a new address with an older disk. So does a frontend that has
+	// not seen both running. Any content without another replica is lost.
 	clonedIdentity knownLimit = "cloned-identity"
 	// partialPartition occurs when an indexer misses a removal and cannot get it from a replica either. A daemon that cannot reach the
 	// indexer assumes that it has crashed, and reports the removal as indexed. Frontends that can reach the indexer continue to query
