@@ -226,6 +226,9 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 				m.Frozen, m.HeldSeconds, m.AsOf = true, admin.MaxHold.Seconds(), now
 			}
 			for _, r := range f.Roles {
+				if f.HoldsNothing(r) {
+					continue // frontends would require a complete replica in its place, and the chain may never have been fetched
+				}
 				p := admin.CoveredPublisher{
 					Publisher: r.Publisher, Role: r.Role, Ranges: r.Ranges, Mark: r.Mark, Height: r.Height, Top: r.Top, Passed: r.Passed,
 					More: r.Unsure || !f.Frozen && (r.Gaps > 0 || r.Pending > 0), OffChain: r.OffChain, OffChainParts: r.OffChainParts,
