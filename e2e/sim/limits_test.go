@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
@@ -109,6 +110,11 @@ func (w *world) explain(v violation) knownLimit {
 		}
 		p := v.record.publisher
 		if slices.ContainsFunc(w.holders(v.record), hasLostIt) || v.record.removalLost && !p.serves(v.record.removal) {
+			return lostRemoval
+		}
+		// A frontend can still have the content in its cache after the indexer has applied the removal again.
+		hasJustLostIt := func(m *machine) bool { return hasLostIt(m) && time.Since(m.reverted) < 2*fanout.DefaultCacheFor }
+		if len(w.holders(v.record)) == 0 && slices.ContainsFunc(w.machines, hasJustLostIt) {
 			return lostRemoval
 		}
 		if p.isUndecided() {
