@@ -7,6 +7,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/indexer/internal/apiform"
 	"github.com/signpost-index/signpost/store"
 )
 
@@ -34,7 +35,7 @@ func (k *Keeper) Close(_ context.Context, publishers []peer.ID) ([]admin.Offer, 
 		if offers[n], err = k.cfg.Handover.Offer(c, byPublisher[c.Publisher]); err != nil {
 			return nil, err
 		}
-		k.cfg.Log.Info("publisher closed", "publisher", c.Publisher, "mark", c.Ad, "height", c.Height)
+		k.cfg.Log.Info("publisher closed", "publisher", c.Publisher, "mark", apiform.CID(c.Ad), "height", c.Height)
 	}
 	return offers, nil
 }
