@@ -112,6 +112,7 @@ func newCoverage(all []Holdings, before *coverage, now time.Time) *coverage {
 		h.expired = now.After(h.until())
 		earlier := slices.IndexFunc(before.reports, func(r Holdings) bool { return r.Backend == h.Backend && r.process == h.process })
 		h.wasAway = h.silent || earlier < 0
+		h.hasReturned = !h.silent && len(before.reports) > 0 && (earlier < 0 || before.reports[earlier].silent)
 		if !h.wasAway {
 			h.lastAway = before.reports[earlier].lastAway
 		} else if len(before.reports) > 0 {

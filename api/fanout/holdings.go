@@ -46,6 +46,8 @@ type Holdings struct {
 	// newCoverage sets these fields.
 	expired bool // see the method until
 	wasAway bool // the backend is silent or new, or has restarted
+	// hasReturned is true if the backend's process has answered this poll, but not the previous one.
+	hasReturned bool
 	// lastAway is the last polling round in which wasAway was true, apart from the frontend's first round.
 	lastAway time.Time
 	// wasUnwritable is true if this report or the previous one says that the backend cannot write.

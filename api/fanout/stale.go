@@ -43,7 +43,9 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 	lags, behind = make(map[lagKey]lag), make(map[lagKey]bool)
 	passed := passedReplicas(all)
 	furthest := furthestWalks(all, passed)
-	furthestResponding := furthestWalks(slices.DeleteFunc(slices.Clone(all), Holdings.isSilent), passed)
+	responding := slices.DeleteFunc(slices.Clone(all), Holdings.isSilent)
+	furthestResponding := furthestWalks(responding, passed)
+	furthestReturned := furthestWalks(slices.DeleteFunc(responding, func(h Holdings) bool { return !h.hasReturned }), passed)
 	for _, h := range all {
 		for i := range h.Coverage.Publishers {
 			own := &h.Coverage.Publishers[i]
@@ -60,10 +62,12 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 			if passed[key] {
 				ads = holdings.Walked(own) + 1
 			}
+			// A backend that returns may only have been cut off from this frontend, so its lead can be old.
+			returned := furthestReturned[own.Publisher]
 			// The other reports can be a few seconds old, so a later round may be the first to show what the backend has missed.
 			if h.wasAway || !known && now.Sub(h.lastAway) < holdings.ReturnedFor {
 				current = lag{ads: ads, due: now, away: now}
-			} else if h.wasUnwritable {
+			} else if h.wasUnwritable || returned != nil && holdings.MayMissRemovals(own, returned) {
 				current.ads, current.due = ads, now
 			} else if !known || holdings.Walked(own) >= current.ads {
 				current = lag{ads: ads, due: now.Add(holdings.StaleAfter)}

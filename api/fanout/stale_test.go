@@ -41,6 +41,12 @@ func TestLagsFindStaleBackends(t *testing.T) {
 			{a: "p[..]@3", b: "p[..]@2", want: "b"},
 			{a: "p[..]@4", b: "p[..]@3"},
 		},
+		"the other returns with more": {
+			equal,
+			{a: "p[..]@1", b: "p[..]@1", change: silent},
+			{a: "p[..]@1", b: "p[..]@2", want: "a"},
+			{a: "p[..]@2", b: "p[..]@3"},
+		},
 		"rolled back between two polls": {
 			{a: "p[..]@3", b: "p[..]@3"},
 			{a: "p[..]@3", b: "p[..]@1", change: restarted, want: "b"},
