@@ -68,6 +68,9 @@ const (
 	lostRemoval knownLimit = "lost-removal"
 )
 
+// refetchedWithin is how long a removal may take to reach clients once an indexer can fetch it again. Most of that is the frontends' cache.
+const refetchedWithin = 2 * fanout.DefaultCacheFor
+
 // explain returns the known limit that accounts for a violation, or "" if there is none. The caller must hold world.mu.
 func (w *world) explain(v violation) knownLimit {
 	switch v.property {
@@ -104,23 +107,24 @@ func (w *world) explain(v violation) knownLimit {
 		if removal := v.record.removal; removal.partitioned && time.Since(removal.reported) < holdings.RelayedAfter {
 			return partialPartition
 		}
+		p := v.record.publisher
+		unfetchable := !p.serves(v.record.removal) || time.Since(p.revived) < refetchedWithin
 		hasLostIt := func(m *machine) bool {
 			return m.reverted.After(v.record.removal.reported) && !m.witnessed[v.record.publisher.id] &&
-				(time.Since(m.reverted) < time.Minute || w.recentlyImpaired(m) || !v.record.publisher.serves(v.record.removal))
+				(time.Since(m.reverted) < time.Minute || w.recentlyImpaired(m) || unfetchable)
 		}
-		p := v.record.publisher
-		if slices.ContainsFunc(w.holders(v.record), hasLostIt) || v.record.removalLost && !p.serves(v.record.removal) {
+		if slices.ContainsFunc(w.holders(v.record), hasLostIt) || v.record.removalLost && unfetchable {
 			return lostRemoval
 		}
 		// A frontend can still have the content in its cache after the indexer has applied the removal again.
-		hasJustLostIt := func(m *machine) bool { return hasLostIt(m) && time.Since(m.reverted) < 2*fanout.DefaultCacheFor }
+		hasJustLostIt := func(m *machine) bool { return hasLostIt(m) && time.Since(m.reverted) < refetchedWithin }
 		if len(w.holders(v.record)) == 0 && slices.ContainsFunc(w.machines, hasJustLostIt) {
 			return lostRemoval
 		}
 		if p.isUndecided() {
 			return undecidedFork
 		}
-		if !p.serves(v.record.removal) && !slices.ContainsFunc(w.machines, v.record.removalIsReadByOwner) {
+		if unfetchable && !slices.ContainsFunc(w.machines, v.record.removalIsReadByOwner) {
 			return indispensableStaleIndexer
 		}
 		if slices.ContainsFunc(w.holders(v.record), func(m *machine) bool { return w.isStaleAndIndispensable(m, v.record.publisher) }) {

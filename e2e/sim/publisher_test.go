@@ -51,6 +51,7 @@ type publisher struct {
 	// fetch the block, or the zero address if none can.
 	only      map[cid.Cid]netip.Addr
 	died      time.Time
+	revived   time.Time
 	returning bool // it has just come back after it was dead for a week
 	blocked   bool // an operator has blocked or denied it
 	// replicas is the number of replicas that an operator has requested for the publisher, or 0 for the pool's default.
@@ -83,7 +84,12 @@ func (p *publisher) start() {
 	}
 	host := p.w.net.NewHost(p.addr)
 	host.Distance = time.Duration(5+p.number%4*10) * time.Millisecond
-	p.w.locked(func() { p.host = host })
+	p.w.locked(func() {
+		p.host = host
+		if !p.died.IsZero() {
+			p.revived = time.Now()
+		}
+	})
 	p.client = httpClient(host)
 	server, ln := &http.Server{Handler: p}, host.Listen(publisherPort)
 	p.server = server
