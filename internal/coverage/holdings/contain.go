@@ -13,8 +13,8 @@ type Scope int
 const (
 	// CheckpointedContent is the content up to the indexer's checkpoint, and its off-chain content.
 	CheckpointedContent Scope = iota
-	// ConfirmedContent is the content that the pool may have reported as indexed. If the indexer is an owner, another must continue
-	// the chain, and must have applied as many advertisements. Lookups, upgrades and health ask about it.
+	// ConfirmedContent is the content that the pool may have reported as indexed. If the indexer is an owner, or has content beyond
+	// its checkpoint, another must continue the chain and have applied as many advertisements. Lookups, upgrades and health ask about it.
 	ConfirmedContent
 	// FinalContent is like ConfirmedContent, for an indexer that is known to ingest no more. No other has to continue the chain.
 	FinalContent
@@ -42,7 +42,7 @@ func Compare(others []Replica, needed Replica, scope Scope, wanted int) Result {
 		return c.explainOffChain()
 	}
 	replicas := c.chainReplicas(wanted)
-	if scope == ConfirmedContent && needed.Role == admin.RoleOwner {
+	if c.needsSuccessor() {
 		replicas = min(replicas, c.successors())
 	}
 	if replicas >= wanted {
@@ -69,6 +69,11 @@ type comparison struct {
 	others []Replica
 	needed *Replica
 	scope  Scope
+}
+
+// needsSuccessor reports whether needed can have confirmed content that its checkpoint does not show.
+func (c comparison) needsSuccessor() bool {
+	return c.scope == ConfirmedContent && (c.needed.Role == admin.RoleOwner || c.needed.Above > 0)
 }
 
 // forkedOwner returns an owner that rules out a deletion, or nil. An owner that has reached needed's height on another branch
@@ -104,7 +109,7 @@ func (c comparison) offChainParts() (names []string) {
 // chainReplicas counts the replicas of needed's ranges, up to the limit.
 func (c comparison) chainReplicas(limit int) int {
 	n := c.needed
-	if c.scope != AllContent && n.Role == admin.RoleOwner && !n.hasCheckpoint() {
+	if (c.scope != AllContent && n.Role == admin.RoleOwner || c.needsSuccessor()) && !n.hasCheckpoint() {
 		return limit
 	}
 	height := max(n.Height, n.Top)
@@ -208,6 +213,9 @@ func (c comparison) keepsUp(r *Replica) bool {
 func (c comparison) awaitsAppliedAd(r *Replica) bool {
 	n := c.needed.CoveredPublisher
 	theirs := pendingAds(n)
+	if n.Role == admin.RoleHolder {
+		return false // it does not list its pending advertisements
+	}
 	if n.Above == 0 || n.More || n.Ahead == 0 || len(theirs) != len(n.Gaps) || c.height(r) >= Walked(n) {
 		return false
 	}

@@ -109,3 +109,22 @@ func TestCompareReplacesAHolderThatHasComparedTheRetriedAds(t *testing.T) {
 		}
 	}
 }
+
+// TestCompareCountsAHoldersAdsBeyondItsCheckpoint covers a publisher that died during a backlog, with or without a checkpoint. Its owner
+// was closed after it had applied three of the newest ads. Another owner replaces it only if it has applied as many.
+func TestCompareCountsAHoldersAdsBeyondItsCheckpoint(t *testing.T) {
+	for _, at := range []admin.CoveredPublisher{{}, {Ranges: spans("-2"), Mark: "2", Height: 2}} {
+		for applied, want := range map[uint64]bool{2: false, 3: true} {
+			holder := at
+			holder.Role, holder.Above, holder.Ahead, holder.Also = admin.RoleHolder, 3, 4, []string{"8"}
+			owner := admin.CoveredPublisher{
+				Role: admin.RoleOwner, Ranges: spans("-"), Mark: at.Mark, Height: at.Height,
+				Above: applied, Ahead: applied + 1, Gaps: []string{"6", "7"},
+			}
+			replicas := ReplicasOf(admin.Coverage{Publishers: []admin.CoveredPublisher{owner, holder}}, nil)
+			if got := Compare(replicas[:1], replicas[1], ConfirmedContent, 1).Enough(); got != want {
+				t.Errorf("at height %d, the owner has applied %d more ads: got %v, want %v", at.Height, applied, got, want)
+			}
+		}
+	}
+}

@@ -58,7 +58,7 @@ func (c comparison) causeAt(r *Replica) Cause {
 		return Behind
 	case !c.onSameBranch(r):
 		return OtherBranch
-	case c.scope == ConfirmedContent && n.Role == admin.RoleOwner && !c.keepsUp(r):
+	case c.needsSuccessor() && !c.keepsUp(r):
 		return Behind
 	case p.Empty && !r.Plain && (c.scope == AllContent || n.hasCheckpoint()):
 		return Behind
