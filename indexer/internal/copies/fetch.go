@@ -41,7 +41,7 @@ type Client struct {
 	Self  peer.ID
 	// MemoryBytes limits the memory used to map record IDs. A lower limit causes more passes over the source's index.
 	MemoryBytes uint64
-	// MayPublish reports whether the indexer's policy allows publisher to advertise content for provider.
+	// MayPublish reports whether the indexer's policy allows publisher to advertise content for provider. Only merges use it.
 	MayPublish func(publisher, provider peer.ID) bool
 	// Save persists the state of a copy.
 	Save func(*Copy) error
@@ -234,19 +234,19 @@ func (in *incoming) updateParts(a Answer) error {
 	return in.c.Save(cp)
 }
 
+// records stores a frame's providers and records, regardless of the policy. Lookups hide those of blocked providers. If the copy
+// omitted them, this indexer would claim a range without its content, and an unblocked provider would be "not found".
 func (in *incoming) records(f frame) error {
 	for _, p := range f.Providers {
 		removed, err := in.load.Removed(p.ID)
-		if err == nil && !removed && in.tops[p.Publisher].Defined() && in.c.MayPublish(p.Publisher, p.ID) {
+		if err == nil && !removed && in.tops[p.Publisher].Defined() {
 			err = in.c.Store.RegisterProvider(p)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	f.Records = slices.DeleteFunc(f.Records, func(r bulk.StoredRecord) bool {
-		return !in.tops[r.Publisher].Defined() || !in.c.MayPublish(r.Publisher, r.Provider)
-	})
+	f.Records = slices.DeleteFunc(f.Records, func(r bulk.StoredRecord) bool { return !in.tops[r.Publisher].Defined() })
 	taken := make([]bulk.LoadRecord, len(f.Records))
 	for n, r := range f.Records {
 		taken[n] = r.LoadRecord
