@@ -52,9 +52,9 @@ type PublisherRole struct {
 	// number of ads in the chain up to and including Mark. It also counts the ads that previous owners stored.
 	Mark   string `json:",omitempty"`
 	Height uint64
-	// Top is the chain height that another indexer must reach to have all of this indexer's content. It is set only if
-	// the indexer is frozen, owns the publisher, and has content above Height. That can happen because Mark and Height
-	// stop advancing when the indexer freezes.
+	// Top is the chain height that another indexer must reach to have all of this indexer's content. An owner sets it
+	// only if it is frozen, and has content above Height. That can happen because Mark and Height stop advancing when
+	// the indexer freezes. A holder sets it to Height if it has content beyond its ranges.
 	//
 	// Unsure is true if Top is not known yet.
 	Top    uint64 `json:",omitzero"`

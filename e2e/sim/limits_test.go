@@ -63,6 +63,10 @@ const (
 	// publisher is dead when the freeze ends. The indexer has forgotten the removals below its checkpoint, so it merges the skipped
 	// content only from a replica whose checkpoint is as high, and there is none. Health reports the replica that is behind.
 	checkpointBeyondSource knownLimit = "checkpoint-beyond-source"
+	// contentBeyondHolder occurs when an owner is closed after it has applied advertisements out of order, no other owner fetches those
+	// before the publisher dies, and their blocks are in no cache. The holder has skipped other advertisements below its checkpoint, so
+	// it cannot be the source of a merge. That content keeps one replica. Health reports this, and the holder is not released.
+	contentBeyondHolder knownLimit = "content-beyond-holder"
 	// lostRemoval occurs when an indexer's disk is reverted or destroyed, and no other indexer that had the content has applied its
 	// removal. The only record of the removal is then lost, and the content reappears until the publisher serves the removal again.
 	lostRemoval knownLimit = "lost-removal"
@@ -151,6 +155,13 @@ func (w *world) explain(v violation) knownLimit {
 		if slices.ContainsFunc(w.publishers, beyondSource) {
 			return checkpointBeyondSource
 		}
+		beyondHolder := func(p *publisher) bool {
+			unavailable := p.host == nil && w.shape.uncached
+			return unavailable && (v.record == nil || v.record.publisher == p) && slices.ContainsFunc(w.machines, p.hasContentBeyondRangesAt)
+		}
+		if slices.ContainsFunc(w.publishers, beyondHolder) {
+			return contentBeyondHolder
+		}
 	}
 	return ""
 }
@@ -172,6 +183,16 @@ func (p *publisher) isUndecided() bool {
 func (p *publisher) hasSkippedContentAt(m *machine) bool {
 	chain := m.ingestedChain(p)
 	return chain != nil && chain.Unsure
+}
+
+// hasContentBeyondRangesAt reports whether m is a holder of p that has content beyond its ranges. The caller must hold world.mu.
+func (p *publisher) hasContentBeyondRangesAt(m *machine) bool {
+	if !m.member || m.proc == nil {
+		return false
+	}
+	report, err := m.proc.indexer.Roles().Coverage(context.Background())
+	beyond := func(c admin.CoveredPublisher) bool { return c.Publisher == p.id && len(c.Also) > 0 }
+	return err == nil && slices.ContainsFunc(report.Publishers, beyond)
 }
 
 // removalIsReadByOwner reports whether m ingests the record's publisher, and has read the chain as far as the removal. Only such an

@@ -43,6 +43,9 @@ func PublisherRole(st store.RoleState, awaited bool) admin.PublisherRole {
 		Filling: st.Filling, Multihashes: st.Multihashes, LastError: st.LastError,
 		Awaited: awaited, Above: st.AppliedAbove,
 	}
+	if len(st.Also()) > 0 {
+		role.Top = st.Height
+	}
 	if len(st.Addrs) > 0 {
 		role.Addr = st.Addrs[0]
 	}

@@ -157,7 +157,9 @@ func (c comparison) endsAfterCheckpoint(r *Replica) bool {
 
 // height returns the height of r's checkpoint. A height can be an estimate, so lookups trust equal checkpoints more.
 func (c comparison) height(r *Replica) uint64 {
-	if (c.scope == ConfirmedContent || c.scope == FinalContent) && r.Mark != "" && r.Mark == c.needed.Mark {
+	// A holder's Mark is the end of its ranges, so it says nothing about content beyond them.
+	sameCheckpoint := r.Mark != "" && r.Mark == c.needed.Mark && len(c.needed.Also) == 0
+	if sameCheckpoint && (c.scope == ConfirmedContent || c.scope == FinalContent) {
 		return max(r.Height, c.needed.Height)
 	}
 	if c.hasAllItCan(r) {
