@@ -66,7 +66,8 @@ type Known map[End]bool
 // Has reports whether two indexers are on the same branch. own is the last ad of the indexer that k belongs to, and
 // other is the last ad of the second indexer.
 func (k Known) Has(own, other End) bool {
-	return k == nil || other.Ad == "" || own.Ad == other.Ad || own.Ad == other.Passed || k[other.key()]
+	tookOverThere := own.Ad == "" && own.Passed == other.Ad && own.Height == other.Height // and has no content yet
+	return k == nil || other.Ad == "" || own.Ad == other.Ad || own.Ad == other.Passed || tookOverThere || k[other.key()]
 }
 
 // HasPassed reports whether the checkpoint of the indexer that k belongs to has passed all that another indexer has processed. It is

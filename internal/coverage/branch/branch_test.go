@@ -139,3 +139,15 @@ func TestHolderShowsAnAbandonedBranchButNoContent(t *testing.T) {
 		t.Errorf("got %v, %v; want a passed checkpoint, and no proof of content", k, err)
 	}
 }
+
+// TestKnownHasTheAdOfATakeover covers an indexer that has just taken a chain over. It would not confirm the ad of the handoff for some
+// seconds, but its range starts there, so it is on the branch of an indexer that ends at that ad.
+func TestKnownHasTheAdOfATakeover(t *testing.T) {
+	own := EndOf("new", []admin.Range{{From: "8"}}, "8", "", 8)
+	for ad, want := range map[string]bool{"8": true, "8 on another branch": false} {
+		other := EndOf("old", []admin.Range{{}}, ad, "", 8)
+		if got := (Known{}).Has(own, other); got != want {
+			t.Errorf("the other indexer ends at %q: got %v, want %v", ad, got, want)
+		}
+	}
+}
