@@ -199,8 +199,8 @@ func (p *publisher) hasContentBeyondRangesAt(m *machine) bool {
 // indexer can pass the removal on once the publisher is gone. The caller must hold world.mu.
 func (r *record) removalIsReadByOwner(m *machine) bool {
 	chain := m.ingestedChain(r.publisher)
-	if chain == nil {
-		return false
+	if chain == nil || time.Since(m.proc.started) < refetchedWithin {
+		return false // frontends learn of a restarted indexer only at their next poll
 	}
 	// Advertisements beyond a gap have no known height, so any of them may be the removal.
 	return chain.Above > 0 || holdings.Walked(chain) > uint64(slices.Index(r.publisher.chain, r.removal))
