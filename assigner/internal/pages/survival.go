@@ -160,13 +160,11 @@ func compareEach(all []holdings.Replica) (result holdings.Result) {
 			wanted = 2
 		}
 		others := slices.Concat(all[:i], all[i+1:])
-		// lagWatch compares only the owners that ingest. An indexer that has stopped can have content beyond its ranges, and an owner
-		// that cannot reach the publisher would never catch up with that.
+		// lagWatch compares only the owners that ingest. An indexer that has stopped can have content beyond its ranges, and the owners
+		// never catch up with that if the publisher is unreachable or has lost those blocks.
 		if stopped := needed.Role == admin.RoleHolder || needed.Frozen; stopped && (needed.Above > 0 || needed.Top > 0) {
 			for j := range others {
-				if others[j].Stalled {
-					others[j].Tolerance = 0
-				}
+				others[j].Tolerance = 0
 			}
 		}
 		result = holdings.Compare(others, needed, holdings.ConfirmedContent, wanted)
