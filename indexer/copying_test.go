@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -307,6 +308,48 @@ func TestCopyAddsReplicaFromOwner(t *testing.T) {
 	if as, ok := nodes[0].ix.store.Assignment(a.info.ID); !ok || as.Role != store.RoleOwner {
 		t.Errorf("the first owner: %+v", as)
 	}
+}
+
+// TestCopyIsNotAffectedByLaterPolicy moves a publisher that advertises for another provider. The new owner refuses the handoff while its
+// policy forbids that. If the policy changes only after the handoff, the copy must still include the content, because the new owner then
+// reports a complete replica, and the pool may release the source.
+func TestCopyIsNotAffectedByLaterPolicy(t *testing.T) {
+	t.Parallel()
+	source := inOnePool(t, 1)[0]
+	target := startNode(t, func(c *Config) { c.AssignedOnly, c.IndexSecret = true, []byte("of this pool") })
+	allowOtherPublishers := func(allow bool) {
+		if err := target.ix.policy.SetRules(admin.Policy{Allow: true, Publish: allow}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a := newAuthor(t)
+	a.provider = newAuthor(t).info.ID
+	id := []peer.ID{a.info.ID}
+	out, err := source.roleClient().Open(t.Context(), id)
+	wantAll(t, out, err)
+	a.publish("one", "1")
+	a.index(source)
+	a.away.Store(true)
+	meet(t, 2, source, target)
+
+	offers, err := source.roleClient().Close(t.Context(), id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	handoff := admin.TakeOver{From: source.ix.id, Offers: offers}
+	out, err = target.roleClient().TakeOver(t.Context(), handoff)
+	if err != nil || len(out) != 1 || !strings.Contains(out[0].Error, "may not publish") {
+		t.Fatalf("handoff under the strict policy: got %+v, %v; want a refusal", out, err)
+	}
+
+	allowOtherPublishers(true)
+	out, err = target.roleClient().TakeOver(t.Context(), handoff)
+	wantAll(t, out, err)
+	allowOtherPublishers(false)
+	out, err = target.roleClient().Backfill(t.Context(), id)
+	wantAll(t, out, err)
+	target.whole(id...)
+	target.wantFound(map[string]string{"one": "1"}, "one")
 }
 
 // TestCopyUnfinishedDoesNotBlockLaterCopy leaves a copy unfinished, and then removes a provider from the receiving node. A later copy

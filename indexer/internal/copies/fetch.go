@@ -234,8 +234,9 @@ func (in *incoming) updateParts(a Answer) error {
 	return in.c.Save(cp)
 }
 
-// records stores a frame's providers and records, regardless of the policy. Lookups hide those of blocked providers. If the copy
-// omitted them, this indexer would claim a range without its content, and an unblocked provider would be "not found".
+// records stores a frame's providers and records, regardless of the policy, which was checked when this indexer took over the chain.
+// Lookups hide the records of providers that have been blocked since. If the copy omitted them, this indexer would claim a range
+// without its content, and an unblocked provider would be "not found".
 func (in *incoming) records(f frame) error {
 	for _, p := range f.Providers {
 		removed, err := in.load.Removed(p.ID)
