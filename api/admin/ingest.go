@@ -36,7 +36,8 @@ type IngestOperator interface {
 	Requeue(ctx context.Context, ad cid.Cid) error
 	// Skip tells the indexer to give up on an advertisement, and to record the reason. The advertisement must be
 	// pending, or must be the one at which a missing section of the chain (a gap) starts. Otherwise Skip returns
-	// ErrNotFound.
+	// ErrNotFound. A member of a pool merges the other replicas before it skips a gap. It returns ErrBusy while that is
+	// running, and once if it fails.
 	Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error
 }
 

@@ -1,6 +1,6 @@
 // Package backfill adds the older content of a chain to an indexer that took over the publisher in the middle of that
 // chain. It decides what to copy, and from which member of the pool. It also merges the replicas of other members when
-// a publisher is unavailable (merge.go). Package copies implements the transfers.
+// a publisher is unavailable (merge.go), and before a gap is skipped (skip.go). Package copies implements the transfers.
 package backfill
 
 import (
@@ -88,6 +88,7 @@ type Copier struct {
 	failedSource   atomic.Pointer[peer.ID] // the source of the last abandoned copy, while backfills are pending
 	unavailable    *changelog.Subset       // assigned publishers for which PublisherUnavailable is true; only Run uses it
 	merger         merger
+	skipMerges     skipMerges
 	aligner        aligner
 	heightFailures wait.Streak
 	planFailures   wait.Streak
@@ -109,6 +110,7 @@ func New(cfg Config) *Copier {
 		Store: c.cfg.Store, Self: c.cfg.Self, Token: token,
 		Offers: c.offers, CurrentFor: c.cfg.CurrentFor, Incomplete: c.cfg.Incomplete, Log: c.cfg.Log,
 	}
+	c.merger.stalls = make(map[peer.ID]*stall)
 	c.unavailable = c.assignedSubset(c.PublisherUnavailable)
 	c.aligner.estimated = c.assignedSubset(func(id peer.ID) bool {
 		_, _, estimated := bulk.InventoryOf(cfg.Store).EstimatedHeight(id)
@@ -161,6 +163,7 @@ func (c *Copier) Run(ctx context.Context) error {
 		if len(cp.Parts) > 0 {
 			c.runCopy(ctx, cp)
 		} else if ctx.Err() == nil {
+			c.mergeForSkips(ctx)
 			pause = c.mergeStalled(ctx)
 		}
 	}

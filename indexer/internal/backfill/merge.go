@@ -50,13 +50,7 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 		return next
 	}
 	find := c.cfg.PoolMap.Members()
-	ids := slices.Sorted(maps.Keys(find))
-	asking, cancel := context.WithTimeout(ctx, AskTimeout)
-	// A member that does not answer is asked again in the next round.
-	answers, _ := fetch.All(ids, len(ids), func(id peer.ID) ([]bulk.ChainSummary, error) {
-		return c.client.Summaries(asking, find[id], stalled)
-	})
-	cancel()
+	ids, answers, _ := c.askSummaries(ctx, find, stalled) // a member that does not answer is asked again in the next round
 	for i, id := range ids {
 		changed, err := c.mergeFrom(ctx, id, find[id], answers[i])
 		if err != nil && ctx.Err() == nil {
@@ -68,6 +62,20 @@ func (c *Copier) mergeStalled(ctx context.Context) time.Duration {
 		}
 	}
 	return next
+}
+
+// askSummaries asks members for their summaries of chains. find maps the members to their URLs. The three results are in the
+// same order.
+func (c *Copier) askSummaries(
+	ctx context.Context, find map[peer.ID]string, publishers []peer.ID,
+) (members []peer.ID, answers [][]bulk.ChainSummary, errs []error) {
+	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
+	defer cancel()
+	members = slices.Sorted(maps.Keys(find))
+	answers, errs = fetch.All(members, len(members), func(id peer.ID) ([]bulk.ChainSummary, error) {
+		return c.client.Summaries(ctx, find[id], publishers)
+	})
+	return members, answers, errs
 }
 
 // Stranded returns the value of admin.PublisherRole.Stranded.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -85,8 +86,22 @@ func (o *Operator) Requeue(_ context.Context, ad cid.Cid) error {
 }
 
 // Skip implements admin.IngestOperator.
-func (o *Operator) Skip(_ context.Context, publisher peer.ID, ad cid.Cid, reason string) error {
-	return adError(o.cfg.Ingester.Skip(publisher, ad, reason))
+func (o *Operator) Skip(ctx context.Context, publisher peer.ID, ad cid.Cid, reason string) error {
+	scans, err := o.cfg.Store.Scans(publisher)
+	if err != nil {
+		return err
+	}
+	isGap := slices.ContainsFunc(scans, func(scan store.Scan) bool { return scan.Next == ad })
+	if isGap {
+		if err := o.cfg.Copier.MergeBeforeSkip(ctx, publisher, ad); err != nil {
+			return err
+		}
+	}
+	err = o.cfg.Ingester.Skip(publisher, ad, reason)
+	if isGap && errors.Is(err, ingest.ErrNotPending) {
+		return nil // the merge has closed the gap
+	}
+	return adError(err)
 }
 
 // adError wraps an ingester error in the corresponding admin sentinel.

@@ -1,0 +1,166 @@
+package backfill
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/ipfs/go-cid"
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/internal/bulk"
+)
+
+// This file merges the other replicas of a chain before an operator skips a gap in it. The skip moves the checkpoint past all unread
+// advertisements behind the gap. Another replica may have read some of them before the publisher lost the missing one. After the skip,
+// the checkpoints would be equal, and nothing would show that the content differs.
+
+// skipWaitsFor is how long a request to skip a gap waits for its merge. The merge continues afterwards. Together with AskTimeout,
+// it must stay below api.WriteTimeout.
+const skipWaitsFor = 15 * time.Second
+
+// skipMerge is a merge that must precede the skip of a gap.
+type skipMerge struct {
+	publisher peer.ID
+	gap       cid.Cid
+	sources   map[peer.ID]bulk.ChainSummary // the members whose replicas differ from this one
+	optional  bool                          // the operator has seen an earlier merge fail, and has repeated the request
+
+	done     chan struct{} // closed when err is final
+	err      error         // why some replica was not merged
+	reported atomic.Bool   // the operator has seen err
+}
+
+// skipMerges holds the latest skipMerge of each publisher. The zero value is ready for use.
+type skipMerges struct {
+	mu      sync.Mutex
+	latest  map[peer.ID]*skipMerge
+	waiting []*skipMerge // those that have not started
+}
+
+// add queues m and returns it. If there is an earlier merge for the same gap whose result the operator has not seen, it returns that
+// one instead.
+func (s *skipMerges) add(m *skipMerge) *skipMerge {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if earlier := s.latest[m.publisher]; earlier != nil && earlier.gap == m.gap {
+		if !earlier.reported.Load() {
+			return earlier
+		}
+		m.optional = true
+	}
+	if s.latest == nil {
+		s.latest = make(map[peer.ID]*skipMerge)
+	}
+	s.latest[m.publisher] = m
+	s.waiting = append(s.waiting, m)
+	return m
+}
+
+// takeWaiting returns the merges that have not started. The caller must finish them.
+func (s *skipMerges) takeWaiting() []*skipMerge {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	waiting := s.waiting
+	s.waiting = nil
+	return waiting
+}
+
+func (s *skipMerges) forget(publisher peer.ID) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.latest, publisher)
+}
+
+// MergeBeforeSkip merges the replicas of a chain that differ from this one, and returns nil once the gap may be skipped. It returns
+// admin.ErrBusy if the merge takes longer than skipWaitsFor.
+//
+// It also returns that error if a member does not respond or the merge fails, but only the first time. The member may never return, and
+// a publisher's new advertisements can interrupt every attempt.
+func (c *Copier) MergeBeforeSkip(ctx context.Context, publisher peer.ID, gap cid.Cid) error {
+	m, err := c.planSkipMerge(ctx, publisher, gap)
+	if err != nil || m == nil {
+		c.skipMerges.forget(publisher)
+		return err
+	}
+	m = c.skipMerges.add(m)
+	c.Wake()
+	const risk = "another replica may have advertisements that are older than the gap"
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-time.After(skipWaitsFor):
+		return fmt.Errorf("%w: %s, and the indexer has not finished merging it; repeat the command in a few minutes", admin.ErrBusy, risk)
+	case <-m.done:
+	}
+	if m.err != nil && !m.optional {
+		m.reported.Store(true)
+		return fmt.Errorf("%w: %s, and merging it has failed: %v; if you repeat the command, the gap is skipped even if that fails again",
+			admin.ErrBusy, risk, m.err)
+	}
+	c.skipMerges.forget(publisher)
+	return nil
+}
+
+// planSkipMerge compares this replica of a chain with those of the other members. It returns nil if no merge is needed.
+func (c *Copier) planSkipMerge(ctx context.Context, publisher peer.ID, gap cid.Cid) (*skipMerge, error) {
+	view := c.cfg.PoolMap.View()
+	if len(c.cfg.IndexSecret) == 0 || !view.MayHave(publisher) || !c.cfg.Policy.Allowed(publisher) {
+		return nil, nil
+	}
+	ours, keeps, err := bulk.MergerOf(c.cfg.Store).Summary(publisher)
+	if err != nil || !keeps {
+		return nil, err
+	}
+	differs := func(theirs bulk.ChainSummary) bool {
+		level := theirs.Mark == ours.Mark && theirs.Above+theirs.Pending == ours.Above+ours.Pending
+		return theirs.Publisher == publisher && !level && mayAdd(theirs, ours)
+	}
+	m := &skipMerge{publisher: publisher, gap: gap, sources: make(map[peer.ID]bulk.ChainSummary), done: make(chan struct{})}
+	members, answers, errs := c.askSummaries(ctx, view.Members(), []peer.ID{publisher})
+	for i, member := range members {
+		if errs[i] != nil {
+			m.err = fmt.Errorf("indexer %s does not respond: %w", member, errs[i])
+		} else if j := slices.IndexFunc(answers[i], differs); j >= 0 {
+			m.sources[member] = answers[i][j]
+		}
+	}
+	if ctx.Err() != nil || len(m.sources) == 0 && m.err == nil {
+		return nil, ctx.Err()
+	}
+	return m, nil
+}
+
+// mergeForSkips runs the merges that MergeBeforeSkip has requested.
+func (c *Copier) mergeForSkips(ctx context.Context) {
+	for _, m := range c.skipMerges.takeWaiting() {
+		for member, theirs := range m.sources {
+			if err := c.mergeNow(ctx, member, theirs); err != nil {
+				m.err = fmt.Errorf("indexer %s: %w", member, err)
+			}
+		}
+		close(m.done)
+	}
+}
+
+// mergeNow merges one member's replica of a chain, without waiting for the chain to stall.
+func (c *Copier) mergeNow(ctx context.Context, member peer.ID, theirs bulk.ChainSummary) error {
+	ours, keeps, err := bulk.MergerOf(c.cfg.Store).Summary(theirs.Publisher)
+	if err != nil || !keeps || !mayAdd(theirs, ours) {
+		return err
+	}
+	s := &stall{summary: ours, since: time.Now()}
+	c.merger.stalls[theirs.Publisher] = s
+	if _, err := c.mergeFrom(ctx, member, c.cfg.PoolMap.Members()[member], []bulk.ChainSummary{theirs}); err != nil {
+		return err
+	}
+	if _, merged := s.merged[member]; !merged {
+		return errors.New("the merge was interrupted")
+	}
+	return nil
+}
