@@ -262,17 +262,27 @@ func (w *world) isCutFromAnIndexer(from *machine) bool {
 
 // isolation is the most recent period in which a frontend was cut off, as defined by isIsolated. Its end is zero while the frontend is
 // still isolated.
-type isolation struct{ start, end time.Time }
+type isolation struct {
+	start, end time.Time
+	members    []*machine // the machines that were members at the start
+}
 
 // noteIsolation records whether a step has started or ended the isolation of a frontend. The caller must hold world.mu.
 func (f *machine) noteIsolation() {
 	lasts := !f.isolation.start.IsZero() && f.isolation.end.IsZero()
 	switch isolated := f.isIsolated(); {
 	case isolated && !lasts:
-		f.isolation = isolation{start: time.Now()}
-	case !isolated && lasts && !f.isCutFromAnAssigner():
+		members := slices.DeleteFunc(slices.Clone(f.w.machines), func(m *machine) bool { return !m.member })
+		f.isolation = isolation{start: time.Now(), members: members}
+	case !isolated && lasts && !f.isCutFromAnAssigner() && !f.cannotDiscoverMember():
 		f.isolation.end = time.Now()
 	}
+}
+
+// cannotDiscoverMember reports whether an indexer has joined during the frontend's isolation, and no assigner is running to list it.
+func (f *machine) cannotDiscoverMember() bool {
+	isNew := func(m *machine) bool { return m.member && !slices.Contains(f.isolation.members, m) }
+	return len(f.w.running(assignerKind)) == 0 && slices.ContainsFunc(f.w.machines, isNew)
 }
 
 // isCutFromAnAssigner reports whether a fault keeps the frontend from asking a running assigner about the indexers that have stopped.
