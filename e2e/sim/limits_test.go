@@ -42,6 +42,9 @@ const (
 	// assumes that the other has crashed. To avoid this, either lookups would have to fail or the pool would have to stop reporting
 	// whenever a zone is really lost.
 	isolatedFrontend knownLimit = "isolated-frontend"
+	// unheardFrontend occurs when a frontend has been unable to reach any assigner since that assigner started. The assigners then do not
+	// know that it exists, so their health does not reflect its lookups. The frontend's own health does.
+	unheardFrontend knownLimit = "unheard-frontend"
 	// successiveOutages occurs when one part of the pool reports an advertisement while the rest is down, and then fails completely
 	// before the rest returns. No running machine has ever heard of the advertisement, so the pool cannot tell this from a power loss
 	// after which one zone stays off. To avoid it, every miss would have to be inconclusive until all machines have returned.
@@ -135,6 +138,9 @@ func (w *world) explain(v violation) knownLimit {
 			return indispensableStaleIndexer
 		}
 	case healthyIsRedundant:
+		if v.machine.unheard {
+			return unheardFrontend
+		}
 		if slices.ContainsFunc(w.publishers, func(p *publisher) bool { return p.shortened && p.hadBacklogAt(w.probed) }) {
 			return forkDuringBacklog
 		}
@@ -283,6 +289,27 @@ func (f *machine) noteIsolation() {
 func (f *machine) cannotDiscoverMember() bool {
 	isNew := func(m *machine) bool { return m.member && !slices.Contains(f.isolation.members, m) }
 	return len(f.w.running(assignerKind)) == 0 && slices.ContainsFunc(f.w.machines, isNew)
+}
+
+// noteReachedAssigners records the running assigners that the frontend can reach. The caller must hold world.mu.
+func (f *machine) noteReachedAssigners() {
+	for _, a := range f.w.running(assignerKind) {
+		if f.proc != nil && !f.w.net.IsCut(simnet.Link{From: f.addr, To: a.addr}) {
+			if a.proc.heardOf == nil {
+				a.proc.heardOf = make(map[*machine]bool)
+			}
+			a.proc.heardOf[f] = true
+		}
+	}
+}
+
+// noteProbe records the state of the pool at the moment before a probe crashes machines. The caller must hold world.mu.
+func (w *world) noteProbe() {
+	w.probed = time.Now()
+	for _, f := range w.running(frontendKind) {
+		f.noteReachedAssigners()
+		f.unheard = !slices.ContainsFunc(w.running(assignerKind), func(a *machine) bool { return a.proc.heardOf[f] })
+	}
 }
 
 // isCutFromAnAssigner reports whether a fault keeps the frontend from asking a running assigner about the indexers that have stopped.

@@ -82,11 +82,13 @@ type machine struct {
 	impaired time.Time // when it was last seen unable to apply changes
 
 	isolation isolation // the last period in which a frontend was isolated; unused for other daemons
+	unheard   bool      // at the last probe, no assigner had heard of this frontend
 }
 
 // process is one run of a daemon.
 type process struct {
 	started  time.Time
+	heardOf  map[*machine]bool // the frontends that have been able to reach an assigner; guarded by world.mu
 	host     *simnet.Host
 	disk     *simdisk.Disk
 	indexer  *indexer.Indexer // nil for other daemons

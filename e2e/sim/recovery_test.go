@@ -54,7 +54,7 @@ func (w *world) probe(machines ...*machine) {
 		return
 	}
 	w.log.printf("", "the pool is healthy, and loses %v", machines)
-	w.locked(func() { w.probed = time.Now() })
+	w.locked(w.noteProbe)
 	for _, m := range machines {
 		m.crash()
 	}
@@ -62,8 +62,8 @@ func (w *world) probe(machines ...*machine) {
 		time.Sleep(invisibleAfter)
 		for _, f := range w.running(frontendKind) {
 			if err := w.lookUpAll(f).err; err != nil {
-				text := fmt.Sprintf("health was ok, but the loss of %v is visible at %s: %v", machines, f, err)
-				w.locked(func() { w.report(violation{property: healthyIsRedundant, text: text}) })
+				text := fmt.Sprintf("health was ok, but the loss of %v is visible: %v", machines, err)
+				w.locked(func() { w.report(violation{property: healthyIsRedundant, machine: f, text: text}) })
 			}
 		}
 	}

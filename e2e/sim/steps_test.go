@@ -38,6 +38,7 @@ func (w *world) do(text string) {
 				}
 				if m.kind() == frontendKind {
 					m.noteIsolation()
+					m.noteReachedAssigners()
 				}
 			}
 		})
