@@ -106,7 +106,8 @@ func (a *ad) noteReport(by *machine, route string) {
 		a.reported = time.Now()
 		a.reportedBy = by.name + " " + route
 		a.partitioned = by.w.isCutFromAnIndexer(by)
-		a.witnesses = slices.Concat(by.w.running(indexerKind), by.w.running(assignerKind))
+		running := slices.Concat(by.w.running(indexerKind), by.w.running(assignerKind))
+		a.witnesses = slices.DeleteFunc(running, func(m *machine) bool { return m.hung })
 	}
 }
 

@@ -172,8 +172,8 @@ func (w *world) explain(v violation) knownLimit {
 	return ""
 }
 
-// hasOutlivedWitnessesOf reports whether all indexers and assigners that were running when the pool reported a have stopped, and
-// another indexer has started since. The caller must hold world.mu.
+// hasOutlivedWitnessesOf reports whether all witnesses of a have stopped, and another indexer has started or resumed since.
+// The caller must hold world.mu.
 func (w *world) hasOutlivedWitnessesOf(a *ad) bool {
 	isRunning := func(m *machine) bool { return m.proc != nil }
 	return len(a.witnesses) > 0 && !slices.ContainsFunc(a.witnesses, isRunning) && len(w.running(indexerKind)) > 0

@@ -39,7 +39,7 @@ type ad struct {
 	reportedBy string
 	// partitioned is set if the daemon that reported the advertisement was cut off from a running indexer at that time.
 	partitioned bool
-	// witnesses lists the indexers and assigners that were running at that time.
+	// witnesses lists the indexers and assigners that were running, and not hung, at that time.
 	witnesses []*machine
 }
 
