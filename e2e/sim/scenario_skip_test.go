@@ -72,3 +72,13 @@ func TestSkipOfAGapIsRefusedIfTheMergeFails(t *testing.T) {
 		w.do("wait 1m; settle")
 	})
 }
+
+// An indexer does not merge the chain of a blocked publisher. It must not skip the gap as if the replicas were equal.
+func TestSkipOfAGapIsRefusedWhileThePublisherIsBlocked(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1", func(w *world) {
+		skipAt := w.loseAdWhileDown("i1")
+		w.do("block p1")
+		w.must(isRefusal(skipAt("i1"), "the policy blocks the publisher"))
+		w.do("settle")
+	})
+}

@@ -110,7 +110,7 @@ func (c *Copier) MergeBeforeSkip(ctx context.Context, publisher peer.ID, gap cid
 // planSkipMerge compares this replica of a chain with those of the other members. It returns nil if no merge is needed.
 func (c *Copier) planSkipMerge(ctx context.Context, publisher peer.ID, gap cid.Cid) (*skipMerge, error) {
 	view := c.cfg.PoolMap.View()
-	if len(c.cfg.IndexSecret) == 0 || !view.MayHave(publisher) || !c.cfg.Policy.Allowed(publisher) {
+	if len(c.cfg.IndexSecret) == 0 || !view.MayHave(publisher) {
 		return nil, nil
 	}
 	ours, keeps, err := bulk.MergerOf(c.cfg.Store).Summary(publisher)
@@ -132,6 +132,9 @@ func (c *Copier) planSkipMerge(ctx context.Context, publisher peer.ID, gap cid.C
 	}
 	if ctx.Err() != nil || len(m.sources) == 0 && m.err == nil {
 		return nil, ctx.Err()
+	}
+	if len(m.sources) > 0 && !c.cfg.Policy.Allowed(publisher) {
+		m.sources, m.err = nil, errors.New("the policy blocks the publisher")
 	}
 	return m, nil
 }
