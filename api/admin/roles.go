@@ -54,7 +54,7 @@ type PublisherRole struct {
 	Height uint64
 	// Top is the chain height that another indexer must reach to have all of this indexer's content. An owner sets it
 	// only if it is frozen, and has content above Height. That can happen because Mark and Height stop advancing when
-	// the indexer freezes. A holder sets it to Height if it has content beyond its ranges.
+	// the indexer freezes. A holder sets it if it has content beyond its ranges, to Height if it cannot tell where that ends.
 	//
 	// Unsure is true if Top is not known yet.
 	Top    uint64 `json:",omitzero"`

@@ -163,8 +163,12 @@ func compareEach(all []holdings.Replica) (result holdings.Result) {
 		// lagWatch compares only the owners that ingest. An indexer that has stopped can have content beyond its ranges, and the owners
 		// never catch up with that if the publisher is unreachable or has lost those blocks.
 		if stopped := needed.Role == admin.RoleHolder || needed.Frozen; stopped && (needed.Above > 0 || needed.Top > 0) {
+			var onlyRead uint64 // the number of newer advertisements, whose content a holder has skipped
+			if needed.Role == admin.RoleHolder && needed.Above == 0 {
+				onlyRead = needed.Height - min(needed.Top, needed.Height)
+			}
 			for j := range others {
-				others[j].Tolerance = 0
+				others[j].Tolerance = min(others[j].Tolerance, onlyRead)
 			}
 		}
 		result = holdings.Compare(others, needed, holdings.ConfirmedContent, wanted)

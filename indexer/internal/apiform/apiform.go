@@ -2,6 +2,8 @@
 package apiform
 
 import (
+	"cmp"
+
 	"github.com/ipfs/go-cid"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -44,7 +46,7 @@ func PublisherRole(st store.RoleState, awaited bool) admin.PublisherRole {
 		Awaited: awaited, Above: st.AppliedAbove,
 	}
 	if len(st.Also()) > 0 {
-		role.Top = st.Height
+		role.Top = cmp.Or(st.AlsoHeight, st.Height)
 	}
 	if len(st.Addrs) > 0 {
 		role.Addr = st.Addrs[0]

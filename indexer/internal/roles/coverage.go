@@ -156,7 +156,10 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 
 // endHeight returns the value of admin.CoveredPublisher.EndHeight for a holder.
 func (k *Keeper) endHeight(st store.RoleState) uint64 {
-	if len(st.Ranges) == 0 || !st.Ranges[len(st.Ranges)-1].To.Defined() || len(st.Also()) > 0 {
+	if len(st.Also()) > 0 {
+		return st.AlsoHeight
+	}
+	if len(st.Ranges) == 0 || !st.Ranges[len(st.Ranges)-1].To.Defined() {
 		return 0
 	}
 	end, known, err := k.cfg.Store.AdState(st.Ranges[len(st.Ranges)-1].To)

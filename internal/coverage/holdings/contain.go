@@ -177,11 +177,15 @@ func (c comparison) hasPassed(r *Replica) bool {
 	return c.needed.Passed != "" && r.Mark == c.needed.Passed || r.Known.HasPassed(c.needed.End)
 }
 
-// hasPassedHolder reports whether needed is a holder, and r has reached the end of its content and has read all of its removals. A
-// holder's checkpoint needs no entries, so it can stay ahead of all owners.
+// hasPassedHolder reports whether needed is a holder, and r has reached the end of its content. A holder's checkpoint needs no entries,
+// and a holder may have read past a gap, so it can stay ahead of all owners.
+//
+// For CheckpointedContent, r must also have read all of the holder's removals. A lookup need not wait for that, because leaving out the
+// holder cannot add a result.
 func (c comparison) hasPassedHolder(r *Replica) bool {
 	n := c.needed
-	return n.EndHeight > 0 && n.Top == 0 && r.ExactHeight && r.Height >= n.EndHeight && Walked(r.CoveredPublisher) >= n.Height
+	hasContent := n.EndHeight > 0 && n.Top <= n.EndHeight && r.ExactHeight && r.Height >= n.EndHeight
+	return hasContent && (c.scope != CheckpointedContent || Walked(r.CoveredPublisher) >= n.Height)
 }
 
 // hasAllItCan reports whether r lacks only advertisements that needed has looked up. needed has none of them, or reports them as

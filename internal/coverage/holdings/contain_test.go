@@ -81,16 +81,31 @@ func TestCompareReplacesAHolderThatIsAheadOfTheOwners(t *testing.T) {
 	holder := replica(admin.RoleHolder, "-4", 9, 0)
 	holder.EndHeight = 4
 	for name, tc := range map[string]struct {
-		other Replica
-		want  bool
+		other                  Replica
+		forLookups, forRepairs bool
 	}{
-		"it has the content and the removals": {replica(admin.RoleOwner, "-", 5, 4), true},
-		"it has not read all removals":        {replica(admin.RoleOwner, "-", 5, 3), false},
-		"it has not reached the end":          {replica(admin.RoleOwner, "-", 3, 6), false},
+		"it has the content and the removals": {replica(admin.RoleOwner, "-", 5, 4), true, true},
+		"it has not read all removals":        {replica(admin.RoleOwner, "-", 5, 3), true, false},
+		"it has not reached the end":          {replica(admin.RoleOwner, "-", 3, 6), false, false},
 	} {
-		if got := Compare([]Replica{tc.other}, holder, ConfirmedContent, 1).Enough(); got != tc.want {
-			t.Errorf("%s: got %v, want %v", name, got, tc.want)
+		if got := Compare([]Replica{tc.other}, holder, ConfirmedContent, 1).Enough(); got != tc.forLookups {
+			t.Errorf("%s: got %v for lookups, want %v", name, got, tc.forLookups)
 		}
+		if got := Contains([]Replica{tc.other}, holder); got != tc.forRepairs {
+			t.Errorf("%s: got %v for repairs, want %v", name, got, tc.forRepairs)
+		}
+	}
+}
+
+// The holder's range ends at the second advertisement, and it has also applied the sixth. Its EndHeight is therefore 6, but it must not
+// replace an indexer that has the first four.
+func TestContainsIgnoresTheContentBeyondAHoldersRanges(t *testing.T) {
+	replicas := ReplicasOf(admin.Coverage{Publishers: []admin.CoveredPublisher{
+		{Role: admin.RoleHolder, Ranges: spans("-2"), Mark: "2", Height: 9, ExactHeight: true, EndHeight: 6, Also: []string{"6"}},
+		{Role: admin.RoleOwner, Ranges: spans("-"), Mark: "4", Height: 4, ExactHeight: true},
+	}}, nil)
+	if Contains(replicas[:1], replicas[1]) {
+		t.Error("the holder replaces an owner that has the third and fourth advertisements")
 	}
 }
 

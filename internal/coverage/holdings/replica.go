@@ -58,6 +58,8 @@ func (r *Replica) endHeight() uint64 {
 	switch {
 	case len(r.Ranges) == 0 || r.Ranges[len(r.Ranges)-1].To == "":
 		return 0
+	case r.Role == admin.RoleHolder && (len(r.Also) > 0 || r.Top > 0):
+		return 0 // EndHeight is that of its content beyond the ranges
 	case r.Role == admin.RoleHolder:
 		return r.EndHeight
 	}

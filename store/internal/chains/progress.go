@@ -161,7 +161,7 @@ func (c *Store) NewestBelow(publisher peer.ID, below rows.Position) (newest rows
 		}
 		newest = w.Mark
 		for _, prefix := range []byte{rows.PrefixAbove, rows.PrefixPending} {
-			ad, lastErr := newestAd(r, prefix, publisher, newest.Pos, below)
+			ad, lastErr := NewestAd(r, prefix, publisher, newest.Pos, below)
 			if err = errors.Join(err, lastErr); ad.Pos > newest.Pos {
 				newest = ad
 			}
@@ -174,15 +174,15 @@ func (c *Store) NewestBelow(publisher peer.ID, below rows.Position) (newest rows
 // LastPending implements store.Store.LastPending.
 func (c *Store) LastPending(publisher peer.ID) (ref rows.AdRef, ok bool, err error) {
 	err = c.s.ReadSnapshot("find last pending ad of", publisher, func(r engine.Reader) (err error) {
-		ref, err = newestAd(r, rows.PrefixPending, publisher, c.s.Known(publisher).Progress.Mark.Pos, rows.MaxPosition+1)
+		ref, err = NewestAd(r, rows.PrefixPending, publisher, c.s.Known(publisher).Progress.Mark.Pos, rows.MaxPosition+1)
 		return err
 	})
 	return ref, ref.Ad.Defined(), err
 }
 
-// newestAd returns a publisher's newest ad under a prefix. It considers only positions between afterPos and below. The
+// NewestAd returns a publisher's newest ad under a prefix. It considers only positions between afterPos and below. The
 // lower bound avoids iterating over the Pebble tombstones below the progress mark, which is slow.
-func newestAd(r engine.Reader, prefix byte, pub peer.ID, afterPos, below rows.Position) (ad rows.AdRef, err error) {
+func NewestAd(r engine.Reader, prefix byte, pub peer.ID, afterPos, below rows.Position) (ad rows.AdRef, err error) {
 	ads, err := collectRows(engine.ScanBack, r, rows.PeerPosKey(prefix, pub, afterPos+1), rows.PeerPosKey(prefix, pub, below),
 		1, rows.DecodeAd)
 	if err == nil && len(ads) > 0 {

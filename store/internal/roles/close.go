@@ -1,6 +1,7 @@
 package roles
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -88,19 +89,23 @@ func noteAbove(t *state.Tx, a rows.Assignment, freezes bool) (err error) {
 	return t.Assign(a)
 }
 
-// doneAbove looks for an ad that may be applied although it is newer than the publisher's reported progress. It returns
-// one such ad, or nil if there is none.
+// doneAbove looks for ads that may be applied although they are newer than the publisher's reported progress. It returns
+// the value of Assignment.Above: one such ad and the newest, or nil if there is none.
 func doneAbove(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
 	if t.Publisher(pub).OnlySkipped && t.Revisit(pub).Skipped {
 		return nil, nil
 	}
 	mark := t.Progress(pub).Mark
+	newest, err := chains.NewestAd(t.Batch, rows.PrefixAbove, pub, mark.Pos, rows.MaxPosition+1)
+	if err != nil {
+		return nil, err
+	}
 	if t.Stand(pub).Pos < mark.Pos {
-		return []cid.Cid{mark.Ad}, nil
+		return []cid.Cid{mark.Ad, cmp.Or(newest.Ad, mark.Ad)}, nil
 	}
-	refs, err := chains.ListRefs(t.Batch, rows.PrefixAbove, pub, mark.Pos, 1)
-	for _, ref := range refs {
-		ads = append(ads, ref.Ad)
+	oldest, err := chains.ListRefs(t.Batch, rows.PrefixAbove, pub, mark.Pos, 1)
+	if err != nil || len(oldest) == 0 {
+		return nil, err
 	}
-	return ads, err
+	return []cid.Cid{oldest[0].Ad, newest.Ad}, nil
 }

@@ -3,6 +3,7 @@ package roles
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"slices"
 	"time"
 
 	"github.com/ipfs/go-cid"
@@ -52,7 +53,7 @@ func (a Assignment) Also() []cid.Cid { return a.also }
 func assignmentOf(w rows.Assignment) Assignment {
 	a := Assignment{Publisher: w.Publisher, Continued: w.Continued, Time: w.Time, Role: w.Role, Ranges: w.Ranges}
 	if w.Role == rows.RoleHolder {
-		a.also = w.Above
+		a.also = slices.Compact(slices.Clone(w.Above))
 	}
 	return a
 }
@@ -135,8 +136,11 @@ type RoleState struct {
 	Multihashes   uint64 // number of multihashes added by committed ads
 	Addrs         []string
 	LastError     string
+	// AlsoHeight is the height at which a former owner's content beyond its ranges ends; see Also. It is 0 if there is no such
+	// content, if Stand has not reached its end, or if the height is unknown.
+	AlsoHeight uint64
 	// AppliedAbove is the number of applied advertisements that are newer than Stand. If Uncounted returns true, the
-	// number is only an upper bound. So it is for a former owner, which sets it only if Also is not empty.
+	// number is only an upper bound. So it is for a former owner, which sets it only if Also is not empty and AlsoHeight is 0.
 	AppliedAbove uint64
 	// Unordered is true if AppliedAbove leaves out skipped ads. Other replicas apply the ads in another order, so the counts can be
 	// compared only while the publisher is unreachable.
@@ -243,7 +247,12 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 		}
 		st.LeftOut = known.LeftOut
 	}
-	if a.Role == rows.RoleOwner && !s.Frozen.Load() || len(a.Above) > 0 {
+	if a.Role == rows.RoleHolder {
+		if st.AlsoHeight, err = alsoHeight(s, r, a, st.Stand); err != nil {
+			return RoleState{}, err
+		}
+	}
+	if a.Role == rows.RoleOwner && !s.Frozen.Load() || len(a.Above) > 0 && st.AlsoHeight == 0 {
 		st.AppliedAbove = w.Above + w.Height - min(st.Height, w.Height)
 	}
 	if request.Skipped && a.Role == rows.RoleOwner && !s.Frozen.Load() {
@@ -259,6 +268,26 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 		}
 	}
 	return st, err
+}
+
+// alsoHeight returns the value of RoleState.AlsoHeight for a former owner that has read the chain up to stand.
+func alsoHeight(s *state.State, r engine.Reader, a rows.Assignment, stand rows.Stand) (uint64, error) {
+	if len(a.Above) != 2 {
+		return 0, nil
+	}
+	newest, known, err := engine.GetRow(r, s.KeySecret.LedgerKey(a.Above[1]), rows.Decode[rows.Ledger])
+	if err != nil || !known {
+		return 0, err
+	}
+	by, err := s.Peers.Name(r, newest.Publisher)
+	p := s.Known(a.Publisher)
+	if err != nil || by != a.Publisher || newest.Pos <= p.Progress.Epoch || newest.Pos > stand.Pos {
+		return 0, err
+	}
+	if p.Runs.At(stand.Pos).Height != stand.Height {
+		return 0, nil // the height of stand is an estimate, so the two cannot be compared
+	}
+	return p.Runs.At(newest.Pos).Height, nil
 }
 
 // subtractSkipped corrects the counts of an owner that has yet to fetch skipped ads, as far as the missing ads can be determined.

@@ -153,6 +153,36 @@ func TestContentAboveTheFreezeIsReported(t *testing.T) {
 	}
 }
 
+// A former owner keeps reading the chain after it has applied two ads out of order. It must report the height of the newer one, and not
+// count the skipped ads as its content.
+func TestContentAboveTheHandoffHasAnEnd(t *testing.T) {
+	s := storetest.Open(t, vfs.NewMem())
+	c := storetest.NewChain("pub", "prov")
+	openOne(t, s, "pub")
+	storetest.Write(t, s, c.Next("a", "m"), storetest.Content, storetest.MH(1))
+	second, third, fourth := c.Next("b", "m"), c.Next("c", "m"), c.Next("d", "m")
+	storetest.Must(t, chains.On(s).AddPending("pub", []rows.AdRef{fourth.AdRef, third.AdRef, second.AdRef}))
+	storetest.Write(t, s, third, storetest.Content, storetest.MH(3))
+	storetest.Write(t, s, fourth, storetest.Content, storetest.MH(4))
+	closeOne(t, s, "pub")
+	check := func(when string, height, above uint64) {
+		t.Helper()
+		storetest.Must(t, s.Sync())
+		st, _, err := roles.On(s).RoleState("pub")
+		if err != nil || st.AlsoHeight != height || st.AppliedAbove != above {
+			t.Errorf("%s: AlsoHeight %d, AppliedAbove %d, %v; want %d and %d", when, st.AlsoHeight, st.AppliedAbove, err, height, above)
+		}
+	}
+	check("before the checkpoint reaches the content", 0, 2)
+
+	storetest.Write(t, s, second, storetest.Skipped)
+	storetest.Write(t, s, c.Next("e", "m"), storetest.Skipped)
+	sixth, seventh := c.Next("f", "m"), c.Next("g", "m")
+	storetest.Must(t, chains.On(s).AddPending("pub", []rows.AdRef{seventh.AdRef, sixth.AdRef}))
+	storetest.Write(t, s, seventh, storetest.Skipped)
+	check("after the checkpoint has passed it", 4, 0)
+}
+
 // TestClosingRejectsLaterPuts checks that the store rejects a publisher's writes after CloseRoles, even from a writer that began earlier.
 // Other publishers must not be affected.
 func TestClosingRejectsLaterPuts(t *testing.T) {

@@ -78,8 +78,8 @@ type Assignment struct {
 
 	Stop Stand // progress when the publisher was closed for handoff; zero while it is not closed
 	// Above is set when a handoff or a freeze stops ingestion. Ads finish out of order, so the store may already have
-	// applied ads that are newer than the progress it reports. If so, Above contains one of them. Otherwise it is
-	// empty.
+	// applied ads that are newer than the progress it reports. If so, Above contains one of them, followed by
+	// the newest, which may be the same ad. Otherwise it is empty. Older stores have only the first entry.
 	Above []cid.Cid
 	Lacks []Lack // content missing from Ranges; always empty after the store has been opened
 }
