@@ -82,3 +82,15 @@ func TestSkipOfAGapIsRefusedWhileThePublisherIsBlocked(t *testing.T) {
 		w.do("settle")
 	})
 }
+
+// A damaged replica cannot supply the content behind the gap, so the merge leaves a difference.
+func TestSkipOfAGapIsRefusedIfTheOtherReplicaIsDamaged(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1 uncached", func(w *world) {
+		skipAt := w.loseAdWhileDown("i1")
+		i2 := w.machine("i2")
+		w.damagePostings(i2)
+		i2.runJob(admin.JobCheck)
+		w.do("wait 3s")
+		w.must(isRefusal(skipAt("i1"), "the other replica is damaged"))
+	})
+}

@@ -33,6 +33,8 @@ type stall struct {
 	merged map[peer.ID]bulk.ChainSummary
 	// stranded is true if a merge has failed because of bulk.OtherRange.
 	stranded bool
+	// obstacle is why the last merge has left a difference, or "".
+	obstacle string
 }
 
 // merger holds the state of the merges. Only Copier.Run uses it, apart from the field stranded.
@@ -173,6 +175,7 @@ func (c *Copier) mergeFrom(ctx context.Context, member peer.ID, url string, summ
 		if r.Kept > 0 {
 			log.Warn("keeping content that may have been removed, because the other replica never had it", "records", r.Kept)
 		}
+		s.obstacle = r.Obstacle
 		s.stranded = s.stranded || r.Obstacle == bulk.OtherRange
 		if r.Obstacle != "" {
 			log.Warn("cannot merge everything that another replica has; both keep their content", "why", r.Obstacle)

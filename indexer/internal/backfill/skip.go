@@ -165,5 +165,8 @@ func (c *Copier) mergeNow(ctx context.Context, member peer.ID, theirs bulk.Chain
 	if _, merged := s.merged[member]; !merged {
 		return errors.New("the merge was interrupted")
 	}
+	if s.obstacle != "" {
+		return errors.New(s.obstacle)
+	}
 	return nil
 }

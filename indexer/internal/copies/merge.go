@@ -34,6 +34,8 @@ type mergeFrame struct {
 	// Process identifies the source's process. A restart can lose content without changing the summaries.
 	Process   string
 	Summaries []bulk.ChainSummary
+	// Withheld lists the selected chains that have no summary because the source is damaged, and the target needs their postings.
+	Withheld []peer.ID
 	// Chain starts the description of a chain, whose lists follow in the fields below.
 	Chain        *bulk.Chain
 	Tail, Passed []bulk.ChainAd
@@ -50,6 +52,9 @@ const (
 	scanRest     = 3
 	maxScanPause = time.Second
 )
+
+// damagedSource is the obstacle to merging a chain in mergeFrame.Withheld.
+const damagedSource = "the other replica is damaged, and may have lost some of the content that this one needs"
 
 var errOlderRelease = errors.New("the indexer runs an older release, which cannot merge replicas")
 
@@ -74,8 +79,12 @@ func (h *Handler) processID() string {
 }
 
 // sendMerge answers a MergeRequest.
+//
+// A store that has lost postings still has its records, so it can supply removals and updates. Its own repair needs a replica that has
+// applied them. It cannot supply content, so it withholds the final summary of a chain with new content, which abandons that merge.
 func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.CancelFunc, send func(frame) error) error {
-	publishers := q.Merge.Summarize
+	publishers, damaged := q.Merge.Summarize, h.isDamaged()
+	var withContent map[peer.ID]bool
 	if publishers == nil {
 		progress := NewProgress(h.Self, q.From, len(q.Merge.Describe)+len(q.Merge.Selections))
 		release, err := h.admit(q.From, &servedCopy{progress, abort})
@@ -88,7 +97,7 @@ func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.Cancel
 		if len(q.Merge.Describe) > 0 {
 			err = h.sendChains(ctx, q.Merge.Describe, paced)
 		} else {
-			err = h.sendSelected(ctx, q.Merge.Selections, progress, paced)
+			withContent, err = h.sendSelected(ctx, q.Merge.Selections, damaged, progress, paced)
 		}
 		if err != nil {
 			return err
@@ -98,17 +107,22 @@ func (h *Handler) sendMerge(ctx context.Context, q Request, abort context.Cancel
 		publishers = append(publishers, s.Publisher)
 	}
 	last := &mergeFrame{Process: h.processID()}
+	damaged = damaged || h.isDamaged()
 	for _, publisher := range publishers {
+		if damaged && withContent[publisher] {
+			last.Withheld = append(last.Withheld, publisher)
+			continue
+		}
 		summary, keeps, err := bulk.MergerOf(h.Store).Summary(publisher)
 		if err != nil {
 			return err
 		}
+		if damaged {
+			summary.Other++ // the summary changes with the repair, so the target then merges again
+		}
 		if keeps {
 			last.Summaries = append(last.Summaries, summary)
 		}
-	}
-	if h.isDamaged() {
-		last.Summaries = nil
 	}
 	return send(frame{Merge: last, End: true})
 }
@@ -141,20 +155,33 @@ func (h *Handler) sendChains(ctx context.Context, theirs []bulk.ChainSummary, se
 	return nil
 }
 
-func (h *Handler) sendSelected(ctx context.Context, selections []bulk.Selection, p *Progress, send func(frame) error) error {
+// sendSelected sends the selected records and their postings, and returns the publishers of the records that need postings. A damaged
+// store omits those records.
+func (h *Handler) sendSelected(
+	ctx context.Context, selections []bulk.Selection, damaged bool, p *Progress, send func(frame) error,
+) (withContent map[peer.ID]bool, err error) {
 	ids := &idSet{}
-	err := bulk.MergerOf(h.Store).Export(ctx, selections, func(records []bulk.MergedRecord, providers []bulk.MergedProvider) error {
+	withContent = make(map[peer.ID]bool)
+	err = bulk.MergerOf(h.Store).Export(ctx, selections, func(records []bulk.MergedRecord, providers []bulk.MergedProvider) error {
+		page := &mergeFrame{Providers: providers}
 		for _, r := range records {
+			if len(r.Generations) > 0 {
+				withContent[r.Publisher] = true
+				if damaged {
+					continue
+				}
+			}
+			page.Records = append(page.Records, r)
 			for _, gen := range r.Generations {
 				ids.add(gen.ID)
 			}
 		}
-		return send(frame{Merge: &mergeFrame{Records: records, Providers: providers}})
+		return send(frame{Merge: page})
 	})
 	if err != nil || ids.n == 0 {
-		return err
+		return withContent, err
 	}
-	return h.sendPostings(postings.Hash{}, ids, p, send)
+	return withContent, h.sendPostings(postings.Hash{}, ids, p, send)
 }
 
 // request sends a MergeRequest, and passes each frame but the last to handle, which may be nil. It returns the last frame.
@@ -174,8 +201,8 @@ func (c *Client) request(ctx context.Context, base string, q MergeRequest, handl
 	return last, err
 }
 
-// Summaries returns another indexer's summaries of the chains that it keeps. base is the URL of its find API. A damaged indexer
-// and an older release have none.
+// Summaries returns another indexer's summaries of the chains that it keeps. base is the URL of its find API. An older release
+// has none.
 func (c *Client) Summaries(ctx context.Context, base string, publishers []peer.ID) ([]bulk.ChainSummary, error) {
 	last, err := c.request(ctx, base, MergeRequest{Summarize: publishers}, nil)
 	if errors.Is(err, errOlderRelease) {
@@ -218,7 +245,13 @@ func (c *Client) Merge(
 	if err := merge.Commit(ctx, after.Summaries); err != nil {
 		return nil, err
 	}
-	return merge.Results(), nil
+	results := merge.Results()
+	for i, r := range results {
+		if slices.Contains(after.Withheld, r.Publisher) {
+			results[i].Obstacle, results[i].Err = damagedSource, nil // a retry would fail in the same way
+		}
+	}
+	return results, nil
 }
 
 // describedChains collects the response to MergeRequest.Describe.

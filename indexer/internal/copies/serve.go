@@ -210,7 +210,7 @@ func (h *Handler) sendLedger(parts []Part, send func(frame) error) (err error) {
 	return err
 }
 
-// isDamaged reports whether the store may have lost content. It then offers nothing, because the target could not tell which.
+// isDamaged reports whether the store may have lost content. It then offers no content, because the target could not tell which.
 func (h *Handler) isDamaged() bool {
 	return h.Store.Condition().LostShare > 0 || h.Incomplete != nil && h.Incomplete()
 }
