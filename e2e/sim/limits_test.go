@@ -172,11 +172,17 @@ func (w *world) explain(v violation) knownLimit {
 	return ""
 }
 
-// hasOutlivedWitnessesOf reports whether all witnesses of a have stopped, and another indexer has started or resumed since.
-// The caller must hold world.mu.
+// polledWithin is how long a frontend needs to poll a machine that has started.
+const polledWithin = holdings.PollEvery + holdings.PollWithin
+
+// hasOutlivedWitnessesOf reports whether all witnesses of a have stopped, and another indexer has started or resumed since. That
+// lasts until the frontends have polled a witness that returns. The caller must hold world.mu.
 func (w *world) hasOutlivedWitnessesOf(a *ad) bool {
-	isRunning := func(m *machine) bool { return m.proc != nil }
-	return len(a.witnesses) > 0 && !slices.ContainsFunc(a.witnesses, isRunning) && len(w.running(indexerKind)) > 0
+	canTell := func(m *machine) bool {
+		return m.proc != nil && (!m.proc.started.After(a.reported) || time.Since(m.proc.started) > polledWithin)
+	}
+	missedIt := func(m *machine) bool { return !slices.Contains(a.witnesses, m) }
+	return len(a.witnesses) > 0 && !slices.ContainsFunc(a.witnesses, canTell) && slices.ContainsFunc(w.running(indexerKind), missedIt)
 }
 
 // isUndecided reports whether p has forked, and no longer serves all of its chain. The caller must hold world.mu.
