@@ -31,6 +31,7 @@ func (s *session) recordFetch(took time.Duration, c cid.Cid, hint ipnihttp.Hint,
 	s.i.metrics.blocksFetched.Inc()
 	s.i.metrics.bytesFetched.Add(float64(len(block)))
 	s.chargeQuota(0, int64(len(block)))
+	s.st.downSince.Store(nil)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.failures, s.missing, s.served = 0, 0, true

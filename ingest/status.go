@@ -154,6 +154,17 @@ func (i *Ingester) Awaited(publisher peer.ID) bool {
 	return ok && e.awaited.Load()
 }
 
+// DownSince returns when a sync first ended because the publisher served no blocks. The result is zero if the publisher has served a
+// block since. Until then, each sync attempts only a few of the pending ads.
+func (i *Ingester) DownSince(publisher peer.ID) time.Time {
+	if e, ok := i.status.Get(publisher); ok {
+		if since := e.downSince.Load(); since != nil {
+			return *since
+		}
+	}
+	return time.Time{}
+}
+
 // Statuses returns the status of every publisher synced since this node started.
 func (i *Ingester) Statuses() map[peer.ID]SyncStatus {
 	out := make(map[peer.ID]SyncStatus)
@@ -177,6 +188,7 @@ type statusEntry struct {
 	awaited atomic.Bool // see Ingester.Awaited
 	// unreachable is set when a head request or a session fails, and cleared when the publisher serves its head.
 	unreachable atomic.Bool
+	downSince   atomic.Pointer[time.Time] // see Ingester.DownSince
 	addrs       addrState
 	// noteChange must be called after a change to awaited, ScanHistory or IndexTimes, which are in the indexer's report of its roles.
 	noteChange func()

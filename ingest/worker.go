@@ -394,7 +394,11 @@ func (w *worker) noteOutcome(out outcome) {
 		return
 	}
 	w.unreachableSessions++
-	w.i.status.Of(w.publisher).unreachable.Store(true)
+	status := w.i.status.Of(w.publisher)
+	status.unreachable.Store(true)
+	if _, down := errors.AsType[unreachableError](out.err); down {
+		status.downSince.CompareAndSwap(nil, new(time.Now()))
+	}
 	delay := wait.Backoff(w.unreachableSessions, w.i.cfg.RetryMin, w.i.cfg.RetryMax)
 	if at := time.Now().Add(delay); at.After(w.diskWorkDue) {
 		w.diskWorkDue = at

@@ -82,8 +82,8 @@ type PublisherRole struct {
 	// digest, or lists their content in OffChainParts. Both fields are set only if NodeStatus.Compares is true.
 	GivenUp  string   `json:",omitempty"`
 	Compared []string `json:",omitempty"`
-	// Retried is a digest of the pending ads, if the indexer has read the whole chain and has failed to fetch each of them. A
-	// holder lists it in Compared in the same way as GivenUp.
+	// Retried is a digest of the pending ads, if the indexer has read the whole chain and has failed to fetch each of them, or the
+	// publisher is down. A holder lists it in Compared in the same way as GivenUp.
 	Retried string `json:",omitempty"`
 	// Stranded is true if the publisher is unavailable, and the indexer cannot merge the newer content of another member because
 	// that member stores only a newer part of the chain.

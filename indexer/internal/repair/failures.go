@@ -27,8 +27,9 @@ const (
 
 // failureFeed publishes which advertisements this indexer could not fetch.
 type failureFeed struct {
-	store   *store.Store
-	started time.Time
+	store     *store.Store
+	downSince func(publisher peer.ID) time.Time // see ingest.Ingester.DownSince
+	started   time.Time
 	// candidates are the assigned publishers that have pending or given-up advertisements. Only update uses them.
 	candidates *changelog.Subset
 
@@ -37,12 +38,12 @@ type failureFeed struct {
 	changed chan struct{}
 }
 
-func newFailureFeed(st *store.Store) *failureFeed {
+func newFailureFeed(st *store.Store, downSince func(peer.ID) time.Time) *failureFeed {
 	candidates := changelog.NewSubset(changelog.Of(st), st.Publishers, func(id peer.ID) bool {
 		_, assigned := st.Assignment(id)
 		return assigned && (rejected.Of(st).Digest(id) != "" || bulk.InventoryOf(st).Unfinished(id))
 	})
-	return &failureFeed{store: st, started: time.Now(), candidates: candidates}
+	return &failureFeed{store: st, downSince: downSince, started: time.Now(), candidates: candidates}
 }
 
 // get returns the current failures, and a channel that is closed when they change.
@@ -86,14 +87,17 @@ func (f *failureFeed) update() error {
 	return nil
 }
 
-// retriedAds returns the ledger keys of a publisher's pending advertisements that have been failing for a while.
+// retriedAds returns the ledger keys of a publisher's pending advertisements that have been failing for a while. If the publisher
+// has been down for that long, they include those that the indexer has not attempted.
 func (f *failureFeed) retriedAds(publisher peer.ID) (keys [][]byte, err error) {
 	if time.Since(f.started) < failingFor {
 		return nil, nil // the failures may be from before a long outage
 	}
+	since := f.downSince(publisher)
+	down := !since.IsZero() && time.Since(since) >= failingFor
 	backlog, err := f.backlog(publisher)
 	for _, ad := range backlog {
-		if ad.Trouble.Attempts > 0 && time.Since(ad.Trouble.Since) >= failingFor {
+		if down || ad.Trouble.Attempts > 0 && time.Since(ad.Trouble.Since) >= failingFor {
 			keys = append(keys, bulk.Of(f.store).LedgerKey(ad.Ad))
 		}
 	}

@@ -124,7 +124,7 @@ func New(cfg Config) *Repairer {
 	return &Repairer{
 		cfg:             cfg,
 		wake:            make(chan struct{}, 1),
-		failed:          newFailureFeed(cfg.Store),
+		failed:          newFailureFeed(cfg.Store, cfg.Ingester.DownSince),
 		failuresChanged: make(chan struct{}, 1),
 		members:         make(map[peer.ID]*member),
 		running:         make(map[peer.ID]bool),
