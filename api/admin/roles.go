@@ -62,6 +62,8 @@ type PublisherRole struct {
 	// Above is the number of ads newer than Mark that the indexer has already applied. If Unsure is true, or if the
 	// indexer is a holder, the number is only an upper bound.
 	Above uint64 `json:",omitzero"`
+	// BeyondGap is the newest of those ads, if the indexer has yet to read a part of the chain. The height of that ad is then unknown.
+	BeyondGap string `json:",omitempty"`
 	// LeftOut is the number of ads whose content an owner has skipped while frozen. A frozen owner still reads new ads:
 	// Passed is the newest ad that it has read, and PassedHeight is the height of that ad.
 	LeftOut      int    `json:",omitzero"`
@@ -310,9 +312,10 @@ type CoveredPublisher struct {
 	Top  uint64   `json:",omitzero"`
 	Gaps []string `json:",omitempty"`
 	More bool     `json:",omitzero"`
-	// Above and Unsure are the same as in PublisherRole.
-	Above  uint64 `json:",omitzero"`
-	Unsure bool   `json:",omitzero"`
+	// Above, BeyondGap and Unsure are the same as in PublisherRole.
+	Above     uint64 `json:",omitzero"`
+	BeyondGap string `json:",omitempty"`
+	Unsure    bool   `json:",omitzero"`
 	// Ahead is the number of ads beyond Height that the indexer has read, whether or not it has their content.
 	Ahead uint64 `json:",omitzero"`
 	// Passed is the newest ad that the indexer has read without storing its content. It is set only if that ad is newer

@@ -130,7 +130,7 @@ func (h Holdings) branchQuestions(ends map[peer.ID][]branch.End, lastRound Holdi
 		own := h.end(p)
 		for _, other := range ends[p.Publisher] {
 			hasLeftBranch := len(p.OffChainParts) > 0 && other.Passed != own.Passed
-			if other.Indexer == own.Indexer || other.Ad == own.Ad && !hasLeftBranch {
+			if other.Indexer == own.Indexer || other.Ad == own.Ad && other.Beyond == "" && !hasLeftBranch {
 				continue
 			}
 			// Also compare with this backend's newest advertisement of the previous round. It is often the same as the

@@ -64,7 +64,7 @@ func (h Holdings) domain() holdings.Domain {
 func (h Holdings) lostName() string { return lost.Of(h.Coverage.ID).Name() }
 
 func (h Holdings) end(p *admin.CoveredPublisher) branch.End {
-	return branch.EndOf(h.Coverage.ID, p.Ranges, p.Mark, p.Passed, p.Height)
+	return branch.EndOf(h.Coverage.ID, p.Ranges, p.Mark, p.Passed, p.Height).WithBeyond(p.BeyondGap)
 }
 
 func (h Holdings) byPublisher() map[peer.ID]*admin.CoveredPublisher {

@@ -19,7 +19,7 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 		Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, LeansOn: r.LeansOn,
 		Height: r.Height, Top: r.Top, Unsure: r.Unsure || noRolesAPI && r.Mark != "", Mark: r.Mark, passed: r.Passed,
 		Current: r.Mark != "" && r.Pending == 0 && r.Gaps == 0 && !r.Unsure,
-		Above:   r.Above, Loose: r.Mark == "" && r.Multihashes > 0, Pending: r.Pending,
+		Above:   r.Above, beyondGap: r.BeyondGap, Loose: r.Mark == "" && r.Multihashes > 0, Pending: r.Pending,
 		OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 		Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
 		GivenUp: r.GivenUp, Retried: r.Retried, Compared: r.Compared, Stalled: r.Obstacles.Unreachable, stranded: r.Stranded,
@@ -45,7 +45,7 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 		GivenUp: h.GivenUp, Compares: ix.Compares, RetriedAds: uint64(max(h.Pending, 0)),
 	}
 	if !ix.Plain {
-		r.End = branch.EndOf(ix.ID, h.Ranges, h.Mark, h.passed, h.Height)
+		r.End = branch.EndOf(ix.ID, h.Ranges, h.Mark, h.passed, h.Height).WithBeyond(h.beyondGap)
 	}
 	for _, id := range h.LeansOn {
 		r.Lacks = append(r.Lacks, admin.Lack{Indexer: id})

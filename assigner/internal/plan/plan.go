@@ -190,8 +190,9 @@ type Held struct {
 	Stale bool
 
 	// These are the same as in admin.PublisherRole.
-	passed   string
-	stranded bool
+	passed    string
+	beyondGap string
+	stranded  bool
 }
 
 // Kind is the type of a Step.

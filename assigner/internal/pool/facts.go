@@ -73,7 +73,7 @@ func (f *Facts) Resting(now time.Time, grace time.Duration) bool {
 
 // end returns the point up to which the indexer stores the chain of r's publisher.
 func (f *Facts) end(r *admin.PublisherRole) branch.End {
-	return branch.EndOf(f.ID, r.Ranges, r.Mark, r.Passed, r.Height)
+	return branch.EndOf(f.ID, r.Ranges, r.Mark, r.Passed, r.Height).WithBeyond(r.BeyondGap)
 }
 
 // Same reports whether two states of an indexer are equivalent for planning. Differences in load are ignored.

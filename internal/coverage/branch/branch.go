@@ -18,6 +18,7 @@ package branch
 import (
 	"cmp"
 	"context"
+	"math"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -38,6 +39,8 @@ type End struct {
 	// branches of the chain is reported separately; see admin.PublisherRole.OffChain.
 	Passed string
 	Height uint64 // of the indexer's checkpoint
+	// Beyond is the newest ad that the indexer has applied beyond a gap; see admin.PublisherRole.BeyondGap.
+	Beyond string
 }
 
 // EndOf derives an End from an indexer's report about a publisher.
@@ -50,6 +53,17 @@ func EndOf(indexer peer.ID, ranges []admin.Range, mark, passed string, height ui
 		e.Ad = ""
 	}
 	return e
+}
+
+// WithBeyond returns e with the field Beyond set.
+func (e End) WithBeyond(ad string) End {
+	e.Beyond = ad
+	return e
+}
+
+// beyond returns an End for the ad e.Beyond. Its height is unknown, and may exceed that of any checkpoint.
+func (e End) beyond() End {
+	return End{Indexer: e.Indexer, Ad: e.Beyond, Passed: e.Beyond, Height: math.MaxUint64}
 }
 
 // key returns the part of e that stays the same while the indexer processes more ads, for use as a map key.
@@ -70,9 +84,14 @@ func (k Known) Has(own, other End) bool {
 	return k == nil || other.Ad == "" || own.Ad == other.Ad || own.Ad == other.Passed || tookOverThere || k[other.key()]
 }
 
+// HasBeyond reports whether the indexer that k belongs to has processed the ad other.Beyond, if there is one.
+func (k Known) HasBeyond(own, other End) bool {
+	return own.Beyond == other.Beyond || k.Has(own, other.beyond())
+}
+
 // HasPassed reports whether the checkpoint of the indexer that k belongs to has passed all that another indexer has processed. It is
 // asked only if the heights suggest otherwise, and the first indexer has left a branch.
-func (k Known) HasPassed(other End) bool { return other.Passed != "" && k[other] }
+func (k Known) HasPassed(other End) bool { return other.Passed != "" && k[other.WithBeyond("")] }
 
 // HasPassedAny reports whether HasPassed is true for some End.
 func (k Known) HasPassedAny() bool {
@@ -104,6 +123,19 @@ func (q Question) asksForContent() bool { return !q.Unasked && !q.Holder }
 // answer then also says whether its checkpoint has passed the other's. A restart can invalidate that, so it is never reused.
 func (q Question) mayBeShortened() bool {
 	return len(q.Parts) > 0 && !q.Unasked && q.Own.Height <= q.Other.Height && q.Own.Passed != q.Other.Passed
+}
+
+// expand returns the questions, with a separate one for each ad in End.Beyond.
+func expand(questions []Question) []Question {
+	all := make([]Question, 0, len(questions))
+	for _, q := range questions {
+		if q.Other.Beyond != "" {
+			all = append(all, Question{Own: q.Own, Other: q.Other.beyond(), Unasked: q.Unasked, Holder: q.Holder})
+			q.Other.Beyond = ""
+		}
+		all = append(all, q)
+	}
+	return all
 }
 
 // Witness is an indexer that can be queried about ads.
@@ -139,7 +171,7 @@ const (
 func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known, error) {
 	known := make(Known)
 	var open []Question
-	for _, q := range questions {
+	for _, q := range expand(questions) {
 		if q.Other.Ad == "" {
 			continue
 		}
@@ -183,7 +215,7 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 // Select returns the entries of k that the questions mention. It also reports whether a later call of Ask may learn more.
 func (k Known) Select(questions []Question) (selected Known, open bool) {
 	selected = make(Known)
-	for _, q := range questions {
+	for _, q := range expand(questions) {
 		if k[q.Other.key()] {
 			selected[q.Other.key()] = true
 		} else if q.Other.Ad != "" && q.asksForContent() {

@@ -211,7 +211,17 @@ func (c comparison) keepsUp(r *Replica) bool {
 	if r.Plain {
 		return r.Current
 	}
-	return c.applied(r)+r.Tolerance >= Progress(c.needed.CoveredPublisher) && (r.Tolerance > 0 || !c.awaitsAppliedAd(r))
+	if c.applied(r)+r.Tolerance < Progress(c.needed.CoveredPublisher) {
+		return false
+	}
+	return r.Tolerance > 0 || !c.awaitsAppliedAd(r) && !c.missesAdBeyondGap(r)
+}
+
+// missesAdBeyondGap reports whether needed has applied an advertisement beyond a gap, and r is not known to have it. Counts do not show
+// that if r has read the older advertisements that the gap hides from needed. They suffice if r has a gap too, and is no higher.
+func (c comparison) missesAdBeyondGap(r *Replica) bool {
+	sameOrder := r.End.Beyond != "" && r.Height <= c.needed.Height
+	return !sameOrder && !r.Known.HasBeyond(r.End, c.needed.End)
 }
 
 // awaitsAppliedAd reports whether one of r's pending advertisements is certain to be one that needed has applied. That is the case if
@@ -276,6 +286,8 @@ func (c comparison) objection(r *Replica) Cause {
 		return Unknown
 	case n.Compares && !n.hasCompared(r.GivenUp):
 		return Uncompared
+	case r.ingests() && c.missesAdBeyondGap(r):
+		return Behind
 	case c.hasAllItCan(r) && c.height(r) >= n.Height+n.Above:
 		return None
 	case r.Loose && r.Stalled && r.Above < n.Height+n.Above:

@@ -44,7 +44,8 @@ func ReplicasOf(c admin.Coverage, known branch.Known) []Replica {
 		p := &c.Publishers[i]
 		replicas[i] = Replica{
 			CoveredPublisher: p, Frozen: c.Frozen, Zone: c.Zone, Known: known,
-			End: branch.EndOf(c.ID, p.Ranges, p.Mark, p.Passed, p.Height), RetriedAds: p.Ahead - min(p.Above, p.Ahead),
+			End:        branch.EndOf(c.ID, p.Ranges, p.Mark, p.Passed, p.Height).WithBeyond(p.BeyondGap),
+			RetriedAds: p.Ahead - min(p.Above, p.Ahead),
 		}
 	}
 	return replicas

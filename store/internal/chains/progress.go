@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/store/internal/engine"
@@ -189,6 +190,24 @@ func NewestAd(r engine.Reader, prefix byte, pub peer.ID, afterPos, below rows.Po
 		ad = ads[0].AdRef
 	}
 	return ad, err
+}
+
+// maxSearchedAds limits the done ads that NewestApplied examines.
+const maxSearchedAds = 64
+
+// NewestApplied returns a publisher's newest applied ad above the progress mark, or cid.Undef if none of the newest done ads is applied.
+func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress) (cid.Cid, error) {
+	done, err := collectRows(engine.ScanBack, r, rows.PeerPosKey(rows.PrefixAbove, pub, w.Mark.Pos+1),
+		rows.KeyEnd(rows.PeerKey(rows.PrefixAbove, pub)), maxSearchedAds, rows.DecodeAd)
+	if err != nil {
+		return cid.Undef, err
+	}
+	for _, ad := range done {
+		if st, _, err := readAdState(s, r, ad.Ad); err != nil || st.Verdict == rows.Applied {
+			return ad.Ad, err
+		}
+	}
+	return cid.Undef, nil
 }
 
 // Top implements store.Store.Top.

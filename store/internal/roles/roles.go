@@ -142,6 +142,8 @@ type RoleState struct {
 	// AppliedAbove is the number of applied advertisements that are newer than Stand. If Uncounted returns true, the
 	// number is only an upper bound. So it is for a former owner, which sets it only if Also is not empty and AlsoHeight is 0.
 	AppliedAbove uint64
+	// BeyondGap is the newest of those advertisements. It is set only while a chain walk is unfinished.
+	BeyondGap cid.Cid
 	// Unordered is true if AppliedAbove leaves out skipped ads. Other replicas apply the ads in another order, so the counts can be
 	// compared only while the publisher is unreachable.
 	Unordered bool
@@ -257,6 +259,11 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	}
 	if request.Skipped && a.Role == rows.RoleOwner && !s.Frozen.Load() {
 		if err := st.subtractSkipped(s, r, w, request); err != nil {
+			return RoleState{}, err
+		}
+	}
+	if st.AppliedAbove > 0 && w.Scans > 0 {
+		if st.BeyondGap, err = chains.NewestApplied(s, r, a.Publisher, w); err != nil {
 			return RoleState{}, err
 		}
 	}
