@@ -2,6 +2,7 @@ package chains
 
 import (
 	"errors"
+	"math"
 	"slices"
 
 	"github.com/ipfs/go-cid"
@@ -302,12 +303,17 @@ func RevisitLeaning(t *state.Tx, retired peer.ID) error {
 }
 
 // EndRevisitBelow is called when another store has supplied all removals and updates up to the given ad, and also all content if
-// withContent is true. It drops that part of the reprocessing request, and restarts the rest. The queue must have only ads that
-// the request would queue again.
+// withContent is true. It drops that part of the reprocessing request and of its queue, and restarts the rest. Newer ads stay queued,
+// because those removals cannot concern them.
 func EndRevisitBelow(t *state.Tx, pub peer.ID, at rows.Stand, withContent bool) error {
 	w := t.Revisit(pub)
 	if rows.EmptyRevisit(w) || onlyLostAdsRemain(t.Publisher(pub)) {
 		return nil
+	}
+	if !withContent {
+		if err := skipQueuedAgain(t, pub, at.Pos); err != nil {
+			return err
+		}
 	}
 	w.Follow, w.Since, w.Until = false, rows.AdRef{}, rows.AdRef{}
 	w.Copied = w.Copied && w.Fill
@@ -316,6 +322,31 @@ func EndRevisitBelow(t *state.Tx, pub peer.ID, at rows.Stand, withContent bool) 
 	}
 	w.Walked = false
 	w.Number++
-	t.ChangeProgress(pub).Again = 0
-	return errors.Join(t.DeletePrefix(rows.PeerKey(rows.PrefixAgain, pub)), t.SetRevisit(pub, w))
+	newer, err := ListRefs(t.Batch, rows.PrefixAgain, pub, at.Pos, clampLimit(math.MaxInt32, t.Progress(pub).Again))
+	if err != nil {
+		return err
+	}
+	t.ChangeProgress(pub).Again = uint64(len(newer))
+	start, end := rows.PeerKey(rows.PrefixAgain, pub), rows.PeerPosKey(rows.PrefixAgain, pub, at.Pos+1)
+	return errors.Join(t.Batch.DeleteRange(start, end, nil), t.SetRevisit(pub, w))
+}
+
+// skipQueuedAgain records queued ads as skipped, if they are at or below a position and the store still needs their content. A queued
+// ad is pending in the ledger. If it left the queue in that state, no later walk would select it.
+func skipQueuedAgain(t *state.Tx, pub peer.ID, upTo rows.Position) error {
+	contentEnd := min(t.Stand(pub).Pos, t.StoppedAt(pub))
+	queued, err := ListRefs(t.Batch, rows.PrefixAgain, pub, contentEnd, clampLimit(math.MaxInt32, t.Progress(pub).Again))
+	if err != nil {
+		return err
+	}
+	for _, ad := range queued {
+		entry, known, err := LedgerEntry(t, pub, ad.Ad)
+		if err == nil && known && entry.Verdict == rows.Pending && ad.Pos <= upTo {
+			err = SetLedger(t, pub, ad, rows.SkippedFrozen, "", entry)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }

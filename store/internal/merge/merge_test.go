@@ -123,6 +123,55 @@ func TestMergeOfTheTailCompletesAnUnfrozenStore(t *testing.T) {
 	target.verify()
 }
 
+// The target has skipped ads during a freeze, and has queued them after it. The merge must leave each ad that it does not supply either
+// queued or skipped. Otherwise the target would never fetch that content.
+func TestMergeKeepsTheSkippedAdsThatItDoesNotSupply(t *testing.T) {
+	chain := newChain(change{add, 0}, change{add, 1}, change{add, 2}, change{add, 3}, change{add, 4})
+	queueSkipped := func(r *replica, indexes ...int) {
+		r.must(r.Unfreeze())
+		for _, i := range indexes {
+			st, _, err := r.AdState(chain[i].cid)
+			r.must(err)
+			r.must(r.AddAgain(publisher, []store.AdRef{{Ad: chain[i].cid, Prev: chain[i-1].cid, Pos: st.Pos}}, true))
+		}
+	}
+	wantVerdict := func(r *replica, index int, want store.Verdict) {
+		r.t.Helper()
+		if st, _, err := r.AdState(chain[index].cid); err != nil || st.Verdict != want {
+			r.t.Errorf("ad %d: got %v, %v; want %v", index, st.Verdict, err, want)
+		}
+	}
+	newPair := func(t *testing.T) (source, target *replica) {
+		source, target = newReplica(t, chain), newReplica(t, chain)
+		source.syncTo(2)
+		target.syncTo(0)
+		target.must(target.Freeze(testTime))
+		target.syncTo(1)
+		return source, target
+	}
+
+	t.Run("newer than the source's checkpoint", func(t *testing.T) {
+		source, target := newPair(t)
+		target.walk(4, 1)
+		target.applyPending(func() bool { return true })
+		queueSkipped(target, 4, 1)
+
+		target.merge(source, true)
+		wantVerdict(target, 1, store.Applied)
+		wantVerdict(target, 4, store.Pending)
+		target.verify()
+	})
+	t.Run("frozen again", func(t *testing.T) {
+		source, target := newPair(t)
+		queueSkipped(target, 1)
+		target.must(target.Freeze(testTime))
+
+		target.merge(source, true)
+		wantVerdict(target, 1, store.SkippedFrozen)
+		target.verify()
+	})
+}
+
 func TestMergeLeavesDifferentBranchesAlone(t *testing.T) {
 	older := newChain(change{add, 0}, change{add, 1})
 	newer := append(slices.Clone(older[:1]), testAd{change: change{remove, 0}, cid: cidOf("other branch")})

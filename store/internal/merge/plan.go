@@ -20,7 +20,8 @@ import (
 const (
 	// batchSize is the number of ads or records in one transaction.
 	batchSize = 256
-	// maxRejected limits the rejected ads that a catch-up passes, because one transaction records them all.
+	// maxRejected limits the rejected ads that a catch-up passes, because one transaction records them all. It also limits the ads
+	// that are queued for reprocessing in a target that accepts no content.
 	maxRejected = 1 << 16
 )
 
@@ -230,6 +231,8 @@ func (p *plan) catchUpObstacle() string {
 		// The target would not remember the removals that it passes, so a queued ad could bring back removed content.
 		p.before.Progress.Again > 0 && (request.All || !request.Skipped && !request.Follow):
 		return reprocessing
+	case !p.expected.Takes && p.before.Progress.Again > maxRejected:
+		return tooLarge
 	}
 	for _, name := range p.before.Runs.LeftNames() {
 		if !p.sourceHas(name) && !name.IsUnserved() {

@@ -103,9 +103,20 @@ func doneAbove(t *state.Tx, pub peer.ID) (ads []cid.Cid, err error) {
 	if t.Stand(pub).Pos < mark.Pos {
 		return []cid.Cid{mark.Ad, cmp.Or(newest.Ad, mark.Ad)}, nil
 	}
-	oldest, err := chains.ListRefs(t.Batch, rows.PrefixAbove, pub, mark.Pos, 1)
-	if err != nil || len(oldest) == 0 {
+	limit := 1
+	if t.Revisit(pub).Skipped {
+		limit = maxCountedAds // some of the ads may have no content here
+	}
+	done, err := chains.ListRefs(t.Batch, rows.PrefixAbove, pub, mark.Pos, limit)
+	if err != nil {
 		return nil, err
 	}
-	return []cid.Cid{oldest[0].Ad, newest.Ad}, nil
+	for n, ref := range done {
+		entry, known, err := chains.LedgerEntry(t, pub, ref.Ad)
+		skipped := known && (entry.Verdict == rows.SkippedFrozen || entry.Verdict == rows.Pending)
+		if err != nil || !skipped || n+1 == limit {
+			return []cid.Cid{ref.Ad, newest.Ad}, err
+		}
+	}
+	return nil, nil
 }
