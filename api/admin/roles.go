@@ -318,6 +318,8 @@ type CoveredPublisher struct {
 	Unsure    bool   `json:",omitzero"`
 	// Ahead is the number of ads beyond Height that the indexer has read, whether or not it has their content.
 	Ahead uint64 `json:",omitzero"`
+	// Walking is true if the indexer has yet to read a part of the chain. Ahead may then omit the oldest ads beyond Height.
+	Walking bool `json:",omitzero"`
 	// Passed is the newest ad that the indexer has read without storing its content. It is set only if that ad is newer
 	// than Mark.
 	Passed string `json:",omitempty"`

@@ -19,6 +19,9 @@ import (
 //   - Another backend has read further while this one was away, and it has not caught up since. The pool does not wait for
 //     an unresponsive backend before it reports a removal. A backend also was away if it has restarted or is new.
 //
+// A backend reads a chain from the newest advertisement backward, so it can have read many and still miss an old removal. One that is
+// stale or was away therefore stays stale while it reads, if another backend's checkpoint is higher.
+//
 // A backend on a branch that another has left has read less than that backend, whatever their heights.
 
 type lagKey struct {
@@ -55,7 +58,10 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 			if h.wasAway || current.isCatchingUp(now) {
 				other = furthest[own.Publisher] // the backend that applied a removal in the meantime may have failed since
 			}
-			if other == nil || !passed[key] && !holdings.MayMissRemovals(own, other) {
+			justAway := h.wasAway || !known && now.Sub(h.lastAway) < holdings.ReturnedFor
+			wasStale := known && !now.Before(current.due)
+			readsOlderAds := (justAway || wasStale) && isWalkingBelow(own, all, passed)
+			if other == nil || !passed[key] && !holdings.MayMissRemovals(own, other) && !readsOlderAds {
 				continue
 			}
 			ads := holdings.Walked(other)
@@ -65,11 +71,11 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 			// A backend that returns may only have been cut off from this frontend, so its lead can be old.
 			returned := furthestReturned[own.Publisher]
 			// The other reports can be a few seconds old, so a later round may be the first to show what the backend has missed.
-			if h.wasAway || !known && now.Sub(h.lastAway) < holdings.ReturnedFor {
+			if justAway {
 				current = lag{ads: ads, due: now, away: now}
 			} else if h.wasUnwritable || returned != nil && holdings.MayMissRemovals(own, returned) {
 				current.ads, current.due = ads, now
-			} else if !known || holdings.Walked(own) >= current.ads {
+			} else if !known || holdings.Walked(own) >= current.ads && !readsOlderAds {
 				current = lag{ads: ads, due: now.Add(holdings.StaleAfter)}
 			}
 			lags[key] = current
@@ -79,6 +85,17 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 		}
 	}
 	return lags, behind
+}
+
+// isWalkingBelow reports whether a replica has yet to read a part of its chain, and another backend's checkpoint is higher. It ignores
+// the passed replicas.
+func isWalkingBelow(own *admin.CoveredPublisher, all []Holdings, passed map[lagKey]bool) bool {
+	isHigher := func(p admin.CoveredPublisher) bool {
+		return p.Publisher == own.Publisher && p.Height > own.Height && p.Mark != own.Mark
+	}
+	return own.Walking && slices.ContainsFunc(all, func(h Holdings) bool {
+		return !passed[lagKey{h.Backend, own.Publisher}] && slices.ContainsFunc(h.Coverage.Publishers, isHigher)
+	})
 }
 
 // findStale returns the names of the stale backends in sorted order.

@@ -21,6 +21,7 @@ func TestLagsFindStaleBackends(t *testing.T) {
 	equal := round{a: "p[..]@1", b: "p[..]@1"}
 	silent := func(b *Holdings) { b.silent = true }
 	restarted := func(b *Holdings) { b.process = "new" }
+	walking := func(b *Holdings) { b.Coverage.Publishers[0].Walking, b.Coverage.Publishers[0].Ahead = true, 2 }
 	for name, rounds := range map[string][]round{
 		"stuck": {
 			equal,
@@ -41,6 +42,14 @@ func TestLagsFindStaleBackends(t *testing.T) {
 			{a: "p[..]@3", b: "p[..]@2", want: "b"},
 			{a: "p[..]@4", b: "p[..]@3"},
 		},
+		"returns, and reads newer ads first": {
+			equal,
+			{a: "p[..]@3", b: "p[..]@1", change: silent, want: "b"},
+			{a: "p[..]@3", b: "p[..]@1", change: walking, want: "b"},
+			{after: wait, a: "p[..]@3", b: "p[..]@1", change: walking, want: "b"},
+			{a: "p[..]@5", b: "p[..]@5"},
+		},
+		"reads newer ads first, but was not away": {equal, {a: "p[..]@3", b: "p[..]@1", change: walking}},
 		"the other returns with more": {
 			equal,
 			{a: "p[..]@1", b: "p[..]@1", change: silent},
