@@ -156,11 +156,12 @@ func (w *world) forgetVolatile() {
 }
 
 // excuseOnlyCopies is called when an indexer's data is destroyed. It marks a record as excused unless another undamaged indexer is
-// known to have it. An indexer that has only just started does not count, because frontends still treat it as down.
+// known to have it. An indexer that has only just started does not count, because frontends still treat it as down. Neither does one
+// that an operator has deleted from the pool file.
 func (w *world) excuseOnlyCopies(destroyed *machine) {
 	sound := func(m *machine) bool {
 		return m != destroyed && m.cloneOf == nil && !m.damaged && m.proc.disk.State() != simdisk.Stalled &&
-			time.Since(m.proc.started) > invisibleAfter
+			time.Since(m.proc.started) > invisibleAfter && !(m.unlisted && w.shape.poolFile)
 	}
 	for _, r := range w.records {
 		if !slices.ContainsFunc(w.holders(r), sound) {
