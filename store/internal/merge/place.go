@@ -22,6 +22,8 @@ type step struct {
 	own   rows.Verdict // its outcome at the target; 0 if the target has not read it
 	// pos is its position at the target. It is 0 if the target does not know the ad, and no position fits.
 	pos rows.Position
+	// reserve is the number of positions that must stay free below it, for older ads that have no step.
+	reserve rows.Position
 }
 
 // layout describes the positions that the target uses.
@@ -94,7 +96,7 @@ func (l layout) place(steps []step, base rows.Position) (complete bool) {
 			before = newer[0].Pos
 		}
 		// Only the lower half of the free positions is used, because a walk would use the highest ones.
-		room, gap := (before-after)/2, rows.Position(1)
+		room, gap := (before-after)/2, piece[0].reserve+1
 		if piece[0].Gap {
 			gap = room / (gapsLeft + 1)
 			gapsLeft--

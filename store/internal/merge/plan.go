@@ -265,6 +265,10 @@ func (m *merge) planCatchUp(p *plan) error {
 		}
 	}
 	checkpoint := passed[len(passed)-1:]
+	if !p.expected.Takes {
+		// The target skips the passed ads. The walk that later fetches them needs a position for each, above the current mark.
+		checkpoint[0].reserve = rows.Position(len(passed))
+	}
 	p.layout.place(checkpoint, newestKnown)
 	pos := checkpoint[0].pos
 	onlyHere := func(row tailRow) bool { return !row.gap && row.Pos <= pos && !shared[row.Pos] }
