@@ -59,16 +59,17 @@ func closeRole(t *state.Tx, a rows.Assignment, at time.Time) (_ rows.Assignment,
 		return a, err
 	}
 	a = a.Ended(a.Stop)
+	if err := t.Assign(a); err != nil {
+		return a, err
+	}
 	// The store will ingest no more content from this publisher, so cancel any request to fetch skipped ads or to
 	// backfill. Keep a request that only applies removals and updates (Revisit.Follow).
 	if w := t.Revisit(pub); !rows.EmptyRevisit(w) {
 		w.Skipped, w.Fill, w.Copied, w.Walked, w.Floor, w.Top = false, false, w.Copied && w.Follow, false, rows.Stand{}, rows.AdRef{}
 		w.Number++
-		if err := t.SetRevisit(pub, w); err != nil {
-			return a, err
-		}
+		return a, t.SetRevisit(pub, w)
 	}
-	return a, t.Assign(a)
+	return a, nil
 }
 
 // noteAbove updates Assignment.Above when the store freezes or unfreezes, if the store owns the publisher. On a freeze,

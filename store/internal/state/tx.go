@@ -3,6 +3,7 @@ package state
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -158,7 +159,13 @@ func (t *Tx) SetPublisherAddrs(pub peer.ID, addrs []string) error {
 func (t *Tx) Revisit(pub peer.ID) rows.Revisit { return t.Publisher(pub).Revisit }
 
 // SetRevisit writes a publisher's reprocessing request, or deletes it if w is empty.
+//
+// If the reported progress thereby passes skipped ads, SetRevisit also updates the time of the mark. A pool measures from that time how
+// long the store has had their content.
 func (t *Tx) SetRevisit(pub peer.ID, w rows.Revisit) error {
+	if t.Takes(pub) && rows.StandOf(t.Progress(pub), w).Pos > t.Stand(pub).Pos {
+		t.ChangeProgress(pub).MarkTime = time.Now()
+	}
 	empty := rows.EmptyRevisit(w)
 	if empty {
 		w = rows.Revisit{}
