@@ -210,7 +210,13 @@ func (w *world) skipUnavailable(p *publisher) {
 			}
 			if restricted && only != m.addr {
 				w.locked(func() { p.skipped = true })
-				w.logResult(m, m.admin().Skip(w.ctx, p.id, a.cid, "the publisher has lost it"))
+				skip := func() error { return m.admin().Skip(w.ctx, p.id, a.cid, "the publisher has lost it") }
+				err := skip()
+				if errors.Is(err, admin.ErrBusy) && strings.Contains(err.Error(), "has skipped the content") {
+					// A holder is ahead, and has no content to merge. The operator confirms the skip, as the refusal suggests.
+					err = skip()
+				}
+				w.logResult(m, err)
 			}
 		}
 	}
