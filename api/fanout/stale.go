@@ -157,7 +157,8 @@ func furthestWalks(all []Holdings, passed map[lagKey]bool) map[peer.ID]*admin.Co
 	return furthest
 }
 
-// dispensableStale returns the names of as many stale backends as lookups can do without.
+// dispensableStale returns the names of as many stale backends as lookups can do without. A backend that is stale for one publisher
+// can be the only current replica of another, so it is not left out if another stale backend is then queried without a replacement.
 func (c *coverage) dispensableStale(all []*link, now time.Time) (dispensable []string) {
 	if len(c.stale) == 0 {
 		return nil
@@ -170,7 +171,7 @@ func (c *coverage) dispensableStale(all []*link, now time.Time) (dispensable []s
 	}
 	for _, name := range c.stale {
 		trial := sortedUnion(absent, dispensable, []string{name})
-		if len(trial) < len(all) && c.completeWithout(trial, now) {
+		if len(trial) < len(all) && c.completeWithout(trial, now) && !c.isNeededAsReplacement(name, trial) {
 			dispensable = append(dispensable, name)
 		}
 	}

@@ -1,6 +1,7 @@
 package fanout
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -82,5 +83,45 @@ func TestLagsFindStaleBackends(t *testing.T) {
 				t.Errorf("%s, round %d: got the stale backends %q, want %q", name, n, got, r.want)
 			}
 		}
+	}
+}
+
+// TestLookupQueriesAStaleBackendThatReplacesAnother has two stale backends, of which lookups can leave out only one. Backend b is behind
+// on p, and c is behind on q. Only b can confirm the results of c for q, so b must not be the one that is left out.
+func TestLookupQueriesAStaleBackendThatReplacesAnother(t *testing.T) {
+	const record = "q/context/metadata"
+	for _, c := range []struct {
+		name string
+		atB  []string // the results of b; c always returns the record
+		want []string
+	}{
+		{name: "both have the record", atB: []string{record}, want: []string{record}},
+		{name: "b has removed the record"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := New(Config{Backends: []Backend{
+				{Name: "a", Finder: &actor{}}, {Name: "b", Finder: &actor{steps: c.atB}}, {Name: "c", Finder: &actor{steps: []string{record}}},
+			}})
+			now := time.Now()
+			all := []Holdings{replica("a", now, "p[..]@1"), replica("b", now, "p[..]@1 q[..]@1"), replica("c", now, "q[..]@1")}
+			qAtB, qAtC := &all[1].Coverage.Publishers[1], &all[2].Coverage.Publishers[0]
+			qAtB.Publisher, qAtC.Publisher = peerNamed("q"), peerNamed("q") // the provider of the record
+			all[0].Coverage.Publishers[0].Ahead, qAtB.Ahead = 1, 1
+			f.SetHoldings(all)
+			if got := strings.Join(f.coverage.Load().stale, " "); got != "b c" {
+				t.Fatalf("got the stale backends %q, want b and c", got)
+			}
+
+			var got []string
+			for r, err := range f.Find(t.Context(), mh) {
+				if err != nil {
+					t.Fatalf("got %v, want a complete answer", err)
+				}
+				got = append(got, formatResult(r))
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("got %q, want %q", got, c.want)
+			}
+		})
 	}
 }

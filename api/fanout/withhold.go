@@ -40,12 +40,11 @@ type replacement struct {
 
 // holdsWithout reports whether the stale replica can be replaced even without the named backends. The receiver may be nil.
 func (r *replacement) holdsWithout(absent []string) bool {
-	if r == nil {
-		return false
-	}
-	if r.catchingUp {
-		return true
-	}
+	return r != nil && (r.catchingUp || r.isCompleteWithout(absent))
+}
+
+// isCompleteWithout reports whether the current replicas have all the content of the stale one, even without the named backends.
+func (r *replacement) isCompleteWithout(absent []string) bool {
 	var responding []holdings.Replica
 	for _, h := range r.current {
 		if !slices.Contains(absent, h.backend) {
@@ -79,6 +78,23 @@ func (c *contents) findReplacements(all []Holdings, now time.Time) map[lagKey]*r
 		}
 	}
 	return replacements
+}
+
+// isNeededAsReplacement reports whether lookups that leave out the absent backends would need the named one, which is among them, to
+// decide about the suspect results of a backend that they do query.
+func (c *coverage) isNeededAsReplacement(name string, absent []string) bool {
+	isNamed := func(h holding) bool { return h.backend == name }
+	for _, shard := range c.shards {
+		if shard == nil {
+			continue
+		}
+		for key, r := range shard.replacements {
+			if !slices.Contains(absent, key.backend) && slices.ContainsFunc(r.current, isNamed) && !r.isCompleteWithout(absent) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // unknownBackends returns the value of coverage.unknown.
