@@ -71,7 +71,17 @@ func (o *observed) untilHealthy() {
 			o.t.Errorf("signpost health of %s, where nothing is wrong: status %d\n%s%s", name, r.code, r.stdout, r.stderr)
 		}
 	}
-	o.healthy = scrape(o.t, o.daemons)
+	// For a moment after its start, a pool has no condition but would not survive a failure, because its indexers have only just joined.
+	// The alert rules would see that moment as lasting for the whole baseline.
+	eventually(o.t, "the metrics show a healthy pool", func() error {
+		o.healthy = scrape(o.t, o.daemons)
+		for series, value := range o.healthy {
+			if strings.HasPrefix(series, "signpost_assigner_survives_indexer_loss{") && value == 0 {
+				return fmt.Errorf("%s is 0", series)
+			}
+		}
+		return nil
+	})
 }
 
 // exitOf maps a severity to the exit code of "signpost health".
