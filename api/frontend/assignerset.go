@@ -44,6 +44,7 @@ type assignerSet struct {
 	urls          func() []string           // returns the URLs of the configured assigners
 
 	saved []assigners.Assigner // the content of the file; used only by the discover method
+	began time.Time            // when the run method began to send reports
 
 	mu         sync.Mutex
 	configured []*assignerLink // the goroutine that discovers assigners writes it, and may therefore read it without mu
@@ -90,6 +91,7 @@ func (s *assignerSet) pollNew(ctx context.Context) {
 
 // run polls and discovers assigners until ctx ends.
 func (s *assignerSet) run(ctx context.Context) error {
+	s.began = time.Now()
 	var loops sync.WaitGroup
 	loops.Go(func() { s.relayMembers(ctx) })
 	for wait.For(ctx, 0) {
@@ -126,7 +128,9 @@ func (s *assignerSet) start(ctx context.Context, a *assignerLink, loops *sync.Wa
 	ctx, a.stop = context.WithCancel(ctx)
 	loops.Go(func() {
 		for range wait.Ticks(ctx, pollInterval) {
-			s.pollPool(ctx, a, s.report().String())
+			report := s.report()
+			report.Age = time.Since(s.began)
+			s.pollPool(ctx, a, report.String())
 		}
 	})
 	loops.Go(func() {

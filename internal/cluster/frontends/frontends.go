@@ -63,7 +63,7 @@ type Reports struct {
 
 type entry struct {
 	Report
-	first, last time.Time                 // times of the first and the last report
+	first, last time.Time                 // when the first report was sent, and when the last one arrived
 	since       map[health.Code]time.Time // when each health code in the report appeared
 }
 
@@ -101,7 +101,7 @@ func (rs *Reports) Add(r *http.Request, now time.Time) {
 	if !was && !rs.makeRoom(now) {
 		return
 	}
-	e := entry{Report: report, first: cmp.Or(old.first, now), last: now, since: make(map[health.Code]time.Time)}
+	e := entry{Report: report, first: cmp.Or(old.first, now.Add(-report.Age)), last: now, since: make(map[health.Code]time.Time)}
 	for _, code := range report.Codes {
 		e.since[code] = cmp.Or(old.since[code], now)
 	}
@@ -136,8 +136,9 @@ func (rs *Reports) makeRoom(now time.Time) bool {
 // prune drops expired entries. It also drops a dead frontend that has been replaced, as when Kubernetes starts a pod
 // at a new address.
 //
-// A running frontend is considered the replacement if it first reported after the dead frontend's last report, and was
-// still reporting more than downAfter after that last report. Each frontend replaces at most one other.
+// A running frontend is considered the replacement if it began to report after the dead frontend's last report, and was
+// still reporting more than downAfter after that last report. Each frontend replaces at most one other. The arrival of the
+// first report would not do, because all frontends are new to an assigner that has just started.
 func (rs *Reports) prune(now time.Time) {
 	for address, e := range rs.known {
 		silent := now.Sub(e.last)

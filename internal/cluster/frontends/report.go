@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/signpost-index/signpost/api/health"
 )
@@ -18,6 +19,7 @@ import (
 //	lookups=12.5/0.042            lookups per second, and their p99 latency in seconds
 //	backend-down                  a health code that is present
 //	id=aB3xY9kQ                   identifies the process, which reports every second and announces its shutdown
+//	age=3600                      the seconds since the process began to send reports
 //	stopped                       the announcement of a clean shutdown
 //	failed=0.3/0.01               the shares of failed and of partial lookups
 //	ix=1c291ca3/9.5/0.002/0/ok    one indexer: the hash of its find URL, lookups per second, p99, failed share, state
@@ -65,7 +67,9 @@ type Report struct {
 	Port string
 	// ID identifies the process. It is empty for frontends of older releases, which report every 10 seconds and do not
 	// announce their shutdown.
-	ID                        string
+	ID string
+	// Age is the time since the process began to send reports, whether or not they arrived. It is 0 if unknown.
+	Age                       time.Duration
 	Stopped                   bool
 	Codes                     []health.Code
 	PerSecond, Seconds99      float64
@@ -91,6 +95,9 @@ func (r Report) String() string {
 	}
 	if r.ID != "" {
 		words = append(words, "id="+r.ID)
+	}
+	if r.Age >= time.Second {
+		words = append(words, fmt.Sprintf("age=%d", r.Age/time.Second))
 	}
 	if r.Stopped {
 		words = append(words, "stopped")
@@ -124,7 +131,7 @@ func parseReport(value string) (Report, bool) {
 }
 
 func (r *Report) parseWord(word string) {
-	const limit = 1e9 // upper bound of rates and latencies
+	const limit = 1e9 // upper bound of rates, latencies and ages
 	key, value, _ := strings.Cut(word, "=")
 	parts := strings.Split(value, "/")
 	switch key {
@@ -138,6 +145,10 @@ func (r *Report) parseWord(word string) {
 		}
 	case "id":
 		r.ID = strings.Clone(value[:min(len(value), maxID)])
+	case "age":
+		if n := parseNumbers(parts, limit); n != nil {
+			r.Age = time.Duration(n[0]) * time.Second
+		}
 	case "stopped":
 		r.Stopped = true
 	case "ix":
