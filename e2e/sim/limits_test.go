@@ -277,6 +277,7 @@ func (w *world) isCutFromAnIndexer(from *machine) bool {
 type isolation struct {
 	start, end time.Time
 	members    []*machine // the machines that were members at the start
+	unreached  []*machine // the running indexers that the frontend could not reach at the start
 }
 
 // noteIsolation records whether a step has started or ended the isolation of a frontend. The caller must hold world.mu.
@@ -285,16 +286,20 @@ func (f *machine) noteIsolation() {
 	switch isolated := f.isIsolated(); {
 	case isolated && !lasts:
 		members := slices.DeleteFunc(slices.Clone(f.w.machines), func(m *machine) bool { return !m.member })
-		f.isolation = isolation{start: time.Now(), members: members}
-	case !isolated && lasts && !f.isCutFromAnAssigner() && !f.cannotDiscoverMember():
+		unreached := slices.DeleteFunc(f.w.running(indexerKind), f.reaches)
+		f.isolation = isolation{start: time.Now(), members: members, unreached: unreached}
+	case !isolated && lasts && !f.isCutFromAnAssigner() && !f.cannotCatchUp():
 		f.isolation.end = time.Now()
 	}
 }
 
-// cannotDiscoverMember reports whether an indexer has joined during the frontend's isolation, and no assigner is running to list it.
-func (f *machine) cannotDiscoverMember() bool {
+// cannotCatchUp reports whether no running daemon can tell the frontend what it has missed during its isolation. That is the case if no
+// assigner is running, and an indexer has joined during the isolation, or has stopped since the frontend last reached it.
+func (f *machine) cannotCatchUp() bool {
 	isNew := func(m *machine) bool { return m.member && !slices.Contains(f.isolation.members, m) }
-	return len(f.w.running(assignerKind)) == 0 && slices.ContainsFunc(f.w.machines, isNew)
+	isStopped := func(m *machine) bool { return m.proc == nil }
+	return len(f.w.running(assignerKind)) == 0 &&
+		(slices.ContainsFunc(f.w.machines, isNew) || slices.ContainsFunc(f.isolation.unreached, isStopped))
 }
 
 // noteReachedAssigners records the running assigners that the frontend can reach. The caller must hold world.mu.
@@ -328,13 +333,15 @@ func (f *machine) isCutFromAnAssigner() bool {
 // those assigners.
 func (f *machine) isIsolated() bool {
 	w := f.w
-	reaches := func(from, to *machine) bool {
-		return !from.hung && !to.hung && !w.net.IsCut(simnet.Link{From: from.addr, To: to.addr})
-	}
 	return slices.ContainsFunc(w.running(indexerKind), func(ix *machine) bool {
-		relays := slices.DeleteFunc(w.running(assignerKind), func(a *machine) bool { return !reaches(a, ix) })
-		return !reaches(f, ix) && len(relays) > 0 && !slices.ContainsFunc(relays, func(a *machine) bool { return reaches(f, a) })
+		relays := slices.DeleteFunc(w.running(assignerKind), func(a *machine) bool { return !a.reaches(ix) })
+		return !f.reaches(ix) && len(relays) > 0 && !slices.ContainsFunc(relays, f.reaches)
 	})
+}
+
+// reaches reports whether neither machine hangs, and the network carries m's requests to the other.
+func (m *machine) reaches(other *machine) bool {
+	return !m.hung && !other.hung && !m.w.net.IsCut(simnet.Link{From: m.addr, To: other.addr})
 }
 
 // missedReportOf reports whether isolation may have kept the frontend from learning of an advertisement. That is the case if the pool
