@@ -11,6 +11,7 @@ import (
 
 	"github.com/signpost-index/signpost/ingest/ipnisync/ipnihttp"
 	"github.com/signpost-index/signpost/ingest/schema"
+	"github.com/signpost-index/signpost/internal/rejected"
 )
 
 // entriesCursor is a position between two chunks of an ad's entries.
@@ -80,7 +81,7 @@ func (l *lane) fetchChunk(ctx context.Context, at entriesCursor, put putFunc) (b
 		l.entries = nil
 		l.releaseCPU()
 		if block, err = l.entryBlock(ctx, at.next); err != nil {
-			return behind, fmt.Errorf("entries: %w", err)
+			return behind, fmt.Errorf(rejected.Entries+"%w", err)
 		}
 	}
 	defer block.Release()

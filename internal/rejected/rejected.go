@@ -31,6 +31,9 @@ const (
 	Skipped = "skipped on request: "
 )
 
+// Entries is part of the stored reason of a failure that concerns an advertisement's entries, and not the advertisement itself.
+const Entries = "entries: "
+
 // WasGivenUp reports whether a stored reason starts with GivenUp or Skipped. The advertisement may be valid.
 func WasGivenUp(reason string) bool {
 	return strings.HasPrefix(reason, GivenUp) || strings.HasPrefix(reason, Skipped)

@@ -13,6 +13,7 @@ import (
 	"math"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/rejected"
 	"github.com/signpost-index/signpost/store"
 	"github.com/signpost-index/signpost/store/postings"
 )
@@ -246,7 +248,13 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 		if p.ChainPart, ok, err = bulk.Of(h.Store).PartTo(p.Publisher, p.Top, p.Since.Ad, p.OnlyLeft); err != nil {
 			return a, err
 		}
-		if !ok || mustCatchUpFirst(p) {
+		if ok && mustCatchUpFirst(p) {
+			if ok, err = h.hasAllRemovalsUpTo(p.Publisher, p.Since.Ad); err != nil {
+				return a, err
+			}
+			p.Behind = !ok
+		}
+		if !ok {
 			noteEmpty()
 			continue
 		}
@@ -271,6 +279,34 @@ const unservedPrefix = "gone"
 func mustCatchUpFirst(p Part) bool {
 	isOther := func(name [16]byte) bool { return !bytes.HasPrefix(name[:], []byte(unservedPrefix)) }
 	return p.OnlyLeft && p.Behind && len(p.LeftNames) > 0 && !slices.ContainsFunc(p.LeftNames, isOther)
+}
+
+// maxUnfetched limits the pending advertisements that hasAllRemovalsUpTo examines.
+const maxUnfetched = 1024
+
+// hasAllRemovalsUpTo reports whether the source has missed no removal up to the given advertisement, although its checkpoint is lower.
+// That is the case if the checkpoint is stuck only at entries that it cannot fetch. Such a source may never reach the target's checkpoint.
+func (h *Handler) hasAllRemovalsUpTo(publisher peer.ID, ad cid.Cid) (bool, error) {
+	state, known, err := h.Store.AdState(ad)
+	if err != nil || !known || state.Publisher != publisher || state.Verdict == store.Pending {
+		return false, err
+	}
+	role, _, err := h.Store.RoleState(publisher)
+	if err != nil || role.Walks > 0 {
+		return false, err
+	}
+	request, _, err := h.Store.Revisit(publisher)
+	if err != nil || request.Follow {
+		return false, err
+	}
+	pending, err := h.Store.Backlog(publisher, 0, maxUnfetched)
+	if err != nil || len(pending) == maxUnfetched {
+		return false, err
+	}
+	mayBeRemoval := func(p store.PendingAd) bool {
+		return p.Pos <= state.Pos && !strings.Contains(p.Trouble.Reason, rejected.Entries)
+	}
+	return !slices.ContainsFunc(pending, mayBeRemoval), nil
 }
 
 // sendRecords sends the records of one pass and adds their IDs to ids. It returns the first record ID after the pass,
