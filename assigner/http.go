@@ -232,7 +232,7 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 				p := admin.CoveredPublisher{
 					Publisher: r.Publisher, Role: r.Role, Ranges: r.Ranges, Mark: r.Mark, Height: r.Height, Top: r.Top, Passed: r.Passed,
 					More: r.Unsure || !f.Frozen && (r.Gaps > 0 || r.Pending > 0), OffChain: r.OffChain, OffChainParts: r.OffChainParts,
-					Above: r.Above, BeyondGap: r.BeyondGap, Unsure: r.Unsure,
+					Above: r.Above, AboveHeight: r.AboveHeight, BeyondGap: r.BeyondGap, Unsure: r.Unsure,
 				}
 				if r.Role == admin.RoleHolder {
 					p.Compared = r.Compared

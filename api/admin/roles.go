@@ -64,6 +64,9 @@ type PublisherRole struct {
 	Above uint64 `json:",omitzero"`
 	// BeyondGap is the newest of those ads, if the indexer has yet to read a part of the chain. The height of that ad is then unknown.
 	BeyondGap string `json:",omitempty"`
+	// AboveHeight is the height of the newest of those ads, or 0 if it is unknown. It exceeds Height plus Above by the number of older
+	// ads that are still pending.
+	AboveHeight uint64 `json:",omitzero"`
 	// LeftOut is the number of ads whose content an owner has skipped while frozen. A frozen owner still reads new ads:
 	// Passed is the newest ad that it has read, and PassedHeight is the height of that ad.
 	LeftOut      int    `json:",omitzero"`
@@ -312,10 +315,11 @@ type CoveredPublisher struct {
 	Top  uint64   `json:",omitzero"`
 	Gaps []string `json:",omitempty"`
 	More bool     `json:",omitzero"`
-	// Above, BeyondGap and Unsure are the same as in PublisherRole.
-	Above     uint64 `json:",omitzero"`
-	BeyondGap string `json:",omitempty"`
-	Unsure    bool   `json:",omitzero"`
+	// Above, AboveHeight, BeyondGap and Unsure are the same as in PublisherRole.
+	Above       uint64 `json:",omitzero"`
+	AboveHeight uint64 `json:",omitzero"`
+	BeyondGap   string `json:",omitempty"`
+	Unsure      bool   `json:",omitzero"`
 	// Ahead is the number of ads beyond Height that the indexer has read, whether or not it has their content.
 	Ahead uint64 `json:",omitzero"`
 	// Walking is true if the indexer has yet to read a part of the chain. Ahead may then omit the oldest ads beyond Height.

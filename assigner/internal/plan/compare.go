@@ -19,7 +19,8 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 		Publisher: r.Publisher, Role: r.Role, Continued: r.Continued, Ranges: r.Ranges, LeansOn: r.LeansOn,
 		Height: r.Height, Top: r.Top, Unsure: r.Unsure || noRolesAPI && r.Mark != "", Mark: r.Mark, passed: r.Passed,
 		Current: r.Mark != "" && r.Pending == 0 && r.Gaps == 0 && !r.Unsure,
-		Above:   r.Above, beyondGap: r.BeyondGap, Loose: r.Mark == "" && r.Multihashes > 0, Pending: r.Pending,
+		Above:   r.Above, aboveHeight: r.AboveHeight, beyondGap: r.BeyondGap,
+		Loose: r.Mark == "" && r.Multihashes > 0, Pending: r.Pending,
 		OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 		Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
 		GivenUp: r.GivenUp, Retried: r.Retried, Compared: r.Compared, Stalled: r.Obstacles.Unreachable, stranded: r.Stranded,
@@ -36,7 +37,7 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 		CoveredPublisher: &admin.CoveredPublisher{
 			Publisher: h.Publisher, Role: h.Role, Ranges: h.Ranges, Mark: h.Mark, Height: h.Height, Top: h.Top,
 			Above: h.Above, Unsure: h.Unsure, Passed: h.passed, OffChain: h.OffChain, OffChainParts: h.OffChainParts,
-			Retried: h.Retried, Compared: h.Compared,
+			AboveHeight: h.aboveHeight, Retried: h.Retried, Compared: h.Compared,
 		},
 		Frozen: ix.Frozen, Rough: true, End: branch.End{Indexer: ix.ID}, Zone: ix.Zone,
 		Unavailable: !ix.Reachable, Damaged: ix.Damaged, Leaving: ix.Lost || ix.Draining,

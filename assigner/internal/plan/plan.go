@@ -190,9 +190,10 @@ type Held struct {
 	Stale bool
 
 	// These are the same as in admin.PublisherRole.
-	passed    string
-	beyondGap string
-	stranded  bool
+	passed      string
+	beyondGap   string
+	aboveHeight uint64
+	stranded    bool
 }
 
 // Kind is the type of a Step.

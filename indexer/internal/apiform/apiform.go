@@ -43,7 +43,7 @@ func PublisherRole(st store.RoleState, awaited bool) admin.PublisherRole {
 		LeftOut: int(st.LeftOut), Passed: CID(st.Passed.Ad), PassedHeight: st.Passed.Height,
 		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Pending: st.Pending, Gaps: st.Gaps,
 		Filling: st.Filling, Multihashes: st.Multihashes, LastError: st.LastError,
-		Awaited: awaited, Above: st.AppliedAbove, BeyondGap: CID(st.BeyondGap),
+		Awaited: awaited, Above: st.AppliedAbove, AboveHeight: st.AboveHeight, BeyondGap: CID(st.BeyondGap),
 	}
 	if len(st.Also()) > 0 {
 		role.Top = cmp.Or(st.AlsoHeight, st.Height)

@@ -128,7 +128,7 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 	p := &admin.CoveredPublisher{
 		Publisher: st.Publisher, Role: apiform.Role(st.Role), Ranges: apiform.Ranges(st.Ranges),
 		Mark: apiform.CID(st.Ad), Height: st.Height, Top: st.Top, BeyondGap: apiform.CID(st.BeyondGap),
-		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, Unsure: st.Uncounted(),
+		OffChain: st.OffChain, OffChainParts: st.OffChainParts, Above: st.AppliedAbove, AboveHeight: st.AboveHeight, Unsure: st.Uncounted(),
 		Ahead: st.Ahead, Unreachable: k.cfg.Liveness.IsFailing(st.Publisher), Hidden: k.cfg.Liveness.IsInactive(st.Publisher),
 	}
 	p.Unsure = p.Unsure || st.Unordered && !p.Unreachable

@@ -214,7 +214,14 @@ func (c comparison) keepsUp(r *Replica) bool {
 	if c.applied(r)+r.Tolerance < Progress(c.needed.CoveredPublisher) {
 		return false
 	}
-	return r.Tolerance > 0 || !c.awaitsAppliedAd(r) && !c.missesAdBeyondGap(r)
+	return r.Tolerance > 0 || !c.awaitsAppliedAd(r) && !c.missesAdBeyondGap(r) && !c.endsBelowAppliedAd(r)
+}
+
+// endsBelowAppliedAd reports whether needed has applied an advertisement that is newer than all that r has applied. Counts do not show
+// that if r has older advertisements which needed cannot fetch.
+func (c comparison) endsBelowAppliedAd(r *Replica) bool {
+	known := r.Above == 0 || r.AboveHeight > 0
+	return known && max(c.height(r), r.AboveHeight) < c.needed.AboveHeight
 }
 
 // missesAdBeyondGap reports whether needed has applied an advertisement beyond a gap, and r is not known to have it. Counts do not show
@@ -290,6 +297,8 @@ func (c comparison) objection(r *Replica) Cause {
 		return Behind
 	case c.hasAllItCan(r) && c.height(r) >= n.Height+n.Above:
 		return None
+	case r.ingests() && !r.Plain && c.endsBelowAppliedAd(r):
+		return Behind
 	case r.Loose && r.Stalled && r.Above < n.Height+n.Above:
 		return Behind // its height is 0, so comparing heights does not show the difference
 	case n.Above > 0 && r.ingests() && !r.Plain && r.Height+r.Above < n.Height+n.Above:

@@ -210,6 +210,24 @@ func NewestApplied(s *state.State, r engine.Reader, pub peer.ID, w rows.Progress
 	return cid.Undef, nil
 }
 
+// NewestDoneHeight returns the height of a publisher's newest done ad above the progress mark. It returns 0 if there is no such ad, if a
+// chain walk is unfinished, or if more than limit older ads are pending.
+func NewestDoneHeight(r engine.Reader, pub peer.ID, w rows.Progress, limit int) (uint64, error) {
+	if w.Above == 0 || w.Scans > 0 {
+		return 0, nil
+	}
+	newest, err := NewestAd(r, rows.PrefixAbove, pub, w.Mark.Pos, rows.MaxPosition)
+	if err != nil || !newest.Ad.Defined() {
+		return 0, err
+	}
+	older, err := collectRows(engine.ScanBack, r, rows.PeerPosKey(rows.PrefixPending, pub, w.Mark.Pos+1),
+		rows.PeerPosKey(rows.PrefixPending, pub, newest.Pos), limit+1, rows.DecodeAd)
+	if err != nil || len(older) > limit {
+		return 0, err
+	}
+	return w.Height + w.Above + uint64(len(older)), nil
+}
+
 // Top implements store.Store.Top.
 func (c *Store) Top(publisher peer.ID) (top rows.Position, err error) {
 	if w, ok := c.cachedProgress(publisher); ok && w.Above+w.Pending+w.Again+w.Scans == 0 {

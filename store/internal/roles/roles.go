@@ -144,6 +144,8 @@ type RoleState struct {
 	AppliedAbove uint64
 	// BeyondGap is the newest of those advertisements. It is set only while a chain walk is unfinished.
 	BeyondGap cid.Cid
+	// AboveHeight is the height of the newest of those advertisements, or 0 if it is unknown.
+	AboveHeight uint64
 	// Unordered is true if AppliedAbove leaves out skipped ads. Other replicas apply the ads in another order, so the counts can be
 	// compared only while the publisher is unreachable.
 	Unordered bool
@@ -264,6 +266,11 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	}
 	if st.AppliedAbove > 0 && w.Scans > 0 {
 		if st.BeyondGap, err = chains.NewestApplied(s, r, a.Publisher, w); err != nil {
+			return RoleState{}, err
+		}
+	}
+	if a.Role == rows.RoleOwner && !s.Frozen.Load() && !request.Skipped && !st.Behind {
+		if st.AboveHeight, err = chains.NewestDoneHeight(r, a.Publisher, w, maxCountedAds); err != nil {
 			return RoleState{}, err
 		}
 	}
