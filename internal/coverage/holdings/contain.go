@@ -225,21 +225,27 @@ func (c comparison) endsBelowAppliedAd(r *Replica) bool {
 }
 
 // missesAdBeyondGap reports whether needed has applied an advertisement beyond a gap, and r is not known to have it. Counts do not show
-// that if r has read the older advertisements that the gap hides from needed. They suffice if r has a gap too, and is no higher.
+// that if r has older advertisements that needed is missing. They suffice if r has a gap too, is no higher, and is missing the same.
 func (c comparison) missesAdBeyondGap(r *Replica) bool {
-	sameOrder := r.End.Beyond != "" && r.Height <= c.needed.Height
+	onlyNeededMisses := func(ad string) bool { return !slices.Contains(r.Gaps, ad) }
+	sameOrder := r.End.Beyond != "" && r.Height <= c.needed.Height && (c.needed.More || !slices.ContainsFunc(c.needed.Gaps, onlyNeededMisses))
 	return !sameOrder && !r.Known.HasBeyond(r.End, c.needed.End)
 }
 
 // awaitsAppliedAd reports whether one of r's pending advertisements is certain to be one that needed has applied. That is the case if
-// it is not pending at needed, and cannot be newer than everything that needed has read.
+// it is not pending at needed, and cannot be newer than everything that needed has read. If needed has yet to read sections of the chain,
+// r must have the same ones. Otherwise, the numbers of advertisements that they have read are not comparable.
 func (c comparison) awaitsAppliedAd(r *Replica) bool {
 	n := c.needed.CoveredPublisher
 	theirs := pendingAds(n)
 	if n.Role == admin.RoleHolder {
 		return false // it does not list its pending advertisements
 	}
-	if n.Above == 0 || n.More || n.Ahead == 0 || len(theirs) != len(n.Gaps) || c.height(r) >= Walked(n) {
+	if n.Above == 0 || n.More || n.Ahead == 0 || c.height(r) >= Walked(n) {
+		return false
+	}
+	unread := unreadSections(n)
+	if len(unread) > 0 && !slices.Equal(unread, unreadSections(r.CoveredPublisher)) {
 		return false
 	}
 	shared := make(map[string]bool, len(theirs))
@@ -252,8 +258,8 @@ func (c comparison) awaitsAppliedAd(r *Replica) bool {
 		if !shared[ad] {
 			unshared++
 		}
-		// The first one directly follows r's checkpoint, which is below needed's newest advertisement.
-		if unshared > newer || unshared > 0 && (i == 0 || shared[ad]) {
+		// Without unread sections, the first one directly follows r's checkpoint, which is below needed's newest advertisement.
+		if unshared > newer || unshared > 0 && (i == 0 && len(unread) == 0 || shared[ad]) {
 			return true
 		}
 	}
@@ -266,6 +272,11 @@ func pendingAds(p *admin.CoveredPublisher) []string {
 		return nil
 	}
 	return p.Gaps[uint64(len(p.Gaps))-min(p.Ahead-p.Above, uint64(len(p.Gaps))):]
+}
+
+// unreadSections returns the newest advertisement of each section of the chain that a report lists as unread.
+func unreadSections(p *admin.CoveredPublisher) []string {
+	return p.Gaps[:len(p.Gaps)-len(pendingAds(p))]
 }
 
 // applied returns a lower bound of the number of advertisements that r has applied.

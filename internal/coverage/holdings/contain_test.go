@@ -143,3 +143,32 @@ func TestCompareCountsAHoldersAdsBeyondItsCheckpoint(t *testing.T) {
 		}
 	}
 }
+
+// In each case, the other replica has applied as many advertisements as the needed one. Advertisements are named after their heights.
+func TestCompareDetectsDifferentAdsBeyondTheCheckpoint(t *testing.T) {
+	owner := func(p admin.CoveredPublisher) Replica {
+		p.Role, p.Ranges, p.Mark = admin.RoleOwner, spans("-"), fmt.Sprint(p.Height)
+		end := branch.EndOf("", p.Ranges, p.Mark, "", p.Height).WithBeyond(p.BeyondGap)
+		return Replica{CoveredPublisher: &p, End: end, Known: branch.Known{{Ad: "5"}: true}}
+	}
+	// withGap returns a replica that cannot read the advertisements 6 and 7. It has read three more, and has applied two of them.
+	withGap := func(pending, newestApplied string) Replica {
+		return owner(admin.CoveredPublisher{Height: 5, Above: 2, Ahead: 3, Gaps: []string{"7", pending}, BeyondGap: newestApplied})
+	}
+	withoutEntries := owner(admin.CoveredPublisher{Height: 5, Above: 2, AboveHeight: 8, Ahead: 3, Gaps: []string{"6"}})
+	for name, tc := range map[string]struct {
+		needed, other Replica
+		want          bool
+	}{
+		"both lack the same entries":             {withoutEntries, withoutEntries, true},
+		"it has the entries, and the newest ad":  {withoutEntries, owner(admin.CoveredPublisher{Height: 8}), true},
+		"it has the entries, but not the newest": {withoutEntries, owner(admin.CoveredPublisher{Height: 7}), false},
+		"both have the same gap and failure":     {withGap("9", "10"), withGap("9", "10"), true},
+		"it lacks the newest ad":                 {withGap("9", "10"), withGap("10", "9"), false},
+		"it lacks an ad in between":              {withGap("9", "10"), withGap("8", "10"), false},
+	} {
+		if got := Compare([]Replica{tc.other}, tc.needed, ConfirmedContent, 1).Enough(); got != tc.want {
+			t.Errorf("%s: got %v, want %v", name, got, tc.want)
+		}
+	}
+}
