@@ -288,7 +288,7 @@ const maxUnfetched = 1024
 // That is the case if the checkpoint is stuck only at entries that it cannot fetch. Such a source may never reach the target's checkpoint.
 func (h *Handler) hasAllRemovalsUpTo(publisher peer.ID, ad cid.Cid) (bool, error) {
 	state, known, err := h.Store.AdState(ad)
-	if err != nil || !known || state.Publisher != publisher || state.Verdict == store.Pending {
+	if err != nil || !known || state.Publisher != publisher {
 		return false, err
 	}
 	role, _, err := h.Store.RoleState(publisher)
