@@ -124,10 +124,10 @@ type Selection struct {
 type MergedRecord struct {
 	Publisher, Provider peer.ID
 	ContextID, Metadata []byte
-	// First is the position of the oldest advertisement whose content remains, Updated that of the metadata, and Removed that of
-	// a removal that the source still remembers. Each is 0 if there is none.
-	First, Updated, Removed uint64
-	Generations             []MergedGeneration
+	// First and Last are the positions of the oldest and the newest advertisement whose content remains. Updated is that of the metadata,
+	// and Removed that of a removal that the source still remembers. Each is 0 if there is none.
+	First, Last, Updated, Removed uint64
+	Generations                   []MergedGeneration
 }
 
 // MergedGeneration is a group of postings that were added between two removals.

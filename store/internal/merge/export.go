@@ -113,6 +113,7 @@ func addGeneration(part *bulk.MergedRecord, selection *bulk.Selection, gen rows.
 	if part.First == 0 || first < part.First {
 		part.First = first
 	}
+	part.Last = max(part.Last, last)
 	if last > selection.Since && first <= selection.Until || includesAny(selection.Ads, first, last) {
 		part.Generations = append(part.Generations, bulk.MergedGeneration{ID: gen.ID, First: first, Last: last, Postings: gen.Postings})
 	}

@@ -100,6 +100,9 @@ func (m *merge) AddRecords(page []bulk.MergedRecord, ids map[uint64]uint64) erro
 			if r.First > p.source.Floor+1 {
 				p.readded = append(p.readded, id)
 			}
+			if r.Last > p.checkpoint.Pos && p.before.Runs.LeftTo() > 0 {
+				p.continued = append(p.continued, id)
+			}
 		}
 		return err
 	})

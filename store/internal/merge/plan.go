@@ -64,6 +64,9 @@ type plan struct {
 	keepBelow   rows.Position
 	// remaining has the local IDs of the records that the source has too, and readded those whose older content it has removed.
 	remaining, readded []uint64
+	// continued has the local IDs of the records to which the source has added content beyond the checkpoint. It is set only if the
+	// target has off-chain content.
+	continued []uint64
 	providers          map[peer.ID]bool // those in the source's registry
 }
 
@@ -284,12 +287,15 @@ func (m *merge) planCatchUp(p *plan) error {
 	p.providers = make(map[peer.ID]bool)
 	epoch := p.before.Progress.Epoch
 	if slices.ContainsFunc(p.before.Runs.LeftNames(), func(name rows.ChainID) bool { return !p.sourceHas(name) }) {
-		p.keepBelow = epoch + 2 // where bulk.Store.FillOffChain loads off-chain content
+		p.keepBelow = p.offChainPosition()
 	} else if !p.source.Lossless {
 		p.keepBelow = epoch
 	}
 	return nil
 }
+
+// offChainPosition returns the position at which bulk.Store.FillOffChain loads off-chain content.
+func (p *plan) offChainPosition() rows.Position { return p.before.Progress.Epoch + 2 }
 
 // placeTail sets p.tail from the steps of source.Tail.
 func (p *plan) placeTail(tail []step) {

@@ -20,6 +20,7 @@ func (m *merge) prune(ctx context.Context) error {
 	for _, p := range m.catchingUp() {
 		slices.Sort(p.remaining)
 		slices.Sort(p.readded)
+		slices.Sort(p.continued)
 	}
 	type removal struct {
 		publisher peer.ID
@@ -65,6 +66,11 @@ func (p *plan) isMissingAtSource(record uint64, gen rows.Generation) bool {
 		return gen.Last <= p.checkpoint.pos
 	}
 	if _, readded := slices.BinarySearch(p.readded, record); !readded {
+		return false
+	}
+	// An off-chain copy has an old position, but can include content from beyond the checkpoint, which the merge may not load.
+	copied := gen.First <= p.offChainPosition() && p.offChainPosition() <= gen.Last
+	if _, continued := slices.BinarySearch(p.continued, record); continued && copied {
 		return false
 	}
 	if p.expected.Takes {
