@@ -227,9 +227,13 @@ func (c comparison) endsBelowAppliedAd(r *Replica) bool {
 // missesAdBeyondGap reports whether needed has applied an advertisement beyond a gap, and r is not known to have it. Counts do not show
 // that if r has older advertisements that needed is missing. They suffice if r has a gap too, is no higher, and is missing the same.
 func (c comparison) missesAdBeyondGap(r *Replica) bool {
+	n := c.needed
+	if r.Known.HasBeyond(r.End, n.End) {
+		return false
+	}
 	onlyNeededMisses := func(ad string) bool { return !slices.Contains(r.Gaps, ad) }
-	sameOrder := r.End.Beyond != "" && r.Height <= c.needed.Height && (c.needed.More || !slices.ContainsFunc(c.needed.Gaps, onlyNeededMisses))
-	return !sameOrder && !r.Known.HasBeyond(r.End, c.needed.End)
+	sameOrder := r.End.Beyond != "" && r.Height <= n.Height && (n.More || !slices.ContainsFunc(n.Gaps, onlyNeededMisses))
+	return !sameOrder
 }
 
 // awaitsAppliedAd reports whether one of r's pending advertisements is certain to be one that needed has applied. That is the case if
