@@ -393,14 +393,16 @@ func (m *machine) flipBit(subdir string) {
 	}
 }
 
-// repair follows the manual's procedure for a damaged index.
+// repair follows the manual's procedure for a damaged index. If the indexer is frozen, or a publisher has moved away, the operator
+// does not accept the loss of the content. The store then stays damaged until the pool repairs it, or its disk is replaced.
 func (m *machine) repair() {
 	w := m.w
 	m.runJob(admin.JobCheck)
 	m.runJob(admin.JobRepair)
-	w.logResult(m.admin().Reindex(w.ctx))
+	started, err := m.admin().Reindex(w.ctx)
+	w.logResult(started, err)
 	time.Sleep(time.Minute)
-	if m.damaged {
+	if m.damaged && err == nil && started.PassedOver == 0 {
 		w.locked(func() { w.excuseOnlyCopies(m) })
 		w.logResult("mark-whole", m.admin().MarkWhole(w.ctx, true))
 	}
