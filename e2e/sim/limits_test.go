@@ -238,7 +238,17 @@ func (w *world) isStaleAndIndispensable(m *machine, p *publisher) bool {
 		works := func(other *machine) bool { return other != m && !w.recentlyImpaired(other) }
 		return r.publisher == p && r.removal == nil && m.has(r) && !slices.ContainsFunc(w.holders(r), works)
 	}
-	return w.recentlyImpaired(m) && (w.wantedReplicas(p) == 1 || slices.ContainsFunc(w.records, hasOnlyCopy))
+	return (w.recentlyImpaired(m) || m.awaitsRetry(p)) && (w.wantedReplicas(p) == 1 || slices.ContainsFunc(w.records, hasOnlyCopy))
+}
+
+// longestSyncBackoff is the default of ingest.Config.RetryMax.
+const longestSyncBackoff = 5 * time.Minute
+
+// awaitsRetry reports whether a fault made m's last request to p fail, and m's backoff may not have ended since. The caller must hold
+// world.mu.
+func (m *machine) awaitsRetry(p *publisher) bool {
+	chain := m.ingestedChain(p)
+	return chain != nil && chain.Unreachable && time.Since(m.impaired) < longestSyncBackoff
 }
 
 // hadBacklogAt reports whether, according to the reports that the frontends had at time t, the indexers had not finished ingesting p's
