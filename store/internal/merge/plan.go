@@ -67,7 +67,7 @@ type plan struct {
 	// continued has the local IDs of the records to which the source has added content beyond the checkpoint. It is set only if the
 	// target has off-chain content.
 	continued []uint64
-	providers          map[peer.ID]bool // those in the source's registry
+	providers map[peer.ID]bool // those in the source's registry
 }
 
 // Begin implements bulk.Merger.
