@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
@@ -82,6 +83,12 @@ func (w *world) addIndexer(c *assigner.Client, name string, original *machine) {
 	}
 }
 
+// remove removes a member, and reports whether the command is in effect. It is even after an error, if no indexer could store it.
+func (w *world) remove(c *assigner.Client, url string) bool {
+	result, err := c.Remove(w.ctx, url, false, assigner.Wish{})
+	return w.logResult(result, err) || strings.Contains(err.Error(), "it is in effect at this assigner")
+}
+
 func (w *world) memberCommand(c *assigner.Client, command string, m *machine) bool {
 	var wish assigner.Wish
 	url := m.url(adminPort)
@@ -95,7 +102,7 @@ func (w *world) memberCommand(c *assigner.Client, command string, m *machine) bo
 			w.locked(func() { m.draining = false })
 		}
 	case "remove":
-		if w.canSpare(m) && w.logResult(c.Remove(w.ctx, url, false, wish)) {
+		if w.canSpare(m) && w.remove(c, url) {
 			w.locked(func() {
 				if w.isImpaired(m) { // removing an impaired indexer gives up the content that only it has
 					w.excuseOnlyCopies(m)
