@@ -63,7 +63,7 @@ require (
 	github.com/ipni/go-indexer-core v0.9.5
 	github.com/ipni/relayx v1.0.3
 	github.com/jmespath/go-jmespath v0.4.0 // indirect
-	github.com/klauspost/compress v1.19.2 // indirect
+	github.com/klauspost/compress v1.20.2 // indirect
 	github.com/kr/pretty v0.3.1 // indirect
 	github.com/kr/text v0.2.0 // indirect
 	github.com/mercari/go-circuitbreaker v0.0.2 // indirect
