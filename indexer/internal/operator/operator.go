@@ -24,7 +24,6 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/ingest"
-	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/recent"
 	"github.com/signpost-index/signpost/internal/service/follow"
@@ -167,14 +166,14 @@ func (o *Operator) cannotReindex(p peer.ID) error {
 var errClosedHere = errors.New("this indexer only keeps the publisher's older content, and ingests no new content from it")
 
 // MarkWhole implements admin.Operator.
-func (o *Operator) MarkWhole(ctx context.Context, force bool) error {
+func (o *Operator) MarkWhole(_ context.Context, force bool) error {
 	if !force {
 		if err := o.checkRestoreComplete(); err != nil {
 			return err
 		}
 	}
 	replicated := o.cfg.Recent != nil && o.cfg.PoolMap.Replicas() > 1
-	if err := o.acceptDamage(ctx, force && (replicated || o.cfg.Damage.Incomplete())); err != nil {
+	if err := o.cfg.Damage.Accept(force && (replicated || o.cfg.Damage.Incomplete())); err != nil {
 		return err
 	}
 	if err := o.cfg.Store.MarkWhole(); err != nil {
@@ -183,18 +182,6 @@ func (o *Operator) MarkWhole(ctx context.Context, force bool) error {
 	o.cfg.Restored.End("marked as complete")
 	o.cfg.Log.Warn("store marked as complete on request: lookups without results report a normal miss again")
 	return nil
-}
-
-// acceptDamage calls damage.Record.Accept. If that makes the indexer incomplete, it waits until frontends have learned so. Otherwise they
-// would trust its misses in place of those of an unresponsive replica, as soon as its lookups no longer fail.
-func (o *Operator) acceptDamage(ctx context.Context, restoreLater bool) error {
-	if err := o.cfg.Damage.Accept(restoreLater); err != nil || !o.cfg.Damage.Incomplete() {
-		return err
-	}
-	if !wait.For(ctx, holdings.IncompleteNoticeDelay) {
-		return context.Cause(ctx)
-	}
-	return o.cfg.Damage.Accept(restoreLater) // the store may have lost more in the meantime
 }
 
 // checkRestoreComplete returns ErrBusy if lost content may not have been restored yet.

@@ -25,8 +25,6 @@ const (
 	HoldNoticeDelay = 6 * time.Second
 	// ReleaseNoticeDelay is how long an indexer reports that it will delete a replica before it does so.
 	ReleaseNoticeDelay = 6 * time.Second
-	// IncompleteNoticeDelay is how long an indexer reports that it is incomplete before its lookups of lost content stop failing.
-	IncompleteNoticeDelay = 6 * time.Second
 	// DiscoveryTime is how long the pool withholds the progress of a new member. Frontends poll the assigners every second,
 	// and read their pool file every 2 seconds. The remaining time is a margin for slow responses.
 	DiscoveryTime = 4 * time.Second
@@ -73,8 +71,6 @@ const (
 	_ = uint64(HoldNoticeDelay - noticedWithin)
 	// Frontends query all replicas before an indexer deletes one.
 	_ = uint64(ReleaseNoticeDelay - noticedWithin)
-	// Frontends stop relying on an indexer's misses before an operator has accepted its loss of content.
-	_ = uint64(IncompleteNoticeDelay - noticedWithin)
 	// A report stays valid until the next one arrives, even if one poll fails.
 	_ = uint64(ReliedOn - (2*PollEvery + PollWithin))
 )
