@@ -123,10 +123,7 @@ func TestImportedHeightsFollowAnotherOwner(t *testing.T) {
 	a.own(nodes...)
 	a.index(nodes[1])
 	meet(t, 2, nodes...)
-	nodes[0].eventually("the heights are equal", func() bool {
-		nodes[0].ix.copier.AlignHeights(t.Context())
-		return nodes[0].roles().Publishers[0].Height == 3
-	})
+	nodes[0].eventually("the heights are equal", func() bool { return nodes[0].roles().Publishers[0].Height == 3 })
 }
 
 // takeSnapshot returns a function that starts a node from a snapshot of n as it is now.
