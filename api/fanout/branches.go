@@ -22,6 +22,21 @@ type shardBranches struct {
 // noQuestions is the result for a shard in which there is nothing to ask.
 var noQuestions = &shardBranches{known: branch.Known{}}
 
+// subjects lists, for each publisher of one shard, the advertisements that backends are asked about.
+type subjects struct {
+	ends  map[peer.ID][]branch.End
+	stuck map[peer.ID][]stuckAd
+}
+
+// stuckAd is an advertisement that an indexer has been missing for a whole polling round.
+type stuckAd struct {
+	indexer peer.ID
+	ad      string
+}
+
+// maxStuckQuestions is the number of stuck advertisements of one publisher that a backend is asked about.
+const maxStuckQuestions = 8
+
 // askBranches checks that backends are on the same branch of each chain, because a publisher's chain can fork. Each
 // responding backend is compared with the frozen, stale and replicated backends, which it may have to replace in lookups. The
 // results are by backend name, and are nil for a backend whose Teller is not a branch.Witness.
@@ -29,10 +44,10 @@ func (f *Finder) askBranches(ctx context.Context, current, previous map[string]H
 	stale := f.coverage.Load().stale
 	reports := sortedReports(slices.Collect(maps.Values(current)))
 	changed := changedShards(withoutBranches(sortedReports(slices.Collect(maps.Values(previous)))), withoutBranches(reports))
-	var needed [shardCount]map[peer.ID][]branch.End // nil for the shards that need no questions
+	var needed [shardCount]*subjects // nil for the shards that need no questions
 	for n := range needed {
 		if changed[n] || hasOpenQuestions(previous, n) || !slices.Equal(stale, f.staleAtLastCheck) {
-			needed[n] = neededEnds(reports, n, stale)
+			needed[n] = &subjects{neededEnds(reports, n, stale), stuckAds(reports, n)}
 		}
 	}
 	f.staleAtLastCheck = stale
@@ -84,10 +99,44 @@ func neededEnds(reports []Holdings, n int, stale []string) map[peer.ID][]branch.
 	return needed
 }
 
+// stuckAds returns, for each publisher of shard n, the advertisements that replicated backends have been missing since their previous
+// report. A backend that has one of them is still needed, even if the other has applied as many advertisements.
+func stuckAds(reports []Holdings, n int) map[peer.ID][]stuckAd {
+	stuck := make(map[peer.ID][]stuckAd)
+	for _, h := range reports {
+		publishers := h.shards[n].list()
+		for i := 0; i < len(publishers) && h.Coverage.Replicas > 1; i++ {
+			p := &publishers[i]
+			if len(p.Gaps) == 0 {
+				continue
+			}
+			missedBefore := missingAds(h.baseline().shards.find(p.Publisher))
+			for _, ad := range p.Gaps {
+				if missedBefore[ad] {
+					stuck[p.Publisher] = append(stuck[p.Publisher], stuckAd{h.Coverage.ID, ad})
+				}
+			}
+		}
+	}
+	return stuck
+}
+
+// missingAds returns the set of p.Gaps. p may be nil.
+func missingAds(p *admin.CoveredPublisher) map[string]bool {
+	if p == nil {
+		return nil
+	}
+	missing := make(map[string]bool, len(p.Gaps))
+	for _, ad := range p.Gaps {
+		missing[ad] = true
+	}
+	return missing
+}
+
 // askBranches asks this backend about the needed advertisements of all shards at once. For the other shards, it keeps the results
 // of the previous round.
 func (h Holdings) askBranches(
-	ctx context.Context, w branch.Witness, needed *[shardCount]map[peer.ID][]branch.End, lastRound Holdings,
+	ctx context.Context, w branch.Witness, needed *[shardCount]*subjects, lastRound Holdings,
 ) *[shardCount]*shardBranches {
 	results := [shardCount]*shardBranches(slices.Repeat([]*shardBranches{noQuestions}, shardCount))
 	if lastRound.process != h.process {
@@ -98,16 +147,17 @@ func (h Holdings) askBranches(
 	}
 	var questions [shardCount][]branch.Question
 	earlier := make(branch.Known)
-	for n, ends := range needed {
-		if ends != nil {
-			questions[n] = h.inShard(n).branchQuestions(ends, lastRound.inShard(n))
+	for n, about := range needed {
+		if about != nil {
+			own := h.inShard(n)
+			questions[n] = append(own.branchQuestions(about.ends, lastRound.inShard(n)), own.stuckQuestions(about.stuck)...)
 			maps.Copy(earlier, results[n].known)
 		}
 	}
 	// If the backend does not respond, it is treated as being on a different branch.
 	answers, _ := earlier.Ask(ctx, w, slices.Concat(questions[:]...))
-	for n, ends := range needed {
-		if ends == nil {
+	for n, about := range needed {
+		if about == nil {
 			continue
 		}
 		known, open := answers.Select(questions[n])
@@ -141,6 +191,25 @@ func (h Holdings) branchQuestions(ends map[peer.ID][]branch.End, lastRound Holdi
 			questions = append(questions, branch.Question{
 				Own: own, Other: other, Unasked: h.silent, Holder: p.Role != admin.RoleOwner, Parts: p.OffChainParts,
 			})
+		}
+	}
+	return questions
+}
+
+// stuckQuestions returns the queries that check whether this backend has advertisements that other indexers are missing. That matters
+// only if it has content beyond its checkpoint, because heights describe the rest.
+func (h Holdings) stuckQuestions(stuck map[peer.ID][]stuckAd) []branch.Question {
+	var questions []branch.Question
+	for i := range h.Coverage.Publishers {
+		p := &h.Coverage.Publishers[i]
+		if p.Above == 0 || p.Role != admin.RoleOwner {
+			continue
+		}
+		missing, limit := missingAds(p), len(questions)+maxStuckQuestions
+		for _, s := range stuck[p.Publisher] {
+			if len(questions) < limit && s.indexer != h.Coverage.ID && !missing[s.ad] {
+				questions = append(questions, branch.MissingQuestion(h.end(p), s.indexer, s.ad, h.silent))
+			}
 		}
 	}
 	return questions

@@ -70,7 +70,9 @@ func newContents(reports []Holdings, n int, before *contents, now time.Time) *co
 	}
 	for _, h := range all {
 		if h.Coverage.Replicas > 1 {
-			c.replicated[h.Backend] = h.baseline().content()
+			baseline := h.baseline()
+			baseline.known = h.known
+			c.replicated[h.Backend] = baseline.content()
 		}
 		if h.expired {
 			continue

@@ -61,9 +61,12 @@ func (e End) WithBeyond(ad string) End {
 	return e
 }
 
-// beyond returns an End for the ad e.Beyond. Its height is unknown, and may exceed that of any checkpoint.
-func (e End) beyond() End {
-	return End{Indexer: e.Indexer, Ad: e.Beyond, Passed: e.Beyond, Height: math.MaxUint64}
+// beyond returns an End for the ad e.Beyond.
+func (e End) beyond() End { return unplaced(e.Indexer, e.Beyond) }
+
+// unplaced returns an End for an ad whose height is unknown, and may exceed that of any checkpoint.
+func unplaced(indexer peer.ID, ad string) End {
+	return End{Indexer: indexer, Ad: ad, Passed: ad, Height: math.MaxUint64}
 }
 
 // key returns the part of e that stays the same while the indexer processes more ads, for use as a map key.
@@ -88,6 +91,10 @@ func (k Known) Has(own, other End) bool {
 func (k Known) HasBeyond(own, other End) bool {
 	return own.Beyond == other.Beyond || k.Has(own, other.beyond())
 }
+
+// HasMissing reports whether the indexer that k belongs to is known to have processed an ad that another indexer is missing. See
+// [MissingQuestion].
+func (k Known) HasMissing(other peer.ID, ad string) bool { return k[unplaced(other, ad).key()] }
 
 // HasPassed reports whether the checkpoint of the indexer that k belongs to has passed all that another indexer has processed. It is
 // asked only if the heights suggest otherwise, and the first indexer has left a branch.
@@ -114,6 +121,13 @@ type Question struct {
 	// Parts names the first indexer's content that the publisher no longer serves, with one name for each import or
 	// abandoned branch.
 	Parts []string
+	// optional is set for questions that can wait until all others have been asked.
+	optional bool
+}
+
+// MissingQuestion returns a Question that asks whether the indexer of own has processed an ad that another indexer is missing.
+func MissingQuestion(own End, other peer.ID, ad string, unasked bool) Question {
+	return Question{Own: own, Other: unplaced(other, ad), Unasked: unasked, optional: true}
 }
 
 // asksForContent reports whether a response can show that the first indexer has the other's last ad.
@@ -170,7 +184,7 @@ const (
 // rest. Entries of k that no question mentions are dropped. The result is never nil, even with an error.
 func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known, error) {
 	known := make(Known)
-	var open []Question
+	var open, optional []Question
 	for _, q := range expand(questions) {
 		if q.Other.Ad == "" {
 			continue
@@ -179,13 +193,18 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 		if sameBranch {
 			known[q.Other.key()] = true
 		}
-		if (!sameBranch && q.asksForContent() || q.mayBeShortened()) && max(len(q.Other.Ad), len(q.Other.Passed)) <= maxAdText {
+		isOpen := !sameBranch && q.asksForContent() || q.mayBeShortened()
+		switch {
+		case !isOpen || max(len(q.Other.Ad), len(q.Other.Passed)) > maxAdText:
+		case q.optional:
+			optional = append(optional, q)
+		default:
 			open = append(open, q)
 		}
 	}
 	// Shuffle the questions, because one call may not get to all of them. Otherwise, questions that always get a
 	// negative answer could keep the others from ever being asked.
-	rand.Shuffle(len(open), func(i, j int) { open[i], open[j] = open[j], open[i] })
+	open = append(shuffled(open), shuffled(optional)...)
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	for batch := range slices.Chunk(open[:min(len(open), maxRequests*maxAdsPerRequest/2)], maxAdsPerRequest/2) {
@@ -210,6 +229,11 @@ func (k Known) Ask(ctx context.Context, w Witness, questions []Question) (Known,
 		}
 	}
 	return known, nil
+}
+
+func shuffled(questions []Question) []Question {
+	rand.Shuffle(len(questions), func(i, j int) { questions[i], questions[j] = questions[j], questions[i] })
+	return questions
 }
 
 // Select returns the entries of k that the questions mention. It also reports whether a later call of Ask may learn more.

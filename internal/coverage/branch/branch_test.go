@@ -87,6 +87,27 @@ func TestConfirmedResultStaysValid(t *testing.T) {
 	}
 }
 
+// TestMissingAdsAreAskedLast checks that questions about the ads that other indexers are missing do not delay those about branches. Their
+// answers must remain when the indexer can no longer be asked.
+func TestMissingAdsAreAskedLast(t *testing.T) {
+	own, w := owner("new"), &witness{has: []string{"last"}, early: []string{"stuck"}}
+	var questions []Question
+	for n := range 4 * maxRequests * maxAdsPerRequest {
+		questions = append(questions, MissingQuestion(own, "other", fmt.Sprint(n), false))
+	}
+	k, err := Known{}.Ask(t.Context(), w, append(questions, Question{Own: own, Other: owner("last")}))
+	if err != nil || !k.Has(own, owner("last")) {
+		t.Errorf("the branch is not confirmed in the first round: %v", err)
+	}
+
+	for _, unasked := range []bool{false, true} {
+		questions = []Question{MissingQuestion(own, "other", "stuck", unasked), MissingQuestion(own, "other", "lost", unasked)}
+		if k, err = k.Ask(t.Context(), w, questions); err != nil || !k.HasMissing("other", "stuck") || k.HasMissing("other", "lost") {
+			t.Errorf("unasked %v: got %v, %v; want only the ad that the indexer has", unasked, k, err)
+		}
+	}
+}
+
 // TestEndsAreQueriedInRotation checks that questions beyond the request limit are asked in later rounds. Questions about ads that the
 // indexer lacks must not starve the other questions.
 func TestEndsAreQueriedInRotation(t *testing.T) {

@@ -214,7 +214,12 @@ func (c comparison) keepsUp(r *Replica) bool {
 	if c.applied(r)+r.Tolerance < Progress(c.needed.CoveredPublisher) {
 		return false
 	}
-	return r.Tolerance > 0 || !c.awaitsAppliedAd(r) && !c.missesAdBeyondGap(r) && !c.endsBelowAppliedAd(r)
+	return r.Tolerance > 0 || !c.awaitsAppliedAd(r) && !c.missesKnownAd(r) && !c.missesAdBeyondGap(r) && !c.endsBelowAppliedAd(r)
+}
+
+// missesKnownAd reports whether needed has answered that it has one of the advertisements that r is missing.
+func (c comparison) missesKnownAd(r *Replica) bool {
+	return slices.ContainsFunc(r.Gaps, func(ad string) bool { return c.needed.Known.HasMissing(r.End.Indexer, ad) })
 }
 
 // endsBelowAppliedAd reports whether needed has applied an advertisement that is newer than all that r has applied. Counts do not show
