@@ -100,10 +100,17 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 		CurrentFor:  func(id peer.ID) time.Duration { return ix.restored.CurrentFor(id, ix.copier.PublisherUnavailable(id)) },
 		Incomplete:  ix.damage.Incomplete,
 		Untried:     ix.ingester.FirstAttemptPending,
+		Walking:     ix.isWalking,
 		Repaired:    ix.repaired,
 		Log:         ix.log,
 		Registerer:  ix.registry,
 	})
+}
+
+// isWalking reports whether the ingester is reading a publisher's chain.
+func (ix *Indexer) isWalking(publisher peer.ID) bool {
+	status, _ := ix.ingester.Status(publisher)
+	return status.Scan != nil && status.Scan.Ongoing
 }
 
 func (ix *Indexer) openRestored() *restore.Tracker {
@@ -138,6 +145,8 @@ func (ix *Indexer) newFinder() lookup.Finder {
 		Catalog:  ix.catalog,
 		Restored: ix.restored,
 		Replica:  ix.replica,
+
+		UnannouncedLoss: ix.damage.Unannounced,
 	})
 }
 

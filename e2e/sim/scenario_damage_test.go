@@ -184,3 +184,18 @@ func TestDamageOfTheOnlyCopyIsReportedAndKept(t *testing.T) {
 		}
 	})
 }
+
+// An operator marks the damaged store of i1 as complete while the only sound replica is cut off. Frontends must learn that i1 is
+// incomplete before its lookups stop failing. Otherwise they would answer "not found" until their next poll.
+func TestDamageIsAnnouncedBeforeMarkWhole(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=2", func(w *world) {
+		w.do(deadPublisher + "; cut i2 all; wait 1s")
+		w.damagePostings(w.machine("i1"))
+		w.do("repair i1")
+		for _, f := range w.running(frontendKind) {
+			if w.lookUpAll(f).err == nil {
+				t.Errorf("%s: lookups are complete without the only sound replica", f)
+			}
+		}
+	})
+}

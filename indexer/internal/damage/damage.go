@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/durable"
 	"github.com/signpost-index/signpost/store"
 )
@@ -58,6 +59,8 @@ type Record struct {
 	checked atomic.Pointer[string]
 	// obstacle is why the last attempt to restore lost postings did not finish.
 	obstacle atomic.Pointer[string]
+	// noticedAt is when all frontends will have learned that the indexer is Incomplete. It is nil if it has not become so in this process.
+	noticedAt atomic.Pointer[time.Time]
 }
 
 // Open reads the record of a data directory. Except for Replace and MustReplace, its methods need a call of SetStore.
@@ -128,6 +131,9 @@ func (r *Record) Accept(restoreLater bool) error {
 	if before.Rows == "" && slices.Equal(accepted, before.Accepted) {
 		return nil
 	}
+	if len(before.Accepted) == 0 && len(accepted) > 0 {
+		r.noticedAt.Store(new(time.Now().Add(holdings.IncompleteNoticeDelay)))
+	}
 	return r.change(func(s *state) {
 		s.Rows = ""
 		s.Accepted = accepted
@@ -150,6 +156,13 @@ func union(a, b []bulk.Span) (merged []bulk.Span) {
 
 // Incomplete returns the value of admin.Coverage.Incomplete.
 func (r *Record) Incomplete() bool { return len(r.state.Load().Accepted) > 0 }
+
+// Unannounced reports whether the indexer has become Incomplete so recently that frontends may not know it. They would trust its misses
+// in place of those of an unresponsive replica, so its misses must be inconclusive.
+func (r *Record) Unannounced() bool {
+	at := r.noticedAt.Load()
+	return at != nil && r.Incomplete() && time.Now().Before(*at)
+}
 
 // Detail returns the detail of the health condition, or "" if no damage is known.
 func (r *Record) Detail() string {

@@ -36,6 +36,8 @@ type Config struct {
 	Catalog  catalog.View
 	Restored *restore.Tracker
 	Replica  *replica.Reporter
+	// UnannouncedLoss reports whether the store has lost postings, and frontends may not know that yet.
+	UnannouncedLoss func() bool
 }
 
 // Finder serves lookups from this indexer's store. It never writes.
@@ -100,7 +102,7 @@ func (f Finder) Select(
 			}
 		}
 	}
-	if errors.Is(err, store.ErrLost) {
+	if errors.Is(err, store.ErrLost) || err == nil && !found && f.cfg.UnannouncedLoss() {
 		err = restore.InconclusiveError("postings lost to damage")
 	}
 	if err == nil && !found && !f.forRelay {

@@ -25,6 +25,8 @@ const (
 	HoldNoticeDelay = 6 * time.Second
 	// ReleaseNoticeDelay is how long an indexer reports that it will delete a replica before it does so.
 	ReleaseNoticeDelay = 6 * time.Second
+	// IncompleteNoticeDelay is how long an indexer reports that it is incomplete before its lookups of lost content stop failing.
+	IncompleteNoticeDelay = 6 * time.Second
 	// DiscoveryTime is how long the pool withholds the progress of a new member. Frontends poll the assigners every second,
 	// and read their pool file every 2 seconds. The remaining time is a margin for slow responses.
 	DiscoveryTime = 4 * time.Second
@@ -45,6 +47,8 @@ const (
 	ReturnedFor = 6 * time.Second
 	// StaleAfter is how long a responding indexer may lag behind another before frontends stop querying it.
 	StaleAfter = 30 * time.Second
+	// CatchUpWithin is how long a new owner waits for its first sync with a publisher before it copies the older content anyway.
+	CatchUpWithin = 42 * time.Second
 	// UnreplicatedAfter is how long content may be on only one indexer before the assigner durably records that. The assigner
 	// checks this every UnreplicatedEvery.
 	UnreplicatedAfter = 10 * time.Second
@@ -71,6 +75,10 @@ const (
 	_ = uint64(HoldNoticeDelay - noticedWithin)
 	// Frontends query all replicas before an indexer deletes one.
 	_ = uint64(ReleaseNoticeDelay - noticedWithin)
+	// Frontends stop relying on an indexer's misses before it reports lost content as not found.
+	_ = uint64(IncompleteNoticeDelay - noticedWithin)
+	// Frontends stop querying a new owner that lags before it copies content that may have been removed.
+	_ = uint64(CatchUpWithin - (noticedWithin + StaleAfter + noticedWithin))
 	// A report stays valid until the next one arrives, even if one poll fails.
 	_ = uint64(ReliedOn - (2*PollEvery + PollWithin))
 )
