@@ -122,13 +122,21 @@ func (t *tally) incompleteOwner(p peer.ID, wanted func(placement) bool) (target 
 }
 
 // backfillSeparates reports whether the owner c lacks content that its own domain must have, because too few replicas would remain
-// after the loss of another domain.
+// after the loss of other domains.
 func (t *tally) backfillSeparates(c placement) bool {
 	p := c.Publisher
+	if t.hasReplicaIn(c.on.domain, p) {
+		return false
+	}
+	var others []holdings.Domain
+	for _, other := range t.placements[p] {
+		if d := other.on.domain; d != c.on.domain && !slices.Contains(others, d) {
+			others = append(others, d)
+		}
+	}
 	wanted := t.ownerDomains(p) - 1
-	return !t.hasReplicaIn(c.on.domain, p) && slices.ContainsFunc(t.placements[p], func(failed placement) bool {
-		return failed.on.domain != c.on.domain && t.replicasOutside(failed.on.domain, p, nil, wanted) < wanted
-	})
+	leavesTooFew := func(d holdings.Domain) bool { return t.replicasOutside([]holdings.Domain{d}, p, nil, wanted) < wanted }
+	return slices.ContainsFunc(others, leavesTooFew) || wanted > 1 && !t.survivesLoss(p, nil, others, min(wanted, maxFailedDomains))
 }
 
 // handOffAcrossZones returns a Handoff step if an owner of publisher p can move to a domain with at least two owners fewer. If the other

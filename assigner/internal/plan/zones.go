@@ -12,16 +12,20 @@ import (
 
 // This file has the rules that keep a publisher's replicas in different zones. spread.go repairs the publishers that break them.
 //
-// A publisher is spread if both of these are true:
+// A publisher is spread if all of these are true:
 //
 //   - Its owners are distributed over the zones as evenly as the available indexers and its pins allow.
 //   - If the owners are in n zones, n-1 complete replicas remain after the loss of any one zone.
+//   - One complete replica remains after the loss of any n-1 zones, but at most maxFailedDomains.
 //
 // A replica may thus span several zones, provided that no other replica depends on them. That saves a copy in most handoffs. If
 // there are only as many zones as replicas, it follows that each zone has a complete replica.
 //
 // An indexer without a zone is a failure domain of its own. No rule applies unless some indexer has a zone, and the publisher
 // has at least two replicas.
+
+// maxFailedDomains limits the number of simultaneous failures that the planner considers, because it checks every combination.
+const maxFailedDomains = 3
 
 // usesZones reports whether zones affect the placement of publisher p.
 func (t *tally) usesZones(p peer.ID) bool { return t.zoned && t.desiredReplicas(p) > 1 }
@@ -77,12 +81,12 @@ func (t *tally) rankOf(e *entry, p peer.ID, previous *entry) (r zoneRank) {
 	return r
 }
 
-// replicasOutside counts the complete replicas of publisher p that will have no range in domain d, up to the limit. If stopping is
-// not nil, that owner is assumed to hand the publisher off into d.
-func (t *tally) replicasOutside(d holdings.Domain, p peer.ID, stopping *entry, limit int) int {
+// replicasOutside counts the complete replicas of publisher p that will have no range in the failed domains, up to the limit. If
+// stopping is not nil, that owner is assumed to hand the publisher off into one of them.
+func (t *tally) replicasOutside(failed []holdings.Domain, p peer.ID, stopping *entry, limit int) int {
 	var parts []holdings.Part
 	for _, c := range t.placements[p] {
-		if c.on.domain == d || !c.countsAsReplica() {
+		if slices.Contains(failed, c.on.domain) || !c.countsAsReplica() {
 			continue
 		}
 		part := holdings.Part{Ranges: c.Ranges, Empty: c.on == stopping}
@@ -92,6 +96,19 @@ func (t *tally) replicasOutside(d holdings.Domain, p peer.ID, stopping *entry, l
 		parts = append(parts, part)
 	}
 	return holdings.Copies(parts, admin.Range{}, 0, limit)
+}
+
+// survivesLoss reports whether publisher p keeps a complete replica after the loss of the failed domains, and of any n of the candidates.
+func (t *tally) survivesLoss(p peer.ID, failed, candidates []holdings.Domain, n int) bool {
+	if n == 0 {
+		return t.replicasOutside(failed, p, nil, 1) == 1
+	}
+	for i, d := range candidates {
+		if !t.survivesLoss(p, append(slices.Clip(failed), d), candidates[i+1:], n-1) {
+			return false
+		}
+	}
+	return true
 }
 
 // staysSpread reports whether a move leaves publisher p at least as well spread as it is.
@@ -107,7 +124,7 @@ func (t *tally) staysSpread(p peer.ID, from, to *entry) bool {
 		return false
 	}
 	wanted := t.ownerDomains(p) - 1
-	return t.replicasOutside(to.domain, p, from, wanted) == wanted
+	return t.replicasOutside([]holdings.Domain{to.domain}, p, from, wanted) == wanted
 }
 
 // compareAcrossZones determines whether the content in c would still survive the loss of another domain if c's indexer deleted it.

@@ -85,6 +85,9 @@ func TestPlanWithZones(t *testing.T) {
 			with(pool(zoned("a1", "p q:-4"), zoned("a2", "p q"), zoned("b1", "q:4")), func(v *View) { v.Moves = 1 }), "q^b1", ""},
 		{"a replica may span zones",
 			pool(zoned("a1", "p:-4"), zoned("b1", "p:4"), zoned("c1", "p")), "", ""},
+		{"three replicas of a range are not in two zones",
+			with(pool(zoned("a1", "p:-4"), zoned("a2", "p"), zoned("b1", "p:-4"), zoned("b2", "p"), zoned("c1", "p:4")),
+				func(v *View) { v.Replication = 3 }), "p^c1", ""},
 		{"off-chain content in one zone",
 			pool(but(zoned("a1", "p"), imported), but(zoned("a2", "p:-4"), imported), zoned("b1", "p")), "p^b1", ""},
 		{"off-chain content goes to another zone",
@@ -171,11 +174,11 @@ func (h *zoneHistory) fail(format string, args ...any) {
 	h.t.Fatalf("%s, with %d replicas, after\n%s", fmt.Sprintf(format, args...), h.v.Replication, strings.Join(h.log, "\n"))
 }
 
-// replicas counts the complete replicas of p. If the parameter "without" names a zone, the indexers in that zone are ignored.
-func (h *zoneHistory) replicas(p peer.ID, without string) int {
+// replicas counts the complete replicas of p. It ignores the indexers in the given zones.
+func (h *zoneHistory) replicas(p peer.ID, without ...string) int {
 	var parts []holdings.Part
 	for _, ix := range h.v.Indexers {
-		if held := ix.held(p); held != nil && !ix.Lost && (without == "" || ix.Zone != without) {
+		if held := ix.held(p); held != nil && !ix.Lost && (ix.Zone == "" || !slices.Contains(without, ix.Zone)) {
 			parts = append(parts, holdings.Part{Ranges: held.Ranges})
 		}
 	}
@@ -207,7 +210,7 @@ func (h *zoneHistory) execute(steps []Step) {
 	h.log = append(h.log, text(steps))
 	for _, s := range steps {
 		p := s.Publisher
-		replicas, worstCase := h.replicas(p, ""), min(h.worstCase(p), h.usableZones()-1, h.v.Replication-1)
+		replicas, worstCase := h.replicas(p), min(h.worstCase(p), h.usableZones()-1, h.v.Replication-1)
 		if s.Kind == Handoff || s.Kind == Close {
 			// The indexer that stops ingesting ends its open range. Use a new ad as the end, so that no other range ends there.
 			stopping := h.v.find(cmp.Or(s.From, s.Indexer)).held(p)
@@ -228,7 +231,7 @@ func (h *zoneHistory) execute(steps []Step) {
 		}
 		// A move or release must not reduce the number of replicas. Backfills are exempt: they only add content, but they also merge
 		// ranges. That can lower the count, because ranges combine into a replica only if one starts exactly where another ends.
-		if got := h.replicas(p, ""); got < replicas && s.Kind != Backfill {
+		if got := h.replicas(p); got < replicas && s.Kind != Backfill {
 			h.fail("%s leaves %d of %d replicas", text([]Step{s}), got, replicas)
 		}
 		if got := h.worstCase(p); got < worstCase {
@@ -321,16 +324,30 @@ func TestRandomPoolsSurviveAZone(t *testing.T) {
 func (h *zoneHistory) checkSpread() {
 	usable := len(slices.DeleteFunc(slices.Clone(h.v.Indexers), func(ix Indexer) bool { return !ix.acceptsPublishers() }))
 	for _, p := range h.v.Wanted {
-		if got, want := h.replicas(p, ""), min(h.v.Replication, usable); got < want {
+		if got, want := h.replicas(p), min(h.v.Replication, usable); got < want {
 			h.fail("%s has %d replicas, want %d", string(p), got, want)
 		}
 		if got, want := h.worstCase(p), min(h.v.Replication, h.usableZones())-1; got < want {
 			h.fail("%d replicas of %s survive a zone, want %d", got, string(p), want)
 		}
+		if min(h.v.Replication, h.usableZones()) > 2 {
+			h.checkTwoZonesMayFail(p)
+		}
 	}
 	for _, ix := range h.v.Indexers {
 		if ix.Draining && !ix.Lost && len(ix.Held) > 0 && usable >= h.v.Replication {
 			h.fail("the drain of %s does not end", string(ix.ID))
+		}
+	}
+}
+
+// checkTwoZonesMayFail checks that p keeps a complete replica after the loss of any two zones.
+func (h *zoneHistory) checkTwoZonesMayFail(p peer.ID) {
+	for _, a := range h.v.Indexers {
+		for _, b := range h.v.Indexers {
+			if h.replicas(p, a.Zone, b.Zone) == 0 {
+				h.fail("%s does not survive the loss of %q and %q", string(p), a.Zone, b.Zone)
+			}
 		}
 	}
 }
