@@ -35,6 +35,15 @@ type lag struct {
 	due time.Time
 	// away is when the backend was last away. It is zero if the backend has fallen behind while it was responding.
 	away time.Time
+	// mark and walked are the backend's progress in the last polling round in which another had read further.
+	mark   string
+	walked uint64
+}
+
+// outlastsLeader reports whether the lag still applies, although no report shows it any more. The backend that had read further may
+// have lost its disk. One that was away is then still catching up, for as long as it has not moved.
+func (l lag) outlastsLeader(own *admin.CoveredPublisher, now time.Time) bool {
+	return l.isCatchingUp(now) && own.Mark == l.mark && holdings.Walked(own) == l.walked
 }
 
 // isCatchingUp reports whether the backend has been away so recently that it has not had the time to apply what it has missed.
@@ -62,6 +71,12 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 			wasStale := known && !now.Before(current.due)
 			readsOlderAds := (justAway || wasStale) && isWalkingBelow(own, all, passed)
 			if other == nil || !passed[key] && !holdings.MayMissRemovals(own, other) && !readsOlderAds {
+				if current.outlastsLeader(own, now) {
+					if h.wasAway {
+						current.away = now
+					}
+					lags[key], behind[key] = current, true
+				}
 				continue
 			}
 			ads := holdings.Walked(other)
@@ -78,6 +93,7 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 			} else if !known || holdings.Walked(own) >= current.ads && !readsOlderAds {
 				current = lag{ads: ads, due: now.Add(holdings.StaleAfter)}
 			}
+			current.mark, current.walked = own.Mark, holdings.Walked(own)
 			lags[key] = current
 			if !now.Before(current.due) {
 				behind[key] = true

@@ -50,6 +50,19 @@ func TestLagsFindStaleBackends(t *testing.T) {
 			{after: wait, a: "p[..]@3", b: "p[..]@1", change: walking, want: "b"},
 			{a: "p[..]@5", b: "p[..]@5"},
 		},
+		"returns after the other has lost its disk, and catches up": {
+			equal,
+			{a: "p[..]@3", b: "p[..]@1", change: silent, want: "b"},
+			{after: wait / 2, a: "q[..]@1", b: "p[..]@1", change: silent, want: "b"},
+			{after: wait / 2, a: "q[..]@1", b: "p[..]@1", want: "b"},
+			{a: "q[..]@1", b: "p[..]@3"},
+		},
+		"returns after the other has lost its disk, and cannot catch up": {
+			equal,
+			{a: "p[..]@3", b: "p[..]@1", change: silent, want: "b"},
+			{a: "q[..]@1", b: "p[..]@1", want: "b"},
+			{after: wait, a: "q[..]@1", b: "p[..]@1"},
+		},
 		"reads newer ads first, but was not away": {equal, {a: "p[..]@3", b: "p[..]@1", change: walking}},
 		"the other returns with more": {
 			equal,
