@@ -67,10 +67,13 @@ func TestPoolMapStoresIntentBeforeResponse(t *testing.T) {
 		if s.assigner.operatorHandler().ServeHTTP(w, r); w.Code != http.StatusOK {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
-		for name := range s.ours {
-			if kept := s.ours[name].poolMap; name != "c" && (kept == nil || !slices.Equal(kept.Added, []string{added})) {
-				t.Errorf("indexer %s keeps %+v", name, kept)
-			}
+		for _, name := range []string{"A", "B"} {
+			indexer := s.ours[name]
+			indexer.set(func() {
+				if kept := indexer.poolMap; kept == nil || !slices.Equal(kept.Added, []string{added}) {
+					t.Errorf("indexer %s keeps %+v", name, kept)
+				}
+			})
 		}
 	})
 }
