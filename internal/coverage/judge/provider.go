@@ -42,7 +42,7 @@ func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 	case top > 0 && confirmed.Height == top && !merged.FrozenAtTime.IsZero():
 		// Keep the frozen indexer's record unchanged. Its LastAdvertisement is the last ad that the indexer processed,
 		// and its FrozenAt is the last ad whose content the indexer stored.
-	case confirmed.Height == 0 && len(others) > 0 && !anyPrecedes(replicas, slices.MaxFunc(others, Newer)):
+	case confirmed.Height == 0 && len(others) > 0 && mayReportPrevious(replicas, slices.MaxFunc(others, Newer)):
 		// After a handoff, report the previous owner's progress until the new owner's progress is confirmed.
 		previous := slices.MaxFunc(others, Newer)
 		merged.LastAdvertisement, merged.LastAdvertisementTime = previous.LastAdvertisement, previous.LastAdvertisementTime
@@ -56,6 +56,16 @@ func Provider(records []*find.ProviderInfo) find.ProviderInfo {
 	}
 	merged.Heads = mergeHeads(records, &merged)
 	return merged
+}
+
+// mayReportPrevious reports whether the progress of a previous owner can stand in for that of the replicas, which is not confirmed.
+//
+// A recent advertisement of the previous owner may be in only one failure domain. It is not needed if some replica has not just taken the
+// publisher over, because that replica lists the older checkpoints.
+func mayReportPrevious(replicas []*find.ProviderInfo, previous *find.ProviderInfo) bool {
+	isRecent := previous.ReadHeight > 0 && previous.ReadAgeSeconds < holdings.ReportedAfter.Seconds()
+	listsCheckpoints := func(r *find.ProviderInfo) bool { return r.Replica.Replicas > 1 && !r.Replica.Partial }
+	return !(isRecent && slices.ContainsFunc(replicas, listsCheckpoints)) && !anyPrecedes(replicas, previous)
 }
 
 // anyPrecedes reports whether one of the replicas has made no progress since a previous owner processed its last advertisement, and is

@@ -83,6 +83,8 @@ func TestLastAdvertisementSurvivesACrash(t *testing.T) {
 		{"a holder is on another branch", []*find.ProviderInfo{record("a", 0, 9, 1, 2, 60), record("b", 0, 9, 1, 2, 60), abandoned}, 2},
 		{"a holder has lagged for a minute", []*find.ProviderInfo{record("a", 0, 9, 60), record("b", 0, 9, 60), reading(8)}, 9},
 		{"one has taken over without the content", []*find.ProviderInfo{record("a", 0, 9, 1, 5, 15), partial(record("b", 0, 9, 0))}, 5},
+		{"a new publisher has just been handed off", []*find.ProviderInfo{record("a", 0, 3, 0), partial(record("b", 0, 3, 0)), reading(3)}, 0},
+		{"both owners have just handed off", []*find.ProviderInfo{partial(record("a", 0, 3, 0)), partial(record("b", 0, 3, 0)), reading(3)}, 3},
 		{"the pool is not replicated", []*find.ProviderInfo{plain(record("a", 0, 9, 0)), plain(record("b", 0, 8, 30))}, 9},
 	} {
 		for range 2 {
