@@ -91,7 +91,7 @@ func (i *Ingester) Repair(ctx context.Context, publisher peer.ID, offer recent.O
 // their turn do not count, so a replica that lags behind a working publisher keeps fetching from the publisher.
 func (i *Ingester) isUseful(ctx context.Context, publisher peer.ID, offer recent.Offer) (bool, error) {
 	st := i.cfg.Store
-	if offer.Head != nil {
+	if offer.Head != nil && !i.hasUnreadHead(publisher) {
 		if known, err := st.InChain(publisher, offer.Head.Head); err != nil || !known {
 			return err == nil, err
 		}
@@ -123,6 +123,17 @@ func (i *Ingester) isUseful(ctx context.Context, publisher peer.ID, offer recent
 		}
 		return err == nil
 	}), nil
+}
+
+// hasUnreadHead reports whether the publisher has served a head whose advertisement this indexer has yet to read. Another replica's
+// head may be older than that one. Following it would reverse their order, as if the chain had forked.
+func (i *Ingester) hasUnreadHead(publisher peer.ID) bool {
+	scans := i.cfg.Store.ProgressSummary(publisher).Scans // newest first
+	if len(scans) == 0 {
+		return false
+	}
+	newest, _, err := i.cfg.Store.Newest(publisher)
+	return err != nil || scans[0].Pos > newest.Pos
 }
 
 // canRevisitFromReplica reports whether a repair should walk the chain for a reprocessing request. It leaves a backfill alone,
@@ -266,7 +277,7 @@ func (s *session) runRepair(ctx context.Context) error {
 func (s *session) repairHead(ctx context.Context) error {
 	offer := s.repair.offer
 	newest, _, err := s.i.cfg.Store.Newest(s.publisher)
-	if err != nil || offer.Head == nil || newest.Ad != offer.After {
+	if err != nil || offer.Head == nil || newest.Ad != offer.After || s.i.hasUnreadHead(s.publisher) {
 		return err
 	}
 	if len(s.storedAddrs()) == 0 {
