@@ -36,6 +36,11 @@ func (m *Member) Listener(s Service) net.Listener {
 	}{m.points[s], m}
 }
 
+// IndexerIsServing reports whether an indexer answers the requests for Find, Ingest and Admin.
+func (m *Member) IndexerIsServing() bool {
+	return m.points[Find].IsMounted() && m.points[Ingest].IsMounted() && m.points[Admin].IsMounted()
+}
+
 // AdminToken returns the token that the pool port adds to the requests for Admin and Operator. It never leaves the process.
 func (m *Member) AdminToken() string { return m.adminToken }
 

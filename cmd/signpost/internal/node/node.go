@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/mount"
+	"github.com/signpost-index/signpost/internal/wait"
 )
 
 // A frontend waits for an assigner that lists the machine's indexer, but starts without one after assignerWait. A new machine waits for
@@ -87,7 +88,10 @@ func Open(cfg Config) (*Node, error) {
 		role := &assignerRole{
 			member: cfg.Member, template: *cfg.Assigner, gossip: cfg.Gossip, metrics: n.metricsListener("/assigner"), log: cfg.Log,
 		}
-		n.tasks = append(n.tasks, role.run)
+		n.tasks = append(n.tasks, func(ctx context.Context) error {
+			n.awaitIndexer(ctx)
+			return role.run(ctx)
+		})
 	}
 	if cfg.Announces != nil {
 		n.tasks = append(n.tasks, func(ctx context.Context) error {
@@ -138,6 +142,7 @@ func (n *Node) Run(ctx context.Context, serve func(front Task) error) error {
 			return nil
 		}
 		if n.cfg.Frontend != nil {
+			n.awaitIndexer(running)
 			if err := n.openFrontend(ctx); err != nil {
 				return err
 			}
@@ -157,6 +162,13 @@ func (n *Node) Run(ctx context.Context, serve func(front Task) error) error {
 		}
 		return err
 	}, n.tasks...)
+}
+
+// awaitIndexer waits until the machine's indexer answers requests, if there is one, or until ctx is done. A daemon that polled it earlier
+// would treat it as down until the next poll.
+func (n *Node) awaitIndexer(ctx context.Context) {
+	for n.Indexer != nil && !n.cfg.Member.IndexerIsServing() && wait.For(ctx, time.Millisecond) {
+	}
 }
 
 // errStopped ends the caller's other tasks after a daemon has failed.
