@@ -194,6 +194,14 @@ func (c *coverage) dispensableStale(all []*link, now time.Time) (dispensable []s
 	return dispensable
 }
 
+// needsStaleBackend reports whether the other backends do not have all the content of some stale backend that responds and can write.
+func (c *coverage) needsStaleBackend(now time.Time) bool {
+	return slices.ContainsFunc(c.stale, func(name string) bool {
+		works := !slices.Contains(c.silent, name) && !slices.Contains(c.unwritable, name)
+		return works && !c.completeWithout([]string{name}, now)
+	})
+}
+
 // Awaits reports whether the pool must wait for a backend before it reports an advertisement as indexed. That is the case if
 // lookups query the backend for the publisher's content, and its last report suggests that the advertisement may remove some of
 // that content. A height of 0 means unknown. Signpost's own components use Awaits.

@@ -1,11 +1,15 @@
 package fanout
 
 import (
+	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
@@ -134,6 +138,39 @@ func TestLookupQueriesAStaleBackendThatReplacesAnother(t *testing.T) {
 			}
 			if !slices.Equal(got, c.want) {
 				t.Errorf("got %q, want %q", got, c.want)
+			}
+		})
+	}
+}
+
+// owning is a teller that is not frozen, and whose checkpoint changes with its height.
+type owning struct{ *teller }
+
+func (o owning) Coverage(context.Context) (admin.Coverage, error) {
+	c := replica("", time.Time{}, *o.holds.Load()).Coverage
+	c.Publishers[0].Mark = fmt.Sprint(c.Publishers[0].Height)
+	return c, nil
+}
+
+// TestStartWaitsForANeededBackendThatLags starts a frontend while the report of b is slightly older than that of a. If only b has the
+// start of the chain, lookups must not be served while b is considered stale, because they would withhold its results.
+func TestStartWaitsForANeededBackendThatLags(t *testing.T) {
+	for _, c := range []struct {
+		a, b string
+		want time.Duration
+	}{
+		{"p[x..]@3", "p[..]@2", holdingsEvery},
+		{"p[x..]@3", "p[..]@3", 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b, start := tells(c.b), time.Now()
+			f := New(Config{Backends: []Backend{{"a", &actor{}, owning{tells(c.a)}}, {"b", &actor{}, owning{b}}}})
+			go f.FollowHoldings(t.Context(), nil)
+			synctest.Wait()
+			b.holds.Store(new("p[..]@3"))
+			f.AwaitHoldings(t.Context())
+			if waited, stale := time.Since(start), f.coverage.Load().stale; waited != c.want || len(stale) > 0 {
+				t.Errorf("a has %s, b has %s: waited %v, and %v is stale; want %v and none", c.a, c.b, waited, stale, c.want)
 			}
 		})
 	}
