@@ -24,18 +24,19 @@ var noQuestions = &shardBranches{known: branch.Known{}}
 
 // subjects lists, for each publisher of one shard, the advertisements that backends are asked about.
 type subjects struct {
-	ends  map[peer.ID][]branch.End
-	stuck map[peer.ID][]stuckAd
+	ends map[peer.ID][]branch.End
+	gaps map[peer.ID][]gap
 }
 
-// stuckAd is an advertisement that an indexer has been missing for a whole polling round.
-type stuckAd struct {
+// gap is an advertisement that an indexer is missing.
+type gap struct {
 	indexer peer.ID
 	ad      string
+	stuck   bool // the indexer has been missing it for a whole polling round
 }
 
-// maxStuckQuestions is the number of stuck advertisements of one publisher that a backend is asked about.
-const maxStuckQuestions = 8
+// maxGapQuestions is the number of missing advertisements of one publisher that a backend is asked about.
+const maxGapQuestions = 8
 
 // askBranches checks that backends are on the same branch of each chain, because a publisher's chain can fork. Each
 // responding backend is compared with the frozen, stale and replicated backends, which it may have to replace in lookups. The
@@ -47,7 +48,7 @@ func (f *Finder) askBranches(ctx context.Context, current, previous map[string]H
 	var needed [shardCount]*subjects // nil for the shards that need no questions
 	for n := range needed {
 		if changed[n] || hasOpenQuestions(previous, n) || !slices.Equal(stale, f.staleAtLastCheck) {
-			needed[n] = &subjects{neededEnds(reports, n, stale), stuckAds(reports, n)}
+			needed[n] = &subjects{neededEnds(reports, n, stale), gapsOf(reports, n)}
 		}
 	}
 	f.staleAtLastCheck = stale
@@ -99,10 +100,11 @@ func neededEnds(reports []Holdings, n int, stale []string) map[peer.ID][]branch.
 	return needed
 }
 
-// stuckAds returns, for each publisher of shard n, the advertisements that replicated backends have been missing since their previous
-// report. A backend that has one of them is still needed, even if the other has applied as many advertisements.
-func stuckAds(reports []Holdings, n int) map[peer.ID][]stuckAd {
-	stuck := make(map[peer.ID][]stuckAd)
+// gapsOf returns, for each publisher of shard n, the advertisements that replicated backends are missing, with the stuck ones first.
+// A backend that has one of them is still needed, even if the other has applied as many advertisements. The result omits the publishers
+// without a stuck advertisement, whose replicas only lag.
+func gapsOf(reports []Holdings, n int) map[peer.ID][]gap {
+	stuck, recent := make(map[peer.ID][]gap), make(map[peer.ID][]gap)
 	for _, h := range reports {
 		publishers := h.shards[n].list()
 		for i := 0; i < len(publishers) && h.Coverage.Replicas > 1; i++ {
@@ -113,10 +115,15 @@ func stuckAds(reports []Holdings, n int) map[peer.ID][]stuckAd {
 			missedBefore := missingAds(h.baseline().shards.find(p.Publisher))
 			for _, ad := range p.Gaps {
 				if missedBefore[ad] {
-					stuck[p.Publisher] = append(stuck[p.Publisher], stuckAd{h.Coverage.ID, ad})
+					stuck[p.Publisher] = append(stuck[p.Publisher], gap{indexer: h.Coverage.ID, ad: ad, stuck: true})
+				} else {
+					recent[p.Publisher] = append(recent[p.Publisher], gap{indexer: h.Coverage.ID, ad: ad})
 				}
 			}
 		}
+	}
+	for publisher := range stuck {
+		stuck[publisher] = append(stuck[publisher], recent[publisher]...)
 	}
 	return stuck
 }
@@ -150,7 +157,7 @@ func (h Holdings) askBranches(
 	for n, about := range needed {
 		if about != nil {
 			own := h.inShard(n)
-			questions[n] = append(own.branchQuestions(about.ends, lastRound.inShard(n)), own.stuckQuestions(about.stuck)...)
+			questions[n] = append(own.branchQuestions(about.ends, lastRound.inShard(n)), own.gapQuestions(about.gaps)...)
 			maps.Copy(earlier, results[n].known)
 		}
 	}
@@ -196,19 +203,23 @@ func (h Holdings) branchQuestions(ends map[peer.ID][]branch.End, lastRound Holdi
 	return questions
 }
 
-// stuckQuestions returns the queries that check whether this backend has advertisements that other indexers are missing. That matters
+// gapQuestions returns the queries that check whether this backend has advertisements that other indexers are missing. That matters
 // only if it has content beyond its checkpoint, because heights describe the rest.
-func (h Holdings) stuckQuestions(stuck map[peer.ID][]stuckAd) []branch.Question {
+//
+// Busy replicas miss different advertisements all the time, so there is a query only if one of the two indexers is stuck. If this
+// backend is, the pool may have reported its content long before the other indexer found that it cannot fetch it.
+func (h Holdings) gapQuestions(gaps map[peer.ID][]gap) []branch.Question {
 	var questions []branch.Question
 	for i := range h.Coverage.Publishers {
 		p := &h.Coverage.Publishers[i]
 		if p.Above == 0 || p.Role != admin.RoleOwner {
 			continue
 		}
-		missing, limit := missingAds(p), len(questions)+maxStuckQuestions
-		for _, s := range stuck[p.Publisher] {
-			if len(questions) < limit && s.indexer != h.Coverage.ID && !missing[s.ad] {
-				questions = append(questions, branch.MissingQuestion(h.end(p), s.indexer, s.ad, h.silent))
+		isStuck := slices.ContainsFunc(gaps[p.Publisher], func(g gap) bool { return g.stuck && g.indexer == h.Coverage.ID })
+		missing, limit := missingAds(p), len(questions)+maxGapQuestions
+		for _, g := range gaps[p.Publisher] {
+			if len(questions) < limit && (g.stuck || isStuck) && g.indexer != h.Coverage.ID && !missing[g.ad] {
+				questions = append(questions, branch.MissingQuestion(h.end(p), g.indexer, g.ad, h.silent))
 			}
 		}
 	}
