@@ -128,15 +128,10 @@ func (t *tally) backfillSeparates(c placement) bool {
 	if t.hasReplicaIn(c.on.domain, p) {
 		return false
 	}
-	var others []holdings.Domain
-	for _, other := range t.placements[p] {
-		if d := other.on.domain; d != c.on.domain && !slices.Contains(others, d) {
-			others = append(others, d)
-		}
-	}
+	others := t.otherDomains(c)
 	wanted := t.ownerDomains(p) - 1
 	leavesTooFew := func(d holdings.Domain) bool { return t.replicasOutside([]holdings.Domain{d}, p, nil, wanted) < wanted }
-	return slices.ContainsFunc(others, leavesTooFew) || wanted > 1 && !t.survivesLoss(p, nil, others, min(wanted, maxFailedDomains))
+	return slices.ContainsFunc(others, leavesTooFew) || wanted > 1 && !t.survivesLoss(p, others, min(wanted, maxFailedDomains))
 }
 
 // handOffAcrossZones returns a Handoff step if an owner of publisher p can move to a domain with at least two owners fewer. If the other

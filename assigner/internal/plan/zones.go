@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -98,17 +99,41 @@ func (t *tally) replicasOutside(failed []holdings.Domain, p peer.ID, stopping *e
 	return holdings.Copies(parts, admin.Range{}, 0, limit)
 }
 
-// survivesLoss reports whether publisher p keeps a complete replica after the loss of the failed domains, and of any n of the candidates.
-func (t *tally) survivesLoss(p peer.ID, failed, candidates []holdings.Domain, n int) bool {
-	if n == 0 {
-		return t.replicasOutside(failed, p, nil, 1) == 1
-	}
-	for i, d := range candidates {
-		if !t.survivesLoss(p, append(slices.Clip(failed), d), candidates[i+1:], n-1) {
+// survivesLoss reports whether publisher p keeps a complete replica after the loss of any n of the domains.
+func (t *tally) survivesLoss(p peer.ID, domains []holdings.Domain, n int) bool {
+	for failed := range combinations(domains, n) {
+		if t.replicasOutside(failed, p, nil, 1) == 0 {
 			return false
 		}
 	}
 	return true
+}
+
+// combinations yields each subset of the domains that has n elements.
+func combinations(domains []holdings.Domain, n int) iter.Seq[[]holdings.Domain] {
+	return func(yield func([]holdings.Domain) bool) {
+		if n == 0 {
+			yield(nil)
+			return
+		}
+		for i, d := range domains {
+			for rest := range combinations(domains[i+1:], n-1) {
+				if !yield(append(rest, d)) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// otherDomains returns the domains that have a placement of c's publisher, except that of c.
+func (t *tally) otherDomains(c placement) (domains []holdings.Domain) {
+	for _, other := range t.placements[c.Publisher] {
+		if d := other.on.domain; d != c.on.domain && !slices.Contains(domains, d) {
+			domains = append(domains, d)
+		}
+	}
+	return domains
 }
 
 // staysSpread reports whether a move leaves publisher p at least as well spread as it is.
@@ -127,8 +152,8 @@ func (t *tally) staysSpread(p peer.ID, from, to *entry) bool {
 	return t.replicasOutside([]holdings.Domain{to.domain}, p, from, wanted) == wanted
 }
 
-// compareAcrossZones determines whether the content in c would still survive the loss of another domain if c's indexer deleted it.
-// That is the case if the other replicas contain it the wanted number of times, without any one domain.
+// compareAcrossZones determines whether the content in c would still survive the loss of other domains if c's indexer deleted it.
+// That is the case if the other replicas contain it the wanted number of times without any one domain, and once without that many domains.
 func (t *tally) compareAcrossZones(c placement, others []holdings.Replica, wanted int) (result holdings.Result) {
 	cs := t.placements[c.Publisher]
 	if !t.usesZones(c.Publisher) || wanted < 1 || slices.ContainsFunc(cs, func(d placement) bool { return d.on.Plain }) {
@@ -136,16 +161,24 @@ func (t *tally) compareAcrossZones(c placement, others []holdings.Replica, wante
 	}
 	needed := c.replica()
 	needed.OffChain = needed.OffChain && !isHidden(cs) // hidden content is not replicated
-	for _, failed := range cs {
-		if failed.on.domain == c.on.domain {
-			continue
-		}
+	compareWithout := func(failed []holdings.Domain, wanted int) holdings.Result {
 		remaining := slices.DeleteFunc(slices.Clone(others), func(r holdings.Replica) bool {
-			return holdings.DomainOf(r.End.Indexer, r.Zone) == failed.on.domain
+			return slices.Contains(failed, holdings.DomainOf(r.End.Indexer, r.Zone))
 		})
-		result = holdings.Compare(remaining, needed, holdings.AllContent, wanted)
-		if !result.Enough() {
-			break
+		return holdings.Compare(remaining, needed, holdings.AllContent, wanted)
+	}
+	domains := t.otherDomains(c)
+	for failed := range combinations(domains, 1) {
+		if result = compareWithout(failed, wanted); !result.Enough() {
+			return result
+		}
+	}
+	if wanted == 1 {
+		return result
+	}
+	for failed := range combinations(domains, min(wanted, maxFailedDomains)) {
+		if left := compareWithout(failed, 1); !left.Enough() {
+			return left
 		}
 	}
 	return result

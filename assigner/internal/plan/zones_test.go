@@ -121,6 +121,20 @@ func TestCleanupKeepsTheOnlyReplicaOutsideAZone(t *testing.T) {
 	}
 }
 
+// Zones a and b each have two replicas of the older range, so two replicas would survive the loss of either. Zone c must still keep its own.
+func TestCleanupKeepsARangeInItsThirdZone(t *testing.T) {
+	v := View{Replication: 3, Indexers: []Indexer{
+		zoned("a1", "p"), zoned("a2", "p"), zoned("b1", "p"), zoned("b2", "p"), zoned("c1", "p:4"), zoned("c2", "p:-4"),
+	}}
+	if got := text(Surplus(v)); got != "" {
+		t.Errorf("got the cleanup %q, want none", got)
+	}
+	v.Indexers[4] = zoned("c1", "p")
+	if got, want := text(Surplus(v)), "p!c2"; got != want {
+		t.Errorf("after a backfill in zone c: got the cleanup %q, want %q", got, want)
+	}
+}
+
 // TestBalanceWithinUnequalZones uses two replicas and two zones, so the only indexer of zone a carries half of the total load. The
 // planner must still move publishers to a new, empty indexer in zone b.
 func TestBalanceWithinUnequalZones(t *testing.T) {
