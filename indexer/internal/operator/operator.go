@@ -24,6 +24,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/replica"
 	"github.com/signpost-index/signpost/indexer/internal/restore"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/recent"
 	"github.com/signpost-index/signpost/internal/service/follow"
@@ -180,6 +181,11 @@ func (o *Operator) MarkWhole(_ context.Context, force bool) error {
 		return err
 	}
 	o.cfg.Restored.End("marked as complete")
+	if o.cfg.Damage.Unannounced() {
+		o.cfg.Log.Warn("store marked as complete on request: lookups without results report a normal miss again after a delay",
+			"delay", holdings.IncompleteNoticeDelay)
+		return nil
+	}
 	o.cfg.Log.Warn("store marked as complete on request: lookups without results report a normal miss again")
 	return nil
 }
