@@ -304,12 +304,13 @@ func (f *machine) noteIsolation() {
 }
 
 // cannotCatchUp reports whether no running daemon can tell the frontend what it has missed during its isolation. That is the case if no
-// assigner is running, and an indexer has joined during the isolation, or has stopped since the frontend last reached it.
+// assigner is running, and an indexer has joined during the isolation, or is still out of reach, or has stopped since the frontend last
+// reached it.
 func (f *machine) cannotCatchUp() bool {
 	isNew := func(m *machine) bool { return m.member && !slices.Contains(f.isolation.members, m) }
-	isStopped := func(m *machine) bool { return m.proc == nil }
+	isSilent := func(m *machine) bool { return m.proc == nil || !f.reaches(m) }
 	return len(f.w.running(assignerKind)) == 0 &&
-		(slices.ContainsFunc(f.w.machines, isNew) || slices.ContainsFunc(f.isolation.unreached, isStopped))
+		(slices.ContainsFunc(f.w.machines, isNew) || slices.ContainsFunc(f.isolation.unreached, isSilent))
 }
 
 // noteReachedAssigners records the running assigners that the frontend can reach. The caller must hold world.mu.
