@@ -83,7 +83,12 @@ func (r *request) anyMember(indexer string) pool.Seen {
 		r.invalid("missing indexer: specify its peer ID or admin URL")
 	}
 	id, _ := intents.DecodePeer(indexer) // the ID stays empty if the argument is a URL
-	m, ok := r.o.Pool.Find(strings.TrimRight(userinput.URL(indexer), "/"), id)
+	url := strings.TrimRight(userinput.URL(indexer), "/")
+	if id == "" {
+		// The indexer at this URL may have a new identity since the last poll. A command for the old identity would have no effect.
+		r.o.Pool.PollNow(r.Context(), url)
+	}
+	m, ok := r.o.Pool.Find(url, id)
 	if !ok {
 		r.err = cmp.Or(r.err, fmt.Errorf("%w: no indexer %.200q in the pool: use a peer ID or admin URL from signpost pool list",
 			admin.ErrNotFound, indexer))

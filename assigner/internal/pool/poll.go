@@ -10,6 +10,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/coverage/branch"
+	"github.com/signpost-index/signpost/internal/text"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -46,6 +47,11 @@ func (p *pollProgress) slow(now time.Time) bool {
 	return !p.start.IsZero() && now.Sub(p.start) >= slowPoll
 }
 
+// finished reports whether the poll with the given sequence number has finished.
+func (p *pollProgress) finished(seq uint64) bool {
+	return p.count > seq || p.count == seq && p.start.IsZero()
+}
+
 // finish records the result of the poll in progress, whose sequence number is seq.
 func (p *pollProgress) finish(seq uint64, err error, now time.Time) {
 	p.err = err
@@ -68,6 +74,31 @@ func (p *pollProgress) finish(seq uint64, err error, now time.Time) {
 func (p *Pool) pollLoop(ctx context.Context, n *Member) {
 	for ctx.Err() == nil {
 		wait.Or(ctx, p.poll(ctx, n), n.poll.wake)
+	}
+}
+
+// PollNow polls the member with the given admin URL, and waits for the result for at most slowPoll. It does nothing if there is no
+// such member, or if the member's current poll is already slow.
+func (p *Pool) PollNow(ctx context.Context, adminURL string) {
+	p.mu.Lock()
+	i := slices.IndexFunc(p.members, func(n *Member) bool { return !n.lostDisk && text.Host(n.Admin) == text.Host(adminURL) })
+	if i < 0 || !p.members[i].started || p.members[i].poll.slow(time.Now()) {
+		p.mu.Unlock()
+		return
+	}
+	n := p.members[i]
+	next := n.poll.count + 1
+	wait.Wake(n.poll.wake)
+	p.mu.Unlock()
+
+	finished := func() bool {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		return n.poll.finished(next)
+	}
+	ctx, cancel := context.WithTimeout(ctx, slowPoll)
+	defer cancel()
+	for !finished() && wait.For(ctx, 10*time.Millisecond) {
 	}
 }
 
@@ -188,6 +219,10 @@ func (p *Pool) updateFacts(n *Member, seq uint64, f *Facts, now time.Time) bool 
 	old := n.facts
 	if old != nil && old.ID != f.ID {
 		p.cfg.Logger.Warn("indexer has a new identity", "indexer", f.ID, "was", old.ID, "url", n.Admin)
+		if p.requests().Drained(old.ID) {
+			p.cfg.Logger.Warn("the drain of the old identity does not apply to the new one; to retire the indexer, drain it again",
+				"indexer", f.ID, "was", old.ID, "url", n.Admin)
+		}
 		n.forget()
 		p.addLostMember(old, now)
 		old = nil
