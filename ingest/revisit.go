@@ -273,6 +273,8 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 	if readmitted {
 		rv.readmit--
 	}
+	// The ledger must not keep the ad as skipped, because other members would conclude that this indexer is missing its content.
+	skipped := at.state.Verdict == store.SkippedFrozen && at.state.Publisher == s.publisher && rv.selects(at, s.publisher)
 	opened := false
 	if rv.wanted[ref.Ad] && rv.gap == nil {
 		var err error
@@ -286,7 +288,7 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 		if !superseded {
 			rv.gap.hidden = append(rv.gap.hidden, ref)
 		}
-	case rv.wanted[ref.Ad], readmitted && superseded:
+	case rv.wanted[ref.Ad], superseded && (readmitted || skipped):
 		if err := rv.requeue(s, ref, ad, superseded); err != nil {
 			return err
 		}
@@ -317,7 +319,7 @@ func (rv *revisit) flushQueued(s *session) error {
 	return nil
 }
 
-// requeue queues a rejected ad to be applied again. If a newer removal of its context exists, it records the ad as
+// requeue queues a rejected or skipped ad to be applied again. If a newer removal of its context exists, it records the ad as
 // superseded instead.
 func (rv *revisit) requeue(s *session, ref store.AdRef, ad *schema.Advertisement, superseded bool) error {
 	if !superseded {
