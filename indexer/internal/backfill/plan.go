@@ -30,9 +30,13 @@ var LargeSource, SourceReads uint64 = 50_000_000, 64
 // but would need holdings.StaleAfter to find out the same about its copy.
 func (c *Copier) awaitFirstSyncs(ctx context.Context) bool {
 	waiting := c.PendingBackfills()
-	for {
+	for first := true; ; first = false {
 		if waiting = slices.DeleteFunc(waiting, c.isReadyForCopy); len(waiting) == 0 {
 			return true
+		}
+		if first {
+			c.cfg.Log.Info("the copy waits for the first sync with new publishers",
+				"publishers", len(waiting), "limit", holdings.CatchUpWithin)
 		}
 		if !wait.For(ctx, firstSyncPoll) {
 			return false
