@@ -153,7 +153,7 @@ func (t *tally) staysSpread(p peer.ID, from, to *entry) bool {
 }
 
 // compareAcrossZones determines whether the content in c would still survive the loss of other domains if c's indexer deleted it.
-// That is the case if the other replicas contain it the wanted number of times without any one domain, and once without that many domains.
+// The other replicas must contain it the wanted number of times without any one domain, and once without any wanted number of domains.
 func (t *tally) compareAcrossZones(c placement, others []holdings.Replica, wanted int) (result holdings.Result) {
 	cs := t.placements[c.Publisher]
 	if !t.usesZones(c.Publisher) || wanted < 1 || slices.ContainsFunc(cs, func(d placement) bool { return d.on.Plain }) {

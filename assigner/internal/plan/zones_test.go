@@ -121,7 +121,7 @@ func TestCleanupKeepsTheOnlyReplicaOutsideAZone(t *testing.T) {
 	}
 }
 
-// Zones a and b each have two replicas of the older range, so two replicas would survive the loss of either. Zone c must still keep its own.
+// Zones a and b each have two replicas of the older range, so two would survive the loss of either. Zone c must still keep its own.
 func TestCleanupKeepsARangeInItsThirdZone(t *testing.T) {
 	v := View{Replication: 3, Indexers: []Indexer{
 		zoned("a1", "p"), zoned("a2", "p"), zoned("b1", "p"), zoned("b2", "p"), zoned("c1", "p:4"), zoned("c2", "p:-4"),
