@@ -300,6 +300,12 @@ func (rv *revisit) examine(s *session, at visitedAd, ad *schema.Advertisement) e
 				return err
 			}
 		}
+	case rv.request.Fill && at.bare && !ad.IsRm && !superseded && at.state.Verdict == store.Applied && at.state.Publisher == s.publisher:
+		// This update may concern content that the backfill fetches. If the ad was copied from another indexer, the store does not have
+		// its effect, because a copy includes only the records with content.
+		if err := s.queueReprocessing([]store.AdRef{ref}, false); err != nil {
+			return err
+		}
 	}
 	if ad.IsRm {
 		// A removal that was applied stays in effect, even if the current policy would reject it.
