@@ -67,8 +67,10 @@ type machine struct {
 	proc     *process      // nil while the daemon is down
 	image    simdisk.Image // the disk while the daemon is down
 	snapshot simdisk.Image
-	restored time.Time // when the disk was last restored
-	reverted time.Time // when it was last restored or rolled back
+	// blockedInSnapshot lists the publishers that were blocked when the snapshot was taken.
+	blockedInSnapshot []*publisher
+	restored          time.Time // when the disk was last restored
+	reverted          time.Time // when it was last restored or rolled back
 	// witnessed is the set of publishers that other indexers were ingesting when the disk was last restored or rolled back.
 	witnessed map[peer.ID]bool
 

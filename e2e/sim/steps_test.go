@@ -271,6 +271,7 @@ func (w *world) machineStep(verb string, m *machine, args []string) bool {
 		m.repair()
 	case "snapshot":
 		m.snapshot = m.currentImage()
+		m.blockedInSnapshot = slices.DeleteFunc(slices.Clone(w.publishers), func(p *publisher) bool { return !p.blocked })
 	case "rollback", "restore":
 		m.revert(verb == "restore")
 	case "wipe":
@@ -343,7 +344,12 @@ func (m *machine) revert(declared bool) {
 	}
 	m.replaceDisk(image)
 	witnessed := m.w.ingestedPublishers()
-	m.w.locked(func() { m.reverted, m.witnessed = time.Now(), witnessed })
+	m.w.locked(func() {
+		m.reverted, m.witnessed = time.Now(), witnessed
+		for _, p := range m.blockedInSnapshot {
+			p.blocked = true // the disk has the indexer's policy, so the operator must allow the publisher again
+		}
+	})
 	m.start()
 	m.w.announceAll()
 }
