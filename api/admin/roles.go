@@ -324,6 +324,9 @@ type CoveredPublisher struct {
 	Ahead uint64 `json:",omitzero"`
 	// Walking is true if the indexer has yet to read a part of the chain. Ahead may then omit the oldest ads beyond Height.
 	Walking bool `json:",omitzero"`
+	// Following is true if the indexer has yet to apply removals and updates that are older than its checkpoint. That happens if it
+	// takes a publisher over at a checkpoint that it had not reached, or copies content from an indexer that was behind.
+	Following bool `json:",omitzero"`
 	// Passed is the newest ad that the indexer has read without storing its content. It is set only if that ad is newer
 	// than Mark.
 	Passed string `json:",omitempty"`

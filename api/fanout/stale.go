@@ -20,7 +20,8 @@ import (
 //     an unresponsive backend before it reports a removal. A backend also was away if it has restarted or is new.
 //
 // A backend reads a chain from the newest advertisement backward, so it can have read many and still miss an old removal. One that is
-// stale or was away therefore stays stale while it reads, if another backend's checkpoint is higher.
+// stale or was away therefore stays stale while it reads, if another backend's checkpoint is higher. The same applies if it has
+// taken the publisher over at a newer checkpoint, and has yet to read the advertisements before that.
 //
 // A backend on a branch that another has left has read less than that backend, whatever their heights.
 
@@ -69,7 +70,7 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 			}
 			justAway := h.wasAway || !known && now.Sub(h.lastAway) < holdings.ReturnedFor
 			wasStale := known && !now.Before(current.due)
-			readsOlderAds := (justAway || wasStale) && isWalkingBelow(own, all, passed)
+			readsOlderAds := (justAway || wasStale) && (isWalkingBelow(own, all, passed) || isFollowing(own, all, passed))
 			if other == nil || !passed[key] && !holdings.MayMissRemovals(own, other) && !readsOlderAds {
 				if current.outlastsLeader(own, now) {
 					if h.wasAway {
@@ -106,11 +107,22 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 // isWalkingBelow reports whether a replica has yet to read a part of its chain, and another backend's checkpoint is higher. It ignores
 // the passed replicas.
 func isWalkingBelow(own *admin.CoveredPublisher, all []Holdings, passed map[lagKey]bool) bool {
-	isHigher := func(p admin.CoveredPublisher) bool {
-		return p.Publisher == own.Publisher && p.Height > own.Height && p.Mark != own.Mark
-	}
-	return own.Walking && slices.ContainsFunc(all, func(h Holdings) bool {
-		return !passed[lagKey{h.Backend, own.Publisher}] && slices.ContainsFunc(h.Coverage.Publishers, isHigher)
+	isHigher := func(p admin.CoveredPublisher) bool { return p.Height > own.Height && p.Mark != own.Mark }
+	return own.Walking && anyReplica(own.Publisher, all, passed, isHigher)
+}
+
+// isFollowing reports whether a replica has yet to apply removals that are older than its checkpoint, and another backend has applied
+// them. It ignores the passed replicas.
+func isFollowing(own *admin.CoveredPublisher, all []Holdings, passed map[lagKey]bool) bool {
+	hasRemovals := func(p admin.CoveredPublisher) bool { return !p.Following && p.Height >= own.Height }
+	return own.Following && anyReplica(own.Publisher, all, passed, hasRemovals)
+}
+
+// anyReplica reports whether a replica of the publisher satisfies the predicate, and is not among the passed replicas.
+func anyReplica(publisher peer.ID, all []Holdings, passed map[lagKey]bool, matches func(admin.CoveredPublisher) bool) bool {
+	isMatch := func(p admin.CoveredPublisher) bool { return p.Publisher == publisher && matches(p) }
+	return slices.ContainsFunc(all, func(h Holdings) bool {
+		return !passed[lagKey{h.Backend, publisher}] && slices.ContainsFunc(h.Coverage.Publishers, isMatch)
 	})
 }
 

@@ -132,7 +132,7 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 		Ahead: st.Ahead, Unreachable: k.cfg.Liveness.IsFailing(st.Publisher), Hidden: k.cfg.Liveness.IsInactive(st.Publisher),
 	}
 	p.Unsure = p.Unsure || st.Unordered && !p.Unreachable
-	p.More, p.Walking = p.Unsure, st.Walks > 0
+	p.More, p.Walking, p.Following = p.Unsure, st.Walks > 0, st.Following
 	p.ExactHeight = st.Height > 0 && k.cfg.Store.PlaceOf(st.Publisher, st.Pos).Height == st.Height
 	if n := len(p.Ranges); n > 0 && p.Ranges[n-1].To != "" {
 		p.Mark = p.Ranges[n-1].To // the content of later ads was skipped

@@ -114,6 +114,8 @@ type RoleState struct {
 	Gaps    int // number of chain walks that are blocked by a failure
 	Walks   int // number of unfinished chain walks, including the blocked ones
 	Filling bool
+	// Following is true if the store has yet to apply removals and updates that are older than Stand; see rows.Follows.
+	Following bool
 	// Behind is true if the store has skipped ads and still has to reprocess them. Stand is then older than those ads.
 	Behind bool
 	// FailedSkipped lists the skipped ads that are still missing, oldest first, once the store has failed to fetch each of them.
@@ -236,7 +238,7 @@ func roleState(s *state.State, r engine.Reader, a rows.Assignment) (RoleState, e
 	known := s.Known(a.Publisher)
 	parts := bulk.FormatNames(known.Runs.LeftNames())
 	st := RoleState{Assignment: assignmentOf(a), Stand: rows.StandOf(w, request), Pending: int(w.Pending),
-		Walks: int(w.Scans), Filling: request.Fill,
+		Walks: int(w.Scans), Filling: request.Fill, Following: request.Follow,
 		Multihashes: w.Multihashes, OffChain: len(parts) > 0, OffChainParts: parts, Addrs: known.Info.Addrs,
 		LastError: known.Info.LastError}
 	st.Behind = st.Pos < w.Mark.Pos
