@@ -106,8 +106,12 @@ func (t *tally) mergeSource(p peer.ID) *placement {
 	if i < 0 || isFilling(cs) || isHidden(cs) || t.lacksReplicas(p, 1) {
 		return nil
 	}
+	applied := cs[i].Height
+	if !cs[i].Unsure { // otherwise Above includes the advertisements that it has skipped while it was frozen
+		applied += cs[i].Above
+	}
 	for n, c := range cs {
-		isAhead := c.Height+c.Above > cs[i].Height+cs[i].Above
+		isAhead := n != i && c.Height+c.Above > applied
 		if isAhead && t.owns(c) && c.on.Reachable && !c.on.refused[p] && len(c.Ranges) > 0 && !c.hasCompleteReplica() {
 			return &cs[n]
 		}
