@@ -12,6 +12,7 @@ import (
 
 	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
+	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
 )
 
@@ -36,7 +37,8 @@ func (c *Copier) AskMembers(ctx context.Context, timeout time.Duration, wanted [
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	find := c.cfg.PoolMap.Members()
-	ids := slices.Collect(maps.Keys(find))
+	// A lost indexer never responds, so a request that waited for its response would never end.
+	ids := slices.DeleteFunc(slices.Collect(maps.Keys(find)), func(id peer.ID) bool { return lost.IsURL(find[id]) })
 	answers, errs := fetch.All(ids, len(ids), func(id peer.ID) (copies.Answer, error) { return c.client.Ask(ctx, find[id], wanted, nil) })
 	for n, id := range ids {
 		if errs[n] != nil {
