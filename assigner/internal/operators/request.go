@@ -83,12 +83,7 @@ func (r *request) anyMember(indexer string) pool.Seen {
 		r.invalid("missing indexer: specify its peer ID or admin URL")
 	}
 	id, _ := intents.DecodePeer(indexer) // the ID stays empty if the argument is a URL
-	url := strings.TrimRight(userinput.URL(indexer), "/")
-	if id == "" {
-		// The indexer at this URL may have a new identity since the last poll. A command for the old identity would have no effect.
-		r.o.Pool.PollNow(r.Context(), url)
-	}
-	m, ok := r.o.Pool.Find(url, id)
+	m, ok := r.o.Pool.Find(adminURL(indexer), id)
 	if !ok {
 		r.err = cmp.Or(r.err, fmt.Errorf("%w: no indexer %.200q in the pool: use a peer ID or admin URL from signpost pool list",
 			admin.ErrNotFound, indexer))
@@ -96,8 +91,13 @@ func (r *request) anyMember(indexer string) pool.Seen {
 	return m
 }
 
+// adminURL normalizes a URL that an operator has typed.
+func adminURL(text string) string { return strings.TrimRight(userinput.URL(text), "/") }
+
 // member is like anyMember, but also requires that the member's peer ID is known.
 func (r *request) member(indexer string) pool.Seen {
+	// The indexer at a URL may have a new identity since the last poll. A command for the old identity would have no effect.
+	r.o.Pool.PollNow(r.Context(), adminURL(indexer))
 	m := r.anyMember(indexer)
 	if m.ID() == "" {
 		r.err = cmp.Or(r.err, fmt.Errorf("%w: the indexer at %s has never responded, so its peer ID is unknown: "+
