@@ -3,11 +3,13 @@ package sim
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/indexer"
 )
 
@@ -197,5 +199,26 @@ func TestDamageIsAnnouncedBeforeMarkWhole(t *testing.T) {
 				t.Errorf("%s: lookups are complete without the only sound replica", f)
 			}
 		}
+	})
+}
+
+// An operator re-indexes a damaged store, and lets the assigner mark it as complete. As soon as the task is done, the indexer's misses
+// must be conclusive. The indexer cannot reach the other replica, so the automatic repair does not help.
+func TestDamageIsOverWhenAReindexIsDone(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1 unobserved", func(w *world) {
+		i1, operator := w.machine("i1"), w.machine("a1").operator()
+		w.do("publish p1 30; wait 10s; cut i1 i2")
+		w.damagePostings(i1)
+		i1.runJob(admin.JobCheck)
+		i1.runJob(admin.JobRepair)
+		w.do("wait 10s")
+		w.ok(operator.Reindex(w.ctx, assigner.ReindexSettings{BackWithin: time.Minute, MarkWhole: true}, nil, assigner.Wish{}))
+		w.within(time.Minute, "the re-index is done", func() error {
+			page, err := operator.Tasks(w.ctx)
+			w.must(err)
+			return expect(page.Tasks[0].State == assigner.TaskDone, "got %+v", page.Tasks[0])
+		})
+		w.must(i1.answers(digest("never published"), http.StatusNotFound, nil))
+		w.must(i1.finds(w.allRecords()...))
 	})
 }

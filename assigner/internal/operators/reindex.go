@@ -9,6 +9,7 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner/internal/intents"
 	"github.com/signpost-index/signpost/assigner/internal/pool"
+	"github.com/signpost-index/signpost/internal/coverage/holdings"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -36,6 +37,12 @@ func (o *Operators) reindex(ctx context.Context, t Task, s TaskStep, now time.Ti
 	}
 	if s.Since.IsZero() {
 		s.Since = now.UTC()
+	}
+	if !s.Marked.IsZero() {
+		if now.Sub(s.Marked).Abs() < holdings.IncompleteNoticeDelay {
+			return s
+		}
+		return to(StepDone, "marked as complete")
 	}
 	m, inPool := o.Pool.Find("", s.Indexer)
 	if !m.Up {
@@ -113,5 +120,7 @@ func endReindex(ctx context.Context, m pool.Seen, s TaskStep, set ReindexSetting
 		}
 		return s.withState(state, now, "%s", intents.PlainText("cannot mark the index as complete: "+pool.Cause(err)))
 	}
-	return s.withState(StepDone, now, "marked as complete")
+	// Misses can stay inconclusive until frontends have noticed the change. The step must not be done before they are normal again.
+	s.Marked = time.Now().UTC()
+	return s.withState(StepRunning, now, "marked as complete; waiting for frontends to notice")
 }

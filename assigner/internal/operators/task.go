@@ -65,6 +65,8 @@ type TaskStep struct {
 	// PassedOver is the number of publishers that the re-index skipped.
 	Lost       float64 `json:",omitzero"`
 	PassedOver int     `json:",omitzero"`
+	// Marked is when a re-index marked the indexer's index as complete.
+	Marked time.Time `json:",omitzero"`
 }
 
 // StepState is the state of a task step. A successful upgrade step goes through the states "pending", "ready", "away"
