@@ -1,6 +1,7 @@
 package fanout
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -23,7 +24,8 @@ import (
 // stale or was away therefore stays stale while it reads, if another backend's checkpoint is higher. The same applies if it has
 // taken the publisher over at a newer checkpoint, and has yet to read the advertisements before that.
 //
-// A backend on a branch that another has left has read less than that backend, whatever their heights.
+// A backend on a branch that another has left has read less than that backend, whatever their heights. That cannot be shown if the
+// other has never seen its newest advertisement. It is then stale only while it catches up after it was away.
 
 type lagKey struct {
 	backend   string
@@ -71,7 +73,9 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 			justAway := h.wasAway || !known && now.Sub(h.lastAway) < holdings.ReturnedFor
 			wasStale := known && !now.Before(current.due)
 			readsOlderAds := (justAway || wasStale) && (isWalkingBelow(own, all, passed) || isFollowing(own, all, passed))
-			if other == nil || !passed[key] && !holdings.MayMissRemovals(own, other) && !readsOlderAds {
+			missedFork := (justAway || current.isCatchingUp(now)) && mayHaveMissedFork(own, all, passed)
+			lagsDespiteHeight := readsOlderAds || missedFork
+			if other == nil || !passed[key] && !holdings.MayMissRemovals(own, other) && !lagsDespiteHeight {
 				if current.outlastsLeader(own, now) {
 					if h.wasAway {
 						current.away = now
@@ -91,7 +95,7 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 				current = lag{ads: ads, due: now, away: now}
 			} else if h.wasUnwritable || returned != nil && holdings.MayMissRemovals(own, returned) {
 				current.ads, current.due = ads, now
-			} else if !known || holdings.Walked(own) >= current.ads && !readsOlderAds {
+			} else if !known || holdings.Walked(own) >= current.ads && !lagsDespiteHeight {
 				current = lag{ads: ads, due: now.Add(holdings.StaleAfter)}
 			}
 			current.mark, current.walked = own.Mark, holdings.Walked(own)
@@ -116,6 +120,16 @@ func isWalkingBelow(own *admin.CoveredPublisher, all []Holdings, passed map[lagK
 func isFollowing(own *admin.CoveredPublisher, all []Holdings, passed map[lagKey]bool) bool {
 	hasRemovals := func(p admin.CoveredPublisher) bool { return !p.Following && p.Height >= own.Height }
 	return own.Following && anyReplica(own.Publisher, all, passed, hasRemovals)
+}
+
+// mayHaveMissedFork reports whether another backend is at a different advertisement, and has left a branch that the replica does not
+// know to be abandoned. It ignores the passed replicas.
+func mayHaveMissedFork(own *admin.CoveredPublisher, all []Holdings, passed map[lagKey]bool) bool {
+	isUnknown := func(part string) bool { return !slices.Contains(own.OffChainParts, part) }
+	hasForked := func(p admin.CoveredPublisher) bool {
+		return cmp.Or(p.Passed, p.Mark) != cmp.Or(own.Passed, own.Mark) && slices.ContainsFunc(p.OffChainParts, isUnknown)
+	}
+	return anyReplica(own.Publisher, all, passed, hasForked)
 }
 
 // anyReplica reports whether a replica of the publisher satisfies the predicate, and is not among the passed replicas.
