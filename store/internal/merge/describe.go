@@ -213,8 +213,17 @@ func (c Store) offerCheckpoint(t *state.Tx, d *description, target bulk.ChainSum
 // mayInherit reports whether the target can catch up with a source that has yet to apply some removals. That is the case if they all
 // follow the target's checkpoint, as they do if the source has copied its older content from the target. They then concern only content
 // that the target has anyway, and it takes over the request to apply them.
+//
+// A target that has taken over such a request cannot merge content from that source later. One that accepts no content therefore waits,
+// unless it has already skipped some, which prevents that merge anyway.
 func mayInherit(target bulk.ChainSummary, request rows.Revisit) bool {
-	return target.Takes && !target.Follows && target.Stand.Defined() && target.Stand == target.Mark && target.Mark == request.Until.Ad
+	if target.Follows || !target.Stand.Defined() || target.Mark != request.Until.Ad {
+		return false
+	}
+	if target.Takes {
+		return target.Stand == target.Mark
+	}
+	return target.Stand != target.Mark
 }
 
 // addTail appends the rows above the mark to d.Tail, and adds the outcomes.
