@@ -73,7 +73,7 @@ func findLags(all []Holdings, earlier map[lagKey]lag, now time.Time) (lags map[l
 			justAway := h.wasAway || !known && now.Sub(h.lastAway) < holdings.ReturnedFor
 			wasStale := known && !now.Before(current.due)
 			readsOlderAds := (justAway || wasStale) && (isWalkingBelow(own, all, passed) || isFollowing(own, all, passed))
-			missedFork := (justAway || current.isCatchingUp(now)) && mayHaveMissedFork(own, all, passed)
+			missedFork := now.Sub(h.lastAway) < holdings.StaleAfter && mayHaveMissedFork(own, all, passed)
 			lagsDespiteHeight := readsOlderAds || missedFork
 			if other == nil || !passed[key] && !holdings.MayMissRemovals(own, other) && !lagsDespiteHeight {
 				if current.outlastsLeader(own, now) {
@@ -123,11 +123,13 @@ func isFollowing(own *admin.CoveredPublisher, all []Holdings, passed map[lagKey]
 }
 
 // mayHaveMissedFork reports whether another backend is at a different advertisement, and has left a branch that the replica does not
-// know to be abandoned. It ignores the passed replicas.
+// know to be abandoned. It ignores the passed replicas. It also ignores those without an exact height, because their off-chain content
+// may be an import.
 func mayHaveMissedFork(own *admin.CoveredPublisher, all []Holdings, passed map[lagKey]bool) bool {
 	isUnknown := func(part string) bool { return !slices.Contains(own.OffChainParts, part) }
 	hasForked := func(p admin.CoveredPublisher) bool {
-		return cmp.Or(p.Passed, p.Mark) != cmp.Or(own.Passed, own.Mark) && slices.ContainsFunc(p.OffChainParts, isUnknown)
+		isElsewhere := cmp.Or(p.Passed, p.Mark) != cmp.Or(own.Passed, own.Mark)
+		return p.ExactHeight && isElsewhere && slices.ContainsFunc(p.OffChainParts, isUnknown)
 	}
 	return anyReplica(own.Publisher, all, passed, hasForked)
 }

@@ -94,6 +94,11 @@ func TestImportedContentSurvivesDrains(t *testing.T) {
 		second.importRecords(cid.Undef, unplaced.add(5))
 		w.do("die p1; die p2; heal")
 		w.awaitContent(10 * time.Second)
+		// Different imports are no sign of a fork, so a restart must not make an indexer's results suspect.
+		for _, ix := range []*machine{first, second} {
+			w.do("stop " + ix.name + "; start " + ix.name)
+			w.awaitContent(10 * time.Second)
+		}
 
 		w.within(10*time.Second, "both providers are listed", func() error {
 			var providers []find.ProviderInfo
