@@ -106,7 +106,12 @@ func (r *Reporter) Reported(changed []store.RoleState, ended []peer.ID, now time
 // with one replica, an advertisement may remove content from a previous owner.
 func (r *Reporter) IsShared(publisher peer.ID) bool {
 	replicas := r.cfg.Replicas()
-	return replicas > 1 || replicas == 1 && r.cfg.OthersMayHave(publisher)
+	if replicas != 1 {
+		return replicas > 1
+	}
+	// A new holder's pool map may not list the next owner yet.
+	own, _ := r.cfg.Store.Assignment(publisher)
+	return own.Role == store.RoleHolder || r.cfg.OthersMayHave(publisher)
 }
 
 // ReliableReplicas returns the value of admin.Coverage.Replicas. It returns 0 if the pool is not replicated, or if the
