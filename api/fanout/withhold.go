@@ -102,7 +102,9 @@ func unknownBackends(links []*link, all []Holdings) (names []string) {
 	for _, l := range links {
 		// The assigner's report of an unresponsive backend can have only its ID.
 		reported := slices.ContainsFunc(all, func(h Holdings) bool { return h.Backend == l.Name && (!h.silent || h.shards.len() > 0) })
-		if l.Teller != nil && !reported && l.lastResponse.Load() == nil {
+		// A new backend can respond to a lookup, and then fail before its first poll.
+		isAway := l.lastResponse.Load() == nil || l.lastPoll.Load() == nil && !l.isUp()
+		if l.Teller != nil && !reported && isAway {
 			names = append(names, l.Name)
 		}
 	}
