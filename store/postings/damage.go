@@ -180,9 +180,7 @@ func (x *Index) MarkLost() error {
 	defer x.releaseOpen()
 	return x.updateLost(func(lost *pieces) {
 		x.salvaged++
-		for i := range lost {
-			lost[i] = math.MaxUint64
-		}
+		lost.addAll()
 	})
 }
 

@@ -48,6 +48,9 @@ type Config struct {
 	// LeaveDamage disables automatic repair, so corrupt data stays until Salvage is called. It also disables the
 	// compaction of an idle index, and the filters that speed up lookups.
 	LeaveDamage bool
+	// MustExist is true if the caller knows that the index has existed before. If it is missing, Open creates an empty
+	// index in which the postings of every hash are lost, as after MarkLost.
+	MustExist bool
 	// Salvaged is called after Salvage has removed corrupt data.
 	//
 	// Deprecated: use Salvage, which returns the same information. The index does not have to be reopened after a
@@ -210,6 +213,9 @@ func (x *Index) prepare() error {
 		m = &meta{fingerprint: x.cfg.Secret.fingerprint()}
 		for i := range m.regions {
 			m.regions[i].width = x.widthFor(0)
+		}
+		if x.cfg.MustExist {
+			m.lost.addAll()
 		}
 		if err := x.ingest(x.newTables(), m); err != nil {
 			return err

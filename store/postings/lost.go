@@ -2,6 +2,7 @@ package postings
 
 import (
 	"encoding/binary"
+	"math"
 	"math/bits"
 )
 
@@ -18,6 +19,12 @@ type pieces [pieceCount / 64]uint64
 
 func (p *pieces) add(n uint64)      { p[n/64] |= 1 << (n % 64) }
 func (p *pieces) has(n uint64) bool { return p[n/64]>>(n%64)&1 == 1 }
+
+func (p *pieces) addAll() {
+	for i := range p {
+		p[i] = math.MaxUint64
+	}
+}
 
 func (p *pieces) unite(q *pieces) {
 	for i, w := range q {

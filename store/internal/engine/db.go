@@ -213,6 +213,7 @@ func (s *DB) openComponents() (err error) {
 		MemoryBytes: memoryOf(s.Config.MemoryBytes).postings, Alive: s.Dead.alive,
 		BeforeIngest: func(uint64) error { return s.syncLogIfAble() }, Processors: s.Config.Processors,
 		Logger: s.Config.Logger, Registerer: s.Config.Registerer, LeaveDamage: s.Config.LeaveDamage,
+		MustExist: s.rowSeq > 0, // even a complete log cannot replace the index, because bulk loads bypass it
 	})
 	if errors.Is(err, postings.ErrSecret) {
 		return fmt.Errorf("%w: %w", ErrOtherSecret, err)

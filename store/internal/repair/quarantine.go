@@ -27,7 +27,8 @@ import (
 //     The store records which hash ranges may be lost, and requests reprocessing of all publishers.
 //   - The log: its readable content is flushed to sstables, and it is moved aside; see engine.SalvageLog.
 //     Postings in any hash range may be lost, and are handled as above.
-//   - A postings index that cannot be opened: it is moved aside, and a new index is built from the log.
+//   - A postings index that cannot be opened: it is moved aside, and a new index is built from the log. Bulk loads
+//     bypass the log, so postings in any hash range may be lost.
 //   - Rows: the whole store is moved aside. A new store is created with the publishers, their addresses, the
 //     owner roles and the policy.
 //   - The format file or Pebble's options files: they are moved aside, and are recreated if necessary.
@@ -121,8 +122,8 @@ func quarantine(ctx context.Context, c engine.Config, q *Quarantined, found []Da
 	case has("rows", false):
 		return true, replaceStore(c, q, aside)
 	case has("postings", true):
-		// Move the index to the quarantine directory. On the next pass, the check finds that the log is too short to
-		// rebuild the whole index, and the log is then salvaged.
+		// Move the index to the quarantine directory. On the next pass, the check finds that postings are lost. If the
+		// log no longer starts at its first position, it is salvaged too.
 		return false, setAside("postings", "postings")
 	case has("log", false):
 		err := engine.SalvageLog(ctx, c, func() error { return setAside("log", "log") })

@@ -25,6 +25,7 @@ import (
 	"github.com/signpost-index/signpost/store/internal/roles"
 	"github.com/signpost-index/signpost/store/internal/rows"
 	"github.com/signpost-index/signpost/store/internal/storetest"
+	"github.com/signpost-index/signpost/store/postings"
 )
 
 // aside is the quarantine directory.
@@ -290,6 +291,29 @@ func TestDamagedPartsAreNamedAndSetAside(t *testing.T) {
 			mustBeAside(t, cfg, before, q)
 			mustFollow(t, cfg, name, q)
 		})
+	}
+}
+
+// TestRebuiltIndexReportsUnloggedPostingsAsLost loses the index of a store whose log is still complete. Imports, copies and merges bypass
+// the log, so a lookup of their content must not be reported as a miss.
+func TestRebuiltIndexReportsUnloggedPostingsAsLost(t *testing.T) {
+	cfg, loaded := damagedStore(t, noTables, nothing), storetest.MH(1000)
+	s, err := open.Store(cfg)
+	storetest.Must(t, err)
+	_, err = s.LoadPostings([]postings.Posting{{Hash: s.Index.HashOf(loaded), ID: 1}})
+	storetest.Must(t, err, s.Index.Flush(t.Context()), s.Close())
+	storetest.Must(t, cfg.FS.RemoveAll("data/postings"))
+
+	q, err := repair.Quarantine(t.Context(), cfg, aside)
+	if err != nil || q.LostShare != 1 || !slices.Contains(q.Publishers, "pub") {
+		t.Errorf("got %+v, %v; want all postings lost, and the publisher reprocessed", q, err)
+	}
+	s = storetest.OpenWith(t, cfg)
+	if values, err := records.On(s).Find(loaded); !errors.Is(err, postings.ErrLost) {
+		t.Errorf("loaded content: got %v, %v; want %v", values, err, postings.ErrLost)
+	}
+	if values, err := records.On(s).Find(storetest.MH(0)); len(values) != 1 {
+		t.Errorf("logged content: got %v, %v; want one record", values, err)
 	}
 }
 
