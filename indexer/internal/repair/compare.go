@@ -44,6 +44,7 @@ type applied struct {
 	role         time.Time
 	holds        bool
 	reprocessing bool
+	frozen       bool // the skipped advertisements can be reprocessed between two rounds, without a change of the other fields
 }
 
 // Compared returns the value of admin.PublisherRole.Compared, by publisher. The caller must read it before the roles, which then
@@ -172,7 +173,7 @@ func (r *Repairer) appliedOf(publisher peer.ID) (_ applied, keeps bool) {
 	at := st.ProgressSummary(publisher)
 	_, reprocessing, _ := st.Revisit(publisher) // examine reports an unreadable store
 	holds := role.Role == store.RoleHolder
-	return applied{at.Mark.Ad, at.AppliedCount, rejected.Of(st).Digest(publisher), role.Time, holds, reprocessing}, true
+	return applied{at.Mark.Ad, at.AppliedCount, rejected.Of(st).Digest(publisher), role.Time, holds, reprocessing, st.Frozen()}, true
 }
 
 // examine looks up a member's failures for one publisher. After an error, it returns the previous examination.
