@@ -235,7 +235,7 @@ func (a *Assigner) coverage(now time.Time) PoolCoverage {
 					Above: r.Above, AboveHeight: r.AboveHeight, BeyondGap: r.BeyondGap, Unsure: r.Unsure,
 				}
 				if r.Role == admin.RoleHolder {
-					p.Compared = r.Compared
+					p.Compared, p.ExtraAds = r.Compared, r.ExtraAds
 				}
 				for _, id := range r.LeansOn {
 					p.Lacks = append(p.Lacks, admin.Lack{Indexer: id})

@@ -90,6 +90,10 @@ type PublisherRole struct {
 	// Retried is a digest of the pending ads, if the indexer has read the whole chain and has failed to fetch each of them, or the
 	// publisher is down. A holder lists it in Compared in the same way as GivenUp.
 	Retried string `json:",omitempty"`
+	// ExtraAds is a digest of the ads that a holder has applied beyond its ranges. It is set only after an owner has been stuck.
+	// HasExtraAds lists those digests for which an owner has applied all of the ads, and has reached the end of the holder's ranges.
+	ExtraAds    string   `json:",omitempty"`
+	HasExtraAds []string `json:",omitempty"`
 	// Stranded is true if the publisher is unavailable, and the indexer cannot merge the newer content of another member because
 	// that member stores only a newer part of the chain.
 	Stranded bool `json:",omitzero"`
@@ -336,6 +340,9 @@ type CoveredPublisher struct {
 	// Retried and Compared are the same as in PublisherRole. Only owners set Retried, and only holders set Compared.
 	Retried  string   `json:",omitempty"`
 	Compared []string `json:",omitempty"`
+	// ExtraAds and HasExtraAds are the same as in PublisherRole.
+	ExtraAds    string   `json:",omitempty"`
+	HasExtraAds []string `json:",omitempty"`
 	// Unreachable is true if the indexer's last attempt to reach the publisher failed. Hidden is true if those attempts have failed
 	// for so long that its lookups omit the content.
 	Unreachable bool `json:",omitzero"`

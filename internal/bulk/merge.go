@@ -29,6 +29,20 @@ type Merger interface {
 	Export(ctx context.Context, selections []Selection, send func([]MergedRecord, []MergedProvider) error) error
 	// Begin plans a merge, and changes nothing. mayPublish is the policy.
 	Begin(ctx context.Context, chains []Chain, mayPublish func(publisher, provider peer.ID) bool, pause func() error) (Merge, error)
+	// ListExtraAds scans the ledger for the advertisements that this store has applied beyond its ranges, as a holder of the given
+	// publishers. It omits the chains that have more than MaxExtraAds, or that share advertisements with another.
+	ListExtraAds(ctx context.Context, publishers []peer.ID, pause func() error) (map[peer.ID]ExtraAds, error)
+	// HasExtraAds reports whether this store's checkpoint has reached theirs.After, and it has applied all of theirs.Keys.
+	HasExtraAds(publisher peer.ID, theirs ExtraAds) (bool, error)
+}
+
+// MaxExtraAds limits the length of ExtraAds.Keys.
+const MaxExtraAds = 1 << 14
+
+// ExtraAds lists the advertisements that a holder has applied beyond its ranges.
+type ExtraAds struct {
+	After cid.Cid  // its checkpoint at the handoff; undefined if it had none
+	Keys  [][]byte // ledger keys, sorted
 }
 
 // Merge is a merge in progress. It may be abandoned at any point. It is not safe for concurrent use.

@@ -24,6 +24,7 @@ func HeldOf(r *admin.PublisherRole, noRolesAPI bool) Held {
 		OffChain: r.OffChain, OffChainParts: r.OffChainParts,
 		Filling: r.Filling, Load: r.MultihashesPerSecond, Weight: r.RateWeight,
 		GivenUp: r.GivenUp, Retried: r.Retried, Compared: r.Compared, Stalled: r.Obstacles.Unreachable, stranded: r.Stranded,
+		extraAds: r.ExtraAds, hasExtraAds: r.HasExtraAds,
 	}
 }
 
@@ -37,7 +38,7 @@ func ReplicaOf(ix *Indexer, h *Held) holdings.Replica {
 		CoveredPublisher: &admin.CoveredPublisher{
 			Publisher: h.Publisher, Role: h.Role, Ranges: h.Ranges, Mark: h.Mark, Height: h.Height, Top: h.Top,
 			Above: h.Above, Unsure: h.Unsure, Passed: h.passed, OffChain: h.OffChain, OffChainParts: h.OffChainParts,
-			AboveHeight: h.aboveHeight, Retried: h.Retried, Compared: h.Compared,
+			AboveHeight: h.aboveHeight, Retried: h.Retried, Compared: h.Compared, ExtraAds: h.extraAds, HasExtraAds: h.hasExtraAds,
 		},
 		Frozen: ix.Frozen, Rough: true, End: branch.End{Indexer: ix.ID}, Zone: ix.Zone,
 		Unavailable: !ix.Reachable, Damaged: ix.Damaged, Leaving: ix.Lost || ix.Draining,

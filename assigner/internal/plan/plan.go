@@ -181,6 +181,9 @@ type Held struct {
 	GivenUp  string
 	Retried  string
 	Compared []string
+	// extraAds and hasExtraAds are the same as in admin.PublisherRole.
+	extraAds    string
+	hasExtraAds []string
 	// Hidden is true if the indexer hides some of the content, because of its policy or because the publisher is inactive.
 	Hidden bool
 	// Load is the mean ingest rate in multihashes per second. Weight, from 0 to 1, is the fraction of the last twelve

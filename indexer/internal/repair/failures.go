@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -30,20 +31,25 @@ type failureFeed struct {
 	store     *store.Store
 	downSince func(publisher peer.ID) time.Time // see ingest.Ingester.DownSince
 	started   time.Time
-	// candidates are the assigned publishers that have pending or given-up advertisements. Only update uses them.
+	// candidates are the assigned publishers that have given up advertisements, or know some beyond the checkpoint. Only update
+	// uses them.
 	candidates *changelog.Subset
 
 	mu      sync.Mutex
 	current failures
 	changed chan struct{}
+	extra   map[peer.ID]extraList
 }
 
 func newFailureFeed(st *store.Store, downSince func(peer.ID) time.Time) *failureFeed {
 	candidates := changelog.NewSubset(changelog.Of(st), st.Publishers, func(id peer.ID) bool {
 		_, assigned := st.Assignment(id)
-		return assigned && (rejected.Of(st).Digest(id) != "" || bulk.InventoryOf(st).Unfinished(id))
+		if !assigned {
+			return false
+		}
+		return rejected.Of(st).Digest(id) != "" || bulk.InventoryOf(st).Unfinished(id) || st.ProgressSummary(id).AppliedCount > 0
 	})
-	return &failureFeed{store: st, downSince: downSince, started: time.Now(), candidates: candidates}
+	return &failureFeed{store: st, downSince: downSince, started: time.Now(), candidates: candidates, extra: make(map[peer.ID]extraList)}
 }
 
 // get returns the current failures, and a channel that is closed when they change.
@@ -63,13 +69,17 @@ func (f *failureFeed) update() error {
 		return nil
 	}
 	var all []failure
-	for _, id := range f.candidates.Current() {
+	publishers := slices.Concat(f.candidates.Current(), f.publishersWithExtra())
+	slices.Sort(publishers)
+	for _, id := range slices.Compact(publishers) {
 		retried, err := f.retriedAds(id)
 		if err != nil {
 			return err
 		}
-		one := failure{Publisher: id, GivenUp: tally.Digest(id), Retried: digestOf(retried)}
-		if one.GivenUp != "" || one.Retried != "" {
+		role, _ := f.store.Assignment(id)
+		one := failure{Publisher: id, GivenUp: tally.Digest(id), Retried: digestOf(retried), Extra: f.extraOf(role).digest}
+		one.Stuck = role.Role == store.RoleOwner && (len(retried) > 0 || f.hasLastingGap(id))
+		if one != (failure{Publisher: id}) {
 			all = append(all, one)
 		}
 	}
@@ -93,15 +103,57 @@ func (f *failureFeed) retriedAds(publisher peer.ID) (keys [][]byte, err error) {
 	if time.Since(f.started) < failingFor {
 		return nil, nil // the failures may be from before a long outage
 	}
-	since := f.downSince(publisher)
-	down := !since.IsZero() && time.Since(since) >= failingFor
+	down := f.isDown(publisher)
 	backlog, err := f.backlog(publisher)
 	for _, ad := range backlog {
-		if down || ad.Trouble.Attempts > 0 && time.Since(ad.Trouble.Since) >= failingFor {
+		if down || keepsFailing(ad.Trouble) {
 			keys = append(keys, bulk.Of(f.store).LedgerKey(ad.Ad))
 		}
 	}
 	return keys, err
+}
+
+// hasLastingGap reports whether the indexer has been unable to read a section of a publisher's chain for a while.
+func (f *failureFeed) hasLastingGap(publisher peer.ID) bool {
+	return slices.ContainsFunc(f.store.ProgressSummary(publisher).Scans, func(scan store.Scan) bool {
+		return keepsFailing(scan.Trouble) || f.isDown(publisher)
+	})
+}
+
+// isDown reports whether a publisher has been unreachable for at least failingFor.
+func (f *failureFeed) isDown(publisher peer.ID) bool {
+	since := f.downSince(publisher)
+	return !since.IsZero() && time.Since(since) >= failingFor
+}
+
+func keepsFailing(t store.Trouble) bool { return t.Attempts > 0 && time.Since(t.Since) >= failingFor }
+
+// setExtra publishes a list of extra advertisements with the next update.
+func (f *failureFeed) setExtra(publisher peer.ID, list extraList) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.extra[publisher] = list
+}
+
+// extraOf returns the list of extra advertisements for a role, or the zero value if there is none.
+func (f *failureFeed) extraOf(role store.Assignment) extraList {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if list := f.extra[role.Publisher]; list.role.Equal(role.Time) {
+		return list
+	}
+	return extraList{}
+}
+
+// publishersWithExtra returns the publishers that have a list of extra advertisements. It deletes the lists of roles that have ended.
+func (f *failureFeed) publishersWithExtra() []peer.ID {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.extra, func(id peer.ID, list extraList) bool {
+		role, _ := f.store.Assignment(id)
+		return !list.role.Equal(role.Time)
+	})
+	return slices.Collect(maps.Keys(f.extra))
 }
 
 // backlog returns a publisher's oldest pending advertisements, including those that this indexer has skipped while it was frozen or a
@@ -121,14 +173,19 @@ func (f *failureFeed) backlog(publisher peer.ID) ([]store.PendingAd, error) {
 	return all, err
 }
 
-// list returns all of a publisher's advertisements that this indexer could not fetch.
+// list returns all of a publisher's advertisements that this indexer could not fetch, and its extra advertisements if they are listed.
 func (f *failureFeed) list(publisher peer.ID) (failedAds, error) {
 	keys, digest := rejected.Of(f.store).GivenUp(publisher)
 	retried, err := f.retriedAds(publisher)
-	return failedAds{GivenUp: digest, Retried: digestOf(retried), Keys: append(keys, retried...)}, err
+	list := failedAds{GivenUp: digest, Retried: digestOf(retried), Keys: append(keys, retried...)}
+	role, _ := f.store.Assignment(publisher)
+	if extra := f.extraOf(role); extra.digest != "" {
+		list.Extra = &extra.ads
+	}
+	return list, err
 }
 
-// digestOf returns the digest of the keys of retried advertisements, or "" if there are none.
+// digestOf returns the digest of the ledger keys of advertisements, or "" if there are none.
 func digestOf(keys [][]byte) string {
 	if len(keys) == 0 {
 		return ""

@@ -9,7 +9,8 @@
 // that are no longer in any cache are merged instead; see package backfill.
 //
 // Members also compare the advertisements that they have failed to fetch (failures.go and compare.go). A member that has applied
-// one of them reports it as off-chain content, which the assigner then tells the others to copy.
+// one of them reports it as off-chain content, which the assigner then tells the others to copy. If an owner is stuck, holders list
+// the advertisements that they have beyond their ranges, so that the owner can show that it has them too (extra.go).
 //
 // # Protocol
 //
@@ -24,7 +25,8 @@
 //	GET block?publisher=ID&cid=CID
 //		Returns a block, or status 404.
 //	GET failed?publisher=ID
-//		Lists the advertisements that the member could not fetch.
+//		Lists the advertisements that the member could not fetch, and those
+//		that it has applied beyond its ranges.
 //
 // If a request for changes has the parameter "failures", it also waits for a new version of the member's failures. The
 // parameter "from" then names the client, so that the member knows who has seen them.
@@ -37,6 +39,7 @@ import (
 	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
+	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/recent"
 )
 
@@ -77,6 +80,8 @@ type failure struct {
 	Publisher peer.ID
 	GivenUp   string `json:",omitempty"` // see admin.PublisherRole.GivenUp
 	Retried   string `json:",omitempty"` // a digest of those that it still retries
+	Stuck     bool   `json:",omitempty"` // its checkpoint has been waiting for an advertisement for at least failingFor
+	Extra     string `json:",omitempty"` // see admin.PublisherRole.ExtraAds
 }
 
 func byPublisher(a, b failure) int { return cmp.Compare(a.Publisher, b.Publisher) }
@@ -84,8 +89,9 @@ func byPublisher(a, b failure) int { return cmp.Compare(a.Publisher, b.Publisher
 // failedAds is the response of failedPath.
 type failedAds struct {
 	GivenUp string
-	Retried string   `json:",omitempty"`
-	Keys    [][]byte // ledger keys of the advertisements that it has given up or still retries
+	Retried string         `json:",omitempty"`
+	Keys    [][]byte       // ledger keys of the advertisements that it has given up or still retries
+	Extra   *bulk.ExtraAds `json:",omitempty"`
 }
 
 // change names a publisher that has new blocks, and the newest advertisement that the member knows.

@@ -75,6 +75,7 @@ type Repairer struct {
 	failed          *failureFeed
 	failuresChanged chan struct{} // signals new failures at another member
 	digests         atomic.Pointer[map[peer.ID][]string]
+	matches         atomic.Pointer[map[peer.ID]extraMatches]
 
 	// Only Run changes members, and does so with membersMu held.
 	membersMu sync.Mutex
@@ -137,6 +138,7 @@ func (r *Repairer) Run(ctx context.Context) error {
 	defer r.cfg.HTTP.CloseIdleConnections()
 	defer r.tasks.Wait()
 	r.tasks.Go(func() { r.compareFailures(ctx) })
+	r.tasks.Go(func() { r.compareExtraAds(ctx) })
 	for {
 		start := time.Now()
 		r.updateMembers(ctx)

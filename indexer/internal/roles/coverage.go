@@ -141,6 +141,7 @@ func (k *Keeper) coverageOf(st store.RoleState, frozen bool, compared []string) 
 		p.Passed = passed
 	}
 	p.Also = text.All(st.Also())
+	p.ExtraAds, p.HasExtraAds = k.cfg.Repairer.ExtraAds(st.Assignment)
 	if st.Role == store.RoleHolder {
 		p.EndHeight, p.Compared = k.endHeight(st), compared
 	} else if k.cfg.Repairer != nil {

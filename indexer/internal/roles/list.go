@@ -87,6 +87,7 @@ func (k *Keeper) roleOf(st store.RoleState) admin.PublisherRole {
 		role.GivenUp = rejected.Of(k.cfg.Store).Digest(st.Publisher)
 		// Retried also depends on the time. The publisher is then lagging, and so is noted at each measurement of the lag.
 		role.Retried = k.cfg.Repairer.Retried(st)
+		role.ExtraAds, role.HasExtraAds = k.cfg.Repairer.ExtraAds(st.Assignment)
 	}
 	if role.Mark == "" && role.Pending == 0 && role.Gaps == 0 {
 		k.addUnfetched(&role)

@@ -137,7 +137,7 @@ func (c comparison) chainReplicas(limit int) int {
 func (c comparison) part(r *Replica) Part {
 	p := r.part(max(c.needed.Height, c.needed.Top))
 	p.Height = max(p.Height, c.height(r))
-	p.Empty = p.Empty && !c.hasAllItCan(r) || !c.onSameBranch(r)
+	p.Empty = p.Empty && !c.hasAllItCan(r) && !c.hasExtraAds(r) || !c.onSameBranch(r)
 	if c.scope == CheckpointedContent && !p.Empty && c.needed.Above == 0 && c.endsAfterCheckpoint(r) {
 		// The last range is as good as one that still grows.
 		p.Ranges = slices.Clone(p.Ranges)
@@ -157,6 +157,9 @@ func (c comparison) endsAfterCheckpoint(r *Replica) bool {
 
 // height returns the height of r's checkpoint. A height can be an estimate, so lookups trust equal checkpoints more.
 func (c comparison) height(r *Replica) uint64 {
+	if c.hasExtraAds(r) {
+		return max(r.Height, c.needed.Height, c.needed.Top)
+	}
 	// A holder's Mark is the end of its ranges, so it says nothing about content beyond them.
 	sameCheckpoint := r.Mark != "" && r.Mark == c.needed.Mark && len(c.needed.Also) == 0
 	if sameCheckpoint && (c.scope == ConfirmedContent || c.scope == FinalContent) {
@@ -195,6 +198,13 @@ func (c comparison) hasAllItCan(r *Replica) bool {
 	return final && r.Retried != "" && r.ingests() && slices.Contains(c.needed.Compared, r.Retried)
 }
 
+// hasExtraAds reports whether needed is a holder, and r has reached the end of its ranges and has all of its content beyond them. That
+// suffices for lookups. It does not for a deletion, because the holder may also have read removals that r has not.
+func (c comparison) hasExtraAds(r *Replica) bool {
+	forLookups := c.scope == ConfirmedContent || c.scope == FinalContent
+	return forLookups && c.needed.ExtraAds != "" && slices.Contains(r.HasExtraAds, c.needed.ExtraAds)
+}
+
 // successors counts the other indexers that ingest the chain, and have applied as many advertisements as needed has.
 func (c comparison) successors() (n int) {
 	for i := range c.others {
@@ -210,6 +220,9 @@ func (c comparison) successors() (n int) {
 func (c comparison) keepsUp(r *Replica) bool {
 	if r.Plain {
 		return r.Current
+	}
+	if c.hasExtraAds(r) {
+		return true
 	}
 	if c.applied(r)+r.Tolerance < Progress(c.needed.CoveredPublisher) {
 		return false

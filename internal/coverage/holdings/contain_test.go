@@ -144,6 +144,21 @@ func TestCompareCountsAHoldersAdsBeyondItsCheckpoint(t *testing.T) {
 	}
 }
 
+// The holder has read past a gap at which the owner is stuck, and cannot tell where its content ends.
+func TestCompareReplacesAHolderWhoseExtraAdsAreMatched(t *testing.T) {
+	for matched, forLookups := range map[string]bool{"digest": true, "another digest": false} {
+		replicas := ReplicasOf(admin.Coverage{Publishers: []admin.CoveredPublisher{
+			{Role: admin.RoleOwner, Ranges: spans("-"), Mark: "10", Height: 10, Above: 1, BeyondGap: "13", HasExtraAds: []string{matched}},
+			{Role: admin.RoleHolder, Ranges: spans("-10"), Mark: "10", Height: 13, Also: []string{"13"}, ExtraAds: "digest"},
+		}}, nil)
+		for scope, want := range map[Scope]bool{ConfirmedContent: forLookups, CheckpointedContent: false, AllContent: false} {
+			if got := Compare(replicas[:1], replicas[1], scope, 1).Enough(); got != want {
+				t.Errorf("after matching %s, in scope %d: got %v, want %v", matched, scope, got, want)
+			}
+		}
+	}
+}
+
 // In each case, the other replica has applied as many advertisements as the needed one. Advertisements are named after their heights.
 func TestCompareDetectsDifferentAdsBeyondTheCheckpoint(t *testing.T) {
 	owner := func(p admin.CoveredPublisher) Replica {

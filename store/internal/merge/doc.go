@@ -21,6 +21,8 @@
 //  2. The source exports records (export.go), and the target loads them (load.go) and their postings.
 //  3. The target deletes removed content (prune.go), and records its progress (commit.go).
 //
+// A holder's content beyond its ranges is not merged. It is only compared (extra.go).
+//
 // # Guarantees
 //
 //  1. Content is deleted only if the source has applied every ad that added it, and no longer has it. If the source never had

@@ -1,0 +1,112 @@
+package merge
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/bulk"
+	"github.com/signpost-index/signpost/store/internal/engine"
+	"github.com/signpost-index/signpost/store/internal/rows"
+)
+
+// This file compares the advertisements that a holder has applied beyond its ranges with the ledger of another store.
+
+// extraSearch collects one publisher's bulk.ExtraAds. They are at the positions in the interval (after, last].
+type extraSearch struct {
+	bulk.ExtraAds
+	after, last rows.Position
+}
+
+// ListExtraAds implements bulk.Merger.
+func (c Store) ListExtraAds(ctx context.Context, publishers []peer.ID, pause func() error) (map[peer.ID]bulk.ExtraAds, error) {
+	sharing, err := c.sharingAds()
+	if err != nil {
+		return nil, err
+	}
+	searches := make(map[peer.ID]*extraSearch)
+	for _, publisher := range publishers {
+		a := c.s.Known(publisher).Assignment
+		if a.Role != rows.RoleHolder || len(a.Above) == 0 || sharing[publisher] {
+			continue
+		}
+		last, err := c.lastExtraPosition(publisher, a)
+		if err != nil {
+			return nil, err
+		}
+		searches[publisher] = &extraSearch{ExtraAds: bulk.ExtraAds{After: a.Stop.Ad}, after: a.Stop.Pos, last: last}
+	}
+	if len(searches) == 0 {
+		return nil, nil
+	}
+	err = c.scanLedger(ctx, func(publisher peer.ID, key []byte, entry rows.Ledger) {
+		s := searches[publisher]
+		if s == nil || entry.Verdict != rows.Applied || entry.Pos <= s.after || entry.Pos > s.last {
+			return
+		}
+		s.Keys = append(s.Keys, bytes.Clone(key))
+		if len(s.Keys) > bulk.MaxExtraAds {
+			delete(searches, publisher)
+		}
+	}, pause)
+	if err != nil {
+		return nil, err
+	}
+	lists := make(map[peer.ID]bulk.ExtraAds, len(searches))
+	for publisher, s := range searches {
+		lists[publisher] = s.ExtraAds
+	}
+	return lists, nil
+}
+
+// lastExtraPosition returns an upper bound of the positions at which a holder has content. Beyond it, the holder has applied only
+// removals and updates.
+func (c Store) lastExtraPosition(publisher peer.ID, a rows.Assignment) (last rows.Position, err error) {
+	last = rows.MaxPosition
+	if len(a.Above) < 2 {
+		return last, nil // an older release has not recorded the newest advertisement
+	}
+	err = c.s.ReadSnapshot("find the newest content of", publisher, func(r engine.Reader) error {
+		entry, known, err := c.currentEntry(r, publisher, c.s.KeySecret.LedgerKey(a.Above[1]))
+		if known {
+			last = entry.Pos
+		}
+		return err
+	})
+	return last, err
+}
+
+// HasExtraAds implements bulk.Merger.
+func (c Store) HasExtraAds(publisher peer.ID, theirs bulk.ExtraAds) (has bool, err error) {
+	stand := c.standOf(c.s.Known(publisher))
+	err = c.s.ReadSnapshot("compare the ledger of", publisher, func(r engine.Reader) error {
+		if theirs.After.Defined() {
+			entry, known, err := c.currentEntry(r, publisher, c.s.KeySecret.LedgerKey(theirs.After))
+			if err != nil || !known || entry.Pos > stand.Pos {
+				return err
+			}
+		}
+		for _, key := range theirs.Keys {
+			entry, known, err := c.currentEntry(r, publisher, slices.Concat([]byte{rows.PrefixLedger}, key))
+			if err != nil || !known || !tookEffect(entry.Verdict) {
+				return err
+			}
+		}
+		has = true
+		return nil
+	})
+	return has && err == nil, err
+}
+
+// currentEntry returns the ledger entry with the given key. known is false if the entry is another publisher's, or is older than the
+// last reset of the publisher's progress.
+func (c Store) currentEntry(r engine.Reader, publisher peer.ID, key []byte) (entry rows.Ledger, known bool, err error) {
+	entry, known, err = engine.GetRow(r, key, rows.Decode[rows.Ledger])
+	if err != nil || !known {
+		return rows.Ledger{}, false, err
+	}
+	by, err := c.s.Peers.Name(r, entry.Publisher)
+	return entry, err == nil && by == publisher && entry.Pos > c.s.Known(publisher).Progress.Epoch, err
+}
