@@ -54,8 +54,8 @@ type Inventory interface {
 	EstimatedHeight(publisher peer.ID) (mark cid.Cid, height uint64, ok bool)
 
 	// CorrectHeight replaces the estimated height of a publisher's checkpoint with the height that another indexer
-	// reports for the same advertisement. It is for publishers that the store owns, and does nothing if the given
-	// checkpoint is not the current one.
+	// reports for the same advertisement. It does nothing if the given checkpoint is not the current one, or if the
+	// store is a frozen owner or has no role.
 	CorrectHeight(publisher peer.ID, checkpoint cid.Cid, height uint64) error
 
 	// AddImportedAds records that another implementation applied these advertisements, and that

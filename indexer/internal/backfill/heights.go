@@ -121,10 +121,11 @@ func (c *Copier) pollOwners(ctx context.Context, urls []string) {
 type estimatedMark struct {
 	Ad     cid.Cid
 	Height uint64
+	holder bool
 }
 
 // alignedHeight returns the height on which the owners that are at this checkpoint can agree: an exact one if there is
-// one, and otherwise the highest estimate.
+// one, and otherwise the highest estimate. A holder accepts only an exact height, because the owners do not align theirs with it.
 func (m estimatedMark) alignedHeight(owners []admin.CoveredPublisher) uint64 {
 	height := m.Height
 	for _, other := range owners {
@@ -134,22 +135,25 @@ func (m estimatedMark) alignedHeight(owners []admin.CoveredPublisher) uint64 {
 		if other.ExactHeight {
 			return other.Height
 		}
-		height = max(height, other.Height)
+		if !m.holder {
+			height = max(height, other.Height)
+		}
 	}
 	return height
 }
 
 // estimatedMarks returns the checkpoints whose height is only an estimate, because it was not counted from the first
-// advertisement. It considers only publishers that this indexer owns and that another pool member may store too.
+// advertisement. It considers only publishers that this indexer keeps and that another pool member may store too.
 func (c *Copier) estimatedMarks(view *poolmap.View) map[peer.ID]estimatedMark {
 	st := c.cfg.Store
 	marks := make(map[peer.ID]estimatedMark)
 	for _, id := range c.aligner.estimated.Current() {
-		if a, _ := st.Assignment(id); a.Role != store.RoleOwner || !view.MayHave(id) {
+		a, keeps := st.Assignment(id)
+		if !keeps || !view.MayHave(id) {
 			continue
 		}
 		if ad, height, ok := bulk.InventoryOf(st).EstimatedHeight(id); ok {
-			marks[id] = estimatedMark{Ad: ad, Height: height}
+			marks[id] = estimatedMark{Ad: ad, Height: height, holder: a.Role == store.RoleHolder}
 		}
 	}
 	return marks

@@ -25,10 +25,11 @@ func hasEstimatedHeight(p *state.Publisher) bool {
 // CorrectHeight implements bulk.Inventory.
 func (c Store) CorrectHeight(publisher peer.ID, mark cid.Cid, height uint64) error {
 	return c.s.Change("correct the height of", publisher, func(t *state.Tx) error {
-		owns := t.Publisher(publisher).Assignment.Role == rows.RoleOwner && t.Takes(publisher)
+		role := t.Publisher(publisher).Assignment.Role
+		reportsMark := role == rows.RoleHolder || role == rows.RoleOwner && t.Takes(publisher)
 		progress := t.Progress(publisher)
 		plausible := height > 0 && height <= uint64(rows.MaxPosition)/2
-		if owns && progress.Mark.Ad.Equals(mark) && plausible {
+		if reportsMark && progress.Mark.Ad.Equals(mark) && plausible {
 			t.ChangeProgress(publisher).Height = height
 		}
 		return nil
