@@ -11,6 +11,7 @@ import (
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
 	"github.com/signpost-index/signpost/indexer/internal/catalog"
 	"github.com/signpost-index/signpost/indexer/internal/chainstatus"
+	"github.com/signpost-index/signpost/indexer/internal/copies"
 	"github.com/signpost-index/signpost/indexer/internal/handover"
 	"github.com/signpost-index/signpost/indexer/internal/intake"
 	"github.com/signpost-index/signpost/indexer/internal/inventory"
@@ -97,13 +98,15 @@ func (ix *Indexer) newCopier() *backfill.Copier {
 		Liveness:    ix.liveness,
 		Handover:    ix.handover,
 		PoolMap:     ix.poolMap,
-		CurrentFor:  func(id peer.ID) time.Duration { return ix.restored.CurrentFor(id, ix.copier.PublisherUnavailable(id)) },
-		Incomplete:  ix.damage.Incomplete,
-		Untried:     ix.ingester.FirstAttemptPending,
-		Walking:     ix.isWalking,
-		Repaired:    ix.repaired,
-		Log:         ix.log,
-		Registerer:  ix.registry,
+		CurrentFor: func(p copies.Part) time.Duration {
+			return ix.restored.CurrentFor(p.Publisher, ix.copier.PublisherUnavailable(p.Publisher), p.Failing)
+		},
+		Incomplete: ix.damage.Incomplete,
+		Untried:    ix.ingester.FirstAttemptPending,
+		Walking:    ix.isWalking,
+		Repaired:   ix.repaired,
+		Log:        ix.log,
+		Registerer: ix.registry,
 	})
 }
 

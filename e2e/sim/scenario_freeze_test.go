@@ -238,3 +238,15 @@ func TestFreezeHandsOffManyPublishers(t *testing.T) {
 		}
 	})
 }
+
+// Only i1 has applied the newest advertisement, and it loses the content in a restore. i2 has skipped it during a freeze, so its
+// replica does not show what i1 has lost.
+func TestRestoreWaitsForAnAdThatTheOtherReplicaHasSkipped(t *testing.T) {
+	run(t, "indexers=2 replicas=2 frontends=1 uncached", func(w *world) {
+		w.do("publish p1 2; wait 20s; snapshot i1; at a1 freeze i2; wait 5s")
+		w.do("publish p1 1; wait 20s; lose-entries p1 0; crash i1; at a1 unfreeze i2; wait 1m; restore i1; wait 10s")
+		w.throughout(2*time.Minute, func() error {
+			return expect(w.lookUpAll(w.machine("f1")).err != nil, "the lost content is reported as not found")
+		})
+	})
+}

@@ -58,11 +58,11 @@ type Config struct {
 	Liveness    *liveness.Tracker
 	Handover    *handover.Handover
 	PoolMap     *poolmap.Keeper
-	CurrentFor  func(peer.ID) time.Duration // see copies.Handler
-	Incomplete  func() bool                 // see copies.Handler
-	Untried     func(peer.ID) bool          // see ingest.Ingester.FirstAttemptPending
-	Walking     func(peer.ID) bool          // reports whether the ingester is reading the publisher's chain
-	Repaired    prometheus.Counter          // counts the ads that merges supply
+	CurrentFor  func(copies.Part) time.Duration // see copies.Handler
+	Incomplete  func() bool                     // see copies.Handler
+	Untried     func(peer.ID) bool              // see ingest.Ingester.FirstAttemptPending
+	Walking     func(peer.ID) bool              // reports whether the ingester is reading the publisher's chain
+	Repaired    prometheus.Counter              // counts the ads that merges supply
 	Log         *slog.Logger
 	Registerer  prometheus.Registerer
 }

@@ -55,13 +55,14 @@ const (
 )
 
 // Part identifies a run of consecutive ads in a publisher's chain. The target indexer sets Publisher, Top, Since,
-// Opened and OnlyLeft in its request, and the source fills in the other fields.
+// Opened, OnlyLeft and Failing in its request, and the source fills in the other fields.
 type Part struct {
 	Publisher peer.ID
 	Top       cid.Cid      // newest ad to copy; if undefined, the source indexer uses its checkpoint
 	Since     store.AdRef  // the target's checkpoint
 	Opened    time.Time    // when the target became the publisher's owner
 	OnlyLeft  bool         // copy only content that the publisher no longer serves
+	Failing   []cid.Cid    // ads that the target had failed to fetch when its snapshot was taken
 	Offer     *admin.Offer // how to resume the chain; set only if Top was undefined in the request
 	// CurrentFor is how long the source indexer has owned the publisher. It is 0 if the source does not ingest the
 	// chain, or has advertisements left to apply. It is set together with Offer.

@@ -39,8 +39,8 @@ type Handler struct {
 	// Offers reads the provider registry and returns a function that describes how another indexer can resume a
 	// publisher's chain. That function returns nil if this indexer has no progress for the publisher.
 	Offers func() func(peer.ID) *admin.Offer
-	// CurrentFor returns the value of the field Part.CurrentFor for a publisher. The function may be nil.
-	CurrentFor func(peer.ID) time.Duration
+	// CurrentFor returns the value of the field Part.CurrentFor for a requested part. The function may be nil.
+	CurrentFor func(Part) time.Duration
 	// Incomplete reports the value of admin.Coverage.Incomplete. The function may be nil.
 	Incomplete func() bool
 	Log        *slog.Logger
@@ -233,7 +233,7 @@ func (h *Handler) availableParts(wanted []Part) (a Answer, err error) {
 		}
 		if !p.Top.Defined() {
 			if h.CurrentFor != nil {
-				p.CurrentFor = h.CurrentFor(p.Publisher)
+				p.CurrentFor = h.CurrentFor(p)
 			}
 			if p.Offer = offers()(p.Publisher); p.Offer == nil {
 				noteEmpty()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/ipfs/go-cid"
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/indexer/internal/backfill"
@@ -28,17 +29,25 @@ import (
 // CatchUpInterval is the interval at which a restored indexer asks other members about unreachable publishers.
 const CatchUpInterval = 2 * time.Second
 
+// maxFailing limits the pending ads, and the skipped ads, of one publisher that a restored indexer offers in copies.Part.Failing.
+const maxFailing = 64
+
 // CurrentFor returns how long this indexer has owned a publisher, provided that the indexer's replica is up to date. It
 // returns 0 if the indexer does not ingest the chain, has ads left to apply, or is still catching up after a restore.
 //
 // If the publisher is unavailable, the ads that are left do not count. Replicas give each other what they have applied, so no
-// other member is likely to have had them.
-func (r *Tracker) CurrentFor(id peer.ID, unavailable bool) time.Duration {
+// other member is likely to have had them. That does not hold for the ads that this indexer has skipped during a freeze. It may be
+// missing those only if they are in failing, which lists the ads that the restored indexer could not fetch either.
+func (r *Tracker) CurrentFor(id peer.ID, unavailable bool, failing []cid.Cid) time.Duration {
 	if r.Waiting(id) {
 		return 0
 	}
 	role, ok, err := r.cfg.Store.RoleState(id)
-	if err != nil || !ok || role.Role != store.RoleOwner || role.Behind || !unavailable && (role.Pending > 0 || role.Walks > 0) {
+	if err != nil || !ok || role.Role != store.RoleOwner || !unavailable && (role.Pending > 0 || role.Walks > 0) {
+		return 0
+	}
+	failsOnlyHere := func(ad store.AdRef) bool { return !slices.Contains(failing, ad.Ad) }
+	if role.Behind && (len(role.FailedSkipped) == 0 || slices.ContainsFunc(role.FailedSkipped, failsOnlyHere)) {
 		return 0
 	}
 	if !r.cfg.Store.Takes(id) || r.cfg.Policy.Admit(id) != nil {
@@ -56,7 +65,7 @@ func (r *Tracker) CatchUp(ctx context.Context, copier *backfill.Copier) {
 	var wanted []copies.Part
 	for _, id := range *waiting {
 		if !r.Replicated(id) && copier.PublisherUnavailable(id) {
-			wanted = append(wanted, copies.Part{Publisher: id, Since: r.cfg.Store.ProgressSummary(id).Mark})
+			wanted = append(wanted, copies.Part{Publisher: id, Since: r.cfg.Store.ProgressSummary(id).Mark, Failing: r.failingAds(id)})
 		}
 	}
 	if len(wanted) == 0 {
@@ -77,6 +86,19 @@ func (r *Tracker) CatchUp(ctx context.Context, copier *backfill.Copier) {
 				"publisher", part.Publisher, "at", source.ID)
 		}
 	}
+}
+
+// failingAds returns a publisher's oldest unapplied ads that were already failing in the snapshot.
+func (r *Tracker) failingAds(id peer.ID) (ads []cid.Cid) {
+	// The errors are ignored, because health reports an unreadable store.
+	pending, _ := r.cfg.Store.Backlog(id, 0, maxFailing)
+	skipped, _ := r.cfg.Store.AgainBacklog(id, 0, maxFailing)
+	for _, ad := range slices.Concat(skipped, pending) {
+		if ad.Trouble.Attempts > 0 && ad.Trouble.Since.Before(r.since) {
+			ads = append(ads, ad.Ad)
+		}
+	}
+	return ads
 }
 
 // coversSnapshot reports whether another member's replica includes the checkpoint of the restored snapshot. The replica
