@@ -167,23 +167,23 @@ func (rv *revisit) step(ctx context.Context, s *session) (done bool, err error) 
 		return false, err
 	}
 	at := visitedAd{ad: rv.next, state: st, known: ok}
+	var ad *schema.Advertisement
 	if !ok && !rv.request.Follow && !rv.request.Fill && rv.gap == nil {
 		if jumped, err := rv.jumpOverUnread(s); jumped || err != nil {
 			return false, err
 		}
-		role, _, err := s.i.cfg.Store.RoleState(s.publisher)
-		if err == nil && rv.entireChain && len(role.Ranges) > 1 && s.i.cfg.Store.Condition().LostShare > 0 {
-			err = errOlder
+		if ad, err = rv.loadUnrecorded(ctx, s); ad == nil {
+			return true, err
 		}
-		return true, err
 	}
 	at.pos = rv.position(at, s.publisher)
 	if at.pos == 0 {
 		return false, fmt.Errorf("%w: no sequence numbers are left for older advertisements", errTooLong)
 	}
-	ad, _, err := s.prefetcher.loadAd(ctx, rv.next, nil)
-	if err != nil {
-		return false, err
+	if ad == nil {
+		if ad, _, err = s.prefetcher.loadAd(ctx, rv.next, nil); err != nil {
+			return false, err
+		}
 	}
 	at.bare = ad.IsRm || ad.Entries == schema.NoEntries
 	if err := rv.examine(s, at, ad); err != nil {
@@ -209,6 +209,28 @@ func (rv *revisit) jumpOverUnread(s *session) (bool, error) {
 		return false, err // a checkpoint from another indexer has no ledger entry
 	}
 	return true, nil
+}
+
+// loadUnrecorded is called when the next ad is unknown, and is below the checkpoint. It returns that ad if a newer removal supersedes it,
+// because a backfill does not record such ads. Otherwise the walk has left the store's part of the chain, and the result is nil.
+func (rv *revisit) loadUnrecorded(ctx context.Context, s *session) (*schema.Advertisement, error) {
+	role, _, err := s.i.cfg.Store.RoleState(s.publisher)
+	if err != nil {
+		return nil, err
+	}
+	if len(rv.removed) > 0 && len(role.Ranges) > 0 && !role.Ranges[0].From.Defined() {
+		ad, _, err := s.prefetcher.loadAd(ctx, rv.next, nil)
+		if err == nil && !ad.IsRm && rv.removed[contextOf(ad)] {
+			return ad, nil
+		}
+		if err != nil && (ctx.Err() != nil || kindOf(err) == kindLocal || kindOf(err) == kindTransport) {
+			return nil, err
+		}
+	}
+	if rv.entireChain && len(role.Ranges) > 1 && s.i.cfg.Store.Condition().LostShare > 0 {
+		return nil, errOlder
+	}
+	return nil, nil
 }
 
 // visitedAd is an ad that a reprocessing walk has reached.
