@@ -23,13 +23,13 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/cmd/signpost/internal/node"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/publisher"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/ingest/publish"
 	"github.com/signpost-index/signpost/internal/selection"
+	"github.com/signpost-index/signpost/internal/serve/node"
 	"github.com/signpost-index/signpost/internal/text"
 )
 

@@ -13,10 +13,10 @@ import (
 
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
-	"github.com/signpost-index/signpost/cmd/signpost/internal/node"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/secretfile"
+	"github.com/signpost-index/signpost/internal/serve/membership"
+	"github.com/signpost-index/signpost/internal/serve/node"
 )
 
 // This file has what the daemons share when they join a pool with a token, instead of being listed in a pool file.

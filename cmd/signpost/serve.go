@@ -11,10 +11,10 @@ import (
 
 	"github.com/signpost-index/signpost/api/frontend"
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
-	"github.com/signpost-index/signpost/cmd/signpost/internal/node"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/serve/membership"
+	"github.com/signpost-index/signpost/internal/serve/node"
 )
 
 func serveCommand() *cli.Command {

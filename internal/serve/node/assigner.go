@@ -20,7 +20,7 @@ import (
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
+	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
 // assignerRole runs an assigner while the directory gives this machine that role.

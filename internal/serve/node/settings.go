@@ -9,7 +9,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/assigner"
-	"github.com/signpost-index/signpost/cmd/signpost/internal/membership"
+	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
 // DefaultReplication is the number of replicas of a pool with enough indexers.
