@@ -16,8 +16,8 @@ import (
 	"github.com/signpost-index/signpost/api/internal/deadconn"
 	"github.com/signpost-index/signpost/internal/cluster/lost"
 	"github.com/signpost-index/signpost/internal/fastpath"
+	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
-	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/internal/userinput"
 )
 
@@ -41,15 +41,12 @@ var ErrTooLarge = errors.New("answer too large")
 func NewHTTPClient() *http.Client { return clientWith(newTransport(nil)) }
 
 func init() {
-	httpclients.Member = func(ln net.Listener) *http.Client {
+	httpclients.Member = func(h host.Host) *http.Client {
 		t := newTransport(nil)
-		if pool, ok := ln.(httpclients.PoolDialer); ok {
-			t.DialTLSContext = pool.DialPool
+		if h.DialPool != nil {
+			t.DialTLSContext = h.DialPool
 		}
-		if network := simulated.NetworkOf(ln); network != nil {
-			t.DialContext = network.SimulatedDialer(dialTimeout)
-		}
-		t.DialContext = fastpath.RawDial(deadconn.Probe(t.DialContext))
+		t.DialContext = fastpath.RawDial(deadconn.Probe(h.Network().Dialer(dialTimeout)))
 		t.DialTLSContext = deadconn.Probe(t.DialTLSContext)
 		return clientWith(t)
 	}

@@ -32,6 +32,7 @@ import (
 	"github.com/signpost-index/signpost/internal/certexpiry"
 	"github.com/signpost-index/signpost/internal/cluster/frontends"
 	"github.com/signpost-index/signpost/internal/fastpath"
+	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/memo"
 	"github.com/signpost-index/signpost/internal/service/follow"
@@ -98,6 +99,8 @@ type Config struct {
 	Logger *slog.Logger
 	// Registerer is where the metrics are registered. It may be nil.
 	Registerer prometheus.Registerer
+
+	host host.Host // set by OpenOn
 }
 
 // Validate returns an error if the configuration is invalid.
@@ -164,8 +167,12 @@ type dependencies struct {
 }
 
 // Open creates an assigner. It makes no calls to indexers until Run is called.
-func Open(cfg Config) (*Assigner, error) {
-	hc, outside := httpclients.Member(cfg.Listener), httpclients.Outside()
+func Open(cfg Config) (*Assigner, error) { return OpenOn(host.Host{}, cfg) }
+
+// OpenOn is like Open, on the given host. It is internal to Signpost, and may change.
+func OpenOn(h host.Host, cfg Config) (*Assigner, error) {
+	cfg.host = h
+	hc, outside := httpclients.Member(h), httpclients.Outside()
 	untimed := *hc
 	// Each announce already has a context deadline. A client timeout would add two goroutines per call.
 	untimed.Timeout = 0

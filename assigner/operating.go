@@ -20,7 +20,6 @@ import (
 	"github.com/signpost-index/signpost/assigner/internal/roster"
 	"github.com/signpost-index/signpost/internal/cluster/members"
 	"github.com/signpost-index/signpost/internal/coverage/judge"
-	"github.com/signpost-index/signpost/internal/simulated"
 )
 
 // Operating configures the operator API and the files in which the assigner stores its state. The zero value disables
@@ -91,7 +90,7 @@ func (o Operating) stateFile(suffix string) string {
 // seconds to resolve DNS names.
 func (a *Assigner) openOperating() error {
 	cfg := a.cfg.Operating
-	ask, err := members.NewResolver(cfg.Resolver, simulated.NetworkOf(a.cfg.Listener))
+	ask, err := members.NewResolver(cfg.Resolver, a.cfg.host.Network())
 	if err != nil {
 		return err
 	}

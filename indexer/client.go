@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"github.com/signpost-index/signpost/ingest/ipnisync"
-	"github.com/signpost-index/signpost/internal/simulated"
 )
 
 // openClient returns the client that fetches from publishers, and a function that closes it.
@@ -25,7 +24,7 @@ func openClient(cfg Config) (*ipnisync.Client, func() error, error) {
 
 func openClientWith(cfg Config, allowPrivate bool, local *ipnisync.Client) (_ *ipnisync.Client, closeClient func() error, err error) {
 	var streams *ipnisync.Streams
-	if simulated.NetworkOf(cfg.Find) == nil { // a libp2p host needs a real network
+	if cfg.host.Simulated == nil { // a libp2p host needs a real network
 		if streams, err = ipnisync.OpenStreams(allowPrivate); err != nil {
 			return nil, nil, err
 		}

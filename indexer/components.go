@@ -88,7 +88,7 @@ func (ix *Indexer) newHandover() *handover.Handover {
 
 func (ix *Indexer) newCopier() *backfill.Copier {
 	return backfill.New(backfill.Config{
-		Listener:    ix.cfg.Find,
+		Host:        ix.cfg.host,
 		Self:        ix.id,
 		DataDir:     ix.cfg.DataDir,
 		IndexSecret: ix.cfg.IndexSecret,

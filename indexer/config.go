@@ -8,6 +8,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"go.opentelemetry.io/otel/trace"
@@ -18,6 +19,7 @@ import (
 	"github.com/signpost-index/signpost/api/find/deny"
 	"github.com/signpost-index/signpost/indexer/internal/liveness"
 	"github.com/signpost-index/signpost/ingest"
+	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/service/follow"
 	"github.com/signpost-index/signpost/internal/userinput"
 	"github.com/signpost-index/signpost/store"
@@ -151,6 +153,10 @@ type Config struct {
 	Roots func() *x509.CertPool
 	// Reload makes the process reload its settings. It is nil if that is not supported.
 	Reload func() error
+
+	// OpenOn sets these.
+	host    host.Host
+	storeFS vfs.FS
 }
 
 // DefaultScrubInterval is the default of Config.ScrubInterval.

@@ -26,6 +26,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
 	"github.com/prometheus/client_golang/prometheus"
@@ -64,6 +65,7 @@ import (
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/cluster/assigners"
 	"github.com/signpost-index/signpost/internal/fastpath"
+	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/recent"
 	"github.com/signpost-index/signpost/internal/service/follow"
@@ -132,7 +134,11 @@ type Indexer struct {
 
 // Open opens the data directory and sets up the components. Nothing is served until Run is called. If Open succeeds,
 // the Indexer takes ownership of the listeners.
-func Open(cfg Config) (*Indexer, error) {
+func Open(cfg Config) (*Indexer, error) { return OpenOn(host.Host{}, nil, cfg) }
+
+// OpenOn is like Open, on the given host. The store uses storeFS, unless that is nil. OpenOn is internal to Signpost, and may change.
+func OpenOn(h host.Host, storeFS vfs.FS, cfg Config) (*Indexer, error) {
+	cfg.host, cfg.storeFS = h, storeFS
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}

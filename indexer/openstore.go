@@ -21,7 +21,7 @@ import (
 func (ix *Indexer) openStore() (*store.Store, error) {
 	cfg := store.Config{
 		Dir:          filepath.Join(ix.cfg.DataDir, "store"),
-		FS:           ix.cfg.simulatedFS(),
+		FS:           ix.cfg.storeFS,
 		MemoryBytes:  ix.cfg.StoreMemory,
 		Processors:   ix.cfg.Processors,
 		ReserveBytes: ix.cfg.DiskReserveBytes,
@@ -74,7 +74,7 @@ func (ix *Indexer) openOrReplace(cfg store.Config) (*store.Store, error) {
 	if !damage.IsCorruption(err) {
 		return st, err
 	}
-	client := httpclients.Member(ix.cfg.Find)
+	client := httpclients.Member(ix.cfg.host)
 	defer client.CloseIdleConnections()
 	obstacle := damage.CheckMappedContent(ctx, client, ix.id, ix.poolMap.Read())
 	if obstacle == nil {

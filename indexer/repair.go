@@ -48,7 +48,7 @@ func (ix *Indexer) newRepairer() *repair.Repairer {
 	if ix.recent == nil {
 		return nil
 	}
-	client := httpclients.Member(ix.cfg.Find)
+	client := httpclients.Member(ix.cfg.host)
 	client.Timeout = 0
 	return repair.New(repair.Config{
 		Self:     ix.id,

@@ -42,6 +42,7 @@ import (
 	"github.com/signpost-index/signpost/internal/cluster/members"
 	"github.com/signpost-index/signpost/internal/cluster/process"
 	"github.com/signpost-index/signpost/internal/fastpath"
+	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/metrics"
 	"github.com/signpost-index/signpost/internal/service/site"
@@ -100,6 +101,8 @@ type Config struct {
 	Tracers  trace.TracerProvider // creates spans for lookups; nil disables tracing
 	Version  string
 	Logger   *slog.Logger // may be nil
+
+	host host.Host // set by OpenOn
 }
 
 // Validate returns an error if the configuration is invalid. It reads no files and ignores the listeners. Errors refer
@@ -173,11 +176,15 @@ type Frontend struct {
 
 // Open creates a frontend. It reads the pool file, and asks DNS and the assigners for the indexers, but serves nothing
 // yet. It succeeds even if no assigner responds. The Frontend owns the listeners once Open has returned without error.
-func Open(ctx context.Context, cfg Config) (*Frontend, error) {
+func Open(ctx context.Context, cfg Config) (*Frontend, error) { return OpenOn(ctx, host.Host{}, cfg) }
+
+// OpenOn is like Open, on the given host. It is internal to Signpost, and may change.
+func OpenOn(ctx context.Context, h host.Host, cfg Config) (*Frontend, error) {
+	cfg.host = h
 	if cfg.Listener == nil {
 		return nil, errors.New("frontend: no listener")
 	}
-	return open(ctx, cfg, httpclients.Member(cfg.Listener))
+	return open(ctx, cfg, httpclients.Member(h))
 }
 
 func open(ctx context.Context, cfg Config, hc *http.Client) (*Frontend, error) {

@@ -17,7 +17,6 @@ import (
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/members"
-	"github.com/signpost-index/signpost/internal/simulated"
 	"github.com/signpost-index/signpost/internal/wait"
 )
 
@@ -61,7 +60,7 @@ func newSharers(cfg Config, id string, hc *http.Client) (s *sharers, err error) 
 // newNames returns a DNS resolver that keeps an address for a while after the address has disappeared from DNS. The
 // retention function returns the length of that period.
 func (c Config) newNames(retention func() time.Duration) (*members.Names, error) {
-	ask, err := members.NewResolver(c.Resolver, simulated.NetworkOf(c.Listener))
+	ask, err := members.NewResolver(c.Resolver, c.host.Network())
 	return &members.Names{
 		Ask: ask, Note: c.logResolution, Keep: func(_ admin.PoolMember, gone time.Duration) bool { return gone < retention() },
 		Failures: prometheus.NewCounter(prometheus.CounterOpts{

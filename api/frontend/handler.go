@@ -30,7 +30,7 @@ const (
 // handler returns the handler for lookups and advertisement status.
 func (f *Frontend) handler() http.Handler {
 	answers := f.cfg.Denylist.Finder(f.answers(), true)
-	untraced := httpclients.Member(f.cfg.Listener)
+	untraced := httpclients.Member(f.cfg.host)
 	indexers := states.Pool{
 		Pool:      adstatus.NewPool(f.statusSources, untraced).Awaiting(f.finder.Awaits),
 		Admission: f.admission,

@@ -16,7 +16,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -27,6 +26,7 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/host"
 )
 
 // A machine's kind is the first letter of its name.
@@ -254,19 +254,11 @@ func (m *machine) noteExit(err error) {
 // restoredMarker is the file that tells an indexer that its disk was restored.
 const restoredMarker = "restored"
 
-// indexerListener is a listener that also passes a simulated disk to the indexer, through its SimulatedFS method.
-type indexerListener struct {
-	*simnet.Listener
-	disk vfs.FS
-}
-
-func (l indexerListener) SimulatedFS() vfs.FS { return l.disk }
-
 func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Context) error, err error) {
 	cfg := indexer.Config{
 		DataDir:      p.disk.Dir,
 		Key:          m.key,
-		Find:         indexerListener{p.host.Listen(findPort), p.disk},
+		Find:         p.host.Listen(findPort),
 		Ingest:       p.host.Listen(ingestPort),
 		Admin:        p.host.Listen(adminPort),
 		Access:       admin.Access{Insecure: true},
@@ -286,7 +278,7 @@ func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Co
 	if m.configureIndexer != nil {
 		m.configureIndexer(&cfg)
 	}
-	ix, err := indexer.Open(cfg)
+	ix, err := indexer.OpenOn(host.Host{Simulated: p.host}, p.disk, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -336,7 +328,7 @@ func (m *machine) openAssigner(p *process, log *slog.Logger) (run func(context.C
 	if m.configureAssigner != nil {
 		m.configureAssigner(&cfg)
 	}
-	a, err := assigner.Open(cfg)
+	a, err := assigner.OpenOn(host.Host{Simulated: p.host}, cfg)
 	return a.Run, err
 }
 
@@ -363,7 +355,7 @@ func (m *machine) openFrontend(ctx context.Context, p *process, log *slog.Logger
 	if m.configureFrontend != nil {
 		m.configureFrontend(&cfg)
 	}
-	f, err := frontend.Open(ctx, cfg)
+	f, err := frontend.OpenOn(ctx, host.Host{Simulated: p.host}, cfg)
 	return f.Run, err
 }
 

@@ -109,7 +109,7 @@ func run(t *testing.T, pool string, body func(w *world)) {
 func httpClient(host *simnet.Host) *http.Client {
 	return &http.Client{
 		Timeout:   time.Minute,
-		Transport: &http.Transport{DialContext: host.SimulatedDialer(2 * time.Second), MaxIdleConnsPerHost: 8},
+		Transport: &http.Transport{DialContext: host.Dialer(2 * time.Second), MaxIdleConnsPerHost: 8},
 	}
 }
 

@@ -200,6 +200,11 @@ func (s *goSurface) object(obj types.Object) {
 		s.add(obj.Pos(), "var %s %s", obj.Name(), s.text(obj.Type()))
 	case *types.Func:
 		sig := obj.Signature()
+		for param := range sig.Params().Variables() {
+			if param.Type().String() == s.module+"/internal/host.Host" {
+				return // an internal constructor, whose argument other modules cannot create
+			}
+		}
 		s.add(obj.Pos(), "func %s%s%s", obj.Name(), s.parameters(sig.TypeParams()), s.signature(sig))
 	case *types.TypeName:
 		s.typeName(obj)

@@ -186,8 +186,21 @@ func (h *Host) LookupSRV(_ context.Context, _, _, name string) (string, []*net.S
 	return "", nil, &net.DNSError{Err: "no such host", Name: name, IsNotFound: true}
 }
 
-// SimulatedDialer returns a function that opens connections from this host.
-func (h *Host) SimulatedDialer(timeout time.Duration) func(ctx context.Context, network, addr string) (net.Conn, error) {
+// InterfaceAddrs returns the host's address.
+func (h *Host) InterfaceAddrs() ([]netip.Addr, error) { return []netip.Addr{h.Addr}, nil }
+
+// SourceAddr returns the host's address.
+func (h *Host) SourceAddr(string) (netip.Addr, error) { return h.Addr, nil }
+
+// loopback is the part of 127.0.0.0/8 that keeps its usual meaning. Hosts have addresses in the rest, so that a connection that
+// bypasses the simulated network cannot leave the real machine.
+var loopback = netip.MustParsePrefix("127.0.0.0/24")
+
+// IsRoutable reports whether an address can be that of a host.
+func (h *Host) IsRoutable(addr netip.Addr) bool { return addr.IsLoopback() && !loopback.Contains(addr) }
+
+// Dialer returns a function that opens connections from this host.
+func (h *Host) Dialer(timeout time.Duration) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, _, addr string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
@@ -236,7 +249,7 @@ func (h *Host) connect(to netip.AddrPort) (*conn, error) {
 	return client, nil
 }
 
-// Listener is a net.Listener. Through its Host, it also implements simulated.Network.
+// Listener is a net.Listener.
 type Listener struct {
 	*Host
 	addr    netip.AddrPort

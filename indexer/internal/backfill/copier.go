@@ -10,7 +10,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"log/slog"
-	"net"
 	"net/http"
 	"path/filepath"
 	"sync"
@@ -29,6 +28,7 @@ import (
 	"github.com/signpost-index/signpost/internal/bulk"
 	"github.com/signpost-index/signpost/internal/changelog"
 	"github.com/signpost-index/signpost/internal/durable"
+	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/wait"
 	"github.com/signpost-index/signpost/store"
@@ -48,7 +48,7 @@ const (
 
 // Config holds the settings and components that a Copier uses.
 type Config struct {
-	Listener    net.Listener // the argument of httpclients.Member
+	Host        host.Host
 	Self        peer.ID
 	DataDir     string
 	IndexSecret []byte // the pool's secret, or empty
@@ -100,7 +100,7 @@ type Copier struct {
 // New returns a new Copier. The caller must call Wake whenever the pool map is replaced.
 func New(cfg Config) *Copier {
 	token := Token(cfg.IndexSecret)
-	hc := httpclients.Member(cfg.Listener)
+	hc := httpclients.Member(cfg.Host)
 	hc.Timeout = 0
 	c := &Copier{cfg: cfg, wake: make(chan struct{}, 1), path: filepath.Join(cfg.DataDir, copyFile)}
 	c.client = &copies.Client{

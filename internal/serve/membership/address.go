@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/signpost-index/signpost/internal/host"
 )
 
 // DefaultPort is the default pool port.
@@ -71,7 +73,8 @@ func (cfg Config) address(previous string, peers []string) (string, error) {
 	if !cfg.choosesAddress() {
 		return bound.String(), nil
 	}
-	own := interfaceAddresses()
+	network := cfg.Host.Network()
+	own := interfaceAddresses(network)
 	var candidates []netip.Addr
 	if saved, err := netip.ParseAddrPort(previous); err == nil && slices.Contains(own, saved.Addr()) {
 		candidates = append(candidates, saved.Addr())
@@ -80,12 +83,8 @@ func (cfg Config) address(previous string, peers []string) (string, error) {
 		if len(candidates) > 0 {
 			break
 		}
-		// Connecting a UDP socket selects a route, and sends nothing.
-		if conn, err := net.Dial("udp", peer); err == nil {
-			if ip := addrPortOf(conn.LocalAddr()).Addr(); ip.IsGlobalUnicast() {
-				candidates = append(candidates, ip)
-			}
-			_ = conn.Close()
+		if ip, err := network.SourceAddr(peer); err == nil && network.IsRoutable(ip) {
+			candidates = append(candidates, ip)
 		}
 	}
 	candidates = append(append(candidates, own...), netip.AddrFrom4([4]byte{127, 0, 0, 1}))
@@ -93,13 +92,9 @@ func (cfg Config) address(previous string, peers []string) (string, error) {
 }
 
 // interfaceAddresses returns the addresses at which other machines may reach this one, those of IPv4 first.
-func interfaceAddresses() (own []netip.Addr) {
-	addrs, _ := net.InterfaceAddrs() // without them, the caller falls back to loopback
-	for _, addr := range addrs {
-		if prefix, err := netip.ParsePrefix(addr.String()); err == nil && prefix.Addr().IsGlobalUnicast() {
-			own = append(own, prefix.Addr())
-		}
-	}
+func interfaceAddresses(network host.Network) []netip.Addr {
+	own, _ := network.InterfaceAddrs() // without them, the caller falls back to loopback
+	own = slices.DeleteFunc(own, func(addr netip.Addr) bool { return !network.IsRoutable(addr) })
 	slices.SortStableFunc(own, func(a, b netip.Addr) int { return cmp.Compare(a.BitLen(), b.BitLen()) })
 	return own
 }

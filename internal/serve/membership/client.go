@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
 )
 
@@ -23,7 +24,10 @@ type Client struct {
 }
 
 // NewClient returns a Client for a data directory.
-func NewClient(dir string) (*Client, error) {
+func NewClient(dir string) (*Client, error) { return NewClientOn(host.Host{}, dir) }
+
+// NewClientOn is like NewClient, on the given host.
+func NewClientOn(h host.Host, dir string) (*Client, error) {
 	saved, d, err := readState(dir)
 	if err != nil {
 		return nil, err
@@ -40,14 +44,14 @@ func NewClient(dir string) (*Client, error) {
 		return nil, err
 	}
 	// A command can run for long, so each connection uses the members and the token that the daemon has saved by then.
-	dial := dialFunc(func(ctx context.Context, network, addr string) (net.Conn, error) {
+	h.DialPool = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		_, current, err := readState(dir)
 		if current == nil || err != nil {
 			current = d
 		}
-		return (&credentials{key: c.key, directory: func() *Directory { return current }}).dial(ctx, network, addr)
-	})
-	return &Client{HTTP: httpclients.Joined(dial), Local: Machine{Address: saved.Pool}, PublicURL: saved.Public}, nil
+		return (&credentials{key: c.key, directory: func() *Directory { return current }}).dial(ctx, h, network, addr)
+	}
+	return &Client{HTTP: httpclients.Member(h), Local: Machine{Address: saved.Pool}, PublicURL: saved.Public}, nil
 }
 
 // RotateToken replaces the pool's join token.
@@ -56,11 +60,4 @@ func (c *Client) RotateToken(ctx context.Context) (result Rotation, err error) {
 		return result, fmt.Errorf("replace the join token at %s: %w", c.Local.Address, err)
 	}
 	return result, nil
-}
-
-// dialFunc is an httpclients.PoolDialer.
-type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
-
-func (f dialFunc) DialPool(ctx context.Context, network, addr string) (net.Conn, error) {
-	return f(ctx, network, addr)
 }

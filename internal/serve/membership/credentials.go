@@ -18,6 +18,8 @@ import (
 
 	"github.com/libp2p/go-libp2p/core/crypto"
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/signpost-index/signpost/internal/host"
 )
 
 const (
@@ -191,11 +193,22 @@ func (c *credentials) clientConfig() *tls.Config {
 }
 
 // dial connects to a pool port.
-func (c *credentials) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: dialTimeout}, Config: c.clientConfig()}
-	conn, err := dialer.DialContext(ctx, network, addr)
-	if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
-		return nil, errNotMember
+func (c *credentials) dial(ctx context.Context, from host.Host, network, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	raw, err := from.Network().Dialer(dialTimeout)(ctx, network, addr)
+	if err != nil {
+		return nil, err
 	}
-	return conn, err
+	cfg := c.clientConfig()
+	cfg.ServerName, _, _ = net.SplitHostPort(addr) // a proxy may route by this name; the dial has checked the address
+	conn := tls.Client(raw, cfg)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = raw.Close()
+		if _, plain := errors.AsType[tls.RecordHeaderError](err); plain {
+			return nil, errNotMember
+		}
+		return nil, err
+	}
+	return conn, nil
 }

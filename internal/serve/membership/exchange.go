@@ -132,7 +132,7 @@ func (m *Member) callBack(r *http.Request, address string) error {
 		return errors.New("another member responds there")
 	}
 	reached := addrPortOf(r.Context().Value(http.LocalAddrContextKey).(net.Addr))
-	if len(m.Directory().Machines) > 1 || !m.cfg.choosesAddress() || !reached.Addr().IsGlobalUnicast() {
+	if len(m.Directory().Machines) > 1 || !m.cfg.choosesAddress() || !m.cfg.Host.Network().IsRoutable(reached.Addr()) {
 		return nil
 	}
 	m.moveMu.Lock()

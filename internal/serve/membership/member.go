@@ -18,6 +18,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
+	"github.com/signpost-index/signpost/internal/host"
 	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/mount"
 	"github.com/signpost-index/signpost/internal/wait"
@@ -25,6 +26,7 @@ import (
 
 // Config describes one machine. A frontend that runs alone has neither Dir nor Listener, and is not listed in the directory.
 type Config struct {
+	Host       host.Host
 	Dir        string       // the data directory; Open creates it
 	SecretFile string       // the file of the index secret; required with Dir
 	Listener   net.Listener // the pool port, without TLS
@@ -80,7 +82,7 @@ func newMember(cfg Config, key crypto.PrivKey, d *Directory) (_ *Member, err err
 	m.directory.Store(d)
 	m.setAddress("")
 	m.secret.Store(new([]byte))
-	m.http = httpclients.Joined(m)
+	m.http = httpclients.Member(m.Host())
 	return m, nil
 }
 
@@ -115,13 +117,20 @@ func (m *Member) Close() error {
 	return m.stopServing()
 }
 
-// DialPool implements httpclients.PoolDialer. Connections to this machine do not depend on its advertised address, which may not
+// Host returns the host for this machine's daemons, which then connect to other machines as this member.
+func (m *Member) Host() host.Host {
+	h := m.cfg.Host
+	h.DialPool = m.DialPool
+	return h
+}
+
+// DialPool connects to a pool port as this member. Connections to this machine do not depend on its advertised address, which may not
 // work from the inside.
 func (m *Member) DialPool(ctx context.Context, network, addr string) (net.Conn, error) {
 	if addr == *m.address.Load() {
 		addr = localAddress(m.cfg.Listener)
 	}
-	return m.credentials.dial(ctx, network, addr)
+	return m.credentials.dial(ctx, m.cfg.Host, network, addr)
 }
 
 // merge adds entries to the directory in memory.

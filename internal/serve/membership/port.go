@@ -10,7 +10,6 @@ import (
 
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/internal/fastpath"
-	"github.com/signpost-index/signpost/internal/httpclients"
 	"github.com/signpost-index/signpost/internal/mount"
 )
 
@@ -27,14 +26,8 @@ const (
 	Pool     Service = "/signpost/pool"
 )
 
-// Listener returns the listener for one of this machine's services, except Pool. A daemon that gets it connects to other machines
-// as this member.
-func (m *Member) Listener(s Service) net.Listener {
-	return struct {
-		mount.Listener
-		httpclients.PoolDialer
-	}{m.points[s], m}
-}
+// Listener returns the listener for one of this machine's services, except Pool.
+func (m *Member) Listener(s Service) net.Listener { return m.points[s] }
 
 // IndexerIsServing reports whether an indexer answers the requests for Find, Ingest and Admin.
 func (m *Member) IndexerIsServing() bool {

@@ -95,7 +95,7 @@ func (r *assignerRole) perform(ctx context.Context, current duty) (err error) {
 	}
 	list := &memberList{member: r.member, applied: cfg.Members}
 	cfg.Operating.Directory = list
-	if list.assigner, err = assigner.Open(cfg); err != nil {
+	if list.assigner, err = assigner.OpenOn(r.member.Host(), cfg); err != nil {
 		return err
 	}
 

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/signpost-index/signpost/announce/gossip"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/api/admin"
@@ -38,6 +40,7 @@ type Config struct {
 	Assigner *assigner.Config
 	Frontend *frontend.Config
 
+	StoreFS   vfs.FS         // for the indexer; nil means the real file system
 	Gossip    *gossip.Config // for the assigner; may be nil
 	Announces net.Listener   // the public port of a machine without a frontend; may be nil
 	// Metrics may be nil. It serves the first daemon of the machine, and the others below /frontend and /assigner.
@@ -74,7 +77,7 @@ func Open(cfg Config) (*Node, error) {
 		ix.Find, ix.Ingest = cfg.Member.Listener(membership.Find), cfg.Member.Listener(membership.Ingest)
 		ix.Admin, ix.Access, ix.Metrics = cfg.Member.Listener(membership.Admin), access, n.metricsListener("/indexer")
 		ix.AssignedOnly, ix.AllowPrivate, ix.AnyPublisher = true, settings.AllowPrivate, settings.AnyPublisher
-		if n.Indexer, err = indexer.Open(*ix); err != nil {
+		if n.Indexer, err = indexer.OpenOn(cfg.Member.Host(), cfg.StoreFS, *ix); err != nil {
 			return nil, err
 		}
 		n.tasks = append(n.tasks, n.Indexer.Run)
@@ -120,7 +123,7 @@ func (n *Node) metricsListener(prefix string) net.Listener {
 
 func (n *Node) configureFrontend(f *frontend.Config) {
 	member := n.cfg.Member
-	f.Listener, f.Metrics = httpclients.Connected(f.Listener, member), n.metricsListener("/frontend")
+	f.Metrics = n.metricsListener("/frontend")
 	f.IndexSecret, f.Announces = member.IndexSecret(), member.Announces()
 	f.CurrentAssigners = func() (urls []string) {
 		for _, machine := range member.Directory().AssignerMachines() {
@@ -176,7 +179,7 @@ var errStopped = errors.New("a daemon has stopped")
 
 func (n *Node) openFrontend(ctx context.Context) (err error) {
 	if n.cfg.Assigner != nil {
-		hc := httpclients.Joined(n.cfg.Member)
+		hc := httpclients.Member(n.cfg.Member.Host())
 		defer hc.CloseIdleConnections()
 		client, err := assigner.NewClient(n.cfg.Member.Self().URL(membership.Pool), hc, "")
 		if err != nil {
@@ -184,7 +187,7 @@ func (n *Node) openFrontend(ctx context.Context) (err error) {
 		}
 		AwaitMembers(ctx, client, n.cfg.Member.FindURL(), n.wait)
 	}
-	n.Frontend, err = frontend.Open(ctx, *n.cfg.Frontend)
+	n.Frontend, err = frontend.OpenOn(ctx, n.cfg.Member.Host(), *n.cfg.Frontend)
 	return err
 }
 

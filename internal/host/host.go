@@ -1,0 +1,47 @@
+// Package host describes how a daemon reaches other machines.
+//
+// The indexer, the assigner and the frontend each have a constructor named OpenOn that takes a [Host]. Other modules cannot name that
+// type, so those constructors are not part of the promised API. signpost serve uses them to supply a member's credentials, and the
+// simulator to supply its network. There is no global state, so any number of pools can run in one process.
+package host
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"time"
+)
+
+// DialFunc is the type of net.Dialer.DialContext.
+type DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// Host is the machine on which a daemon runs. The zero value is the real machine, without the credentials of a pool.
+type Host struct {
+	// Simulated replaces the network of the operating system. It may be nil.
+	Simulated Network
+	// DialPool makes TLS connections with the credentials of a member that has joined its pool with a token. It may be nil.
+	DialPool DialFunc
+}
+
+// Network returns the machine's network.
+func (h Host) Network() Network {
+	if h.Simulated != nil {
+		return h.Simulated
+	}
+	return system{net.DefaultResolver}
+}
+
+// Network is one machine's view of a network.
+type Network interface {
+	// Dialer returns a function that opens TCP connections, and gives up after the timeout.
+	Dialer(timeout time.Duration) DialFunc
+	// LookupNetIP and LookupSRV are like the methods of net.Resolver.
+	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
+	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
+	// InterfaceAddrs returns the addresses of the machine's interfaces.
+	InterfaceAddrs() ([]netip.Addr, error)
+	// SourceAddr returns the local address of the route to a host:port. It sends nothing to that host.
+	SourceAddr(peer string) (netip.Addr, error)
+	// IsRoutable reports whether an address can identify a machine to others, unlike a loopback or link-local address.
+	IsRoutable(netip.Addr) bool
+}
