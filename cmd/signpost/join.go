@@ -67,7 +67,11 @@ func joins(c *cli.Context, replaced []string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if !hasPeers && len(settings.ListOf(c, flagJoin)) == 0 {
+	addresses, err := joinAddresses(c)
+	if err != nil {
+		return true, err
+	}
+	if !hasPeers && len(addresses) == 0 {
 		for _, name := range []string{flagTokenFile, flagListenPool, flagAdvertise} {
 			if isChanged(c, name) {
 				return false, misused("--%s requires --%s", name, flagJoin)
@@ -110,6 +114,9 @@ func checkJoinFlags(c *cli.Context) error {
 
 func joinAddresses(c *cli.Context) (addresses []string, err error) {
 	for _, text := range settings.ListOf(c, flagJoin) {
+		if text == "" { // from an empty variable in a template, or a trailing comma
+			continue
+		}
 		address, err := membership.ParseAddress(text)
 		if err != nil {
 			return nil, misused("--%s %q: %v", flagJoin, text, err)
@@ -133,7 +140,7 @@ func (s *service) join(cfg membership.Config, shared node.Settings) (_ *membersh
 		if err := cmp.Or(checkDataDir(c), checkListen(c, flagListenPool)); err != nil {
 			return nil, err
 		}
-		cfg.Dir, cfg.Advertise, cfg.Settings = c.String(flagData), c.String(flagAdvertise), shared.Given(c.IsSet)
+		cfg.Dir, cfg.Advertise, cfg.Settings = c.String(flagData), c.String(flagAdvertise), shared.Given(s.settings.IsChosen)
 		cfg.SecretFile = cmp.Or(c.String(flagIndexSecret), filepath.Join(cfg.Dir, secretfile.IndexSecretName))
 		if cfg.Listener, err = net.Listen("tcp", c.String(flagListenPool)); err != nil {
 			return nil, fmt.Errorf("--%s: %w; choose another port", flagListenPool, err)

@@ -50,6 +50,7 @@ func main() {
 func run(args []string, stdout, stderr io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
+	settings.UnsetEmptyVariables()
 	stdout, stderr = screen.Open(stdout), screen.Open(stderr)
 	app := newApp(stdout, stderr)
 	if args[len(args)-1] == "--generate-bash-completion" {

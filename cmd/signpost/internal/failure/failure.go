@@ -15,6 +15,7 @@ import (
 	"github.com/signpost-index/signpost/announce/message"
 	"github.com/signpost-index/signpost/api"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/cliflag"
+	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/text"
 )
 
@@ -45,7 +46,7 @@ func Text(err error) string {
 	if refused, ok := errors.AsType[*message.StatusError](err); ok && strings.Contains(refused.Body, ": ") {
 		said = strings.Replace(said, refused.Error(), refused.Body, 1)
 	}
-	said = text.Once(said)
+	said = settings.HideJoinTokens(text.Once(said))
 	if strings.Contains(said, x509.UnknownAuthorityError{}.Error()) {
 		said += "; if you trust that certificate authority, give its certificate with --" + cliflag.TLSRoots
 	}

@@ -30,6 +30,17 @@ func Env(name string) []string {
 	return []string{EnvPrefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))}
 }
 
+// UnsetEmptyVariables removes the blank variables with EnvPrefix from the environment. Templates and compose files write an
+// empty value for a setting that a machine does not have.
+func UnsetEmptyVariables() {
+	for _, variable := range os.Environ() {
+		name, value, _ := strings.Cut(variable, "=")
+		if strings.HasPrefix(name, EnvPrefix) && strings.TrimSpace(value) == "" {
+			_ = os.Unsetenv(name) // it does not fail on Unix
+		}
+	}
+}
+
 // ConfigFlag returns the --config flag, which names the settings file.
 func ConfigFlag() cli.Flag {
 	return &cli.StringFlag{Name: FlagConfig, EnvVars: Env(FlagConfig), Usage: "YAML `FILE` with settings; flags and environment " +
@@ -55,6 +66,8 @@ type File struct {
 type fileValue struct {
 	texts []string
 	line  int
+	// shownAsDefault is set if the line has the comment with which signpost config show marks a default value.
+	shownAsDefault bool
 }
 
 // ReadFile reads a settings file. Every section and key must be known. A file may have several YAML documents, whose
@@ -177,6 +190,7 @@ func (f *File) readSection(r Role, body *yaml.Node, into map[string]fileValue) (
 			continue
 		}
 		v.line = key.Line
+		v.shownAsDefault = strings.Trim(value.LineComment, "# \t") == sourceDefault
 		into[name] = v
 	}
 	return errs

@@ -67,10 +67,20 @@ type Settings struct {
 	parent  *cli.Context      // the context of the command line; parent of Ctx
 	args    []string          // flags and arguments, as given
 	sources map[string]string // by flag: "flag", "env VARIABLE" or path:line; absent for a default
+
+	copiedDefaults []string // see IsChosen
 }
 
+const sourceDefault = "default"
+
 // Source returns the source of a flag's value: "flag", "env VARIABLE", path:line or "default".
-func (s *Settings) Source(flag string) string { return cmp.Or(s.sources[flag], "default") }
+func (s *Settings) Source(flag string) string { return cmp.Or(s.sources[flag], sourceDefault) }
+
+// IsChosen reports whether the user has chosen the value of a flag. That is not the case for a default that was only copied from
+// the output of signpost config show.
+func (s *Settings) IsChosen(flag string) bool {
+	return s.Ctx.IsSet(flag) && !slices.Contains(s.copiedDefaults, flag)
+}
 
 // Given returns the number of settings that were set explicitly.
 func (s *Settings) Given() (n int) {
@@ -112,8 +122,29 @@ func (r Role) Resolve(parent *cli.Context, args []string, file *File, extra ...c
 	if err := s.applyFile(); err != nil {
 		return s, err
 	}
+	if err := s.refuseJoinTokens(); err != nil {
+		return s, s.Explain(err)
+	}
 	return s, s.Explain(ExpandPaths(s.Ctx))
 }
+
+// refuseJoinTokens returns an error if the value of a flag is a join token. It could otherwise end up in a log, a file name or a
+// DNS query.
+func (s *Settings) refuseJoinTokens() error {
+	for _, f := range s.Command.Flags {
+		if slices.ContainsFunc(s.Texts(f), joinToken.MatchString) {
+			return Misused("--%s: the value is a join token; write the token to a file, and give the path of that file with --token-file",
+				f.Names()[0])
+		}
+	}
+	return nil
+}
+
+// joinToken matches a join token, or enough of one to be a secret.
+var joinToken = regexp.MustCompile(`(?i)signpost-join-[a-z0-9]{24,}`)
+
+// HideJoinTokens redacts the join tokens in a message.
+func HideJoinTokens(message string) string { return joinToken.ReplaceAllString(message, hidden) }
 
 // envOf returns the name of the environment variable that sets f, or "" if none does.
 func envOf(f cli.Flag) string {
@@ -140,6 +171,9 @@ func (s *Settings) applyFile() error {
 		v, given := s.File.sections[s.Role.Name][name]
 		if _, set := s.sources[name]; !given || set {
 			continue
+		}
+		if v.shownAsDefault && slices.Equal(v.texts, s.Texts(f)) {
+			s.copiedDefaults = append(s.copiedDefaults, name)
 		}
 		where := s.File.at(v.line)
 		for _, text := range v.texts {
