@@ -198,7 +198,7 @@ func runJoinedAssigner(s *service, cfg assigner.Config) error {
 		return err
 	}
 	cfg.Logger = s.log
-	keepAssignerFiles(&cfg, s.c.String(flagData))
+	node.KeepAssignerFiles(&cfg, s.c.String(flagData))
 	daemons := node.Config{Member: member, Assigner: &cfg, Gossip: gossip, Announces: public}
 	return s.runNode(daemons, readyLine{HTTP: baseURL(public)}, func(*node.Node) settings.Live { return settings.Live{} })
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api/admin"
-	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/internal/secretfile"
 	"github.com/signpost-index/signpost/internal/serve/membership"
@@ -161,14 +160,6 @@ func explainRemoval(err error) error {
 		return misused("%v", membership.ErrRemoved)
 	}
 	return err
-}
-
-// keepAssignerFiles puts the files of an assigner below the data directory, unless flags have placed them.
-func keepAssignerFiles(cfg *assigner.Config, dataDir string) {
-	dir := filepath.Join(dataDir, "assigner")
-	cfg.Announces.Journal = cmp.Or(cfg.Announces.Journal, filepath.Join(dir, "journal"))
-	cfg.Operating.IntentsFile = cmp.Or(cfg.Operating.IntentsFile, filepath.Join(dir, "intents"))
-	cfg.Operating.EventsFile = cmp.Or(cfg.Operating.EventsFile, filepath.Join(dir, "events"))
 }
 
 // runNode runs the daemons of a member. It calls started before it prints the ready line.

@@ -10,7 +10,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"github.com/signpost-index/signpost/api/frontend"
-	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/cmd/signpost/internal/settings"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/internal/serve/membership"
@@ -52,18 +51,12 @@ func serveValues(c *cli.Context) (cfg serveConfig, err error) {
 	var errs [4]error
 	cfg.indexer, errs[0] = indexerValues(c)
 	ix := &cfg.indexer
-	// Without filters, a frontend needs little memory and no disk. They pay off only in pools that are large enough for separate daemons.
-	cfg.frontend = frontend.Config{
-		Zone: ix.Zone, FilterMemory: -1, CachePolicy: ix.CachePolicy, ClientLimit: ix.ClientLimit,
-		Draining: c.Context.Done(), Version: version,
-	}
 	cfg.frontend.CacheFor, errs[1] = cacheFor(c)
 	cfg.settings = node.Settings{
 		Follow: ix.Follow, FollowOnly: ix.FollowOnly, FollowInterval: ix.FollowInterval,
 		AllowPrivate: ix.AllowPrivate, AnyPublisher: ix.AnyPublisher,
 	}
 	cfg.settings.Replication, cfg.settings.Grace, cfg.settings.Moves, errs[2] = placementValues(c)
-	ix.Follow, ix.ClientLimit.Rate = nil, 0 // the assigner follows, and the frontend limits clients
 	return cfg, errors.Join(errs[:]...)
 }
 
@@ -81,18 +74,14 @@ func runServe(s *service) error {
 	if err := s.prepareIndexer(&cfg.indexer, true); err != nil {
 		return err
 	}
-	cfg.frontend.Listener, cfg.frontend.Logger = public, s.log
-	cfg.frontend.Denylist, cfg.frontend.Tracers = cfg.indexer.Denylist, cfg.indexer.Tracers
-	role := assigner.Config{Logger: s.log}
-	keepAssignerFiles(&role, c.String(flagData))
-	gossip, err := gossipConfig(c, member.Key(), s.log)
-	if err != nil {
+	cfg.frontend.Listener, cfg.frontend.Draining = public, c.Context.Done()
+	daemons := node.ServeConfig(member, cfg.indexer, cfg.frontend)
+	if daemons.Gossip, err = gossipConfig(c, member.Key(), s.log); err != nil {
 		return err
 	}
-	daemons := node.Config{Member: member, Indexer: &cfg.indexer, Assigner: &role, Frontend: &cfg.frontend, Gossip: gossip}
 	return s.runNode(daemons, readyLine{HTTP: baseURL(public)}, func(n *node.Node) settings.Live {
 		printNextSteps(c, member, public)
-		live := frontendLive(n.Frontend, cfg.frontend)
+		live := frontendLive(n.Frontend, *daemons.Frontend)
 		live[flagFreezeAt] = func(c *cli.Context) { n.Indexer.SetFreezePercent(c.Float64(flagFreezeAt)) }
 		return live
 	})
