@@ -19,6 +19,8 @@ import (
 // as indexed, and check its answers to lookups.
 func (w *world) observe(m *machine) {
 	switch m.kind() {
+	case serveKind:
+		w.addBackend(m)
 	case assignerKind:
 		w.repeat(m, func(int) { w.collectStatuses(m, ingestPort) })
 	case frontendKind:
@@ -34,18 +36,22 @@ func (w *world) observe(m *machine) {
 	}
 }
 
-// repeat calls fn repeatedly in the background, whenever m is running. The pause between calls is short right after a step of the
-// script, and grows until the next step.
+// repeat calls fn repeatedly in the background, whenever m is running or if it is nil. The pause between calls is short right after a
+// step of the script, and grows until the next step.
 func (w *world) repeat(m *machine, fn func(round int)) {
 	if w.shape.unobserved {
 		return
 	}
 	const minPause, maxPause = 100 * time.Millisecond, 30 * time.Second
+	const maxFaultlessPause = 500 * time.Millisecond // property 6 must notice short outages
 	w.tasks.Go(func() {
 		pause := minPause
 		for round := 0; ; round++ {
 			w.mu.Lock()
-			running, stepped := m.proc != nil, w.stepped
+			running, stepped := m == nil || m.proc != nil, w.stepped
+			if !w.faultlessSince.IsZero() {
+				pause = min(pause, maxFaultlessPause)
+			}
 			w.mu.Unlock()
 			if running {
 				fn(round)
@@ -61,6 +67,14 @@ func (w *world) repeat(m *machine, fn func(round int)) {
 			}
 		}
 	})
+}
+
+// wakeClients makes the background clients send requests now, and frequently for a while.
+func (w *world) wakeClients() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	close(w.stepped)
+	w.stepped = make(chan struct{})
 }
 
 func (w *world) allRecords() []*record {

@@ -2,7 +2,7 @@
 //
 // Real indexers, stores, assigners and frontends run in one testing/synctest bubble, on the network of package simnet
 // and the disks of package simdisk. A seed chooses the pool, the publishers and a history of faults and commands. Clients
-// outside the pool compare its answers with a model (model_test.go and recovery_test.go), and check five properties:
+// outside the pool compare its answers with a model (model_test.go and recovery_test.go), and check six properties:
 //
 //  1. Content that was reported as indexed is never "not found".
 //  2. Content whose removal was reported as indexed is never returned, once caches have expired.
@@ -10,6 +10,7 @@
 //  4. If health is ok in a replicated pool, the loss of any one machine or zone is invisible after 5 seconds.
 //  5. Once the faults stop, the pool returns to full redundancy and every drain ends, although dead publishers stay dead.
 //     An operator is needed only to give up content whose last copy was destroyed.
+//  6. In a pool of signpost serve without faults, a planned operation by the manual fails no lookup, whatever the publishers do.
 //
 // limits_test.go lists the situations in which a property cannot hold. Any other violation fails the test.
 //
@@ -89,6 +90,36 @@
 //	skip P                 tell each indexer to skip the advertisements that the publisher does not serve to it
 //	check I                check a store, as the scrub would
 //	repair I               check, repair and re-index a store, and mark it as complete
+//
+// # Pools of signpost serve
+//
+// With a first line such as "pool serve=3 replicas=2", the machines s1, s2 and so on run packages node and membership, with TLS.
+// Clients and publishers use a load balancer that checks /health. Such a machine S can be M, I or A above, except in the steps that
+// add an indexer. "all" repeats a step for each member. "start" does not wait for the machine.
+//
+// Property 6 is checked from the start, and from each "settle", until the next fault. The steps of publishers are not faults, and
+// neither are "at", "start", "stop" while the other machines are ready, and these:
+//
+//	ready S                wait until it passes /health
+//	restart S              stop, start and ready; "restart all" is a rolling restart
+//	join S                 add a new machine, and wait until it is ready
+//	failed-join S          start a new machine with other pool settings, which exits on a busy port
+//	retire S               drain it, and remove it
+//	rotate-token S         replace the join token at S or, if S is down, at another member
+//
+// These steps are for faults:
+//
+//	remove S               destroy and remove a machine that is down; "join S" then reuses its address
+//	unmount S, mount S     restart it with an empty data directory, or with its own again
+//	isolate S              drop its connections to and from the other members, until "mend"
+//	offline S              kill it, and leave it only the address of a local bridge, until "mend"
+//	renumber S             kill it, and give it another address
+//	garble S FILE          kill it, and damage a file in its data directory
+//	serving                wait 30 seconds, and check that lookups succeed despite the fault (property 4)
+//
+// After "wipe", a machine starts with its usual flags. If it refuses to, "settle" gives it --join and the current token.
+//
+// # Scenarios
 //
 // A scenario that needs other assertions is a Go test that calls run, and passes steps to world.do.
 package sim

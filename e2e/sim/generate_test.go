@@ -159,12 +159,17 @@ func generate(seed uint64, length int, focus *regexp.Regexp) script {
 	return s
 }
 
+// choose replaces each choice in a text, such as {a,b}, with one of its options.
+func choose(rng *rand.Rand, text string) string {
+	return choicePattern.ReplaceAllStringFunc(text, func(choice string) string {
+		options := strings.Split(choice[1:len(choice)-1], ",")
+		return options[rng.IntN(len(options))]
+	})
+}
+
 // expand replaces the choices and placeholders in an event's text with random values.
 func (g *generator) expand(text string) string {
-	text = choicePattern.ReplaceAllStringFunc(text, func(choice string) string {
-		options := strings.Split(choice[1:len(choice)-1], ",")
-		return options[g.IntN(len(options))]
-	})
+	text = choose(g.Rand, text)
 	pick := func(kind string, count int) string { return fmt.Sprint(kind, 1+g.IntN(count)) }
 	anyMachine := func() string {
 		return []string{pick("i", g.indexers), pick("i", g.indexers), pick("a", g.shape.assigners), pick("f", g.shape.frontends)}[g.IntN(4)]

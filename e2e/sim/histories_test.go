@@ -16,6 +16,7 @@ var (
 	firstSeed     = flag.Uint64("seed", 1, "the first seed of the random and the combined histories")
 	seedCount     = flag.Uint64("histories", 20, "the number of histories of each kind")
 	stepCount     = flag.Int("steps", 30, "the number of steps of a random history")
+	onlyServe     = flag.Bool("serve", false, "run signpost serve in every random history")
 	focusOn       = flag.String("focus", "", "a regular expression for the faults that are frequent in every history, such as fork|drain")
 	minimizeFor   = flag.Duration("minimize", time.Minute, "the time to spend on minimizing each failed history")
 	wantedLimit   = flag.String("limit", "", "a known limit that fails a random history, which is then minimized")
@@ -31,7 +32,12 @@ func TestRandomHistories(t *testing.T) {
 	if *focusOn != "" {
 		focus = regexp.MustCompile(*focusOn)
 	}
-	playSeeds(t, func(seed uint64) script { return generate(seed, *stepCount, focus) })
+	playSeeds(t, func(seed uint64) script {
+		if *onlyServe {
+			return generateServe(seed, focus)
+		}
+		return generate(seed, *stepCount, focus)
+	})
 }
 
 func TestCombinedHistories(t *testing.T) { playSeeds(t, generateCombined) }

@@ -80,6 +80,9 @@ const refetchedWithin = 2 * fanout.DefaultCacheFor
 
 // explain returns the known limit that accounts for a violation, or "" if there is none. The caller must hold world.mu.
 func (w *world) explain(v violation) knownLimit {
+	if w.shape.serve > 0 {
+		return ""
+	}
 	switch v.property {
 	case indexedIsFound:
 		if v.machine.missedReportOf(v.record.added) {

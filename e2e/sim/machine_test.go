@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -22,11 +23,13 @@ import (
 	"github.com/signpost-index/signpost/api/admin"
 	"github.com/signpost-index/signpost/api/fanout"
 	"github.com/signpost-index/signpost/api/frontend"
+	"github.com/signpost-index/signpost/api/health"
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 	"github.com/signpost-index/signpost/indexer"
 	"github.com/signpost-index/signpost/internal/host"
+	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
 // A machine's kind is the first letter of its name.
@@ -34,6 +37,7 @@ const (
 	indexerKind  = 'i'
 	assignerKind = 'a'
 	frontendKind = 'f'
+	serveKind    = 's' // runs all three daemons
 )
 
 // All simulated addresses are in 127.0.0.0/8, with ports that no real server uses. If a new HTTP client in a daemon
@@ -85,6 +89,12 @@ type machine struct {
 
 	isolation isolation // the last period in which a frontend was isolated; unused for other daemons
 	unheard   bool      // at the last probe, no assigner had heard of this frontend
+
+	// These fields apply only to signpost serve.
+	flags     serveFlags
+	balanced  bool          // the load balancer sends requests to it
+	emptied   bool          // it has lost its disk, and may refuse to start until an operator makes it join
+	unmounted simdisk.Image // its own disk, while it runs without it
 }
 
 // process is one run of a daemon.
@@ -93,8 +103,10 @@ type process struct {
 	heardOf  map[*machine]bool // the frontends that have been able to reach an assigner; guarded by world.mu
 	host     *simnet.Host
 	disk     *simdisk.Disk
-	indexer  *indexer.Indexer // nil for other daemons
-	draining chan struct{}    // closed to simulate SIGTERM
+	indexer  *indexer.Indexer   // nil for other daemons, and while signpost serve starts; guarded by world.mu
+	member   *membership.Member // set together with indexer by signpost serve
+	commands *membership.Client // see commandClient
+	draining chan struct{}      // closed to simulate SIGTERM
 	cancel   func()
 	exited   chan struct{}
 	crashed  atomic.Bool
@@ -102,6 +114,10 @@ type process struct {
 
 // startPool starts the daemons of w.shape, and waits until the assigner is ready to use the indexers.
 func (w *world) startPool() {
+	if w.shape.serve > 0 {
+		w.startServePool()
+		return
+	}
 	for n := range w.shape.indexers {
 		m := w.machine(fmt.Sprint("i", n+1))
 		w.locked(func() { m.member = true })
@@ -130,7 +146,7 @@ func (w *world) machine(name string) *machine {
 	}
 	n, err := strconv.ParseUint(name[1:], 10, 8)
 	w.must(err)
-	subnet := map[byte]byte{indexerKind: 0, assignerKind: 1, frontendKind: 2}[name[0]]
+	subnet := map[byte]byte{indexerKind: 0, assignerKind: 1, frontendKind: 2, serveKind: 4}[name[0]]
 	m := &machine{w: w, name: name, addr: netip.AddrFrom4([4]byte{127, 1, subnet, byte(n)})}
 	m.key, m.id = w.identity(name)
 	w.locked(func() { w.machines = append(w.machines, m) })
@@ -148,7 +164,7 @@ func (w *world) existing(name string) *machine {
 
 // running returns the running machines of a kind.
 func (w *world) running(kind byte) []*machine {
-	return slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.kind() != kind || m.proc == nil })
+	return slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return !m.runs(kind) || m.proc == nil })
 }
 
 // identity derives a key from a name and the seed.
@@ -162,9 +178,32 @@ func (w *world) identity(name string) (crypto.PrivKey, peer.ID) {
 	return key, id
 }
 
-func (m *machine) kind() byte          { return m.name[0] }
-func (m *machine) String() string      { return m.name }
-func (m *machine) url(port int) string { return fmt.Sprintf("http://%s:%d", m.addr, port) }
+func (m *machine) kind() byte     { return m.name[0] }
+func (m *machine) String() string { return m.name }
+
+// runs reports whether the machine can run a kind of daemon.
+func (m *machine) runs(kind byte) bool { return m.kind() == kind || m.kind() == serveKind }
+
+func (m *machine) url(port int) string {
+	if m.kind() == serveKind && port == adminPort {
+		return "https://" + m.poolAddress()
+	}
+	return fmt.Sprintf("http://%s:%d", m.addr, port)
+}
+
+// primary returns the machine to which an operator sends commands about the pool.
+func (w *world) primary() *machine {
+	if w.shape.serve > 0 {
+		return cmp.Or(w.workingMember(nil), w.machines[0])
+	}
+	return w.machine("a1")
+}
+
+// askHealth returns the health report of the machine's indexer (membership.Admin) or assigner (membership.Pool).
+func (m *machine) askHealth(service membership.Service) (health.Report, error) {
+	url, client := m.adminEndpoint(service)
+	return health.Ask(m.w.ctx, client, url, "")
+}
 
 func (m *machine) poolMember() admin.PoolMember {
 	return admin.PoolMember{Find: m.url(findPort), Ingest: m.url(ingestPort), Admin: m.url(adminPort)}
@@ -172,14 +211,16 @@ func (m *machine) poolMember() admin.PoolMember {
 
 // admin returns a client for an indexer's admin API.
 func (m *machine) admin() *admin.Client {
-	c, err := admin.NewClient(m.url(adminPort), m.w.client, "")
+	url, client := m.adminEndpoint(membership.Admin)
+	c, err := admin.NewClient(url, client, "")
 	m.w.must(err)
 	return c
 }
 
 // operator returns a client for an assigner's admin API.
 func (m *machine) operator() *assigner.Client {
-	c, err := assigner.NewClient(m.url(adminPort), m.w.client, "")
+	url, client := m.adminEndpoint(membership.Pool)
+	c, err := assigner.NewClient(url, client, "")
 	m.w.must(err)
 	return c
 }
@@ -208,7 +249,7 @@ func (m *machine) start() {
 	}
 
 	// To disable the cache of recent blocks, put a file where the indexer would create the cache's directory.
-	if m.kind() == indexerKind && w.shape.uncached {
+	if m.runs(indexerKind) && w.shape.uncached {
 		w.must(os.WriteFile(filepath.Join(dir, "recent"), nil, 0o600))
 	}
 
@@ -221,6 +262,9 @@ func (m *machine) start() {
 		run, err = m.openAssigner(p, log)
 	case frontendKind:
 		run, err = m.openFrontend(ctx, p, log)
+	case serveKind:
+		flags := m.flags
+		run = func(ctx context.Context) error { return m.serve(ctx, p, flags, log) }
 	}
 	if err != nil {
 		p.host.Kill()
@@ -241,12 +285,13 @@ func (m *machine) start() {
 	})
 }
 
-// noteExit records that the daemon has failed, and reports a violation unless its disk is damaged. For a damaged disk, world.settle
-// later checks that the daemon recovers. The caller must hold world.mu.
+// noteExit records that the daemon has failed, and reports a violation unless its disk is damaged or empty, or it is no member.
+// world.settle later checks that members recover. The caller must hold world.mu.
 func (m *machine) noteExit(err error) {
 	m.w.log.printf("", "%s: %v", m, err)
 	m.exit = err
-	if !m.damaged {
+	isOutsider := m.kind() == serveKind && !m.member
+	if !m.damaged && !m.emptied && !isOutsider {
 		m.w.report(violation{property: recovers, machine: m, text: err.Error()})
 	}
 }
@@ -254,19 +299,12 @@ func (m *machine) noteExit(err error) {
 // restoredMarker is the file that tells an indexer that its disk was restored.
 const restoredMarker = "restored"
 
-func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Context) error, err error) {
-	cfg := indexer.Config{
-		DataDir:      p.disk.Dir,
-		Key:          m.key,
-		Find:         p.host.Listen(findPort),
-		Ingest:       p.host.Listen(ingestPort),
-		Admin:        p.host.Listen(adminPort),
-		Access:       admin.Access{Insecure: true},
-		AssignedOnly: true,
-		Zone:         m.zone(),
-		AllowPrivate: true,
-		IndexSecret:  indexSecret,
-		StoreMemory:  16 << 20,
+// indexerConfig returns the settings that a separate indexer and signpost serve have in common.
+func (m *machine) indexerConfig(p *process, log *slog.Logger) indexer.Config {
+	return indexer.Config{
+		DataDir:     p.disk.Dir,
+		Zone:        m.zone(),
+		StoreMemory: 16 << 20,
 		// Allow enough CPUs that a flush never has to wait for one. If it waited while a writer holds a mutex, the virtual clock would
 		// stop.
 		Processors: 64,
@@ -275,6 +313,17 @@ func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Co
 		Left:       p.cancel,
 		Logger:     log,
 	}
+}
+
+func (m *machine) openIndexer(p *process, log *slog.Logger) (run func(context.Context) error, err error) {
+	if err := p.disk.CreateStoreDir(); err != nil {
+		return nil, err
+	}
+	cfg := m.indexerConfig(p, log)
+	cfg.Key, cfg.IndexSecret = m.key, indexSecret
+	cfg.Find, cfg.Ingest, cfg.Admin = p.host.Listen(findPort), p.host.Listen(ingestPort), p.host.Listen(adminPort)
+	cfg.Access = admin.Access{Insecure: true}
+	cfg.AssignedOnly, cfg.AllowPrivate = true, true
 	if m.configureIndexer != nil {
 		m.configureIndexer(&cfg)
 	}
@@ -383,7 +432,7 @@ func (m *machine) crash() {
 	m.w.locked(func() {
 		m.proc = nil
 		m.hung = false
-		if m.kind() == indexerKind {
+		if m.runs(indexerKind) {
 			m.w.forgetVolatile()
 		}
 	})
@@ -395,7 +444,7 @@ func (m *machine) crash() {
 func (m *machine) stop() {
 	if p := m.proc; p != nil && !m.hung && p.disk.State() != simdisk.Stalled {
 		close(p.draining)
-		if m.kind() != indexerKind { // an indexer exits on its own once it has drained
+		if !m.runs(indexerKind) { // an indexer exits on its own once it has drained
 			p.cancel()
 		}
 		select {
@@ -418,7 +467,7 @@ func (m *machine) setHung(hung bool) {
 func (m *machine) replaceDisk(image simdisk.Image) {
 	m.crash()
 	m.image = image
-	if m.kind() == indexerKind {
+	if m.runs(indexerKind) {
 		m.w.locked(func() {
 			m.w.excuseOnlyCopies(m)
 			for _, other := range m.w.machines {

@@ -19,7 +19,7 @@ import (
 // This file is the model against which the pool's answers are checked. It tracks what publishers have advertised and what the pool has
 // reported, and derives which answers are wrong. Callers of all its functions must hold world.mu.
 
-// property is one of the five promises that the package comment lists.
+// property is one of the six promises that the package comment lists.
 type property int
 
 const (
@@ -28,6 +28,7 @@ const (
 	nothingIsLost
 	healthyIsRedundant
 	recovers
+	plannedIsInvisible
 )
 
 // ad is an advertisement.
@@ -186,6 +187,9 @@ func (w *world) holders(r *record) (holders []*machine) {
 
 // has reports whether a running indexer finds a record. It bypasses the network, so it also works during faults.
 func (m *machine) has(r *record) bool {
+	if m.proc.indexer == nil {
+		return false
+	}
 	for _, err := range m.proc.indexer.Finder().Find(context.Background(), r.multihashes[0]) {
 		return err == nil
 	}

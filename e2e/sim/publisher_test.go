@@ -153,7 +153,7 @@ func (p *publisher) announcement() message.Announce {
 	return message.Announce{Head: p.head(), Publisher: peer.AddrInfo{ID: p.id, Addrs: []multiaddr.Multiaddr{addr}}}
 }
 
-// announce sends an announce of the head to every assigner in the background, and retries until one of them has accepted it.
+// announce sends an announce of the head to every assigner, or to the load balancer. It retries in the background until one accepts it.
 func (p *publisher) announce() {
 	p.stopAnnounces()
 	if p.host == nil || len(p.chain) == 0 {
@@ -162,6 +162,16 @@ func (p *publisher) announce() {
 	ctx, cancel := context.WithCancel(p.w.ctx)
 	p.stopAnnounces = cancel
 	sender, announcement := message.NewSender(p.client), p.announcement()
+	if p.w.shape.serve > 0 {
+		turn := p.number + len(p.chain)
+		send := func(m *machine) error { return sender.Send(ctx, m.url(findPort), announcement) }
+		p.w.tasks.Go(func() {
+			for p.w.balance(turn, send) != nil && wait.For(ctx, 5*time.Second) {
+				turn++
+			}
+		})
+		return
+	}
 	var accepted atomic.Bool
 	for _, m := range p.w.machines {
 		if m.kind() != assignerKind {

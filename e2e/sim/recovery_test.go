@@ -13,6 +13,7 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 	"github.com/signpost-index/signpost/internal/coverage/holdings"
+	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
 // This file checks that a pool survives a failure and recovers (properties 3 to 5 in doc.go). These checks act on the pool, for example by
@@ -31,10 +32,10 @@ const (
 // healthy reports whether signpost health would print "ok" at every assigner.
 func (w *world) healthy() bool {
 	for _, a := range w.machines {
-		if a.kind() != assignerKind {
+		if a.kind() != assignerKind && a != w.primary() {
 			continue
 		}
-		report, err := health.Ask(w.ctx, w.client, a.url(adminPort), "")
+		report, err := a.askHealth(membership.Pool)
 		if err != nil || report.Doubt != "" || report.Severity == health.Warning || report.Severity == health.Critical {
 			w.log.printf("", "health at %s: %v %s %v", a, report.Conditions, report.Doubt, err)
 			return false
@@ -76,9 +77,11 @@ func (w *world) probe(machines ...*machine) {
 func (w *world) heal() {
 	w.net.Mend(func(simnet.Link) bool { return true })
 	for _, m := range w.machines {
-		if m.kind() == indexerKind && !m.member {
+		if m.runs(indexerKind) && !m.member {
 			continue
 		}
+		w.net.SetOffline(m.addr, false)
+		m.mount()
 		m.setHung(false)
 		m.start()
 		m.setDisk(simdisk.Healthy)
@@ -95,7 +98,7 @@ func (w *world) heal() {
 
 // undoRestrictions reverts what only an operator can revert: edits of the pool file, freezes and clones.
 func (w *world) undoRestrictions() {
-	primary := w.machine("a1").operator()
+	primary := w.primary().operator()
 	for _, m := range w.machines {
 		if m.unlisted {
 			w.locked(func() { m.unlisted = false })
@@ -120,7 +123,7 @@ func (w *world) undoRestrictions() {
 func (w *world) listedClones() (clones []*machine) {
 	for _, m := range w.machines {
 		isListed := func(member assigner.Member) bool { return member.Admin == m.url(adminPort) }
-		if m.cloneOf != nil && !m.member && slices.ContainsFunc(w.machine("a1").poolPage().Members, isListed) {
+		if m.cloneOf != nil && !m.member && slices.ContainsFunc(w.primary().poolPage().Members, isListed) {
 			clones = append(clones, m)
 		}
 	}
@@ -131,11 +134,12 @@ func (w *world) listedClones() (clones []*machine) {
 // publisher no longer serves it. The pool correctly responds with 503 until the lost indexers are removed, so this function removes
 // them.
 func (w *world) giveUpDestroyedContent() {
-	primary := w.machine("a1")
+	primary := w.primary()
 	if !w.hasDestroyedContent() || primary.proc == nil {
 		return
 	}
-	for _, member := range primary.poolPage().Members {
+	page, _ := primary.operator().Pool(w.ctx) // settle calls this function again
+	for _, member := range page.Members {
 		if member.Find == holdings.LostURL(member.ID) {
 			w.logResult(primary.operator().Remove(w.ctx, member.ID.String(), false, assigner.Wish{}))
 		}
@@ -205,7 +209,7 @@ func (w *world) damageOf(m *machine) (damage string) {
 		}
 	})
 	// The error is ignored, because the lookups already detect an indexer that does not respond.
-	report, _ := health.Ask(w.ctx, w.client, m.url(adminPort), "")
+	report, _ := m.askHealth(membership.Admin)
 	for _, c := range report.Conditions {
 		if c.Code == health.StoreDamaged || c.Code == health.StoreRestored { // the more severe condition is listed first
 			return c.Detail
@@ -225,6 +229,9 @@ func (w *world) settle() {
 	}
 	start := time.Now()
 	for {
+		for _, m := range w.members() {
+			m.rejoin()
+		}
 		w.attendToDamage(start)
 		w.undoRestrictions()
 		w.giveUpDestroyedContent()
@@ -237,6 +244,12 @@ func (w *world) settle() {
 			}
 		})
 		if len(defects) == 0 {
+			w.locked(func() {
+				w.replicated = min(w.shape.replicas, len(w.members())) > 1
+				if w.shape.serve > 0 && w.faultlessSince.IsZero() {
+					w.faultlessSince = time.Now()
+				}
+			})
 			return
 		}
 		if time.Since(start) > limit {
@@ -253,6 +266,9 @@ func (w *world) settle() {
 
 // defects returns the ways in which the pool differs from one that has recovered.
 func (w *world) defects() (defects []violation) {
+	if w.shape.serve > 0 {
+		defects = w.membershipDefects()
+	}
 	for _, f := range w.running(frontendKind) {
 		s := w.lookUpAll(f)
 		if s.err != nil {
@@ -268,7 +284,7 @@ func (w *world) defects() (defects []violation) {
 	}
 	for _, m := range w.running(indexerKind) {
 		if m.member && m.draining {
-			if _, err := w.machine("a1").operator().Remove(w.ctx, m.url(adminPort), true, assigner.Wish{}); err != nil {
+			if _, err := w.primary().operator().Remove(w.ctx, m.url(adminPort), true, assigner.Wish{}); err != nil {
 				defects = append(defects, violation{property: recovers, machine: m, text: "the drain does not end: " + err.Error()})
 			}
 		}
@@ -302,7 +318,7 @@ func (w *world) underReplicated() string {
 		}
 	}
 	// The error is ignored, because an assigner that fails to start is reported elsewhere.
-	report, _ := health.Ask(w.ctx, w.client, w.machine("a1").url(adminPort), "")
+	report, _ := w.primary().askHealth(membership.Pool)
 	for _, c := range report.Conditions {
 		if c.Code == health.UnderReplicated {
 			return c.Detail

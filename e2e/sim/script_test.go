@@ -12,6 +12,8 @@ import (
 // shape describes the initial pool of a simulation.
 type shape struct {
 	indexers, replicas, assigners, frontends int
+	// serve is the number of machines that run signpost serve. If it is not 0, there are no separate daemons.
+	serve int
 	// zones is the number of zones, or 0.
 	zones int
 	// seed determines identities, latencies, start times and flipped bits.
@@ -30,6 +32,7 @@ func parseShape(words []string) (shape, error) {
 	s := shape{indexers: 3, replicas: 2, assigners: 1, frontends: 2}
 	counts := map[string]*int{
 		"indexers": &s.indexers, "replicas": &s.replicas, "assigners": &s.assigners, "frontends": &s.frontends, "zones": &s.zones,
+		"serve": &s.serve,
 	}
 	for _, word := range words {
 		name, value, _ := strings.Cut(word, "=")
@@ -85,6 +88,9 @@ func parseScript(text string) (script, error) {
 func (s script) String() string {
 	pool := fmt.Sprintf("pool indexers=%d replicas=%d assigners=%d frontends=%d seed=%d",
 		s.shape.indexers, s.shape.replicas, s.shape.assigners, s.shape.frontends, s.shape.seed)
+	if s.shape.serve > 0 {
+		pool = fmt.Sprintf("pool serve=%d replicas=%d seed=%d", s.shape.serve, s.shape.replicas, s.shape.seed)
+	}
 	if s.shape.zones > 0 {
 		pool += fmt.Sprint(" zones=", s.shape.zones)
 	}

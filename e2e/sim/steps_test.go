@@ -20,6 +20,7 @@ import (
 	"github.com/signpost-index/signpost/e2e/internal/simdisk"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
 	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/serve/membership"
 )
 
 // do performs steps, which the package comment describes. A step that does not apply in the current state does nothing, so a script
@@ -28,15 +29,14 @@ func (w *world) do(text string) {
 	w.t.Helper()
 	for _, step := range splitSteps(text) {
 		w.log.printf(">>>", "%s", step)
+		w.wakeClients()
 		w.locked(func() {
 			w.steps++
-			close(w.stepped)
-			w.stepped = make(chan struct{})
 			for _, m := range w.machines {
 				if m.member && w.isImpaired(m) {
 					m.impaired = time.Now()
 				}
-				if m.kind() == frontendKind {
+				if m.runs(frontendKind) {
 					m.noteIsolation()
 					m.noteReachedAssigners()
 				}
@@ -60,8 +60,18 @@ func (w *world) dispatch(verb, subject string, args []string) bool {
 		w.heal()
 	case verb == "settle":
 		w.settle()
+	case verb == "serving":
+		w.checkServing()
 	case subject == "":
 		return false
+	case subject == "all":
+		for _, m := range w.members() {
+			if !w.dispatch(verb, m.name, args) {
+				return false
+			}
+		}
+	case subject[0] == serveKind:
+		return w.serveStep(verb, w.machine(subject), args)
 	case subject[0] == 'p':
 		return w.publisherStep(verb, w.publisher(subject), args)
 	case subject[0] == 'z':
@@ -224,7 +234,7 @@ func (w *world) skipUnavailable(p *publisher) {
 
 // unblock allows a publisher everywhere. The publisher then announces again, because its earlier announces were refused.
 func (w *world) unblock(p *publisher) {
-	_, err := w.machine("a1").operator().SetAllowed(w.ctx, p.id, true, assigner.Wish{})
+	_, err := w.primary().operator().SetAllowed(w.ctx, p.id, true, assigner.Wish{})
 	for _, m := range w.running(indexerKind) {
 		err = errors.Join(err, m.admin().Allow(w.ctx, p.id))
 	}
@@ -235,7 +245,7 @@ func (w *world) unblock(p *publisher) {
 }
 
 func (w *world) machineStep(verb string, m *machine, args []string) bool {
-	if m.kind() == indexerKind && !m.member {
+	if m.runs(indexerKind) && !m.member {
 		return true
 	}
 	switch verb {
@@ -252,11 +262,13 @@ func (w *world) machineStep(verb string, m *machine, args []string) bool {
 	case "probe":
 		w.probe(m)
 	case "get":
-		resp, err := w.get(m.url(adminPort) + args[0])
+		url, client := m.adminEndpoint(membership.Admin)
+		resp, err := getWith(client, url+args[0])
 		w.logResult(string(resp.body), err)
 	case "cut":
 		w.cut(m, args[0])
 	case "mend":
+		w.net.SetOffline(m.addr, false)
 		w.net.Mend(func(l simnet.Link) bool { return l.From == m.addr || l.To == m.addr })
 	case "disk":
 		m.setDisk(simdisk.State(args[0]))
@@ -290,7 +302,8 @@ func (m *machine) wipe() {
 	w.locked(func() {
 		m.draining = false // the wiped indexer has a new identity, so the drain of the old one no longer applies
 		m.damaged = false
-		if m.kind() == indexerKind {
+		m.emptied = m.kind() == serveKind
+		if m.runs(indexerKind) {
 			w.noteLossAfterFork(m)
 		}
 	})

@@ -49,6 +49,9 @@ type world struct {
 	steps      int           // the number of steps that have begun
 	volatile   time.Time     // content that a lookup found before this time may have been lost with unsynced data
 	probed     time.Time     // when world.probe last crashed a machine
+	// faultlessSince is when a pool of signpost serve last settled. It is zero if a fault has occurred since.
+	faultlessSince time.Time
+	replicated     bool // when the pool last settled, it had at least two replicas
 
 	log logBuffer
 }
@@ -189,8 +192,10 @@ type response struct {
 }
 
 // get sends a request as a client outside the pool.
-func (w *world) get(url string) (response, error) {
-	resp, err := w.client.Get(url)
+func (w *world) get(url string) (response, error) { return getWith(w.client, url) }
+
+func getWith(client *http.Client, url string) (response, error) {
+	resp, err := client.Get(url)
 	if err != nil {
 		return response{}, err
 	}

@@ -55,18 +55,20 @@ type Disk struct {
 func Mount(dir string, image Image) (*Disk, error) {
 	d := &Disk{Dir: dir, mem: vfs.NewCrashableMem(), changed: sync.NewCond(new(sync.Mutex)), state: Healthy}
 	d.FS = errorfs.Wrap(d.mem, errorfs.InjectorFunc(d.inject))
-	// The indexer looks up the device of its store, so that directory must also exist in the real file system.
-	err := errors.Join(os.MkdirAll(filepath.Join(dir, "store"), 0o700), d.mem.MkdirAll(dir, 0o700), d.syncDirs(dir))
+	err := errors.Join(d.mem.MkdirAll(dir, 0o700), d.syncDirs(dir))
 	for name, content := range image {
 		path := filepath.Join(dir, name)
 		if strings.HasPrefix(name, "store/") {
-			err = errors.Join(err, d.write(path, content))
+			err = errors.Join(err, d.CreateStoreDir(), d.write(path, content))
 		} else {
 			err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, content, 0o600))
 		}
 	}
 	return d, err
 }
+
+// CreateStoreDir creates the store's directory in the real file system too, because the indexer looks up its device.
+func (d *Disk) CreateStoreDir() error { return os.MkdirAll(filepath.Join(d.Dir, "store"), 0o700) }
 
 func (d *Disk) write(path string, content []byte) error {
 	if err := d.mem.MkdirAll(filepath.Dir(path), 0o700); err != nil {

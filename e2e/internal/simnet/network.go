@@ -32,6 +32,7 @@ type Network struct {
 	cuts      map[Link]time.Time // when each link was cut
 	bandwidth map[Link]int       // bytes per second, of the throttled links
 	names     map[string][]netip.Addr
+	offline   map[netip.Addr]bool
 }
 
 // Link stands for the connections that From opens to To. A zero address matches every host.
@@ -45,6 +46,7 @@ func New(seed uint64) *Network {
 		conns:     make(map[*conn]struct{}),
 		cuts:      make(map[Link]time.Time),
 		bandwidth: make(map[Link]int),
+		offline:   make(map[netip.Addr]bool),
 		names:     make(map[string][]netip.Addr),
 	}
 }
@@ -106,7 +108,13 @@ func (n *Network) IsCut(link Link) bool {
 	return n.isCut(link)
 }
 
-func (l Link) patterns() []Link { return []Link{l, {From: l.From}, {To: l.To}} }
+// patterns returns the links whose cut affects l. No cut affects the connections within a machine.
+func (l Link) patterns() []Link {
+	if l.From == l.To {
+		return nil
+	}
+	return []Link{l, {From: l.From}, {To: l.To}}
+}
 
 func (n *Network) isCut(link Link) bool {
 	return len(n.cuts) > 0 && slices.ContainsFunc(link.patterns(), func(l Link) bool { return !n.cuts[l].IsZero() })
@@ -186,19 +194,6 @@ func (h *Host) LookupSRV(_ context.Context, _, _, name string) (string, []*net.S
 	return "", nil, &net.DNSError{Err: "no such host", Name: name, IsNotFound: true}
 }
 
-// InterfaceAddrs returns the host's address.
-func (h *Host) InterfaceAddrs() ([]netip.Addr, error) { return []netip.Addr{h.Addr}, nil }
-
-// SourceAddr returns the host's address.
-func (h *Host) SourceAddr(string) (netip.Addr, error) { return h.Addr, nil }
-
-// loopback is the part of 127.0.0.0/8 that keeps its usual meaning. Hosts have addresses in the rest, so that a connection that
-// bypasses the simulated network cannot leave the real machine.
-var loopback = netip.MustParsePrefix("127.0.0.0/24")
-
-// IsRoutable reports whether an address can be that of a host.
-func (h *Host) IsRoutable(addr netip.Addr) bool { return addr.IsLoopback() && !loopback.Contains(addr) }
-
 // Dialer returns a function that opens connections from this host.
 func (h *Host) Dialer(timeout time.Duration) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, _, addr string) (net.Conn, error) {
@@ -231,16 +226,25 @@ func (h *Host) connect(to netip.AddrPort) (*conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	link := Link{h.Addr, to.Addr()}
+	source := h.Addr
+	switch {
+	case loopback.Contains(link.To) || link.To == bridge:
+		source, link.To = link.To, h.Addr
+	case n.offline[h.Addr]:
+		return nil, os.NewSyscallError("connect", syscall.ENETUNREACH)
+	case n.offline[link.To]:
+		return nil, nil
+	}
 	if !h.killed && (h.hung || n.isCut(link)) {
 		return nil, nil
 	}
-	ln := n.listeners[to]
+	ln := n.listeners[netip.AddrPortFrom(link.To, to.Port())]
 	if h.killed || ln == nil || ln.killed || ln.closed {
 		return nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)
 	}
 	h.lastPort++
 	latency := n.latency(h, ln.Host)
-	client := newConn(h, netip.AddrPortFrom(h.Addr, 1<<15|h.lastPort), link, latency)
+	client := newConn(h, netip.AddrPortFrom(source, 1<<15|h.lastPort), link, latency)
 	server := newConn(ln.Host, to, link, latency)
 	client.dialed = true
 	client.peer, server.peer = server, client
@@ -263,7 +267,16 @@ func (h *Host) Listen(port uint16) *Listener {
 	h.net.mu.Lock()
 	defer h.net.mu.Unlock()
 	ln := &Listener{Host: h, addr: netip.AddrPortFrom(h.Addr, port), changed: sync.NewCond(&h.net.mu)}
-	h.net.listeners[ln.addr] = ln
+	if !h.killed {
+		h.net.listeners[ln.addr] = ln
+	}
+	return ln
+}
+
+// ListenOnAll is like Listen, but the listener reports the address 0.0.0.0, so that its owner must find out the host's address.
+func (h *Host) ListenOnAll(port uint16) *Listener {
+	ln := h.Listen(port)
+	ln.addr = netip.AddrPortFrom(netip.IPv4Unspecified(), port)
 	return ln
 }
 

@@ -1,0 +1,134 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// This file has the load balancer in front of a pool of signpost serve, and the clients that use it. The balancer chooses a machine for
+// each request, which the client then sends itself.
+
+// The health checks have the defaults of HAProxy.
+const (
+	checkInterval = 2 * time.Second
+	checksToFall  = 3
+	checksToRise  = 2
+)
+
+// passesHealthCheck reports whether the machine's /health returns 200 in time.
+func (m *machine) passesHealthCheck() bool {
+	ctx, cancel := context.WithTimeout(m.w.ctx, checkInterval)
+	defer cancel()
+	req, _ := http.NewRequestWithContext(ctx, http.MethodGet, m.url(findPort)+"/health", nil) // the URL is valid
+	resp, err := m.w.client.Do(req)
+	if err != nil {
+		return false
+	}
+	defer resp.Body.Close()
+	_, err = io.Copy(io.Discard, resp.Body)
+	return err == nil && resp.StatusCode == http.StatusOK
+}
+
+// addBackend makes the load balancer check a machine until the simulation ends.
+func (w *world) addBackend(m *machine) {
+	w.tasks.Go(func() {
+		contrary := 0 // the number of consecutive checks that disagree with m.balanced
+		for wait.For(w.ctx, checkInterval) {
+			passed := m.passesHealthCheck()
+			contrary++
+			switch {
+			case passed == m.balanced:
+				contrary = 0
+			case passed && contrary == checksToRise, !passed && contrary == checksToFall:
+				w.log.printf("", "the load balancer uses %s: %v", m, passed)
+				w.locked(func() { m.balanced = passed })
+				contrary = 0
+			}
+		}
+	})
+}
+
+// backends returns the machines that the load balancer uses.
+func (w *world) backends() []*machine {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return !m.balanced })
+}
+
+// balance calls request with the machine whose turn it is. Like HAProxy with "option redispatch", it tries the next one if the
+// connection fails, but not after a response or a timeout.
+func (w *world) balance(turn int, request func(*machine) error) error {
+	err := errors.New("no machine passes /health")
+	backends := w.backends()
+	for i := range backends {
+		m := backends[(turn+i)%len(backends)]
+		if err = request(m); err == nil {
+			return nil
+		}
+		err = fmt.Errorf("%s: %w", m, err)
+		if failed, ok := errors.AsType[*url.Error](err); !ok || failed.Timeout() {
+			break
+		}
+	}
+	return err
+}
+
+// observeBalancer starts the background clients of a pool of signpost serve. They also check property 6.
+func (w *world) observeBalancer() {
+	w.repeat(nil, func(round int) {
+		_ = w.balance(round, func(m *machine) error { // only lookups must succeed
+			w.collectStatuses(m, findPort)
+			w.collectProviders(m)
+			return nil
+		})
+	})
+	w.repeat(nil, func(round int) {
+		w.tasks.Go(func() { // a machine that hangs must not delay the lookups at the others
+			sent := time.Now()
+			err := w.lookUpThroughBalancer(round)
+			w.locked(func() {
+				if err != nil && w.ctx.Err() == nil && !w.faultlessSince.IsZero() && sent.After(w.faultlessSince) {
+					w.report(violation{property: plannedIsInvisible, text: "a lookup has failed without a fault: " + err.Error()})
+				}
+			})
+		})
+	})
+}
+
+// lookUpThroughBalancer looks up a sample of the records, and then as many unknown multihashes as there are machines. A miss needs
+// the whole index, so it is the first lookup to fail. The error describes the answers that were not conclusive.
+func (w *world) lookUpThroughBalancer(round int) error {
+	err := w.balance(round, func(m *machine) error { return w.lookUpBatch(m, w.sample(round)).err })
+	uncached := digest(time.Now().String())
+	for turn := range w.backends() {
+		err = errors.Join(err, w.balance(turn, func(m *machine) error {
+			resp, err := w.get(m.url(findPort) + "/multihash/" + uncached.B58String())
+			if err == nil && resp.status != http.StatusNotFound {
+				return fmt.Errorf("a miss returns %d: %s", resp.status, resp.body)
+			}
+			return err
+		}))
+	}
+	return err
+}
+
+// checkServing checks that a single fault is invisible once the load balancer has had time to notice it (property 4).
+func (w *world) checkServing() {
+	time.Sleep(noticeWithin)
+	if len(w.members()) < 2 || w.shape.replicas < 2 {
+		return
+	}
+	if err := w.lookUpThroughBalancer(0); err != nil {
+		w.locked(func() {
+			w.report(violation{property: healthyIsRedundant, text: "the fault is visible: " + err.Error()})
+		})
+	}
+}

@@ -1,0 +1,144 @@
+package sim
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// A history of signpost serve has one fault or planned operation at a time, and the pool settles after each. In the steps below, S and T
+// are two members, and U is a new machine. The publishers act at each "...". P is any of them, and B one that is partly broken.
+
+// operation is a fault or a planned operation.
+type operation struct {
+	weight int
+	// minMembers is the size of the smallest pool to which the operation applies.
+	minMembers int
+	text       string
+}
+
+var operations = []operation{
+	// Planned operations.
+	{3, 1, "... stop S ... wait {0s,1s,10s,40s}; start S; ready S"},
+	{3, 2, "... restart all"},
+	{3, 2, "... restart S ... stop T ... start T; ready T ... restart S"},
+	{3, 1, "... join U ..."},
+	{3, 3, "... retire S"},
+	{1, 2, "join U ... retire S"},
+	{1, 3, "retire S ... join S"},
+	{1, 1, "... rotate-token S ... {restart S,join U}"},
+	{2, 2, "stop S; rotate-token T; {,rotate-token T,join U} ... start S; ready S"},
+	{1, 1, "failed-join U ..."},
+
+	// Faults.
+	{2, 2, "{crash S,hang S,cut S all; crash S} ... serving; wait {0s,50s}"},
+	{1, 1, "... crash S ... start S"},
+	{3, 2, "crash S ... wait {1s,70s}; remove S; {,rotate-token T}; join {S,U}"},
+	{1, 2, "crash S ... join U; wait {1s,70s}; remove S"},
+	{3, 2, "wipe S ... serving"},
+	{2, 2, "unmount S ... serving; mount S"},
+	{3, 2, "isolate S ... serving; {,rotate-token T}; wait {0s,50s}"},
+	{2, 1, "offline {S,all}; start all ... wait {3s,40s}"},
+	{1, 2, "renumber S ... start S"},
+	{2, 1, "... crash all; start S ... wait {0s,5s,40s}"},
+	{2, 2, "disk S {nearly-full,full,read-only} ... serving"},
+	{1, 1, "garble S assigner/intents; start S ... serving"},
+	{1, 2, "flip S {postings,rows} ... check S"},
+}
+
+// breakages make a publisher partly broken.
+var breakages = []string{
+	"publish B 3; lose-entries B {0,1,2}",
+	"publish B 3; lose-ad B {0,1,2}",
+	"lose-{ad,entries} B {0,1,3}",
+	"publish B 5; wait {100ms,300ms,2s}; die B",
+	"slow B {200ms,2s}; publish B 4",
+}
+
+// activities are what publishers ordinarily do. Only p1, which is never broken, forks its chain; see undecidedFork.
+var activities = []string{
+	"publish P {1,2,5}",
+	"publish p1 1; publish p2 1; publish B 1",
+	"withdraw P {0,1,5}",
+	"withdraw P {0,2}; publish P 1",
+	"{update P 1,move P,fork p1 1,revive B}",
+}
+
+// operationsPerHistory keeps a history short, so that many seeds can be tried.
+const operationsPerHistory = 3
+
+// generateServe returns the history of a seed for a pool of signpost serve. If focus is not nil, the operations whose text it matches
+// are frequent.
+func generateServe(seed uint64, focus *regexp.Regexp) script {
+	g := &serveGenerator{Rand: rand.New(rand.NewPCG(seed, 3))}
+	g.shape = shape{seed: seed, replicas: 2, serve: []int{1, 2, 2, 3, 3, 3, 3, 4}[g.IntN(8)]}
+	g.shape.uncached = g.IntN(3) == 0
+	for g.machines < g.shape.serve {
+		g.members = append(g.members, g.newMachine())
+	}
+	g.add("publish p1 3; publish p2 2; publish p3 2; publish p4 2; wait {0s,3s}")
+	for _, broken := range []string{"p3", "p4"} {
+		g.add(strings.ReplaceAll(g.pick(breakages...), "B", broken))
+	}
+	g.add("settle")
+	for range operationsPerHistory {
+		var texts []string
+		for _, o := range operations {
+			if focus != nil && focus.MatchString(o.text) {
+				o.weight *= 20
+			}
+			if len(g.members) >= o.minMembers {
+				texts = append(texts, slices.Repeat([]string{o.text}, o.weight)...)
+			}
+		}
+		g.add(g.pick(texts...) + "; settle")
+	}
+	return g.script
+}
+
+// serveGenerator makes the random choices of one history of signpost serve.
+type serveGenerator struct {
+	*rand.Rand
+	script
+	members  []string
+	machines int // the number of names that are in use
+}
+
+func (g *serveGenerator) pick(options ...string) string { return options[g.IntN(len(options))] }
+
+func (g *serveGenerator) newMachine() string {
+	g.machines++
+	return fmt.Sprint("s", g.machines)
+}
+
+// add expands a text, and appends its steps to the history.
+func (g *serveGenerator) add(text string) {
+	text = choose(g.Rand, text)
+	first := g.IntN(len(g.members))
+	names := map[string]string{
+		"S": g.members[first],
+		"T": g.members[(first+1)%len(g.members)],
+		"P": g.pick("p1", "p2", "p3", "p4"),
+		"B": g.pick("p3", "p4"),
+	}
+	if strings.Contains(text, "U") {
+		names["U"] = g.newMachine()
+	}
+	text = namePattern.ReplaceAllStringFunc(text, func(letter string) string { return names[letter] })
+	for i, part := range strings.Split(text, "...") {
+		if i > 0 {
+			g.add(g.pick(slices.Concat(activities, activities, breakages)...) + "; wait {0s,100ms,1s,3s}")
+		}
+		for _, step := range splitSteps(part) {
+			g.steps = append(g.steps, step)
+			switch verb, name, _ := strings.Cut(step, " "); verb {
+			case "join":
+				g.members = append(g.members, name)
+			case "retire", "remove":
+				g.members = slices.DeleteFunc(g.members, func(member string) bool { return member == name })
+			}
+		}
+	}
+}

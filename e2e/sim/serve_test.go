@@ -1,0 +1,218 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/libp2p/go-libp2p/core/crypto"
+
+	"github.com/signpost-index/signpost/api/admin"
+	"github.com/signpost-index/signpost/api/fanout"
+	"github.com/signpost-index/signpost/api/frontend"
+	"github.com/signpost-index/signpost/e2e/internal/simdisk"
+	"github.com/signpost-index/signpost/indexer"
+	"github.com/signpost-index/signpost/internal/host"
+	"github.com/signpost-index/signpost/internal/secretfile"
+	"github.com/signpost-index/signpost/internal/serve/membership"
+	"github.com/signpost-index/signpost/internal/serve/node"
+	"github.com/signpost-index/signpost/internal/wait"
+)
+
+// This file runs signpost serve on a machine. Its public port is findPort, and its pool port is adminPort.
+
+const (
+	// drainFor is the value of --drain-for. As the manual says, it is the time that the load balancer needs to notice.
+	drainFor = checkInterval*checksToFall + time.Second
+	// serveGrace is the value of --grace. It is shorter than the default, because virtual time costs CPU.
+	serveGrace = time.Minute
+	// readyWithin is how long the manual allows a machine to pass /health.
+	readyWithin = time.Minute
+)
+
+// serveFlags are the flags that differ between the machines of a pool.
+type serveFlags struct {
+	join      []string
+	tokenFile string
+	settings  node.Settings // zero if the machine gives none to the pool
+	busyPort  bool          // --metrics names a port that is in use
+}
+
+// poolSettings returns the settings with which the pool is created.
+func (w *world) poolSettings() node.Settings {
+	return node.Settings{Replication: w.shape.replicas, Grace: serveGrace, AllowPrivate: true}
+}
+
+// startServePool installs the machines of w.shape as the manual says.
+func (w *world) startServePool() {
+	w.observeBalancer()
+	first := w.machine("s1")
+	first.flags.settings = w.poolSettings()
+	first.install()
+	first.awaitReady()
+	for n := 2; n <= w.shape.serve; n++ {
+		time.Sleep(time.Duration(w.rng.Int64N(int64(time.Second))))
+		w.machine(fmt.Sprint("s", n)).join()
+	}
+	w.settle()
+}
+
+// install starts a new member. Its disk has only an identity key, so that the seed determines the identity.
+func (m *machine) install() {
+	m.crash()
+	key, _ := m.w.identity(fmt.Sprint(m.name, ".", m.w.steps))
+	encoded, err := crypto.MarshalPrivateKey(key)
+	m.w.must(err)
+	m.image = simdisk.Image{"identity.key": encoded}
+	m.w.locked(func() {
+		m.member = true
+		m.draining, m.damaged, m.emptied = false, false, false
+	})
+	m.start()
+}
+
+func (m *machine) poolAddress() string { return netip.AddrPortFrom(m.addr, adminPort).String() }
+
+// serve runs signpost serve until ctx ends. Like the command, it starts again when the indexer asks for that.
+func (m *machine) serve(ctx context.Context, p *process, flags serveFlags, log *slog.Logger) error {
+	defer p.host.Kill()
+	signaled, signal := context.WithCancel(ctx)
+	defer signal()
+	m.w.tasks.Go(func() {
+		select {
+		case <-signaled.Done():
+		case <-p.draining:
+			signal()
+			wait.For(ctx, drainFor)
+			p.cancel()
+		}
+	})
+	for {
+		err := m.serveOnce(ctx, signaled, p, flags, log)
+		if signaled.Err() != nil {
+			p.cancel() // the exit was requested
+		}
+		if !errors.Is(err, indexer.ErrReopen) || ctx.Err() != nil {
+			return err
+		}
+		m.w.locked(m.w.forgetVolatile)
+	}
+}
+
+// serveOnce corresponds to runServe in the command. SIGTERM ends signaled, and ctx ends after the drain.
+func (m *machine) serveOnce(ctx, signaled context.Context, p *process, flags serveFlags, log *slog.Logger) error {
+	public, poolPort := p.host.Listen(findPort), p.host.ListenOnAll(adminPort)
+	defer public.Close()
+	defer poolPort.Close()
+	isSet := func(flag string) bool {
+		return flags.settings.Replication > 0 && slices.Contains([]string{"replication", "grace", "allow-private"}, flag)
+	}
+	member, err := membership.Open(signaled, membership.Config{
+		Host:       host.Host{Simulated: p.host},
+		Dir:        p.disk.Dir,
+		SecretFile: filepath.Join(p.disk.Dir, secretfile.IndexSecretName),
+		Listener:   poolPort,
+		PublicURL:  m.url(findPort),
+		Join:       flags.join,
+		TokenFile:  flags.tokenFile,
+		Indexer:    true,
+		Assigner:   true,
+		Settings:   flags.settings.Given(isSet),
+		LostAfter:  membership.DefaultLostAfter,
+		Log:        log,
+	})
+	if err != nil {
+		return err
+	}
+	defer member.Close()
+	if flags.busyPort {
+		return errors.New("--metrics: address already in use")
+	}
+	m.w.log.name(member.Self().ID, m.name)
+
+	ix := m.indexerConfig(p, log)
+	ix.Left = func() {} // the process runs until the end of --drain-for
+	front := frontend.Config{Listener: public, Draining: p.draining}
+	if m.name == "s3" { // on all machines, caches would hide most failures
+		front.CacheFor = fanout.DefaultCacheFor
+	}
+	cfg := node.ServeConfig(member, ix, front)
+	cfg.StoreFS = p.disk
+	if cfg.Audit, err = admin.OpenAudit("", log); err != nil {
+		return err
+	}
+	if err := p.disk.CreateStoreDir(); err != nil {
+		return err
+	}
+	n, err := node.Open(cfg)
+	if err != nil {
+		return err
+	}
+	m.w.locked(func() { p.indexer, p.member = n.Indexer, member })
+	err = n.Run(signaled, func(front node.Task) error { return front(ctx) })
+	m.w.locked(func() { p.indexer, p.member = nil, nil })
+	return errors.Join(err, n.Close())
+}
+
+// commandClient returns the client of a command that runs on the machine with --data. It returns nil if the machine is down, or has
+// not joined a pool.
+func (m *machine) commandClient() *membership.Client {
+	if m.proc == nil {
+		return nil
+	}
+	if m.proc.commands == nil {
+		m.proc.commands, _ = membership.NewClientOn(host.Host{Simulated: m.proc.host}, m.proc.disk.Dir)
+	}
+	return m.proc.commands
+}
+
+// adminEndpoint returns the URL of a machine's admin API, and a client for it. The service matters only with signpost serve.
+func (m *machine) adminEndpoint(service membership.Service) (string, *http.Client) {
+	if m.kind() == serveKind {
+		if c := m.commandClient(); c != nil {
+			return c.Local.URL(service), c.HTTP
+		}
+	}
+	return m.url(adminPort), m.w.client
+}
+
+// joinThrough sets the flags with which the machine joins the pool of another, and copies that one's token.
+func (m *machine) joinThrough(other *machine) {
+	m.flags.join = []string{other.poolAddress()}
+	m.flags.tokenFile = filepath.Join(m.w.dir, m.name+"-token")
+	m.w.must(os.WriteFile(m.flags.tokenFile, other.currentImage()[membership.TokenFile], 0o600))
+}
+
+// awaitReady waits until a running machine passes /health, and reports a violation if that takes too long.
+func (m *machine) awaitReady() {
+	for start := time.Now(); m.proc != nil && !m.passesHealthCheck(); time.Sleep(100 * time.Millisecond) {
+		if time.Since(start) > readyWithin {
+			m.w.locked(func() { m.w.report(violation{property: recovers, machine: m, text: "it does not become ready"}) })
+			return
+		}
+	}
+}
+
+// members returns the machines that belong to the pool.
+func (w *world) members() []*machine {
+	return slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return !m.member })
+}
+
+// workingMember returns a member on which an operator can run commands, other than the given one. It returns nil if there is none.
+func (w *world) workingMember(except *machine) *machine {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, m := range w.members() {
+		if m != except && m.proc != nil && m.proc.member != nil && !m.hung {
+			return m
+		}
+	}
+	return nil
+}
