@@ -152,7 +152,8 @@ func pathMatch(pattern, name string) bool {
 // service. The other internal packages may import neither api nor those three.
 func TestInternalLayers(t *testing.T) {
 	isUpper := func(importPath string) bool {
-		return slices.ContainsFunc([]string{"api", "internal/cluster", "internal/coverage", "internal/service"}, func(dir string) bool {
+		upper := []string{"api", "internal/cluster", "internal/coverage", "internal/serve", "internal/service"}
+		return slices.ContainsFunc(upper, func(dir string) bool {
 			return strings.HasPrefix(importPath+"/", module+"/"+dir+"/")
 		})
 	}

@@ -39,8 +39,9 @@ var (
 
 func joinFlags() []cli.Flag {
 	return []cli.Flag{
-		settings.ListFlag(flagJoin, "`ADDR` (host:port) of the pool port of any member of the pool to join; repeatable"),
-		stringFlag(flagTokenFile, "", "`FILE` with the token for --join: a copy of join-token in the data directory of a member"),
+		settings.ListFlag(flagJoin, "`ADDR` (host:port) of the pool port of a machine of the pool, which may be this one; repeatable"),
+		stringFlag(flagTokenFile, "",
+			"`FILE` with the token for --join: from signpost pool new-token, or a copy of join-token in the data directory of a member"),
 	}
 }
 
@@ -157,7 +158,7 @@ func (s *service) join(cfg membership.Config, shared node.Settings) (_ *membersh
 // explainRemoval gives the error of a removed machine the exit code of a usage error, because a restart would not help.
 func explainRemoval(err error) error {
 	if errors.Is(err, membership.ErrRemoved) {
-		return misused("%v", membership.ErrRemoved)
+		return misused("%v", err)
 	}
 	return err
 }
@@ -177,8 +178,7 @@ func (s *service) runNode(cfg node.Config, ready readyLine, started func(*node.N
 		return err
 	}
 	s.closers = append(s.closers, n.Close)
-	self := cfg.Member.Self()
-	ready.ID, ready.Pool, ready.Metrics = self.ID.String(), self.Address, baseURL(cfg.Metrics)
+	ready.ID, ready.Pool, ready.Metrics = cfg.Member.Self().ID.String(), cfg.Member.Address(), baseURL(cfg.Metrics)
 	if n.Indexer != nil {
 		ready.describeIndexer(n.Indexer, *cfg.Indexer)
 	}

@@ -73,6 +73,7 @@ func poolCommand() *cli.Command {
 				"cancel a drain; publishers that have already moved do not move back",
 				"INDEXER", "undrain 12D3KooW...", withFirstArg((*assigner.Client).Undrain)),
 			pageCommand(),
+			newTokenCommand(),
 			rotateTokenCommand(),
 			upgradeCommand(),
 			reindexCommand(),

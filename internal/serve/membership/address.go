@@ -2,6 +2,7 @@ package membership
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"net"
 	"net/netip"
@@ -10,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/host"
 )
 
@@ -57,38 +59,79 @@ func localAddress(ln net.Listener) string {
 	return bound.String()
 }
 
-// choosesAddress reports whether the machine has several addresses to choose from for its pool port.
-func (cfg Config) choosesAddress() bool {
-	return cfg.Advertise == "" && addrPortOf(cfg.Listener.Addr()).Addr().IsUnspecified()
+// fixedAddress returns the address that the operator has given to the pool port, or "" if the machine detects it.
+func (cfg Config) fixedAddress() (string, error) {
+	bound := addrPortOf(cfg.Listener.Addr())
+	switch {
+	case cfg.Advertise != "":
+		return parseAddress(cfg.Advertise, strconv.Itoa(int(bound.Port())))
+	case bound.Addr().IsUnspecified():
+		return "", nil
+	}
+	return bound.String(), nil
 }
 
-// address returns the address at which the other machines reach this one. In order of preference, that is the advertised address,
-// the one to which the listener is bound, the previous one, or the one through which this machine reaches a peer. A machine without
-// peers guesses, and corrects the guess when the first one joins.
-func (cfg Config) address(previous string, peers []string) (string, error) {
-	bound := addrPortOf(cfg.Listener.Addr())
-	if cfg.Advertise != "" {
-		return parseAddress(cfg.Advertise, strconv.Itoa(int(bound.Port())))
+// candidates returns at least one address at which the given peers may reach this machine. In order of preference, these are the fixed
+// address, the listed one if an interface still has it, and those through which this machine reaches the peers. Failing that, it
+// guesses.
+func (m *Member) candidates(peers []string) (addresses []string) {
+	if m.fixedAddress != "" {
+		return []string{m.fixedAddress}
 	}
-	if !cfg.choosesAddress() {
-		return bound.String(), nil
+	add := func(ip netip.Addr) {
+		address := netip.AddrPortFrom(ip, addrPortOf(m.cfg.Listener.Addr()).Port()).String()
+		if !slices.Contains(addresses, address) {
+			addresses = append(addresses, address)
+		}
 	}
-	network := cfg.Host.Network()
+	network := m.cfg.Host.Network()
 	own := interfaceAddresses(network)
-	var candidates []netip.Addr
-	if saved, err := netip.ParseAddrPort(previous); err == nil && slices.Contains(own, saved.Addr()) {
-		candidates = append(candidates, saved.Addr())
+	if listed, err := netip.ParseAddrPort(m.listedAddress()); err == nil && slices.Contains(own, listed.Addr()) {
+		add(listed.Addr())
 	}
 	for _, peer := range peers {
-		if len(candidates) > 0 {
-			break
-		}
 		if ip, err := network.SourceAddr(peer); err == nil && network.IsRoutable(ip) {
-			candidates = append(candidates, ip)
+			add(ip)
 		}
 	}
-	candidates = append(append(candidates, own...), netip.AddrFrom4([4]byte{127, 0, 0, 1}))
-	return netip.AddrPortFrom(candidates[0], bound.Port()).String(), nil
+	if len(addresses) == 0 {
+		add(append(own, netip.AddrFrom4([4]byte{127, 0, 0, 1}))[0])
+	}
+	return addresses
+}
+
+// joinAddresses returns Config.Join. It replaces a name that stands for several machines with their addresses, because a connection
+// to the name would reach only one of them, which may be this one.
+func (m *Member) joinAddresses(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, exchangeTimeout)
+	defer cancel()
+	lists, _ := fetch.All(m.cfg.Join, maxExchanges, func(address string) (expanded []string, _ error) {
+		name, port, _ := net.SplitHostPort(address)
+		ips, _ := m.cfg.Host.Network().LookupNetIP(ctx, "ip", name) // the connection reports an unknown name
+		hasIPv4 := slices.ContainsFunc(ips, func(ip netip.Addr) bool { return ip.Unmap().Is4() })
+		for _, ip := range ips {
+			if ip.Unmap().Is4() == hasIPv4 && len(expanded) < maxExchanges {
+				expanded = append(expanded, net.JoinHostPort(ip.Unmap().String(), port))
+			}
+		}
+		if len(expanded) < 2 {
+			return []string{address}, nil
+		}
+		return expanded, nil
+	})
+	return slices.Concat(lists...)
+}
+
+// knownAddresses returns every address at which a member may respond. That includes this machine's listed address, which another
+// machine may have now.
+func (m *Member) knownAddresses(ctx context.Context) []string {
+	addresses := m.joinAddresses(ctx)
+	for _, machine := range m.Directory().Machines {
+		if !slices.Contains(addresses, machine.Address) {
+			addresses = append(addresses, machine.Address)
+		}
+	}
+	return addresses
 }
 
 // interfaceAddresses returns the addresses at which other machines may reach this one, those of IPv4 first.

@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"bytes"
 	"context"
 	"crypto/ed25519"
 	"crypto/hkdf"
@@ -12,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -39,17 +41,17 @@ var (
 	errOlderToken = errors.New("its join token has been replaced; it needs the current file " + TokenFile)
 	errWrongToken = errors.New("it has a different join token")
 	errWasRemoved = errors.New("it was removed from the pool")
+	errDisplaced  = errors.New("another machine has taken its address, and its join token has been replaced")
+	errOtherIndex = errors.New("it has the secret of another index")
 	errClockSkew  = errors.New("the clocks of the two machines differ by several days")
 )
 
 // isDistrust reports whether err is one of those reasons, so that another attempt would fail too.
 func isDistrust(err error) bool {
-	for _, reason := range []error{errNotMember, errOtherPool, errNewerToken, errOlderToken, errWrongToken, errWasRemoved, errClockSkew} {
-		if errors.Is(err, reason) {
-			return true
-		}
+	reasons := []error{
+		errNotMember, errOtherPool, errNewerToken, errOlderToken, errWrongToken, errWasRemoved, errDisplaced, errOtherIndex, errClockSkew,
 	}
-	return false
+	return slices.ContainsFunc(reasons, func(reason error) bool { return errors.Is(err, reason) })
 }
 
 // credentials issues one machine's certificates, and checks those of others. It is safe for concurrent use.
@@ -59,7 +61,7 @@ type credentials struct {
 
 	mu      sync.Mutex
 	current *tls.Certificate
-	issuer  token
+	issuers []token
 	issued  time.Time
 }
 
@@ -79,16 +81,17 @@ func (t token) authority() (ed25519.PrivateKey, pkix.Name) {
 
 const authorityPrefix = "signpost pool "
 
-// certificate returns this machine's certificate. It issues a new one if the token has changed, or the last one is a day old.
+// certificate returns this machine's certificate, followed by one from each retired token. It issues new ones if the tokens have
+// changed, or the last ones are a day old.
 func (c *credentials) certificate() (*tls.Certificate, error) {
-	t := c.directory().token
+	d := c.directory()
+	issuers := append([]token{d.token}, d.retired...)
 	now := time.Now().Round(0) // validity depends on the wall clock, which can be set
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.issuer == t && now.Sub(c.issued).Abs() < renewAfter {
+	if slices.Equal(c.issuers, issuers) && now.Sub(c.issued).Abs() < renewAfter {
 		return c.current, nil
 	}
-	key, name := t.authority()
 	template := &x509.Certificate{
 		Subject:     pkix.Name{CommonName: "signpost member"},
 		NotBefore:   now.Add(-certificateValidity),
@@ -96,11 +99,16 @@ func (c *credentials) certificate() (*tls.Certificate, error) {
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, &x509.Certificate{Subject: name}, c.key.Public(), key)
-	if err != nil {
-		return nil, fmt.Errorf("issue a certificate: %w", err)
+	chain := &tls.Certificate{PrivateKey: c.key}
+	for _, t := range issuers {
+		key, name := t.authority()
+		der, err := x509.CreateCertificate(rand.Reader, template, &x509.Certificate{Subject: name}, c.key.Public(), key)
+		if err != nil {
+			return nil, fmt.Errorf("issue a certificate: %w", err)
+		}
+		chain.Certificate = append(chain.Certificate, der)
 	}
-	c.current, c.issuer, c.issued = &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: c.key}, t, now
+	c.current, c.issuers, c.issued = chain, issuers, now
 	return c.current, nil
 }
 
@@ -139,17 +147,28 @@ func (c *credentials) accept(state *tls.ConnectionState) error {
 		return errWasRemoved
 	case listed.Indexer:
 		return nil
+	case uint32(generation) > d.token.Generation && len(d.Machines) == 0:
+		return errNewerToken // this machine is joining, and would be refused
+	case d.token.certifies(state.PeerCertificates):
+		return nil
 	case uint32(generation) > d.token.Generation:
 		return errNewerToken
-	case uint32(generation) < d.token.Generation:
-		return errOlderToken
-	}
-	key, _ := d.token.authority()
-	authority := &x509.Certificate{PublicKey: key.Public(), PublicKeyAlgorithm: x509.Ed25519}
-	if certificate.CheckSignatureFrom(authority) != nil {
+	case uint32(generation) == d.token.Generation:
 		return errWrongToken
+	case d.isDisplaced(id):
+		return errDisplaced
 	}
-	return nil
+	return errOlderToken
+}
+
+// certifies reports whether t has signed one of the certificates, for the key of the first. The handshake proves only that key.
+func (t token) certifies(chain []*x509.Certificate) bool {
+	key, name := t.authority()
+	i := slices.IndexFunc(chain, func(c *x509.Certificate) bool { return c.Issuer.SerialNumber == name.SerialNumber })
+	if i < 0 || !bytes.Equal(chain[i].RawSubjectPublicKeyInfo, chain[0].RawSubjectPublicKeyInfo) {
+		return false
+	}
+	return chain[i].CheckSignatureFrom(&x509.Certificate{PublicKey: key.Public(), PublicKeyAlgorithm: x509.Ed25519}) == nil
 }
 
 // checkValidity returns an error if the certificate of the other end has expired, or is not valid yet.
@@ -192,8 +211,8 @@ func (c *credentials) clientConfig() *tls.Config {
 	}
 }
 
-// dial connects to a pool port.
-func (c *credentials) dial(ctx context.Context, from host.Host, network, addr string) (net.Conn, error) {
+// dial connects to a pool port. It offers the given protocols in addition to HTTP.
+func (c *credentials) dial(ctx context.Context, from host.Host, network, addr string, protocols ...string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	raw, err := from.Network().Dialer(dialTimeout)(ctx, network, addr)
@@ -201,6 +220,7 @@ func (c *credentials) dial(ctx context.Context, from host.Host, network, addr st
 		return nil, err
 	}
 	cfg := c.clientConfig()
+	cfg.NextProtos = append([]string{"http/1.1"}, protocols...)
 	cfg.ServerName, _, _ = net.SplitHostPort(addr) // a proxy may route by this name; the dial has checked the address
 	conn := tls.Client(raw, cfg)
 	if err := conn.HandshakeContext(ctx); err != nil {

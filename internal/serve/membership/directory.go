@@ -18,12 +18,16 @@ import (
 
 // The keys of the directory. Other keys are kept and ignored, so that later releases can add some.
 const (
-	tokenKey      = "token"     // the stamp is the token's generation
-	assignersKey  = "assigners" // Assigners in JSON
-	machinePrefix = "machine "  // followed by an ID; Machine in JSON, written only by that machine
-	removedPrefix = "removed "  // followed by an ID; the value is the time of the removal
-	settingPrefix = "setting "  // followed by a name, a space and the ID of the machine that has the setting
+	tokenKey      = "token"          // the stamp is the token's generation
+	assignersKey  = "assigners"      // Assigners in JSON
+	machinePrefix = "machine "       // followed by an ID; Machine in JSON, written by that machine, and deleted if it is displaced
+	removedPrefix = "removed "       // followed by an ID; the value is the time of the removal
+	settingPrefix = "setting "       // followed by a name, a space and the ID of the machine that has the setting
+	retiredPrefix = "retired-token " // followed by the generation modulo maxRetired; like tokenKey, for a token that was replaced
 )
+
+// maxRetired is the number of rotations after which a machine that has missed them no longer recognizes newer members.
+const maxRetired = 8
 
 // maxEntries limits the size of the directory.
 const maxEntries = 8192
@@ -46,7 +50,8 @@ func (m Machine) PoolMember() admin.PoolMember {
 
 // Directory is one version of what the machines of a pool know about each other. It is immutable.
 type Directory struct {
-	// Machines is sorted by ID. It omits those that were removed, and those whose address a newer machine has taken.
+	// Machines is sorted by ID. It omits those that were removed, and those that were displaced: a newer machine has taken
+	// their address.
 	Machines  []Machine
 	Assigners Assigners
 	// Settings has the JSON value of each setting that some machine has. If machines disagree, the last change wins. The settings
@@ -56,6 +61,7 @@ type Directory struct {
 	entries  poolstate.Set
 	digest   string
 	token    token
+	retired  []token
 	removed  map[peer.ID]bool
 	replaced chan struct{}
 }
@@ -70,7 +76,7 @@ func parseDirectory(entries poolstate.Set) (*Directory, error) {
 	}
 	d := &Directory{
 		Settings: make(map[string]json.RawMessage),
-		entries:  entries, digest: entries.Digest(), removed: make(map[peer.ID]bool), replaced: make(chan struct{}),
+		entries:  maps.Clone(entries), removed: make(map[peer.ID]bool), replaced: make(chan struct{}),
 	}
 	oldestFirst := slices.SortedFunc(maps.Keys(entries), func(a, b string) int {
 		return cmp.Or(cmp.Compare(entries[a].Stamp, entries[b].Stamp), cmp.Compare(a, b))
@@ -83,6 +89,7 @@ func parseDirectory(entries poolstate.Set) (*Directory, error) {
 	if d.token.Generation == 0 {
 		return nil, errors.New("the directory has no token")
 	}
+	d.digest = d.entries.Digest()
 	d.Machines = slices.DeleteFunc(d.Machines, func(m Machine) bool { return d.removed[m.ID] })
 	slices.SortFunc(d.Machines, func(a, b Machine) int { return cmp.Compare(a.ID, b.ID) })
 	for _, id := range []*peer.ID{&d.Assigners.Primary, &d.Assigners.Standby} {
@@ -100,6 +107,10 @@ func (d *Directory) parseEntry(key, value string) (err error) {
 	case value == "": // deleted
 	case key == tokenKey:
 		d.token, err = parseToken(value)
+	case kind+" " == retiredPrefix:
+		var t token
+		t, err = parseToken(value)
+		d.retired = append(d.retired, t)
 	case key == assignersKey:
 		err = json.Unmarshal([]byte(value), &d.Assigners)
 	case kind+" " == removedPrefix:
@@ -117,10 +128,54 @@ func (d *Directory) parseEntry(key, value string) (err error) {
 		if err := json.Unmarshal([]byte(value), &m); err != nil {
 			return err
 		}
-		d.Machines = append(slices.DeleteFunc(d.Machines, func(older Machine) bool { return older.Address == m.Address }), m)
+		d.displace(m.Address)
+		d.Machines = append(d.Machines, m)
 		_, err = ParseAddress(m.Address)
 	}
 	return err
+}
+
+// displace deletes the entry of the machine at an address, so that it does not reappear when its successor moves. All copies of the
+// directory derive the same deletion, and any later entry of that machine wins over it.
+func (d *Directory) displace(address string) {
+	if older, ok := d.machineAt(address); ok {
+		key := machinePrefix + older.ID.String()
+		d.entries[key] = poolstate.Entry{Stamp: d.entries[key].Stamp + 1}
+		d.Machines = slices.DeleteFunc(d.Machines, func(m Machine) bool { return m == older })
+	}
+}
+
+func (d *Directory) isDisplaced(id peer.ID) bool {
+	e, ok := d.entries[machinePrefix+id.String()]
+	return ok && e.Value == ""
+}
+
+func (d *Directory) machineAt(address string) (Machine, bool) {
+	i := slices.IndexFunc(d.Machines, func(m Machine) bool { return m.Address == address })
+	if i < 0 {
+		return Machine{}, false
+	}
+	return d.Machines[i], true
+}
+
+// hasPeers reports whether the pool has ever had a second machine.
+func (d *Directory) hasPeers() bool {
+	machines := 0
+	for key := range d.entries {
+		if strings.HasPrefix(key, machinePrefix) {
+			machines++
+		}
+	}
+	return machines > 1
+}
+
+// with returns a directory that also has the given entries. If they replace the token, it keeps the old one as a retired token.
+func (d *Directory) with(entries poolstate.Set) (*Directory, error) {
+	merged := d.entries.Merge(entries)
+	if current := d.entries[tokenKey]; merged[tokenKey].Stamp > current.Stamp {
+		merged = merged.Merge(poolstate.Set{fmt.Sprint(retiredPrefix, current.Stamp%maxRetired): current})
+	}
+	return parseDirectory(merged)
 }
 
 // Replaced returns a channel that is closed when there is a newer version of the directory.

@@ -2,13 +2,13 @@ package membership
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
+	"strings"
+	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
 
@@ -35,6 +35,10 @@ type request struct {
 	// WantSecret asks for the index secret. CallBack asks the server to check that it reaches the caller at this address.
 	WantSecret bool   `json:",omitzero"`
 	CallBack   string `json:",omitempty"`
+	// Joining is set with CallBack by a new machine, which can in turn confirm the server's address.
+	Joining bool `json:",omitzero"`
+	// Probe asks the server whether it reaches this machine.
+	Probe peer.ID `json:",omitempty"`
 }
 
 type response struct {
@@ -43,6 +47,9 @@ type response struct {
 	Entries     poolstate.Set `json:",omitempty"` // the whole directory, if it differs from the caller's
 	Silence     []silence     `json:",omitempty"` // of the assigners
 	IndexSecret []byte        `json:",omitempty"`
+	Index       string        `json:",omitempty"` // the fingerprint of the index secret, if the server has one
+	MayFound    bool          `json:",omitzero"`  // the server has found itself in its Config.Join
+	Reached     bool          `json:",omitzero"`  // the answer to request.Probe
 }
 
 // silence is the time since any machine is known to have reached another.
@@ -54,13 +61,24 @@ type silence struct {
 // exchange sends one request, and merges the entries of the response.
 func (m *Member) exchange(ctx context.Context, address string, req request) (resp response, err error) {
 	req.Digest = m.Directory().digest
-	if err := post(ctx, m.http, address, membersPath, req, &resp); err != nil {
+	if err := post(ctx, m.exchanges, address, membersPath, req, &resp); err != nil {
 		if errors.Is(err, ErrRemoved) {
-			m.expelled.Store(true)
+			m.expulsion.Store(&err)
 		}
 		return resp, err
 	}
+	// One token can found two pools, if a machine loses its disk while it reaches no other.
+	if own := m.fingerprint(); own != "" && resp.Index != "" && resp.Index != own {
+		return response{}, errOtherIndex
+	}
 	return resp, m.merge(resp.Entries)
+}
+
+// exchangeWithin is like exchange, with a timeout.
+func (m *Member) exchangeWithin(ctx context.Context, timeout time.Duration, address string, req request) (response, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return m.exchange(ctx, address, req)
 }
 
 // post sends a request to a pool port. Its errors omit the URL, because users know only the address.
@@ -73,10 +91,13 @@ func post(ctx context.Context, hc *http.Client, address, path string, body, answ
 	if failed, ok := errors.AsType[*url.Error](err); ok {
 		return failed.Err
 	}
-	if fetch.StatusOf(err) == http.StatusGone {
-		return ErrRemoved
+	switch {
+	case fetch.StatusOf(err) != http.StatusGone:
+		return err
+	case strings.Contains(err.Error(), errDisplaced.Error()):
+		return fmt.Errorf("%w; because it was only replaced, it can also keep its data and join with the current token", ErrRemoved)
 	}
-	return err
+	return ErrRemoved
 }
 
 // serveMembers handles a request.
@@ -86,12 +107,12 @@ func (m *Member) serveMembers(w http.ResponseWriter, r *http.Request) {
 		api.Error(w, http.StatusBadRequest, err.Error())
 		return
 	}
-	if _, listed := m.Directory().Machine(m.id); !listed && (req.WantSecret || req.CallBack != "") {
+	if req.WantSecret && m.listedAddress() == "" {
 		api.Error(w, http.StatusServiceUnavailable, "this machine has not joined the pool yet")
 		return
 	}
 	if req.CallBack != "" {
-		if err := m.callBack(r, req.CallBack); err != nil {
+		if err := m.callBack(r, req); err != nil {
 			api.Error(w, http.StatusConflict, fmt.Sprintf("the pool cannot reach this machine at %s: %v; "+
 				"open that port, or give the right address with --advertise", req.CallBack, err))
 			return
@@ -105,7 +126,16 @@ func (m *Member) serveMembers(w http.ResponseWriter, r *http.Request) {
 		_ = m.persist() // Run tries again, and logs the error
 	}
 	d := m.Directory()
-	resp := response{ID: m.id, Process: m.process, Silence: m.contacts.silence(d.Assigners)}
+	if caller, _ := identityOf(r.TLS); caller != m.id && r.Host == m.listedAddress() {
+		m.lastReached.Store(new(time.Now()))
+	}
+	resp := response{
+		ID: m.id, Process: m.process, Silence: m.contacts.silence(d.Assigners), Index: m.fingerprint(), MayFound: m.mayFound.Load(),
+	}
+	if probed, ok := d.Machine(req.Probe); ok {
+		there, _ := m.exchangeWithin(r.Context(), exchangeTimeout, probed.Address, request{})
+		resp.Reached = there.ID == probed.ID
+	}
 	if req.Digest != d.digest {
 		resp.Entries = d.entries
 	}
@@ -113,32 +143,6 @@ func (m *Member) serveMembers(w http.ResponseWriter, r *http.Request) {
 		resp.IndexSecret = m.IndexSecret()
 	}
 	api.JSON(w, http.StatusOK, resp)
-}
-
-// callBack checks that the sender of a request listens at an address. If this machine has been alone, it also learns its own
-// address from the request.
-func (m *Member) callBack(r *http.Request, address string) error {
-	address, err := ParseAddress(address)
-	if err != nil {
-		return err
-	}
-	conn, err := m.DialPool(r.Context(), "tcp", address)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	caller, _ := identityOf(r.TLS) // the pool port has accepted it
-	if listener, _ := identityOf(new(conn.(*tls.Conn).ConnectionState())); listener != caller {
-		return errors.New("another member responds there")
-	}
-	reached := addrPortOf(r.Context().Value(http.LocalAddrContextKey).(net.Addr))
-	if len(m.Directory().Machines) > 1 || !m.cfg.choosesAddress() || !m.cfg.Host.Network().IsRoutable(reached.Addr()) {
-		return nil
-	}
-	m.moveMu.Lock()
-	defer m.moveMu.Unlock()
-	m.setAddress(reached.String())
-	return m.merge(m.Directory().registration(m.Self(), m.cfg.Settings))
 }
 
 // Rotation is the result of replacing the join token.

@@ -21,7 +21,12 @@ const (
 	TokenFile    = "join-token"
 	stateFile    = "members.json"
 	identityFile = "identity.key"
+	// mustJoinFile says that an existing pool expects a member at this machine's address.
+	mustJoinFile = "must-join"
 )
+
+// errDamagedState means that stateFile cannot be read. The other members have everything that it contained.
+var errDamagedState = errors.New("is damaged")
 
 // state is the content of stateFile.
 type state struct {
@@ -47,7 +52,7 @@ func readState(dir string) (saved state, d *Directory, err error) {
 		d, err = parseDirectory(saved.Directory)
 	}
 	if err != nil {
-		return saved, nil, fmt.Errorf("%s is damaged: %w; delete it, and join the pool again with --join", path, err)
+		return saved, nil, fmt.Errorf("%s %w: %w", path, errDamagedState, err)
 	}
 	return saved, d, nil
 }
@@ -55,7 +60,10 @@ func readState(dir string) (saved state, d *Directory, err error) {
 // HasPeers reports whether a data directory belongs to a member of a pool with other machines.
 func HasPeers(dir string) (bool, error) {
 	_, d, err := readState(dir)
-	return d != nil && len(d.Machines)+len(d.removed) > 1, err
+	if errors.Is(err, errDamagedState) {
+		return true, nil // Open gets the directory from the peers
+	}
+	return d != nil && d.hasPeers(), err
 }
 
 // readIdentity returns the identity key in a data directory, or a new one that is not saved yet.
@@ -78,6 +86,12 @@ func readIdentity(dir string) (key crypto.PrivKey, isNew bool, err error) {
 	return key, false, nil
 }
 
+// hasStore reports whether an indexer has used the data directory.
+func (cfg Config) hasStore() bool {
+	_, err := os.Stat(filepath.Join(cfg.Dir, "store"))
+	return err == nil && cfg.Dir != ""
+}
+
 // readIndexSecret returns the machine's index secret, or nil if it has none yet.
 func (cfg Config) readIndexSecret() ([]byte, error) {
 	if cfg.SecretFile == "" {
@@ -86,7 +100,7 @@ func (cfg Config) readIndexSecret() ([]byte, error) {
 	secret, err := secretfile.Read(cfg.SecretFile)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if _, err := os.Stat(filepath.Join(cfg.Dir, "store")); err == nil && cfg.Dir != "" {
+		if cfg.hasStore() {
 			return nil, fmt.Errorf("%s has an index, but %s is missing; give its secret with --index-secret", cfg.Dir, cfg.SecretFile)
 		}
 		return nil, nil

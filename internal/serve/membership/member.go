@@ -1,8 +1,10 @@
 package membership
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -33,7 +35,8 @@ type Config struct {
 	Advertise  string       // the host or host:port at which others reach Listener; may be empty
 	PublicURL  string       // where this machine serves lookups; may be empty
 
-	// Join lists pool ports in the form of ParseAddress. If it is empty and Dir does not belong to a pool, Open creates one.
+	// Join lists pool ports in the form of ParseAddress. It may include this machine. The package comment says when Open
+	// founds a pool instead of joining one.
 	Join []string
 	// TokenFile has the join token. It defaults to the file in Dir, and is read again while the member runs.
 	TokenFile string
@@ -52,16 +55,27 @@ type Member struct {
 	id          peer.ID
 	process     string // tells this process from one that runs on a copy of its data
 	credentials *credentials
-	http        *http.Client
+	http        *http.Client // connects with DialPool
+	exchanges   *http.Client // connects to whichever member has an address
 	points      map[Service]*mount.Point
 	adminToken  string
 	contacts    contacts
+	registered  chan struct{}    // see Registered
+	expected    chan expectation // has an expectation that was received, and not examined yet
+
+	// Open sets these fields.
+	fixedAddress string    // see Config.fixedAddress
+	firstAddress string    // the confirmed address that Run must publish; empty to keep the listed one
+	founded      time.Time // when this process founded the pool without any content; may be zero
 
 	secret           atomic.Pointer[[]byte]
 	address, findURL atomic.Pointer[string]
 	directory        atomic.Pointer[Directory]
-	running          atomic.Bool // Open has succeeded, so the data directory may be written
-	expelled         atomic.Bool // another machine has said that this one was removed
+	lastReached      atomic.Pointer[time.Time] // when another machine last sent a request to the listed address
+	expulsion        atomic.Pointer[error]     // set if another machine has said that this one was removed
+	running          atomic.Bool               // Open has succeeded, so the data directory may be written
+	mayFound         atomic.Bool               // see response.MayFound
+	declined         atomic.Bool               // see DeclineAssigner
 
 	moveMu  sync.Mutex // held while the address and the machine's entry in the directory differ
 	mergeMu sync.Mutex // serializes changes of the directory
@@ -72,7 +86,15 @@ type Member struct {
 }
 
 func newMember(cfg Config, key crypto.PrivKey, d *Directory) (_ *Member, err error) {
-	m := &Member{cfg: cfg, key: key, process: rand.Text(), adminToken: rand.Text()}
+	m := &Member{
+		cfg: cfg, key: key, process: rand.Text(), adminToken: rand.Text(),
+		registered: make(chan struct{}), expected: make(chan expectation, 1),
+	}
+	if cfg.Listener != nil {
+		if m.fixedAddress, err = cfg.fixedAddress(); err != nil {
+			return nil, fmt.Errorf("--advertise %q: %w", cfg.Advertise, err)
+		}
+	}
 	if m.id, err = peer.IDFromPrivateKey(key); err != nil {
 		return nil, err
 	}
@@ -82,7 +104,11 @@ func newMember(cfg Config, key crypto.PrivKey, d *Directory) (_ *Member, err err
 	m.directory.Store(d)
 	m.setAddress("")
 	m.secret.Store(new([]byte))
+	m.lastReached.Store(new(time.Time))
 	m.http = httpclients.Member(m.Host())
+	direct := cfg.Host
+	direct.DialPool = m.dial
+	m.exchanges = httpclients.Member(direct)
 	return m, nil
 }
 
@@ -97,8 +123,24 @@ func (m *Member) Directory() *Directory { return m.directory.Load() }
 
 // Self returns this machine's entry in the directory.
 func (m *Member) Self() Machine {
-	return Machine{ID: m.id, Address: *m.address.Load(), Indexer: m.cfg.Indexer, Assigner: m.cfg.Assigner}
+	return Machine{ID: m.id, Address: *m.address.Load(), Indexer: m.cfg.Indexer, Assigner: m.cfg.Assigner && !m.declined.Load()}
 }
+
+// DeclineAssigner says whether this machine is unable to run an assigner. While it is, the directory gives it no such role, and
+// other machines take over. The change takes effect within a few seconds.
+func (m *Member) DeclineAssigner(declined bool) { m.declined.Store(declined) }
+
+// Address returns the address to give to operators. It differs from that of Self until a member has confirmed a new fixed address.
+func (m *Member) Address() string { return cmp.Or(m.fixedAddress, m.Self().Address) }
+
+// listedAddress returns this machine's address in the directory, or "" if it is not listed.
+func (m *Member) listedAddress() string {
+	listed, _ := m.Directory().Machine(m.id)
+	return listed.Address
+}
+
+// isAlone reports whether the directory lists no other machine.
+func (m *Member) isAlone() bool { return len(m.Directory().others(m.id)) == 0 }
 
 // FindURL returns the base URL of this machine's find API. It is cheap enough for each lookup.
 func (m *Member) FindURL() string { return *m.findURL.Load() }
@@ -111,6 +153,7 @@ func (m *Member) setAddress(address string) {
 // Close stops serving the pool port.
 func (m *Member) Close() error {
 	defer m.http.CloseIdleConnections()
+	defer m.exchanges.CloseIdleConnections()
 	if m.stopServing == nil {
 		return nil
 	}
@@ -124,13 +167,34 @@ func (m *Member) Host() host.Host {
 	return h
 }
 
-// DialPool connects to a pool port as this member. Connections to this machine do not depend on its advertised address, which may not
-// work from the inside.
+// DialPool connects to a pool port as this member. If the directory lists a machine at the address, no other may respond there.
+// Connections to this machine do not depend on its address, which may not work from the inside.
 func (m *Member) DialPool(ctx context.Context, network, addr string) (net.Conn, error) {
 	if addr == *m.address.Load() {
-		addr = localAddress(m.cfg.Listener)
+		return m.credentials.dial(ctx, m.cfg.Host, network, localAddress(m.cfg.Listener))
 	}
-	return m.credentials.dial(ctx, m.cfg.Host, network, addr)
+	conn, err := m.dial(ctx, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	if listed, ok := m.Directory().machineAt(addr); ok && listed.ID != peerOf(conn) {
+		_ = conn.Close()
+		return nil, &net.OpError{Op: "dial", Net: network, Addr: conn.RemoteAddr(), Err: errOtherMachine}
+	}
+	return conn, nil
+}
+
+var errOtherMachine = errors.New("another machine responds there")
+
+// dial connects to whichever member has an address.
+func (m *Member) dial(ctx context.Context, network, addr string) (net.Conn, error) {
+	return m.credentials.dial(ctx, m.cfg.Host, network, addr, m.expectationOf(addr)...)
+}
+
+// peerOf returns the identity of the other end of a connection from dial.
+func peerOf(conn net.Conn) peer.ID {
+	id, _ := identityOf(new(conn.(*tls.Conn).ConnectionState())) // the handshake has accepted it
+	return id
 }
 
 // merge adds entries to the directory in memory.
@@ -141,12 +205,16 @@ func (m *Member) merge(entries poolstate.Set) error {
 	if len(entries.Newer(before.entries)) == 0 {
 		return nil
 	}
-	d, err := parseDirectory(before.entries.Merge(entries))
+	d, err := before.with(entries)
 	if err != nil {
 		return err
 	}
 	if d.token.Pool != before.token.Pool {
 		return errOtherPool
+	}
+	if listed, ok := before.Machine(m.id); ok && d.isDisplaced(m.id) && listed.Address == m.Self().Address {
+		// The daemons must not take this machine's indexer for the one that has the address now.
+		m.setAddress(localAddress(m.cfg.Listener))
 	}
 	m.directory.Store(d)
 	close(before.replaced)

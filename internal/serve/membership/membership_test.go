@@ -57,10 +57,7 @@ func start(t *testing.T, cfg Config) *testMachine {
 		return errors.Join(<-ended, m.Close())
 	})
 	t.Cleanup(func() { _ = stop() })
-	await(t, "the pool lists the machine", func() bool {
-		_, listed := m.Directory().Machine(m.id)
-		return listed
-	})
+	<-m.Registered()
 	m.exchangeWithAll(ctx, m.Directory().others(m.id))
 	return &testMachine{m, stop}
 }

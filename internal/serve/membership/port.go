@@ -57,7 +57,12 @@ func (m *Member) serve(ctx context.Context) {
 	}
 
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	ln := tls.NewListener(fastpath.RawListener(m.cfg.Listener), m.credentials.serverConfig())
+	config := m.credentials.serverConfig()
+	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		m.noteExpectation(hello)
+		return nil, nil
+	}
+	ln := tls.NewListener(fastpath.RawListener(m.cfg.Listener), config)
 	stopped := make(chan error, 1)
 	go func() { stopped <- api.Serve(ctx, ln, m.membersOnly(h), m.cfg.Log) }()
 	m.stopServing = sync.OnceValue(func() error {
@@ -75,7 +80,7 @@ func (m *Member) membersOnly(h http.Handler) http.Handler {
 			return
 		}
 		status := http.StatusForbidden
-		if errors.Is(err, errWasRemoved) {
+		if errors.Is(err, errWasRemoved) || errors.Is(err, errDisplaced) {
 			status = http.StatusGone
 		}
 		w.Header().Set(mount.VacantHeader, "true") // a machine that forwards the request must not pass the refusal on

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"os"
@@ -10,6 +9,7 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/signpost-index/signpost/internal/cluster/fetch"
 	"github.com/signpost-index/signpost/internal/cluster/poolstate"
@@ -23,17 +23,24 @@ const (
 	DefaultLostAfter = 30 * time.Second
 )
 
-// Run lists a new machine, keeps the directory up to date, and takes over the role of a lost assigner. It returns nil
-// when ctx ends, and an error if the machine is no longer a member.
+// Run publishes this machine's address and settings once its indexer is serving. It then keeps the directory up to date, and takes
+// over the role of a lost assigner. It returns nil when ctx ends, and an error if the machine is no longer a member.
 func (m *Member) Run(ctx context.Context) error {
-	if err := m.enlist(ctx); err != nil {
+	if err := m.enlist(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return m.runExchanges(ctx) })
+	g.Go(func() error { return m.runRegistration(ctx) })
+	return g.Wait()
+}
+
+func (m *Member) runExchanges(ctx context.Context) error {
 	var saveErrors, refusals wait.Streak
 	var wantedRounds int // the number of consecutive rounds in which this machine could have claimed a role
 	for range wait.Ticks(ctx, exchangeEvery) {
 		m.reloadToken()
-		polled, partners := m.Directory().Assigners, m.partners()
+		polled, partners := m.Directory().Assigners, m.partners(ctx)
 		errs := m.exchangeWithAll(ctx, partners)
 		if i := slices.IndexFunc(errs, isDistrust); i >= 0 && !slices.Contains(errs, nil) {
 			m.cfg.Log.Log(ctx, refusals.Fail(slog.LevelError), "cannot talk to the pool", "address", partners[i].Address, "err", errs[i])
@@ -74,19 +81,28 @@ func (m *Member) reloadToken() {
 	}
 }
 
-// partners returns the machines for one round: the assigners and a random other one. While no assigner responds, the addresses in
-// Config.Join are among the others, because the machines that this one knows may all have been replaced.
-func (m *Member) partners() []Machine {
+// maxRetried limits the number of unresponsive machines in one round.
+const maxRetried = 8
+
+// partners returns the machines for one round: the assigners, a random other one, and those that have stopped responding, because a
+// machine that returns waits only briefly to be contacted. While no assigner responds, the addresses in Config.Join are among the
+// others, because the machines that this one knows may all have been replaced.
+func (m *Member) partners(ctx context.Context) []Machine {
 	d := m.Directory()
 	partners := slices.DeleteFunc(d.AssignerMachines(), func(a Machine) bool { return a.ID == m.id })
 	others := slices.DeleteFunc(d.others(m.id), func(other Machine) bool { return slices.Contains(partners, other) })
-	if !slices.ContainsFunc(partners, func(a Machine) bool { return !m.contacts.isFailing(a.ID) }) && len(d.Machines) > 1 {
-		for _, address := range m.cfg.Join {
-			others = append(others, Machine{Address: address})
+	if !slices.ContainsFunc(partners, func(a Machine) bool { return !m.contacts.isFailing(a.ID) }) && !m.isAlone() {
+		for _, address := range m.joinAddresses(ctx) {
+			if _, listed := d.machineAt(address); !listed {
+				others = append(others, Machine{Address: address})
+			}
 		}
 	}
-	if len(others) > 0 {
-		partners = append(partners, others[rand.N(len(others))])
+	limit := len(partners) + 1 + maxRetried
+	for n, i := range rand.Perm(len(others)) {
+		if other := others[i]; n == 0 || len(partners) < limit && (other.ID == "" || m.contacts.isFailing(other.ID)) {
+			partners = append(partners, other)
+		}
 	}
 	return partners
 }
@@ -105,23 +121,4 @@ func (m *Member) exchangeWithAll(ctx context.Context, machines []Machine) []erro
 		return resp, err
 	})
 	return errs
-}
-
-func (m *Member) isRemoved() bool { return m.expelled.Load() || m.Directory().removed[m.id] }
-
-// checkListed returns an error if the directory no longer lists this machine as it is.
-func (m *Member) checkListed() error {
-	if m.isRemoved() {
-		return ErrRemoved
-	}
-	m.moveMu.Lock()
-	defer m.moveMu.Unlock()
-	listed, ok := m.Directory().Machine(m.id)
-	switch {
-	case m.cfg.Listener == nil || listed.Address == m.Self().Address:
-		return nil
-	case !ok:
-		return fmt.Errorf("another machine has joined the pool at this machine's address, %s; set --advertise", m.Self().Address)
-	}
-	return fmt.Errorf("the machine at %s runs on a copy of this data directory, and has taken this machine's place", listed.Address)
 }

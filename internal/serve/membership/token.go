@@ -9,6 +9,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/signpost-index/signpost/internal/secretfile"
@@ -76,6 +77,15 @@ func parseToken(text string) (t token, err error) {
 		}
 	}
 	return t, errors.New("the join token is incomplete or mistyped")
+}
+
+// CreateToken writes the token of a pool that does not exist yet to a new file.
+func CreateToken(path string) error {
+	if _, err := os.Lstat(path); err == nil {
+		return fmt.Errorf("%s already exists; to replace the token of a pool, use signpost pool rotate-token", path)
+	}
+	_, err := secretfile.ReadOrCreate(path, []byte(newToken().text()+"\n"))
+	return err
 }
 
 // readToken reads a token file, and makes it private.

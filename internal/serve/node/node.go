@@ -67,7 +67,11 @@ func Open(cfg Config) (*Node, error) {
 	if _, listed := cfg.Member.Directory().Machine(cfg.Member.Self().ID); !listed {
 		n.wait = joinWait
 	}
-	settings, err := settingsOf(cfg.Member.Directory())
+	proposed, err := cfg.Member.Proposed()
+	if err != nil {
+		return nil, err
+	}
+	settings, err := settingsOf(proposed)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +84,7 @@ func Open(cfg Config) (*Node, error) {
 		if n.Indexer, err = indexer.OpenOn(cfg.Member.Host(), cfg.StoreFS, *ix); err != nil {
 			return nil, err
 		}
-		n.tasks = append(n.tasks, n.Indexer.Run)
+		n.tasks = append(n.tasks, n.Indexer.Run, func(ctx context.Context) error { return cfg.Member.GuardNewPool(ctx, n.hasContent) })
 	}
 	if f := cfg.Frontend; f != nil {
 		n.configureFrontend(f)
@@ -105,6 +109,13 @@ func Open(cfg Config) (*Node, error) {
 		n.tasks = append(n.tasks, func(ctx context.Context) error { return api.Serve(ctx, cfg.Metrics, n.metrics, cfg.Log) })
 	}
 	return n, nil
+}
+
+// hasContent reports whether the machine's indexer has any publisher. In case of doubt, it reports true.
+func (n *Node) hasContent(ctx context.Context) bool {
+	assigned, assignedErr := n.Indexer.Admin().Assigned(ctx)
+	unassigned, err := n.Indexer.Admin().Preferred(ctx)
+	return len(assigned)+len(unassigned) > 0 || assignedErr != nil || err != nil
 }
 
 // metricsListener returns the listener for the metrics of one daemon, or nil.
@@ -168,8 +179,12 @@ func (n *Node) Run(ctx context.Context, serve func(front Task) error) error {
 }
 
 // awaitIndexer waits until the machine's indexer answers requests, if there is one, or until ctx is done. A daemon that polled it earlier
-// would treat it as down until the next poll.
+// would treat it as down until the next poll. It also waits until the directory has the machine's address and settings.
 func (n *Node) awaitIndexer(ctx context.Context) {
+	select {
+	case <-ctx.Done():
+	case <-n.cfg.Member.Registered():
+	}
 	for n.Indexer != nil && !n.cfg.Member.IndexerIsServing() && wait.For(ctx, time.Millisecond) {
 	}
 }

@@ -1,0 +1,30 @@
+package main
+
+import (
+	"github.com/urfave/cli/v2"
+
+	"github.com/signpost-index/signpost/cmd/signpost/internal/screen"
+	"github.com/signpost-index/signpost/internal/serve/membership"
+	"github.com/signpost-index/signpost/internal/userinput"
+)
+
+func newTokenCommand() *cli.Command {
+	return &cli.Command{
+		Name: "new-token", Usage: "create the join token for a new pool of signpost serve", ArgsUsage: "FILE",
+		Description: forPool + "new-token join-token\n\n" +
+			"Copy the file to every machine, and start them all with the same --join and --token-file. Keep it\n" +
+			"secret, because it gives full control of the pool.",
+		Action: func(c *cli.Context) error {
+			path, err := userinput.ExpandHome(c.Args().First())
+			if err != nil {
+				return misused("%v", err)
+			}
+			if err := membership.CreateToken(path); err != nil {
+				return err
+			}
+			return show(c, struct{ File string }{path}, func(screen.Layout) string {
+				return "the token is in " + path + "; copy that file to the --" + flagTokenFile + " of every machine\n"
+			})
+		},
+	}
+}
