@@ -118,6 +118,7 @@ func (w *world) unreported() (ads []*ad) {
 func (a *ad) noteReport(by *machine, route string) {
 	if a.reported.IsZero() {
 		a.reported = time.Now()
+		a.reporter = by
 		a.reportedBy = by.name + " " + route
 		a.partitioned = by.w.isCutFromAnIndexer(by)
 		running := slices.Concat(by.w.running(indexerKind), by.w.running(assignerKind))

@@ -72,6 +72,7 @@
 //	mend M                 restore its links
 //	disk I STATE           healthy, nearly-full, full, read-only or stalled
 //	flip I DIR             flip a bit in a table of "postings" or "rows"
+//	unreadable I DIR       make the reads of such a table fail, until the next crash
 //	snapshot I             save its disk
 //	rollback I, restore I  return to that disk, without or with telling the indexer
 //	wipe M                 replace its disk with an empty one
@@ -96,6 +97,9 @@
 // With a first line such as "pool serve=3 replicas=2", the machines s1, s2 and so on run packages node and membership, with TLS.
 // Clients and publishers use a load balancer that checks /health. Such a machine S can be M, I or A above, except in the steps that
 // add an indexer. "all" repeats a step for each member. "start" does not wait for the machine.
+//
+// The first machine has no --join, and the others join one member. With the word "same-settings", each machine instead has the same
+// pool settings, the addresses of all members, and a token file that was created in advance and is updated after each rotation.
 //
 // Property 6 is checked from the start, and from each "settle", until the next fault. The steps of publishers are not faults, and
 // neither are "at", "start", "stop" while the other machines are ready, and these:

@@ -81,7 +81,7 @@ const refetchedWithin = 2 * fanout.DefaultCacheFor
 // explain returns the known limit that accounts for a violation, or "" if there is none. The caller must hold world.mu.
 func (w *world) explain(v violation) knownLimit {
 	if w.shape.serve > 0 {
-		return ""
+		return w.explainForServe(v)
 	}
 	switch v.property {
 	case indexedIsFound:
@@ -171,6 +171,24 @@ func (w *world) explain(v violation) knownLimit {
 		if slices.ContainsFunc(w.publishers, beyondHolder) {
 			return contentBeyondHolder
 		}
+	}
+	return ""
+}
+
+// explainForServe is explain for a pool of signpost serve. Its histories have one fault at a time, so only one limit applies: what is
+// reported on one side of a partition is unknown on the other.
+func (w *world) explainForServe(v violation) knownLimit {
+	var missed *ad
+	switch v.property {
+	case indexedIsFound:
+		missed = v.record.added
+	case removedIsGone:
+		missed = v.record.removal
+	default:
+		return ""
+	}
+	if missed.reporter != v.machine && (v.machine.missedReportOf(missed) || missed.reporter.missedReportOf(missed)) {
+		return isolatedFrontend
 	}
 	return ""
 }
@@ -297,6 +315,10 @@ type isolation struct {
 func (f *machine) noteIsolation() {
 	lasts := !f.isolation.start.IsZero() && f.isolation.end.IsZero()
 	switch isolated := f.isIsolated(); {
+	case f.kind() == serveKind: // only the step "isolate" starts its isolation
+		if lasts && !f.w.isCutFromAnIndexer(f) {
+			f.isolation.end = time.Now()
+		}
 	case isolated && !lasts:
 		members := slices.DeleteFunc(slices.Clone(f.w.machines), func(m *machine) bool { return !m.member })
 		unreached := slices.DeleteFunc(f.w.running(indexerKind), f.reaches)

@@ -263,7 +263,7 @@ func (m *machine) start() {
 	case frontendKind:
 		run, err = m.openFrontend(ctx, p, log)
 	case serveKind:
-		flags := m.flags
+		flags := m.currentFlags()
 		run = func(ctx context.Context) error { return m.serve(ctx, p, flags, log) }
 	}
 	if err != nil {
@@ -291,7 +291,8 @@ func (m *machine) noteExit(err error) {
 	m.w.log.printf("", "%s: %v", m, err)
 	m.exit = err
 	isOutsider := m.kind() == serveKind && !m.member
-	if !m.damaged && !m.emptied && !isOutsider {
+	mayRefuse := m.emptied && !m.w.shape.sameSettings
+	if !m.damaged && !mayRefuse && !isOutsider {
 		m.w.report(violation{property: recovers, machine: m, text: err.Error()})
 	}
 }

@@ -37,6 +37,7 @@ type ad struct {
 	record *record
 	// reported is when a client first heard from a frontend or an assigner that the advertisement is indexed.
 	reported   time.Time
+	reporter   *machine
 	reportedBy string
 	// partitioned is set if the daemon that reported the advertisement was cut off from a running indexer at that time.
 	partitioned bool

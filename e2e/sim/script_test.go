@@ -14,6 +14,8 @@ type shape struct {
 	indexers, replicas, assigners, frontends int
 	// serve is the number of machines that run signpost serve. If it is not 0, there are no separate daemons.
 	serve int
+	// sameSettings gives all those machines the same flags, as a template would.
+	sameSettings bool
 	// zones is the number of zones, or 0.
 	zones int
 	// seed determines identities, latencies, start times and flipped bits.
@@ -44,6 +46,8 @@ func parseShape(words []string) (shape, error) {
 			s.unobserved = true
 		case word == "uncached":
 			s.uncached = true
+		case word == "same-settings":
+			s.sameSettings = true
 		case word == "pool-file":
 			s.poolFile = true
 		case err == nil && name == "seed":
@@ -93,6 +97,9 @@ func (s script) String() string {
 	}
 	if s.shape.zones > 0 {
 		pool += fmt.Sprint(" zones=", s.shape.zones)
+	}
+	if s.shape.sameSettings {
+		pool += " same-settings"
 	}
 	if s.shape.poolFile {
 		pool += " pool-file"

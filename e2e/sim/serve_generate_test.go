@@ -45,7 +45,7 @@ var operations = []operation{
 	{2, 1, "... crash all; start S ... wait {0s,5s,40s}"},
 	{2, 2, "disk S {nearly-full,full,read-only} ... serving"},
 	{1, 1, "garble S assigner/intents; start S ... serving"},
-	{1, 2, "flip S {postings,rows} ... check S"},
+	{2, 2, "{flip,unreadable} S {postings,rows} ... check S"},
 }
 
 // breakages make a publisher partly broken.
@@ -75,6 +75,7 @@ func generateServe(seed uint64, focus *regexp.Regexp) script {
 	g := &serveGenerator{Rand: rand.New(rand.NewPCG(seed, 3))}
 	g.shape = shape{seed: seed, replicas: 2, serve: []int{1, 2, 2, 3, 3, 3, 3, 4}[g.IntN(8)]}
 	g.shape.uncached = g.IntN(3) == 0
+	g.shape.sameSettings = g.IntN(2) == 0
 	for g.machines < g.shape.serve {
 		g.members = append(g.members, g.newMachine())
 	}

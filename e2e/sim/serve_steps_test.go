@@ -3,11 +3,13 @@ package sim
 import (
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"time"
 
 	"github.com/signpost-index/signpost/assigner"
 	"github.com/signpost-index/signpost/e2e/internal/simnet"
+	"github.com/signpost-index/signpost/internal/serve/membership"
 	"github.com/signpost-index/signpost/internal/serve/node"
 )
 
@@ -75,6 +77,7 @@ func (m *machine) join() {
 	if other := m.w.workingMember(m); other != nil {
 		m.joinThrough(other)
 		m.install()
+		m.start()
 		m.awaitReady()
 	}
 }
@@ -111,7 +114,9 @@ func (m *machine) drainAndRemove() {
 	}
 	w.locked(func() { m.member = false })
 	w.wakeClients()
-	m.await("remove it", func() (any, error) { return operator.Remove(w.ctx, url, false, assigner.Wish{}) })
+	if result, err := operator.Remove(w.ctx, url, false, assigner.Wish{}); !w.logResult(result, err) {
+		w.locked(func() { w.report(violation{property: recovers, machine: m, text: "cannot remove it: " + err.Error()}) })
+	}
 	select {
 	case <-m.proc.exited:
 	case <-time.After(time.Minute):
@@ -158,8 +163,8 @@ func (m *machine) rotateToken() {
 	if m.commandClient() == nil {
 		at = m.w.workingMember(m)
 	}
-	if at != nil {
-		m.w.logResult(at.commandClient().RotateToken(m.w.ctx))
+	if at != nil && m.w.logResult(at.commandClient().RotateToken(m.w.ctx)) {
+		m.w.must(os.WriteFile(m.w.sharedTokenFile(), at.currentImage()[membership.TokenFile], 0o600))
 	}
 }
 
@@ -199,6 +204,7 @@ func (m *machine) rejoin() {
 
 // isolate drops all connections between the machine and the other members. Clients and publishers still reach it.
 func (m *machine) isolate() {
+	m.w.locked(func() { m.isolation = isolation{start: time.Now()} })
 	for _, other := range m.w.members() {
 		if other != m {
 			m.w.net.Cut(simnet.Link{From: m.addr, To: other.addr})

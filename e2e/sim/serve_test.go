@@ -50,23 +50,49 @@ func (w *world) poolSettings() node.Settings {
 	return node.Settings{Replication: w.shape.replicas, Grace: serveGrace, AllowPrivate: true}
 }
 
+// sharedTokenFile returns the path of the token that all machines use if they have the same settings.
+func (w *world) sharedTokenFile() string { return filepath.Join(w.dir, "token") }
+
+// currentFlags returns the flags for the machine's next start.
+func (m *machine) currentFlags() serveFlags {
+	if !m.w.shape.sameSettings || !m.member {
+		return m.flags
+	}
+	flags := serveFlags{tokenFile: m.w.sharedTokenFile(), settings: m.w.poolSettings()}
+	for _, member := range m.w.members() {
+		flags.join = append(flags.join, member.poolAddress())
+	}
+	return flags
+}
+
 // startServePool installs the machines of w.shape as the manual says.
 func (w *world) startServePool() {
 	w.observeBalancer()
-	first := w.machine("s1")
-	first.flags.settings = w.poolSettings()
-	first.install()
-	first.awaitReady()
-	for n := 2; n <= w.shape.serve; n++ {
-		time.Sleep(time.Duration(w.rng.Int64N(int64(time.Second))))
-		w.machine(fmt.Sprint("s", n)).join()
+	for n := range w.shape.serve {
+		w.machine(fmt.Sprint("s", n+1)).install()
 	}
+	w.startNewPool()
 	w.settle()
 }
 
-// install starts a new member. Its disk has only an identity key, so that the seed determines the identity.
+// startNewPool starts all members, none of which belongs to a pool yet.
+func (w *world) startNewPool() {
+	_ = os.Remove(w.sharedTokenFile()) // it may not exist
+	w.must(membership.CreateToken(w.sharedTokenFile()))
+	first := w.members()[0]
+	first.flags = serveFlags{settings: w.poolSettings()}
+	for _, m := range w.members() {
+		if m != first && !w.shape.sameSettings {
+			first.awaitReady()
+			m.joinThrough(first)
+		}
+		m.start()
+		time.Sleep(time.Duration(w.rng.Int64N(int64(time.Second))))
+	}
+}
+
+// install makes a machine a new member. Its disk has only an identity key, so that the seed determines the identity.
 func (m *machine) install() {
-	m.crash()
 	key, _ := m.w.identity(fmt.Sprint(m.name, ".", m.w.steps))
 	encoded, err := crypto.MarshalPrivateKey(key)
 	m.w.must(err)
@@ -75,7 +101,6 @@ func (m *machine) install() {
 		m.member = true
 		m.draining, m.damaged, m.emptied = false, false, false
 	})
-	m.start()
 }
 
 func (m *machine) poolAddress() string { return netip.AddrPortFrom(m.addr, adminPort).String() }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -273,7 +274,9 @@ func (w *world) machineStep(verb string, m *machine, args []string) bool {
 	case "disk":
 		m.setDisk(simdisk.State(args[0]))
 	case "flip":
-		m.flipBit(args[0])
+		m.damageTable(args[0], (*simdisk.Disk).FlipBit)
+	case "unreadable":
+		m.damageTable(args[0], (*simdisk.Disk).FailReads)
 	case "unlist", "list":
 		w.locked(func() { m.unlisted = verb == "unlist" })
 		w.updatePoolFile()
@@ -394,14 +397,14 @@ func (m *machine) runJob(job admin.JobKind) {
 	time.Sleep(2 * time.Second)
 }
 
-// flipBit writes the store's content to tables, and damages one of them.
-func (m *machine) flipBit(subdir string) {
+// damageTable writes the store's content to tables, and damages one of them.
+func (m *machine) damageTable(subdir string, damage func(*simdisk.Disk, string, *rand.Rand) (string, error)) {
 	if m.proc == nil {
 		return
 	}
 	m.runJob(admin.JobCompact)
 	synctest.Wait()
-	file, err := m.proc.disk.FlipBit(subdir, m.w.rng)
+	file, err := damage(m.proc.disk, subdir, m.w.rng)
 	m.w.must(err)
 	m.w.log.printf("", "damaged %q", file)
 	if file != "" {

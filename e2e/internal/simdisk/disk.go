@@ -1,5 +1,5 @@
-// Package simdisk is the disk of a simulated machine. It can lose unsynced data, fill up, stall, turn read-only and flip
-// bits.
+// Package simdisk is the disk of a simulated machine. It can lose unsynced data, fill up, stall, turn read-only, flip
+// bits and fail reads.
 //
 // The subdirectory "store" is in memory, and the faults apply to it. The daemons' small state files, which they replace
 // atomically, are in a real directory. They are part of an Image, but writing them never fails.
@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -49,6 +50,8 @@ type Disk struct {
 	mem     *vfs.MemFS
 	changed *sync.Cond
 	state   State
+
+	unreadable atomic.Pointer[string] // the path of a file, or nil
 }
 
 // Mount returns a healthy disk with the given content. dir must be an empty real directory.
@@ -126,19 +129,36 @@ func (d *Disk) read(image Image, from vfs.FS, name string) error {
 	return errors.Join(err, f.Close())
 }
 
+// randomTable returns one of the tables below a subdirectory of the store. The name is empty if there is none.
+func (d *Disk) randomTable(subdir string, rng *rand.Rand) (name string, content []byte, err error) {
+	tables := make(Image)
+	err = d.read(tables, d.mem, filepath.Join("store", subdir))
+	maps.DeleteFunc(tables, func(name string, content []byte) bool { return filepath.Ext(name) != ".sst" || len(content) == 0 })
+	if err != nil || len(tables) == 0 {
+		return "", nil, err
+	}
+	name = slices.Sorted(maps.Keys(tables))[rng.IntN(len(tables))]
+	return name, tables[name], nil
+}
+
 // FlipBit damages one of the tables below a subdirectory of the store. It returns the file's name, or "" if there is no
 // table.
 func (d *Disk) FlipBit(subdir string, rng *rand.Rand) (string, error) {
-	tables := make(Image)
-	err := d.read(tables, d.mem, filepath.Join("store", subdir))
-	maps.DeleteFunc(tables, func(name string, content []byte) bool { return filepath.Ext(name) != ".sst" || len(content) == 0 })
-	if err != nil || len(tables) == 0 {
+	name, content, err := d.randomTable(subdir, rng)
+	if name == "" {
 		return "", err
 	}
-	name := slices.Sorted(maps.Keys(tables))[rng.IntN(len(tables))]
-	content := tables[name]
 	content[rng.IntN(len(content))] ^= 1 << rng.IntN(8)
 	return name, d.write(filepath.Join(d.Dir, name), content)
+}
+
+// FailReads is like FlipBit, but makes all reads of the table fail with EIO until it is removed. The fault is not part of an Image.
+func (d *Disk) FailReads(subdir string, rng *rand.Rand) (string, error) {
+	name, _, err := d.randomTable(subdir, rng)
+	if name != "" {
+		d.unreadable.Store(new(filepath.Join(d.Dir, name)))
+	}
+	return name, err
 }
 
 // SetState changes the condition of the disk.
@@ -169,6 +189,14 @@ func (d *Disk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 }
 
 func (d *Disk) inject(op errorfs.Op) error {
+	if path := d.unreadable.Load(); path != nil && strings.HasPrefix(*path+"/", op.Path+"/") {
+		switch op.Kind {
+		case errorfs.OpFileRead, errorfs.OpFileReadAt:
+			return &fs.PathError{Op: "read", Path: op.Path, Err: syscall.EIO}
+		case errorfs.OpRemove, errorfs.OpRemoveAll, errorfs.OpRename:
+			d.unreadable.Store(nil)
+		}
+	}
 	if op.Kind.ReadOrWrite() == errorfs.OpIsRead || op.Kind == errorfs.OpFileClose {
 		return nil
 	}
