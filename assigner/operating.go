@@ -101,7 +101,7 @@ func (a *Assigner) openOperating() error {
 	a.operators, err = operators.Open(operators.Config{
 		Followed: func(id peer.ID) judge.Admission { return a.follower.Admission(id) },
 		Pool:     a.pool, Requests: a.intents, Events: a.events, Active: a.active, Shared: a.hasOtherAssigner,
-		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, Unlist: unlist,
+		TasksFile: cfg.stateFile(".tasks"), PoolFile: cfg.PoolFile, ReadToken: a.cfg.ReadToken, Unlist: unlist, ID: a.id,
 		SecondApproval: cfg.SecondApproval, Replication: a.cfg.Replication,
 		PollInterval: a.cfg.PollInterval, CallTimeout: a.cfg.CallTimeout, Healthy: a.links.healthy, Logger: a.cfg.Logger,
 	})

@@ -142,6 +142,13 @@ func (o *Operators) removeMember(r *request) (Done, error) {
 	if err != nil || !unlist {
 		return done, err
 	}
+	if m.ID() == o.ID {
+		// The indexers refuse this assigner once its own machine is unlisted, so they must get the change first.
+		r.changesIntents = false
+		if _, err := o.replicate(r.Context()); err != nil {
+			return done, err
+		}
+	}
 	return done, o.Unlist(m.Admin)
 }
 

@@ -81,6 +81,8 @@ type Config struct {
 	// Unlist removes a configured member from the source of the configuration. If it is nil, the removal is recorded as an intent.
 	// Otherwise the members join through that source, and operators cannot add any.
 	Unlist func(adminURL string) error
+	// ID is the assigner's peer ID. With signpost serve, it is also that of the indexer on the same machine.
+	ID peer.ID
 	// SecondApproval makes risky commands wait until another operator confirms them.
 	SecondApproval bool
 	Replication    int // default number of replicas per publisher
