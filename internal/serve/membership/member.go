@@ -65,6 +65,7 @@ type Member struct {
 
 	// Open sets these fields.
 	fixedAddress string    // see Config.fixedAddress
+	savedAddress string    // the listed address at the start; may be empty
 	firstAddress string    // the confirmed address that Run must publish; empty to keep the listed one
 	founded      time.Time // when this process founded the pool without any content; may be zero
 

@@ -120,9 +120,9 @@ func (m *Member) resume(ctx context.Context) error {
 	before := m.Directory()
 	listening, cancel := context.WithTimeout(ctx, contactWait)
 	defer cancel()
-	previous := m.listedAddress()
+	m.savedAddress = m.listedAddress()
 	replies := m.survey(ctx)
-	if m.listedAddress() != previous { // the original of an old copy may have moved
+	if m.listedAddress() != m.savedAddress { // the original of an old copy may have moved
 		replies = m.survey(ctx)
 	}
 	if len(m.witnesses(replies)) == 0 && !m.isAlone() {

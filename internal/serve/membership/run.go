@@ -86,14 +86,15 @@ const maxRetried = 8
 
 // partners returns the machines for one round: the assigners, a random other one, and those that have stopped responding, because a
 // machine that returns waits only briefly to be contacted. While no assigner responds, the addresses in Config.Join are among the
-// others, because the machines that this one knows may all have been replaced.
+// others, because the machines that this one knows may all have been replaced. So is this machine's former address, because
+// two machines that swap their addresses displace each other.
 func (m *Member) partners(ctx context.Context) []Machine {
 	d := m.Directory()
 	partners := slices.DeleteFunc(d.AssignerMachines(), func(a Machine) bool { return a.ID == m.id })
 	others := slices.DeleteFunc(d.others(m.id), func(other Machine) bool { return slices.Contains(partners, other) })
-	if !slices.ContainsFunc(partners, func(a Machine) bool { return !m.contacts.isFailing(a.ID) }) && !m.isAlone() {
-		for _, address := range m.joinAddresses(ctx) {
-			if _, listed := d.machineAt(address); !listed {
+	if !slices.ContainsFunc(partners, func(a Machine) bool { return !m.contacts.isFailing(a.ID) }) && d.hasPeers() {
+		for _, address := range append(m.joinAddresses(ctx), m.savedAddress) {
+			if _, listed := d.machineAt(address); !listed && address != "" {
 				others = append(others, Machine{Address: address})
 			}
 		}
