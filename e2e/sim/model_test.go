@@ -166,7 +166,8 @@ func (w *world) excuseOnlyCopies(destroyed *machine) {
 			time.Since(m.proc.started) > invisibleAfter && !(m.unlisted && w.shape.poolFile)
 	}
 	for _, r := range w.records {
-		if !slices.ContainsFunc(w.holders(r), sound) {
+		mayHaveHadIt := destroyed.kind() != serveKind || slices.Contains(destroyed.content, r)
+		if mayHaveHadIt && !slices.ContainsFunc(w.holders(r), sound) {
 			r.excused = true
 		}
 		hasRemoved := func(m *machine) bool { return m != destroyed && m.member && m.proc != nil && !m.has(r) }
@@ -174,6 +175,11 @@ func (w *world) excuseOnlyCopies(destroyed *machine) {
 			r.removalLost = true
 		}
 	}
+}
+
+// noteContent records what a running indexer has, so that the loss of its disk excuses nothing else.
+func (m *machine) noteContent() {
+	m.content = slices.DeleteFunc(slices.Clone(m.w.records), func(r *record) bool { return !m.has(r) })
 }
 
 // holders returns the running indexers of the pool that have the record.

@@ -182,7 +182,12 @@ func (m *machine) serveOnce(ctx, signaled context.Context, p *process, flags ser
 	}
 	m.w.locked(func() { p.indexer, p.member = n.Indexer, member })
 	err = n.Run(signaled, func(front node.Task) error { return front(ctx) })
-	m.w.locked(func() { p.indexer, p.member = nil, nil })
+	m.w.locked(func() {
+if m.proc == p {
+m.noteContent()
+}
+p.indexer, p.member = nil, nil
+})
 	return errors.Join(err, n.Close())
 }
 
